@@ -81,11 +81,11 @@ def faults_in(tenant: Tenant, known: dict[Record, int], listing: Listing, trimme
 
     for record, task in known.items():
         same_key = tasks_by_key[record.key] if record.key else []
-        if len(same_key) > 1:
-            yield "has several tasks", record
+        if len(set(same_key) - {record.late_task}) > 1:
+            yield f"has the tasks {same_key}", record
         if not task:
-            if same_key:  # an outbox row that no worker has seen since its task was made or restored
-                tenant.note_task(record, same_key[0])
+            if same_key and not record.task:  # an outbox row that no worker has seen since its task was made or restored
+                tenant.note_task(record, max(same_key))
         elif task in listing:
             record.may_be_lost = False
             if listing[task]["state"] not in OPEN_STATES + final_states(record):
@@ -121,6 +121,8 @@ async def check_results(tenant: Tenant, records: list[Record]) -> None:
         try:
             result = await tenant.client.result(record.task, DEADLINE_S)
         except hillock.Error as error:
+            if record.task == record.late_task:
+                return
             raise AssertionError(f"the result of task {record.task} of {record.kind.type} is lost: {error}") from None
 
         is_unknown = record.kind == STEPS and not record.step_value  # the step was stored while a backup ran
@@ -135,7 +137,8 @@ def check_schedule(tenant: Tenant) -> None:
     due = int(time.time() - tenant.schedule_ready) - CLOCK_MARGIN_S
     wait_until(lambda: tenant.beats >= due, f"the {due} tasks of the schedule of {tenant.namespace}", DEADLINE_S, 0.1)
 
-    beats, most = tenant.beats, int(time.time() - tenant.schedule_created) + CLOCK_MARGIN_S
+    late_beats = sum(record.kind == BEAT and record.late_task > 0 for record in list(tenant.records.values()))
+    beats, most = tenant.beats - late_beats, int(time.time() - tenant.schedule_created) + CLOCK_MARGIN_S
     fired = json.loads(output_of(tenant, "schedule", "show", tenant.namespace, "-o", "json"))
     equal(fired["skipped_total"], 0, f"the skipped times of the schedule of {tenant.namespace}")
     equal(beats <= min(most, fired["fired_total"]), True, f"{beats} tasks are at most one for each of {most} seconds, in {fired}")

@@ -64,7 +64,8 @@ class Record:
     archived: float = 0  # from then on, only the history may list the task
     step_value: str = ""
     step_stored: float = 0
-    may_be_lost: bool = False  # to a restore
+    may_be_lost: bool = False  # to a restore, until the next audit
+    late_task: int = 0  # its task from after the start of a restored backup. The history may list it although the log has lost it.
     trimmed: bool = False  # a full disk has deleted it from the history; its result must stay
 
     def payload(self) -> bytes:
@@ -174,9 +175,11 @@ class Tenant:
         return record
 
     def note_task(self, record: Record, task: int) -> None:
-        if not record.task:
+        if task == record.task:
+            return
+        if record.task in (0, record.late_task):
             record.task, record.task_known = task, time.time()
-        elif record.task != task:
+        else:
             self.faults.append(f"{record.name} of {record.kind.type} has become the tasks {record.task} and {task}")
 
     async def submit(self, kind: Kind) -> None:
@@ -269,6 +272,7 @@ class Tenant:
             if record.task_known < backup_started:
                 continue
 
+            record.late_task = record.task
             is_sent_again = record.kind == ROW or not record.confirmed
             if is_sent_again:
                 record.task = 0
