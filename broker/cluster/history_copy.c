@@ -65,7 +65,7 @@ static const struct node_state *last_report_of(const struct node *n, const char 
 	if (strcmp(name, n->self.name) == 0)
 		return &n->state;
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
-		if (strcmp(p->address.name, name) == 0 && p->last.store == n->state.store && p->last.flags & NODE_SERVES_HISTORY)
+		if (strcmp(p->address.name, name) == 0 && !peer_is_foreign(n, p) && p->last.flags & NODE_SERVES_HISTORY)
 			return &p->last;
 	return NULL;
 }

@@ -31,8 +31,9 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 	bool earlier = incarnation_follows(own->incarnation, n->standing.term, other->incarnation, other->term);
 	bool later = incarnation_follows(other->incarnation, other->term, own->incarnation, n->standing.term);
 
-	/* The other side has removed this node, or never had it. It may have gone on, so it must not be called stale. */
-	if (earlier && other->flags & NODE_HAS_LOG && !(other->flags & NODE_NAMES_YOU))
+	/* If this node is no voter of the other side, that side goes on serving, so it must not be called stale. */
+	const bool votes_there = (other->flags & (NODE_NAMES_YOU | NODE_DENIES_YOUR_VOTE)) == NODE_NAMES_YOU;
+	if (earlier && other->flags & NODE_HAS_LOG && !votes_there)
 		return LINEAGE_UNKNOWN;
 	return earlier == later ? LINEAGE_UNKNOWN : earlier ? LINEAGE_EARLIER : LINEAGE_LATER;
 }

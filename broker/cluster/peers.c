@@ -131,6 +131,8 @@ static void send_state(struct node_link *l)
 	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY | (n->config.redirects ? 0 : NODE_RELAYS);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
+	if (m.state.flags & NODE_NAMES_YOU && !roster_may_vote(n, l->peer.name))
+		m.state.flags |= NODE_DENIES_YOUR_VOTE;
 	link_say(l, &m);
 }
 

@@ -199,7 +199,7 @@ static void lose_what_may_be_missing(struct history *h)
 
 	if (h->exists || kept > 0)
 		history_lost_all(h);
-	else if (!h->config.is_alone)
+	else if (!h->config.is_alone && stats.done_total > 0)
 		history_lose(h, STREAM_LASTING, dates_shown(h->config.dates, log_time_ms(h->log)), tasks_newest(h->config.tasks));
 }
 

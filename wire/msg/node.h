@@ -41,6 +41,7 @@ enum node_flag {
 	NODE_KNOWS_COPY = 1 << 20,     /* it has opened its store, and sends `copy` */
 	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
 	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
+	NODE_DENIES_YOUR_VOTE = 1 << 23, /* with NODE_NAMES_YOU: that member does not vote */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */

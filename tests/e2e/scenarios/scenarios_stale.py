@@ -120,6 +120,7 @@ def a_removed_node_that_is_recovered_stops_nobody(scratch: pathlib.Path) -> None
         wait_until(lambda: seen(cluster, name)[3:] not in ([], ["down"]), f"{name} sees d")
         equal(seen(cluster, name)[:3], ["up", "up", "up"], f"the view of {name}")
         assert "this node is stale" not in cluster.said(name), cluster.said(name)
+    wait_until(lambda: seen(cluster, "d")[:3] == ["diverged"] * 3, "the view of d")
     equal(cluster.ask("queue", "show", "t.Old", at="abc")["ready"], 10, "tasks")
 
 
