@@ -61,7 +61,9 @@ def take_sample(cell: Cell) -> Sample:
     sample = {}
     for name, node in cell.nodes.items():
         process = pathlib.Path(f"/proc/{node.process.pid}")
-        sample[name, "memory KiB"] = int(re.search(r"VmRSS:\s+(\d+) kB", (process / "status").read_text())[1])
+
+        # The pages of the program's files come and go with the machine's page cache.
+        sample[name, "memory KiB"] = int(re.search(r"RssAnon:\s+(\d+) kB", (process / "status").read_text())[1])
         sample[name, "descriptors"] = len(os.listdir(process / "fd"))
         sample[name, "disk KiB"] = disk_use(cell.scratch / name)
     return sample
