@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import http.client
 import json
+import select
 import socket
 import time
 from functools import cached_property
@@ -46,6 +47,10 @@ class Actor:
         if isinstance(body, dict):
             body, head = json.dumps(body).encode(), head | {"Content-Type": "application/json"}
         self.tape.sent += path.encode() + b" " + (body or b"")
+
+        # An actor can rest for so long that the gateway closes its idle connection.
+        if self.web.sock and select.select([self.web.sock], [], [], 0)[0]:
+            self.web.close()
         self.web.request(method, self.target(path), body, head)
         if meanwhile:
             meanwhile()
