@@ -257,6 +257,7 @@ struct session {
 	bool resumes : 1;  /* its client asked to resume a session when this one began */
 	bool visitor : 1;  /* its namespace is not served here, so it may only administer the broker as a whole */
 	bool evicted : 1;  /* it has been disconnected for that reason, and cannot resume until the namespace is served */
+	bool repeats : 1;  /* it has reconnected, and may repeat reports whose records are not applied yet */
 	bool goodbye : 1;  /* it ends because its client said so */
 };
 

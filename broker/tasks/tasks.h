@@ -302,6 +302,7 @@ struct holder *tasks_holder_new(struct tasks *t, void *ctx);
 void *tasks_holder_ctx(const struct holder *holder);
 uint32_t tasks_holder_leases(const struct holder *holder);
 bool tasks_holder_through(const struct holder *holder); /* it has reported the end of the last task that it got */
+bool tasks_holder_settles(const struct holder *holder); /* an outcome of one of its tasks is on its way to the log */
 /* The tasks it holds, the oldest lease first; returns how many, at most `max`. */
 uint32_t tasks_holder_list(const struct holder *holder, uint64_t *tasks, uint32_t max);
 /* Who it is: a number that only the same session of the same principal has, also after a restart; the one that version 0.1.0 gave it; and a

@@ -57,6 +57,14 @@ bool tasks_holder_through(const struct holder *holder)
 	return !holder->held.last || holder->held.last->settling;
 }
 
+bool tasks_holder_settles(const struct holder *holder)
+{
+	for (const struct hot *h = holder->held.first; h; h = h->next)
+		if (h->settling)
+			return true;
+	return false;
+}
+
 static uint64_t random_next(struct tasks *t)
 {
 	uint64_t x = t->random += 0x9e3779b97f4a7c15u;

@@ -156,6 +156,14 @@ static const struct report_item *drop_denied_pauses(const struct session *sessio
 	return copy->len > 0 ? (const void *)copy->data : m->items;
 }
 
+/* The answer to a report is lost with its connection. The worker repeats the report, and must then be told the outcome of the first one,
+ * not that the task has another result. So the repetition waits until that outcome is known. */
+static bool awaits_earlier_reports(struct session *session)
+{
+	session->repeats = tasks_holder_settles(session->holder);
+	return session->repeats;
+}
+
 enum err on_report(const struct request *r)
 {
 	struct conn *c = r->c;
@@ -164,6 +172,8 @@ enum err on_report(const struct request *r)
 	for (uint32_t i = 0; i < m->count; i++)
 		if (m->items[i].verb == REPORT_COMPLETE && m->items[i].size > s->config.payload_max)
 			return request_refuse(r, ERR_TOO_BIG, "the result is larger than the broker's payload_max");
+	if (c->session->repeats && awaits_earlier_reports(c->session))
+		return ERR_AGAIN;
 	if (history_is_behind(s->history) ||
 	    !log_has_room(s, 4096 + 64 * (size_t)m->count + r->frame->payload.len + flow_prepare_report(s->tasks, s->log, m)))
 		return ERR_AGAIN;

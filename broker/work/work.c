@@ -195,6 +195,7 @@ static bool work_judged(struct session *session)
 static void work_attached(struct session *session)
 {
 	struct shard *s = session->shard;
+	session->repeats = session->holder != NULL;
 	if (session->holder)
 		tasks_holder_remind(s->tasks, session->holder, s->clock.wall_ms);
 	if (session->draining && (session->features & (FEATURE_MOVES | FEATURE_DRAINED)) == FEATURE_MOVES) /* it has missed the signal */

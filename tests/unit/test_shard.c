@@ -404,6 +404,32 @@ static void a_session_resumes_its_leases_on_a_new_connection(void **state)
 	client_free(&again);
 }
 
+static void a_report_that_is_repeated_before_it_is_durable_gets_the_answer_of_the_first(void **state)
+{
+	struct client producer, worker, again;
+	struct world *w = *state;
+	const struct sim_latency slow = { 200 * SIM_MS, 200 * SIM_MS };
+	client_open(&producer, w, 1);
+	client_open(&worker, w, 2);
+	client_serve(&worker, "t", 1);
+	client_submit(&producer, (struct submit_args){ .type = "t", .producer = 9, .first_seq = 1, .count = 1 });
+	struct task_ref ref = expect_one(&worker);
+
+	sim_disk_speed(w->sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	client_report(&worker, ref, REPORT_COMPLETE, "once");
+	world_run(w, 10 * SIM_MS);
+	sim_peer_cut(worker.peer);
+
+	client_dial(&again, w);
+	client_hello(&again, 2);
+	client_report(&again, ref, REPORT_COMPLETE, "once"); /* waiting for the WELCOME would let the disk finish */
+	(void)client_expect(&again, FRAME_WELCOME);
+	assert_int_equal(client_expect(&again, FRAME_REPORTED)->reported.items[0].code, ERR_OK);
+	client_free(&producer);
+	client_free(&worker);
+	client_free(&again);
+}
+
 static void after_the_grace_another_worker_gets_the_task(void **state)
 {
 	struct client producer, worker, other;
@@ -589,6 +615,7 @@ int main(void)
 		TEST(accepted_is_said_before_the_sync_and_honestly),
 		TEST(the_same_sequence_twice_is_one_task),
 		TEST(a_session_resumes_its_leases_on_a_new_connection),
+		TEST(a_report_that_is_repeated_before_it_is_durable_gets_the_answer_of_the_first),
 		TEST(after_the_grace_another_worker_gets_the_task),
 		TEST(a_second_live_connection_of_a_session_is_refused),
 		TEST(a_silent_connection_gives_way_to_a_new_one),
