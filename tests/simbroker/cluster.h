@@ -52,6 +52,7 @@ struct cluster {
 	uint32_t harms;         /* bits: which are in play */
 	uint32_t harm_every_ms;
 	struct link operator;
+	uint64_t failing_reads[3]; /* the numbers of the reads that were last chosen to fail */
 
 	/* cluster_check.c */
 	struct map64 hashes, states, leaders, synced;

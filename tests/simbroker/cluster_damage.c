@@ -83,10 +83,28 @@ void damage_rot(struct cluster *x)
 		damage_scrub_now(x);
 }
 
+/* The broker tries a read four times. Four failures in a row are an error that does not pass, and it may stop for that. */
+static bool completes_four_in_a_row(const struct cluster *x, uint64_t read)
+{
+	uint64_t first = read, last = read;
+	for (size_t i = 0; i < COUNT_OF(x->failing_reads); i++) {
+		first = MIN_OF(first, x->failing_reads[i]);
+		last = MAX_OF(last, x->failing_reads[i]);
+	}
+	return last - first == COUNT_OF(x->failing_reads);
+}
+
 void damage_fail_reads(struct cluster *x)
 {
-	for (uint64_t i = below(x, 2); i < 2; i++)
-		sim_fail_more(x->scene->world, SIM_READ, below(x, 12), EIO, false);
+	for (uint64_t i = below(x, 2); i < 2; i++) {
+		const uint64_t nth = below(x, 12), read = sim_calls_of(x->scene->world, SIM_READ) + nth;
+		if (completes_four_in_a_row(x, read))
+			continue;
+
+		memmove(x->failing_reads, x->failing_reads + 1, sizeof x->failing_reads - sizeof read);
+		x->failing_reads[COUNT_OF(x->failing_reads) - 1] = read;
+		sim_fail_more(x->scene->world, SIM_READ, nth, EIO, false);
+	}
 }
 
 void damage_scrub_now(struct cluster *x)
