@@ -11,7 +11,7 @@
 #include "wire/base/backoff.h"
 
 enum { COLLECTS_PER_TURN = 64, REMOVAL_RETRY_MS = 30000, SWEEP_RETRY_MS = 30000, MISSING_PER_TURN = 1024,
-       SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000, SHORT_GRACE_MS = 5000, SHORTAGE_MS = 60000 };
+       SWEEP_ROUNDS = 16, LOCATION_RETRY_MS = 5000, SHORT_GRACE_MS = 5000, SHORTAGE_MS = 60000, SHORTAGE_LOOKS = 4096 };
 
 /* ---- removals ---- */
 
@@ -169,37 +169,31 @@ static bool is_wanted(const struct blob_desk *d, const struct blob *b, uint64_t 
 	return b->users > 0 || touched + grace_ms > d->s->clock.wall_ms;
 }
 
-/* A blob that has never had a reference, or was uploaded again, may be waiting for its task. `principal` is the blob's, or "" for any. */
-static bool is_released(const struct shard *s, const struct blob *b, const char *principal)
+static bool propose_collect(struct shard *s, struct blob *b)
 {
-	const bool may_be_awaited = b->unreferenced_ms <= b->created_ms || b->promised_ms + s->config.blob_grace_ms > s->clock.wall_ms;
-	return !may_be_awaited && (!principal[0] || span_eq(blob_principal(b), span_str(principal)));
+	if (log_append_room(s->log) < 4096 || !blobs_propose_collect(s->log, b))
+		return false;
+	hold_urgent(s);
+	return true;
 }
 
-/* With `released_by` not NULL, it takes only the blobs that is_released names. */
-static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_ms, const char *released_by, uint32_t max, bool *more)
+static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_ms, uint32_t max, bool *more)
 {
-	struct shard *s = d->s;
-	const struct blobs *x = tasks_blobs(s->tasks);
+	const struct blobs *x = tasks_blobs(d->s->tasks);
 	uint32_t count = 0, looks = 0;
 	*more = false;
 	for (struct blob *b = blobs_idle(x, NULL, before_ms), *next; b; b = next) {
 		next = blobs_idle(x, b, before_ms);
 		if (b->spared > 0)
 			continue;
-
-		const bool is_selected = !released_by || is_released(s, b, released_by);
-		if (!is_selected || b->ending || b->users > 0 || (grace_ms > 0 && is_wanted(d, b, grace_ms))) {
+		if (b->ending || b->users > 0 || (grace_ms > 0 && is_wanted(d, b, grace_ms))) {
 			if (++looks > 16 * max)
 				return count;
 			continue;
 		}
-		*more = count == max;
-		if (*more || log_append_room(s->log) < 4096 || !blobs_propose_collect(s->log, b)) {
-			*more = true;
+		*more = count == max || !propose_collect(d->s, b);
+		if (*more)
 			return count;
-		}
-		hold_urgent(s);
 		count++;
 	}
 	return count;
@@ -207,8 +201,10 @@ static uint32_t collect(struct blob_desk *d, uint64_t before_ms, uint64_t grace_
 
 uint32_t collect_now(struct blob_desk *d, uint32_t max, bool *more)
 {
-	return collect(d, UINT64_MAX, 0, NULL, max, more);
+	return collect(d, UINT64_MAX, 0, max, more);
 }
+
+/* ---- while the store is full ---- */
 
 void collect_sooner(struct blob_desk *d, const char *principal, uint64_t size)
 {
@@ -222,15 +218,42 @@ void collect_sooner(struct blob_desk *d, const char *principal, uint64_t size)
 	(void)snprintf(d->shortage.principal, sizeof d->shortage.principal, "%s", principal);
 }
 
+/* Only a purge gives up the grace period. After any other end, a client may still want to read the blob or to use it for another task. */
+static bool is_discarded(const struct blob_desk *d, const struct blob *b)
+{
+	const bool was_purged = b->purged_ms == b->unreferenced_ms;
+	const bool was_uploaded_again = b->promised_ms + d->s->config.blob_grace_ms > d->s->clock.wall_ms;
+	const bool is_in_use = b->spared > 0 || is_wanted(d, b, SHORT_GRACE_MS);
+	return was_purged && !was_uploaded_again && !is_in_use && !b->ending;
+}
+
 static void collect_in_shortage(struct blob_desk *d)
 {
-	const struct shard *s = d->s;
+	struct shard *s = d->s;
 	const bool fills_disk = log_room(s->log) != LOG_ROOM_OK && strcmp(d->backend->v->name, "local") == 0;
 	const bool has_refused = s->clock.now_ms < d->shortage.until_ms;
-	bool more;
+	if (!(fills_disk || has_refused) || s->config.blob_grace_ms <= SHORT_GRACE_MS)
+		return;
 
-	if ((fills_disk || has_refused) && s->config.blob_grace_ms > SHORT_GRACE_MS)
-		(void)collect(d, s->clock.wall_ms - SHORT_GRACE_MS, SHORT_GRACE_MS, fills_disk ? "" : d->shortage.principal, COLLECTS_PER_TURN, &more);
+	const struct blobs *x = tasks_blobs(s->tasks);
+	const uint64_t before_ms = s->clock.wall_ms - SHORT_GRACE_MS;
+	const struct span principal = span_str(fills_disk ? "" : d->shortage.principal);
+
+	/* Any number of blobs that must stay can come first, so each call goes on where the last one has stopped. */
+	struct blob *b = d->shortage.next ? blobs_by_number(x, d->shortage.next) : NULL;
+	if (!b || b->unreferenced_ms == 0 || b->unreferenced_ms > before_ms)
+		b = blobs_idle(x, NULL, before_ms);
+
+	for (uint32_t looks = 0, count = 0; b && looks < SHORTAGE_LOOKS && count < COLLECTS_PER_TURN; looks++) {
+		const bool makes_room = principal.len == 0 || span_eq(blob_principal(b), principal);
+		if (makes_room && is_discarded(d, b)) {
+			if (!propose_collect(s, b))
+				break;
+			count++;
+		}
+		b = blobs_idle(x, b, before_ms);
+	}
+	d->shortage.next = b ? b->number : 0;
 }
 
 void collect_run(struct blob_desk *d)
@@ -238,7 +261,7 @@ void collect_run(struct blob_desk *d)
 	uint64_t grace = d->s->config.blob_grace_ms;
 	bool more;
 	if (d->s->clock.wall_ms > grace && d->s->stop.stage == STOP_NOT) {
-		(void)collect(d, d->s->clock.wall_ms - grace, grace, NULL, COLLECTS_PER_TURN, &more);
+		(void)collect(d, d->s->clock.wall_ms - grace, grace, COLLECTS_PER_TURN, &more);
 		collect_in_shortage(d);
 	}
 	sweep_run(d);

@@ -77,7 +77,7 @@ struct blob_desk {
 	uint64_t missing_from;        /* blobs from this number on are still to be compared with the listing; 0 = none */
 	enum blob_location location;
 	bool location_read, location_seen; /* its file was read; the backend has shown a blob of an earlier start */
-	struct { uint64_t until_ms; char principal[LIMIT_NAME_BYTES + 1]; } shortage; /* see collect_sooner */
+	struct { uint64_t until_ms, next; char principal[LIMIT_NAME_BYTES + 1]; } shortage; /* see collect_sooner; next: a blob's number */
 	struct blob_outage outage;
 	struct blob_health health;
 	struct scrub scrub;
@@ -125,8 +125,8 @@ void reads_forget(struct blob_desk *d);
 void blob_reads_end(struct session *session);
 void blob_reads_authorize(struct session *session); /* the rules have changed: ends the reads that they no longer allow */
 void collect_run(struct blob_desk *d);
-/* An upload of `size` bytes was refused for lack of room: that of this principal, or with "" that of the store. For a while, blobs that
- * have lost their last reference go after seconds instead of blob_grace. */
+/* An upload of `size` bytes was refused for lack of room: that of this principal, or with "" that of the store. For a while, the blobs of
+ * purged tasks go after seconds instead of blob_grace. */
 void collect_sooner(struct blob_desk *d, const char *principal, uint64_t size);
 /* What nothing refers to, whatever its grace. Returns how many; *more: there are others. */
 uint32_t collect_now(struct blob_desk *d, uint32_t max, bool *more);

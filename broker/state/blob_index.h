@@ -40,6 +40,7 @@ struct blob {
 	uint32_t spared;              /* (v) results that name it without a reference; it is not collected meanwhile */
 	uint64_t touched_ms;          /* (v) when it was last relied on without a reference */
 	uint64_t promised_ms;         /* (v) the last of those that was no read: an upload that found it there, an event or a call */
+	uint64_t purged_ms;           /* (v) when a task that referred to it was last purged */
 	char text[];                  /* vnet, media type, principal */
 };
 

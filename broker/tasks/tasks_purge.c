@@ -8,6 +8,7 @@
  *  2. A purge takes what was there when it began, and names the tasks that were leased when the piece was proposed: those stay. Leases
  *     are volatile, so apply cannot ask.
  *  3. Each piece is durable by itself. Over a restart what is left stays, and nobody was told that it was gone. */
+#include "broker/state/blob_index.h"
 #include "edit/edit_apply.h"
 #include "life.h"
 
@@ -179,6 +180,20 @@ struct purge {
 	uint64_t affected;
 };
 
+static void mark_blob(void *tasks, struct blob *b)
+{
+	b->purged_ms = ((const struct tasks *)tasks)->time_ms;
+}
+
+/* On a full store, the blobs of a purged task go before their grace period ends. A task that another one replaces is not purged in
+ * that sense. */
+static void mark_blobs(struct tasks *t, const struct purge *p, uint64_t task)
+{
+	const bool is_replaced = p->rec.count > 0 && p->named[0] == NAMES_NO_TASK;
+	if (!is_replaced)
+		blobs_each_of_task(t->blobs, task, mark_blob, t);
+}
+
 static void purge_task(struct tasks *t, struct purge *p, uint64_t task, uint32_t class)
 {
 	while (p->next_named < p->rec.count && p->named[p->next_named] < task)
@@ -192,6 +207,7 @@ static void purge_task(struct tasks *t, struct purge *p, uint64_t task, uint32_t
 		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_CANCELLED);
 	p->settlement.item = (struct rec_settle_item){ .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED };
 	p->settlement.purged = true;
+	mark_blobs(t, p, task);
 	task_finish(t, task, h, class, &p->settlement);
 	p->affected++;
 }
@@ -236,6 +252,7 @@ static void purge_letters(struct tasks *t, struct purge *p)
 		struct hot *h = hot_find(t, p->named[i]);
 		if (!h || h->final != TASK_DEAD || class_queue(h->class) != p->rec.queue)
 			continue;
+		mark_blobs(t, p, h->task);
 		task_forget(t, h);
 		p->affected++;
 	}

@@ -182,7 +182,7 @@ def only_groups_without_a_task_left_are_forgotten(scratch):
 
 # ---- blobs ----
 
-def blobs_of_purged_tasks_make_room_but_a_fresh_upload_stays(scratch):
+def blobs_of_purged_tasks_make_room_but_all_others_keep_their_grace(scratch):
     broker = Broker(scratch / "data", **SETTINGS, blob_store_max="4MiB")
 
     def new_file():
@@ -193,13 +193,16 @@ def blobs_of_purged_tasks_make_room_but_a_fresh_upload_stays(scratch):
         done = broker.run("submit", "runaway", "--file", new_file(), status=None)
         return {"code": CODES["RESOURCE_EXHAUSTED" if done.returncode else "OK"], "text": done.stderr}
 
+    broker.run("submit", "finished", "--file", new_file())
+    [finished] = broker.ask("blob", "ls")
+    broker.run("work", "finished", "--count", 1, "--exec", "true")
     fresh = broker.ask("blob", "put", new_file())
     broker.run("submit", "runaway", "--file", new_file())
     again = broker.ask("blob", "put", scratch / "large")
     count = until_refused(submit, "blob_store_max")
     purge(broker)
     accepts_again(submit, 0, count)
-    for blob in (fresh, again):
+    for blob in (finished, fresh, again):
         broker.run("blob", "show", blob["digest"])
 
 
@@ -215,5 +218,5 @@ main([
     limit_recovers("awaited_results", {"watches_max": "32"}, "watches_max", awaited),
     limit_recovers("keys", {"keys_max": "32", "key_window": "3s"}, "keys_max", lambda c, n: c.offer("runaway", key=f"k{n}"), nothing),
     only_groups_without_a_task_left_are_forgotten,
-    blobs_of_purged_tasks_make_room_but_a_fresh_upload_stays,
+    blobs_of_purged_tasks_make_room_but_all_others_keep_their_grace,
 ])
