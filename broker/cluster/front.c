@@ -4,7 +4,7 @@
  * 2. A client is relayed or redirected only to a node that has recently reported that it serves. Until there is one, its HELLO waits.
  * 3. A connection is relayed at most once. */
 #include "broker/session/admission.h"
-#include "full_disk.h"
+#include "node_impl.h"
 
 enum { HELLO_WAITS_MS = 2000, LAG_ENTRIES = 100 /* still ready, under a leader of version 0.2.0, which sends no report */ };
 enum { RETRY_MS = 20, RELAY_SILENT_ELECTIONS = 2 };

@@ -1,5 +1,5 @@
-/* broker/cluster/full_disk.c: see full_disk.h. */
-#include "full_disk.h"
+/* broker/cluster/full_disk.c: a leader whose disk fills up transfers the leadership to a node with more space before it refuses work. */
+#include "node_impl.h"
 
 enum { SEGMENTS_MORE = 4 }; /* If all disks fill up together, a transfer does not help. */
 

@@ -3,7 +3,7 @@
  * 1. A node that hears a node recovered from its own history is stale: it serves no client and takes no Raft message. Its files stay.
  * 2. That state is not durable. It ends when the recovered node is emptied or has gone, because the recovery may have been a mistake.
  * 3. If neither side is known to come from the other, both keep serving, and both log it.
- * 4. A cell is made by a recovery, but does not replace its source. Nor does a node that is no voter, or has no data. */
+ * 4. A cell is made by a recovery, but does not replace its source. Nor does a removed node, or one that has no data. */
 #include "broker/ownership/cells.h"
 #include "node_impl.h"
 #include "storage/log/incarnation.h"
@@ -31,23 +31,29 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 	bool earlier = incarnation_follows(own->incarnation, n->standing.term, other->incarnation, other->term);
 	bool later = incarnation_follows(other->incarnation, other->term, own->incarnation, n->standing.term);
 
-	/* If this node is no voter of the other side, that side goes on serving, so it must not be called stale. */
-	const bool votes_there = (other->flags & (NODE_NAMES_YOU | NODE_DENIES_YOUR_VOTE)) == NODE_NAMES_YOU;
-	if (earlier && other->flags & NODE_HAS_LOG && !votes_there)
+	/* That side goes on serving, so it must not be called stale. */
+	if (earlier && other->flags & NODE_DISOWNS_YOU)
 		return LINEAGE_UNKNOWN;
 	return earlier == later ? LINEAGE_UNKNOWN : earlier ? LINEAGE_EARLIER : LINEAGE_LATER;
 }
 
 /* A name that was only added has never had this cluster's data, whatever the machine with that name has. */
-static bool is_voter(const struct node *n, const char *name)
+bool lineage_disowns(const struct node *n, const char *name)
 {
-	return n->log && roster_may_vote(n, name);
+	return !roster_may_vote(n, name) && (roster_named(n, name) || names_include(n, name));
+}
+
+/* A store can be recovered under a new name. That node shows by its list of members that it means to replace this cluster. */
+static bool has_say(const struct node *n, const char *name, const struct node_state *other)
+{
+	const bool claims_this_node = other->flags & NODE_NAMES_YOU && !lineage_disowns(n, name);
+	return n->log && (roster_may_vote(n, name) || claims_this_node);
 }
 
 static bool replaces_this_cluster(const struct node *n, const struct node_link *l)
 {
 	const bool has_data = l->state.flags & NODE_HAS_LOG;
-	return has_data && is_voter(n, l->peer.name) && lineage_of(n, &l->state) == LINEAGE_LATER;
+	return has_data && lineage_of(n, &l->state) == LINEAGE_LATER && has_say(n, l->peer.name, &l->state);
 }
 
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other)
@@ -56,7 +62,7 @@ const char *lineage_advice(const struct node *n, const char *name, const struct 
 		return "it belongs to another cell, and both cells need their data. Remove it from this cluster and from the setting \"cluster\"";
 
 	const enum lineage_relation relation = lineage_of(n, other);
-	if (relation == LINEAGE_LATER && n->log && !is_voter(n, name))
+	if (relation == LINEAGE_LATER && n->log && !has_say(n, name, other))
 		return "it is not a member that votes, and has a recovered copy of this store. Both sides may confirm tasks. If it was removed, "
 		       "stop it and move its data directory aside. If it replaces this cluster, stop this node and keep its data directory";
 

@@ -1,5 +1,5 @@
-/* broker/cluster/members.h: the state and functions of founding.c, lineage.c, health.c, announce.c and of a planned change of voters
- * (spread.c). Included by node_impl.h. docs/adr/0029 has the reasons. */
+/* broker/cluster/members.h: the state and functions of founding.c, lineage.c, names.c, health.c, announce.c and of a planned change of
+ * voters (spread.c). Included by node_impl.h. docs/adr/0029 has the reasons. */
 #pragma once
 
 #include "broker/links/link.h"
@@ -39,11 +39,25 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 /* Returns the advice to log about a node with another store or incarnation. */
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other);
 uint32_t lineage_fill_state(struct node *n); /* sets `copy`, and returns the flag for it */
+/* True for the name of a removed member, or of one that has no vote yet. A recovered node with that name makes nobody stale. */
+bool lineage_disowns(const struct node *n, const char *name);
 void lineage_hear(struct node *n, const struct node_link *l);
 void lineage_tick(struct node *n);
 bool lineage_is_stale(const struct node *n);
 /* Corrects the role and state in the row of `node`, which may be this node. */
 void lineage_mark_row(const struct node *n, const struct node_state *node, struct node_row *row);
+
+/* ---- names.c ---- */
+
+struct known_names {
+	bool unsaved;      /* the file lacks some of node.state.names */
+	uint64_t retry_ms; /* after a failed write */
+};
+
+void names_load(struct node *n);
+void names_hear(struct node *n, const struct node_state *member);
+void names_tick(struct node *n);
+bool names_include(const struct node *n, const char *name);
 
 /* ---- health.c ---- */
 

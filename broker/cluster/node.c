@@ -211,6 +211,7 @@ static void tick(struct node *n)
 	if (n->shard)
 		probe_tick(&n->probe, &n->links, n->now_ms);
 	founding_tick(n);
+	names_tick(n);
 	lineage_tick(n);
 	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
@@ -344,8 +345,10 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	read_nodes(n);
 	pulls_open(n);
 	e = open_store(n, false, text);
-	if (e == ERR_OK)
+	if (e == ERR_OK) {
+		names_load(n);
 		e = listen_all(n, text);
+	}
 	if (e == ERR_OK)
 		*out = n;
 	else

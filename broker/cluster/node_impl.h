@@ -205,6 +205,7 @@ struct node {
 	struct vote_plan plan;
 	struct founding founding;
 	struct lineage lineage;
+	struct known_names names;
 	struct health health;
 	struct upkeep upkeep;
 	struct announced announced;
@@ -241,6 +242,11 @@ enum err roster_begin_transfer(struct node *n, const char *name);  /* Starts a l
 uint64_t roster_transfer_target(const struct node *n, const char *name); /* Its id, or 0 if it cannot lead now. "": any voter. */
 void roster_tick(struct node *n);
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation);
+
+/* full_disk.c. On the leader: starts a leadership transfer if its disk is filling up and a majority of the voters have clearly more space.
+ * Returns true while that holds, and the caller then makes new work wait. `sample_now` asks the file system instead of using the log's
+ * sample, which can be a second old. */
+bool full_disk_transfers(struct node *n, bool sample_now);
 
 /* front.c */
 enum err front_admit(const struct request *r);

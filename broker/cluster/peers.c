@@ -131,8 +131,8 @@ static void send_state(struct node_link *l)
 	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY | (n->config.redirects ? 0 : NODE_RELAYS);
 	if (roster_named(n, l->peer.name))
 		m.state.flags |= NODE_NAMES_YOU | (members_find(log_members(n->log), l->state.id) >= 0 ? NODE_COUNTS_YOU : 0);
-	if (m.state.flags & NODE_NAMES_YOU && !roster_may_vote(n, l->peer.name))
-		m.state.flags |= NODE_DENIES_YOUR_VOTE;
+	if (lineage_disowns(n, l->peer.name))
+		m.state.flags |= NODE_DISOWNS_YOU;
 	link_say(l, &m);
 }
 
@@ -182,6 +182,7 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 		trouble(n, p, SHARD_ERROR, lineage_advice(n, l->peer.name, state));
 		return;
 	}
+	names_hear(n, state);
 	if (l->conflicts) {
 		char text[CONFLICT_TEXT + 80];
 		(void)snprintf(text, sizeof text, "incompatible settings: %s; make them equal and restart that node", conflict);

@@ -6,7 +6,7 @@
  * 2. This file keeps no durable state. Each step follows from the configuration and the connected nodes, so any leader can continue. */
 #include <strings.h>
 
-#include "full_disk.h"
+#include "node_impl.h"
 
 enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256, REFUSAL_BYTES = 384 };
 

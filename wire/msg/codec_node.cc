@@ -62,6 +62,8 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->history_gap_ms = m->history_gap_ms();
 	out->purged_below = m->purged_below();
 	out->copy = m->copy();
+	struct reader names = { bytes_of(m->names()), false };
+	read_into(&names, out->names, sizeof out->names);
 	out->blobs_decided = m->blobs_decided();
 	out->checkpoint = m->checkpoint();
 	out->sum = m->sum();
@@ -145,11 +147,12 @@ static void write(builder &b, const struct node_state *m)
 					    r->certificate.expired);
 	}
 	auto report = b.CreateVector(rows, m->report.count);
+	auto names = b.CreateVector(m->names, sizeof m->names);
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
 				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term,
 				     m->certificate.expires_ms, m->certificate.expired, m->subscriptions, m->history_gap_ms,
-				     m->purged_below, m->copy));
+				     m->purged_below, m->copy, names));
 }
 
 static void write(builder &b, const struct node_raft *m)

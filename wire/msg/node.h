@@ -6,7 +6,7 @@
 #include "frame.h"
 #include "wire/base/sha256.h"
 
-enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200, NODE_SETTINGS = 512 };
+enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200, NODE_SETTINGS = 512, NODE_NAMES_BYTES = 128 };
 enum node_frame {
 	NODE_HELLO = 160, NODE_PROOF, NODE_REFUSAL, NODE_STATE, NODE_RAFT, NODE_GET, NODE_DATA, NODE_TAKE, NODE_TAKEN, NODE_PIECE, NODE_ACK,
 	NODE_RELAY, NODE_ACTIVITY,
@@ -41,7 +41,7 @@ enum node_flag {
 	NODE_KNOWS_COPY = 1 << 20,     /* it has opened its store, and sends `copy` */
 	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
 	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
-	NODE_DENIES_YOUR_VOTE = 1 << 23, /* with NODE_NAMES_YOU: that member does not vote */
+	NODE_DISOWNS_YOU = 1 << 23,      /* it has had a member with the receiver's name, and no voter has that name now */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -70,6 +70,7 @@ struct node_state {
 	uint32_t flags, format, sum, subscriptions, purged_below;
 	char release[NODE_RELEASE], urls[NODE_URLS], settings[NODE_SETTINGS];
 	uint64_t blobs_index, copy;
+	uint8_t names[NODE_NAMES_BYTES];
 	struct node_certificate certificate;
 	struct node_report report;
 };

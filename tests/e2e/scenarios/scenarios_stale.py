@@ -143,6 +143,44 @@ def a_cell_on_the_machine_of_a_member_does_not_stop_its_source(scratch: pathlib.
     equal(cluster.ask("queue", "show", "t.Old", at="ab")["ready"], 10, "tasks")
 
 
+def a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists(scratch: pathlib.Path) -> None:
+    cluster = stopped_cluster(scratch)
+    shutil.move(scratch / "a", scratch / "d")
+    recover(cluster, "d")
+    cluster.start("bc")
+
+    cluster.names = "dbc"
+    cluster.start("d")
+    for name in "bc":
+        cluster.says(name, "this node is stale")
+    wait_until(lambda: seen(cluster, "d") == ["stale", "stale", "up"], "d names the stale nodes")
+
+
+def nodes_that_never_saw_a_removal_learn_of_it(scratch: pathlib.Path) -> None:
+    cluster = Probed(scratch, "abcd", "tcp", **FAST).start()
+    cluster.lead("a")
+    cluster.end("d")
+    cluster.run("cluster", "rm", "d", at="abc")
+    known = (scratch / "a" / "names").read_bytes()
+
+    harms = {"a": lambda: shutil.rmtree(scratch / "a"), "b": lambda: (scratch / "b" / "names").write_bytes(b"\xff" * len(known))}
+    for name, harm in harms.items():
+        cluster.end(name)
+        harm()
+        cluster.start(name)
+        file = scratch / name / "names"
+        wait_until(lambda file=file: file.exists() and file.read_bytes() == known, f"{name} has the names again")
+        wait_until(lambda: seen(cluster, "c") == ["up", "up", "up"], f"{name} is up")
+
+    cluster.end("abc")
+    recover(cluster, "d")
+    cluster.start("abd")
+    for name in "ab":
+        cluster.says(name, "it is not a member")
+        assert "this node is stale" not in cluster.said(name), cluster.said(name)
+
+
 main([the_side_from_before_a_recovery_stops_serving, a_recovery_by_mistake_ends_when_that_node_stops,
       two_recoveries_of_one_cluster_are_not_ranked, a_removed_node_that_is_recovered_stops_nobody,
-      a_cell_on_the_machine_of_a_member_does_not_stop_its_source])
+      a_cell_on_the_machine_of_a_member_does_not_stop_its_source, a_recovery_under_a_new_name_stops_the_old_nodes_that_it_lists,
+      nodes_that_never_saw_a_removal_learn_of_it])
