@@ -8,105 +8,16 @@
 #include "commands.h"
 #include "rights.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <math.h>
 #include <time.h>
 
-#include "cluster.h"
 #include "tools/cmd/backup/moves.h"
-#include "tools/cmd/queue/doctor_queues.h"
+#include "tools/cmd/doctor/nodes.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
 
-enum { FIGURES_MAX = 1024, SKEW_MS = 5000, EXPIRY_DAYS = 14, DAMAGE_DAYS = 30, LAG_ENTRIES = 5000 };
-enum { NODES_MAX = 16, NODE_WAIT_MS = 1500 };
-
-struct figure { char name[64]; double value; };
-struct doctor {
-	struct cli *cli;
-	bool failed;
-	struct figure figures[FIGURES_MAX];
-	uint32_t figure_count;
-	int stats_code;
-	char stats_reason[256];
-	bool no_admin;
-	uint64_t broker_ms; /* its wall clock; 0 = not known */
-	struct queue_findings queues;
-	uint32_t near;
-	char near_name[256], missed_name[256];
-	uint32_t schedules, missed, suspended, unfinished_moves;
-	char principal[128];
-};
-
-/* Takes `findings`, which may be NULL. */
-static void put_row(struct doctor *d, const char *check, const char *state, const char *text, json_t *findings, uint64_t count)
-{
-	json_t *object = json_object();
-	cli_set(object, "check", json_string(check));
-	cli_set(object, "state", json_string(state));
-	output_set_bytes(object, "detail", text, strlen(text));
-	if (findings) {
-		cli_set(object, "findings", findings);
-		cli_set(object, "count", cli_integer(count));
-	}
-	d->failed = d->failed || strcmp(state, "fail") == 0;
-	output_row(&d->cli->out, object);
-}
-
-PRINTF_LIKE(4, 5) static void row(struct doctor *d, const char *check, const char *state, const char *format, ...)
-{
-	char text[1280];
-	va_list list;
-	va_start(list, format);
-	(void)vsnprintf(text, sizeof text, format, list);
-	va_end(list);
-	put_row(d, check, state, text, NULL, 0);
-}
-
-/* `code` and `reason`: those of the request which the check needs. HLK_OK: the answer lacks a figure. */
-static void not_checked_because(struct doctor *d, const char *check, int code, const char *reason)
-{
-	const bool needs_other_namespace = code == HLK_UNAVAILABLE && strstr(reason, "name a namespace that this cell serves");
-
-	if (code == HLK_PERMISSION)
-		row(d, check, "skip", "not checked: you lack the permission; run doctor as an administrator");
-	else if (code == HLK_OK || code == HLK_UNSUPPORTED)
-		row(d, check, "skip", "not checked: this broker does not report it");
-	else if (code == HLK_UNAVAILABLE && reason[0])
-		row(d, check, needs_other_namespace ? "skip" : "fail", "not checked: %s", reason);
-	else
-		row(d, check, "fail", "not checked: the request failed: %s", hlk_error_text(code));
-}
-
-/* After a request that has just failed. */
-static void not_checked(struct doctor *d, const char *check, int code)
-{
-	not_checked_because(d, check, code, hlk_last_error(d->cli->client)->text);
-}
-
-static void lacks_figures(struct doctor *d, const char *check)
-{
-	not_checked_because(d, check, d->stats_code, d->stats_reason);
-}
-
-static const double *figure(const struct doctor *d, const char *name)
-{
-	for (uint32_t i = 0; i < d->figure_count; i++)
-		if (strcmp(d->figures[i].name, name) == 0)
-			return &d->figures[i].value;
-	return NULL;
-}
-
-static void take_figure(const char *name, double value, void *ctx)
-{
-	struct doctor *d = ctx;
-	if (d->figure_count == FIGURES_MAX)
-		return;
-	struct figure *f = &d->figures[d->figure_count++];
-	(void)snprintf(f->name, sizeof f->name, "%s", name);
-	f->value = value;
-}
+enum { DAMAGE_DAYS = 30 };
 
 static void take_principal(const struct hlk_access_row *p, void *ctx)
 {
@@ -138,94 +49,7 @@ static void take_schedule(const struct hlk_schedule_row *s, void *ctx)
 	}
 }
 
-static const char *about(double seconds, char out[32])
-{
-	const double unit = seconds >= 86400 ? 86400 : seconds >= 3600 ? 3600 : seconds >= 60 ? 60 : 1;
-	(void)snprintf(out, 32, "%.3g%s", seconds / unit, unit == 86400 ? "d" : unit == 3600 ? "h" : unit == 60 ? "m" : "s");
-	return out;
-}
-
-/* ---- what is wrong with a node, by its figures ---- */
-
-static const char *remedy_of(const char *cause)
-{
-	static const struct { const char *prefix, *remedy; } remedies[] = {
-		{ "disk", "free disk space, or finish or purge tasks" },
-		{ "open_files", "raise the broker's ulimit -Hn" },
-		{ "cell_owners", "point the clients at the cell that owns their namespace" },
-		{ "memory_cap", "finish or purge tasks, or add memory" },
-		{ "queue_length_max", "add workers, or raise the queue's length_max" },
-		{ "principal_", "raise the principal's limit with hillock principal set" },
-		{ "login_failures_max", "find the client with the wrong credentials" },
-		{ "conn_out_max", "find the client that does not read" },
-	};
-	for (size_t i = 0; i < COUNT_OF(remedies); i++)
-		if (strncmp(cause, remedies[i].prefix, strlen(remedies[i].prefix)) == 0)
-			return remedies[i].remedy;
-	return "raise that setting, or lower the load";
-}
-
-/* The broker reports refusing_NAME for each cause. Returns false if no client was refused lately. */
-static bool describe_refusals(const struct doctor *d, char *text, size_t size)
-{
-	static const char prefix[] = "refusing_";
-	text[0] = '\0';
-	for (const struct figure *f = d->figures; f < d->figures + d->figure_count; f++) {
-		if (f->value <= 0 || strncmp(f->name, prefix, strlen(prefix)) != 0)
-			continue;
-
-		const char *cause = f->name + strlen(prefix);
-		const size_t at = strlen(text);
-		(void)snprintf(text + at, size - at, "%s%s (%s)", at ? ", " : "", cause, remedy_of(cause));
-	}
-	return text[0] != '\0';
-}
-
-/* Returns false if the history has no gap that matters. */
-static bool describe_gap(const struct doctor *d, char *text, size_t size)
-{
-	const double *gap = figure(d, "history_gap_seconds"), *from = figure(d, "history_complete_from_seconds");
-	const double *now = figure(d, "time_seconds");
-	char ago[32];
-	if (!gap || !from || !now || *gap <= 0)
-		return false;
-
-	(void)snprintf(text, size, "tasks that finished more than %s ago may be missing", about(fmax(0, floor(*now - *from)), ago));
-	return true;
-}
-
-/* At these limits the broker cannot send a message. */
-static bool was_closed_at_once(const struct hlk_error *error)
-{
-	return strstr(error->text, "closed by the ") || strstr(error->text, strerror(ECONNRESET)) || strstr(error->text, strerror(EPIPE));
-}
-
-static const char closed_at_once[] =
-	"the connection was closed at once, as a broker does at conns_max, tls_memory_max, address_conns_max, address_rate or its limit on "
-	"open files, or before it has a store. The broker's log has the cause: a limit is in the line \"limit refused\"";
-
-/* A session with whichever node of `url` answers first. It needs no leader. Returns NULL, with *error, if none answers soon. */
-static struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error)
-{
-	struct hlk_options options = cli->connect;
-	struct hlk *client = NULL;
-	options.url = url;
-	options.this_node = true;
-	if (hlk_open(&options, &client, error) != HLK_OK)
-		return NULL;
-
-	hlk_set_timeout(client, NODE_WAIT_MS);
-	if (hlk_ready_wait(client, NODE_WAIT_MS) == HLK_OK)
-		return client;
-
-	*error = *hlk_last_error(client);
-	hlk_close(client, 0);
-	return NULL;
-}
-
 /* ---- the checks ---- */
-
-static void look_without_leader(struct doctor *d);
 
 static bool finds(const struct cli *cli)
 {
@@ -289,10 +113,6 @@ static void look_credentials(struct doctor *d)
 	else
 		row(d, "credentials", "fail", "%s", hlk_error_text(code));
 }
-
-static double days_until(double seconds) { return (seconds - (double)time(NULL)) / 86400; }
-
-static const char *expiry_state(double days) { return days < 1 ? "fail" : days < (double)EXPIRY_DAYS ? "warn" : "ok"; }
 
 static void look_tls(struct doctor *d)
 {
@@ -432,186 +252,6 @@ static void look_io(struct doctor *d)
 		row(d, "io", "ok", "%s%s", *epoll > 0 ? "epoll" : "io_uring", *forced > 0 ? ", set by io_backend" : "");
 }
 
-struct nodes_seen {
-	uint32_t count, certificates, expired;
-	uint64_t expires_ms; /* the earliest, which is that of node `expires_first` */
-	char leader[64], release[64], odd[400], expires_first[64];
-	const char *advice;  /* about the nodes in `split`, which a recovery has separated */
-	char split[256];
-	char absent[400];    /* all nodes that are not up, each after a comma */
-	uint32_t follower_count;
-	struct follower { char name[64], url[256]; } followers[NODES_MAX]; /* that run */
-};
-
-static void take_certificate(struct nodes_seen *seen, const struct hlk_node_row *node)
-{
-	if (node->certificate_expires_ms == 0)
-		return;
-	seen->expired += days_until((double)node->certificate_expires_ms / 1e3) <= 0;
-	if (seen->certificates++ > 0 && node->certificate_expires_ms >= seen->expires_ms)
-		return;
-	seen->expires_ms = node->certificate_expires_ms;
-	(void)snprintf(seen->expires_first, sizeof seen->expires_first, "%s", node->name);
-}
-
-static void look_certificates(struct doctor *d, const struct nodes_seen *seen)
-{
-	const double days = days_until((double)seen->expires_ms / 1e3);
-	char unknown[64] = "";
-	if (seen->certificates < seen->count)
-		(void)snprintf(unknown, sizeof unknown, "; unknown for %u of the nodes", seen->count - seen->certificates);
-	if (seen->expired > 0)
-		row(d, "certificates", "fail", "expired on %u of the nodes, first on %s: renew and reload before you restart a node%s", seen->expired,
-		    seen->expires_first, unknown);
-	else if (seen->certificates > 0)
-		row(d, "certificates", expiry_state(days), "the first to expire is that of node %s, in %.1f days%s", seen->expires_first, days, unknown);
-}
-
-static void take_follower(struct nodes_seen *seen, const struct hlk_node_row *node)
-{
-	const size_t at = strlen(seen->absent);
-	if (strcmp(node->state, "up") != 0)
-		(void)snprintf(seen->absent + at, sizeof seen->absent - at, ", %.63s is %.20s", node->name, node->state);
-
-	if (strcmp(node->role, "leader") == 0 || strcmp(node->state, "down") == 0 || seen->follower_count == NODES_MAX)
-		return;
-	struct follower *f = &seen->followers[seen->follower_count++];
-	(void)snprintf(f->name, sizeof f->name, "%s", node->name);
-	(void)snprintf(f->url, sizeof f->url, "%s", node->url);
-}
-
-static void take_node(const struct hlk_node_row *node, void *ctx)
-{
-	struct nodes_seen *seen = ctx;
-	const char *advice = cluster_split_advice(node);
-	size_t used = strlen(seen->split);
-	if (advice) {
-		seen->advice = advice;
-		(void)snprintf(seen->split + used, sizeof seen->split - used, "%s%.63s is %s", used ? ", " : "", node->name,
-			       strcmp(node->role, "stale") == 0 ? node->role : node->state);
-	}
-	if (seen->count++ == 0)
-		(void)snprintf(seen->release, sizeof seen->release, "%s", node->release);
-	if (strcmp(node->role, "leader") == 0)
-		(void)snprintf(seen->leader, sizeof seen->leader, "%s", node->name);
-	take_certificate(seen, node);
-	take_follower(seen, node);
-	if (strcmp(node->state, "up") != 0) /* it names all nodes that are not up, and the detail of the last */
-		(void)snprintf(seen->odd, sizeof seen->odd, ";%.150s%s%.240s", seen->absent + 1, node->detail[0] ? ": " : "", node->detail);
-	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
-		(void)snprintf(seen->odd, sizeof seen->odd, "; the clock of %.63s is %+.0f s from the leader's", node->name,
-				(double)node->clock_ms / 1e3);
-	else if (!seen->odd[0] && node->lag > LAG_ENTRIES)
-		(void)snprintf(seen->odd, sizeof seen->odd, "; %.63s is %" PRIu64 " entries behind", node->name, node->lag);
-	else if (!seen->odd[0] && strcmp(node->release, seen->release) != 0)
-		(void)snprintf(seen->odd, sizeof seen->odd, "; they run different releases");
-}
-
-/* Fills in the figures of `node`. Returns NULL, or why it could not be asked. */
-static const char *ask_follower(const struct cli *cli, const char *url, struct doctor *node, struct hlk_error *error)
-{
-	if (strncmp(cli->url, "unix://", 7) == 0) /* an attempt elsewhere would count as a failed login */
-		return "the credentials of a unix socket count only on this node";
-	if (!url[0])
-		return "it advertises no address";
-
-	struct hlk *client = connect_to_node(cli, url, error);
-	if (!client)
-		return was_closed_at_once(error) ? closed_at_once : error->text;
-
-	const int code = hlk_stats(client, take_figure, node);
-	hlk_close(client, 0);
-	if (code != HLK_OK)
-		return hlk_error_text(code);
-	return figure(node, "history_gap_seconds") ? NULL : "its version does not report them";
-}
-
-/* Returns true, without a row, if all is well with it. */
-static bool look_follower(struct doctor *d, const struct follower *f)
-{
-	struct doctor *node = calloc(1, sizeof *node);
-	struct hlk_error error = { .code = HLK_OK };
-	char refusals[800], gap[128];
-	ENSURE(node != NULL);
-
-	const char *obstacle = ask_follower(d->cli, f->url, node, &error);
-	const bool refuses = describe_refusals(node, refusals, sizeof refusals), has_gap = describe_gap(node, gap, sizeof gap);
-	free(node);
-
-	if (obstacle == closed_at_once)
-		row(d, "nodes", "warn", "%s: %s", f->name, obstacle);
-	else if (obstacle)
-		row(d, "nodes", "skip", "not checked: the refusals and the history of %s: %s; see its metrics", f->name, obstacle);
-	if (refuses)
-		row(d, "nodes", "warn", "%s has refused clients in the last minute: %s", f->name, refusals);
-	if (has_gap)
-		row(d, "nodes", "warn", "the history of %s has a gap: %s", f->name, gap);
-	return !obstacle && !refuses && !has_gap;
-}
-
-/* All other rows are about the leader, but each node has its own connections and history. */
-static void look_followers(struct doctor *d, const struct nodes_seen *seen)
-{
-	uint32_t well = 0;
-	for (uint32_t i = 0; i < seen->follower_count; i++)
-		well += look_follower(d, &seen->followers[i]);
-
-	if (well > 0 && well == seen->follower_count)
-		row(d, "nodes", "ok", "no running follower refuses clients or has a gap in its history");
-}
-
-static void put_majority(struct doctor *d, const struct nodes_seen *seen, uint32_t may_lose)
-{
-	if (seen->leader[0])
-		row(d, "cluster", may_lose == 0 ? "fail" : seen->odd[0] ? "warn" : "ok", "%s leads %u nodes, of which %u more may fail%s",
-		    seen->leader, seen->count, may_lose, seen->odd);
-	else
-		row(d, "cluster", "fail", "there is no leader, so all clients are refused%s; an election needs a majority of the %u nodes",
-		    seen->absent, seen->count);
-}
-
-static void look_without_leader(struct doctor *d)
-{
-	struct nodes_seen seen = { 0 };
-	struct hlk_error error;
-	uint32_t may_lose = 0;
-	struct hlk *client = connect_to_node(d->cli, d->cli->connect.url, &error);
-	if (!client)
-		return;
-
-	if (hlk_cluster_show(client, &may_lose, take_node, &seen) == HLK_OK)
-		put_majority(d, &seen, may_lose);
-	if (seen.advice)
-		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
-	hlk_close(client, 0);
-}
-
-static void look_cluster(struct doctor *d)
-{
-	struct nodes_seen seen = { 0 };
-	uint32_t may_lose = 0;
-	if (d->stats_code == HLK_OK && !figure(d, "cluster_nodes"))
-		return;
-	if (d->stats_code != HLK_OK) {
-		lacks_figures(d, "cluster");
-		return;
-	}
-	int code = hlk_cluster_show(d->cli->client, &may_lose, take_node, &seen);
-	if (code != HLK_OK) {
-		not_checked(d, "cluster", code);
-		return;
-	}
-	put_majority(d, &seen, may_lose);
-	look_followers(d, &seen);
-	look_certificates(d, &seen);
-	if (seen.advice)
-		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
-	const double *incomplete = figure(d, "cluster_incomplete_lists");
-	if (incomplete && *incomplete > 0)
-		row(d, "members", "warn", "on %.0f of the nodes the setting cluster omits a member (see list_incomplete in their logs): list all "
-		    "members, or such a node can create a second store after it loses its disk", *incomplete);
-}
-
 static void look_damage(struct doctor *d)
 {
 	const double *when = figure(d, "damage_time_seconds"), *now = figure(d, "time_seconds");
@@ -640,6 +280,7 @@ static void look_history(struct doctor *d)
 	if (!tasks || !bytes || !max || !dropped || !damaged || !errors || !trimmed || !from)
 		return; /* an older broker has no history */
 
+	const bool may_have_unreported_gap = *from > 0 && !figure(d, "history_gap_seconds");
 	if (*dropped + *damaged + *errors > 0)
 		row(d, "history", "warn", "it has gaps: since the start, %.0f tasks were not written, damage was found %.0f times, and %.0f reads "
 		    "or writes failed; check the broker's log and the disk", *dropped, *damaged, *errors);
@@ -649,7 +290,7 @@ static void look_history(struct doctor *d)
 	else if (describe_gap(d, gap, sizeof gap))
 		row(d, "history", "warn", "it has a gap: %s. A node of a cluster copies them if another node has them. Otherwise the warning ends "
 		    "when they would have expired", gap);
-	else if (*from > 0 && !figure(d, "history_gap_seconds"))
+	else if (may_have_unreported_gap)
 		row(d, "history", "skip", "not checked: it may lack older tasks, and this broker does not report whether they have expired");
 	else
 		row(d, "history", "ok", "%.0f tasks take %.0f MB of a history_max of %.0f MB", *tasks, *bytes / 1e6, *max / 1e6);
