@@ -188,8 +188,8 @@ void file_set_summaries(struct history *h, struct history_file *f);       /* the
 void file_doom(struct history *h, struct history_file *f);                /* frees it, and has the file deleted */
 /* Appends the struct chunk_place of each chunk of the file that the selector wants. Returns how many chunks there are. */
 uint32_t file_select(const struct history *h, const struct history_file *f, const struct selector *x, bool descending, struct buf *out);
-/* Rows up to this date and id are missing from the stream. */
 void history_note_hole(struct history *h, uint64_t gap_ms, uint64_t until_ms); /* copy.c */
+/* Rows up to this date and id are missing from the stream. */
 void history_lose(struct history *h, uint8_t stream, uint64_t settled_ms, uint64_t task);
 void history_note(const struct history *h, const char *event, const char *format, ...) PRINTF_LIKE(3, 4);
 void transfer_start(struct transfer *t, enum io_op_kind kind, int fd, void *data, size_t len, uint64_t offset,

@@ -509,7 +509,9 @@ bool tasks_groups_are_scarce(const struct tasks *t)
 static bool is_abandoned(const struct tasks *t, const struct group *g)
 {
 	const bool has_open_callback = g->callback && !g->ended;
-	return g->open == 0 && g->cancelled > 0 && !has_open_callback && !g->cancelled_whole && !forgotten_group_find(t, name_of(g));
+	const bool ended_with_cancellation = g->open == 0 && g->cancelled > 0 && !has_open_callback;
+	const bool must_stay = g->cancelled_whole || forgotten_group_find(t, name_of(g));
+	return ended_with_cancellation && !must_stay;
 }
 
 enum err tasks_propose_retire_group(struct tasks *t, struct log *log, struct span name, uint32_t *records)

@@ -7,10 +7,10 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-import functools
 import contextvars
 import dataclasses
 import datetime
+import functools
 import itertools
 import re
 import socket
