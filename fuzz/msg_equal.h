@@ -251,7 +251,7 @@ static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_d
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms && a->once == b->once &&
 	       a->start_first == b->start_first && a->await_start == b->await_start && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
-	       span_eq(a->flow_keys, b->flow_keys) &&
+	       span_eq(a->flow_keys, b->flow_keys) && a->last_attempt == b->last_attempt &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);
 }

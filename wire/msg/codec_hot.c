@@ -47,10 +47,10 @@ struct deliver_meta {
 };
 struct deliver_start_meta { /* the same, with terms for the start or with flow keys */
 	uint32_t root;
-	uint16_t vtable[2 + 14];
-	int32_t table; /* 8 bytes further on, so vectors are aligned in the same way */
+	uint16_t vtable[2 + 18];
+	int32_t table; /* 16 bytes further on, so vectors are aligned in the same way */
 	uint32_t same[10], expires_ms;
-	uint8_t start_first, await_start, end[2];
+	uint8_t start_first, await_start, last_attempt, end;
 	uint32_t flow_keys;
 };
 struct checked_meta { /* UPDATES, REPORT */
@@ -89,7 +89,7 @@ NO_HOLES(confirms_wait_meta, 48);
 NO_HOLES(reported_wait_meta, 32);
 NO_HOLES(credit_meta, 20);
 NO_HOLES(deliver_meta, 72);
-NO_HOLES(deliver_start_meta, 92);
+NO_HOLES(deliver_start_meta, 100);
 NO_HOLES(checked_meta, 24);
 NO_HOLES(results_meta, 32);
 NO_HOLES(results_gone_meta, 36);
@@ -271,18 +271,18 @@ void msg_encode_credit(struct buf *out, const struct msg_credit *m)
 static struct hot begin_deliver_start(struct buf *out, const struct msg_deliver *m, const struct deliver_meta *plain, size_t more)
 {
 	struct deliver_start_meta t = {
-		CONSTANTS(deliver_start_meta, 14, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms),
-			  FIELD(deliver_start_meta, await_start), FIELD(deliver_start_meta, flow_keys)),
+		CONSTANTS(deliver_start_meta, 15, [12] = FIELD(deliver_start_meta, start_first), FIELD(deliver_start_meta, expires_ms),
+			  FIELD(deliver_start_meta, await_start), FIELD(deliver_start_meta, flow_keys), FIELD(deliver_start_meta, last_attempt)),
 		.start_first = m->start_first,
 		.await_start = m->await_start,
+		.last_attempt = m->last_attempt,
 		.expires_ms = m->expires_ms,
 	};
 	memcpy(&t.vtable[2], &plain->vtable[2], sizeof plain->vtable - 4);
 	memcpy(t.same, (const uint8_t *)plain + offsetof(struct deliver_meta, entry), sizeof t.same);
-	if (m->flow_keys.len == 0) { /* as before there was this field */
-		t.vtable[0] -= 2;
+	if (m->flow_keys.len == 0) {
 		t.vtable[1] = FIELD(deliver_start_meta, flow_keys);
-		t.vtable[15] = 0;
+		t.vtable[15] = 0; /* absent */
 	}
 	struct hot h = hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_start_meta) + t.vtable[1], more + m->flow_keys.len);
 	if (m->flow_keys.len > 0)
@@ -322,7 +322,7 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[11] = 0;
 	}
 	size_t more = m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes;
-	const bool has_later_fields = (m->start_first | m->await_start | m->expires_ms | m->flow_keys.len) != 0;
+	const bool has_later_fields = (m->start_first | m->await_start | m->last_attempt | m->expires_ms | m->flow_keys.len) != 0;
 	struct hot h = has_later_fields ? begin_deliver_start(out, m, &t, more)
 		: hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);

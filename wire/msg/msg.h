@@ -167,7 +167,7 @@ struct msg_deliver {
 	const struct deliver_item *items; uint32_t count; uint32_t crc; bool crc_known; /* to encode: not summed up again */
 	const uint32_t *yields; uint32_t yield_count; /* none, or one for each item */
 	bool once; /* they are never handed out again */
-	bool start_first, await_start; uint32_t expires_ms;
+	bool start_first, await_start, last_attempt; uint32_t expires_ms;
 	struct span principal;
 	struct span flow_keys; /* empty, or one for each item: see submit_keys.h */
 };

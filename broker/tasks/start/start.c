@@ -46,12 +46,12 @@ static bool start_must_be_known(const struct tasks *t, const struct hot *h)
 struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
 				     uint64_t now_ms)
 {
-	const struct hot *first = hot_find(t, first_task); /* the tasks of a run have one head and attempt */
+	const struct hot *first = hot_find(t, first_task); /* the tasks of a run have one head, attempt and count of failures */
 	bool known = start_must_be_known(t, first);
 	if (!known && !is_ordered(t, first))
 		return (struct start_terms){ 0 };
 	bool obeys = features & FEATURE_START_FIRST;
-	struct start_terms terms = { .first = true, .awaited = obeys && can_await && known };
+	struct start_terms terms = { .first = true, .awaited = obeys && can_await && known, .last = is_last_attempt(t, first) };
 	/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
 	const bool starts_first = (obeys && known) || first->acquired > 1 || first->max_attempts == 1;
 	for (uint32_t i = 0; i < count; i++) {

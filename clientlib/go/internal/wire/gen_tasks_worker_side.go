@@ -187,20 +187,21 @@ func (m *Credit) visit(c *codec) {
 }
 
 type Deliver struct {
-	Entry      uint32
-	Epoch      uint32
-	LeaseMs    uint32
-	Head       []byte
-	Queue      string
-	Items      []DeliverItem
-	CRC        uint32
-	Yields     []uint32
-	Once       bool
-	Principal  string
-	StartFirst bool
-	ExpiresMs  uint32
-	AwaitStart bool
-	FlowKeys   []byte
+	Entry       uint32
+	Epoch       uint32
+	LeaseMs     uint32
+	Head        []byte
+	Queue       string
+	Items       []DeliverItem
+	CRC         uint32
+	Yields      []uint32
+	Once        bool
+	Principal   string
+	StartFirst  bool
+	ExpiresMs   uint32
+	AwaitStart  bool
+	FlowKeys    []byte
+	LastAttempt bool
 }
 
 func (m *Deliver) visit(c *codec) {
@@ -218,6 +219,7 @@ func (m *Deliver) visit(c *codec) {
 	boolean(c, 8, &m.Once)
 	boolean(c, 10, &m.StartFirst)
 	boolean(c, 12, &m.AwaitStart)
+	boolean(c, 14, &m.LastAttempt)
 }
 
 func (m *Deliver) payloadPart() (size uint64, crc *uint32) {

@@ -208,6 +208,7 @@ export interface Deliver {
   expiresMs: number;
   awaitStart: boolean;
   flowKeys: Uint8Array;
+  lastAttempt: boolean;
 }
 export type DeliverInit = fb.Init<Deliver, "head" | "items">;
 export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
@@ -225,6 +226,7 @@ export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
   fb.scalar("expiresMs", fb.u32, 0),
   fb.scalar("awaitStart", fb.bool, false),
   fb.optional("flowKeys", fb.bytes),
+  fb.scalar("lastAttempt", fb.bool, false),
 ]);
 
 export interface Report {
