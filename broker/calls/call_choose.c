@@ -32,6 +32,18 @@ static bool fits(struct shard *s, const struct dir_place *p, struct span where)
 	return calls_holder(p->entry) && (where.len == 0 || directory_fits(s, p->entry->line, p->service->vnet, where));
 }
 
+/* The entry with the lowest load gets the next call. The handlers of a pool share their slots, so a call would wait there behind all tasks
+ * and calls of the worker. A pool that is full comes after every entry that is not. */
+static uint64_t load_of(const struct dir_entry *e)
+{
+	if (!e->pooled)
+		return e->in_flight;
+
+	const struct session *session = e->session;
+	const uint64_t load = (uint64_t)session->calls_in_work + (session->holder ? tasks_holder_leases(session->holder) : 0);
+	return load >= e->line->capacity ? load + UINT32_MAX : load;
+}
+
 struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where)
 {
 	struct dir_seat *best = NULL;
@@ -44,9 +56,10 @@ struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service,
 			continue;
 		}
 		seen++;
-		if (!best || p->entry->in_flight < best->places->entry->in_flight)
+		const uint64_t load = load_of(p->entry);
+		if (!best || load < load_of(best->places->entry))
 			best = seat;
-		if (p->entry->in_flight == 0)
+		if (load == 0)
 			break;
 	}
 	if (best)
@@ -89,7 +102,7 @@ struct choice call_choose_leg(struct shard *s, const struct binding *b)
 		struct session *session = directory_session(s, b->legs[i].session);
 		struct dir_entry *e = session ? directory_entry(session, b->legs[i].entry) : NULL;
 		if (e && span_eq(e->line->service, b->service->name) && calls_holder(e) && call_can_take(e) &&
-		    (!c.entry || e->in_flight < c.entry->in_flight))
+		    (!c.entry || load_of(e) < load_of(c.entry)))
 			c.entry = e;
 	}
 	return c;

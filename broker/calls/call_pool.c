@@ -87,6 +87,7 @@ static void call_unlink(struct shard *s, struct live_call *call)
 	}
 	if (call->holder) {
 		call->holder->in_flight--;
+		call->holder->session->calls_in_work--;
 		directory_room(call->holder);
 	} else if (call->line) {
 		call_line_left(s, call);
@@ -105,6 +106,7 @@ void call_hand_to(struct shard *s, struct live_call *call, struct dir_entry *e)
 	if (call->next)
 		call->next->link = &call->next;
 	e->calls = call;
+	e->session->calls_in_work++;
 	if (++e->in_flight >= e->line->capacity)
 		directory_room(e);
 }

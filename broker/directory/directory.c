@@ -384,6 +384,7 @@ enum err directory_serve(struct session *session, const struct msg_serve *m, uin
 		size_t from = i ? ends[i - 1] : 0;
 		struct span params = span_sub(buf_span(&d->packed), from, ends[i] - from);
 		*tail = entry_declare(d, session, line_new(d, session, &m->entries[i], params));
+		(*tail)->pooled = m->entries[i].pool != 0;
 		if ((*tail)->leaving != m->entries[i].leaving) {
 			(*tail)->leaving = m->entries[i].leaving;
 			stir(d, *tail);

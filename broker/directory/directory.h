@@ -69,6 +69,7 @@ struct dir_entry {
 	uint32_t reservations;               /* binding.c: the bindings of which it is a leg */
 	uint32_t reserved_at;                /* binding.c: the directory's revision when the first of them took it */
 	bool leaving;                        /* Entry.leaving */
+	bool pooled;                         /* Entry.pool is set */
 };
 
 struct dir_change { struct dir_line *before, *after; bool away; };

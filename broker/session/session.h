@@ -249,6 +249,7 @@ struct session {
 	uint64_t scope;    /* of its producers and keys; 0: anybody's, in the vnet default */
 	uint16_t always;   /* bits of verbs that need no look at the rules: permit.h */
 	uint16_t consumer_count, entry_count;
+	uint32_t calls_in_work; /* the sum of its entries' in_flight */
 	bool works : 1;    /* it has said what it serves, or reported */
 	bool draining : 1; /* no new work for it */
 	bool stuck : 1;    /* its last SERVE said that a handler hangs */

@@ -530,6 +530,14 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 	return false;
 }
 
+uint32_t tasks_peeked_priority(const struct tasks *t) { return t->peeked.priority; }
+
+uint32_t tasks_top_priority(const struct tasks *t, uint32_t queue)
+{
+	const struct queue *q = queue_at(t, queue);
+	return q && q->lane_mask ? 31 - (uint32_t)__builtin_clz(q->lane_mask) : 0;
+}
+
 static void lease_one(struct tasks *t, struct hot *h, struct holder *holder, uint64_t execution_ms)
 {
 	ENSURE(!h->settling && h->final == TASK_UNKNOWN);

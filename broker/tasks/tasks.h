@@ -382,6 +382,11 @@ struct span tasks_slot_requires(const struct tasks *t, uint32_t queue, uint32_t 
 /* Leases the first `count` of what tasks_peek just showed. */
 void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder *holder, uint64_t execution_ms, uint64_t now_ms);
 
+/* The priority of the run that tasks_peek has just shown. */
+uint32_t tasks_peeked_priority(const struct tasks *t);
+/* No ready task of the queue has a higher priority. 0 if it has none. */
+uint32_t tasks_top_priority(const struct tasks *t, uint32_t queue);
+
 /* Has this waiting task expired, although tasks_tick has not got to it yet? */
 bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms);
 

@@ -8,7 +8,8 @@
  *    restricted principal also waits while the types of its queue's tasks are being read.
  * 2. A queue is on the runnable list, or parked until a record is read, or has no tasks or no entry that could take one.
  * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection.
- * 4. The work of a turn is bounded; what is left goes on in the next. */
+ * 4. The work of a turn is bounded; what is left goes on in the next.
+ * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns. */
 #include "batch.h"
 #include "broker/directory/directory.h"
 #include "broker/permit/task_sieve.h"
@@ -144,7 +145,10 @@ static void credit_set(struct shard *s, struct consumer *x, uint32_t credit)
 		x->credit = credit;
 		if (credit > 0 && !x->able && !x->session->draining)
 			outlet_able(x, true);
-		if (x->queue > 0)
+
+		/* A pool can have hundreds of entries. Those that stay in their bucket have missed no task, and need no work. */
+		const bool stays = x != last && x->link && credit > 0 && outlet_bucket(credit) == x->bucket;
+		if (x->queue > 0 && !stays)
 			link_consumer(s, x);
 	} while (x != last);
 }
@@ -541,6 +545,26 @@ static void prefetch_next(const struct consumer *x)
 	prefetch(first->session->conn->traffic, sizeof(struct traffic));
 }
 
+/* Has another queue of this entry's pool a task of a higher priority, and a turn still to come? A queue whose top tasks cannot be
+ * delivered leaves the list or shows its true priority when it yields, so two queues never wait for each other. */
+static bool yields_to_pool(struct shard *s, struct outlet *o, const struct consumer *x)
+{
+	const uint32_t priority = tasks_peeked_priority(s->tasks);
+	for (const struct consumer *y = x->sibling; y != x; y = y->sibling) {
+		const struct outlet *other = y->link && y->queue != o->queue ? s->work->outlets[y->queue] : NULL;
+		if (!other || !other->listed)
+			continue;
+
+		const uint32_t rival = other->yields ? other->yielded : tasks_top_priority(s->tasks, y->queue);
+		if (rival > priority) {
+			o->yields = true;
+			o->yielded = (uint8_t)priority;
+			return true;
+		}
+	}
+	return false;
+}
+
 /* One frame. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
@@ -577,6 +601,8 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		link_consumer(s, x); /* takes it out until the output has drained */
 		return true;
 	}
+	if (x->sibling != x && yields_to_pool(s, o, x))
+		return false;
 	uint64_t bytes;
 	uint32_t count = measure(s, &r, &run, MIN_OF(run.count, x->credit), &bytes);
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
@@ -665,6 +691,7 @@ bool deliver_run(struct shard *s)
 			s->work->runnable_tail = &s->work->runnable;
 		uint32_t share = 64; /* then it is another queue's turn */
 		bool more = true;
+		o->yields = false;
 		o->portion = o->linked > 1 ? portion_each(s, o) : DELIVER_TASKS_MAX;
 		while (share-- > 0 && more && bytes < BYTES_PER_TURN) {
 			more = deliver_one(s, o, &bytes);
@@ -674,7 +701,7 @@ bool deliver_run(struct shard *s)
 			join_flush(s);
 		/* Not before: its own deliveries would list it again, and park() takes the same link. */
 		o->listed = false;
-		if (more)
+		if (more || o->yields)
 			make_runnable(s, o);
 		if (s->work->log_full) {
 			s->work->log_full = false;

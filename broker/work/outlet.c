@@ -362,12 +362,6 @@ void outlet_free(struct shard *s, struct outlet *o)
 
 /* ---- credit ---- */
 
-static uint8_t bucket_of(uint32_t credit)
-{
-	uint32_t bits = 32 - (uint32_t)__builtin_clz(credit);
-	return (uint8_t)MIN_OF(bits, (uint32_t)CREDIT_BUCKETS - 1);
-}
-
 uint32_t outlet_credit_max(const struct outlet *o)
 {
 	_Static_assert(LIMIT_ENTRY_CREDIT < 1 << (CREDIT_BUCKETS - 1), "the last bucket is as the others");
@@ -401,7 +395,7 @@ void outlet_link(struct outlet *o, struct consumer *x)
 	ENSURE(!x->link && g && x->credit > 0);
 	if (!g->filled)
 		hungry_push(o, g);
-	x->bucket = bucket_of(x->credit);
+	x->bucket = outlet_bucket(x->credit);
 	x->stamp = ++o->clock;
 	o->linked++;
 	x->next = NULL;

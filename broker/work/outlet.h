@@ -72,6 +72,8 @@ struct outlet {
 
 	struct outlet *next, *parked_next; /* in the runnable list, and in the parked one: for a moment it may be in both */
 	bool listed, parked;
+	bool yields;          /* its last turn has ended in favour of another queue of a pool, */
+	uint8_t yielded;      /* with a task of this priority */
 	struct throttle throttle;
 	uint64_t told_addr;   /* the last record of which the operator has heard that it cannot be read */
 	uint64_t broken_task; /* a read of it has failed: the queue is held until it can, or it is settled by hand; 0 = none */
@@ -109,6 +111,13 @@ uint32_t outlet_credit_max(const struct outlet *o);
 bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out);
 /* Which entry of the groups in `fits` gets them, by the setting of the queue. */
 struct consumer *outlet_choose_among(struct shard *s, struct outlet *o, const uint64_t *fits);
+
+/* For a credit above 0. */
+static inline uint8_t outlet_bucket(uint32_t credit)
+{
+	uint32_t bits = 32 - (uint32_t)__builtin_clz(credit);
+	return (uint8_t)MIN_OF(bits, (uint32_t)CREDIT_BUCKETS - 1);
+}
 
 /* Rows with a bit per group: those that fit a slot, and those that have entries in a bucket. */
 static inline const uint64_t *outlet_fits(const struct outlet *o, uint32_t slot) { return o->fits + (size_t)slot * o->group_words; }

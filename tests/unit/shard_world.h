@@ -216,13 +216,15 @@ struct submit_args {
 	const char *key;
 	uint64_t delay_ms;
 	uint16_t max_attempts;
+	uint8_t priority; /* 0 = the default */
 	const char *requirements, *order_key, *hot, *sticky;
 };
 
 static inline void client_submit(struct client *c, struct submit_args a)
 {
 	struct buf head = { NULL, 0, 0 }, payload = { NULL, 0, 0 };
-	struct task_head h = { .type = span_str(a.type), .priority = 4, .want_result = a.want_result, .key = span_str(a.key),
+	struct task_head h = { .type = span_str(a.type), .priority = a.priority ? a.priority : 4, .want_result = a.want_result,
+			       .key = span_str(a.key),
 			       .delay_ms = a.delay_ms, .max_attempts = a.max_attempts, .requirements = span_str(a.requirements),
 			       .order_key = span_str(a.order_key), .hot = span_str(a.hot), .sticky = span_str(a.sticky) };
 	task_head_encode(&head, &h);

@@ -1,0 +1,163 @@
+/* tests/unit/broker/test_shard_pool.c: registrations that share one credit get tasks by priority and in turns, and calls by their load. */
+#include "tests/unit/shard_world.h"
+
+enum { POOL = 7, ORDER_MAX = 32 };
+
+static struct scene {
+	struct world w;
+	struct client producer, worker, other;
+	uint64_t seq, calls;
+} scene, *const s = &scene;
+
+static int open_scene(void **state)
+{
+	(void)state;
+	memset(s, 0, sizeof *s);
+	world_init(&s->w);
+	world_open(&s->w);
+	client_open(&s->producer, &s->w, 1);
+	client_open(&s->worker, &s->w, 2);
+	client_open(&s->other, &s->w, 3);
+	return 0;
+}
+
+static int close_scene(void **state)
+{
+	(void)state;
+	client_free(&s->producer);
+	client_free(&s->worker);
+	client_free(&s->other);
+	world_close(&s->w);
+	return 0;
+}
+
+/* Each letter is a service. The first entry has the id that client_credit uses. */
+static void serve(struct client *c, const char *services, uint32_t credit)
+{
+	struct msg *m = calloc(1, sizeof *m);
+	m->kind = FRAME_SERVE;
+	for (uint32_t i = 0; services[i]; i++)
+		m->serve.entries[m->serve.count++] =
+			(struct wire_entry){ .id = 5 + i, .service = span_of(services + i, 1), .credit = credit, .capacity = credit, .pool = POOL };
+
+	client_send(c, m, 0, span_of(NULL, 0));
+	world_run(&s->w, 10 * SIM_MS);
+	free(m);
+}
+
+static void submit(const char *type, uint32_t count, uint8_t priority, const char *requirements)
+{
+	client_submit(&s->producer, (struct submit_args){ .type = type, .producer = 1, .first_seq = s->seq + 1, .count = count,
+							  .priority = priority, .requirements = requirements });
+	s->seq += count;
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
+}
+
+/* The queue of each task that the worker gets, if it renews its credit after each frame. */
+static void expect_order(const char *want)
+{
+	char order[ORDER_MAX + 1] = "";
+	for (size_t count = 0; count < strlen(want);) {
+		const struct msg_deliver *m = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
+		assert_true(count + m->count <= ORDER_MAX);
+		memset(order + count, m->queue.data[0], m->count);
+		count += m->count;
+		client_credit(&s->worker, m->count);
+	}
+	assert_string_equal(order, want);
+}
+
+static void the_highest_priority_of_any_queue_goes_first(void **state)
+{
+	(void)state;
+	submit("a", 2, 1, NULL);
+	submit("b", 2, 5, NULL);
+	submit("c", 2, 9, NULL);
+	submit("a", 1, 7, NULL);
+	serve(&s->worker, "abc", 1);
+	expect_order("ccabbaa");
+}
+
+static void a_large_credit_is_spent_in_the_order_of_priorities(void **state)
+{
+	(void)state;
+	submit("a", 1, 9, NULL);
+	submit("a", 3, 1, NULL);
+	submit("b", 3, 5, NULL);
+	serve(&s->worker, "ab", 4);
+	expect_order("abbbaaa");
+}
+
+static void queues_of_equal_priority_take_turns(void **state)
+{
+	(void)state;
+	submit("a", 5, 0, NULL);
+	submit("b", 2, 0, NULL);
+	submit("c", 2, 0, NULL);
+	serve(&s->worker, "abc", 1);
+	expect_order("acbacbaaa");
+}
+
+static void urgent_tasks_that_the_pool_cannot_take_hold_up_nothing(void **state)
+{
+	(void)state;
+	submit("a", 1, 9, "gpu == 1");
+	submit("b", 1, 9, "gpu == 1");
+	submit("a", 2, 1, NULL);
+	submit("b", 2, 2, NULL);
+	serve(&s->worker, "ab", 1);
+	expect_order("bbaa");
+}
+
+static void call(const char *service)
+{
+	struct buf head = { NULL, 0, 0 };
+	const uint32_t size = 0;
+	struct msg m = { .kind = FRAME_CALL };
+	event_head_encode(&head, &(struct event_head){ .type = span_str(service) });
+	m.call = (struct msg_call){ .first = ++s->calls, .service = span_str(service), .deadline_ms = 1000, .head = buf_span(&head),
+				    .sizes = { &size, 1 } };
+
+	client_send(&s->producer, &m, 0, span_of(NULL, 0));
+	world_run(&s->w, 10 * SIM_MS);
+	buf_free(&head);
+}
+
+static uint32_t calls_of(struct client *c)
+{
+	uint32_t count = 0;
+	while (client_poll(c))
+		count += c->msg.kind == FRAME_INVOKE ? c->msg.invoke.count : 0;
+	return count;
+}
+
+static void a_call_passes_a_pool_that_is_full_of_other_work(void **state)
+{
+	(void)state;
+	serve(&s->worker, "ab", 1);
+	submit("a", 1, 0, NULL);
+	(void)client_expect(&s->worker, FRAME_DELIVER);
+
+	serve(&s->other, "ab", 3);
+	call("b");
+	call("a");
+	call("b");
+	assert_int_equal(calls_of(&s->other), 3);
+	assert_int_equal(calls_of(&s->worker), 0);
+
+	call("a");
+	assert_int_equal(calls_of(&s->worker), 1);
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_setup_teardown(name, open_scene, close_scene)
+	const struct CMUnitTest tests[] = {
+		TEST(the_highest_priority_of_any_queue_goes_first),
+		TEST(a_large_credit_is_spent_in_the_order_of_priorities),
+		TEST(queues_of_equal_priority_take_turns),
+		TEST(urgent_tasks_that_the_pool_cannot_take_hold_up_nothing),
+		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
