@@ -223,8 +223,10 @@ struct rec_lease_note {
 	uint64_t heartbeat_ms, silence_ms; /* how often its holder must be heard of it, once it was begun, and always; 0 = never */
 	uint64_t cancel_ms;                /* it is to be cancelled: when a silent holder is overruled */
 	uint8_t kind;
-	/* Hints, set only by a planned stop. Version 0.2.0 writes zeros here and ignores them, which is the cautious reading. */
-	uint8_t unstarted, pad[2];         /* the worker had not reported a start */
+	/* Hints. Earlier versions write zeros for those that they do not know, and store them without reading them. */
+	uint8_t unstarted;                 /* the worker had not reported a start */
+	uint8_t awaits_start;              /* with that: it does not run the task before the start is answered */
+	uint8_t unsure;                    /* an earlier run has used an attempt without a failure. With key 0, nobody holds the task */
 	uint32_t stopped_epoch;            /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
 };
 

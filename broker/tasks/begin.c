@@ -159,11 +159,10 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 			heap_set(t, &t->begin.dead, h, h->settled_ms);
 		return false;
 	}
-	if (h->life && h->life->lease) {
-		limbo_enter(t, h, now_ms);
+	const bool has_note = h->life && h->life->lease;
+	if (has_note && lease_restore(t, h, now_ms))
 		return false;
-	}
-	if (is_fresh(h, now_ms)) {
+	if (!has_note && is_fresh(h, now_ms)) {
 		set_waiting(t, h, TASK_READY, PLACE_FRESH);
 		return true;
 	}

@@ -10,7 +10,10 @@
  *     its lane as one that may have run (start.h), one that is handed out once is LOST.
  *     A planned stop notes every lease. If the very next epoch finds that the worker returns without such a task, the task never reached
  *     it, and goes back even if it is delivered at most once. A later epoch cannot know that: the one between may have revoked it.
- *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end. */
+ *     The leases of a worker that has lost its connection are noted too, if it may have started them.
+ *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end.
+ *  4. A run that has used an attempt without a failure (hot.unsure) stands in the task's note. Between leases, that is a note without a
+ *     session. It follows within LOOK_MS, and a restart does not wait for its worker. */
 #include "lease.h"
 
 #include "edit/freeze.h"
@@ -71,6 +74,7 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 		.task = h->task, .key = h->holder ? h->holder->key : 0, .attempt = h->acquired, .epoch = h->epoch,
 		.execution_ms = h->execution_ms, .overrun_ms = h->overrun_ms, .heartbeat_ms = l ? l->heartbeat_ms : 0,
 		.silence_ms = l ? l->silence_ms : 0, .cancel_ms = h->cancelling ? h->cancel_ms : 0, .kind = (uint8_t)kind,
+		.unsure = h->unsure,
 	};
 }
 
@@ -78,6 +82,7 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 static void add_hints(const struct tasks *t, const struct hot *h, struct rec_lease_note *note)
 {
 	note->unstarted = h->state != TASK_STARTED;
+	note->awaits_start = note->unstarted && h->awaits_start && t->leases.hands_over; /* see lease_may_start */
 	note->stopped_epoch = note->unstarted && h->holder->leases <= LIMIT_SERVE_HELD / 8 ? t->config.epoch : 0;
 }
 
@@ -101,6 +106,22 @@ void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms)
 	due_in(t, now_ms + LOOK_MS);
 }
 
+void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms)
+{
+	const struct rec_lease_note note = { .task = h->task, .attempt = h->acquired, .kind = LEASE_SOFT, .unstarted = true, .unsure = true };
+	buf_append(&t->leases.over, &note, sizeof note);
+	due_in(t, now_ms + LOOK_MS);
+}
+
+/* The note of an at-most-once lease goes to the log at once. No older note that still waits may replace it there. */
+static void withdraw_waiting_notes(struct tasks *t, uint64_t task)
+{
+	struct rec_lease_note *notes = (void *)t->leases.over.data;
+	for (size_t i = 0; i < t->leases.over.len / sizeof *notes; i++)
+		if (notes[i].task == task)
+			notes[i].kind = LEASE_OVER;
+}
+
 void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->life && h->life->noted != NOTE_NONE) {
@@ -108,6 +129,8 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 		buf_append(&t->leases.over, &over, sizeof over);
 		due_in(t, now_ms + LOOK_MS);
 	}
+	if (h->unsure)
+		lease_note_unsure(t, h, now_ms);
 	view_leave(t, h);
 	view_enter(t, h, now_ms, true);
 }
@@ -117,12 +140,18 @@ static bool hands_over(const struct tasks *t, const struct hot *h)
 	return t->leases.hands_over || tasks_is_frozen(t, class_queue(h->class));
 }
 
+/* Its worker may have died of it, and session_grace can pass before that is counted. */
+static bool may_have_run_unreported(const struct hot *h)
+{
+	return h->holder->lost && h->state == TASK_LEASED && !(h->life && h->life->never) && may_have_started(h);
+}
+
 static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->settling || hands_over(t, h))
 		return !h->settling;
 	if (h->state != TASK_STARTED)
-		return false;
+		return may_have_run_unreported(h);
 	if (h->seen_ms == 0)
 		h->seen_ms = (uint32_t)now_ms | 1;
 	return (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;
@@ -143,6 +172,8 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 		struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
 		if (hands_over(t, h))
 			add_hints(t, h, &note);
+		else
+			note.unstarted = h->state != TASK_STARTED;
 		buf_append(&t->scratch_items, &note, sizeof note);
 		end++;
 	}
@@ -250,6 +281,8 @@ void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, 
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
 		ENSURE(h && h->place == PLACE_HELD);
+		if (h->unsure)
+			withdraw_waiting_notes(t, h->task);
 		struct life *l = life_of(t, h);
 		l->never = true;
 		l->left = false;
@@ -369,7 +402,7 @@ void apply_lease(struct tasks *t, const struct log_record *record, bool live)
 /* ---- a start ---- */
 
 /* Counted as started: nobody knows better. */
-void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
+static void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	struct life *l = h->life;
 	const struct rec_lease_note *note = &l->lease->note;
@@ -397,6 +430,18 @@ void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
 	due_in(t, t->leases.limbo_ms);
 }
 
+bool lease_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	const struct rec_lease_note *note = &h->life->lease->note;
+	const bool is_held = note->key != 0 || !note->unsure;
+	h->unsure = note->unsure;
+	if (is_held)
+		limbo_enter(t, h, now_ms);
+	else
+		h->acquired = MAX_OF(h->acquired, note->attempt);
+	return is_held;
+}
+
 static int by_session(const void *a, const void *b)
 {
 	const struct waiting *x = a, *y = b;
@@ -421,11 +466,12 @@ void leases_begin(struct tasks *t)
 /* For a soft lease that nobody has claimed. A stored start becomes a failed attempt where expiry or the limit on attempts depends on it. */
 static void limbo_give_back(struct tasks *t, struct hot *h, bool session_is_back, uint64_t now_ms)
 {
-	bool started = !h->life->lease->note.unstarted;
+	const struct rec_lease_note *note = &h->life->lease->note;
+	const bool started = !note->unstarted;
 	h->state = started ? TASK_STARTED : TASK_LEASED;
 	if (started && (task_expiry(h) || is_last_attempt(t, h)))
 		orphan_add(t, h);
-	else if (session_is_back)
+	else if (session_is_back || note->awaits_start)
 		lease_give_back(t, h, now_ms);
 	else
 		give_back_unsure(t, h, now_ms);

@@ -1,7 +1,7 @@
 /* broker/tasks/lease.h: leases that the log knows of, and what becomes of them at a start. Private to the task machine.
  *
  *   handed out once: tasks_commit_leases -> REC_LEASE -> the task leaves;   begun a second ago: leases_tick -> REC_LEASE
- *   start -> limbo_enter -> SERVE.held -> tasks_holder_adopt, or the time for that is over -> its lane
+ *   start -> lease_restore -> SERVE.held -> tasks_holder_adopt, or the time for that is over -> its lane
  *
  * Fields marked (v) are volatile, as in tasks_impl.h. */
 #pragma once
@@ -21,13 +21,17 @@ void lease_set(struct tasks *t, struct hot *h, const struct rec_lease_note *note
 void lease_drop(struct tasks *t, struct life *l); /* the log says that it is over */
 /* Back in front of its lane, and no record says so; where the log knows of the lease, one soon will. */
 void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms);
+void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms); /* its attempt has ended, and hot.unsure must last */
 void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms); /* another deadline: the log is to hear of it, if it knows the lease */
 void lease_given(struct tasks *t, uint64_t now_ms); /* to a holder that keeps its work */
+/* A planned stop notes which tasks await their start. The next epoch relies on that, so no such start is answered afterwards. */
+static inline bool lease_may_start(const struct tasks *t) { return !t->leases.hands_over; }
 void holder_gone(struct tasks *t, struct holder *holder);
-void leases_begin(struct tasks *t); /* behind the last limbo_enter */
+void leases_begin(struct tasks *t); /* behind the last lease_restore */
 void leases_tick(struct tasks *t, struct log *log, uint64_t now_ms);
 void apply_lease(struct tasks *t, const struct log_record *record, bool live);
-void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms); /* at the start, in place of view_enter */
+/* At the start, for a task that has a note. Returns true if it now waits for its worker, and false if it still needs view_enter. */
+bool lease_restore(struct tasks *t, struct hot *h, uint64_t now_ms);
 void leases_free(struct tasks *t);
 /* The task's queue is no longer frozen, so its worker gets time to return. Call leases_thawed after the last task. */
 void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms);

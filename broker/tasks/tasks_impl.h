@@ -88,7 +88,7 @@ struct hot {
 	bool superseded : 1;            /* a newer task of its key replaces it, once no worker has it: dedup/exclusive.h */
 	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
 	bool awaits_start : 1;          /* (v) it does not run before its Start is answered */
-	bool unsure : 1;                /* (v) it may have run once without being counted */
+	bool unsure : 1;                /* (v) a possible run has used an attempt without a failure; a lease note restores it */
 	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */

@@ -171,6 +171,8 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 	if (h->state == TASK_STARTED)
 		return;
 	h->state = TASK_STARTED;
+	if (h->life)
+		lease_changed(t, h, now_ms);
 	age_started(t, h, now_ms);
 	phase_set(t, h, PHASE_STARTED, ERR_OK);
 	beat(t, h, now_ms);
@@ -214,7 +216,10 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
 {
-	if (i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED && task_expired(h, now_ms)) {
+	const bool asks_to_start = i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED;
+	if (asks_to_start && !lease_may_start(t))
+		return AT_ONCE; /* the worker asks again, or gives the task back, when its connection ends */
+	if (asks_to_start && task_expired(h, now_ms)) {
 		lease_give_back(t, h, now_ms); /* it has not run, and now it will not */
 		*code = ERR_STALE_LEASE;
 		return REFUSED;

@@ -281,6 +281,8 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 	recent_note(t, class, h->failed, s->time_ms, &s->item);
 	if (h->has_steps)
 		steps_again(t, h, s);
+	if (t->begun && h->unsure)
+		lease_note_unsure(t, h, s->time_ms);
 	if (t->begun)
 		view_enter(t, h, s->time_ms, false);
 	else if (t->begin.prepares)

@@ -1,6 +1,7 @@
 /* tests/unit/broker/test_shard_start.c: the limit on attempts, expiry and at-most-once delivery hold although a start may be unreported. */
 #include "tests/unit/shard_world.h"
 
+#include "broker/session/session.h"
 #include "wire/msg/later.h"
 
 enum { GRACE_MS = 1000, CURRENT = FEATURE_START_FIRST | FEATURE_MOVES, RELEASED = 0 };
@@ -223,6 +224,106 @@ static void an_unreported_run_counts_against_the_limit(void **state)
 	expect_end(ref, TASK_DEAD);
 }
 
+static void restart_broker(bool crashes)
+{
+	if (crashes) {
+		sim_crash(s->w.sim, 0, SIM_KILL);
+		sim_bury(s->w.sim, 0);
+	} else {
+		shard_stop(s->w.shard);
+		while (!shard_stopped(s->w.shard))
+			world_run(&s->w, SIM_MS);
+	}
+	shard_close(s->w.shard);
+	s->w.io->v->free(s->w.io);
+	s->w.io = sim_restart(s->w.sim, 0);
+	world_open(&s->w);
+	client_free(&s->producer);
+	client_open(&s->producer, &s->w, 1);
+}
+
+static enum task_state state_of(struct task_ref ref)
+{
+	struct task_view view;
+	assert_true(tasks_show(s->w.shard->tasks, ref.task, &view));
+	return view.state;
+}
+
+/* The task kills each of its workers. The first one has not reported its start. The broker restarts after one of the runs. */
+static void count_runs_of_a_crashing_task(int restart_after, bool crashes, uint64_t restart_delay_ms)
+{
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT | FEATURE_KEEPS);
+	finish(submit(NULL));
+	struct task_ref ref = submit(NULL);
+
+	for (int run = 1; run <= 5; run++) {
+		if (run > 1) {
+			connect_worker((uint8_t)(2 + run), CURRENT | FEATURE_KEEPS, false);
+			client_serve(&s->worker, "job", 100);
+			ref = delivered();
+			assert_int_equal(s->worker.msg.deliver.last_attempt, run == 5);
+			assert_true(s->worker.msg.deliver.start_first);
+			client_report(&s->worker, ref, REPORT_START, "");
+		}
+		world_run(&s->w, 10 * SIM_MS);
+		sim_peer_shutdown(s->worker.peer);
+		world_run(&s->w, restart_delay_ms * SIM_MS);
+		if (run == restart_after)
+			restart_broker(crashes);
+		world_run(&s->w, 2 * SIM_MS * GRACE_MS);
+		if (run < 5)
+			client_free(&s->worker);
+	}
+	assert_int_equal(state_of(ref), TASK_DEAD);
+}
+
+static void a_restart_of_the_broker_gives_no_further_attempt(void **state)
+{
+	for (int restart_after = 1; restart_after <= 5; restart_after++) {
+		for (int crashes = 0; crashes <= 1; crashes++) {
+			count_runs_of_a_crashing_task(restart_after, crashes, 2 * GRACE_MS);
+			(void)close_scene(state);
+		}
+		count_runs_of_a_crashing_task(restart_after, false, GRACE_MS / 2);
+		(void)close_scene(state);
+	}
+	count_runs_of_a_crashing_task(1, true, GRACE_MS / 2); /* its session has not ended yet */
+}
+
+static void a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_awaits_its_start(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 1 }, CURRENT | FEATURE_KEEPS);
+	client_serve_as(&s->worker, (struct serve_args){ .service = "job", .credit = 100, .awaits_start = true });
+	const struct task_ref ref = submit(NULL);
+
+	shard_stop(s->w.shard);
+	const struct report_item start = { .ref = ref, .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT };
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_REPORT, .report = { .items = &start, .count = 1 } }, 0, span_of(NULL, 0));
+	restart_broker(false);
+	while (client_poll(&s->worker))
+		assert_int_not_equal(s->worker.msg.kind, FRAME_REPORTED);
+
+	world_run(&s->w, 2 * SIM_MS * GRACE_MS);
+	assert_int_equal(state_of(ref), TASK_READY);
+}
+
+static void the_last_attempt_is_marked_whatever_its_number(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 2 }, CURRENT);
+	client_report(&s->worker, submit(NULL), REPORT_RELEASE, "");
+
+	struct task_ref ref = delivered();
+	assert_true(ref.attempt == 2 && !s->worker.msg.deliver.last_attempt);
+	(void)client_expect(&s->worker, FRAME_REPORTED);
+	client_report(&s->worker, ref, REPORT_FAIL, "");
+	(void)client_expect(&s->worker, FRAME_REPORTED);
+
+	ref = delivered();
+	assert_true(ref.attempt == 3 && s->worker.msg.deliver.last_attempt);
+}
+
 static void a_task_that_may_have_run_is_not_called_expired(void **state)
 {
 	(void)state;
@@ -386,6 +487,9 @@ int main(void)
 		TEST(a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten),
 		TEST(unreported_runs_alone_use_up_the_attempts),
 		TEST(an_unreported_run_counts_against_the_limit),
+		TEST(a_restart_of_the_broker_gives_no_further_attempt),
+		TEST(a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_awaits_its_start),
+		TEST(the_last_attempt_is_marked_whatever_its_number),
 		TEST(a_task_that_may_have_run_is_not_called_expired),
 		TEST(expiry_ends_at_the_first_start),
 		TEST(a_task_that_is_given_back_before_its_start_is_answered_still_expires),
