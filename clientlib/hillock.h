@@ -159,8 +159,8 @@ HLK_API void hlk_interrupt(struct hlk *c);
  *
  * Threads. A struct hlk is used by one thread at a time; different ones have nothing in common. Only hlk_interrupt, hlk_stop and
  * hlk_wake may be called from any thread, and from a signal handler. Callbacks run on the thread that called the library. The one exception
- * to both rules is the task handler of hlk_worker_run_pool. The library starts a thread to look up a host name, and one for each running
- * hlk_worker_run or hlk_worker_run_pool; these call no callback and take no signal.
+ * to both rules is the task handler of hlk_worker_run_pool. The library starts a thread to look up a host name, one for health probes,
+ * and one for each running hlk_worker_run or hlk_worker_run_pool; these call no callback and take no signal.
  *
  * dlclose is safe, also for a plugin that links libhillock.a. Such a plugin stays loaded once it has used TLS, a host name or find://.
  *
@@ -429,6 +429,7 @@ struct hlk_task_info {
 	const char *principal;    /* who submitted it: the broker says so, no client can. "" = nobody in particular */
 	const char *flow_key;     /* "" when absent */
 	uint32_t cost;            /* units that this delivery took from the queue's rate limits; at least 1 */
+	bool last_attempt;        /* a failure now ends the task. `attempt` cannot show that: it also counts deliveries that were returned */
 };
 /* A task arrived. Settle it with hlk_complete or one of its sisters, now or later; it stays valid until then. The start has been reported
  * already unless the entry says manual_start. Under hlk_worker_run a handler may block as long as it likes. In an event loop one that
@@ -479,7 +480,8 @@ struct hlk_serve_options {
 	uint64_t stuck_abort_ms;    /* abort the process once a handler has been stuck for this long. 0: never */
 	bool await_start;           /* with manual_start: you begin a task's work only when hlk_start has returned HLK_OK */
 };
-/* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL. */
+/* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL.
+ * If HILLOCK_HEALTH_LISTEN is set, the process answers health probes on that address from now on. A bad address is HLK_INVALID_INPUT. */
 HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
 /* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);

@@ -155,7 +155,7 @@ static void declare(struct hlk_bridge *b, uint32_t watch, const struct hlk_entry
 		skip(b, row, b->to->error.code, b->to->error.text);
 		return;
 	}
-	if (hlk_serve(b->to, o, &id) != HLK_OK) {
+	if (entry_add(b->to, o, &id) != HLK_OK) {
 		skip(b, row, b->to->error.code, b->to->error.text);
 		return;
 	}

@@ -11,6 +11,7 @@
 #include "environment.h"
 #include "move.h"
 #include "wire/base/token.h"
+#include "worker/give_back.h"
 
 int64_t client_clock_ms(void)
 {
@@ -92,6 +93,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 
 static void free_client(struct hlk *c)
 {
+	health_unwatch(&c->health);
 	fork_unwatch(c);
 	net_free(c);
 	loop_leave(c);
@@ -293,11 +295,7 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	/* An interrupt that came too late for another call must not cost the unconfirmed submissions. */
 	const bool interrupted_before = interrupt_take(c) != HLK_OK;
 	int64_t deadline = client_deadline(c, timeout_ms);
-	for (struct hlk_task *task = c->worker.live, *next; task; task = next) {
-		next = task->next;
-		if (task->start_answer != START_NOT_ASKED && !task->known) /* the broker would count its Start as a run */
-			(void)hlk_release(task, -1);
-	}
+	give_back_asked(c);
 	entries_retire(c);
 	refusal_review(c);
 	while (closing_waits(c) && !interrupt_pending(c) && client_turn(c, deadline) == HLK_OK)
@@ -344,6 +342,8 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
 		due = MIN_OF(due, c->guest.due_ms);
+	if (c->health.watched)
+		due = MIN_OF(due, atomic_load(&c->health.stepped_ms) + HEALTH_STEP_MS);
 	bool written = c->producer.none_frames > 0 && c->producer.held_count == 0 && net_ready(c) && c->link.out.len == 0 && !net_full(c);
 	bool collected = c->touched || c->producer.head || c->events.topic;
 	return c->due || written || collected || c->worker.dropped_count > 0 ? 0 : due;
@@ -371,6 +371,8 @@ void client_flush(struct hlk *c)
 	holder_flush(c);
 	blob_flush(c); /* behind all else, and only as much as the socket takes */
 	net_write(c);
+	if (c->health.watched)
+		health_publish(c);
 	c->flushing = false;
 }
 
@@ -395,6 +397,8 @@ void client_step(struct hlk *c)
 	c->looked_ms = client_now(c);
 	net_step(c);
 	client_now(c);
+	if (c->health.watched)
+		atomic_store(&c->health.stepped_ms, c->now_ms);
 	net_timers(c);
 	time_limit_timers(c);
 	stuck_timers(c);

@@ -36,10 +36,12 @@
 #include "interrupt.h"
 #include "refusal.h"
 #include "clientlib/client/worker/handlers.h"
+#include "clientlib/client/worker/health.h"
 #include "loop.h"
 #include "clientlib/client/worker/report_timing.h"
 #include "resolve.h"
 #include "clientlib/client/worker/start.h"
+#include "clientlib/client/worker/start_turn.h"
 #include "clientlib/client/worker/stuck.h"
 #include "clientlib/client/worker/time_limit.h"
 
@@ -496,6 +498,7 @@ struct hlk {
 	struct mock *mock;
 	uint32_t retry_after_ms;         /* said in the last refusal that said one */
 	bool payload_differs;            /* of the last submission that was waited for */
+	struct health health;
 };
 
 /* True in a child of fork for the clients that it cannot use. */
@@ -618,6 +621,8 @@ void results_close(struct hlk *c, bool tell);
 
 /* ---- entry.c ---- */
 struct entry *worker_entry(struct hlk *c, uint32_t id); /* NULL: there is none */
+int entry_add(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out); /* hlk_serve without health probes */
+bool entries_remain(const struct hlk *c); /* is there one that is not gone? */
 uint32_t entry_room(const struct entry *e); /* for how many more tasks */
 void entry_hold(struct hlk *c, struct entry *e, int more); /* tasks that count against its credit */
 void entries_flush(struct hlk *c);
@@ -637,7 +642,6 @@ void worker_queue(struct hlk *c, struct hlk_task *task); /* for its handler */
 int64_t worker_clock_us(void);
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us); /* runs its handler; returns the time after it */
 void worker_wind_down(struct hlk *c);  /* worker_run.c: after a stop, takes no more tasks and returns those that have not started */
-void worker_give_back(struct hlk *c, const struct entry *e); /* releases the tasks that no handler has got */
 bool worker_can_hand_over(const struct hlk *c); /* the next task for the loop's thread does not wait for its Start */
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);

@@ -15,6 +15,7 @@
 #include "clientlib/client/admin/key_pause.h"
 #include "steps/hooks.h"
 #include "wire/msg/submit_keys.h"
+#include "worker/give_back.h"
 
 enum { TIMED_GROUP = 8 };
 
@@ -148,18 +149,20 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 	d->head = m->head;
 	d->after = head->after;
 	d->start = (struct start_rules){ .first = m->start_first || m->await_start, .awaited = m->await_start,
-					 .single_attempt = head->max_attempts == 1,
+					 .single_attempt = head->max_attempts == 1, .arrived_ms = m->await_start ? client_clock_ms() : 0,
 					 .by_ms = m->expires_ms ? client_clock_ms() + m->expires_ms : 0 };
 	const char *type = text_of(head->type);
 	const char *own = head->queue.len ? text_of(head->queue) : type;
+	const bool once = m->once || head->redelivery == REDELIVERY_NEVER;
 	return (struct hlk_task_info){
 		.type = type, .queue = m->queue.len ? text_of(m->queue) : own, .key = text_of(head->key),
 		.trace = text_of(head->trace), .correlation = text_of(head->correlation),
 		.fingerprint = head->fingerprint, .execution_ms = head->execution_ms, .priority = head->priority + 1,
 		.headers = d->headers, .header_count = head->header_count, .parent = head->parent,
-		.never_again = m->once || head->redelivery == REDELIVERY_NEVER, .group = text_of(head->group), .kind = head->payload,
+		.never_again = once, .group = text_of(head->group), .kind = head->payload,
 		.after_group = text_of(head->after_group), .principal = text_of(m->principal),
 		.flow_key = text_of(head->flow_key), .cost = MAX_OF(head->cost, 1u),
+		.last_attempt = m->last_attempt || once || d->start.single_attempt, /* an older broker does not set the field */
 	};
 }
 
@@ -255,8 +258,12 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us)
 {
 	struct credit *credit = task->entry->credit;
-	if (task->entry->gone || (credit->manual && credit->limit == 0) || (task->delivery->start.first && start_is_barred(task))) {
-		(void)hlk_release(task, -1);
+	if (task->entry->gone) {
+		worker_give_back(c, task->entry);
+		return before_us;
+	}
+	if ((credit->manual && credit->limit == 0) || (task->delivery->start.first && start_is_barred(task))) {
+		give_back_task(task);
 		return before_us;
 	}
 	bool used = task_use(task);
@@ -314,7 +321,7 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		if (before) /* whoever gets it again has lost it before */
 			worker_lost(c, &(struct task_ref){ item->task, before->info.attempt, before->epoch });
 		if (!e || entry_room(e) == 0 || (w->pauses && key_pause_holds(c, &d->info))) {
-			report_put(c, &ref, &(struct report_item){ .verb = REPORT_RELEASE }, span_of(NULL, 0));
+			give_back_delivery(c, &ref, d->info.never_again);
 			continue;
 		}
 		e->taken++;
@@ -332,31 +339,16 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 	}
 }
 
-/* If the entry's handler returns at once, before its tasks end, they overlap anyway, so their Starts share one round trip. */
-static bool waits_for_start(struct hlk_task *task)
-{
-	bool asked_before = task->started;
-	if (!start_ask(task))
-		return false;
-	const struct entry *e = task->entry;
-	bool overlap = !asked_before && e->fast && e->credit->held > e->credit->coming;
-	for (struct chain_node *n = task->waiting.next; n && overlap; n = n->next) {
-		struct hlk_task *later = CONTAINER_OF(n, struct hlk_task, waiting);
-		if (later->entry == e)
-			(void)start_ask(later);
-	}
-	return true;
-}
-
 bool worker_can_hand_over(const struct hlk *c)
 {
 	const struct chain_node *first = c->handlers.tasks.first;
-	return first && CONTAINER_OF(first, struct hlk_task, waiting)->start_answer != START_ASKED;
+	return first && CONTAINER_OF(first, struct hlk_task, waiting)->start_answer != START_ASKED && !batch_is_starting(c);
 }
 
 void worker_run_handlers(struct hlk *c)
 {
 	struct handlers *h = &c->handlers;
+	const bool batch_has_turn = batch_is_starting(c);
 	int64_t time_us = worker_clock_us();
 	for (uint32_t left = c->worker.tasks.count + 1; left > 0; left--) { /* steps under them bring more */
 		if (h->notices.len > 0)
@@ -365,10 +357,10 @@ void worker_run_handlers(struct hlk *c)
 			signals_run(c);
 		if (c->loop->shared.keeper.serving) /* handlers are slow: after a stop, the next one is not begun */
 			worker_wind_down(c->loop->shared.client);
-		if (!h->tasks.first)
+		if (!h->tasks.first || batch_has_turn)
 			return;
 		struct hlk_task *task = CONTAINER_OF(h->tasks.first, struct hlk_task, waiting);
-		if (task->delivery->start.awaited && !task->entry->manual_start && waits_for_start(task))
+		if (task->delivery->start.awaited && !task->entry->manual_start && start_turn_wait(task))
 			return;
 		chain_leave(&task->waiting);
 		handler_enter(c);

@@ -1,6 +1,7 @@
 /* clientlib/client/worker_run.c: a whole worker from one function, and how it is told to finish. In the flow: hlk_worker_run -> worker.c ->
  * handler, until it is stopped: by its program, by its count, or by the operator. */
-#include "blob_impl.h"
+#include "client.h"
+#include "worker/give_back.h"
 #include "worker/stopping.h"
 
 enum { THREADS_MAX = 4096 };
@@ -45,17 +46,6 @@ void worker_wind_down(struct hlk *c)
 		client_touch(c);
 	}
 	worker_give_back(c, e);
-}
-
-void worker_give_back(struct hlk *c, const struct entry *e)
-{
-	for (struct hlk_task *task = e->credit->coming > 0 ? c->worker.live : NULL, *next; task; task = next) {
-		next = task->next;
-		if (task->entry == e && !task->known) {
-			blob_forget(c, task->fetch);
-			(void)hlk_release(task, -1);
-		}
-	}
 }
 
 /* While handlers run in a pool, a refusal of the session ends nothing: as under a blocking handler, a new token may still lift it. */
@@ -129,6 +119,8 @@ static int run(struct hlk *c, const struct hlk_serve_options *options, uint32_t 
 	shared_end(c);
 	c->worker.running = NULL;
 	(void)loop_run(c, 0); /* the callbacks that were still waiting */
+	if (!entries_remain(c))
+		health_unwatch(&c->health);
 	int interrupted = interrupt_take(c);
 	if (code == HLK_OK)
 		return interrupted;

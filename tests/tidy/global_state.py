@@ -15,6 +15,7 @@ import tidy
 # wolfSSL's allocators and devices are one for the process and get no context either (wire/tls/tls_crypto.c).
 # hlk_last_error is separate for each thread of a worker (clientlib/client/shared.c).
 # A fork handler has no context, and must reach every open client (clientlib/client/fork.c).
+# All workers of a process answer health probes on one port (clientlib/client/worker/health.c).
 # A plugin is pinned in memory once, whichever client needs that (clientlib/client/module.c).
 # libcurl calls getaddrinfo, which has no context either (broker/daemon/lookup.c).
 # A failed invariant is reported in the format of the log, from any file (broker/daemon/early_log.c).
@@ -22,7 +23,7 @@ ALLOWED = {("wire", "tls_crypto.c", "library"), ("wire", "tls_crypto.c", "handsh
            ("wire", "tls_crypto.c", "points"),
            ("broker", "main.c", "signals"), ("wire", "crc32c.c", "crc_table"), ("clientlib", "shared.c", "own"),
            ("broker", "lookup.c", "lookup"), ("broker", "early_log.c", "json"), ("clientlib", "fork.c", "opened"),
-           ("clientlib", "module.c", "pinned")}
+           ("clientlib", "module.c", "pinned"), ("clientlib", "health.c", "probed")}
 FOLDERS = ("wire", "storage", "broker", "clientlib")
 NOISE = re.compile(r"^(__|_ZN?\d*__|\.L|completed\.|___asan|__asan|__sancov|__odr_asan)|\.cold$")
 

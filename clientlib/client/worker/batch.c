@@ -7,6 +7,8 @@
  * 4. A batch is freed with its last task. */
 #include "clientlib/client/client.h"
 
+#include "give_back.h"
+
 struct batch {
 	struct batcher *batcher;
 	struct chain tasks;     /* while it waits */
@@ -219,6 +221,11 @@ static size_t expand(struct hlk *c, struct hlk_task **tasks, size_t count, bool 
 void batch_run(struct hlk *c, struct entry *e)
 {
 	struct batcher *b = e->batcher;
+	if (e->gone) {
+		worker_give_back(c, e);
+		return;
+	}
+
 	struct batch *batch = b->starting ? b->starting : next_batch(b);
 	b->starting = !e->manual_start && waits_for_starts(batch) ? batch : NULL;
 	if (b->starting) {
@@ -229,9 +236,9 @@ void batch_run(struct hlk *c, struct entry *e)
 	for (struct chain_node *n = batch->tasks.first, *next; n; n = next) {
 		struct hlk_task *task = CONTAINER_OF(n, struct hlk_task, waiting);
 		next = n->next;
-		if (e->gone || start_is_barred(task)) {
+		if (start_is_barred(task)) {
 			count--;
-			(void)hlk_release(task, -1);
+			give_back_task(task);
 		}
 	}
 	if (count == 0)
@@ -266,12 +273,29 @@ void batch_run(struct hlk *c, struct entry *e)
 	free(tasks);
 }
 
+bool batch_is_starting(const struct hlk *c)
+{
+	for (const struct chain_node *n = c->worker.batchers.first; n; n = n->next) {
+		const struct batcher *b = CONTAINER_OF(n, struct batcher, node);
+		if (b->starting && !b->entry->threads)
+			return true;
+	}
+	return false;
+}
+
+/* Does another task or batch of the loop's thread wait for the answer to its Start? */
+static bool turn_is_taken(const struct hlk *c)
+{
+	return start_turn_is_with_task(c) || batch_is_starting(c);
+}
+
 int64_t batches_due_ms(const struct hlk *c)
 {
+	const bool taken = turn_is_taken(c);
 	int64_t due_ms = INT64_MAX;
 	for (const struct chain_node *n = c->worker.batchers.first; n; n = n->next) {
 		const struct entry *e = CONTAINER_OF(n, struct batcher, node)->entry;
-		if (!e->threads)
+		if (!e->threads && (e->batcher->starting || !taken))
 			due_ms = MIN_OF(due_ms, batch_due_ms(e));
 	}
 	return due_ms;
@@ -284,8 +308,9 @@ void batches_run(struct hlk *c)
 		struct entry *e = CONTAINER_OF(n, struct batcher, node)->entry;
 		if (e == c->worker.running)
 			worker_wind_down(c);
-		if (e->threads || batch_due_ms(e) > c->now_ms)
+		if (e->threads || batch_due_ms(e) > c->now_ms || (!e->batcher->starting && turn_is_taken(c)))
 			continue;
+		c->handlers.batch_is_next = false;
 		handler_enter(c);
 		batch_run(c, e);
 		handler_leave(c);

@@ -24,3 +24,4 @@ void batch_run(struct hlk *c, struct entry *e);
 /* The same for all registrations whose handlers run on the client's own thread. */
 int64_t batches_due_ms(const struct hlk *c);
 void batches_run(struct hlk *c);
+bool batch_is_starting(const struct hlk *c); /* one of their batches has the turn: see start_turn.h */

@@ -133,6 +133,14 @@ static void entry_end(struct worker *w, struct entry *e)
 	w->any_gone = e->gone = true;
 }
 
+bool entries_remain(const struct hlk *c)
+{
+	for (uint32_t i = 0; i < c->worker.entry_count; i++)
+		if (!c->worker.entries[i]->gone)
+			return true;
+	return false;
+}
+
 void entries_retire(struct hlk *c)
 {
 	for (uint32_t i = 0; i < c->worker.entry_count; i++)
@@ -384,6 +392,8 @@ static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
 {
 	bool type = o->type && *o->type, queue = o->queue && *o->queue;
 	uint32_t live = 0;
+	if (c->closing)
+		return error_set(c, HLK_CLOSED, "the client is closing");
 	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
 		const struct entry *e = c->worker.entries[i];
 		live += !e->gone;
@@ -421,12 +431,9 @@ static struct credit *credit_get(const struct worker *w, const struct hlk_serve_
 	return credit;
 }
 
-int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
+static void entry_new(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
 {
 	struct worker *w = &c->worker;
-	int code = c->closing ? error_set(c, HLK_CLOSED, "the client is closing") : serve_check(c, options);
-	if (code != HLK_OK)
-		return code;
 	struct entry **entries = realloc(w->entries, (w->entry_count + 1) * sizeof(struct entry *));
 	struct entry *e = calloc(1, sizeof *e);
 	bool by_queue = options->queue && *options->queue;
@@ -451,7 +458,24 @@ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *
 	client_touch(c);
 	if (entry_out)
 		*entry_out = e->id;
-	return HLK_OK;
+}
+
+int entry_add(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
+{
+	int code = serve_check(c, options);
+	if (code == HLK_OK)
+		entry_new(c, options, entry_out);
+	return code;
+}
+
+int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
+{
+	int code = serve_check(c, options);
+	if (code == HLK_OK)
+		code = health_watch_client(c);
+	if (code == HLK_OK)
+		entry_new(c, options, entry_out);
+	return code;
 }
 
 static void ignore_entry(const struct hlk_entry_row *row, void *ctx)

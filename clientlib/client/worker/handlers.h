@@ -13,6 +13,7 @@ struct hlk;
 struct handlers {
 	uint32_t refused;                /* loop.handler_number of the last handler that this client answered with HLK_AGAIN */
 	struct chain tasks, calls;       /* that wait for their handler */
+	bool batch_is_next;              /* a single task had the last turn: see start_turn.h */
 	struct chain signalled;          /* tasks with signals that the program has not received */
 	struct buf notices;              /* callbacks that wait for the owner's thread */
 	struct buf later;                /* frames and callbacks that wait for the running handler to return */

@@ -2,6 +2,7 @@
 #include <unistd.h>
 
 #include "clientlib/client/client.h"
+#include "give_back.h"
 
 enum { STUCK_MS = 5000, SCAN_MS = 100 };
 

@@ -1,0 +1,21 @@
+/* clientlib/client/worker/give_back.h: returns tasks that have not started to their queues, in their order. Private; the command uses it.
+ *
+ * 1. A Release without a delay puts its task at the front of its priority. So the task that was delivered last must be released first.
+ * 2. A Release that the broker must log puts its task behind the other returned ones. That is so with any delay, and for an at-most-once
+ *    task. So those are released in the order of their delivery, with a delay of 0. */
+#pragma once
+
+#include <stdbool.h>
+
+struct entry;
+struct hlk;
+struct hlk_task;
+struct task_ref;
+
+/* For tasks that are given back in the order of their delivery. */
+void give_back_task(struct hlk_task *task);
+void give_back_delivery(struct hlk *c, const struct task_ref *ref, bool at_most_once); /* of which no task was made */
+/* All tasks of the registration that no handler has got. */
+void worker_give_back(struct hlk *c, const struct entry *e);
+/* At a close. The broker would count a Start that was asked for as a run, so GOODBYE alone cannot return such a task. */
+void give_back_asked(struct hlk *c);
