@@ -317,6 +317,7 @@ void mock_serve(struct mock *m, const struct msg_serve *s, uint32_t correlation)
 	for (uint32_t i = 0; i < count; i++) {
 		const struct mock_entry *old = mock_entry_find(m, set[i].id);
 		set[i].sent = old ? old->sent : s->entries[i].next - 1;
+		set[i].turn = old ? old->turn : 0;
 	}
 	for (uint32_t i = 0; i < MAX_OF(count, old_count); i++) {
 		struct mock_entry swap = m->entries[i];

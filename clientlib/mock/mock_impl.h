@@ -62,6 +62,7 @@ struct mock_task {
 
 struct mock_entry {
 	uint64_t pool, sent;
+	uint64_t turn;                   /* mock.turns at its last delivery */
 	uint32_t id, credit, in_flight, capacity, cost; /* in_flight: calls */
 	bool by_queue;
 	char *name, *type;               /* type: the only one that it takes, or empty */
@@ -112,6 +113,7 @@ struct mock {
 	struct mock_queue *queues;
 	struct mock_task **tasks;        /* id - 1 */
 	uint64_t task_count;
+	uint64_t turns;                  /* counts the deliveries */
 	uint64_t producer;
 	struct map64 sequences;          /* sequence -> task */
 	uint64_t session;                /* in addresses; another one in every connection */

@@ -419,11 +419,34 @@ static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 	mock_flow_delivered(m, t);
 	mock_steps_delivered(t);
 	const struct deliver_item item = { t->id, t->attempt, (uint32_t)t->payload.len };
+	const bool is_last = t->never || (t->max_attempts > 0 && t->failed + 1 >= t->max_attempts);
 	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = (uint32_t)MIN_OF(t->queue->settings.lease_ms, UINT32_MAX),
 				       .principal = span_str(t->principal), .head = buf_span(&t->head), .queue = span_str(t->queue->name),
-				       .items = &item, .count = 1, .yields = &t->yield_count, .yield_count = t->yield_count > 0 };
+				       .items = &item, .count = 1, .yields = &t->yield_count, .yield_count = t->yield_count > 0,
+				       .last_attempt = is_last };
 	const struct span payload = buf_span(&t->payload);
 	msg_encode_deliver(&m->output, &d, &payload, 1);
+}
+
+/* Spends one credit of the entry or its pool on the highest priority. Equal priorities take turns. False: no task is ready. */
+static bool deliver_next(struct mock *m, const struct mock_entry *owner)
+{
+	struct mock_entry *best = NULL;
+	struct mock_task *best_task = NULL;
+	for (struct mock_entry *e = m->entries; e < m->entries + m->entry_count; e++) {
+		const bool shares_credit = e == owner || (owner->pool && e->pool == owner->pool);
+		struct mock_task *t = shares_credit ? next_ready(m, mock_queue_find(m, span_str(e->name)), e) : NULL;
+		if (t && (!best || t->priority > best_task->priority || (t->priority == best_task->priority && e->turn < best->turn))) {
+			best = e;
+			best_task = t;
+		}
+	}
+	if (!best)
+		return false;
+
+	best->turn = ++m->turns;
+	deliver(m, best, best_task);
+	return true;
 }
 
 void mock_tick(struct mock *m)
@@ -432,9 +455,8 @@ void mock_tick(struct mock *m)
 		task_tick(m, m->tasks[i]);
 	for (uint32_t i = 0; m->welcomed && i < m->entry_count; i++) {
 		struct mock_entry *e = &m->entries[i];
-		struct mock_queue *q = mock_queue_find(m, span_str(e->name));
-		for (struct mock_task *t; *mock_credit(m, e) > 0 && (t = next_ready(m, q, e));)
-			deliver(m, e, t);
+		while (*mock_credit(m, e) > 0 && deliver_next(m, e))
+			;
 	}
 	mock_calls_tick(m);
 }

@@ -92,7 +92,8 @@ static void obey(struct hlk *c, struct hlk_task *task, void *ctx)
 	(void)ctx;
 	(void)snprintf(word, sizeof word, "%.*s", (int)i->size, i->size ? (const char *)i->payload : "");
 	size_t used = strlen(worked);
-	(void)snprintf(worked + used, sizeof worked - used, "work %s, attempt %u, priority %d\n", word, i->attempt, i->priority);
+	(void)snprintf(worked + used, sizeof worked - used, "work %s, attempt %u, last %d, priority %d\n", word, i->attempt, i->last_attempt,
+		       i->priority);
 	if (strcmp(word, "fail") == 0) {
 		(void)hlk_fail(task, HLK_TRANSIENT, 7, "not now", 0);
 	} else if (strcmp(word, "invalid") == 0) {
