@@ -10,6 +10,7 @@
 
 #include <signal.h>
 
+#include "clientlib/client/worker/health.h"
 #include "cmd/commands.h"
 #include "cmd/contexts.h"
 #include "cmd/find.h"
@@ -189,6 +190,7 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 int main(int argc, char **argv)
 {
 	group_commands_by_noun();
+	health_listen_only_on_request(); /* of work and serve */
 	static struct cli cli; /* large, and the only one */
 	const char *words[2] = { NULL, NULL };
 	static struct buf all; /* argv as it came */

@@ -56,6 +56,7 @@ const struct term environment_variables[] = {
 	{ "HILLOCK_CONFIG", "The file that stores contexts. Default: ~/.config/hillock/config." },
 	{ "HILLOCK_TLS_CA, HILLOCK_TLS_CERT, HILLOCK_TLS_KEY, HILLOCK_TLS_CRL, HILLOCK_TLS_SERVER_NAME, HILLOCK_TLS_OCSP_REQUIRED",
 	  "Defaults for the options of the same names." },
+	{ "HILLOCK_HEALTH_LISTEN", "HOST:PORT or :PORT, on which work and serve answer the HTTP health probes /healthz and /readyz." },
 	{ "TRACEPARENT", "The W3C trace context that submit, call and publish continue." },
 	{ "TZ", "The time zone in which times are printed and read. Default: this machine's zone." },
 	{ "COLUMNS", "The width of tables on a terminal. Default: the terminal's width." },

@@ -9,6 +9,7 @@
  * 2. With --count, no more than that many tasks are settled; what comes beyond is released at once.
  * 3. After the first signal nothing new is started; after the grace, or the second one, nothing is left running. */
 #include "clientlib/client/admin/key_pause.h"
+#include "clientlib/client/worker/give_back.h"
 #include "clientlib/client/worker/report_timing.h"
 #include "clientlib/client/worker/start.h"
 #include "commands.h"
@@ -28,7 +29,7 @@ static const struct option options[] = {
 	{ "keep", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Keep the program running, and send it one task after another" },
 	{ "concurrency", OPTION_COUNT, 'c', "N", "1", 1, WORK_CONCURRENCY_MAX, "Number of tasks to run at the same time" },
 	{ "prefetch", OPTION_COUNT, 0, "N", "0", 0, WORK_WAITING_MAX,
-	  "Tasks to fetch in advance, on top of --concurrency, to hide network latency" },
+	  "Tasks to fetch in advance, on top of --concurrency, to hide network latency. They start by priority" },
 	{ "batch", OPTION_COUNT, 0, "N", NULL, 1, WORK_WAITING_MAX, "Give the program up to this many tasks at once" },
 	{ "batch-wait", OPTION_DURATION, 0, "D", "100ms", 0, UINT32_MAX, "With --batch, how long a task waits for its batch to fill" },
 	{ "batch-bytes", OPTION_SIZE, 0, "SIZE", "64M", 1, 0, "With --batch, the most payload bytes in a batch. A larger task runs alone" },
@@ -56,7 +57,7 @@ struct work {
 	struct cli *cli;
 	struct hlk *client;
 	struct crew crew;
-	struct hlk_task **waiting; /* a ring of waiting_room */
+	struct hlk_task **waiting; /* a ring of waiting_room; by priority, and then by arrival */
 	uint32_t waiting_first, waiting_count, waiting_room;
 	uint32_t running, entry, credit;
 	uint64_t count, settled, failed;
@@ -108,6 +109,11 @@ static void count_settled(struct work *work, struct job_counts counts)
 	credit_adjust(work);
 }
 
+static struct hlk_task **waiting_at(const struct work *work, uint32_t index)
+{
+	return &work->waiting[(work->waiting_first + index) % work->waiting_room];
+}
+
 static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct work *work = ctx;
@@ -117,7 +123,11 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 		return;
 	}
 	hlk_task_set_ctx(task, NULL);
-	work->waiting[(work->waiting_first + work->waiting_count++) % work->waiting_room] = task;
+
+	uint32_t place = work->waiting_count++;
+	for (; place > 0 && hlk_task_info(*waiting_at(work, place - 1))->priority < hlk_task_info(task)->priority; place--)
+		*waiting_at(work, place) = *waiting_at(work, place - 1);
+	*waiting_at(work, place) = task;
 }
 
 /* The library delivers no more batches than there are slots. jobs_start starts the program. */
@@ -161,14 +171,19 @@ static void slot_drop(struct work *work, struct job *job)
 	work->running--;
 }
 
-/* Frees a slot whose program has not started, and requeues its tasks. */
+/* Frees a slot whose program has not started, and requeues its tasks. With delay_ms -1 they go before the prefetched ones. */
 static void slot_release(struct work *work, struct job *job, int64_t delay_ms)
 {
 	uint32_t count;
 	struct hlk_task *const *tasks = job_tasks(job, &count), *first = tasks[0];
 	slot_drop(work, job);
-	for (uint32_t i = 0; i < count; i++)
-		(void)hlk_release(i == 0 ? first : tasks[i], delay_ms);
+	for (uint32_t i = 0; i < count; i++) {
+		struct hlk_task *task = i == 0 ? first : tasks[i];
+		if (delay_ms < 0)
+			give_back_task(task);
+		else
+			(void)hlk_release(task, delay_ms);
+	}
 }
 
 /* Is it for the program to show that it is alive? One that has never written anything cannot know. */
@@ -238,7 +253,7 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 		barred = barred || start_is_barred(tasks[i]);
 	}
 	if (barred) {
-		slot_release(work, job, 0);
+		slot_release(work, job, -1);
 		return;
 	}
 	for (uint32_t i = 0; i < count; i++)
@@ -319,7 +334,7 @@ static void jobs_restart(struct work *work)
 		if (!task || !(work->crew.keeps || work->crew.batch || job->awaits_start) || job_prepared(job) || job->files.transfer)
 			continue;
 		if (work->stopping && !(job->awaits_start && !start_ask(task))) /* once its Start is answered, it counts as running */
-			slot_release(work, job, 0);
+			slot_release(work, job, -1);
 		else
 			job_begin(work, job, task);
 	}
@@ -338,7 +353,7 @@ static void jobs_start(struct work *work)
 		work->waiting_first = (work->waiting_first + 1) % work->waiting_room;
 		work->waiting_count--;
 		if (start_is_barred(task)) {
-			(void)hlk_release(task, -1);
+			give_back_task(task);
 			continue;
 		}
 		job_take(work, job, task);
@@ -437,6 +452,7 @@ static void job_ended(struct work *work, struct job *job)
 static void stop_begin(struct work *work)
 {
 	work->stopping = true;
+	health_stopping(work->client);
 	credit_adjust(work);
 	if (work->crew.batch)
 		(void)hlk_unserve(work->client, work->entry); /* requeues the tasks that wait for a batch */
@@ -457,7 +473,7 @@ static void abandon_all(struct work *work, uint64_t kill_after_ms)
 		if (task && job_running(job))
 			job_end(job, JOB_ABANDONED, clock_ns(), kill_after_ms);
 		else if (task)
-			slot_release(work, job, 0);
+			slot_release(work, job, -1);
 	}
 }
 
@@ -613,6 +629,7 @@ const struct command work_command = {
 	"  HILLOCK_TASK_ID, HILLOCK_TASK_TYPE, HILLOCK_TASK_KEY, HILLOCK_TASK_PRIORITY, HILLOCK_QUEUE,\n"
 	"  HILLOCK_ATTEMPT, HILLOCK_TASK_CORRELATION, HILLOCK_TASK_FINGERPRINT, HILLOCK_TASK_PARENT,\n"
 	"  HILLOCK_TASK_GROUP, HILLOCK_TASK_AFTER_GROUP, HILLOCK_TASK_YIELDED\n"
+	"  HILLOCK_LAST_ATTEMPT       1 if a failure of the program ends the task, else 0\n"
 	"  HILLOCK_TASK_FLOW_KEY      the flow key, or empty\n"
 	"  HILLOCK_TASK_COST          the units that the task takes from rate limits\n"
 	"  HILLOCK_TASK_CONTEXT       makes the tasks of hillock submit children of this task\n"
@@ -644,7 +661,7 @@ const struct command work_command = {
 	"With --keep, the program reads a line \"SIZE JSON\", followed by SIZE bytes of payload. It prints a line \"STATUS SIZE\", "
 	"followed by SIZE bytes of result or error text. STATUS is an exit code from the table above. The program then waits for the "
 	"next task. The JSON has id, attempt, type, queue, key, principal, priority, yielded, trace, correlation, fingerprint, "
-	"execution_ms, never_again, parent, group, after_group, after, headers, reference, flow_key, cost and context.\n"
+	"execution_ms, never_again, parent, group, after_group, after, headers, reference, flow_key, cost, context and last_attempt.\n"
 	"With --batch, the program reads a line with the number of tasks, and then each task as with --keep. It prints one answer for each, "
 	"in the same order. Add --keep to keep the program running, or --lines for plain lines. A batch has one type and one flow key. If "
 	"the program fails or leaves out an answer, the tasks lose no attempt, and each is retried alone.\n"

@@ -91,12 +91,19 @@ int crew_open(struct crew *crew, const struct args *args)
 	}
 	guard_raise_file_limit(); /* each program takes up to five; programs keep the former limit, since some fail above 1,024 */
 	crew->stops = -1;
+
+	struct hlk_error error;
+	if (health_watch(&crew->connecting, &error) != HLK_OK) {
+		cli_say("%s", error.text);
+		return CLI_USAGE;
+	}
 	return CLI_OK;
 }
 
 int crew_serve(struct crew *crew, struct cli *cli, const struct hlk_serve_options *options, uint32_t *entry)
 {
 	int code = hlk_serve(cli->client, options, entry);
+	health_unwatch(&crew->connecting);
 	while (code == HLK_OK) {
 		code = hlk_serve_wait(cli->client, cli->timeout_ms); /* what is wrong with the entry is told here */
 		if (code == HLK_OK || hlk_connected(cli->client))
@@ -160,6 +167,7 @@ static int64_t read_signals(struct crew *crew)
 		again = again || (term && crew->asked);
 		crew->asked = crew->asked || term;
 		crew->stop_ns = crew->stop_ns ? crew->stop_ns : now;
+		health_stopping(crew->client);
 	}
 	for (uint32_t i = 0; i < crew->count && crew->stop_ns; i++)
 		crew->worked_late = crew->worked_late || crew->jobs[i].task || crew->jobs[i].call;
@@ -222,6 +230,7 @@ int crew_goodbye_ms(const struct crew *crew, int timeout_ms)
 
 void crew_close(struct crew *crew)
 {
+	health_unwatch(&crew->connecting);
 	for (uint32_t i = 0; i < crew->count; i++) {
 		job_keep_end(&crew->jobs[i]);
 		free(crew->jobs[i].slot.batch.tasks);

@@ -2,6 +2,7 @@
  * place that waits for them, for the broker and for signals. */
 #pragma once
 
+#include "clientlib/client/worker/health.h"
 #include "tools/cmd/cli.h"
 #include "guard.h"
 #include "tools/cmd/job.h"
@@ -15,6 +16,7 @@ enum { CREW_KILL_AFTER_MS = 2000, CREW_LEFT_MAX_MS = 5000, CREW_GOODBYE_MS = 200
 struct crew {
 	void *owner;
 	struct hlk *client; /* after crew_serve */
+	struct health connecting; /* answers health probes until the client serves */
 	const char *command;
 	uint64_t limit_ms;  /* of one program; 0: none */
 	uint64_t grace_ms;  /* for what runs when we are asked to end */

@@ -76,10 +76,11 @@ bool guard_variable(const struct buf *own, size_t from, const char *variable)
 	return false;
 }
 
-/* Whether a variable describes a task, call or trace around the worker itself. */
+/* Whether a variable describes a task, call or trace around the worker itself, or the port that the worker listens on. */
 static bool is_foreign(const char *variable)
 {
-	static const char *const prefixes[] = { "HILLOCK_TASK_", "HILLOCK_CALL_", "HILLOCK_HEADER", "TRACEPARENT=", "TRACESTATE=" };
+	static const char *const prefixes[] = { "HILLOCK_TASK_", "HILLOCK_CALL_", "HILLOCK_HEADER", "TRACEPARENT=", "TRACESTATE=",
+						"HILLOCK_LAST_ATTEMPT=", "HILLOCK_HEALTH_LISTEN=" };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (strncmp(variable, prefixes[i], strlen(prefixes[i])) == 0)
 			return true;

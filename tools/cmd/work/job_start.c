@@ -82,11 +82,11 @@ json_t *job_about(const struct hlk_task *task)
 {
 	const struct hlk_task_info *info = hlk_task_info(task);
 	char fingerprint[17], context[CONTEXT_BYTES];
-	json_t *object = json_pack("{sIsIsbso sisIsIsIsbso sI}", "id", (json_int_t)info->id, "attempt", (json_int_t)info->attempt, "reference",
+	json_t *object = json_pack("{sIsIsbso sisIsIsIsbso sIsb}", "id", (json_int_t)info->id, "attempt", (json_int_t)info->attempt, "reference",
 				   info->kind == HLK_REFERENCE, "headers", headers_json(info->headers, info->header_count),
 				   "priority", priority_of(info), "yielded", (json_int_t)info->yielded, "parent", (json_int_t)info->parent,
 				   "execution_ms", (json_int_t)info->execution_ms, "never_again", info->never_again, "after", after_json(task),
-				   "cost", (json_int_t)info->cost);
+				   "cost", (json_int_t)info->cost, "last_attempt", info->last_attempt);
 	const struct hlk_header texts[] = {
 		{ "type", info->type }, { "key", info->key }, { "principal", info->principal }, { "queue", info->queue },
 		{ "trace", info->trace }, { "correlation", info->correlation }, { "group", info->group },
@@ -268,6 +268,7 @@ static void set_task(struct buf *own, const struct job *job, const struct hlk_ta
 	set_common(own, task, true);
 	set_number(own, "HILLOCK_TASK_ID", info->id);
 	set_number(own, "HILLOCK_ATTEMPT", info->attempt);
+	set_number(own, "HILLOCK_LAST_ATTEMPT", info->last_attempt);
 	set_number(own, "HILLOCK_TASK_COST", info->cost);
 	set(own, "HILLOCK_TASK_KEY", info->key);
 	set(own, "HILLOCK_TASK_PRINCIPAL", info->principal);
@@ -288,6 +289,17 @@ static void set_task(struct buf *own, const struct job *job, const struct hlk_ta
 	set_headers(own, info->headers, info->header_count);
 }
 
+/* Does a failure of the whole program end all its tasks? Of several tasks it ends only the at-most-once ones: see job_batch.c. */
+static bool is_last_attempt(const struct job_batch *batch)
+{
+	for (uint32_t i = 0; i < batch->count; i++) {
+		const struct hlk_task_info *info = hlk_task_info(batch->tasks[i]);
+		if (!(batch->count == 1 ? info->last_attempt : info->never_again))
+			return false;
+	}
+	return true;
+}
+
 static bool start_batch(struct job *job)
 {
 	const struct job_batch *batch = &job->slot.batch;
@@ -297,6 +309,7 @@ static bool start_batch(struct job *job)
 	if (!job->crew->keeps) {
 		set_common(&own, batch->tasks[0], false);
 		set_number(&own, "HILLOCK_TASK_COUNT", batch->count);
+		set_number(&own, "HILLOCK_LAST_ATTEMPT", is_last_attempt(batch));
 	}
 	bool begun = start(job, &own, buf_span(&batch->input));
 	buf_free(&own);
