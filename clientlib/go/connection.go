@@ -23,6 +23,9 @@ const (
 	writeBytes = 1 << 20   // at this size of the send buffer, frames that can wait or be dropped are not added
 )
 
+// goodbyeTimeout is how long Close waits for the broker to read the last frames.
+const goodbyeTimeout = time.Second
+
 // outbox holds the frames of the next write. Client.mu guards it.
 type outbox struct {
 	out      []byte
@@ -113,7 +116,7 @@ func (c *Client) sayGoodbye() {
 	c.over = newError(ErrClosed, "the client is closed")
 	c.down(c.over)
 	if conn != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), goodbyeTimeout)
 		defer cancel()
 		c.park(ctx, conn.ctx.Done())
 	}

@@ -88,18 +88,25 @@ func (l *leases) remove(w *Worker) {
 	l.workers = slices.DeleteFunc(l.workers, func(other *Worker) bool { return other == w })
 }
 
-// stopWorkers stops all workers without a grace period. It is called without c.mu.
+// stopWorkers stops all workers without a grace period, and at the same time, so that their waits do not add up.
+// It is called without c.mu.
 func (l *leases) stopWorkers() (err error) {
 	expired, cancel := context.WithCancel(context.Background())
 	cancel()
 	l.c.mu.Lock()
-	defer l.c.mu.Unlock()
-	workers := slices.Clone(l.workers)
-	for _, w := range workers {
+	stopped := make(chan error, len(l.workers))
+	for _, w := range l.workers {
 		w.leave(nil)
+		go func(w *Worker) {
+			l.c.mu.Lock()
+			defer l.c.mu.Unlock()
+			stopped <- w.stop(expired)
+		}(w)
 	}
-	for _, w := range workers {
-		err = errors.Join(err, w.stop(expired))
+	l.c.mu.Unlock()
+
+	for i := 0; i < cap(stopped); i++ {
+		err = errors.Join(err, <-stopped)
 	}
 	return err
 }

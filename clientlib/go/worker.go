@@ -19,7 +19,10 @@ type Middleware func(ctx context.Context, job *Job, next func(context.Context) e
 
 // WorkerOptions holds the settings of a Worker. The zero value is ready to use.
 type WorkerOptions struct {
-	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 30 s.
+	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 8 s.
+	//
+	// The rest of the stop, including Client.Close, takes up to 7 s more. Keep the sum a few seconds below the time after which your
+	// platform kills the process, or running tasks lose an attempt. That is 30 s for a Kubernetes pod, and 10 s for `docker stop`.
 	GracePeriod time.Duration
 
 	// Middleware wraps all handlers. The first one is the outermost.
@@ -35,6 +38,8 @@ type Worker struct {
 	options WorkerOptions
 	// How long Stop waits for cancelled handlers to return, and for the broker to acknowledge the last outcomes.
 	stopTimeout time.Duration
+	// How long Stop then waits for the broker to take back the tasks of handlers that have not returned.
+	handBackTimeout time.Duration
 	// How long all slots of a handler wait for other tasks before it lends one.
 	stallAfter time.Duration
 	// How long a handler may go on after its time limit before it loses its slot.
@@ -56,13 +61,13 @@ type Worker struct {
 
 // NewWorker returns a worker that serves through the client's session.
 func NewWorker(c *Client, options WorkerOptions) *Worker {
-	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 30*time.Second), slices.Clone(options.Middleware)
-	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, stallAfter: 10 * time.Second, hungAfter: 5 * time.Second,
-		left: make(chan struct{})}
+	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 8*time.Second), slices.Clone(options.Middleware)
+	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, handBackTimeout: time.Second, stallAfter: 10 * time.Second,
+		hungAfter: 5 * time.Second, left: make(chan struct{})}
 }
 
-// Run serves until ctx ends, and then stops as Stop does, within WorkerOptions.GracePeriod. It also returns when an operator has
-// drained or stopped the worker, once its running handlers have finished.
+// Run serves until ctx ends, and then stops as Stop does with a context that ends after WorkerOptions.GracePeriod. It also returns
+// when an operator has drained or stopped the worker, once its running handlers have finished.
 //
 // While the broker is unreachable, Run keeps waiting. It returns an error if the worker cannot serve, for example because its
 // credentials are revoked, or if it could not stop cleanly. The handlers' contexts have the values of ctx.
@@ -130,7 +135,7 @@ func (w *Worker) Done() <-chan struct{} { return w.left }
 // Stop stops taking tasks, returns prefetched tasks to their queue, and waits for the running handlers and for its calls to finish.
 //
 // When ctx ends, it cancels their contexts. A task whose handler then returns an error goes back to its queue without losing an
-// attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, and returns an error.
+// attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, which takes up to a second, and returns an error.
 //
 // If ctx has no deadline, the broker gets the client's Timeout and those 5 seconds to acknowledge the outcomes, counted from the end
 // of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again. A worker that runs no handler when
@@ -198,8 +203,23 @@ func (w *Worker) abandon() error {
 		w.goroutines, w.leases)
 	l.each(w, func(job *Job) { l.settle(job, job.interruption()) })
 	l.remove(w)
+	if w.goroutines > 0 {
+		w.waitForHandBack()
+	}
 	w.abandoned = err
 	return err
+}
+
+// waitForHandBack lets the last reports reach the broker. A program that exits on the error of Stop would otherwise lose them, and
+// each of their tasks would lose an attempt.
+func (w *Worker) waitForHandBack() {
+	ctx, cancel := context.WithTimeout(context.Background(), w.handBackTimeout)
+	defer cancel()
+
+	w.c.awaitWrite(ctx) // the answers to calls are not acknowledged
+	for w.leases > 0 && w.c.connected && ctx.Err() == nil {
+		w.c.nextChange(ctx)
+	}
 }
 
 // leave makes the worker take no more tasks. err is the reason if that is a failure.
