@@ -52,6 +52,8 @@ type Job struct {
 	ref   wire.TaskRef // for a call, Task is the broker's number for it
 	input []byte
 
+	arrival uint64 // its position among the tasks that this client has received
+
 	stopped atomic.Pointer[Error]
 	real    atomic.Pointer[realContext]
 	steps   atomic.Pointer[steps] // nil until its first durable step

@@ -43,6 +43,7 @@ type leases struct {
 	registrations []*registration
 	tasks         leaseTable      // from DELIVER until the outcome is acknowledged or the lease is lost
 	calls         map[uint64]*Job // from INVOKE until the last answer
+	arrivals      uint64          // tasks received so far
 
 	changed  bool            // a SERVE is due
 	declared []*registration // those in the unanswered SERVE; nil if there is none
@@ -53,6 +54,7 @@ type leases struct {
 	reports     []wire.ReportItem
 	reportData  [][]byte
 	reportBytes int
+	releases    []release // see release.go
 	progressed  []*Job
 	answers     []wire.AnswerItem
 	answerData  [][]byte
@@ -86,6 +88,7 @@ func (l *leases) add(w *Worker) {
 
 func (l *leases) remove(w *Worker) {
 	l.workers = slices.DeleteFunc(l.workers, func(other *Worker) bool { return other == w })
+	l.c.wake() // releases may have waited for it
 }
 
 // stopWorkers stops all workers without a grace period, and at the same time, so that their waits do not add up.
@@ -170,6 +173,7 @@ func (l *leases) repeat(job *Job) {
 func (l *leases) down(err *Error) {
 	l.changed, l.forgot = l.changed || l.declared != nil, l.forgot || l.c.over != nil
 	l.declared, l.reports, l.reportData, l.reportBytes, l.answers, l.answerData = nil, nil, nil, 0, nil, nil
+	l.releases = nil
 	l.each(nil, func(job *Job) {
 		if l.c.over != nil || job.IsCall() {
 			l.lose(job, err)
@@ -202,6 +206,7 @@ func (l *leases) flush() {
 	sendInFrames(l.reports, l.reportData, func(items []wire.ReportItem, data [][]byte) {
 		c.send(wire.FrameKindReport, 0, &wire.Report{Items: items}, data...)
 	})
+	l.sendReleases()
 	if l.pingDue {
 		l.pingDue = false
 		c.send(wire.FrameKindPing, 0, &wire.Ping{})
@@ -246,6 +251,9 @@ func (l *leases) sendServe() {
 		return r.handler.w.leaving && r.handler.w.calls == 0 && (r.left || !r.accepted || r.entry.ByQueue)
 	})
 	l.changed, l.declared = false, append([]*registration{}, l.registrations...)
+	for _, w := range l.workers {
+		w.withdrawing = w.leaving
+	}
 	m := wire.Serve{Entries: []wire.Entry{}}
 	for _, r := range l.registrations {
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
@@ -317,6 +325,9 @@ func (l *leases) answered(claimed bool) {
 		if r.entry.Leaving && !r.left {
 			r.left, l.changed = true, true
 		}
+	}
+	for _, w := range l.workers {
+		w.withdrawn = w.withdrawing
 	}
 	l.forgot = l.forgot && !(l.claiming && claimed) // the broker has taken back what the list left out
 	l.declared, l.claiming = nil, l.claiming && !claimed
@@ -432,6 +443,8 @@ func (l *leases) onDeliver(f wire.Frame) error {
 		if job.ref = (wire.TaskRef{Task: item.Task, Attempt: item.Attempt, Epoch: m.Epoch}); !l.tasks.add(job) {
 			continue
 		}
+		l.arrivals++
+		job.arrival = l.arrivals
 		if i < len(m.Yields) {
 			job.storedYields = m.Yields[i]
 		}
@@ -488,12 +501,18 @@ func (l *leases) onInvoke(f wire.Frame) error {
 }
 
 func (l *leases) queue(job *Job, r report) {
-	if l.c.connected {
-		r.Ref, r.Size = job.ref, uint32(len(r.data))
-		l.reports, l.reportData = append(l.reports, r.ReportItem), append(l.reportData, r.data)
-		l.reportBytes += len(r.data) + 32
-		l.c.wake()
+	if !l.c.connected {
+		return
 	}
+
+	r.Ref, r.Size = job.ref, uint32(len(r.data))
+	if makesReady(r.ReportItem) {
+		l.releases = append(l.releases, release{r.ReportItem, job})
+	} else {
+		l.reports, l.reportData = append(l.reports, r.ReportItem), append(l.reportData, r.data)
+	}
+	l.reportBytes += len(r.data) + 32
+	l.c.wake()
 }
 
 func (l *leases) answer(item wire.AnswerItem, data []byte) {

@@ -50,6 +50,8 @@ type Worker struct {
 	handlers      []*handler
 	registrations []*registration
 	leaving       bool
+	withdrawing   bool  // a SERVE that ends its credit has been sent
+	withdrawn     bool  // that SERVE has been answered
 	cancelled     bool  // the grace period is over
 	err           error // why it cannot serve
 	abandoned     error // why it could not stop cleanly
