@@ -40,7 +40,7 @@ func newBatcher(h *handler, wait time.Duration, maxBytes uint64) *batcher {
 	return &batcher{h: h, wait: wait, maxBytes: maxBytes, groups: map[batchKey]*batchGroup{}, acquitted: map[uint64]uint32{}}
 }
 
-func inputSize(job *Job) uint64 { return payload{job.from.head.Payload, job.input}.size() }
+func inputSize(job *Job) uint64 { return job.deliveredInput().size() }
 
 func (b *batcher) push(job *Job) {
 	key := batchKey{name: job.Type(), queue: job.Queue(), flowKey: job.FlowKey()}

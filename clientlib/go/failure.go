@@ -186,13 +186,18 @@ func (h *handler) historyOf(job *Job) history {
 	return past
 }
 
+// needsHistory reports whether the task may have reached a limit that this worker enforces.
+func (h *handler) needsHistory(job *Job) bool {
+	limit := h.attemptLimit(job)
+	return limit > 0 && job.Attempt() > limit
+}
+
 // admit fails a task that has no attempts left. A crash or a time limit uses an attempt without passing through decide.
 func (h *handler) admit(job *Job) {
-	if limit := h.attemptLimit(job); limit > 0 && job.Attempt() > limit {
-		if past := h.historyOf(job); past.last != "" && past.failures >= limit {
-			message := fmt.Sprintf("no attempts are left of %d; the last failure: %s", limit, past.last)
-			job.failure = &failure{code: ErrInternal, message: message, reject: true}
-		}
+	limit, past := h.attemptLimit(job), h.historyOf(job)
+	if past.last != "" && past.failures >= limit {
+		message := fmt.Sprintf("no attempts are left of %d; the last failure: %s", limit, past.last)
+		job.failure = &failure{code: ErrInternal, message: message, reject: true}
 	}
 }
 

@@ -70,7 +70,7 @@ func ExponentialBackoff(first, longest time.Duration) func(failures int) time.Du
 // ctx ends when the task is cancelled, exceeds its time limit or loses its lease, or when the worker's grace period is over.
 // context.Cause has the reason. Tasks that you submit with ctx are children of the running task: see WithInherit.
 func (t *TaskType[In, Out]) Handle(w *Worker, fn func(ctx context.Context, job *Job, input In) (Out, error), options HandlerOptions) {
-	h := &handler{backlog: &fifo{}, size: 1, call: singleCall(fn)}
+	h := &handler{backlog: &fifo{}, size: 1, call: singleCall(fn), takesBlob: isBlob[In]()}
 	options.Concurrency = orDefault(options.Concurrency, 16)
 	h.register(w, t.name, t.defaults, options, requireFunction(fn != nil))
 }
@@ -123,7 +123,7 @@ type BatchItem[In, Out any] struct {
 // ctx ends only when all tasks of the batch have been stopped. The tasks that you submit with it are children of the first task.
 func (t *TaskType[In, Out]) HandleBatch(w *Worker, fn func(ctx context.Context, batch []BatchItem[In, Out]) error, options BatchOptions) {
 	decode, encode := inputDecoder[In](), outputEncoder[Out]()
-	h := &handler{size: options.Size}
+	h := &handler{size: options.Size, takesBlob: isBlob[In]()}
 	h.batches = newBatcher(h, orDefault(options.Wait, 50*time.Millisecond), options.MaxBytes)
 	h.backlog = h.batches
 	h.call = func(ctx context.Context, batch *Job) error {
@@ -178,15 +178,19 @@ func misfit(format string, args ...any) *Error {
 func inputDecoder[In any]() func(context.Context, *Job) (In, error) {
 	decode := decoderOf[In](unmarshalArguments)
 	_, isRaw := any(new(In)).(*Raw)
-	_, isBlob := any(new(In)).(*Blob)
+	isJSON := !isRaw && !isBlob[In]()
 	return func(ctx context.Context, job *Job) (input In, err error) {
-		if codec := job.Header("codec"); codec != "" && codec != "json" && !isRaw && !isBlob {
+		if codec := job.Header("codec"); codec != "" && codec != "json" && isJSON {
 			return input, misfit("%s: the sender used the codec %q, but this worker expects JSON", job.Type(), codec)
 		}
-		if job.Header("hillock-inputs") != "" && !isRaw && !isBlob {
+		if job.Header("hillock-inputs") != "" && isJSON {
 			return input, misfit("%s: only a Python worker can take the results of earlier workflow steps; use si() for this step", job.Type())
 		}
-		if input, err = decode(ctx, job.client(), payload{job.from.head.Payload, job.input}); err != nil {
+		encoded, err := job.takeInput()
+		if err != nil {
+			return input, err
+		}
+		if input, err = decode(ctx, job.client(), encoded); err != nil {
 			if bad := (undecodable{}); errors.As(err, &bad) {
 				return input, misfit("%s: invalid input: %v", job.Type(), bad.error)
 			}

@@ -61,12 +61,14 @@ type Job struct {
 	ended   atomic.Bool           // its handler has returned
 
 	// These belong to the goroutine that runs the handler.
+	fetched    *fetchedInput // see prepare.go
 	output     []byte
 	failure    *failure
 	outputKind wire.PayloadKind
 
 	// Client.mu guards the rest.
 	waiting      bool   // for a slot
+	preparing    bool   // it has a slot, but waits for the broker: see prepare.go
 	started      bool   // its Start has been queued
 	settled      bool   // it has its outcome or has lost its lease, so nothing more is reported
 	storedYields uint32 // by earlier attempts; it never changes, and stands here to fill a word

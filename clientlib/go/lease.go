@@ -129,6 +129,9 @@ func (l *leases) each(w *Worker, visit func(*Job)) {
 	}
 }
 
+// confirmed is false while the leases of the waiting tasks may have ended without the client's knowledge.
+func (l *leases) confirmed() bool { return l.c.connected && !l.claiming }
+
 func (l *leases) declare() {
 	l.changed = true
 	l.c.wake()
@@ -606,7 +609,7 @@ func (l *leases) endAttempt(job *Job) {
 
 // stopJob ends a job that waits, and asks the handler of a running one to return.
 func (l *leases) stopJob(job *Job, cause *Error) {
-	if job.stop(cause); job.waiting {
+	if job.stop(cause); job.unstarted() {
 		l.settle(job, job.interruption())
 	}
 }
@@ -717,7 +720,7 @@ func (l *leases) onSignals(f wire.Frame) error {
 			}
 		case job == nil:
 		case item.Signal == wire.SignalCancel && item.Code == wire.ErrorCodeExpired: // the broker wants it back if it has not started
-			if job.waiting {
+			if job.unstarted() {
 				l.stopJob(job, errStopping)
 			}
 		case item.Signal == wire.SignalCancel || item.Signal == wire.SignalInterrupt:

@@ -84,6 +84,8 @@ type handler struct {
 	byQueue bool
 	call    func(context.Context, *Job) error // decodes, runs the application's function, and sets Job.output
 
+	takesBlob bool // its input type is Blob
+
 	concurrency, size, window int // size is that of a batch, or 1
 	maxAttempts               int // for tasks without their own; 0 leaves it to the broker
 	timeLimit                 time.Duration
@@ -117,17 +119,15 @@ func (h *handler) dequeue(job *Job) {
 
 // vacate returns the job's credit, and drops its bytes, which the other jobs of its frame would keep alive.
 func (h *handler) vacate(job *Job) {
-	job.input, job.output = nil, nil
+	job.input, job.fetched, job.output = nil, nil, nil
 	if h.held--; !job.IsCall() {
 		job.from.registration.held--
 		h.w.c.wake()
 	}
 }
 
-// canStart is false without a confirmed session, because the leases of the waiting tasks may have ended.
 func (h *handler) canStart() bool {
-	c := h.w.c
-	return h.busy < h.concurrency && c.connected && !c.leases.claiming && h.backlog.ready()
+	return h.busy < h.concurrency && h.w.c.leases.confirmed() && h.backlog.ready()
 }
 
 func (h *handler) dispatch() {
@@ -162,9 +162,12 @@ func (h *handler) work() {
 	h.spawning, h.running[s] = false, struct{}{}
 	for h.canStart() {
 		job := h.backlog.pop()
-		s.job = job
 		h.busy++
 		h.dispatch()
+		if h.needsPreparation(job) {
+			h.prepare(job)
+		}
+		s.job = job // only now, because the timer in begin reports the Start of each job in a slot
 		h.begin(job)
 		c.mu.Unlock()
 		start := time.Since(clockOrigin)
@@ -222,7 +225,6 @@ func (h *handler) execute(job *Job) {
 			job.failure = classify(panicError(value))
 		}
 	}()
-	job.each(h.admit)
 	if cause := job.stopped.Load(); cause != nil {
 		job.failure = classify(cause)
 	} else if job.failure == nil {

@@ -236,7 +236,7 @@ func (w *Worker) leave(err *Error) {
 		l.pingDue = l.pingDue || w.leases > 0
 		l.declare()
 		l.each(w, func(job *Job) {
-			if job.waiting && !job.IsCall() {
+			if job.unstarted() && !job.IsCall() {
 				l.stopJob(job, errStopping)
 			}
 		})
