@@ -186,15 +186,20 @@ func (h *handler) historyOf(job *Job) history {
 	return past
 }
 
-// needsHistory reports whether the task may have reached a limit that this worker enforces.
+// needsHistory reports whether the task may be at or beyond its last attempt, under a limit that this worker enforces.
 func (h *handler) needsHistory(job *Job) bool {
 	limit := h.attemptLimit(job)
-	return limit > 0 && job.Attempt() > limit
+	if limit <= 1 {
+		return limit == 1 && job.Attempt() > 1
+	}
+	return job.Attempt() >= limit || (job.from.last && !job.from.once)
 }
 
 // admit fails a task that has no attempts left. A crash or a time limit uses an attempt without passing through decide.
+// It also notes what decide would do with a failure, for Job.LastAttempt.
 func (h *handler) admit(job *Job) {
 	limit, past := h.attemptLimit(job), h.historyOf(job)
+	job.lastOfWorker, job.outlastsQueue = past.failures+1 >= limit, past.lastAllowed
 	if past.last != "" && past.failures >= limit {
 		message := fmt.Sprintf("no attempts are left of %d; the last failure: %s", limit, past.last)
 		job.failure = &failure{code: ErrInternal, message: message, reject: true}

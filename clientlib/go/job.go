@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,6 +39,7 @@ type delivery struct {
 	principal    string
 	flowKey      string // if not empty, it replaces that of the head
 	once         bool   // at most once
+	last         bool   // the broker ends the tasks at their next Fail
 	startFirst   bool
 	awaitStart   bool
 	startBy      time.Time // when the tasks expire, or zero
@@ -53,6 +55,10 @@ type Job struct {
 	input []byte
 
 	arrival uint64 // its position among the tasks that this client has received
+
+	// These are set before the handler runs, and only under a limit on attempts that the worker enforces.
+	lastOfWorker  bool // a failure reaches that limit
+	outlastsQueue bool // a failure below that limit is reported as Release, so that the queue's limit does not end the task
 
 	stopped atomic.Pointer[Error]
 	real    atomic.Pointer[realContext]
@@ -137,8 +143,24 @@ func (j *Job) ID() uint64 {
 func (j *Job) IsCall() bool { return j.from.call }
 
 // Attempt returns the number of this delivery, from 1. Deliveries that ended with Snooze or a suspension count too.
-// It is 0 for a call.
+// It is 0 for a call. To find out whether a retry can follow, use LastAttempt.
 func (j *Job) Attempt() int { return int(j.ref.Attempt) }
+
+// LastAttempt reports whether the task ends without a retry if this attempt fails. It is true for an at-most-once task and for a call.
+// A broker of version 0.4.0 or older does not report the limit of a task or queue, so LastAttempt can be false at that limit.
+//
+// In a batch handler, ask the Job of each item. The job that stands for the whole batch tells you whether an error of the whole batch
+// ends its tasks. It does not if they would run again one at a time.
+func (j *Job) LastAttempt() bool {
+	if members := j.from.members; members != nil {
+		runsAgain := func(task *Job) bool { return !task.from.once && !task.IsCall() }
+		return !slices.ContainsFunc(members, runsAgain) || (len(members) == 1 && members[0].LastAttempt())
+	}
+
+	hasOneAttempt := j.IsCall() || j.from.once || (j.from.handler != nil && j.from.handler.attemptLimit(j) == 1)
+	queueLimitApplies := !j.outlastsQueue || j.steps.Load() != nil // see historyOf
+	return hasOneAttempt || j.lastOfWorker || (j.from.last && queueLimitApplies)
+}
 
 // Type returns the name of the task's type.
 func (j *Job) Type() string { return j.from.head.Type }

@@ -402,6 +402,7 @@ func splitKeys(list []byte, count int) ([]string, error) {
 func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
 	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst, awaitStart: m.AwaitStart}
+	from.last = m.LastAttempt
 	if m.ExpiresMs > 0 {
 		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
 	}

@@ -12,6 +12,9 @@ type TestJob struct {
 	// Attempt is the number of the delivery. Default: 1.
 	Attempt int
 
+	// LastAttempt is what Job.LastAttempt returns.
+	LastAttempt bool
+
 	// Type, Queue, FlowKey and Principal are what the Job's methods of these names return.
 	Type, Queue, FlowKey, Principal string
 
@@ -29,7 +32,7 @@ func NewTestJob(t TestJob) *Job {
 		head.Headers = append(head.Headers, wire.Header{Name: name, Value: value})
 	}
 	return &Job{
-		from: &delivery{head: head, queue: t.Queue, principal: t.Principal, test: &t},
+		from: &delivery{head: head, queue: t.Queue, principal: t.Principal, last: t.LastAttempt, test: &t},
 		ref:  wire.TaskRef{Task: orDefault(t.ID, 1), Attempt: uint32(orDefault(t.Attempt, 1))},
 	}
 }

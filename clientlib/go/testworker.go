@@ -70,6 +70,7 @@ func (t *TaskType[In, Out]) HandleTest(w *TestWorker, fn func(ctx context.Contex
 }
 
 // SubmitTest creates a task in a TestWorker. Of the options, only the delay, the headers, the queue and the flow key have an effect.
+// As on a broker, Job.LastAttempt is true for a task with WithMaxAttempts(1) or WithAtMostOnce.
 func (t *TaskType[In, Out]) SubmitTest(w *TestWorker, input In, options ...Option) (TestTask[Out], error) {
 	o, err := t.optionsFor(input, options)
 	if err != nil {
@@ -207,7 +208,8 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 	}
 	w.elapsed, task.wakeAt, task.suspended = max(w.elapsed, task.wakeAt), never, false
 	task.deliveries++
-	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, Queue: orDefault(task.head.Queue, task.head.Type)})
+	isLast := task.head.MaxAttempts == 1 || task.head.Redelivery == wire.RedeliveryNever // no attempt of it has failed
+	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: orDefault(task.head.Queue, task.head.Type)})
 	job.from.head, job.input = &task.head, slices.Clone(task.input)
 	now := clockOrigin.Add(w.elapsed)
 	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now }, &w.late)
