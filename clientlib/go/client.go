@@ -144,7 +144,7 @@ func newClient(config Config) *Client {
 	return c
 }
 
-// Connected reports whether the client has a session at this moment. Use it for a readiness probe.
+// Connected reports whether the client has a session at this moment. Use it for the readiness probe of a producer.
 func (c *Client) Connected() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -717,6 +717,7 @@ func (l *leases) onSignals(f wire.Frame) error {
 		case item.Signal == wire.SignalDrain || item.Signal == wire.SignalStop:
 			l.c.drained.Store(true)
 			for _, w := range l.workers {
+				w.draining = item.Signal == wire.SignalDrain && (w.draining || !w.leaving)
 				w.leave(nil)
 			}
 		case job == nil:

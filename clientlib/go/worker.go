@@ -33,6 +33,9 @@ const idleStop = 3500 * time.Millisecond
 
 // Worker serves tasks and calls. Add handlers with TaskType.Handle or TaskType.HandleBatch, and then call Run.
 // A worker runs once: to serve again after it has stopped, create a new one.
+//
+// If the environment variable HILLOCK_HEALTH_LISTEN is HOST:PORT or :PORT, the process answers the HTTP probes /healthz and /readyz
+// there, from the start of its first worker until the last one has stopped.
 type Worker struct {
 	c       *Client
 	options WorkerOptions
@@ -50,6 +53,7 @@ type Worker struct {
 	handlers      []*handler
 	registrations []*registration
 	leaving       bool
+	draining      bool  // it is leaving because of a drain, and has not been told to stop
 	withdrawing   bool  // a SERVE that ends its credit has been sent
 	withdrawn     bool  // that SERVE has been answered
 	cancelled     bool  // the grace period is over
@@ -59,13 +63,14 @@ type Worker struct {
 	goroutines    int
 	idleUntil     time.Time     // if it was idle when it began to leave: the end of its wait for the broker
 	left          chan struct{} // closed when it stops taking tasks
+	unwatch       func()        // removes it from the health probes
 }
 
 // NewWorker returns a worker that serves through the client's session.
 func NewWorker(c *Client, options WorkerOptions) *Worker {
 	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 8*time.Second), slices.Clone(options.Middleware)
 	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, handBackTimeout: time.Second, stallAfter: 10 * time.Second,
-		hungAfter: 5 * time.Second, left: make(chan struct{})}
+		hungAfter: 5 * time.Second, left: make(chan struct{}), unwatch: func() {}}
 }
 
 // Run serves until ctx ends, and then stops as Stop does with a context that ends after WorkerOptions.GracePeriod. It also returns
@@ -103,16 +108,32 @@ func (w *Worker) Start(ctx context.Context) error {
 	defer cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	accepted := func() bool {
-		return w.leaving || !slices.ContainsFunc(w.registrations, func(r *registration) bool { return !r.accepted })
-	}
-	if err := c.waitUntil(ctx, "the broker to accept the worker", accepted); err != nil {
+	if err := c.waitUntil(ctx, "the broker to accept the worker", func() bool { return w.leaving || w.accepted() }); err != nil {
 		w.leave(err)
+	}
+	if w.err != nil {
+		w.unwatch() // a caller need not call Stop after a failed Start
 	}
 	return w.err
 }
 
+func (w *Worker) accepted() bool {
+	return !slices.ContainsFunc(w.registrations, func(r *registration) bool { return !r.accepted })
+}
+
 func (w *Worker) start(ctx context.Context) error {
+	unwatch, err := probes.watch(w)
+	if err != nil {
+		return err
+	}
+	if err = w.join(ctx, unwatch); err != nil {
+		unwatch()
+	}
+	return err
+}
+
+// join adds the worker to its client's session.
+func (w *Worker) join(ctx context.Context, unwatch func()) error {
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
 	switch {
@@ -125,7 +146,7 @@ func (w *Worker) start(ctx context.Context) error {
 	case w.c.over != nil:
 		return w.c.over
 	}
-	w.values = context.WithoutCancel(ctx)
+	w.values, w.unwatch = context.WithoutCancel(ctx), unwatch
 	w.c.leases.add(w)
 	return nil
 }
@@ -164,6 +185,9 @@ func (w *Worker) Stop(ctx context.Context) error {
 // stop waits for a worker that is leaving, and cancels its handlers when ctx ends.
 func (w *Worker) stop(ctx context.Context) error {
 	c := w.c
+	w.draining = false
+	defer w.unwatch()
+
 	if !w.waitForIdle(ctx) {
 		w.cancelled = true
 		c.notify()

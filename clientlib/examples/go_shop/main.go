@@ -19,7 +19,7 @@ func pretendBank(_ context.Context, reference uint64, _ Order) (string, error) {
 }
 
 func run(ctx context.Context) error {
-	client, err := hillock.Connect(ctx, hillock.Config{})
+	client, err := hillock.NewClient(hillock.Config{}) // unlike Connect, it lets the shop start while the broker is down
 	if err != nil {
 		return err
 	}
