@@ -43,6 +43,7 @@ type leases struct {
 	registrations []*registration
 	tasks         leaseTable      // from DELIVER until the outcome is acknowledged or the lease is lost
 	calls         map[uint64]*Job // from INVOKE until the last answer
+	arrivals      uint64          // tasks received so far
 
 	changed  bool            // a SERVE is due
 	declared []*registration // those in the unanswered SERVE; nil if there is none
@@ -53,6 +54,7 @@ type leases struct {
 	reports     []wire.ReportItem
 	reportData  [][]byte
 	reportBytes int
+	releases    []release // see release.go
 	progressed  []*Job
 	answers     []wire.AnswerItem
 	answerData  [][]byte
@@ -86,20 +88,28 @@ func (l *leases) add(w *Worker) {
 
 func (l *leases) remove(w *Worker) {
 	l.workers = slices.DeleteFunc(l.workers, func(other *Worker) bool { return other == w })
+	l.c.wake() // releases may have waited for it
 }
 
-// stopWorkers stops all workers without a grace period. It is called without c.mu.
+// stopWorkers stops all workers without a grace period, and at the same time, so that their waits do not add up.
+// It is called without c.mu.
 func (l *leases) stopWorkers() (err error) {
 	expired, cancel := context.WithCancel(context.Background())
 	cancel()
 	l.c.mu.Lock()
-	defer l.c.mu.Unlock()
-	workers := slices.Clone(l.workers)
-	for _, w := range workers {
+	stopped := make(chan error, len(l.workers))
+	for _, w := range l.workers {
 		w.leave(nil)
+		go func(w *Worker) {
+			l.c.mu.Lock()
+			defer l.c.mu.Unlock()
+			stopped <- w.stop(expired)
+		}(w)
 	}
-	for _, w := range workers {
-		err = errors.Join(err, w.stop(expired))
+	l.c.mu.Unlock()
+
+	for i := 0; i < cap(stopped); i++ {
+		err = errors.Join(err, <-stopped)
 	}
 	return err
 }
@@ -118,6 +128,9 @@ func (l *leases) each(w *Worker, visit func(*Job)) {
 		filtered(job)
 	}
 }
+
+// confirmed is false while the leases of the waiting tasks may have ended without the client's knowledge.
+func (l *leases) confirmed() bool { return l.c.connected && !l.claiming }
 
 func (l *leases) declare() {
 	l.changed = true
@@ -163,6 +176,7 @@ func (l *leases) repeat(job *Job) {
 func (l *leases) down(err *Error) {
 	l.changed, l.forgot = l.changed || l.declared != nil, l.forgot || l.c.over != nil
 	l.declared, l.reports, l.reportData, l.reportBytes, l.answers, l.answerData = nil, nil, nil, 0, nil, nil
+	l.releases = nil
 	l.each(nil, func(job *Job) {
 		if l.c.over != nil || job.IsCall() {
 			l.lose(job, err)
@@ -195,6 +209,7 @@ func (l *leases) flush() {
 	sendInFrames(l.reports, l.reportData, func(items []wire.ReportItem, data [][]byte) {
 		c.send(wire.FrameKindReport, 0, &wire.Report{Items: items}, data...)
 	})
+	l.sendReleases()
 	if l.pingDue {
 		l.pingDue = false
 		c.send(wire.FrameKindPing, 0, &wire.Ping{})
@@ -239,6 +254,9 @@ func (l *leases) sendServe() {
 		return r.handler.w.leaving && r.handler.w.calls == 0 && (r.left || !r.accepted || r.entry.ByQueue)
 	})
 	l.changed, l.declared = false, append([]*registration{}, l.registrations...)
+	for _, w := range l.workers {
+		w.withdrawing = w.leaving
+	}
 	m := wire.Serve{Entries: []wire.Entry{}}
 	for _, r := range l.registrations {
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
@@ -311,6 +329,9 @@ func (l *leases) answered(claimed bool) {
 			r.left, l.changed = true, true
 		}
 	}
+	for _, w := range l.workers {
+		w.withdrawn = w.withdrawing
+	}
 	l.forgot = l.forgot && !(l.claiming && claimed) // the broker has taken back what the list left out
 	l.declared, l.claiming = nil, l.claiming && !claimed
 	for _, r := range l.registrations {
@@ -381,6 +402,7 @@ func splitKeys(list []byte, count int) ([]string, error) {
 func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
 	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst, awaitStart: m.AwaitStart}
+	from.last = m.LastAttempt
 	if m.ExpiresMs > 0 {
 		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
 	}
@@ -425,6 +447,8 @@ func (l *leases) onDeliver(f wire.Frame) error {
 		if job.ref = (wire.TaskRef{Task: item.Task, Attempt: item.Attempt, Epoch: m.Epoch}); !l.tasks.add(job) {
 			continue
 		}
+		l.arrivals++
+		job.arrival = l.arrivals
 		if i < len(m.Yields) {
 			job.storedYields = m.Yields[i]
 		}
@@ -481,12 +505,18 @@ func (l *leases) onInvoke(f wire.Frame) error {
 }
 
 func (l *leases) queue(job *Job, r report) {
-	if l.c.connected {
-		r.Ref, r.Size = job.ref, uint32(len(r.data))
-		l.reports, l.reportData = append(l.reports, r.ReportItem), append(l.reportData, r.data)
-		l.reportBytes += len(r.data) + 32
-		l.c.wake()
+	if !l.c.connected {
+		return
 	}
+
+	r.Ref, r.Size = job.ref, uint32(len(r.data))
+	if makesReady(r.ReportItem) {
+		l.releases = append(l.releases, release{r.ReportItem, job})
+	} else {
+		l.reports, l.reportData = append(l.reports, r.ReportItem), append(l.reportData, r.data)
+	}
+	l.reportBytes += len(r.data) + 32
+	l.c.wake()
 }
 
 func (l *leases) answer(item wire.AnswerItem, data []byte) {
@@ -580,7 +610,7 @@ func (l *leases) endAttempt(job *Job) {
 
 // stopJob ends a job that waits, and asks the handler of a running one to return.
 func (l *leases) stopJob(job *Job, cause *Error) {
-	if job.stop(cause); job.waiting {
+	if job.stop(cause); job.unstarted() {
 		l.settle(job, job.interruption())
 	}
 }
@@ -687,11 +717,12 @@ func (l *leases) onSignals(f wire.Frame) error {
 		case item.Signal == wire.SignalDrain || item.Signal == wire.SignalStop:
 			l.c.drained.Store(true)
 			for _, w := range l.workers {
+				w.draining = item.Signal == wire.SignalDrain && (w.draining || !w.leaving)
 				w.leave(nil)
 			}
 		case job == nil:
 		case item.Signal == wire.SignalCancel && item.Code == wire.ErrorCodeExpired: // the broker wants it back if it has not started
-			if job.waiting {
+			if job.unstarted() {
 				l.stopJob(job, errStopping)
 			}
 		case item.Signal == wire.SignalCancel || item.Signal == wire.SignalInterrupt:

@@ -19,7 +19,10 @@ type Middleware func(ctx context.Context, job *Job, next func(context.Context) e
 
 // WorkerOptions holds the settings of a Worker. The zero value is ready to use.
 type WorkerOptions struct {
-	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 30 s.
+	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 8 s.
+	//
+	// The rest of the stop, including Client.Close, takes up to 7 s more. Keep the sum a few seconds below the time after which your
+	// platform kills the process, or running tasks lose an attempt. That is 30 s for a Kubernetes pod, and 10 s for `docker stop`.
 	GracePeriod time.Duration
 
 	// Middleware wraps all handlers. The first one is the outermost.
@@ -30,11 +33,16 @@ const idleStop = 3500 * time.Millisecond
 
 // Worker serves tasks and calls. Add handlers with TaskType.Handle or TaskType.HandleBatch, and then call Run.
 // A worker runs once: to serve again after it has stopped, create a new one.
+//
+// If the environment variable HILLOCK_HEALTH_LISTEN is HOST:PORT or :PORT, the process answers the HTTP probes /healthz and /readyz
+// there, from the start of its first worker until the last one has stopped.
 type Worker struct {
 	c       *Client
 	options WorkerOptions
 	// How long Stop waits for cancelled handlers to return, and for the broker to acknowledge the last outcomes.
 	stopTimeout time.Duration
+	// How long Stop then waits for the broker to take back the tasks of handlers that have not returned.
+	handBackTimeout time.Duration
 	// How long all slots of a handler wait for other tasks before it lends one.
 	stallAfter time.Duration
 	// How long a handler may go on after its time limit before it loses its slot.
@@ -45,6 +53,9 @@ type Worker struct {
 	handlers      []*handler
 	registrations []*registration
 	leaving       bool
+	draining      bool  // it is leaving because of a drain, and has not been told to stop
+	withdrawing   bool  // a SERVE that ends its credit has been sent
+	withdrawn     bool  // that SERVE has been answered
 	cancelled     bool  // the grace period is over
 	err           error // why it cannot serve
 	abandoned     error // why it could not stop cleanly
@@ -52,17 +63,18 @@ type Worker struct {
 	goroutines    int
 	idleUntil     time.Time     // if it was idle when it began to leave: the end of its wait for the broker
 	left          chan struct{} // closed when it stops taking tasks
+	unwatch       func()        // removes it from the health probes
 }
 
 // NewWorker returns a worker that serves through the client's session.
 func NewWorker(c *Client, options WorkerOptions) *Worker {
-	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 30*time.Second), slices.Clone(options.Middleware)
-	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, stallAfter: 10 * time.Second, hungAfter: 5 * time.Second,
-		left: make(chan struct{})}
+	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 8*time.Second), slices.Clone(options.Middleware)
+	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, handBackTimeout: time.Second, stallAfter: 10 * time.Second,
+		hungAfter: 5 * time.Second, left: make(chan struct{}), unwatch: func() {}}
 }
 
-// Run serves until ctx ends, and then stops as Stop does, within WorkerOptions.GracePeriod. It also returns when an operator has
-// drained or stopped the worker, once its running handlers have finished.
+// Run serves until ctx ends, and then stops as Stop does with a context that ends after WorkerOptions.GracePeriod. It also returns
+// when an operator has drained or stopped the worker, once its running handlers have finished.
 //
 // While the broker is unreachable, Run keeps waiting. It returns an error if the worker cannot serve, for example because its
 // credentials are revoked, or if it could not stop cleanly. The handlers' contexts have the values of ctx.
@@ -96,16 +108,32 @@ func (w *Worker) Start(ctx context.Context) error {
 	defer cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	accepted := func() bool {
-		return w.leaving || !slices.ContainsFunc(w.registrations, func(r *registration) bool { return !r.accepted })
-	}
-	if err := c.waitUntil(ctx, "the broker to accept the worker", accepted); err != nil {
+	if err := c.waitUntil(ctx, "the broker to accept the worker", func() bool { return w.leaving || w.accepted() }); err != nil {
 		w.leave(err)
+	}
+	if w.err != nil {
+		w.unwatch() // a caller need not call Stop after a failed Start
 	}
 	return w.err
 }
 
+func (w *Worker) accepted() bool {
+	return !slices.ContainsFunc(w.registrations, func(r *registration) bool { return !r.accepted })
+}
+
 func (w *Worker) start(ctx context.Context) error {
+	unwatch, err := probes.watch(w)
+	if err != nil {
+		return err
+	}
+	if err = w.join(ctx, unwatch); err != nil {
+		unwatch()
+	}
+	return err
+}
+
+// join adds the worker to its client's session.
+func (w *Worker) join(ctx context.Context, unwatch func()) error {
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
 	switch {
@@ -118,7 +146,7 @@ func (w *Worker) start(ctx context.Context) error {
 	case w.c.over != nil:
 		return w.c.over
 	}
-	w.values = context.WithoutCancel(ctx)
+	w.values, w.unwatch = context.WithoutCancel(ctx), unwatch
 	w.c.leases.add(w)
 	return nil
 }
@@ -130,7 +158,7 @@ func (w *Worker) Done() <-chan struct{} { return w.left }
 // Stop stops taking tasks, returns prefetched tasks to their queue, and waits for the running handlers and for its calls to finish.
 //
 // When ctx ends, it cancels their contexts. A task whose handler then returns an error goes back to its queue without losing an
-// attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, and returns an error.
+// attempt. After 5 more seconds, Stop returns the remaining tasks to their queue too, which takes up to a second, and returns an error.
 //
 // If ctx has no deadline, the broker gets the client's Timeout and those 5 seconds to acknowledge the outcomes, counted from the end
 // of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again. A worker that runs no handler when
@@ -157,6 +185,9 @@ func (w *Worker) Stop(ctx context.Context) error {
 // stop waits for a worker that is leaving, and cancels its handlers when ctx ends.
 func (w *Worker) stop(ctx context.Context) error {
 	c := w.c
+	w.draining = false
+	defer w.unwatch()
+
 	if !w.waitForIdle(ctx) {
 		w.cancelled = true
 		c.notify()
@@ -198,8 +229,23 @@ func (w *Worker) abandon() error {
 		w.goroutines, w.leases)
 	l.each(w, func(job *Job) { l.settle(job, job.interruption()) })
 	l.remove(w)
+	if w.goroutines > 0 {
+		w.waitForHandBack()
+	}
 	w.abandoned = err
 	return err
+}
+
+// waitForHandBack lets the last reports reach the broker. A program that exits on the error of Stop would otherwise lose them, and
+// each of their tasks would lose an attempt.
+func (w *Worker) waitForHandBack() {
+	ctx, cancel := context.WithTimeout(context.Background(), w.handBackTimeout)
+	defer cancel()
+
+	w.c.awaitWrite(ctx) // the answers to calls are not acknowledged
+	for w.leases > 0 && w.c.connected && ctx.Err() == nil {
+		w.c.nextChange(ctx)
+	}
 }
 
 // leave makes the worker take no more tasks. err is the reason if that is a failure.
@@ -214,7 +260,7 @@ func (w *Worker) leave(err *Error) {
 		l.pingDue = l.pingDue || w.leases > 0
 		l.declare()
 		l.each(w, func(job *Job) {
-			if job.waiting && !job.IsCall() {
+			if job.unstarted() && !job.IsCall() {
 				l.stopJob(job, errStopping)
 			}
 		})
