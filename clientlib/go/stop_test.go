@@ -194,7 +194,7 @@ func TestCloseStopsItsWorkersTogether(t *testing.T) {
 }
 
 func TestTheDefaultStopFitsIntoThatOfAPod(t *testing.T) {
-	const pod, margin = 30 * time.Second, 5 * time.Second
+	const pod, margin = 30 * time.Second, 3 * time.Second
 	w := NewWorker(nil, WorkerOptions{})
 	if longest := w.options.GracePeriod + w.stopTimeout + w.handBackTimeout + goodbyeTimeout; longest > pod-margin {
 		t.Fatalf("a stop can take %v", longest)

@@ -19,7 +19,7 @@ type Middleware func(ctx context.Context, job *Job, next func(context.Context) e
 
 // WorkerOptions holds the settings of a Worker. The zero value is ready to use.
 type WorkerOptions struct {
-	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 8 s.
+	// GracePeriod is how long Run lets running handlers finish before it cancels their contexts. Default: 20 s.
 	//
 	// The rest of the stop, including Client.Close, takes up to 7 s more. Keep the sum a few seconds below the time after which your
 	// platform kills the process, or running tasks lose an attempt. That is 30 s for a Kubernetes pod, and 10 s for `docker stop`.
@@ -68,7 +68,7 @@ type Worker struct {
 
 // NewWorker returns a worker that serves through the client's session.
 func NewWorker(c *Client, options WorkerOptions) *Worker {
-	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 8*time.Second), slices.Clone(options.Middleware)
+	options.GracePeriod, options.Middleware = orDefault(options.GracePeriod, 20*time.Second), slices.Clone(options.Middleware)
 	return &Worker{c: c, options: options, stopTimeout: 5 * time.Second, handBackTimeout: time.Second, stallAfter: 10 * time.Second,
 		hungAfter: 5 * time.Second, left: make(chan struct{}), unwatch: func() {}}
 }
