@@ -462,7 +462,7 @@ static void test_random_histories_have_one_holder_and_one_end_for_each_task(void
 		struct queue_info info = world_info(w, "q");
 		assert_int_equal(info.leased, held);
 		assert_int_equal(info.done_total, done);
-		assert_int_equal(info.ready + info.leased + done, submitted);
+		assert_int_equal(info.ready + info.scheduled + info.leased + done, submitted); /* one that was lost twice waits for its retry */
 		for (uint32_t i = 0; i < SESSIONS; i++)
 			leave(w, s[i].h);
 		world_free(w);
