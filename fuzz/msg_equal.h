@@ -28,7 +28,7 @@ static inline bool head_equal(const struct task_head *a, const struct task_head 
 		    span_eq(a->dedup_key, b->dedup_key) && a->debounce_max_ms == b->debounce_max_ms &&
 		    a->parent_proof == b->parent_proof && a->inherited_parent == b->inherited_parent && a->replaces == b->replaces &&
 		    a->subject_task == b->subject_task && span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue) &&
-		    a->key_window_ms == b->key_window_ms;
+		    a->key_window_ms == b->key_window_ms && a->sender_retries == b->sender_retries;
 	for (uint32_t i = 0; same && i < a->header_count; i++)
 		same = span_eq(a->headers[i].name, b->headers[i].name) &&
 		       span_eq(a->headers[i].value, b->headers[i].value);

@@ -8,6 +8,7 @@
 #include "bridge_task.h"
 
 #include "wire/base/predicate.h"
+#include "wire/msg/head_again.h"
 
 enum { KEEP_MS = 3600 * 1000 }; /* an outcome waits so long for a bridge that is away */
 
@@ -65,6 +66,23 @@ static void require(struct buf *out, struct span part)
 	buf_append(out, ") && ", 5);
 }
 
+/* The copy has one attempt, because the broker above retries the task. Its handler must not take that attempt for the last. */
+static void mark_as_retried(struct hlk_head *head)
+{
+	struct task_head fields;
+	struct buf bytes = { 0 };
+	task_head_reread(buf_span(&head->bytes), &fields);
+	fields.sender_retries = true;
+	task_head_encode(&bytes, &fields);
+
+	if (bytes.len > LIMIT_HEAD_BYTES) {
+		buf_free(&bytes);
+		return;
+	}
+	buf_free(&head->bytes);
+	head->bytes = bytes;
+}
+
 static struct hlk_head *head_below(const struct errand *e, struct hlk_error *error)
 {
 	const struct hlk_task_info *i = &e->task->info;
@@ -97,6 +115,8 @@ static struct hlk_head *head_below(const struct errand *e, struct hlk_error *err
 		.flow_key = flow ? i->flow_key : NULL, .cost = flow ? h.cost : 0 };
 	struct hlk_head *head = hlk_head_new(&o, error);
 	buf_free(&requirements);
+	if (head && !i->last_attempt)
+		mark_as_retried(head);
 	return head;
 }
 

@@ -162,7 +162,7 @@ static struct hlk_task_info info_of(const struct msg_deliver *m, const struct ta
 		.never_again = once, .group = text_of(head->group), .kind = head->payload,
 		.after_group = text_of(head->after_group), .principal = text_of(m->principal),
 		.flow_key = text_of(head->flow_key), .cost = MAX_OF(head->cost, 1u),
-		.last_attempt = m->last_attempt || once || d->start.single_attempt, /* an older broker does not set the field */
+		.last_attempt = m->last_attempt || once, /* an older broker does not set the field */
 	};
 }
 

@@ -264,6 +264,7 @@ __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead 
 	out->subject_type = text_of(m->subject_type());
 	out->subject_queue = text_of(m->subject_queue());
 	out->key_window_ms = m->key_window_ms();
+	out->sender_retries = m->sender_retries();
 	out->vnet = out->principal = none();
 	out->scope = 0;
 	out->header_count = m->headers() ? m->headers()->size() : 0;
@@ -304,6 +305,14 @@ __attribute__((flatten)) struct span codec_head_flow_key(struct span head)
 	if (!table || !table->VerifyTableStart(v) || !table->VerifyOffset(v, hw::TaskHead::VT_FLOW_KEY) || !v.VerifyString(m->flow_key()))
 		return {};
 	return text_of(m->flow_key());
+}
+
+bool task_head_sender_retries(struct span head)
+{
+	fb::Verifier v(head.data, head.len);
+	const fb::Table *table = v.VerifyOffset(0) ? fb::GetRoot<fb::Table>(head.data) : nullptr;
+	return table && table->VerifyTableStart(v) && table->VerifyField<uint8_t>(v, hw::TaskHead::VT_SENDER_RETRIES, 1) &&
+	       reinterpret_cast<const hw::TaskHead *>(table)->sender_retries();
 }
 
 __attribute__((flatten)) struct head_terms task_head_terms(struct span head)
@@ -404,7 +413,7 @@ static void write(builder &b, const struct task_head *h)
 				    static_cast<hw::PayloadKind>(h->payload),
 				    h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms,
 				    h->parent_proof, h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue,
-				    h->key_window_ms));
+				    h->key_window_ms, h->sender_retries));
 }
 
 extern "C" void codec_head_write(struct buf *out, const struct task_head *head)

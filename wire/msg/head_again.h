@@ -19,6 +19,7 @@ struct head_terms {
 };
 /* Verifies only what it reads. The bytes must be aligned to 8. If they are malformed, all fields are zero. */
 struct head_terms task_head_terms(struct span head);
+bool task_head_sender_retries(struct span head); /* likewise */
 
 #ifdef __cplusplus
 }

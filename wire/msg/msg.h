@@ -121,6 +121,7 @@ struct task_head {
 	uint64_t parent_proof, inherited_parent;
 	uint64_t replaces, subject_task; struct span subject_type, subject_queue;
 	uint64_t key_window_ms;
+	bool sender_retries;
 	struct span vnet; uint64_t scope; /* not sent: where the broker puts it, and whose keys they are; empty and 0: default, anybody's */
 	struct span principal;            /* not sent: who submits it */
 };

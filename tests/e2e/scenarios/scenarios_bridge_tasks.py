@@ -120,6 +120,17 @@ def a_task_goes_down_with_its_options_and_its_news_come_up(w: World) -> None:
 
 
 @world
+def the_last_attempt_is_that_of_the_broker_above(w: World) -> None:
+    seen = w.scratch / "seen"
+    w.below.worker("lab.fails", f"echo $HILLOCK_LAST_ATTEMPT >>{seen}; exit 1")
+    w.above.run("queue", "create", "lab.fails", "--max-attempts", 3, "--backoff-min", "10ms")
+    link = w.bridge()
+    shows(w.above, w.above.ask("submit", "lab.fails", "-p", "x")["id"], state="dead")
+    equal(seen.read_text().split(), ["0", "0", "1"], "HILLOCK_LAST_ATTEMPT")
+    stop(link)
+
+
+@world
 def large_things_cross_as_blobs(w: World) -> None:
     folder, data = w.scratch / "tmp", os.urandom(1 << 20)
     link = bridge(w.below, w.above, env={**os.environ, "TMPDIR": str(folder)})
@@ -337,7 +348,8 @@ def no_task_goes_round_a_ring(w: World) -> None:
         stop(link)
 
 
-main([a_task_goes_down_with_its_options_and_its_news_come_up, large_things_cross_as_blobs, retries_do_not_multiply, cancels_cross_both_ways,
+main([a_task_goes_down_with_its_options_and_its_news_come_up, the_last_attempt_is_that_of_the_broker_above,
+      large_things_cross_as_blobs, retries_do_not_multiply, cancels_cross_both_ways,
       yields_go_on_where_another_worker_has_stopped, a_bridge_with_few_rights_says_so_and_loses_nothing,
       work_below_outlives_the_bridge_and_the_broker_above, a_storm_of_kills_loses_and_doubles_nothing,
       a_stop_lets_work_end_and_gives_back_the_rest, an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker,
