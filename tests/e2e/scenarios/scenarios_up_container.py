@@ -88,6 +88,13 @@ def settings_from_file_and_variables_apply(scratch: pathlib.Path) -> None:
     equal((up.status(host="localhost"), up.status(), up.end(signal.SIGTERM)), (200, 403, 0), "an open broker")
 
 
+def history_and_size_give_way_to_the_users_values(scratch: pathlib.Path) -> None:
+    up = Up(scratch, HILLOCKD_HISTORY="0", HILLOCKD_SIZE="fixed")
+    words = pathlib.Path(f"/proc/{up.servers()['broker']}/cmdline").read_text().split("\0")
+    equal([word for word in words if word.startswith(("--history", "--size"))], [], "options that override them")
+    equal(json.loads(up.admin("stats", "-o", "json"))["rate_keys_stay_seconds"], 86400, "the key window of size = fixed")
+
+
 def one_setting_makes_every_line_json(scratch: pathlib.Path) -> None:
     (scratch / "hillockd.conf").write_text("log_format = json\n")
     up = Up(scratch)
@@ -159,7 +166,8 @@ def a_setting_in_the_file_counts_also_with_its_default_value(scratch: pathlib.Pa
     contains(up.text, "--port conflicts with the setting listen")
 
 
-main([the_first_start_makes_a_token_that_later_starts_keep, settings_from_file_and_variables_apply,
+main([history_and_size_give_way_to_the_users_values,
+      the_first_start_makes_a_token_that_later_starts_keep, settings_from_file_and_variables_apply,
       one_setting_makes_every_line_json, a_cluster_node_makes_no_token_and_is_not_called_open,
       it_exits_with_an_error_when_a_server_exits, a_start_that_fails_names_the_cause,
       a_setting_in_the_file_counts_also_with_its_default_value, no_signal_follows_the_sigterm_of_a_server])

@@ -1,8 +1,9 @@
-/* tools/cmd/up/up.c: `hillock up`: a broker and its gateway on loopback, until Ctrl-C.
+/* tools/cmd/up/up.c: `hillock up`: a broker and its gateway on this machine, until Ctrl-C.
  *
  * One that ends is started again, on the ports that it had. One that does not start ends the command.
  * With --container, up_container.c takes over once the directory is locked. */
 #include "up_container.h"
+#include "up_listen.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,8 +11,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS, PORTS };
-enum { REST_MS = 500, SOCKET_PATH_MAX = 107, LOOKS_UNTOLD = SAY_AFTER_MS / LOOK_MS };
+enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS };
+enum { LOG_LINE_BYTES = 8192, REST_MS = 500, SOCKET_PATH_MAX = 107, LOOKS_UNTOLD = SAY_AFTER_MS / LOOK_MS };
 enum { LINGER_MS = 1000 }; /* the kernel keeps the ports of a killed broker for a moment */
 
 static const struct option options[] = {
@@ -29,7 +30,9 @@ static const struct option options[] = {
 
 struct up {
 	const struct args *args;
-	char dir[PATH_MAX], urls[PORTS][32];
+	char dir[PATH_MAX], console[UP_URL_BYTES];
+	struct up_words broker; /* its command line, without the addresses */
+	struct up_listen listen;
 	struct path socket; /* its URL; "": the directory's name does not fit into one */
 	struct local servers[SERVERS];
 	int stop;
@@ -66,90 +69,186 @@ static int open_dir(struct up *u, const struct cli *cli)
 	return fd;
 }
 
-static void choose_addresses(struct up *u, const struct args *args)
+/* Names what the user has set for another purpose. The broker itself names the settings that it ignores: see show_log. */
+static void warn_of_unused_variables(void)
+{
+	static const char *const variables[] = { "HILLOCKD_CONFIG", "HILLOCK_GATEWAY_OPTIONS" };
+	for (size_t i = 0; i < COUNT_OF(variables); i++) {
+		const char *value = getenv(variables[i]);
+		if (value && value[0])
+			say_at(SAY_WARN, "warning: %s is ignored, because up reads it only with --container", variables[i]);
+	}
+}
+
+static void warn_of_client_options(const struct args *args)
+{
+	for (const struct option *option = cli_global_options; option->name; option++) {
+		const bool applies = choice_has("output|timeout", option->name);
+		if (!applies && args_given(args, option->name))
+			say_at(SAY_WARN, "warning: --%s is ignored, because it is an option for clients; the broker's settings are in "
+			       "hillockd.conf", option->name);
+	}
+}
+
+/* Reads hillockd.conf and the variables, as the broker will. False after a message. */
+static bool read_settings(struct up *u)
+{
+	struct buf printed = { 0 };
+	up_words_add(&u->broker, "hillockd");
+	up_words_add(&u->broker, "--config=-%s/hillockd.conf", u->dir);
+	up_words_add(&u->broker, "--data=%s/data", u->dir);
+
+	const bool good = settings_print(&u->broker, true, &printed);
+	const char *settings = (const char *)printed.data;
+	if (good) {
+		settings_add_defaults(&u->broker, settings);
+		up_listen_read(&u->listen, settings);
+		(void)unsetenv("HILLOCKD_LISTEN"); /* the options will include it, and the broker would warn that they override it */
+	} else {
+		cli_say("the broker has not started:");
+		(void)fputs(settings ? settings : "", stderr);
+	}
+	buf_free(&printed);
+	return good;
+}
+
+/* The port of an option. A default that is taken gives way to a free port. *wait_ms is how long it may still wait for that one. */
+static unsigned choose_port(const struct up *u, int which, int *wait_ms)
+{
+	const char *name = options[which].name;
+	const unsigned port = (unsigned)args_number(u->args, name);
+	if (args_given(u->args, name))
+		return port;
+
+	const bool is_ours = up_listen_takes_port(&u->listen, port);
+	while (!is_ours && !port_is_free(port) && (*wait_ms -= LOOK_MS) >= 0)
+		(void)goes_on(u->stop, LOOK_MS);
+	if (!is_ours && port_is_free(port))
+		return port;
+
+	cli_say("port %u is taken, so a free one is used; choose one with --%s", port, name);
+	return 0;
+}
+
+/* Uses an address of the setting listen if that serves loopback and fits the option, and else adds one. Returns its index. */
+static uint32_t choose_local_address(struct up *u, int which, const char *scheme, int *wait_ms)
+{
+	const unsigned wanted = (unsigned)args_number(u->args, options[which].name);
+	uint32_t index;
+	if (up_listen_find_local(&u->listen, scheme, args_given(u->args, options[which].name) ? &wanted : NULL, &index))
+		return index;
+
+	char url[32];
+	(void)snprintf(url, sizeof url, "%s127.0.0.1:%u", scheme, choose_port(u, which, wait_ms));
+	return up_listen_add(&u->listen, url);
+}
+
+static void choose_addresses(struct up *u)
 {
 	int wait_ms = LINGER_MS;
-	for (int i = 0; i < PORTS; i++) {
-		unsigned port = (unsigned)args_number(args, options[i].name);
-		bool taken;
-		while ((taken = !args_given(args, options[i].name) && !port_is_free(port)) && (wait_ms -= LOOK_MS) >= 0)
-			(void)goes_on(u->stop, LOOK_MS);
-		if (taken)
-			cli_say("port %u is taken, so a free one is used; choose one with --%s", port, options[i].name);
-		(void)snprintf(u->urls[i], sizeof u->urls[i], "%s://127.0.0.1:%u", i == BROKER ? "tcp" : "http", taken ? 0 : port);
-	}
-	if (strlen(u->dir) + strlen("/socket") <= SOCKET_PATH_MAX && !strpbrk(u->dir, ",'"))
+	u->listen.clients = choose_local_address(u, BROKER, "tcp://", &wait_ms);
+	(void)snprintf(u->console, sizeof u->console, "http://127.0.0.1:%u", choose_port(u, GATEWAY, &wait_ms));
+	u->listen.metrics = choose_local_address(u, METRICS, "http://", &wait_ms);
+
+	if (strlen(u->dir) + strlen("/socket") <= SOCKET_PATH_MAX && !strpbrk(u->dir, ",'")) {
 		u->socket = path_of("unix:/", u->dir, "/socket");
+		(void)up_listen_add(&u->listen, u->socket.text);
+	}
+}
+
+static FILE *open_log(const struct up *u, int which, off_t from)
+{
+	FILE *log = fopen(path_of(u->dir, u->servers[which].name, ".log").text, "re");
+	if (log)
+		(void)fseeko(log, from, SEEK_SET);
+	return log;
 }
 
 /* Takes the addresses that the log names from there on. True: the last of them has come. */
-static bool read_log(struct up *u, int which, off_t from, bool show)
+static bool read_log(struct up *u, int which, off_t from)
 {
-	FILE *log = fopen(path_of(u->dir, u->servers[which].name, ".log").text, "re");
-	bool ready = false;
+	FILE *log = open_log(u, which, from);
+	const char *before = which == BROKER ? "ready: listening on " : " listens on ";
+	const uint32_t expected = which == BROKER ? u->listen.urls.count : 1;
+	uint32_t seen = 0;
 	if (!log)
 		return false;
-	(void)fseeko(log, from, SEEK_SET);
-	for (char line[1024]; fgets(line, sizeof line, log);) {
-		const char *before = which == BROKER ? "ready: listening on " : " listens on ", *url = strstr(line, before);
-		if (show)
-			(void)fprintf(stderr, "%s%s", say_is_json() ? "" : "  ", line);
-		if (!url || !strchr(url, '\n'))
+
+	for (char line[LOG_LINE_BYTES], url[UP_URL_BYTES]; seen < expected && fgets(line, sizeof line, log);) {
+		const char *found = strstr(line, before);
+		if (!found || !strchr(found, '\n') || sscanf(found + strlen(before), "%299[^\" \n]", url) != 1)
 			continue;
-		url += strlen(before);
-		bool http = strncmp(url, "http://", 7) == 0;
-		if (http || strncmp(url, "tcp://", 6) == 0)
-			(void)sscanf(url, "%31[^\" \n]", u->urls[which == BROKER && http ? METRICS : which]);
-		ready = ready || http;
+		if (which == GATEWAY)
+			memcpy(u->console, url, sizeof url);
+		else if (!starts(url, "unix://"))
+			up_listen_set_bound(&u->listen, seen, url);
+		seen++;
 	}
 	(void)fclose(log);
-	return ready;
+	return seen == expected;
 }
 
-/* Has the user set this setting? An option would override both its variable and the settings file. */
-static bool is_chosen(const char *dir, const char *setting, const char *variable)
+static bool is_settings_warning(const char *line)
 {
-	FILE *file = fopen(path_of(dir, "hillockd.conf", "").text, "re");
-	char line[1024], name[32], equals;
-	bool chosen = getenv(variable) != NULL;
-	while (file && !chosen && fgets(line, sizeof line, file))
-		chosen = sscanf(line, " %31[a-z_] %c", name, &equals) == 2 && equals == '=' && strcmp(name, setting) == 0;
-	if (file)
-		(void)fclose(file);
-	return chosen;
+	return strstr(line, " main settings ") || strstr(line, "\"event\":\"settings\"");
+}
+
+/* Copies the log from there on to standard error: all of it, or only the broker's warnings about its settings. */
+static void show_log(const struct up *u, int which, off_t from, bool all)
+{
+	FILE *log = open_log(u, which, from);
+	if (!log)
+		return;
+
+	for (char line[LOG_LINE_BYTES]; fgets(line, sizeof line, log);)
+		if (all || is_settings_warning(line))
+			(void)fprintf(stderr, "%s%s", all && !say_is_json() ? "  " : "", line);
+	(void)fclose(log);
+}
+
+static void broker_command_line(const struct up *u, struct up_words *words)
+{
+	for (uint32_t i = 0; i < u->broker.count; i++)
+		up_words_add(words, "%s", u->broker.at[i]);
+	for (uint32_t i = 0; i < u->listen.urls.count; i++)
+		up_words_add(words, "--listen=%s", u->listen.urls.at[i]);
+}
+
+static void gateway_command_line(const struct up *u, struct up_words *words)
+{
+	static const char *const passed_on[] = { "public-url", "trust-proxy" };
+	const struct path server = u->socket.text[0] ? u->socket : up_listen_local_url(&u->listen, u->listen.clients);
+	up_words_add(words, "hillock-gateway");
+	up_words_add(words, "gateway");
+	up_words_add(words, "--listen=%s", u->console);
+	up_words_add(words, "--server=%s", server.text);
+
+	for (size_t i = 0; i < COUNT_OF(passed_on); i++)
+		if (args_given(u->args, passed_on[i]))
+			up_words_add(words, "--%s=%s", passed_on[i], args_text(u->args, passed_on[i]));
 }
 
 /* Returns when it listens. False: it has failed, or the command was stopped. */
 static bool start(struct up *u, int which)
 {
 	struct local *l = &u->servers[which];
-	struct path log = path_of(u->dir, l->name, ".log"), data = path_of(u->dir, "data", ""), conf = path_of("-", u->dir + 1, "/hillockd.conf");
-	const char *socket = u->socket.text[0] ? u->socket.text : NULL;
-	const char *broker[14] = { "hillockd", "--config", conf.text, "--data", data.text, "--listen", u->urls[BROKER],
-				   "--listen", u->urls[METRICS], socket ? "--listen" : NULL, socket, NULL };
-	const char **defaults = &broker[socket ? 11 : 9];
-	if (!is_chosen(u->dir, "history", "HILLOCKD_HISTORY"))
-		*defaults++ = "--history=1d";
-	if (!is_chosen(u->dir, "size", "HILLOCKD_SIZE"))
-		*defaults = "--size=auto";
-	const char *gateway[11] = { "hillock-gateway", "gateway", "--listen", u->urls[GATEWAY], "--server", socket ? socket : u->urls[BROKER] };
-	const char *const passed_on[] = { "--public-url", "--trust-proxy" };
-	for (size_t i = 0, count = 6; i < COUNT_OF(passed_on); i++) {
-		if (!args_given(u->args, passed_on[i] + 2))
-			continue;
-		gateway[count++] = passed_on[i];
-		gateway[count++] = args_text(u->args, passed_on[i] + 2);
-	}
+	struct path log = path_of(u->dir, l->name, ".log");
 	struct stat before;
 	off_t from = stat(log.text, &before) == 0 ? before.st_size : 0;
-	if (!local_start(l, which == BROKER ? broker : gateway))
-		return false;
-	for (int looks = 0; goes_on(u->stop, LOOK_MS); looks++) {
-		if (read_log(u, which, from, false))
+
+	struct up_words words = { 0 };
+	(which == BROKER ? broker_command_line : gateway_command_line)(u, &words);
+	const bool started = local_start(l, (const char *const *)words.at);
+	up_words_free(&words);
+
+	for (int looks = 0; started && goes_on(u->stop, LOOK_MS); looks++) {
+		if (read_log(u, which, from)) {
+			show_log(u, which, from, false);
 			return true;
+		}
 		if (local_ended(l)) {
 			cli_say("the %s has not started:", l->name);
-			(void)read_log(u, which, from, true);
+			show_log(u, which, from, true);
 			break;
 		}
 		if (looks == LOOKS_UNTOLD)
@@ -158,28 +257,43 @@ static bool start(struct up *u, int which)
 	return false;
 }
 
-static bool is_closed(const char *url, int timeout_ms)
+/* Only a broker that has principals refuses a token that it does not know. */
+static enum up_authentication ask_authentication(const char *url, int timeout_ms)
 {
 	struct hlk *c;
 	if (hlk_open(&(struct hlk_options){ .url = url, .token = "-" }, &c, NULL) != HLK_OK)
-		return false;
+		return UP_AUTHENTICATION_UNKNOWN;
 	int code = hlk_ready_wait(c, timeout_ms);
 	hlk_close(c, LOOK_MS);
-	return code == HLK_PERMISSION;
+	return code == HLK_OK ? UP_AUTHENTICATION_OFF : code == HLK_PERMISSION ? UP_AUTHENTICATION_ON : UP_AUTHENTICATION_UNKNOWN;
 }
 
 static void greet(const struct up *u, struct cli *cli)
 {
-	const char *url = u->urls[BROKER], *http = u->urls[GATEWAY];
-	struct path metrics = path_of(u->urls[METRICS], "metrics", "");
-	bool closed = is_closed(url, cli->timeout_ms);
+	const struct up_listen *listen = &u->listen;
+	const struct path broker = up_listen_local_url(listen, listen->clients);
+	const struct path metrics = path_of(up_listen_local_url(listen, listen->metrics).text, "metrics", "");
+	const char *url = broker.text, *http = u->console;
+	const enum up_authentication authentication = ask_authentication(url, cli->timeout_ms);
+	const bool closed = authentication == UP_AUTHENTICATION_ON;
+
 	if (cli->out.format != OUTPUT_TABLE) {
-		output_line(&cli->out, json_pack("{ss ss ss sb}", "console", http, "broker", url, "metrics", metrics.text, "open", !closed));
+		json_t *all = json_array();
+		for (uint32_t i = 0; i < listen->urls.count; i++)
+			(void)json_array_append_new(all, json_string(listen->urls.at[i]));
+		output_line(&cli->out, json_pack("{ss ss ss sb so}", "console", http, "broker", url, "metrics", metrics.text, "open", !closed,
+						 "listen", all));
 		return;
 	}
-	(void)printf("Hillock is running, until Ctrl-C.\n\n  console  %s\n  broker   %s\n  metrics  %s\n  files    %s\n\n", http, url,
-		     metrics.text, u->dir);
-	(void)printf("%s In another terminal:\n\n", closed ? "It asks for a token." : "It is open to all users of this machine.");
+
+	(void)printf("Hillock is running, until Ctrl-C.\n\n  console  %s\n  broker   %s\n  metrics  %s\n", http, url, metrics.text);
+	for (uint32_t i = 0; i < listen->urls.count; i++)
+		if (i != listen->clients && i != listen->metrics && strcmp(listen->urls.at[i], u->socket.text) != 0)
+			(void)printf("  also     %s\n", listen->urls.at[i]);
+	(void)printf("  files    %s\n\n", u->dir);
+	up_listen_print_access(listen, authentication);
+
+	(void)printf("In another terminal:\n\n");
 	if (strcmp(cli->url, url) != 0)
 		(void)printf("  export HILLOCK_URL=%s\n", url);
 	if (closed && u->socket.text[0])
@@ -212,10 +326,13 @@ static void run(struct up *u, struct cli *cli)
 		if (!goes_on(u->stop, LOOK_MS))
 			return;
 	}
-	choose_addresses(u, &cli->args);
+	warn_of_unused_variables();
+	if (!read_settings(u))
+		return;
+	choose_addresses(u);
 	/* Where it can, the gateway goes first: a script that has reached the broker may go on with curl. */
 	bool good = u->socket.text[0] ? start(u, GATEWAY) && start(u, BROKER) : start(u, BROKER) && start(u, GATEWAY);
-	if (!good || !path_write(path_of(u->dir, "gateway", ".url"), "%s\n", u->urls[GATEWAY]))
+	if (!good || !path_write(path_of(u->dir, "gateway", ".url"), "%s\n", u->console))
 		return;
 	greet(u, cli);
 	while (goes_on(u->stop, 4 * LOOK_MS) && keep(u, BROKER) && keep(u, GATEWAY))
@@ -229,6 +346,8 @@ static int up_run(struct cli *cli)
 	if (args_given(&cli->args, "server"))
 		return cli_usage(cli,
 			"--server does not apply, because up starts its own broker; use --port, or run hillock gateway for an existing broker");
+	warn_of_client_options(&cli->args);
+
 	int dir = open_dir(&u, cli), code = CLI_REFUSED;
 	if (dir < 0)
 		return CLI_USAGE;
@@ -245,6 +364,8 @@ static int up_run(struct cli *cli)
 		code = goes_on(u.stop, 0) ? CLI_UNAVAILABLE : CLI_OK;
 		(void)unlink(told.text);
 		locals_stop(u.servers, SERVERS);
+		up_words_free(&u.broker);
+		up_words_free(&u.listen.urls);
 	} else {
 		cli_say("Hillock is already running in %s; its console: %s", u.dir, path_read(told, url) ? url : "none at the moment");
 	}
@@ -254,11 +375,13 @@ static int up_run(struct cli *cli)
 
 const struct command up_command = {
 	"up", NULL, "[DIR]", 0, 1, "Run a broker, the HTTP API and the web console on this machine",
-	"The servers listen on loopback, and run until you press Ctrl-C. If a default port is taken, a free one is used. A server that "
-	"crashes is restarted.\n"
+	"By default the servers listen on loopback. They run until you press Ctrl-C. If a default port is taken, a free one is used. "
+	"A server that crashes is restarted.\n"
 	"DIR defaults to $XDG_DATA_HOME/hillock, else ~/.local/share/hillock. It holds data/, and a NAME.log and NAME.pid for the broker "
-	"and the gateway. Tasks are kept from one run to the next. If DIR/hillockd.conf exists, the broker reads it, except for the "
-	"settings listen and data.\n"
+	"and the gateway. Tasks are kept from one run to the next. The broker reads DIR/hillockd.conf, if it exists, and the HILLOCKD_* "
+	"variables. Only the setting data is ignored, with a warning.\n"
+	"To let other machines connect, add an address to the setting listen. The broker still gets a tcp:// and an http:// address on "
+	"loopback, unless listen covers them. The command prints who has access.\n"
 	"With --container, the first start writes an administrator's token to DIR/admin.token, unless admin_token_file is set. All "
 	"settings then apply, from hillockd.conf or from HILLOCKD_* variables. HILLOCK_GATEWAY_OPTIONS adds options for the gateway.",
 	"hillock up\tStart, and print the addresses and some commands to try\n"

@@ -4,13 +4,8 @@
  * and prints how to log in. docs/adr/0036-the-image-runs-hillock-up.md has the reasons. */
 #pragma once
 
-#include "local.h"
+#include "broker_settings.h"
 #include "tools/cmd/output/say.h"
-
-enum { UP_WORDS_MAX = 128, UP_URL_BYTES = 300 };
-
-/* A command line. It owns its words, and ends with NULL. */
-struct up_words { char *at[UP_WORDS_MAX + 1]; uint32_t count; };
 
 struct up_plan {
 	struct up_words broker, gateway;
