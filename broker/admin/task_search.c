@@ -6,6 +6,7 @@
 #include "broker/permit/objects.h"
 #include "broker/session/feature.h"
 #include "broker/state/portion.h"
+#include "broker/tasks/finished/benchmark.h"
 #include "broker/tasks/finished/finished.h"
 #include "wire/msg/failure_text.h"
 
@@ -52,6 +53,14 @@ void task_set_queue(const struct session *session, struct span queue, struct tas
 {
 	info->queue = vnet_short(queue);
 	info->vnet = queue.len == 0 || span_eq(vnet_of(queue), span_str(session->vnet)) ? span_of(NULL, 0) : vnet_of(queue);
+}
+
+bool task_is_left_out(const struct msg_request *m, const struct task_info *info)
+{
+	const bool is_list = (m->verb == VERB_TASK_LIST || m->verb == VERB_TASK_FIND) && !m->unmatchable;
+	const bool has_finished = info->state >= TASK_DONE && info->state != TASK_DEAD;
+	return is_list && has_finished && (is_benchmark_type(info->type) || is_benchmark_queue(info->queue)) &&
+	       !asks_for_benchmark(m->name, m->type);
 }
 
 /* The row as a reply shows it. */
@@ -134,7 +143,7 @@ static bool accepts(void *ctx, struct history_row *row)
 		return false;
 	if (m) {
 		const struct task_info info = shown(sieve->session, row, BODIES_NONE);
-		if (!task_info_fits(&info, m) || (sieve->session->confined && info.vnet.len > 0))
+		if (!task_info_fits(&info, m) || task_is_left_out(m, &info) || (sieve->session->confined && info.vnet.len > 0))
 			return false;
 	}
 	/* Only after a restore can a task be in the history and still be open. */

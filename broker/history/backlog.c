@@ -4,6 +4,7 @@
 #include "broker/schedule/dates.h"
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
+#include "broker/tasks/finished/benchmark.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/typeindex/type_index.h"
@@ -25,23 +26,9 @@ static uint64_t backlog_bytes(const struct history *h)
 
 /* ---- from apply ---- */
 
-/* `hillock bench` names its temporary queues bench-PID-TIME. */
-static bool is_benchmark(struct span queue)
-{
-	const struct span name = vnet_short(queue), prefix = span_str("bench-");
-	size_t digits = 0, dashes = 0;
-	if (name.len < prefix.len || memcmp(name.data, prefix.data, prefix.len) != 0)
-		return false;
-	for (size_t i = prefix.len; i < name.len && name.data[i] != '.'; i++) {
-		digits += name.data[i] >= '0' && name.data[i] <= '9';
-		dashes += name.data[i] == '-';
-	}
-	return dashes == 1 && digits > 10;
-}
-
 static enum stream_kind stream_of(const struct finished *f)
 {
-	if (f->discarded || is_benchmark(f->info.queue))
+	if (f->discarded || is_benchmark_queue(f->info.queue))
 		return STREAM_SPARE;
 	return f->info.state != TASK_DONE ? STREAM_FAILURES : f->until_ms - f->info.settled_ms > LASTING_MS ? STREAM_LASTING : STREAM_SUCCESSES;
 }

@@ -11,6 +11,7 @@
 #include "dedup/exclusive.h"
 #include "dedup/keys.h"
 #include "edit/edit_apply.h"
+#include "finished/listed.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
@@ -279,7 +280,7 @@ static bool is_special(const struct tasks *t, uint64_t task, const struct hot *h
 	if (h)
 		return is_of(class_queue(h->class), queue) &&
 		       (state == TASK_UNKNOWN || (h->final != TASK_UNKNOWN ? h->final : h->state) == state);
-	return state >= TASK_DONE && state < TASK_DEAD && r->task == task && r->state == state && is_of(r->queue, queue);
+	return state >= TASK_DONE && state < TASK_DEAD && r->task == task && r->state == state && recent_is_listed(t, r, queue);
 }
 
 /* A search looks at no more than this for one page: a large backlog must not block the loop. */

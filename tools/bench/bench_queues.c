@@ -80,6 +80,14 @@ static int set_history(struct hlk *client, const char *queue, uint64_t ms)
 	return code == HLK_UNSUPPORTED && ms == 0 ? HLK_OK : code;
 }
 
+/* With the broker's queue_retention, the results of the run would count toward retained_max and push out real ones. */
+static int keep_no_results(struct hlk *client, const char *queue)
+{
+	struct hlk_queue_settings settings = HLK_QUEUE_UNCHANGED;
+	settings.retention_ms = 0;
+	return hlk_queue_set(client, queue, &settings);
+}
+
 static int make_queue(struct bench_scope *scope, const struct bench_queues *queues, uint32_t index, const char *queue)
 {
 	const struct hlk_queue_settings defaults = HLK_QUEUE_UNCHANGED;
@@ -91,8 +99,11 @@ static int make_queue(struct bench_scope *scope, const struct bench_queues *queu
 		if (code == HLK_PERMISSION && queues->name && !queues->limits)
 			return HLK_OK; /* the first task may still create it */
 		scope->created[index] = code == HLK_OK || hlk_last_error(client)->outcome_unknown;
-		if (code == HLK_OK && !scope->mock && (!queues->name || strcmp(queue, BENCH_BACKLOG_QUEUE) == 0))
+		const bool is_only_ours = !scope->mock && (!queues->name || strcmp(queue, BENCH_BACKLOG_QUEUE) == 0);
+		if (code == HLK_OK && is_only_ours)
 			code = set_history(client, queue, queues->history_ms);
+		if (code == HLK_OK && is_only_ours)
+			code = keep_no_results(client, queue);
 	}
 	if (code == HLK_OK && queues->limits)
 		code = hlk_queue_configure(client, queue, limits, COUNT_OF(limits));

@@ -9,6 +9,7 @@
 #include "clientlib/client/admin/ask.h"
 #include "wire/base/limits.h"
 #include "bench.h"
+#include "bench_outcomes.h"
 #include "bench_queues.h"
 
 #define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" }
@@ -307,6 +308,8 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 		code = bench_queues_check(cli, &queues);
 	if (code != CLI_OK)
 		return code;
+	if (!mock)
+		bench_warn_of_outcomes(cli, plan.queue);
 	struct bench_scope *scope = bench_begin(cli);
 	code = bench_queues_make(scope, &queues);
 	plan.queue = scope->queue;
@@ -352,7 +355,9 @@ const struct command bench_task_command = {
 	"longest pause, and how many tasks were repeated.\n"
 	"The command removes its tasks, and the queues that it has created, however it ends. A named queue stays if you have "
 	"configured it meanwhile. In a named queue, its tasks and workers keep apart from the others, and it asks first if there are "
-	"any.\n" BENCH_LARGE_HELP,
+	"any.\n"
+	"task ls leaves out the finished tasks of a benchmark, unless you give --type 'bench.*'. They still count toward recent_max, so "
+	"the command warns if the broker has finished tasks that are not in its history.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
@@ -450,6 +455,7 @@ static int count_drainable(const struct bench_plan *plan, uint64_t enough, uint6
 static int drain_go(struct cli *cli, struct bench_plan plan)
 {
 	struct hlk_queue_row row;
+	bench_warn_of_outcomes(cli, plan.queue);
 	struct bench_scope *scope = bench_begin(cli);
 	int code = bench_end(scope, bench_go(scope, plan, NULL));
 	if (code == CLI_OK && plan.until_empty && plan.type && bench_queue_show(cli->client, plan.queue, &row) == HLK_OK && row.ready > 0)

@@ -1,7 +1,7 @@
 /* broker/tasks/finished/listing.c: one page of the tasks in memory, for a search in either direction. See tasks_listing in finished.h.
  *
  * Tasks that have a payload are found through their segments. Other finished tasks are in the table of recent outcomes, or retained. */
-#include "broker/tasks/life.h"
+#include "listed.h"
 
 enum { STEPS_MAX = 1 << 15, SCAN_MAX = 1 << 18, DENSE_FACTOR = 8 };
 
@@ -70,7 +70,10 @@ static bool fits_finished(const struct page *p, uint64_t task)
 {
 	const struct hot *h = hot_find(p->t, task);
 	const struct recent *r = &p->t->recent[task & p->t->recent_mask];
-	return h ? fits_object(p, h) : p->l->state != TASK_UNKNOWN && !p->l->unmatchable && r->task == task && fits(p, r->queue, r->state);
+	if (h)
+		return fits_object(p, h);
+	return p->l->state != TASK_UNKNOWN && !p->l->unmatchable && r->task == task && r->state == p->l->state &&
+	       recent_is_listed(p->t, r, p->l->queue);
 }
 
 static bool wants_finished(const struct task_listing *l)

@@ -158,7 +158,9 @@ def the_history_survives_the_replacement_of_every_node(folder):
     cluster.run("compact")
 
     def search():
-        return [(row["id"], row["state"], row.get("key")) for row in cluster.ask("task", "ls", "--newest", "--limit", 9999)]
+        """A benchmark's tasks are listed only under their type."""
+        return [(row["id"], row["state"], row.get("key")) for options in ([], ["--type", "bench.*"])
+                for row in cluster.ask("task", "ls", "--newest", "--limit", 9999, *options)]
     rows = search()
     equal(len(rows), 3001, "the rows")
     for name in cluster.names:

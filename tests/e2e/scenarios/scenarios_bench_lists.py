@@ -1,0 +1,114 @@
+"""After hillock bench, the lists of finished tasks show the operator's tasks and not the benchmark's.
+
+Usage: run.py scenarios_bench_lists BUILD_DIR [TEST...]"""
+
+import pathlib
+import signal
+
+from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
+
+DEFAULTS = {"history": "0", "queue_retention": "0"}  # of hillockd, instead of those of the tests
+WARNING = "can push finished tasks out"
+LISTS = [["--state", "done"], ["--state", "done", "--newest"], ["--state", "done", "--from", "1h"], ["--state", "cancelled"],
+         ["--state", "cancelled", "--newest"], ["--newest"], [], ["--queue", "mail", "--state", "done"]]
+
+
+def finish_a_task(broker: Broker) -> int:
+    task = int(broker.ask("submit", "mail.Send", "--queue", "mail", "-p", "x")["id"])
+    worker = Process([HILLOCK, "--server", broker.url, "work", "mail.Send", "--queue", "mail", "--exec", "cat"])
+    wait_until(lambda: broker.ask("task", "show", task)["state"] == "done", "the task is done")
+    worker.end(signal.SIGTERM)
+    return task
+
+
+def lists(broker: Broker) -> list[list[int]]:
+    return [[row["id"] for row in broker.ask("task", "ls", *options)] for options in LISTS]
+
+
+def bench(broker: Broker, *words: object) -> str:
+    run = Process([HILLOCK, "--server", broker.url, "bench", *words])
+    equal(run.end(), 0, run.text)
+    return str(run.text)
+
+
+def no_form_changes_the_lists(scratch: pathlib.Path) -> None:
+    for history in "0", "1d":
+        broker = Broker(scratch / history, history=history, queue_retention="0")
+        task = finish_a_task(broker)
+        before = lists(broker)
+        equal(before[0], [task], "the done tasks")
+
+        for words in (["task"], ["task", "--history", "1h"], ["task", "--queues", 2, "--entries", 2], ["fleet", "-P", 2, "-W", 2],
+                      ["submit"], ["drain"], ["task", "-q", "new"], ["task", "-q", "mail", "--yes"]):
+            bench(broker, *words, "-n", 1500)
+            if words != ["submit"]:  # its tasks are open until the drain
+                equal(lists(broker), before, f"the lists after {words} with history = {history}")
+
+
+def a_run_that_is_cut_short_leaves_nothing_in_the_lists(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="1d")
+    finish_a_task(broker)
+    before = lists(broker)
+
+    def open_tasks() -> int:
+        return sum(row["ready"] + row["leased"] for row in broker.ask("queue", "ls"))
+
+    for words, number in (["task"], signal.SIGKILL), (["submit"], signal.SIGINT), (["submit", "-q", "mail", "--yes"], signal.SIGTERM):
+        run = Process([HILLOCK, "--server", broker.url, "bench", *words, "-n", "100M", "--rate", 500])
+        wait_until(open_tasks, "the run")
+        run.end(number)
+        wait_until(lambda: not open_tasks() and len(broker.ask("queue", "ls")) == 1, "the cleanup")
+        equal(lists(broker), before, f"the lists after {words}")
+
+
+def the_history_keeps_an_outcome_over_a_large_benchmark(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="1d", history_max="1MiB", queue_retention="0", recent_max="64")
+    task = finish_a_task(broker)
+
+    equal(bench(broker, "task", "-n", "30k", "--history", "1d"), "", "warnings")
+    equal((broker.ask("task", "show", task)["state"], lists(broker)[0]), ("done", [task]), "the outcome")
+
+
+def a_stored_result_outlasts_a_large_benchmark(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="0", queue_retention="1h", retained_max="100", recent_max="64")
+    task = finish_a_task(broker)
+
+    equal(bench(broker, "task", "-n", 2000), "", "warnings")
+    equal([row["id"] for row in broker.ask("task", "ls")], [task], "the tasks with a result")
+
+
+def it_warns_if_an_outcome_is_only_in_memory(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    for _ in range(2):
+        equal(bench(broker, "task", "-n", 10), "", "warnings without real tasks")
+
+    finish_a_task(broker)
+    for words in ["task"], ["fleet", "-P", 1, "-W", 1], ["submit"], ["drain"]:
+        contains(bench(broker, *words, "-n", 10), WARNING)
+    contains(bench(broker, "task", "-n", 10, "-q", "new"), "count toward history_max and retained_max")
+
+
+def it_warns_if_a_result_is_stored_only_for_its_waiting_submitter(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    Process([HILLOCK, "--server", broker.url, "work", "mail.Send", "--exec", "cat"])
+    broker.run("submit", "mail.Send", "-p", "x", "--wait")
+    contains(bench(broker, "task", "-n", 10), WARNING)
+
+
+def a_search_for_their_type_finds_the_tasks_of_a_benchmark(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    bench(broker, "task", "-n", 10, "--history", "1h")
+    equal(len(broker.ask("task", "ls", "--state", "done", "--type", "bench.*")), 10, "the tasks")
+
+
+def a_users_queue_named_bench_is_listed(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    task = broker.ask("submit", "gym.Press", "--queue", "bench", "-p", "x")["id"]
+    Process([HILLOCK, "--server", broker.url, "work", "gym.Press", "--queue", "bench", "--exec", "cat"])
+    wait_until(lambda: [row["id"] for row in broker.ask("task", "ls", "--state", "done")] == [task], "the task is listed")
+
+
+main([no_form_changes_the_lists, a_run_that_is_cut_short_leaves_nothing_in_the_lists, the_history_keeps_an_outcome_over_a_large_benchmark,
+      a_stored_result_outlasts_a_large_benchmark, it_warns_if_an_outcome_is_only_in_memory,
+      it_warns_if_a_result_is_stored_only_for_its_waiting_submitter,
+      a_search_for_their_type_finds_the_tasks_of_a_benchmark, a_users_queue_named_bench_is_listed])
