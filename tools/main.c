@@ -12,6 +12,7 @@
 
 #include "cmd/commands.h"
 #include "cmd/contexts.h"
+#include "cmd/file_options.h"
 #include "cmd/find.h"
 #include "cmd/outbox.h"
 #include "cmd/rights.h"
@@ -174,6 +175,8 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 	cli->timeout_ms = (int)args_number(args, "timeout");
 	struct contexts contexts;
 	int code = contexts_read(&contexts) ? context_apply(cli, &contexts) : CLI_USAGE;
+	if (code == CLI_OK)
+		code = file_options_check(cli);
 	if (code == CLI_OK)
 		code = saved_apply(cli, contexts.path);
 	if (code == CLI_OK)

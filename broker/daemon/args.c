@@ -7,6 +7,7 @@
 #include "admin_token.h"
 #include "broker/settings/config_override.h"
 #include "broker/settings/config_variables.h"
+#include "broker/settings/setting_files.h"
 #include "early_log.h"
 #include "host.h"
 #include "transfer.h"
@@ -210,7 +211,7 @@ static enum err read_config_file(const char *path, struct config *c, char text[C
 	if (e == ERR_OK)
 		e = config_read(c, path, buf_span(&content), text);
 	else
-		(void)snprintf(text, CONFIG_TEXT, "%s%s", from_variable ? "HILLOCKD_CONFIG: " : "", why);
+		(void)snprintf(text, CONFIG_TEXT, "%s%s", from_variable ? "HILLOCKD_CONFIG: " : "--config ", why);
 	buf_free(&content);
 	return e;
 }
@@ -275,7 +276,10 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	struct container container;
 	container_read("", &container);
 	enum err e = take(args, argc, argv, &container, &line, text);
-	if (e == ERR_OK && !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics)
+	bool reads_files = !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics;
+	if (e == ERR_OK && reads_files)
+		e = setting_files_check(&args->config, text);
+	if (e == ERR_OK && reads_files)
 		e = admin_token_load(&args->config, text);
 	early_log_set_format(args->config.log_json);
 	if (e != ERR_OK)

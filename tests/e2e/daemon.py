@@ -404,8 +404,8 @@ def where_blobs_are_is_said_and_what_cannot_be_is_refused(scratch):
         ("blob_backend = s3\n", "blob_s3_bucket: must be set, because blob_backend is s3"),
         ("blob_backend = gcs\n", "blob_backend: 'gcs' is not local, s3 or none"),
         ("blob_s3_style = dns\n", "blob_s3_style: 'dns' is not path or host"),
-        (settings, f"blob_backend: {keys}: No such file"),
-        (settings.replace("http:", "s3:"), "blob_backend: the endpoint must be http://HOST"),
+        (settings, f"blob_s3_credentials: {keys}: No such file"),
+        (settings.replace("http:", "s3:").split("blob_s3_credentials")[0], "blob_backend: the endpoint must be http://HOST"),
     ):
         path.write_text(lines)
         done = run("--config", path, "--data", scratch / "data", "--listen", "tcp://127.0.0.1:0")

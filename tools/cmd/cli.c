@@ -11,6 +11,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "file_options.h"
 #include "progress.h"
 #include "tools/cmd/output/say.h"
 #include "served.h"
@@ -159,10 +160,13 @@ int cli_ready(struct cli *cli)
 	end_by_signals();
 	int code = hlk_ready_wait(cli->client, first);
 	bool refused = (clock_ns() - begun) / 1000000 < SAY_AFTER_MS / 2; /* for good: nothing else ends the wait early */
-	if (code == HLK_OK || first == all || refused)
-		return code;
-	cli_say("not connected to %s yet (%s); retrying", cli->url, cause_only(hlk_last_error(cli->client)->text, cli->url));
-	return hlk_ready_wait(cli->client, cli->patient ? HLK_FOREVER : all - first);
+	if (code != HLK_OK && first != all && !refused) {
+		cli_say("not connected to %s yet (%s); retrying", cli->url, cause_only(hlk_last_error(cli->client)->text, cli->url));
+		code = hlk_ready_wait(cli->client, cli->patient ? HLK_FOREVER : all - first);
+	}
+	if (code == HLK_OK)
+		file_options_warn_of_token(cli);
+	return code;
 }
 
 int cli_stop_fd(void)

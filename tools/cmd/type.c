@@ -5,6 +5,7 @@
 
 #include <errno.h>
 
+#include "wire/base/file_fault.h"
 #include "wire/base/params.h"
 #include "wire/schema/schema_json.h"
 #include "served.h"
@@ -163,6 +164,15 @@ static int file_read(const struct cli *cli, const char *file, size_t max, const 
 	return out->len <= max ? CLI_OK : cli_usage(cli, "%s has over %zu bytes%s", file, max, advice);
 }
 
+/* An empty schema would mean "keep the registered one". Over HTTP, that is how a request without a body changes only the settings. */
+static int schema_file_read(const struct cli *cli, const char *option, const char *file, struct buf *out)
+{
+	int code = file_read(cli, file, SCHEMA_BYTES_MAX, "", out);
+	if (code == CLI_OK && !served && content_is_blank(buf_span(out)))
+		return cli_usage(cli, "%s%s: %s", option, strcmp(file, "-") == 0 ? "- (standard input)" : file, FILE_IS_EMPTY);
+	return code;
+}
+
 static int register_run(struct cli *cli)
 {
 	const struct args *args = &cli->args;
@@ -171,7 +181,7 @@ static int register_run(struct cli *cli)
 				      .alias = args_text(args, "alias"), .parent = args_text(args, "parent"),
 				      .answers = args_text(args, "answers") };
 	struct buf schema = { NULL, 0, 0 };
-	int code = file || served ? file_read(cli, file, SCHEMA_BYTES_MAX, "", &schema) : CLI_OK;
+	int code = file || served ? schema_file_read(cli, "--schema ", file, &schema) : CLI_OK;
 	spec.schema = schema.data;
 	spec.schema_size = schema.len;
 	if (code == CLI_OK)
@@ -280,7 +290,7 @@ static int diff_run(struct cli *cli)
 {
 	const char *name = cli->args.plain[0], *file = served ? "the body" : cli->args.plain[1];
 	struct buf schema = { NULL, 0, 0 };
-	int code = file_read(cli, file, SCHEMA_BYTES_MAX, "", &schema);
+	int code = schema_file_read(cli, "", file, &schema);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code == CLI_OK) {

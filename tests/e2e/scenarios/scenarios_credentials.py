@@ -122,9 +122,9 @@ def formats(folder: pathlib.Path) -> None:
     (folder / "notes").write_bytes(b"call Ann\n")
 
 
-CASES = [("absent.pem", "client.key", "tls_cert absent.pem: No such file or directory"),
-         ("client.pem", "absent.key", "tls_key absent.key: No such file or directory"),
-         ("empty", "client.key", "tls_cert empty: it is empty"), ("client.pem", "empty", "tls_key empty: it is empty"),
+CASES = [("absent.pem", "client.key", "--tls-cert absent.pem: No such file or directory"),
+         ("client.pem", "absent.key", "--tls-key absent.key: No such file or directory"),
+         ("empty", "client.key", "--tls-cert empty: it is empty"), ("client.pem", "empty", "--tls-key empty: it is empty"),
          ("notes", "client.key", "tls_cert notes: it contains no PEM certificate"),
          ("client.pem", "notes", "tls_key notes: it contains no PEM private key"),
          ("cert.der", "client.key", "tls_cert cert.der: it is DER, not PEM: \"openssl x509 -inform DER"),
