@@ -7,4 +7,8 @@ const client = await Client.connect();
 await servePayments(client, async ({ reference }) => `receipt-${reference}`);
 const server = createApp(client).listen(Number(process.env.PORT ?? 3000), "127.0.0.1");
 
-process.once("SIGTERM", () => server.close(() => client.close({ grace: 30_000 })));
+// Kubernetes kills a pod 30 s after SIGTERM. Open requests still need the client, so they get the first 5 s, and tasks get 20 s more.
+process.once("SIGTERM", () => {
+  server.close(() => client.close({ grace: 20_000 }));
+  setTimeout(() => server.closeAllConnections(), 5000).unref();
+});
