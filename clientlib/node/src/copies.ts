@@ -19,6 +19,7 @@ export function mark(target: object, name: string): Test {
 /** Makes `instanceof` accept the instances of other copies. Version 0.3.0 has no marks, so `isUnmarked` recognizes its errors. */
 export function shareClass(Class: { prototype: object }, name: string, isUnmarked?: (value: Record<string, unknown>) => boolean): void {
   const isMarked = mark(Class.prototype, name);
+  Object.defineProperty(Class, "name", { value: name }); // an error takes its name from its class, which a bundler may rename
   Object.defineProperty(Class, Symbol.hasInstance, {
     value(this: unknown, value: unknown): boolean {
       if (this !== Class) return Function.prototype[Symbol.hasInstance].call(this, value); // a subclass inherits this method
