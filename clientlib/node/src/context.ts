@@ -18,6 +18,8 @@ export interface Context {
   readonly isCall: boolean;
   /** The number of this delivery, from 1. It also counts deliveries that were given back or suspended. In a call it is 0. */
   readonly attempt: number;
+  /** True if a failure of this attempt ends the task, because it has no attempt left. In a call it is true. */
+  readonly lastAttempt: boolean;
   readonly type: string;
   /** The task's queue, or the empty string in a call. */
   readonly queue: string;
@@ -48,6 +50,7 @@ export interface Hooks {
   traceContext?(): { traceparent?: string | undefined; tracestate?: string | undefined } | undefined;
   /**
    * Wraps each run of a handler, for example in a span. A batch has several contexts.
+   * `run` also rejects if the task is given back before its handler is called.
    * Call `run` once and await it. It rejects with the handler's error, and the task then fails even if you catch that error.
    */
   aroundHandler?(contexts: readonly Context[], run: () => Promise<void>): Promise<unknown>;

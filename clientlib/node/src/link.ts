@@ -6,6 +6,7 @@
 
 import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from "node:worker_threads";
 import { errorOf, HillockError, invalid, messageOf, refusal, withOutcome } from "./errors.js";
+import { sharedIntegers, Vital } from "./health/vitals.js";
 import { timeoutOf } from "./options.js";
 import { safeLogger, threadSettings, type ClientOptions, type Logger } from "./settings.js";
 import { Claims } from "./thread/claims.js";
@@ -63,6 +64,8 @@ export class Link {
   #arrived = 0;
   /** True while a worker of this client has a call. */
   servesCalls = (): boolean => false;
+  /** While quick handlers follow each other, it returns the numbers of the tasks whose Starts are still to come. */
+  upcoming: (() => number[]) | undefined;
   readonly timeout: number;
   readonly log: Logger;
   /** The secret id of the session. */
@@ -71,7 +74,8 @@ export class Link {
 
   readonly #thread: Worker;
   readonly #port: MessagePort;
-  readonly #counters = new Int32Array(new SharedArrayBuffer(4 * Object.keys(Counter).length));
+  readonly #counters = sharedIntegers(Object.keys(Counter).length);
+  readonly #vitals = sharedIntegers(Object.keys(Vital).length);
   readonly #pulseMs: number;
   readonly #parts: Part[] = [];
   readonly #handlers = new Map<number, (frame: never) => void>();
@@ -104,7 +108,7 @@ export class Link {
     this.session = settings.hello.session;
     this.#trouble = `${settings.urls.join(",")} has not answered`;
     const { port1, port2 } = new MessageChannel();
-    const workerData: Settings = { ...settings, counters: this.#counters, claims: this.claims.ring, port: port2 };
+    const workerData: Settings = { ...settings, counters: this.#counters, vitals: this.#vitals, claims: this.claims.ring, port: port2 };
     // The thread must not load the program's preloaded modules, so it gets neither its options nor NODE_OPTIONS.
     this.#thread = new Worker(source, { eval: true, workerData, transferList: [port2], execArgv: [], env: {} });
     this.#thread.on("error", (error) => this.#end(errorOf(ErrorCode.Internal, `the connection thread failed: ${messageOf(error)}`)));
@@ -198,6 +202,7 @@ export class Link {
     this.#out = [];
     const acknowledge = written && (this.#writes = (this.#writes + 1) | 0);
     const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge, canWait };
+    if (this.upcoming) message.upcoming = this.upcoming();
     this.#port.postMessage(message, data.length > 4096 ? [data.buffer] : []);
   }
 
@@ -225,10 +230,17 @@ export class Link {
   /** Gives the thread the registrations with which it claims the leases after a reconnect. From now on, it watches the event loop. */
   setRegistrations(entries: wire.EntryInit[], pinned: number[]): void {
     this.#post({ type: "registrations", entries, pinned });
+    Atomics.store(this.#vitals, Vital.Served, this.#connection);
     this.#pulse ??= setTimeout(() => {
       this.pulse();
       this.#pulse?.refresh();
     }, this.#pulseMs).unref();
+  }
+
+  /** Returns what a health probe needs to know about this client, and makes the thread keep it current. */
+  watchVitals(): Int32Array {
+    this.#post({ type: "beat" });
+    return this.#vitals;
   }
 
   /** Shows the thread that the event loop runs. */

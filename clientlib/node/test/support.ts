@@ -1,4 +1,6 @@
-// What the tests share: the programs of the build, a broker that is closed after the test, and waiting for a state.
+// What the tests share: the programs of the build, a broker or a script that ends with the test, and waiting for a state.
+import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type BrokerOptions, startBroker, type TestBroker } from "../src/testing.js";
@@ -24,4 +26,25 @@ export async function until<T>(what: string, check: () => T | Promise<T>): Promi
     if (value) return value;
     if (late) throw new Error(`timed out waiting until ${what}`);
   }
+}
+
+export interface Script {
+  child: ChildProcessWithoutNullStreams;
+  output: string;
+  log: string;
+  ended: Promise<unknown>;
+}
+
+/** Runs JavaScript in a child process that is killed when the test ends. It can use `Client`, `defineTask`, `print` and `block`. */
+export function script(t: { after(hook: () => unknown): void }, code: string, env: Record<string, string> = {}): Script {
+  const prelude = `
+    const { Client, defineTask } = require(${JSON.stringify(require.resolve("../src/index.js"))});
+    const print = (text) => void require("node:fs").writeSync(1, text + " ");
+    const block = () => void require("node:fs").readSync(0, Buffer.alloc(1));`;
+  const child = spawn(process.execPath, ["-e", `${prelude}\n(async () => { ${code} })();`], { env: { ...process.env, ...env } });
+  t.after(() => child.kill("SIGKILL"));
+  const running = { child, output: "", log: "", ended: once(child, "close") };
+  child.stdout.on("data", (text) => (running.output += String(text)));
+  child.stderr.on("data", (text) => (running.log += String(text)));
+  return running;
 }

@@ -4,6 +4,7 @@ import { getEventListeners, once } from "node:events";
 import { test } from "node:test";
 import { defineTask, InvalidInputError, PermanentError, RateLimited, RetryLater, TransientError } from "../src/index.js";
 import type { Context, HillockError, Task, Worker } from "../src/index.js";
+import { StepTester } from "../src/testing.js";
 import * as wire from "../src/wire/index.js";
 import { Lending, WaitGraph } from "../src/worker/lending.js";
 import { clientFor, collect, latch, range, shared } from "./clients.js";
@@ -182,6 +183,85 @@ test("close waits for running tasks and gives back the others, until the grace p
   await Promise.all([worker.close({ grace: 0 }), closing, worker.closed]);
   await reaches(tasks[1]!, "ready");
   assert.equal((await the.client.show(tasks[1]!)).failed, 0);
+});
+
+test("tasks that a worker gives back keep their order", async (t) => {
+  for (const reason of ["close", "drain", "grace"]) {
+    const type = `returned.${reason}`;
+    const tasks = await the.client.submitMany(type, range(8));
+    const release = latch();
+    const worker = await clientFor(t, { url: the.broker.url, name: type }).work(type, () => release, { concurrency: 2, prefetch: 4 });
+    await Promise.all([reaches(tasks[1]!, "started"), reaches(tasks[5]!, "leased")]);
+    if (reason === "drain") await the.client.admin("WorkerDrain", { name: type });
+    else void worker.close(reason === "grace" ? { grace: 0 } : {});
+    await reaches(tasks[2]!, "ready");
+    release.open();
+    await worker.closed;
+
+    const seen: unknown[] = [];
+    await the.client.work(type, (input) => void seen.push(input));
+    await Promise.all(tasks.map((task) => task.result()));
+    assert.deepEqual(seen, range(8).slice(reason === "grace" ? 0 : 2), reason);
+  }
+});
+
+test("prefetched tasks run by priority, and then in the order of their arrival", async () => {
+  const [release, seen] = [latch(), [] as unknown[]];
+  await the.client.work("ranked", (input) => (seen.push(input) === 1 ? release : undefined), { prefetch: 4 });
+  const tasks: Task[] = [];
+  for (const [input, priority] of [["first", 1], ["low", 1], ["high", 9], ["later", 1], ["higher", 20]] as const) {
+    tasks.push(await the.client.submit("ranked", input, { priority }));
+    await reaches(tasks.at(-1)!, input === "first" ? "started" : "leased");
+  }
+  release.open();
+  await Promise.all(tasks.map((task) => task.result()));
+  assert.deepEqual(seen, ["first", "higher", "high", "low", "later"]);
+});
+
+test("a busy handler does not use up the credit of another one whose queue it shares", async (t) => {
+  const client = clientFor(t, { url: the.broker.url });
+  const [host, release] = [defineTask("host", { queue: "hosted" }), latch()];
+  await client.work(host, () => "free");
+  await client.work("guest", () => release);
+  const guests = await the.client.submitMany("guest", range(4), { queue: "hosted" });
+  await reaches(guests[0]!, "started");
+  assert.equal(await (await the.client.submit(host, 1)).result({ timeout: 10_000 }), "free");
+  assert.equal(await guests[3]!.state(), "ready");
+  release.open();
+  await Promise.all(guests.map((task) => task.result()));
+});
+
+test("lastAttempt counts failures and not deliveries, wherever the limit is set", async (t) => {
+  const cases = [
+    ["task", { maxAttempts: 2 }, {}, [false, false, true]],
+    ["definition", {}, { maxAttempts: 2 }, [false, false, true]],
+    ["default", {}, {}, [false, false, false, false, false, true]],
+    ["once", { atMostOnce: true }, {}, [true, true]],
+    ["own.once", {}, { atMostOnce: true }, [true, true]],
+  ] as const;
+  for (const kind of ["single", "batch"]) {
+    for (const [name, ofTask, ofWorker, expected] of cases) {
+      const [inHandler, inHook] = [[] as boolean[], [] as boolean[]];
+      const aroundHandler = ([context]: readonly Context[], call: () => Promise<void>): Promise<void> => {
+        inHook.push(context!.lastAttempt);
+        return call();
+      };
+      const client = clientFor(t, { url: the.broker.url, hooks: { aroundHandler } });
+      const handle = ({ lastAttempt }: Context): Error => (inHandler.push(lastAttempt) === 1 ? new RetryLater(0) : new Error("no"));
+      const definition = defineTask(`final.${kind}.${name}`, ofWorker);
+      if (kind === "single") await client.work(definition, (_, context) => handle(context));
+      else await client.workBatch(definition, (_, contexts) => contexts.map(handle), { size: 1 });
+      await assert.rejects(run(definition.name, 1, ofTask), { state: "dead" });
+      assert.deepEqual([inHandler, inHook], [expected, expected], definition.name);
+    }
+  }
+});
+
+test("StepTester shows lastAttempt as a broker does", async () => {
+  for (const [options, expected] of [[{}, false], [{ maxAttempts: 1 }, true], [{ atMostOnce: true }, true]] as const) {
+    const definition = defineTask("kit", options);
+    assert.equal(await new StepTester().work(definition, (_, { lastAttempt }) => lastAttempt).submit(definition, 1).result(), expected);
+  }
 });
 
 test("an operator can stop a worker, and a displaced worker ends with an error", async (t) => {

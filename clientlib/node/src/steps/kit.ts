@@ -6,7 +6,7 @@ import { decodeInput, decodeOutput, definitionOf, encodeInput, encodeOutput } fr
 import type { AnyDefinition, Target, TaskDefinition } from "../definition.js";
 import { errorOf, invalid, isError } from "../errors.js";
 import { checkOptions, milliseconds, taskHead, type TaskOptions } from "../options.js";
-import { ErrorCode, PayloadKind, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
+import { ErrorCode, PayloadKind, Redelivery, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
 import { classify, clip } from "../worker/failure.js";
 import { isGenerator } from "../worker/run.js";
 import type { Handler } from "../worker/types.js";
@@ -104,7 +104,7 @@ class MemoryTask implements TestTask {
       const replay = new Replay(this.#host(resolve));
       const run = async (): Promise<Uint8Array> => {
         const input = await decodeInput(worker, await this.input);
-        const context = this.#context(replay, stop.signal);
+        const context = this.#context(replay, stop.signal, worker);
         const result = await running.run(context, async () => {
           const returned = handler(input, context);
           if (!isGenerator(returned)) return returned;
@@ -185,12 +185,15 @@ class MemoryTask implements TestTask {
     };
   }
 
-  #context(replay: Replay, signal: AbortSignal): Running {
+  #context(replay: Replay, signal: AbortSignal, { options }: AnyDefinition): Running {
     const { type = "", queue, headers = [], trace = "", flowKey = "", priority = 0 } = this.head;
+    const { maxAttempts, redelivery } = this.head;
+    const isOnce = redelivery === Redelivery.Never || (options.atMostOnce === true && redelivery !== Redelivery.Safe);
+    const lastAttempt = isOnce || (maxAttempts || options.maxAttempts) === 1; // no attempt has failed, because the tester never retries
     const ignore = (): undefined => undefined;
     return {
       id: this.id, isCall: false, attempt: this.deliveries, type, queue: queue || type, trace, principal: "", flowKey, priority, signal,
-      headers: Object.fromEntries(headers.map(({ name = "", value = "" }) => [name, value])),
+      lastAttempt, headers: Object.fromEntries(headers.map(({ name = "", value = "" }) => [name, value])),
       step: replay.api, throwIfAborted: () => signal.throwIfAborted(), progress: ignore, log: ignore, extend: ignore,
       session: new Uint8Array(), ended: true, waitsFor: ignore, // so that a real client inherits nothing from this task
     };

@@ -18,6 +18,11 @@ export class Claims {
     return earlier === undefined || (earlier & 1) === 0;
   }
 
+  /** True if the main thread has claimed the task. */
+  hasRun(number: number): boolean {
+    return Atomics.load(this.ring, number % CLAIMS) === number << 1;
+  }
+
   /** Returns true if the handler has not been called, and now never will be. */
   giveUp(number: number): boolean {
     return this.last - number < CLAIMS && this.#claim(number, 1) === undefined;

@@ -14,21 +14,34 @@ export function isVoid(code: number): boolean {
   return code === ErrorCode.StaleLease || code === ErrorCode.LateResult;
 }
 
-interface Held extends wire.TaskRef {
+export interface Held extends wire.TaskRef {
   /** Its number in `Claims`. */
   number: number;
   entry: number;
   once: boolean;
+  awaitStart: boolean;
+  /** With `awaitStart`, the milliseconds after its Start in which the broker expects a report. Otherwise Infinity. */
+  limit: number;
+}
+
+function limitOf({ awaitStart, head }: wire.Deliver): number {
+  if (!awaitStart) return Infinity;
+  const { executionMs, heartbeatMs } = wire.decode(wire.TaskHead, head);
+  return Math.min(executionMs || Infinity, heartbeatMs || Infinity);
 }
 
 export class HeldLeases {
   readonly refs = new Map<string, Held>();
+  /** The registrations whose tasks are never given back, unless the broker knows that they are at-most-once. */
+  pinned: number[] = [];
+  /** The broker has ended an attempt whose handler was called. The session resets it while the event loop runs. */
+  lostRunningTask = false;
 
   constructor(private readonly claims: Claims) {}
 
   /** Removes and returns the leases whose handler has not been called. It then never will be. */
-  takeUnstarted(pinned: number[]): wire.TaskRef[] {
-    const movable = [...this.refs.values()].filter(({ entry, once }) => once || !pinned.includes(entry));
+  takeUnstarted(among: readonly Held[] = [...this.refs.values()]): Held[] {
+    const movable = among.filter(({ entry, once }) => once || !this.pinned.includes(entry));
     const taken = movable.filter(({ number }) => this.claims.giveUp(number));
     for (const ref of taken) this.refs.delete(leaseKey(ref));
     return taken;
@@ -36,9 +49,10 @@ export class HeldLeases {
 
   observe(frame: wire.Frame): void {
     if (frame.kind === FrameKind.Deliver) {
-      const { items, epoch, entry, once } = frame.message;
+      const { items, epoch, entry, once, awaitStart } = frame.message;
+      const limit = limitOf(frame.message);
       for (const { task, attempt } of items) {
-        const ref = { task, attempt, epoch, number: ++this.claims.last, entry, once };
+        const ref = { task, attempt, epoch, number: ++this.claims.last, entry, once, awaitStart, limit };
         this.refs.set(leaseKey(ref), ref);
       }
     } else if (frame.kind === FrameKind.Reported) {
@@ -50,6 +64,7 @@ export class HeldLeases {
       for (const { ref, signal } of frame.message.items) {
         const lost = signal === Signal.LeaseLost && this.refs.get(leaseKey(ref));
         if (!lost) continue;
+        this.lostRunningTask ||= this.claims.hasRun(lost.number);
         this.claims.giveUp(lost.number); // the main thread may reach the handler before it reads this signal
         this.refs.delete(leaseKey(ref));
       }

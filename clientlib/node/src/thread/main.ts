@@ -8,6 +8,7 @@ import { writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { workerData } from "node:worker_threads";
 import { messageOf } from "../errors.js";
+import { Stage, Vital } from "../health/vitals.js";
 import * as wire from "../wire/index.js";
 import { parseAddress } from "./address.js";
 import { Claims } from "./claims.js";
@@ -16,8 +17,9 @@ import { Credentials } from "./credentials.js";
 import { HeldLeases } from "./held.js";
 import { Counter, THREAD_CORRELATIONS, type FromThread, type Settings, type ToThread } from "./messages.js";
 import { Nodes, type Attempt } from "./nodes.js";
+import { Starts } from "./starts.js";
 
-const { ErrorCode, Feature, FrameKind, ReportVerb, Signal } = wire;
+const { ErrorCode, Feature, FrameKind, Signal } = wire;
 const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
@@ -30,7 +32,7 @@ const KEPT_MS = 5000;
 const UNREAD_MAX = 16 << 20;
 /** How long a worker or subscriber waits for its token file or certificate to be replaced, after a refused login. */
 const REPLACEMENT_MS = 10_000;
-const RELEASES_IN_FRAME = 1024;
+const BEAT_MS = 1000;
 
 /** Writes to standard error, because the client's logger runs in the blocked thread. */
 function warn(text: string): void {
@@ -46,8 +48,9 @@ class Session {
   readonly #credentials: Credentials;
   readonly #claims: Claims;
   readonly #held: HeldLeases;
+  readonly #starts: Starts;
   #registrations: wire.EntryInit[] = [];
-  #pinned: number[] = [];
+  #beat: NodeJS.Timeout | undefined;
   #watch: NodeJS.Timeout | undefined;
   #pulse = 0;
   /** Counted in ticks of `#watch`, so that a suspended process is not taken for a blocked one. */
@@ -69,6 +72,10 @@ class Session {
     this.#credentials = new Credentials(settings.credentials);
     this.#claims = new Claims(settings.claims);
     this.#held = new HeldLeases(this.#claims);
+    this.#starts = new Starts(this.#held, this.#claims, {
+      pulse: () => Atomics.load(settings.counters, Counter.Pulse),
+      writer: () => (this.#connection?.welcomed ? this.#connection : undefined),
+    });
     settings.port.on("message", (message: ToThread) => this.#take(message));
   }
 
@@ -140,6 +147,8 @@ class Session {
       return [{ code: ErrorCode.Network, text: messageOf(error) }, false];
     } finally {
       this.#connection = undefined;
+      this.#starts.expect();
+      this.#setVital(Vital.Connection, 0);
       clearTimeout(this.#renewal);
       if (this.#closing) this.#post({ type: "closed" });
     }
@@ -157,7 +166,8 @@ class Session {
       this.#connection?.write(wire.encodeFrame(FrameKind.Serve, { entries, held, complete: !this.#forgot }, [], CLAIM));
     }
     if (token.startsWith("hla1_")) this.#renewIn(0);
-    this.#post({ type: "up", connection: ++this.#number, welcome, url: attempt.url, lastTask: this.#claims.last });
+    this.#setVital(Vital.Connection, ++this.#number);
+    this.#post({ type: "up", connection: this.#number, welcome, url: attempt.url, lastTask: this.#claims.last });
     return true;
   }
 
@@ -169,6 +179,11 @@ class Session {
     this.#pulse = pulse;
     if (this.#blockedMs >= watch.stuckTimeout) this.#giveBack();
     else this.#stuck = false;
+
+    // A handler may block for as long as its attempt lasts. It hangs if it goes on after that.
+    if (this.#blockedMs === 0) this.#held.lostRunningTask = false;
+    this.#setVital(Vital.Hanging, Number(this.#stuck && this.#held.lostRunningTask));
+
     if (this.#blockedMs < watch.killTimeout) return;
     warn(`the event loop has been blocked for ${watch.killTimeout} ms (killTimeout), so the process is killed`);
     process.kill(process.pid, "SIGKILL");
@@ -177,7 +192,7 @@ class Session {
   /** Runs at each tick while the main thread is stuck, because more tasks may have been on their way. */
   #giveBack(): void {
     const connection = this.#connection?.welcomed ? this.#connection : undefined;
-    const released = connection ? this.#held.takeUnstarted(this.#pinned) : [];
+    const released = connection ? this.#held.takeUnstarted() : [];
     if (this.#stuck && released.length === 0) return;
     if (!this.#stuck) {
       warn(`the event loop has been blocked for ${this.settings.watch.stuckTimeout} ms; the workers take no tasks until it runs again`);
@@ -185,8 +200,7 @@ class Session {
     this.#stuck = true;
     const entries = this.#registrations.map((entry) => ({ ...entry, credit: 0, next: 0n, stuck: true }));
     connection?.write(wire.encodeFrame(FrameKind.Serve, { entries }, [], WITHDRAWAL));
-    const items = released.map((ref) => ({ ref, verb: ReportVerb.Release, size: 0, appCode: 0, delayMs: 0, flags: 0, class: 0 }));
-    while (items.length > 0) connection?.write(wire.encodeFrame(FrameKind.Report, { items: items.splice(0, RELEASES_IN_FRAME) }));
+    this.#starts.release(released);
     this.#post({ type: "stuck", released });
   }
 
@@ -201,11 +215,17 @@ class Session {
 
   #observe(attempt: Attempt, frame: wire.Frame): void {
     this.#held.observe(frame);
-    if (frame.kind === FrameKind.Signals && frame.message.items.some(({ signal }) => signal === Signal.Drain || signal === Signal.Stop)) {
+    this.#starts.observe(frame);
+    for (const { signal } of frame.kind === FrameKind.Signals ? frame.message.items : []) {
+      if (signal !== Signal.Drain && signal !== Signal.Stop) continue;
       this.#features |= Feature.Drained;
+      this.#setVital(Vital.Ordered, signal === Signal.Drain ? Stage.Draining : Stage.Stopping);
     }
     if (frame.kind === FrameKind.Welcome) this.#nodes.membersChanged(attempt, frame.message.nodes);
-    if (frame.kind === FrameKind.Reply && frame.correlation === CLAIM) this.#forgot = false;
+    if (frame.kind === FrameKind.Reply && frame.correlation === CLAIM) {
+      this.#forgot = false;
+      this.#setVital(Vital.Served, this.#number);
+    }
     if (frame.kind === FrameKind.Reply && frame.correlation === RENEWAL && frame.message.specs[0]) {
       const { secret, lifetimeMs } = wire.decode(wire.AccessInfo, frame.message.specs[0].bytes);
       this.#credentials.renew(secret);
@@ -223,6 +243,7 @@ class Session {
           Atomics.notify(this.settings.counters, Counter.Written);
           this.#post({ type: "written", connection });
         };
+        if (current) this.#starts.expect(message.upcoming);
         if (current && message.canWait && !written) this.#connection?.writeSoon(message.data);
         else if (current) this.#connection?.write(message.data, written);
         break;
@@ -231,8 +252,12 @@ class Session {
         if (current) this.#connection?.fail(message.why);
         break;
       case "registrations":
-        [this.#registrations, this.#pinned] = [message.entries, message.pinned];
+        [this.#registrations, this.#held.pinned] = [message.entries, message.pinned];
         this.#watch ??= setInterval(() => this.#checkPulse(), this.settings.watch.pulse);
+        break;
+      case "beat":
+        clearInterval(this.#beat);
+        this.#beat = setInterval(() => Atomics.add(this.settings.vitals, Vital.Beat, 1), BEAT_MS);
         break;
       case "retry":
         this.#retry?.();
@@ -243,6 +268,10 @@ class Session {
         if (this.#connection) this.#connection.close(message.held);
         else this.#post({ type: "closed" });
     }
+  }
+
+  #setVital(position: number, value: number): void {
+    Atomics.store(this.settings.vitals, position, value);
   }
 
   #post(message: FromThread): void {

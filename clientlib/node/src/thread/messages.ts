@@ -24,6 +24,8 @@ export interface Settings {
   hello: Pick<wire.HelloInit, "session" | "client" | "vnet" | "identity" | "force" | "release" | "host" | "pid">;
   credentials: CredentialSettings;
   counters: Int32Array;
+  /** For the health probes. See `Vital`. */
+  vitals: Int32Array;
   /** The ring of `Claims`. */
   claims: Int32Array<SharedArrayBuffer>;
   /** Milliseconds: the interval of the pulse, and the client's options of these names. */
@@ -39,10 +41,13 @@ export interface Failure {
 
 /** `connection` counts the connections. A message for a connection that has ended is dropped. */
 export type ToThread =
-  | { type: "send"; connection: number; data: Uint8Array; acknowledge: number | undefined; canWait: boolean }
+  /** `upcoming` has the numbers of the tasks whose handlers may be called before the next message. */
+  | { type: "send"; connection: number; data: Uint8Array; acknowledge: number | undefined; canWait: boolean; upcoming?: number[] }
   | { type: "drop"; connection: number; why: Failure }
   /** The thread never gives back a task of the registrations in `pinned`, unless the broker knows that it is at-most-once. */
   | { type: "registrations"; entries: wire.EntryInit[]; pinned: number[] }
+  /** From now on, a health probe watches the thread. */
+  | { type: "beat" }
   | { type: "retry" }
   | { type: "close"; held: wire.TaskRef[] | undefined };
 

@@ -15,6 +15,8 @@ export interface Group {
   readonly key: string;
   /** When it starts, even if it is not full. */
   readonly due: number;
+  /** The highest rank of its jobs. */
+  rank: number;
   bytes: number;
 }
 
@@ -24,9 +26,9 @@ function payloadSize({ bytes, delivery }: Job): number {
 
 /** @internal */
 export class Backlog {
-  /** Calls go first, because their callers are waiting. */
-  readonly #calls = new Set<Group>();
-  readonly #ready = new Set<Group>();
+  /** The groups that can start, by rank and then in the order of their arrival. */
+  readonly #ready: (Set<Group> | undefined)[] = [];
+  #readyCount = 0;
   /** Batches that are not full, oldest first. */
   readonly #filling = new Map<string, Group>();
 
@@ -40,7 +42,7 @@ export class Backlog {
   add(job: Job, alone: boolean): void {
     const { batching } = this;
     if (!batching || alone) {
-      (job.isCall ? this.#calls : this.#ready).add((job.group = { jobs: new Set([job]), key: "", due: 0, bytes: 0 }));
+      this.#makeReady((job.group = { jobs: new Set([job]), key: "", due: 0, rank: job.rank, bytes: 0 }));
       return;
     }
     const key = `${job.delivery.type} ${job.delivery.flowKey}`;
@@ -48,11 +50,12 @@ export class Backlog {
     let group = this.#filling.get(key);
     if (!group || group.bytes + size > batching.maxBytes) {
       if (group) this.#seal(group);
-      this.#filling.set(key, (group = { jobs: new Set(), key, due: performance.now() + batching.wait, bytes: 0 }));
+      this.#filling.set(key, (group = { jobs: new Set(), key, due: performance.now() + batching.wait, rank: 0, bytes: 0 }));
     }
     job.group = group;
     group.jobs.add(job);
     group.bytes += size;
+    group.rank = Math.max(group.rank, job.rank);
     if (group.jobs.size >= batching.size || group.bytes >= batching.maxBytes) this.#seal(group);
   }
 
@@ -63,26 +66,24 @@ export class Backlog {
     group.bytes -= payloadSize(job);
     if (group.jobs.size > 0) return;
     if (this.#filling.get(group.key) === group) this.#filling.delete(group.key);
-    this.#calls.delete(group);
-    this.#ready.delete(group);
+    if (this.#ready[group.rank]?.delete(group)) this.#readyCount--;
   }
 
-  /**
-   * Removes up to `most` groups that can start. With `full`, no more tasks can arrive, so the oldest batch waits no longer.
-   * A group with a job that `goesFirst` is never behind another group.
-   */
-  take(most: number, full: boolean, goesFirst: (job: Job) => boolean): Job[][] {
+  /** Removes up to `most` groups that can start. With `full`, no more tasks can arrive, so the oldest batch waits no longer. */
+  take(most: number, full: boolean): Job[][] {
     for (const group of this.#filling.values()) {
-      if (group.due > performance.now() && !(full && this.#ready.size === 0)) break;
+      if (group.due > performance.now() && !(full && this.#readyCount === 0)) break;
       this.#seal(group);
     }
     const taken: Job[][] = [];
-    for (const line of [this.#calls, this.#ready]) {
+    for (let rank = this.#ready.length - 1; rank >= 0 && this.#readyCount > 0; rank--) {
+      const line = this.#ready[rank];
+      if (!line) continue;
       for (const group of line) {
         if (taken.length >= most) return taken;
         const jobs = [...group.jobs];
-        if (taken.length > 0 && jobs.some(goesFirst)) return taken;
         line.delete(group);
+        this.#readyCount--;
         for (const job of jobs) job.group = undefined;
         taken.push(jobs);
       }
@@ -92,6 +93,11 @@ export class Backlog {
 
   #seal(group: Group): void {
     this.#filling.delete(group.key);
-    this.#ready.add(group);
+    this.#makeReady(group);
+  }
+
+  #makeReady(group: Group): void {
+    (this.#ready[group.rank] ??= new Set()).add(group);
+    this.#readyCount++;
   }
 }

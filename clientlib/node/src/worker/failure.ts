@@ -101,10 +101,18 @@ async function history(job: Job): Promise<Pick<wire.TaskInfo, "failed" | "attemp
   return { failed: ref.attempt === 1 || (await hasJournal(job)) ? 0 : ref.attempt - 1, attempts: [] };
 }
 
+/** True if the task may have reached the worker's own limit on attempts, or may be at the last of them. */
+export function needsHistory(job: Job): boolean {
+  const limit = job.worker.attemptLimit(job);
+  return limit > 0 && job.ref.attempt > 1 && job.ref.attempt >= limit && !(limit === 1 && job.worker.hasPostponed(job));
+}
+
 /** A crash or a time limit fails an attempt without this worker, so the broker may deliver a task that has no attempts left. */
-export async function rejectIfExhausted(job: Job): Promise<void> {
+export async function checkHistory(job: Job): Promise<void> {
   const limit = job.worker.attemptLimit(job);
   const { failed, attempts } = await history(job);
+  job.failures = failed;
+  if (job.settled || job.worker.hasPostponed(job)) return;
   if (failed < limit && (!job.worker.isOnce(job) || (await hasJournal(job)))) return;
   const last = attempts.at(-1);
   const text = `no attempts are left (the limit is ${limit})${last ? `; the last failure: ${last.text}` : ""}`;

@@ -22,6 +22,8 @@ const { ErrorCode, ReportFlag, ReportVerb, Signal } = wire;
 const LIMIT_MARGIN_MS = 1000;
 const CALL_CREDIT = 512 << 10;
 const PART_COST = 32;
+/** Above every priority, because a caller is waiting. */
+const CALL_RANK = 256;
 
 /** What the tasks or calls of one frame share. */
 export interface Delivery {
@@ -40,6 +42,8 @@ export interface Delivery {
   /** The task allows a second delivery, whatever its definition sets. */
   repeatable: boolean;
   maxAttempts: number;
+  /** The broker will not retry the task if this attempt fails. */
+  lastAttempt: boolean;
   attemptTimeout: number;
   heartbeat: number;
   /** The Start must have left the process before the handler runs. */
@@ -56,7 +60,12 @@ export class Job {
   readonly isCall: boolean;
   /** The part of the backlog in which it waits. */
   group: Group | undefined;
+  /** Its Start is reported. */
   started = false;
+  /** Its handler has been called. */
+  called = false;
+  /** Its failed attempts. They are looked up only if they could reach a limit that the worker enforces. */
+  failures = 0;
   /** The context in which its handler runs. In a batch, it is that of the first job. */
   scope: Running | undefined;
   /** The jobs that share its call of the handler, itself included. */
@@ -81,6 +90,7 @@ export class Job {
   #controller: AbortController | undefined;
   #progress: Report | undefined;
   #limit: { end: number; extended: boolean; cancelTimer: () => void } | undefined;
+  #cancelPreparationLimit: (() => void) | undefined;
   #yields = 0;
   #yieldError: HillockError | undefined;
   #callCredit = CALL_CREDIT;
@@ -88,13 +98,10 @@ export class Job {
   #paused = false;
   #wake: (() => void) | undefined;
 
-  /**
-   * `worker` runs the job, and `creditor` has spent its credit on it. They differ only if several workers share a queue.
-   * `number` identifies a task in `Claims`.
-   */
+  /** `number` identifies a task in `Claims`. */
   constructor(
-    readonly leases: Leases, readonly worker: LocalWorker, readonly creditor: LocalWorker, readonly ref: wire.TaskRef,
-    readonly delivery: Delivery, readonly bytes: Uint8Array, private readonly storedYields: number, private readonly number: number,
+    readonly leases: Leases, readonly worker: LocalWorker, readonly ref: wire.TaskRef,
+    readonly delivery: Delivery, readonly bytes: Uint8Array, private readonly storedYields: number, readonly number: number,
   ) {
     this.key = leaseKey(ref);
     this.isCall = ref.attempt === 0;
@@ -125,9 +132,36 @@ export class Job {
     return this.isCall ? `a call of ${type}` : `task ${this.ref.task} (${type}), attempt ${this.ref.attempt},`;
   }
 
+  /** A job with a higher rank runs first. */
+  get rank(): number {
+    return this.isCall ? CALL_RANK : this.delivery.priority;
+  }
+
+  get lastAttempt(): boolean {
+    const { lastAttempt, once, maxAttempts } = this.delivery;
+    if (this.isCall || lastAttempt || once || maxAttempts === 1) return true;
+    const limit = this.worker.attemptLimit(this);
+    return limit > 0 && this.failures + 1 >= limit;
+  }
+
+  /** The milliseconds after its Start at which a silent attempt fails, or 0. */
+  get timeLimit(): number {
+    return this.delivery.attemptTimeout || this.worker.attemptTimeout || this.delivery.heartbeat;
+  }
+
+  /** No time limit runs before the Start. So a task whose preparation takes too long goes back, and its redelivery starts first. */
+  beginPreparation(): void {
+    if (this.timeLimit > 0 && !this.isCall) this.#cancelPreparationLimit = startTimer(this.timeLimit, () => this.giveUp());
+  }
+
+  endPreparation(): void {
+    this.#cancelPreparationLimit?.();
+  }
+
   start(): void {
     this.started = true;
     if (this.isCall) return;
+    this.worker.hasStarted = true;
     const report = reportOf(this.ref, ReportVerb.Start);
     if (this.delivery.awaitStart) report.flags = ReportFlag.Await;
     this.leases.report(report);
@@ -150,9 +184,11 @@ export class Job {
     });
   }
 
-  /** The last step before the handler is called. If the connection thread has given the task up, this settles the job. */
+  /** The last step before the handler is called. If the task was cancelled, or the thread has given it up, this settles the job. */
   claim(): void {
     if (!this.isCall && !this.leases.link.claims.run(this.number)) this.giveUp();
+    if (this.stopReason) this.reportCancelled();
+    this.called = !this.settled;
   }
 
   /** Gives back a task whose handler has not been called. Its input may be downloading. */
@@ -190,9 +226,9 @@ export class Job {
   /** Gives a task back without using an attempt. */
   release(delayMs = 0, pauseKey = false): void {
     if (this.isCall) return this.#answer(clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
-    const unrun = this.delivery.awaitStart && !this.scope;
+    const unrun = this.delivery.awaitStart && !this.called;
     const flags = (delayMs ? ReportFlag.Delay : 0) | (pauseKey ? ReportFlag.PauseKey : 0) | (unrun ? ReportFlag.Await : 0);
-    this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags });
+    this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags, arrival: delayMs ? undefined : this.number });
   }
 
   /** Gives a task back until what its steps wait for has happened. */
@@ -204,12 +240,14 @@ export class Job {
   /** The broker asks the worker to stop. A handler that runs may still complete the task. */
   cancel(): void {
     this.#stop(errorOf(ErrorCode.Cancelled, `task ${this.ref.task} was cancelled`));
-    if (!this.started) this.reportCancelled();
+    if (this.started) return;
+    this.reportCancelled();
+    this.onAbandoned?.();
   }
 
   /** The broker wants the task back, unless it has started. */
   recall(): void {
-    if (!this.started) this.release();
+    if (!this.started) this.giveUp();
   }
 
   reportCancelled(): void {
@@ -250,6 +288,7 @@ export class Job {
     this.settled = true;
     this.replay?.halt();
     this.onStartAnswered?.();
+    this.endPreparation();
     this.#limit?.cancelTimer();
     this.#limit = undefined;
     this.worker.settled(this);
@@ -392,6 +431,7 @@ class JobContext implements Running {
   readonly id: string;
   readonly isCall: boolean;
   readonly attempt: number;
+  readonly lastAttempt: boolean;
   readonly type: string;
   readonly queue: string;
   readonly headers: Context["headers"];
@@ -406,6 +446,7 @@ class JobContext implements Running {
     this.id = job.isCall ? "" : ref.task.toString();
     this.isCall = job.isCall;
     this.attempt = ref.attempt;
+    this.lastAttempt = job.lastAttempt;
     this.type = delivery.type;
     this.queue = delivery.queue;
     this.headers = delivery.headers;

@@ -10,6 +10,7 @@ import type { Submitter } from "../submitter.js";
 import { leaseKey } from "../thread/held.js";
 import { clearTimeout, performance, setImmediate, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
+import { addExitAction, removeExitAction } from "./exit.js";
 import { clip } from "./failure.js";
 import { Job, type Delivery } from "./job.js";
 import { Leases } from "./leases.js";
@@ -36,7 +37,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: Object.freeze(headers), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
-    heartbeat: 0, startFirst: false, awaitStart: false, startBy: Infinity,
+    lastAttempt: false, heartbeat: 0, startFirst: false, awaitStart: false, startBy: Infinity,
   };
 }
 
@@ -87,6 +88,7 @@ export class Registry implements Part {
 
   add(worker: LocalWorker): void {
     this.#workers.add(worker);
+    addExitAction(this.#exit);
     for (const one of worker.registrations) this.#registrations.set(one.entry.id, one);
     this.declare();
   }
@@ -98,7 +100,14 @@ export class Registry implements Part {
   remove(worker: LocalWorker): void {
     this.withdraw(worker);
     this.#workers.delete(worker);
+    if (this.#workers.size === 0) removeExitAction(this.#exit);
   }
+
+  /** Sends the outcomes that are known, and gives back the tasks whose handlers were not called, so that they count no failure. */
+  readonly #exit = (): void => {
+    for (const worker of this.#workers) worker.exit();
+    void this.link.flushAndWait();
+  };
 
   declare(): void {
     this.#changed = true;
@@ -152,7 +161,8 @@ export class Registry implements Part {
   flush(): void {
     this.leases.flushAnswers(); // first, because a SERVE that withdraws a registration ends its unanswered calls
     if (this.#changed && !this.#serving) this.#serve();
-    this.leases.flush();
+    // Until the broker has answered the SERVE of a closing worker, more tasks can arrive that must go back.
+    this.leases.flush(this.#serving && [...this.#workers].some((worker) => worker.closing && !worker.outOfTime));
     const items = [];
     for (const worker of this.#workers) {
       if (worker.freed <= 0 || worker.closing || this.#stuck) continue;
@@ -169,7 +179,9 @@ export class Registry implements Part {
       worker.freed = Math.min(worker.room, 0);
       const credit = worker.closing || this.#stuck ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
       const capacity = entry.capacity + worker.lentByCalls;
-      return { ...entry, capacity, credit, next: BigInt(received + 1), leaving: worker.closing, types: types[index], awaitsStart: true };
+      const pool = worker.registrations.length > 1 ? BigInt(worker.registrations[0]!.entry.id) : undefined;
+      const next = BigInt(received + 1);
+      return { ...entry, capacity, credit, pool, next, leaving: worker.closing, types: types[index], awaitsStart: true };
     });
     const leaving = sent.filter(({ worker }) => worker.closing);
     [this.#changed, this.#serving, this.#hasServed] = [false, true, true];
@@ -210,7 +222,7 @@ export class Registry implements Part {
       ...deliveryOf(head, message.principal), queue: message.queue || head.queue || head.type, flowKey: head.flowKey,
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
-      heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart,
+      heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart, lastAttempt: message.lastAttempt,
       startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
     };
     const registration = this.#registrations.get(message.entry);
@@ -218,6 +230,7 @@ export class Registry implements Part {
     if (registration) registration.received += message.items.length;
     const shared = registration && registration !== creditor?.registrations[0];
     const worker = shared ? [creditor, ...this.#workers].find((one) => one?.definition.name === head.type && !one.closing) : creditor;
+    if (registration && worker && worker !== creditor) this.#joinQueue(worker, registration);
     const flowKeys = splitKeys(message.flowKeys, message.items.length);
     let at = 0;
     message.items.forEach(({ task, attempt, size }, place) => {
@@ -228,13 +241,30 @@ export class Registry implements Part {
       const bytes = payload.subarray(at, (at += size));
       if (attempt === 0) throw new Error("a task has the attempt 0");
       if (worker && creditor && !creditor.closing) {
-        if (creditor.room <= -CREDIT_MAX) throw new Error("far more tasks arrived than the worker has credit for");
-        worker.accept(new Job(this.leases, worker, creditor, ref, own, bytes, message.yields[place] ?? 0, number));
+        if (worker.room <= -CREDIT_MAX) throw new Error("far more tasks arrived than the worker has credit for");
+        if (worker !== creditor) {
+          creditor.freed++;
+          worker.freed--;
+        }
+        worker.accept(new Job(this.leases, worker, ref, own, bytes, message.yields[place] ?? 0, number));
       } else {
-        this.leases.giveBack(ref, creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
+        this.leases.giveBack(ref, number, creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
         if (creditor) creditor.freed++;
       }
     });
+  }
+
+  /**
+   * A task for `worker` has come through another worker's queue. From now on, it serves that queue with its own credit. Otherwise its
+   * tasks would use up the other worker's credit while they wait for a slot.
+   */
+  #joinQueue(worker: LocalWorker, { entry: { service, vnets } }: Registration): void {
+    this.link.touch();
+    if (worker.registrations.some(({ entry }) => entry.byQueue && entry.service === service)) return;
+
+    const entry = { ...worker.registrations[0]!.entry, id: this.link.nextNumber(), service, vnets, byQueue: true };
+    worker.registrations.push({ entry, worker, received: 0 });
+    this.add(worker);
   }
 
   #invoke({ message, payload }: wire.FrameOf<typeof FrameKind.Invoke>): void {
@@ -248,7 +278,7 @@ export class Registry implements Part {
       } else if (!worker || worker.left) {
         this.leases.answer(call, clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
       } else {
-        worker.accept(new Job(this.leases, worker, worker, { task: call, attempt: 0, epoch: 0 }, delivery, bytes, 0, 0));
+        worker.accept(new Job(this.leases, worker, { task: call, attempt: 0, epoch: 0 }, delivery, bytes, 0, 0));
       }
     }
   }

@@ -1,5 +1,9 @@
 // Runs a handler for one job or one batch: decodes the inputs, applies the hooks, and settles each job with its result or error.
+//
+// A first delivery reports its Start last, right before the handler, so that another task's crash during the preparation does not count
+// against it. A redelivery reports it before the preparation, so that an input which crashes or hangs there does use up its attempts.
 
+import { AsyncResource } from "node:async_hooks";
 import { BlobRef } from "../blobs.js";
 import { running } from "../context.js";
 import { decodeInput, encodeOutput, unpack, type Payload } from "../definition.js";
@@ -7,9 +11,10 @@ import { codeNumber, errorOf, HillockError, isError, isTemporary, RetryLater } f
 import { inlineMax } from "../submitter.js";
 import { sleep } from "../timing.js";
 import { ErrorCode, PayloadKind } from "../wire/index.js";
-import { fail, Mismatch, rejectIfExhausted } from "./failure.js";
+import { checkHistory, fail, Mismatch, needsHistory } from "./failure.js";
 import type { Job } from "./job.js";
 import { NO_BYTES } from "./leases.js";
+import { turns } from "./turns.js";
 import type { BatchHandler, Handler } from "./types.js";
 
 /** A step of a Python workflow has this header. Its payload starts with the ids of the tasks whose results it takes. */
@@ -89,6 +94,34 @@ async function drain(job: Job, generator: AsyncGenerator | Generator): Promise<u
   }
 }
 
+/** Resolves when the Starts of the jobs are reported, or all are settled. */
+function startFirst(jobs: Job[]): Promise<void> {
+  return new Promise((resolve) => turns.take(jobs, resolve));
+}
+
+/** Calls `body` for jobs that have started, unless all of them are settled by now. */
+function callNow(jobs: Job[], body: () => unknown): unknown {
+  for (const job of jobs) job.claim();
+  turns.wake();
+  if (jobs.some((job) => job.called)) return body();
+  throw jobs[0]!.stopReason ?? errorOf(ErrorCode.StaleLease, "the task was given back");
+}
+
+/** Calls `body` as soon as the jobs have started. Returns its result or a promise of it. */
+function callInTurn(jobs: Job[], body: () => unknown): unknown {
+  if (jobs[0]!.started) return callNow(jobs, body);
+
+  for (const job of jobs) job.endPreparation();
+  return new Promise((resolve, reject) => turns.take(jobs, () => {
+    try {
+      resolve(callNow(jobs, body));
+    } catch (error) {
+      // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- a handler may throw anything
+      reject(error);
+    }
+  }));
+}
+
 /** Calls `body` in the context of the first job, and inside the hook if there is one. Returns its result or a promise of it. */
 function invoke(jobs: Job[], body: () => unknown): unknown {
   const { context, worker } = jobs[0]!;
@@ -97,14 +130,16 @@ function invoke(jobs: Job[], body: () => unknown): unknown {
     job.scope = context;
     job.batch = jobs;
   }
-  if (!hooks.aroundHandler) return running.run(context, body);
+  if (!hooks.aroundHandler) return callInTurn(jobs, () => running.run(context, body));
   return running.run(context, async () => {
     let outcome: Promise<unknown> | undefined;
     const run = (): Promise<void> => {
       const done = (outcome ??= new Promise((resolve, reject) => {
         const job = jobs[0]!;
+        const hookScope = new AsyncResource("hillock.handler"); // so that the handler runs in the hook's span
         job.onParked = () => resolve(undefined); // for the hook, a suspension is the end of a run
-        Promise.resolve().then(body).finally(() => void job.replay?.handlerEnded()).then(resolve, reject);
+        new Promise((called) => called(callInTurn(jobs, () => hookScope.runInAsyncScope(body))))
+          .finally(() => void job.replay?.handlerEnded()).then(resolve, reject);
       })).then(() => undefined);
       done.catch(() => undefined); // the hook may fail to await it
       return done;
@@ -121,17 +156,15 @@ function invoke(jobs: Job[], body: () => unknown): unknown {
   });
 }
 
-function mayBeExhausted(job: Job): boolean {
-  const limit = job.worker.attemptLimit(job);
-  return limit > 0 && job.ref.attempt > limit && !job.worker.hasPostponed(job);
-}
-
 async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Promise<void> {
   try {
-    if (mayBeExhausted(job)) await rejectIfExhausted(job);
+    if (needsHistory(job)) await checkHistory(job);
+    if (job.ref.attempt > 1) await startFirst([job]);
+    else if (!job.started && !job.settled) job.beginPreparation();
+    if (job.settled) return;
+
     let input = inputOf(job);
     if (input instanceof Promise) input = await input;
-    job.claim();
     if (job.settled || job.stopReason) return job.reportCancelled();
     const result = await invoke([job], () => {
       const returned = handler(input, job.context);
@@ -164,29 +197,40 @@ async function conclude(job: Job, outcome: { result: unknown } | { error: unknow
 }
 
 async function runBatch(all: Job[], handler: BatchHandler<unknown, unknown>): Promise<void> {
-  const decoded = await Promise.all(all.map(async (job) => {
-    try {
-      if (mayBeExhausted(job)) await rejectIfExhausted(job);
-      return await inputOf(job);
-    } catch (error) {
-      return conclude(job, { error });
-    }
-  }));
-  for (const job of all) {
-    job.claim();
-    if (job.stopReason) job.reportCancelled();
+  if (all.some((job) => job.ref.attempt > 1)) {
+    await Promise.all(all.filter(needsHistory).map(checkHistory));
+    await startFirst(all);
+  } else {
+    for (const job of all) job.beginPreparation();
   }
-  const jobs = all.filter((job) => !job.settled);
-  const inputs = decoded.filter((_, at) => !all[at]!.settled);
+
+  const inputs = new Map<Job, unknown>();
+  await Promise.all(all.map(async (job) => {
+    try {
+      if (!job.settled) inputs.set(job, await inputOf(job));
+    } catch (error) {
+      await conclude(job, { error });
+    }
+    job.endPreparation(); // it must not go back because of another task's download
+  }));
+  for (const job of all) if (job.stopReason) job.reportCancelled();
+  let jobs = all.filter((job) => !job.settled);
   if (jobs.length === 0) return;
+
+  const callHandler = (): unknown => {
+    jobs = jobs.filter((job) => job.called); // some may have gone back while the batch waited for its turn
+    return handler(jobs.map((job) => inputs.get(job)), jobs.map((job) => job.context));
+  };
   let results: unknown[];
   try {
-    const returned = (await invoke(jobs, () => handler(inputs, jobs.map((job) => job.context)))) ?? jobs.map(() => undefined);
+    for (const job of jobs) if (!job.started) job.beginPreparation();
+    const returned = (await invoke(jobs, callHandler)) ?? jobs.map(() => undefined);
     if (!Array.isArray(returned) || returned.length !== jobs.length) {
       throw new TypeError(`a batch handler must return nothing, or an array with one item for each of its ${jobs.length} inputs`);
     }
     results = returned;
   } catch (error) {
+    if (jobs.every((job) => job.settled && !job.called)) return;
     const isolate = jobs.length > 1 && !(error instanceof RetryLater);
     if (isolate) jobs[0]!.leases.link.log.error(`a batch of ${jobs[0]!.delivery.type} failed, so each of its tasks runs alone`, error);
     const canRepeat = (job: Job): boolean => isolate && !job.isCall && !job.worker.isOnce(job) && !job.stopReason;
@@ -197,11 +241,23 @@ async function runBatch(all: Job[], handler: BatchHandler<unknown, unknown>): Pr
   await Promise.all(jobs.map((job, at) => conclude(job, isError(results[at]) ? { error: results[at] } : { result: results[at] })));
 }
 
+/** True if nothing can come between the Start and the handler. */
+function needsNoPreparation({ ref, delivery, worker }: Job): boolean {
+  const hasUserCode = worker.registry.hooks.aroundHandler !== undefined || worker.definition.input !== undefined;
+  return ref.attempt <= 1 && delivery.payloadKind === PayloadKind.Inline && !hasUserCode;
+}
+
 /**
- * Resolves when the handler has returned and its jobs are settled. It never rejects.
+ * Calls `done` when the handler has returned and its jobs are settled.
  * @internal
  */
-export function run(jobs: Job[], handlers: Handlers): Promise<unknown> {
-  if ("single" in handlers) return runOne(jobs[0]!, handlers.single);
-  return runBatch(jobs, handlers.batch).catch((error: unknown) => Promise.all(jobs.map((job) => fail(job, error))));
+export function run(jobs: Job[], handlers: Handlers, done: () => void): void {
+  const job = jobs[0]!;
+  if ("batch" in handlers) {
+    void runBatch(jobs, handlers.batch).catch((error: unknown) => Promise.all(jobs.map((one) => fail(one, error)))).then(done);
+  } else if (needsNoPreparation(job)) {
+    turns.take(jobs, () => void runOne(job, handlers.single).then(done)); // cheaper than a wait inside runOne
+  } else {
+    void runOne(job, handlers.single).then(done);
+  }
 }

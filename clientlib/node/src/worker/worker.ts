@@ -1,18 +1,12 @@
-// One worker: its slots, its credit, the start of its jobs, and its graceful stop.
-//
-// The Start of a task reaches the connection thread before its handler runs, so a handler that blocks the event loop cannot hold it
-// back. If the broker asks for that, or the task has been delivered before, the Start has also left the process, so that a crash counts.
-// If the last handler returned quickly, the thread holds the Start of an ordinary task briefly, so that it shares a packet with the result.
-//
-// Quick handlers start together, so one that blocks or crashes affects those behind it, whose Starts are already sent. A task that could
-// time out or lose its last attempt that way is always the first of its turn.
+// One worker: its slots, its credit, and its graceful stop. A job that has a slot still waits for its turn (see turns.ts).
 
-import { AsyncResource } from "node:async_hooks";
 import { running } from "../context.js";
 import { definitionOf, type AnyDefinition } from "../definition.js";
 import { errorOf, invalid, type HillockError } from "../errors.js";
+import { wantsProbes, watch } from "../health/listener.js";
+import { sharedIntegers, Stage } from "../health/vitals.js";
 import { checkOptions, integer, milliseconds, paramsText, timeoutOf, UINT_MAX, WAIT_OPTIONS } from "../options.js";
-import { clearTimeout, performance, setImmediate, setTimeout, startTimer } from "../timing.js";
+import { clearTimeout, performance, setTimeout, startTimer } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { Backlog, type Batching } from "./backlog.js";
 import { clip } from "./failure.js";
@@ -20,14 +14,13 @@ import type { Job } from "./job.js";
 import { Lending } from "./lending.js";
 import { CREDIT_MAX, type Registration, type Registry } from "./registry.js";
 import { run, type Handlers } from "./run.js";
+import { QUICK_MS, turns } from "./turns.js";
 import type { BatchOptions, CloseOptions, Worker, WorkOptions } from "./types.js";
 
 const { ErrorCode } = wire;
 const OPTIONS = [...WAIT_OPTIONS, "concurrency", "prefetch", "params", "byQueue", "namespaces", "cost", "hot", "retryIf", "backoff"];
 /** A handler that ignores the loss of its task keeps its slot for this long. */
 const ABANDON_MS = 10_000;
-/** Handlers that take longer than this before they first await start one per turn of the event loop, so that reports go in between. */
-const QUICK_MS = 1;
 /** A worker that is idle when it is closed waits this long for the broker. */
 const IDLE_STOP_MS = 3500;
 const HARMLESS_MAX = 10_000;
@@ -38,18 +31,6 @@ function batchingOf({ size, wait = 50, maxBytes = Number.MAX_SAFE_INTEGER }: Bat
     wait: milliseconds("wait", wait),
     maxBytes: integer("maxBytes", maxBytes, 1, Number.MAX_SAFE_INTEGER),
   };
-}
-
-/** Gives back the tasks that have expired while they waited, and returns the others. */
-function withoutExpired(jobs: Job[]): Job[] {
-  if (!jobs.some((job) => job.delivery.startFirst)) return jobs;
-  for (const job of jobs) if (job.delivery.startBy <= performance.now()) job.release();
-  return jobs.filter((job) => !job.settled);
-}
-
-/** True if the Start must have left the process before the handler runs. */
-function needsWrittenStart({ delivery, ref }: Job): boolean {
-  return delivery.startFirst || ref.attempt > 1 || delivery.maxAttempts === 1;
 }
 
 /** @internal */
@@ -70,6 +51,12 @@ export class LocalWorker {
   readonly lending: Lending<Job>;
   /** Slots that waiting calls have lent. They add to the declared capacity, which limits the calls that the broker sends. */
   lentByCalls = 0;
+  /** It has reported a Start. */
+  hasStarted = false;
+  /** The last handler took less than QUICK_MS, including what it awaited. */
+  returnedQuickly = false;
+  /** Its grace period is over, or the process exits, so its reports must not wait any longer. */
+  outOfTime = false;
 
   readonly #backlog: Backlog;
   readonly #jobs = new Set<Job>();
@@ -84,17 +71,8 @@ export class LocalWorker {
   #unsettled = 0;
   #closeIsBounded = false;
   #cancelIdleStop: (() => void) | undefined;
-  #hasStarted = false;
-  #quick = false;
-  /** The last handler took less than QUICK_MS, including what it awaited. */
-  #returnedQuickly = false;
-  /** The last handler let the event loop run before it returned. Its duration cannot tell, because the process may have been held up. */
-  #waitedForIo = false;
-  /** Grows after each turn of the event loop in which handlers with an answered Start were called. */
-  #turn = 0;
-  #pumpDue = false;
-  /** A Start is slow to leave the process. No other job starts until its handler has been called. */
-  #awaitsWrite = false;
+  /** Set if health probes watch this worker. */
+  #health: { stage: Int32Array; unwatch(): Promise<void> } | undefined;
   #batchTimer: NodeJS.Timeout | undefined;
   #starting: { resolve(): void; reject(error: unknown): void } | undefined;
   #finish: ((error?: HillockError) => void) | undefined;
@@ -102,6 +80,7 @@ export class LocalWorker {
   static async start(registry: Registry, target: AnyDefinition | string, handlers: Handlers, options: WorkOptions): Promise<Worker> {
     const worker = new LocalWorker(registry, definitionOf(target), handlers, options);
     try {
+      if (wantsProbes()) await worker.#answerProbes();
       await registry.link.wait<void>(`the broker to accept the worker of ${worker.definition.name}`, options, (resolve, reject) => {
         worker.#starting = { resolve, reject };
         registry.add(worker);
@@ -146,7 +125,7 @@ export class LocalWorker {
       cost: integer("cost", options.cost ?? 0, 0, UINT_MAX), vnets: options.namespaces, hot: options.hot,
     };
     const entries = queue && queue !== name && !options.byQueue
-      ? [entry, { ...entry, id: registry.link.nextNumber(), service: queue, byQueue: true }].map((one) => ({ ...one, pool: BigInt(id) }))
+      ? [entry, { ...entry, id: registry.link.nextNumber(), service: queue, byQueue: true }]
       : [entry];
     this.registrations = entries.map((one) => ({ entry: one, worker: this, received: 0 }));
     registry.check(entries);
@@ -154,6 +133,15 @@ export class LocalWorker {
     this.closed = new Promise((resolve, reject) => (this.#finish = (error) => (error ? reject(error) : resolve())));
     this.closed.catch(() => undefined);
     this.#release = registry.link.hold();
+  }
+
+  async #answerProbes(): Promise<void> {
+    const stage = sharedIntegers(1);
+    this.#health = { stage, unwatch: await watch({ stage, vitals: this.registry.link.watchVitals() }) };
+  }
+
+  #showStage(): void {
+    if (this.#health) Atomics.store(this.#health.stage, 0, this.closing ? Stage.Stopping : Stage.Serving);
   }
 
   // The limits of the definition, for tasks from producers that do not know it
@@ -175,7 +163,7 @@ export class LocalWorker {
     this.#unsettled++;
     this.#cancelIdleStop?.();
     if (job.isCall) this.#calls++;
-    else job.creditor.room--;
+    else this.room--;
     // A task that comes again may have crashed its batch, so it runs alone.
     this.#backlog.add(job, job.ref.attempt > 1 && this.#harmless.get(job.ref.task) !== job.ref.attempt - 1);
     this.pump();
@@ -187,7 +175,7 @@ export class LocalWorker {
     this.#backlog.remove(job);
     this.lending.forget(job);
     if (job.isCall) this.#calls--;
-    else job.creditor.#addCredit(1);
+    else this.#addCredit(1);
     this.#unsettled--;
     if (this.closing) this.#limitAcknowledgementWait();
   }
@@ -216,9 +204,8 @@ export class LocalWorker {
     if (!pauseKey) return;
     if (!link.hasFlow) return link.log.warn(`${job.description} is delayed alone, because this broker is too old to pause a flow key`);
     for (const other of leases.jobs.values()) {
-      if (!other.group || other.delivery.queue !== queue || (flowKey && other.delivery.flowKey !== flowKey)) continue;
-      other.worker.noteHarmless(other);
-      other.release();
+      const sharesKey = other.delivery.queue === queue && (!flowKey || other.delivery.flowKey === flowKey);
+      if (sharesKey && !other.isCall) other.recall();
     }
   }
 
@@ -238,82 +225,33 @@ export class LocalWorker {
     this.registry.link.touch();
   }
 
-  /** Starts waiting jobs in the next turn of the event loop. */
+  /** Gives the free slots to waiting jobs in the next turn of the event loop. */
   pump(): void {
-    if (this.#pumpDue) return;
-    this.#pumpDue = true;
-    setImmediate(this.#startInOwnScope);
+    turns.wake(this.#fillSlots);
   }
 
-  /** Without its own scope, a handler could inherit the async context of another one, such as its tracing span. */
-  readonly #startInOwnScope = AsyncResource.bind(() => this.#startJobs());
-
-  readonly #goesFirst = (job: Job): boolean => {
-    const { attemptTimeout, heartbeat } = job.delivery;
-    return !job.isCall && (attemptTimeout + heartbeat + this.attemptTimeout > 0 || needsWrittenStart(job) || this.#hasOneAttempt(job));
-  };
-
-  #hasOneAttempt(job: Job): boolean {
-    return this.isOnce(job) || this.attemptLimit(job) === 1;
-  }
-
-  #startJobs(): void {
-    this.#pumpDue = false;
-    const { link } = this.registry;
-    if (!link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
-    if (this.#awaitsWrite) return;
-    const taken = this.#backlog.take(this.#quick ? this.#freeSlots : 1, this.room <= 0, this.#goesFirst);
-    const groups = taken.map(withoutExpired).filter((jobs) => jobs.length);
+  readonly #fillSlots = (): void => {
+    if (!this.registry.link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
+    const groups = this.#backlog.take(this.#freeSlots, this.room <= 0);
     const due = this.#backlog.nextDue;
     clearTimeout(this.#batchTimer);
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();
-    if (groups.length === 0) return;
+
+    // A schema or a hook may block or crash before the next Start takes the previous result along.
+    const { link, hooks } = this.registry;
+    const preparesInUserCode = hooks.aroundHandler !== undefined || this.definition.input !== undefined;
+    if (preparesInUserCode && link.flushDue && groups[0]?.[0]!.delivery.startFirst) link.flush();
+
     this.#freeSlots -= groups.length;
-    let careful = !this.#hasStarted; // the broker assumes that a worker which has reported nothing has started nothing
-    this.#hasStarted = true;
-    let startsCanWait = this.#returnedQuickly && !link.flushDue && "single" in this.handlers;
-    for (const jobs of groups) {
-      for (const job of jobs) {
-        job.start();
-        careful ||= needsWrittenStart(job);
-        startsCanWait &&= !this.#hasOneAttempt(job);
-      }
-    }
-    const runAll = (): void => {
-      this.#awaitsWrite = false;
-      const before = performance.now();
-      for (const jobs of groups) this.#run(jobs);
-      this.#quick = performance.now() - before < QUICK_MS * groups.length;
-      if (this.#freeSlots > 0) this.pump();
-    };
-    const awaited = careful ? groups.flat().filter((job) => job.delivery.awaitStart) : [];
-    if (awaited.length > 0) {
-      // Handlers that wait for I/O overlap anyway, so their Starts need not take turns.
-      this.#awaitsWrite = !this.#quick || this.#returnedQuickly || !this.#waitedForIo;
-      if (!this.#awaitsWrite && this.#freeSlots > 0) this.pump();
-      void Promise.all(awaited.map((job) => job.startAnswered())).then(() => {
-        setImmediate(runAll);
-        setImmediate(() => this.#turn++);
-      });
-      return link.flush();
-    }
-    // The wait for the write blocks, because other code that ran meanwhile could block the event loop with the Start already sent.
-    const written = careful ? link.flushAndWait() : undefined;
-    if (!careful) link.flush(undefined, startsCanWait);
-    if (!written) return runAll();
-    this.#awaitsWrite = true;
-    // From an immediate, so that the loop handles a signal that arrives during a blocking handler before it grants more credit.
-    void written.then(() => setImmediate(runAll));
-  }
+    for (const jobs of groups) this.#run(jobs);
+  };
 
   #run(jobs: Job[]): void {
     let timer: NodeJS.Timeout | undefined;
     let holdsSlot = true;
     const began = performance.now();
-    const turn = this.#turn;
     const freeSlot = (): void => {
-      this.#waitedForIo = this.#turn !== turn;
-      this.#returnedQuickly = performance.now() - began < QUICK_MS;
+      this.returnedQuickly = performance.now() - began < QUICK_MS;
       clearTimeout(timer);
       if (holdsSlot) this.#freeSlots++;
       holdsSlot = false;
@@ -328,7 +266,7 @@ export class LocalWorker {
     };
     for (const job of jobs) job.onAbandoned = onAbandoned;
     jobs[0]!.onParked = freeSlot;
-    void run(jobs, this.handlers).then(freeSlot);
+    run(jobs, this.handlers, freeSlot);
   }
 
   // Starting and stopping
@@ -354,6 +292,7 @@ export class LocalWorker {
 
   confirm(): void {
     this.accepted = true;
+    this.#showStage();
     this.#starting?.resolve();
   }
 
@@ -372,10 +311,11 @@ export class LocalWorker {
     this.#closeIsBounded ||= grace !== Infinity;
     if (!this.closing) {
       this.closing = true;
+      this.#showStage();
       this.#starting?.reject(errorOf(ErrorCode.Closed, "the worker was closed before the broker accepted it"));
       this.registry.declare();
       if (this.#jobs.size > 0) this.registry.leases.requestAcknowledgements();
-      for (const job of this.#jobs) if (!job.started && !job.isCall) job.release();
+      for (const job of this.#jobs) if (!job.isCall) job.recall();
       this.left ||= !this.accepted || !this.registry.link.connected || this.options.byQueue === true;
       if (this.#unsettled === 0) this.#graceTimers.push((this.#cancelIdleStop = startTimer(IDLE_STOP_MS, () => this.#giveUp())));
     }
@@ -383,6 +323,13 @@ export class LocalWorker {
     if (this.#finish) this.#graceTimers.push(startTimer(grace, () => this.#abandonJobs(grace)));
     this.#limitAcknowledgementWait();
     return this.closed.catch(() => undefined);
+  }
+
+  /** The process exits, so no further handler will be called. */
+  exit(): void {
+    this.outOfTime = true;
+    for (const job of this.#jobs) if (!job.called) job.release();
+    void this.close(Infinity);
   }
 
   /** Without a grace period, handlers may take any time, but the broker then gets only the client's timeout. */
@@ -404,6 +351,7 @@ export class LocalWorker {
   }
 
   #abandonJobs(grace: number): void {
+    this.outOfTime = true;
     if (grace > 0 || !this.registry.link.connected) this.#logUnacknowledged();
     const reason = errorOf(ErrorCode.Closed, "the worker was closed");
     for (const job of this.#jobs) {
@@ -428,7 +376,10 @@ export class LocalWorker {
     clearTimeout(this.#batchTimer);
     this.registry.remove(this);
     this.#release();
-    this.#finish?.(this.#error);
+
+    const finish = this.#finish;
     this.#finish = undefined;
+    if (finish && this.#health) void this.#health.unwatch().then(() => finish(this.#error));
+    else finish?.(this.#error);
   }
 }
