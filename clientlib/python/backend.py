@@ -15,8 +15,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 VERSION = re.findall(r'^VERSION = "(.*)"', (HERE / "hillock/client.py").read_text("utf-8"), re.M)[0]
 NAME = f"hillock-{VERSION}"
 # Where these files are in a checkout.
-ELSEWHERE = {"hillock/hillock.fbs": "wire/schema/hillock.fbs", "LICENSE": "LICENSE", "README.md": "docs/guides/python/README.md"}
-PACKAGE = sorted(path.relative_to(HERE).as_posix() for path in HERE.glob("hillock/**/*.py")) + ["hillock/py.typed", "hillock/hillock.fbs"]
+ELSEWHERE = {"LICENSE": "LICENSE", "README.md": "docs/guides/python/README.md"}
+PACKAGE = sorted(path.relative_to(HERE).as_posix() for path in HERE.glob("hillock/**/*.py")) + ["hillock/py.typed"]
 
 
 def read(name: str) -> bytes:

@@ -48,6 +48,17 @@ def python_defaults() -> str:
     return f'"""Queue defaults. Written by tools/generate.py from wire/base/queue_settings.h."""\n\nQUEUE_DEFAULTS = {{\n{rows}}}\n'
 
 
+def python_schema() -> str:
+    """The schema as a module, because a frozen program has no data files. It has no comments or attributes."""
+    definitions = re.findall(r"\b(?:enum|struct|table) \w+[^{]*\{[^}]*\}", re.sub(r"//.*|\(.*?\)", "", schema()))
+    lines = []
+    for definition in definitions:
+        unbroken = " ".join(definition.split()).replace(" = ", "=").replace(" ;", ";")
+        lines += [line.replace("=", " = ") for line in textwrap.wrap(unbroken, 110, subsequent_indent="  ")]
+    text = "\n".join(lines)
+    return f'"""The wire schema. Written by tools/generate.py from wire/schema/hillock.fbs."""\n\nSCHEMA = """\n{text}\n"""\n'
+
+
 def reloaded_settings() -> str:
     """broker/session may not include broker/settings. tasks_set_defaults copies the members of `tasks`."""
     members = [setting.member for setting in tables.broker_settings() if setting.reloads and setting.member]
@@ -84,4 +95,5 @@ def files() -> dict[str, str]:
     return {"wire/schema/hillock.fbs": schema(), "tools/gateway/api/openapi_fields.c": openapi_fields(),
             "tools/gateway/console/queues.js": console(), "clientlib/python/hillock/_queue_defaults.py": python_defaults(),
             "broker/session/shard.c": reloaded_settings(), "tools/helm/hillock/values.schema.json": helm_schema(),
-            "broker/refusals/refusals.h": refusing_settings(), "broker/state/portion.h": gauges_of_settings()}
+            "broker/refusals/refusals.h": refusing_settings(), "broker/state/portion.h": gauges_of_settings(),
+            "clientlib/python/hillock/_net/_schema.py": python_schema()}

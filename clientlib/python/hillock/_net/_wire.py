@@ -1,16 +1,16 @@
-"""Frames and their FlatBuffers, by the schema file. A table is a dict, a struct a flat tuple. docs/protocol.md, section 1."""
+"""Frames and their FlatBuffers, by the schema. A table is a dict, a struct a flat tuple. docs/protocol.md, section 1."""
 
 from __future__ import annotations
 
 import functools
 import importlib
 import itertools
-import pathlib
-import pkgutil
 import re
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
+
+from ._schema import SCHEMA
 
 Table = dict[str, Any]
 HEADER, U32, I32 = struct.Struct("<IHHII"), struct.Struct("<I"), struct.Struct("<i")
@@ -20,13 +20,6 @@ ENUMS: dict[str, dict[str, int]] = {}
 STRUCTS: dict[str, struct.Struct] = {}
 FIELDS: dict[str, dict[str, str]] = {}
 DEFAULTS: dict[str, Table] = {}
-
-
-def _schema() -> str:
-    try:
-        return (pkgutil.get_data("hillock", "hillock.fbs") or b"").decode()
-    except OSError:  # a checkout: the build puts it into the package
-        return (pathlib.Path(__file__).resolve().parents[4] / "wire/schema/hillock.fbs").read_text("utf-8")
 
 
 def _layout(kinds: Iterable[str]) -> struct.Struct:
@@ -52,7 +45,7 @@ def _learn(text: str) -> None:
         DEFAULTS[name] = {field: empty.get(kind, int(given or 0) if kind in SCALARS else ()) for field, kind, given in fields}
 
 
-_learn(re.sub(r"//.*|\(.*?\)", "", _schema()))
+_learn(SCHEMA)
 FIELDS["Pong"], DEFAULTS["Pong"] = FIELDS["Ping"], DEFAULTS["Ping"]
 KINDS = ENUMS["FrameKind"]
 NAMES = {enum: {number: label for label, number in labels.items()} for enum, labels in ENUMS.items()}
