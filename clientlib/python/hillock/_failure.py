@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from ._net._link import ms
 from ._net._wire import ENUMS
+from ._scripts import MAIN, script_name
 from .errors import DETAILS, Error, Internal, RateLimited, Retry
 
 TEXT_MAX = 4096  # bytes that the broker keeps of an error
@@ -63,7 +64,8 @@ class Failed(Exception):
 
 
 def class_name(cls: type) -> str:
-    module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__
+    """A class of a script has the name by which other processes import it."""
+    module = script_name(cls.__module__) or ("__main__" if cls.__module__ in MAIN else cls.__module__)
     return _cut(cls.__qualname__ if module == "builtins" else f"{module}.{cls.__qualname__}", 200).replace("\n", " ")
 
 

@@ -12,13 +12,14 @@ from typing import Any
 
 from ._batch_function import BatchFunction
 from ._methods import Method, make, unwrapped
+from ._scripts import local_name
 from .function import Function
 from .remote import Remote
 from .task import Task
 
 
 def by_name(module: str, name: str) -> Any:
-    return unwrapped(functools.reduce(inspect.getattr_static, name.split("."), importlib.import_module(module)))
+    return unwrapped(functools.reduce(inspect.getattr_static, name.split("."), importlib.import_module(local_name(module))))
 
 
 def with_options(function: Remote[..., Any], options: dict[str, Any]) -> Remote[..., Any]:

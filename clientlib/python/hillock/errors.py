@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 
 from ._net._wire import ENUMS, NAMES
+from ._scripts import local_class_name
 
 ENDINGS = {"dead": "is a dead letter", "cancelled": "was cancelled", "expired": "expired", "lost": "was lost"}  # by final state
 DETAILS = "\n\nException class: "  # in the text of a failure, this separates the message from the class and the traceback
@@ -71,7 +72,8 @@ def remote_error(code: int, data: bytes, app_code: int, task: int = 0, state: st
     error = TimeLimitExceeded(text, app_code=app_code) if task and code == Timeout.code else error_of(code, text, 0, app_code)
     error.task, error.state, error._remote = task, state, True
     if details:
-        error.exception_class, _, error.traceback = details.partition("\n")
+        name, _, error.traceback = details.partition("\n")
+        error.exception_class = local_class_name(name)
         error.__cause__ = RemoteTraceback(f"in the worker:\n{error.traceback}")
     return error
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import importlib
-import pickle
 from typing import Any, Protocol
 
 from ._structures import Shrunk as Shrunk, structure as structure  # noqa: F401
+from ._values import _pickles
 from ._values._decode import ExpandFailed, Reader
 from ._values._encode import Writer
 from ._values._hints import hints_of as hints_of, limits_of as limits_of, name_of as name_of  # noqa: F401 (programs may import them)
@@ -46,10 +46,10 @@ class Pickle:
     name, single = "pickle", False
 
     def encode(self, value: Any) -> bytes:
-        return pickle.dumps(value, 5)
+        return _pickles.dumps(value)
 
     def decode(self, data: bytes, hint: Any) -> Any:
-        return pickle.loads(data) if data else None
+        return _pickles.loads(data) if data else None
 
 
 class FlatBuffers:

@@ -9,10 +9,10 @@ import sys
 from collections.abc import Iterable
 from typing import Any
 
+from .._scripts import MAIN
 from .._structures import Shrunk
 from ..values import JSON, Codec
 from ._notes import Noted, SentClass, noted, to_json, with_trailer
-from ._records import MAIN
 
 
 def _class_name(sent: SentClass) -> str:

@@ -37,6 +37,7 @@ class SentClass(NamedTuple):
     layout: int  # a checksum of its fields and their types
     converts: int  # 1 if its constructor runs code that may change the fields
     bases: list[str]
+    script: str = ""  # if the module is __main__, its name for importers. Receivers of version 0.4.0 ignore it
 
 
 class Noted:
@@ -89,7 +90,8 @@ class Typed(bytes):
 
 def typed(data: bytes, note: Any, classes: list[SentClass]) -> Typed:
     made = Typed(data)
-    made.notes, made.has_subclasses = to_json([note, *classes]).encode(), any(one.bases for one in classes)
+    made.notes = to_json([note, *(one if one.script else one[:-1] for one in classes)]).encode()
+    made.has_subclasses = any(one.bases for one in classes)
     return made
 
 
@@ -142,7 +144,7 @@ def noted(data: bytes, header: str = "", service: str = "") -> Any:
             return from_json(data)
         text = text[1:]
     note, *classes = from_json(text if text[:1] == b"[" else zlib.decompressobj().decompress(text, _most(len(data))))
-    sent = [SentClass(str(one[0]), str(one[1]), int(one[2]), int(one[3]), list(map(str, one[4]))) for one in classes]
+    sent = [SentClass(str(one[0]), str(one[1]), int(one[2]), int(one[3]), list(map(str, one[4])), *map(str, one[5:6])) for one in classes]
     return _attach(from_json(body), note, sent)
 
 

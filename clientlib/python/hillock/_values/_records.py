@@ -12,12 +12,12 @@ import weakref
 import zlib
 from typing import Any
 
+from .._scripts import MAIN, places, script_name
 from ._hints import descendants, hints_of, name_of
 from ._notes import SentClass
 
 PRIVATE = "."  # in front of the name of a model's private attribute
 _LIBRARIES = ("builtins", "enum", "typing", "pydantic")
-MAIN = ("__main__", "__mp_main__")
 sent_here: weakref.WeakValueDictionary[tuple[str, str], type] = weakref.WeakValueDictionary()
 
 
@@ -85,15 +85,18 @@ def describe(kind: Any) -> SentClass:
         converts = int(_converts(kind))
         layout = zlib.crc32(repr([shapes, converts]).encode())
     bases = [base.__name__ for base in kind.__mro__[1:] if base.__module__.partition(".")[0] not in _LIBRARIES]
-    return SentClass(kind.__module__, kind.__qualname__, layout, converts, bases)
+    return SentClass(kind.__module__, kind.__qualname__, layout, converts, bases, script_name(kind.__module__))
 
 
 def loaded(sent: SentClass) -> Any:
     """The class of that name in this process, or None. It imports nothing and runs no `__getattr__`."""
-    found: Any = sys.modules.get("__main__" if sent.module in MAIN else sent.module)
-    for name in sent.name.split("."):
-        found = vars(found).get(name) if isinstance(found, (type, types.ModuleType)) else None
-    return found if isinstance(found, type) else sent_here.get((sent.module, sent.name))
+    for module in places(sent.module, sent.script):
+        found: Any = sys.modules.get(module)
+        for name in sent.name.split("."):
+            found = vars(found).get(name) if isinstance(found, (type, types.ModuleType)) else None
+        if isinstance(found, type):
+            return found
+    return sent_here.get((sent.module, sent.name))
 
 
 def matching(sent: SentClass, kind: type, by_name: bool) -> Any:
