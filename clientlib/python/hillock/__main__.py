@@ -29,6 +29,9 @@ environment:
   HILLOCK_URL, HILLOCK_TOKEN_FILE, HILLOCK_VNET
                         the broker, credentials and namespace, unless the App
                         sets them
+  HILLOCK_HEALTH_LISTEN
+                        answer the probes /healthz and /readyz on HOST:PORT
+                        or :PORT
   DJANGO_SETTINGS_MODULE
                         set up Django, and import the module "tasks" of each
                         installed application
@@ -108,6 +111,8 @@ def _parser() -> argparse.ArgumentParser:
 def run_worker(options: dict[str, Any]) -> int:
     if os.name != "posix":
         sys.exit("hillock: child processes need Linux, macOS or another POSIX system; use app.run() here")
+    if getattr(sys, "frozen", False) or "__compiled__" in globals():  # each child would run the program from its start
+        sys.exit("hillock: a frozen program has no Python interpreter to start child processes with; use app.run() here")
     from ._processes import _reload, _supervisor  # they import modules that only POSIX has
     return _reload.Reloader(options).run() if options.pop("reload") else _supervisor.main(options)
 

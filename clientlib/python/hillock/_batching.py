@@ -51,11 +51,13 @@ class BatchContext(Context):
 
     def __init__(self, members: list[Context]) -> None:
         first = members[0]
-        for name in "task attempt type principal flow_key _priority _queue _worker _entry _ref".split():
+        for name in "task attempt type principal flow_key _priority _queue _worker _entry _ref _arrival _arrived".split():
             setattr(self, name, getattr(first, name))
         self.batch, self.kind, self.payload, self.trace, self.headers = members, 0, b"", "", {}
         self._raw, self._after, self._stream, self._delayed, self._max_attempts, self._execution_ms = b"", None, False, False, 0, 0
         self._once = max(member._once for member in members)
+        runs_again = len(members) > 1 and any(one.task and not one._once for one in members)  # after a failure, each task runs alone
+        self.last_attempt = first.last_attempt and not runs_again
         for member in members:
             member._in_batch = self
 

@@ -13,11 +13,13 @@ from typing import Any, TypeVar, cast
 
 from . import _django
 from ._annotations import signature_of
-from ._failure import Failed
+from ._failure import Failed, failure_of
 from ._job import Context, Handler
 from ._loop import Loop, block
 from ._net._link import log
+from ._policy import RetryPolicy
 from ._waits import RUNNING
+from ._worker._retry import is_final
 from .errors import Retry, TimeLimitExceeded
 
 Hook = Callable[..., Any]
@@ -66,6 +68,7 @@ class Hooks:
         self.before: list[Hook] = []
         self.after: list[Hook] = []
         self.on_failure: list[Hook] = []
+        self.policies: dict[str, RetryPolicy] = {}  # by service
         self.per_task = False  # whether any of the last three has a hook
         self.loop: Loop | None = None  # of the app's coroutines; None while the app is not started
 
@@ -127,6 +130,10 @@ class Hooks:
         failures = [(job, error)] if failed else [
             (member, member._outcome.original) for member in job.batch
             if isinstance(member._outcome, Failed) and not (member.cancelled or member._outcome.failure.put_back)]
+        for one, raised in failures:
+            runs_alone_next = len(one.batch) > 1
+            if one.task and raised is not None and not (one._overdue or runs_alone_next):
+                one.last_attempt |= is_final(failure_of(raised), self.policies.get(one.type))
         return [*((hook, failure) for failure in failures for hook in self.on_failure), *((hook, (job,)) for hook in reversed(self.after))]
 
     def _end(self, job: Context, error: BaseException | None) -> None:

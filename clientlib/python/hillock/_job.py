@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import itertools
 import logging
 import signal
 import threading
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and zeros
 LATEST_CANCEL = ENUMS["Dedup"]["LatestCancel"]
+ARRIVALS = itertools.count()
+CALL_PRIORITY = 256  # above that of any task, because somebody waits for a call
 
 
 class Context:
@@ -36,6 +39,8 @@ class Context:
 
     task: the task's id, or 0 in a call.
     attempt: the number of this delivery, from 1, or 0 in a call.
+    last_attempt: True if a failure of this attempt ends the task. In `on_failure` and `after_task` hooks, it is also True if the
+        exception is not retried. It is True in a call, which is never retried.
     type: the type of the task or call.
     payload: the payload as bytes. It is empty for a blob that was not downloaded (see `load` of Client.serve).
     blob: the Blob, if the payload is one. Otherwise None.
@@ -50,7 +55,7 @@ class Context:
     # One is made for each task, so fields that most tasks never change have their initial values here.
     blob: Blob | None = None
     batch: Sequence[Context] = ()
-    cancelled = False
+    cancelled = last_attempt = False
     _in_batch: Context | None = None  # the batch that it is a member of, until that ends
     _outcome: Any = None  # of a member of a batch: its result, or Failed
     _credit = 512 << 10
@@ -60,6 +65,9 @@ class Context:
     _key = ""  # its idempotency key
     _overdue = False  # it was stopped by its time limit
     _plain = False  # it may run before its Start is sent
+    _deferrable = False  # the same, if the Start follows at once. Unlike a plain task, it may have a time limit or a blob
+    _last_for_broker = False  # the broker has said that this attempt is the last; a retry policy can differ
+    _arrived = 0.0  # in loop time
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
     _awaits_start = False  # it runs only after the broker has answered its Start, which is yet to happen
     _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
@@ -93,7 +101,7 @@ class Context:
         if head.get("dedup") == LATEST_CANCEL:
             self._cancel_running = True
         self._after: Sequence[int] | None = head.get("after")
-        self._worker, self._entry, self._ref = worker, entry, ref
+        self._worker, self._entry, self._ref, self._arrival = worker, entry, ref, next(ARRIVALS)
         self._stream = m.get("stream", True)
         self._once = m.get("once") or head.get("redelivery") == 1
         if m.get("start_first"):
@@ -194,6 +202,11 @@ class Context:
 
 
 Handler = Callable[[Context], Any]
+
+
+def rank(job: Context) -> tuple[int, int]:
+    """Jobs that wait in a worker start in this order."""
+    return -(job._priority if job.task else CALL_PRIORITY), job._arrival
 
 
 def clip(text: str) -> bytes:

@@ -25,6 +25,7 @@ from ._shared import Shared
 from ._units import Seconds, seconds
 from ._worker import _running
 from ._worker._entry import AUTOMATIC
+from ._worker._probes import Probe, why_stopping
 from ._worker._work import Entry
 from .client import Client
 from .errors import Closed, Error
@@ -57,7 +58,7 @@ class App:
         self._watching: asyncio.Task[None] | None = None  # inside `with`: for the operator's drain or stop
         self._stopping: asyncio.Task[None] | None = None
         self._pid = os.getpid()
-        self._hooks, self._periodic = Hooks(), Periodic(name)
+        self._hooks, self._periodic, self._probe = Hooks(), Periodic(name), Probe()
         self._limited: dict[str, bool] = {}  # by service: whether its concurrency was given, so that a pool of processes keeps it
         add_task_to_log_records()
 
@@ -103,7 +104,7 @@ class App:
             self._functions[own] = made, {"concurrency": slots, "prefetch": prefetch, "batch": batch,
                                           "params": {**self.params, **params, "app": self.name, "function": own, **made._description()},
                                           "retry": retry}
-            self._limited[made.service] = bool(concurrency)
+            self._limited[made.service], self._hooks.policies[made.service] = bool(concurrency), retry
             if self._entries and self._pid == os.getpid():
                 block(background(), self._change(old, *self._functions[own]))
             return made
@@ -203,8 +204,9 @@ class App:
             raise ValueError(f"{self.name} has no functions; add one with @app.register")
         if _django.configures_logging():  # by default, LOGGING disables the loggers of all modules that were imported before it
             log.disabled = False
-        await hop(loop or asyncio.get_running_loop(), self._hooks.start())
+        self._probe.start()
         try:
+            await hop(loop or asyncio.get_running_loop(), self._hooks.start())
             for function, how in list(self._functions.values()):
                 await self._offer(client, loop, function, how, timeout)
             for function, how in list(self._functions.values()):
@@ -212,6 +214,7 @@ class App:
                     await self._change(function, function, how)
             await _descriptions.store(client, {function.service: how["params"] for function, how in self._functions.values()})
             await self._periodic.reconcile(client)
+            self._probe.unready = ""  # from here on, the client's probe decides
         except BaseException:
             await self._stop()
             raise
@@ -250,6 +253,8 @@ class App:
             leaving.add_done_callback(self._leaving.discard)
 
     def _withdraw_all(self) -> None:
+        if self._entries:
+            self._probe.unready = why_stopping(self._entries[0][0]._worker)
         for function, _ in self._functions.values():
             self._withdraw(function)
 
@@ -265,7 +270,7 @@ class App:
     def _forget_parent(self) -> None:
         """In a child of fork, what the parent serves is neither served nor stopped."""
         if self._pid != os.getpid():
-            self._pid, self._entries, self._leaving = os.getpid(), [], set()
+            self._pid, self._entries, self._leaving, self._probe = os.getpid(), [], set(), Probe()
             self._changing = self._watching = self._stopping = self._hooks.loop = None
 
     async def _stop(self) -> None:
@@ -284,8 +289,11 @@ class App:
         for function, _ in self._functions.values():
             function._served = False
         await asyncio.gather(*(function._provision.stop(self.grace) for function, _ in self._functions.values() if function._provision))
-        if self._hooks.loop:
-            await hop(self._hooks.loop, self._hooks.stop())
+        try:
+            if self._hooks.loop:
+                await hop(self._hooks.loop, self._hooks.stop())
+        finally:
+            self._probe.stop()
 
     async def _enter(self, client: Client, loop: Loop) -> None:
         async def watch() -> None:

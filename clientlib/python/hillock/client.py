@@ -332,6 +332,7 @@ class Client(TaskAdmin):
         _wire.encode("Entry", {**declared, "credit": prefetch})
         entry = Entry(declared, traced(handler), concurrency, capacity + prefetch, loop or self._link.loop,
                       self._link.inbox(f"the broker to accept the registration of {service}"))
+        self._worker.probe.start()
         entry.retry, entry.batcher = retry, Batcher(self._worker, entry, batch) if batch else None
         entry.load, entry.automatic, self._worker.entries[number] = load, prefetch is AUTOMATIC and not batch, entry
         self._worker.declare()

@@ -90,15 +90,18 @@ async def blocks(): hang()""")
 def replaced_children_neither_wait_for_threads_nor_pile_up(_: Broker) -> None:
     pathlib.Path("program.py").write_text(PRELUDE + """
 atexit.register(note, "exits")
-@app.register
+@app.register(prefetch=1)  # so that it gets a task while it has no child
 def f(): threading.Thread(target=hang).start(); return os.getpid()
 @app.on_stop
 def slow():
     note("stops")
     while not os.path.exists("go"): time.sleep(0.01)""")
     supervisor = command("program", "-p", 1, "--max-tasks", 1, "--grace", "1h")
-    tasks = [hillock.find("app", "f").submit() for _ in range(3)]
-    pids, parent = notes("stops", 2), supervisor.process.pid
+    tasks = []
+    for count in (1, 2):
+        tasks.append(hillock.find("app", "f").submit())
+        pids, parent = notes("stops", count), supervisor.process.pid
+    tasks.append(hillock.find("app", "f").submit())
     wait_until(lambda: tasks[2].state != "ready", "the delivery of the third task")
     children = [int(pid) for path in pathlib.Path(f"/proc/{parent}/task").glob("*/children") for pid in path.read_text().split()]
     equal(sorted(children), sorted(pids), "the children while two are exiting")

@@ -8,6 +8,7 @@ What it does not have it refuses with UNSUPPORTED."""
 from __future__ import annotations
 
 import asyncio
+import collections
 import dataclasses
 import fnmatch
 import functools
@@ -191,10 +192,13 @@ class Broker:
             background().call_soon(self.deliver)
 
     def lease(self, task: Task, session: Session, entry: Table) -> None:
-        task.holder, task.state, task.attempt, entry["credit"] = session, "Leased", task.attempt + 1, entry["credit"] - 1
+        task.holder, task.state, task.attempt = session, "Leased", task.attempt + 1
+        session.add_credit(entry, -1)
+        session.sent[entry["id"]] += 1
         self.limits.lease(task)
         session.send("Deliver", task.payload, entry=entry["id"], epoch=1, head=task.raw_head, yields=[len(task.yields)],
-                     once=task.head["redelivery"] == 1, queue=task.scopes[0][0], items=[(task.id, task.attempt, len(task.payload))])
+                     once=task.head["redelivery"] == 1, queue=task.scopes[0][0], items=[(task.id, task.attempt, len(task.payload))],
+                     last_attempt=task.head["redelivery"] == 1 or task.failed + 1 >= (task.head["max_attempts"] or MAX_ATTEMPTS))
 
     def can_start(self, task: Task) -> bool:
         return task.state == "Ready" and not task.outcome and task.id not in self.times.held
@@ -242,6 +246,7 @@ class Session(asyncio.Protocol):
         self.name, self.broker, self.buffer = name, BROKERS.setdefault(name, Broker()), bytearray()
         self.number = next(self.broker.numbers)
         self.entries: list[Table] = []
+        self.sent: collections.Counter[int] = collections.Counter()  # tasks, by entry
         self.patterns: dict[int, str] = {}
         self.watches: dict[int, Table] = {}
         self.broker.sessions.append(self)
@@ -368,11 +373,23 @@ class Session(asyncio.Protocol):
 
     def on_serve(self, m: Table) -> None:
         self.declare(m["entries"])
+        for entry in self.entries:
+            entry["credit"] = self.pool_of(entry)[0]["credit"]
+        for entry in self.entries:
+            in_transit = max(self.sent[entry["id"]] + 1 - entry["next"], 0) if entry["next"] else 0
+            self.add_credit(entry, -min(in_transit, entry["credit"]))
         self.send("Reply", b"", m["correlation"])
 
     def on_credit(self, m: Table) -> None:
         for entry in self.entries:
-            entry["credit"] += dict(m["items"]).get(entry["id"], 0)
+            self.add_credit(entry, dict(m["items"]).get(entry["id"], 0))
+
+    def pool_of(self, entry: Table) -> list[Table]:
+        return [other for other in self.entries if other["pool"] == entry["pool"]] if entry["pool"] else [entry]
+
+    def add_credit(self, entry: Table, count: int) -> None:
+        for member in self.pool_of(entry):
+            member["credit"] += count
 
     def on_report(self, m: Table) -> None:
         for (id, attempt, epoch, _, number, delay_ms, verb, flags, code), data in zip(m["items"], m["parts"]):

@@ -87,6 +87,12 @@ class Child:
             self.settling.cancel()
         self.settling = self.loop.call_later(SETTLE, self.review)
 
+    def probe(self) -> None:
+        """An empty offer, which the child accepts once its loop has run."""
+        if self.accepting:
+            self.accepting = False
+            self.orders.send(True, [])
+
     def review(self) -> None:
         """A child that has not begun keeps the offer, which may be large, unless its loop is busy and another process is free."""
         self.settling = None
@@ -103,6 +109,7 @@ class Child:
         started = [self.jobs[ticket] for ticket in range(first, self.last_ticket + 1) if ticket in self.jobs]
         for job in started if self.shared else started[-1:]:
             job._worker.started(job)
+            self.pool.turn.called(job)
         self.pool.take_back(unstarted)
 
     # ---- reports

@@ -3,7 +3,7 @@
 1. At most `size` plain functions compute at a time, each in an exclusive child. Coroutines run in at most `size` shared children.
 2. `size` children are kept. More are started while some wait for other tasks or run coroutines, and are dismissed when they are idle.
 3. With `max_waiting` extra exclusive children, further plain jobs get threads in shared ones. So waiting never deadlocks the pool.
-4. A job leaves its entry's line only when a child can run it, and the functions take turns.
+4. A job leaves its entry's line only when a child can run it, in the order of priority and then arrival.
 5. No child starts while more than `size` are exiting, so children that are slow to exit do not pile up."""
 
 from __future__ import annotations
@@ -12,11 +12,14 @@ import asyncio
 import contextlib
 import itertools
 import os
-from typing import Any
+from collections.abc import Callable
+from typing import Any, cast
 
-from .._job import Context
+from .._job import Context, rank
 from .._net._link import log
 from .._worker._entry import Entry
+from .._worker._slots import Slots
+from .._worker._turn import Turn
 from .._worker._work import Worker
 from ._child import EXIT_MIN, Child
 from ._pipes import BATCH_MAX
@@ -33,6 +36,7 @@ class Lane:
 
     def __init__(self, pool: Pool, asynchronous: bool, worker: Worker, entry: Entry) -> None:
         self.pool, self.asynchronous, self.worker, self.entry = pool, asynchronous, worker, entry
+        entry.turn = pool.turn if asynchronous else None
 
     def has_room(self) -> bool:
         return self.pool.admits(self)
@@ -51,6 +55,9 @@ class Lane:
         for child in self.pool.children:
             child.stop_member(member, batch)
 
+    def hangs(self) -> bool:
+        return False  # its process would be killed
+
     def close(self) -> None:
         self.pool.hungry.pop(self, None)
         for child in self.pool.children:
@@ -68,8 +75,9 @@ class Pool:
         self.children: list[Child] = []
         self.promised: set[Context] = set()  # plain jobs that were admitted, until their lane gets them
         self.backlog: dict[Context, None] = {}  # jobs that hold a slot and are in no child
-        self.hungry: dict[Lane, None] = {}  # lanes that were refused, in the order of their turns
-        self.turn: Lane | None = None
+        self.hungry: dict[Lane, None] = {}  # lanes that were refused
+        self.slots, self.turn = Slots(loop, self.size, self.usable), Turn(loop, self.probe)
+        self.answer: Callable[[], None] | None = None  # of the open probe
         self.suspects: dict[int, None] = {}  # tasks that were in a shared child when it died
         self.reserved: dict[str, bool] = {}
         self.touched = self.closing = self.serving = False
@@ -82,6 +90,10 @@ class Pool:
         if not self.touched:
             self.touched = True
             self.loop.call_soon(self.balance)
+
+    def usable(self) -> int:
+        """The children that run a job or could run one. A child that is starting or leaving does not count."""
+        return sum(not child.killed and bool(child.jobs or (child.usable and child.capacity() > 0)) for child in self.children)
 
     def idle(self) -> list[Child]:
         return [child for child in self.children if not child.jobs and child.usable and child.accepting and child.capacity() > 0]
@@ -101,6 +113,13 @@ class Pool:
 
     def has_spare(self) -> bool:
         return bool(self.hosts())
+
+    def probe(self, answer: Callable[[], None]) -> None:
+        """Each shared child stops being a host until its loop has run. `balance` answers as soon as there is a host."""
+        self.answer = answer
+        for child in self.shared():
+            child.probe()
+        self.touch()
 
     def room_to_share(self) -> bool:
         shared = self.shared()
@@ -124,13 +143,18 @@ class Pool:
         self.grow()
         return False
 
+    def next_job(self, besides: Entry | None = None) -> Context | None:
+        """The first of the plain jobs that wait only for a child."""
+        entries = (lane.entry for lane in self.hungry if not lane.asynchronous and lane.entry is not besides)
+        jobs = [entry.waiting[0] for entry in entries if entry.waiting and entry.free > 0]
+        return min(jobs, key=rank) if jobs else None
+
     def admits(self, lane: Lane) -> bool:
         if lane.asynchronous:
             room = self.room_to_share()
         else:
-            ahead = self.turn is not lane and any(not other.asynchronous for other in self.hungry)
-            self.turn = None
-            if room := not ahead and self.room_to_compute():
+            is_next = not (rival := self.next_job(lane.entry)) or rank(lane.entry.waiting[0]) < rank(rival)
+            if room := is_next and self.room_to_compute():
                 self.promised.add(lane.entry.waiting[0])
         if not room:
             self.hungry[lane] = None
@@ -150,11 +174,14 @@ class Pool:
         for lane in [lane for lane in self.hungry if lane.asynchronous or not lane.entry.waiting or lane.entry.free <= 0]:
             del self.hungry[lane]
             lane.worker.begin(lane.entry)
-        while (first := next((lane for lane in self.hungry if not lane.asynchronous), None)) and self.room_to_compute():
-            self.turn = first
-            del self.hungry[first]
-            first.worker.begin(first.entry)
-        self.turn = None
+        while (job := self.next_job()) and self.room_to_compute():
+            del self.hungry[cast(Lane, job._entry.runner)]
+            job._worker.begin(job._entry)
+
+        if self.answer and self.room_to_share() and self.hosts():
+            answer, self.answer = self.answer, None
+            answer()
+        self.slots.review()
 
     def dispatch(self) -> None:
         together = []
@@ -171,7 +198,7 @@ class Pool:
                 del self.backlog[job]
                 most = min(BATCH_MAX, child.capacity(), len(job._entry.waiting) // self.size + 2) - 1
                 alone = _is_asynchronous(job) or len(job.payload) > BATCH_PAYLOAD
-                child.offer([job, *([] if alone else job._worker.take(job._entry, most))], shared=False)
+                child.offer([job, *([] if alone else job._worker.take(job._entry, most, self.next_job(job._entry)))], shared=False)
             else:
                 self.grow()
         if together:

@@ -15,6 +15,7 @@ from .._hooks import Hooks
 from .._job import Context, Handler, is_async
 from .._loop import background, hop, tell
 from .._net._link import log
+from .._worker._probes import Probe, why_stopping
 from .._worker._provision import Provision
 from .._worker._running import until_signal
 from ..app import App
@@ -46,6 +47,7 @@ def delegate(app: App, pool: Pool) -> None:
             raise AssertionError("the runner runs the jobs")
         setattr(never, "runner", functools.partial(Lane, pool, is_async(function._handler())))
         setattr(never, "excludes", app._limited[function.service])
+        setattr(never, "slots", None if is_async(function._handler()) else pool.slots)
         return never
     app._hooks = Hooks()
     setattr(app, "_handler", handler)
@@ -61,22 +63,25 @@ def delegate(app: App, pool: Pool) -> None:
 
 
 class Supervisor:
-    def __init__(self, apps: list[App], options: dict[str, Any]) -> None:
+    def __init__(self, apps: list[App], options: dict[str, Any], probe: Probe) -> None:
         for app in apps:
             app.grace = app.grace if options["grace"] is None else options["grace"]
         self.apps, self.grace = apps, max(app.grace for app in apps)
         self.stopped_at: float | None = None
+        self.probe = probe
         services = [function.service for app in apps for function, _ in app._functions.values()]
         self.pool = Pool(background(), {**options, "processes": options["processes"] or usable_cores()}, services, self.grace)
         for app in apps:
             delegate(app, self.pool)
 
     def announce(self, app: App) -> None:
+        tell(self.pool.loop, self.pool.slots.open, [function.service for function, _ in app._functions.values()])
+        self.probe.unready = ""  # from here on, the probes of the apps decide
         processes = f"{self.pool.size} child process" + "es" * (self.pool.size > 1)
         print(f"{app.name} serves {', '.join(app._functions)} in {processes}\n", end="", file=sys.stderr, flush=True)
 
     def stopping(self) -> None:
-        self.stopped_at = time.monotonic()
+        self.stopped_at, self.probe.unready = time.monotonic(), "stopping"
         for app in self.apps:
             app._withdraw_all()
 
@@ -90,6 +95,8 @@ class Supervisor:
                 for task in (await asyncio.wait([task for task in tasks if not task.done()], return_when=asyncio.FIRST_COMPLETED))[0]:
                     task.result()
         finally:
+            client = self.apps[0]._shared.client()
+            self.probe.unready = why_stopping(client._worker if client else None)
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -98,6 +105,12 @@ class Supervisor:
 
 def main(options: dict[str, Any]) -> int:
     reporter = Reporter(options["reload_pipe"]) if "reload_pipe" in options else None
+    try:
+        (probe := Probe()).start()  # before the imports, which can be slow
+    except (ValueError, OSError) as error:
+        print(f"hillock: {error}", file=sys.stderr)
+        return 1
+
     try:
         try:
             apps = _targets.load(options["targets"], options["queues"], options["functions"])
@@ -109,7 +122,7 @@ def main(options: dict[str, Any]) -> int:
         if reporter:
             reporter.report()
         _targets.set_up_output(options["log_level"])
-        supervisor = Supervisor(apps, options)
+        supervisor = Supervisor(apps, options, probe)
         signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # while nothing is served, as after an operator's drain
         atexit.register(signal.signal, signal.SIGTERM, signal.SIG_IGN)
         until_signal(supervisor.serve, supervisor.stopping)

@@ -1,8 +1,5 @@
 """Runs the coroutines of an entry on the application's loop, when that is not the link's. Jobs and results cross in batches.
 
-A crash counts against every task that has started. So retried tasks start one at a time, each after the one before has reached its first
-wait or its end: otherwise a task that crashes the process would take the same neighbours with it on each attempt.
-
 A job that the application's loop does not begin in time shows that the loop is blocked. The entry then gives back what has not begun, and
 is halted until the loop runs again."""
 
@@ -12,6 +9,7 @@ import asyncio
 import collections
 import contextlib
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .._job import Context, on_loop
@@ -24,6 +22,11 @@ if TYPE_CHECKING:
     from ._work import Worker
 
 BLOCKED = 10.0  # seconds within which a job must begin, or half its time limit if that is less
+TICK = 0.002  # seconds after which a deferred Start is reported
+
+
+def _patience(job: Context) -> float:
+    return min(BLOCKED, job._execution_ms / 2000 or BLOCKED)
 
 
 class Coroutines:
@@ -36,14 +39,16 @@ class Coroutines:
         self.due: dict[Context, float] = {}  # when each job must have begun. The loop that pops a job decides what becomes of it
         self.watch: asyncio.TimerHandle | None = None
         self.woken = False
-        self.retried: Context | None = None  # the one that is starting
+        self.unreported: list[Context] = []  # deferrable jobs that were not yet seen to begin
+        self.ticking: asyncio.TimerHandle | None = None
+        self.turn = entry.turn = worker.turn_of(entry.loop, self.probe)
 
     # ---- on the application's loop
 
     def launch(self, jobs: list[Context]) -> None:
         for job in jobs:
             self.tasks[job] = self.entry.loop.create_task(self.run(job))
-            if job.attempt > 1:
+            if job in self.turn.starting and not job._deferrable:
                 self.entry.loop.call_soon(tell, self.loop, self.launched, job)  # behind its first step
 
     async def run(self, job: Context) -> None:
@@ -79,20 +84,32 @@ class Coroutines:
     # ---- on the link's loop
 
     def has_room(self) -> bool:
-        """The Worker starts the first waiting job whenever this returns true."""
-        if self.entry.halted:
-            return False
-        if (job := self.entry.waiting[0]).attempt > 1:
-            if self.retried and not self.retried._done:
-                return False
-            self.retried = job
-        return True
+        if self.turn.jobs and not (job := self.entry.waiting[0])._deferrable:  # it may have to wait for its turn
+            self.watch_from(self.loop.time() + _patience(job))
+        return not self.entry.halted
+
+    def probe(self, answer: Callable[[], None]) -> None:
+        try:
+            self.entry.loop.call_soon_threadsafe(tell, self.loop, answer)
+        except RuntimeError:  # the loop is closed, which the jobs will find out
+            self.loop.call_soon(answer)
 
     def launched(self, job: Context) -> None:
         self.collect()
-        if self.retried is job:
-            self.retried = None
-            self.worker.begin(self.entry)
+        self.turn.called(job)
+
+    def tick(self) -> None:
+        """Reports the Start of the jobs whose handler has been called and has not returned."""
+        self.collect()
+        running = [job for job in self.unreported if job in self.held]
+        self.unreported = []
+        for job in running:
+            if job in self.due:
+                self.unreported.append(job)
+            else:
+                self.worker.started(job)
+                self.turn.called(job)
+        self.ticking = self.loop.call_later(TICK, self.tick) if self.unreported else None
 
     def start(self, job: Context) -> None:
         if not self.new:
@@ -102,9 +119,12 @@ class Coroutines:
 
     def send(self) -> None:
         jobs, self.new = self.new, []
-        due = self.loop.time() + min(BLOCKED, *(job._execution_ms / 2000 or BLOCKED for job in jobs))
+        due = self.loop.time() + min(map(_patience, jobs))
         self.due.update((job, due) for job in jobs if job in self.held)
         self.watch_from(due)
+        self.unreported += [job for job in jobs if job._deferrable]
+        if self.unreported and not self.ticking:
+            self.ticking = self.loop.call_later(TICK, self.tick)
         try:
             self.entry.loop.call_soon_threadsafe(self.launch, jobs)
         except RuntimeError as error:  # the loop is closed
@@ -118,7 +138,11 @@ class Coroutines:
         self.watch = self.watch or self.loop.call_at(due, self.check)
 
     def check(self) -> None:
-        self.watch, due = None, min(self.due.copy().values(), default=None)
+        dues = list(self.due.copy().values())
+        if self.entry in self.turn.waiting and self.entry.waiting and self.turn.asked_at is not None:
+            dues.append(self.turn.asked_at + _patience(self.entry.waiting[0]))
+
+        self.watch, due = None, min(dues, default=None)
         if due is not None and not self.entry.halted:
             self.halt() if due <= self.loop.time() else self.watch_from(due)
 
@@ -155,6 +179,10 @@ class Coroutines:
         if job in self.held:
             tell(self.entry.loop, self.cancel, job)
             self.settle(job, None, Cancelled("the function was stopped"))
+
+    def hangs(self) -> bool:
+        """A blocked loop alone is no sign of it: a long handler may block it."""
+        return any(job._lost for job in self.tasks.copy())
 
     def close(self) -> None:
         if self.watch:

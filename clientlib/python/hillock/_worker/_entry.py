@@ -3,17 +3,19 @@ except that threads take jobs from `waiting` and read the fields that say whethe
 
 1. A job that computes holds one of `concurrency` slots. A job that waits for another task may lend its slot, and gets one back before
    any new job starts.
-2. `room - freed` is the credit that the broker has or has just spent. Both can be negative after a lent slot was taken back."""
+2. `room - freed` is the credit that the broker has or has just spent. Both can be negative after a lent slot was taken back.
+   The credit of an entry that `shares` is derived from `room` instead: see _sharing.py."""
 
 from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import functools
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from .._job import Context, Handler, is_async
+from .._job import Context, Handler, is_async, rank
 from .._loop import Inbox, Loop, resolve, runs_on
 from .._net._link import log
 from .._net._wire import Table
@@ -23,6 +25,8 @@ from ._threads import Threads
 if TYPE_CHECKING:
     from .._batching import Batcher
     from .._policy import RetryPolicy
+    from ._slots import Slots
+    from ._turn import Turn
     from ._work import Worker
 
 QUICK = 0.001  # seconds in the function up to which a job counts as quick
@@ -52,6 +56,9 @@ class Runner(Protocol):
     def stop(self, job: Context) -> None:
         """The job was cancelled, or it is lost: its lease has ended, or its time limit has passed."""
 
+    def hangs(self) -> bool:
+        """True if a handler is still running although its job is lost. For any thread."""
+
     def close(self) -> None:
         """The entry was withdrawn."""
 
@@ -61,7 +68,14 @@ class Entry:
 
     def __init__(self, declared: Table, handler: Handler, concurrency: int, window: int, loop: Loop, news: Inbox) -> None:
         self.declared, self.handler, self.free, self.room, self.loop = declared, handler, concurrency, window, loop
-        self.concurrency = concurrency
+        self.id: int = declared["id"]
+        self.concurrency, self.window, self.prefetch = concurrency, window, window - declared["capacity"]
+        self.function: Entry = getattr(declared["service"], "function", self)  # of a queue's entry: the entry that runs its tasks
+        self.slots: Slots | None = getattr(handler, "slots", None)  # those that it shares with other functions
+        self.shares: bool
+        self.shares = self.function.shares = bool(self.slots) or self.function is not self
+        self.pool = self.counted = 0  # the pool in its last SERVE, and how much of `received` was taken from that pool's credit
+        self.turn: Turn | None = None  # if one thread calls its handlers
         self.excludes: bool = getattr(handler, "excludes", True)  # False: its concurrency is only the size of the process pool
         self.make_runner: Callable[[Worker, Entry], Runner] | None = getattr(handler, "runner", None)
         if not self.make_runner and not (is_async(handler) and runs_on(loop)):
@@ -77,7 +91,7 @@ class Entry:
         self.load = True
         self.retry: RetryPolicy | None = None
         self.batcher: Batcher | None = None
-        self.serves_for: str = getattr(declared["service"], "serves_for", "")  # the function that has asked for this queue
+        self.serves_for: str = "" if self.function is self else self.function.declared["service"]
         self.score = self.finished = 0
         self.automatic, self.extra = False, 0  # whether the prefetch adapts to the function, and its present size
         self.extra_check: asyncio.TimerHandle | None = None
@@ -89,6 +103,14 @@ class Entry:
 
     def add_credit(self, count: int) -> None:
         self.room, self.freed = self.room + count, self.freed + count
+
+    def enqueue(self, jobs: list[Context]) -> None:
+        """Adds the tasks of one delivery behind those with the same priority. Threads may take jobs from the front meanwhile."""
+        passed, place = [], rank(jobs[0])
+        with contextlib.suppress(IndexError):
+            while self.waiting and rank(self.waiting[-1]) > place:
+                passed.append(self.waiting.pop())
+        self.waiting.extend(jobs + passed[::-1])
 
     def unstarted(self) -> list[Context]:
         """The jobs that wait for a slot or for a batch."""
@@ -113,13 +135,16 @@ class Prefetch:
         self.worker, self.loop = worker, worker.link.loop
 
     def delivered(self, entry: Entry, plain: bool) -> None:
-        if plain and entry.room <= entry.freed and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX:
+        if plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.is_spent(entry):
             more = min(max(entry.extra, 1), EXTRA_MAX - entry.extra)
             entry.extra += more
             entry.add_credit(more)
             self.worker.link.touch()
         if not entry.extra_check and (entry.extra or entry.room < 0):
             entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
+
+    def is_spent(self, entry: Entry) -> bool:
+        return self.worker.sharing.is_spent(entry) if entry.shares else entry.room <= entry.freed
 
     def check(self, entry: Entry) -> None:
         finished, entry.finished, entry.extra_check = entry.finished, 0, None
@@ -132,9 +157,7 @@ class Prefetch:
         self.worker.declare()
         for job in list(entry.waiting):
             if job.task and self.worker.dequeue(job):
-                del self.worker.jobs[job._ref]
-                entry.add_credit(1)
-                self.worker.report(job._ref, "Release")
+                self.worker.release(job)
 
 
 class Lending:
@@ -168,6 +191,7 @@ class Lending:
         if job._slot and self.worker.pin(job):
             self.worker.started(job)
             job._entry.blocked[job] = None
+            self.worker.link.touch()  # other functions may use its process slot now
             self.review(job._entry, job)
 
     def review(self, entry: Entry, only: Context | None = None) -> None:
@@ -234,6 +258,7 @@ class Lending:
         job._waits = {name: left for name, count in job._waits.items() if (left := count - (name == callee))}
         if not job._waits:
             entry.blocked.pop(job, None)
+            self.worker.link.touch()
         if entry.stall:
             entry.stall.cancel()
             entry.stall = None

@@ -1,17 +1,27 @@
-"""The health probes of a worker process: /healthz and /readyz on the address in HILLOCK_HEALTH_LISTEN."""
+"""The health probes of a worker process: /healthz and /readyz on the address in HILLOCK_HEALTH_LISTEN.
+
+One thread of the operating system serves all clients. It uses nothing that gevent patches, so it answers while a greenlet blocks."""
 
 from __future__ import annotations
 
+import _socket
+import _thread
 import contextlib
 import os
+import re
+import select
+import selectors
 import socket
-import threading
 from collections.abc import Callable
 from typing import NamedTuple
 
-VARIABLE = "HILLOCK_HEALTH_LISTEN"
+from .._loops._clock import monotonic
+from .._loops._green import native, native_queue, native_selector, spawn
+from ._probes import VARIABLE
+
+OWNER = "_HILLOCK_HEALTH_OWNER"  # tells child processes, however they are started, that the address is taken
 REQUEST_BYTES, REQUEST_SECONDS, CLIENTS_MAX = 8192, 5, 32
-PHRASES = {200: "OK", 404: "Not Found", 503: "Service Unavailable"}
+PHRASES = {200: "OK", 400: "Bad Request", 404: "Not Found", 405: "Method Not Allowed", 503: "Service Unavailable"}
 
 
 class Health(NamedTuple):
@@ -24,106 +34,163 @@ class Health(NamedTuple):
 Check = Callable[[], Health]
 
 
-def _listen(address: str) -> socket.socket:
-    host, colon, port = address.rpartition(":")
-    if not colon or not (port.isascii() and port.isdigit()) or not 0 < int(port) < 65536:
-        raise ValueError(f"{VARIABLE} must be HOST:PORT or :PORT, not {address!r}")
+def _listen(address: str) -> _socket.socket:
+    parts = re.fullmatch(r"(?:\[([^\[\]\s]+)\]|([^\[\]:/\s]*)):([0-9]{1,5})", address)
+    if not parts or not 0 < int(parts[3]) < 65536:
+        raise ValueError(f"{VARIABLE} must be HOST:PORT, [IPV6]:PORT or :PORT with a port from 1 to 65535, not {address!r}")
 
-    host = host.strip("[]")
+    host, port = parts[1] or parts[2], int(parts[3])
     both = not host and socket.has_dualstack_ipv6()
-    family = socket.AF_INET6 if both or ":" in host else socket.AF_INET
+    family = socket.AF_INET6 if both or parts[1] else socket.AF_INET
     try:
-        return socket.create_server((host, int(port)), family=family, dualstack_ipv6=both)
-    except OSError as error:
-        raise OSError(error.errno, f"{VARIABLE}: cannot listen on {address}: {error.strerror}") from None
+        with socket.create_server((host, port), family=family, dualstack_ipv6=both) as listener:
+            return _socket.socket(fileno=listener.detach())
+    except (OSError, TypeError) as error:  # TypeError: the host cannot be encoded
+        raise OSError(f"{VARIABLE}: cannot listen on {address}: {error}") from None
+
+
+def _judge(request: bytes, checks: list[Check]) -> tuple[int, str]:
+    line = re.match(rb"([A-Z]+) ([^ ?]+)\S* HTTP/1\.[01]\r?\n", request)
+    if not line or len(request) > REQUEST_BYTES:
+        return 400, "bad request"
+    if line[2] not in (b"/healthz", b"/readyz"):
+        return 404, "not found"
+    if line[1] not in (b"GET", b"HEAD"):
+        return 405, "use GET or HEAD"
+
+    try:
+        workers = [check() for check in checks]
+    except Exception as error:  # the next probe needs this thread
+        return 503, f"the check has failed with {type(error).__name__}"
+
+    reasons = [worker.broken for worker in workers]
+    if line[2] == b"/readyz":
+        reasons += [worker.unready for worker in workers]
+    reason = next(filter(None, reasons), "")
+    return (503, reason) if reason else (200, "ready" if line[2] == b"/readyz" else "ok")
+
+
+def _response(request: bytes, checks: list[Check]) -> bytes:
+    status, text = _judge(request, checks)
+    body = f"{text}\n".encode()
+    head = f"HTTP/1.1 {status} {PHRASES[status]}\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+    return head.encode() + (b"" if request.startswith(b"HEAD ") else body)
 
 
 class _Server:
-    def __init__(self, address: str) -> None:
-        self.checks: list[Check] = []
+    def __init__(self, address: str, check: Check) -> None:
+        self.checks = [check]  # never empty, which would pass for ready
         self.listener = _listen(address)
-        self._clients: list[socket.socket] = []
-        threading.Thread(target=self._accept, name="hillock-health", daemon=True).start()
+        self.listener.setblocking(False)
+        self.waker, self.woken = (_socket.socket(fileno=end.detach()) for end in socket.socketpair())
+        self.clients: dict[_socket.socket, tuple[float, bytearray]] = {}  # oldest first: the deadline, and the request so far
+        self.selector = native_selector() or getattr(selectors, "PollSelector", selectors.SelectSelector)()
+        self.closed = native_queue()
+
+        for end in (self.listener, self.woken):
+            self.selector.register(end, selectors.EVENT_READ, end)
+        spawn(self._run, "hillock health")
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self.listener.shutdown(socket.SHUT_RDWR)  # wakes accept()
-        self.listener.close()
+        """The port is free when this returns."""
+        self.waker.send(b"x")
+        self.closed.get()
+
+    def close_sockets(self) -> None:
+        for end in (self.listener, self.waker, self.woken, *self.clients):
+            end.close()
+
+    def _run(self) -> None:
+        try:
+            while self.woken not in (ready := [key.data for key, _ in self.selector.select(1 if self.clients else None)]):
+                for client in [end for end in ready if end in self.clients]:
+                    self._read(client)
+                if self.listener in ready:
+                    self._accept()
+                self._drop_stale()
+        finally:
+            self.close_sockets()
+            self.closed.put(None)
 
     def _accept(self) -> None:
-        while self.listener.fileno() >= 0:
-            with contextlib.suppress(OSError):
-                client, _ = self.listener.accept()
-                self._admit(client)
+        try:
+            client = _socket.socket(fileno=getattr(self.listener, "_accept")()[0])
+        except OSError:  # without a free descriptor the listener stays readable, so pause
+            native(select, "select")([], [], [], 0.05)
+            return
 
-    def _admit(self, client: socket.socket) -> None:
-        """A probe takes milliseconds, so the oldest client gives way if there are too many."""
-        self._clients = [other for other in self._clients if other.fileno() >= 0] + [client]
-        threading.Thread(target=self._answer, args=(client,), name="hillock-probe", daemon=True).start()
-        if len(self._clients) > CLIENTS_MAX:
-            self._clients.pop(0).shutdown(socket.SHUT_RDWR)
+        client.setblocking(False)
+        self.clients[client] = monotonic() + REQUEST_SECONDS, bytearray()
+        self.selector.register(client, selectors.EVENT_READ, client)
 
-    def _answer(self, client: socket.socket) -> None:
-        with client, contextlib.suppress(OSError):
-            client.settimeout(REQUEST_SECONDS)
-            request = b""
-            while b"\r\n\r\n" not in request and len(request) < REQUEST_BYTES and (more := client.recv(REQUEST_BYTES)):
-                request += more
+    def _drop_stale(self) -> None:
+        """A probe takes milliseconds, so the oldest client also gives way if there are too many."""
+        for client, (deadline, _) in list(self.clients.items()):
+            if deadline < monotonic() or len(self.clients) > CLIENTS_MAX:
+                self._drop(client)
 
-            method, _, rest = request.partition(b" ")
-            status, text = self._judge(rest.partition(b" ")[0].partition(b"?")[0])
-            body = f"{text}\n".encode()
-            head = f"HTTP/1.1 {status} {PHRASES[status]}\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\nConnection: close"
-            client.sendall(f"{head}\r\n\r\n".encode() + (b"" if method == b"HEAD" else body))
+    def _drop(self, client: _socket.socket) -> None:
+        self.selector.unregister(client)
+        del self.clients[client]
+        client.close()
 
-    def _judge(self, path: bytes) -> tuple[int, str]:
-        if path not in (b"/healthz", b"/readyz"):
-            return 404, "not found"
-
-        workers = [check() for check in list(self.checks)]
-        reasons = [worker.broken for worker in workers]
-        if path == b"/readyz":
-            reasons += [worker.unready for worker in workers]
-
-        reason = next(filter(None, reasons), "")
-        return (503, reason) if reason else (200, "ready" if path == b"/readyz" else "ok")
+    def _read(self, client: _socket.socket) -> None:
+        _, request = self.clients[client]
+        with contextlib.suppress(OSError):
+            request += (more := client.recv(REQUEST_BYTES))
+            if more and len(request) <= REQUEST_BYTES and not re.search(rb"\n\r?\n", request):
+                return
+            client.send(_response(bytes(request), list(self.checks)))
+        self._drop(client)
 
 
 class _Process:
     """All workers of a process share one server."""
 
-    lock = threading.Lock()
+    lock = native(_thread, "allocate_lock")()
     server: _Server | None = None
-    is_child = False
 
 
 def _forget_in_child() -> None:
-    _Process.lock = threading.Lock()
+    _Process.lock = native(_thread, "allocate_lock")()
     if _Process.server:
-        _Process.server.listener.close()  # without shutdown(), which would reach the parent's socket too
-        _Process.server, _Process.is_child = None, True
+        _Process.server.close_sockets()
+        _Process.server = None
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_forget_in_child)
 
 
+def _belongs_to_parent(address: str) -> bool:
+    pid, _, taken = os.environ.get(OWNER, "").partition(" ")
+    return taken == address and pid != str(os.getpid())
+
+
 def watch(check: Check) -> Callable[[], None]:
     """Answers the probes with `check`, which another thread calls, until the returned function is called."""
     address = os.environ.get(VARIABLE, "")
-    if not address or _Process.is_child:
+    if not address or _belongs_to_parent(address):
         return lambda: None
 
     with _Process.lock:
-        server = _Process.server = _Process.server or _Server(address)
-        server.checks.append(check)
+        if not _Process.server:
+            _Process.server = _Server(address, check)
+            os.environ[OWNER] = f"{os.getpid()} {address}"
+        else:
+            _Process.server.checks.append(check)
+        server = _Process.server
 
     def end() -> None:
         with _Process.lock:
-            if check in server.checks:
+            if _Process.server is not server or check not in server.checks:
+                return
+            if len(server.checks) > 1:
                 server.checks.remove(check)
-            if not server.checks and _Process.server is server:
-                server.close()
-                _Process.server = None
+                return
+
+            server.close()
+            _Process.server = None
+            os.environ.pop(OWNER, None)
 
     return end

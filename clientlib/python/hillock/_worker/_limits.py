@@ -33,6 +33,7 @@ class TimeLimits:
         self.scan_by(job._limit_at + MARGIN)
 
     def extend(self, job: Context, limit_ms: int) -> None:
+        self.worker.started(job)  # if it was deferred, the limit has not begun
         if job._limit_at and limit_ms:
             job._extended = True
             self.start(job, limit_ms)

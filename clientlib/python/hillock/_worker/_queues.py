@@ -3,8 +3,9 @@
 Several functions can share a queue. Each entry names its types, but a broker of version 0.3.0 ignores that. So the entry of a queue runs
 nothing: it passes each task to the entry of the task's function, where it takes a slot like any other.
 
-1. A task uses the credit of the entry that it came through. The function's entry gets that credit back when the task ends, and the
-   router moves it to the queue's entry before the worker sends any credit."""
+1. A function and the entry of its queue have one credit (_sharing.py).
+2. A task of another function uses the `room` of the entry that it came through. That function's entry gets the room back when the task
+   ends, and the router moves it to the queue's entry before the worker sends any credit."""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ DESCRIPTION = ("function", "signature", "doc", "types", "codec")  # parameters t
 
 class QueueName(str):
     """Tells the new entry its function, which the first SERVE already needs."""
-    serves_for: str
+    function: Entry
 
 
 class Router(Part):
@@ -33,14 +34,19 @@ class Router(Part):
         super().__init__(worker.link)
         self.link.parts.insert(0, self.link.parts.pop())
         self.worker = worker
-        self.passed: dict[Context, Entry] = {}  # the jobs that have come through a queue's entry
+        self.passed: dict[Context, Entry] = {}  # the jobs that have come through the queue's entry of another function
         self.lent: dict[Entry, int] = {}  # extra credit, for those of them that wait for another task
         self.foreign: set[str] = set()
 
     def __call__(self, m: Table, head: Table) -> None:
         worker, count = self.worker, len(m["items"])
         source, refs = worker.entries[m["entry"]], [(task, attempt, m["epoch"]) for task, attempt, _ in m["items"]]
-        source.received, source.room = source.received + count, source.room - count
+        source.received += count
+        if source.serves_for == head["type"] and source.function.id in worker.entries and not source.function.leaving:
+            source.function.received -= count
+            return worker.on_deliver({**m, "entry": source.function.id})
+
+        source.room -= count
         target = next((entry for entry in worker.entries.values()
                        if entry.declared["service"] == head["type"] and not entry.declared["by_queue"] and not entry.leaving), None)
         if target:
@@ -93,7 +99,7 @@ async def serve_queue(client: Client, queue: str, entry: Entry, how: dict[str, A
     client._worker.intakes[queue, True] = router
     how = {**how, "params": params}
     name = QueueName(queue)
-    name.serves_for = entry.declared["service"]
+    name.function = entry
     served = await client.serve(name, entry.handler, by_queue=True, **how)
     served.automatic = False
     return served

@@ -21,6 +21,7 @@ from ..errors import DETAILS, Cancelled, Error, Internal, Transient, error_of
 
 if TYPE_CHECKING:
     from .._job import Context
+    from .._policy import RetryPolicy
     from ._work import Worker
 
 RETRIED, BAD_INPUT, FINAL = ({ENUMS["ErrorCode"][name] for name in names.split()} for names in (
@@ -54,6 +55,11 @@ def log_failure(job: Context, failure: Failure, outcome: str = "", error: BaseEx
                 logging.Formatter().format(record)  # if it raises, then here and not in a handler; the handlers reuse its text
                 log.handle(record)
             return
+
+
+def is_final(failure: Failure, policy: RetryPolicy | None) -> bool:
+    """True if the failure ends its task, however many attempts are left."""
+    return failure.code in BAD_INPUT | FINAL or bool(policy and not policy._retries(failure))
 
 
 class Failures:
@@ -114,7 +120,15 @@ class Failures:
         return job._entry.retry.max_attempts if job._entry.retry and not job._max_attempts else 0
 
     def must_admit(self, job: Context) -> bool:
-        return job._history is None and 0 < self.limit(job) < job.attempt
+        """True if this attempt may be the last, or one too many."""
+        if job._history is not None or job.attempt <= 1 or not (limit := self.limit(job)):
+            return False
+        return limit <= job.attempt or job._last_for_broker
+
+    def mark_last(self, job: Context, for_broker: bool) -> None:
+        """At the delivery. If the policy has a limit, `admit` decides about later attempts."""
+        job._last_for_broker, limit = for_broker, self.limit(job)
+        job.last_attempt = bool(job._once) or (limit == 1 if limit else for_broker or job._max_attempts == 1)
 
     async def admit(self, job: Context) -> bytes:
         """A crash or a time limit fails an attempt without the policy, so the broker may deliver a task that has none left."""
@@ -122,6 +136,9 @@ class Failures:
         if history.last and history.failures >= self.limit(job):
             text = f"no attempts are left (max_attempts={self.limit(job)}); the last failure: {history.last.text}"
             raise Failed(history.last._replace(text=text))
+
+        ended_by_broker = job._last_for_broker and not history.last_allowed  # otherwise `decide` keeps the task alive
+        job.last_attempt |= ended_by_broker or history.failures + 1 >= self.limit(job)
         return job.payload
 
     def must_count(self, job: Context, error: BaseException) -> bool:

@@ -15,12 +15,13 @@ import threading
 import time
 import traceback
 import types
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .._failure import Failed, failure_of
 from .._job import Context, Handler
-from .._loop import block
-from .._loops._green import for_functions
+from .._loop import block, tell
+from .._loops._green import for_functions, patched
 from .._net._link import log
 from .._waits import RUNNING, interrupt_waits
 from ..errors import Timeout
@@ -62,6 +63,8 @@ class Threads:
         self.abandoned: set[Context] = set()
         self.stuck: dict[Context, None] = {}  # beyond the limit of abandoned threads: they keep their slots
         self.giving_up: asyncio.TimerHandle | None = None
+        if patched():  # the handlers are greenlets of one thread
+            entry.turn = worker.turn_of("gevent", self.probe)
 
     # ---- in the threads
 
@@ -76,6 +79,8 @@ class Threads:
         if not job:
             return False
         entry, me, clock, began = self.entry, threading.get_ident(), time.perf_counter, time.perf_counter()
+        if entry.turn and job in entry.turn.starting:
+            tell(self.loop, entry.turn.called, job)
         while job:
             self.running[me] = job, began
             RUNNING.set(job)
@@ -100,6 +105,15 @@ class Threads:
 
     def has_room(self) -> bool:
         return True
+
+    def probe(self, answer: Callable[[], None]) -> None:
+        try:
+            self.spawn(lambda: self.loop.call_soon_threadsafe(answer), "hillock probe")
+        except RuntimeError:  # no thread can be started, which the jobs will find out
+            self.loop.call_soon(answer)
+
+    def hangs(self) -> bool:
+        return bool(self.abandoned)
 
     def start(self, job: Context) -> None:
         if self.idle:

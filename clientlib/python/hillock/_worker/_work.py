@@ -5,7 +5,7 @@
    that answer, so while it does, a PING follows the reports.
 3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
    function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
-   delivery, and only if the broker does not ask for its Start first."""
+   delivery, and only if the broker does not ask for its Start first. Handlers that share a thread follow _turn.py."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._blobs import Payload
 from .._failure import Failed, Failure
-from .._job import Context, Handler, Ref, carry_out, clip, is_async
+from .._job import Context, Handler, Ref, carry_out, clip, is_async, rank
 from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
 from .._net._wire import Table
@@ -27,20 +27,23 @@ from ._entry import Entry as Entry
 from ._entry import Lending, Prefetch, Runner
 from ._leftovers import abandon_coroutine
 from ._limits import TimeLimits
+from ._probes import WorkerProbe
 from ._queues import name_types
 from ._retry import Failures, log_failure
+from ._returns import Report, Returns
+from ._sharing import Sharing
+from ._turn import Turn
 
 if TYPE_CHECKING:
     from ..client import Client
 
 VERBS = _wire.ENUMS["ReportVerb"]
-START, COMPLETE = VERBS["Start"], VERBS["Complete"]
+START, COMPLETE, RELEASE = VERBS["Start"], VERBS["Complete"], VERBS["Release"]
 PAUSE_KEY, AWAIT = _wire.ENUMS["ReportFlag"]["PauseKey"], _wire.ENUMS["ReportFlag"]["Await"]
 LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
 KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
 EXPIRED = _wire.ENUMS["ErrorCode"]["Expired"]
 IDLE_STOP = 3.5  # seconds for which an idle worker that stops waits for the broker
-Report = tuple[tuple[int, ...], bytes]
 head_of = functools.lru_cache(256)(_wire.decode)
 
 
@@ -69,7 +72,10 @@ class Worker(Part):
         self.withdrawals = 0  # calls of `withdraw` that are waiting
         self.reported_since_ping = False
         self.limits, self.prefetch, self.lending = TimeLimits(self), Prefetch(self), Lending(self)
-        self.failures = Failures(self)
+        self.failures, self.sharing, self.returns, self.probe = Failures(self), Sharing(self), Returns(), WorkerProbe(self)
+        self.turns: dict[object, Turn] = {}  # by the loop or thread that calls the handlers
+        self.accepted = False  # the broker has accepted the last SERVE of this connection
+        self.told_to = ""  # "Drain" or "Stop", once the operator has asked for it
 
     # ---- entries
 
@@ -81,6 +87,8 @@ class Worker(Part):
         self.entries.pop(entry.declared["id"], None)
         entry.news.put(why)
         self.declare()
+        if not self.entries and not self.withdrawals:
+            self.probe.stop()
 
     async def withdraw(self, entry: Entry, grace: float) -> None:
         """Tasks that have not begun go back; the others and all calls get their time. The entry stays for its calls, which end with it."""
@@ -110,11 +118,12 @@ class Worker(Part):
         for job in [job for job in self.jobs.values() if job._entry is entry]:
             if job._running or (job._begun and is_async(entry.handler)):
                 abandon_coroutine(job)
-            self.stop(job, lost=True)
             if job._once:
                 self.report(job._ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
             elif job.task:
                 self.report(job._ref, "Release")
+            self.stop(job, lost=True)
+        self.returns.urgent |= bool(mine and self.returns.unsent)
         self.drop(entry, None)
         if entry.runner:
             entry.runner.close()
@@ -127,7 +136,7 @@ class Worker(Part):
         for entry in self.entries.values():
             entry.received = 0
         self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
-        self.reports = list(self.kept.values())
+        self.reports = self.returns.repeat(self.kept, RELEASE)
         for job in self.jobs.values():
             if job._begun and job.task:
                 self.report(job._ref, "Start")
@@ -140,10 +149,10 @@ class Worker(Part):
         return list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
 
     def released(self) -> set[Ref]:
-        return {ref for ref, verb, _ in self.kept if verb == VERBS["Release"]}
+        return {ref for ref, verb, _ in self.kept if verb == RELEASE}
 
     def down(self, error: Error) -> None:
-        self.serving = None
+        self.serving, self.accepted = None, False
         for job in list(self.jobs.values()):
             if self.link.over or not job.task:
                 self.stop(job, lost=True)
@@ -160,6 +169,7 @@ class Worker(Part):
                                       "awaits_start": True}
                                      for e in self.serving]}
         name_types(self.serving, values["entries"])
+        self.sharing.declare(self.serving, values["entries"])
         for entry in self.serving:
             entry.declared_leaving = entry.leaving
         if self.claims:
@@ -174,7 +184,8 @@ class Worker(Part):
                 if not entry.taken:
                     entry.taken = True
                     entry.news.put(None)
-            self.serving = None
+            self.serving, self.accepted = None, True
+            self.sharing.answered()
             self.claimed()
 
     def claimed(self) -> None:
@@ -189,6 +200,9 @@ class Worker(Part):
         error, entries = refusal(m), self.serving or []
         if self.link.requests.pop(m["correlation"], None):
             self.serving = None
+        self.accepted = False
+        self.sharing.answered()
+        self.link.touch()
         new = [entry for entry in entries if not entry.taken]
         for entry in entries:
             entry.left = entry.declared_leaving
@@ -202,16 +216,20 @@ class Worker(Part):
             self.drop(entry, error)
 
     def flush(self) -> None:
+        if self.sharing.functions and self.accepted and not self.dirty and self.serving is None:
+            self.sharing.update()
         if self.dirty and self.serving is None:
             self.serve()
             for entry in self.entries.values():
                 entry.freed = min(entry.room, 0)
         elif freed := [entry for entry in self.entries.values()  # below an eighth the broker has plenty
                        if entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared)
-                       and not (entry.leaving or entry.halted)]:
+                       and not (entry.leaving or entry.halted or entry.shares)]:
             self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
             for entry in freed:
                 entry.freed = 0
+        if self.returns.unsent and (self.serving is None or self.returns.urgent):
+            self.reports += self.returns.take()
         self.reported_since_ping |= bool(self.reports)
         if 0 < len(self.reports) <= FRAME_ITEMS:
             items, payloads = zip(*self.reports)
@@ -241,7 +259,10 @@ class Worker(Part):
         report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY | flags, code), data
         if verb in KEPT:
             self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
-        if self.link.connection:
+        if verb == "Release" and not delay_ms and flags in (0, AWAIT):
+            self.returns.add(ref, self.jobs.get(ref), report)
+            self.link.touch()
+        elif self.link.connection:
             self.reports.append(report)
             self.link.touch()
 
@@ -264,6 +285,8 @@ class Worker(Part):
                 self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
                 continue
             was_kept, job = self.kept.pop(key, None), self.jobs.get(key[0])
+            if verb == RELEASE:
+                self.returns.answered(key[0])
             void = error and error.name in ("STALE_LEASE", "LATE_RESULT")
             if job and void:
                 self.stop(job, lost=True)
@@ -311,6 +334,8 @@ class Worker(Part):
         if "flow_key" in m:
             head = {**head, "flow_key": m["flow_key"]}
         if not entry or entry.leaving:
+            if entry:  # or the next SERVE would take them from the credit of its pool again
+                entry.received += len(m["items"])
             for task, attempt, _ in m["items"]:
                 self.report((task, attempt, m["epoch"]), "Release")
             return
@@ -318,15 +343,22 @@ class Worker(Part):
             if not (head := intake(m, head) or {}):
                 return
         plain, epoch, yields = False, m["epoch"], iter(m["yields"])
-        defers = not m["start_first"]
+        defers, now, jobs = not m["start_first"], self.link.loop.time(), []
         most = entry.retry.max_attempts if entry.retry else 0
         for (task, attempt, _), payload in zip(m["items"], m["parts"]):
             ref = task, attempt, epoch
             job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
-            job._yielded_before = next(yields, 0)
-            job._plain = plain = (defers and attempt == 1 and not (job._once or job._execution_ms or job.blob)
-                                  and (head["max_attempts"] or most) != 1)
-            entry.waiting.append(job)
+            job._arrived = now
+            if yielded := next(yields, 0):
+                job._yielded_before = yielded
+            if m["last_attempt"] or job._once or (head["max_attempts"] or most) == 1:
+                self.failures.mark_last(job, m["last_attempt"])
+            elif defers and attempt == 1:
+                job._deferrable = True
+            job._plain = plain = job._deferrable and not (job._execution_ms or job.blob)
+            jobs.append(job)
+        if jobs:
+            entry.enqueue(jobs)
         entry.received, entry.room = entry.received + len(m["items"]), entry.room - len(m["items"])
         if entry.automatic:
             self.prefetch.delivered(entry, plain)
@@ -346,8 +378,11 @@ class Worker(Part):
                 self.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
             else:
                 job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
+                job.last_attempt = True
                 entry.waiting.appendleft(job)  # somebody waits for it
                 self.begin(entry)
+                if entry.slots:  # the call takes a slot that the broker has credit for
+                    self.link.touch()
 
     def begin(self, entry: Entry) -> None:
         if entry.resuming:
@@ -359,11 +394,15 @@ class Worker(Part):
     def start_waiting(self, entry: Entry) -> None:
         if entry.make_runner and not entry.runner:
             entry.runner = entry.make_runner(self, entry)
+        elif not entry.make_runner and not entry.turn:
+            entry.turn = self.turn_of(self.link.loop, self.link.loop.call_soon)
         while entry.free > 0 and entry.waiting:
             try:
                 if (self.claims or not self.link.connection) and any(one._start_first for one in members(entry.waiting[0])):
                     return
                 if entry.runner and not entry.runner.has_room():
+                    return
+                if entry.turn and not entry.turn.admits(entry.waiting[0]):
                     return
                 job = entry.waiting.popleft()
             except IndexError:  # a thread has taken it
@@ -375,12 +414,16 @@ class Worker(Part):
                 self.release(job)
                 continue
             job._slot, entry.free = True, entry.free - 1
-            if not (job._plain and entry.defers_start and entry.may_batch()):
+            follows_call = entry.turn and entry.turn.enter(job)
+            if not follows_call and not (job._plain and entry.defers_start and entry.may_batch()):
                 self.started(job)
             if not job._plain and (awaited := [one._ref for one in members(job) if one._awaits_start and not one._lost]):
                 self.starting[awaited[-1]] = job
             else:
                 self.load_and_run(job)
+
+    def turn_of(self, thread: object, probe: Callable[[Callable[[], None]], object]) -> Turn:
+        return self.turns.setdefault(thread, Turn(self.link.loop, probe))
 
     def start_answered(self, job: Context) -> None:
         for one in members(job):
@@ -425,10 +468,10 @@ class Worker(Part):
         entry.waiting.appendleft(job)  # another thread came between the look and the pop
         return None
 
-    def take(self, entry: Entry, most: int) -> list[Context]:
-        """Up to `most` jobs that a runner may run one after another in a slot that it has."""
+    def take(self, entry: Entry, most: int, rival: Context | None) -> list[Context]:
+        """Up to `most` jobs that a runner may run one after another in a slot that it has. None of them passes `rival`."""
         jobs: list[Context] = []
-        while len(jobs) < most and (job := self.take_one(entry)):
+        while len(jobs) < most and not (rival and entry.waiting and rank(rival) < rank(entry.waiting[0])) and (job := self.take_one(entry)):
             jobs.append(job)
         return jobs
 
@@ -483,7 +526,14 @@ class Worker(Part):
         elif entry.runner:
             self.link.loop.call_soon(self.hand_over, entry.runner, job)  # after the flush of its Start, and of the reports before it
         else:
-            self.follow(job, self.packed(job, entry.handler), self.finish)
+            self.follow(job, self.packed(job, self.call_here), self.finish)
+
+    def call_here(self, job: Context) -> Any:
+        """Calls a handler on the link's loop."""
+        self.started(job)
+        if job._entry.turn:
+            job._entry.turn.called(job)
+        return job._entry.handler(job)
 
     def hand_over(self, runner: Runner, job: Context) -> None:
         if job.cancelled:
@@ -549,6 +599,8 @@ class Worker(Part):
         if job._vacated:
             return
         entry, job._vacated = job._entry, True
+        if entry.turn:
+            entry.turn.leave(job)
         if job._lent or job._waits:
             self.lending.forget(job)
         if job.batch and entry.batcher:
@@ -583,6 +635,7 @@ class Worker(Part):
         for task, attempt, epoch, number, code, left_ms in m["items"]:
             job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
             if signal in ("Drain", "Stop"):
+                self.told_to = signal
                 self.link.hello["features"] |= _wire.ENUMS["Feature"]["Drained"]
                 for entry in self.entries.values():
                     entry.news.put(None)

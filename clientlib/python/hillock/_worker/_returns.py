@@ -1,0 +1,34 @@
+"""Keeps the order of tasks that a worker gives back. The broker puts each in front of its queue, so the last to arrive must go first.
+
+A SERVE that takes credit back can cross deliveries, which are given back too. So the reports wait until it is answered."""
+
+from __future__ import annotations
+
+from .._job import ARRIVALS, Context, Ref
+
+Report = tuple[tuple[int, ...], bytes]
+
+
+class Returns:
+    def __init__(self) -> None:
+        self.arrivals: dict[Ref, int] = {}  # of the tasks whose Release has not been answered
+        self.unsent: dict[Ref, Report] = {}
+        self.urgent = False  # the worker does not wait for the broker any longer
+
+    def add(self, ref: Ref, job: Context | None, report: Report) -> None:
+        """Without a job, the task has only just arrived."""
+        self.arrivals[ref], self.unsent[ref] = job._arrival if job else next(ARRIVALS), report
+
+    def repeat(self, unanswered: dict[tuple[Ref, int, int], Report], release: int) -> list[Report]:
+        """After a reconnect: takes its own reports, whose verb is `release`, and returns the others."""
+        self.unsent = {ref: unanswered[ref, release, 0] for ref in self.arrivals if (ref, release, 0) in unanswered}
+        self.arrivals = {ref: self.arrivals[ref] for ref in self.unsent}
+        return [report for (ref, verb, _), report in unanswered.items() if verb != release or ref not in self.unsent]
+
+    def answered(self, ref: Ref) -> None:
+        self.arrivals.pop(ref, None)
+        self.unsent.pop(ref, None)
+
+    def take(self) -> list[Report]:
+        unsent, self.unsent, self.urgent = self.unsent, {}, False
+        return [unsent[ref] for ref in sorted(unsent, key=self.arrivals.__getitem__, reverse=True)]

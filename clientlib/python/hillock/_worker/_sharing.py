@@ -1,0 +1,166 @@
+"""The credit of registrations that share slots, as pools of the protocol (docs/protocol.md, 7.2).
+
+A function and the queue that it names always have one credit. The plain functions of a process pool have a common one, which the broker
+spends on the highest priority. The credit is derived from the worker's state: CREDIT raises it, and SERVE lowers it or changes a pool.
+
+1. The common credit is never more than any of its functions may take. A function at its limit leaves the pool until a task of it ends.
+2. That costs round trips. When they add up, functions with a limit get their own credit for a while, and the worker may fetch too much.
+3. No CREDIT is sent while a SERVE is unanswered, because it is not known yet how much of the new credit went to tasks in transit."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, NamedTuple
+
+from .._net._wire import Table
+from ._slots import Slots, demand, has_own_window
+
+if TYPE_CHECKING:
+    from ._entry import Entry
+    from ._work import Worker
+
+COMMON = 1 << 32  # the number of the common pool. Any other pool has the id of a registration
+EXCESS_WAIT = 0.1  # seconds for which the broker may have too much credit, so that a quick call costs no SERVE
+DELAY_MAX, DELAY_PERIOD = 0.1, 2.0  # seconds that the round trips of rule 1 may take, in each period of so many seconds
+SERVE_COST = 50e-6  # seconds to encode one registration
+
+
+class Plan(NamedTuple):
+    credits: dict[int, int]  # by pool. A function is in the common pool unless its id is here
+    rationed: bool  # the common credit is less than the free slots
+
+    def pool_of(self, entry: Entry) -> int:
+        is_full_queue = entry.function is not entry and entry.room <= 0  # of tasks for other functions
+        if is_full_queue:
+            return entry.id
+        return entry.function.id if entry.function.id in self.credits else COMMON
+
+
+class Sharing:
+    """Of one session."""
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker, self.loop = worker, worker.link.loop
+        self.functions: list[Entry] = []
+        self.queues: list[Entry] = []
+        self.slots: Slots | None = None
+        self.granted: dict[int, int] = {}  # by pool: the credit that the broker has
+        self.speakers: dict[int, int] = {}  # by pool: the registration that CREDIT names
+        self.excess: asyncio.TimerHandle | None = None
+        self.round_trip, self.asked_at = float("inf"), 0.0
+        self.delay = self.period_end = 0.0
+        self.exact = True  # false under rule 2
+
+    # ---- what the broker should have
+
+    def is_closed(self, function: Entry) -> bool:
+        return function.leaving or function.halted or bool(function.slots and function.declared["service"] not in function.slots.opened)
+
+    def plan(self, functions: list[Entry]) -> Plan:
+        """The functions that are left out are idle, and stay in the common pool."""
+        free, assured, common = self.slots.count() if self.slots else (0, 0, 0)
+        credits, limits = {}, [common]
+
+        for one in functions:
+            if self.is_closed(one):
+                credits[one.id] = 0
+            elif not one.slots or one.extra:
+                credits[one.id] = max(one.room, 0)
+            elif has_own_window(one):
+                lacking = max(one.concurrency - len(one.blocked) - max(free + demand(one), assured), 0)
+                credits[one.id] = max(one.room - lacking * one.declared.get("batch", 1), 0)
+            elif self.fits_common(one, common):
+                limits.append(max(one.room, 0))
+            else:
+                credits[one.id] = max(min(one.room, common), 0)
+
+        return Plan({**credits, COMMON: min(limits)}, min(limits) < common)
+
+    def fits_common(self, function: Entry, common: int) -> bool:
+        can_stay = function.pool == COMMON and max(function.room, 0) >= common
+        return can_stay or (self.exact and function.room > 0)
+
+    def charge(self, seconds: float) -> None:
+        if (now := self.loop.time()) > self.period_end:
+            self.delay, self.period_end = 0, now + DELAY_PERIOD
+
+        self.delay += seconds
+        if self.exact and self.delay > DELAY_MAX:
+            self.exact = False
+            self.loop.call_later(DELAY_PERIOD, self.be_exact)
+            self.worker.link.touch()
+
+    def be_exact(self) -> None:
+        self.exact = True
+        self.worker.link.touch()
+
+    # ---- telling the broker
+
+    def declare(self, entries: list[Entry], declared: list[Table]) -> None:
+        """Puts the pools and their credit into a SERVE."""
+        self.queues = [entry for entry in entries if entry.function is not entry]
+        self.functions = list(dict.fromkeys(entry.function for entry in entries if entry.shares))
+        self.slots = next((one.slots for one in self.functions if one.slots), None)
+        if self.slots:
+            self.slots.sessions[self] = None
+
+        plan = self.plan(self.functions)
+        self.granted, self.speakers, self.asked_at = {}, {}, self.loop.time()
+        for entry, table in zip(entries, declared):
+            if entry.shares:
+                entry.pool, entry.counted = plan.pool_of(entry), entry.received
+                table["pool"] = entry.pool
+                table["credit"] = self.granted[entry.pool] = plan.credits.get(entry.pool, 0)
+                self.speakers.setdefault(entry.pool, entry.id)
+
+    def answered(self) -> None:
+        self.round_trip = min(self.round_trip, self.loop.time() - self.asked_at)
+
+    def count_deliveries(self) -> None:
+        for entry in [one for group in (self.functions, self.queues) for one in group if one.received != one.counted]:
+            self.granted[entry.pool] = max(self.granted.get(entry.pool, 0) - (entry.received - entry.counted), 0)
+            entry.counted = entry.received
+            if self.slots:
+                self.slots.touch()
+
+    def is_spent(self, function: Entry) -> bool:
+        self.count_deliveries()
+        return not self.granted.get(function.pool)
+
+    def update(self) -> None:
+        """Sends CREDIT, or asks the worker for a SERVE."""
+        self.count_deliveries()
+        size = self.slots.size if self.slots else 0
+        notable = [one for one in self.functions if one.room != size or one.pool != COMMON or one.extra]
+        plan = self.plan(notable)
+        for one in notable:
+            one.freed = 0
+
+        if any(plan.pool_of(entry) != entry.pool for group in (notable, self.queues) for entry in group):
+            self.charge(self.round_trip + SERVE_COST * len(self.worker.entries))
+            return self.worker.declare()
+
+        changes = {pool: plan.credits.get(pool, 0) - granted for pool, granted in self.granted.items()}
+        self.watch_excess(any(change < 0 for change in changes.values()))
+        raised = {pool: change for pool, change in changes.items() if change > 0 and self.is_worth_a_frame(pool, change)}
+        for pool, change in raised.items():
+            self.granted[pool] += change
+        if raised:
+            self.worker.link.send("Credit", {"items": [(self.speakers[pool], change) for pool, change in raised.items()]})
+        if plan.rationed and COMMON in raised:
+            self.charge(self.round_trip)
+
+    def is_worth_a_frame(self, pool: int, change: int) -> bool:
+        """Below an eighth, the broker has plenty. A batch needs all of its credit to fill."""
+        return 7 * change >= self.granted[pool] or "batch" in self.worker.entries[self.speakers[pool]].declared
+
+    def watch_excess(self, has_excess: bool) -> None:
+        if has_excess and not self.excess:
+            self.excess = self.loop.call_later(EXCESS_WAIT, self.take_back)
+        elif self.excess and not has_excess:
+            self.excess.cancel()
+            self.excess = None
+
+    def take_back(self) -> None:
+        self.excess = None
+        self.worker.declare()
