@@ -10,6 +10,7 @@ import time
 
 from celery import Celery, shared_task, signals
 from celery.exceptions import Reject
+from celery.worker.control import control_command
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -108,6 +109,23 @@ def requeued(self, name):
 def grow(self):
     self.add_to_chord(echo.s("added"))
     return "grown"
+
+
+@shared_task(name="is_last", bind=True)
+def is_last(self):
+    return self.request.delivery_info["last_attempt"]
+
+
+@shared_task(name="is_last_late", bind=True, acks_late=True)
+def is_last_late(self):
+    return self.request.delivery_info["last_attempt"]
+
+
+@control_command()
+def restart_consumer(state):
+    def fail():
+        raise hillock.Network("as the test has asked")
+    state.consumer.connection.transport.session.check = fail
 
 
 def die_once(moment):

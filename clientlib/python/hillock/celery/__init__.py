@@ -13,7 +13,7 @@ from celery import signals
 from celery.app.backends import BACKEND_ALIASES
 from kombu.transport import TRANSPORT_ALIASES
 
-from . import _outage
+from . import _lifecycle, _outage
 
 TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"{__name__}._transport:TlsTransport")
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
@@ -39,5 +39,7 @@ def _enable_worker_sync(**_: object) -> None:
 signals.worker_init.connect(_extend_worker)
 signals.worker_init.connect(_enable_worker_sync)
 signals.worker_init.connect(_outage.on_worker_init)
+signals.worker_init.connect(_lifecycle.on_worker_init)
+signals.worker_shutdown.connect(_lifecycle.on_worker_shutdown)
 signals.worker_ready.connect(_outage.on_worker_ready)
 signals.worker_shutting_down.connect(_outage.on_worker_shutting_down)

@@ -4,27 +4,33 @@ It takes the place of the client's own worker, which ties a lease to a running h
 
 1. After a WELCOME, the SERVE that lists the leases goes before any report. One SERVE is in flight at a time.
 2. A report that ends a lease is repeated until the broker has answered it. Only `finish` waits for the answers.
-3. Every delivery is reported as started, because only started leases survive a crash of the broker.
+3. A task is reported as started when it goes to the pool. A message for any other consumer starts when that consumer gets it.
 4. If the broker redelivers a task that this session still holds or has acknowledged, Celery does not get it a second time.
 5. A task that Celery acknowledges at its start keeps its lease until it ends, so that the broker sees it run and fail. If it runs for
    longer than MARK_S, the acknowledgement is stored as a streamed item, the *mark*. A task with an odd number of marks is never run
-   again. A failure adds a second mark, so that an operator can retry the task."""
+   again: its new lease waits for the outcome of the first run (_lost_leases.py). A failure or a cancellation adds a second mark, so that
+   an operator can retry the task.
+6. A released task goes to the front of its queue. So releases are sent last one first, and only when no SERVE is pending, because
+   deliveries can arrive until its answer."""
 
 from __future__ import annotations
 
 import asyncio
 import collections
 import dataclasses
+import itertools
 from collections.abc import Callable
+from typing import NamedTuple
 
-from .._blobs import Blobs
 from .._job import Ref, clip
-from .._loop import Inbox
+from .._loop import Inbox, resolve
 from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
 from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
+from ..client import Client
 from ..errors import Error, InvalidInput, Permanent, Transient
+from ._lost_leases import DONE, FAILED, LOST, RETRIED, LostLeases, Run
 
 VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"],
          "AwaitedStart": _wire.ENUMS["ReportVerb"]["Start"], "ReleaseUnrun": _wire.ENUMS["ReportVerb"]["Release"]}
@@ -33,6 +39,10 @@ CLASSES = {"Reject": Permanent.code, "Fail": Transient.code, "FailFinally": Inva
 SIGNALS = _wire.ENUMS["Signal"]
 FLAGS = {"Complete": _wire.ENUMS["ReportFlag"]["LateAck"],
          **dict.fromkeys(("AwaitedStart", "ReleaseUnrun"), _wire.ENUMS["ReportFlag"]["Await"])}
+RELEASES = ("Release", "ReleaseUnrun")
+VERDICTS = {DONE: ("Complete", b""),
+            FAILED: ("FailFinally", b"the task failed on a worker that had lost its lease; the error is in that worker's log"),
+            LOST: ("FailFinally", b"the worker was lost while the task ran, and the task does not have acks_late")}
 CREDIT_MAX = 65536
 ACKNOWLEDGED_MAX = 65536
 MARK_S = 0.005  # most tasks end within this time, and then need no mark
@@ -59,7 +69,14 @@ class Lease:
     prefetch: Prefetch
     redelivered: bool
     marks: int  # stored by earlier deliveries
-    start_by: float  # the loop's time at which the task expires, or 0
+    position: int = 0  # in the order of this session's deliveries
+    start_by: float = 0  # the loop's time at which the task expires, or 0
+    start_first: bool = False  # it must not run before its Start is sent
+    await_start: bool = False  # nor before that is answered
+    last_attempt: bool = False
+    started: bool = False
+    in_doubt: bool = False  # another worker has started it. It does not count against the prefetch limit
+    fate: dict[str, str] = dataclasses.field(default_factory=dict)
     cancelled: bool = False
     acknowledged: bool = False  # it no longer counts against the prefetch limit
     # The thread of the request clears `running` and then reads `marked`. The loop sets `marked` and then reads `running`. So at least
@@ -67,6 +84,21 @@ class Lease:
     running: bool = False  # an acknowledgement does not end the lease yet
     marked: bool = False
     failure: bytes = b""
+
+    def claim(self, fate: str) -> bool:
+        """A consumer's thread claims the task to "run" it, and the loop to "return" it. The first wins, because setdefault is atomic."""
+        return self.fate.setdefault("", fate) == fate
+
+    def run(self) -> Run:
+        return Run(self.task, self.marks + 1)
+
+
+class Outcome(NamedTuple):
+    """A report that ends a lease. `lease` is None if Celery never got the delivery."""
+    verb: str
+    text: bytes
+    position: int
+    lease: Lease | None = None
 
 
 Feed = collections.deque[tuple[bytes, "Lease | None"]]  # the loop appends messages, and the consumer's thread removes them
@@ -83,18 +115,25 @@ class Registration:
 
 
 class Leases(Part):
-    def __init__(self, blobs: Blobs, wake: Callable[[], None]) -> None:
-        super().__init__(blobs.link)
-        self.blobs, self.wake = blobs, wake
+    def __init__(self, client: Client, wake: Callable[[], None]) -> None:
+        super().__init__(client._link)
+        self.blobs, self.wake, self.lost = client._blobs, wake, LostLeases(client)
+        self.positions = itertools.count(1)
         self.registrations: dict[int, Registration] = {}
         self.leases: dict[int, Lease] = {}
-        self.unanswered: dict[Ref, tuple[str, bytes]] = {}
-        self.acknowledged: collections.OrderedDict[int, tuple[str, bytes]] = collections.OrderedDict()  # too late: the lease was lost
+        self.unanswered: dict[Ref, Outcome] = {}
+        self.acknowledged: collections.OrderedDict[int, Outcome] = collections.OrderedDict()  # too late: the lease was lost
         self.reports: list[tuple[Ref, str, bytes, int]] = []
+        self.releases: list[Ref] = []  # not sent yet
         self.unmarked: list[Lease] = []
-        self.starting: dict[Ref, tuple[int, Lease, int, bytes]] = {}  # the arguments of `arrive`, until the broker answers the Start
+        self.starting: dict[Ref, tuple[Lease, asyncio.Future[bool]]] = {}  # until the broker answers the Start
         self.confirmed_until = 0.0  # the loop's time up to which the broker keeps this connection's leases
         self.downloads: set[asyncio.Task[None]] = set()
+        self.closed = False  # it starts no more tasks. Any thread can set it
+        self.registering = False  # a worker names its queues one by one, and the first must not get all the credit
+        self.registered = False  # the broker has accepted the last SERVE of this connection
+        self.drained = self.stopped = False  # by an operator
+        self.after_drain: Callable[[], None] = lambda: None
         self.serving: list[int] | None = None
         self.changed = self.must_list = self.finishing = False
         self.failure: Error | None = None  # the broker has ended a registration that it had accepted
@@ -136,6 +175,23 @@ class Leases(Part):
         prefetch.limit = limit
         self.declare() if prefetch.credit > prefetch.room() else self.link.touch()
 
+    def room(self, prefetch: Prefetch) -> int:
+        return 0 if self.closed or self.registering else prefetch.room()
+
+    def stop_taking(self) -> None:
+        """Takes no more tasks, and requeues those that have not started."""
+        self.closed = True
+        self.declare()
+        for lease in list(self.leases.values()):
+            if lease.claim("return"):
+                self.settle(lease, "Release")
+
+    def drain(self) -> None:
+        """The broker forgets a drain when it restarts, so each later HELLO repeats it."""
+        self.drained = True
+        self.link.hello["features"] |= _wire.ENUMS["Feature"]["Drained"]
+        self.stop_taking()
+
     def declare(self) -> None:
         self.changed = True
         self.link.touch()
@@ -143,7 +199,7 @@ class Leases(Part):
     def serve(self) -> None:
         self.serving, self.changed, correlation = list(self.registrations), False, next(self.link.numbers)
         for one in self.registrations.values():
-            one.prefetch.credit = one.prefetch.room()
+            one.prefetch.credit = self.room(one.prefetch)
         values: Table = {"entries": [{"id": number, "service": one.queue, "by_queue": True, "pool": id(one.prefetch),
                                       "credit": one.prefetch.credit, "next": one.received + 1, "awaits_start": True}
                                      for number, one in self.registrations.items()]}
@@ -158,7 +214,7 @@ class Leases(Part):
                 if (one := self.registrations.get(number)) and not one.accepted:
                     one.accepted = True
                     one.answer.put(None)
-            self.serving = None
+            self.serving, self.registered = None, True
             self.listed()
             self.link.touch()
 
@@ -172,10 +228,12 @@ class Leases(Part):
         error, numbers = refusal(m), self.serving or []
         if self.link.requests.pop(m["correlation"], None):
             self.serving = None
+            self.link.touch()
         if error.name == "BLOCKED" and m["correlation"]:
             self.listed()
         if error.name == "BLOCKED" or error.name in PASSING:
             log.warning("%s", error)
+            self.registered = False
             self.link.loop.call_later(3, self.declare)
             return
         for number in numbers[m["item"] - 1:m["item"]] or numbers:
@@ -201,7 +259,9 @@ class Leases(Part):
         for one in self.registrations.values():
             one.received = 0
         self.changed = self.must_list = bool(self.registrations or self.leases or self.unanswered or self.changed)
-        self.reports = [(ref, *report, 0) for ref, report in self.unanswered.items()]
+        self.reports, self.releases = [], []
+        for ref in self.unanswered:
+            self.send_outcome(ref)
         for lease in self.leases.values():
             self.start(lease)
         self.on_pong({"echo": self.link.loop.time() * 1000})
@@ -216,9 +276,11 @@ class Leases(Part):
         return self.link.loop.time() < self.confirmed_until
 
     def down(self, error: Error) -> None:
-        self.serving, self.confirmed_until = None, 0
+        self.serving, self.confirmed_until, self.registered = None, 0, False
         while self.starting:
-            self.settle(self.starting.popitem()[1][1], "ReleaseUnrun")
+            lease, answer = self.starting.popitem()[1]
+            self.settle(lease, "ReleaseUnrun")
+            resolve(answer, False)
         if self.link.over:
             for one in self.registrations.values():
                 one.answer.put(error)
@@ -227,6 +289,8 @@ class Leases(Part):
     def flush(self) -> None:
         if self.changed and self.serving is None:
             self.serve()
+        if self.releases and self.serving is None:
+            self.queue_releases()
         for at in range(0, len(self.reports), FRAME_ITEMS):
             reports = self.reports[at:at + FRAME_ITEMS]
             items = [(*ref, len(text), number, 0, VERBS[verb], FLAGS.get(verb, 0), CLASSES.get(verb, 0))
@@ -236,45 +300,92 @@ class Leases(Part):
         if self.finishing and self.unanswered:
             self.link.send("Ping", {})  # ends the delay of late acknowledgements
         for number, one in self.registrations.items() if not self.changed else ():
-            if (more := one.prefetch.room() - one.prefetch.credit) > 0:
+            if (more := self.room(one.prefetch) - one.prefetch.credit) > 0:
                 one.prefetch.credit += more
                 self.link.send("Credit", {"items": [(number, more)]})
 
     # ---- messages
 
     def report(self, ref: Ref, verb: str, text: bytes = b"", number: int = 0) -> None:
-        if verb not in ("Start", "AwaitedStart", "Yield"):
-            self.unanswered[ref] = verb, text
         self.reports.append((ref, verb, text, number))
         self.link.touch()
 
+    def end(self, ref: Ref, outcome: Outcome) -> None:
+        self.unanswered[ref] = outcome
+        self.send_outcome(ref)
+
+    def send_outcome(self, ref: Ref) -> None:
+        outcome = self.unanswered[ref]
+        if outcome.verb in RELEASES:
+            self.releases.append(ref)
+            self.link.touch()
+        else:
+            self.report(ref, outcome.verb, outcome.text)
+
+    def queue_releases(self) -> None:
+        outcomes = {ref: self.unanswered[ref] for ref in self.releases if ref in self.unanswered}
+        for ref in sorted(outcomes, key=lambda ref: -outcomes[ref].position):
+            self.reports.append((ref, outcomes[ref].verb, b"", 0))
+        self.releases.clear()
+
     def report_again(self, ref: Ref) -> None:
         if ref in self.unanswered:
-            self.report(ref, *self.unanswered[ref])
+            self.send_outcome(ref)
         elif lease := self.leases.get(ref[0]):
             self.start(lease)
 
     def start(self, lease: Lease) -> None:
-        """Reports the start, and the mark if it is due. Both are safe to repeat."""
-        if lease.ref:
+        """Reports the start and the marks, as far as they are due. All are safe to repeat."""
+        if lease.ref and lease.started:
             self.report(lease.ref, "Start")
-            if lease.marked:
-                self.report(lease.ref, "Yield", number=lease.marks)
+        self.report_marks(lease)
+
+    def report_marks(self, lease: Lease) -> None:
+        if lease.ref and lease.marked and self.holds(lease):
+            self.report(lease.ref, "Yield", number=lease.marks)
+            if lease.cancelled:  # the broker will end the task without waiting for it
+                self.report(lease.ref, "Yield", number=lease.marks + 1)
+
+    def holds(self, lease: Lease) -> bool:
+        return self.leases.get(lease.task) is lease
+
+    def begin(self, lease: Lease) -> None:
+        lease.started = True
+        if self.holds(lease):
+            self.start(lease)
+
+    async def begin_first(self, lease: Lease) -> bool:
+        """For a task whose start the broker must know before it runs. If this returns False, the task has been given back."""
+        if not (lease.ref and self.holds(lease) and self.link.connection):
+            self.settle(lease, "Release")
+            return False
+
+        if not lease.await_start:
+            self.begin(lease)
+            self.link.flush()
+            return True
+
+        answer: asyncio.Future[bool] = self.link.loop.create_future()
+        self.starting[lease.ref] = lease, answer
+        self.report(lease.ref, "AwaitedStart")
+        return await answer
 
     def obstacle(self, lease: Lease) -> tuple[str, str] | None:
         """If the task must not start, returns the verb that ends its lease, and the reason. Any thread can call it."""
-        if not lease.ref or self.leases.get(lease.task) is not lease or self.link.over:
+        if self.closed and not lease.started:
+            return "Release", "the worker takes no more tasks"
+        if not lease.ref or not self.holds(lease) or self.link.over:
             return "Release", "the worker has lost its lease"
         if lease.cancelled:
             return "Cancelled", "it was cancelled"
         if lease.start_by and lease.start_by <= self.link.loop.time():  # once it is reported as started, a Release cannot expire it
-            return "FailFinally", "it expired in the worker's prefetch"
+            return "FailFinally" if lease.started else "Release", "it expired in the worker's prefetch"
         return None
 
     def acknowledge(self, lease: Lease) -> None:
         if not lease.running:
             self.conclude(lease)
-        elif self.leases.get(lease.task) is lease:
+        elif self.holds(lease):
             lease.acknowledged = True
             lease.prefetch.held -= 1
             self.link.touch()
@@ -288,65 +399,129 @@ class Leases(Part):
             if not lease.running:
                 lease.marked = False
                 self.conclude(lease)
-            elif lease.ref and self.leases.get(lease.task) is lease:
-                self.report(lease.ref, "Yield", number=lease.marks)
+            else:
+                self.report_marks(lease)
         self.unmarked.clear()
 
     def conclude(self, lease: Lease) -> None:
         """Reports the outcome of an acknowledged task."""
-        if lease.failure and lease.marked and lease.ref and self.leases.get(lease.task) is lease:
+        if lease.failure and lease.marked and lease.ref and self.holds(lease):
             self.report(lease.ref, "Yield", number=lease.marks + 1)
         self.settle(lease, "FailFinally" if lease.failure else "Complete", lease.failure)
 
     def settle(self, lease: Lease | None, verb: str, text: bytes = b"") -> None:
         """Ends a lease. A second call for the same lease does nothing."""
-        if lease and self.leases.get(lease.task) is lease:
-            del self.leases[lease.task]
-            lease.prefetch.held -= not lease.acknowledged
-            self.link.touch()
-            if lease.ref:
-                self.report(lease.ref, verb, text if verb in CLASSES else b"")  # only a failure can have a text
-            else:
-                self.remember(lease.task, verb, text)
+        if not lease or not self.holds(lease):
+            return
+        del self.leases[lease.task]
+        lease.prefetch.held -= not (lease.acknowledged or lease.in_doubt)
+        if self.lost.running:
+            self.lost.running.discard(lease.run())
+        self.link.touch()
 
-    def remember(self, task: int, verb: str, text: bytes) -> None:
-        if verb in ("Complete", "FailFinally"):
-            self.acknowledged[task] = verb, text
+        outcome = Outcome(verb, text if verb in CLASSES else b"", lease.position, lease)  # only a failure can have a text
+        if lease.ref:
+            self.end(lease.ref, outcome)
+        else:
+            self.remember(outcome)
+
+    def remember(self, outcome: Outcome) -> None:
+        """Keeps an outcome that came too late for its lease, for the next delivery of the task."""
+        lease = outcome.lease
+        if not lease or lease.cancelled or outcome.verb not in ("Complete", "FailFinally"):
+            return
+        self.acknowledged[lease.task] = outcome
         if len(self.acknowledged) > ACKNOWLEDGED_MAX:
             self.acknowledged.popitem(last=False)
+        if lease.marked:
+            self.lost.ended(lease.run(), DONE if outcome.verb == "Complete" else FAILED)
+
+    def recall(self, lease: Lease, verb: str) -> None:
+        """Ends the lease if its task has not started. Celery still has the message, so it goes on counting against the prefetch limit."""
+        if lease.ref and lease.claim("return"):
+            self.end(lease.ref, Outcome(verb, b"", lease.position))
+            lease.ref = None
 
     def on_deliver(self, m: Table) -> None:
         one, kind = self.registrations.get(m["entry"]), _wire.decode("TaskHead", m["head"])["payload"]
-        arrived: list[tuple[bytes, Lease]] = []
-        start_by, yields = m["expires_ms"] and self.link.loop.time() + m["expires_ms"] / 1000, iter(m["yields"])
+        yields = iter(m["yields"])
         for (task, attempt, _), data in zip(m["items"], m["parts"]):
             ref, marks = (task, attempt, m["epoch"]), next(yields, 0)
             if one:
                 one.received, one.prefetch.credit = one.received + 1, one.prefetch.credit - 1
-            if task in self.acknowledged:
-                self.close_marks(ref, marks, *self.acknowledged.pop(task))
-            elif task in self.leases:
-                self.leases[task].ref = ref
-                self.start(self.leases[task])
-            elif marks % 2:
-                self.close_marks(ref, marks, "FailFinally", b"the worker was lost while the task ran, and the task does not have acks_late")
-            elif not one:
-                self.report(ref, "Release")
+            if self.end_as_remembered(ref, marks) or self.renew(ref, marks, m):
+                continue
+            if not one or self.closed:
+                self.end(ref, Outcome("Release", b"", next(self.positions)))
+                continue
+
+            lease = self.leases[task] = Lease(task, ref, one.queue, one.prefetch, attempt > 1, marks, in_doubt=bool(marks % 2))
+            self.note_delivery(lease, m)
+            if lease.in_doubt:
+                self.lost.spawn(self.resolve_doubt(m["entry"], lease, attempt, kind, data))
             else:
-                lease = self.leases[task] = Lease(task, ref, one.queue, one.prefetch, attempt > 1, marks, start_by)
                 one.prefetch.held += 1
-                self.report(ref, "AwaitedStart" if m["await_start"] else "Start")
-                if m["await_start"]:
-                    self.starting[ref] = m["entry"], lease, kind, data
-                elif kind:
-                    self.arrive(m["entry"], lease, kind, data)
-                else:
-                    arrived.append((data, lease))
-        if m["start_first"]:
-            self.link.flush()
-        if one:
-            one.feed.extend(arrived)
+                self.arrive(m["entry"], lease, kind, data)
+        self.link.touch()
         self.wake()
+
+    def note_delivery(self, lease: Lease, m: Table) -> None:
+        lease.position, lease.last_attempt = next(self.positions), m["last_attempt"] or m["once"]
+        lease.start_by = m["expires_ms"] and self.link.loop.time() + m["expires_ms"] / 1000
+        lease.await_start, lease.start_first = m["await_start"], m["start_first"] or m["await_start"]
+
+    def end_as_remembered(self, ref: Ref, marks: int) -> bool:
+        """Reports the outcome that this session has for a redelivered task, unless an operator has retried the task since."""
+        outcome = self.acknowledged.pop(ref[0], None)
+        if not outcome or not outcome.lease or marks > outcome.lease.marks | 1:  # a failure has closed the mark of that run
+            return False
+        self.close_mark(ref, marks, outcome.verb)
+        self.end(ref, outcome)
+        if outcome.lease.marked:
+            self.lost.settled(outcome.lease.run())
+        return True
+
+    def renew(self, ref: Ref, marks: int, m: Table) -> bool:
+        """Gives the new lease to a redelivered task that this session still holds."""
+        if not (lease := self.leases.get(ref[0])):
+            return False
+
+        if (marks != lease.marks or self.closed) and lease.claim("return"):  # other marks mean that another worker has run it
+            lease.ref = None
+            self.settle(lease, "Release")
+            return False
+
+        self.lost.running.discard(lease.run())
+        lease.ref, lease.cancelled = ref, False
+        if lease.fate.get("") == "return":
+            lease.fate.clear()
+        if not lease.in_doubt:
+            lease.marks = marks - marks % 2
+        self.note_delivery(lease, m)
+        self.start(lease)
+        return True
+
+    async def resolve_doubt(self, number: int, lease: Lease, attempt: int, kind: int, data: bytes) -> None:
+        """Ends a task that another worker has started in the way in which it ends there."""
+        def is_wanted() -> bool:
+            return bool(lease.ref) and self.holds(lease) and not self.link.over
+        run = Run(lease.task, lease.marks)
+        verdict = await self.lost.await_outcome(run, attempt, is_wanted, self.confirmed)
+
+        if not lease.ref or not is_wanted():
+            self.settle(lease, "Release")
+        elif verdict == RETRIED:
+            self.close_mark(lease.ref, lease.marks, "Release")
+            lease.marks, lease.in_doubt = lease.marks + 1, False
+            lease.prefetch.held += 1
+            self.arrive(number, lease, kind, data)
+            self.wake()
+        else:
+            verb, text = VERDICTS[verdict]
+            self.close_mark(lease.ref, lease.marks, verb)
+            self.settle(lease, verb, text)
+            if verdict != LOST:
+                self.lost.settled(run)
 
     def arrive(self, number: int, lease: Lease, kind: int, data: bytes) -> None:
         """Passes a message to its consumer, after a download if it is a blob."""
@@ -355,15 +530,13 @@ class Leases(Part):
             download.add_done_callback(self.downloads.discard)
         elif one := self.registrations.get(number):
             one.feed.append((data, lease))
-            self.wake()
         else:
             self.settle(lease, "Release")
 
-    def close_marks(self, ref: Ref, marks: int, verb: str, text: bytes) -> None:
-        """Ends a redelivered task without running it."""
+    def close_mark(self, ref: Ref, marks: int, verb: str) -> None:
+        """Lets the task run again later, unless `verb` completes it."""
         if marks % 2 and verb != "Complete":
             self.report(ref, "Yield", number=marks)
-        self.report(ref, verb, text)
 
     async def download(self, number: int, lease: Lease, kind: int, name: bytes) -> None:
         try:
@@ -372,18 +545,25 @@ class Leases(Part):
             log.warning("cannot download the message of task %d: %s", lease.task, error)
             return self.settle(lease, "Fail", clip(f"cannot download the message: {error}"))
         self.arrive(number, lease, 0, data)
+        self.wake()
 
     def lose(self, ref: Ref) -> None:
         if (lease := self.leases.get(ref[0])) and lease.ref == ref:
             lease.ref = None
-        elif report := self.unanswered.pop(ref, None):
-            self.remember(ref[0], *report)
+            if lease.marked and not lease.cancelled:
+                self.lost.goes_on(lease.run())
+        elif outcome := self.unanswered.pop(ref, None):
+            self.remember(outcome)
 
     def on_reported(self, m: Table) -> None:
         for task, attempt, epoch, code, verb, _, _ in m["items"]:
             ref, name = (task, attempt, epoch), refusal({**m, "code": code}).name if code else ""
             if verb == VERBS["Start"] and (starting := self.starting.pop(ref, None)):
-                self.settle(starting[1], "Release") if code else self.arrive(*starting)
+                lease, answer = starting
+                lease.started = not code
+                resolve(answer, lease.started)
+                if code:
+                    self.settle(lease, "Release")
             if name in PASSING:
                 self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, ref)
             elif name == "STALE_LEASE":
@@ -395,8 +575,17 @@ class Leases(Part):
         for task, attempt, epoch, signal, code, _ in m["items"]:
             if signal == SIGNALS["LeaseLost"]:
                 self.lose((task, attempt, epoch))
+            elif signal in (SIGNALS["Drain"], SIGNALS["Stop"]):
+                self.stopped |= signal == SIGNALS["Stop"]
+                self.drain()
+                self.after_drain()
             elif signal in (SIGNALS["Cancel"], SIGNALS["Interrupt"]) and (lease := self.leases.get(task)):
-                lease.cancelled |= code != _wire.ENUMS["ErrorCode"]["Expired"]  # that code is a recall, which the Start answers
+                is_recall = code == _wire.ENUMS["ErrorCode"]["Expired"]  # if the task has started, its Start answers that
+                lease.cancelled |= not is_recall
+                if lease.cancelled and lease.in_doubt and lease.ref:
+                    self.close_mark(lease.ref, lease.marks, "Cancelled")
+                self.recall(lease, "Release" if is_recall else "Cancelled")
+                self.report_marks(lease)
 
     async def finish(self, timeout: float) -> None:
         """Requeues what is not acknowledged, and waits until the broker has stored all acknowledgements."""
@@ -407,5 +596,6 @@ class Leases(Part):
         for lease in list(self.leases.values()):
             self.conclude(lease) if lease.acknowledged else self.settle(lease, "Release")
         until = self.link.loop.time() + timeout
-        while self.unanswered and not self.link.over and self.link.loop.time() < until:
+        while (self.unanswered or self.lost.unpublished) and not self.link.over and self.link.loop.time() < until:
             await asyncio.sleep(0.005)
+        self.lost.close()

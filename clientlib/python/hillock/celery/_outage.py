@@ -30,6 +30,7 @@ POLL_S = 0.1
 REFUSED_S = 1
 F_SETPIPE_SZ = 1031  # the module fcntl has this name since Python 3.10
 _stop: Any = [0.0]  # one float: when the worker was told to shut down. Infinite while it runs, and 0 without a worker
+at_shutdown: list[Callable[[], None]] = []  # called in a signal handler, possibly more than once
 
 
 class Unreachable(Timeout, exceptions.TimeoutError):
@@ -57,6 +58,8 @@ def _on_signal(handler: Callable[..., object], *args: object) -> None:
 
 def on_worker_shutting_down(**_: object) -> None:
     _stop[0] = min(_stop[0] or math.inf, time.monotonic())
+    for function in at_shutdown:
+        function()
 
 
 def in_worker() -> bool:

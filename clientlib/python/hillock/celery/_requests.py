@@ -1,7 +1,8 @@
 """Connects a worker's requests with their leases. Celery tells a transport neither when it starts a task nor how the task has ended.
 
 1. A request starts only while its lease is known to be valid. If that is unknown, as during an outage, it waits.
-2. The prefork and solo pools get a request when they can start it. The threads and gevent pools queue it, so they check it again."""
+2. The prefork and solo pools get a request when they can start it. The threads and gevent pools queue it, so they check it again.
+3. The start is reported after the last check. Until then, a drain or a shutdown can requeue the task."""
 
 # mypy: disable-error-code="import", allow-subclassing-any
 
@@ -18,7 +19,7 @@ from celery.worker import state
 
 from .._failure import Failure, class_name
 from ._leases import Lease
-from ._outage import POLL_S, stopping
+from ._outage import POLL_S
 from ._session import Session
 
 logger = get_logger(__name__)
@@ -31,6 +32,7 @@ def on_task_received(sender: Any, request: Any, **_: object) -> None:
     if held := getattr(request.message, "hillock_lease", None):
         request.__class__ = _with_lease(request.__class__, sender)
         request.hillock_session, request.hillock_lease = held
+        request.delivery_info["last_attempt"] = request.hillock_lease.last_attempt or not request.task.acks_late
         # Celery leaves the acknowledgement to its main loop, which may be busy or may never run again. Any thread can send it here.
         request._on_ack = request.message.ack_log_error
 
@@ -55,14 +57,18 @@ def _with_lease(base: Any, consumer: Any) -> type:
         hillock_lease: Lease
 
         def execute_using_pool(self, pool: Any, **options: Any) -> Any:
-            if obstacle := self.hillock_session.leases.obstacle(self.hillock_lease):
-                if semaphore := consumer.controller.semaphore:
-                    consumer.call_soon(semaphore.release)  # releasing it now would recurse once for each prefetched task
-                self._give_up(*obstacle)
-            elif pool_queues or self.hillock_session.leases.confirmed():
+            obstacle = self.hillock_session.leases.obstacle(self.hillock_lease)
+            if not obstacle and not pool_queues:
+                if not self.hillock_session.leases.confirmed():
+                    consumer.timer.call_after(POLL_S, consumer.controller._process_task, (self,))
+                    return None
+                obstacle = self._begin()
+
+            if not obstacle:
                 return super().execute_using_pool(pool, **options)
-            else:
-                consumer.timer.call_after(POLL_S, consumer.controller._process_task, (self,))
+            if semaphore := consumer.controller.semaphore:
+                consumer.call_soon(semaphore.release)  # releasing it now would recurse once for each prefetched task
+            self._give_up(*obstacle)
             return None
 
         def on_accepted(self, pid: int, time_accepted: float) -> None:
@@ -94,13 +100,16 @@ def _with_lease(base: Any, consumer: Any) -> type:
             """Runs in the pool's thread or greenlet, which can wait."""
             leases = self.hillock_session.leases
             while not (obstacle := leases.obstacle(self.hillock_lease)) and not leases.confirmed():
-                if stopping():
+                if leases.closed:
                     obstacle = "Release", "the worker is shutting down"
                     break
                 time.sleep(POLL_S)
-            if obstacle:
+            if obstacle := obstacle or self._begin():
                 self._give_up(*obstacle)
             return not (obstacle or self.revoked())
+
+        def _begin(self) -> tuple[str, str] | None:
+            return None if self.hillock_session.begin(self.hillock_lease) else ("Release", "it has gone back to its queue")
 
         def _give_up(self, verb: str, reason: str) -> None:
             logger.info("Task %s[%s] is not started: %s", self.name, self.id, reason)

@@ -20,24 +20,27 @@ from .._loops._green import new_queue
 from ..client import Client
 from ..errors import before_sending, with_outcome
 from ._exchanges import Exchanges
-from ._leases import Leases
+from ._leases import Lease, Leases
 from ._outage import Unreachable, in_worker, unless_down
 
 CLOSE_S = 5  # how long closing waits for the broker to store acknowledgements
 
 
 class Session:
-    def __init__(self, address: _shared.Shared, timeout: float | None) -> None:
-        """timeout: seconds to wait for a connection, now and before each operation. A running worker has no such limit."""
+    def __init__(self, address: _shared.Shared, timeout: float | None, drained: bool = False) -> None:
+        """timeout: seconds to wait for a connection, now and before each operation. A running worker has no such limit.
+        drained: an operator has drained an earlier session of this worker."""
         self.loop, self.pid, self.timeout = background(), os.getpid(), timeout
         self.signal, self.signalled = new_queue(), False
         self.doorbell: socket.socket | None = None  # wakes Celery's event loop
         self.reminder: asyncio.TimerHandle | None = None
-        block(self.loop, self.connect(address))
+        block(self.loop, self.connect(address, drained))
 
-    async def connect(self, address: _shared.Shared) -> None:
+    async def connect(self, address: _shared.Shared, drained: bool) -> None:
         self.client = _shared._clients[self, ] = Client(address.url, **address.options)  # listed for the handlers of fork and exit
-        self.leases, self.exchanges = Leases(self.client._blobs, self.wake), Exchanges(self.client, self.wake)
+        self.leases, self.exchanges = Leases(self.client, self.wake), Exchanges(self.client, self.wake)
+        if drained:
+            self.leases.drain()
         try:
             await self.when_connected(asyncio.sleep(0))
         except BaseException:
@@ -70,6 +73,22 @@ class Session:
     def tell(self, function: Callable[..., object], *args: object) -> None:
         if not self.inherited():
             tell(self.loop, function, *args)
+
+    def start_receiving(self) -> None:
+        """Celery asks for messages, so it has named all its queues."""
+        if self.leases.registering:
+            self.leases.registering = False
+            self.tell(self.client._link.touch)
+
+    def begin(self, lease: Lease) -> bool:
+        """Reports that the task starts now. If this returns False, it has gone back to the broker and must not run."""
+        if not lease.claim("run"):
+            self.tell(self.leases.settle, lease, "Release")
+            return False
+        if lease.start_first and not lease.started:
+            return block(self.loop, self.leases.begin_first(lease))
+        self.tell(self.leases.begin, lease)
+        return True
 
     async def close(self) -> None:
         self.exchanges.close()

@@ -34,6 +34,7 @@ from .._net._link import log
 from .._net._wire import Table
 from ..client import VERSION
 from ..errors import Closed, Error, Network, NotFound, Timeout
+from . import _lifecycle
 from ._address import address, digest, safe_name, split_url
 from ._exchanges import Binding, TemporaryQueue
 from ._leases import CREDIT_MAX, Feed, Lease, Prefetch
@@ -41,7 +42,7 @@ from ._outage import in_worker, until_accepted
 from ._session import Session
 from ._store import SUBJECT_ERASED, Store, Subject, headers_for
 
-ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt, for its prefetched messages too
+ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt
 NO_ACK_PREFETCH = 256
 DISPATCH_MAX = 64  # messages for one turn of Celery's event loop
 ORIGIN = "hillock_origin"  # a property of a received message: its queue, the broker's store, and its id there
@@ -86,6 +87,15 @@ class Consumer:
     no_ack: bool
     callback: Callable[[Any], object]
     registration: int = 0  # 0 for a temporary queue
+    worker: _lifecycle.Lifecycle | None = None  # if the consumer receives a worker's tasks
+
+    def next_position(self) -> int:
+        """The place of its next message in the order of deliveries."""
+        try:
+            lease = self.feed[0][1]
+        except IndexError:
+            return 0
+        return lease.position if lease else 0
 
 
 class Channel(virtual.Channel):
@@ -234,6 +244,9 @@ class Channel(virtual.Channel):
 
     def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any) -> str:
         session, consumer = self.session, Consumer(self, queue, collections.deque(), no_ack, callback)
+        if worker := _lifecycle.worker_of(callback):
+            consumer.worker = worker
+            worker.attach(session)
         if temporary := session.exchanges.temporary.get(queue):
             consumer.feed = temporary.feed
         else:
@@ -258,7 +271,7 @@ class Channel(virtual.Channel):
             return self.take(temporary.feed, no_ack)
         return self.take(session.run(session.leases.fetch(safe_name(queue))), no_ack) if self._size(queue) else None
 
-    def take(self, feed: Feed, no_ack: bool) -> Any:
+    def take(self, feed: Feed, no_ack: bool, worker: _lifecycle.Lifecycle | None = None) -> Any:
         """The next message of the feed, or None."""
         while True:
             try:
@@ -277,6 +290,11 @@ class Channel(virtual.Channel):
             except Exception as error:  # the decoder also builds the types that an application has registered
                 log.error("discarded a message that is not in kombu's format: %r", error)
                 self._settle(lease, "Reject", f"the payload is not a kombu message: {error!r}")
+                continue
+
+            starts_later = worker and worker.reports_start(message)
+            if lease and not starts_later and not (lease.claim("run") if no_ack else self.session.begin(lease)):
+                self._settle(lease, "Release")
                 continue
             if no_ack:
                 self._settle(lease, "Complete")
@@ -303,7 +321,7 @@ class Channel(virtual.Channel):
             self._settle(lease, *(("Release",) if requeue else ("Reject", "the Celery worker rejected the message")))
 
     def basic_recover(self, requeue: bool = False) -> None:
-        for tag in list(self.unacknowledged):
+        for tag in reversed(list(self.unacknowledged)):  # each goes to the front
             self.basic_reject(tag, requeue=True)
 
     def close(self) -> None:
@@ -355,7 +373,7 @@ class Transport(virtual.Transport):
         nodes = [split_url(url) for url in given.alt] or [{**parts, "transport": self.scheme}]
         nodes[0]["ssl"] = nodes[0].get("ssl") or given.ssl
         self.consumers.clear()
-        self._session = session = Session(address(nodes, given.transport_options), given.connect_timeout)
+        self._session = session = Session(address(nodes, given.transport_options), given.connect_timeout, _lifecycle.is_drained())
         self._finalizer = weakref.finalize(self, _abandon, session)
         self._finalizer.atexit = False
         return session
@@ -381,10 +399,18 @@ class Transport(virtual.Transport):
     # ---- delivering
 
     def _dispatch(self) -> bool:
-        """Passes one message to its consumer, if there is one. The consumers take turns."""
-        self.session.check()
-        for key, consumer in list(self.consumers.items()):
-            if (message := consumer.channel.take(consumer.feed, consumer.no_ack)) is not None:
+        """Passes one message to its consumer, if there is one. The consumers take turns.
+
+        The turn of a stored queue goes to the earliest delivery of any of them, which keeps the broker's priorities across queues."""
+        session = self.session
+        session.check()
+        session.start_receiving()
+
+        turns = list(self.consumers.items())
+        stored = iter(sorted((one for _, one in turns if one.registration and one.feed), key=Consumer.next_position))
+        for key, one in turns:
+            consumer = next(stored, None) if one.registration else one
+            if consumer and (message := consumer.channel.take(consumer.feed, consumer.no_ack, consumer.worker)) is not None:
                 self.consumers.move_to_end(key)
                 consumer.callback(message)
                 return True
