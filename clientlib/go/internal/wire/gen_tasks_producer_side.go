@@ -212,6 +212,7 @@ type TaskHead struct {
 	SubjectType     string
 	SubjectQueue    string
 	KeyWindowMs     uint64
+	SenderRetries   bool
 }
 
 func NewTaskHead() (m TaskHead) {
@@ -263,6 +264,7 @@ func (m *TaskHead) visit(c *codec) {
 	integer(c, 29, &m.Payload, 1, 0)
 	boolean(c, 30, &m.FailFast)
 	integer(c, 33, &m.Dedup, 1, 0)
+	boolean(c, 43, &m.SenderRetries)
 }
 
 type Confirms struct {

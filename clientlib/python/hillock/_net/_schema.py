@@ -43,7 +43,7 @@ table TaskHead { type:string; fingerprint:ulong; queue:string; priority:ubyte = 
   after:[ulong]; after_back:[uint]; on_failure:OnFailure; group:string; after_group:string; group_size:ulong;
   payload:PayloadKind; fail_fast:bool; flow_key:string; cost:uint; dedup:Dedup; dedup_key:string;
   debounce_max_ms:ulong; parent_proof:ulong; inherited_parent:ulong; replaces:ulong; subject_task:ulong;
-  subject_type:string; subject_queue:string; key_window_ms:ulong; }
+  subject_type:string; subject_queue:string; key_window_ms:ulong; sender_retries:bool; }
 enum Confirm : ubyte { Durable = 0, Accepted = 1, None = 2 }
 table Submit { producer:ulong; first_seq:ulong; resolved_below:ulong; confirm:Confirm; head:[ubyte];
   sizes:[uint]; crc:uint; keys:[ubyte]; flow_keys:[ubyte]; }

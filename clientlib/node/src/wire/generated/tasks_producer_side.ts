@@ -207,6 +207,7 @@ export interface TaskHead {
   subjectType: string;
   subjectQueue: string;
   keyWindowMs: number;
+  senderRetries: boolean;
 }
 export type TaskHeadInit = fb.Init<TaskHead, "type", {
   headers: HeaderInit[];
@@ -255,6 +256,7 @@ export const TaskHead = new fb.Table<TaskHead, TaskHeadInit>("TaskHead", [
   fb.optional("subjectType", fb.text),
   fb.optional("subjectQueue", fb.text),
   fb.scalar("keyWindowMs", fb.u64Number, 0),
+  fb.scalar("senderRetries", fb.bool, false),
 ]);
 
 export interface Confirms {
