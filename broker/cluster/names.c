@@ -88,11 +88,13 @@ void names_tick(struct node *n)
 	if (!n->log)
 		return;
 
+	/* After an upgrade, a node that only the setting lists may be one that the earlier version has removed. */
+	const bool is_first_look = !names_include(n, n->self.name);
 	uint8_t members[NODE_NAMES_BYTES] = { 0 };
 	if (roster_named(n, n->self.name))
 		filter_add(members, n->self.name);
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
-		if (roster_named(n, p->address.name))
+		if (is_first_look || roster_named(n, p->address.name))
 			filter_add(members, p->address.name);
 	merge(n, members);
 

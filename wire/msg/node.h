@@ -41,7 +41,7 @@ enum node_flag {
 	NODE_KNOWS_COPY = 1 << 20,     /* it has opened its store, and sends `copy` */
 	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
 	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
-	NODE_DISOWNS_YOU = 1 << 23,      /* it has had a member with the receiver's name, and no voter has that name now */
+	NODE_DISOWNS_YOU = 1 << 23,      /* it has or had a member with the receiver's name, and no voter has that name now */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
