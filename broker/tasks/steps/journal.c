@@ -274,6 +274,8 @@ static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const
 		j->n.unread--;
 	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED) { /* progress: the task has all its attempts again */
 		h->failed = 0;
+		if (h->unsure && t->begun)
+			lease_changed(t, h, t->time_ms); /* its note still has the mark */
 		h->unsure = false;
 	}
 }

@@ -281,7 +281,7 @@ static void a_restart_of_the_broker_gives_no_further_attempt(void **state)
 {
 	for (int restart_after = 1; restart_after <= 5; restart_after++) {
 		for (int crashes = 0; crashes <= 1; crashes++) {
-			count_runs_of_a_crashing_task(restart_after, crashes, 2 * GRACE_MS);
+			count_runs_of_a_crashing_task(restart_after, crashes, 2 * (uint64_t)GRACE_MS);
 			(void)close_scene(state);
 		}
 		count_runs_of_a_crashing_task(restart_after, false, GRACE_MS / 2);
