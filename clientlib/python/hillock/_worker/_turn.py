@@ -48,7 +48,7 @@ class Turn:
         return False
 
     def may_join(self, job: Context) -> bool:
-        has_waited = self.loop.time() - max(job._arrived, self.since) >= TOGETHER
+        has_waited = self.loop.time() - self.since >= TOGETHER  # a backlog counts as one wait, or each task would wait anew
         return has_waited and job.attempt == 1 and all(other.attempt == 1 for other in self.starting)
 
     def enter(self, job: Context) -> bool:
