@@ -278,7 +278,7 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	enum err e = take(args, argc, argv, &container, &line, text);
 	bool reads_files = !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics;
 	if (e == ERR_OK && reads_files)
-		e = setting_files_check(&args->config, text);
+		e = setting_files_check(&args->config, !args->check_config, text);
 	if (e == ERR_OK && reads_files)
 		e = admin_token_load(&args->config, text);
 	early_log_set_format(args->config.log_json);

@@ -50,10 +50,18 @@ static enum err check_providers(const struct config *c, char text[CONFIG_TEXT])
 	return e;
 }
 
-enum err setting_files_check(struct config *c, char text[CONFIG_TEXT])
+/* Another program may write this file after the start, and the broker serves without it meanwhile. The same holds for those of `oidc`. */
+static bool may_come_later(const struct config_key *k)
 {
-	for (const struct config_key *k = config_keys; k < config_keys + config_key_count; k++)
-		if (needs_check(c, k) && check_file(c, k, "", *config_string(c, k), text) != ERR_OK)
+	return strcmp(k->name, "tls_ocsp") == 0 || strcmp(k->name, "blob_s3_ca") == 0;
+}
+
+enum err setting_files_check(struct config *c, bool starts, char text[CONFIG_TEXT])
+{
+	for (const struct config_key *k = config_keys; k < config_keys + config_key_count; k++) {
+		const bool is_checked = needs_check(c, k) && !(starts && may_come_later(k));
+		if (is_checked && check_file(c, k, "", *config_string(c, k), text) != ERR_OK)
 			return ERR_INVALID_INPUT;
-	return check_providers(c, text);
+	}
+	return starts ? ERR_OK : check_providers(c, text);
 }

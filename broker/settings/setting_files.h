@@ -5,5 +5,6 @@
 
 #include "config.h"
 
-/* Refuses a file that is in use and is missing, a directory, or blank. `text` names the setting, the file and the cause. */
-enum err setting_files_check(struct config *c, char text[CONFIG_TEXT]) MUST_CHECK;
+/* Refuses a file that is in use and is missing, a directory, or blank. `text` names the setting, the file and the cause.
+ * With `starts`, it leaves out the files that may come later. */
+enum err setting_files_check(struct config *c, bool starts, char text[CONFIG_TEXT]) MUST_CHECK;

@@ -120,7 +120,7 @@ def mistakes_on_the_command_line_exit_1_and_name_the_option():
         (["queue", "show", "a", "b"], 'unexpected argument "b"'),
         (["submit", "t", "--delay", "soon"], "--delay soon: expected a duration"),
         (["submit", "t", "--priority", "32"], "--priority 32: at most 31"),
-        (["submit", "t", "--payload", "a", "--file", "b"], "choose one"),
+        (["submit", "t", "--payload", "a", "--file", "/dev/null"], "choose one"),
         (["submit", "t", "--lines", "--key", "k"], "--lines makes many tasks"),
         (["submit", "t", "--key-window", "1h"], "--key-window needs --key"),
         (["submit", "t", "--header", "x"], "expected NAME=VALUE"),

@@ -31,6 +31,10 @@ static int check_option(const struct cli *cli, const struct option *option, cons
 	if (is_stdin || (is_data && writes_its_file(cli->command)))
 		return CLI_OK;
 
+	/* A gateway may start before its token exists. It reads the file when it needs it. */
+	if (cli->command == &gateway_command && strcmp(option->name, "token-file") == 0)
+		return CLI_OK;
+
 	const char *fault = file_fault(path, is_data ? FILE_MAY_BE_EMPTY : FILE_NEEDS_CONTENT);
 	if (!fault)
 		return CLI_OK;
