@@ -394,11 +394,19 @@ static void hear(struct world *w, struct session *s)
 	w->signal_count = 0;
 }
 
-static void restart_all(struct world *w, struct session *s, uint64_t *random)
+/* For each task: how often its worker has not come back, or a crash has lost its release. A release is noted within RELEASE_MS. */
+enum { RELEASE_MS = 250, TASKS = 2 * STEPS + 1 };
+struct losses { uint32_t count[TASKS]; uint64_t released_ms[TASKS]; };
+
+static void restart_all(struct world *w, struct session *s, uint64_t *random, struct losses *losses)
 {
 	for (uint32_t i = 0; i < SESSIONS; i++)
 		tasks_holder_lost(w->t, LOG(w), s[i].h, w->now_ms);
 	uint64_t down = w->now_ms;
+	for (uint32_t task = 1; task < TASKS; task++) {
+		losses->count[task] += losses->released_ms[task] != 0 && losses->released_ms[task] + RELEASE_MS >= down;
+		losses->released_ms[task] = 0;
+	}
 	if (roll(random, 2))
 		world_checkpoint(w);
 	world_restart(w);
@@ -406,6 +414,8 @@ static void restart_all(struct world *w, struct session *s, uint64_t *random)
 	for (uint32_t i = 0; i < SESSIONS; i++) {
 		uint32_t old = 0, count = s[i].count;
 		if (roll(random, 4) == 0) { /* another process in its place */
+			for (uint32_t k = 0; k < count; k++)
+				losses->count[s[i].has[k].task]++;
 			s[i].key += SESSIONS;
 			s[i].count = count = 0;
 		}
@@ -424,6 +434,7 @@ static void test_random_histories_have_one_holder_and_one_end_for_each_task(void
 	for (uint64_t seed = 1; seed <= 12; seed++) {
 		struct world *w = new_world();
 		struct session s[SESSIONS] = { { .h = NULL } };
+		struct losses losses = { .count = { 0 } };
 		uint64_t random = seed * 0x9e3779b97f4a7c15u, submitted = 0, done = 0;
 		for (uint32_t i = 0; i < SESSIONS; i++)
 			s[i].h = holder_of(w, s[i].key = i + 1);
@@ -447,11 +458,12 @@ static void test_random_histories_have_one_holder_and_one_end_for_each_task(void
 				done++;
 			} else if (what < 13 && one->count) {
 				assert_int_equal(say(w, one->h, one->has[k], REPORT_RELEASE), ERR_OK);
+				losses.released_ms[one->has[k].task] = w->now_ms;
 				drop(one, k);
 			} else if (what < 19) {
 				pass(w, roll(&random, 700));
 			} else {
-				restart_all(w, s, &random);
+				restart_all(w, s, &random, &losses);
 			}
 			w->signal_count = 0;
 		}
@@ -462,7 +474,10 @@ static void test_random_histories_have_one_holder_and_one_end_for_each_task(void
 		struct queue_info info = world_info(w, "q");
 		assert_int_equal(info.leased, held);
 		assert_int_equal(info.done_total, done);
-		assert_int_equal(info.ready + info.scheduled + info.leased + done, submitted); /* one that was lost twice waits for its retry */
+		assert_int_equal(info.ready + info.scheduled + info.leased + info.dead + done, submitted);
+		for (uint64_t task = 1; task <= submitted; task++)
+			if (world_state(w, task) == TASK_DEAD) /* only lost workers use attempts here */
+				assert_in_range(losses.count[task], info.settings.max_attempts, STEPS);
 		for (uint32_t i = 0; i < SESSIONS; i++)
 			leave(w, s[i].h);
 		world_free(w);
