@@ -54,10 +54,10 @@ struct known_names {
 	uint64_t retry_ms; /* after a failed write */
 };
 
-void names_load(struct node *n);
-void names_hear(struct node *n, const struct node_state *member);
-void names_tick(struct node *n);
-bool names_include(const struct node *n, const char *name);
+void names_load(struct node *n); /* from the file, if it is intact */
+void names_hear(struct node *n, const struct node_state *member); /* adds the names that it knows */
+void names_tick(struct node *n); /* adds the present members, and saves what is new */
+bool names_include(const struct node *n, const char *name); /* has a member ever had this name? */
 
 /* ---- health.c ---- */
 
