@@ -123,7 +123,7 @@ def a_task_goes_down_with_its_options_and_its_news_come_up(w: World) -> None:
 def the_last_attempt_is_that_of_the_broker_above(w: World) -> None:
     seen = w.scratch / "seen"
     w.below.worker("lab.fails", f"echo $HILLOCK_LAST_ATTEMPT >>{seen}; exit 1")
-    w.above.run("queue", "create", "lab.fails", "--max-attempts", 3, "--backoff-min", "10ms")
+    w.above.run("queue", "create", "lab.fails", "--max-attempts", 3)
     link = w.bridge()
     shows(w.above, w.above.ask("submit", "lab.fails", "-p", "x")["id"], state="dead")
     equal(seen.read_text().split(), ["0", "0", "1"], "HILLOCK_LAST_ATTEMPT")
