@@ -262,8 +262,9 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		if (!task_search_fill(a->search, e == ERR_OK, &infos[found]) && e != ERR_OK)
 			continue;
 		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
-		bool fits = (!filters || unknown || task_info_fits(&infos[found], a->m)) && !(confined && infos[found].vnet.len > 0) &&
-			    !task_is_left_out(a->m, &infos[found]);
+		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
+		const bool is_of_other_namespace = confined && infos[found].vnet.len > 0;
+		bool fits = matches && !is_of_other_namespace && !task_is_left_out(a->m, &infos[found]);
 		if ((a->m->verb != VERB_TASK_SHOW && a->m->verb != VERB_TASK_PEEK) || !shows_head(a, infos[found].head))
 			infos[found].head = span_of(NULL, 0);
 		if (!shows_attempts(a))

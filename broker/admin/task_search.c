@@ -59,8 +59,11 @@ bool task_is_left_out(const struct msg_request *m, const struct task_info *info)
 {
 	const bool is_list = (m->verb == VERB_TASK_LIST || m->verb == VERB_TASK_FIND) && !m->unmatchable;
 	const bool has_finished = info->state >= TASK_DONE && info->state != TASK_DEAD;
-	return is_list && has_finished && (is_benchmark_type(info->type) || is_benchmark_queue(info->queue)) &&
-	       !asks_for_benchmark(m->name, m->type);
+	if (!is_list || !has_finished)
+		return false;
+
+	const bool is_of_benchmark = is_benchmark_type(info->type) || is_benchmark_queue(info->queue);
+	return is_of_benchmark && !asks_for_benchmark(m->name, m->type);
 }
 
 /* The row as a reply shows it. */

@@ -276,7 +276,8 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	struct container container;
 	container_read("", &container);
 	enum err e = take(args, argc, argv, &container, &line, text);
-	bool reads_files = !line.help && !line.version && !args->command && !args->print_config && !args->print_metrics;
+	const bool only_prints = line.help || line.version || args->print_config || args->print_metrics;
+	const bool reads_files = !only_prints && !args->command;
 	if (e == ERR_OK && reads_files)
 		e = setting_files_check(&args->config, !args->check_config, text);
 	if (e == ERR_OK && reads_files)

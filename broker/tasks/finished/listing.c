@@ -72,8 +72,10 @@ static bool fits_finished(const struct page *p, uint64_t task)
 	const struct recent *r = &p->t->recent[task & p->t->recent_mask];
 	if (h)
 		return fits_object(p, h);
-	return p->l->state != TASK_UNKNOWN && !p->l->unmatchable && r->task == task && r->state == p->l->state &&
-	       recent_is_listed(p->t, r, p->l->queue);
+
+	const bool lists_outcomes = p->l->state != TASK_UNKNOWN && !p->l->unmatchable;
+	const bool has_wanted_outcome = r->task == task && r->state == p->l->state;
+	return lists_outcomes && has_wanted_outcome && recent_is_listed(p->t, r, p->l->queue);
 }
 
 static bool wants_finished(const struct task_listing *l)
