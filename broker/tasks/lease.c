@@ -81,7 +81,6 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 /* A client omits the list of its leases when it has too many, which must not be mistaken for holding none. */
 static void add_hints(const struct tasks *t, const struct hot *h, struct rec_lease_note *note)
 {
-	note->unstarted = h->state != TASK_STARTED;
 	note->awaits_start = note->unstarted && h->awaits_start && t->leases.hands_over; /* see lease_may_start */
 	note->stopped_epoch = note->unstarted && h->holder->leases <= LIMIT_SERVE_HELD / 8 ? t->config.epoch : 0;
 }
@@ -170,10 +169,9 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 			continue;
 		}
 		struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
+		note.unstarted = h->state != TASK_STARTED;
 		if (hands_over(t, h))
 			add_hints(t, h, &note);
-		else
-			note.unstarted = h->state != TASK_STARTED;
 		buf_append(&t->scratch_items, &note, sizeof note);
 		end++;
 	}

@@ -180,6 +180,12 @@ struct purge {
 	uint64_t affected;
 };
 
+/* Is it the record of purge_propose_task, for a task that another one replaces? */
+static bool is_replacement(const struct purge *p)
+{
+	return p->rec.count > 0 && p->named[0] == NAMES_NO_TASK;
+}
+
 static void mark_blob(void *tasks, struct blob *b)
 {
 	b->purged_ms = ((const struct tasks *)tasks)->time_ms;
@@ -189,8 +195,7 @@ static void mark_blob(void *tasks, struct blob *b)
  * that sense. */
 static void mark_blobs(struct tasks *t, const struct purge *p, uint64_t task)
 {
-	const bool is_replaced = p->rec.count > 0 && p->named[0] == NAMES_NO_TASK;
-	if (!is_replaced)
+	if (!is_replacement(p))
 		blobs_each_of_task(t->blobs, task, mark_blob, t);
 }
 
@@ -269,7 +274,7 @@ void apply_purge(struct tasks *t, const struct log_entry *entry, const struct lo
 	ENSURE(!r.failed && (p.rec.version == REC_VERSION || p.rec.version == REC_PURGE_PART));
 	p.settlement = (struct settlement){ .time_ms = entry->time_ms, .live = live, .origin = APPLIED_ADMIN };
 	out->origin = APPLIED_ADMIN;
-	if (live && t->purges_in_flight > 0 && (p.rec.count == 0 || p.named[0] != NAMES_NO_TASK))
+	if (live && t->purges_in_flight > 0 && !is_replacement(&p))
 		t->purges_in_flight--;
 	if (!queue_applied(t, p.rec.queue))
 		return;

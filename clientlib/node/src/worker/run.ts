@@ -243,8 +243,7 @@ async function runBatch(all: Job[], handler: BatchHandler<unknown, unknown>): Pr
 
 /** True if nothing can come between the Start and the handler. */
 function needsNoPreparation({ ref, delivery, worker }: Job): boolean {
-  const hasUserCode = worker.registry.hooks.aroundHandler !== undefined || worker.definition.input !== undefined;
-  return ref.attempt <= 1 && delivery.payloadKind === PayloadKind.Inline && !hasUserCode;
+  return ref.attempt <= 1 && delivery.payloadKind === PayloadKind.Inline && !worker.preparesInUserCode;
 }
 
 /**

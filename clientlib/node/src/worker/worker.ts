@@ -135,6 +135,11 @@ export class LocalWorker {
     this.#release = registry.link.hold();
   }
 
+  /** True if a hook or a schema runs before each handler. */
+  get preparesInUserCode(): boolean {
+    return this.registry.hooks.aroundHandler !== undefined || this.definition.input !== undefined;
+  }
+
   async #answerProbes(): Promise<void> {
     const stage = sharedIntegers(1);
     this.#health = { stage, unwatch: await watch({ stage, vitals: this.registry.link.watchVitals() }) };
@@ -238,9 +243,8 @@ export class LocalWorker {
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();
 
     // A schema or a hook may block or crash before the next Start takes the previous result along.
-    const { link, hooks } = this.registry;
-    const preparesInUserCode = hooks.aroundHandler !== undefined || this.definition.input !== undefined;
-    if (preparesInUserCode && link.flushDue && groups[0]?.[0]!.delivery.startFirst) link.flush();
+    const { link } = this.registry;
+    if (this.preparesInUserCode && link.flushDue && groups[0]?.[0]!.delivery.startFirst) link.flush();
 
     this.#freeSlots -= groups.length;
     for (const jobs of groups) this.#run(jobs);

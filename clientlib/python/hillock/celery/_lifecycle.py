@@ -16,12 +16,12 @@ from celery import bootsteps, current_task
 from .._loop import background, tell
 from .._net._link import log
 from .._worker._health import Health, watch
+from .._worker._probes import NOT_CONNECTED, PULSE_MISSING
 from . import _outage
 
 if TYPE_CHECKING:
     from ._session import Session
 
-SILENT_S = 60  # how long the client's loop may stand still before the worker counts as broken
 DEFAULT_STRATEGY = "celery.worker.strategy:default"
 _workers: list[Lifecycle] = []
 
@@ -84,9 +84,9 @@ class Lifecycle(bootsteps.StartStopStep):
     def health(self) -> Health:
         """Runs in the thread of a probe."""
         self.unanswered_since = min(self.unanswered_since, time.monotonic())
-        is_silent = time.monotonic() - self.unanswered_since > SILENT_S
+        is_silent = time.monotonic() - self.unanswered_since > PULSE_MISSING
         tell(self.loop, setattr, self, "unanswered_since", math.inf)
-        return Health(f"no heartbeat was sent for {SILENT_S} s" if is_silent else "", self.why_unready())
+        return Health(f"no heartbeat was sent for {PULSE_MISSING:g} s" if is_silent else "", self.why_unready())
 
     def why_unready(self) -> str:
         if self.stopping:
@@ -97,7 +97,7 @@ class Lifecycle(bootsteps.StartStopStep):
         leases = self.session and self.session.leases
         if leases and leases.link.connection and (leases.registered or not leases.registrations):
             return ""
-        return "not connected to the broker"
+        return NOT_CONNECTED
 
 
 def on_worker_init(sender: Any, **_: object) -> None:
