@@ -39,7 +39,7 @@ enum lineage_relation lineage_of(const struct node *n, const struct node_state *
 /* Returns the advice to log about a node with another store or incarnation. */
 const char *lineage_advice(const struct node *n, const char *name, const struct node_state *other);
 uint32_t lineage_fill_state(struct node *n); /* sets `copy`, and returns the flag for it */
-/* True for the name of a removed member, or of one that has no vote yet. A recovered node with that name makes nobody stale. */
+/* True for the name of a removed member, or of one that has no vote yet. A recovered node of that name makes no node stale. */
 bool lineage_disowns(const struct node *n, const char *name);
 void lineage_hear(struct node *n, const struct node_link *l);
 void lineage_tick(struct node *n);

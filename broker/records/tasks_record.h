@@ -226,7 +226,7 @@ struct rec_lease_note {
 	/* Hints. Earlier versions write zeros for those that they do not know, and store them without reading them. */
 	uint8_t unstarted;                 /* the worker had not reported a start */
 	uint8_t awaits_start;              /* with that: it does not run the task before the start is answered */
-	uint8_t unsure;                    /* an earlier run has used an attempt without a failure. With key 0, nobody holds the task */
+	uint8_t unsure;                    /* an earlier run has used an attempt without a failure. With key 0, the task has no lease */
 	uint32_t stopped_epoch;            /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
 };
 
