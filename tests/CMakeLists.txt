@@ -280,8 +280,9 @@ if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of th
   set(table_arguments ${PROJECT_SOURCE_DIR}/build/release --c-worker $<TARGET_FILE:table_worker> "*/c_*")
 endif()
 set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
-add_test(NAME worker_table COMMAND ${table}) # it runs forty workers at a time
-set_tests_properties(worker_table PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
+add_test(NAME worker_table COMMAND ${table} --part commit) # it runs forty workers at a time
+add_test(NAME worker_table_rest COMMAND ${table} --part rest)
+set_tests_properties(worker_table worker_table_rest PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
 # The delivery guarantees, judged from the journals of clients in four languages.
 add_executable(ledger_peer ledger/peer.c ${client_objects})
 target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})

@@ -9,7 +9,7 @@ import time
 from typing import Any
 
 from broker import Process, equal
-from columns import Column
+from columns import Ability, Column
 from package import hillock
 from row import ProxyProcess, Row, wait_for
 
@@ -36,12 +36,12 @@ def is_alive(pid: str) -> bool:
 class Job:
     """A task and its journal. Its first attempt runs until `finish`, and later attempts finish at once."""
 
-    def __init__(self, row: Row, folder: pathlib.Path, type: str, mode: str, **options: Any) -> None:
+    def __init__(self, row: Row, folder: pathlib.Path, type: str, payload: str, **options: Any) -> None:
         self.row, self.folder = row, folder
         folder.mkdir()
         for name in ("journal", "finish.2", "finish.3", "finish.4", "finish.5"):
             (folder / name).touch()
-        self.task = row.client.submit(type, f"{mode} {folder}", **options)
+        self.task = row.client.submit(type, payload, **options)
 
     def finish(self) -> None:
         (self.folder / "finish.1").touch()
@@ -99,11 +99,20 @@ class Cell:
                                     env={**os.environ, **self.variables, "HILLOCK_URL": self.url, "HILLOCK_TOKEN_FILE": str(token)}))
         return self.workers[-1]
 
+    def submit(self, name: str, mode: str = "silent", suffix: str = "", **options: Any) -> Job:
+        folder, type = self.folder / f"job.{name}", self.column.queue + suffix
+        queue = self.variables.get("TABLE_SHARED_QUEUE", type) if suffix in self.column.handlers else type
+        payload = self.column.message(type, queue, f"{mode} {folder}") if self.column.message else f"{mode} {folder}"
+        return Job(self.row, folder, type, payload, queue=queue, **options)
+
+    def submit_quick(self, name: str, mode: str = "silent", suffix: str = "", **options: Any) -> Job:
+        """A job that finishes as soon as it starts."""
+        job = self.submit(name, mode, suffix, **options)
+        job.finish()
+        return job
+
     def submit_jobs(self, mode: str = "silent", **options: Any) -> None:
-        queue = self.variables.get("TABLE_SHARED_QUEUE", "")
-        self.jobs = [Job(self.row, self.folder / f"job.{number}", self.column.queue + suffix, mode, queue="" if suffix else queue,
-                         **options)
-                     for number, suffix in enumerate(self.column.jobs)]
+        self.jobs = [self.submit(str(number), mode, suffix, **options) for number, suffix in enumerate(self.column.jobs)]
 
     def jobs_have_started(self) -> bool:
         """According to their journals, and to the broker."""
@@ -126,19 +135,24 @@ class Cell:
             return False
         wait_for(holds, what)
 
+    def wait_for_prefetch(self, job: Job) -> None:
+        if Ability.PREFETCH not in self.column.lacks:
+            self.wait(lambda: job.state() == "leased", "the task is prefetched")
+
     def submitted(self) -> int:
         queues = self.row.ask("queue list")["queues"]
         return sum(queue["submitted_total"] for queue in queues if queue["name"] == f"{self.column.queue}.submitted")
 
     def connections(self) -> set[str]:
-        """The addresses from which the worker's clients are connected."""
-        return {row["address"] for row in self.row.ask("worker list")["workers"] if row["name"] == self.column.queue and not row["away"]}
+        """The addresses of the worker's clients that take or hold tasks. A drain also lists Celery's other connections."""
+        return {row["address"] for row in self.row.ask("worker list")["workers"]
+                if row["name"] == self.column.queue and not row["away"] and (row["entries"] or row["leased"])}
 
     def is_stuck(self) -> bool:
         return any(row["stuck"] for row in self.row.ask("worker list")["workers"] if row["name"] == self.column.queue)
 
     def wait_for_connections(self, other_than: set[str] = set()) -> None:
-        self.wait(lambda: len(self.connections() - other_than) == len(set(self.column.jobs)), "every client of the worker is connected")
+        self.wait(lambda: len(self.connections() - other_than) == self.column.clients, "every client of the worker is connected")
 
     def outlast_grace(self) -> None:
         """Lets the jobs run for longer than the grace period. They must then still be in their first run."""
@@ -150,8 +164,7 @@ class Cell:
 
     def submit_spare(self) -> None:
         """One more task, which the worker must not start."""
-        self.spare = Job(self.row, self.folder / "job.spare", self.column.queue, "silent")
-        self.spare.finish()
+        self.spare = self.submit_quick("spare")
 
     def finish_jobs(self) -> None:
         for job in self.jobs:
@@ -173,7 +186,7 @@ class Cell:
             if not expected:
                 break
             equal(job.outcome(), expected, "the outcome")
-            if expected.state == "done":
+            if expected.state == "done" and self.column.stores_result:
                 equal(self.row.client.result(job.task, 30), b"%d" % expected.acquired, "the attempt whose result was accepted")
         if self.spare:
             equal(self.spare.outcome(), Outcome("ready", (), 0), "a task that was submitted afterwards")

@@ -1,6 +1,7 @@
 """One row of the worker table: a broker or cluster that the row's cells share, each from a thread of its own."""
 
 import functools
+import itertools
 import pathlib
 import signal
 import sys
@@ -27,6 +28,7 @@ class Row:
         times = {"session_grace": f"{grace_s}s", "access_token": f"{ACCESS_TOKEN_S}s", "cancel_grace": "1h"}
         self.brokers = Cluster(folder, nodes, **{**FAST, **alone, **times})
         self.brokers.port = 20000 + 20 * number  # rows are forks of one process, and share its address
+        self.probe_ports = itertools.count(10000 + 100 * number)
 
     def start(self) -> None:
         self.brokers.start()

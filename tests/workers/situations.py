@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 
 from broker import equal
-from cell import Cell, Job, Outcome
-from columns import Column
+from cell import Cell, Outcome
+from columns import Ability, Column
 from package import hillock
 from row import ACCESS_TOKEN_S
 
@@ -27,16 +27,20 @@ class Situation:
     expected: Outcome | None  # None: the situation checks the outcome itself
     nodes: str
     grace_s: int
-    applies: Callable[[Column], bool]
+    needs: tuple[Ability, ...]
+
+    def obstacle(self, column: Column) -> str:
+        """Why it cannot apply to the column, or "" if it can."""
+        return next((column.lacks[ability] for ability in self.needs if ability in column.lacks), "")
 
 
 SITUATIONS: dict[str, Situation] = {}
 
 
 def situation(expected: Outcome | None, nodes: str = "a", grace_s: int = GRACE_S,
-              applies: Callable[[Column], bool] = lambda _: True) -> Callable[[Callable[[Cell], None]], None]:
+              needs: tuple[Ability, ...] = ()) -> Callable[[Callable[[Cell], None]], None]:
     def add(play: Callable[[Cell], None]) -> None:
-        SITUATIONS[play.__name__] = Situation(play, expected, nodes, grace_s, applies)
+        SITUATIONS[play.__name__] = Situation(play, expected, nodes, grace_s, needs)
     return add
 
 
@@ -144,7 +148,7 @@ def token_rotation(cell: Cell) -> None:
     cell.finish_jobs()
 
 
-@situation(second_run_after("INTERNAL"), grace_s=2)
+@situation(second_run_after("INTERNAL"), grace_s=2, needs=(Ability.CANCELLATION,))
 def revoked_token(cell: Cell) -> None:
     """Protocol 15.3 and 7.12: the session ends, and a started task has failed once. The job is stopped, and the worker gives up."""
     token = cell.write_token(0)
@@ -156,7 +160,7 @@ def revoked_token(cell: Cell) -> None:
     equal(status > 0, True, f"its exit status {status} is an error")
 
 
-@situation(Outcome("cancelled", ("stopped",), acquired=1))
+@situation(Outcome("cancelled", ("stopped",), acquired=1), needs=(Ability.CANCELLATION,))
 def cancel(cell: Cell) -> None:
     """Protocol 7.11: the job stops, and the worker reports that."""
     cell.start_jobs("check")
@@ -173,7 +177,7 @@ def drain(cell: Cell) -> None:
     go_on_and_finish(cell)
 
 
-@situation(UNDISTURBED)
+@situation(UNDISTURBED, needs=(Ability.PROGRESS,))
 def progress(cell: Cell) -> None:
     """Guarantee 5: progress reports keep a task alive under its heartbeat timeout."""
     cell.start_jobs("progress", heartbeat=GRACE_S / 2)
@@ -182,13 +186,13 @@ def progress(cell: Cell) -> None:
     cell.finish_jobs()
 
 
-@situation(second_run_after("TIMEOUT"), grace_s=2)
+@situation(second_run_after("TIMEOUT"), grace_s=2, needs=(Ability.CANCELLATION,))
 def time_limit(cell: Cell) -> None:
     """Guarantee 5: at its execution limit the attempt has failed, and the job is told to stop."""
     cell.start_jobs("check", execution=GRACE_S)
 
 
-@situation(second_run_after("TIMEOUT"), grace_s=20)
+@situation(second_run_after("TIMEOUT"), grace_s=20, needs=(Ability.CANCELLATION,))
 def time_limit_offline(cell: Cell) -> None:
     """Guarantee 5: the job stops at its execution limit while the broker is down, and that counts as a failed attempt."""
     cell.start_worker()
@@ -215,6 +219,7 @@ def sigterm(cell: Cell) -> None:
 @situation(second_run_after("INTERNAL"), grace_s=3)
 def kill_9(cell: Cell) -> None:
     """Guarantee 9: when the grace period is over, a started task has failed once and goes to another worker."""
+    cell.variables = {"TABLE_REDELIVERY": "1"}
     cell.start_jobs()
     cell.outlast_grace()
     cell.workers[0].process.kill()
@@ -229,13 +234,14 @@ def clear_token(cell: Cell) -> None:
         cell.url = "tcp://%s:%d" % listener.getsockname()
         cell.wait_for_exit(refused := cell.start_worker())
         equal(select.select([listener], [], [], 0)[0], [], "connections")
-    equal((refused.process.returncode != 0, "a tls:// URL" in (cell.folder / "log.0").read_text()), (True, True), "status and reason")
+    names_reason = cell.column.tls_refusal in (cell.folder / "log.0").read_text()
+    equal((refused.process.returncode != 0, names_reason), (True, True), "status and reason")
     cell.url, cell.variables = url, {}
     cell.start_jobs()
     cell.finish_jobs()
 
 
-@situation(UNDISTURBED)
+@situation(UNDISTURBED, needs=(Ability.TYPES,))
 def shared_queue(cell: Cell) -> None:
     """A backlog of a type that the worker does not serve neither holds up its own tasks nor is delivered to it."""
     cell.variables = {"TABLE_SHARED_QUEUE": (queue := f"{cell.column.queue}.shared")}
@@ -245,7 +251,7 @@ def shared_queue(cell: Cell) -> None:
     equal({task["acquired"] for task in cell.row.ask("task show", tasks=foreign)["tasks"]}, {0}, "deliveries of the other type")
 
 
-@situation(None)
+@situation(None, needs=(Ability.CANCELLATION,))
 def hung_handler(cell: Cell) -> None:
     """A handler that ignores its time limit is ended, or its worker shows as stuck until it returns. The retry does not wait for it."""
     def hang() -> bool:
@@ -256,7 +262,7 @@ def hung_handler(cell: Cell) -> None:
     cell.start_worker()
     cell.wait(lambda: {job.state() for job in cell.jobs} == {"done"}, "the retries are done")
     equal({job.outcome().failed for job in cell.jobs}, {("TIMEOUT",)}, "the failed attempts")
-    cell.wait(lambda: len(cell.connections()) == 2 * len(set(cell.column.jobs)), "both workers are connected")
+    cell.wait(lambda: len(cell.connections()) == 2 * cell.column.clients, "both workers are connected")
     cell.finish_jobs()
     cell.wait(lambda: not cell.is_stuck(), "the worker has recovered")
 
@@ -267,9 +273,8 @@ def expired_prefetch(cell: Cell) -> None:
     cell.variables = {"TABLE_PREFETCH": "2"}
     cell.start_jobs()
     cell.row.once(lambda: None)  # so that all cells submit at the same time
-    late = Job(cell.row, cell.folder / "job.late", cell.column.queue, "silent", expires=4)
-    late.finish()
-    cell.wait(lambda: late.state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    late = cell.submit_quick("late", expires=4)
+    cell.wait_for_prefetch(late)
     cell.row.once(lambda: (cell.row.brokers.end("a", signal.SIGTERM), time.sleep(4)))
     cell.finish_jobs()
     cell.wait(lambda: all(job.runs() == ("finished",) for job in cell.jobs), "the jobs have finished without a broker")
@@ -281,11 +286,10 @@ def expired_prefetch(cell: Cell) -> None:
 @situation(Outcome("done", ("finished", "finished"), acquired=2, failed=("INTERNAL",)), grace_s=2)
 def unheard_start(cell: Cell) -> None:
     """Guarantee 9: a prefetched task with one attempt neither runs unknown to the broker nor loses that attempt."""
-    url, proxy, cell.variables = cell.url, cell.use_proxy(), {"TABLE_PREFETCH": "2"}
+    url, proxy, cell.variables = cell.url, cell.use_proxy(), {"TABLE_PREFETCH": "2", "TABLE_REDELIVERY": "1"}
     cell.start_jobs()
-    late = Job(cell.row, cell.folder / "job.late", cell.column.queue, "silent", max_attempts=1)
-    late.finish()
-    cell.wait(lambda: late.state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    late = cell.submit_quick("late", max_attempts=1)
+    cell.wait_for_prefetch(late)
     proxy.silence()
     cell.finish_jobs()
     cell.wait(lambda: all(job.runs() == ("finished",) for job in cell.jobs), "the jobs have finished")
@@ -303,11 +307,8 @@ def unanswered_start(cell: Cell) -> None:
     """Guarantee 9: a task whose start got no answer has used neither its attempt nor its time, also in a batch with an ordinary task."""
     proxy, cell.variables = cell.use_proxy(), {"TABLE_PREFETCH": "2"}
     cell.start_jobs()
-    late = [Job(cell.row, cell.folder / f"job.late{number}", cell.column.queue, "silent", **options)
-            for number, options in enumerate(({"max_attempts": 1, "execution": 2}, {}))]
-    for job in late:
-        job.finish()
-    cell.wait(lambda: late[0].state() == "leased" or cell.column.name == "c_loop", "the task is prefetched")
+    late = [cell.submit_quick("late0", max_attempts=1, execution=2), cell.submit_quick("late1")]
+    cell.wait_for_prefetch(late[0])
     proxy.silence()
     cell.finish_jobs()
     time.sleep(3.5)  # past its attempt timeout, and the second that the libraries add
@@ -316,7 +317,7 @@ def unanswered_start(cell: Cell) -> None:
     equal((late[0].state(), late[0].runs()), ("done", ("finished",)), "its state and its runs")
 
 
-@situation(UNDISTURBED, applies=lambda column: column.inherits)
+@situation(UNDISTURBED, needs=(Ability.CONTEXT,))
 def late_submission(cell: Cell) -> None:
     """A flow key ends with its task, also for a timer that the handler has left behind."""
     def keys() -> list[str]:

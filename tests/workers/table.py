@@ -2,6 +2,7 @@
 """Runs every situation against every way of being a worker, several situations at a time, and prints the table."""
 
 import argparse
+import collections
 import compileall
 import concurrent.futures
 import fnmatch
@@ -18,15 +19,21 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory with hillockd and hillock; it must be the first argument")
 parser.add_argument("cells", nargs="*", metavar="SITUATION[/COLUMN]", help="shell patterns, such as cancel/python or '*/c_*'; default: all")
 parser.add_argument("--c-worker", type=pathlib.Path, help="the program of the C columns; default: BUILD/tests/table_worker")
+parser.add_argument("--part", choices=["commit", "rest"], help="only the cells of the commit suite, or only the others")
 arguments = parser.parse_intermixed_args()
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
+import deployments  # noqa: E402, F401 (it adds its situations)
 from broker import HILLOCK, HILLOCKD, started  # noqa: E402
 from cell import Cell  # noqa: E402
 from columns import Column, columns  # noqa: E402
 from package import ROOT  # noqa: E402
 from row import Row  # noqa: E402
 from situations import SITUATIONS, Situation  # noqa: E402
+
+# These cells are left to the full suite, to save processor time.
+REST = ["order_at_stop/*", "last_attempt/*", "fatal_job/*", "health/*", "early_crash/c_*", "early_crash/[!c]*",
+        "token_*/py_command", "token_*/celery", "cut_connection/py_command", "cut_connection/celery"]
 
 
 def describe(error: Exception) -> str:
@@ -70,12 +77,17 @@ def run_row(folder: pathlib.Path, chosen: list[Column]) -> dict[str, str]:
 
 
 def choose(known: list[Column]) -> dict[str, list[Column]]:
-    cells = {f"{name}/{column.name}": (name, column) for name in SITUATIONS for column in known if SITUATIONS[name].applies(column)}
+    cells = {f"{name}/{column.name}": (name, column) for name in SITUATIONS for column in known}
     wanted: set[str] = set()
     for pattern in arguments.cells or ["*"]:
         if not (found := fnmatch.filter(cells, pattern if "/" in pattern else f"{pattern}/*")):
             parser.error(f"no cell matches {pattern!r}. Situations: {', '.join(SITUATIONS)}. Columns: {', '.join(c.name for c in known)}")
         wanted.update(found)
+
+    if arguments.part:
+        rest = {cell for pattern in REST for cell in fnmatch.filter(cells, pattern)}
+        wanted = wanted & rest if arguments.part == "rest" else wanted - rest
+
     rows: dict[str, list[Column]] = {}
     for name, column in (cells[cell] for cell in cells if cell in wanted):
         rows.setdefault(name, []).append(column)
@@ -90,9 +102,35 @@ def precompile_package(scratch: str) -> None:
     os.environ["PYTHONPATH"] = scratch
 
 
+def print_obstacles(wanted: dict[str, list[Column]]) -> None:
+    cells: dict[str, list[tuple[str, str]]] = collections.defaultdict(list)
+    for name, chosen in wanted.items():
+        for column in chosen:
+            if obstacle := SITUATIONS[name].obstacle(column):
+                cells[obstacle].append((name, column.name))
+
+    for obstacle, pairs in cells.items():
+        rows, names = (", ".join(dict.fromkeys(words)) for words in zip(*pairs))
+        print(f"n/a: {rows} for {names}: {obstacle}")
+
+
+def print_table(known: list[Column], wanted: dict[str, list[Column]], table: dict[str, dict[str, str]]) -> None:
+    def mark(name: str, column: Column) -> str:
+        if column not in wanted[name]:
+            return "-"
+        return "n/a" if SITUATIONS[name].obstacle(column) else "FAILED" if table[name][column.name] else "ok"
+
+    shown = [column for column in known if any(column in chosen for chosen in wanted.values())]
+    lines = {"": [column.name for column in shown], **{name: [mark(name, column) for column in shown] for name in wanted}}
+    for name, words in lines.items():
+        print(f"{name:19}" + "".join(f"{word:11}" for word in words).rstrip())
+
+
 def main() -> int:
     known = columns(HILLOCK, arguments.c_worker or arguments.build / "tests/table_worker")
-    rows, begun = choose(known), time.monotonic()
+    wanted, begun = choose(known), time.monotonic()
+    rows = {name: applying for name, chosen in wanted.items()
+            if (applying := [column for column in chosen if not SITUATIONS[name].obstacle(column)])}
     for program in {HILLOCKD, HILLOCK, *(column.command[0] for chosen in rows.values() for column in chosen if column.command)}:
         if isinstance(program, pathlib.Path) and not program.exists():
             parser.error(f"{program} does not exist; build it first")
@@ -103,14 +141,14 @@ def main() -> int:
                 column.command = column.build(pathlib.Path(scratch))
         # A process for each row: on a busy machine, one interpreter would be too slow for all cells.
         # All rows at once would start so many workers that the slowest of them miss their deadlines.
-        at_once = min(len(rows), 2 * len(os.sched_getaffinity(0)) + 1)
+        at_once = min(len(rows) or 1, 2 * len(os.sched_getaffinity(0)) + 1)
         with concurrent.futures.ProcessPoolExecutor(at_once, multiprocessing.get_context("fork")) as processes:
             table = dict(zip(rows, processes.map(run_row, [pathlib.Path(scratch, name) for name in rows], rows.values())))
-    names = [column.name for column in known if any(column.name in row for row in table.values())]
-    marks = {name: ["-" if column not in row else "FAILED" if row[column] else "ok" for column in names] for name, row in table.items()}
-    for name, words in {"": names, **marks}.items():
-        print(f"{name:19}" + "".join(f"{word:12}" for word in words).rstrip())
-    passed, failed = (sum(words.count(mark) for words in marks.values()) for mark in ("ok", "FAILED"))
+
+    print_table(known, wanted, table)
+    print_obstacles(wanted)
+    verdicts = [verdict for row in table.values() for verdict in row.values()]
+    passed, failed = verdicts.count(""), len(verdicts) - verdicts.count("")
     print(f"{passed} passed, {failed} failed in {time.monotonic() - begun:.0f} s")
     return 1 if failed else 0
 

@@ -2,6 +2,8 @@
  *
  * Usage: table_worker blocking|pool|loop|beside|batch QUEUE
  *
+ * loop: an event loop with two handlers that share their credit.
+ *
  * beside: a blocking worker with a second client on its loop. The second client holds a task of QUEUE.beside, and the handler submits
  * more than a window of tasks through it. Every column aborts if a callback runs on a thread that hillock.h does not allow. */
 #include <fcntl.h>
@@ -71,6 +73,21 @@ static void job_start(struct job *job, struct hlk_task *task)
 	(void)snprintf(payload, sizeof payload, "%.*s", (int)info->size, (const char *)info->payload);
 	require(sscanf(payload, "%15s %1023[^\n]", job->mode, job->folder) == 2, "the payload is MODE FOLDER");
 	journal(job, "start");
+	if (strcmp(job->mode, "crash") == 0 && job->attempt == 1)
+		(void)raise(SIGKILL);
+}
+
+static void job_finish(struct job *job, struct hlk_task *task)
+{
+	char result[16];
+	journal(job, "finish");
+	job->task = NULL;
+
+	int size = snprintf(result, sizeof result, "%u", job->attempt);
+	if (strcmp(job->mode, "fail") == 0 && !hlk_task_info(task)->last_attempt)
+		require(hlk_fail(task, HLK_TRANSIENT, 0, "this is not the last attempt", -1) == HLK_OK, "hlk_fail");
+	else
+		require(hlk_complete(task, result, (size_t)size) == HLK_OK, "hlk_complete");
 }
 
 /* One turn of the job. True while it goes on. */
@@ -82,10 +99,7 @@ static bool job_step(struct job *job)
 		return false;
 	(void)snprintf(text, sizeof text, "%s/finish.%u", job->folder, job->attempt);
 	if (access(text, F_OK) == 0) {
-		journal(job, "finish");
-		job->task = NULL;
-		int size = snprintf(text, sizeof text, "%u", job->attempt);
-		require(hlk_complete(task, text, (size_t)size) == HLK_OK, "hlk_complete");
+		job_finish(job, task);
 	} else if (strcmp(job->mode, "check") == 0 && (job->by_signal ? job->signalled : hlk_task_cancelled(task))) {
 		journal(job, "stop");
 		job->task = NULL;
@@ -180,17 +194,29 @@ static void on_sigterm(int number)
 	hlk_stop(client); /* NOLINT(bugprone-signal-handler,cert-sig30-c): hillock.h allows it */
 }
 
-static int run_loop(struct worker *w, struct hlk_serve_options *serve)
+static int serve_two_types(struct hlk_serve_options serve, uint32_t entries[2])
 {
-	uint32_t entry;
+	char other[256];
+	serve.task = on_task_hold;
+	serve.credit = serve.credit ? 1 : LOOP_JOBS; /* it starts each task at once, so it cannot prefetch */
+	serve.pool = 1;
+	int code = hlk_serve(client, &serve, &entries[0]);
+
+	(void)snprintf(other, sizeof other, "%s.other", serve.type);
+	serve.type = other;
+	return code == HLK_OK ? hlk_serve(client, &serve, &entries[1]) : code;
+}
+
+static int run_loop(struct worker *w, const struct hlk_serve_options *serve)
+{
+	uint32_t entries[2] = { 0 };
 	struct pollfd readable = { .fd = hlk_fd(client), .events = POLLIN };
-	serve->task = on_task_hold;
-	serve->credit = serve->credit ? 1 : LOOP_JOBS; /* it starts each task at once, so it cannot prefetch */
-	int code = hlk_serve(client, serve, &entry);
+	int code = serve_two_types(*serve, entries);
 	for (bool draining = false; held_step(w) || (code == HLK_OK && !draining);) {
-		if (terminated && !draining) {
+		if ((terminated || hlk_stop_asked(client)) && !draining) {
 			draining = true;
-			require(hlk_serve_credit(client, entry, 0) == HLK_OK, "hlk_serve_credit");
+			for (int i = 0; i < 2; i++)
+				require(hlk_serve_credit(client, entries[i], 0) == HLK_OK, "hlk_serve_credit");
 		}
 		(void)hlk_flush(client);
 		(void)poll(&readable, 1, STEP_MS);
@@ -222,12 +248,12 @@ static int run(struct worker *w, const char *kind, const struct hlk_options *opt
 {
 	const char *variable = getenv("TABLE_PREFETCH");
 	uint32_t prefetch = variable ? (uint32_t)strtoul(variable, NULL, 10) : 0;
-	struct hlk_serve_options serve = { .type = options->name, .queue = getenv("TABLE_SHARED_QUEUE"), .credit = prefetch ? 1 + prefetch : 0,
+	struct hlk_serve_options serve = { .type = options->name, .queue = getenv("TABLE_SHARED_QUEUE"), .credit = variable ? 1 + prefetch : 0,
 					   .task = on_task_block, .signal = on_signal, .ctx = w };
 	if (strcmp(kind, "loop") == 0)
 		return run_loop(w, &serve);
 	if (strcmp(kind, "pool") == 0) {
-		uint32_t threads = prefetch ? LOOP_JOBS : POOL_THREADS;
+		uint32_t threads = variable ? LOOP_JOBS : POOL_THREADS;
 		serve.task = on_task_pool;
 		serve.credit = threads + prefetch;
 		return hlk_worker_run_pool(client, &serve, threads, 0);

@@ -9,21 +9,10 @@ import pathlib
 import signal
 import ssl
 import sys
-import threading
-import time
 
-from hillock import App, Cancelled, Context, blocking
+from worker_job import Text, job
 
-
-class Text:
-    name, single = "text", True
-
-    def encode(self, value: str) -> bytes:
-        return value.encode()
-
-    def decode(self, data: bytes, hint: object) -> str:
-        return data.decode()
-
+from hillock import App, Context
 
 slots = 1 if "TABLE_PREFETCH" in os.environ else 2
 if __name__ == "__main__":
@@ -35,34 +24,10 @@ queue = os.environ["TABLE_QUEUE"]
 app_name, function_name = queue.split(".")
 sys.argv[0] = queue  # the default name of the client
 tls = {"tls": ssl.create_default_context()} if "TABLE_TLS_CA" in os.environ else {}
-app = App(app_name, grace=3600, **tls)
+grace = {} if "TABLE_DEFAULT_GRACE" in os.environ else {"grace": 3600}
+app = App(app_name, **grace, **tls)
 options = {"name": function_name, "codec": Text(), "queue": os.environ.get("TABLE_SHARED_QUEUE", ""),
            **({"prefetch": int(os.environ["TABLE_PREFETCH"])} if slots == 1 else {})}
-
-
-def submit_later() -> None:
-    with blocking.Client() as client:
-        client.submit(f"{queue}.later")
-
-
-def job(payload: str, ctx: Context) -> str:
-    mode, folder = payload.split(" ", 1)
-    with open(f"{folder}/journal", "a", buffering=1) as journal:
-        journal.write(f"start {ctx.attempt} {os.getpid()}\n")
-        try:
-            while not pathlib.Path(folder, f"finish.{ctx.attempt}").exists():
-                time.sleep(0.1)
-                if mode == "check":
-                    ctx.check()
-                elif mode == "progress":
-                    ctx.progress(0.5)
-        except Cancelled:
-            journal.write(f"stop {ctx.attempt}\n")
-            raise
-        journal.write(f"finish {ctx.attempt}\n")
-    if mode == "later":
-        threading.Timer(1, contextvars.copy_context().run, [submit_later]).start()
-    return str(ctx.attempt)
 
 
 def batch(payload: list[str], ctx: list[Context]) -> list[str | BaseException]:

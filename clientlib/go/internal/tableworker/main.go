@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -31,9 +32,15 @@ func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw
 	defer journal.Close()
 	attempt := strconv.Itoa(job.Attempt())
 	fmt.Fprintln(journal, "start", attempt, os.Getpid())
+	if mode == "crash" && job.Attempt() == 1 {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+	}
 	for {
 		if _, err := os.Stat(filepath.Join(folder, "finish."+attempt)); err == nil {
 			fmt.Fprintln(journal, "finish", attempt)
+			if mode == "fail" && !job.LastAttempt() {
+				return nil, errors.New("this is not the last attempt")
+			}
 			if mode == "later" {
 				time.AfterFunc(time.Second, func() { submitLater(context.WithoutCancel(ctx), job.Type()) })
 			}
@@ -81,7 +88,11 @@ func main() {
 	if client, err = hillock.NewClient(config); err != nil {
 		log.Fatal(err)
 	}
-	worker := hillock.NewWorker(client, hillock.WorkerOptions{GracePeriod: time.Hour})
+	var options hillock.WorkerOptions
+	if os.Getenv("TABLE_DEFAULT_GRACE") == "" {
+		options.GracePeriod = time.Hour
+	}
+	worker := hillock.NewWorker(client, options)
 	task := hillock.Define[hillock.Raw, hillock.Raw](queue, hillock.WithQueue(os.Getenv("TABLE_SHARED_QUEUE")))
 	prefetch, _ := strconv.Atoi(os.Getenv("TABLE_PREFETCH"))
 	if os.Args[1] == "batch" {
