@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks the delivery guarantees against the workers' journals and the results that the producer gets.
 
-Each seed is one round: a new cluster, twelve queues under load, and a few operations in a drawn order. Three consecutive seeds cover all
+Each seed is one round: a new cluster, sixteen queues under load, and a few operations in a drawn order. Three consecutive seeds cover all
 operations. For each queue the round draws a setting and where it is set, a library, a route and a latency. A seed fixes the draws, but
 not the timing."""
 
@@ -28,12 +28,13 @@ parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: 
 parser.add_argument("--released", nargs=2, type=pathlib.Path, metavar=("CHECKOUT", "BUILD"),
                     help="run the workers of another version: its sources, and a folder with its hillock and with tests/ledger_peer "
                          "linked to its C library. They may lose at-most-once tasks, use all attempts, and leave dead letters "
-                         "that never ran")
+                         "that never ran. Celery is left out")
 arguments = parser.parse_args()
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
 import peers  # noqa: E402
 from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
+from celery_support import celery_message  # noqa: E402
 from deployment import Deployment  # noqa: E402
 from package import hillock  # noqa: E402
 
@@ -81,9 +82,22 @@ class Queue:
         drawn = {"max_attempts": self.attempts, "expires_ms": EXPIRY_MS * self.expires, "redelivery": int(self.once)}
         return {"task": plain, "queue": drawn, "broker": {name: plain[name] for name in plain if plain[name] == drawn[name]}}[self.place]
 
+    def message(self, task: Task) -> tuple[str, str]:
+        """The type and the payload. An app's two functions take turns, in a rhythm that also mixes them within each ordering key."""
+        type = self.name + ".other" * (self.library in peers.APP_WORKERS and task.number % 3 == 0)
+        return type, celery_message(type, self.name, task.payload) if self.library == "celery" else task.payload
+
+    def result(self, task: Task) -> bytes:
+        return b"" if self.library == "celery" else task.payload.encode()
+
     def options(self, task: Task) -> dict[str, object]:
         drawn = {"max_attempts": self.attempts % DEFAULT_ATTEMPTS, "expires": EXPIRY_MS / 1000 * self.expires, "never_again": self.once}
         return {"order_key": str(task.number % ORDER_KEYS) if self.ordered else "", **(drawn if self.place == "task" else {})}
+
+
+def draw_queues(draw: random.Random, libraries: tuple[str, ...], favoured: list[str], attempts: int, first: int = 0) -> list[Queue]:
+    settings = draw.choices(favoured, k=len(libraries)) + draw.sample(SETTINGS, len(libraries))
+    return [Queue(draw, number, *pair, attempts) for number, pair in enumerate(zip(2 * libraries, settings), first)]
 
 
 class Round:
@@ -92,8 +106,11 @@ class Round:
         self.kind, operations, favoured = ROUNDS[seed % len(ROUNDS)]
         self.operations, attempts = self.draw.sample(operations, len(operations)), self.draw.choice([1, 2])
         self.spans: dict[str, tuple[int, int]] = {}  # when each operation began and ended
-        settings = self.draw.choices(favoured, k=len(peers.WORKERS)) + self.draw.sample(SETTINGS, len(peers.WORKERS))
-        self.queues = [Queue(self.draw, number, *pair, attempts) for number, pair in enumerate(zip(2 * peers.WORKERS, settings))]
+        self.queues = draw_queues(self.draw, peers.WORKERS, favoured, attempts)
+        # There are more kinds of workers than settings, so the apps have a draw of their own.
+        self.queues += draw_queues(random.Random(f"apps {seed}"), peers.APP_WORKERS, favoured, attempts, first=len(self.queues))
+        if arguments.released:  # up to 0.4.0, Celery reports tasks as failed that have expired or succeeded
+            self.queues = [queue for queue in self.queues if queue.library != "celery"]
         times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"}}.get(self.kind, {})
         self.nodes = Deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
                                 **times)
@@ -102,16 +119,16 @@ class Round:
 
     # The producer, on the event loop.
 
-    async def outcome(self, task: Task) -> str:
+    async def outcome(self, queue: Queue, task: Task) -> str:
         try:
             result = await self.client.result(task.id, 2 * WAIT_S)
-            return "done" if result == task.payload.encode() else f"done with the result {result!r}"
+            return "done" if result == queue.result(task) else f"done with the result {result!r}"
         except hillock.Error as error:
             return error.state or repr(error)
 
     async def follow(self, queue: Queue, task: Task) -> None:
-        task.id = await self.client.submit(queue.name, task.payload, **queue.options(task))
-        task.state, task.settled = await self.outcome(task), time.monotonic_ns()
+        task.id = await self.client.submit(*queue.message(task), queue=queue.name, **queue.options(task))
+        task.state, task.settled = await self.outcome(queue, task), time.monotonic_ns()
         queue.open -= 1
 
     def submit(self, queue: Queue, durations_ms: list[int]) -> None:
@@ -131,8 +148,8 @@ class Round:
                         self.submit(queue, [0] if queue.once else [0] * 4)
                 await asyncio.sleep(0.01)
             await asyncio.gather(operator, *self.pending)
-            tasks = [task for queue in self.queues for task in queue.tasks]
-            for task, state in zip(tasks, await asyncio.gather(*map(self.outcome, tasks))):
+            tasks = [(queue, task) for queue in self.queues for task in queue.tasks]
+            for (_, task), state in zip(tasks, await asyncio.gather(*itertools.starmap(self.outcome, tasks))):
                 if state != task.state:
                     task.state += f", and later {state}"
 
@@ -140,7 +157,8 @@ class Round:
 
     def start_worker(self, queue: Queue) -> peers.Peer:
         urls = self.nodes.route("bca" if queue.relayed else "abc", queue.latency_ms)
-        return peers.Peer(self.commands[queue.library], queue.name, urls, self.scratch)
+        variables = ["env", "LEDGER_WORKERS_CRASH=1"] if self.kind == "worker_crash" else []
+        return peers.Peer([*variables, *self.commands[queue.library]], queue.name, urls, self.scratch)
 
     def replace(self, queue: Queue, worker: peers.Peer) -> None:
         queue.former.append(worker)

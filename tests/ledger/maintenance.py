@@ -19,7 +19,8 @@ from package import hillock  # noqa: E402
 
 LATENCY_MS = 50
 KINDS = ("submit", "call", "publish", "question")
-CLIENT_OF = {"c": "typescript", "c_pool": "c", "python": "c", "go": "python", "typescript": "go"}  # by the service, and its workers' kind
+# By the service, which ends in its workers' kind. Celery is missing because it takes no calls, and only tasks in its own format.
+CLIENT_OF = {"c": "typescript", "c_pool": "c", "python": "c", "go": "python", "typescript": "go", "app.py_command": "c"}
 
 
 class Load:
@@ -28,15 +29,18 @@ class Load:
     def __init__(self, scratch: pathlib.Path) -> None:
         self.scratch, self.commands, self.nodes = scratch, peers.build(scratch, BUILD), Deployment(scratch)
         self.workers = [self.start(service, service, names) for service in CLIENT_OF for names in ("bca", "cba")]
-        wait_until(lambda: len(self.nodes.ask("directory", "ls")) == len(self.workers), "all workers are registered")
+        wait_until(lambda: self.registered() == len(self.workers), "all workers are registered")
         self.clients = [self.start(f"traffic_{language}", service, "cba" if service == "c_pool" else "bca")
                         for service, language in CLIENT_OF.items()]
         self.former: list[peers.Peer] = []
         self.faults: dict[str, str] = {}  # with the step after which each was first seen
         self.settle("the start")
 
+    def registered(self) -> int:
+        return sum(row["service"] in CLIENT_OF for row in self.nodes.ask("directory", "ls"))
+
     def start(self, command: str, service: str, names: str) -> peers.Peer:
-        return peers.Peer(self.commands[command], service, self.nodes.route(names, LATENCY_MS), self.scratch)
+        return peers.Peer(self.commands[command.removeprefix("app.")], service, self.nodes.route(names, LATENCY_MS), self.scratch)
 
     def settle(self, step: str) -> None:
         """Waits until each request that was under way has its answer, and each subscriber has later events. Records new faults."""

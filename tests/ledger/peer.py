@@ -1,34 +1,21 @@
 """The Python worker and client of the ledger tests. peers.py has the contract."""
 
 import asyncio
-import ctypes
 import itertools
 import os
 import signal
 import sys
-import time
 from collections.abc import Awaitable, Callable
+
+from peer_job import note, run
 
 import hillock
 
 role, service = sys.argv[1:]
-journal = os.open(os.environ["LEDGER_JOURNAL"], os.O_WRONLY | os.O_APPEND)
 
 
-def note(event: str, detail: str) -> None:
-    os.write(journal, f"{time.monotonic_ns()} {event} {detail}\n".encode())
-
-
-def run(context: hillock.Context) -> str:
-    payload = bytes(context.payload).decode()
-    ms = int(payload.split()[1])
-    note("begun", payload)
-    if context.attempt <= -ms:
-        os.kill(os.getpid(), signal.SIGKILL)
-    if ms > 0:
-        ctypes.PyDLL(None).usleep(1000 * ms)  # keeps the interpreter lock, as an extension may
-    note("ended", payload)
-    return payload
+def handle(context: hillock.Context) -> str:
+    return run(bytes(context.payload).decode(), context.attempt, os.getpid())
 
 
 async def repeat(kind: str, request: Callable[[int], Awaitable[object]]) -> None:
@@ -56,7 +43,7 @@ async def traffic(client: hillock.Client) -> None:
 async def serve(client: hillock.Client) -> None:
     terminated = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
-    await client.serve(service, run, concurrency=2, prefetch=200)
+    await client.serve(service, handle, concurrency=2, prefetch=200)
     await terminated.wait()
     await client.close(grace=30)
 

@@ -7,6 +7,9 @@ A worker serves tasks and calls with a prefetch of 200, and stops in the orderly
 result. The handler notes `begun PAYLOAD`, blocks for MS milliseconds, and notes `ended PAYLOAD`. If MS is negative, it kills the worker
 in the first -MS attempts.
 
+peer_command.py and peer_celery.py are apps for `python -m hillock worker` and `celery worker`, with two processes and their default
+prefetch. Both serve the types SERVICE and SERVICE.other from the queue SERVICE. Celery answers no calls, and stores no result in the task.
+
 The role `traffic` repeats four kinds of requests at the same time, and numbers each kind from 0. It notes `KIND NUMBER TASK_ID` for a
 success, and `failed TEXT` for an error. Only a submission has a task id; the others have 0.
 
@@ -31,13 +34,20 @@ from broker import Process, equal, wait_until
 
 HERE = pathlib.Path(__file__).resolve().parent
 WORKERS = ("c", "c_pool", "python", "go", "typescript", "keep")
+APP_WORKERS = ("py_command", "celery")
 Commands = dict[str, list[object]]
+
+
+def python_module(folder: pathlib.Path, arguments: str) -> list[object]:
+    """Runs `python -m` in the folder. The app and its child processes learn the service and the main process from variables."""
+    return ["sh", "-c", f'cd "$1" && LEDGER_SERVICE=$2 LEDGER_WORKER_PID=$$ exec "$0" -m {arguments}', sys.executable, folder]
 
 
 def build(scratch: pathlib.Path, programs: pathlib.Path, sources: pathlib.Path = toolchains.ROOT) -> Commands:
     """The command of each worker, and of `traffic_LANGUAGE`, without the service. `programs` is a build directory, `sources` a checkout."""
-    for suffix in ".py", ".go", ".mjs":
-        shutil.copy(HERE / f"peer{suffix}", scratch)
+    for pattern in "peer.go", "peer.mjs", "peer.py", "peer_*.py", "../workers/worker_job.py", "../workers/celery_support.py":
+        for program in HERE.glob(pattern):
+            shutil.copy(program, scratch)
     shutil.copy(sources / "wire/schema/hillock.fbs", shutil.copytree(sources / "clientlib/python/hillock", scratch / "hillock"))
     compileall.compile_dir(scratch / "hillock", quiet=1)
     toolchains.NODE, toolchains.GO = sources / "clientlib/node", sources / "clientlib/go"
@@ -49,7 +59,9 @@ def build(scratch: pathlib.Path, programs: pathlib.Path, sources: pathlib.Path =
              "typescript": ["node", scratch / "peer.mjs"]}
     keep = ["sh", "-c", 'exec "$0" work "$2" --quiet --concurrency 2 --prefetch 200 --grace 30s --keep --exec "exec $1 keep $$"',
             programs / "hillock", shlex.quote(str(c))]
-    return {"c_pool": [c, "pool"], "keep": keep, **{name: [*peer, "work"] for name, peer in peers.items()},
+    apps = {"py_command": python_module(scratch, "hillock worker peer_command:app --processes 2"),
+            "celery": python_module(scratch, "celery -A peer_celery worker --concurrency 2 --hostname ledger$$")}
+    return {**apps, "c_pool": [c, "pool"], "keep": keep, **{name: [*peer, "work"] for name, peer in peers.items()},
             **{f"traffic_{name}": [*peer, "traffic"] for name, peer in peers.items()}}
 
 
