@@ -3,11 +3,14 @@
 Usage: run.py long_celery_worker BUILD_DIR [TEST...]"""
 
 import contextlib
+import fcntl
 import functools
 import http.client
 import os
 import signal
 import socket
+import stat
+import termios
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -197,6 +200,37 @@ def sigterm_returns_prefetched_tasks_before_the_running_one_ends(scratch: Path) 
         equal(site.runs("gate"), len(POOLS), "their runs")
 
 
+def a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once(scratch: Path) -> None:
+    with Site(scratch, task_ignore_result=True) as site:
+        worker = start(site, "first", "--pool", "prefork", "--loglevel", "debug")
+        tasks.note.delay(1, "ready")
+        eventually(lambda: site.runs("ready") and site.is_idle(), "the first task")
+
+        pid = worker.process.pid
+        child = int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
+        os.kill(child, signal.SIGSTOP)
+        (scratch / "gate").touch()
+        task = task_of(site, tasks.gated.delay("gate"))
+        eventually(lambda: site.broker.ask("task", "show", task)["state"] == "started" and has_input(child), "the task in the pipe")
+
+        worker.process.terminate()
+        eventually(lambda: "Stopping Pool" in (scratch / "first.log").read_text(), "the shutdown")
+        os.kill(child, signal.SIGCONT)
+        equal((worker.end(), site.runs("gate")), (0, 1), "the exit status, and the runs")
+        equal(site.broker.ask("task", "show", task)["state"], "done", "the task's state")
+
+
+def has_input(pid: int) -> bool:
+    """True if one of the pipes that the process reads has data."""
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        is_read_end = os.readlink(link).startswith("pipe:") and link.lstat().st_mode & stat.S_IRUSR
+        if is_read_end:
+            with open(os.open(link, os.O_RDONLY | os.O_NONBLOCK), "rb") as pipe:
+                if fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)) != bytes(4):
+                    return True
+    return False
+
+
 def prefetched_tasks_of_a_killed_worker_count_no_failure(scratch: Path) -> None:
     with Site(scratch) as site:
         for worker in start_pools(site).values():
@@ -271,4 +305,5 @@ def the_main_process_answers_health_probes(scratch: Path) -> None:
 main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_of_a_forgotten_lease_outlasts_its_worker,
       an_operator_can_retry_a_task_that_the_broker_has_ended, a_drained_worker_stays_drained, worker_stop_is_a_warm_shutdown,
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
+      a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once,
       queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes])

@@ -18,6 +18,7 @@ from .._net._link import log
 from .._worker._health import Health, watch
 from .._worker._probes import NOT_CONNECTED, PULSE_MISSING
 from . import _outage
+from ._prefork import keep_written_jobs
 
 if TYPE_CHECKING:
     from ._session import Session
@@ -43,6 +44,8 @@ class Lifecycle(bootsteps.StartStopStep):
             _outage.at_shutdown.append(self.stop_taking)
 
     def attach(self, session: Session) -> None:
+        if not self.session:
+            keep_written_jobs(self.worker.pool)
         if session is not self.session:
             self.session, session.leases.after_drain = session, self.after_drain
             session.leases.registering = True
