@@ -307,6 +307,8 @@ def urls_select_tls_tokens_namespaces_and_sockets(scratch):
                                     (f"hillock://{plain}", {"transport_options": {"global_keyprefix": "a"}}, "use a namespace")):
             with raises(Misconfigured, words):
                 kombu.Connection(url, **options).connect()
+        with mock.patch.dict(os.environ, HILLOCK_URL=broker.url), raises(Misconfigured, "HILLOCK_URL does not select"):
+            kombu.Connection("hillock://", ssl=True).connect()
         with raises(Misconfigured, "no option db"):
             tasks.make_app(result_backend=f"hillock://{plain}?db=1").backend
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import json
+import os
 import re
 import ssl
 from collections.abc import Mapping, Sequence
@@ -58,6 +59,17 @@ def _tls_context(settings: object) -> ssl.SSLContext | None:
     return _context(*files) if any(files) else None
 
 
+def _default_url(tls: bool) -> str:
+    """For a URL without a host. An empty result leaves the choice to the client."""
+    if not tls:
+        return ""
+
+    url = os.environ.get("HILLOCK_URL") or "tls://localhost"
+    if not all(node.strip().startswith("tls:") for node in url.split(",")):
+        raise ImproperlyConfigured("the Celery settings ask for TLS, but HILLOCK_URL does not select it")
+    return url
+
+
 def _node(parts: Mapping[str, Any], tls: bool) -> str:
     host, port = parts["hostname"] or "", parts["port"]
     if "://" in host:  # what followed "hillock+"
@@ -66,8 +78,8 @@ def _node(parts: Mapping[str, Any], tls: bool) -> str:
         if tls and not host.startswith("tls:"):
             raise ImproperlyConfigured(f"broker_use_ssl is set, but hillock+{host} does not select TLS")
         return host
-    if not (host or port or tls):
-        return ""
+    if not (host or port):
+        return _default_url(tls)
     return f"{'tls' if tls else 'tcp'}://{f'[{host}]' if ':' in host else host or 'localhost'}" + (f":{port}" if port else "")
 
 
