@@ -115,9 +115,19 @@ def deploy(cell: Cell) -> None:
 @situation(UNDISTURBED, needs=(Ability.PREFETCH, Ability.PROMPT_SIGTERM))
 def order_at_stop(cell: Cell) -> None:
     """The tasks that a stopping worker has prefetched go back to the front of their queue, in their order."""
+    check_order_at_stop(cell)
+
+
+@situation(UNDISTURBED, needs=(Ability.PREFETCH, Ability.PROMPT_SIGTERM))
+def order_at_stop_once(cell: Cell) -> None:
+    """So do at-most-once tasks, although the broker logs their release."""
+    check_order_at_stop(cell, never_again=True)
+
+
+def check_order_at_stop(cell: Cell, **options: bool) -> None:
     cell.variables = {"TABLE_PREFETCH": "4"}
     cell.start_jobs()
-    waiting = [cell.submit(f"waiting{number}") for number in range(6)]
+    waiting = [cell.submit(f"waiting{number}", **options) for number in range(6)]
     cell.wait_for_prefetch(waiting[3])
 
     cell.workers[0].process.send_signal(signal.SIGTERM)

@@ -32,7 +32,7 @@ from row import Row  # noqa: E402
 from situations import SITUATIONS, Situation  # noqa: E402
 
 # These cells are left to the full suite, to save processor time.
-REST = ["order_at_stop/*", "last_attempt/*", "fatal_job/*", "health/*", "early_crash/c_*", "early_crash/[!c]*",
+REST = ["order_at_stop*", "last_attempt/*", "fatal_job/*", "health/*", "early_crash/c_*", "early_crash/[!c]*",
         "token_*/py_command", "token_*/celery", "cut_connection/py_command", "cut_connection/celery"]
 
 

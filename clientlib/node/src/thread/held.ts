@@ -9,6 +9,14 @@ export function leaseKey({ task, attempt, epoch }: wire.TaskRef): string {
   return `${task}:${attempt}:${epoch}`;
 }
 
+/**
+ * Sorts releases so that the tasks keep their order. The broker puts a released task in front of its queue, so the last to arrive goes
+ * first. It logs the release of an at-most-once task, and then puts that task behind the others that have come back.
+ */
+export function releaseOrder(arrival: number, once: boolean): number {
+  return once ? arrival : -arrival;
+}
+
 /** True if this answer to a report means that the broker no longer knows the lease. */
 export function isVoid(code: number): boolean {
   return code === ErrorCode.StaleLease || code === ErrorCode.LateResult;

@@ -5,7 +5,7 @@
 
 import * as wire from "../wire/index.js";
 import type { Claims } from "./claims.js";
-import { leaseKey, type Held, type HeldLeases } from "./held.js";
+import { leaseKey, releaseOrder, type Held, type HeldLeases } from "./held.js";
 
 const { FrameKind, ReportFlag, ReportVerb } = wire;
 const LOOK_MS = 10;
@@ -41,9 +41,10 @@ export class Starts {
     if (leases.length > 0) this.#awaitCalls(leases);
   }
 
-  /** Reports that the handlers of these tasks were never called. The broker puts each at the front, so the last goes first. */
+  /** Reports that the handlers of these tasks were never called. */
   release(leases: readonly Held[]): void {
-    this.#report([...leases].reverse(), ReportVerb.Release);
+    const order = ({ number, once }: Held): number => releaseOrder(number, once);
+    this.#report([...leases].sort((a, b) => order(a) - order(b)), ReportVerb.Release);
   }
 
   #reportCalled(): void {

@@ -7,7 +7,7 @@ import { milliseconds, UINT_MAX } from "../options.js";
 import { Replay } from "../steps/replay.js";
 import type { Steps } from "../steps/types.js";
 import { LOG_LEVELS } from "../task.js";
-import { leaseKey } from "../thread/held.js";
+import { leaseKey, releaseOrder } from "../thread/held.js";
 import { performance, startTimer } from "../timing.js";
 import * as wire from "../wire/index.js";
 import type { Group } from "./backlog.js";
@@ -228,7 +228,8 @@ export class Job {
     if (this.isCall) return this.#answer(clip("the worker is shutting down"), { code: ErrorCode.NotDelivered });
     const unrun = this.delivery.awaitStart && !this.called;
     const flags = (delayMs ? ReportFlag.Delay : 0) | (pauseKey ? ReportFlag.PauseKey : 0) | (unrun ? ReportFlag.Await : 0);
-    this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags, arrival: delayMs ? undefined : this.number });
+    const order = delayMs ? undefined : releaseOrder(this.number, this.delivery.once);
+    this.#settle({ ...reportOf(this.ref, ReportVerb.Release), delayMs, flags, order });
   }
 
   /** Gives a task back until what its steps wait for has happened. */

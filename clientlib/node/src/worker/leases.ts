@@ -18,8 +18,8 @@ const FLUSH_PERIOD_MS = 50;
 
 export interface Report extends wire.ReportItem {
   bytes: Uint8Array;
-  /** Set on a Release that puts the task back at the front of its queue: the task's number in the order of arrival. */
-  arrival?: number | undefined;
+  /** Set on a Release without a delay: see `releaseOrder`. */
+  order?: number | undefined;
 }
 
 export function reportOf(ref: wire.TaskRef, verb: number, bytes: Uint8Array = NO_BYTES): Report {
@@ -42,7 +42,7 @@ export class Leases {
   /** By the key of their lease. A call has the attempt and the epoch 0. */
   readonly jobs = new Map<string, Job>();
   #reports: Report[] = [];
-  /** The reports that have an `arrival`. */
+  /** The reports that have an `order`. */
   #releases: Report[] = [];
   #answers: (wire.AnswerItem & { bytes: Uint8Array })[] = [];
   #periodEnds = 0;
@@ -61,7 +61,7 @@ export class Leases {
 
   report(report: Report): void {
     if (!this.link.connected) return;
-    (report.arrival === undefined ? this.#reports : this.#releases).push(report);
+    (report.order === undefined ? this.#reports : this.#releases).push(report);
     this.link.touch();
   }
 
@@ -77,8 +77,8 @@ export class Leases {
   }
 
   /** Releases a task that no worker takes. If this report is lost, the next SERVE leaves the task out, which has the same effect. */
-  giveBack(ref: wire.TaskRef, arrival: number, delayMs: number): void {
-    this.report({ ...reportOf(ref, ReportVerb.Release), ...(delayMs ? { delayMs, flags: wire.ReportFlag.Delay } : { arrival }) });
+  giveBack(ref: wire.TaskRef, order: number, delayMs: number): void {
+    this.report({ ...reportOf(ref, ReportVerb.Release), ...(delayMs ? { delayMs, flags: wire.ReportFlag.Delay } : { order }) });
   }
 
   answer(call: bigint, bytes: Uint8Array, fields: Partial<wire.AnswerItem>): void {
@@ -117,8 +117,7 @@ export class Leases {
   /** With `moreMayReturn`, tasks that are given back wait for a later flush, because their order only holds within one. */
   flush(moreMayReturn: boolean): void {
     if (this.#releases.length > 0 && !moreMayReturn) {
-      // The broker puts each task at the front, so the last one goes first.
-      this.#reports = this.#reports.concat(this.#releases.splice(0).sort((a, b) => b.arrival! - a.arrival!));
+      this.#reports = this.#reports.concat(this.#releases.splice(0).sort((a, b) => a.order! - b.order!));
     }
 
     for (const report of this.#reports) if (report.verb === ReportVerb.Progress) this.jobs.get(leaseKey(report.ref))?.progressSent();

@@ -7,7 +7,7 @@ import type { Hooks } from "../context.js";
 import { invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
 import type { Link, Part } from "../link.js";
 import type { Submitter } from "../submitter.js";
-import { leaseKey } from "../thread/held.js";
+import { leaseKey, releaseOrder } from "../thread/held.js";
 import { clearTimeout, performance, setImmediate, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { addExitAction, removeExitAction } from "./exit.js";
@@ -248,7 +248,7 @@ export class Registry implements Part {
         }
         worker.accept(new Job(this.leases, worker, ref, own, bytes, message.yields[place] ?? 0, number));
       } else {
-        this.leases.giveBack(ref, number, creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
+        this.leases.giveBack(ref, releaseOrder(number, message.once), creditor && !creditor.closing ? FOREIGN_DELAY_MS : 0);
         if (creditor) creditor.freed++;
       }
     });

@@ -1,4 +1,4 @@
-"""Keeps the order of tasks that a worker gives back. The broker puts each in front of its queue, so the last to arrive must go first.
+"""Keeps the order of tasks that a worker gives back.
 
 A SERVE that takes credit back can cross deliveries, which are given back too. So the reports wait until it is answered."""
 
@@ -9,26 +9,34 @@ from .._job import ARRIVALS, Context, Ref
 Report = tuple[tuple[int, ...], bytes]
 
 
+def release_order(arrival: int, once: bool) -> int:
+    """The broker puts a released task in front of its queue, so the last to arrive must go first.
+
+    It logs the release of an at-most-once task, and then puts that task behind the others that have come back."""
+    return arrival if once else -arrival
+
+
 class Returns:
     def __init__(self) -> None:
-        self.arrivals: dict[Ref, int] = {}  # of the tasks whose Release has not been answered
+        self.order: dict[Ref, int] = {}  # of the tasks whose Release has not been answered
         self.unsent: dict[Ref, Report] = {}
         self.urgent = False  # the worker does not wait for the broker any longer
 
-    def add(self, ref: Ref, job: Context | None, report: Report) -> None:
-        """Without a job, the task has only just arrived."""
-        self.arrivals[ref], self.unsent[ref] = job._arrival if job else next(ARRIVALS), report
+    def add(self, ref: Ref, job: Context | None, report: Report, once: bool) -> None:
+        """Without a job, the task has only just arrived, and `once` is that of its delivery."""
+        self.unsent[ref] = report
+        self.order[ref] = release_order(job._arrival, bool(job._once)) if job else release_order(next(ARRIVALS), once)
 
     def repeat(self, unanswered: dict[tuple[Ref, int, int], Report], release: int) -> list[Report]:
         """After a reconnect: takes its own reports, whose verb is `release`, and returns the others."""
-        self.unsent = {ref: unanswered[ref, release, 0] for ref in self.arrivals if (ref, release, 0) in unanswered}
-        self.arrivals = {ref: self.arrivals[ref] for ref in self.unsent}
+        self.unsent = {ref: unanswered[ref, release, 0] for ref in self.order if (ref, release, 0) in unanswered}
+        self.order = {ref: self.order[ref] for ref in self.unsent}
         return [report for (ref, verb, _), report in unanswered.items() if verb != release or ref not in self.unsent]
 
     def answered(self, ref: Ref) -> None:
-        self.arrivals.pop(ref, None)
+        self.order.pop(ref, None)
         self.unsent.pop(ref, None)
 
     def take(self) -> list[Report]:
         unsent, self.unsent, self.urgent = self.unsent, {}, False
-        return [unsent[ref] for ref in sorted(unsent, key=self.arrivals.__getitem__, reverse=True)]
+        return [unsent[ref] for ref in sorted(unsent, key=self.order.__getitem__)]

@@ -251,7 +251,7 @@ class Worker(Part):
     # ---- what is said of jobs
 
     def report(self, ref: Ref, verb: str, data: bytes = b"", number: int = 0, code: int = 0, kind: int = 0, delay_ms: int = 0,
-               pause_key: bool = False, flags: int = 0) -> None:
+               pause_key: bool = False, flags: int = 0, once: bool = False) -> None:
         if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
             self.started(job)  # if it was deferred; a later Start would undo an Extend
         elif verb == "Release" and (job := self.jobs.get(ref)) and job._awaits_start:
@@ -260,7 +260,7 @@ class Worker(Part):
         if verb in KEPT:
             self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
         if verb == "Release" and not delay_ms and flags in (0, AWAIT):
-            self.returns.add(ref, self.jobs.get(ref), report)
+            self.returns.add(ref, self.jobs.get(ref), report, once)
             self.link.touch()
         elif self.link.connection:
             self.reports.append(report)
@@ -337,7 +337,7 @@ class Worker(Part):
             if entry:  # or the next SERVE would take them from the credit of its pool again
                 entry.received += len(m["items"])
             for task, attempt, _ in m["items"]:
-                self.report((task, attempt, m["epoch"]), "Release")
+                self.report((task, attempt, m["epoch"]), "Release", once=m["once"])
             return
         if self.intakes and (intake := self.intakes.get((entry.declared["service"], entry.declared["by_queue"]))):
             if not (head := intake(m, head) or {}):

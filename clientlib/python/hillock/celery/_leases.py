@@ -10,8 +10,8 @@ It takes the place of the client's own worker, which ties a lease to a running h
    longer than MARK_S, the acknowledgement is stored as a streamed item, the *mark*. A task with an odd number of marks is never run
    again: its new lease waits for the outcome of the first run (_lost_leases.py). A failure or a cancellation adds a second mark, so that
    an operator can retry the task.
-6. A released task goes to the front of its queue. So releases are sent last one first, and only when no SERVE is pending, because
-   deliveries can arrive until its answer."""
+6. Releases are sorted so that the tasks keep their order. They are sent only when no SERVE is pending, because deliveries can arrive
+   until its answer."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
 from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
+from .._worker._returns import release_order
 from ..client import Client
 from ..errors import Error, InvalidInput, Permanent, Transient
 from ._lost_leases import DONE, FAILED, LOST, RETRIED, LostLeases, Run
@@ -73,6 +74,7 @@ class Lease:
     start_by: float = 0  # the loop's time at which the task expires, or 0
     start_first: bool = False  # it must not run before its Start is sent
     await_start: bool = False  # nor before that is answered
+    once: bool = False  # it is delivered at most once
     last_attempt: bool = False
     started: bool = False
     in_doubt: bool = False  # another worker has started it. It does not count against the prefetch limit
@@ -99,6 +101,10 @@ class Outcome(NamedTuple):
     text: bytes
     position: int
     lease: Lease | None = None
+    once: bool = False
+
+    def release_order(self) -> int:
+        return release_order(self.position, self.once)
 
 
 Feed = collections.deque[tuple[bytes, "Lease | None"]]  # the loop appends messages, and the consumer's thread removes them
@@ -324,7 +330,7 @@ class Leases(Part):
 
     def queue_releases(self) -> None:
         outcomes = {ref: self.unanswered[ref] for ref in self.releases if ref in self.unanswered}
-        for ref in sorted(outcomes, key=lambda ref: -outcomes[ref].position):
+        for ref in sorted(outcomes, key=lambda ref: outcomes[ref].release_order()):
             self.reports.append((ref, outcomes[ref].verb, b"", 0))
         self.releases.clear()
 
@@ -419,7 +425,7 @@ class Leases(Part):
             self.lost.running.discard(lease.run())
         self.link.touch()
 
-        outcome = Outcome(verb, text if verb in CLASSES else b"", lease.position, lease)  # only a failure can have a text
+        outcome = Outcome(verb, text if verb in CLASSES else b"", lease.position, lease, lease.once)  # only a failure can have a text
         if lease.ref:
             self.end(lease.ref, outcome)
         else:
@@ -439,7 +445,7 @@ class Leases(Part):
     def recall(self, lease: Lease, verb: str) -> None:
         """Ends the lease if its task has not started. Celery still has the message, so it goes on counting against the prefetch limit."""
         if lease.ref and lease.claim("return"):
-            self.end(lease.ref, Outcome(verb, b"", lease.position))
+            self.end(lease.ref, Outcome(verb, b"", lease.position, once=lease.once))
             lease.ref = None
 
     def on_deliver(self, m: Table) -> None:
@@ -452,7 +458,7 @@ class Leases(Part):
             if self.end_as_remembered(ref, marks) or self.renew(ref, marks, m):
                 continue
             if not one or self.closed:
-                self.end(ref, Outcome("Release", b"", next(self.positions)))
+                self.end(ref, Outcome("Release", b"", next(self.positions), once=m["once"]))
                 continue
 
             lease = self.leases[task] = Lease(task, ref, one.queue, one.prefetch, attempt > 1, marks, in_doubt=bool(marks % 2))
@@ -466,7 +472,7 @@ class Leases(Part):
         self.wake()
 
     def note_delivery(self, lease: Lease, m: Table) -> None:
-        lease.position, lease.last_attempt = next(self.positions), m["last_attempt"] or m["once"]
+        lease.position, lease.once, lease.last_attempt = next(self.positions), m["once"], m["last_attempt"] or m["once"]
         lease.start_by = m["expires_ms"] and self.link.loop.time() + m["expires_ms"] / 1000
         lease.await_start, lease.start_first = m["await_start"], m["start_first"] or m["await_start"]
 
