@@ -194,10 +194,10 @@ def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.
     hillock.close()
 
 
-def coroutines_beside_one_that_crashes_are_charged_once_at_most(scratch: pathlib.Path) -> None:
+def check_neighbours_of_a_crash(scratch: pathlib.Path, attempts: int, count: int) -> None:
     broker = Broker(scratch / "data", session_grace="100ms")
-    broker.run("queue", "create", "app.step", "--max-attempts", "2")
-    tasks = submit_all(hillock.find("app", "step", url=broker.url), range(20))
+    broker.run("queue", "create", "app.step", "--max-attempts", attempts)
+    tasks = submit_all(hillock.find("app", "step", url=broker.url), range(count, 0, -1))
     worker = program(broker.url, """
         import os, hillock
         app = hillock.App("app")
@@ -208,10 +208,18 @@ def coroutines_beside_one_that_crashes_are_charged_once_at_most(scratch: pathlib
             os.wait()
         app.run()""")
     with raises("INTERNAL", "dead"):
-        tasks.pop(10).result(WAIT_S)
-    equal(len([task.result(WAIT_S) for task in tasks]), 19, "its neighbours, which have two attempts each")
+        tasks.pop(-10).result(WAIT_S)
+    equal(len([task.result(WAIT_S) for task in tasks]), count - 1, "its neighbours")
     worker.kill_group()
     hillock.close()
+
+
+def coroutines_beside_one_that_crashes_are_charged_once_at_most(scratch: pathlib.Path) -> None:
+    check_neighbours_of_a_crash(scratch, attempts=2, count=20)
+
+
+def coroutines_in_a_backlog_do_not_lose_their_last_attempt_to_a_neighbour(scratch: pathlib.Path) -> None:
+    check_neighbours_of_a_crash(scratch, attempts=1, count=1000)
 
 
 def a_stuck_thread_is_logged_and_gives_up_its_slot(scratch: pathlib.Path) -> None:
@@ -364,6 +372,7 @@ main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_
       a_task_in_a_batch_starts_before_it_extends_or_waits, an_automatic_prefetch_goes_back_behind_a_slow_task,
       a_task_that_crashes_its_worker_in_a_batch_is_charged_alone, a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late,
       coroutines_beside_one_that_crashes_are_charged_once_at_most, a_stop_logs_the_outcomes_that_are_not_acknowledged,
+      coroutines_in_a_backlog_do_not_lose_their_last_attempt_to_a_neighbour,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot, a_worker_whose_threads_are_all_stuck_gives_up,
       a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun,

@@ -5,7 +5,8 @@ A crash or a time limit counts against every task with a Start. So a task must n
 1. If the broker allows it, the Start follows the call of the handler, unless the thread has no other job.
 2. Any other task waits for its turn: the previous handler has been called, and the thread has just answered a probe.
 3. On a slow link that would allow one task in each round trip. So first attempts go together once they have waited for TOGETHER seconds
-   in which the thread was responsive. Redeliveries never do, so a task that crashes the process takes no other task with it twice."""
+   in which the thread was responsive. Redeliveries never do, so a task that crashes the process takes no other task with it twice.
+   Nor does a last attempt, unless its handler would overlap with others anyway."""
 
 from __future__ import annotations
 
@@ -49,7 +50,11 @@ class Turn:
 
     def may_join(self, job: Context) -> bool:
         has_waited = self.loop.time() - self.since >= TOGETHER  # a backlog counts as one wait, or each task would wait anew
-        return has_waited and job.attempt == 1 and all(other.attempt == 1 for other in self.starting)
+        handlers_overlap = len(self.jobs) > len(self.starting)  # then a crash would end a last attempt that started alone, too
+
+        def can_share(one: Context) -> bool:
+            return one.attempt == 1 and (handlers_overlap or not one.last_attempt or bool(one._once))
+        return has_waited and can_share(job) and can_share(next(iter(self.starting)))
 
     def enter(self, job: Context) -> bool:
         """The job has got its slot. Returns true if its Start is left to the code that calls the handler."""
