@@ -89,6 +89,21 @@ def the_classes_of_a_script_are_those_of_its_module(_: Broker) -> None:
     check_pair(["-c", "import pkg.shop; pkg.shop.app.run()"], ["-m", "pkg.shop", "produce"], ["pkg/shop.py", "produce"])
 
 
+PICKLED_KEY = """
+import pickle, hillock
+from hillock._values._canonical import canonical
+class Order:
+    pass
+print(canonical(hillock.PICKLE, hillock.PICKLE.encode(Order())) == pickle.dumps(Order(), 5))
+"""
+
+
+def the_name_of_a_script_is_no_part_of_a_derived_key(scratch: pathlib.Path) -> None:
+    (scratch / "shop.py").write_text(PICKLED_KEY)
+    program = Process([sys.executable, "shop.py"], cwd=scratch)
+    equal((program.end(), program.output()), (0, "True\n"), program.text)
+
+
 ZIPPED = """
 import sys, hillock.__main__
 app = hillock.App("agent", "mock://")
@@ -111,4 +126,5 @@ def the_package_needs_only_its_modules(scratch: pathlib.Path) -> None:
     contains(program.text, "a frozen program has no Python interpreter to start child processes")
 
 
-main([the_classes_of_a_script_are_those_of_its_module, the_package_needs_only_its_modules])
+main([the_classes_of_a_script_are_those_of_its_module, the_name_of_a_script_is_no_part_of_a_derived_key,
+      the_package_needs_only_its_modules])

@@ -11,8 +11,9 @@ from typing import Any
 
 from .._scripts import MAIN
 from .._structures import Shrunk
-from ..values import JSON, Codec
+from ..values import JSON, Codec, Pickle
 from ._notes import Noted, SentClass, noted, to_json, with_trailer
+from ._pickles import without_script
 
 
 def _class_name(sent: SentClass) -> str:
@@ -58,4 +59,6 @@ def _text(value: Any) -> str:
 
 def canonical(codec: Codec, payload: bytes) -> bytes:
     """`payload` is as Contract.payload returns it. That of another codec than JSON is taken as it is."""
-    return _text(noted(with_trailer(payload))).encode() if codec is JSON else payload
+    if codec is JSON:
+        return _text(noted(with_trailer(payload))).encode()
+    return without_script(payload) if isinstance(codec, Pickle) else payload

@@ -18,6 +18,10 @@ def dumps(value: Any) -> bytes:
     return data + SCRIPT + script.encode() if script else data
 
 
+def without_script(data: bytes) -> bytes:
+    return data if data.endswith(pickle.STOP) else data.rpartition(SCRIPT)[0]
+
+
 class _Unpickler(pickle.Unpickler):
     script = ""
 
