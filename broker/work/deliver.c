@@ -460,14 +460,20 @@ static bool peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_
 	return found;
 }
 
+static void wait_for_read(struct shard *s, struct outlet *o, uint64_t addr)
+{
+	o->parked = true;
+	o->parked_addr = addr;
+	o->parked_next = s->work->parked;
+	o->yielded = (uint8_t)tasks_peeked_priority(s->tasks);
+	s->work->parked = o;
+}
+
 /* Its payloads are not to be had now. True: they never will be, and it is out of the way. */
 static bool park(struct shard *s, struct outlet *o, struct ready_run *run, enum err e)
 {
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED) {
-		o->parked = true;
-		o->parked_addr = e == ERR_AGAIN ? run->addr : 0; /* 0: any read that ends makes room */
-		o->parked_next = s->work->parked;
-		s->work->parked = o;
+		wait_for_read(s, o, e == ERR_AGAIN ? run->addr : 0); /* 0: any read that ends makes room */
 		return false;
 	}
 	bool unfinished;
@@ -545,22 +551,26 @@ static void prefetch_next(const struct consumer *x)
 	prefetch(first->session->conn->traffic, sizeof(struct traffic));
 }
 
-/* Has another queue of this entry's pool a task of a higher priority, and a turn still to come? A queue whose top tasks cannot be
- * delivered leaves the list or shows its true priority when it yields, so two queues never wait for each other. */
+/* Has another queue of this entry's pool a task of a higher priority, and a turn still to come? That includes a task that is being read
+ * from the disk. A queue whose top tasks cannot be delivered leaves the list or shows its true priority when it yields, so two queues
+ * never wait for each other. */
 static bool yields_to_pool(struct shard *s, struct outlet *o, const struct consumer *x)
 {
 	const uint32_t priority = tasks_peeked_priority(s->tasks);
 	for (const struct consumer *y = x->sibling; y != x; y = y->sibling) {
 		const struct outlet *other = y->link && y->queue != o->queue ? s->work->outlets[y->queue] : NULL;
-		if (!other || !other->listed)
+		if (!other || !(other->listed || other->parked))
 			continue;
 
-		const uint32_t rival = other->yields ? other->yielded : tasks_top_priority(s->tasks, y->queue);
-		if (rival > priority) {
-			o->yields = true;
-			o->yielded = (uint8_t)priority;
-			return true;
-		}
+		const uint32_t rival = other->yields || other->parked ? other->yielded : tasks_top_priority(s->tasks, y->queue);
+		if (rival <= priority)
+			continue;
+
+		o->yields = true;
+		o->yielded = (uint8_t)priority;
+		if (other->parked)
+			wait_for_read(s, o, other->parked_addr);
+		return true;
 	}
 	return false;
 }

@@ -73,7 +73,7 @@ struct outlet {
 	struct outlet *next, *parked_next; /* in the runnable list, and in the parked one: for a moment it may be in both */
 	bool listed, parked;
 	bool yields;          /* its last turn has ended in favour of another queue of a pool, */
-	uint8_t yielded;      /* with a task of this priority */
+	uint8_t yielded;      /* with a task of this priority. Also that of the task for which it is parked */
 	struct throttle throttle;
 	uint64_t told_addr;   /* the last record of which the operator has heard that it cannot be read */
 	uint64_t broken_task; /* a read of it has failed: the queue is held until it can, or it is settled by hand; 0 = none */

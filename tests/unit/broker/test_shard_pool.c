@@ -1,7 +1,7 @@
 /* tests/unit/broker/test_shard_pool.c: registrations that share one credit get tasks by priority and in turns, and calls by their load. */
 #include "tests/unit/shard_world.h"
 
-enum { POOL = 7, ORDER_MAX = 32 };
+enum { POOL = 7, ORDER_MAX = 32, FILLER_BYTES = 512 << 10 };
 
 static struct scene {
 	struct world w;
@@ -109,6 +109,23 @@ static void urgent_tasks_that_the_pool_cannot_take_hold_up_nothing(void **state)
 	expect_order("bbaa");
 }
 
+static void a_higher_priority_goes_first_although_it_must_be_read(void **state)
+{
+	(void)state;
+	submit("b", 2, 9, NULL);
+
+	/* Other tasks push those of "b" out of the cache. */
+	for (uint64_t bytes = 0; bytes < 6 * s->w.config.cache_bytes; bytes += FILLER_BYTES) {
+		client_submit(&s->producer,
+			      (struct submit_args){ .type = "c", .producer = 1, .first_seq = ++s->seq, .count = 1, .size = FILLER_BYTES });
+		(void)client_expect(&s->producer, FRAME_CONFIRMS);
+	}
+
+	submit("a", 2, 1, NULL);
+	serve(&s->worker, "ab", 1);
+	expect_order("bbaa");
+}
+
 static void call(const char *service)
 {
 	struct buf head = { NULL, 0, 0 };
@@ -157,6 +174,7 @@ int main(void)
 		TEST(a_large_credit_is_spent_in_the_order_of_priorities),
 		TEST(queues_of_equal_priority_take_turns),
 		TEST(urgent_tasks_that_the_pool_cannot_take_hold_up_nothing),
+		TEST(a_higher_priority_goes_first_although_it_must_be_read),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
