@@ -10,7 +10,7 @@
  *     its lane as one that may have run (start.h), one that is handed out once is LOST.
  *     A planned stop notes every lease. If the very next epoch finds that the worker returns without such a task, the task never reached
  *     it, and goes back even if it is delivered at most once. A later epoch cannot know that: the one between may have revoked it.
- *     The leases of a worker that has lost its connection are noted too, if it may have started them.
+ *     A lease without a Start is noted too, unless its worker awaits the answer to a Start: the worker may have died in that task.
  *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end.
  *  4. A run that has used an attempt without a failure (hot.unsure) stands in the task's note. Between leases, that is a note without a
  *     session. It follows within LOOK_MS, and a restart does not wait for its worker. */
@@ -139,18 +139,23 @@ static bool hands_over(const struct tasks *t, const struct hot *h)
 	return t->leases.hands_over || tasks_is_frozen(t, class_queue(h->class));
 }
 
-/* Its worker may have died of it, and session_grace can pass before that is counted. */
+/* Its worker may have run it and died before it reported the start. Much time can pass before the broker notices and counts that. */
 static bool may_have_run_unreported(const struct hot *h)
 {
-	return h->holder->lost && h->state == TASK_LEASED && !(h->life && h->life->never) && may_have_started(h);
+	if (h->life && h->life->never)
+		return false;
+	return h->holder->lost ? may_have_started(h) : !h->awaits_start;
 }
 
 static bool lasts(const struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	if (h->settling || hands_over(t, h))
 		return !h->settling;
-	if (h->state != TASK_STARTED)
-		return may_have_run_unreported(h);
+	if (h->state != TASK_STARTED && !may_have_run_unreported(h))
+		return false;
+	if (h->state != TASK_STARTED && h->holder->lost)
+		return true;
+
 	if (h->seen_ms == 0)
 		h->seen_ms = (uint32_t)now_ms | 1;
 	return (uint32_t)now_ms - h->seen_ms + 1 >= SEEN_MS;

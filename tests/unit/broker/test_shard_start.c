@@ -290,6 +290,25 @@ static void a_restart_of_the_broker_gives_no_further_attempt(void **state)
 	count_runs_of_a_crashing_task(1, true, GRACE_MS / 2); /* its session has not ended yet */
 }
 
+static void a_crash_remembers_the_task_of_a_worker_that_has_fallen_silent(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT | FEATURE_KEEPS);
+	const struct task_ref ref = submit(NULL);
+	world_run(&s->w, 2 * SIM_S);
+	restart_broker(true);
+	world_run(&s->w, 2 * SIM_MS * GRACE_MS);
+
+	client_free(&s->worker);
+	connect_worker(3, CURRENT, false);
+	client_serve(&s->worker, "job", 100);
+	for (int run = 2; run <= 5; run++) {
+		client_report(&s->worker, delivered(), REPORT_FAIL, "");
+		(void)client_expect(&s->worker, FRAME_REPORTED);
+	}
+	assert_int_equal(state_of(ref), TASK_DEAD);
+}
+
 static void a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_awaits_its_start(void **state)
 {
 	(void)state;
@@ -487,6 +506,8 @@ int main(void)
 		TEST(a_released_worker_may_have_reported_in_a_session_that_the_broker_has_forgotten),
 		TEST(unreported_runs_alone_use_up_the_attempts),
 		TEST(an_unreported_run_counts_against_the_limit),
+		TEST(a_crash_remembers_the_task_of_a_worker_that_has_fallen_silent),
+		TEST(a_worker_that_was_away_gets_the_stop_that_it_has_missed),
 		TEST(a_restart_of_the_broker_gives_no_further_attempt),
 		TEST(a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_awaits_its_start),
 		TEST(the_last_attempt_is_marked_whatever_its_number),
