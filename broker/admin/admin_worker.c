@@ -20,6 +20,7 @@ static void drain(struct shard *s, struct session *session, enum signal_kind sig
 {
 	struct conn *c = session->conn;
 	session->draining = true;
+	session->must_stop = session->must_stop || signal == SIGNAL_STOP;
 	deliver_drain(s, session);
 	directory_stir(session);
 	if (!c || c->closing)

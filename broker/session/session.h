@@ -252,6 +252,7 @@ struct session {
 	uint32_t calls_in_work; /* the sum of its entries' in_flight */
 	bool works : 1;    /* it has said what it serves, or reported */
 	bool draining : 1; /* no new work for it */
+	bool must_stop : 1; /* an operator has asked for Stop, not only for Drain */
 	bool stuck : 1;    /* its last SERVE said that a handler hangs */
 	bool moving : 1;   /* its client is about to connect to another node, and calls wait for it until move.until_ms */
 	bool confined : 1; /* its client has named the namespace, which then limits its searches and changes */

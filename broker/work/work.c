@@ -198,8 +198,13 @@ static void work_attached(struct session *session)
 	session->repeats = session->holder != NULL;
 	if (session->holder)
 		tasks_holder_remind(s->tasks, session->holder, s->clock.wall_ms);
-	if (session->draining && (session->features & (FEATURE_MOVES | FEATURE_DRAINED)) == FEATURE_MOVES) /* it has missed the signal */
-		buf_append(&traffic_of(session->conn)->signals, &(struct signal_item){ .signal = SIGNAL_DRAIN }, sizeof(struct signal_item));
+
+	/* A client's HELLO shows whether it has received one of the two signals, but not which. */
+	const bool has_missed_drain = session->draining && (session->features & (FEATURE_MOVES | FEATURE_DRAINED)) == FEATURE_MOVES;
+	if (has_missed_drain || session->must_stop) {
+		const struct signal_item item = { .signal = session->must_stop ? SIGNAL_STOP : SIGNAL_DRAIN };
+		buf_append(&traffic_of(session->conn)->signals, &item, sizeof item);
+	}
 	work_list(session);
 }
 

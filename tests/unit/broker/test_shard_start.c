@@ -493,6 +493,20 @@ static void a_drained_worker_gets_no_task_in_a_new_session(void **state)
 	assert_int_equal(delivered().task, ref.task);
 }
 
+static void a_worker_that_was_away_gets_the_stop_that_it_has_missed(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	(void)submit(NULL);
+	sim_peer_cut(s->worker.peer);
+	world_run(&s->w, 10 * SIM_MS);
+	assert_int_equal(client_ask(&s->producer, (struct msg_request){ .verb = VERB_WORKER_STOP, .name = span_str("test") })->code, ERR_OK);
+
+	client_free(&s->worker);
+	connect_worker(2, CURRENT, true);
+	assert_int_equal(client_expect(&s->worker, FRAME_SIGNALS)->signals.items[0].signal, SIGNAL_STOP);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_teardown(name, close_scene)
