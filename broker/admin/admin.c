@@ -425,6 +425,7 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 	case VERB_TASK_RETRY:
 		if (a->m->state == TASK_SCHEDULED)
 			return tasks_propose_run_now(s->tasks, s->log, task, records, a->text);
+		tasks_note_last_retry(s->tasks, task, a->m->last_attempt);
 		return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
 	case VERB_DLQ_REDRIVE: return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
 	case VERB_TASK_PAUSE: return tasks_control(s->tasks, task, SIGNAL_PAUSE, a->text);

@@ -82,6 +82,7 @@ struct hot {
 	bool suspended : 1;             /* its last attempt has ended with a suspension */
 	bool begins_steps : 1;          /* (v) has_steps is proposed */
 	bool compensates : 1;           /* (v) its journal has a cancellation, or that is proposed */
+	bool is_last_retry : 1;         /* (v) see tasks_note_last_retry */
 	uint8_t place_in_slab;          /* (v) */
 	bool warned : 1;                /* (v) the holder knows that a deadline is near */
 	bool fixed : 1;                 /* options are only here (the table was full) */

@@ -641,7 +641,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 			tasks_start_terms(s->tasks, run.first_task, count, x->session->features, x->awaits_start, s->clock.wall_ms);
 		m.start_first = start.first;
 		m.await_start = start.awaited;
-		m.last_attempt = start.last && !task_head_sender_retries(r.head);
+		m.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r.head));
 		m.expires_ms = start.expires_ms;
 		if (run.flow && x->session->features & FEATURE_KEYS)
 			join_deliver(s, c, &m, payload);

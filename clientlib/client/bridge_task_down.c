@@ -167,6 +167,7 @@ void errand_ask(struct errand *e, struct hlk *c, uint16_t verb)
 	if (!net_ready(c))
 		return;
 	m.request.tree = verb == VERB_TASK_CANCEL;
+	m.request.last_attempt = verb == VERB_TASK_RETRY && e->task && e->task->info.last_attempt;
 	m.request.text = span_str(e->recalled ? "bridge: withdrawn before it started" : "bridge: the task has finished on the other broker");
 	uint32_t correlation = client_correlation(c);
 	question_drop(e);

@@ -37,6 +37,7 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->newest_first = m->newest_first();
 	out->unmatchable = m->unmatchable();
 	out->partial = m->partial();
+	out->last_attempt = m->last_attempt();
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -277,7 +278,7 @@ static void write(builder &b, const struct msg_request *m)
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
-				   m->attempt, m->epoch, m->partial));
+				   m->attempt, m->epoch, m->partial, m->last_attempt));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)

@@ -182,7 +182,7 @@ struct msg_request {
 	struct span type; uint16_t code; bool tree; struct span spec;
 	uint64_t session;
 	struct span key, group; uint64_t from_ms, to_ms;
-	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial;
+	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial, last_attempt;
 	uint32_t attempt, epoch;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };

@@ -51,7 +51,9 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 	if (!known && !is_ordered(t, first))
 		return (struct start_terms){ 0 };
 	bool obeys = features & FEATURE_START_FIRST;
-	struct start_terms terms = { .first = true, .awaited = obeys && can_await && known, .last = is_last_attempt(t, first) };
+	struct start_terms terms = {
+		.first = true, .awaited = obeys && can_await && known, .last = is_last_attempt(t, first), .is_last_retry = first->is_last_retry,
+	};
 	/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
 	const bool starts_first = (obeys && known) || first->acquired > 1 || first->max_attempts == 1;
 	for (uint32_t i = 0; i < count; i++) {
@@ -64,6 +66,13 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 	if (terms.expires_ms == UINT32_MAX)
 		terms.expires_ms = 0; /* too far off for the field; a recall still ends the wait */
 	return obeys ? terms : (struct start_terms){ 0 };
+}
+
+void tasks_note_last_retry(struct tasks *t, uint64_t task, bool is_last)
+{
+	struct hot *h = hot_find(t, task);
+	if (h && h->final != TASK_UNKNOWN)
+		h->is_last_retry = is_last;
 }
 
 /* ---- a holder that is lost ---- */

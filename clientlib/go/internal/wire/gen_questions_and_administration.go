@@ -399,6 +399,7 @@ type Request struct {
 	Attempt     uint32
 	Epoch       uint32
 	Partial     bool
+	LastAttempt bool
 }
 
 func NewRequest() (m Request) {
@@ -436,6 +437,7 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 24, &m.HasPayload)
 	boolean(c, 25, &m.Unmatchable)
 	boolean(c, 28, &m.Partial)
+	boolean(c, 29, &m.LastAttempt)
 }
 
 type QueueInfo struct {

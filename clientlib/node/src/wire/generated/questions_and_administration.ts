@@ -357,6 +357,7 @@ export interface Request {
   attempt: number;
   epoch: number;
   partial: boolean;
+  lastAttempt: boolean;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -391,6 +392,7 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.scalar("attempt", fb.u32, 0),
   fb.scalar("epoch", fb.u32, 0),
   fb.scalar("partial", fb.bool, false),
+  fb.scalar("lastAttempt", fb.bool, false),
 ]);
 
 export interface QueueInfo {
