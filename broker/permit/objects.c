@@ -1,60 +1,41 @@
 /* broker/permit/objects.c: see objects.h. Groups are in group.c. */
 #include "objects.h"
 
-#include "broker/session/admission.h"
-#include "broker/session/audit.h"
-#include "broker/session/sysevent.h"
 #include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 
 /* ---- shared by all kinds ---- */
 
+static struct question question_of(const struct session *session, enum access_verb verb)
+{
+	return (struct question){ session->shard, &session->who, verb, span_str(session->vnet), true };
+}
+
 bool permit_refuse(const struct session *session, enum access_verb verb, const char *kind, struct span name, char text[256])
 {
-	struct shard *s = session->shard;
-	const int size = (int)MIN_OF(name.len, 80u);
-	const char *shown = name.len ? (const char *)name.data : "";
-	struct sys_text quoted;
 	if (!text)
 		return false;
+
 	(void)snprintf(text, 256, "principal %s may not %s %s %.*s in namespace %s: a rule denies a part of it", session->who.name,
-		       verb == ACCESS_SUBMIT ? "submit to" : access_verb_name(verb), kind, size, shown, session->vnet);
-	audit(s, session->conn ? door_peer(session->conn) : "", session->who.name, access_verb_name(verb), "refused", "%s/%.*s", session->vnet,
-	      size, shown);
-	shard_looks(s, 64);
-	sys_event(s, "acl.refused", "\"principal\":\"%s\",\"verb\":\"%s\",\"target\":\"%s\"", session->who.name, access_verb_name(verb),
-		  sys_quote(&quoted, name));
+		       verb == ACCESS_SUBMIT ? "submit to" : access_verb_name(verb), kind, (int)MIN_OF(name.len, 80u),
+		       name.len ? (const char *)name.data : "", session->vnet);
+	permit_audit_refusal(session, verb, name);
 	return false;
 }
 
 bool permit_denied_by_name(const struct session *session, enum access_verb verb, struct span name)
 {
-	const struct question q = { session->shard, &session->who, verb, span_str(session->vnet), true };
-	struct verdict verdict;
 	if (permit_unrestricted(session, verb) || name.len == 0)
 		return false;
-	if (judge_named(&q, name, &verdict))
-		return true;
-	(void)judge_name(&q, name, &verdict);
-	return !verdict.allowed && verdict.why == VERDICT_RULE && !span_eq(verdict.rule.target, span_str("*"));
+
+	const struct question q = question_of(session, verb);
+	return judge_denies_name(&q, name);
 }
 
-/* Is the verb allowed on some name that matches the pattern? */
 static bool allowed_within(const struct session *session, enum access_verb verb, struct span pattern)
 {
-	struct shard *s = session->shard;
-	const uint32_t rules = access_counts(s->state.access).rules;
-	struct access_info rule;
-	if (permit_quiet(session, verb, pattern))
-		return true;
-	shard_looks(s, rules);
-	for (uint32_t i = 0; i < rules; i++) {
-		access_rule(s->state.access, i, &rule);
-		if (!rule.deny && access_pattern_matches(rule.name, span_str(session->who.name)) &&
-		    access_pattern_matches(pattern, rule.target) && permit_quiet(session, verb, rule.target))
-			return true;
-	}
-	return false;
+	const struct question q = question_of(session, verb);
+	return permit_unrestricted(session, verb) || judge_allows_some(&q, pattern);
 }
 
 bool permit_anything(const struct session *session, enum access_verb verb, char text[256])
@@ -95,7 +76,7 @@ static bool permit_name(const struct session *session, enum access_verb verb, st
 
 bool permit_schedule(const struct session *session, enum access_verb verb, enum access_verb task_verb, struct span name, char text[256])
 {
-	const struct question q = { session->shard, &session->who, task_verb, span_str(session->vnet), true };
+	const struct question q = question_of(session, task_verb);
 	struct schedule_info info;
 	struct task_head head;
 	struct vnet_name room;
@@ -116,7 +97,7 @@ bool permit_schedule(const struct session *session, enum access_verb verb, enum 
 
 bool permit_redrive(const struct session *session, enum access_verb verb, struct span queue, struct span type, char text[256])
 {
-	const struct question q = { session->shard, &session->who, verb, span_str(session->vnet), true };
+	const struct question q = question_of(session, verb);
 	const struct task_type selected = { .name = type, .resolved = types_resolve(session->shard->state.types, type) };
 	if (!permit_name(session, verb, queue, text))
 		return false;

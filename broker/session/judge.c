@@ -83,6 +83,43 @@ struct span judge_name(const struct question *q, struct span name, struct verdic
 	return type;
 }
 
+bool judge_allows(const struct question *q, struct span name)
+{
+	struct verdict verdict;
+	(void)judge_name(q, name, &verdict);
+	return verdict.allowed;
+}
+
+bool judge_allows_some(const struct question *q, struct span pattern)
+{
+	const struct access *access = q->s->state.access;
+	const uint32_t rules = access_counts(access).rules;
+	if (judge_allows(q, pattern))
+		return true;
+
+	/* Any other name that is allowed is the target of a rule. */
+	shard_looks(q->s, rules);
+	for (uint32_t i = 0; i < rules; i++) {
+		struct access_info rule;
+		access_rule(access, i, &rule);
+
+		const bool is_for_asker = !rule.deny && access_pattern_matches(rule.name, span_str(q->who->name));
+		if (is_for_asker && access_pattern_matches(pattern, rule.target) && judge_allows(q, rule.target))
+			return true;
+	}
+	return false;
+}
+
+bool judge_denies_name(const struct question *q, struct span name)
+{
+	struct verdict verdict;
+	if (judge_named(q, name, &verdict))
+		return true;
+
+	(void)judge_name(q, name, &verdict);
+	return !verdict.allowed && names(&verdict);
+}
+
 /* `allow` is the target of the rule that names the queue and allows it, or empty. A pattern that covers the type too does not override the
  * denial, because that is an exception to this very pattern. */
 static bool name_denied(const struct question *q, struct span name, struct span allow)

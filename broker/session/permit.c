@@ -174,7 +174,7 @@ static bool ask(const struct session *session, enum access_verb verb, struct spa
 	return verdict.allowed;
 }
 
-static bool refused(const struct session *session, enum access_verb verb, struct span target)
+void permit_audit_refusal(const struct session *session, enum access_verb verb, struct span target)
 {
 	struct shard *s = session->shard;
 	audit(s, session->conn ? door_peer(session->conn) : "", session->who.name, access_verb_name(verb), "refused", "%s/%.*s", session->vnet,
@@ -183,6 +183,11 @@ static bool refused(const struct session *session, enum access_verb verb, struct
 	shard_looks(s, 64);
 	sys_event(s, "acl.refused", "\"principal\":\"%s\",\"verb\":\"%s\",\"target\":\"%s\"", session->who.name, access_verb_name(verb),
 		  sys_quote(&name, target));
+}
+
+static bool refused(const struct session *session, enum access_verb verb, struct span target)
+{
+	permit_audit_refusal(session, verb, target);
 	return false;
 }
 

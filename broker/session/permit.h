@@ -23,7 +23,9 @@ static inline bool permit(const struct session *session, enum access_verb verb, 
 {
 	return (session->always >> verb & 1) != 0 || permit_slow(session, verb, target, text);
 }
-/* The same for lists, where what is not to be seen is left out without a word. */
+/* Writes a refusal to the audit log, and publishes its system event. */
+void permit_audit_refusal(const struct session *session, enum access_verb verb, struct span target);
+/* As permit, but for lists, where what is not to be seen is left out without a word. */
 bool permit_quiet(const struct session *session, enum access_verb verb, struct span target);
 static inline bool permit_sees(const struct session *session, struct span target) { return permit_quiet(session, ACCESS_SEE, target); }
 static inline bool permit_monitors(const struct session *session, struct span name) { return permit_quiet(session, ACCESS_MONITOR, name); }
@@ -104,6 +106,12 @@ struct question {
 
 /* Returns what the verdict is about: the name, or what it stands for. */
 struct span judge_name(const struct question *q, struct span name, struct verdict *out);
+/* The verdict of judge_name alone. */
+bool judge_allows(const struct question *q, struct span name);
+/* Is the verb allowed on some name that matches the pattern? */
+bool judge_allows_some(const struct question *q, struct span pattern);
+/* Does a rule whose target is more than `*` deny this name, or what the name stands for? */
+bool judge_denies_name(const struct question *q, struct span name);
 /* Does a rule name this and deny it? */
 bool judge_named(const struct question *q, struct span name, struct verdict *out);
 /* The same for anything that matches a pattern which ends in `*`, by its name or an alias. */
