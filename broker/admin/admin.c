@@ -317,7 +317,8 @@ static enum err ask_task_show(struct ask *a)
 	uint32_t count = MIN_OF(a->m->tasks.count, (uint32_t)LIST_MAX);
 	bool bodies = a->m->verb == VERB_TASK_PEEK;
 	a->offset = bodies && count == 1 ? (uint32_t)MIN_OF(a->m->cursor, (uint64_t)LIMIT_PAYLOAD_BYTES) : 0;
-	e = task_search_ids(a->c, a->m->tasks.at, count, a->offset > 0 ? BODIES_WHOLE : bodies ? BODIES_CUT : BODIES_NONE, &a->search);
+	e = task_search_ids(a->c, a->m->tasks.at, count, ACCESS_SEE, a->offset > 0 ? BODIES_WHOLE : bodies ? BODIES_CUT : BODIES_NONE,
+			    &a->search);
 	if (e == ERR_TOO_BIG)
 		return fail(a, e, "these tasks are too large for one reply; ask for fewer");
 	return e == ERR_OK ? reply_tasks(a, a->m->tasks.at, count, bodies, a->offset > 0 ? a->offset + PEEK_BYTES : 0) : e;

@@ -489,7 +489,7 @@ static enum err search_history(struct edit *x)
 		last = tasks[i];
 	}
 	enum history_bodies bodies = x->m->verb == VERB_TASK_RERUN ? BODIES_WHOLE : x->m->verb == VERB_TASK_ERASE ? BODIES_CUT : BODIES_NONE;
-	enum err e = task_search_ids(x->c, tasks, x->count, bodies, &x->history);
+	enum err e = task_search_ids(x->c, tasks, x->count, ACCESS_CONTROL, bodies, &x->history);
 	x->history_cut = e == ERR_TOO_BIG;
 	return x->history_cut ? ERR_OK : e;
 }

@@ -173,7 +173,7 @@ static enum err archived_journal(struct steps_request *r, bool known)
 	struct history_row row;
 	if (r->m->cursor > 0)
 		return refuse(r, ERR_UNAVAILABLE, "the journal was removed while it was being read; try again");
-	if (task_search_ids(r->c, &r->task, 1, BODIES_CUT, &search) == ERR_AGAIN)
+	if (task_search_ids(r->c, &r->task, 1, ACCESS_SEE, BODIES_CUT, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
 	enum err e = task_search_row(search, r->task, ACCESS_SEE, &row, r->text);
 	if (e == ERR_DAMAGED)

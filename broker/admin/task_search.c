@@ -15,8 +15,7 @@ enum { PAGE_ROWS_MAX = 400 }; /* from the history. Their reply is made in one tu
 
 struct task_search {
 	struct conn *conn; /* NULL: this slot is free */
-	struct history_search *rows;
-	enum history_bodies bodies;
+	struct task_rows rows;
 	bool done, merged;
 	uint32_t restarts;
 	struct buf tasks;      /* u64: of a list, first those from memory and at the end all */
@@ -70,7 +69,7 @@ bool task_is_left_out(const struct msg_request *m, const struct task_info *info)
 static struct task_info shown(const struct session *session, const struct history_row *row, enum history_bodies bodies)
 {
 	struct task_info info = row->info;
-	bool has_result = row->result_until_ms > session->shard->clock.wall_ms && (info.result.len > 0 || info.result_size == 0);
+	const bool has_result = row_has_result(session->shard, row);
 	task_set_queue(session, row->queue, &info);
 	info.archived = true;
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
@@ -93,14 +92,12 @@ static void fill_text(struct span *text, struct span stored)
 }
 
 /* Memory has the result and the progress of a retained task, and the history has the rest. */
-bool task_search_fill(const struct task_search *x, bool known, struct task_info *info)
+void task_info_add_row(const struct session *session, const struct found_task *task, enum history_bodies bodies, struct task_info *info)
 {
-	struct history_row row;
-	if (!x || !x->rows || !history_search_row(x->rows, info->task, &row) || (known && info->state != row.info.state) ||
-	    !permit_history_row(x->conn->session, ACCESS_SEE, &row))
-		return false;
-	struct task_info stored = shown(x->conn->session, &row, x->bodies);
-	if (known && !stored.erased) {
+	struct task_info stored = shown(session, &task->row, bodies);
+	const bool uses_memory = task->in_memory && !stored.erased;
+
+	if (uses_memory) {
 		fill_text(&stored.payload, info->payload);
 		fill_text(&stored.reason, info->reason);
 		fill_text(&stored.log, info->log);
@@ -109,7 +106,9 @@ bool task_search_fill(const struct task_search *x, bool known, struct task_info 
 			memcpy(stored.attempts, info->attempts, sizeof stored.attempts);
 		}
 	}
-	if (known && !stored.erased && !info->gone && info->state != TASK_EXPIRED) {
+
+	const bool memory_has_result = uses_memory && !info->gone && info->state != TASK_EXPIRED;
+	if (memory_has_result) {
 		stored.result = info->result;
 		stored.result_kind = info->result_kind;
 		stored.result_size = info->result_size;
@@ -118,6 +117,15 @@ bool task_search_fill(const struct task_search *x, bool known, struct task_info 
 		stored.gone = stored.archived = false;
 	}
 	*info = stored;
+}
+
+bool task_search_fill(const struct task_search *x, bool known, struct task_info *info)
+{
+	struct found_task task = { .in_memory = known };
+	if (!x || !x->rows.search || !history_search_row(x->rows.search, info->task, &task.row) ||
+	    (known && info->state != task.row.info.state) || !permit_history_row(x->conn->session, ACCESS_SEE, &task.row))
+		return false;
+	task_info_add_row(x->conn->session, &task, x->rows.bodies, info);
 	return true;
 }
 
@@ -135,27 +143,39 @@ struct span task_search_unreached(const struct session *session, const struct ta
 	return span_str(text);
 }
 
-struct sieve { const struct session *session; const struct msg_request *filter; struct task_search *search; };
+struct sieve {
+	const struct session *session;
+	const struct msg_request *filter;
+	struct task_search *search;
+};
 
-static bool accepts(void *ctx, struct history_row *row)
+static bool fits_filter(const struct session *session, const struct msg_request *m, const struct history_row *row)
+{
+	/* These three need no decoding, so they come first. */
+	if (m->state != TASK_UNKNOWN && m->state != row->info.state)
+		return false;
+	if (m->name.len > 0 && !span_eq(m->name, row->queue))
+		return false;
+	if (m->key.len > 0 && !span_eq(m->key, row->info.key))
+		return false;
+
+	const struct task_info info = shown(session, row, BODIES_NONE);
+	const bool is_outside = session->confined && info.vnet.len > 0;
+	return task_info_fits(&info, m) && !task_is_left_out(m, &info) && !is_outside;
+}
+
+static bool is_listed(void *ctx, struct history_row *row)
 {
 	const struct sieve *sieve = ctx;
-	const struct msg_request *m = sieve->filter;
-	if (m && ((m->state != TASK_UNKNOWN && m->state != row->info.state) || (m->name.len && !span_eq(m->name, row->queue)) ||
-		  (m->key.len && !span_eq(m->key, row->info.key))))
+	if (!fits_filter(sieve->session, sieve->filter, row) || !history_may_have(sieve->session->shard, row->info.task))
 		return false;
-	if (m) {
-		const struct task_info info = shown(sieve->session, row, BODIES_NONE);
-		if (!task_info_fits(&info, m) || task_is_left_out(m, &info) || (sieve->session->confined && info.vnet.len > 0))
-			return false;
-	}
-	/* Only after a restore can a task be in the history and still be open. */
-	if (tasks_has_payload(sieve->session->shard->tasks, row->info.task) || !rules_allow_row(sieve->session, ACCESS_SEE, row))
-		return false;
-	if (!m || !permit_is_unserved(sieve->session, row->queue, NULL)) /* a search by id keeps the row, for task_search_row */
-		return true;
-	note_unreached(sieve->search, row);
-	return false;
+
+	const struct asker asker = asker_of(sieve->session);
+	struct task_facts facts;
+	const enum reach reach = row_judge(&asker, ACCESS_SEE, row, &facts);
+	if (reach == REACH_UNSERVED)
+		note_unreached(sieve->search, row);
+	return reach == REACH_ALLOWED;
 }
 
 /* ---- searches ---- */
@@ -170,7 +190,7 @@ static struct task_search *search_of(struct shard *s, const struct conn *c)
 
 static void search_clear(struct task_search *x)
 {
-	history_search_free(x->rows);
+	task_rows_end(&x->rows);
 	buf_free(&x->tasks);
 	buf_free(&x->unfinished);
 	map64_free(&x->vnets, NULL);
@@ -211,27 +231,33 @@ static struct task_search *search_claim(struct conn *c)
 	return x;
 }
 
-static bool search_step_with(struct task_search *x, history_accept *wants, void *ctx)
+/* Returns true once the search is done. `wants` chooses the rows of a list, and is NULL for a search by ids. */
+static bool search_step(struct task_search *x, history_accept *wants, void *ctx)
 {
 	struct shard *s = x->conn->s;
 	struct task_searches *all = s->searches;
-	uint64_t looks = 0;
 	if (x->done)
 		return true;
+
+	/* All searches share one budget for each turn. */
 	if (all->turn != s->counters.turns_total) {
 		all->turn = s->counters.turns_total;
 		all->looks = 0;
 	}
-	enum history_step step = all->looks >= LOOKS_PER_TURN ? SEARCH_MORE : history_search_step(x->rows, wants, ctx, &looks);
+	if (all->looks >= LOOKS_PER_TURN) {
+		s->more = true;
+		return false;
+	}
+
+	uint64_t looks = 0;
+	const enum history_step step =
+		wants ? history_search_step(x->rows.search, wants, ctx, &looks) : task_rows_step(&x->rows, x->conn->session, &looks);
 	all->looks += looks;
 	shard_looks(s, looks);
-	s->more = s->more || step == SEARCH_MORE;
-	return x->done = step == SEARCH_DONE;
-}
 
-static bool search_step(struct task_search *x, const struct msg_request *filter)
-{
-	return search_step_with(x, accepts, &(struct sieve){ x->conn->session, filter, x });
+	s->more = s->more || step == SEARCH_MORE;
+	x->done = step == SEARCH_DONE;
+	return x->done;
 }
 
 /* ---- lists ---- */
@@ -267,7 +293,7 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 				   .time_ms = s->clock.wall_ms };
 	q.low = m->newest_first ? x->next + 1 : MAX_OF(m->cursor, 1u);
 	q.high = !m->newest_first ? x->next - 1 : m->cursor ? m->cursor : UINT64_MAX;
-	x->rows = history_search_new(s->history, &q);
+	x->rows.search = history_search_new(s->history, &q);
 }
 
 /* The first listed task that has finished during the search and lost its record, or 0. Only a new search of the history can judge it. */
@@ -284,7 +310,7 @@ static uint64_t first_lost_head(const struct task_search *x)
 /* Unless `end` is 0, the page ends before that task. */
 static void page_merge(struct task_search *x, const struct msg_request *m, uint64_t end)
 {
-	const struct history_found found = history_search_found(x->rows);
+	const struct history_found found = history_search_found(x->rows.search);
 	const uint64_t *live = (const void *)x->tasks.data, flip = m->newest_first ? UINT64_MAX : 0;
 	size_t count = x->tasks.len / sizeof *live, most = m->verb == VERB_TASK_FIND ? SIZE_MAX : MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
 	struct buf all = { NULL, 0, 0 };
@@ -293,7 +319,7 @@ static void page_merge(struct task_search *x, const struct msg_request *m, uint6
 		x->next = end;
 
 	for (uint32_t i = 0, k = 0; i < count || k < found.count;) {
-		uint64_t stored = k < found.count ? history_search_id(x->rows, k) : 0;
+		uint64_t stored = k < found.count ? history_search_id(x->rows.search, k) : 0;
 		uint64_t task = stored == 0 || (i < count && (live[i] ^ flip) < (stored ^ flip)) ? live[i] : stored;
 		if (x->next && (task ^ flip) >= (x->next ^ flip))
 			break;
@@ -314,7 +340,7 @@ static uint64_t reach_ms(const struct task_search *x, uint32_t queue, enum task_
 {
 	const struct shard *s = x->conn->s;
 	uint64_t span_ms = archive_span_ms(s->tasks, queue, state), now_ms = shard_date(s, s->clock.wall_ms);
-	uint64_t lost_ms = MAX_OF(history_complete_from(s->history, state), history_search_found(x->rows).unread_ms);
+	uint64_t lost_ms = MAX_OF(history_complete_from(s->history, state), history_search_found(x->rows.search).unread_ms);
 	lost_ms = MAX_OF(lost_ms, history_kept_from(s->history, queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0), state, now_ms));
 	return MAX_OF(MAX_OF(lost_ms, now_ms - MIN_OF(now_ms, span_ms)), 1u);
 }
@@ -326,9 +352,9 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 	if (m->verb != VERB_TASK_FIND) /* TaskList has no filters but these */
 		filter = (struct msg_request){ .verb = m->verb, .name = m->name, .state = m->state, .cursor = m->cursor, .limit = m->limit,
 					       .newest_first = m->newest_first };
-	if (x && !x->rows)
+	if (x && !x->rows.search)
 		page_begin(x, &filter, queue);
-	if (!x || !search_step(x, &filter))
+	if (!x || !search_step(x, is_listed, &(struct sieve){ c->session, &filter, x }))
 		return wait_for_history(c);
 
 	/* While workers drain the queue, every attempt loses some. Then the next page begins with the first of those. */
@@ -365,13 +391,13 @@ enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uin
 	struct task_search *x = *out = search_claim(c);
 	const struct history_query q = { .low = MAX_OF(*cursor, 1u), .high = UINT64_MAX, .limit = PAGE_ROWS_MAX, .time_ms = c->s->clock.wall_ms };
 	struct history_row row;
-	if (x && !x->rows)
-		x->rows = history_search_new(c->s->history, &q);
-	if (!x || !search_step_with(x, has_new_vnet, x))
+	if (x && !x->rows.search)
+		x->rows.search = history_search_new(c->s->history, &q);
+	if (!x || !search_step(x, has_new_vnet, x))
 		return wait_for_history(c);
-	const struct history_found found = history_search_found(x->rows);
+	const struct history_found found = history_search_found(x->rows.search);
 	for (uint32_t i = *count = 0; i < found.count; i++)
-		if (history_search_row(x->rows, history_search_id(x->rows, i), &row))
+		if (history_search_row(x->rows.search, history_search_id(x->rows.search, i), &row))
 			vnets[(*count)++] = vnet_of(row.queue);
 	*cursor = found.next;
 	return ERR_OK;
@@ -379,28 +405,34 @@ enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uin
 
 /* ---- lookups ---- */
 
-enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum history_bodies bodies, struct task_search **out)
+enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies,
+			 struct task_search **out)
 {
-	struct shard *s = c->s;
-	struct task_search *x = search_of(s, c);
-	struct history_query q = { .ids = tasks, .id_count = count, .low = UINT64_MAX, .limit = count, .bodies = bodies,
-				   .time_ms = s->clock.wall_ms };
+	struct task_search *x = search_of(c->s, c);
 	*out = NULL;
-	for (uint32_t i = 0; !x && s->history && !history_is_empty(s->history) && i < count; i++)
-		if (tasks[i] != 0 && !tasks_has_payload(s->tasks, tasks[i])) {
-			q.low = MIN_OF(q.low, tasks[i]);
-			q.high = MAX_OF(q.high, tasks[i]);
-		}
-	if (!x && q.high == 0)
-		return ERR_OK;
-	if (!x && (x = search_claim(c)) != NULL) {
-		x->rows = history_search_new(s->history, &q);
-		x->bodies = bodies;
+
+	if (!x) {
+		uint32_t first = 0;
+		while (first < count && !history_may_have(c->s, tasks[first]))
+			first++;
+		if (first == count)
+			return ERR_OK;
+
+		x = search_claim(c);
+		if (!x)
+			return wait_for_history(c);
+		x->rows = task_rows_begin(c->s, tasks, count, verb, bodies);
 	}
-	if (!x || !search_step(x, NULL))
+
+	if (!search_step(x, NULL, NULL))
 		return wait_for_history(c);
 	*out = x;
-	return history_search_found(x->rows).next ? ERR_TOO_BIG : ERR_OK;
+	return task_rows_cut_at(&x->rows) ? ERR_TOO_BIG : ERR_OK;
+}
+
+const struct task_rows *task_search_rows(const struct task_search *x)
+{
+	return x ? &x->rows : NULL;
 }
 
 enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, uint64_t tasks[TASK_PAGE_MAX], struct task_search **out,
@@ -416,17 +448,17 @@ enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, ui
 	if (listing.queue != 0 || m->name.len == 0)
 		page->count = tasks_listing(s->tasks, &listing, tasks, &page->next);
 	shard_looks(s, page->count);
-	return page->count > 0 && task_search_ids(c, tasks, page->count, BODIES_NONE, out) == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
+	return page->count > 0 && task_search_ids(c, tasks, page->count, ACCESS_SEE, BODIES_NONE, out) == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
 }
 
 bool task_search_damaged(const struct task_search *x)
 {
-	return x && history_search_found(x->rows).unread_ms != 0;
+	return x && history_search_found(x->rows.search).unread_ms != 0;
 }
 
 enum err task_search_row(const struct task_search *x, uint64_t task, enum access_verb verb, struct history_row *row, char text[256])
 {
-	if (!x || !history_search_row(x->rows, task, row) || !rules_allow_row(x->conn->session, ACCESS_SEE, row)) {
+	if (!x || !history_search_row(x->rows.search, task, row) || !rules_allow_row(x->conn->session, ACCESS_SEE, row)) {
 		(void)snprintf(text, 256, "task %llu not found%s", (unsigned long long)task,
 			       task_search_damaged(x) ? ", but a part of the history cannot be read" : "");
 		return task_search_damaged(x) ? ERR_DAMAGED : ERR_NOT_FOUND;

@@ -4,8 +4,7 @@
  * search belongs to the frame that its connection holds, so a request can make only one. It is freed when the request is answered. */
 #pragma once
 
-#include "broker/history/history.h"
-#include "broker/session/session.h"
+#include "broker/lookup/task_lookup.h"
 
 enum { TASK_PAGE_MAX = 1000 };
 
@@ -27,7 +26,12 @@ enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uin
 /* As cell_unreached, or else a namespace that only the history knows, if the search has left out its rows. `x` may be NULL. */
 struct span task_search_unreached(const struct session *session, const struct task_search *x, char text[256]);
 /* Looks up those of the tasks that may be in the history. *out is NULL if none may be. ERR_TOO_BIG: their rows are too large together. */
-enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum history_bodies bodies, struct task_search **out);
+enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies,
+			 struct task_search **out);
+/* The rows that a search has found, for task_lookup. NULL if `x` is. */
+const struct task_rows *task_search_rows(const struct task_search *x);
+/* For a task that is `in_history`: adds its row to `info`, which has what memory knows, if anything. */
+void task_info_add_row(const struct session *session, const struct found_task *task, enum history_bodies bodies, struct task_info *info);
 /* Adds what the history knows to `info`, or fills it if memory did not know the task. False: the session sees no row. `x` may be NULL. */
 bool task_search_fill(const struct task_search *x, bool known, struct task_info *info);
 /* Could a part of the history that this search needed not be read? `x` may be NULL. */

@@ -266,7 +266,7 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 	w.task = m->tasks.at[0];
 	struct task_info stored = { .task = w.task };
 	bool known = permit_task(c->session, ACCESS_SEE, w.task, text) == ERR_OK && tasks_show(s->tasks, w.task, &v);
-	if ((!known || v.gone) && task_search_ids(c, &w.task, 1, BODIES_NONE, &search) == ERR_AGAIN)
+	if ((!known || v.gone) && task_search_ids(c, &w.task, 1, ACCESS_SEE, BODIES_NONE, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
 	if (task_search_fill(search, false, &stored)) {
 		say_archived(&w, &stored);
