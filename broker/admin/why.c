@@ -78,7 +78,7 @@ static void say_entry(struct why *w, const struct consumer *x, struct span requi
 {
 	struct span failing = predicate_failing(requires, x->line->params);
 	struct why_reason reason = { .entry = x->entry, .worker = span_str(x->session->client) };
-	if (!permit_queue(x->session, ACCESS_SERVE, w->task, x->queue)) {
+	if (!session_may(x->session, ACCESS_SERVE, w->task)) {
 		reason.kind = WHY_DENIED;
 		say(w, &reason);
 		return;
@@ -255,7 +255,7 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 {
 	struct shard *s = c->s;
 	struct why w = { .s = s, .caller = c->session, .from = m->cursor };
-	struct task_view v;
+	struct found_task task;
 	struct span specs[WHY_MAX];
 	struct task_search *search = NULL;
 	char text[256];
@@ -264,18 +264,25 @@ enum err admin_why(struct conn *c, const struct msg_request *m, uint32_t correla
 		return ERR_OK;
 	}
 	w.task = m->tasks.at[0];
-	struct task_info stored = { .task = w.task };
-	bool known = permit_task(c->session, ACCESS_SEE, w.task, text) == ERR_OK && tasks_show(s->tasks, w.task, &v);
-	if ((!known || v.gone) && task_search_ids(c, &w.task, 1, ACCESS_SEE, BODIES_NONE, &search) == ERR_AGAIN)
+	const bool memory_is_enough = task_lookup(c->session, NULL, w.task, ACCESS_SEE, &task, NULL) == ERR_OK && !task.view.gone;
+	if (!memory_is_enough && task_search_ids(c, &w.task, 1, ACCESS_SEE, BODIES_NONE, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
-	if (task_search_fill(search, false, &stored)) {
-		say_archived(&w, &stored);
-	} else if (!known) {
-		admin_reply(c, correlation, task_search_refusal(c->session, search, w.task, text), text, 0);
+
+	const enum err e = task_lookup(c->session, task_search_rows(search), w.task, ACCESS_SEE, &task, text);
+	if (e == ERR_AGAIN)
+		return e;
+	if (e != ERR_OK) {
+		admin_reply(c, correlation, e, text, 0);
 		return ERR_OK;
-	} else if (v.state < TASK_DONE) {
-		say_state(&w, w.task, &v);
-	} else if (say_settled(&w, w.task, &v, c->traffic->retries < WHY_READS) == ERR_AGAIN) {
+	}
+
+	if (task.in_history) {
+		struct task_info stored = { .task = w.task };
+		task_info_add_row(c->session, &task, BODIES_NONE, &stored);
+		say_archived(&w, &stored);
+	} else if (task.view.state < TASK_DONE) {
+		say_state(&w, w.task, &task.view);
+	} else if (say_settled(&w, w.task, &task.view, c->traffic->retries < WHY_READS) == ERR_AGAIN) {
 		return ERR_AGAIN;
 	}
 	for (uint32_t i = 0; i < w.count; i++)
