@@ -166,33 +166,41 @@ static void reply_page(struct steps_request *r, struct span page, uint32_t arriv
 	conn_touch(r->c);
 }
 
-/* For a task that has no journal in memory. `known`: the caller may see the task there. */
-static enum err archived_journal(struct steps_request *r, bool known)
+/* For a task that has no journal in memory. */
+static enum err archived_journal(struct steps_request *r)
 {
 	struct task_search *search;
-	struct history_row row;
+	struct found_task task;
 	if (r->m->cursor > 0)
 		return refuse(r, ERR_UNAVAILABLE, "the journal was removed while it was being read; try again");
 	if (task_search_ids(r->c, &r->task, 1, ACCESS_SEE, BODIES_CUT, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
-	enum err e = task_search_row(search, r->task, ACCESS_SEE, &row, r->text);
-	if (e == ERR_DAMAGED)
-		return refuse(r, e, "a part of the history cannot be read");
-	if (e != ERR_OK && !known)
+
+	const struct task_rows *rows = task_search_rows(search);
+	const enum err e = task_lookup(r->c->session, rows, r->task, ACCESS_SEE, &task, r->text);
+	const bool may_lack_steps = e == ERR_DAMAGED || (e == ERR_OK && !task.in_history && task_rows_are_damaged(rows));
+	if (may_lack_steps)
+		return refuse(r, ERR_DAMAGED, "a part of the history cannot be read");
+	if (e != ERR_OK)
 		return e;
-	reply_page(r, e == ERR_OK ? row.steps : span_of(NULL, 0), 0, 0);
+
+	reply_page(r, task.in_history ? task.row.steps : span_of(NULL, 0), 0, 0);
 	return ERR_OK;
 }
 
 static enum err journal(struct steps_request *r)
 {
 	struct shard *s = r->s;
+	struct found_task task;
 	const bool by_worker = r->m->attempt > 0, by_operator = !by_worker && span_eq(r->m->text, span_str(STEP_FOR_OPERATORS));
-	enum err e = by_worker ? check_lease(r) : permit_task(r->c->session, ACCESS_SEE, r->task, r->text);
-	if (by_operator && e != ERR_UNAVAILABLE && (e != ERR_OK || steps_show(s->tasks, r->task).entries == 0))
-		return archived_journal(r, e == ERR_OK);
+	enum err e = by_worker ? check_lease(r) : task_lookup(r->c->session, NULL, r->task, ACCESS_SEE, &task, r->text);
+
+	const bool is_not_in_memory = e == ERR_NOT_FOUND || (e == ERR_OK && steps_show(s->tasks, r->task).entries == 0);
+	if (by_operator && is_not_in_memory)
+		return archived_journal(r);
 	if (e != ERR_OK)
 		return e;
+
 	if (by_worker && !steps_begun(s->tasks, r->task))
 		return begin(r);
 	if (by_worker && r->m->cursor == 0 && steps_unapplied(s->tasks, r->task)) /* an earlier attempt may have written it */
@@ -225,14 +233,19 @@ static enum err find_by_key(struct steps_request *r)
 	return ERR_OK;
 }
 
+/* A message needs the verb `submit` or `control`. */
 static enum err permit_send(struct steps_request *r)
 {
-	const struct session *session = r->c->session;
-	struct task_view view;
-	const bool known = r->task && tasks_show(r->s->tasks, r->task, &view);
-	if (known && permit_known_task(session, ACCESS_SUBMIT, r->task, &view))
-		return permit_is_outside(session, tasks_queue_name(r->s->tasks, view.queue), r->task, r->text) ? ERR_PERMISSION : ERR_OK;
-	enum err e = permit_task_change(session, r->task, r->text);
+	struct found_task task;
+	if (session_may(r->c->session, ACCESS_SUBMIT, r->task))
+		return ERR_OK;
+
+	/* The refusal is about `control`, unless only the session's own choice of a namespace is in the way. */
+	struct asker unconfined = asker_of(r->c->session);
+	unconfined.is_confined = false;
+	const enum access_verb verb = asker_may(&unconfined, ACCESS_SUBMIT, r->task) ? ACCESS_SUBMIT : ACCESS_CONTROL;
+
+	const enum err e = task_lookup(r->c->session, NULL, r->task, verb, &task, r->text);
 	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0)
 		return refuse(r, e, "no task of this type was submitted with this idempotency key; keys belong to the principal that submits");
 	return e;
