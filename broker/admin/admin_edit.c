@@ -44,11 +44,10 @@ struct edit {
 
 /* What a task was submitted with. It borrows the log's cache, or the search in the history. */
 struct source {
-	struct task_view view;
-	struct span queue; /* with its namespace */
+	struct task_view view; /* if only the history knows the task, its state, root and `erased` */
+	struct span queue;     /* with its namespace */
 	struct span head_bytes, submitter, payload; /* head_bytes is empty if the submission is no longer stored */
 	bool has_payload;
-	bool archived;               /* only the history knows it */
 	struct submit_record record; /* if it is in the log */
 	struct task_head head;
 };
@@ -72,43 +71,56 @@ static enum err fetch(struct edit *x, uint64_t addr, struct log_record *out)
 	return e == ERR_RESOURCE_EXHAUSTED ? ERR_AGAIN : e;
 }
 
-/* ERR_AGAIN also if the row did not fit into this request's search. */
-static enum err fetch_row(struct edit *x, uint64_t task, struct history_row *out, char text[256])
+/* A task without a row may have one that did not fit into this request's search. Then it is left to the next request. */
+static bool may_be_cut_off(const struct edit *x)
 {
-	enum err e = task_search_row(x->history, task, ACCESS_CONTROL, out, text);
-	return e == ERR_NOT_FOUND && x->history_cut && x->done > 0 ? ERR_AGAIN : e;
+	return x->history_cut && x->done > 0;
+}
+
+static enum err look_up(const struct edit *x, uint64_t task, enum access_verb verb, struct found_task *out, char text[256])
+{
+	const enum err e = task_lookup(x->c->session, task_search_rows(x->history), task, verb, out, text);
+	return e == ERR_NOT_FOUND && may_be_cut_off(x) ? ERR_AGAIN : e;
 }
 
 static enum err source_find(struct edit *x, struct outcome *o, struct source *out)
 {
-	struct history_row row;
-	enum err e = permit_task_change(x->c->session, o->task, o->text);
-	out->archived = e == ERR_NOT_FOUND;
-	if (out->archived && (e = fetch_row(x, o->task, &row, o->text)) == ERR_OK) {
-		out->view = (struct task_view){ .state = (enum task_state)row.info.state, .root = row.info.root, .erased = row.info.erased };
-		out->queue = row.queue;
-	}
-	if (e != ERR_OK || out->archived)
+	struct found_task task;
+	const enum err e = look_up(x, o->task, ACCESS_CONTROL, &task, o->text);
+	if (e != ERR_OK)
 		return e;
-	bool known = tasks_show(x->s->tasks, o->task, &out->view);
-	ENSURE(known);
-	out->queue = tasks_queue_name(x->s->tasks, out->view.queue);
+
+	out->queue = task.queue;
+	if (!task.in_memory) {
+		const struct task_info *info = &task.row.info;
+		out->view = (struct task_view){ .state = (enum task_state)info->state, .root = info->root, .erased = info->erased };
+		return ERR_OK;
+	}
+
+	out->view = task.view;
 	if (out->view.moved)
 		return refuse(o, ERR_WRONG_STATE, "task %llu was moved, and has a new id; see task show", (unsigned long long)o->task);
 	return ERR_OK;
 }
 
-static enum err source_read_row(struct edit *x, uint64_t task, struct source *src)
+static enum err source_read_row(struct edit *x, uint64_t id, struct source *src)
 {
-	struct history_row row;
-	char why[256];
-	enum err e = fetch_row(x, task, &row, why);
-	if (e != ERR_OK || row.info.erased || task_head_decode(row.info.head, &src->head, why) != ERR_OK)
-		return e == ERR_AGAIN ? e : ERR_OK;
-	src->head_bytes = row.info.head;
-	src->submitter = row.info.principal;
-	src->payload = row.info.payload;
-	src->has_payload = row.has_payload;
+	struct found_task task;
+	char why[128];
+
+	/* An erasure needs only `control`. It reads the payload to find a blob, and shows nothing. */
+	const enum access_verb verb = x->m->verb == VERB_TASK_ERASE ? ACCESS_CONTROL : ACCESS_SEE;
+	if (look_up(x, id, verb, &task, NULL) != ERR_OK || !task.in_history)
+		return may_be_cut_off(x) ? ERR_AGAIN : ERR_OK;
+
+	const struct history_row *row = &task.row;
+	if (row->info.erased || task_head_decode(row->info.head, &src->head, why) != ERR_OK)
+		return ERR_OK;
+
+	src->head_bytes = row->info.head;
+	src->submitter = row->info.principal;
+	src->payload = row->info.payload;
+	src->has_payload = row->has_payload;
 	return ERR_OK;
 }
 
@@ -133,7 +145,8 @@ static enum err source_for_copy(struct edit *x, struct outcome *o, struct source
 {
 	const struct session *session = x->c->session;
 	const unsigned long long task = o->task;
-	enum err e = src->archived ? ERR_OK : permit_task(session, ACCESS_SEE, o->task, o->text);
+	struct found_task visible;
+	enum err e = look_up(x, o->task, ACCESS_SEE, &visible, o->text);
 	if (e != ERR_OK)
 		return e;
 	if (!span_eq(vnet_of(src->queue), span_str(session->vnet)))
@@ -372,9 +385,10 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 	char why[256];
 	uint32_t count = e == ERR_OK || e == ERR_NOT_FOUND ? tasks_about(x->s->tasks, o->task, tasks, ABOUT_MAX + 1) : 0;
 	for (uint32_t i = 0; i < count; i++) {
+		struct found_task about;
 		struct task_view view;
 		uint32_t records = 0;
-		if (!known && permit_task_change(x->c->session, tasks[i], why) != ERR_OK)
+		if (!known && task_lookup(x->c->session, NULL, tasks[i], ACCESS_CONTROL, &about, why) != ERR_OK)
 			continue;
 		if (tasks_show(x->s->tasks, tasks[i], &view)) /* otherwise it is only proposed, and in its subject's namespace */
 			vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
