@@ -160,15 +160,13 @@ static bool shows_attempts(const struct ask *a)
 	return a->m->tasks.count > 0 && a->m->tasks.count <= 64;
 }
 
-static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task_info *out)
+static enum err fill_from_memory(struct ask *a, const struct found_task *found, bool bodies, struct task_info *out)
 {
-	struct task_view v;
-	*out = (struct task_info){ .task = task };
-	if (task == 0 || !tasks_show(a->s->tasks, task, &v) || !permit_queue(a->c->session, ACCESS_SEE, task, v.queue))
-		return ERR_NOT_FOUND;
+	const uint64_t task = found->id;
+	const struct task_view v = found->view;
 	out->state = (uint8_t)v.state;
 	out->priority = v.priority;
-	task_set_queue(a->c->session, tasks_queue_name(a->s->tasks, v.queue), out);
+	task_set_queue(a->c->session, found->queue, out);
 	out->submitted_ms = v.submitted_ms;
 	out->ready_ms = v.ready_ms;
 	out->expires_ms = v.expires_ms;
@@ -215,6 +213,28 @@ static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task
 	return e == ERR_OK ? fill_result(a, &v, bodies, out) : e;
 }
 
+/* ERR_AGAIN: it is being read. After another error, `out` has only the id, and a->text has the reason. */
+static enum err fill_task(struct ask *a, uint64_t task, bool bodies, struct task_info *out)
+{
+	const struct task_rows *rows = task_search_rows(a->search);
+	struct found_task found;
+	*out = (struct task_info){ .task = task };
+
+	enum err e = task_lookup(a->c->session, rows, task, ACCESS_SEE, &found, a->text);
+	if (e == ERR_OK && found.in_memory)
+		e = fill_from_memory(a, &found, bodies, out);
+	if (e == ERR_OK && found.in_history)
+		task_info_add_row(a->c->session, &found, rows->bodies, out);
+	return e;
+}
+
+/* ERR_OK if the session may see the task. Otherwise a->text has the reason. */
+static enum err refusal_of(struct ask *a, uint64_t task)
+{
+	struct found_task found;
+	return task_lookup(a->c->session, task_search_rows(a->search), task, ACCESS_SEE, &found, a->text);
+}
+
 static size_t info_bytes(const struct task_info *i)
 {
 	return 304 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
@@ -246,7 +266,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	if (spans_namespaces(a) && task_search_unreached(a->c->session, a->search, unreached).len > 0 && !a->m->partial)
 		return refuse_incomplete(a, unreached);
 	for (uint32_t i = 0; !some && cells_may_refuse(a->c->s->state.cells) && i < count; i++)
-		if (task_search_refusal(a->c->session, a->search, tasks[i], a->text) == ERR_UNAVAILABLE)
+		if (refusal_of(a, tasks[i]) == ERR_UNAVAILABLE)
 			return fail(a, ERR_UNAVAILABLE, a->text);
 	struct task_info *infos = zalloc(size_mul(MAX_OF(count, 1u), sizeof *infos));
 	char (*reasons)[REASON_BYTES] = NULL; /* the shortened ones, by row */
@@ -259,7 +279,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		e = fill_task(a, tasks[i], bodies, &infos[found]);
 		if (e == ERR_AGAIN)
 			break;
-		if (!task_search_fill(a->search, e == ERR_OK, &infos[found]) && e != ERR_OK)
+		if (e != ERR_OK)
 			continue;
 		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
 		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
@@ -284,7 +304,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	}
 	if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
-		enum err code = none ? task_search_refusal(a->c->session, a->search, tasks[0], a->text) : ERR_OK;
+		enum err code = none ? refusal_of(a, tasks[0]) : ERR_OK;
 		const struct span text = span_str(none ? a->text : unreached);
 		reply(a, &(struct msg_reply){ .code = (uint16_t)code, .text = text, .history_from_ms = a->history_from_ms,
 					      .count = found, .next = next, .tasks = infos, .task_count = found });
@@ -308,8 +328,8 @@ static enum err ask_task_show(struct ask *a)
 {
 	if (a->m->tasks.count == 0)
 		return fail(a, ERR_INVALID_INPUT, "a task id is required");
-	enum err e = a->m->tasks.count == 1 ? permit_task(a->c->session, ACCESS_SEE, a->m->tasks.at[0], a->text) : ERR_OK;
-	e = e != ERR_OK ? own_task_refusal(a->c->session, a->m->tasks.at[0]) : ERR_OK;
+	const bool is_hidden = a->m->tasks.count == 1 && !session_may(a->c->session, ACCESS_SEE, a->m->tasks.at[0]);
+	enum err e = is_hidden ? own_task_refusal(a->c->session, a->m->tasks.at[0]) : ERR_OK;
 	if (e == ERR_PERMISSION)
 		return fail(a, e, "the task exists, but you need the permission \"see\" for its state and result");
 	if (fetch_again(a, e) == ERR_AGAIN)
@@ -418,8 +438,9 @@ static enum err ask_dlq_list(struct ask *a)
 static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 {
 	struct shard *s = a->s;
+	struct found_task found;
 	*records = 0;
-	enum err e = permit_task_change(a->c->session, task, a->text);
+	enum err e = task_lookup(a->c->session, NULL, task, ACCESS_CONTROL, &found, a->text);
 	if (e != ERR_OK)
 		return e;
 	switch (a->m->verb) {
