@@ -7,6 +7,7 @@
 #include "broker/directory/directory.h"
 #include "broker/events/event.h"
 #include "broker/events/event_route.h"
+#include "broker/lookup/task_lookup.h"
 #include "broker/permit/blob.h"
 #include "broker/permit/task_sieve.h"
 #include "broker/tasks/flow/flow.h"
@@ -127,8 +128,9 @@ static bool may_control_leases(const struct session *session, const struct sessi
 	struct task_view view;
 	bool allowed = true;
 	count = count ? tasks_holder_list(worker->holder, tasks, count) : 0;
+	shard_looks(s, 4 * (uint64_t)count);
 	for (uint32_t i = 0; i < count && allowed; i++) {
-		if (!tasks_show(s->tasks, tasks[i], &view) || permit_known_task(session, ACCESS_CONTROL, tasks[i], &view))
+		if (!tasks_show(s->tasks, tasks[i], &view) || session_may(session, ACCESS_CONTROL, tasks[i]))
 			continue;
 		struct span queue = vnet_short(tasks_queue_name(s->tasks, view.queue));
 		allowed = !permit_quiet(session, ACCESS_CONTROL, queue) && !permit_denied_by_name(session, ACCESS_CONTROL, queue);

@@ -4,7 +4,7 @@
  * 1. At most TREE_STEP tasks of one tree are under way; what they had made by then is found when it is their turn.
  * 2. A tree ends early with its session: nobody is left whose rules would say what it may touch. Who asks again goes on. */
 #include "admin.h"
-#include "broker/session/permit.h"
+#include "broker/lookup/task_lookup.h"
 #include "broker/session/session.h"
 
 enum { TREES_MAX = 64, TREE_STEP = 1024 };
@@ -29,8 +29,9 @@ static enum err fell(struct shard *s, struct felling *x, uint64_t task, uint32_t
 {
 	char text[256] = "";
 	uint64_t now_ms = s->clock.wall_ms;
+	struct found_task found;
 	*records = 0;
-	enum err e = permit_task_change(x->conn->session, task, text);
+	enum err e = task_lookup(x->conn->session, NULL, task, ACCESS_CONTROL, &found, text);
 	if (e == ERR_OK) {
 		tasks_set_reason(s->tasks, buf_span(&x->reason));
 		e = x->interrupt ? tasks_propose_interrupt(s->tasks, s->log, task, now_ms, records, text)

@@ -5,6 +5,7 @@
  * 2. Nobody ends its own session so: the answer would go nowhere. */
 #include "admin.h"
 #include "admin_permit.h"
+#include "broker/lookup/task_lookup.h"
 #include "broker/session/admission.h"
 #include "broker/work/block.h"
 #include "broker/calls/binding.h"
@@ -63,18 +64,13 @@ struct shown {
 /* Those of its tasks that the caller may see. */
 static uint32_t fill_leases(const struct session *caller, const struct session *session, struct shown *x)
 {
-	struct shard *s = caller->shard;
 	uint32_t held = session->holder ? tasks_holder_list(session->holder, x->tasks, LEASES_SHOWN) : 0, count = 0;
 	for (uint32_t i = 0; i < held; i++) {
-		struct task_view v;
-		struct queue_info queue;
-		bool known = tasks_show(s->tasks, x->tasks[i], &v);
-		ENSURE(known);
-		if (!permit_queue(caller, ACCESS_SEE, x->tasks[i], v.queue))
+		struct found_task task;
+		if (task_lookup(caller, NULL, x->tasks[i], ACCESS_SEE, &task, NULL) != ERR_OK)
 			continue;
-		tasks_queue_info(s->tasks, v.queue, &queue);
-		x->queues[count] = v.queue;
-		x->leases[count++] = (struct worker_lease_info){ x->tasks[i], v.acquired, vnet_short(queue.name), v.state == TASK_STARTED };
+		x->queues[count] = task.view.queue;
+		x->leases[count++] = (struct worker_lease_info){ task.id, task.view.acquired, vnet_short(task.queue), task.view.state == TASK_STARTED };
 	}
 	return count;
 }
