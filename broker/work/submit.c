@@ -2,6 +2,7 @@
  *
  * 1. What is refused for one item is answered for that item; what is refused for the broker as a whole, for all of them.
  * 2. Every check comes before the record, and is made once for each frame where its items do not differ. */
+#include "broker/lookup/task_lookup.h"
 #include "broker/tasks/edit/edit.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/blobs/blob_check.h"
@@ -10,7 +11,6 @@
 #include "broker/session/audit.h"
 #include "broker/permit/blob.h"
 #include "broker/session/memory.h"
-#include "broker/session/permit.h"
 #include "broker/session/quota.h"
 #include "parent.h"
 #include "wire/msg/head_again.h"
@@ -200,14 +200,19 @@ static enum err may_come_after(struct conn *c, char text[256])
 {
 	struct span after = c->traffic->cache->head.after;
 	for (size_t at = 0; at + sizeof(uint64_t) <= after.len; at += sizeof(uint64_t)) {
-		struct task_view view;
+		struct found_task found;
 		uint64_t task;
 		memcpy(&task, after.data + at, sizeof task);
-		bool known = task != 0 && tasks_show(c->s->tasks, task, &view);
-		if (known ? permit_queue(c->session, ACCESS_SEE, task, view.queue) : c->session->scope == 0 || task > tasks_newest(c->s->tasks))
+
+		const enum err e = task_lookup(c->session, NULL, task, ACCESS_SEE, &found, text);
+		if (e == ERR_UNAVAILABLE)
+			return e;
+
+		/* The task machine answers for these: no namespace can be hidden behind them. */
+		const bool is_plainly_unknown = !found.in_memory && (c->session->scope == 0 || task > tasks_newest(c->s->tasks));
+		if (e == ERR_OK || is_plainly_unknown)
 			continue;
-		if (known && permit_task(c->session, ACCESS_SEE, task, text) == ERR_UNAVAILABLE)
-			return ERR_UNAVAILABLE;
+
 		(void)snprintf(text, 256, "task %llu, which this task should wait for, has finished, and its outcome is no longer stored",
 			       (unsigned long long)task);
 		return ERR_NOT_FOUND;
@@ -269,13 +274,16 @@ static bool waits_for_queue(struct shard *s, const struct task_head *head)
 	return queue ? tasks_queue_leaving(s->tasks, queue) : idle_make_room(s, name);
 }
 
+static bool may_see_or_serve(const struct session *session, uint64_t task)
+{
+	return session_may(session, ACCESS_SEE, task) || session_may(session, ACCESS_SERVE, task);
+}
+
 /* A parent that the session may neither see nor serve gets the same answer as one that does not exist. */
 static enum err check_parent(const struct session *session, const struct holder *holder, uint64_t parent, uint64_t *root, char text[256])
 {
-	char why[256];
-	enum err e = tasks_parent(session->shard->tasks, parent, holder, root, text);
-	bool hidden = e != ERR_OK && permit_task(session, ACCESS_SEE, parent, why) != ERR_OK &&
-		      permit_task(session, ACCESS_SERVE, parent, why) != ERR_OK;
+	const enum err e = tasks_parent(session->shard->tasks, parent, holder, root, text);
+	const bool hidden = e != ERR_OK && !may_see_or_serve(session, parent);
 	return hidden ? ERR_WRONG_STATE : e;
 }
 
@@ -306,9 +314,10 @@ static enum err check_subject(const struct session *session, uint64_t task, uint
 	struct task_view view;
 	struct tasks *tasks = session->shard->tasks;
 	bool known = tasks_show(tasks, task, &view);
-	if (known && !(span_eq(vnet_of(tasks_queue_name(tasks, view.queue)), span_str(session->vnet)) &&
-		       (permit_queue(session, ACCESS_SEE, task, view.queue) || permit_queue(session, ACCESS_SERVE, task, view.queue))))
+	const bool is_at_home = known && span_eq(vnet_of(tasks_queue_name(tasks, view.queue)), span_str(session->vnet));
+	if (known && !(is_at_home && may_see_or_serve(session, task)))
 		return ERR_OK;
+
 	if (!known)
 		shard_looks(session->shard, MIN_OF(archive_erased_count(tasks), (uint64_t)ERASED_KEPT) / 64);
 	*out = known ? task : 0;
