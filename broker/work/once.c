@@ -8,8 +8,9 @@
  * 2. A task that cannot be sent, because its connection is gone, the broker has said GOODBYE or a new rule denies it, returns to its
  *    queue at once.
  * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task. */
-#include "broker/session/permit.h"
 #include "work.h"
+
+#include "broker/lookup/task_lookup.h"
 
 struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
@@ -47,7 +48,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	struct span payload;
 	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
 		return ERR_NOT_DELIVERED;
-	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !permit_queue(session, ACCESS_SERVE, x->task, view.queue);
+	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !session_may(session, ACCESS_SERVE, x->task);
 	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied) {
 		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
 		return ERR_NOT_DELIVERED;

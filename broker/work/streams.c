@@ -12,8 +12,8 @@
  *    take an eighth of memory_max; beyond, what comes is left out. What was left out is counted.
  * 4. One frame per session and turn of the list.
  * 5. The stream of a replaced task gets the yields of its last replacement, when that has ended. */
+#include "broker/lookup/task_lookup.h"
 #include "broker/permit/blob.h"
-#include "broker/session/permit.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "work.h"
 
@@ -162,7 +162,7 @@ bool streams_final(struct shard *s, uint64_t task, struct session *session)
 	const uint64_t source = tasks_result_source(s->tasks, task);
 	if (source != task && tasks_show(s->tasks, source, &view) && view.state < TASK_DONE)
 		return false;
-	if (source != task && !x->source && permit_task(session, ACCESS_SEE, source, (char[256]){ 0 }) == ERR_OK)
+	if (source != task && !x->source && session_may(session, ACCESS_SEE, source))
 		x->source = source;
 	x->final = true;
 	make_due(s, x);
@@ -357,12 +357,11 @@ static bool push_session(struct shard *s, struct session *session)
 
 void streams_judged(struct session *session)
 {
-	char text[256];
 	if (permit_waits(session))
 		return;
 	for (struct stream *x = session->errands->streams, *next; x; x = next) {
 		next = x->session_next;
-		if (permit_task(session, ACCESS_SEE, source_of(x), text) == ERR_OK)
+		if (session_may(session, ACCESS_SEE, source_of(x)))
 			continue;
 		if (x->final)
 			results_ready(session->shard, session, x->task);
