@@ -11,7 +11,7 @@
 struct found_task {
 	uint64_t id;
 	struct span queue;      /* with its namespace */
-	bool in_memory;         /* `view` is set. After a refusal this still shows whether memory knows the task, and nothing else is valid */
+	bool in_memory;         /* `view` is set. These two are valid after a refusal too, and nothing else is */
 	bool in_history;        /* `row` is set. It may be the only source, or add what memory has forgotten */
 	struct task_view view;
 	struct history_row row;

@@ -9,9 +9,9 @@
  * 2. A result is read from the log when it is pushed, not kept; while it is being read the session's ring waits.
  * 3. session.awaited counts its watches and its ring. Room for them is asked for with the AWAIT or SUBMIT, so none is lost later. */
 #include "archived.h"
+#include "broker/lookup/task_lookup.h"
 #include "broker/permit/blob.h"
 #include "broker/permit/own_task.h"
-#include "broker/session/permit.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "wire/msg/failure_text.h"
@@ -217,10 +217,9 @@ static bool is_final(uint32_t state)
 static bool await_one(struct session *session, uint64_t task, bool want_updates, uint32_t from_yield)
 {
 	struct shard *s = session->shard;
-	struct task_view view;
-	const uint64_t source = tasks_result_source(s->tasks, task);
-	bool there = task != 0 && tasks_show(s->tasks, source, &view) && permit_queue(session, ACCESS_SEE, source, view.queue);
-	bool open = there && !is_final(view.state), updates = want_updates && there;
+	struct found_task found;
+	bool there = task_lookup(session, NULL, tasks_result_source(s->tasks, task), ACCESS_SEE, &found, NULL) == ERR_OK;
+	bool open = there && !is_final(found.view.state), updates = want_updates && there;
 	shard_looks(s, 4);
 	if (results_room(session, updates) == 0 && !(open && find(session, task)))
 		return false;
@@ -262,20 +261,29 @@ void results_again(struct session *session, const struct confirm_run *run, bool 
 
 /* ---- pushing ---- */
 
-/* As item_of, from the history. ERR_NOT_FOUND, ERR_DAMAGED, ERR_UNAVAILABLE: it has no answer, and the item is unchanged. */
-static enum err archived_item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind,
-				 char why[256])
+static void archived_item_of(struct session *session, const struct history_row *row, struct result_item *item, struct span *bytes,
+			     uint8_t *kind)
 {
-	struct archived_outcome outcome;
-	enum err e = archived_outcome(session, task, &outcome, why);
-	if (e != ERR_OK)
-		return e == ERR_AGAIN ? ERR_NOT_READY : e;
+	struct archived_outcome outcome = archived_outcome(session, row);
 	outcome.item.task = item->task;
 	*item = outcome.item;
 	*bytes = outcome.bytes;
 	*kind = outcome.gone ? RESULT_GONE : outcome.kind;
 	blob_grant_payload(session, outcome.kind, outcome.bytes);
-	return ERR_OK;
+}
+
+/* `refusal` and `why` are from task_lookup. Returns ERR_AGAIN if the answer has to wait. */
+static enum err refused_item_of(const struct session *session, uint64_t task, enum err refusal, const char *why, struct result_item *item,
+				struct span *bytes)
+{
+	if (refusal == ERR_NOT_FOUND)
+		refusal = own_task_refusal(session, task);
+	if (refusal == ERR_UNAVAILABLE && session->features & FEATURE_REASONS) /* other clients take a text for the task's own failure */
+		*bytes = span_str(why);
+
+	item->code = (uint16_t)refusal;
+	item->size = (uint32_t)bytes->len;
+	return refusal == ERR_AGAIN ? refusal : ERR_OK;
 }
 
 /* One item and the bytes that go with it. ERR_AGAIN: they are being read. ERR_NOT_READY: the history must be searched first.
@@ -283,42 +291,43 @@ static enum err archived_item_of(struct session *session, uint64_t task, struct 
 static enum err item_of(struct session *session, uint64_t task, struct result_item *item, struct span *bytes, uint8_t *kind, char why[256])
 {
 	struct shard *s = session->shard;
-	struct task_view view;
+	struct found_task found;
 	*item = (struct result_item){ .task = task, .code = ERR_NOT_FOUND };
 	*bytes = (struct span){ NULL, 0 };
 	*kind = PAYLOAD_INLINE;
 	task = tasks_result_source(s->tasks, task);
-	bool known = task != 0 && tasks_show(s->tasks, task, &view);
-	enum err archived = !known || view.gone ? archived_item_of(session, task, item, bytes, kind, why) : ERR_NOT_FOUND;
-	if (archived == ERR_OK || archived == ERR_NOT_READY)
-		return archived;
-	if (!known || !permit_queue(session, ACCESS_SEE, task, view.queue)) {
-		if (permit_waits(session))
-			return ERR_AGAIN;
-		enum err refusal = known ? permit_task(session, ACCESS_SEE, task, why) : archived;
-		if (known && refusal == ERR_NOT_FOUND) /* those of other vnets are as those that never were */
-			refusal = own_task_refusal(session, task);
-		if (refusal == ERR_UNAVAILABLE && session->features & FEATURE_REASONS) /* other clients take a text for the task's own failure */
-			*bytes = span_str(why);
-		item->code = (uint16_t)refusal;
-		item->size = (uint32_t)bytes->len;
-		return refusal == ERR_AGAIN ? refusal : ERR_OK;
+
+	enum err e = task_lookup(session, NULL, task, ACCESS_SEE, &found, why);
+	if (!found.in_memory || found.view.gone) {
+		const struct task_rows *rows;
+		if (!archived_rows(session, task, &rows))
+			return ERR_NOT_READY;
+		if (rows)
+			e = task_lookup(session, rows, task, ACCESS_SEE, &found, why);
 	}
-	if (!is_final(view.state))
+	if (e != ERR_OK)
+		return refused_item_of(session, task, e, why, item, bytes);
+	if (found.in_history) {
+		archived_item_of(session, &found.row, item, bytes, kind);
+		return ERR_OK;
+	}
+
+	const struct task_view *view = &found.view;
+	if (!is_final(view->state))
 		return ERR_WRONG_STATE;
-	item->code = view.code;
-	item->app_code = view.app_code;
-	item->state = state_told(session->features, (uint8_t)view.state, view.code);
-	item->failed = (uint8_t)MIN_OF(view.failed, 255u);
-	item->yields = view.yields;
-	if (view.result_addr == 0 || view.result_size == 0) {
-		*bytes = view.asked;
+	item->code = view->code;
+	item->app_code = view->app_code;
+	item->state = state_told(session->features, (uint8_t)view->state, view->code);
+	item->failed = (uint8_t)MIN_OF(view->failed, 255u);
+	item->yields = view->yields;
+	if (view->result_addr == 0 || view->result_size == 0) {
+		*bytes = view->asked;
 		item->size = (uint32_t)bytes->len;
-		*kind = view.gone ? RESULT_GONE : PAYLOAD_INLINE;
+		*kind = view->gone ? RESULT_GONE : PAYLOAD_INLINE;
 		return ERR_OK;
 	}
 	struct log_record record;
-	enum err e = log_fetch(s->log, view.result_addr, &record);
+	e = log_fetch(s->log, view->result_addr, &record);
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;
 	if (e != ERR_OK) {
@@ -327,7 +336,7 @@ static enum err item_of(struct session *session, uint64_t task, struct result_it
 		return ERR_OK;
 	}
 	*bytes = settle_record_next(&record, task, kind, &s->work->result_place);
-	if (view.state != TASK_DONE)
+	if (view->state != TASK_DONE)
 		*bytes = failure_shown(*bytes, session->features & FEATURE_DETAILS);
 	blob_grant_payload(session, *kind, *bytes);
 	item->size = (uint32_t)bytes->len;
