@@ -2,6 +2,7 @@
 #include "blob.h"
 #include "cache.h"
 
+#include "broker/lookup/task_lookup.h"
 #include "broker/state/blob_holders.h"
 #include "broker/state/hash.h"
 
@@ -92,13 +93,12 @@ static bool is_uploader(const struct session *session, const struct blob *b)
 
 static bool holder_allows(const struct session *session, enum access_verb verb, const struct blob_holder *holder)
 {
-	struct task_view view;
-	shard_looks(session->shard, 4);
+	shard_looks(session->shard, 8);
 	if (holder->kind == HOLDER_SCHEDULE)
 		return !session->who.guest && permit_schedule(session, verb, verb, vnet_short(holder->name), NULL);
 	if (holder->kind == HOLDER_LAST_VALUE)
 		return permit_quiet(session, ACCESS_SUBSCRIBE, holder->name) && !permit_denied_by_name(session, verb, holder->name);
-	return tasks_show(session->shard->tasks, holder->task, &view) && permit_known_task(session, verb, holder->task, &view);
+	return session_may(session, verb, holder->task);
 }
 
 static bool any_holder_allows(const struct session *session, enum access_verb verb, const struct blob *b)
@@ -124,14 +124,14 @@ static bool works_with(const struct session *session, const struct blob *b)
 	struct blob_holder holder;
 	struct task_view view;
 	for (uint32_t cursor = 0; blob_holder_next(b, &cursor, &holder);) {
-		shard_looks(session->shard, 4);
+		shard_looks(session->shard, 8);
 		if (holder.task == 0) {
 			if (own && holder.kind == HOLDER_LAST_VALUE && permit_quiet(session, ACCESS_PUBLISH, holder.name))
 				return true;
 		} else if (tasks_show(session->shard->tasks, holder.task, &view)) {
-			if ((own || is_leased_to(session, &view)) && permit_known_task(session, ACCESS_SERVE, holder.task, &view))
+			if ((own || is_leased_to(session, &view)) && session_may(session, ACCESS_SERVE, holder.task))
 				return true;
-			if (own && permit_known_task(session, ACCESS_SUBMIT, holder.task, &view))
+			if (own && session_may(session, ACCESS_SUBMIT, holder.task))
 				return true;
 		}
 	}

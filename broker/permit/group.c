@@ -4,6 +4,7 @@
 #include "cache.h"
 #include "objects.h"
 
+#include "broker/lookup/task_lookup.h"
 #include "broker/state/hash.h"
 #include "broker/tasks/topics.h"
 
@@ -12,10 +13,13 @@ enum { MEMBERS_AT_ONCE = 64 };
 /* `see` searches for a task that is allowed, and the other verbs for one that is denied. */
 static bool ends_search(const struct session *session, enum access_verb verb, uint64_t task, bool *passed_any)
 {
-	struct task_view view;
-	if (task == 0 || !tasks_show(session->shard->tasks, task, &view))
+	struct found_task found;
+	const bool is_allowed = task_lookup(session, NULL, task, verb, &found, NULL) == ERR_OK;
+	if (!found.in_memory)
 		return false;
-	if (permit_known_task(session, verb, task, &view) == (verb == ACCESS_SEE))
+
+	shard_looks(session->shard, 4);
+	if (is_allowed == (verb == ACCESS_SEE))
 		return true;
 	*passed_any = true;
 	return false;

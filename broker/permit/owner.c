@@ -1,9 +1,9 @@
 /* broker/permit/owner.c: may the owner of an object still do what the object does for it? See owner.h. */
 #include "owner.h"
 
+#include "broker/lookup/task_lookup.h"
 #include "broker/schedule/redrive.h"
 #include "broker/schedule/schedule.h"
-#include "broker/session/permit.h"
 #include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 
@@ -238,7 +238,8 @@ static bool redrive_may_take(void *ctx, const struct object_owner *owner, uint64
 	if (!tasks_show(s->tasks, task, &view))
 		return false;
 	const struct acting a = acting_of(s, owner, tasks_queue_name(s->tasks, view.queue), text);
-	return is_present(&a, owner) && judge_task(s, &a.who, ACCESS_CONTROL, task);
+	const struct asker asker = { .shard = s, .who = &a.who, .vnet = a.vnet };
+	return is_present(&a, owner) && asker_may(&asker, ACCESS_CONTROL, task);
 }
 
 enum err owner_guards_begin(struct shard *s, char text[256])

@@ -3,8 +3,7 @@
 
 #include "tests/unit/access_world.h"
 
-#include "broker/session/permit.h"
-#include "broker/typeindex/type_index.h"
+#include "broker/lookup/task_lookup.h"
 
 enum { TASK_VERBS = 1 << ACCESS_SEE | 1 << ACCESS_SERVE | 1 << ACCESS_CONTROL };
 

@@ -33,9 +33,9 @@ static void a_task_that_may_only_be_seen_is_refused_with_its_type(void **state)
 	rule(r, VERB_RULE_ADD, true, 1 << ACCESS_CONTROL, "hr.*");
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_SHOW, hr), ERR_OK);
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_CANCEL, hr), ERR_PERMISSION);
-	struct who ann = { .kind = WHO_PRINCIPAL, .name = "ann" };
-	assert_true(judge_task(r->w.shard, &ann, ACCESS_SEE, hr));
-	assert_false(judge_task(r->w.shard, &ann, ACCESS_CONTROL, hr));
+	const struct asker ann = { .shard = r->w.shard, .who = &(struct who){ .kind = WHO_PRINCIPAL, .name = "ann" }, .vnet = span_str("default") };
+	assert_true(asker_may(&ann, ACCESS_SEE, hr));
+	assert_false(asker_may(&ann, ACCESS_CONTROL, hr));
 }
 
 static void unbinding_a_type_does_not_uncover_its_tasks(void **state)
