@@ -2,7 +2,6 @@
 #include "task_search.h"
 
 #include "broker/cells/cell.h"
-#include "broker/permit/history_row.h"
 #include "broker/permit/objects.h"
 #include "broker/session/feature.h"
 #include "broker/state/portion.h"
@@ -117,16 +116,6 @@ void task_info_add_row(const struct session *session, const struct found_task *t
 		stored.gone = stored.archived = false;
 	}
 	*info = stored;
-}
-
-bool task_search_fill(const struct task_search *x, bool known, struct task_info *info)
-{
-	struct found_task task = { .in_memory = known };
-	if (!x || !x->rows.search || !history_search_row(x->rows.search, info->task, &task.row) ||
-	    (known && info->state != task.row.info.state) || !permit_history_row(x->conn->session, ACCESS_SEE, &task.row))
-		return false;
-	task_info_add_row(x->conn->session, &task, x->rows.bodies, info);
-	return true;
 }
 
 static void note_unreached(struct task_search *x, const struct history_row *row)
@@ -449,38 +438,6 @@ enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, ui
 		page->count = tasks_listing(s->tasks, &listing, tasks, &page->next);
 	shard_looks(s, page->count);
 	return page->count > 0 && task_search_ids(c, tasks, page->count, ACCESS_SEE, BODIES_NONE, out) == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
-}
-
-bool task_search_damaged(const struct task_search *x)
-{
-	return x && history_search_found(x->rows.search).unread_ms != 0;
-}
-
-enum err task_search_row(const struct task_search *x, uint64_t task, enum access_verb verb, struct history_row *row, char text[256])
-{
-	if (!x || !history_search_row(x->rows.search, task, row) || !rules_allow_row(x->conn->session, ACCESS_SEE, row)) {
-		(void)snprintf(text, 256, "task %llu not found%s", (unsigned long long)task,
-			       task_search_damaged(x) ? ", but a part of the history cannot be read" : "");
-		return task_search_damaged(x) ? ERR_DAMAGED : ERR_NOT_FOUND;
-	}
-	if (permit_is_unserved(x->conn->session, row->queue, text))
-		return ERR_UNAVAILABLE;
-	if (verb == ACCESS_CONTROL && permit_is_outside(x->conn->session, row->queue, task, text))
-		return ERR_PERMISSION;
-	if (permit_history_row(x->conn->session, verb, row))
-		return ERR_OK;
-	(void)permit_refuse(x->conn->session, verb, "a task of queue", vnet_short(row->queue), text);
-	(void)snprintf(text, 256, "principal %s may not %s task %llu", x->conn->session->who.name, access_verb_name(verb),
-		       (unsigned long long)task);
-	return ERR_PERMISSION;
-}
-
-enum err task_search_refusal(const struct session *session, const struct task_search *x, uint64_t task, char text[256])
-{
-	struct history_row row;
-	if (permit_task(session, ACCESS_SEE, task, text) == ERR_UNAVAILABLE)
-		return ERR_UNAVAILABLE;
-	return task_search_row(x, task, ACCESS_SEE, &row, text);
 }
 
 /* ---- the feature ---- */

@@ -32,15 +32,6 @@ enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, 
 const struct task_rows *task_search_rows(const struct task_search *x);
 /* For a task that is `in_history`: adds its row to `info`, which has what memory knows, if anything. */
 void task_info_add_row(const struct session *session, const struct found_task *task, enum history_bodies bodies, struct task_info *info);
-/* Adds what the history knows to `info`, or fills it if memory did not know the task. False: the session sees no row. `x` may be NULL. */
-bool task_search_fill(const struct task_search *x, bool known, struct task_info *info);
-/* Could a part of the history that this search needed not be read? `x` may be NULL. */
-bool task_search_damaged(const struct task_search *x);
-/* Why the session cannot see a task that task_search_ids was asked about, as permit_task. `x` may be NULL. */
-enum err task_search_refusal(const struct session *session, const struct task_search *x, uint64_t task, char text[256]) MUST_CHECK;
-/* As permit_task, by the history alone. It gives the task's row, which is borrowed until the handler returns. */
-enum err task_search_row(const struct task_search *x, uint64_t task, enum access_verb verb, struct history_row *row,
-			 char text[256]) MUST_CHECK;
 /* The connection's request has been answered. */
 void task_search_end(struct conn *c);
 

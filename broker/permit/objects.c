@@ -1,7 +1,6 @@
 /* broker/permit/objects.c: see objects.h. Groups are in group.c. */
 #include "objects.h"
 
-#include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 
 /* ---- shared by all kinds ---- */
@@ -32,39 +31,12 @@ bool permit_denied_by_name(const struct session *session, enum access_verb verb,
 	return judge_denies_name(&q, name);
 }
 
-static bool allowed_within(const struct session *session, enum access_verb verb, struct span pattern)
-{
-	const struct question q = question_of(session, verb);
-	return permit_unrestricted(session, verb) || judge_allows_some(&q, pattern);
-}
-
 bool permit_anything(const struct session *session, enum access_verb verb, char text[256])
 {
-	return allowed_within(session, verb, span_str("*")) || (text && permit(session, verb, span_str("*"), text));
-}
-
-/* A producer needs no right on a queue that it reaches through a binding: it is enough that it may submit the task's type.
- * If that type is not known, any type that is bound to the queue counts. */
-static bool submits_through_binding(const struct session *session, uint64_t task, uint32_t queue)
-{
-	struct shard *s = session->shard;
-	const struct span name = vnet_short(tasks_queue_name(s->tasks, queue));
-	if (permit_quiet(session, ACCESS_SUBMIT, name) || permit_denied_by_name(session, ACCESS_SUBMIT, name))
-		return false; /* the queue or the task's type is denied by name */
-	const struct task_type *type = task >= tasks_mixed_from(s->tasks, queue) ? type_index_find(s->state.type_index, task) : NULL;
-	if (type)
-		return permit_quiet(session, ACCESS_SUBMIT, type->name);
-	for (const struct topic *x = topics_of_queue(tasks_topics(s->tasks), queue); x; x = x->queue_next)
-		if (x->kind == TOPIC_TASKS && allowed_within(session, ACCESS_SUBMIT, span_of(x->text + x->vnet_size, x->pattern_size)))
-			return true;
-	return false;
-}
-
-bool permit_known_task(const struct session *session, enum access_verb verb, uint64_t task, const struct task_view *view)
-{
-	shard_looks(session->shard, 4);
-	return permit_queue(session, verb, task, view->queue) ||
-	       (verb == ACCESS_SUBMIT && !session->who.guest && submits_through_binding(session, task, view->queue));
+	const struct question q = question_of(session, verb);
+	if (permit_unrestricted(session, verb) || judge_allows_some(&q, span_str("*")))
+		return true;
+	return text && permit(session, verb, span_str("*"), text); /* for the reason and the audit log */
 }
 
 static bool permit_name(const struct session *session, enum access_verb verb, struct span name, char text[256])

@@ -13,8 +13,6 @@ static inline bool permit_unrestricted(const struct session *session, enum acces
 bool permit_denied_by_name(const struct session *session, enum access_verb verb, struct span name);
 /* True if the session has the verb on at least one name. Without `text`, a refusal is silent. */
 bool permit_anything(const struct session *session, enum access_verb verb, char text[256]);
-/* True if the session has the verb on an existing task. For `submit`: if it could have submitted a task to that queue. */
-bool permit_known_task(const struct session *session, enum access_verb verb, uint64_t task, const struct task_view *view);
 
 /* A schedule is judged by its name, and by the type, queue and groups of its task. `name` is without the vnet. `task_verb` is the verb
  * that is needed on the task. A schedule that does not exist is judged by its name alone. */

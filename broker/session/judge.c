@@ -140,36 +140,3 @@ bool judge_type_denied(const struct question *q, struct span queue, const struct
 		return access_denied_within(q->s->state.access, q->who, q->verb, allow.len ? allow : span_str("*"), q->vnet, &verdict);
 	return name_denied(q, type->name, allow) || (!span_eq(type->name, type->resolved) && name_denied(q, type->resolved, allow));
 }
-
-/* Releases up to 0.2.0 kept neither the type of a finished task nor whether its queue had other types. They judged such a task by its
- * queue alone. That still holds, or a rule on any type would hide all the results that they stored. */
-static bool is_result_of_release(struct shard *s, uint64_t task, uint32_t queue)
-{
-	struct task_view view;
-	return tasks_mixed_from(s->tasks, queue) == 0 && !type_index_pending(s->state.type_index) && tasks_show(s->tasks, task, &view) &&
-	       view.state >= TASK_DONE && view.state != TASK_DEAD;
-}
-
-bool judge_task_denied(const struct question *q, uint64_t task, uint32_t queue)
-{
-	if (task < tasks_mixed_from(q->s->tasks, queue))
-		return false;
-	const struct task_type *type = type_index_find(q->s->state.type_index, task);
-	return (type || !is_result_of_release(q->s, task, queue)) && judge_type_denied(q, vnet_short(tasks_queue_name(q->s->tasks, queue)), type);
-}
-
-bool judge_task(struct shard *s, const struct who *who, enum access_verb verb, uint64_t task)
-{
-	struct task_view view;
-	struct verdict verdict;
-	if (task == 0 || !tasks_show(s->tasks, task, &view))
-		return false;
-	if (who->kind != WHO_PRINCIPAL)
-		return true;
-	struct span queue = tasks_queue_name(s->tasks, view.queue);
-	if (queue.len == 0 || (who->guest && !tasks_owned_by(s->tasks, task, span_str(who->name))))
-		return false;
-	const struct question q = { s, who, verb, vnet_of(queue), access_has_vnet(s->state.access, who, vnet_of(queue)) };
-	(void)judge_name(&q, vnet_short(queue), &verdict);
-	return verdict.allowed && !judge_task_denied(&q, task, view.queue);
-}

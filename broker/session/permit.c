@@ -10,8 +10,6 @@
 #include "sysevent.h"
 #include "quota.h"
 
-#include "broker/ownership/cells.h"
-#include "broker/tasks/topics.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/sha256.h"
 
@@ -43,21 +41,6 @@ static bool guest_invited(const struct shard *s, const struct who *who, struct s
 {
 	return access_invites(s->state.access, who, ACCESS_SUBMIT, span_str("*"), vnet) ||
 	       access_invites(s->state.access, who, ACCESS_CALL, span_str("*"), vnet);
-}
-
-/* Its own, and only while a rule leads to its queue. */
-static bool guest_reaches(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
-{
-	struct shard *s = session->shard;
-	struct span full = tasks_queue_name(s->tasks, queue), vnet = span_str(session->vnet);
-	if (full.len == 0 || !span_eq(vnet_of(full), vnet) || !tasks_owned_by(s->tasks, task, span_str(session->who.name)))
-		return false;
-	bool leads = permit_quiet(session, verb, vnet_short(full));
-	for (const struct topic *x = topics_of_queue(tasks_topics(s->tasks), queue); x && !leads; x = x->queue_next) {
-		shard_looks(s, 4);
-		leads = access_invites(s->state.access, &session->who, verb, span_of(x->text + x->vnet_size, x->pattern_size), vnet);
-	}
-	return leads;
 }
 
 enum err permit_guest_submit(const struct session *session, const struct task_head *head, char text[256])
@@ -245,118 +228,9 @@ bool permit_entry(const struct session *session, struct span service, struct spa
 	return ask(session, ACCESS_SERVE, service, vnet, own, text) || refused(session, ACCESS_SERVE, service);
 }
 
-bool permit_is_unserved(const struct session *session, struct span queue, char text[256])
-{
-	const struct span vnet = vnet_of(queue);
-	return queue.len > 0 && !span_eq(vnet, span_str(session->vnet)) && cells_refuse(session->shard->state.cells, vnet, text);
-}
-
-/* `rules_only`: as if the queue's namespace were served. */
-static bool reaches_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue, bool rules_only)
-{
-	struct span full = tasks_queue_name(session->shard->tasks, queue), vnet = vnet_of(full), name = vnet_short(full);
-	if (queue == 0)
-		return false;
-	if (session->who.guest)
-		return guest_reaches(session, verb, task, queue);
-	if (full.len == 0) /* of a removed queue, kept by a version that did not remember whose it was */
-		return session->who.kind != WHO_PRINCIPAL;
-	if (span_eq(vnet, span_str(session->vnet)))
-		return (session->always >> verb & 1) != 0 || ask(session, verb, name, vnet, true, NULL);
-	if (!rules_only && permit_is_unserved(session, full, NULL))
-		return false;
-	return session->who.kind == WHO_PRINCIPAL && ask(session, verb, name, vnet, false, NULL);
-}
-
-static bool reaches_task(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue, bool rules_only)
-{
-	struct shard *s = session->shard;
-	if (!reaches_queue(session, verb, task, queue, rules_only))
-		return false;
-	if (session->who.kind != WHO_PRINCIPAL || task < tasks_mixed_from(s->tasks, queue))
-		return true;
-	struct span vnet = vnet_of(tasks_queue_name(s->tasks, queue));
-	bool own = span_eq(vnet, span_str(session->vnet));
-	return (own && (session->always >> verb & 1) != 0) ||
-	       !judge_task_denied(&(struct question){ s, &session->who, verb, vnet, own }, task, queue);
-}
-
-bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue)
-{
-	return reaches_task(session, verb, task, queue, false);
-}
-
-bool permit_finished_task(const struct session *session, enum access_verb verb, struct span queue, const struct task_type *type,
-			  struct span submitter)
-{
-	struct shard *s = session->shard;
-	const struct span vnet = vnet_of(queue), name = vnet_short(queue);
-	bool own = span_eq(vnet, span_str(session->vnet));
-	bool principal = session->who.kind == WHO_PRINCIPAL;
-	if (queue.len == 0)
-		return !principal;
-	if (session->who.guest) {
-		if (!own || !span_eq(submitter, span_str(session->who.name)) ||
-		    !(permit_quiet(session, verb, name) || (type && permit_quiet(session, verb, type->name))))
-			return false;
-	} else if (own && (session->always >> verb & 1) != 0) {
-		return true;
-	} else if (!(own || principal) || !ask(session, verb, name, vnet, own, NULL)) {
-		return false;
-	}
-	return !principal || !judge_type_denied(&(struct question){ s, &session->who, verb, vnet, own }, name, type);
-}
-
 bool permit_types_pending(const struct session *session)
 {
 	return session->shard->leads && type_index_pending(session->shard->state.type_index); /* a follower never reads them */
-}
-
-enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256])
-{
-	struct shard *s = session->shard;
-	struct task_view view;
-	(void)snprintf(text, 256, "task %llu not found", (unsigned long long)task);
-	if (task == 0 || !tasks_show(s->tasks, task, &view))
-		return ERR_NOT_FOUND;
-	if (permit_queue(session, verb, task, view.queue))
-		return ERR_OK;
-	struct span queue = tasks_queue_name(s->tasks, view.queue);
-	if (reaches_task(session, ACCESS_SEE, task, view.queue, true) && permit_is_unserved(session, queue, text))
-		return ERR_UNAVAILABLE;
-	if (verb == ACCESS_SEE || !permit_queue(session, ACCESS_SEE, task, view.queue))
-		return ERR_NOT_FOUND;
-	bool by_type = reaches_queue(session, verb, task, view.queue, false);
-	const struct task_type *type = by_type ? type_index_find(s->state.type_index, task) : NULL;
-	struct span target = type ? type->resolved : vnet_short(queue);
-	if (by_type)
-		(void)snprintf(text, 256, "principal %s may not %s task %llu: a rule denies its type (%.*s)", session->who.name,
-			       access_verb_name(verb), (unsigned long long)task, type ? (int)MIN_OF(target.len, 100u) : 7,
-			       type ? (const char *)target.data : "unknown");
-	else
-		(void)ask(session, verb, target, vnet_of(queue), false, text);
-	(void)refused(session, verb, target);
-	return ERR_PERMISSION;
-}
-
-bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256])
-{
-	const struct span vnet = vnet_of(queue);
-	if (!session->confined || queue.len == 0 || span_eq(vnet, span_str(session->vnet)))
-		return false;
-	(void)snprintf(text, 256, "task %llu is in namespace %.*s, not in %s", (unsigned long long)task, (int)MIN_OF(vnet.len, 64u),
-		       (const char *)vnet.data, session->vnet);
-	return true;
-}
-
-enum err permit_task_change(const struct session *session, uint64_t task, char text[256])
-{
-	struct tasks *tasks = session->shard->tasks;
-	struct task_view view;
-	enum err e = permit_task(session, ACCESS_CONTROL, task, text);
-	if (e != ERR_OK || !session->confined || !tasks_show(tasks, task, &view))
-		return e;
-	return permit_is_outside(session, tasks_queue_name(tasks, view.queue), task, text) ? ERR_PERMISSION : ERR_OK;
 }
 
 /* ---- rules have changed ---- */

@@ -39,24 +39,8 @@ enum err permit_guest_submit(const struct session *session, const struct task_he
 bool permit_pattern(const struct session *session, enum access_verb verb, struct span pattern, bool descendants, char text[256]);
 /* May an entry of this service be seen, and served, in that vnet, which may be another? */
 bool permit_entry(const struct session *session, struct span service, struct span vnet, char text[256]);
-/* Does the session have the verb on this task, by its queue and by its type? For look-ups by id: false = it never was. */
-bool permit_queue(const struct session *session, enum access_verb verb, uint64_t task, uint32_t queue);
-/* Do the rules allow it for a task of the history? It has the full name of its queue, its type (NULL: unknown) and its submitter. */
-struct task_type;
-bool permit_finished_task(const struct session *session, enum access_verb verb, struct span queue, const struct task_type *type,
-			  struct span submitter);
-/* Is this queue, by its full name, in another namespace that is paused or belongs to another cell? Then `text` has the reason, unless
- * it is NULL. Only a session that may see a task gets that answer for it. */
-bool permit_is_unserved(const struct session *session, struct span queue, char text[256]);
-/* A task by its id. ERR_NOT_FOUND for unknown and foreign ones alike, ERR_PERMISSION where it may be seen only, and ERR_UNAVAILABLE
- * as by permit_is_unserved. */
-enum err permit_task(const struct session *session, enum access_verb verb, uint64_t task, char text[256]) MUST_CHECK;
-/* Is this queue, by its full name, outside the namespace to which the session has limited itself? Then `text` says so for the task. */
-bool permit_is_outside(const struct session *session, struct span queue, uint64_t task, char text[256]);
 /* Whose idempotency keys and producers these are. `kind` is an enum who_kind. */
 uint64_t permit_scope(uint8_t kind, struct span name, const char *vnet);
-/* permit_task for a request that changes the task. */
-enum err permit_task_change(const struct session *session, uint64_t task, char text[256]) MUST_CHECK;
 
 /* True while rules restrict this session and the types of old tasks are still being read (type_index_pending). Until then those tasks
  * count as denied, so whatever asks about tasks should wait. permits_run follows when they are read. */
@@ -96,6 +80,8 @@ struct span vnet_full(const struct session *session, struct span name, struct vn
  * 3. A rule names something where its target is more than `*`. So "nothing but these" needs no rules about what lies behind them.
  * 4. A task needs the verb on its queue, and no rule may name its own type and deny it, unless a rule names the queue and allows it. */
 
+struct task_type;
+
 struct question {
 	struct shard *s;
 	const struct who *who;
@@ -118,9 +104,5 @@ bool judge_named(const struct question *q, struct span name, struct verdict *out
 bool judge_within(const struct question *q, struct span pattern, struct verdict *out);
 /* Does rule 4 deny a task of this type (NULL: unknown) in this queue? */
 bool judge_type_denied(const struct question *q, struct span queue, const struct task_type *type);
-/* The same for a task by its id, with the number of its queue. */
-bool judge_task_denied(const struct question *q, uint64_t task, uint32_t queue);
-/* The whole verdict on a task, without a session: by the rules of the task's vnet. False for an unknown id. */
-bool judge_task(struct shard *s, const struct who *who, enum access_verb verb, uint64_t task);
 /* The queue that is bound to this type; empty = none. */
 struct span judge_bound(const struct question *q, struct span type);
