@@ -94,6 +94,7 @@ import pickle, hillock
 from hillock._values._canonical import canonical
 class Order:
     pass
+assert canonical(hillock.PICKLE, b"compressed by a subclass") == b"compressed by a subclass"
 print(canonical(hillock.PICKLE, hillock.PICKLE.encode(Order())) == pickle.dumps(Order(), 5))
 """
 
@@ -102,6 +103,14 @@ def the_name_of_a_script_is_no_part_of_a_derived_key(scratch: pathlib.Path) -> N
     (scratch / "shop.py").write_text(PICKLED_KEY)
     program = Process([sys.executable, "shop.py"], cwd=scratch)
     equal((program.end(), program.output()), (0, "True\n"), program.text)
+
+
+def a_module_with_the_name_of_a_script_keeps_its_classes(scratch: pathlib.Path) -> None:
+    (scratch / "workers").mkdir()
+    (scratch / "billing.py").write_text("class Invoice: pass")
+    (scratch / "workers/billing.py").write_text("import hillock; print(hillock.PICKLE.decode(b'cbilling\\nInvoice\\n.', None))")
+    program = Process([sys.executable, "-m", "workers.billing"], cwd=scratch)
+    equal((program.end(), program.output()), (0, "<class 'billing.Invoice'>\n"), program.text)
 
 
 ZIPPED = """
@@ -127,4 +136,4 @@ def the_package_needs_only_its_modules(scratch: pathlib.Path) -> None:
 
 
 main([the_classes_of_a_script_are_those_of_its_module, the_name_of_a_script_is_no_part_of_a_derived_key,
-      the_package_needs_only_its_modules])
+      a_module_with_the_name_of_a_script_keeps_its_classes, the_package_needs_only_its_modules])

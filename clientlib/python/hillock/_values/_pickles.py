@@ -7,7 +7,7 @@ import pickle
 import sys
 from typing import Any
 
-from .._scripts import MAIN, local_name, places, script_name
+from .._scripts import places, script_name
 
 SCRIPT = b"\0script:"
 
@@ -19,16 +19,16 @@ def dumps(value: Any) -> bytes:
 
 
 def without_script(data: bytes) -> bytes:
-    return data if data.endswith(pickle.STOP) else data.rpartition(SCRIPT)[0]
+    """A subclass of the codec may have compressed or signed the pickle. Such data stays whole."""
+    pickled, _, script = data.rpartition(SCRIPT)
+    is_ours = pickled.endswith(pickle.STOP) and script == script_name("__main__").encode()
+    return pickled if is_ours else data
 
 
 class _Unpickler(pickle.Unpickler):
     script = ""
 
     def find_class(self, module: str, name: str) -> Any:
-        if module not in MAIN:
-            return super().find_class(local_name(module), name)
-
         outermost = name.partition(".")[0]
         found = (place for place in places(module, self.script) if outermost in getattr(sys.modules.get(place), "__dict__", ()))
         return super().find_class(next(found, module), name)
