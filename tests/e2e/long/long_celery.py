@@ -307,8 +307,10 @@ def urls_select_tls_tokens_namespaces_and_sockets(scratch):
                                     (f"hillock://{plain}", {"transport_options": {"global_keyprefix": "a"}}, "use a namespace")):
             with raises(Misconfigured, words):
                 kombu.Connection(url, **options).connect()
-        with mock.patch.dict(os.environ, HILLOCK_URL=broker.url), raises(Misconfigured, "HILLOCK_URL does not select"):
-            kombu.Connection("hillock://", ssl=True).connect()
+        addresses = importlib.import_module("hillock.celery._address")
+        for variable, url in (("tls://a,tls://b", "tls://a,tls://b"), ("tcp://a", "tls://localhost")):
+            with mock.patch.dict(os.environ, HILLOCK_URL=variable):
+                equal(addresses.address([addresses.split_url("hillocks://")], {}).url, url, "a TLS URL without a host")
         with raises(Misconfigured, "no option db"):
             tasks.make_app(result_backend=f"hillock://{plain}?db=1").backend
 

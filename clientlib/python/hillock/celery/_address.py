@@ -64,10 +64,8 @@ def _default_url(tls: bool) -> str:
     if not tls:
         return ""
 
-    url = os.environ.get("HILLOCK_URL") or "tls://localhost"
-    if not all(node.strip().startswith("tls:") for node in url.split(",")):
-        raise ImproperlyConfigured("the Celery settings ask for TLS, but HILLOCK_URL does not select it")
-    return url
+    url = os.environ.get("HILLOCK_URL", "")
+    return url if all(node.strip().startswith("tls:") for node in url.split(",")) else "tls://localhost"
 
 
 def _node(parts: Mapping[str, Any], tls: bool) -> str:
