@@ -27,6 +27,9 @@ func (h *handler) watchForHang(job *Job) {
 		}
 		job.rare.hung = true
 		h.hung++
+		if job.rare.overdue = job.isOverdue(); job.rare.overdue {
+			h.overdue++
+		}
 		c.leases.declare()
 		c.warn("hillock: a handler has not returned after its attempt ended, so its slot is replaced", job.logAttributes("hung", h.hung)...)
 		if h.hung > h.concurrency+hungMax {
@@ -45,4 +48,10 @@ func (h *handler) isRunning(job *Job) bool {
 		}
 	}
 	return false
+}
+
+// isOverdue reports whether the job was stopped by its time limit. An outage or a caller that gives up says nothing about the handler.
+func (j *Job) isOverdue() bool {
+	cause := j.stopped.Load()
+	return cause != nil && cause.Code == ErrTimeout && !j.IsCall()
 }

@@ -21,7 +21,7 @@ type health struct{ broken, unready string }
 // health needs Client.mu.
 func (w *Worker) health() (state health) {
 	for _, h := range w.handlers {
-		if h.hung > 0 {
+		if h.overdue > 0 {
 			state.broken = "a handler has not returned after its attempt ended"
 		}
 	}

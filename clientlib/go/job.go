@@ -109,11 +109,13 @@ type rareState struct {
 	steps      int
 	news       chan struct{}
 
-	hung   bool // it has outlasted its attempt, and has lost its slot for good
-	waits  int  // open waits for other tasks, during which it lends its slot
-	lent   bool
-	inLine *list.Element // in lending.resuming
-	turn   chan struct{} // closed when it leaves that list
+	hung bool // it has outlasted its attempt, and has lost its slot for good
+
+	overdue bool // it is hung, and counts in handler.overdue
+	waits   int  // open waits for other tasks, during which it lends its slot
+	lent    bool
+	inLine  *list.Element // in lending.resuming
+	turn    chan struct{} // closed when it leaves that list
 }
 
 func (j *Job) more() *rareState {

@@ -98,6 +98,7 @@ type handler struct {
 	held      int      // jobs that wait or run
 	busy      int      // slots in use
 	hung      int      // goroutines that have lost theirs: see hang.go
+	overdue   int      // those of them that are past their time limit
 	running   map[*slot]struct{}
 	spawning  bool // a new goroutine has not taken its first job yet
 	score     int
@@ -267,6 +268,9 @@ func (h *handler) conclude(job *Job) {
 func (h *handler) finish(job *Job) {
 	c := h.w.c
 	if job.rare != nil && job.rare.hung {
+		if job.rare.overdue {
+			h.overdue--
+		}
 		if h.hung--; h.hung == 0 {
 			c.leases.declare()
 		}

@@ -155,5 +155,18 @@ def a_bad_address_is_refused_at_the_start(_: pathlib.Path) -> None:
     hillock.close()
 
 
-main([every_kind_of_worker_answers_until_it_has_stopped, an_outage_makes_a_worker_unready_but_not_unhealthy,
+@with_broker()
+def a_call_that_outlasts_its_caller_is_healthy(broker: Broker) -> None:
+    app, release = hillock.App("shop"), threading.Event()
+    slow = app.register(lambda: release.wait(WAIT_S), name="slow")
+    with listening() as port, app:
+        with contextlib.suppress(hillock.Timeout):
+            slow.options(timeout=0.5).call()
+        wait_until(lambda: any("stuck" in str(row.values()) for row in broker.ask("worker", "ls")), "the thread is abandoned")
+        equal(probe(port, "/healthz"), "200 ok", "the liveness")
+        release.set()
+
+
+main([a_call_that_outlasts_its_caller_is_healthy, every_kind_of_worker_answers_until_it_has_stopped,
+      an_outage_makes_a_worker_unready_but_not_unhealthy,
       a_hung_handler_and_a_silent_loop_are_unhealthy, odd_clients_and_children_do_no_harm, a_bad_address_is_refused_at_the_start])

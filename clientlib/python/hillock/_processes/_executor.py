@@ -33,6 +33,7 @@ from .._tracing import traced
 from .._units import Seconds
 from .._waits import RUNNING, interrupt_waits
 from .._worker._leftovers import abandon_everything
+from .._worker._probes import VARIABLE
 from ..app import App
 from ..client import Client
 from ..errors import Cancelled, error_of
@@ -336,6 +337,7 @@ class Executor:
 def main(options: dict[str, Any], services: list[str], pipes: list[int]) -> int:
     executor = Executor(*pipes)
     executor.isolate()
+    os.environ.pop(VARIABLE, None)  # the supervisor answers the probes, and a program that a function starts must not try to
     if "reload_pipe" in options:
         Reporter(options["reload_pipe"]).follow()
     try:

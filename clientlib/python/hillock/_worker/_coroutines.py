@@ -182,7 +182,7 @@ class Coroutines:
 
     def hangs(self) -> bool:
         """A blocked loop alone is no sign of it: a long handler may block it."""
-        return any(job._lost for job in self.tasks.copy())
+        return any(job._overdue for job in self.tasks.copy())
 
     def close(self) -> None:
         if self.watch:

@@ -57,7 +57,7 @@ class Runner(Protocol):
         """The job was cancelled, or it is lost: its lease has ended, or its time limit has passed."""
 
     def hangs(self) -> bool:
-        """True if a handler is still running although its job is lost. For any thread."""
+        """True if a handler still runs after its time limit. An outage or a caller that gives up is no such sign. For any thread."""
 
     def close(self) -> None:
         """The entry was withdrawn."""

@@ -113,7 +113,7 @@ class Threads:
             self.loop.call_soon(answer)
 
     def hangs(self) -> bool:
-        return bool(self.abandoned)
+        return bool(self.stuck) or any(job._overdue for job in self.abandoned.copy())
 
     def start(self, job: Context) -> None:
         if self.idle:
