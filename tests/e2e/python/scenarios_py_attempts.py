@@ -131,7 +131,7 @@ def only_first_attempts_start_together_on_a_slow_link(_: pathlib.Path) -> None:
         loop = asyncio.get_running_loop()
         turn, worker = turns.Turn(loop, loop.call_soon), mock.Mock()
         waiting = [mock.Mock(task=1, attempt=attempt, _deferrable=False, _arrived=loop.time(), _priority=4, _arrival=place,
-                             _entry="entry", _worker=worker) for place, attempt in enumerate(attempts)]
+                             _entry="entry", _worker=worker, last_attempt=False) for place, attempt in enumerate(attempts)]
 
         def start_waiting(_entry: str) -> None:
             while waiting and turn.admits(waiting[0]):

@@ -49,7 +49,7 @@ class Turn:
         return False
 
     def may_join(self, job: Context) -> bool:
-        has_waited = self.loop.time() - self.since >= TOGETHER  # a backlog counts as one wait, or each task would wait anew
+        has_waited = self.loop.time() - max(self.since, job._arrived) >= TOGETHER
         handlers_overlap = len(self.jobs) > len(self.starting)  # then a crash would end a last attempt that started alone, too
 
         def can_share(one: Context) -> bool:
