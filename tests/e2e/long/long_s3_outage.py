@@ -108,6 +108,7 @@ def the_clock_of_every_library_waits_with_the_broker(scratch: pathlib.Path) -> N
     """An at-most-once task stays at its worker while its payload cannot be read, and the worker measures the attempt timeout too."""
     site, store = start(scratch)
     (scratch / "finish.1").touch()
+    (scratch / "journal").touch()
     (scratch / "payload").write_text(f"{'silent' * 100_000} {scratch}")
     workers = {f"table.{column.name}": column.build(scratch) if column.build else column.command
                for column in columns(HILLOCK, HILLOCK) if column.name in ("python", "processes", "go", "node")}

@@ -38,8 +38,15 @@ function inputOf(job: Job): unknown {
     throw new Mismatch(`${definition.name} cannot take the result of an earlier step of a Python workflow; add the step with si()`);
   }
   try {
-    const options = kind === PayloadKind.Inline ? {} : { timeout: Infinity, signal: job.signal };
-    const input = unpack(registry.blobs, definition.codec, { kind, bytes: job.bytes }, options, (data) => decodeInput(definition, data));
+    // A download waits out an outage of the blob store, so it is no part of the preparation that has a limit.
+    const downloads = kind !== PayloadKind.Inline;
+    if (downloads) job.endPreparation();
+
+    const options = downloads ? { timeout: Infinity, signal: job.signal } : {};
+    const input = unpack(registry.blobs, definition.codec, { kind, bytes: job.bytes }, options, (data) => {
+      if (downloads && !job.started && !job.settled) job.beginPreparation();
+      return decodeInput(definition, data);
+    });
     return input instanceof Promise ? input.catch(asMismatch) : input;
   } catch (error) {
     return asMismatch(error);
