@@ -67,6 +67,7 @@ class Context:
     _plain = False  # it may run before its Start is sent
     _deferrable = False  # the same, if the Start follows at once. Unlike a plain task, it may have a time limit or a blob
     _last_for_broker = False  # the broker has said that this attempt is the last; a retry policy can differ
+    _sender_retries = False  # as a bridge does, so only the broker can tell whether the attempt is the last
     _arrived = 0.0  # in loop time
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
     _awaits_start = False  # it runs only after the broker has answered its Start, which is yet to happen
@@ -108,6 +109,8 @@ class Context:
             self._start_first, self._awaits_start = not self._once, m["await_start"]
             self._start_by = m["expires_ms"] and worker.link.loop.time() + m["expires_ms"] / 1000
         self._max_attempts: int = head.get("max_attempts", 0)
+        if self._max_attempts and head.get("sender_retries"):
+            self._sender_retries = True
         self._execution_ms: int = head.get("execution_ms", 0)
 
     @functools.cached_property

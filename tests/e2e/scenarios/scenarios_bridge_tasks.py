@@ -127,6 +127,17 @@ def the_last_attempt_is_that_of_the_broker_above(w: World) -> None:
     link = w.bridge()
     shows(w.above, w.above.ask("submit", "lab.fails", "-p", "x")["id"], state="dead")
     equal(seen.read_text().split(), ["0", "0", "1"], "HILLOCK_LAST_ATTEMPT")
+
+    flags: list[bool] = []
+
+    def fail(job: Any) -> None:
+        flags.append(job.last_attempt)
+        raise hillock.Transient("as the test has asked")
+    w.above.run("queue", "create", "lab.raises", "--max-attempts", 3)
+    with hillock.blocking.Client(w.below.url) as client:
+        client.serve("lab.raises", fail)
+        shows(w.above, w.above.ask("submit", "lab.raises", "-p", "x")["id"], state="dead")
+    equal(flags, [False, False, True], "last_attempt in Python")
     stop(link)
 
 

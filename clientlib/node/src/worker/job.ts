@@ -138,8 +138,7 @@ export class Job {
   }
 
   get lastAttempt(): boolean {
-    const { lastAttempt, once, maxAttempts } = this.delivery;
-    if (this.isCall || lastAttempt || once || maxAttempts === 1) return true;
+    if (this.isCall || this.delivery.lastAttempt || this.delivery.once) return true;
     const limit = this.worker.attemptLimit(this);
     return limit > 0 && this.failures + 1 >= limit;
   }

@@ -222,7 +222,8 @@ export class Registry implements Part {
       ...deliveryOf(head, message.principal), queue: message.queue || head.queue || head.type, flowKey: head.flowKey,
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
-      heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart, lastAttempt: message.lastAttempt,
+      heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart,
+      lastAttempt: message.lastAttempt || (head.maxAttempts === 1 && !head.senderRetries), // an older broker does not set the flag
       startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
     };
     const registration = this.#registrations.get(message.entry);

@@ -128,7 +128,8 @@ class Failures:
     def mark_last(self, job: Context, for_broker: bool) -> None:
         """At the delivery. If the policy has a limit, `admit` decides about later attempts."""
         job._last_for_broker, limit = for_broker, self.limit(job)
-        job.last_attempt = bool(job._once) or (limit == 1 if limit else for_broker or job._max_attempts == 1)
+        has_one_attempt = job._max_attempts == 1 and not job._sender_retries
+        job.last_attempt = bool(job._once) or (limit == 1 if limit else for_broker or has_one_attempt)
 
     async def admit(self, job: Context) -> bytes:
         """A crash or a time limit fails an attempt without the policy, so the broker may deliver a task that has none left."""
