@@ -33,7 +33,9 @@ func work(ctx context.Context, job *hillock.Job, input hillock.Raw) (hillock.Raw
 	attempt := strconv.Itoa(job.Attempt())
 	fmt.Fprintln(journal, "start", attempt, os.Getpid())
 	if mode == "crash" && job.Attempt() == 1 {
-		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		if self, err := os.FindProcess(os.Getpid()); err == nil {
+			_ = self.Kill()
+		}
 	}
 	for {
 		if _, err := os.Stat(filepath.Join(folder, "finish."+attempt)); err == nil {
