@@ -11,24 +11,25 @@ static inline bool bytes_equal(const void *a, uint32_t a_count, const void *b, u
 
 static inline bool head_equal(const struct task_head *a, const struct task_head *b)
 {
-	bool same = span_eq(a->type, b->type) && span_eq(a->queue, b->queue) && span_eq(a->key, b->key) &&
-		    span_eq(a->trace, b->trace) && span_eq(a->correlation, b->correlation) &&
-		    a->fingerprint == b->fingerprint && a->delay_ms == b->delay_ms &&
-		    a->expires_ms == b->expires_ms && a->execution_ms == b->execution_ms &&
-		    a->retention_ms == b->retention_ms && a->max_attempts == b->max_attempts &&
-		    a->priority == b->priority && a->want_result == b->want_result &&
-		    a->header_count == b->header_count && a->redelivery == b->redelivery &&
-		    a->want_updates == b->want_updates && a->parent == b->parent &&
-		    a->heartbeat_ms == b->heartbeat_ms && a->close_ms == b->close_ms && span_eq(a->requirements, b->requirements) &&
-		    span_eq(a->order_key, b->order_key) && span_eq(a->hot, b->hot) && span_eq(a->sticky, b->sticky) &&
-		    span_eq(a->after, b->after) && span_eq(a->after_back, b->after_back) && a->on_failure == b->on_failure &&
-		    span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) && a->group_size == b->group_size &&
-		    a->payload == b->payload &&
-		    a->fail_fast == b->fail_fast && span_eq(a->flow_key, b->flow_key) && a->cost == b->cost && a->dedup == b->dedup &&
-		    span_eq(a->dedup_key, b->dedup_key) && a->debounce_max_ms == b->debounce_max_ms &&
-		    a->parent_proof == b->parent_proof && a->inherited_parent == b->inherited_parent && a->replaces == b->replaces &&
-		    a->subject_task == b->subject_task && span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue) &&
-		    a->key_window_ms == b->key_window_ms && a->sender_retries == b->sender_retries;
+	bool same =
+		/* begin generated: fields of a head (tools/generate.py) */
+		span_eq(a->type, b->type) && a->fingerprint == b->fingerprint && span_eq(a->queue, b->queue) &&
+		a->priority == b->priority && a->delay_ms == b->delay_ms && a->expires_ms == b->expires_ms &&
+		a->execution_ms == b->execution_ms && a->max_attempts == b->max_attempts && span_eq(a->key, b->key) &&
+		a->retention_ms == b->retention_ms && a->want_result == b->want_result && span_eq(a->trace, b->trace) &&
+		span_eq(a->correlation, b->correlation) && a->redelivery == b->redelivery && a->want_updates == b->want_updates &&
+		a->parent == b->parent && a->heartbeat_ms == b->heartbeat_ms && a->close_ms == b->close_ms &&
+		span_eq(a->requirements, b->requirements) && span_eq(a->order_key, b->order_key) && span_eq(a->hot, b->hot) &&
+		span_eq(a->sticky, b->sticky) && span_eq(a->after, b->after) && span_eq(a->after_back, b->after_back) &&
+		a->on_failure == b->on_failure && span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) &&
+		a->group_size == b->group_size && a->payload == b->payload && a->fail_fast == b->fail_fast &&
+		span_eq(a->flow_key, b->flow_key) && a->cost == b->cost && a->dedup == b->dedup && span_eq(a->dedup_key, b->dedup_key) &&
+		a->debounce_max_ms == b->debounce_max_ms && a->parent_proof == b->parent_proof &&
+		a->inherited_parent == b->inherited_parent && a->replaces == b->replaces && a->subject_task == b->subject_task &&
+		span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue) &&
+		a->key_window_ms == b->key_window_ms && a->sender_retries == b->sender_retries &&
+		/* end generated */
+		a->header_count == b->header_count;
 	for (uint32_t i = 0; same && i < a->header_count; i++)
 		same = span_eq(a->headers[i].name, b->headers[i].name) &&
 		       span_eq(a->headers[i].value, b->headers[i].value);

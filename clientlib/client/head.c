@@ -124,23 +124,27 @@ static void encode_head(struct hlk_head *head, const struct hlk_submit_options *
 {
 	struct buf requirements = requirements_of(o);
 	struct task_head t = {
-		.type = span_str(o->type), .queue = optional(o->queue), .key = optional(o->key),
-		.trace = optional(o->trace), .correlation = optional(o->correlation), .fingerprint = o->fingerprint,
-		.delay_ms = o->delay_ms, .expires_ms = o->expires_ms, .execution_ms = o->execution_ms,
-		.retention_ms = o->retention_ms, .max_attempts = (uint16_t)o->max_attempts,
+		/* begin generated: task options (tools/generate.py) */
+		.queue = span_str(o->queue), .key = span_str(o->key), .key_window_ms = o->key_window_ms,
+		.order_key = span_str(o->order_key), .flow_key = span_str(o->flow_key), .cost = o->cost,
+		.debounce_max_ms = o->debounce_max_ms, .delay_ms = o->delay_ms, .expires_ms = o->expires_ms,
+		.execution_ms = o->execution_ms, .close_ms = o->close_ms, .heartbeat_ms = o->heartbeat_ms,
+		.max_attempts = (uint16_t)o->max_attempts, .retention_ms = o->retention_ms, .requirements = span_str(o->requirements),
+		.hot = span_str(o->hot), .sticky = span_str(o->sticky), .fail_fast = o->fail_fast, .group = span_str(o->group),
+		.after_group = span_str(o->after_group), .group_size = o->group_size, .parent = o->parent, .trace = span_str(o->trace),
+		.correlation = span_str(o->correlation),
+		/* end generated */
+		.type = span_str(o->type), .fingerprint = o->fingerprint,
 		.priority = o->priority ? (uint8_t)(o->priority - 1) : 4, .want_result = o->want_result || o->want_updates,
-		.want_updates = o->want_updates, .parent = o->parent, .heartbeat_ms = o->heartbeat_ms, .close_ms = o->close_ms,
+		.want_updates = o->want_updates,
 		.redelivery = o->never_again ? REDELIVERY_NEVER : o->again ? REDELIVERY_SAFE : REDELIVERY_DEFAULT,
 		.header_count = (uint32_t)o->header_count,
-		.requirements = buf_span(&requirements), .order_key = optional(o->order_key),
-		.hot = optional(o->hot), .sticky = optional(o->sticky),
 		.after = span_of(o->after, o->after_count * sizeof *o->after),
 		.after_back = span_of(o->after_back, o->after_back_count * sizeof *o->after_back),
-		.group = optional(o->group), .after_group = optional(o->after_group), .group_size = o->group_size,
-		.on_failure = o->run_on_failure ? ON_FAILURE_RUN : ON_FAILURE_CANCEL, .fail_fast = o->fail_fast,
-		.flow_key = optional(o->flow_key), .cost = o->cost, .parent_proof = o->parent_proof,
-		.inherited_parent = o->parent ? 0 : o->inherited_parent, .key_window_ms = o->key_window_ms,
+		.on_failure = o->run_on_failure ? ON_FAILURE_RUN : ON_FAILURE_CANCEL,
+		.parent_proof = o->parent_proof, .inherited_parent = o->parent ? 0 : o->inherited_parent,
 	};
+	t.requirements = buf_span(&requirements); /* they include `worker` */
 	flow_options_dedup(o, &t);
 	head->flow = flow_head_needs_feature(&t);
 	head->alone = head->alone || t.dedup != DEDUP_NONE;

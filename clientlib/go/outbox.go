@@ -139,10 +139,13 @@ func (t *TaskType[In, Out]) outboxRow(ctx context.Context, input In, options []O
 
 // plainFields has the fields of a head that the SQL function takes as they are, with their names there.
 var plainFields = map[string]string{
-	"Queue": "queue", "Key": "key", "KeyWindowMs": "key_window_ms", "Priority": "priority", "DelayMs": "delay_ms",
-	"ExpiresMs": "expires_ms", "CloseMs": "close_ms", "ExecutionMs": "execution_ms", "HeartbeatMs": "heartbeat_ms",
-	"RetentionMs": "retention_ms", "MaxAttempts": "max_attempts", "Trace": "trace", "Requirements": "requirements",
-	"OrderKey": "order_key", "Hot": "hot", "Sticky": "sticky", "FlowKey": "flow_key", "Cost": "cost", "DebounceMaxMs": "debounce_max_ms",
+	"Priority": "priority",
+	// begin generated: task options (tools/generate.py)
+	"Queue": "queue", "Key": "key", "KeyWindowMs": "key_window_ms", "OrderKey": "order_key", "FlowKey": "flow_key", "Cost": "cost",
+	"DebounceMaxMs": "debounce_max_ms", "DelayMs": "delay_ms", "ExpiresMs": "expires_ms", "ExecutionMs": "execution_ms",
+	"CloseMs": "close_ms", "HeartbeatMs": "heartbeat_ms", "MaxAttempts": "max_attempts", "RetentionMs": "retention_ms",
+	"Requirements": "requirements", "Hot": "hot", "Sticky": "sticky", "Trace": "trace", "Correlation": "correlation",
+	// end generated
 }
 
 var dedupOptions = map[wire.Dedup]string{

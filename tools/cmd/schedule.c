@@ -145,23 +145,28 @@ static const struct option spec_options[] = {
 	{ "overlap", OPTION_CHOICE, 0, "allow|skip|replace", NULL, 0, 0, "What to do if the previous task has not finished. Default: allow" },
 	{ "misfire", OPTION_CHOICE, 0, "skip|run-once|run-all", NULL, 0, 0,
 	  "What to do about runs that were missed while the broker was down. Default: skip, or run-once with --at" },
+	{ "payload", OPTION_ANY, 'p', "TEXT", NULL, 0, 0, "Payload of each task" },
+	/* begin generated: task options (tools/generate.py) */
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0,
 	  "Queue to submit to. Default: the queue that the type is bound to, else the queue named after the type" },
-	{ "payload", OPTION_ANY, 'p', "TEXT", NULL, 0, 0, "Payload of each task" },
-	{ "priority", OPTION_COUNT, 0, "N", NULL, 0, 31, "Priority from 0 to 31. Higher priorities are delivered first. Default: 4" },
-	{ "expires", OPTION_DURATION, 0, "D", NULL, 0, 0, "Expire a task that has not started within this time. 0 uses the queue's setting" },
-	{ "max-attempts", OPTION_COUNT, 0, "N", NULL, 0, 65535, "Maximum number of failed attempts. 0 uses the queue's setting" },
-	{ "retention", OPTION_DURATION, 0, "D", NULL, 0, 0, "How long to keep each result. 0 uses the queue's setting" },
+	{ "priority", OPTION_COUNT, 0, "N", NULL, 0, LIMIT_PRIORITY,
+	  "Priority from 0 to 31. Higher priorities are delivered first. Default: 4" },
 	{ "flow-key", OPTION_ANY, 0, "KEY", NULL, 0, 0, "Flow key of each task. An empty key removes it" },
 	{ "cost", OPTION_COUNT, 0, "N", NULL, 1, INT32_MAX, "Units that each delivery takes from the queue's rate limits. Default: 1" },
-	{ "unique", OPTION_ANY, 0, "KEY", NULL, 0, 0, "Submit no task while one with this key has not finished. An empty key removes the option" },
+	{ "unique", OPTION_ANY, 0, "KEY", NULL, 0, 0,
+	  "Submit no task while one with this key has not finished. An empty key removes the option" },
 	{ "debounce", OPTION_ANY, 0, "KEY", NULL, 0, 0,
 	  "Replace the waiting task with this key, and start after --delay has passed without another run. An empty key removes the option" },
-	{ "delay", OPTION_DURATION, 0, "D", NULL, 0, 0, "With --debounce, the quiet time after which the task starts" },
 	{ "debounce-max", OPTION_DURATION, 0, "D", NULL, 0, 0,
 	  "With --debounce, the longest time that further runs can postpone the start. Default: 10 times --delay, at least 1m" },
 	{ "latest", OPTION_ANY, 0, "KEY", NULL, 0, 0, "Replace the waiting task with this key. An empty key removes the option" },
 	{ "cancel-running", OPTION_FLAG, 0, NULL, NULL, 0, 0, "With --latest, also cancel the running task with this key" },
+	{ "delay", OPTION_DURATION, 0, "D", NULL, 0, 0, "With --debounce, the quiet time after which the task starts" },
+	{ "expires", OPTION_DURATION, 0, "D", NULL, 0, 0,
+	  "Expire a task that has not started within this time. 0 uses the queue's setting" },
+	{ "max-attempts", OPTION_COUNT, 0, "N", NULL, 0, 65535, "Maximum number of failed attempts. 0 uses the queue's setting" },
+	{ "retention", OPTION_DURATION, 0, "D", NULL, 0, 0, "How long to keep each result. 0 uses the queue's setting" },
+	/* end generated */
 	{ 0 },
 };
 
@@ -178,16 +183,30 @@ static int spec_of(struct cli *cli, bool change, struct hlk_schedule_spec *spec,
 	const struct args *args = &cli->args;
 	const char *at = args_text(args, "at"), *payload = args_text(args, "payload");
 	char why[256];
-	uint64_t attempts = said(args, "max-attempts", change);
-	*task = (struct hlk_submit_options){ .type = args_text(args, "type"), .queue = args_text(args, "queue"),
-					     .priority = args_text(args, "priority") ? (int)args_number(args, "priority") + 1 : 0,
-					     .expires_ms = said(args, "expires", change),
-					     .max_attempts = attempts == UINT64_MAX ? UINT32_MAX : (uint32_t)attempts,
-					     .retention_ms = said(args, "retention", change),
-					     .flow_key = args_text(args, "flow-key"), .cost = (uint32_t)args_number(args, "cost"),
-					     .unique = args_text(args, "unique"), .latest = args_text(args, "latest"),
-					     .cancel_running = args_number(args, "cancel-running"), .debounce = args_text(args, "debounce"),
-					     .delay_ms = args_number(args, "delay"), .debounce_max_ms = args_number(args, "debounce-max") };
+	*task = (struct hlk_submit_options){
+		.type = args_text(args, "type"),
+		.priority = args_text(args, "priority") ? (int)args_number(args, "priority") + 1 : 0,
+		/* begin generated: values of task options (tools/generate.py) */
+		.queue = args_text(args, "queue"),
+		.flow_key = args_text(args, "flow-key"),
+		.cost = (uint32_t)args_number(args, "cost"),
+		.unique = args_text(args, "unique"),
+		.debounce = args_text(args, "debounce"),
+		.debounce_max_ms = args_number(args, "debounce-max"),
+		.latest = args_text(args, "latest"),
+		.cancel_running = args_number(args, "cancel-running"),
+		.delay_ms = args_number(args, "delay"),
+		.expires_ms = args_number(args, "expires"),
+		.max_attempts = (uint32_t)args_number(args, "max-attempts"),
+		.retention_ms = args_number(args, "retention"),
+		/* end generated */
+	};
+
+	/* For these three, 0 selects the queue's setting, so a change must tell it from an option that was not given. */
+	task->expires_ms = said(args, "expires", change);
+	task->retention_ms = said(args, "retention", change);
+	task->max_attempts = (uint32_t)MIN_OF(said(args, "max-attempts", change), (uint64_t)UINT32_MAX);
+
 	if (args_given(args, "delay") && !(task->debounce && task->debounce[0]))
 		return cli_usage(cli, "--delay of a schedule needs --debounce");
 	*spec = (struct hlk_schedule_spec){ .cron = args_text(args, "cron"), .every_ms = args_number(args, "every"),

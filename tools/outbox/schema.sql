@@ -127,8 +127,11 @@ BEGIN
   FOR name, value IN SELECT * FROM jsonb_each(options) LOOP
     kind := jsonb_typeof(value);
     string := value #>> '{}';
-    IF name IN ('queue', 'key', 'trace', 'correlation', 'requirements', 'order_key', 'hot', 'sticky', 'flow_key', 'unique', 'debounce',
-                'latest') THEN
+    IF name IN (
+        -- begin generated: text options (tools/generate.py)
+        'queue', 'key', 'order_key', 'flow_key', 'unique', 'debounce', 'latest', 'requirements', 'hot', 'sticky', 'trace', 'correlation'
+        -- end generated
+    ) THEN
       maximum := CASE name WHEN 'requirements' THEN 2048 ELSE 255 END;
       IF kind <> 'string' OR length(convert_to(string, 'UTF8')) > maximum THEN
         RETURN format('%s must be a string of at most %s bytes', name, maximum);
@@ -138,14 +141,22 @@ BEGIN
         RETURN 'invalid requirements: expected a condition such as gpu == "A100" && vram_gb >= 40';
       END IF;
       bytes := bytes + length(convert_to(string, 'UTF8')) + 12;
-    ELSIF name IN ('priority', 'max_attempts', 'cost', 'key_window_ms', 'delay_ms', 'expires_ms', 'close_ms', 'execution_ms',
-                   'heartbeat_ms', 'retention_ms', 'debounce_max_ms') THEN
+    ELSIF name IN ('priority',
+        -- begin generated: number options (tools/generate.py)
+        'key_window_ms', 'cost', 'debounce_max_ms', 'delay_ms', 'expires_ms', 'execution_ms', 'close_ms', 'heartbeat_ms', 'max_attempts',
+        'retention_ms'
+        -- end generated
+    ) THEN
       maximum := CASE name WHEN 'priority' THEN 31 WHEN 'max_attempts' THEN 65535 WHEN 'cost' THEN 4294967295
                            WHEN 'key_window_ms' THEN 31536000000 ELSE 3153600000000 END;
       IF (CASE WHEN kind = 'number' THEN value::numeric NOT BETWEEN 0 AND maximum OR value::numeric % 1 <> 0 ELSE true END) THEN
         RETURN format('%s must be a whole number from 0 to %s', name, maximum);
       END IF;
-    ELSIF name IN ('never_again', 'again', 'cancel_running') THEN
+    ELSIF name IN (
+        -- begin generated: flag options (tools/generate.py)
+        'cancel_running', 'never_again', 'again'
+        -- end generated
+    ) THEN
       IF kind <> 'boolean' THEN
         RETURN format('%s must be true or false', name);
       END IF;

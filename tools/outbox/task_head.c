@@ -17,35 +17,43 @@ static uint64_t number_of(const json_t *options, const char *name)
 	return (uint64_t)json_number_value(json_object_get(options, name));
 }
 
+static bool flag_of(const json_t *options, const char *name)
+{
+	return json_is_true(json_object_get(options, name));
+}
+
 static struct hlk_submit_options options_of(const json_t *o)
 {
 	return (struct hlk_submit_options){
-		.queue = text_of(o, "queue"),
-		.key_window_ms = number_of(o, "key_window_ms"),
 		.priority = json_object_get(o, "priority") ? (int)number_of(o, "priority") + 1 : 0,
-		.delay_ms = number_of(o, "delay_ms"),
-		.expires_ms = number_of(o, "expires_ms"),
-		.close_ms = number_of(o, "close_ms"),
-		.execution_ms = number_of(o, "execution_ms"),
-		.heartbeat_ms = number_of(o, "heartbeat_ms"),
-		.retention_ms = number_of(o, "retention_ms"),
-		.max_attempts = (uint32_t)number_of(o, "max_attempts"),
-		.never_again = json_is_true(json_object_get(o, "never_again")),
-		.again = json_is_true(json_object_get(o, "again")),
-		.trace = text_of(o, "trace"),
-		.correlation = text_of(o, "correlation"),
 		.fingerprint = strtoull(cli_text(o, "fingerprint"), NULL, 10),
-		.requirements = text_of(o, "requirements"),
+		/* begin generated: task options (tools/generate.py) */
+		.queue = text_of(o, "queue"),
+		.key = text_of(o, "key"),
+		.key_window_ms = number_of(o, "key_window_ms"),
 		.order_key = text_of(o, "order_key"),
-		.hot = text_of(o, "hot"),
-		.sticky = text_of(o, "sticky"),
 		.flow_key = text_of(o, "flow_key"),
 		.cost = (uint32_t)number_of(o, "cost"),
 		.unique = text_of(o, "unique"),
 		.debounce = text_of(o, "debounce"),
-		.latest = text_of(o, "latest"),
 		.debounce_max_ms = number_of(o, "debounce_max_ms"),
-		.cancel_running = json_is_true(json_object_get(o, "cancel_running")),
+		.latest = text_of(o, "latest"),
+		.cancel_running = flag_of(o, "cancel_running"),
+		.delay_ms = number_of(o, "delay_ms"),
+		.expires_ms = number_of(o, "expires_ms"),
+		.execution_ms = number_of(o, "execution_ms"),
+		.close_ms = number_of(o, "close_ms"),
+		.heartbeat_ms = number_of(o, "heartbeat_ms"),
+		.max_attempts = (uint32_t)number_of(o, "max_attempts"),
+		.retention_ms = number_of(o, "retention_ms"),
+		.never_again = flag_of(o, "never_again"),
+		.again = flag_of(o, "again"),
+		.requirements = text_of(o, "requirements"),
+		.hot = text_of(o, "hot"),
+		.sticky = text_of(o, "sticky"),
+		.trace = text_of(o, "trace"),
+		.correlation = text_of(o, "correlation"),
+		/* end generated */
 	};
 }
 

@@ -222,19 +222,20 @@ template <typename T> static fb::Offset<fb::Vector<T>> put_words(builder &b, str
 // Flattened, because a call for each field costs several times as much as finding that the field is absent.
 __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead *m, struct task_head *__restrict out, char text[128])
 {
+	/* begin generated: reading a head (tools/generate.py) */
 	out->type = text_of(m->type());
-	out->queue = text_of(m->queue());
-	out->key = text_of(m->key());
-	out->trace = text_of(m->trace());
-	out->correlation = text_of(m->correlation());
 	out->fingerprint = m->fingerprint();
+	out->queue = text_of(m->queue());
+	out->priority = m->priority();
 	out->delay_ms = m->delay_ms();
 	out->expires_ms = m->expires_ms();
 	out->execution_ms = m->execution_ms();
-	out->retention_ms = m->retention_ms();
 	out->max_attempts = m->max_attempts();
-	out->priority = m->priority();
+	out->key = text_of(m->key());
+	out->retention_ms = m->retention_ms();
 	out->want_result = m->want_result();
+	out->trace = text_of(m->trace());
+	out->correlation = text_of(m->correlation());
 	out->redelivery = static_cast<uint8_t>(m->redelivery());
 	out->want_updates = m->want_updates();
 	out->parent = m->parent();
@@ -265,6 +266,7 @@ __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead 
 	out->subject_queue = text_of(m->subject_queue());
 	out->key_window_ms = m->key_window_ms();
 	out->sender_retries = m->sender_retries();
+	/* end generated */
 	out->vnet = out->principal = none();
 	out->scope = 0;
 	out->header_count = m->headers() ? m->headers()->size() : 0;
@@ -388,6 +390,7 @@ static void write(builder &b, const struct task_head *h)
 	fb::Offset<fb::Vector<fb::Offset<hw::Header>>> headers;
 	if (h->header_count > 0)
 		headers = b.CreateVector(made, h->header_count);
+	/* begin generated: writing a head (tools/generate.py) */
 	auto type = put_name(b, h->type);
 	auto queue = put_text(b, h->queue);
 	auto key = put_text(b, h->key);
@@ -405,15 +408,14 @@ static void write(builder &b, const struct task_head *h)
 	auto dedup_key = put_text(b, h->dedup_key);
 	auto subject_type = put_text(b, h->subject_type);
 	auto subject_queue = put_text(b, h->subject_queue);
-	b.Finish(hw::CreateTaskHead(b, type, h->fingerprint, queue, h->priority, h->delay_ms, h->expires_ms,
-				    h->execution_ms, h->max_attempts, key, h->retention_ms, h->want_result, trace,
-				    correlation, headers, static_cast<hw::Redelivery>(h->redelivery), h->want_updates,
-				    h->parent, h->heartbeat_ms, h->close_ms, requirements, order_key, hot, sticky, after,
-				    after_back, static_cast<hw::OnFailure>(h->on_failure), group, after_group, h->group_size,
-				    static_cast<hw::PayloadKind>(h->payload),
-				    h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms,
-				    h->parent_proof, h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue,
-				    h->key_window_ms, h->sender_retries));
+	b.Finish(hw::CreateTaskHead(b,
+		type, h->fingerprint, queue, h->priority, h->delay_ms, h->expires_ms, h->execution_ms, h->max_attempts, key,
+		h->retention_ms, h->want_result, trace, correlation, headers, static_cast<hw::Redelivery>(h->redelivery), h->want_updates,
+		h->parent, h->heartbeat_ms, h->close_ms, requirements, order_key, hot, sticky, after, after_back,
+		static_cast<hw::OnFailure>(h->on_failure), group, after_group, h->group_size, static_cast<hw::PayloadKind>(h->payload),
+		h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms, h->parent_proof,
+		h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue, h->key_window_ms, h->sender_retries));
+	/* end generated */
 }
 
 extern "C" void codec_head_write(struct buf *out, const struct task_head *head)

@@ -61,8 +61,10 @@ const [POLL_FIRST_MS, POLL_MAX_MS] = [10, 500];
 
 /** The fields of a head that `hillock.submit` takes as they are, under their names in snake case. */
 const PLAIN_FIELDS = new Set([
-  "queue", "key", "keyWindowMs", "delayMs", "expiresMs", "closeMs", "executionMs", "heartbeatMs", "retentionMs", "maxAttempts", "trace",
-  "requirements", "orderKey", "hot", "sticky", "flowKey", "cost", "debounceMaxMs",
+  // begin generated: task options (tools/generate.py)
+  "queue", "key", "keyWindowMs", "orderKey", "flowKey", "cost", "debounceMaxMs", "delayMs", "expiresMs", "executionMs", "closeMs",
+  "heartbeatMs", "maxAttempts", "retentionMs", "requirements", "hot", "sticky", "trace", "correlation",
+  // end generated
 ]);
 const DEDUP_OPTIONS = new Map<number, string>([
   [Dedup.Unique, "unique"], [Dedup.Debounce, "debounce"], [Dedup.Latest, "latest"], [Dedup.LatestCancel, "latest"],

@@ -14,10 +14,16 @@ from .errors import DETAILS, error_of
 
 REASONS = ("unknown settled leased paused delayed order unreadable no_entry requirement no_credit away in_line expires after group share "
            "denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn").split()
-OPTIONS = {"requirements": "require", "execution_ms": "attempt_timeout", "close_ms": "total_timeout",  # by field of a TaskHead
-           **{f"{name}_ms": name for name in "delay expires heartbeat retention debounce_max key_window".split()},
-           **{name: name for name in "queue priority key order_key flow_key cost max_attempts fail_fast after group after_group group_size "
-                                     "parent hot sticky trace fingerprint correlation".split()}}
+OPTIONS = {  # by field of a TaskHead
+    # begin generated: task options (tools/generate.py)
+    "queue": "queue", "priority": "priority", "key": "key", "key_window_ms": "key_window", "order_key": "order_key", "flow_key": "flow_key",
+    "cost": "cost", "debounce_max_ms": "debounce_max", "delay_ms": "delay", "expires_ms": "expires", "execution_ms": "attempt_timeout",
+    "close_ms": "total_timeout", "heartbeat_ms": "heartbeat", "max_attempts": "max_attempts", "retention_ms": "retention",
+    "requirements": "require", "hot": "hot", "sticky": "sticky", "fail_fast": "fail_fast", "after": "after", "group": "group",
+    "after_group": "after_group", "group_size": "group_size", "parent": "parent", "trace": "trace", "fingerprint": "fingerprint",
+    # end generated
+    "correlation": "correlation",
+}
 
 
 def options_of(head: Table) -> dict[str, Any]:

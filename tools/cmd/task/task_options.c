@@ -13,6 +13,12 @@ static void set_number(json_t *object, const char *key, uint64_t number)
 		cli_set(object, key, cli_integer(number));
 }
 
+static void set_flag(json_t *object, const char *key, bool flag)
+{
+	if (flag)
+		cli_set(object, key, json_true());
+}
+
 /* The values of all headers that have the name of header `first`, joined with commas as in HTTP. */
 static void join_values(const struct hlk_submit_options *o, size_t first, struct buf *out)
 {
@@ -50,44 +56,55 @@ static void set_dependencies(json_t *object, const struct hlk_submit_options *o)
 	if (after)
 		cli_set(object, "after", after);
 	set_text(object, "on_failure", o->run_on_failure ? "run" : NULL);
-	set_number(object, "group_size", o->group_size);
 }
 
-static void set_flow(json_t *object, const struct hlk_submit_options *o)
+static void set_deduplication(json_t *object, const struct hlk_submit_options *o)
 {
-	const char *latest = o->cancel_running ? "latest-cancel" : "latest";
-	set_text(object, "flow_key", o->flow_key);
-	set_number(object, "cost", o->cost);
-	set_text(object, "dedup", o->unique ? "unique" : o->debounce ? "debounce" : o->latest ? latest : NULL);
-	set_text(object, "dedup_key", o->unique ? o->unique : o->debounce ? o->debounce : o->latest);
-	set_number(object, "debounce_max_ms", o->debounce_max_ms);
+	if (o->unique) {
+		set_text(object, "dedup", "unique");
+		set_text(object, "dedup_key", o->unique);
+	} else if (o->debounce) {
+		set_text(object, "dedup", "debounce");
+		set_text(object, "dedup_key", o->debounce);
+	} else if (o->latest) {
+		set_text(object, "dedup", o->cancel_running ? "latest-cancel" : "latest");
+		set_text(object, "dedup_key", o->latest);
+	}
 }
 
 void task_options_set(json_t *object, const struct hlk_submit_options *o)
 {
-	char fingerprint[17];
 	if (!o)
 		return;
+
 	if (o->header_count > 0)
 		cli_set(object, "headers", headers_json(o));
-	set_text(object, "trace", o->trace);
-	set_text(object, "correlation", o->correlation);
-	set_text(object, "requirements", o->requirements);
+	set_deduplication(object, o);
+
+	/* begin generated: task options (tools/generate.py) */
 	set_number(object, "key_window_ms", o->key_window_ms);
 	set_text(object, "order_key", o->order_key);
-	set_flow(object, o);
-	set_text(object, "hot", o->hot);
-	set_text(object, "sticky", o->sticky);
+	set_text(object, "flow_key", o->flow_key);
+	set_number(object, "cost", o->cost);
+	set_number(object, "debounce_max_ms", o->debounce_max_ms);
 	set_number(object, "delay_ms", o->delay_ms);
 	set_number(object, "expires_after_ms", o->expires_ms);
 	set_number(object, "execution_ms", o->execution_ms);
 	set_number(object, "close_ms", o->close_ms);
 	set_number(object, "heartbeat_ms", o->heartbeat_ms);
 	set_number(object, "retention_ms", o->retention_ms);
-	set_text(object, "redelivery", o->never_again ? "never" : o->again ? "safe" : NULL);
+	set_text(object, "requirements", o->requirements);
+	set_text(object, "hot", o->hot);
+	set_text(object, "sticky", o->sticky);
+	set_flag(object, "fail_fast", o->fail_fast);
+	set_number(object, "group_size", o->group_size);
+	set_text(object, "trace", o->trace);
+	set_text(object, "correlation", o->correlation);
+	/* end generated */
+
+	char fingerprint[17];
 	(void)snprintf(fingerprint, sizeof fingerprint, "%016llx", (unsigned long long)o->fingerprint);
+	set_text(object, "redelivery", o->never_again ? "never" : o->again ? "safe" : NULL);
 	set_text(object, "fingerprint", o->fingerprint ? fingerprint : NULL);
 	set_dependencies(object, o);
-	if (o->fail_fast)
-		cli_set(object, "fail_fast", json_true());
 }

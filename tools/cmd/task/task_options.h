@@ -8,15 +8,34 @@
 void task_options_set(json_t *object, const struct hlk_submit_options *options);
 
 /* The rows of a table for these fields. */
-#define TASK_OPTION_FIELDS                                                                                              \
-	{ "headers", "headers", COLUMN_TEXT }, { "trace", "trace", COLUMN_TEXT }, { "correlation", "correlation", COLUMN_TEXT }, \
-	{ "requirements", "requirements", COLUMN_TEXT }, { "order_key", "ordering key", COLUMN_TEXT },                  \
-	{ "flow_key", "flow key", COLUMN_TEXT }, { "cost", "cost", COLUMN_NUMBER }, { "dedup", "deduplication", COLUMN_TEXT }, \
-	{ "dedup_key", "deduplication key", COLUMN_TEXT }, { "debounce_max_ms", "debounce limit", COLUMN_DURATION },    \
-	{ "hot", "hot", COLUMN_TEXT }, { "sticky", "sticky key", COLUMN_TEXT }, { "delay_ms", "delay", COLUMN_DURATION }, \
-	{ "expires_after_ms", "expires after", COLUMN_DURATION }, { "execution_ms", "attempt timeout", COLUMN_DURATION }, \
-	{ "close_ms", "total timeout", COLUMN_DURATION }, { "heartbeat_ms", "heartbeat", COLUMN_DURATION },             \
-	{ "retention_ms", "retention", COLUMN_DURATION }, { "redelivery", "redelivery", COLUMN_TEXT },                  \
-	{ "fingerprint", "fingerprint", COLUMN_TEXT }, { "after", "comes after", COLUMN_TEXT },                         \
-	{ "on_failure", "on failure", COLUMN_TEXT }, { "group_size", "group size", COLUMN_NUMBER },                     \
-	{ "fail_fast", "fail fast", COLUMN_TEXT }, { "key_window_ms", "key window", COLUMN_DURATION }
+#define TASK_OPTION_FIELDS \
+	{ "headers", "headers", COLUMN_TEXT }, \
+	{ "dedup", "deduplication", COLUMN_TEXT }, \
+	{ "dedup_key", "deduplication key", COLUMN_TEXT }, \
+	PLAIN_TASK_OPTION_FIELDS, \
+	{ "redelivery", "redelivery", COLUMN_TEXT }, \
+	{ "fingerprint", "fingerprint", COLUMN_TEXT }, \
+	{ "after", "comes after", COLUMN_TEXT }, \
+	{ "on_failure", "on failure", COLUMN_TEXT }
+
+/* begin generated: task options (tools/generate.py) */
+#define PLAIN_TASK_OPTION_FIELDS \
+	{ "key_window_ms", "key window", COLUMN_DURATION }, \
+	{ "order_key", "ordering key", COLUMN_TEXT }, \
+	{ "flow_key", "flow key", COLUMN_TEXT }, \
+	{ "cost", "cost", COLUMN_NUMBER }, \
+	{ "debounce_max_ms", "debounce limit", COLUMN_DURATION }, \
+	{ "delay_ms", "delay", COLUMN_DURATION }, \
+	{ "expires_after_ms", "expires after", COLUMN_DURATION }, \
+	{ "execution_ms", "attempt timeout", COLUMN_DURATION }, \
+	{ "close_ms", "total timeout", COLUMN_DURATION }, \
+	{ "heartbeat_ms", "heartbeat", COLUMN_DURATION }, \
+	{ "retention_ms", "retention", COLUMN_DURATION }, \
+	{ "requirements", "requirements", COLUMN_TEXT }, \
+	{ "hot", "hot", COLUMN_TEXT }, \
+	{ "sticky", "sticky key", COLUMN_TEXT }, \
+	{ "fail_fast", "fail fast", COLUMN_TEXT }, \
+	{ "group_size", "group size", COLUMN_NUMBER }, \
+	{ "trace", "trace", COLUMN_TEXT }, \
+	{ "correlation", "correlation", COLUMN_TEXT }
+/* end generated */

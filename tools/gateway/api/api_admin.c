@@ -25,8 +25,11 @@
 #define BYTES "application/octet-stream|application/json"
 #define SETTING(name, initial, kind, wire, min, max, option, ...) QUEUE_SETTING_OWN_##kind(option "|")
 #define QUEUE QUEUE_SETTINGS(SETTING) "weight|dry-run"
-#define SCHEDULE "type|cron|every|at|timezone|overlap|misfire|queue|payload|priority|expires|max-attempts|retention|" \
-	"flow-key|cost|unique|debounce|delay|debounce-max|latest|cancel-running"
+#define SCHEDULE "type|cron|every|at|timezone|overlap|misfire|" SCHEDULE_TASK_OPTIONS "payload"
+/* begin generated: task options (tools/generate.py) */
+#define SCHEDULE_TASK_OPTIONS \
+	"queue|priority|flow-key|cost|unique|debounce|debounce-max|latest|cancel-running|delay|expires|max-attempts|retention|"
+/* end generated */
 #define PATTERN MUST("pattern", "PATTERN", "a type, PREFIX.* or *")
 #define KEY_PATTERN MUST("pattern", "PATTERN", "a flow key, or a prefix followed by *")
 #define FLOW_KEY MUST("flow-key", "KEY", "a flow key")

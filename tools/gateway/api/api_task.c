@@ -440,9 +440,12 @@ static const struct option submit_options[] = {
 const struct route task_routes[] = {
 	{ "POST", "/v1/submit/{type}", submit, ROUTE_CLIENT | ROUTE_PIECES, "submits the body as one task, or each of its lines as a task",
 	  &submit_command,
-	  "queue|key|priority|delay|expires|execution|require|order-key|hot|sticky|max-attempts|retention|header|fingerprint|never-again|"
-	  "again|heartbeat|close|worker|fail-fast|after|chain|group|after-group|group-size|on-failure|"
-	  "flow-key|cost|unique|debounce|debounce-max|latest|cancel-running|key-window",
+	  /* begin generated: task options (tools/generate.py) */
+	  "queue|priority|key|key-window|order-key|flow-key|cost|unique|debounce|debounce-max|latest|cancel-running|delay|"
+	  "expires|execution|close|heartbeat|max-attempts|retention|never-again|again|require|worker|hot|sticky|fail-fast|"
+	  "after|on-failure|group|after-group|group-size|header|fingerprint|"
+	  /* end generated */
+	  "chain",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },
 	{ "GET", "/v1/tasks/{id}", show, ROUTE_CLIENT, "shows a task, optionally after waiting for it to finish",
 	  &task_show_command, "steps", .options = wait_options },

@@ -13,12 +13,14 @@ import { count, date, duration, processOf, span, textOf } from './words.js';
 const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500, STEPS = 100;
 // The options that are shown as they are, by their fields in JSON.
 const OPTIONS = {
-  cost: 'Cost', order_key: 'Ordering key', requirements: 'Workers must meet', dedup: 'Deduplication', dedup_key: 'Deduplication key',
-  delay_ms: 'Delay', debounce_max_ms: 'Longest debounce', expires_after_ms: 'Expires after', execution_ms: 'Timeout per attempt',
-  close_ms: 'Total timeout', heartbeat_ms: 'Heartbeat', retention_ms: 'Retention', redelivery: 'Redelivery', hot: 'Cache affinity',
-  sticky: 'Sticky key', group_size: 'Group size', on_failure: 'If an earlier task fails', fail_fast: 'Fail fast',
-  key_window_ms: 'Key window',
-  fingerprint: 'Schema fingerprint', correlation: 'Correlation id', trace: 'Trace',
+  dedup: 'Deduplication', dedup_key: 'Deduplication key',
+  // begin generated: task options (tools/generate.py)
+  key_window_ms: 'Key window', order_key: 'Ordering key', cost: 'Cost', debounce_max_ms: 'Longest debounce', delay_ms: 'Delay',
+  expires_after_ms: 'Expires after', execution_ms: 'Timeout per attempt', close_ms: 'Total timeout', heartbeat_ms: 'Heartbeat',
+  retention_ms: 'Retention', requirements: 'Workers must meet', hot: 'Cache affinity', sticky: 'Sticky key', fail_fast: 'Fail fast',
+  group_size: 'Group size', trace: 'Trace', correlation: 'Correlation id',
+  // end generated
+  redelivery: 'Redelivery', on_failure: 'If an earlier task fails', fingerprint: 'Schema fingerprint',
 };
 
 const workerLink = name => name ? link(name, ['workers', name]) : 'A worker';

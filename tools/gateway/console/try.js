@@ -11,19 +11,27 @@ import { bytesOf, commandLine, count, textOf } from './words.js';
 
 const DEPTH_MAX = 3, INNER_MAX = 16; // beyond these, an object is one field
 const FLAG = { choices: ['', 'yes'], placeholder: 'no' };
+const TASK_OPTIONS = {
+  // begin generated: task options (tools/generate.py)
+  'queue': ['Queue', { placeholder: 'that of the type' }],
+  'priority': ['Priority, 0 to 31', { placeholder: '4' }],
+  'key': ['Idempotency key'],
+  'key-window': ['Key window', { placeholder: 'as in 1h' }],
+  'flow-key': ['Flow key', { placeholder: 'such as a customer id' }],
+  'cost': ['Cost, for rate limits', { placeholder: '1' }],
+  'unique': ['Unique key', { hint: 'Not submitted while a task with this key is unfinished.' }],
+  'debounce': ['Debounce key', { hint: 'Replaces a task with this key that has not started, and starts the delay again.' }],
+  'debounce-max': ['Longest debounce', { placeholder: 'as in 5m' }],
+  'latest': ['Latest-wins key', { hint: 'Replaces a waiting task with this key, and runs after a running one.' }],
+  'cancel-running': ['Latest wins: cancel the running task', FLAG],
+  'delay': ['Delay', { placeholder: 'as in 30s' }],
+  'require': ['Workers must meet', { placeholder: 'a predicate' }],
+  'header': ['Header', { placeholder: 'order=17' }],
+  // end generated
+};
 // [button, {option: [label, attributes]}]
 const VERBS = new Map(Object.entries({
-  submit: ['Submit the task',
-    { queue: ['Queue', { placeholder: 'that of the type' }], priority: ['Priority, 0 to 31', { placeholder: '4' }],
-    key: ['Idempotency key'], 'key-window': ['Key window', { placeholder: 'as in 1h' }],
-    delay: ['Delay', { placeholder: 'as in 30s' }],
-    require: ['Workers must meet', { placeholder: 'a predicate' }], 'flow-key': ['Flow key', { placeholder: 'such as a customer id' }],
-    cost: ['Cost, for rate limits', { placeholder: '1' }], header: ['Header', { placeholder: 'order=17' }],
-    unique: ['Unique key', { hint: 'Not submitted while a task with this key is unfinished.' }],
-    debounce: ['Debounce key', { hint: 'Replaces a task with this key that has not started, and starts the delay again.' }],
-    'debounce-max': ['Longest debounce', { placeholder: 'as in 5m' }],
-    latest: ['Latest-wins key', { hint: 'Replaces a waiting task with this key, and runs after a running one.' }],
-    'cancel-running': ['Latest wins: cancel the running task', FLAG] }],
+  submit: ['Submit the task', TASK_OPTIONS],
   publish: ['Publish the event', { key: ['Key'], retain: ['Keep for later subscribers', FLAG] }],
   call: ['Call the service',
     { params: ['Workers must meet', { placeholder: 'a predicate' }], deadline: ['Deadline', { placeholder: '10s' }] }],
