@@ -6,7 +6,6 @@
 #include "broker/session/feature.h"
 
 enum { SWEEP_MAX = 64 }; /* expired logins that one new login removes */
-enum { FORMAT_WITH_LOGINS = 3 }; /* members that do not announce it would not know that a login ends with its source */
 
 struct change { const struct login_request *q; struct shard *s; uint32_t records; char text[256]; };
 
@@ -99,7 +98,7 @@ static bool log_in(struct change *x)
 	uint64_t number, now = x->s->clock.wall_ms;
 	char cookie[TOKEN_TEXT];
 	if (q->who.kind != WHO_PRINCIPAL || !access_valid(access, &q->who, now) || (q->who.final_ms && q->who.final_ms <= now) ||
-	    (access_token_find(access, q->who.token, &source) && access_is_login(&source)) || !shard_may_write(x->s, FORMAT_WITH_LOGINS))
+	    (access_token_find(access, q->who.token, &source) && access_is_login(&source)) || !shard_may_write(x->s, FORMAT_LOGINS))
 		return false;
 	bool room = make_room(x, access_login_number(access, q->cookie));
 	if (!room && x->records == 0)

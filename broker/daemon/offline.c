@@ -194,38 +194,9 @@ enum err offline_fsck(struct io *io, const struct tasks_config *config, bool rea
 static const char *kind_name(uint16_t kind)
 {
 	switch ((enum record_kind)kind) {
-	case REC_QUEUE: return "queue";
-	case REC_SUBMIT: return "submit";
-	case REC_SETTLE: return "settle";
-	case REC_REDRIVE: return "redrive";
-	case REC_PURGE: return "purge";
-	case REC_MOVE: return "move";
-	case REC_TYPE: return "type";
-	case REC_TOPIC: return "topic";
-	case REC_EVENT: return "event";
-	case REC_RETAIN: return "retain";
-	case REC_ACCESS: return "access";
-	case REC_LEASE: return "lease";
-	case REC_YIELD: return "yield";
-	case REC_SCHEDULE: return "schedule";
-	case REC_SECRET: return "secret";
-	case REC_REDRIVES: return "redrives";
-	case REC_GROUP: return "group";
-	case REC_BLOCK: return "block";
-	case REC_IDENTITY: return "identity";
-	case REC_BLOB: return "blob";
-	case REC_SETTINGS: return "settings";
-	case REC_CLOCK: return "clock";
-	case REC_KEEP: return "keep";
-	case REC_TAKEN: return "taken";
-	case REC_PRODUCER: return "producer";
-	case REC_FLOW_EXCEPTION: return "flow exception";
-	case REC_FLOW_LEVELS: return "flow levels";
-	case REC_KEYS: return "keys";
-	case REC_TYPE_INDEX: return "type_index";
-	case REC_ERASE: return "erase";
-	case REC_STEP: return "step";
-	case REC_CELL: return "cell";
+#define TITLE(name, number, title, ...) case REC_##name: return title;
+	RECORD_KINDS(TITLE, TITLE)
+#undef TITLE
 	}
 	return "unknown";
 }

@@ -12,7 +12,7 @@
 
 #include "broker/state/records.h"
 
-enum { FORMAT_CELLS = 4, CELL_NAME_BYTES = 64, CELL_MOVES_MAX = 1024, CELL_TEXT = 128 };
+enum { CELL_NAME_BYTES = 64, CELL_MOVES_MAX = 1024, CELL_TEXT = 128 };
 enum move_state { VNET_DRAINING = 1, VNET_PAUSED, VNET_MOVED, VNET_ARRIVING, VNET_ARRIVED };
 enum move_cleanup { CLEANUP_KEPT, CLEANUP_DROPPING, CLEANUP_DROPPED }; /* of the data that this side does not own */
 

@@ -4,8 +4,6 @@
 
 #include "wire/msg/msg.h"
 
-enum { FORMAT_OWNERS = 3 }; /* the format of a store that has owners */
-
 struct object_owner {
 	uint64_t created_ms;            /* of the principal: a later one of the same name has another time. 0 = not known */
 	char name[PRINCIPAL_BYTES + 8]; /* padded with zeros; "": there is no owner */

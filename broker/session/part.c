@@ -247,48 +247,42 @@ static void queue_changes(struct state *x, const struct log_record *record)
 		redrives_forget(x->redrives, v.fixed.queue);
 }
 
+/* The state's format decides which parts its checkpoint has, so it must be the same on all nodes. Releases up to 0.4.0 do not raise it
+ * for these kinds. The log raises the format of the store for them all the same. */
+static bool raises_format(uint16_t kind)
+{
+	return kind != REC_GROUP && kind != REC_ACCESS && kind != REC_SETTINGS;
+}
+
+static void apply_type_index(struct state *x, struct applied *out)
+{
+	out->origin = APPLIED_INTERNAL;
+	type_index_apply(x->type_index);
+}
+
 void parts_apply(struct state *x, const struct log_entry *entry, const struct log_record *record, bool live, struct applied *out)
 {
-	if (record->kind == REC_TOPIC || record->kind == REC_REDRIVES || record->kind > REC_IDENTITY ||
-	    (record->kind == REC_PRODUCER && record->body.data[0] >= REC_PRODUCER_PARENT) ||
-	    (record->kind <= REC_SUBMIT && record->body.data[0] >= REC_SUBMIT_FLOW)) { /* the others need at most format 2 */
-		uint32_t needed = record_format(NULL, record);
-		x->format = MAX_OF(x->format, needed);
-	}
-	if (record->kind == REC_CELL) {
-		cells_apply(x->cells, record, out);
+	const uint32_t format = record_format(NULL, record);
+	if (format > x->format && raises_format(record->kind))
+		x->format = format;
+
+	switch (record->kind) {
+#define LATER(...)
+#define APPLY(name, number, title, formats, operation, apply) \
+	case REC_##name: \
+		*out = (struct applied){ .origin = APPLIED_ADMIN }; \
+		apply; \
 		return;
+	RECORD_KINDS(LATER, APPLY)
+#undef LATER
+#undef APPLY
+	default: break;
 	}
-	if (record->kind == REC_TYPE_INDEX) {
-		*out = (struct applied){ .origin = APPLIED_INTERNAL };
-		type_index_apply(x->type_index);
-		return;
-	}
-	if (record->kind != REC_ACCESS && record->kind != REC_TYPE && record->kind != REC_SCHEDULE && record->kind != REC_CLOCK &&
-	    record->kind != REC_REDRIVES && record->kind != REC_BLOCK && record->kind != REC_IDENTITY) {
-		if (record->kind == REC_QUEUE)
-			queue_changes(x, record);
-		if (live || tasks_behind_gap(x->tasks, record, !access_is_open(x->access)))
-			tasks_apply(x->tasks, entry, record, live, out);
-		return;
-	}
-	*out = (struct applied){ .origin = APPLIED_ADMIN };
-	if (record->kind == REC_BLOCK && record_format(NULL, record) > x->format)
-		x->format = record_format(NULL, record);
-	if (record->kind == REC_ACCESS)
-		access_apply(x->access, entry, record, out);
-	else if (record->kind == REC_TYPE)
-		types_apply(x->types, entry, record, out);
-	else if (record->kind == REC_SCHEDULE)
-		schedules_apply(x->schedules, x->tasks, entry, record, out);
-	else if (record->kind == REC_CLOCK)
-		schedules_apply_clock(x->schedules, entry, record, out);
-	else if (record->kind == REC_REDRIVES)
-		redrives_apply(x->redrives, x->tasks, entry, record, out);
-	else if (record->kind == REC_IDENTITY)
-		identities_apply(x->identities, entry, record, out);
-	else
-		blocks_apply(x->blocks, record, out);
+
+	if (record->kind == REC_QUEUE)
+		queue_changes(x, record);
+	if (live || tasks_behind_gap(x->tasks, record, !access_is_open(x->access)))
+		tasks_apply(x->tasks, entry, record, live, out);
 }
 
 /* `gap` has the idempotency keys, or is NULL. */

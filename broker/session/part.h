@@ -2,7 +2,7 @@
  *
  *   log commit -> PART apply -> tasks | types | ...        checkpoint = one section for each part
  *
- * A part owns the kinds of records that the table in part.c gives it. To add one: a row there, and its functions.
+ * RECORD_KINDS (records.h) says who applies each kind of record. The table in part.c has a row for each part of a checkpoint.
  * The state in a checkpoint is a head, one entry for each part {id, bytes}, and the sections, each padded to 8. What an older
  * broker wrote (the tasks alone, without a head) is read. It knows no session: what a live broker does about a change is shard.c's. */
 #pragma once

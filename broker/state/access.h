@@ -126,7 +126,6 @@ bool access_has_key(const struct access *a); /* to sign access tokens; made with
 /* One committed REC_ACCESS. Fills origin, affected, code of *out. */
 void access_apply(struct access *a, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void access_checkpoint(const struct access *a, struct buf *out);
-enum { FORMAT_CLAIMS = 4 }; /* of a store with claims or the verb monitor */
 bool access_needs_format_4(const struct access *a);
 enum err access_restore(struct access *a, struct span section, char text[256]) MUST_CHECK;
 

@@ -9,7 +9,7 @@
 
 #include "records.h"
 
-enum { BLOCKS_MAX = 1024, FORMAT_BLOCK_SCOPES = 4 };
+enum { BLOCKS_MAX = 1024 };
 
 struct blocks;
 struct blocks *blocks_new(void);

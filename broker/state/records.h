@@ -4,12 +4,73 @@
 #include "storage/log/log.h"
 #include "wire/msg/msg.h"
 
-enum record_kind { REC_QUEUE = 1, REC_SUBMIT = 2, REC_SETTLE = 3, REC_REDRIVE = 4, REC_PURGE = 5, REC_MOVE = 6, REC_TYPE = 7,
-		   REC_TOPIC = 8, REC_EVENT = 9, REC_LEASE = 10, REC_YIELD = 11, REC_SCHEDULE = 12, REC_RETAIN = 17,
-		   REC_GROUP = 20, REC_SECRET = 24, REC_ACCESS = 25, REC_REDRIVES = 30, REC_BLOCK = 40, REC_BLOB = 50, REC_SETTINGS = 60,
-		   REC_TAKEN = 64, REC_CLOCK = 65, REC_KEEP = 67, REC_PRODUCER = 68, REC_IDENTITY = 69,
-		   REC_TYPE_INDEX = 70, REC_FLOW_EXCEPTION = 71, REC_FLOW_LEVELS = 72, REC_KEYS = 73, REC_ERASE = 77,
-		   REC_STEP = 78, REC_CELL = 85 };
+/* One row for each kind of record. Claim its number in docs/diskformat.md first.
+ *
+ * 1. OF_TASKS: the task machine applies it (tasks.c, where `t` is the machine). OF_STATE: another part does (session/part.c, `x`).
+ * 2. Its name in the output of `hillockd dump`.
+ * 3. FORMATS: for each version of the record, from 1, the first format of a store that may have it. What a version means never changes.
+ *    A new operation or flag takes a new version and the newest format, so that earlier releases refuse the store.
+ * 4. OPERATION_AT: the byte of the body that has an operation, and the last one there is. FLAGS_AT: the same for a mask of flags.
+ * 5. The call that applies it. */
+#define RECORD_KINDS(OF_TASKS, OF_STATE) \
+	OF_TASKS(QUEUE, 1, "queue", FORMATS(1, 1, 3), OPERATION_AT(2, QUEUE_OP_WEIGH), apply_queue(t, record, live, out)) \
+	OF_TASKS(SUBMIT, 2, "submit", FORMATS(1, 2, 3, 4), \
+		 FLAGS_AT(2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER), \
+		 apply_submit(t, entry, record, live, out)) \
+	OF_TASKS(SETTLE, 3, "settle", FORMATS(1, 1, 1, 2), NO_OPERATION, apply_settle(t, entry, record, live, out)) \
+	OF_TASKS(REDRIVE, 4, "redrive", FORMATS(1), NO_OPERATION, apply_redrive(t, entry, record, out)) \
+	OF_TASKS(PURGE, 5, "purge", FORMATS(1, 1), NO_OPERATION, apply_purge(t, entry, record, live, out)) \
+	OF_TASKS(MOVE, 6, "move", FORMATS(1), NO_OPERATION, apply_move(t, record)) \
+	OF_STATE(TYPE, 7, "type", FORMATS(1, 2), OPERATION_AT(1, 2), types_apply(x->types, entry, record, out)) \
+	OF_TASKS(TOPIC, 8, "topic", FORMATS(1, 3), OPERATION_AT(1, TOPIC_OP_REMOVE), apply_topic(t, record, out)) \
+	OF_TASKS(EVENT, 9, "event", FORMATS(1, 2), FLAGS_AT(1, EVENT_BLOB), apply_event(t, entry, record, live, out)) \
+	OF_TASKS(LEASE, 10, "lease", FORMATS(1, 2), FLAGS_AT(1, LEASE_LEAVES), apply_lease(t, record, live)) \
+	OF_TASKS(YIELD, 11, "yield", FORMATS(1, 1), NO_OPERATION, apply_yield(t, record, live, out)) \
+	OF_STATE(SCHEDULE, 12, "schedule", FORMATS(1, 2), OPERATION_AT(1, SCHEDULE_FIRE), \
+		 schedules_apply(x->schedules, x->tasks, entry, record, out)) \
+	OF_TASKS(RETAIN, 17, "retain", FORMATS(1, 1), NO_OPERATION, apply_retain(t, record, out)) \
+	OF_TASKS(GROUP, 20, "group", FORMATS(1, 4, 5), OPERATION_AT(1, GROUP_OP_CANCEL), apply_group(t, record, out)) \
+	OF_TASKS(SECRET, 24, "secret", FORMATS(1), NO_OPERATION, apply_secret(t, record)) \
+	OF_STATE(ACCESS, 25, "access", FORMATS(1, 2, 4), OPERATION_AT(1, ACCESS_OP_KEY), access_apply(x->access, entry, record, out)) \
+	OF_STATE(REDRIVES, 30, "redrives", FORMATS(1, 3), OPERATION_AT(1, 4), redrives_apply(x->redrives, x->tasks, entry, record, out)) \
+	OF_STATE(BLOCK, 40, "block", FORMATS(1, 4), OPERATION_AT(1, 3), blocks_apply(x->blocks, record, out)) \
+	OF_TASKS(BLOB, 50, "blob", FORMATS(1), OPERATION_AT(1, BLOB_OP_TIME), blobs_apply(t->blobs, entry, record, out)) \
+	OF_TASKS(SETTINGS, 60, "settings", FORMATS(2, 4), NO_OPERATION, apply_rules(t, record)) \
+	OF_TASKS(TAKEN, 64, "taken", FORMATS(2), NO_OPERATION, apply_taken(t, record, out)) \
+	OF_STATE(CLOCK, 65, "clock", FORMATS(2), NO_OPERATION, schedules_apply_clock(x->schedules, entry, record, out)) \
+	OF_TASKS(KEEP, 67, "keep", FORMATS(2), OPERATION_AT(1, KEEP_PACE), apply_keep(t, record, live)) \
+	OF_TASKS(PRODUCER, 68, "producer", FORMATS(2, 3), OPERATION_AT(1, PRODUCER_OP_OVER), apply_producer(t, record, out)) \
+	OF_STATE(IDENTITY, 69, "identity", FORMATS(2), OPERATION_AT(1, 2), identities_apply(x->identities, entry, record, out)) \
+	OF_STATE(TYPE_INDEX, 70, "type_index", FORMATS(3), NO_OPERATION, apply_type_index(x, out)) \
+	OF_TASKS(FLOW_EXCEPTION, 71, "flow exception", FORMATS(3), NO_OPERATION, apply_flow_exception(t, record, out)) \
+	OF_TASKS(FLOW_LEVELS, 72, "flow levels", FORMATS(3), NO_OPERATION, apply_flow_levels(t, record, live)) \
+	OF_TASKS(KEYS, 73, "keys", FORMATS(3, 4), NO_OPERATION, apply_keys(t, record, out)) \
+	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
+	OF_TASKS(STEP, 78, "step", FORMATS(4), OPERATION_AT(1, 4), apply_step(t, record, live, out)) \
+	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out))
+
+#define RECORD_NUMBER(name, number, ...) REC_##name = (number),
+enum record_kind { RECORD_KINDS(RECORD_NUMBER, RECORD_NUMBER) };
+#undef RECORD_NUMBER
+
+/* The format of a store that each feature needs. Ask shard_may_write or tasks_may_write before you propose its records. */
+enum {
+	FORMAT_DEDUP = 3,        /* unique, debounce and latest */
+	FORMAT_EDITS = 3,        /* copies and erasures */
+	FORMAT_FLOW = 3,
+	FORMAT_LARGE_KEYS = 3,   /* the table of idempotency keys for large counts */
+	FORMAT_LOGINS = 3,       /* an older node would not know that a login ends with its source */
+	FORMAT_OWNERS = 3,
+	FORMAT_PARENTS = 3,      /* a task's subject, or a parent that lends its place */
+	FORMAT_TYPE_INDEX = 3,
+	FORMAT_BLOCK_SCOPES = 4,
+	FORMAT_CELLS = 4,
+	FORMAT_CLAIMS = 4,       /* and the verb monitor */
+	FORMAT_GROUP_LIMITS = 4, /* groups_max, and the time for which an idle group stays */
+	FORMAT_KEY_WINDOWS = 4,  /* of single tasks, and automatic ones */
+	FORMAT_STEPS = 4,
+	FORMAT_RETIRE = 5,       /* a group that is forgotten early */
+};
 
 enum { APPLIED_RUNS_MAX = 64 };
 /* Of a struct confirm_run. DIFFERS: accepted before, by its idempotency key, with another payload. The wire says that beside the run. */

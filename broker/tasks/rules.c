@@ -63,13 +63,13 @@ static uint64_t wanted_groups(const struct tasks *t)
 	uint64_t wanted = allowed_groups(t);
 	if (!t->config.groups_max_set && (wanted < GROUPS_MAX || (logged == GROUPS_MAX && t->groups.count < GROUPS_MAX / 2)))
 		wanted = GROUPS_MAX;
-	return wanted == logged || tasks_may_write(t, 4) ? wanted : logged;
+	return wanted == logged || tasks_may_write(t, FORMAT_KEY_WINDOWS) ? wanted : logged;
 }
 
 uint32_t groups_limit(const struct tasks *t)
 {
 	const uint64_t limit = allowed_groups(t);
-	return (uint32_t)(limit <= t->rules.groups_max || tasks_may_write(t, 4) ? limit : t->rules.groups_max);
+	return (uint32_t)(limit <= t->rules.groups_max || tasks_may_write(t, FORMAT_GROUP_LIMITS) ? limit : t->rules.groups_max);
 }
 
 struct rules rules_wanted(const struct tasks *t)
@@ -82,7 +82,8 @@ struct rules rules_wanted(const struct tasks *t)
 	r.producers_max = lowered_safely(t, t->config.automatic.producers_max, r.producers_max, logged->producers_max, t->producers.count);
 	r.retained_max = lowered_safely(t, t->config.automatic.retained_max, r.retained_max, logged->retained_max, results);
 	r.groups_max = wanted_groups(t);
-	r.group_idle = logged->group_idle == IDLE_DAY_FOR_NOW && tasks_may_write(t, 4) ? IDLE_KEY_WINDOW : logged->group_idle;
+	const bool may_follow_keys = logged->group_idle == IDLE_DAY_FOR_NOW && tasks_may_write(t, FORMAT_GROUP_LIMITS);
+	r.group_idle = may_follow_keys ? IDLE_KEY_WINDOW : logged->group_idle;
 	if (t->config.automatic.key_window_ms > 0)
 		r.key_window_ms = MAX_OF(t->config.automatic.key_window_ms, logged->key_window_ms);
 	return r;
@@ -107,7 +108,8 @@ uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *
 	if (head->key_window_ms > 0)
 		return head->key_window_ms;
 	const bool is_automatic = t->config.automatic.key_window_ms > 0 && queue_window_ms(t, queue) == 0;
-	return is_automatic && t->rules.key_window_ms < LASTING_MS && head_must_last(head) && tasks_may_write(t, 4) ? LASTING_MS : 0;
+	const bool is_too_short = is_automatic && t->rules.key_window_ms < LASTING_MS;
+	return is_too_short && head_must_last(head) && tasks_may_write(t, FORMAT_KEY_WINDOWS) ? LASTING_MS : 0;
 }
 
 uint64_t tasks_key_window_ms(const struct tasks *t, const struct task_head *head)

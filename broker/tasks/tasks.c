@@ -130,38 +130,11 @@ void tasks_apply(struct tasks *t, const struct log_entry *entry, const struct lo
 	t->applies++;
 	apply_time(t, entry->time_ms);
 	switch ((enum record_kind)record->kind) {
-	case REC_QUEUE: apply_queue(t, record, live, out); return;
-	case REC_SUBMIT: apply_submit(t, entry, record, live, out); return;
-	case REC_SETTLE: apply_settle(t, entry, record, live, out); return;
-	case REC_REDRIVE: apply_redrive(t, entry, record, out); return;
-	case REC_PURGE: apply_purge(t, entry, record, live, out); return;
-	case REC_MOVE: apply_move(t, record); return;
-	case REC_ERASE: apply_erase(t, record, live, out); return;
-	case REC_KEEP: apply_keep(t, record, live); return;
-	case REC_TOPIC: apply_topic(t, record, out); return;
-	case REC_EVENT: apply_event(t, entry, record, live, out); return;
-	case REC_RETAIN: apply_retain(t, record, out); return;
-	case REC_TAKEN: apply_taken(t, record, out); return;
-	case REC_LEASE: apply_lease(t, record, live); return;
-	case REC_YIELD: apply_yield(t, record, live, out); return;
-	case REC_STEP: apply_step(t, record, live, out); return;
-	case REC_SECRET: apply_secret(t, record); return;
-	case REC_SETTINGS: apply_rules(t, record); return;
-	case REC_KEYS: apply_keys(t, record, out); return;
-	case REC_FLOW_EXCEPTION: apply_flow_exception(t, record, out); return;
-	case REC_FLOW_LEVELS: apply_flow_levels(t, record, live); return;
-	case REC_GROUP: apply_group(t, record, out); return;
-	case REC_PRODUCER: apply_producer(t, record, out); return;
-	case REC_BLOB: blobs_apply(t->blobs, entry, record, out); return;
-	case REC_TYPE:
-	case REC_SCHEDULE:
-	case REC_CLOCK:
-	case REC_BLOCK:
-	case REC_IDENTITY:
-	case REC_CELL:
-	case REC_TYPE_INDEX:
-	case REC_REDRIVES:
-	case REC_ACCESS: break;
+#define APPLY(name, number, title, formats, operation, apply) case REC_##name: apply; return;
+#define REFUSE(name, ...) case REC_##name: break;
+	RECORD_KINDS(APPLY, REFUSE)
+#undef APPLY
+#undef REFUSE
 	}
 	ensure_failed("a record of tasks has a known kind", __FILE__, __LINE__);
 }

@@ -91,8 +91,8 @@ static struct key_entry submission_same(const struct tasks *t, const struct subm
 static uint64_t parent_in_format_3(const struct tasks *t, const struct submission *s, const struct task_head *head)
 {
 	if (s->from->subject)
-		return tasks_may_write(t, 3) ? s->from->subject : 0;
-	if (s->from->root == 0 || (head->parent && !t->queues[s->queue - 1]->flow) || !tasks_may_write(t, 3))
+		return tasks_may_write(t, FORMAT_PARENTS) ? s->from->subject : 0;
+	if (s->from->root == 0 || (head->parent && !t->queues[s->queue - 1]->flow) || !tasks_may_write(t, FORMAT_PARENTS))
 		return 0;
 	return head->parent ? head->parent : head->inherited_parent;
 }
@@ -373,7 +373,7 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 {
 	bool known;
 	uint64_t task;
-	if (!tasks_may_write(t, 3)) {
+	if (!tasks_may_write(t, FORMAT_DEDUP)) {
 		s->after_code = ERR_UNSUPPORTED;
 		(void)snprintf(s->after_text, sizeof s->after_text, "unique, debounce and latest need version 0.3.0 on every node of the cluster");
 	}
@@ -399,7 +399,7 @@ static void submit_window(const struct tasks *t, struct submission *s, uint64_t 
 		return;
 	s->record.fixed.version = REC_SUBMIT_WINDOW;
 	s->record.key_window_ms = window_ms;
-	if (tasks_may_write(t, 4))
+	if (tasks_may_write(t, FORMAT_KEY_WINDOWS))
 		return;
 	s->after_code = ERR_UNSUPPORTED;
 	(void)snprintf(s->after_text, sizeof s->after_text, "a task's key window needs version 0.4.0 on every node of the cluster");

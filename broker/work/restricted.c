@@ -5,7 +5,7 @@
 #include "broker/session/feature.h"
 #include "broker/typeindex/type_index.h"
 
-enum { PASSES_PER_PEEK = 64, FORMAT_OF_INDEX = 3, RESULTS_PER_PAGE = 256, RESULT_PAGES_MAX = 8 };
+enum { PASSES_PER_PEEK = 64, RESULTS_PER_PAGE = 256, RESULT_PAGES_MAX = 8 };
 
 struct asking { struct shard *s; struct outlet *o; };
 
@@ -106,7 +106,7 @@ bool restricted_due(struct shard *s)
 	if (s->stop.stage != STOP_NOT || (!w->types_pending && !type_index_is_needed(index)))
 		return false;
 	bool may_raise = type_rules_exist(index); /* a registration does not raise the store's format */
-	if (type_index_wants_storing(index) && (may_raise ? shard_may_write(s, FORMAT_OF_INDEX) : s->state.format >= FORMAT_OF_INDEX))
+	if (type_index_wants_storing(index) && (may_raise ? shard_may_write(s, FORMAT_TYPE_INDEX) : s->state.format >= FORMAT_TYPE_INDEX))
 		type_index_propose(index, s->log);
 	bool was_pending = w->types_pending;
 	if (type_index_pending(index)) {

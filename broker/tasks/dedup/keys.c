@@ -211,7 +211,8 @@ bool tasks_tend_keys(struct tasks *t, struct log *log)
 {
 	struct keys *k = t->keys;
 	uint64_t addr;
-	if (log && !k->large && !k->proposed && key_table_count(k->table) > KEYS_LARGE_FROM && tasks_may_write(t, 3)) {
+	const bool has_outgrown = !k->large && !k->proposed && key_table_count(k->table) > KEYS_LARGE_FROM;
+	if (log && has_outgrown && tasks_may_write(t, FORMAT_LARGE_KEYS)) {
 		const uint8_t record[8] = { REC_VERSION };
 		uint8_t *body = log_append(log, REC_KEYS, sizeof record, &addr);
 		if (body)

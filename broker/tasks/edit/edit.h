@@ -11,8 +11,6 @@
 #include "broker/tasks/tasks.h"
 #include "wire/base/map64.h"
 
-enum { FORMAT_EDITS = 3 }; /* the store format that copies and erasures need */
-
 struct task_copy {
 	uint64_t source;              /* the first task to copy */
 	bool move;                    /* the copy keeps the state of its source; otherwise it is to run (again) */

@@ -7,7 +7,6 @@
 
 /* All idempotency keys that were submitted with this task_head.scope. */
 enum err tasks_propose_forget_keys(struct tasks *t, struct log *log, uint64_t whose, uint32_t *records) MUST_CHECK;
-enum { FORMAT_RETIRE = 5 };
 bool tasks_groups_are_scarce(const struct tasks *t); /* three quarters of groups_max are in use */
 /* Forgets all but the name of a group whose members have ended, one of them by a cancellation, and which has no open callback. Any other
  * group is left alone. It needs FORMAT_RETIRE. */

@@ -145,7 +145,7 @@ static enum err check(const struct tasks *t, const struct rec_flow_exception *e,
 		(void)snprintf(text, 256, "%s", wrong);
 		return ERR_INVALID_INPUT;
 	}
-	if (!tasks_may_write(t, 3)) {
+	if (!tasks_may_write(t, FORMAT_FLOW)) {
 		(void)snprintf(text, 256, "limits for flow keys need version 0.3.0 on every node of the cluster; finish the upgrade first");
 		return ERR_UNSUPPORTED;
 	}

@@ -34,7 +34,7 @@ void key_refresh(struct tasks *t, struct flow_key *key)
 		return;
 	if (key->version < fq->resumed && key->paused_until_ms > t->time_ms) {
 		key->paused_until_ms = 0;
-		if (tasks_may_write(t, 3)) /* the log may have the pause after the record that ended it */
+		if (tasks_may_write(t, FORMAT_FLOW)) /* the log may have the pause after the record that ended it */
 			level_changed(t, key);
 	}
 	if (key->version < fq->rejoined)

@@ -66,7 +66,7 @@ bool flow_pause(struct tasks *t, const struct hot *h, uint64_t delay_ms, uint64_
 	key_refresh(t, key);
 	key->paused_until_ms = MAX_OF(key->paused_until_ms, until_ms);
 	fq->pauses_end_ms = MAX_OF(fq->pauses_end_ms, until_ms);
-	bool durable = tasks_may_write(t, 3); /* otherwise the pause holds only on this leader */
+	bool durable = tasks_may_write(t, FORMAT_FLOW); /* otherwise the pause holds only on this leader */
 	if (durable)
 		level_changed(t, key);
 	key_update(t, key);

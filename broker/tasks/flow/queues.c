@@ -72,7 +72,7 @@ enum err flow_admit(struct tasks *t, const struct submit_view *v, char text[256]
 {
 	const struct queue *q = t->queues[v->fixed.queue - 1];
 	const struct flow *f = t->flow;
-	if (!tasks_may_write(t, 3)) {
+	if (!tasks_may_write(t, FORMAT_FLOW)) {
 		(void)snprintf(text, 256, "flow keys and costs need version 0.3.0 on every node of the cluster; finish the upgrade first");
 		return ERR_UNSUPPORTED;
 	}

@@ -8,8 +8,6 @@
 #include "broker/tasks/tasks.h"
 #include "wire/msg/steps.h"
 
-enum { FORMAT_STEPS = 4 };
-
 /* The holder of this lease, if it may use the journal. ERR_STALE_LEASE; ERR_UNAVAILABLE: the lease waits for its worker's SERVE. */
 enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256]) MUST_CHECK;
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
