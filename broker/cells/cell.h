@@ -11,8 +11,6 @@
 #include "broker/session/session.h"
 #include "broker/ownership/cells.h"
 
-enum drop_step { DROP_SCHEDULES, DROP_GROUPS, DROP_WAITING, DROP_OBJECTS, DROP_VALUES, DROP_KEYS, DROP_QUEUES, DROP_BLOBS, DROP_HISTORY,
-		 DROP_STEPS };
 struct drop {
 	uint8_t step;           /* enum drop_step */
 	uint64_t at;            /* the position within the step */

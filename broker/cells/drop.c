@@ -246,8 +246,14 @@ enum drop_result drop_next(struct shard *s, struct drop *drop, const struct vnet
 		*drop = (struct drop){ .step = 0 };
 		return DROP_PASS_ENDED;
 	}
-	while (drop->step < DROP_STEPS && p.records == 0 && steps[drop->step](&p))
+
+	while (drop->step < DROP_STEPS && p.records == 0) {
+		ENSURE(steps[drop->step] && parts_need_drop_step((enum drop_step)drop->step));
+		if (!steps[drop->step](&p))
+			break;
 		*drop = (struct drop){ .step = drop->step + 1, .found = drop->found };
+	}
+
 	shard_looks(s, p.looks);
 	if (p.records > 0)
 		confirm_push(s, &(struct pending){ .records = p.records });

@@ -1,8 +1,8 @@
 /* broker/session/part.c: see part.h. In the flow: log -> PART -> tasks, types, ...
  *
  * 1. A record kind has one owner; kinds that nobody owns never reach the log.
- * 2. A part without a section starts empty; a section of an unknown part is a refusal, because leaving it out would lose what was
- *    confirmed. */
+ * 2. A part without a section starts empty. A section of an unknown part is a refusal, because leaving it out would lose what was
+ *    confirmed, unless its writer has marked it as optional. */
 #include "part.h"
 
 #include "broker/schedule/redrive.h"
@@ -28,15 +28,20 @@ enum { PARTS_MAGIC = 0x504b4c48, PARTS_VERSION = 1 }; /* "HLKP" */
 enum { PART_TASKS = 1, PART_ONCE = 15, PART_TASK_TYPES = 23 };
 
 struct parts_head { uint32_t magic, version, count, pad; };
-struct parts_entry { uint32_t id, pad; uint64_t bytes; };
+struct parts_entry { uint32_t id, flags; uint64_t bytes; };
 _Static_assert(sizeof(struct parts_head) == 16 && sizeof(struct parts_entry) == 16, "on disk");
 
+/* The flags of an entry. A broker that does not know an OPTIONAL part skips it. No node has it in the sum, since some may lack it. */
+enum { REQUIRED = 0, OPTIONAL = 1 };
+
 struct part {
-	uint32_t id; /* on disk */
+	uint32_t id, flags; /* on disk */
 	const char *name;
-	bool (*there)(const struct state *x); /* NULL: always */
+	bool (*there)(const struct state *x);
 	void (*checkpoint)(const struct state *x, struct buf *out);
 	enum err (*restore)(struct state *x, struct span section, char text[256]);
+	uint64_t (*bytes)(const struct state *x); /* that it takes in memory, and about as many in a checkpoint. Constant time */
+	uint32_t drop_steps;                      /* a bit for each enum drop_step that deletes a namespace from it */
 };
 
 static bool rules_there(const struct state *x) { return tasks_has_rules(x->tasks); }
@@ -181,35 +186,72 @@ static enum err redrive_owners_get(struct state *x, struct span section, char te
 	return redrives_owners_get(x->redrives, section, text);
 }
 
+static uint64_t blobs_bytes(const struct state *x)
+{
+	struct blobs_stats stats;
+	blobs_get_stats(tasks_blobs(x->tasks), &stats);
+	return stats.memory;
+}
+
+/* With their owners. */
+static uint64_t topics_bytes(const struct state *x)
+{
+	struct topics_stats stats;
+	topics_get_stats(tasks_topics(x->tasks), &stats);
+	return stats.retained_bytes + stats.owner_bytes;
+}
+
+static uint64_t types_bytes(const struct state *x) { return types_schema_bytes(x->types); }
+static uint64_t schedule_bytes(const struct state *x) { return schedules_bytes(x->schedules); }
+static uint64_t identity_bytes(const struct state *x) { return identities_bytes(x->identities); }
+static uint64_t task_types_bytes(const struct state *x) { return type_index_memory(x->type_index); }
+
+/* A row must have every column. These words say why a part has no function or no step there. */
+#define PART(id, flags, name, there, put, get, bytes, drop_steps) { id, flags, name, there, put, get, bytes, drop_steps }
+#define ALWAYS NULL
+#define IN_TASKS NULL /* tasks_memory and tasks_checkpoint_size count it */
+#define SMALL NULL    /* it has a low limit of its own, or another row counts it */
+#define BY(step) (1u << DROP_##step)
+#define SHARED 0      /* it belongs to the whole broker, or to its administrators */
+#define EXPIRES 0     /* it has no content of a namespace, and time removes it */
+
 /* By the settings tasks are read. Topics name queues, and keys name tasks: they come behind the tasks. Topics and schedules hold blobs:
  * those are in front. */
 static const struct part parts[] = {
-	{ 12, "settings", rules_there, rules_put, rules_get },
-	{ 11, "blobs", NULL, blobs_put, blobs_get },
-	{ PART_TASKS, "tasks", NULL, tasks_put, tasks_get },
-	{ PART_ONCE, "once", NULL, once_put, once_get },
-	{ 20, "leases", leases_there, leases_put, leases_get },
-	{ 25, "flow key exceptions", exceptions_there, exceptions_put, exceptions_get },
-	{ 26, "rate limit levels", levels_there, levels_put, levels_get },
-	{ 27, "unique and replaced tasks", dedup_there, dedup_put, dedup_get },
-	{ 30, "journals", journals_there, journals_put, journals_get },
-	{ 2, "types", NULL, types_put, types_get },
-	{ 3, "topics", NULL, topics_section, topics_read },
-	{ 16, "taken", taken_there, taken_put, taken_get },
-	{ 4, "schedules", NULL, schedules_put, schedules_get },
-	{ 18, "dates", dates_there, dates_section, dates_read },
-	{ 8, "blocks", NULL, blocks_put, blocks_get },
-	{ 10, "redrives", NULL, redrives_put, redrives_get },
-	{ 9, "access", NULL, access_put, access_get },
-	{ 19, "pace", pace_there, pace_put, pace_get },
-	{ 29, "erased tasks", erased_there, erased_put, erased_get },
-	{ 28, "cells", cells_there, cells_put, cells_get },
-	{ 17, "losses", losses_there, losses_section, losses_read },
-	{ 21, "identities", identities_there, identities_put, identities_get },
-	{ 22, "owners of topics", owners_there, owners_put, owners_get },
-	{ 24, "owners of redrives", owners_there, redrive_owners_put, redrive_owners_get },
-	{ PART_TASK_TYPES, "task types", task_types_there, task_types_put, task_types_get },
+	PART(12, REQUIRED, "settings", rules_there, rules_put, rules_get, SMALL, SHARED),
+	PART(11, REQUIRED, "blobs", ALWAYS, blobs_put, blobs_get, blobs_bytes, BY(BLOBS)),
+	PART(PART_TASKS, REQUIRED, "tasks", ALWAYS, tasks_put, tasks_get, IN_TASKS, BY(GROUPS) | BY(WAITING) | BY(OBJECTS) | BY(QUEUES)),
+	PART(PART_ONCE, REQUIRED, "once", ALWAYS, once_put, once_get, IN_TASKS, BY(KEYS)),
+	PART(20, REQUIRED, "leases", leases_there, leases_put, leases_get, IN_TASKS, BY(OBJECTS)),
+	PART(25, REQUIRED, "flow key exceptions", exceptions_there, exceptions_put, exceptions_get, IN_TASKS, BY(QUEUES)),
+	PART(26, REQUIRED, "rate limit levels", levels_there, levels_put, levels_get, IN_TASKS, BY(QUEUES)),
+	PART(27, REQUIRED, "unique and replaced tasks", dedup_there, dedup_put, dedup_get, IN_TASKS, BY(WAITING) | BY(OBJECTS)),
+	PART(30, REQUIRED, "journals", journals_there, journals_put, journals_get, IN_TASKS, BY(OBJECTS)),
+	PART(2, REQUIRED, "types", ALWAYS, types_put, types_get, types_bytes, SHARED),
+	PART(3, REQUIRED, "topics", ALWAYS, topics_section, topics_read, topics_bytes, BY(VALUES) | BY(QUEUES)),
+	PART(16, REQUIRED, "taken", taken_there, taken_put, taken_get, IN_TASKS, EXPIRES),
+	PART(4, REQUIRED, "schedules", ALWAYS, schedules_put, schedules_get, schedule_bytes, BY(SCHEDULES)),
+	PART(18, REQUIRED, "dates", dates_there, dates_section, dates_read, SMALL, SHARED),
+	PART(8, REQUIRED, "blocks", ALWAYS, blocks_put, blocks_get, SMALL, SHARED),
+	PART(10, REQUIRED, "redrives", ALWAYS, redrives_put, redrives_get, SMALL, BY(SCHEDULES)),
+	PART(9, REQUIRED, "access", ALWAYS, access_put, access_get, SMALL, SHARED),
+	PART(19, REQUIRED, "pace", pace_there, pace_put, pace_get, SMALL, SHARED),
+	PART(29, REQUIRED, "erased tasks", erased_there, erased_put, erased_get, IN_TASKS, BY(HISTORY)),
+	PART(28, REQUIRED, "cells", cells_there, cells_put, cells_get, SMALL, SHARED),
+	PART(17, REQUIRED, "losses", losses_there, losses_section, losses_read, SMALL, SHARED),
+	PART(21, REQUIRED, "identities", identities_there, identities_put, identities_get, identity_bytes, SHARED),
+	PART(22, REQUIRED, "owners of topics", owners_there, owners_put, owners_get, SMALL, BY(QUEUES)),
+	PART(24, REQUIRED, "owners of redrives", owners_there, redrive_owners_put, redrive_owners_get, SMALL, BY(SCHEDULES)),
+	PART(PART_TASK_TYPES, REQUIRED, "task types", task_types_there, task_types_put, task_types_get, task_types_bytes, BY(OBJECTS)),
 };
+
+bool parts_need_drop_step(enum drop_step step)
+{
+	for (size_t i = 0; i < COUNT_OF(parts); i++)
+		if (parts[i].drop_steps >> step & 1)
+			return true;
+	return false;
+}
 
 void state_open(struct state *x, const struct tasks_config *config)
 {
@@ -305,7 +347,7 @@ static void put_parts(const struct state *x, struct buf *out, struct gap *gap)
 		else
 			parts[i].checkpoint(x, out);
 		const size_t bytes = out->len - from + (has_gap ? gap->bytes : 0), pad = align_up(bytes, 8) - bytes;
-		entries[n++] = (struct parts_entry){ parts[i].id, 0, bytes };
+		entries[n++] = (struct parts_entry){ parts[i].id, parts[i].flags, bytes };
 		(void)memset(buf_extend(out, pad), 0, pad);
 	}
 	memcpy(out->data + start + sizeof head, entries, head.count * sizeof *entries);
@@ -329,12 +371,16 @@ static uint32_t sum_parts(const struct state *x, struct span made, size_t start,
 		read_into(&entries, &entry, sizeof entry);
 		const struct gap *inside = entry.id == PART_ONCE ? gap : NULL;
 		const size_t absent = inside ? inside->bytes : 0;
+		const size_t from = at;
+		at += align_up(entry.bytes, 8) - absent;
+		if (entry.flags & OPTIONAL)
+			continue;
+
 		sum = crc32c(sum, span_of(&entry.id, sizeof entry.id));
 		if (entry.id == PART_TASKS)
-			sum = tasks_checkpoint_sum(x->tasks, sum, span_sub(made, at, entry.bytes));
+			sum = tasks_checkpoint_sum(x->tasks, sum, span_sub(made, from, entry.bytes));
 		else if (entry.id != PART_TASK_TYPES)
-			sum = gap_crc(sum, made, at, at + entry.bytes - absent, inside);
-		at += align_up(entry.bytes, 8) - absent;
+			sum = gap_crc(sum, made, from, from + entry.bytes - absent, inside);
 	}
 	return sum;
 }
@@ -344,20 +390,17 @@ uint32_t parts_checkpoint_sum(const struct state *x, struct span checkpoint)
 	return sum_parts(x, checkpoint, 0, NULL);
 }
 
-/* All but the tasks. Each of these takes about as many bytes in memory as in a checkpoint. */
 static uint64_t other_parts_bytes(const struct state *x)
 {
-	struct topics_stats topics;
-	struct blobs_stats blobs;
-	topics_get_stats(tasks_topics(x->tasks), &topics);
-	blobs_get_stats(tasks_blobs(x->tasks), &blobs);
-	return topics.retained_bytes + topics.owner_bytes + blobs.memory + identities_bytes(x->identities) + types_schema_bytes(x->types) +
-	       schedules_bytes(x->schedules) + type_index_memory(x->type_index);
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < COUNT_OF(parts); i++)
+		bytes += parts[i].bytes ? parts[i].bytes(x) : 0;
+	return bytes;
 }
 
 uint64_t parts_checkpoint_size(const struct state *x)
 {
-	enum { OTHERS = 1 << 18 }; /* names of types, blocks, redrives, access: few and small */
+	enum { OTHERS = 1 << 18 }; /* the SMALL parts, and the names of types */
 	return tasks_checkpoint_size(x->tasks) + other_parts_bytes(x) + OTHERS;
 }
 
@@ -391,7 +434,7 @@ enum err parts_restore(struct state *x, struct span checkpoint, char text[256])
 {
 	struct reader r = { .rest = checkpoint };
 	struct parts_head head;
-	uint32_t seen = 0;
+	bool seen[COUNT_OF(parts)] = { false };
 	read_into(&r, &head, sizeof head);
 	if (r.failed || head.magic != PARTS_MAGIC)
 		return tasks_get(x, checkpoint, text);
@@ -407,11 +450,14 @@ enum err parts_restore(struct state *x, struct span checkpoint, char text[256])
 		(void)read_bytes(&r, (8 - entry.bytes % 8) % 8);
 		if (r.failed || section.len != entry.bytes)
 			return damaged(text, "a section runs past the end");
-		if (!part)
+		if (entry.flags > OPTIONAL || (!part && entry.flags == REQUIRED))
 			return newer(text, "a part is");
-		if ((seen >> entry.id & 1) != 0)
+		if (!part)
+			continue;
+
+		if (seen[part - parts])
 			return damaged(text, "a part appears twice");
-		seen |= 1u << entry.id;
+		seen[part - parts] = true;
 		enum err e = part->restore(x, section, text);
 		if (e != ERR_OK)
 			return e;

@@ -39,6 +39,12 @@ uint64_t parts_checkpoint_size(const struct state *x);
 uint64_t parts_memory(const struct state *x);
 enum err parts_restore(struct state *x, struct span checkpoint, char text[256]) MUST_CHECK;
 
+/* The steps by which broker/cells/drop.c deletes a namespace, in their order. */
+enum drop_step { DROP_SCHEDULES, DROP_GROUPS, DROP_WAITING, DROP_OBJECTS, DROP_VALUES, DROP_KEYS, DROP_QUEUES, DROP_BLOBS, DROP_HISTORY,
+		 DROP_STEPS };
+/* Does the row of any part name this step? */
+bool parts_need_drop_step(enum drop_step step);
+
 /* record_known.c, for log_config. ERR_OK, or ERR_FOREIGN and a text: a later version has written it. ctx is not used. */
 enum err record_known(void *ctx, const struct log_record *record, char text[256]);
 /* The first format of a store that may have such a record. */
