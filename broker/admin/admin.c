@@ -453,7 +453,7 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 	case VERB_TASK_PAUSE: return tasks_control(s->tasks, task, SIGNAL_PAUSE, a->text);
 	case VERB_TASK_RESUME: return tasks_control(s->tasks, task, SIGNAL_RESUME, a->text);
 	case VERB_TASK_STEP: return tasks_control(s->tasks, task, SIGNAL_STEP, a->text);
-	default: return tasks_propose_cancel(s->tasks, s->log, task, s->clock.wall_ms, records, a->text);
+	default: return tasks_propose_cancel(s->tasks, s->log, task, a->m->text, s->clock.wall_ms, records, a->text);
 	}
 }
 
@@ -464,7 +464,6 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 	enum err first = ERR_OK;
 	char first_text[256] = "";
 	uint32_t records = 0, done = 0, asked = 0;
-	tasks_set_reason(s->tasks, a->m->text);
 	for (uint32_t i = 0; i < count; i++) {
 		uint32_t more = 0;
 		enum err e = task_verb(a, tasks[i], &more);
@@ -476,7 +475,6 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 		records += more;
 		done += e == ERR_OK && more == 0;
 	}
-	tasks_set_reason(s->tasks, span_of(NULL, 0));
 	if (records == 0) {
 		admin_unchanged(a->c, a->correlation, first, first_text, done, asked);
 		return ERR_OK;

@@ -33,10 +33,9 @@ static enum err fell(struct shard *s, struct felling *x, uint64_t task, uint32_t
 	*records = 0;
 	enum err e = task_lookup(x->conn->session, NULL, task, ACCESS_CONTROL, &found, text);
 	if (e == ERR_OK) {
-		tasks_set_reason(s->tasks, buf_span(&x->reason));
-		e = x->interrupt ? tasks_propose_interrupt(s->tasks, s->log, task, now_ms, records, text)
-				 : tasks_propose_cancel(s->tasks, s->log, task, now_ms, records, text);
-		tasks_set_reason(s->tasks, span_of(NULL, 0));
+		const struct span reason = buf_span(&x->reason);
+		e = x->interrupt ? tasks_propose_interrupt(s->tasks, s->log, task, reason, now_ms, records, text)
+				 : tasks_propose_cancel(s->tasks, s->log, task, reason, now_ms, records, text);
 	}
 	if (e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;

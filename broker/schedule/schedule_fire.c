@@ -138,7 +138,7 @@ static uint32_t replace(struct tasks *t, struct log *log, uint64_t task, uint64_
 {
 	uint32_t records = 0;
 	char text[256];
-	if (still_open(t, task) && tasks_propose_cancel(t, log, task, now_ms, &records, text) == ERR_RESOURCE_EXHAUSTED)
+	if (still_open(t, task) && tasks_propose_cancel(t, log, task, span_str(NULL), now_ms, &records, text) == ERR_RESOURCE_EXHAUSTED)
 		ensure_failed("a firing has room for the cancel of the task before", __FILE__, __LINE__);
 	return records;
 }

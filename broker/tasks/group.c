@@ -587,9 +587,8 @@ static bool cancel_one(struct tasks *t, struct log *log, const struct group *g, 
 	const struct hot *h = hot_find(t, task);
 	if (h && (h->counted == COUNTED_RECALLED || (h->counted == COUNTED_EARLIER && g->resumed)))
 		return true;
-	tasks_set_reason(t, span_str("its group was cancelled"));
-	enum err e = task_cancel(t, log, task, now_ms, APPLIED_INTERNAL, &records, text);
-	tasks_set_reason(t, span_str(NULL));
+	const struct span reason = span_str("its group was cancelled");
+	enum err e = task_cancel(t, log, task, reason, now_ms, APPLIED_INTERNAL, &records, text);
 	return e != ERR_RESOURCE_EXHAUSTED;
 }
 

@@ -335,9 +335,8 @@ uint64_t tasks_cancel_stranded(struct tasks *t, struct log *log, uint64_t now_ms
 		wait_ms = LOOK_AGAIN_MS;
 		if (!g->callback || g->open > 0 || now_ms < ms_after(g->touched_ms, STRANDED_MS))
 			continue;
-		tasks_set_reason(t, span_str("members of its group were lost when the store was restored or recovered"));
-		enum err e = task_cancel(t, log, g->callback, now_ms, APPLIED_INTERNAL, &records, text);
-		tasks_set_reason(t, span_str(NULL));
+		const struct span reason = span_str("members of its group were lost when the store was restored or recovered");
+		enum err e = task_cancel(t, log, g->callback, reason, now_ms, APPLIED_INTERNAL, &records, text);
 		if (e == ERR_RESOURCE_EXHAUSTED || --budget == 0)
 			return GO_ON_MS;
 	}

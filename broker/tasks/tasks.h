@@ -262,17 +262,15 @@ enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct s
 uint64_t tasks_dead_next(const struct tasks *t, uint32_t queue, uint64_t task);
 /* In apply: back to ready, if it is a dead letter of this queue that died by `before_ms`. */
 bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms);
-/* Why the next ones are cancelled, until it is told otherwise; it is kept with them. Borrowed. */
-void tasks_set_reason(struct tasks *t, struct span reason);
 /* Waiting: settles as CANCELLED. Leased: the holder gets SIGNAL_CANCEL at once and has cancel_grace_ms to confirm; the record keeps the
- * wish over a restart (*records = 1 in both cases). Cancelled twice is fine (*records = 0). */
-enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, uint32_t *records,
+ * wish over a restart (*records = 1 in both cases). Cancelled twice is fine (*records = 0). `reason` is kept with the task. */
+enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,
 			      char text[256]) MUST_CHECK;
 
 /* Is it to be cancelled, and in the hands of a worker, who was asked? */
 bool tasks_is_asked(const struct tasks *t, uint64_t task);
 /* As cancel; a holder is told to stop at once. */
-enum err tasks_propose_interrupt(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, uint32_t *records,
+enum err tasks_propose_interrupt(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,
 				 char text[256]) MUST_CHECK;
 /* Groups: the callback and all members are cancelled, and no more come. The apply says how many members were not final. */
 enum err tasks_propose_group_cancel(struct tasks *t, struct log *log, struct span name, uint32_t *records, char text[256]) MUST_CHECK;

@@ -283,18 +283,13 @@ bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t
 	return redrive_task(t, task, now_ms);
 }
 
-void tasks_set_reason(struct tasks *t, struct span reason)
-{
-	t->reason = reason;
-}
-
-enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, uint32_t *records,
+enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,
 			      char text[256])
 {
-	return task_cancel(t, log, task, now_ms, APPLIED_ADMIN, records, text);
+	return task_cancel(t, log, task, reason, now_ms, APPLIED_ADMIN, records, text);
 }
 
-static enum err terminate(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
+static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, enum applied_origin origin,
 			  uint32_t *records, char text[256])
 {
 	uint32_t class;
@@ -315,8 +310,8 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, uint6
 		item.attempt = h->acquired;
 		item.ready_ms = now_ms + t->config.cancel_grace_ms;
 	}
-	item.size = (uint32_t)t->reason.len;
-	if (!settle_propose_texts(log, origin, &item, 1, t->reason, ""))
+	item.size = (uint32_t)reason.len;
+	if (!settle_propose_texts(log, origin, &item, 1, reason, ""))
 		return no_room(text);
 	*records = 1;
 	t->peeked.count = 0;
@@ -325,7 +320,7 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, uint6
 		h->cancel_ms = now_ms + t->config.cancel_grace_ms;
 		view_timer(t, h);
 		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, t->config.cancel_grace_ms);
-		phase_say(t, h, PHASE_CANCELLING, ERR_OK, t->reason);
+		phase_say(t, h, PHASE_CANCELLING, ERR_OK, reason);
 		return ERR_OK;
 	}
 	task_withhold(t, h ? h : hot_new(t, task, class));
@@ -333,18 +328,18 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, uint6
 }
 
 /* A task with steps learns of the cancellation from its journal, and has all the time that it needs to compensate. */
-enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
+enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256])
 {
 	struct hot *h = task ? hot_find(t, task) : NULL;
 	if (!h || !(h->has_steps || h->begins_steps) || h->final != TASK_UNKNOWN || h->cancelling)
-		return terminate(t, log, task, now_ms, origin, records, text);
+		return terminate(t, log, task, reason, now_ms, origin, records, text);
 	const struct rec_settle_item item = { .task = task, .state = TASK_LEASED, .code = ERR_CANCELLED, .verb = REPORT_CANCELLED,
-					      .attempt = h->acquired, .size = (uint32_t)t->reason.len };
+					      .attempt = h->acquired, .size = (uint32_t)reason.len };
 	*records = 0;
 	if (h->compensates)
 		return ERR_OK;
-	if (!settle_propose_texts(log, origin, &item, 1, t->reason, ""))
+	if (!settle_propose_texts(log, origin, &item, 1, reason, ""))
 		return no_room(text);
 	*records = 1;
 	h->compensates = true;
@@ -378,15 +373,15 @@ bool tasks_is_asked(const struct tasks *t, uint64_t task)
 	return h && (h->cancelling || h->compensates) && h->final == TASK_UNKNOWN;
 }
 
-enum err tasks_propose_interrupt(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, uint32_t *records,
+enum err tasks_propose_interrupt(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,
 				 char text[256])
 {
-	enum err e = terminate(t, log, task, now_ms, APPLIED_ADMIN, records, text);
+	enum err e = terminate(t, log, task, reason, now_ms, APPLIED_ADMIN, records, text);
 	struct hot *h = hot_find(t, task);
 	if (e != ERR_OK || !h || !h->cancelling || !h->holder)
 		return e;
 	task_signal_left(t, h, SIGNAL_INTERRUPT, ERR_CANCELLED, h->cancel_ms - MIN_OF(h->cancel_ms, now_ms));
-	phase_say(t, h, PHASE_INTERRUPTING, ERR_OK, t->reason);
+	phase_say(t, h, PHASE_INTERRUPTING, ERR_OK, reason);
 	return ERR_OK;
 }
 

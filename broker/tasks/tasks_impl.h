@@ -421,7 +421,6 @@ struct tasks {
 	struct hot_list orphans;   /* started, holder lost, record still to be proposed */
 	uint64_t retry_ms;         /* the log had no room: not before this */
 	uint64_t applies, tick_applies; /* records applied; and so many before the next tick */
-	struct span reason;        /* of what is cancelled */
 	struct owners owners;
 	uint32_t holder_numbers, holders;
 	uint64_t stale_total, cancelled_total, dead_total;
@@ -769,7 +768,7 @@ bool settle_propose_texts(struct log *log, enum applied_origin origin, const str
 			  struct span texts, const char *worker);
 void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record that settles it is under way */
 /* tasks_propose_cancel, with who waits for the answer. */
-enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, uint64_t now_ms, enum applied_origin origin,
+enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256]) MUST_CHECK;
 void orphan_add(struct tasks *t, struct hot *h); /* its holder is gone, and orphans_propose says what becomes of it */
 /* holder, why: whose they were, and what became of it; NULL and "" = not known any more. */

@@ -283,7 +283,7 @@ static void step_cancel(struct model *m)
 	char text[256];
 	if (!task)
 		return;
-	assert_int_equal(tasks_propose_cancel(m->w->t, LOG(m->w), task, m->w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(m->w->t, LOG(m->w), task, span_str(NULL), m->w->now_ms, &records, text), ERR_OK);
 	flush(m);
 	over(m, task, TASK_CANCELLED, true);
 }

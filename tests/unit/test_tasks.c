@@ -592,7 +592,7 @@ static void test_a_waiting_task_is_cancelled_at_once(void **state)
 	char text[256];
 	uint32_t records;
 	world_submit(w, &(struct order){ .queue = "q", .seq = 1, .count = 3 });
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	assert_int_equal(records, 1);
 	struct ready_run run;
 	assert_true(tasks_peek(w->t, 1, NULL, 0, UINT32_MAX, &run)); /* not handed out while the record is under way */
@@ -601,8 +601,8 @@ static void test_a_waiting_task_is_cancelled_at_once(void **state)
 	assert_int_equal(w->last.origin, APPLIED_ADMIN);
 	assert_int_equal(w->affected, 1);
 	assert_int_equal(world_state(w, 2), TASK_CANCELLED);
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, w->now_ms, &records, text), ERR_WRONG_STATE);
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 99, w->now_ms, &records, text), ERR_NOT_FOUND);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, span_str(NULL), w->now_ms, &records, text), ERR_WRONG_STATE);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 99, span_str(NULL), w->now_ms, &records, text), ERR_NOT_FOUND);
 	/* It can be brought back while it is retained. */
 	assert_int_equal(tasks_propose_retry(w->t, LOG(w), 2, &records, text), ERR_OK);
 	world_flush(w);
@@ -624,7 +624,7 @@ static void test_a_leased_task_is_cancelled_by_its_worker_or_overruled(void **st
 	struct report_item item = world_item(w, 1, REPORT_CANCELLED);
 	assert_int_equal(world_say(w, h, item, NULL), ERR_WRONG_STATE);
 	for (uint64_t task = 1; task <= 2; task++) {
-		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, w->now_ms, &records, text), ERR_OK);
+		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 		assert_int_equal(w->signals[task - 1].signal, SIGNAL_CANCEL);
 		assert_int_equal(w->signals[task - 1].ref.task, task);
 	}
@@ -651,7 +651,7 @@ static void test_a_cancel_outlives_a_restart(void **state)
 	world_submit(w, &(struct order){ .queue = "q", .seq = 1, .count = 1 });
 	struct holder *h = tasks_holder_new(w->t, w);
 	world_lease(w, "q", h, 1, got);
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	world_flush(w);
 	tasks_holder_lost(w->t, LOG(w), h, w->now_ms); /* its proposal is lost in the crash */
 	world_restart(w);

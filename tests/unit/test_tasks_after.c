@@ -245,7 +245,7 @@ static void test_a_blocked_task_has_its_deadline_and_can_be_cancelled_but_not_re
 	assert_int_equal(tasks_propose_retry(c.w->t, LOG(c.w), other, &records, text), ERR_WRONG_STATE);
 	world_tick(c.w, c.w->now_ms + 100);
 	assert_int_equal(world_state(c.w, late), TASK_EXPIRED);
-	assert_int_equal(tasks_propose_cancel(c.w->t, LOG(c.w), other, c.w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(c.w->t, LOG(c.w), other, span_str(NULL), c.w->now_ms, &records, text), ERR_OK);
 	world_flush(c.w);
 	assert_int_equal(world_state(c.w, other), TASK_CANCELLED);
 	assert_int_equal(world_info(c.w, "q").blocked, 0);
@@ -427,7 +427,7 @@ static void test_what_was_called_back_from_a_cancelled_group_stays_so_over_resta
 	uint64_t first = submit(&c, member("g"), 1500), callback = submit(&c, after_group("g", 0), 1);
 	uint32_t records;
 	char text[256];
-	assert_int_equal(tasks_propose_cancel(c.w->t, LOG(c.w), first, c.w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(c.w->t, LOG(c.w), first, span_str(NULL), c.w->now_ms, &records, text), ERR_OK);
 	world_flush(c.w);
 	assert_int_equal(tasks_propose_retry(c.w->t, LOG(c.w), first, &records, text), ERR_OK); /* before: it is to go with the others */
 	world_flush(c.w);

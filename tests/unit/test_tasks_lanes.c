@@ -239,8 +239,8 @@ static void test_cancelled_expired_and_dead_ones_let_the_next_pass(void **state)
 	char text[256];
 	uint32_t records;
 	submit(w, 1, 6, NULL, "k");
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, w->now_ms, &records, text), ERR_OK); /* one that waits */
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, w->now_ms, &records, text), ERR_OK); /* the one in front */
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 2, span_str(NULL), w->now_ms, &records, text), ERR_OK); /* one that waits */
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, span_str(NULL), w->now_ms, &records, text), ERR_OK); /* the one in front */
 	world_flush(w);
 	assert_int_equal(take(w, h, 0, 8), 3);
 	world_report(w, h, 3, REPORT_REJECT, 0);

@@ -399,7 +399,7 @@ static void step_admin(struct model *m)
 		number = pick(m, TASK_READY, TASK_SCHEDULED);
 		if (!number)
 			return;
-		assert_int_equal(tasks_propose_cancel(m->w->t, LOG(m->w), number, m->w->now_ms, &records, text), ERR_OK);
+		assert_int_equal(tasks_propose_cancel(m->w->t, LOG(m->w), number, span_str(NULL), m->w->now_ms, &records, text), ERR_OK);
 		m->tasks[number].state = TASK_CANCELLED;
 		ended(m, number);
 		break;

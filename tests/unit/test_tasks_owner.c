@@ -200,7 +200,7 @@ static void administer(struct model *m)
 	char text[256];
 	const char *queue = queue_names[dice(QUEUES)];
 	switch (dice(5)) {
-	case 0: (void)!tasks_propose_cancel(m->w->t, LOG(m->w), random_task(m), m->w->now_ms, &records, text); break;
+	case 0: (void)!tasks_propose_cancel(m->w->t, LOG(m->w), random_task(m), span_str(NULL), m->w->now_ms, &records, text); break;
 	case 1: (void)!tasks_propose_retry(m->w->t, LOG(m->w), random_task(m), &records, text); break;
 	case 2: (void)!tasks_propose_redrive(m->w->t, LOG(m->w), span_str(queue), 0, 3, &records, text); break;
 	case 3:

@@ -139,7 +139,7 @@ static void test_cancelling_expiry_and_silence_do_not_get_in_each_others_way(voi
 	struct holder *h = hold(w, 1, false);
 	char text[256];
 	uint32_t records;
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), 1, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	world_flush(w);
 	world_tick(w, 1000 + LEASE_MS);
 	assert_int_equal(world_state(w, 1), TASK_CANCELLED);

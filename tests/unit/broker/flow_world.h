@@ -148,7 +148,7 @@ static inline void cancel(uint64_t task)
 {
 	char text[256];
 	uint32_t records;
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	world_flush(w);
 }
 

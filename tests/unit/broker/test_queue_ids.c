@@ -44,7 +44,7 @@ static uint64_t cancelled(struct world *w, const char *queue, uint64_t seq)
 	char text[256];
 	uint32_t records;
 	uint64_t task = submit(w, queue, seq);
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	world_flush(w);
 	return task;
 }

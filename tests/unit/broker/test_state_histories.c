@@ -239,12 +239,12 @@ static void verb_operate(struct run *r)
 	char text[256];
 	uint32_t records;
 	enum err e = ERR_OK;
-	tasks_set_reason(t, span_str(chance(r, 2) ? "it was in the way" : NULL));
+	const struct span reason = span_str(chance(r, 2) ? "it was in the way" : NULL);
 	switch (roll(&r->h, 10)) {
 	case 0:
 	case 1:
-	case 2: e = tasks_propose_cancel(t, log_of(r), any_task(r), now(r), &records, text); break;
-	case 3: e = tasks_propose_interrupt(t, log_of(r), any_task(r), now(r), &records, text); break;
+	case 2: e = tasks_propose_cancel(t, log_of(r), any_task(r), reason, now(r), &records, text); break;
+	case 3: e = tasks_propose_interrupt(t, log_of(r), any_task(r), reason, now(r), &records, text); break;
 	case 4:
 	case 5: e = tasks_propose_retry(t, log_of(r), any_task(r), &records, text); break;
 	case 6: e = tasks_propose_redrive(t, log_of(r), any_queue(r), 0, 1 + (uint32_t)roll(&r->h, 5), &records, text); break;
@@ -252,7 +252,6 @@ static void verb_operate(struct run *r)
 	case 8: e = tasks_propose_forget_group(t, log_of(r), span_str(ANY(&r->h, groups)), &records); break;
 	default: e = tasks_propose_group_cancel(t, log_of(r), span_str(ANY(&r->h, groups)), &records, text); break;
 	}
-	tasks_set_reason(t, span_str(NULL));
 	assert_int_not_equal(e, ERR_INTERNAL);
 }
 

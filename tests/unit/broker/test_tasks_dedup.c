@@ -154,9 +154,9 @@ static void test_a_task_runs_after_all_if_its_successor_is_cancelled_in_time(voi
 		assert_int_equal(take(w, holder), first);
 		const uint64_t next = accepted(w, keyed(DEDUP_LATEST, "k", 0));
 		world_report(w, holder, first, REPORT_RELEASE, 0);
-		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), next, w->now_ms, &records, text), ERR_OK);
+		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), next, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 		if (cancel_both)
-			assert_int_equal(tasks_propose_cancel(w->t, LOG(w), first, w->now_ms, &records, text), ERR_OK);
+			assert_int_equal(tasks_propose_cancel(w->t, LOG(w), first, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 		world_flush(w);
 		world_tick(w, w->now_ms + 1);
 		assert_int_equal(world_state(w, first), cancel_both ? TASK_CANCELLED : TASK_READY);
@@ -334,7 +334,7 @@ static void model_step(struct model *m)
 	} else if (what == 19 && m->waiting[key] && !m->cancels[key]) {
 		uint32_t records;
 		char text[256];
-		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), m->waiting[key], w->now_ms, &records, text), ERR_OK);
+		assert_int_equal(tasks_propose_cancel(w->t, LOG(w), m->waiting[key], span_str(NULL), w->now_ms, &records, text), ERR_OK);
 		world_flush(w);
 		m->waiting[key] = 0;
 	}

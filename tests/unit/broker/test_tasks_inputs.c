@@ -384,7 +384,7 @@ static void model_step(struct model *m)
 	else if (pick < 70)
 		e = tasks_propose_retry(w->t, LOG(w), task, &records, text);
 	else if (pick < 72)
-		e = tasks_propose_cancel(w->t, LOG(w), task, w->now_ms, &records, text);
+		e = tasks_propose_cancel(w->t, LOG(w), task, span_str(NULL), w->now_ms, &records, text);
 	else if (pick < 74)
 		(void)world_purge(w, roll(m, 2) ? "slow" : "part", roll(m, 2));
 	else if (pick < 78)

@@ -307,7 +307,7 @@ static void cancel(struct world *w, uint64_t task)
 {
 	uint32_t records;
 	char text[256];
-	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, w->now_ms, &records, text), ERR_OK);
+	assert_int_equal(tasks_propose_cancel(w->t, LOG(w), task, span_str(NULL), w->now_ms, &records, text), ERR_OK);
 	world_flush(w);
 }
 
