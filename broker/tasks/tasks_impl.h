@@ -381,7 +381,6 @@ struct tasks {
 		struct map64 journals; /* task -> struct journal */
 		struct map64 by_key;   /* steps_key -> task */
 		struct buf scratch;    /* (v) */
-		bool suspends;         /* (v) the report that is being proposed has a suspension */
 	} steps;
 	struct retention retained; /* final and not dead */
 	struct retention inputs;   /* the same after their retention, while a later task needs them: see inputs.c */

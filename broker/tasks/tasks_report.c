@@ -164,7 +164,15 @@ static enum err foreign_reason(struct tasks *t, const struct holder *holder, con
 	return same_lease ? ERR_LATE_RESULT : ERR_STALE_LEASE; /* its own lease, then: settling */
 }
 
-enum decision { REFUSED, AT_ONCE, ANSWERED, SETTLES, YIELDS };
+/* The last three settle the task. SETTLES_WITH_WORKER is a success whose worker the history wants. */
+enum decision { REFUSED, AT_ONCE, ANSWERED, YIELDS, SETTLES, SETTLES_WITH_WORKER, SUSPENDS };
+
+/* What the first pass over a report leaves to the second. */
+struct report_sum {
+	uint64_t bytes;    /* of the items that settle a task */
+	bool names_worker;
+	bool suspends;
+};
 
 static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
@@ -256,7 +264,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		item->state = TASK_DONE;
 		if (may_archive_success(t, h->class) && archive_wants_success(t, h->class, h)) { /* for the history of the other nodes */
 			item->ready_ms = h->leased_ms + (h->started_after ? h->started_after - 1 : 0);
-			t->archive.names_worker = true;
+			return SETTLES_WITH_WORKER;
 		}
 		return SETTLES;
 	case REPORT_FAIL:
@@ -272,8 +280,8 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		return SETTLES;
 	case REPORT_RELEASE:
 		if (i->flags & REPORT_FLAG_SUSPEND && !h->cancelling) {
-			if (steps_suspend(t, h, data, now_ms, item))
-				return SETTLES;
+			if (steps_suspend(h, data, now_ms, item))
+				return SUSPENDS;
 			break;
 		}
 		item->size = 0;
@@ -324,10 +332,11 @@ static bool report_blob(const struct tasks *t, const struct hot *h, struct span 
 }
 
 /* First pass: what can be said without the log. Items for the log go to the scratch buffers. */
-static uint64_t report_sort(struct tasks *t, struct holder *holder, const struct msg_report *m, struct span payload,
-			    uint64_t now_ms, struct reported_item *refused, uint32_t *refused_count)
+static struct report_sum report_sort(struct tasks *t, struct holder *holder, const struct msg_report *m, struct span payload,
+				     uint64_t now_ms, struct reported_item *refused, uint32_t *refused_count)
 {
-	uint64_t offset = 0, bytes = 0;
+	struct report_sum sum = { 0 };
+	uint64_t offset = 0;
 	struct rec_settle_item *item = (void *)buf_extend(&t->scratch_items, m->count * sizeof *item);
 	struct report_source *source = (void *)buf_extend(&t->scratch_sources, m->count * sizeof *source);
 	for (uint32_t k = 0; k < m->count; offset += m->items[k].size, k++) {
@@ -355,15 +364,17 @@ static uint64_t report_sort(struct tasks *t, struct holder *holder, const struct
 			d = ANSWERED;
 		if (d == REFUSED || d == ANSWERED)
 			refuse_item(refused, refused_count, i, code, h->state);
-		if (d != SETTLES)
+		if (d < SETTLES)
 			continue;
+		sum.names_worker |= d == SETTLES_WITH_WORKER;
+		sum.suspends |= d == SUSPENDS;
 		h->settling = true;
 		*source++ = (struct report_source){ offset, h, i };
-		bytes += item++->size;
+		sum.bytes += item++->size;
 	}
 	t->scratch_items.len = (size_t)((uint8_t *)item - t->scratch_items.data);
 	t->scratch_sources.len = (size_t)((uint8_t *)source - t->scratch_sources.data);
-	return bytes;
+	return sum;
 }
 
 /* Gives FAILURE_NO_TEXT to the failures that have only log lines. It goes behind a copy of the payload in scratch_texts, which is
@@ -403,14 +414,14 @@ __attribute__((noinline)) static struct span report_ending(struct tasks *t, stru
 }
 
 /* The items in the scratch buffers go into one REC_SETTLE. False: no room in the log (or `full`: in front of it), nothing is settled. */
-static bool report_append(struct tasks *t, struct log *log, const struct holder *holder, struct span payload, uint64_t bytes, bool full,
-			  struct reported_item *refused, uint32_t *refused_count)
+static bool report_append(struct tasks *t, struct log *log, const struct holder *holder, struct span payload, struct report_sum sum,
+			  bool full, struct reported_item *refused, uint32_t *refused_count)
 {
 	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
 	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
-	bool named = t->archive.names_worker, kinds = false;
-	t->archive.names_worker = false;
+	bool named = sum.names_worker, kinds = false;
+	uint64_t bytes = sum.bytes;
 	for (uint32_t k = 0; k < count; k++) {
 		named = named || sources[k].item->verb == REPORT_FAIL || sources[k].item->verb == REPORT_REJECT;
 		kinds = kinds || report_payload_kind(sources[k].item->flags) != PAYLOAD_INLINE;
@@ -470,7 +481,6 @@ static void report_times(struct tasks *t, const struct msg_report *m, uint64_t n
 __attribute__((noinline)) static void report_merge_journals(struct tasks *t, struct log *log)
 {
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
-	t->steps.suspends = false;
 	for (size_t k = 0; k < t->scratch_sources.len / sizeof *sources; k++)
 		if (sources[k].item->flags & REPORT_FLAG_SUSPEND && sources[k].hot->has_steps)
 			steps_merge_tail(t, log, sources[k].hot->task);
@@ -484,7 +494,7 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 	holder->has_reported = true;
 	t->peeked.count = 0;
 	t->scratch_items.len = t->scratch_sources.len = t->scratch_yields.len = 0;
-	uint64_t bytes = report_sort(t, holder, m, payload, now_ms, refused, refused_count);
+	const struct report_sum sum = report_sort(t, holder, m, payload, now_ms, refused, refused_count);
 	uint32_t records = 0;
 	bool full = false;
 	if (t->scratch_yields.len > 0) { /* in front of the settlements: a result comes after the last yield */
@@ -498,8 +508,8 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 	if (t->flow)
 		report_times(t, m, now_ms);
 	if (t->scratch_items.len > 0)
-		records += report_append(t, log, holder, payload, bytes, full, refused, refused_count);
-	if (t->steps.suspends)
+		records += report_append(t, log, holder, payload, sum, full, refused, refused_count);
+	if (sum.suspends)
 		report_merge_journals(t, log);
 	return records;
 }

@@ -55,7 +55,6 @@ struct success_facts {
 struct archive {
 	struct archive_hooks hooks;
 	uint64_t success_ms, failure_ms; /* for queues without a setting of their own */
-	bool names_worker;               /* the report that is being proposed has a success whose worker the history wants */
 	bool muted;                      /* tasks that end now are left out, because they live on under another id */
 	struct { struct success_facts facts; uint64_t task, addr; uint32_t item; } last; /* handed over; task 0 = no plain success */
 	uint64_t erased_count;           /* durable: erasures so far */

@@ -93,7 +93,7 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 
 uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries); /* returns their copy; NULL: no room */
 /* Fills in the settlement of a Release that suspends. False: the report is invalid. */
-bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item);
+bool steps_suspend(const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item);
 
 /* ---- read.c ---- */
 

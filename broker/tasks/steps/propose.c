@@ -119,7 +119,7 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	return e;
 }
 
-bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item)
+bool steps_suspend(const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item)
 {
 	struct reader r = { .rest = data };
 	struct step_suspend suspend;
@@ -128,7 +128,6 @@ bool steps_suspend(struct tasks *t, const struct hot *h, struct span data, uint6
 		return false;
 	item->state = TASK_SCHEDULED;
 	item->ready_ms = ms_after(now_ms, suspend.delay_ms);
-	t->steps.suspends = true;
 	return true;
 }
 
