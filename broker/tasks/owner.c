@@ -46,17 +46,16 @@ static void count_take(struct map64 *m, uint64_t key, uint64_t less)
 
 /* ---- proposals ---- */
 
-void owner_submits(struct tasks *t, const struct submitter *from)
+uint64_t owner_of_submitter(const struct submitter *from)
 {
-	struct owners *o = &t->owners;
 	const struct owner_limits *limits = &from->limits;
-	struct span principal = from->owner;
-	bool counts = principal.len > 0 && (from->guest || limits->queue_tasks || limits->queue_permille || limits->stored_bytes);
-	o->owner = counts ? owner_hash(principal) : 0;
-	if (!counts)
-		return;
-	o->limits = *limits;
-	(void)snprintf(o->name, sizeof o->name, "%.*s", (int)MIN_OF(principal.len, sizeof o->name - 1), (const char *)principal.data);
+	const bool has_limit = limits->queue_tasks || limits->queue_permille || limits->stored_bytes;
+	return from->owner.len > 0 && (from->guest || has_limit) ? owner_hash(from->owner) : 0;
+}
+
+static int name_size(const struct submitter *from)
+{
+	return (int)MIN_OF(from->owner.len, 64u);
 }
 
 uint64_t tasks_owner_bytes(const struct tasks *t, struct span principal)
@@ -86,47 +85,48 @@ static uint64_t queue_max(const struct owner_limits *l, const struct queue *q)
 	return l->queue_tasks && share ? MIN_OF(l->queue_tasks, share) : MAX_OF(l->queue_tasks, share);
 }
 
-uint32_t owner_fits(const struct tasks *t, uint32_t queue, const uint32_t *sizes, uint32_t count, size_t head, uint8_t *limit,
-		    char text[256])
+uint32_t owner_fits(const struct tasks *t, const struct submitter *from, uint32_t queue, const uint32_t *sizes, uint32_t count,
+		    size_t head, uint8_t *limit, char text[256])
 {
 	const struct owners *o = &t->owners;
 	const struct queue *q = t->queues[queue - 1];
-	uint64_t key = place_key(o->owner, queue), max = queue_max(&o->limits, q);
+	uint64_t key = place_key(owner_of_submitter(from), queue), max = queue_max(&from->limits, q);
 	uint64_t tasks = count_of(&o->tasks, key) + count_of(&o->tasks_proposed, key);
 	uint32_t fits = max == 0 ? count : tasks >= max ? 0 : (uint32_t)MIN_OF(count, max - tasks);
 	if (fits == 0) {
 		*limit = OWNER_LIMIT_QUEUE;
-		(void)snprintf(text, 256, "queue \"%.*s\" holds %llu tasks of principal %s, whose limit in this queue is %llu",
+		(void)snprintf(text, 256, "queue \"%.*s\" holds %llu tasks of principal %.*s, whose limit in this queue is %llu",
 			       (int)MIN_OF(q->name_size, 80u), q->name,
-			       (unsigned long long)tasks, o->name, (unsigned long long)max);
+			       (unsigned long long)tasks, name_size(from), from->owner.data, (unsigned long long)max);
 		return 0;
 	}
-	if ((fits = owner_bytes_fit(t, sizes, fits, head, text)) == 0)
+	if ((fits = owner_bytes_fit(t, from, sizes, fits, head, text)) == 0)
 		*limit = OWNER_LIMIT_STORED;
 	return fits;
 }
 
-uint32_t owner_bytes_fit(const struct tasks *t, const uint32_t *sizes, uint32_t count, size_t head, char text[256])
+uint32_t owner_bytes_fit(const struct tasks *t, const struct submitter *from, const uint32_t *sizes, uint32_t count, size_t head,
+			 char text[256])
 {
 	const struct owners *o = &t->owners;
-	uint64_t stored = count_of(&o->bytes, o->owner) + count_of(&o->bytes_proposed, o->owner), bytes = head;
+	const uint64_t owner = owner_of_submitter(from);
+	uint64_t stored = count_of(&o->bytes, owner) + count_of(&o->bytes_proposed, owner), bytes = head;
 	uint32_t n = 0;
-	while (n < count && (o->limits.stored_bytes == 0 || stored + bytes + sizes[n] <= o->limits.stored_bytes))
+	while (n < count && (from->limits.stored_bytes == 0 || stored + bytes + sizes[n] <= from->limits.stored_bytes))
 		bytes += sizes[n++];
 	if (n > 0)
 		return n;
-	(void)snprintf(text, 256, "principal %s stores %llu bytes of tasks and results, and its stored-bytes limit is %llu", o->name,
-		       (unsigned long long)stored, (unsigned long long)o->limits.stored_bytes);
+	(void)snprintf(text, 256, "principal %.*s stores %llu bytes of tasks and results, and its stored-bytes limit is %llu",
+		       name_size(from), from->owner.data, (unsigned long long)stored, (unsigned long long)from->limits.stored_bytes);
 	return 0;
 }
 
-bool owner_never_fits(const struct tasks *t, uint64_t bytes, char text[256])
+bool owner_never_fits(const struct submitter *from, uint64_t bytes, char text[256])
 {
-	const struct owners *o = &t->owners;
-	if (o->limits.stored_bytes == 0 || bytes <= o->limits.stored_bytes)
+	if (from->limits.stored_bytes == 0 || bytes <= from->limits.stored_bytes)
 		return false;
-	(void)snprintf(text, 256, "a task or message of %llu bytes exceeds the stored-bytes limit of principal %s, which is %llu",
-		       (unsigned long long)bytes, o->name, (unsigned long long)o->limits.stored_bytes);
+	(void)snprintf(text, 256, "a task or message of %llu bytes exceeds the stored-bytes limit of principal %.*s, which is %llu",
+		       (unsigned long long)bytes, name_size(from), from->owner.data, (unsigned long long)from->limits.stored_bytes);
 	return true;
 }
 

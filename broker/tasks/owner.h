@@ -35,19 +35,18 @@ enum { OWNER_RUN_DISK = 24 }; /* without what is volatile */
 struct owners { /* (v) */
 	struct map64 bytes, bytes_proposed; /* owner -> bytes */
 	struct map64 tasks, tasks_proposed; /* owner and queue -> tasks */
-	uint64_t owner;                     /* of what is proposed next; 0 = nobody counts it */
-	struct owner_limits limits;
-	char name[65];                      /* for refusals */
 };
 
-void owner_submits(struct tasks *t, const struct submitter *from); /* what is proposed next is of its owner */
+uint64_t owner_of_submitter(const struct submitter *from); /* 0 = its tasks are not counted */
 /* How many of these may come; fewer than `count` with text. 0: none, and *limit says which. */
-uint32_t owner_fits(const struct tasks *t, uint32_t queue, const uint32_t *sizes, uint32_t count, size_t head, uint8_t *limit,
-		    char text[256]);
-uint32_t owner_bytes_fit(const struct tasks *t, const uint32_t *sizes, uint32_t count, size_t head, char text[256]); /* by stored bytes */
+uint32_t owner_fits(const struct tasks *t, const struct submitter *from, uint32_t queue, const uint32_t *sizes, uint32_t count,
+		    size_t head, uint8_t *limit, char text[256]);
+/* The same by stored bytes alone. */
+uint32_t owner_bytes_fit(const struct tasks *t, const struct submitter *from, const uint32_t *sizes, uint32_t count, size_t head,
+			 char text[256]);
 void owner_charge(struct tasks *t, uint64_t owner, int64_t bytes); /* for what is neither a task nor a result */
 /* One task of so many bytes is above the limit of all of them together: it can never come. */
-bool owner_never_fits(const struct tasks *t, uint64_t bytes, char text[256]);
+bool owner_never_fits(const struct submitter *from, uint64_t bytes, char text[256]);
 void owner_proposed(struct tasks *t, uint64_t owner, uint32_t queue, uint32_t count, uint64_t bytes);
 void owner_arrived(struct tasks *t, uint64_t owner, uint32_t queue, uint32_t count, uint64_t bytes); /* the record of that is applied */
 

@@ -130,7 +130,7 @@ static struct submit_view record_template(const struct tasks *t, const struct su
 	submit_lane(t, &v, head, s->from->principal);
 	if (head->flow_key.len > 0 || head->cost > 1)
 		flow_describe(&v, head);
-	v.owner = t->owners.owner;
+	v.owner = owner_of_submitter(s->from);
 	if (v.owner)
 		v.fixed.flags |= SUBMIT_OWNER;
 	return v;
@@ -234,11 +234,11 @@ static void submit_new(struct tasks *t, struct log *log, struct submission *s, u
 	char text[256];
 	if (s->record.owner) {
 		uint8_t limit;
-		if (owner_never_fits(t, s->m->sizes.at[s->done] + s->m->head.len, text)) {
+		if (owner_never_fits(s->from, s->m->sizes.at[s->done] + s->m->head.len, text)) {
 			refuse(out, s, 1, ERR_TOO_BIG, "%s", text);
 			return;
 		}
-		fits = owner_fits(t, s->queue, s->m->sizes.at + s->done, fits, s->m->head.len, &limit, text);
+		fits = owner_fits(t, s->from, s->queue, s->m->sizes.at + s->done, fits, s->m->head.len, &limit, text);
 		if (fits == 0) {
 			out->limit = limit;
 			refuse(out, s, count, ERR_RESOURCE_EXHAUSTED, "%s", text);
@@ -412,7 +412,6 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	out->wait_ms = 0;
 	out->replaced = false;
 	out->limit = OWNER_LIMIT_NONE;
-	owner_submits(t, from ? from : &nobody);
 	out->text[0] = 0;
 	struct submission s = { .from = from ? from : &nobody, .m = m, .payload = payload, .now_ms = now_ms, .kind = head->payload,
 				.vnet = head->vnet };
@@ -482,7 +481,6 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 	enum err code = ERR_OK;
 	char text[256] = "";
 	*out = (struct submit_answer){ .records = 0 };
-	owner_submits(t, s.from);
 	if ((s.queue = submit_queue(t, log, copy->head, NULL, &code, text)) != 0) {
 		s.record = record_template(t, &s, copy->head);
 		s.record.fixed.version = REC_SUBMIT_FLOW;

@@ -295,8 +295,7 @@ static void what_others_keep_for_somebody_counts_as_its_bytes(void **state)
 	struct model m;
 	(void)state;
 	model_open(&m, (struct owner_limits){ .stored_bytes = 1000 });
-	owner_submits(m.w->t, &(struct submitter){ .owner = span_str("ann"), .limits = m.limits });
-	const uint64_t ann = m.w->t->owners.owner;
+	const uint64_t ann = owner_of_submitter(&(struct submitter){ .owner = span_str("ann"), .limits = m.limits });
 	owner_charge(m.w->t, ann, 900);
 	assert_int_equal(tasks_owner_bytes(m.w->t, span_str("ann")), 900);
 	assert_int_equal(submit(&m, 1, 0, 1, 100, 0, 0), 0);

@@ -153,15 +153,16 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 		e = journal_room(j, true, 1, step_size(&message), text);
 	if (e != ERR_OK)
 		return e;
-	owner_submits(t, from);
-	if (t->owners.owner && owner_never_fits(t, step_size(&message), text))
+
+	const uint64_t owner = owner_of_submitter(from);
+	if (owner && owner_never_fits(from, step_size(&message), text))
 		return ERR_TOO_BIG;
-	if (t->owners.owner && owner_bytes_fit(t, &(uint32_t){ (uint32_t)step_size(&message) }, 1, 0, text) == 0)
+	if (owner && owner_bytes_fit(t, from, &(uint32_t){ (uint32_t)step_size(&message) }, 1, 0, text) == 0)
 		return ERR_RESOURCE_EXHAUSTED;
 	message.e = (struct step_entry){ .time_ms = now_ms, .kind = STEP_MESSAGE, .state = TASK_DONE, .payload = message.e.payload };
 	t->steps.scratch.len = 0;
 	step_append(&t->steps.scratch, message);
-	const struct rec_step rec = { .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id, .owner = t->owners.owner };
+	const struct rec_step rec = { .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id, .owner = owner };
 	return propose(t, log, rec, buf_span(&t->steps.scratch), text);
 }
 
