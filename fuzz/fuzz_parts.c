@@ -154,7 +154,7 @@ static void serve_tasks(struct restored *r)
 	tasks_begin(t, r->now_ms);
 	struct holder *holder = tasks_holder_new(t, NULL);
 	for (uint32_t queue = 1; queue <= tasks_queue_count(t); queue++)
-		for (uint32_t i = 0; i < LEASES_PER_QUEUE && tasks_peek(t, queue, NULL, 0, UINT32_MAX, &run); i++) {
+		for (uint32_t i = 0; i < LEASES_PER_QUEUE && tasks_peek(t, queue, NULL, 0, UINT32_MAX, NULL, &run); i++) {
 			tasks_lease(t, queue, run.count, holder, 0, r->now_ms);
 			work_on(r, holder, &run, (uint32_t)(run.first_task % 4));
 		}

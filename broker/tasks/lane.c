@@ -333,19 +333,9 @@ static bool peek_lane(struct tasks *t, struct lane *lane, uint32_t most, struct 
 
 /* ---- with a filter, or with tasks that one has passed over ---- */
 
-void tasks_set_filter(struct tasks *t, struct peek_filter *filter)
+static bool filter_takes(const struct peek_filter *filter, uint32_t slot, uint64_t task, uint64_t *bin)
 {
-	t->filter = filter;
-}
-
-void tasks_prefer_key_of(struct tasks *t, uint64_t task)
-{
-	t->preferred = task;
-}
-
-static bool filter_takes(const struct tasks *t, uint32_t slot, uint64_t task, uint64_t *bin)
-{
-	return !t->filter || t->filter->takes(t->filter->ctx, slot, task, bin);
+	return !filter || filter->takes(filter->ctx, slot, task, bin);
 }
 
 bool lane_may_pass(struct peek_filter *filter)
@@ -356,11 +346,11 @@ bool lane_may_pass(struct peek_filter *filter)
 }
 
 /* Moves refused tasks from the front of the returned list to side lanes. False: the filter's budget is used up. */
-static bool pass_returned(struct tasks *t, struct lane *lane, uint32_t slot)
+static bool pass_returned(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot)
 {
 	uint64_t bin = 0;
-	for (struct hot *h; (h = lane->returned.first) != NULL && !filter_takes(t, slot, h->task, &bin);) {
-		if (!lane_may_pass(t->filter))
+	for (struct hot *h; (h = lane->returned.first) != NULL && !filter_takes(filter, slot, h->task, &bin);) {
+		if (!lane_may_pass(filter))
 			return false;
 		hot_unlink(&lane->returned, h);
 		hot_push_back(&lane_side(t, lane, bin)->returned, h);
@@ -369,13 +359,13 @@ static bool pass_returned(struct tasks *t, struct lane *lane, uint32_t slot)
 }
 
 /* The same for fresh tasks, a record at a time. */
-static bool pass_fresh(struct tasks *t, struct lane *lane, uint32_t slot)
+static bool pass_fresh(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot)
 {
 	struct ready_run run;
 	uint64_t first, bin = 0;
 	uint32_t count;
-	while (fresh_front(t, &lane->fresh, &first, &count) && !filter_takes(t, slot, first, &bin)) {
-		if (!lane_may_pass(t->filter))
+	while (fresh_front(t, &lane->fresh, &first, &count) && !filter_takes(filter, slot, first, &bin)) {
+		if (!lane_may_pass(filter))
 			return false;
 		count = fresh_run(t, first, count, &run);
 		fifo_consume(&lane->fresh, count);
@@ -385,14 +375,14 @@ static bool pass_fresh(struct tasks *t, struct lane *lane, uint32_t slot)
 }
 
 /* Of the chain of lanes from `from` on: the one whose first returned (or fresh) task is the oldest that the filter takes. */
-static struct lane *oldest_taken(struct tasks *t, struct lane *from, uint32_t slot, bool returned)
+static struct lane *oldest_taken(struct tasks *t, struct peek_filter *filter, struct lane *from, uint32_t slot, bool returned)
 {
 	struct lane *oldest = NULL;
 	uint64_t lowest = NEVER, bin;
 	for (struct lane *lane = from; lane; lane = lane->passed) {
 		uint64_t first = returned && lane->returned.first ? lane->returned.first->task : NEVER;
 		uint32_t count;
-		if ((returned || fresh_front(t, &lane->fresh, &first, &count)) && first < lowest && filter_takes(t, slot, first, &bin)) {
+		if ((returned || fresh_front(t, &lane->fresh, &first, &count)) && first < lowest && filter_takes(filter, slot, first, &bin)) {
 			oldest = lane;
 			lowest = first;
 		}
@@ -400,15 +390,16 @@ static struct lane *oldest_taken(struct tasks *t, struct lane *from, uint32_t sl
 	return oldest;
 }
 
-static bool peek_with_sides(struct tasks *t, struct lane *lane, uint32_t slot, uint32_t most, struct ready_run *out)
+static bool peek_with_sides(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot, uint32_t most,
+			    struct ready_run *out)
 {
 	lane_sides_tidy(t, lane);
-	if (!pass_returned(t, lane, slot))
+	if (!pass_returned(t, filter, lane, slot))
 		return false;
-	struct lane *from = oldest_taken(t, lane, slot, true);
+	struct lane *from = oldest_taken(t, filter, lane, slot, true);
 	if (!from)
-		from = oldest_taken(t, lane->passed, slot, false);
-	if (!from && !pass_fresh(t, lane, slot))
+		from = oldest_taken(t, filter, lane->passed, slot, false);
+	if (!from && !pass_fresh(t, filter, lane, slot))
 		return false;
 	return peek_lane(t, from ? from : lane, most, out);
 }
@@ -453,9 +444,9 @@ const uint64_t *lane_mask_without(struct tasks *t, const uint64_t *mask, uint32_
 	return own;
 }
 
-bool lane_peek(struct tasks *t, struct lane *lane, uint32_t slot, uint32_t most, struct ready_run *out)
+bool lane_peek(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot, uint32_t most, struct ready_run *out)
 {
-	return t->filter || lane->passed ? peek_with_sides(t, lane, slot, most, out) : peek_lane(t, lane, most, out);
+	return filter || lane->passed ? peek_with_sides(t, filter, lane, slot, most, out) : peek_lane(t, lane, most, out);
 }
 
 bool lane_next_slot(const struct queue *q, uint32_t priority, const uint64_t *slots, uint32_t words, uint32_t *slot, uint32_t *run)
@@ -478,8 +469,8 @@ void lane_close_priority(struct queue *q, uint32_t priority)
 		q->lane_mask &= ~(1u << priority);
 }
 
-static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, const uint64_t *slots, uint32_t words, uint32_t most,
-			  struct ready_run *out)
+static bool peek_priority(struct tasks *t, struct peek_filter *filter, struct queue *q, uint32_t priority, const uint64_t *slots,
+			  uint32_t words, uint32_t most, struct ready_run *out)
 {
 	uint64_t *row = lane_row(q, priority);
 	uint32_t slot, run = UINT32_MAX;
@@ -489,11 +480,11 @@ static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, c
 				  : row_next(row, slots, words, q->turn[priority], &slot))) {
 		struct lane *lane = q->slots[slot].lanes[priority];
 		uint32_t count = MIN_OF(most, run);
-		if (t->filter || lane->passed ? peek_with_sides(t, lane, slot, count, out) : peek_lane(t, lane, count, out)) {
+		if (filter || lane->passed ? peek_with_sides(t, filter, lane, slot, count, out) : peek_lane(t, lane, count, out)) {
 			out->slot = slot;
 			return true;
 		}
-		if (t->filter && t->filter->unfinished)
+		if (filter && filter->unfinished)
 			return false;
 		if (lane->passed)
 			slots = lane_mask_without(t, slots, words, slot);
@@ -504,18 +495,20 @@ static bool peek_priority(struct tasks *t, struct queue *q, uint32_t priority, c
 	return false;
 }
 
-bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
+bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, const struct peek_terms *terms,
+		struct ready_run *out)
 {
+	struct peek_filter *filter = terms ? terms->filter : NULL;
 	struct queue *q = queue_at(t, queue);
 	ENSURE(t->begun);
 	t->peeked.count = 0;
 	if (!q || q->paused || q->freeze)
 		return false;
 	if (q->flow)
-		return out->flow = flow_peek(t, q, slots, words, most, out);
-	for (uint32_t mask = q->lane_mask; mask != 0 && !(t->filter && t->filter->unfinished);) {
+		return out->flow = flow_peek(t, q, slots, words, most, terms ? *terms : (struct peek_terms){ NULL, 0 }, out);
+	for (uint32_t mask = q->lane_mask; mask != 0 && !(filter && filter->unfinished);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
-		if (peek_priority(t, q, priority, slots, words, most, out)) {
+		if (peek_priority(t, filter, q, priority, slots, words, most, out)) {
 			t->peeked.queue = queue;
 			t->peeked.count = out->count;
 			t->peeked.slot = out->slot;
@@ -526,7 +519,7 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 		}
 		mask &= ~(1u << priority);
 	}
-	ENSURE(slots || t->filter || q->ready == 0 || t->timers.count > 0 || t->hots.count > 0);
+	ENSURE(slots || filter || q->ready == 0 || t->timers.count > 0 || t->hots.count > 0);
 	return false;
 }
 

@@ -359,7 +359,9 @@ struct ready_run {
  * of such a lane within its queue, small and dense. Slot 0 has the plain tasks. Only slots whose bit is set in `slots` (`words`
  * words) are looked at; NULL = all. It shows `most` > 0 tasks at most, and each that it shows takes time. */
 enum { TASKS_ANY_SLOT = UINT32_MAX };
-bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out);
+struct peek_terms;
+bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, const struct peek_terms *terms,
+		struct ready_run *out); /* `terms` may be NULL */
 /* Makes tasks_peek pass over tasks that no worker may take now. They keep their order, and come first for a worker that may. */
 struct peek_filter {
 	void *ctx;
@@ -368,9 +370,10 @@ struct peek_filter {
 	uint32_t passes_left; /* tasks_peek passes over at most this many runs, */
 	bool unfinished;      /* and then sets this and finds nothing */
 };
-void tasks_set_filter(struct tasks *t, struct peek_filter *filter); /* NULL removes it */
-/* While this is not 0, tasks_peek first shows the tasks that have the flow key and lane of this leased task, if their limits allow. */
-void tasks_prefer_key_of(struct tasks *t, uint64_t task);
+struct peek_terms {
+	struct peek_filter *filter; /* may be NULL */
+	uint64_t preferred;         /* a leased task, or 0. Those with its flow key and lane come first, if their limits allow */
+};
 void tasks_rejoin_passed(struct tasks *t, uint32_t queue);          /* the bins have changed their meaning */
 uint32_t tasks_slot_count(const struct tasks *t, uint32_t queue);
 const struct queue_settings *tasks_queue_settings(const struct tasks *t, uint32_t queue); /* an id up to the count */

@@ -424,8 +424,6 @@ struct tasks {
 	uint32_t holder_numbers, holders;
 	uint64_t stale_total, cancelled_total, dead_total;
 	struct { uint32_t queue, count, slot, priority; bool returned, borrows, out_of_turn; uint64_t first; struct lane *lane; } peeked;
-	uint64_t preferred; /* see tasks_prefer_key_of */
-	struct peek_filter *filter;
 	struct { uint8_t (*of)(void *ctx, struct span vnet); void *ctx; } freezer; /* edit/freeze.h */
 	struct { bool (*hook)(void *ctx, const struct arrived *a); void *ctx; } on_arrival;
 	struct reported_item *reported;

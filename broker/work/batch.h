@@ -8,5 +8,5 @@
 struct consumer *batch_choose(struct shard *s, struct outlet *o, struct span head, struct ready_run *run);
 /* Call after batch_choose with the tasks that were sent. */
 void batch_sent(struct shard *s, uint64_t first_task, uint32_t count);
-/* The task whose flow key should fill an open batch next (tasks_prefer_key_of), or 0. */
+/* The task whose flow key should fill an open batch next (peek_terms.preferred), or 0. */
 uint64_t batch_preferred(struct shard *s, const struct outlet *o);

@@ -451,13 +451,11 @@ static uint32_t measure(struct shard *s, const struct submit_record *r, const st
 
 static bool peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *run, bool *unfinished)
 {
+	const uint64_t preferred = o->batchers ? batch_preferred(s, o) : 0;
 	*unfinished = false;
-	if (o->batchers)
-		tasks_prefer_key_of(s->tasks, batch_preferred(s, o));
-	bool found = restricted_applies(s, o) ? restricted_peek(s, o, most, run, unfinished) : outlet_peek(s, o, most, run);
-	if (o->batchers)
-		tasks_prefer_key_of(s->tasks, 0);
-	return found;
+	if (restricted_applies(s, o))
+		return restricted_peek(s, o, most, preferred, run, unfinished);
+	return outlet_peek(s, o, most, preferred ? &(struct peek_terms){ NULL, preferred } : NULL, run);
 }
 
 static void wait_for_read(struct shard *s, struct outlet *o, uint64_t addr)

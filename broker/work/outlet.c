@@ -493,19 +493,19 @@ static void pool_hungry(struct outlet *o)
 	}
 }
 
-bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out)
+bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, const struct peek_terms *terms, struct ready_run *out)
 {
 	if (o->slot_count == 1) /* nobody has ever required anything here */
-		return tasks_peek(s->tasks, o->queue, NULL, 0, most, out);
+		return tasks_peek(s->tasks, o->queue, NULL, 0, most, terms, out);
 	if (o->group_count > 1 && flow_limits_queue(tasks_queue_settings(s->tasks, o->queue)))
 		pool_hungry(o);
 	while (o->hungry.first) {
 		struct entry_kind *g = CONTAINER_OF(o->hungry.first, struct entry_kind, hungry);
-		if (g->filled && tasks_peek(s->tasks, o->queue, g->slots, o->slot_words, most, out))
+		if (g->filled && tasks_peek(s->tasks, o->queue, g->slots, o->slot_words, most, terms, out))
 			return true;
 		chain_leave(&g->hungry);
 	}
-	while (tasks_peek(s->tasks, o->queue, o->fresh, o->slot_words, most, out)) {
+	while (tasks_peek(s->tasks, o->queue, o->fresh, o->slot_words, most, terms, out)) {
 		if (somebody_fits(o, out->slot))
 			return true;
 		bit_clear(o->fresh, out->slot);

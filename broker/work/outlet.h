@@ -108,7 +108,7 @@ void outlet_fresh(struct outlet *o, uint32_t slot); /* TASKS_ANY_SLOT: look at e
 /* No entry has more; some have credit. */
 uint32_t outlet_credit_max(const struct outlet *o);
 /* The next tasks that somebody can take, `most` at most. */
-bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out);
+bool outlet_peek(struct shard *s, struct outlet *o, uint32_t most, const struct peek_terms *terms, struct ready_run *out);
 /* Which entry of the groups in `fits` gets them, by the setting of the queue. */
 struct consumer *outlet_choose_among(struct shard *s, struct outlet *o, const uint64_t *fits);
 

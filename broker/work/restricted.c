@@ -39,7 +39,7 @@ static bool takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 	return !any;
 }
 
-bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out, bool *unfinished)
+bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t preferred, struct ready_run *out, bool *unfinished)
 {
 	struct asking asking = { s, o };
 	struct peek_filter filter = { .ctx = &asking, .takes = takes, .passes_left = PASSES_PER_PEEK };
@@ -49,9 +49,7 @@ bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, struct re
 		tasks_rejoin_passed(s->tasks, o->queue);
 		outlet_fresh(o, TASKS_ANY_SLOT);
 	}
-	tasks_set_filter(s->tasks, &filter);
-	bool found = outlet_peek(s, o, most, out);
-	tasks_set_filter(s->tasks, NULL);
+	bool found = outlet_peek(s, o, most, &(struct peek_terms){ &filter, preferred }, out);
 	*unfinished = filter.unfinished;
 	if (filter.unfinished)
 		outlet_fresh(o, TASKS_ANY_SLOT); /* outlet_peek has concluded that there is nothing */

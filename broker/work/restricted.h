@@ -19,7 +19,7 @@ static inline bool restricted_applies(const struct shard *s, const struct outlet
 bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task);
 
 /* As outlet_peek. If it returns false and sets *unfinished, it has used up its time and must be called again. */
-bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_run *out, bool *unfinished);
+bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t preferred, struct ready_run *out, bool *unfinished);
 /* As outlet_choose_among, among the entries that may take the run. */
 struct consumer *restricted_choose(struct shard *s, struct outlet *o, const struct ready_run *run);
 

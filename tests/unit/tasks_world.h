@@ -30,6 +30,7 @@ struct world_record {
 struct world {
 	struct tasks *t;
 	struct tasks_config config;
+	struct peek_terms terms;    /* for world_lease */
 	struct world_record *records;
 	uint32_t count, applied;
 	uint32_t segment;
@@ -428,7 +429,7 @@ static inline uint32_t world_lease(struct world *w, const char *queue, struct ho
 {
 	uint32_t got = 0, id = world_queue(w, queue);
 	struct ready_run run;
-	while (got < count && tasks_peek(w->t, id, NULL, 0, UINT32_MAX, &run)) {
+	while (got < count && tasks_peek(w->t, id, NULL, 0, UINT32_MAX, &w->terms, &run)) {
 		uint32_t n = MIN_OF(run.count, count - got);
 		tasks_lease(w->t, id, n, holder, 0, w->now_ms);
 		for (uint32_t i = 0; i < n; i++)

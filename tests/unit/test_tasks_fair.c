@@ -52,7 +52,7 @@ static uint64_t submit(struct world *w, const char *principal, uint32_t count)
 static uint64_t take(struct world *w, struct holder *h)
 {
 	struct ready_run run;
-	if (!tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run))
+	if (!tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run))
 		return 0;
 	tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
 	return run.first_task;
@@ -167,7 +167,7 @@ static void test_tasks_that_nobody_can_do_take_no_turn(void **state)
 	uint64_t slots = ~2ull; /* slot 1 is what a requires */
 	for (int i = 0; i < 4; i++) {
 		struct ready_run run;
-		assert_true(tasks_peek(w->t, world_queue(w, "q"), &slots, 1, UINT32_MAX, &run));
+		assert_true(tasks_peek(w->t, world_queue(w, "q"), &slots, 1, UINT32_MAX, NULL, &run));
 		tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
 		order[i] = run.first_task;
 	}
@@ -183,12 +183,12 @@ static void test_a_frame_is_at_most_a_few_tasks_long_while_others_wait(void **st
 	struct holder *h = tasks_holder_new(w->t, NULL);
 	struct ready_run run;
 	(void)submit(w, "a", 500);
-	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run));
+	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 	assert_int_equal(run.count, 500); /* alone */
 	(void)submit(w, "b", 500);
 	uint64_t got[2] = { 0, 0 };
 	for (int i = 0; i < 50; i++) {
-		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run));
+		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 		assert_true(run.count <= 2 * RUN);
 		tasks_lease(w->t, world_queue(w, "q"), run.count, h, 0, w->now_ms);
 		got[run.first_task > 500] += run.count;
@@ -390,7 +390,7 @@ static void expect_bound(const struct naive *n, int level, uint64_t seed)
 static void step_take(struct world *w, struct naive *n, struct holder *h, const int *owner, uint64_t *random, uint64_t seed)
 {
 	struct ready_run run;
-	bool any = tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run);
+	bool any = tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run);
 	int level = LEVELS - 1, best = -1;
 	for (; level >= 0 && best < 0; level--)
 		for (int i = 0; i < WHO; i++)

@@ -10,7 +10,7 @@ static struct holder *hold(struct world *w, uint32_t count, bool once)
 	struct holder *h = tasks_holder_new(w->t, w);
 	struct ready_run run;
 	(void)world_submit(w, &o);
-	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run));
+	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 	assert_int_equal(run.count, count);
 	tasks_lease(w->t, world_queue(w, "q"), count, h, 0, w->now_ms);
 	tasks_renewed_by_task(w->t, run.first_task, count, LEASE_MS, w->now_ms);

@@ -24,7 +24,13 @@ void lane_rejoin(struct tasks *t, struct lane *lane);
 bool lane_has(struct tasks *t, const struct hot *h);                /* is the task in a lane? */
 /* Returns the lane, which has the task already. */
 struct lane *lane_move_to_front(struct tasks *t, struct queue *q, struct hot *h);
-bool lane_peek(struct tasks *t, struct lane *lane, uint32_t slot, uint32_t most, struct ready_run *out);
+bool lane_peek(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot, uint32_t most, struct ready_run *out);
+/* `filter` may be NULL. */
+static inline bool lane_filter_takes(const struct peek_filter *filter, uint32_t slot, uint64_t task)
+{
+	uint64_t bin;
+	return !filter || filter->takes(filter->ctx, slot, task, &bin);
+}
 bool lane_may_pass(struct peek_filter *filter);
 /* The slot whose turn it is, and how many of its tasks may go. */
 bool lane_next_slot(const struct queue *q, uint32_t priority, const uint64_t *slots, uint32_t words, uint32_t *slot, uint32_t *run);
@@ -73,7 +79,8 @@ uint64_t flow_front(const struct queue *q, uint32_t slot, uint32_t priority);
 /* ---- peek.c, leases.c, woken.c ---- */
 
 void flow_woken(struct tasks *t, struct queue *q, const struct hot *h); /* a task with hot.suspended has entered its lane */
-bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out);
+bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
+	       struct ready_run *out);
 void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_ms); /* the first `count` of t->peeked */
 void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms);
 void flow_lease_started(struct tasks *t, struct hot *h); /* does nothing unless it is counted, has started and goes on */

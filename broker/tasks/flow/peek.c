@@ -17,12 +17,13 @@ struct peek {
 	const uint64_t *slots;
 	uint32_t words, most;
 	uint64_t now_ms;
+	struct peek_terms terms;
 	struct ready_run *out;
 };
 
-static bool gave_up(const struct tasks *t)
+static bool gave_up(struct peek_terms terms)
 {
-	return t->filter && t->filter->unfinished;
+	return terms.filter && terms.filter->unfinished;
 }
 
 /* ---- within a lane ---- */
@@ -62,7 +63,7 @@ static void set_aside(const struct peek *p, struct flow_lane *lane, struct key_l
 		heap->refused = true;
 		return;
 	}
-	if (!lane_may_pass(p->t->filter))
+	if (!lane_may_pass(p->terms.filter))
 		return;
 	struct key_heap **at = &lane->open.next;
 	while (*at && (*at)->bins != bins)
@@ -83,7 +84,7 @@ static bool peek_key(const struct peek *p, struct key_lane *kl, uint32_t most)
 			return false;
 	}
 	uint32_t room = MIN_OF(key_room(key, 0), bucket_affords(&key->bucket, 1, p->now_ms));
-	bool found = lane_peek(p->t, &kl->lane, lane->slot, MAX_OF(MIN_OF(most, room), 1u), p->out);
+	bool found = lane_peek(p->t, p->terms.filter, &kl->lane, lane->slot, MAX_OF(MIN_OF(most, room), 1u), p->out);
 	p->fq->has_passed = p->fq->has_passed || kl->lane.passed;
 	if (found) {
 		kl->cost = task_flow(p->t, p->out->first_task).cost;
@@ -94,7 +95,7 @@ static bool peek_key(const struct peek *p, struct key_lane *kl, uint32_t most)
 	} else if (lane_oldest(p->t, &kl->lane, 0) == NEVER) {
 		key_lane_changed(p->t, kl, 0, 0);
 		key_update(p->t, key);
-	} else if (!gave_up(p->t)) {
+	} else if (!gave_up(p->terms)) {
 		set_aside(p, lane, kl);
 	}
 	return false;
@@ -145,7 +146,7 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 					  lane_rank(p->t, home, lane_oldest(p->t, home, 0)), NULL };
 	keyless = keyless.tie == NEVER ? none : keyless;
 	prepare_heaps(p, lane);
-	while (!gave_up(p->t)) {
+	while (!gave_up(p->terms)) {
 		uint64_t rival;
 		struct key_heap *heap = best_heap(lane, keyless, &rival);
 		if (!heap && keyless.tie == NEVER)
@@ -159,7 +160,7 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 			count = MIN_OF(count, lead);
 		}
 		struct key_lane *next = !heap ? NULL : fair ? share_limit(p, key_heap_top(heap), &count) : key_heap_top(heap);
-		if (next ? peek_key(p, next, count) : lane_peek(p->t, home, lane->slot, count, p->out)) {
+		if (next ? peek_key(p, next, count) : lane_peek(p->t, p->terms.filter, home, lane->slot, count, p->out)) {
 			p->out->slot = next ? next->of->slot : lane->slot;
 			p->t->peeked.out_of_turn = next && next->of != lane;
 			return true;
@@ -234,7 +235,7 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 {
 	struct queue *q = p->fq->queue;
 	const uint64_t *slots = p->slots;
-	for (uint32_t slot, run; !gave_up(p->t) && next_slot(p, priority, slots, &slot, &run);) {
+	for (uint32_t slot, run; !gave_up(p->terms) && next_slot(p, priority, slots, &slot, &run);) {
 		struct flow_lane *lane = flow_lane_get(p->t, p->fq, slot, priority);
 		struct lane *home = q->slots[slot].lanes[priority];
 		if (peek_lane(p, lane, home, MIN_OF(p->most, run))) {
@@ -255,14 +256,15 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 /* The rest of a batch is charged to whoever had the turn for its first task. */
 static bool peek_preferred(const struct peek *p, uint32_t most)
 {
-	const struct hot *h = hot_find(p->t, p->t->preferred);
+	const struct hot *h = hot_find(p->t, p->terms.preferred);
 	if (!h || h->state != TASK_LEASED || class_queue(h->class) != p->fq->id || !(h->lease_mark & MARK_COUNTED))
 		return false;
 	struct key_lane *kl = lane_of_lease(p->t, p->fq, h);
 	uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
 	if (p->fq->queue->lane_mask >> priority > 1 || !is_wanted(p, slot) || (kl && !kl->heap))
 		return false;
-	if (kl ? !peek_key(p, kl, most) : !lane_peek(p->t, p->fq->queue->slots[slot].lanes[priority], slot, most, p->out))
+	struct lane *keyless = p->fq->queue->slots[slot].lanes[priority];
+	if (kl ? !peek_key(p, kl, most) : !lane_peek(p->t, p->terms.filter, keyless, slot, most, p->out))
 		return false;
 	p->out->slot = slot;
 	p->t->peeked.priority = priority;
@@ -285,10 +287,11 @@ static bool peek_borrower(const struct peek *p, struct flow_key *key, struct hot
 {
 	struct tasks *t = p->t;
 	uint32_t slot = hot_slot(t, h);
-	uint64_t bin;
-	if (!is_wanted(p, slot) || (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)) ||
-	    (key->size > 0 && bucket_affords(&key->bucket, task_flow(t, h->task).cost, p->now_ms) == 0))
+	if (!is_wanted(p, slot) || !lane_filter_takes(p->terms.filter, slot, h->task))
 		return false;
+	if (key->size > 0 && bucket_affords(&key->bucket, task_flow(t, h->task).cost, p->now_ms) == 0)
+		return false;
+
 	peek_alone(t, p->fq->queue, h, p->out);
 	t->peeked.borrows = true;
 	return true;
@@ -320,7 +323,7 @@ static bool peek_any_borrower(const struct peek *p, uint32_t room)
 
 static bool peek_others(const struct peek *p)
 {
-	for (uint32_t mask = p->fq->queue->lane_mask; mask != 0 && !gave_up(p->t);) {
+	for (uint32_t mask = p->fq->queue->lane_mask; mask != 0 && !gave_up(p->terms);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(p, priority))
 			return true;
@@ -336,14 +339,14 @@ static bool peek_tasks(struct peek *p, uint32_t room)
 	p->t->peeked.borrows = p->t->peeked.out_of_turn = false;
 	if (key_room(fq->all, fq->all->lenders) == 0)
 		return false;
-	if (p->t->preferred && room > 0 && peek_preferred(p, MIN_OF(p->most, room)))
+	if (p->terms.preferred && room > 0 && peek_preferred(p, MIN_OF(p->most, room)))
 		return true;
 	if (borrowers_first && peek_any_borrower(p, room))
 		return true;
 	p->most = MIN_OF(p->most, room);
 	if (room > 0 && peek_others(p))
 		return true;
-	if (borrowers_first || gave_up(p->t) || !peek_any_borrower(p, room))
+	if (borrowers_first || gave_up(p->terms) || !peek_any_borrower(p, room))
 		return false;
 	fq->borrowers_lead = 0; /* no other task has waited for them */
 	return true;
@@ -365,27 +368,29 @@ static bool queue_affords(const struct peek *p)
 	return false;
 }
 
-static bool peek_with_tokens(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
+static bool peek_with_tokens(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most,
+			     struct peek_terms terms, struct ready_run *out)
 {
 	struct flow_key *all = q->flow->all;
 	uint64_t wakes, now_ms = t->flow->now_ms;
 	do { /* a peek can open a lane that it has already passed */
 		uint32_t tokens = bucket_affords(&all->bucket, 1, now_ms);
-		struct peek p = { t, q->flow, slots, words, MIN_OF(most, tokens), now_ms, out };
+		struct peek p = { t, q->flow, slots, words, MIN_OF(most, tokens), now_ms, terms, out };
 		wakes = t->flow->wakes;
 		if (all->paused_until_ms <= now_ms && tokens > 0 && peek_tasks(&p, key_room(all, 0)) && (tokens == UINT32_MAX || queue_affords(&p)))
 			return true;
 		key_update(t, all);
-	} while (wakes != t->flow->wakes && !gave_up(t));
+	} while (wakes != t->flow->wakes && !gave_up(terms));
 	return false;
 }
 
-bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct ready_run *out)
+bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
+	       struct ready_run *out)
 {
 	const bool has_woken = q->flow->woken.first && woken_front(t, q->flow);
 	words = slots ? MIN_OF(words, q->slot_words) : q->slot_words;
-	if (!peek_with_tokens(t, q, slots, words, most, out)) {
-		struct hot *h = has_woken && !gave_up(t) ? woken_next(t, q->flow, slots, words) : NULL;
+	if (!peek_with_tokens(t, q, slots, words, most, terms, out)) {
+		struct hot *h = has_woken && !gave_up(terms) ? woken_next(t, q->flow, terms.filter, slots, words) : NULL;
 		if (!h)
 			return false;
 		peek_alone(t, q, h, out);

@@ -294,7 +294,8 @@ static inline uint32_t key_room(const struct flow_key *key, uint32_t lent)
 
 struct hot *woken_front(struct tasks *t, struct flow_queue *fq); /* drops those that have left; NULL: there is none */
 void woken_place_free(struct tasks *t, struct flow_key *key);     /* brings one task back from the key's list */
-struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *slots, uint32_t words); /* one that may start, or NULL */
+/* One that may start, or NULL. */
+struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const struct peek_filter *filter, const uint64_t *slots, uint32_t words);
 
 /* ---- waiting.c ---- */
 

@@ -47,12 +47,12 @@ void woken_place_free(struct tasks *t, struct flow_key *key)
 }
 
 /* The list in which the task has to wait, or NULL if it may start. */
-static struct fifo *list_to_wait_in(struct tasks *t, struct flow_queue *fq, const struct hot *h, const uint64_t *slots, uint32_t words)
+static struct fifo *list_to_wait_in(struct tasks *t, struct flow_queue *fq, const struct hot *h, const struct peek_filter *filter,
+				    const uint64_t *slots, uint32_t words)
 {
 	const uint32_t slot = hot_slot(t, h);
-	uint64_t bin;
-	if (slot / 64 >= words || (slots && !(slots[slot / 64] >> slot % 64 & 1)) ||
-	    (t->filter && !t->filter->takes(t->filter->ctx, slot, h->task, &bin)))
+	const bool is_wanted = slot / 64 < words && (!slots || slots[slot / 64] >> slot % 64 & 1);
+	if (!is_wanted || !lane_filter_takes(filter, slot, h->task))
 		return &fq->woken;
 	const struct key_lane *kl = key_lane_get(t, fq, slot, class_priority(h->class), h->task);
 	if (!kl)
@@ -67,13 +67,13 @@ static struct fifo *list_to_wait_in(struct tasks *t, struct flow_queue *fq, cons
 	return key->paused_until_ms > t->flow->now_ms ? &fq->woken : NULL;
 }
 
-struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const uint64_t *slots, uint32_t words)
+struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const struct peek_filter *filter, const uint64_t *slots, uint32_t words)
 {
 	struct hot *h;
 	if (key_room(fq->all, 0) == 0 || fq->all->paused_until_ms > t->flow->now_ms)
 		return NULL;
 	for (uint32_t looks = 0, moves = 0; looks < LOOKS_MAX && moves < MOVES_MAX && (h = woken_front(t, fq)) != NULL; moves++) {
-		struct fifo *list = list_to_wait_in(t, fq, h, slots, words);
+		struct fifo *list = list_to_wait_in(t, fq, h, filter, slots, words);
 		if (!list)
 			return h;
 		looks += list == &fq->woken;

@@ -661,12 +661,12 @@ TEST(a_filter_passes_over_each_refused_key_once)
 		(void)submit(key, 1);
 	}
 	struct peek_filter filter = { .ctx = &asked, .takes = takes_odd, .passes_left = 10000 };
-	tasks_set_filter(w->t, &filter);
+	w->terms.filter = &filter;
 	for (uint64_t task = 1; task < 1000; task += 2)
 		assert_int_equal(take(), task);
 	assert_int_equal(take(), 0);
 	assert_true(asked < 20 * 1000);
-	tasks_set_filter(w->t, NULL);
+	w->terms.filter = NULL;
 	assert_int_equal(take(), 2);
 	tasks_rejoin_passed(w->t, 1);
 	for (uint64_t task = 4; task <= 1000; task += 2)
@@ -678,9 +678,9 @@ TEST(a_new_filter_reaches_many_keys_over_several_turns_and_loses_no_task)
 	uint32_t asked = 0;
 	(void)submit_to_many_keys();
 	struct peek_filter filter = { .ctx = &asked, .takes = takes_odd, .passes_left = 10 * MANY_KEYS };
-	tasks_set_filter(w->t, &filter);
+	w->terms.filter = &filter;
 	assert_int_equal(take_all(), MANY_KEYS / 2);
-	tasks_set_filter(w->t, NULL);
+	w->terms.filter = NULL;
 	tasks_rejoin_passed(w->t, 1);
 	assert_true(tasks_next_ms(w->t) <= w->now_ms);
 	assert_int_equal(take_all(), MANY_KEYS / 2);

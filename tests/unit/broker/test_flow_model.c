@@ -50,7 +50,7 @@ static void lease_some(void)
 {
 	struct ready_run run;
 	uint32_t calls = w->ready_calls;
-	if (!tasks_peek(w->t, 1, NULL, 0, 1 + (uint32_t)below(4), &run)) {
+	if (!tasks_peek(w->t, 1, NULL, 0, 1 + (uint32_t)below(4), NULL, &run)) {
 		if (tasks_next_ms(w->t) > w->now_ms) /* else the peek's time was old, and a timer makes up for that */
 			check_rest();
 		return;

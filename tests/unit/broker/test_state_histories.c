@@ -142,7 +142,7 @@ static void verb_lease(struct run *r)
 	struct ready_run run;
 	uint32_t queue = 1 + (uint32_t)roll(&r->h, MAX_OF(tasks_queue_count(t), 1u));
 	struct holder *holder = r->holders[roll(&r->h, HOLDERS)];
-	if (queue > tasks_queue_count(t) || !tasks_peek(t, queue, NULL, 0, UINT32_MAX, &run))
+	if (queue > tasks_queue_count(t) || !tasks_peek(t, queue, NULL, 0, UINT32_MAX, NULL, &run))
 		return;
 	uint32_t count = 1 + (uint32_t)roll(&r->h, run.count);
 	tasks_lease(t, queue, count, holder, chance(r, 4) ? 1 + roll(&r->h, 3000) : 0, now(r));

@@ -75,7 +75,7 @@ static void describe(struct world *w, struct tasks *t, struct buf *out)
 		buf_append(out, counts, sizeof counts);
 		for (uint64_t task = 0; (task = tasks_dead_next(t, id, task)) != 0;)
 			buf_append(out, &task, sizeof task);
-		for (struct ready_run run; tasks_peek(t, id, NULL, 0, 1, &run); tasks_lease(t, id, 1, holder, 0, w->now_ms))
+		for (struct ready_run run; tasks_peek(t, id, NULL, 0, 1, NULL, &run); tasks_lease(t, id, 1, holder, 0, w->now_ms))
 			buf_append(out, &run.first_task, sizeof run.first_task);
 	}
 	tasks_holder_lost(t, LOG(w), holder, w->now_ms);

@@ -30,7 +30,7 @@ static struct holder *begin(struct world *w, uint64_t key, uint32_t count, struc
 	seq += count;
 	uint64_t first = world_submit(w, &o);
 	for (uint32_t got = 0; got < count; got += run.count) {
-		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run));
+		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 		tasks_lease(w->t, world_queue(w, "q"), run.count, h, execution_ms, w->now_ms);
 	}
 	for (uint32_t i = 0; i < count; i++) {
@@ -90,7 +90,7 @@ static uint32_t lease_records(const struct world *w)
 static uint64_t next_ready(struct world *w)
 {
 	struct ready_run run;
-	return tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, &run) ? run.first_task : 0;
+	return tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run) ? run.first_task : 0;
 }
 
 static void test_what_is_done_within_a_second_costs_nothing(void **state)
