@@ -1,7 +1,7 @@
 /* tests/unit/broker/test_checkpoint_parts.c: a checkpoint with a part that this version does not know. */
 #include "tests/unit/shard_world.h"
 
-#include "broker/session/part.h"
+#include "broker/session/session.h"
 
 enum { HEAD_BYTES = 16, COUNT_AT = 8, OPTIONAL = 1, TYPES = 2, UNKNOWN = 77 };
 
