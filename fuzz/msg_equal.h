@@ -235,7 +235,9 @@ static inline bool request_equal(const struct msg_request *a, const struct msg_r
 	       a->session == b->session && span_eq(a->key, b->key) && span_eq(a->group, b->group) && a->from_ms == b->from_ms &&
 	       a->to_ms == b->to_ms && span_eq(a->header, b->header) && span_eq(a->worker, b->worker) && span_eq(a->flow_key, b->flow_key) &&
 	       span_eq(a->target, b->target) && a->newest_first == b->newest_first && a->unmatchable == b->unmatchable &&
-	       a->partial == b->partial && a->attempt == b->attempt && a->epoch == b->epoch && a->last_attempt == b->last_attempt;
+	       a->partial == b->partial && a->attempt == b->attempt && a->epoch == b->epoch && a->last_attempt == b->last_attempt &&
+	       a->payload_kind == b->payload_kind && span_eq(a->message_key, b->message_key) && span_eq(a->submitter, b->submitter) &&
+	       a->for_display == b->for_display && a->asks_for_steps == b->asks_for_steps;
 }
 
 /* The crc of a message is computed by the encoder, so it is left out. */

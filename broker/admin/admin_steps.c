@@ -116,6 +116,11 @@ static enum err record(struct steps_request *r)
 {
 	struct span rest = r->m->spec;
 	enum err e = check_lease(r);
+	if (e == ERR_OK && r->m->asks_for_steps && rest.len == 0) {
+		admin_reply(r->c, r->correlation, ERR_OK, "", steps_begun(r->s->tasks, r->task));
+		return ERR_OK;
+	}
+
 	if (e == ERR_OK)
 		e = check_room(r, rest.len);
 	for (struct step s; e == ERR_OK && !permit_all_blobs(r->c->session) && step_next(&rest, &s);)
@@ -192,7 +197,7 @@ static enum err journal(struct steps_request *r)
 {
 	struct shard *s = r->s;
 	struct found_task task;
-	const bool by_worker = r->m->attempt > 0, by_operator = !by_worker && span_eq(r->m->text, span_str(STEP_FOR_OPERATORS));
+	const bool by_worker = r->m->attempt > 0, by_operator = !by_worker && r->m->for_display;
 	enum err e = by_worker ? check_lease(r) : task_lookup(r->c->session, NULL, r->task, ACCESS_SEE, &task, r->text);
 
 	const bool is_not_in_memory = e == ERR_NOT_FOUND || (e == ERR_OK && steps_show(s->tasks, r->task).entries == 0);
@@ -223,7 +228,7 @@ static enum err find_by_key(struct steps_request *r)
 {
 	const struct session *session = r->c->session;
 	const struct span type = types_resolve(r->s->state.types, r->m->type);
-	const struct span own = span_str(session->who.name), submitter = r->m->worker.len > 0 ? r->m->worker : own;
+	const struct span own = span_str(session->who.name), submitter = r->m->submitter.len > 0 ? r->m->submitter : own;
 	const struct span vnet = span_str(session->vnet);
 	const uint8_t kind = span_eq(submitter, span_str("local")) ? WHO_LOCAL : WHO_PRINCIPAL;
 	if (r->m->type.len == 0 || r->m->key.len == 0)
@@ -254,11 +259,11 @@ static enum err permit_send(struct steps_request *r)
 static enum err send_message(struct steps_request *r)
 {
 	const struct msg_request *m = r->m;
-	const struct step message = { .e.payload = (uint8_t)MIN_OF(m->code, PAYLOAD_KINDS), .name = m->name, .value = m->payload };
+	const struct step message = { .e.payload = (uint8_t)MIN_OF(m->payload_kind, PAYLOAD_KINDS), .name = m->name, .value = m->payload };
 	enum err e = m->tasks.count == 0 ? find_by_key(r) : ERR_OK;
 	if (e == ERR_OK)
 		e = permit_send(r);
-	if (e == ERR_OK && m->code == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, m->payload, r->text))
+	if (e == ERR_OK && m->payload_kind == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, m->payload, r->text))
 		e = ERR_NOT_FOUND;
 	if (e == ERR_OK)
 		e = check_room(r, m->payload.len);
@@ -266,21 +271,39 @@ static enum err send_message(struct steps_request *r)
 		return e;
 	struct submitter from = { .guest = false };
 	usage_submits(r->c->session, &from);
-	e = steps_propose_send(r->s->tasks, r->s->log, &from, r->task, message, m->text, r->s->clock.wall_ms, r->text);
+	e = steps_propose_send(r->s->tasks, r->s->log, &from, r->task, message, m->message_key, r->s->clock.wall_ms, r->text);
 	if (e != ERR_EXISTS)
 		return reply_when_applied(r, e);
 	admin_reply(r->c, r->correlation, ERR_OK, "", r->task);
 	return ERR_OK;
 }
 
+/* Clients of version 0.4.0 put these values into fields that have other names. */
+static struct msg_request with_named_fields(struct msg_request m)
+{
+	if (m.payload_kind == PAYLOAD_INLINE)
+		m.payload_kind = (uint8_t)MIN_OF(m.code, PAYLOAD_KINDS);
+	if (m.message_key.len == 0)
+		m.message_key = m.text;
+	if (m.submitter.len == 0)
+		m.submitter = m.worker;
+	m.for_display = m.for_display || span_eq(m.text, span_str(STEP_FOR_OPERATORS));
+	return m;
+}
+
 enum err admin_steps(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
-	struct steps_request r = { .c = c, .s = c->s, .m = m, .correlation = correlation, .task = m->tasks.count ? m->tasks.at[0] : 0 };
+	const struct msg_request named = with_named_fields(*m);
+	struct steps_request r = { .c = c, .s = c->s, .m = &named, .correlation = correlation, .task = m->tasks.count ? m->tasks.at[0] : 0 };
+
 	enum err e;
 	if (m->tasks.count > 1 || (m->tasks.count == 0 && m->verb != VERB_TASK_SEND))
 		e = refuse(&r, ERR_INVALID_INPUT, "exactly one task id is required");
+	else if (m->verb == VERB_TASK_SEND)
+		e = send_message(&r);
 	else
-		e = m->verb == VERB_TASK_SEND ? send_message(&r) : m->verb == VERB_TASK_RECORD ? record(&r) : journal(&r);
+		e = m->verb == VERB_TASK_RECORD ? record(&r) : journal(&r);
+
 	if (e != ERR_OK && e != ERR_AGAIN)
 		admin_reply(c, correlation, e, r.text, 0);
 	return e == ERR_AGAIN ? e : ERR_OK;

@@ -137,12 +137,18 @@ func (b *brokerJournal) stop(cause *Error) {
 	})
 }
 
-// hasJournal reports whether the task has used steps, in this delivery or an earlier one. The error for an empty write tells that.
+// hasJournal reports whether the task has used steps, in this delivery or an earlier one.
 func (j *Job) hasJournal() bool {
 	if j.steps.Load() != nil || j.Attempt() == 1 {
 		return j.steps.Load() != nil
 	}
-	_, err := j.client().askSteps(j.Context(),
-		&wire.Request{Verb: wire.VerbTaskRecord, Tasks: []uint64{j.ref.Task}, Attempt: j.ref.Attempt, Epoch: j.ref.Epoch})
+	question := wire.Request{Verb: wire.VerbTaskRecord, AsksForSteps: true, Tasks: []uint64{j.ref.Task}}
+	question.Attempt, question.Epoch = j.ref.Attempt, j.ref.Epoch
+	reply, err := j.client().askSteps(j.Context(), &question)
+	if err == nil {
+		return reply.Count > 0
+	}
+
+	// A broker of version 0.4.0 takes the question for an empty write, and refuses that as invalid if there is a journal.
 	return errors.Is(err, ErrInvalidInput)
 }

@@ -32,8 +32,8 @@ type SendOptions struct {
 // While the broker is unreachable, Send keeps trying like TaskType.Submit, and a reconnect never stores the message twice. The error
 // matches ErrWrongState if the task has ended, and ErrQueueFull if it has 1,000 unread messages.
 func (c *Client) Send(ctx context.Context, to Recipient, topic string, value any, options *SendOptions) (uint64, error) {
-	m := wire.Request{Verb: wire.VerbTaskSend, Name: topic, Text: orZero(options).Key}
-	if m.Type, m.Key, m.Worker = to.Type, to.IdempotencyKey, to.Submitter; to.ID != 0 {
+	m := wire.Request{Verb: wire.VerbTaskSend, Name: topic, MessageKey: orZero(options).Key}
+	if m.Type, m.Key, m.Submitter = to.Type, to.IdempotencyKey, to.Submitter; to.ID != 0 {
 		m.Tasks = []uint64{to.ID}
 	}
 	ctx, cancel := c.withTimeout(ctx)
@@ -46,7 +46,8 @@ func (c *Client) Send(ctx context.Context, to Recipient, topic string, value any
 	unknown := false
 	_ = persist(ctx, func() error {
 		reply, err = c.askWithValue(ctx, message, func(p payload) (*wire.Reply, error) {
-			m.Code, m.Payload = wire.ErrorCode(p.kind), p.data
+			m.PayloadKind, m.Payload = p.kind, p.data
+			m.Code, m.Text, m.Worker = wire.ErrorCode(p.kind), m.MessageKey, m.Submitter // for a broker of version 0.4.0
 			return c.askSteps(ctx, &m)
 		})
 		if unknown = unknown || errors.Is(err, ErrOutcomeUnknown); errors.Is(err, ErrQueueFull) {
@@ -65,18 +66,18 @@ func (c *Client) Send(ctx context.Context, to Recipient, topic string, value any
 
 // prepareMessage checks and completes the request, and encodes the value.
 func (c *Client) prepareMessage(ctx context.Context, m *wire.Request, value any) (payload, error) {
-	if byID := m.Tasks != nil; (byID && m.Type+m.Key+m.Worker != "") || (!byID && (m.Type == "" || m.Key == "")) {
+	if byID := m.Tasks != nil; (byID && m.Type+m.Key+m.Submitter != "") || (!byID && (m.Type == "" || m.Key == "")) {
 		return payload{}, errors.New("the recipient needs either an ID, or a Type and an IdempotencyKey")
 	}
-	if err := checkMeta("the recipient and the key", len(m.Type)+len(m.Key)+len(m.Worker)+len(m.Text)); err != nil {
+	if err := checkMeta("the recipient and the key", len(m.Type)+len(m.Key)+2*(len(m.Submitter)+len(m.MessageKey))); err != nil {
 		return payload{}, err
 	}
-	if m.Text == "" {
+	if m.MessageKey == "" {
 		var random [16]byte
 		if _, err := rand.Read(random[:]); err != nil {
 			return payload{}, newError(ErrInternal, "cannot create a key for the message: %w", err)
 		}
-		m.Text = hex.EncodeToString(random[:])
+		m.MessageKey = hex.EncodeToString(random[:])
 	}
 	if err := c.firstWelcome(ctx); err != nil {
 		return payload{}, err

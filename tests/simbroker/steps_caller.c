@@ -83,6 +83,10 @@ static void send_message(struct caller *c, struct steps_run *run, uint32_t step)
 		m.type = span_str(STEPS_RUN_TYPE);
 		m.key = steps_key_of((struct step_id){ run->index, PLAN_MAX }, run_key);
 	}
+	if (step % 2 == 1) { /* the others have their key in the field of version 0.4.0 */
+		m.message_key = m.text;
+		m.text = span_of(NULL, 0);
+	}
 	request(c, m, correlation_of(run, step));
 }
 

@@ -38,6 +38,11 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->unmatchable = m->unmatchable();
 	out->partial = m->partial();
 	out->last_attempt = m->last_attempt();
+	out->payload_kind = static_cast<uint8_t>(m->payload_kind());
+	out->message_key = text_of(m->message_key());
+	out->submitter = text_of(m->submitter());
+	out->for_display = m->for_display();
+	out->asks_for_steps = m->asks_for_steps();
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -274,11 +279,14 @@ static void write(builder &b, const struct msg_request *m)
 	auto flow_key = put_text(b, m->flow_key);
 	auto target = put_text(b, m->target);
 	auto payload = put_bytes(b, m->payload);
+	auto message_key = put_text(b, m->message_key);
+	auto submitter = put_text(b, m->submitter);
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
-				   m->attempt, m->epoch, m->partial, m->last_attempt));
+				   m->attempt, m->epoch, m->partial, m->last_attempt, static_cast<hw::PayloadKind>(m->payload_kind),
+				   message_key, submitter, m->for_display, m->asks_for_steps));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)

@@ -183,6 +183,7 @@ struct msg_request {
 	uint64_t session;
 	struct span key, group; uint64_t from_ms, to_ms;
 	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial, last_attempt;
+	uint8_t payload_kind; struct span message_key, submitter; bool for_display, asks_for_steps;
 	uint32_t attempt, epoch;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };

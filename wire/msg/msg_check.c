@@ -348,6 +348,8 @@ static enum err request_check(const struct msg_request *m, char text[128])
 	if (m->header.len > 0 && (m->header.data[0] == '=' || !memchr(m->header.data, '=', m->header.len)))
 		return msg_refuse(text, ERR_INVALID_INPUT, "the header filter must be NAME=VALUE");
 	CHECK(check_length("worker filter", m->worker, LIMIT_NAME_BYTES, text));
+	CHECK(check_length("REQUEST.message_key", m->message_key, LIMIT_TEXT_BYTES, text));
+	CHECK(check_length("REQUEST.submitter", m->submitter, LIMIT_NAME_BYTES, text));
 	CHECK(check_length("flow key", m->flow_key, LIMIT_KEY_BYTES, text));
 	CHECK(check_length("target queue", m->target, LIMIT_NAME_BYTES, text));
 	CHECK(check_count("REQUEST.tasks", m->tasks.count, text));

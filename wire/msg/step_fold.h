@@ -8,8 +8,8 @@
 #include "steps.h"
 #include "wire/base/map64.h"
 
-#define STEP_FOR_OPERATORS                                                                         \
-	"show" /* the `text` of a TaskJournal request whose reply is meant for a fold */
+/* The `text` that stands for `for_display` in a TaskJournal request of version 0.4.0. */
+#define STEP_FOR_OPERATORS "show"
 
 enum {
 	STEP_TEXT_BYTES = 200,  /* of a value or an error in a summary */

@@ -52,18 +52,24 @@ int message_send(struct hlk *c, const struct hlk_message *message, const struct 
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
 	hex_print((const uint8_t *)random, sizeof random, random_key);
-	const struct msg_request request = {
+	struct msg_request request = {
 		.verb = VERB_TASK_SEND,
 		.tasks = { &message->task, message->task != 0 },
 		.type = span_str(message->type),
 		.key = span_str(message->task_key),
-		.worker = span_str(message->submitter),
+		.submitter = span_str(message->submitter),
 		.name = span_str(message->topic),
-		.text = span_str(message->key && *message->key ? message->key : random_key),
-		.code = entry.e.payload,
+		.message_key = span_str(message->key && *message->key ? message->key : random_key),
+		.payload_kind = entry.e.payload,
 		.payload = entry.value,
 		.has_payload = true
 	};
+
+	/* A broker of version 0.4.0 reads them from these fields. */
+	request.worker = request.submitter;
+	request.text = request.message_key;
+	request.code = request.payload_kind;
+
 	code = exchange_request(&x, &request, &reply);
 	buf_free(&reply.page);
 	if (code != HLK_OK)

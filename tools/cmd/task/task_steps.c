@@ -43,6 +43,7 @@ static int read_journal(struct hlk *c, uint64_t task, struct step_fold *fold)
 		const struct msg_request request = { .verb = VERB_TASK_JOURNAL,
 						     .tasks = { &task, 1 },
 						     .cursor = r.next,
+						     .for_display = true,
 						     .text = span_str(STEP_FOR_OPERATORS) };
 		code = admin_ask(c, &request, true, "the steps of a task", take_page, &r);
 	} while (code == HLK_OK && r.next != 0);

@@ -370,36 +370,41 @@ func (m *FlowLimit) visit(c *codec) {
 }
 
 type Request struct {
-	Verb        Verb
-	Name        string
-	Tasks       []uint64
-	State       TaskState
-	Cursor      uint64
-	Limit       uint32
-	Rate        uint32
-	Settings    *QueueSettings
-	Text        string
-	Type        string
-	Code        ErrorCode
-	Tree        bool
-	Spec        []byte
-	Session     uint64
-	Key         string
-	Group       string
-	FromMs      uint64
-	ToMs        uint64
-	NewestFirst bool
-	Header      string
-	Worker      string
-	FlowKey     string
-	Target      string
-	Payload     []byte
-	HasPayload  bool
-	Unmatchable bool
-	Attempt     uint32
-	Epoch       uint32
-	Partial     bool
-	LastAttempt bool
+	Verb         Verb
+	Name         string
+	Tasks        []uint64
+	State        TaskState
+	Cursor       uint64
+	Limit        uint32
+	Rate         uint32
+	Settings     *QueueSettings
+	Text         string
+	Type         string
+	Code         ErrorCode
+	Tree         bool
+	Spec         []byte
+	Session      uint64
+	Key          string
+	Group        string
+	FromMs       uint64
+	ToMs         uint64
+	NewestFirst  bool
+	Header       string
+	Worker       string
+	FlowKey      string
+	Target       string
+	Payload      []byte
+	HasPayload   bool
+	Unmatchable  bool
+	Attempt      uint32
+	Epoch        uint32
+	Partial      bool
+	LastAttempt  bool
+	PayloadKind  PayloadKind
+	MessageKey   string
+	Submitter    string
+	ForDisplay   bool
+	AsksForSteps bool
 }
 
 func NewRequest() (m Request) {
@@ -429,6 +434,8 @@ func (m *Request) visit(c *codec) {
 	byteVector(c, 23, &m.Payload, optional)
 	integer(c, 26, &m.Attempt, 4, 0)
 	integer(c, 27, &m.Epoch, 4, 0)
+	text(c, 31, &m.MessageKey, optional)
+	text(c, 32, &m.Submitter, optional)
 	integer(c, 0, &m.Verb, 2, 0)
 	integer(c, 10, &m.Code, 2, 0)
 	integer(c, 3, &m.State, 1, 0)
@@ -438,6 +445,9 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 25, &m.Unmatchable)
 	boolean(c, 28, &m.Partial)
 	boolean(c, 29, &m.LastAttempt)
+	integer(c, 30, &m.PayloadKind, 1, 0)
+	boolean(c, 33, &m.ForDisplay)
+	boolean(c, 34, &m.AsksForSteps)
 }
 
 type QueueInfo struct {

@@ -55,7 +55,7 @@ function addressOf(task: TaskIdLike | TaskByKey): wire.RequestInit {
   checkOptions("send", task, ["type", "key", "submitter"]);
   const address = { type: typeof task.type === "string" ? task.type : task.type?.name, key: keyText("key", task.key) };
   if (!address.type || !address.key) throw invalid("send needs a task's id, or its type and its idempotency key");
-  return { ...address, worker: task.submitter };
+  return { ...address, submitter: task.submitter };
 }
 
 /** Checks the arguments of a message, and returns its content. */
@@ -74,7 +74,7 @@ export async function send(
   { link, blobs }: { link: Link; blobs: Blobs }, task: TaskIdLike | TaskByKey, topic: string, value: unknown, options: SendOptions,
 ): Promise<string> {
   const content = encodeMessage(topic, value, options);
-  const request = { ...addressOf(task), verb: wire.Verb.TaskSend, name: topic, text: keyText("key", options.key) || randomUUID() };
+  const request = { ...addressOf(task), verb: wire.Verb.TaskSend, name: topic, messageKey: keyText("key", options.key) || randomUUID() };
   const end = performance.now() + timeoutOf(options.timeout, link.timeout);
   const left = (): WaitOptions => ({ timeout: Math.max(end - performance.now(), 0), signal: options.signal });
   await link.ready(left());
@@ -82,7 +82,8 @@ export async function send(
   const { kind, bytes }: Payload = content instanceof Uint8Array && fitsInline(link, content)
     ? { kind: PayloadKind.Inline, bytes: content }
     : { kind: PayloadKind.Blob, bytes: content instanceof BlobRef ? content.toBytes() : await blobs.store(content, left()) };
-  const reply = await persist(link, { ...request, code: kind, payload: bytes }, left());
+  const forVersion04 = { code: kind, text: request.messageKey, worker: request.submitter };
+  const reply = await persist(link, { ...request, ...forVersion04, payloadKind: kind, payload: bytes }, left());
   if (reply.text) link.log.warn(reply.text);
   return String(reply.count);
 }

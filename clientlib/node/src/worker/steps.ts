@@ -24,16 +24,18 @@ function leaseOf({ ref }: Job): wire.RequestInit {
 }
 
 /**
- * True if the task has begun its steps, in any delivery. A read would begin them, so this sends an empty write. The broker refuses
- * that as invalid if there is a journal, and with WRONG_STATE otherwise.
+ * True if the task has begun its steps, in any delivery. A broker of version 0.4.0 takes the question for an empty write, and refuses
+ * that as invalid if there is a journal.
  * @internal
  */
 export async function hasJournal(job: Job): Promise<boolean> {
   const { link } = job.leases;
   if (job.replay?.begun) return true;
   if (!hasSteps(link)) return false;
-  const refusal = await persist(link, { verb: Verb.TaskRecord, ...leaseOf(job) }, { signal: job.signal }).catch((error: unknown) => error);
-  return refusal instanceof HillockError && refusal.code === "INVALID_INPUT";
+  return persist(link, { verb: Verb.TaskRecord, asksForSteps: true, ...leaseOf(job) }, { signal: job.signal }).then(
+    ({ count }) => count > 0,
+    (refusal: unknown) => refusal instanceof HillockError && refusal.code === "INVALID_INPUT",
+  );
 }
 
 /**

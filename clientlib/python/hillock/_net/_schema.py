@@ -133,7 +133,8 @@ table Request { verb:Verb; name:string; tasks:[ulong]; state:TaskState; cursor:u
   rate:uint; settings:QueueSettings; text:string; type:string; code:ushort; tree:bool; spec:[ubyte];
   session:ulong; key:string; group:string; from_ms:ulong; to_ms:ulong; newest_first:bool; header:string;
   worker:string; flow_key:string; target:string; payload:[ubyte]; has_payload:bool; unmatchable:bool;
-  attempt:uint; epoch:uint; partial:bool; last_attempt:bool; }
+  attempt:uint; epoch:uint; partial:bool; last_attempt:bool; payload_kind:PayloadKind; message_key:string;
+  submitter:string; for_display:bool; asks_for_steps:bool; }
 table AttemptInfo { attempt:uint; time_ms:ulong; code:ushort; app_code:uint; worker:string; text:string;
   host:string; pid:uint; }
 table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priority:ubyte; submitted_ms:ulong;

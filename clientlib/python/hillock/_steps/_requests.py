@@ -43,7 +43,7 @@ def _address(to: Receiver) -> Table:
         return {"tasks": [task]}
     if len(to) not in (2, 3) or not all(isinstance(part, str) for part in to):
         raise TypeError(f"expected a task, (type, key) or (type, key, submitter), got {to!r}")
-    return dict(zip(("type", "key", "worker"), to))
+    return dict(zip(("type", "key", "submitter"), to))
 
 
 async def send_message(blobs: Blobs, to: Receiver, topic: str, data: bytes, key: str, timeout: float) -> int:
@@ -55,7 +55,8 @@ async def send_message(blobs: Blobs, to: Receiver, topic: str, data: bytes, key:
     with before_sending():
         await require_steps(link, timeout)
         kind, data = await pack_value(blobs, data, timeout)
-    fields = {**address, "name": topic, "payload": data, "code": kind, "text": key or secrets.token_hex(16)}
+    fields = {**address, "name": topic, "payload": data, "payload_kind": kind, "message_key": key or secrets.token_hex(16)}
+    fields.update(code=kind, text=fields["message_key"], worker=address.get("submitter", ""))  # for a broker of version 0.4.0
     while True:
         try:
             reply = await link.request("TaskSend", fields, max(until - link.loop.time(), 0.001))

@@ -77,12 +77,14 @@ class Failures:
         return max(job.attempt - attempt - 1 - bin(self.put_back.get(job.task, 0) >> attempt + 1).count("1"), 0)
 
     async def probe_steps(self, job: Context) -> bool:
-        """True if the task has begun its steps, in any delivery. The error for an empty write tells that, and needs no permission."""
+        """True if the task has begun its steps, in any delivery.
+
+        A broker of version 0.4.0 takes the question for an empty write, and refuses that as invalid if there is a journal."""
         link, (task, attempt, epoch) = self.worker.link, job._ref
         while not job._has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
             try:
-                await link.request("TaskRecord", {"tasks": [task], "attempt": attempt, "epoch": epoch}, 30)
-                break
+                reply = await link.request("TaskRecord", {"tasks": [task], "attempt": attempt, "epoch": epoch, "asks_for_steps": True}, 30)
+                return bool(reply["count"])
             except Error as error:
                 if error.name not in (*PASSING, "NETWORK", "TIMEOUT") or link.over:
                     return error.name == "INVALID_INPUT"

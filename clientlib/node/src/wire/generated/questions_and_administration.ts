@@ -358,6 +358,11 @@ export interface Request {
   epoch: number;
   partial: boolean;
   lastAttempt: boolean;
+  payloadKind: number;
+  messageKey: string;
+  submitter: string;
+  forDisplay: boolean;
+  asksForSteps: boolean;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -393,6 +398,11 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.scalar("epoch", fb.u32, 0),
   fb.scalar("partial", fb.bool, false),
   fb.scalar("lastAttempt", fb.bool, false),
+  fb.scalar("payloadKind", fb.u8, 0),
+  fb.optional("messageKey", fb.text),
+  fb.optional("submitter", fb.text),
+  fb.scalar("forDisplay", fb.bool, false),
+  fb.scalar("asksForSteps", fb.bool, false),
 ]);
 
 export interface QueueInfo {
