@@ -21,17 +21,25 @@ static const char *tie_of(const struct tasks *t, uint64_t task, const struct hot
 		return "waits for other tasks";
 	if (map64_find(&t->before, task))
 		return "has other tasks waiting for it";
-	if (map64_find(&t->callbacks, task) || (group_of(t, task) && !(h && h->counted)))
+
+	const bool is_counted = h && h->counted;
+	if (map64_find(&t->callbacks, task) || (group_of(t, task) && !is_counted))
 		return "is part of a group";
-	return h && (h->cancel_noted || h->superseded) ? "is being cancelled" : NULL;
+	if (h && (h->cancel_noted || h->superseded))
+		return "is being cancelled";
+	return NULL;
 }
 
 /* The same for a proposal, which also knows the leases. */
 static const char *obstacle_of(const struct tasks *t, uint64_t task, const struct hot *h)
 {
-	if (h && (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO))
-		return "is running";
-	return h && (h->settling || h->cancelling) ? "is just finishing" : tie_of(t, task, h);
+	if (h) {
+		if (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO)
+			return "is running";
+		if (h->settling || h->cancelling)
+			return "is just finishing";
+	}
+	return tie_of(t, task, h);
 }
 
 /* ---- propose ---- */
@@ -40,19 +48,59 @@ struct deadlines { uint64_t ready_ms, expires_ms, close_ms; };
 
 static struct deadlines deadlines_of(const struct hot *h)
 {
-	return h ? (struct deadlines){ h->ready_ms, task_expiry(h), h->life ? h->life->close_ms : 0 } : (struct deadlines){ 0 };
+	if (!h)
+		return (struct deadlines){ 0 };
+	return (struct deadlines){ h->ready_ms, task_expiry(h), h->life ? h->life->close_ms : 0 };
 }
 
 bool tasks_move_together(struct tasks *t, uint64_t first, uint64_t task)
 {
-	uint32_t class, first_class, item, first_item;
-	uint64_t addr, first_addr;
+	uint32_t class, first_class;
 	struct hot *h, *first_h;
-	if (!task_open(t, first, &first_class, &first_h) || !task_open(t, task, &class, &h) || class != first_class ||
-	    obstacle_of(t, task, h) || !task_locate(t, first, &first_addr, &first_item) || !task_locate(t, task, &addr, &item))
+	if (!task_open(t, first, &first_class, &first_h) || !task_open(t, task, &class, &h))
 		return false;
-	const struct deadlines its = deadlines_of(h), others = deadlines_of(first_h);
-	return addr == first_addr && item - first_item == task - first && memcmp(&its, &others, sizeof its) == 0;
+	if (class != first_class || obstacle_of(t, task, h))
+		return false;
+
+	uint64_t addr, first_addr;
+	uint32_t item, first_item;
+	if (!task_locate(t, first, &first_addr, &first_item) || !task_locate(t, task, &addr, &item))
+		return false;
+
+	/* The copies share one head, so they get the same deadlines. */
+	const struct deadlines deadlines = deadlines_of(h);
+	const struct deadlines first_deadlines = deadlines_of(first_h);
+	const bool is_same_record = addr == first_addr && item - first_item == task - first;
+	return is_same_record && memcmp(&deadlines, &first_deadlines, sizeof deadlines) == 0;
+}
+
+static enum copy_kind refuse_copy(const struct task_copy *copy, const char *obstacle, char text[256])
+{
+	(void)snprintf(text, 256, "task %llu %s, so it cannot be %s", (unsigned long long)copy->source, obstacle,
+		       copy->move ? "moved" : "corrected");
+	return 0;
+}
+
+static enum copy_kind kind_of_open(struct tasks *t, const struct task_copy *copy, const struct hot *h, char text[256])
+{
+	if (!copy->move && !copy->corrected) {
+		(void)snprintf(text, 256, "task %llu has not finished yet", (unsigned long long)copy->source);
+		return 0;
+	}
+
+	const char *obstacle = obstacle_of(t, copy->source, h);
+	if (obstacle)
+		return refuse_copy(copy, obstacle, text);
+	if (copy->move)
+		return COPY_MOVE;
+
+	if (copy->head->order_key.len > 0) {
+		(void)snprintf(text, 256,
+			       "task %llu has an ordering key, and a corrected task would come after the later tasks of that key; "
+			       "if that is acceptable, cancel it and then rerun it", (unsigned long long)copy->source);
+		return 0;
+	}
+	return COPY_CORRECT;
 }
 
 /* How the copy relates to its source; 0: it is refused. */
@@ -60,23 +108,17 @@ static enum copy_kind kind_of(struct tasks *t, const struct task_copy *copy, cha
 {
 	uint32_t class;
 	struct hot *h;
-	bool open = task_open(t, copy->source, &class, &h);
-	const char *obstacle = open ? obstacle_of(t, copy->source, h) : copy->move ? "has already finished" : NULL;
-	if (!open && h && h->final == TASK_DEAD && copy->move && h->has_journal)
-		obstacle = tie_of(t, copy->source, h);
-	else if (!open && h && h->final == TASK_DEAD)
-		return copy->move ? COPY_MOVE_DEAD : COPY_REVIVE;
-	if (open && !copy->move && !copy->corrected)
-		(void)snprintf(text, 256, "task %llu has not finished yet", (unsigned long long)copy->source);
-	else if (open && !obstacle && !copy->move && copy->head->order_key.len > 0)
-		(void)snprintf(text, 256, "task %llu has an ordering key, and a corrected task would come after the later tasks of that key; "
-			       "if that is acceptable, cancel it and then rerun it", (unsigned long long)copy->source);
-	else if (obstacle)
-		(void)snprintf(text, 256, "task %llu %s, so it cannot be %s", (unsigned long long)copy->source, obstacle,
-			       copy->move ? "moved" : "corrected");
-	else
-		return !open ? COPY_RERUN : copy->move ? COPY_MOVE : COPY_CORRECT;
-	return 0;
+	if (task_open(t, copy->source, &class, &h))
+		return kind_of_open(t, copy, h, text);
+
+	const bool is_dead = h && h->final == TASK_DEAD;
+	if (!copy->move)
+		return is_dead ? COPY_REVIVE : COPY_RERUN;
+	if (!is_dead)
+		return refuse_copy(copy, "has already finished", text);
+	if (h->has_journal)
+		return refuse_copy(copy, tie_of(t, copy->source, h), text);
+	return COPY_MOVE_DEAD;
 }
 
 static bool replaces_open(enum copy_kind kind)
@@ -84,6 +126,7 @@ static bool replaces_open(enum copy_kind kind)
 	return kind == COPY_MOVE || kind == COPY_CORRECT;
 }
 
+/* 0 means no deadline, so a deadline that has passed leaves 1 ms. */
 static uint64_t time_left(uint64_t deadline_ms, uint64_t now_ms)
 {
 	return deadline_ms ? MAX_OF(ms_between(now_ms, deadline_ms), (uint64_t)1) : 0;
@@ -106,19 +149,23 @@ enum err tasks_propose_copy(struct tasks *t, struct log *log, const struct task_
 	const struct rec_copy rec = { .kind = (uint8_t)kind_of(t, copy, text) };
 	if (rec.kind == 0)
 		return ERR_WRONG_STATE;
-	struct task_copy own = *copy;
-	struct submit_answer answer;
+
 	struct buf section = { NULL, 0, 0 };
 	buf_append(&section, &rec, sizeof rec);
 	buf_append(&section, copy->reason.data, rec.kind == COPY_MOVE_DEAD ? copy->reason.len : 0);
+
 	set_deadlines(copy->head, rec.kind, hot_find(t, copy->source), now_ms);
 	copy->head->key = span_of(NULL, 0);
 	copy->head->dedup = DEDUP_NONE;
+
+	struct task_copy own = *copy;
 	if (copy->move) { /* it counts for the same owner as before, whose limits it has passed already */
 		own.from.owner = copy->head->principal;
 		own.from.guest = owner_of(t, copy->source) != 0;
 	}
+
 	*first_copy = tasks_next_number(t);
+	struct submit_answer answer;
 	uint64_t addr;
 	*count = submit_propose_copy(t, log, &own, buf_span(&section), now_ms, &answer, &addr);
 	buf_free(&section);
@@ -126,10 +173,14 @@ enum err tasks_propose_copy(struct tasks *t, struct log *log, const struct task_
 		memcpy(text, answer.text, sizeof answer.text);
 		return (enum err)answer.runs[0].code;
 	}
+
 	if (rec.kind == COPY_MOVE_DEAD && copy->log.len > 0) { /* the copy's own record has no place for log lines */
-		const struct rec_settle_item item = { .task = *first_copy, .size = (uint32_t)copy->reason.len, .state = TASK_DEAD };
+		const struct rec_settle_item item = {
+			.task = *first_copy, .size = (uint32_t)copy->reason.len, .state = TASK_DEAD,
+		};
 		(void)keep_append_result(log, addr, &item, PAYLOAD_INLINE, copy->reason, copy->log);
 	}
+
 	for (uint64_t task = copy->source; replaces_open(rec.kind) && task < copy->source + *count; task++) {
 		uint32_t class;
 		struct hot *h;
@@ -150,11 +201,16 @@ enum err copy_check_sources(struct tasks *t, const struct submit_view *v)
 {
 	if (kind_in(v) == COPY_RERUN)
 		return ERR_OK;
+
 	for (uint64_t task = v->fixed.first_seq; task < v->fixed.first_seq + v->fixed.count; task++) {
 		uint32_t class;
 		struct hot *h;
-		bool open = task_open(t, task, &class, &h);
-		bool fits = replaces_open(kind_in(v)) ? open && !tie_of(t, task, h) : h && h->final == TASK_DEAD;
+		const bool open = task_open(t, task, &class, &h);
+		bool fits;
+		if (replaces_open(kind_in(v)))
+			fits = open && !tie_of(t, task, h);
+		else
+			fits = h && h->final == TASK_DEAD;
 		if (!fits || task_in_doubt(t, task))
 			return ERR_WRONG_STATE;
 	}
@@ -164,12 +220,14 @@ enum err copy_check_sources(struct tasks *t, const struct submit_view *v)
 /* The copy, which has just arrived, becomes a dead letter with the source's error and attempts. */
 static void copy_dies(struct tasks *t, const struct submit_view *v, uint64_t copy, uint64_t addr)
 {
-	struct hot *source = hot_find(t, v->fixed.first_seq), *h;
+	struct hot *source = hot_find(t, v->fixed.first_seq);
 	const struct span reason = rec_copy_reason(v->copy);
 	uint32_t class;
+	struct hot *h;
 	bool open = task_open(t, copy, &class, &h);
 	ENSURE(open);
 	h = h ? h : hot_new(t, copy, class);
+
 	h->failed = source->failed;
 	if (source->life && source->life->note_count > 0) {
 		struct life *l = life_of(t, h);
@@ -178,10 +236,11 @@ static void copy_dies(struct tasks *t, const struct submit_view *v, uint64_t cop
 		source->life->notes = NULL;
 		source->life->note_count = 0;
 	}
+
 	const struct settlement s = {
 		.time_ms = t->time_ms, .result_addr = addr, .text = reason, .origin = APPLIED_ADMIN,
-		.item = { .task = copy, .state = TASK_DEAD, .code = source->code, .app_code = source->app_code, .attempt = source->attempts,
-			  .size = (uint32_t)reason.len },
+		.item = { .task = copy, .state = TASK_DEAD, .code = source->code, .app_code = source->app_code,
+			  .attempt = source->attempts, .size = (uint32_t)reason.len },
 	};
 	task_finish(t, copy, h, class, &s);
 	h->acquired = h->attempts;
@@ -199,18 +258,23 @@ static void source_ends(struct tasks *t, enum copy_kind kind, uint64_t source, u
 {
 	const struct exclusive *held = t->dedup ? ids_get(&t->dedup->by_task, source) : NULL;
 	struct exclusive key = held ? *held : (struct exclusive){ .first = 0 };
-	const bool had_key = held != NULL, moves = kind == COPY_MOVE || kind == COPY_MOVE_DEAD;
+	const bool had_key = held != NULL;
+	const bool moves = kind == COPY_MOVE || kind == COPY_MOVE_DEAD;
+
 	uint32_t class;
 	struct hot *h;
 	flow_child_replaced(t, source, copy);
 	t->archive.muted = moves;
 	if (task_open(t, source, &class, &h)) {
-		const struct settlement s = { .time_ms = t->time_ms, .live = live, .origin = APPLIED_ADMIN, .replaced_by = copy,
-					      .item = { .task = source, .state = TASK_CANCELLED, .code = ERR_CANCELLED } };
+		const struct settlement s = {
+			.time_ms = t->time_ms, .live = live, .origin = APPLIED_ADMIN, .replaced_by = copy,
+			.item = { .task = source, .state = TASK_CANCELLED, .code = ERR_CANCELLED },
+		};
 		task_finish(t, source, h, class, &s);
 	} else {
 		task_forget(t, h);
 	}
+
 	key.first = copy;
 	key.parked = false;
 	if (moves)
@@ -226,12 +290,14 @@ static void rerun_takes_key(struct tasks *t, uint64_t source, uint64_t copy)
 	const struct exclusive *held = t->dedup ? ids_get(&t->dedup->by_task, source) : NULL;
 	if (!held || !held->parked || exclusive_find(t, held->name))
 		return;
+
 	struct exclusive key = *held;
 	key.first = copy;
 	key.parked = false;
 	exclusive_add(t, &key);
 }
 
+/* The apply has refused the copy, so a source that the proposal has withheld waits again. */
 static void source_stays(struct tasks *t, uint64_t source)
 {
 	struct hot *h = hot_find(t, source);
@@ -247,16 +313,23 @@ void copy_applied(struct tasks *t, const struct submit_view *v, uint64_t first, 
 	const enum copy_kind kind = kind_in(v);
 	out->origin = APPLIED_ADMIN;
 	out->code = (uint16_t)code;
+
 	if (code != ERR_OK) {
-		for (uint32_t i = 0; live && t->begun && replaces_open(kind) && i < v->fixed.count; i++)
+		const bool has_withheld = live && replaces_open(kind);
+		for (uint32_t i = 0; has_withheld && t->begun && i < v->fixed.count; i++)
 			source_stays(t, v->fixed.first_seq + i);
 		return;
 	}
+
 	out->affected = v->fixed.count;
-	after_link_final(t, v, NULL, 0, first, v->fixed.count); /* the copies read the results of the tasks that their head names */
-	if (kind == COPY_RERUN)
+	/* The copies read the results of the tasks that their head names. */
+	after_link_final(t, v, NULL, 0, first, v->fixed.count);
+	if (kind == COPY_RERUN) {
 		rerun_takes_key(t, v->fixed.first_seq, first);
-	for (uint32_t i = 0; kind != COPY_RERUN && i < v->fixed.count; i++) {
+		return;
+	}
+
+	for (uint32_t i = 0; i < v->fixed.count; i++) {
 		forward_source(t, v, v->fixed.first_seq + i, first + i);
 		if (kind == COPY_MOVE_DEAD)
 			copy_dies(t, v, first, addr);
