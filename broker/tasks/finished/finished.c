@@ -16,17 +16,24 @@ void archive_set_defaults(struct tasks *t, uint64_t success_ms, uint64_t failure
 
 static uint64_t setting_ms(const struct tasks *t, const struct queue *q, bool success)
 {
-	uint64_t own = !q ? 0 : (uint64_t)(success ? q->settings.history_ms : q->settings.failure_history_ms);
-	uint64_t ms = own ? own : success ? t->archive.success_ms : t->archive.failure_ms;
+	uint64_t ms = 0;
+	if (q)
+		ms = (uint64_t)(success ? q->settings.history_ms : q->settings.failure_history_ms);
+	if (ms == 0)
+		ms = success ? t->archive.success_ms : t->archive.failure_ms;
 	return ms > 1 ? ms : 0; /* 1 ms is how a queue turns the history off */
 }
 
 uint64_t archive_span_ms(const struct tasks *t, uint32_t queue, enum task_state state)
 {
 	const struct queue *q = queue_at(t, queue);
-	uint64_t success = MAX_OF(setting_ms(t, q, true), q ? (uint64_t)q->settings.retention_ms : 0), failure = setting_ms(t, q, false);
+	const uint64_t retention_ms = q ? (uint64_t)q->settings.retention_ms : 0;
+	const uint64_t success = MAX_OF(setting_ms(t, q, true), retention_ms);
+	const uint64_t failure = setting_ms(t, q, false);
 	if (state != TASK_UNKNOWN)
 		return state == TASK_DONE ? success : failure;
+
+	/* For any state: the shorter of the two spans, not counting one that is 0. */
 	return success && failure ? MIN_OF(success, failure) : success + failure;
 }
 
@@ -55,13 +62,34 @@ bool tasks_has_payload(struct tasks *t, uint64_t task)
 /* The retention that the task or its queue has asked for. The default one, for a submitter that waits, does not count. */
 static uint64_t retention_of(const struct tasks *t, uint32_t class, const struct hot *h)
 {
-	uint64_t ms = h ? h->retention_ms : class_options(class) < OPTIONS_MAX ? t->options[class_options(class)].retention_ms : 0;
-	return ms != RETENTION_DEFAULT_MS || t->queues[class_queue(class) - 1]->settings.retention_ms == RETENTION_DEFAULT_MS ? ms : 0;
+	uint64_t ms = 0;
+	if (h)
+		ms = h->retention_ms;
+	else if (class_options(class) < OPTIONS_MAX)
+		ms = t->options[class_options(class)].retention_ms;
+	if (ms != RETENTION_DEFAULT_MS)
+		return ms;
+
+	const bool queue_has_asked = t->queues[class_queue(class) - 1]->settings.retention_ms == RETENTION_DEFAULT_MS;
+	return queue_has_asked ? ms : 0;
 }
 
 bool archive_wants_success(const struct tasks *t, uint32_t class, const struct hot *h)
 {
-	return t->archive.hooks.finished && (setting_ms(t, t->queues[class_queue(class) - 1], true) > 0 || retention_of(t, class, h) > 0);
+	if (!t->archive.hooks.finished)
+		return false;
+	return setting_ms(t, t->queues[class_queue(class) - 1], true) > 0 || retention_of(t, class, h) > 0;
+}
+
+/* If the settlement names no worker, a task that has not succeeded is attributed to its last attempt. */
+static void take_worker_from_last_attempt(struct task_info *info)
+{
+	if (info->worker.len > 0 || info->attempt_count == 0)
+		return;
+
+	if (info->process.host.len == 0)
+		info->process = info->attempts[info->attempt_count - 1].process;
+	info->worker = info->attempts[info->attempt_count - 1].worker;
 }
 
 /* `v` describes the task as final. `s` is NULL for a task that has ended earlier. False: it has expired already. */
@@ -70,32 +98,43 @@ static bool hand_over(struct tasks *t, uint64_t task, const struct task_view *v,
 	const struct span worker = s ? settlement_worker(s) : span_of(NULL, 0);
 	const uint64_t replaced_by = s ? s->replaced_by : 0;
 	const struct queue *q = t->queues[v->queue - 1];
-	bool success = v->state == TASK_DONE, all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
-	uint64_t until_ms = ms_after(v->settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
+	const bool success = v->state == TASK_DONE;
+	const bool keeps_all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
+	const bool keeps_failures = q->settings.history_payload == HISTORY_PAYLOAD_FAILURES;
+	const uint64_t until_ms = ms_after(v->settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
 	t->archive.last.task = 0;
 	if (until_ms <= t->time_ms)
 		return false;
+
+	uint64_t result_until_ms = 0;
+	if (success && keeps_all)
+		result_until_ms = until_ms;
+	else if (success && retention_ms)
+		result_until_ms = ms_after(v->settled_ms, retention_ms);
+
 	struct finished f = {
-		.info = { .task = task, .state = (uint8_t)v->state, .priority = v->priority, .queue = tasks_queue_name(t, v->queue),
-			  .reason = v->asked, .worker = worker, .settled_ms = v->settled_ms, .leased_ms = v->leased_ms,
-			  .started_ms = v->started_ms, .acquired = v->acquired, .failed = v->failed, .max_attempts = v->max_attempts,
-			  .app_code = v->app_code, .code = v->code, .parent = v->parent, .root = v->root, .yields = v->yields,
-			  .result_size = success ? v->result_size : 0, .replaced_by = replaced_by },
-		.addr = v->addr, .item = v->item, .until_ms = until_ms,
-		.result_until_ms = !success ? 0 : all ? until_ms : retention_ms ? ms_after(v->settled_ms, retention_ms) : 0,
-		.keeps_payload = all || (!success && q->settings.history_payload == HISTORY_PAYLOAD_FAILURES),
+		.info = {
+			.task = task, .state = (uint8_t)v->state, .priority = v->priority,
+			.queue = tasks_queue_name(t, v->queue), .reason = v->asked, .worker = worker,
+			.settled_ms = v->settled_ms, .leased_ms = v->leased_ms, .started_ms = v->started_ms,
+			.acquired = v->acquired, .failed = v->failed, .max_attempts = v->max_attempts,
+			.app_code = v->app_code, .code = v->code, .parent = v->parent, .root = v->root,
+			.yields = v->yields, .result_size = success ? v->result_size : 0, .replaced_by = replaced_by,
+		},
+		.addr = v->addr, .item = v->item, .until_ms = until_ms, .result_until_ms = result_until_ms,
+		.keeps_payload = keeps_all || (!success && keeps_failures),
 		.discarded = s && (s->replaced_by != 0 || s->purged),
 	};
+
 	f.result_addr = !success || f.result_until_ms ? v->result_addr : 0;
 	f.info.attempt_count = tasks_history(t, task, f.info.attempts);
 	if (t->steps.journals.count > 0)
 		f.journal = steps_places(t, task);
 	if (s)
 		f.info.process = settlement_process(s);
-	if (worker.len == 0 && f.info.process.host.len == 0 && !success && f.info.attempt_count > 0)
-		f.info.process = f.info.attempts[f.info.attempt_count - 1].process;
-	if (worker.len == 0 && !success && f.info.attempt_count > 0)
-		f.info.worker = f.info.attempts[f.info.attempt_count - 1].worker;
+	if (!success)
+		take_worker_from_last_attempt(&f.info);
+
 	t->archive.hooks.finished(t->archive.hooks.ctx, &f);
 	return true;
 }
@@ -105,16 +144,26 @@ static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_
 			     struct success_facts *out)
 {
 	const struct rec_settle_item *item = &s->item;
-	if (item->state != TASK_DONE || !s->record || s->replaced_by || s->purged || (h && h->life) ||
-	    (t->steps.journals.count > 0 && (!h || h->has_journal)))
+	if (item->state != TASK_DONE || !s->record)
 		return false;
+	if (s->replaced_by || s->purged)
+		return false;
+	if (h && h->life)
+		return false;
+	const bool may_have_journal = t->steps.journals.count > 0 && (!h || h->has_journal);
+	if (may_have_journal)
+		return false;
+
 	const struct process_info process = settlement_process(s);
-	*out = (struct success_facts){ .record = s->result_addr, .started_ms = item->ready_ms, .retention_ms = retention_of(t, class, h),
-				       .host = process.host.data, .pid = process.pid, .queue = class_queue(class),
-				       .options = h ? UINT32_MAX : class_options(class), .priority = class_priority(class),
-				       .acquired = item->attempt, .code = item->code, .app_code = item->app_code, .result_size = item->size };
+	*out = (struct success_facts){
+		.record = s->result_addr, .started_ms = item->ready_ms, .retention_ms = retention_of(t, class, h),
+		.host = process.host.data, .pid = process.pid, .queue = class_queue(class),
+		.options = h ? UINT32_MAX : class_options(class), .priority = class_priority(class),
+		.acquired = item->attempt, .code = item->code, .app_code = item->app_code, .result_size = item->size,
+	};
 	if (!h)
 		return true;
+
 	out->leased_ms = h->leased_ms;
 	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : item->ready_ms;
 	out->acquired = MAX_OF(out->acquired, (uint32_t)MAX_OF(h->acquired, h->attempts));
@@ -129,11 +178,14 @@ static bool hand_over_alike(struct tasks *t, uint64_t task)
 	struct archive *a = &t->archive;
 	uint32_t index;
 	const struct task_segment *s = segment_of(t, task, &index);
-	if (s && task == a->last.task + 1 && !s->moved && segment_is_live(s, index) &&
-	    ((uint64_t)s->id << 32 | s->offsets[index]) == a->last.addr)
+	const bool is_neighbour = s && task == a->last.task + 1;
+	const bool is_in_place = is_neighbour && !s->moved && segment_is_live(s, index);
+	const bool shares_record = is_in_place && ((uint64_t)s->id << 32 | s->offsets[index]) == a->last.addr;
+	if (shares_record)
 		a->last.item++;
 	else if (!task_locate(t, task, &a->last.addr, &a->last.item))
 		return false;
+
 	a->last.task = task;
 	return a->hooks.alike(a->hooks.ctx, task, a->last.addr, a->last.item);
 }
@@ -148,6 +200,7 @@ static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_
 	a->last.task = 0;
 	if (!tasks_show(t, task, &v))
 		return;
+
 	v.state = item->state;
 	v.settled_ms = s->time_ms;
 	v.acquired = MAX_OF(v.acquired, item->attempt);
@@ -157,6 +210,7 @@ static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_
 	v.result_addr = item->size ? s->result_addr : 0;
 	if (item->state == TASK_DONE && v.started_ms == 0)
 		v.started_ms = item->ready_ms; /* only the leader has seen the start */
+
 	if (!hand_over(t, task, &v, retention_of(t, class, h), s) || !facts)
 		return;
 	a->last.facts = *facts;
@@ -168,20 +222,31 @@ static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_
 void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class, const struct settlement *s)
 {
 	const struct archive *a = &t->archive;
-	struct success_facts facts __attribute__((uninitialized));
-	if (!a->hooks.finished || a->muted || s->item.state == TASK_DEAD || s->keep_ms > 0 ||
-	    (s->item.state == TASK_DONE && !archive_wants_success(t, class, h)))
+	if (!a->hooks.finished || a->muted)
 		return;
+
+	/* A dead letter, or a task that can still be retried, is handed over by archive_forgotten. */
+	if (s->item.state == TASK_DEAD || s->keep_ms > 0)
+		return;
+	if (s->item.state == TASK_DONE && !archive_wants_success(t, class, h))
+		return;
+
+	struct success_facts facts __attribute__((uninitialized));
 	const bool plain = a->hooks.alike && success_facts_of(t, h, class, s, &facts);
-	if (!plain || a->last.task == 0 || memcmp(&facts, &a->last.facts, sizeof facts) != 0 || !hand_over_alike(t, task))
+	const bool is_like_last = plain && a->last.task != 0 && memcmp(&facts, &a->last.facts, sizeof facts) == 0;
+	if (!is_like_last || !hand_over_alike(t, task))
 		hand_over_settled(t, task, h, class, s, plain ? &facts : NULL);
 }
 
 void archive_forgotten(struct tasks *t, const struct hot *h)
 {
+	/* A move can also make other tasks be forgotten, but no dead letters. */
+	const bool moved = t->archive.muted && h->final == TASK_DEAD;
+	if (!t->archive.hooks.finished || moved)
+		return;
+
 	struct task_view v;
-	bool moved = t->archive.muted && h->final == TASK_DEAD; /* a move can also make other tasks be forgotten, but no dead letters */
-	if (t->archive.hooks.finished && !moved && tasks_has_payload(t, h->task) && tasks_show(t, h->task, &v))
+	if (tasks_has_payload(t, h->task) && tasks_show(t, h->task, &v))
 		(void)hand_over(t, h->task, &v, retention_of(t, h->class, h), NULL);
 }
 
@@ -205,13 +270,16 @@ static void merge_oldest(struct archive *a)
 	const struct erased_slot *oldest = slot_of(a, a->erased_count);
 	struct erased *older = (void *)a->erased_older.data;
 	struct erased e = { ERASED_UP_TO | ERASED_ID(oldest->task), oldest->vnet, a->erased_count - ERASED_KEPT + 1 };
-	for (size_t count = a->erased_older.len / sizeof e, i = count; i-- > 0;)
-		if (older[i].vnet == e.vnet) {
-			e.task = MAX_OF(e.task, older[i].task);
-			memmove(older + i, older + i + 1, (count - i - 1) * sizeof e);
-			a->erased_older.len -= sizeof e;
-			break;
-		}
+
+	const size_t count = a->erased_older.len / sizeof e;
+	for (size_t i = count; i-- > 0;) {
+		if (older[i].vnet != e.vnet)
+			continue;
+		e.task = MAX_OF(e.task, older[i].task);
+		memmove(older + i, older + i + 1, (count - i - 1) * sizeof e);
+		a->erased_older.len -= sizeof e;
+		break;
+	}
 	buf_append(&a->erased_older, &e, sizeof e);
 }
 
@@ -223,6 +291,7 @@ void archive_erase(struct tasks *t, uint64_t task, uint64_t vnet, struct span fi
 	else
 		merge_oldest(a);
 	*slot_of(a, a->erased_count++) = (struct erased_slot){ task, vnet };
+
 	if (a->hooks.erased)
 		a->hooks.erased(a->hooks.ctx, (struct erased){ task, vnet, a->erased_count }, filter);
 }
@@ -247,6 +316,7 @@ struct erased archive_erased_after(const struct tasks *t, uint64_t done)
 	ENSURE(done < a->erased_count);
 	if (a->erased_count - done <= ERASED_KEPT)
 		return (struct erased){ slot_of(a, done)->task, slot_of(a, done)->vnet, done + 1 };
+
 	while (older->count <= done) /* the last one ends where the list begins */
 		older++;
 	return *older;
@@ -263,8 +333,12 @@ void archive_put(const struct tasks *t, struct buf *out)
 enum err archive_get(struct tasks *t, struct span section, char text[256])
 {
 	struct reader r = { .rest = section };
-	uint64_t version = read_u64(&r), count = read_u64(&r), kept = MIN_OF(count, (uint64_t)ERASED_KEPT);
-	size_t bytes = kept * sizeof(struct erased_slot);
+	const uint64_t version = read_u64(&r);
+	const uint64_t count = read_u64(&r);
+	const uint64_t kept = MIN_OF(count, (uint64_t)ERASED_KEPT);
+	const size_t bytes = kept * sizeof(struct erased_slot);
+
+	/* Merged entries follow the list. archive_erased_after needs the last one to end where the list begins. */
 	struct erased last = { .count = 0 };
 	bool whole = !r.failed && r.rest.len >= bytes && (r.rest.len - bytes) % sizeof last == 0;
 	if (whole && r.rest.len > bytes)
@@ -273,6 +347,7 @@ enum err archive_get(struct tasks *t, struct span section, char text[256])
 		(void)snprintf(text, 256, "the checkpoint's list of erased tasks has an unknown format");
 		return ERR_DAMAGED;
 	}
+
 	t->archive.erased_count = count;
 	buf_append(&t->archive.erased, r.rest.data, bytes);
 	buf_append(&t->archive.erased_older, r.rest.data + bytes, r.rest.len - bytes);
