@@ -41,8 +41,9 @@ enum err losses_get(struct tasks *t, struct span section, char text[256])
 
 void losses_print(const struct losses *l, char text[256])
 {
-	(void)snprintf(text, 256, "entries_lost=%llu tasks_lost=%llu tasks_set_aside=%llu queues_made_anew=%llu", (unsigned long long)l->entries,
-		       (unsigned long long)l->tasks, (unsigned long long)l->set_aside, (unsigned long long)l->queues);
+	(void)snprintf(text, 256, "entries_lost=%llu tasks_lost=%llu tasks_set_aside=%llu queues_made_anew=%llu",
+		       (unsigned long long)l->entries, (unsigned long long)l->tasks, (unsigned long long)l->set_aside,
+		       (unsigned long long)l->queues);
 }
 
 /* ---- numbers ---- */
@@ -53,6 +54,7 @@ static void skip_to(struct tasks *t, uint32_t segment, uint64_t number)
 	struct task_segment *last = t->segment_count ? t->segments[t->segment_count - 1] : NULL;
 	if (number <= t->next_task)
 		return;
+
 	if (last && last->id == segment)
 		segment_skip_to(t, last, number);
 	if (number - t->next_task < TASKS_SKIPPED_MIN) /* else an earlier skip lies in this gap, and its size says nothing */
@@ -79,8 +81,11 @@ static uint64_t ids_since(const struct tasks *t, uint64_t task)
 
 bool tasks_issued(struct tasks *t, uint64_t task)
 {
+	if (task == 0 || task >= t->next_task)
+		return false;
+
 	struct task_view view;
-	return task != 0 && task < t->next_task && (ids_since(t, task) < TASKS_SKIPPED_MIN || tasks_show(t, task, &view));
+	return ids_since(t, task) < TASKS_SKIPPED_MIN || tasks_show(t, task, &view);
 }
 
 /* How many numbers a damaged record has taken. Its count is believed where its sizes still add up to its length. */
@@ -93,7 +98,9 @@ static bool numbers_of(const struct log_record *record, uint64_t *count)
 	if (submit_record_open(record, &r) != ERR_OK)
 		return false;
 	*count = r.count;
-	return r.sizes[r.count - 1] > 0 && (r.count % 2 == 0 || r.sizes[r.count] == 0); /* else the last size may be padding, or the reverse */
+
+	/* A count that is off by one gives the same length: padding passes for the last size, or the reverse. */
+	return r.sizes[r.count - 1] > 0 && (r.count % 2 == 0 || r.sizes[r.count] == 0);
 }
 
 void tasks_lost(struct tasks *t, const struct log_loss *loss)
@@ -101,10 +108,12 @@ void tasks_lost(struct tasks *t, const struct log_loss *loss)
 	struct salvage *x = &t->salvage;
 	uint64_t count;
 	if (loss->applied) {
-		x->unindexed = loss->unindexed ? loss->segment : x->unindexed;
+		if (loss->unindexed)
+			x->unindexed = loss->segment;
 		x->holes = true;
 		return;
 	}
+
 	x->gap = true;
 	x->cost.entries += loss->entries;
 	if (loss->end) {
@@ -112,6 +121,7 @@ void tasks_lost(struct tasks *t, const struct log_loss *loss)
 	} else if (loss->record && numbers_of(loss->record, &count)) {
 		x->skipped += count;
 	} else if (x->doubt_count == 0) {
+		/* Invariant 2: all later numbers are in doubt, until a record has its own. */
 		x->doubt_first = t->next_task;
 		x->doubt_count = UINT64_MAX - t->next_task;
 	}
@@ -131,7 +141,10 @@ static void number(struct tasks *t, const struct log_record *record, uint64_t fi
 
 static void finish_dead(struct tasks *t, uint64_t task, struct hot *h, uint32_t class)
 {
-	const struct settlement s = { .time_ms = t->time_ms, .item = { .task = task, .state = TASK_DEAD, .code = ERR_DAMAGED } };
+	const struct settlement s = {
+		.time_ms = t->time_ms,
+		.item = { .task = task, .state = TASK_DEAD, .code = ERR_DAMAGED },
+	};
 	task_finish(t, task, h, class, &s);
 }
 
@@ -147,6 +160,7 @@ static void task_drop(struct tasks *t, uint64_t task)
 		group_settled(t, task, TASK_DEAD, false);
 		return;
 	}
+
 	if (h->final == TASK_UNKNOWN)
 		finish_dead(t, task, h, h->class & ~(uint32_t)CLASS_EXTRA);
 	task_forget(t, h);
@@ -157,7 +171,8 @@ static uint64_t next_live(const struct tasks *t, uint64_t from, uint32_t *class)
 {
 	for (uint32_t i = segment_position(t, from); i < t->segment_count; i++) {
 		const struct task_segment *s = t->segments[i];
-		for (uint32_t k = from > s->base ? (uint32_t)(from - s->base) : 0; s->run_count > 0 && k < s->count; k++) {
+		const uint32_t start = from > s->base ? (uint32_t)(from - s->base) : 0;
+		for (uint32_t k = start; s->run_count > 0 && k < s->count; k++) {
 			if (!segment_is_live(s, k))
 				continue;
 			*class = segment_class(s, k);
@@ -171,7 +186,7 @@ static uint64_t drop_all_of(struct tasks *t, uint32_t queue)
 {
 	uint64_t count = 0;
 	uint32_t class;
-	for (uint64_t task = 0; (task = next_live(t, task + 1, &class)) != 0;) {
+	for (uint64_t task = next_live(t, 1, &class); task != 0; task = next_live(t, task + 1, &class)) {
 		if (class_queue(class) != queue)
 			continue;
 		task_drop(t, task);
@@ -214,19 +229,23 @@ static void queue_is(struct tasks *t, uint32_t id, struct span name, bool made_n
 	struct queue *q = queue_at(t, id);
 	if (other == id)
 		return;
+
 	if (other != 0)
 		queue_names_set(t, other, found_name(t, other, vnet_short(name), room));
 	if (q && q->guessed && !made_now) {
 		queue_names_set(t, id, name);
 		return;
 	}
+
 	if (q) { /* it was removed, so it was empty: how its tasks have ended is in a gap */
 		(void)drop_all_of(t, id);
 		q->alive = 0;
 		queue_remove(t, id);
 	}
-	if (!made_now)
-		t->salvage.cost.queues += queue_create(t, &(struct queue_view){ .fixed.queue = id, .settings = t->config.defaults, .name = name });
+	if (!made_now) {
+		const struct queue_view view = { .fixed.queue = id, .settings = t->config.defaults, .name = name };
+		t->salvage.cost.queues += queue_create(t, &view);
+	}
 }
 
 /* Tasks name it by its id alone; their head says what it was called, but not in which vnet. */
@@ -236,11 +255,34 @@ static void queue_needed(struct tasks *t, uint32_t id, struct span head_bytes, b
 	char text[256], room[LIMIT_NAME_BYTES];
 	if (queue_at(t, id))
 		return;
-	struct span name = task_head_decode(head_bytes, &head, text) != ERR_OK ? span_str("") : head.queue.len ? head.queue : head.type;
-	if (guarded || has_vnets(t) || !queue_name_ok(name, text) || queue_lookup(t, name) != 0)
+
+	struct span name = span_str("");
+	if (task_head_decode(head_bytes, &head, text) == ERR_OK)
+		name = head.queue.len ? head.queue : head.type;
+
+	/* With principals or namespaces, the queue may belong to another tenant (invariant 3). */
+	const bool may_be_foreign = guarded || has_vnets(t);
+	if (may_be_foreign || !queue_name_ok(name, text) || queue_lookup(t, name) != 0)
 		name = found_name(t, id, name, room);
+
 	queue_is(t, id, name, false);
 	queue_at(t, id)->guessed = true;
+}
+
+/* The kinds of record that are not applied while numbers are in doubt (invariant 2). */
+static bool is_skipped_in_doubt(uint16_t kind)
+{
+	switch (kind) {
+	case REC_LEASE:
+	case REC_YIELD:
+	case REC_STEP:
+	case REC_MOVE:
+	case REC_KEEP:
+	case REC_PURGE:
+		return true;
+	default:
+		return false;
+	}
 }
 
 bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool guarded)
@@ -251,21 +293,24 @@ bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool gua
 	uint16_t kind = record->kind;
 	if (!t->salvage.gap)
 		return true;
+
 	if (kind == REC_SUBMIT && rec_submit_read(record->body, &submit) == ERR_OK) {
 		number(t, record, submit.first_task);
 		queue_needed(t, submit.fixed.queue, submit.head, guarded);
 	} else if (kind == REC_EVENT && rec_event_read(record->body, &event) == ERR_OK) {
 		number(t, record, event.first_task);
+		/* The record of an event lacks the names of its queues. */
 		for (uint32_t i = 0; i < event.fixed.queue_count; i++)
-			queue_needed(t, event.queues[i], event.head, true); /* an event does not say what its queues are called */
+			queue_needed(t, event.queues[i], event.head, true);
 	} else if (kind == REC_QUEUE && rec_queue_read(record->body, &queue) == ERR_OK) {
 		if (queue.fixed.op != QUEUE_OP_REMOVE)
 			queue_is(t, queue.fixed.queue, queue.name, queue.fixed.op == QUEUE_OP_CREATE);
 	} else if (kind == REC_SECRET) { /* it came when no task had a name made without it; their ends may be in a gap */
 		return t->lane_class_live == 0;
 	}
+
 	bool doubt = t->salvage.doubt_count > 0 && t->next_task > t->salvage.doubt_first;
-	return !doubt || (kind != REC_LEASE && kind != REC_YIELD && kind != REC_STEP && kind != REC_MOVE && kind != REC_KEEP && kind != REC_PURGE);
+	return !doubt || !is_skipped_in_doubt(kind);
 }
 
 /* ---- payloads that cannot be read ---- */
@@ -273,41 +318,60 @@ bool tasks_behind_gap(struct tasks *t, const struct log_record *record, bool gua
 struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx, uint64_t now_ms)
 {
 	struct losses cost = t->salvage.cost;
-	uint64_t addr, asked = 0;
-	uint32_t class, item;
-	struct hot *h;
-	bool good = true;
+	uint64_t checked_addr = 0;
+	bool is_readable = true;
+	uint32_t class;
 	ENSURE(!t->begun);
-	for (uint64_t task = 0; (task = next_live(t, task + 1, &class)) != 0;) {
+
+	for (uint64_t task = next_live(t, 1, &class); task != 0; task = next_live(t, task + 1, &class)) {
+		struct hot *h;
+		uint64_t addr;
+		uint32_t item;
 		if (!task_open(t, task, &class, &h) || !task_locate(t, task, &addr, &item))
 			continue;
-		good = addr == asked ? good : readable(ctx, addr);
-		asked = addr;
-		cost.set_aside += !good;
-		if (!good)
+
+		/* The tasks of a batch share one record, which is read only once. */
+		if (addr != checked_addr)
+			is_readable = readable(ctx, addr);
+		checked_addr = addr;
+		if (!is_readable) {
+			cost.set_aside++;
 			finish_dead(t, task, h, class);
+		}
 	}
+
 	for (uint32_t i = 0; i < t->queue_count; i++)
 		t->queues[i]->known = true; /* those of a gap, too */
 	t->salvage = (struct salvage){ 0 };
-	t->losses = (struct losses){ t->losses.entries + cost.entries, t->losses.tasks + cost.tasks, t->losses.set_aside + cost.set_aside,
-				     t->losses.queues + cost.queues, MAX_OF(now_ms, t->time_ms) };
+	t->losses = (struct losses){
+		.entries = t->losses.entries + cost.entries,
+		.tasks = t->losses.tasks + cost.tasks,
+		.set_aside = t->losses.set_aside + cost.set_aside,
+		.queues = t->losses.queues + cost.queues,
+		.time_ms = MAX_OF(now_ms, t->time_ms),
+	};
 	return cost;
 }
 
 uint32_t tasks_set_aside(struct tasks *t, struct log *log, const struct ready_run *run)
 {
 	struct rec_settle_item items[ASIDE_MAX];
-	size_t room = log_append_room(log) / sizeof *items;
-	uint32_t count = (uint32_t)MIN_OF(MIN_OF(run->count, (uint32_t)ASIDE_MAX), room - MIN_OF(room, 1u)), class;
-	struct hot *h;
+	const size_t space = log_append_room(log) / sizeof *items;
+	const size_t fitting = space - MIN_OF(space, 1u);
+	const uint32_t wanted = MIN_OF(run->count, (uint32_t)ASIDE_MAX);
+	const uint32_t count = (uint32_t)MIN_OF(wanted, fitting);
+
 	for (uint32_t i = 0; i < count; i++)
 		items[i] = (struct rec_settle_item){ .task = run->first_task + i, .state = TASK_DEAD, .code = ERR_DAMAGED };
 	if (count == 0 || !settle_propose_texts(log, APPLIED_INTERNAL, items, count, span_of(NULL, 0), ""))
 		return 0;
-	for (uint32_t i = 0; i < count; i++)
+
+	for (uint32_t i = 0; i < count; i++) {
+		uint32_t class;
+		struct hot *h;
 		if (task_open(t, items[i].task, &class, &h))
 			task_withhold(t, h ? h : hot_new(t, items[i].task, class));
+	}
 	return count;
 }
 
@@ -319,22 +383,30 @@ enum { LOOK_AGAIN_MS = 10000, GO_ON_MS = 10 };
 
 static bool may_lack_members(const struct tasks *t, const struct group *g)
 {
-	uint64_t oldest = MIN_OF(g->members > 0 ? g->first_member : t->next_task, g->callback ? g->callback : t->next_task);
-	return !g->ended && (!g->callback || g->members < g->size) && ids_since(t, oldest) >= SKIP_MIN;
+	const bool is_complete = g->callback && g->members >= g->size;
+	if (g->ended || is_complete)
+		return false;
+
+	const uint64_t first_member = g->members > 0 ? g->first_member : t->next_task;
+	const uint64_t callback = g->callback ? g->callback : t->next_task;
+	return ids_since(t, MIN_OF(first_member, callback)) >= SKIP_MIN;
 }
 
 uint64_t tasks_cancel_stranded(struct tasks *t, struct log *log, uint64_t now_ms)
 {
-	uint32_t budget = TICK_ITEMS_MAX, records;
+	uint32_t budget = TICK_ITEMS_MAX;
 	uint64_t wait_ms = 0;
-	char text[256];
 	for (uint32_t i = 0; i < t->groups.cap; i++) {
 		const struct group *g = (const struct group *)(uintptr_t)t->groups.slots[i].value;
 		if (!t->groups.slots[i].key || !may_lack_members(t, g))
 			continue;
+
 		wait_ms = LOOK_AGAIN_MS;
 		if (!g->callback || g->open > 0 || now_ms < ms_after(g->touched_ms, STRANDED_MS))
 			continue;
+
+		uint32_t records;
+		char text[256];
 		const struct span reason = span_str("members of its group were lost when the store was restored or recovered");
 		enum err e = task_cancel(t, log, g->callback, reason, now_ms, APPLIED_INTERNAL, &records, text);
 		if (e == ERR_RESOURCE_EXHAUSTED || --budget == 0)
