@@ -33,21 +33,31 @@ _Static_assert(offsetof(struct rec_settings, rules.group_idle) == REC_SETTINGS_B
 
 static struct rules rules_of(const struct tasks_config *config)
 {
-	return (struct rules){ .keys_max = config->keys_max, .key_window_ms = config->key_window_ms,
-			       .producers_max = MAX_OF(config->producers_max, 1), .producer_idle_ms = config->producer_idle_ms,
-			       .recent_max = config->recent_max, .retained_max = config->retained_max ? config->retained_max : 1000000,
-			       .groups_max = GROUPS_MAX };
+	return (struct rules){
+		.keys_max = config->keys_max,
+		.key_window_ms = config->key_window_ms,
+		.producers_max = MAX_OF(config->producers_max, 1),
+		.producer_idle_ms = config->producer_idle_ms,
+		.recent_max = config->recent_max,
+		.retained_max = config->retained_max ? config->retained_max : 1000000,
+		.groups_max = GROUPS_MAX,
+	};
 }
 
 static uint64_t configured_groups(const struct tasks *t)
 {
-	return t->config.groups_max ? t->config.groups_max : within_budget(t, GROUPS_MAX, 4096);
+	enum { BUDGET_BYTES_PER_GROUP = 4096 };
+	return t->config.groups_max ? t->config.groups_max : within_budget(t, GROUPS_MAX, BUDGET_BYTES_PER_GROUP);
 }
 
 /* Invariant 3. */
 static uint64_t lowered_safely(const struct tasks *t, bool automatic, uint64_t configured, uint64_t logged, uint64_t used)
 {
-	return automatic && t->rules_said && configured < logged && used > configured / 2 ? logged : configured;
+	if (!automatic || !t->rules_said)
+		return configured;
+
+	const bool is_unsafe = configured < logged && used > configured / 2;
+	return is_unsafe ? logged : configured;
 }
 
 /* A logged GROUPS_MAX does not tell what the limit was: a smaller derived limit is not logged, but applied to proposals. */
@@ -61,29 +71,41 @@ static uint64_t wanted_groups(const struct tasks *t)
 {
 	const uint64_t logged = t->rules.groups_max;
 	uint64_t wanted = allowed_groups(t);
-	if (!t->config.groups_max_set && (wanted < GROUPS_MAX || (logged == GROUPS_MAX && t->groups.count < GROUPS_MAX / 2)))
+
+	/* Any value but GROUPS_MAX needs version 2 of the record, which invariant 4 avoids. */
+	const bool default_suffices = logged == GROUPS_MAX && t->groups.count < GROUPS_MAX / 2;
+	if (!t->config.groups_max_set && (wanted < GROUPS_MAX || default_suffices))
 		wanted = GROUPS_MAX;
-	return wanted == logged || tasks_may_write(t, FORMAT_KEY_WINDOWS) ? wanted : logged;
+
+	const bool may_log = wanted == logged || tasks_may_write(t, FORMAT_KEY_WINDOWS);
+	return may_log ? wanted : logged;
 }
 
 uint32_t groups_limit(const struct tasks *t)
 {
 	const uint64_t limit = allowed_groups(t);
-	return (uint32_t)(limit <= t->rules.groups_max || tasks_may_write(t, FORMAT_GROUP_LIMITS) ? limit : t->rules.groups_max);
+	const bool may_use = limit <= t->rules.groups_max || tasks_may_write(t, FORMAT_GROUP_LIMITS);
+	return (uint32_t)(may_use ? limit : t->rules.groups_max);
 }
 
 struct rules rules_wanted(const struct tasks *t)
 {
 	const struct rules *logged = &t->rules;
 	struct rules r = rules_of(&t->config);
+
+	const uint64_t keys = key_table_count(t->keys->table);
+	r.keys_max = lowered_safely(t, t->config.automatic.keys_max, r.keys_max, logged->keys_max, keys);
+	r.producers_max = lowered_safely(t, t->config.automatic.producers_max, r.producers_max, logged->producers_max,
+					 t->producers.count);
+
 	/* retained_max also bounds the inputs of later tasks, and the links to them: see inputs.c. */
 	const uint64_t results = MAX_OF(MAX_OF((uint64_t)t->retained.count, 2 * (uint64_t)t->inputs.count), t->reader_links);
-	r.keys_max = lowered_safely(t, t->config.automatic.keys_max, r.keys_max, logged->keys_max, key_table_count(t->keys->table));
-	r.producers_max = lowered_safely(t, t->config.automatic.producers_max, r.producers_max, logged->producers_max, t->producers.count);
 	r.retained_max = lowered_safely(t, t->config.automatic.retained_max, r.retained_max, logged->retained_max, results);
+
 	r.groups_max = wanted_groups(t);
 	const bool may_follow_keys = logged->group_idle == IDLE_DAY_FOR_NOW && tasks_may_write(t, FORMAT_GROUP_LIMITS);
 	r.group_idle = may_follow_keys ? IDLE_KEY_WINDOW : logged->group_idle;
+
 	if (t->config.automatic.key_window_ms > 0)
 		r.key_window_ms = MAX_OF(t->config.automatic.key_window_ms, logged->key_window_ms);
 	return r;
@@ -107,9 +129,12 @@ uint64_t rules_own_key_window_ms(const struct tasks *t, const struct task_head *
 	enum { LASTING_MS = 24 * 3600 * 1000 };
 	if (head->key_window_ms > 0)
 		return head->key_window_ms;
+
 	const bool is_automatic = t->config.automatic.key_window_ms > 0 && queue_window_ms(t, queue) == 0;
 	const bool is_too_short = is_automatic && t->rules.key_window_ms < LASTING_MS;
-	return is_too_short && head_must_last(head) && tasks_may_write(t, FORMAT_KEY_WINDOWS) ? LASTING_MS : 0;
+	if (!is_too_short || !head_must_last(head))
+		return 0;
+	return tasks_may_write(t, FORMAT_KEY_WINDOWS) ? LASTING_MS : 0;
 }
 
 uint64_t tasks_key_window_ms(const struct tasks *t, const struct task_head *head)
@@ -117,8 +142,13 @@ uint64_t tasks_key_window_ms(const struct tasks *t, const struct task_head *head
 	char room[LIMIT_NAME_BYTES + 2];
 	struct span name;
 	const uint32_t queue = tasks_submit_queue(t, head, &name, room);
-	const uint64_t own_ms = rules_own_key_window_ms(t, head, queue), queue_ms = queue_window_ms(t, queue);
-	return own_ms ? own_ms : queue_ms ? queue_ms : t->rules.key_window_ms;
+
+	const uint64_t own_ms = rules_own_key_window_ms(t, head, queue);
+	if (own_ms)
+		return own_ms;
+
+	const uint64_t queue_ms = queue_window_ms(t, queue);
+	return queue_ms ? queue_ms : t->rules.key_window_ms;
 }
 
 static size_t rec_size(uint8_t version)
@@ -129,33 +159,48 @@ static size_t rec_size(uint8_t version)
 static struct rec_settings rec_of(struct rules rules)
 {
 	const bool is_old = rules.groups_max == GROUPS_MAX && rules.group_idle != IDLE_KEY_WINDOW;
-	return (struct rec_settings){ .version = is_old ? REC_VERSION : REC_SETTINGS_GROUPS, .group_idle = (uint8_t)rules.group_idle,
-				      .rules = rules };
+	return (struct rec_settings){
+		.version = is_old ? REC_VERSION : REC_SETTINGS_GROUPS,
+		.group_idle = (uint8_t)rules.group_idle,
+		.rules = rules,
+	};
 }
 
 /* False: it is invalid. */
 static bool rec_read(struct reader *r, struct rules *out)
 {
 	struct rec_settings rec = { .rules.groups_max = GROUPS_MAX };
-	read_into(r, &rec, rec_size(r->rest.len > 0 ? r->rest.data[0] : 0));
+	const uint8_t version = r->rest.len > 0 ? r->rest.data[0] : 0;
+	read_into(r, &rec, rec_size(version));
 	*out = rec.rules;
 	out->group_idle = rec.group_idle;
-	return !r->failed && (rec.version == REC_VERSION || rec.version == REC_SETTINGS_GROUPS) && out->producers_max > 0 &&
-	       out->retained_max > 0 && out->groups_max > 0 && out->groups_max <= GROUPS_EVER_MAX && out->group_idle <= IDLE_KEY_WINDOW;
+
+	const bool is_known_version = rec.version == REC_VERSION || rec.version == REC_SETTINGS_GROUPS;
+	if (r->failed || !is_known_version)
+		return false;
+
+	const bool has_limits = out->producers_max > 0 && out->retained_max > 0 && out->groups_max > 0;
+	return has_limits && out->groups_max <= GROUPS_EVER_MAX && out->group_idle <= IDLE_KEY_WINDOW;
 }
 
 /* As many settled tasks are remembered as the table has places; of two for one place the later one stays. */
 static void recent_resize(struct tasks *t, uint64_t max)
 {
-	uint32_t count = 64, before = t->recent ? t->recent_mask + 1 : 0;
+	enum { PLACES_MIN = 64, PLACES_MAX = 1 << 24 };
+	const uint32_t before = t->recent ? t->recent_mask + 1 : 0;
 	struct recent *old = t->recent;
-	while (count < max && count < 1u << 24)
+
+	/* A power of two, because a task's place is its id under recent_mask. */
+	uint32_t count = PLACES_MIN;
+	while (count < max && count < PLACES_MAX)
 		count *= 2;
 	if (count == before)
 		return;
+
 	t->recent = mem_resize(t, NULL, 0, count * sizeof *t->recent);
 	memset(t->recent, 0, count * sizeof *t->recent);
 	t->recent_mask = count - 1;
+
 	for (uint32_t i = 0; i < before; i++) {
 		struct recent *place = &t->recent[old[i].task & t->recent_mask];
 		if (place->task < old[i].task)
@@ -183,10 +228,12 @@ bool tasks_propose_rules(struct tasks *t, struct log *log)
 		t->rules.key_window_ms = t->config.automatic.key_window_ms;
 	if (is_new && (t->config.automatic.key_window_ms > 0 || t->config.automatic.groups_max))
 		t->rules.group_idle = IDLE_DAY_FOR_NOW;
+
 	const struct rec_settings rec = rec_of(rules_wanted(t));
 	uint64_t addr;
 	if (t->rules_said && memcmp(&t->rules, &rec.rules, sizeof rec.rules) == 0)
 		return true;
+
 	uint8_t *body = log_append(log, REC_SETTINGS, (uint32_t)rec_size(rec.version), &addr);
 	if (!body)
 		return false;
@@ -202,38 +249,51 @@ bool tasks_tend_rules(struct tasks *t, struct log *log)
 
 void tasks_explain_rules(const struct tasks *t, void (*line)(void *ctx, bool warning, const char *text), void *ctx)
 {
-	const struct rules own = rules_of(&t->config), wanted = rules_wanted(t);
+	const struct rules own = rules_of(&t->config);
+	const struct rules wanted = rules_wanted(t);
+	const bool groups_automatic = t->config.automatic.groups_max && t->rules.groups_max != GROUPS_MAX;
 	const struct { const char *name; bool automatic; uint64_t own, logged, wanted; } limits[] = {
 		{ "keys_max", t->config.automatic.keys_max, own.keys_max, t->rules.keys_max, wanted.keys_max },
-		{ "producers_max", t->config.automatic.producers_max, own.producers_max, t->rules.producers_max, wanted.producers_max },
-		{ "retained_max", t->config.automatic.retained_max, own.retained_max, t->rules.retained_max, wanted.retained_max },
-		{ "groups_max", t->config.automatic.groups_max && t->rules.groups_max != GROUPS_MAX, configured_groups(t), t->rules.groups_max,
-		  wanted.groups_max },
+		{ "producers_max", t->config.automatic.producers_max, own.producers_max, t->rules.producers_max,
+		  wanted.producers_max },
+		{ "retained_max", t->config.automatic.retained_max, own.retained_max, t->rules.retained_max,
+		  wanted.retained_max },
+		{ "groups_max", groups_automatic, configured_groups(t), t->rules.groups_max, wanted.groups_max },
 	};
 	char text[256], window[32];
+
 	for (size_t i = 0; t->rules_said && i < COUNT_OF(limits); i++) {
-		const unsigned long long derived = limits[i].own, logged = limits[i].logged;
-		const bool stays = limits[i].wanted == logged;
+		const unsigned long long derived = limits[i].own;
+		const unsigned long long logged = limits[i].logged;
 		if (!limits[i].automatic || derived >= logged)
 			continue;
+
+		const bool stays = limits[i].wanted == logged;
 		if (stays)
-			(void)snprintf(text, sizeof text, "this node's memory allows %s = %llu, but the store keeps %llu until at most %llu are in "
-				       "use; give the node more memory, or set the limit", limits[i].name, derived, logged, derived / 2);
+			(void)snprintf(text, sizeof text,
+				       "this node's memory allows %s = %llu, but the store keeps %llu until at most %llu are in "
+				       "use; give the node more memory, or set the limit",
+				       limits[i].name, derived, logged, derived / 2);
 		else
-			(void)snprintf(text, sizeof text, "%s goes from %llu to %llu, to fit this node's memory", limits[i].name, logged, derived);
+			(void)snprintf(text, sizeof text, "%s goes from %llu to %llu, to fit this node's memory",
+				       limits[i].name, logged, derived);
 		line(ctx, stays, text);
 	}
+
 	if (wanted.group_idle == IDLE_KEY_WINDOW) {
 		units_format(UNIT_MS, group_idle_ms(&wanted), window);
-		(void)snprintf(text, sizeof text, "a group without a callback is forgotten %s after its last member has ended; that follows "
+		(void)snprintf(text, sizeof text,
+			       "a group without a callback is forgotten %s after its last member has ended; that follows "
 			       "key_window, from 1h to 1d", window);
 		line(ctx, false, text);
 	}
+
 	if (t->config.automatic.key_window_ms == 0)
 		return;
 	units_format(UNIT_MS, wanted.key_window_ms, window);
-	(void)snprintf(text, sizeof text, "idempotency keys are remembered for %s, %s; set key_window to change that", window,
-		       wanted.key_window_ms > t->config.automatic.key_window_ms ? "as this store did before" : "the default with size = auto");
+	const bool keeps_longer = wanted.key_window_ms > t->config.automatic.key_window_ms;
+	(void)snprintf(text, sizeof text, "idempotency keys are remembered for %s, %s; set key_window to change that",
+		       window, keeps_longer ? "as this store did before" : "the default with size = auto");
 	line(ctx, false, text);
 }
 
