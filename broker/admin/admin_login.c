@@ -25,16 +25,20 @@ static void answer(struct change *x, enum err e, const char *secret)
 	const struct login_request *q = x->q;
 	struct buf spec = { NULL, 0, 0 };
 	if (e == ERR_OK)
-		access_info_encode(&spec, &(struct access_info){ .name = span_str(q->who.name), .secret = span_str(secret) });
+		access_info_encode(&spec, &(struct access_info){ .name = span_str(q->who.name),
+								 .secret = span_str(secret) });
+
 	if (x->records > 0) {
-		confirm_push(x->s, &(struct pending){ .applied = admin_applied, .origin = APPLIED_ADMIN, .records = x->records, .conn = q->c,
-						      .correlation = q->correlation, .code = (uint16_t)e, .spec = spec });
+		confirm_push(x->s, &(struct pending){ .applied = admin_applied, .origin = APPLIED_ADMIN,
+						      .records = x->records, .conn = q->c, .correlation = q->correlation,
+						      .code = (uint16_t)e, .spec = spec });
 		return;
 	}
+
 	const struct span row = buf_span(&spec);
 	x->s->answer.kind = FRAME_REPLY;
-	x->s->answer.reply = (struct msg_reply){ .code = (uint16_t)e, .text = span_str(x->text), .count = e == ERR_OK, .specs = &row,
-						 .spec_count = e == ERR_OK };
+	x->s->answer.reply = (struct msg_reply){ .code = (uint16_t)e, .text = span_str(x->text), .count = e == ERR_OK,
+						 .specs = &row, .spec_count = e == ERR_OK };
 	msg_encode(conn_out(q->c), &x->s->answer, q->correlation, NULL, 0);
 	conn_touch(q->c);
 	buf_free(&spec);
@@ -54,7 +58,8 @@ static void note(const struct change *x, const char *what, enum err e)
 
 static uint64_t idle_end(const struct change *x, uint64_t final_ms)
 {
-	return MIN_OF(x->s->clock.wall_ms + LOGIN_IDLE_MS + LOGIN_SLACK_MS, final_ms ? final_ms : UINT64_MAX);
+	const uint64_t end_ms = x->s->clock.wall_ms + LOGIN_IDLE_MS + LOGIN_SLACK_MS;
+	return final_ms ? MIN_OF(end_ms, final_ms) : end_ms;
 }
 
 /* It can be valid after its end, while its identity provider is down. */
@@ -69,47 +74,79 @@ static bool is_valid(const struct change *x, const struct access_info *login)
 static bool make_room(struct change *x, uint64_t replaced)
 {
 	const struct access *access = x->s->state.access;
-	struct access_info token, oldest = { .expires_ms = UINT64_MAX };
-	uint32_t all = 0, own = 0;
-	for (uint32_t i = 0, count = access_counts(access).tokens; i < count; i++) {
+	const uint32_t count = access_counts(access).tokens;
+	struct access_info oldest = { .expires_ms = UINT64_MAX };
+	uint32_t all = 0;
+	uint32_t own = 0;
+
+	for (uint32_t i = 0; i < count; i++) {
+		struct access_info token;
 		access_token(access, i, &token);
 		if (!access_is_login(&token))
 			continue;
-		bool expired = token.expires_ms <= x->s->clock.wall_ms && x->records < SWEEP_MAX && !is_valid(x, &token);
-		if ((expired || token.token == replaced) && remove_login(x, token.token) == ERR_OK)
+
+		const bool may_sweep = x->records < SWEEP_MAX;
+		const bool expired = may_sweep && token.expires_ms <= x->s->clock.wall_ms && !is_valid(x, &token);
+		const bool obsolete = expired || token.token == replaced;
+		if (obsolete && remove_login(x, token.token) == ERR_OK)
 			continue;
+
 		all++;
 		if (!span_eq(token.name, span_str(x->q->who.name)))
 			continue;
 		own++;
-		oldest = token.expires_ms < oldest.expires_ms ? token : oldest;
+		if (token.expires_ms < oldest.expires_ms)
+			oldest = token;
 	}
+
 	if (own < PRINCIPAL_LOGINS_MAX && all < LOGINS_MAX)
 		return true;
 	return own > 0 && remove_login(x, oldest.token) == ERR_OK;
+}
+
+static bool may_log_in(const struct change *x, uint64_t now)
+{
+	const struct who *who = &x->q->who;
+	const struct access *access = x->s->state.access;
+	if (who->kind != WHO_PRINCIPAL || !access_valid(access, who, now))
+		return false;
+	if (who->final_ms && who->final_ms <= now)
+		return false;
+
+	/* A login cannot be made from another login. */
+	struct access_info source;
+	if (access_token_find(access, who->token, &source) && access_is_login(&source))
+		return false;
+	return shard_may_write(x->s, FORMAT_LOGINS);
 }
 
 static bool log_in(struct change *x)
 {
 	const struct login_request *q = x->q;
 	const struct access *access = x->s->state.access;
-	struct access_info source;
-	struct login_record login;
-	uint64_t number, now = x->s->clock.wall_ms;
-	char cookie[TOKEN_TEXT];
-	if (q->who.kind != WHO_PRINCIPAL || !access_valid(access, &q->who, now) || (q->who.final_ms && q->who.final_ms <= now) ||
-	    (access_token_find(access, q->who.token, &source) && access_is_login(&source)) || !shard_may_write(x->s, FORMAT_LOGINS))
+	const uint64_t now = x->s->clock.wall_ms;
+	if (!may_log_in(x, now))
 		return false;
-	bool room = make_room(x, access_login_number(access, q->cookie));
-	if (!room && x->records == 0)
+
+	/* Once a removal has been proposed, the request must be answered here, so that its reply waits for the record. */
+	const bool fits = make_room(x, access_login_number(access, q->cookie));
+	if (!fits && x->records == 0)
 		return false;
+
+	uint64_t number;
 	x->s->io->v->random(x->s->io, &number, sizeof number);
+	number |= 1; /* access_login_number returns 0 for an invalid cookie */
+
 	struct who who = q->who;
 	if (access_is_by_claim(access, &who))
 		who.final_ms = MIN_OF(who.final_ms, now + PROVIDER_LOGIN_MS);
-	access_login_record(&login, &who, number | 1, q->certificate, now);
+
+	struct login_record login;
+	access_login_record(&login, &who, number, q->certificate, now);
 	login.info.expires_ms = idle_end(x, who.final_ms);
 	enum err e = propose(x, ACCESS_OP_TOKEN_ADD, &login.info);
+
+	char cookie[TOKEN_TEXT];
 	access_login_text(access, login.info.token, q->certificate.len > 0 ? LOGIN_COOKIE : LOGIN_TOKEN, cookie);
 	note(x, "console login", e);
 	answer(x, e, cookie);
@@ -119,8 +156,9 @@ static bool log_in(struct change *x)
 
 static bool find_valid(const struct change *x, uint64_t number, struct access_info *out)
 {
-	return access_token_find(x->s->state.access, number, out) && access_is_login(out) && span_eq(out->name, span_str(x->q->who.name)) &&
-	       is_valid(x, out);
+	if (!access_token_find(x->s->state.access, number, out) || !access_is_login(out))
+		return false;
+	return span_eq(out->name, span_str(x->q->who.name)) && is_valid(x, out);
 }
 
 static const char ended[] = "this login has ended";
@@ -130,10 +168,12 @@ static void resume(struct change *x)
 	struct access_info login;
 	char token[TOKEN_TEXT];
 	uint64_t number = access_login_number(x->s->state.access, x->q->cookie);
-	if (!find_valid(x, number, &login) || login.certificate_count != 1 || !span_eq(login.certificates[0], x->q->certificate)) {
+	const bool has_certificate = find_valid(x, number, &login) && login.certificate_count == 1;
+	if (!has_certificate || !span_eq(login.certificates[0], x->q->certificate)) {
 		refuse(x, ERR_PERMISSION, ended);
 		return;
 	}
+
 	access_login_text(x->s->state.access, number, LOGIN_TOKEN, token);
 	answer(x, ERR_OK, token);
 	explicit_bzero(token, sizeof token);
@@ -146,6 +186,8 @@ static void renew(struct change *x)
 		refuse(x, ERR_PERMISSION, ended);
 		return;
 	}
+
+	/* A renewal is logged only after the slack is used up, so frequent renewals add few records. */
 	const struct access_info later = { .token = login.token, .expires_ms = idle_end(x, x->q->who.final_ms) };
 	bool due = login.expires_ms <= x->s->clock.wall_ms + LOGIN_IDLE_MS && later.expires_ms > login.expires_ms;
 	answer(x, due ? propose(x, ACCESS_OP_TOKEN_END, &later) : ERR_OK, "");
@@ -163,6 +205,7 @@ bool admin_login(const struct login_request *q)
 	struct change x = { .q = q, .s = q->c->s };
 	if (span_eq(q->operation, span_str("login")))
 		return log_in(&x);
+
 	if (span_eq(q->operation, span_str("resume")))
 		resume(&x);
 	else if (span_eq(q->operation, span_str("renew")))
