@@ -60,8 +60,11 @@ struct owner_entry { struct span vnet, cell; };
 static bool next_owner(const char **list, struct owner_entry *out)
 {
 	const char *at = *list ? *list + strspn(*list, ", ") : "";
-	const size_t len = strcspn(at, ", "), key = strcspn(at, "=, "), value = MIN_OF(key + 1, len);
-	*out = (struct owner_entry){ span_of(at, key), span_of(at + value, len - value) };
+	const size_t len = strcspn(at, ", ");
+	const size_t vnet_len = strcspn(at, "=, ");
+	const size_t cell_start = MIN_OF(vnet_len + 1, len);
+
+	*out = (struct owner_entry){ span_of(at, vnet_len), span_of(at + cell_start, len - cell_start) };
 	*list = at + len;
 	return len > 0;
 }
@@ -90,17 +93,25 @@ bool cell_name_ok(const char *what, struct span name, char text[256])
 bool cell_owners_ok(const char *name, const char *owners, char text[256])
 {
 	for (struct owner_entry entry; next_owner(&owners, &entry);) {
-		const char *rest = owners, *trouble = NULL;
+		const char *rest = owners;
+		const char *trouble = NULL;
 		for (struct owner_entry later; next_owner(&rest, &later);)
-			trouble = span_eq(later.vnet, entry.vnet) ? "is listed twice" : trouble;
+			if (span_eq(later.vnet, entry.vnet))
+				trouble = "is listed twice";
 		if (entry.cell.len == 0)
 			trouble = "has no cell; write NAMESPACE=CELL";
 		if (!name[0])
 			trouble = "has an owner, but the setting \"cell\" does not name this cell";
-		if (trouble)
-			(void)snprintf(text, 256, "namespace \"%.*s\" %s", (int)MIN_OF(entry.vnet.len, 64u), entry.vnet.data, trouble);
-		if (trouble || !(span_eq(entry.vnet, span_str("*")) || cell_name_ok("namespace", entry.vnet, text)) ||
-		    !cell_name_ok("cell", entry.cell, text))
+		if (trouble) {
+			(void)snprintf(text, 256, "namespace \"%.*s\" %s",
+				       (int)MIN_OF(entry.vnet.len, 64u), entry.vnet.data, trouble);
+			return false;
+		}
+
+		const bool is_wildcard = span_eq(entry.vnet, span_str("*"));
+		if (!is_wildcard && !cell_name_ok("namespace", entry.vnet, text))
+			return false;
+		if (!cell_name_ok("cell", entry.cell, text))
 			return false;
 	}
 	return true;
@@ -108,12 +119,14 @@ bool cell_owners_ok(const char *name, const char *owners, char text[256])
 
 /* ---- who is served ---- */
 
-static enum vnet_service refuse(enum vnet_service service, struct span vnet, const char *why, struct span cell, char text[CELL_TEXT])
+static enum vnet_service refuse(enum vnet_service service, struct span vnet, const char *why, struct span cell,
+				char text[CELL_TEXT])
 {
 	const char *quote = cell.len ? "\"" : "";
+	const char *cell_name = cell.len ? (const char *)cell.data : "";
 	if (text)
-		(void)snprintf(text, CELL_TEXT, "namespace \"%.*s\" %s%s%.*s%s", (int)MIN_OF(vnet.len, 40u), vnet.data, why, quote, (int)cell.len,
-			       cell.len ? (const char *)cell.data : "", quote);
+		(void)snprintf(text, CELL_TEXT, "namespace \"%.*s\" %s%s%.*s%s", (int)MIN_OF(vnet.len, 40u), vnet.data,
+			       why, quote, (int)cell.len, cell_name, quote);
 	return service;
 }
 
@@ -125,25 +138,40 @@ static bool has_foreign_data(const struct cells *x)
 	return false;
 }
 
+static enum vnet_service service_by_move(const struct cells *x, const struct vnet_move *m, struct span vnet,
+					 char text[CELL_TEXT])
+{
+	if (m->state == VNET_MOVED)
+		return refuse(SERVICE_NONE, vnet, "belongs to cell ", span_str(m->cell), text);
+
+	const bool paused = m->state == VNET_PAUSED || m->state == VNET_ARRIVING;
+	if (paused || span_eq(vnet, span_str(x->closing)))
+		return refuse(SERVICE_PAUSED, vnet, "is paused for a move to cell ", span_str(m->cell), text);
+	return m->state == VNET_DRAINING ? SERVICE_DRAINING : SERVICE_FULL;
+}
+
 enum vnet_service cells_service(const struct cells *x, struct span vnet, char text[CELL_TEXT])
 {
+	/* A logged move overrides cell_owners. */
 	const struct vnet_move *m = find(x, vnet);
-	const bool mapped = x->owners && x->owners[0];
-	if (m && m->state == VNET_MOVED)
-		return refuse(SERVICE_NONE, vnet, "belongs to cell ", span_str(m->cell), text);
-	if (m && (m->state == VNET_PAUSED || m->state == VNET_ARRIVING || span_eq(vnet, span_str(x->closing))))
-		return refuse(SERVICE_PAUSED, vnet, "is paused for a move to cell ", span_str(m->cell), text);
 	if (m)
-		return m->state == VNET_DRAINING ? SERVICE_DRAINING : SERVICE_FULL;
+		return service_by_move(x, m, vnet, text);
+
+	const bool mapped = x->owners && x->owners[0];
 	if (!mapped && x->copy == 0)
 		return SERVICE_FULL;
-	const struct span owner = owner_of(x->owners, vnet), none = span_of(NULL, 0);
+
+	const struct span owner = owner_of(x->owners, vnet);
+	const struct span none = span_of(NULL, 0);
+	if (owner.len == 0 && mapped)
+		return refuse(SERVICE_NONE, vnet, "has no owner in cell_owners", none, text);
 	if (owner.len == 0)
-		return refuse(SERVICE_NONE, vnet, mapped ? "has no owner in cell_owners" : "has stayed in the cell that this one was copied from", none,
-			      text);
+		return refuse(SERVICE_NONE, vnet, "has stayed in the cell that this one was copied from", none, text);
 	if (!span_eq(owner, span_str(x->name)))
 		return refuse(SERVICE_NONE, vnet, "belongs to cell ", owner, text);
-	return has_foreign_data(x) ? refuse(SERVICE_NONE, vnet, "is not served until the move to this cell has ended", none, text) : SERVICE_FULL;
+	if (has_foreign_data(x))
+		return refuse(SERVICE_NONE, vnet, "is not served until the move to this cell has ended", none, text);
+	return SERVICE_FULL;
 }
 
 /* ---- records ---- */
@@ -159,50 +187,73 @@ static enum err wrong(const struct vnet_move *m, char text[256], const char *for
 	return ERR_WRONG_STATE;
 }
 
-static enum err check_drain(const struct cells *x, const struct vnet_move *m, const struct vnet_move *asked, char text[256])
+static enum err check_drain(const struct cells *x, const struct vnet_move *m, const struct vnet_move *asked,
+			    char text[256])
 {
 	if (has_foreign_data(x))
 		return wrong(asked, text, "cannot be paused before the move to this cell has ended");
-	if (m && strcmp(m->cell, asked->cell) == 0)
-		return m->state != VNET_ARRIVED ? ERR_EXISTS : wrong(m, text, "has moved here, to cell \"%s\"; use the address of the source", m->cell);
-	if (m && m->state != VNET_ARRIVED)
-		return wrong(m, text, "%s cell \"%s\"", m->state == VNET_MOVED ? "has moved to" : "is already paused for a move to", m->cell);
-	return m || x->count < CELL_MOVES_MAX ? ERR_OK : wrong(asked, text, "cannot move: a cell remembers at most %d moves", CELL_MOVES_MAX);
+	if (!m && x->count >= CELL_MOVES_MAX)
+		return wrong(asked, text, "cannot move: a cell remembers at most %d moves", CELL_MOVES_MAX);
+	if (!m)
+		return ERR_OK;
+
+	/* A namespace that has arrived here can move on to another cell. */
+	const bool same_destination = strcmp(m->cell, asked->cell) == 0;
+	if (m->state == VNET_ARRIVED) {
+		if (same_destination)
+			return wrong(m, text, "has moved here, to cell \"%s\"; use the address of the source", m->cell);
+		return ERR_OK;
+	}
+
+	if (same_destination)
+		return ERR_EXISTS;
+	const char *why = m->state == VNET_MOVED ? "has moved to" : "is already paused for a move to";
+	return wrong(m, text, "%s cell \"%s\"", why, m->cell);
 }
 
 /* While the source has kept its data, another copy of the same pause can take the place of one that was lost. */
 static enum err check_hand_over(const struct vnet_move *m, const struct vnet_move *asked, char text[256])
 {
-	if (!m || (m->state != VNET_PAUSED && m->state != VNET_MOVED) || m->pause != asked->pause)
+	const bool has_paused = m && (m->state == VNET_PAUSED || m->state == VNET_MOVED);
+	if (!has_paused || m->pause != asked->pause)
 		return wrong(asked, text, "is not in the pause that the copy was made from");
-	if (m->state == VNET_MOVED && m->copy == asked->copy)
-		return ERR_EXISTS;
-	if (m->state == VNET_MOVED && (m->cleanup != CLEANUP_KEPT || m->copy != asked->replaced))
-		return wrong(m, text, "has been handed over to another copy");
+
+	if (m->state == VNET_MOVED) {
+		if (m->copy == asked->copy)
+			return ERR_EXISTS;
+		const bool replaces_lost_copy = m->cleanup == CLEANUP_KEPT && m->copy == asked->replaced;
+		if (!replaces_lost_copy)
+			return wrong(m, text, "has been handed over to another copy");
+	}
+
 	return asked->copy ? ERR_OK : wrong(m, text, "cannot be handed over without the id of a copy");
 }
 
 enum err cells_check(const struct cells *x, const struct rec_cell *rec, char text[256])
 {
-	const struct vnet_move *asked = &rec->move, *m = find(x, span_str(asked->vnet));
+	const struct vnet_move *asked = &rec->move;
+	const struct vnet_move *m = find(x, span_str(asked->vnet));
 	const uint8_t state = m ? m->state : 0;
-	const bool same = m && m->pause == asked->pause && m->copy == asked->copy;
+	const bool same_copy = m && m->pause == asked->pause && m->copy == asked->copy;
+
 	switch ((enum cell_op)rec->op) {
 	case CELL_OP_DRAIN: return check_drain(x, m, asked, text);
 	case CELL_OP_PAUSE: return state == VNET_DRAINING ? ERR_OK : wrong(asked, text, "is not draining");
 	case CELL_OP_RESUME:
 		if (state == VNET_MOVED)
-			return wrong(m, text, "has moved to cell \"%s\", which cannot be undone; run the move again to finish it", m->cell);
+			return wrong(m, text, "has moved to cell \"%s\", which cannot be undone; "
+				     "run the move again to finish it", m->cell);
 		if (state == VNET_ARRIVING)
-			return wrong(m, text, "is only a copy here; finish the move, or resume it in the source and delete this cell");
+			return wrong(m, text, "is only a copy here; "
+				     "finish the move, or resume it in the source and delete this cell");
 		return state == VNET_DRAINING || state == VNET_PAUSED ? ERR_OK : ERR_EXISTS;
 	case CELL_OP_HAND_OVER: return check_hand_over(m, asked, text);
 	case CELL_OP_ACTIVATE:
-		if (!same || state < VNET_ARRIVING)
+		if (!same_copy || state < VNET_ARRIVING)
 			return wrong(asked, text, "was not handed over to this copy");
 		return state == VNET_ARRIVING ? ERR_OK : ERR_EXISTS;
 	case CELL_OP_RELEASE:
-		if (!same || state != VNET_MOVED)
+		if (!same_copy || state != VNET_MOVED)
 			return wrong(asked, text, "was not handed over to that copy");
 		return m->cleanup == CLEANUP_KEPT ? ERR_OK : ERR_EXISTS;
 	case CELL_OP_DROPPED: return m && m->cleanup == CLEANUP_DROPPING ? ERR_OK : ERR_EXISTS;
@@ -230,10 +281,13 @@ static void change(struct cells *x, enum cell_op op, const struct vnet_move *ask
 {
 	struct vnet_move *m = find(x, span_str(asked->vnet));
 	const bool arrived = m && m->arrived;
-	m = m ? m : add(x);
+	if (!m)
+		m = add(x);
+
 	switch (op) {
 	case CELL_OP_DRAIN:
-		*m = (struct vnet_move){ .state = VNET_DRAINING, .drain_until_ms = asked->drain_until_ms, .arrived = arrived };
+		*m = (struct vnet_move){ .state = VNET_DRAINING, .drain_until_ms = asked->drain_until_ms,
+					 .arrived = arrived };
 		memcpy(m->cell, asked->cell, sizeof m->cell);
 		break;
 	case CELL_OP_PAUSE:
@@ -245,7 +299,9 @@ static void change(struct cells *x, enum cell_op op, const struct vnet_move *ask
 			*m = x->moves[--x->count];
 			return;
 		}
-		*m = (struct vnet_move){ .copy = x->copy, .state = VNET_ARRIVED, .cleanup = CLEANUP_DROPPED, .arrived = true };
+		/* The entry of the earlier move is what makes this cell serve the namespace, so it is restored. */
+		*m = (struct vnet_move){ .copy = x->copy, .state = VNET_ARRIVED, .cleanup = CLEANUP_DROPPED,
+					 .arrived = true };
 		break;
 	case CELL_OP_HAND_OVER:
 		m->state = VNET_MOVED;
@@ -260,6 +316,7 @@ static void change(struct cells *x, enum cell_op op, const struct vnet_move *ask
 	case CELL_OP_DROPPED: m->cleanup = CLEANUP_DROPPED; break;
 	case CELL_OP_MARK: break;
 	}
+
 	memcpy(m->vnet, asked->vnet, sizeof m->vnet);
 }
 
@@ -270,8 +327,10 @@ void cells_apply(struct cells *x, const struct log_record *record, struct applie
 	char text[256];
 	read_into(&r, &rec, sizeof rec);
 	ENSURE(!r.failed && names_end(&rec.move));
+
 	const enum err e = cells_check(x, &rec, text);
-	*out = (struct applied){ .origin = rec.op == CELL_OP_PAUSE || rec.op >= CELL_OP_DROPPED ? APPLIED_INTERNAL : APPLIED_ADMIN };
+	const bool internal = rec.op == CELL_OP_PAUSE || rec.op >= CELL_OP_DROPPED;
+	*out = (struct applied){ .origin = internal ? APPLIED_INTERNAL : APPLIED_ADMIN };
 	out->code = e == ERR_EXISTS ? ERR_OK : (uint16_t)e;
 	out->affected = e == ERR_OK;
 	if (e == ERR_OK)
@@ -285,14 +344,24 @@ enum err copy_file_read(struct io *io, struct copy_file *out, char text[256])
 	struct buf bytes = { NULL, 0, 0 };
 	char ready[8] = "";
 	*out = (struct copy_file){ .id = 0 };
-	const int res = io->v->size_of(io, COPY_FILE) == -ENOENT ? -ENOENT : io_read_file(io, COPY_FILE, COPY_FILE_BYTES, &bytes);
+
+	const bool missing = io->v->size_of(io, COPY_FILE) == -ENOENT;
+	const int res = missing ? -ENOENT : io_read_file(io, COPY_FILE, COPY_FILE_BYTES, &bytes);
 	buf_append(&bytes, "", 1);
-	const int words = res < 0 ? 0 : sscanf((const char *)bytes.data, "%64s %16" SCNx64 " %7s", out->vnet, &out->id, ready);
+
+	/* The widths are VNET_BYTES, the hex digits of an id, and the size of `ready` without its terminator. */
+	int words = 0;
+	if (res >= 0)
+		words = sscanf((const char *)bytes.data, "%64s %16" SCNx64 " %7s", out->vnet, &out->id, ready);
 	buf_free(&bytes);
 	out->ready = out->id != 0 && strcmp(ready, "ready") == 0;
-	if (words > 0 || res == -ENOENT)
-		return words > 0 ? ERR_OK : ERR_NOT_FOUND;
-	(void)snprintf(text, 256, "cannot read the file \"" COPY_FILE "\": %s", res < 0 ? strerror(-res) : "it names no namespace");
+
+	if (words > 0)
+		return ERR_OK;
+	if (res == -ENOENT)
+		return ERR_NOT_FOUND;
+	const char *why = res < 0 ? strerror(-res) : "it names no namespace";
+	(void)snprintf(text, 256, "cannot read the file \"" COPY_FILE "\": %s", why);
 	return ERR_DAMAGED;
 }
 
@@ -300,6 +369,7 @@ enum err copy_file_write(struct io *io, const struct copy_file *file, char text[
 {
 	char line[COPY_FILE_BYTES];
 	(void)snprintf(line, sizeof line, "%s %016" PRIx64 "%s\n", file->vnet, file->id, file->ready ? " ready" : "");
+
 	const int res = io_replace_file(io, COPY_FILE, span_str(line));
 	if (res < 0)
 		(void)snprintf(text, 256, "cannot write the file \"" COPY_FILE "\": %s", strerror(-res));
@@ -309,13 +379,18 @@ enum err copy_file_write(struct io *io, const struct copy_file *file, char text[
 void cells_rewound(struct cells *x, uint64_t skip_from, uint64_t skip_to)
 {
 	const struct vnet_move *paused = find(x, span_str(x->file.vnet));
-	if (!x->file.ready || x->copy == x->file.id || !paused || paused->state != VNET_PAUSED)
+	if (!x->file.ready || x->copy == x->file.id)
 		return;
+	if (!paused || paused->state != VNET_PAUSED)
+		return;
+
 	struct vnet_move own = *paused;
 	own.state = VNET_ARRIVING;
 	own.copy = x->copy = x->file.id;
 	x->skip_from = skip_from;
 	x->skip_to = skip_to;
+
+	/* The moves of other namespaces are those of the source. */
 	x->count = 0;
 	*add(x) = own;
 }
@@ -331,6 +406,15 @@ void cells_checkpoint(const struct cells *x, struct buf *out)
 	buf_append(out, x->moves, x->count * sizeof *x->moves);
 }
 
+static bool may_restore(const struct cells *x, const struct vnet_move *m)
+{
+	if (!names_end(m) || !m->vnet[0] || find(x, span_str(m->vnet)))
+		return false;
+
+	const bool known_state = m->state >= VNET_DRAINING && m->state <= VNET_ARRIVED;
+	return known_state && m->cleanup <= CLEANUP_DROPPED && m->arrived <= 1;
+}
+
 enum err cells_restore(struct cells *x, struct span section, char text[256])
 {
 	struct reader r = { .rest = section };
@@ -339,17 +423,19 @@ enum err cells_restore(struct cells *x, struct span section, char text[256])
 	x->copy = read_u64(&r);
 	x->skip_from = read_u64(&r);
 	x->skip_to = read_u64(&r);
-	bool good = !r.failed && head[0] == CELLS_VERSION && head[1] <= CELL_MOVES_MAX && r.rest.len == head[1] * sizeof *x->moves;
+
+	const bool known_version = !r.failed && head[0] == CELLS_VERSION;
+	bool good = known_version && head[1] <= CELL_MOVES_MAX && r.rest.len == head[1] * sizeof *x->moves;
 	while (good && r.rest.len > 0) {
 		struct vnet_move m;
 		read_into(&r, &m, sizeof m);
-		good = names_end(&m) && m.vnet[0] && !find(x, span_str(m.vnet)) && m.state >= VNET_DRAINING && m.state <= VNET_ARRIVED &&
-		       m.cleanup <= CLEANUP_DROPPED && m.arrived <= 1;
+		good = may_restore(x, &m);
 		if (good)
 			*add(x) = m;
 	}
 	if (good)
 		return ERR_OK;
+
 	(void)snprintf(text, 256, "the checkpoint's section of cells is invalid at byte %zu", section.len - r.rest.len);
 	return ERR_DAMAGED;
 }
