@@ -24,6 +24,7 @@ void config_warn(struct config *c, const char *format, ...)
 	va_start(args, format);
 	int len = vsnprintf(line, CONFIG_TEXT, format, args);
 	va_end(args);
+
 	len = MIN_OF(len, CONFIG_TEXT - 1);
 	for (int i = 0; i < len; i++) /* a value must not begin a line of its own */
 		line[i] = (uint8_t)line[i] < ' ' ? '?' : line[i];
@@ -107,14 +108,17 @@ static void defaults_give_way(struct config *c)
 		c->batch_bytes = c->segment_bytes / 2 / DISK_BLOCK * DISK_BLOCK;
 	else if (c->segment_bytes < 2 * c->batch_bytes && is_default(c, "segment_size"))
 		c->segment_bytes = 2 * c->batch_bytes;
+
 	if (c->conn_out_max_bytes < c->conn_out_soft_bytes && is_default(c, "conn_out_max"))
 		c->conn_out_max_bytes = c->conn_out_soft_bytes;
 	else if (c->conn_out_max_bytes < c->conn_out_soft_bytes && is_default(c, "conn_out_soft"))
 		c->conn_out_soft_bytes = c->conn_out_max_bytes;
+
 	if (c->sessions_max < c->conns_max && is_default(c, "sessions_max"))
 		c->sessions_max = 2 * c->conns_max;
 	else if (c->sessions_max < c->conns_max && is_default(c, "conns_max"))
 		c->conns_max = c->sessions_max;
+
 	if (c->queue_backoff_max_ms < c->queue_backoff_min_ms && is_default(c, "queue_backoff_max"))
 		c->queue_backoff_max_ms = c->queue_backoff_min_ms;
 	else if (c->queue_backoff_max_ms < c->queue_backoff_min_ms && is_default(c, "queue_backoff_min"))
@@ -126,7 +130,8 @@ static const char *host_of(const char *url) { return strchr(url, ':') + 3; }
 /* The port of a TCP address, behind which any address of the machine may stand; NULL = not one, or any port. */
 static const char *port_of(const char *url, bool *every)
 {
-	const char *host = host_of(url), *port = strrchr(url, ':') + 1;
+	const char *host = host_of(url);
+	const char *port = strrchr(url, ':') + 1;
 	*every = host[0] == ':' || host[0] == '*' || strncmp(host, "0.0.0.0:", 8) == 0;
 	return strncmp(url, "unix", 4) == 0 || strtoul(port, NULL, 10) == 0 ? NULL : port;
 }
@@ -135,11 +140,18 @@ static const char *port_of(const char *url, bool *every)
 static bool same_address(const char *a, const char *b)
 {
 	bool every_a, every_b;
-	const char *port_a = port_of(a, &every_a), *port_b = port_of(b, &every_b);
+	const char *port_a = port_of(a, &every_a);
+	const char *port_b = port_of(b, &every_b);
 	if (!port_a || !port_b)
 		return strncmp(a, "unix", 4) == 0 && strcmp(a, b) == 0;
-	bool other_family = host_of(a)[0] == '[' || host_of(b)[0] == '[';
-	return strcmp(port_a, port_b) == 0 && (strcmp(host_of(a), host_of(b)) == 0 || ((every_a || every_b) && !other_family));
+	if (strcmp(port_a, port_b) != 0)
+		return false;
+	if (strcmp(host_of(a), host_of(b)) == 0)
+		return true;
+
+	/* A wildcard stands only for IPv4 addresses here. */
+	const bool has_ipv6 = host_of(a)[0] == '[' || host_of(b)[0] == '[';
+	return (every_a || every_b) && !has_ipv6;
 }
 
 static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
@@ -151,10 +163,12 @@ static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
 						     "this hillockd was built without TLS, so it cannot listen on tls://", text);
 		if (strncmp(c->listen[i], "https://", 8) == 0 && !c->tls_cert[0])
 			return relation(c, "listen", "an https:// address needs tls_cert and tls_key", text);
+
 		for (uint32_t k = 0; k < i; k++) {
 			if (!same_address(c->listen[k], c->listen[i]))
 				continue;
-			(void)snprintf(what, sizeof what, "%.180s and %.180s are the same address; remove one", c->listen[k], c->listen[i]);
+			(void)snprintf(what, sizeof what, "%.180s and %.180s are the same address; remove one",
+				       c->listen[k], c->listen[i]);
 			return relation(c, "listen", what, text);
 		}
 	}
@@ -171,26 +185,34 @@ static enum err check_oidc(const struct config *c, char text[CONFIG_TEXT])
 /* Can find:// lead to an address in listen? `from_afar`: also a client on another machine. */
 static bool can_be_found(const struct config *c, bool from_afar)
 {
-	for (uint32_t i = 0; i < c->listen_count; i++)
-		if (strncmp(c->listen[i], "unix://", 7) != 0 && !io_url_is_web(c->listen[i]) && !strchr(c->listen[i], '[') &&
-		    !(from_afar && url_is_local(c->listen[i])))
+	for (uint32_t i = 0; i < c->listen_count; i++) {
+		const char *url = c->listen[i];
+		if (strncmp(url, "unix://", 7) == 0 || io_url_is_web(url))
+			continue;
+		if (strchr(url, '[')) /* IPv6 */
+			continue;
+		if (!from_afar || !url_is_local(url))
 			return true;
+	}
 	return false;
 }
 
 static void replace_text(char **at, const char *text)
 {
 	free(*at);
-	ENSURE((*at = strdup(text)) != NULL);
+	*at = strdup(text);
+	ENSURE(*at != NULL);
 }
 
 static enum err apply_announce_open(struct config *c, char text[CONFIG_TEXT])
 {
 	char origin[CONFIG_TEXT];
 	if (!c->open && config_origin(c, config_key_find("open"), origin))
-		return relation(c, "open", "is false, but announce_open turns it on; remove this setting, or use announce", text);
+		return relation(c, "open",
+				"is false, but announce_open turns it on; remove this setting, or use announce", text);
 	if (c->announce[0] && strcmp(c->announce, c->announce_open) != 0)
 		return relation(c, "announce_open", "announce has another name; set only one of them", text);
+
 	replace_text(&c->announce, c->announce_open);
 	c->open = 1;
 	for (uint32_t i = 0; i < c->listen_count; i++)
@@ -205,11 +227,15 @@ static enum err check_announce(const struct config *c, char text[CONFIG_TEXT])
 	char why[256];
 	uint64_t on;
 	if (config_value_parse(CONFIG_BOOL, c->announce, &on, why) == ERR_OK)
-		return relation(c, key, "expected a name such as \"lab\", not true or false; \"\" turns discovery off", text);
+		return relation(c, key,
+				"expected a name such as \"lab\", not true or false; \"\" turns discovery off", text);
 	if (!beacon_name_ok(c->announce))
 		return relation(c, key, "a name has " BEACON_NAME_RULE, text);
+
 	if (c->announce_open[0] && !can_be_found(c, true))
-		return relation(c, key, "needs an IPv4 address in listen that other machines can reach, such as tcp://0.0.0.0:4333", text);
+		return relation(c, key,
+				"needs an IPv4 address in listen that other machines can reach, "
+				"such as tcp://0.0.0.0:4333", text);
 	return can_be_found(c, false) ? ERR_OK : relation(c, key, "needs an IPv4 address in listen", text);
 }
 
@@ -217,9 +243,10 @@ static enum err check_tls(const struct config *c, char text[CONFIG_TEXT])
 {
 	if (c->tls_cert[0] && !tls_built())
 		return relation(c, "tls_cert", "this hillockd was built without TLS", text);
-	if (!c->tls_cert[0] != !c->tls_key[0])
-		return relation(c, c->tls_cert[0] ? "tls_key" : "tls_cert",
-				c->tls_cert[0] ? "must be set, because tls_cert is set" : "must be set, because tls_key is set", text);
+	if (c->tls_cert[0] && !c->tls_key[0])
+		return relation(c, "tls_key", "must be set, because tls_cert is set", text);
+	if (c->tls_key[0] && !c->tls_cert[0])
+		return relation(c, "tls_cert", "must be set, because tls_key is set", text);
 	if (c->tls_verify != TLS_VERIFY_NONE && !c->tls_ca[0])
 		return relation(c, "tls_verify", "needs tls_ca", text);
 	return ERR_OK;
@@ -229,15 +256,18 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 {
 	defaults_give_way(c);
 	config_fit(c);
+
 	if (strlen(c->node) > LIMIT_NAME_BYTES)
 		return relation(c, "node", "must be at most 255 bytes long", text);
 	if (!node_ok(c->node))
 		return relation(c, "node", "must not start with a space or contain a control character", text);
+
 	char why[256];
 	if (c->cell[0] && !cell_name_ok("cell", span_str(c->cell), why))
 		return relation(c, "cell", why, text);
 	if (!cell_owners_ok(c->cell, c->cell_owners, why))
 		return relation(c, "cell_owners", why, text);
+
 	enum err e = check_tls(c, text);
 	if (e == ERR_OK && c->announce_open[0])
 		e = apply_announce_open(c, text);
@@ -251,30 +281,39 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 		e = config_check_cluster(c, text);
 	if (e != ERR_OK)
 		return e;
+
 	if (c->blob_backend == CONFIG_BLOBS_S3 && !c->blob_s3_bucket[0])
 		return relation(c, "blob_s3_bucket", "must be set, because blob_backend is s3", text);
+
 	if (c->segment_bytes % DISK_BLOCK != 0)
 		return relation(c, "segment_size", "must be a multiple of 4KiB", text);
 	if (c->segment_bytes < 2 * c->batch_bytes)
 		return against(c, "segment_size", "batch_size", "must be at least twice", text);
 	if (c->batch_bytes % DISK_BLOCK != 0)
 		return relation(c, "batch_size", "must be a multiple of 4KiB", text);
+
 	if (c->conn_out_max_bytes < c->conn_out_soft_bytes)
 		return against(c, "conn_out_max", "conn_out_soft", "must be at least", text);
 	if (c->sessions_max < c->conns_max)
 		return against(c, "sessions_max", "conns_max", "must be at least", text);
 	if ((c->recv_buffers & (c->recv_buffers - 1)) != 0)
 		return relation(c, "recv_buffers", "must be a power of two", text);
+
 	if (c->memory_cap_bytes > 0 && c->memory_cap_bytes < 2 * config_memory_base(c)) {
 		char what[200], least[32];
-		(void)snprintf(what, sizeof what, "must be at least %s, which is twice the memory for the code, recv_buffers and two batches",
+		(void)snprintf(what, sizeof what,
+			       "must be at least %s, which is twice the memory for the code, recv_buffers and two batches",
 			       as_size(2 * config_memory_base(c), least));
 		return relation(c, "memory_cap", what, text);
 	}
 	if (c->memory_cap_bytes > 0 && config_io_threads_memory(c) > c->memory_cap_bytes / 4)
-		return relation(c, "io_threads", "would use more than a quarter of memory_cap; lower it or recv_buffers, or set it to auto", text);
+		return relation(c, "io_threads",
+				"would use more than a quarter of memory_cap; "
+				"lower it or recv_buffers, or set it to auto", text);
 	if (c->tls_cert[0] && config_io_threads(c) > c->tls_memory_max_bytes / (4 * MIB))
-		return relation(c, "io_threads", "needs 4MiB of tls_memory_max for each thread; raise that, or use fewer threads", text);
+		return relation(c, "io_threads",
+				"needs 4MiB of tls_memory_max for each thread; raise that, or use fewer threads", text);
+
 	if (c->queue_backoff_max_ms < c->queue_backoff_min_ms)
 		return against(c, "queue_backoff_max", "queue_backoff_min", "must be at least", text);
 	return ERR_OK;
@@ -290,21 +329,27 @@ static void settle_batch(struct config *c)
 	char used[32];
 	const uint64_t most = c->segment_bytes / 2 / DISK_BLOCK * DISK_BLOCK;
 	const uint64_t want = (c->payload_max_bytes + LIMIT_META_BYTES + DISK_BLOCK - 1) / DISK_BLOCK * DISK_BLOCK;
-	bool told = c->batch_bytes < c->payload_max_bytes + RECORD_BESIDE && most > c->batch_bytes;
+	const bool warns = c->batch_bytes < c->payload_max_bytes + RECORD_BESIDE && most > c->batch_bytes;
+
+	/* The warnings quote the values as they were before any change. */
 	(void)said(c, "batch_size", &batch);
 	(void)said(c, "payload_max", &payload);
 	(void)said(c, "segment_size", &segment);
+
 	c->batch_bytes = MAX_OF(c->batch_bytes, MIN_OF(want, most));
-	if (told)
-		config_warn(c, "%s is too small for %s, so the broker uses %s; set that value, or lower the payload limit", batch.text,
-			    payload.text, as_size(c->batch_bytes, used));
+	if (warns)
+		config_warn(c, "%s is too small for %s, so the broker uses %s; set that value, or lower the payload limit",
+			    batch.text, payload.text, as_size(c->batch_bytes, used));
+
 	const uint64_t room = c->batch_bytes - RECORD_BESIDE;
 	c->frame_payload_max_bytes = MIN_OF((uint64_t)LIMIT_FRAME_PAYLOAD, room);
 	if (c->payload_max_bytes <= room)
 		return;
+
 	c->payload_max_bytes = room;
-	config_warn(c, "%s is too small for %s, so payloads above %s are sent as blobs, or refused if blobs are disabled; use "
-		    "segments of at least 4MiB, or lower the payload limit", segment.text, payload.text, as_size(room, used));
+	config_warn(c, "%s is too small for %s, so payloads above %s are sent as blobs, "
+		    "or refused if blobs are disabled; use segments of at least 4MiB, or lower the payload limit",
+		    segment.text, payload.text, as_size(room, used));
 }
 
 /* Between what a message may carry and where blobs begin there must be no gap. */
@@ -316,19 +361,25 @@ static void settle_blobs(struct config *c)
 	char used[32];
 	if (c->blob_backend == CONFIG_BLOBS_NONE)
 		return;
+
 	for (size_t i = 0; i < COUNT_OF(all); i++) {
 		if (most[i] == 0 || most[i] >= c->blob_max_bytes)
 			continue;
 		if (!is_default(c, "blob_max"))
-			config_warn(c, "%s is above %s, so the lower limit applies", said(c, "blob_max", &one), said(c, all[i], &two));
+			config_warn(c, "%s is above %s, so the lower limit applies",
+				    said(c, "blob_max", &one), said(c, all[i], &two));
 		c->blob_max_bytes = most[i];
 	}
-	uint64_t from = c->blob_max_bytes < c->payload_max_bytes ? c->payload_max_bytes : MIN_OF(c->blob_threshold_bytes, c->payload_max_bytes);
+
+	uint64_t from = MIN_OF(c->blob_threshold_bytes, c->payload_max_bytes);
+	if (c->blob_max_bytes < c->payload_max_bytes)
+		from = c->payload_max_bytes;
 	if (from == c->blob_threshold_bytes)
 		return;
 	if (!is_default(c, "blob_threshold"))
-		config_warn(c, "%s conflicts with %s and %s, so payloads above %s are sent as blobs", said(c, "blob_threshold", &one),
-			    said(c, "payload_max", &two), said(c, "blob_max", &(struct said){ "" }), as_size(from, used));
+		config_warn(c, "%s conflicts with %s and %s, so payloads above %s are sent as blobs",
+			    said(c, "blob_threshold", &one), said(c, "payload_max", &two),
+			    said(c, "blob_max", &(struct said){ "" }), as_size(from, used));
 	c->blob_threshold_bytes = from;
 }
 
@@ -340,8 +391,9 @@ static void settle_out(struct config *c)
 	const uint64_t least = 2 * (c->payload_max_bytes + LIMIT_META_BYTES);
 	if (c->conn_out_max_bytes >= least)
 		return;
-	config_warn(c, "%s is too small to deliver %s, so the broker uses %s", said(c, "conn_out_max", &one), said(c, "payload_max", &two),
-		    as_size(least, used));
+
+	config_warn(c, "%s is too small to deliver %s, so the broker uses %s",
+		    said(c, "conn_out_max", &one), said(c, "payload_max", &two), as_size(least, used));
 	c->conn_out_max_bytes = least;
 }
 
@@ -350,14 +402,19 @@ static void settle_cache(struct config *c)
 {
 	struct said one, two;
 	char used[32];
-	const uint64_t cap = c->memory_cap_bytes, base = config_memory_base(c);
-	if (cap == 0 || base + c->cache_bytes / 8 <= cap / 16 * 11)
+	const uint64_t cap = c->memory_cap_bytes;
+	const uint64_t base = config_memory_base(c);
+	const uint64_t allowed = cap / 16 * 11;
+	if (cap == 0 || base + c->cache_bytes / 8 <= allowed)
 		return;
-	const uint64_t fits = MAX_OF((cap / 16 * 11 - MIN_OF(cap / 16 * 11, base)) / MIB * 8 * MIB, MIB);
+
+	const uint64_t spare_mib = (allowed - MIN_OF(allowed, base)) / MIB;
+	const uint64_t fits = MAX_OF(spare_mib * 8 * MIB, MIB);
 	if (fits >= c->cache_bytes)
 		return;
-	config_warn(c, "%s does not fit into %s, so the broker uses %s", said(c, "cache_size", &one), said(c, "memory_cap", &two),
-		    as_size(fits, used));
+
+	config_warn(c, "%s does not fit into %s, so the broker uses %s",
+		    said(c, "cache_size", &one), said(c, "memory_cap", &two), as_size(fits, used));
 	c->cache_bytes = fits;
 }
 
@@ -371,31 +428,46 @@ static void no_effect(struct config *c, const char *name, const char *because)
 	config_warn(c, "%s", text);
 }
 
+static void no_effect_by_prefix(struct config *c, const char *prefix, const char *because)
+{
+	for (uint32_t i = 0; i < config_key_count; i++)
+		if (strncmp(config_keys[i].name, prefix, strlen(prefix)) == 0)
+			no_effect(c, config_keys[i].name, because);
+}
+
 static void tell_idle(struct config *c)
 {
-	bool links = c->cluster_count > 0 && strstr(c->cluster[0], "=tls://"), tls = links, clients = false;
+	const bool tls_links = c->cluster_count > 0 && strstr(c->cluster[0], "=tls://");
+	bool uses_tls = tls_links;
+	bool serves_clients = false;
 	for (uint32_t i = 0; i < c->listen_count; i++) {
-		tls = tls || strncmp(c->listen[i], "tls://", 6) == 0 || strncmp(c->listen[i], "https://", 8) == 0;
-		clients = clients || !io_url_is_web(c->listen[i]);
+		const char *url = c->listen[i];
+		uses_tls = uses_tls || strncmp(url, "tls://", 6) == 0 || strncmp(url, "https://", 8) == 0;
+		serves_clients = serves_clients || !io_url_is_web(url);
 	}
-	if (!clients && c->listen_count > 0)
-		config_warn(c, "listen has only addresses for metrics: no client can connect; add one such as tcp://127.0.0.1:4333");
+
+	if (!serves_clients && c->listen_count > 0)
+		config_warn(c, "listen has only addresses for metrics: no client can connect; "
+			       "add one such as tcp://127.0.0.1:4333");
 	if (c->announce[0] && !can_be_found(c, true))
-		config_warn(c, "announce is set, but listen has only local addresses: other machines cannot find this broker; add an address "
-			       "to listen, or use announce_open on a trusted network");
-	if (!tls)
+		config_warn(c, "announce is set, but listen has only local addresses: "
+			       "other machines cannot find this broker; add an address to listen, "
+			       "or use announce_open on a trusted network");
+
+	if (!uses_tls)
 		no_effect(c, "tls_cert", "there is no tls:// address in listen");
-	if (!c->tls_cert[0])
-		for (size_t i = 0; i < 3; i++)
-			no_effect(c, (const char *const[]){ "tls_ca", "tls_crl", "tls_ocsp" }[i], "tls_cert is not set");
-	else if (c->tls_verify == TLS_VERIFY_NONE && !links)
+	if (!c->tls_cert[0]) {
+		no_effect(c, "tls_ca", "tls_cert is not set");
+		no_effect(c, "tls_crl", "tls_cert is not set");
+		no_effect(c, "tls_ocsp", "tls_cert is not set");
+	} else if (c->tls_verify == TLS_VERIFY_NONE && !tls_links) {
 		no_effect(c, "tls_crl", "with tls_verify = none, clients are not asked for a certificate");
-	for (uint32_t i = 0; i < config_key_count && c->blob_backend != CONFIG_BLOBS_S3; i++)
-		if (strncmp(config_keys[i].name, "blob_s3_", 8) == 0)
-			no_effect(c, config_keys[i].name, "blob_backend is not s3");
-	for (uint32_t i = 0; i < config_key_count && c->cluster_count == 0; i++)
-		if (strncmp(config_keys[i].name, "cluster_", 8) == 0)
-			no_effect(c, config_keys[i].name, "this broker is not in a cluster");
+	}
+
+	if (c->blob_backend != CONFIG_BLOBS_S3)
+		no_effect_by_prefix(c, "blob_s3_", "blob_backend is not s3");
+	if (c->cluster_count == 0)
+		no_effect_by_prefix(c, "cluster_", "this broker is not in a cluster");
 }
 
 void config_settle(struct config *c)
