@@ -93,13 +93,15 @@ static enum err source_find(struct edit *x, struct outcome *o, struct source *ou
 	out->queue = task.queue;
 	if (!task.in_memory) {
 		const struct task_info *info = &task.row.info;
-		out->view = (struct task_view){ .state = (enum task_state)info->state, .root = info->root, .erased = info->erased };
+		out->view = (struct task_view){ .state = (enum task_state)info->state, .root = info->root,
+						.erased = info->erased };
 		return ERR_OK;
 	}
 
 	out->view = task.view;
 	if (out->view.moved)
-		return refuse(o, ERR_WRONG_STATE, "task %llu was moved, and has a new id; see task show", (unsigned long long)o->task);
+		return refuse(o, ERR_WRONG_STATE, "task %llu was moved, and has a new id; see task show",
+			      (unsigned long long)o->task);
 	return ERR_OK;
 }
 
@@ -132,8 +134,14 @@ static enum err source_read(struct edit *x, uint64_t task, struct source *src)
 	enum err e = fetch(x, src->view.addr, &record);
 	src->head_bytes = span_of(NULL, 0);
 	src->has_payload = false;
-	if (e != ERR_OK || submit_record_open(&record, &src->record) != ERR_OK || task_head_decode(src->record.head, &src->head, why) != ERR_OK)
-		return e == ERR_AGAIN ? e : source_read_row(x, task, src);
+	if (e == ERR_AGAIN)
+		return e;
+
+	const bool in_log = e == ERR_OK && submit_record_open(&record, &src->record) == ERR_OK &&
+			    task_head_decode(src->record.head, &src->head, why) == ERR_OK;
+	if (!in_log)
+		return source_read_row(x, task, src);
+
 	src->head_bytes = src->record.head;
 	src->submitter = src->record.submitter;
 	src->has_payload = submit_record_payload(&src->record, src->view.item, &src->payload);
@@ -153,12 +161,17 @@ static enum err source_for_copy(struct edit *x, struct outcome *o, struct source
 		return refuse(o, ERR_PERMISSION, "task %llu is in another namespace", task);
 	if (src->view.erased)
 		return refuse(o, ERR_WRONG_STATE, "task %llu was erased", task);
-	if ((e = source_read(x, o->task, src)) != ERR_OK)
+
+	e = source_read(x, o->task, src);
+	if (e != ERR_OK)
 		return e;
 	if (src->head_bytes.len == 0)
-		return refuse(o, ERR_WRONG_STATE, "what task %llu was submitted with is no longer stored, or cannot be read", task);
+		return refuse(o, ERR_WRONG_STATE,
+			      "what task %llu was submitted with is no longer stored, or cannot be read", task);
 	if (src->head.subject_type.len > 0)
-		return refuse(o, ERR_WRONG_STATE, "task %llu only holds data of another task, so it cannot be moved or run", task);
+		return refuse(o, ERR_WRONG_STATE,
+			      "task %llu only holds data of another task, so it cannot be moved or run", task);
+
 	src->head.queue = queue;
 	src->head.vnet = strcmp(session->vnet, "default") == 0 ? span_of(NULL, 0) : span_str(session->vnet);
 	src->head.principal = src->submitter;
@@ -174,6 +187,7 @@ static enum err propose_copy(struct edit *x, struct outcome *o, const struct tas
 	enum err e = tasks_propose_copy(x->s->tasks, x->s->log, copy, x->s->clock.wall_ms, &count, &first, o->text);
 	if (e != ERR_OK)
 		return e;
+
 	o->records = 1;
 	o->together = count - 1;
 	for (uint32_t i = 0; i < count; i++)
@@ -184,10 +198,14 @@ static enum err propose_copy(struct edit *x, struct outcome *o, const struct tas
 /* Adds the following ids to the copy, as long as they are its neighbors in one record and the batch has room. */
 static void move_more(struct edit *x, const struct outcome *o, const struct source *src, struct task_copy *copy, size_t room)
 {
-	uint32_t item = submit_record_item(&src->record, src->view.item), n = 1;
+	const uint32_t item = submit_record_item(&src->record, src->view.item);
 	copy->sizes.at = src->record.sizes + item;
-	for (; x->done + n < x->count && item + n < src->record.count && o[n].task == o->task + n; n++) {
-		if (copy->payload.len + copy->sizes.at[n] > room || !tasks_move_together(x->s->tasks, o->task, o[n].task))
+
+	uint32_t n = 1;
+	for (; x->done + n < x->count && item + n < src->record.count; n++) {
+		const bool is_neighbor = o[n].task == o->task + n;
+		const bool fits = copy->payload.len + copy->sizes.at[n] <= room;
+		if (!is_neighbor || !fits || !tasks_move_together(x->s->tasks, o->task, o[n].task))
 			break;
 		copy->payload.len += copy->sizes.at[n];
 	}
@@ -196,25 +214,35 @@ static void move_more(struct edit *x, const struct outcome *o, const struct sour
 
 static enum err move(struct edit *x, struct outcome *o, struct source *src)
 {
-	struct log_record record;
-	if (!tasks_has_payload(x->s->tasks, o->task) || (src->view.state >= TASK_DONE && src->view.state != TASK_DEAD))
-		return refuse(o, ERR_WRONG_STATE, "task %llu has already finished, so it cannot be moved", (unsigned long long)o->task);
+	const unsigned long long task = o->task;
+	const bool finished = src->view.state >= TASK_DONE && src->view.state != TASK_DEAD;
+	if (!tasks_has_payload(x->s->tasks, o->task) || finished)
+		return refuse(o, ERR_WRONG_STATE, "task %llu has already finished, so it cannot be moved", task);
 	if (span_eq(vnet_short(src->queue), x->m->target))
-		return refuse(o, ERR_WRONG_STATE, "task %llu is in that queue already", (unsigned long long)o->task);
+		return refuse(o, ERR_WRONG_STATE, "task %llu is in that queue already", task);
+
 	enum err e = source_for_copy(x, o, src, x->m->target);
 	if (e != ERR_OK)
 		return e;
-	struct task_copy copy = { .source = o->task, .move = true, .from = { .principal = src->submitter, .root = src->view.root },
-				  .head = &src->head, .head_bytes = src->head_bytes, .payload = src->payload };
+	struct task_copy copy = {
+		.source = o->task, .move = true, .from = { .principal = src->submitter, .root = src->view.root },
+		.head = &src->head, .head_bytes = src->head_bytes, .payload = src->payload,
+	};
+
+	/* A dead letter takes its error text and its log along. */
+	struct log_record record;
 	e = src->view.state == TASK_DEAD ? fetch(x, src->view.result_addr, &record) : ERR_NOT_FOUND;
 	if (e == ERR_OK) {
 		copy.reason = settle_record_result(&record, o->task, NULL);
 		copy.log = settle_record_detail(&record, o->task).log;
 	}
+
 	size_t fixed = RECORD_EXTRA_BYTES + copy.head_bytes.len + copy.reason.len;
-	fixed += copy.log.len > 0 ? RECORD_EXTRA_BYTES + copy.reason.len + copy.log.len : 0; /* a second record has the log */
+	if (copy.log.len > 0) /* a second record has the log */
+		fixed += RECORD_EXTRA_BYTES + copy.reason.len + copy.log.len;
 	if (e == ERR_AGAIN || !log_has_room(x->s, fixed + copy.payload.len))
 		return ERR_AGAIN;
+
 	size_t room = log_append_room(x->s->log);
 	move_more(x, o, src, &copy, MIN_OF(room - MIN_OF(room, fixed), (size_t)LIMIT_FRAME_PAYLOAD));
 	return propose_copy(x, o, &copy);
@@ -231,6 +259,7 @@ static enum err correct(struct edit *x, struct outcome *o, struct source *src, s
 		return refuse(o, ERR_TOO_BIG, "the payload is larger than the broker's payload_max");
 	if (x->m->spec.len == 0)
 		return ERR_OK;
+
 	if (blob_info_decode(x->m->spec, &info, o->text) != ERR_OK || info.digest.len != BLOB_DIGEST)
 		return refuse(o, ERR_INVALID_INPUT, "REQUEST.spec does not name a blob");
 	*ref = (struct blob_ref){ .size = info.size };
@@ -244,9 +273,12 @@ static enum err check_schema(struct edit *x, struct outcome *o, const struct sou
 {
 	const struct type *type = types_find(x->s->state.types, src->head.type);
 	if (!blob_needs_check(type, src->head.payload)) {
-		shard_looks(x->s, type && type_verifies(type) ? type_looks(type, src->payload.len) : 0);
-		return types_check(x->s->state.types, src->head.type, src->head.fingerprint, src->head.payload, src->payload, o->text);
+		const bool verifies = type && type_verifies(type);
+		shard_looks(x->s, verifies ? type_looks(type, src->payload.len) : 0);
+		return types_check(x->s->state.types, src->head.type, src->head.fingerprint, src->head.payload,
+				   src->payload, o->text);
 	}
+
 	enum err e = x->done > 0 ? ERR_AGAIN : type_admits(type, src->head.fingerprint, o->text);
 	return e == ERR_OK ? blob_check(x->c, type, src->payload, o->text) : e;
 }
@@ -259,11 +291,13 @@ static struct span corrected_head(struct span bytes, uint8_t kind, struct buf *r
 	uint32_t kept = 0;
 	enum err e = task_head_decode(bytes, &head, why);
 	ENSURE(e == ERR_OK);
+
 	for (uint32_t i = 0; i < head.header_count; i++)
 		if (!span_eq(head.headers[i].name, span_str("hillock-types")))
 			head.headers[kept++] = head.headers[i];
 	if (kept == head.header_count && head.payload == kind)
 		return bytes;
+
 	head.header_count = kept;
 	head.payload = kind;
 	task_head_encode(room, &head);
@@ -275,25 +309,39 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	struct blob_ref ref;
 	enum err e = source_for_copy(x, o, src, vnet_short(src->queue));
 	src->head.principal = span_str(x->c->session->scope != 0 ? x->c->session->who.name : "");
-	if (e == ERR_OK && x->m->has_payload)
-		e = correct(x, o, src, &ref);
-	else if (e == ERR_OK && !src->has_payload)
-		e = refuse(o, ERR_WRONG_STATE, "the payload of task %llu was not kept; give a payload, or see the queue's history_payload",
-			   (unsigned long long)o->task);
-	if (e == ERR_OK && !log_has_room(x->s, RECORD_EXTRA_BYTES + src->head_bytes.len + src->payload.len))
-		e = ERR_AGAIN;
-	if (e != ERR_OK || (e = check_schema(x, o, src)) != ERR_OK)
+	if (e != ERR_OK)
 		return e;
+
+	if (x->m->has_payload)
+		e = correct(x, o, src, &ref);
+	else if (!src->has_payload)
+		e = refuse(o, ERR_WRONG_STATE,
+			   "the payload of task %llu was not kept; give a payload, or see the queue's history_payload",
+			   (unsigned long long)o->task);
+	if (e != ERR_OK)
+		return e;
+
+	if (!log_has_room(x->s, RECORD_EXTRA_BYTES + src->head_bytes.len + src->payload.len))
+		return ERR_AGAIN;
+	e = check_schema(x, o, src);
+	if (e != ERR_OK)
+		return e;
+
 	struct buf head = { NULL, 0, 0 };
 	const uint32_t size = (uint32_t)src->payload.len;
-	struct task_copy copy = { .source = o->task, .corrected = x->m->has_payload,
-				  .from = { .principal = src->head.principal, .root = src->view.root }, .head = &src->head,
-				  .head_bytes = src->head_bytes, .sizes = { &size, 1 }, .payload = src->payload };
+	struct task_copy copy = {
+		.source = o->task, .corrected = x->m->has_payload,
+		.from = { .principal = src->head.principal, .root = src->view.root },
+		.head = &src->head, .head_bytes = src->head_bytes, .sizes = { &size, 1 }, .payload = src->payload,
+	};
 	if (copy.corrected)
 		copy.head_bytes = corrected_head(src->head_bytes, src->head.payload, &head);
 	usage_submits(x->c->session, &copy.from);
-	e = copy.head_bytes.len > LIMIT_HEAD_BYTES ? refuse(o, ERR_TOO_BIG, "the task's options and headers leave no room to name a blob")
-						   : propose_copy(x, o, &copy);
+
+	if (copy.head_bytes.len > LIMIT_HEAD_BYTES)
+		e = refuse(o, ERR_TOO_BIG, "the task's options and headers leave no room to name a blob");
+	else
+		e = propose_copy(x, o, &copy);
 	buf_free(&head);
 	return e;
 }
@@ -306,14 +354,16 @@ static enum err erase(struct edit *x, struct outcome *o, struct source *src)
 	struct blobs_stats stats;
 	struct blob *named = NULL;
 	char why[256];
+
 	blobs_get_stats(blobs, &stats);
 	if (stats.idle > 0) { /* one of them may be its payload */
 		if (source_read(x, o->task, src) == ERR_AGAIN)
 			return ERR_AGAIN;
-		if (src->has_payload && src->head.payload == PAYLOAD_BLOB &&
-		    blobs_named(blobs, vnet_of(src->queue), src->payload, &named, why) != ERR_OK)
+		const bool has_blob = src->has_payload && src->head.payload == PAYLOAD_BLOB;
+		if (has_blob && blobs_named(blobs, vnet_of(src->queue), src->payload, &named, why) != ERR_OK)
 			named = NULL;
 	}
+
 	struct span vnet = src->queue.len > 0 ? vnet_of(src->queue) : span_str(x->c->session->vnet);
 	return tasks_propose_erase(x->s->tasks, x->s->log, o->task, vnet, named, &x->released, &o->records, o->text);
 }
@@ -338,9 +388,11 @@ static enum err propose_erase_rows(const struct session *session, struct row_fil
 	enum err e = ERR_TOO_BIG;
 	filter->vnet = span_str(session->vnet);
 	row_filter_put(&bytes, filter);
+
 	(void)snprintf(text, 256, "the filters are too long");
 	if (bytes.len <= ERASE_FILTER_BYTES_MAX)
-		e = tasks_propose_erase_rows(session->shard->log, filter->vnet, filter->low, filter->high, buf_span(&bytes), text);
+		e = tasks_propose_erase_rows(session->shard->log, filter->vnet, filter->low, filter->high,
+					     buf_span(&bytes), text);
 	buf_free(&bytes);
 	return e;
 }
@@ -351,8 +403,11 @@ static enum err erase_unknown(struct edit *x, struct outcome *o, enum err e)
 	if (o->task == 0 || o->task > others_know_up_to(x->s))
 		return e;
 	if (!may_erase_unseen(x->c->session))
-		return refuse(o, e, "task %llu not found; to erase it on the other nodes, you need \"see\" and \"control\" on the whole namespace",
+		return refuse(o, e,
+			      "task %llu not found; to erase it on the other nodes, "
+			      "you need \"see\" and \"control\" on the whole namespace",
 			      (unsigned long long)o->task);
+
 	e = propose_erase_rows(x->c->session, &(struct row_filter){ .low = o->task, .high = o->task }, o->text);
 	o->records = e == ERR_OK;
 	return e;
@@ -363,12 +418,16 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
 {
 	struct vnet_name room;
 	struct row_filter filter = { .low = 1, .high = others_know_up_to(c->s), .match = *m };
-	char text[256] = "other nodes may have older tasks that match; to erase them, you need \"see\" and \"control\" on the whole namespace";
+	char text[256] = "other nodes may have older tasks that match; to erase them, "
+			 "you need \"see\" and \"control\" on the whole namespace";
 	filter.match.name = m->name.len ? vnet_full(c->session, m->name, &room) : m->name;
-	if (filter.high == 0 || (m->name.len > 0 && filter.match.name.len == 0)) {
+
+	const bool name_unresolved = m->name.len > 0 && filter.match.name.len == 0;
+	if (filter.high == 0 || name_unresolved) {
 		admin_wait(c, correlation, 0);
 		return ERR_OK;
 	}
+
 	enum err e = may_erase_unseen(c->session) ? propose_erase_rows(c->session, &filter, text) : ERR_PERMISSION;
 	if (e == ERR_OK)
 		admin_wait(c, correlation, 1);
@@ -381,19 +440,28 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
  * empty, and the caller needs the permission on each of them. */
 static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struct span vnet, bool known)
 {
-	uint64_t tasks[ABOUT_MAX + 1];
+	if (e != ERR_OK && e != ERR_NOT_FOUND)
+		return e;
+
+	uint64_t tasks[ABOUT_MAX + 1]; /* one more than can be erased, to notice that there are more */
 	char why[256];
-	uint32_t count = e == ERR_OK || e == ERR_NOT_FOUND ? tasks_about(x->s->tasks, o->task, tasks, ABOUT_MAX + 1) : 0;
+	const uint32_t count = tasks_about(x->s->tasks, o->task, tasks, ABOUT_MAX + 1);
 	for (uint32_t i = 0; i < count; i++) {
 		struct found_task about;
 		struct task_view view;
 		uint32_t records = 0;
 		if (!known && task_lookup(x->c->session, NULL, tasks[i], ACCESS_CONTROL, &about, why) != ERR_OK)
 			continue;
-		if (tasks_show(x->s->tasks, tasks[i], &view)) /* otherwise it is only proposed, and in its subject's namespace */
+
+		/* A task that cannot be shown is only proposed, and in its subject's namespace. */
+		if (tasks_show(x->s->tasks, tasks[i], &view))
 			vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
-		if (i == ABOUT_MAX || tasks_propose_erase(x->s->tasks, x->s->log, tasks[i], vnet, NULL, &x->released, &records, why) != ERR_OK)
-			return refuse(o, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again", (unsigned long long)o->task);
+
+		const bool proposed = i != ABOUT_MAX && tasks_propose_erase(x->s->tasks, x->s->log, tasks[i], vnet, NULL,
+									    &x->released, &records, why) == ERR_OK;
+		if (!proposed)
+			return refuse(o, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again",
+				      (unsigned long long)o->task);
 		o->records += records;
 		e = ERR_OK;
 	}
@@ -417,6 +485,7 @@ static enum err edit_one(struct edit *x, struct outcome *o)
 		return erase_about(x, o, erase_unknown(x, o, e), span_of(NULL, 0), false);
 	if (e != ERR_OK)
 		return e;
+
 	switch (x->m->verb) {
 	case VERB_TASK_MOVE: return move(x, o, &src);
 	case VERB_TASK_RERUN: return rerun(x, o, &src);
@@ -431,11 +500,14 @@ static void reply(struct conn *c, uint32_t correlation, const struct outcome *al
 	struct audit_reply audited = { ERR_OK, "", 0, 0 };
 	for (uint32_t i = 0; i < count; i++) {
 		const struct outcome *o = &all[i];
-		rows[i] = (struct task_info){ .task = o->task, .code = o->code, .reason = span_str(o->code ? o->text : ""),
+		rows[i] = (struct task_info){ .task = o->task, .code = o->code,
+					      .reason = span_str(o->code ? o->text : ""),
 					      .replaced_by = o->code ? 0 : o->copy };
 		audited.count += o->code == ERR_OK;
-		audited.code = audited.code ? audited.code : (enum err)o->code;
+		if (audited.code == ERR_OK) /* the audit gets the first error */
+			audited.code = (enum err)o->code;
 	}
+
 	audit_finished(c, correlation, &audited);
 	if (!c->gone && !c->closing) {
 		c->s->answer.kind = FRAME_REPLY;
@@ -452,12 +524,18 @@ static void edit_applied(struct shard *s, struct pending *p, const struct applie
 	struct outcome *all = (struct outcome *)(void *)p->spec.data;
 	while (all[p->affected].records == 0)
 		p->affected++;
+
 	struct outcome *o = &all[p->affected];
-	for (uint32_t i = 0; !o->decided && applied->affected == 0 && i <= o->together; i++)
-		o[i].code = (uint16_t)refuse(&o[i], applied->code ? (enum err)applied->code : ERR_WRONG_STATE,
-					     "task %llu or its queue changed at the same moment; try again", (unsigned long long)o[i].task);
+	if (!o->decided && applied->affected == 0) {
+		const enum err code = applied->code ? (enum err)applied->code : ERR_WRONG_STATE;
+		for (uint32_t i = 0; i <= o->together; i++)
+			o[i].code = (uint16_t)refuse(&o[i], code,
+						     "task %llu or its queue changed at the same moment; try again",
+						     (unsigned long long)o[i].task);
+	}
 	o->decided = true;
 	o->records--;
+
 	if (p->records > 1)
 		return;
 	s->upkeep->edits--;
@@ -474,20 +552,40 @@ bool admin_may_edit(struct conn *c, uint32_t correlation)
 
 static bool erases_by_filter(const struct msg_request *m)
 {
-	size_t texts = m->name.len + m->type.len + m->key.len + m->group.len + m->text.len + m->header.len + m->worker.len + m->flow_key.len;
-	return m->verb == VERB_TASK_ERASE && m->tasks.count == 0 && (texts > 0 || m->state != TASK_UNKNOWN || m->code || m->from_ms || m->to_ms);
+	if (m->verb != VERB_TASK_ERASE || m->tasks.count > 0)
+		return false;
+
+	const size_t text_bytes = m->name.len + m->type.len + m->key.len + m->group.len + m->text.len + m->header.len +
+				  m->worker.len + m->flow_key.len;
+	const bool by_outcome = m->state != TASK_UNKNOWN || m->code;
+	const bool by_time = m->from_ms || m->to_ms;
+	return text_bytes > 0 || by_outcome || by_time;
+}
+
+/* Why the fields of the request do not fit its verb, or NULL. */
+static const char *request_problem(const struct msg_request *m)
+{
+	if (m->tasks.count == 0 && !erases_by_filter(m))
+		return "a task id is required";
+	if ((m->verb == VERB_TASK_MOVE) != (m->target.len > 0))
+		return "a move needs a target queue, and no other request takes one";
+	if (m->has_payload && (m->verb != VERB_TASK_RERUN || m->tasks.count > 1))
+		return "a corrected payload is for the rerun of one task";
+	return NULL;
 }
 
 static enum err check_request(const struct session *session, const struct msg_request *m, char text[256])
 {
-	const char *wrong = m->tasks.count == 0 && !erases_by_filter(m) ? "a task id is required"
-			    : (m->verb == VERB_TASK_MOVE) != (m->target.len > 0) ? "a move needs a target queue, and no other request takes one"
-			    : m->has_payload && (m->verb != VERB_TASK_RERUN || m->tasks.count > 1) ? "a corrected payload is for the rerun of one task"
-			    : NULL;
+	const char *wrong = request_problem(m);
 	(void)snprintf(text, 256, "%s", wrong ? wrong : "");
-	if (wrong || (m->target.len > 0 && !name_ok("queue name", m->target, text)))
+	if (wrong)
 		return ERR_INVALID_INPUT;
-	return m->target.len == 0 || permit(session, ACCESS_CONTROL, m->target, text) ? ERR_OK : ERR_PERMISSION;
+
+	if (m->target.len == 0)
+		return ERR_OK;
+	if (!name_ok("queue name", m->target, text))
+		return ERR_INVALID_INPUT;
+	return permit(session, ACCESS_CONTROL, m->target, text) ? ERR_OK : ERR_PERMISSION;
 }
 
 /* A search that is too large keeps the lowest ids. So the request ends before a finished task that is out of order. */
@@ -502,7 +600,13 @@ static enum err search_history(struct edit *x)
 			x->count = i;
 		last = tasks[i];
 	}
-	enum history_bodies bodies = x->m->verb == VERB_TASK_RERUN ? BODIES_WHOLE : x->m->verb == VERB_TASK_ERASE ? BODIES_CUT : BODIES_NONE;
+
+	enum history_bodies bodies = BODIES_NONE;
+	if (x->m->verb == VERB_TASK_RERUN)
+		bodies = BODIES_WHOLE;
+	else if (x->m->verb == VERB_TASK_ERASE)
+		bodies = BODIES_CUT;
+
 	enum err e = task_search_ids(x->c, tasks, x->count, ACCESS_CONTROL, bodies, &x->history);
 	x->history_cut = e == ERR_TOO_BIG;
 	return x->history_cut ? ERR_OK : e;
@@ -512,37 +616,50 @@ enum err admin_edit(struct conn *c, const struct msg_request *m, uint32_t correl
 {
 	char text[256];
 	enum err e = check_request(c->session, m, text);
-	if (e != ERR_OK)
+	if (e != ERR_OK) {
 		admin_reply(c, correlation, e, text, 0);
-	if (e != ERR_OK || (m->verb != VERB_DLQ_REMOVE && !admin_may_edit(c, correlation)))
+		return ERR_OK;
+	}
+	if (m->verb != VERB_DLQ_REMOVE && !admin_may_edit(c, correlation))
 		return ERR_OK;
 	if (erases_by_filter(m))
 		return erase_by_filter(c, m, correlation);
 	if (c->s->upkeep->edits == EDITS_MAX)
 		return ERR_AGAIN;
-	struct buf outcomes = { NULL, 0, 0 };
+
 	struct edit x = { .c = c, .s = c->s, .m = m, .count = MIN_OF(m->tasks.count, (uint32_t)EDIT_TASKS_MAX) };
-	uint32_t records = 0;
 	if (search_history(&x) == ERR_AGAIN)
 		return ERR_AGAIN;
+
+	struct buf outcomes = { NULL, 0, 0 };
 	x.all = (struct outcome *)(void *)buf_extend(&outcomes, x.count * sizeof *x.all);
 	for (uint32_t i = 0; i < x.count; i++)
 		x.all[i] = (struct outcome){ .task = m->tasks.at[i] };
-	while (x.done < x.count && (e = edit_one(&x, &x.all[x.done])) != ERR_AGAIN) {
-		x.all[x.done].code = (uint16_t)e;
-		records += x.all[x.done].records;
-		x.done += 1 + x.all[x.done].together;
+
+	uint32_t records = 0;
+	while (x.done < x.count) {
+		struct outcome *o = &x.all[x.done];
+		e = edit_one(&x, o);
+		if (e == ERR_AGAIN)
+			break;
+		o->code = (uint16_t)e;
+		records += o->records;
+		x.done += 1 + o->together;
 	}
+
 	map64_free(&x.released, NULL);
 	shard_looks(c->s, 16 * (uint64_t)x.done);
 	audit_number(c->s, "handled", x.done);
 	outcomes.len = x.done * sizeof *x.all;
+
 	if (records > 0) {
 		c->s->upkeep->edits++;
-		confirm_push(c->s, &(struct pending){ .applied = edit_applied, .origin = APPLIED_ADMIN, .records = records, .conn = c,
-						      .correlation = correlation, .spec = outcomes });
+		confirm_push(c->s, &(struct pending){ .applied = edit_applied, .origin = APPLIED_ADMIN,
+						      .records = records, .conn = c, .correlation = correlation,
+						      .spec = outcomes });
 		return ERR_OK;
 	}
+
 	if (x.done > 0)
 		reply(c, correlation, x.all, x.done);
 	buf_free(&outcomes);
