@@ -17,16 +17,21 @@ static bool is_prefix(struct span pattern)
 	return pattern.len > 0 && pattern.data[pattern.len - 1] == '*';
 }
 
+/* Exact keys come before prefixes, each in byte order. */
 static int compare(struct span a, struct span b)
 {
-	int order = is_prefix(a) != is_prefix(b) ? is_prefix(a) - is_prefix(b) : memcmp(a.data, b.data, MIN_OF(a.len, b.len));
+	if (is_prefix(a) != is_prefix(b))
+		return is_prefix(a) - is_prefix(b);
+
+	const int order = memcmp(a.data, b.data, MIN_OF(a.len, b.len));
 	return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
 /* The exception with this pattern, or NULL. *index is where it is, or where it belongs. `fq` may be NULL. */
 static struct exception *find(const struct flow_queue *fq, struct span pattern, uint32_t *index)
 {
-	uint32_t low = 0, high = fq ? fq->exception_count : 0;
+	uint32_t low = 0;
+	uint32_t high = fq ? fq->exception_count : 0;
 	while (low < high) {
 		*index = low + (high - low) / 2;
 		int order = compare(pattern_of(fq->exceptions[*index]), pattern);
@@ -76,13 +81,20 @@ struct key_limits limits_of(const struct queue *q, struct span key)
 {
 	const struct queue_settings *s = &q->settings;
 	const struct flow_queue *fq = q->flow;
-	if (key.len == 0)
-		return (struct key_limits){ (uint32_t)s->concurrency, 1, rate_limit(s->rate, s->rate_period_ms, s->rate_burst) };
-	struct lookup l = { .limits = { (uint32_t)s->key_concurrency, 1, rate_limit(s->key_rate, s->key_rate_period_ms, s->key_rate_burst) } };
+	if (key.len == 0) { /* the limits of the queue itself */
+		const struct bucket_limit rate = rate_limit(s->rate, s->rate_period_ms, s->rate_burst);
+		return (struct key_limits){ (uint32_t)s->concurrency, 1, rate };
+	}
+
+	const struct bucket_limit key_rate = rate_limit(s->key_rate, s->key_rate_period_ms, s->key_rate_burst);
+	struct lookup l = { .limits = { (uint32_t)s->key_concurrency, 1, key_rate } };
+
 	uint32_t index;
 	const struct exception *exact = is_prefix(key) ? NULL : find(fq, key, &index);
 	if (exact)
 		take(&l, &exact->stored, SIZE_MAX);
+
+	/* The prefixes are at the end of the list. The size of each includes its star. */
 	for (uint32_t i = 1; fq && i <= fq->prefix_count; i++) {
 		const struct exception *e = fq->exceptions[fq->exception_count - i];
 		size_t size = e->stored.pattern_size;
@@ -96,11 +108,11 @@ struct key_limits limits_of(const struct queue *q, struct span key)
 
 static struct rec_flow_exception stored_form(uint32_t queue, const struct flow_limit *l)
 {
-	bool rate = l->rate > 0;
+	const bool lacks_period = l->rate > 0 && l->rate_period_ms == -1;
 	return (struct rec_flow_exception){
 		.version = REC_VERSION, .pattern_size = (uint16_t)MIN_OF(l->pattern.len, (size_t)UINT16_MAX), .queue = queue,
 		.concurrency = l->concurrency, .rate = l->rate, .weight = l->weight,
-		.period_ms = rate && l->rate_period_ms == -1 ? FLOW_PERIOD_MIN_MS : l->rate_period_ms,
+		.period_ms = lacks_period ? FLOW_PERIOD_MIN_MS : l->rate_period_ms,
 		.burst = l->rate_burst == 0 ? -1 : l->rate_burst,
 	};
 }
@@ -110,14 +122,28 @@ static bool removes(const struct rec_flow_exception *e)
 	return e->concurrency < 0 && e->rate < 0 && e->weight < 0;
 }
 
+static bool pattern_ok(struct span pattern)
+{
+	if (pattern.len == 0 || pattern.len > FLOW_KEY_BYTES)
+		return false;
+
+	for (size_t i = 0; i < pattern.len; i++) {
+		const bool is_control = pattern.data[i] < ' ' || pattern.data[i] == 0x7f;
+		const bool is_inner_star = pattern.data[i] == '*' && i + 1 < pattern.len;
+		if (is_control || is_inner_star)
+			return false;
+	}
+	return true;
+}
+
 /* What is wrong with it, or NULL. */
 static const char *problem(const struct rec_flow_exception *e, struct span pattern)
 {
-	bool bad = pattern.len == 0 || pattern.len > FLOW_KEY_BYTES;
-	for (size_t i = 0; !bad && i < pattern.len; i++)
-		bad = pattern.data[i] < ' ' || pattern.data[i] == 0x7f || (pattern.data[i] == '*' && i + 1 < pattern.len);
-	if (bad)
-		return "invalid pattern: use a flow key of 1 to 255 bytes without control characters; only its last character can be *";
+	if (!pattern_ok(pattern))
+		return "invalid pattern: use a flow key of 1 to 255 bytes without control characters; "
+		       "only its last character can be *";
+
+	/* -1 means that the value is not set. */
 	if (e->concurrency < -1 || e->rate < -1 || e->burst < -1)
 		return "a limit cannot be negative";
 	if (e->rate > 0 && (e->period_ms < FLOW_PERIOD_MIN_MS || e->period_ms > FLOW_PERIOD_MAX_MS))
@@ -133,31 +159,41 @@ static const char *problem(const struct rec_flow_exception *e, struct span patte
 
 static bool has_room(const struct flow_queue *fq, struct span pattern)
 {
-	return !fq || (fq->exception_count < FLOW_EXCEPTIONS_MAX && (!is_prefix(pattern) || fq->prefix_count < FLOW_PREFIXES_MAX));
+	if (!fq)
+		return true;
+	if (fq->exception_count >= FLOW_EXCEPTIONS_MAX)
+		return false;
+	return !is_prefix(pattern) || fq->prefix_count < FLOW_PREFIXES_MAX;
 }
 
 static enum err check(const struct tasks *t, const struct rec_flow_exception *e, struct span pattern, char text[256])
 {
 	const struct flow_queue *fq = t->queues[e->queue - 1]->flow;
 	const char *wrong = problem(e, pattern);
-	uint32_t index;
 	if (wrong) {
 		(void)snprintf(text, 256, "%s", wrong);
 		return ERR_INVALID_INPUT;
 	}
 	if (!tasks_may_write(t, FORMAT_FLOW)) {
-		(void)snprintf(text, 256, "limits for flow keys need version 0.3.0 on every node of the cluster; finish the upgrade first");
+		(void)snprintf(text, 256, "limits for flow keys need version 0.3.0 on every node of the cluster; "
+					  "finish the upgrade first");
 		return ERR_UNSUPPORTED;
 	}
+
+	/* No limit on their number applies to replacing or removing an exception. */
+	uint32_t index;
 	if (find(fq, pattern, &index))
 		return ERR_OK;
 	if (removes(e)) {
-		(void)snprintf(text, 256, "the queue has no exception for \"%.*s\"", (int)MIN_OF(pattern.len, (size_t)200), pattern.data);
+		(void)snprintf(text, 256, "the queue has no exception for \"%.*s\"",
+			       (int)MIN_OF(pattern.len, (size_t)200), pattern.data);
 		return ERR_NOT_FOUND;
 	}
+
 	if (has_room(fq, pattern) && (!t->flow || t->flow->exceptions < EXCEPTIONS_MAX))
 		return ERR_OK;
-	(void)snprintf(text, 256, "too many exceptions: a queue can have %d, of which %d can end in *, and all queues together %d",
+	(void)snprintf(text, 256,
+		       "too many exceptions: a queue can have %d, of which %d can end in *, and all queues together %d",
 		       FLOW_EXCEPTIONS_MAX, FLOW_PREFIXES_MAX, EXCEPTIONS_MAX);
 	return ERR_RESOURCE_EXHAUSTED;
 }
@@ -165,13 +201,18 @@ static enum err check(const struct tasks *t, const struct rec_flow_exception *e,
 void flow_limit_uses(const struct tasks *t, struct limit_uses *out)
 {
 	const struct flow *f = t->flow;
-	uint32_t exceptions = 0, prefixes = 0; /* of the queue that has the most */
+
+	/* Each is the count of the queue that has the most. */
+	uint32_t exceptions = 0;
+	uint32_t prefixes = 0;
 	for (uint32_t i = 0; f && f->exceptions > 0 && i < t->queue_count; i++) {
 		const struct flow_queue *fq = t->queues[i] ? t->queues[i]->flow : NULL;
 		exceptions = MAX_OF(exceptions, fq ? fq->exception_count : 0);
 		prefixes = MAX_OF(prefixes, fq ? fq->prefix_count : 0);
 	}
-	limit_note(out, USE_flow_keys, f ? f->units / KEY_UNITS : 0, UNITS_MAX / KEY_UNITS, f ? tenants_most(t, &f->portions) / KEY_UNITS : 0);
+
+	limit_note(out, USE_flow_keys, f ? f->units / KEY_UNITS : 0, UNITS_MAX / KEY_UNITS,
+		   f ? tenants_most(t, &f->portions) / KEY_UNITS : 0);
 	limit_note(out, USE_flow_exceptions, f ? f->exceptions : 0, EXCEPTIONS_MAX, 0);
 	limit_note(out, USE_queue_exceptions, exceptions, FLOW_EXCEPTIONS_MAX, 0);
 	limit_note(out, USE_queue_prefixes, prefixes, FLOW_PREFIXES_MAX, 0);
@@ -184,17 +225,21 @@ enum err flow_propose_exception(struct tasks *t, struct log *log, struct span qu
 	uint64_t addr;
 	*records = 0;
 	if (rec.queue == 0) {
-		(void)snprintf(text, 256, "queue \"%.*s\" not found", (int)MIN_OF(queue.len, (size_t)200), queue.len ? (const char *)queue.data : "");
+		(void)snprintf(text, 256, "queue \"%.*s\" not found", (int)MIN_OF(queue.len, (size_t)200),
+			       queue.len ? (const char *)queue.data : "");
 		return ERR_NOT_FOUND;
 	}
+
 	enum err e = check(t, &rec, limit->pattern, text);
 	if (e != ERR_OK)
 		return e;
+
 	uint8_t *body = log_append(log, REC_FLOW_EXCEPTION, sizeof rec + rec.pattern_size, &addr);
 	if (!body) {
 		(void)snprintf(text, 256, "the current log batch is full; try again");
 		return ERR_RESOURCE_EXHAUSTED;
 	}
+
 	memcpy(body, &rec, sizeof rec);
 	memcpy(body + sizeof rec, limit->pattern.data, rec.pattern_size);
 	*records = 1;
@@ -214,7 +259,8 @@ static void remove_at(struct tasks *t, struct flow_queue *fq, uint32_t index)
 	struct exception *e = fq->exceptions[index];
 	fq->prefix_count -= is_prefix(pattern_of(e));
 	(void)mem_resize(t, e, sizeof *e + e->stored.pattern_size, 0);
-	memmove(&fq->exceptions[index], &fq->exceptions[index + 1], (fq->exception_count - index - 1) * sizeof(struct exception *));
+	memmove(&fq->exceptions[index], &fq->exceptions[index + 1],
+		(fq->exception_count - index - 1) * sizeof(struct exception *));
 	resize_list(t, fq, fq->exception_count - 1);
 }
 
@@ -225,11 +271,17 @@ static bool change(struct tasks *t, const struct rec_flow_exception *stored, str
 	uint32_t index;
 	if (find(fq, pattern, &index))
 		remove_at(t, fq, index);
-	if (removes(stored) || !has_room(fq, pattern))
-		return removes(stored);
+	if (removes(stored))
+		return true;
+	if (!has_room(fq, pattern))
+		return false;
+
 	resize_list(t, fq, fq->exception_count + 1);
-	memmove(&fq->exceptions[index + 1], &fq->exceptions[index], (fq->exception_count - index - 1) * sizeof(struct exception *));
-	struct exception *e = fq->exceptions[index] = mem_resize(t, NULL, 0, sizeof *e + pattern.len);
+	memmove(&fq->exceptions[index + 1], &fq->exceptions[index],
+		(fq->exception_count - index - 1) * sizeof(struct exception *));
+
+	struct exception *e = mem_resize(t, NULL, 0, sizeof *e + pattern.len);
+	fq->exceptions[index] = e;
 	e->stored = *stored;
 	memcpy(e->pattern, pattern.data, pattern.len);
 	fq->prefix_count += is_prefix(pattern);
@@ -250,12 +302,16 @@ void apply_flow_exception(struct tasks *t, const struct log_record *record, stru
 	struct span pattern;
 	bool valid = read_exception(&r, &stored, &pattern);
 	ENSURE(valid);
+
 	struct queue *q = queue_applied(t, stored.queue);
 	out->origin = APPLIED_ADMIN;
 	out->affected = q && change(t, &stored, pattern);
-	out->code = out->affected ? ERR_OK : q ? ERR_RESOURCE_EXHAUSTED : ERR_NOT_FOUND;
-	if (!q)
+	if (!q) {
+		out->code = ERR_NOT_FOUND;
 		return;
+	}
+
+	out->code = out->affected ? ERR_OK : ERR_RESOURCE_EXHAUSTED;
 	q->casual = false;
 	flow_settings_changed(t, stored.queue);
 }
@@ -273,17 +329,23 @@ bool flow_exception_at(const struct tasks *t, uint32_t queue, uint32_t index, st
 	const struct flow_queue *fq = t->queues[queue - 1]->flow;
 	if (!fq || index >= fq->exception_count)
 		return false;
+
 	const struct rec_flow_exception *e = &fq->exceptions[index]->stored;
-	*out = (struct flow_limit){ .pattern = pattern_of(fq->exceptions[index]), .concurrency = e->concurrency, .rate = e->rate,
-				    .rate_period_ms = e->period_ms, .rate_burst = e->burst, .weight = e->weight };
+	*out = (struct flow_limit){
+		.pattern = pattern_of(fq->exceptions[index]), .concurrency = e->concurrency, .weight = e->weight,
+		.rate = e->rate, .rate_period_ms = e->period_ms, .rate_burst = e->burst,
+	};
 	return true;
 }
 
 bool flow_has_exception(const struct tasks *t, uint32_t queue, const struct flow_limit *limit)
 {
+	if (limit->pattern.len == 0)
+		return false;
+
 	const struct rec_flow_exception asked = stored_form(queue, limit);
 	uint32_t index;
-	const struct exception *e = limit->pattern.len > 0 ? find(t->queues[queue - 1]->flow, limit->pattern, &index) : NULL;
+	const struct exception *e = find(t->queues[queue - 1]->flow, limit->pattern, &index);
 	return e && memcmp(&e->stored, &asked, sizeof asked) == 0;
 }
 
@@ -296,7 +358,8 @@ bool flow_has_exceptions(const struct tasks *t)
 
 void flow_exceptions_put(const struct tasks *t, struct buf *out)
 {
-	const uint64_t version = SECTION_VERSION, zero = 0;
+	const uint64_t version = SECTION_VERSION;
+	const uint64_t zero = 0;
 	buf_append(out, &version, sizeof version);
 	for (uint32_t i = 0; i < t->queue_count; i++) {
 		const struct flow_queue *fq = t->queues[i]->flow;
@@ -316,11 +379,14 @@ enum err flow_exceptions_get(struct tasks *t, struct span section, char text[256
 	while (ok && r.rest.len > 0) {
 		struct rec_flow_exception stored;
 		struct span pattern;
-		ok = read_exception(&r, &stored, &pattern) && queue_applied(t, stored.queue) && change(t, &stored, pattern);
+		ok = read_exception(&r, &stored, &pattern) && queue_applied(t, stored.queue) &&
+		     change(t, &stored, pattern);
 		(void)read_bytes(&r, align_up(pattern.len, 8) - pattern.len);
 	}
+
 	if (ok && !r.failed)
 		return ERR_OK;
-	(void)snprintf(text, 256, "the checkpoint's section of flow key exceptions is invalid at byte %zu", section.len - r.rest.len);
+	(void)snprintf(text, 256, "the checkpoint's section of flow key exceptions is invalid at byte %zu",
+		       section.len - r.rest.len);
 	return ERR_DAMAGED;
 }
