@@ -28,9 +28,11 @@ static bool gave_up(struct peek_terms terms)
 
 /* ---- within a lane ---- */
 
-static void prepare_heaps(const struct peek *p, struct flow_lane *lane)
+static void free_empty_heaps(const struct peek *p, struct flow_lane *lane)
 {
-	for (struct key_heap **at = &lane->open.next, *heap; (heap = *at) != NULL;) {
+	struct key_heap **at = &lane->open.next;
+	while (*at) {
+		struct key_heap *heap = *at;
 		if (key_heap_top(heap)) {
 			at = &heap->next;
 			continue;
@@ -39,6 +41,11 @@ static void prepare_heaps(const struct peek *p, struct flow_lane *lane)
 		flow_heap_free(p->t, &heap->lanes);
 		(void)mem_resize(p->t, heap, sizeof *heap, 0);
 	}
+}
+
+static void prepare_heaps(const struct peek *p, struct flow_lane *lane)
+{
+	free_empty_heaps(p, lane);
 	for (struct key_heap *heap = &lane->open; heap; heap = heap->next) {
 		heap->refused = false;
 		const struct key_lane *last = NULL;
@@ -59,17 +66,21 @@ static void set_aside(const struct peek *p, struct flow_lane *lane, struct key_l
 	uint64_t bins = 1;
 	for (const struct lane *side = kl->lane.passed; side; side = side->passed)
 		bins += bytes_hash(span_of(&side->bin, sizeof side->bin), 0) << 1;
+
 	if (bins == heap->bins) {
 		heap->refused = true;
 		return;
 	}
 	if (!lane_may_pass(p->terms.filter))
 		return;
+
 	struct key_heap **at = &lane->open.next;
 	while (*at && (*at)->bins != bins)
 		at = &(*at)->next;
-	if (!*at)
-		(*at = flow_object(p->t, sizeof **at))->bins = bins;
+	if (!*at) {
+		*at = flow_object(p->t, sizeof **at);
+		(*at)->bins = bins;
+	}
 	key_lane_place(p->t, kl, *at);
 }
 
@@ -83,9 +94,12 @@ static bool peek_key(const struct peek *p, struct key_lane *kl, uint32_t most)
 		if (!kl->heap) /* otherwise it keeps its turn, or one peek could update every key */
 			return false;
 	}
+
 	uint32_t room = MIN_OF(key_room(key, 0), bucket_affords(&key->bucket, 1, p->now_ms));
-	bool found = lane_peek(p->t, p->terms.filter, &kl->lane, lane->slot, MAX_OF(MIN_OF(most, room), 1u), p->out);
+	const uint32_t wanted = MAX_OF(MIN_OF(most, room), 1u);
+	bool found = lane_peek(p->t, p->terms.filter, &kl->lane, lane->slot, wanted, p->out);
 	p->fq->has_passed = p->fq->has_passed || kl->lane.passed;
+
 	if (found) {
 		kl->cost = task_flow(p->t, p->out->first_task).cost;
 		p->out->count = MIN_OF(MIN_OF(p->out->count, room), bucket_affords(&key->bucket, kl->cost, p->now_ms));
@@ -110,10 +124,14 @@ static struct key_heap *best_heap(struct flow_lane *lane, struct flow_heap_item 
 		const struct key_lane *top = key_heap_top(heap);
 		if (heap->refused || !top)
 			continue;
-		bool better = heap_item_before(&top->turn, &best);
-		*rival = MIN_OF(*rival, better ? best.value : top->turn.value);
-		best = better ? top->turn : best;
-		found = better ? heap : found;
+
+		if (heap_item_before(&top->turn, &best)) {
+			*rival = MIN_OF(*rival, best.value);
+			best = top->turn;
+			found = heap;
+		} else {
+			*rival = MIN_OF(*rival, top->turn.value);
+		}
 	}
 	return found;
 }
@@ -123,16 +141,33 @@ static bool is_wanted(const struct peek *p, uint32_t slot)
 	return slot / 64 < p->words && (!p->slots || p->slots[slot / 64] >> slot % 64 & 1);
 }
 
+/* Could this peek take a task from `other`, another lane of the key of `kl`, instead? */
+static bool competes(const struct peek *p, const struct key_lane *other, const struct key_lane *kl)
+{
+	if (!other->heap || other->heap->refused)
+		return false;
+	return other->of->priority == kl->of->priority && is_wanted(p, other->of->slot);
+}
+
 /* A key's lanes take turns at the last place or token of its limit, in the order of key.lanes. Otherwise the principal or requirement
  * that has no other work would get all of the limit. Returns the lane whose turn it is, and cuts *most. */
 static struct key_lane *share_limit(const struct peek *p, struct key_lane *kl, uint32_t *most)
 {
 	struct key_lane *first = NULL;
 	uint32_t waiting = 0;
-	for (struct key_lane *x = kl->key->lanes; x; x = x->next)
-		if (x == kl || (x->heap && !x->heap->refused && x->of->priority == kl->of->priority && is_wanted(p, x->of->slot)))
-			first = waiting++ == 0 ? x : first;
-	uint32_t room = waiting > 1 ? MIN_OF(key_room(kl->key, 0), bucket_affords(&kl->key->bucket, kl->cost, p->now_ms)) : UINT32_MAX;
+	for (struct key_lane *x = kl->key->lanes; x; x = x->next) {
+		if (x != kl && !competes(p, x, kl))
+			continue;
+		if (waiting == 0)
+			first = x;
+		waiting++;
+	}
+
+	uint32_t room = UINT32_MAX;
+	if (waiting > 1)
+		room = MIN_OF(key_room(kl->key, 0), bucket_affords(&kl->key->bucket, kl->cost, p->now_ms));
+
+	/* A run stops before the last place or token, unless only that one is left. */
 	*most = MIN_OF(*most, MAX_OF(room, 2u) - 1);
 	return room == 1 ? first : kl;
 }
@@ -144,28 +179,40 @@ static bool peek_lane(const struct peek *p, struct flow_lane *lane, struct lane 
 	const struct meter m = meter_of(p->fq, p->now_ms);
 	struct flow_heap_item keyless = { fair ? value_bits(usage_value(&lane->keyless, 1, m)) : 0,
 					  lane_rank(p->t, home, lane_oldest(p->t, home, 0)), NULL };
-	keyless = keyless.tie == NEVER ? none : keyless;
+	if (keyless.tie == NEVER) /* no task without a key waits */
+		keyless = none;
+
 	prepare_heaps(p, lane);
 	while (!gave_up(p->terms)) {
 		uint64_t rival;
 		struct key_heap *heap = best_heap(lane, keyless, &rival);
 		if (!heap && keyless.tie == NEVER)
 			return false;
+
+		/* With `fair = key`, the run ends where the next best would have the turn. */
 		uint32_t count = most;
 		if (heap && fair)
 			rival = MIN_OF(rival, key_heap_second(heap));
 		if (fair && rival != NEVER) {
 			const struct key_lane *kl = heap ? key_heap_top(heap) : NULL;
-			uint32_t lead = usage_lead(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, bits_value(rival), m);
+			const struct usage *usage = kl ? &kl->usage : &lane->keyless;
+			const uint32_t lead = usage_lead(usage, kl ? kl->key->weight : 1, bits_value(rival), m);
 			count = MIN_OF(count, lead);
 		}
-		struct key_lane *next = !heap ? NULL : fair ? share_limit(p, key_heap_top(heap), &count) : key_heap_top(heap);
-		if (next ? peek_key(p, next, count) : lane_peek(p->t, p->terms.filter, home, lane->slot, count, p->out)) {
+
+		struct key_lane *next = NULL; /* NULL: the tasks without a key */
+		if (heap)
+			next = fair ? share_limit(p, key_heap_top(heap), &count) : key_heap_top(heap);
+
+		const bool found = next ? peek_key(p, next, count)
+					: lane_peek(p->t, p->terms.filter, home, lane->slot, count, p->out);
+		if (found) {
 			p->out->slot = next ? next->of->slot : lane->slot;
 			p->t->peeked.out_of_turn = next && next->of != lane;
 			return true;
 		}
-		keyless = heap ? keyless : none;
+		if (!heap)
+			keyless = none;
 	}
 	return false;
 }
@@ -189,8 +236,10 @@ struct choice {
 static void consider(struct choice *c, const struct usage *usage, double weight, uint32_t slot, struct meter m)
 {
 	double value = usage_value(usage, weight, m);
-	if (!c->usage || (usage != c->usage && value < c->value))
-		*c = (struct choice){ usage, weight, value, c->usage ? c->value : DBL_MAX, slot };
+	if (!c->usage)
+		*c = (struct choice){ usage, weight, value, DBL_MAX, slot };
+	else if (usage != c->usage && value < c->value)
+		*c = (struct choice){ usage, weight, value, c->value, slot };
 	else if (usage != c->usage)
 		c->rival = MIN_OF(c->rival, value);
 }
@@ -207,7 +256,8 @@ static struct choice least_used(const struct peek *p, uint32_t priority, const u
 			if (!account)
 				consider(&c, own, flow_account_weight(p->fq, slot), slot, meter_of(p->fq, p->now_ms));
 			else if (own == account)
-				consider(&c, &flow_lane_get(p->t, p->fq, slot, priority)->usage, 1, slot, meter_of(p->fq, p->now_ms));
+				consider(&c, &flow_lane_get(p->t, p->fq, slot, priority)->usage, 1, slot,
+					 meter_of(p->fq, p->now_ms));
 		}
 	return c;
 }
@@ -222,9 +272,11 @@ static bool next_slot(const struct peek *p, uint32_t priority, const uint64_t *s
 	const struct queue *q = p->fq->queue;
 	if (!fair_by_key(p->fq) || q->slot_count == 1)
 		return lane_next_slot(q, priority, slots, p->words, slot, run);
+
 	const struct choice account = least_used(p, priority, slots, NULL);
 	if (!account.usage)
 		return false;
+
 	const struct choice lane = least_used(p, priority, slots, account.usage);
 	*slot = lane.slot;
 	*run = MIN_OF(lead_of(&account, meter_of(p->fq, p->now_ms)), lead_of(&lane, meter_of(p->fq, p->now_ms)));
@@ -242,6 +294,7 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 			p->t->peeked.priority = priority;
 			return true;
 		}
+
 		if (holds_tasks(p->t, lane, home))
 			slots = lane_mask_without(p->t, slots, p->words, slot);
 		else
@@ -257,26 +310,38 @@ static bool peek_priority(const struct peek *p, uint32_t priority)
 static bool peek_preferred(const struct peek *p, uint32_t most)
 {
 	const struct hot *h = hot_find(p->t, p->terms.preferred);
-	if (!h || h->state != TASK_LEASED || class_queue(h->class) != p->fq->id || !(h->lease_mark & MARK_COUNTED))
+	if (!h || h->state != TASK_LEASED)
 		return false;
+	if (class_queue(h->class) != p->fq->id || !(h->lease_mark & MARK_COUNTED))
+		return false;
+
 	struct key_lane *kl = lane_of_lease(p->t, p->fq, h);
-	uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
-	if (p->fq->queue->lane_mask >> priority > 1 || !is_wanted(p, slot) || (kl && !kl->heap))
+	const uint32_t slot = h->lease_mark & MARK_SLOT;
+	const uint32_t priority = class_priority(h->class);
+	const bool higher_waits = p->fq->queue->lane_mask >> priority > 1;
+	const bool lane_closed = kl && !kl->heap;
+	if (higher_waits || !is_wanted(p, slot) || lane_closed)
 		return false;
+
 	struct lane *keyless = p->fq->queue->slots[slot].lanes[priority];
-	if (kl ? !peek_key(p, kl, most) : !lane_peek(p->t, p->terms.filter, keyless, slot, most, p->out))
+	const bool found = kl ? peek_key(p, kl, most) : lane_peek(p->t, p->terms.filter, keyless, slot, most, p->out);
+	if (!found)
 		return false;
+
 	p->out->slot = slot;
 	p->t->peeked.priority = priority;
 	p->t->peeked.borrows = h->borrows;
-	return p->t->peeked.out_of_turn = true;
+	p->t->peeked.out_of_turn = true;
+	return true;
 }
 
 static void peek_alone(struct tasks *t, struct queue *q, struct hot *h, struct ready_run *out)
 {
-	*out = (struct ready_run){ .first_task = h->task, .count = 1, .attempt = h->acquired + 1, .slot = hot_slot(t, h), .returned = true };
+	*out = (struct ready_run){ .first_task = h->task, .count = 1, .attempt = h->acquired + 1,
+				   .slot = hot_slot(t, h), .returned = true };
 	bool found = task_locate(t, h->task, &out->addr, &out->item);
 	ENSURE(found);
+
 	t->peeked.priority = class_priority(h->class);
 	t->peeked.returned = t->peeked.out_of_turn = true;
 	t->peeked.borrows = false;
@@ -303,7 +368,8 @@ static bool peek_borrowers(const struct peek *p, const struct chain *keys, uint3
 	uint32_t left = BORROWING_KEYS_MAX;
 	for (struct chain_node *n = keys->first; n && left > 0; n = n->next, left--) {
 		struct flow_key *key = CONTAINER_OF(n, struct flow_key, borrowing);
-		for (uint32_t i = 0; key->version == p->fq->version && i < MIN_OF(key->borrowers.count, (uint32_t)BORROWERS_MAX); i++) {
+		for (uint32_t i = 0;
+		     key->version == p->fq->version && i < MIN_OF(key->borrowers.count, (uint32_t)BORROWERS_MAX); i++) {
 			struct hot *h = borrower_at(p->t, key, i);
 			if (h && higher >> class_priority(h->class) <= 1 && peek_borrower(p, key, h))
 				return true;
@@ -317,8 +383,11 @@ static bool peek_borrowers(const struct peek *p, const struct chain *keys, uint3
 static bool peek_any_borrower(const struct peek *p, uint32_t room)
 {
 	const struct flow_queue *fq = p->fq;
-	return peek_borrowers(p, &fq->borrowing_full, 0) ||
-	       ((room == 0 || fair_by_key(fq)) && peek_borrowers(p, &fq->borrowing_free, room > 0 ? fq->queue->lane_mask : 0));
+	if (peek_borrowers(p, &fq->borrowing_full, 0))
+		return true;
+
+	const bool tries_free_keys = room == 0 || fair_by_key(fq);
+	return tries_free_keys && peek_borrowers(p, &fq->borrowing_free, room > 0 ? fq->queue->lane_mask : 0);
 }
 
 static bool peek_others(const struct peek *p)
@@ -339,13 +408,16 @@ static bool peek_tasks(struct peek *p, uint32_t room)
 	p->t->peeked.borrows = p->t->peeked.out_of_turn = false;
 	if (key_room(fq->all, fq->all->lenders) == 0)
 		return false;
+
 	if (p->terms.preferred && room > 0 && peek_preferred(p, MIN_OF(p->most, room)))
 		return true;
 	if (borrowers_first && peek_any_borrower(p, room))
 		return true;
+
 	p->most = MIN_OF(p->most, room);
 	if (room > 0 && peek_others(p))
 		return true;
+
 	if (borrowers_first || gave_up(p->terms) || !peek_any_borrower(p, room))
 		return false;
 	fq->borrowers_lead = 0; /* no other task has waited for them */
@@ -357,12 +429,18 @@ static bool queue_affords(const struct peek *p)
 {
 	struct flow_queue *fq = p->fq;
 	const struct rate_bucket *bucket = &fq->all->bucket;
-	uint32_t priority = p->t->peeked.priority, cost = task_flow(p->t, p->out->first_task).cost;
-	if (fq->saving_cost > 0 && priority <= fq->saving_priority && bucket_ready_ms(bucket, fq->saving_cost) > p->now_ms)
+	const uint32_t priority = p->t->peeked.priority;
+	const uint32_t cost = task_flow(p->t, p->out->first_task).cost;
+
+	/* Only higher priorities may use tokens that are saved for an expensive task, or it could wait for ever. */
+	const bool behind_saver = fq->saving_cost > 0 && priority <= fq->saving_priority;
+	if (behind_saver && bucket_ready_ms(bucket, fq->saving_cost) > p->now_ms)
 		return false;
+
 	p->out->count = MIN_OF(p->out->count, bucket_affords(bucket, cost, p->now_ms));
 	if (p->out->count > 0)
 		return true;
+
 	fq->saving_cost = cost;
 	fq->saving_priority = priority;
 	return false;
@@ -372,12 +450,16 @@ static bool peek_with_tokens(struct tasks *t, struct queue *q, const uint64_t *s
 			     struct peek_terms terms, struct ready_run *out)
 {
 	struct flow_key *all = q->flow->all;
-	uint64_t wakes, now_ms = t->flow->now_ms;
+	const uint64_t now_ms = t->flow->now_ms;
+	uint64_t wakes;
 	do { /* a peek can open a lane that it has already passed */
 		uint32_t tokens = bucket_affords(&all->bucket, 1, now_ms);
 		struct peek p = { t, q->flow, slots, words, MIN_OF(most, tokens), now_ms, terms, out };
 		wakes = t->flow->wakes;
-		if (all->paused_until_ms <= now_ms && tokens > 0 && peek_tasks(&p, key_room(all, 0)) && (tokens == UINT32_MAX || queue_affords(&p)))
+
+		const bool may_start = all->paused_until_ms <= now_ms && tokens > 0;
+		const bool found = may_start && peek_tasks(&p, key_room(all, 0));
+		if (found && (tokens == UINT32_MAX || queue_affords(&p)))
 			return true;
 		key_update(t, all);
 	} while (wakes != t->flow->wakes && !gave_up(terms));
@@ -390,11 +472,14 @@ bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t
 	const bool has_woken = q->flow->woken.first && woken_front(t, q->flow);
 	words = slots ? MIN_OF(words, q->slot_words) : q->slot_words;
 	if (!peek_with_tokens(t, q, slots, words, most, terms, out)) {
-		struct hot *h = has_woken && !gave_up(terms) ? woken_next(t, q->flow, terms.filter, slots, words) : NULL;
+		if (!has_woken || gave_up(terms))
+			return false;
+		struct hot *h = woken_next(t, q->flow, terms.filter, slots, words);
 		if (!h)
 			return false;
 		peek_alone(t, q, h, out);
 	}
+
 	t->peeked.queue = q->flow->id;
 	t->peeked.count = out->count;
 	t->peeked.slot = out->slot;
