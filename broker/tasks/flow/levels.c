@@ -61,11 +61,13 @@ bool flow_pause(struct tasks *t, const struct hot *h, uint64_t delay_ms, uint64_
 {
 	struct flow_queue *fq = flow_queue_get(t, class_queue(h->class));
 	uint64_t until_ms = now_ms + MIN_OF(delay_ms, (uint64_t)FLOW_PAUSE_MAX_MS);
+
 	(void)flow_clock(t, now_ms);
 	struct flow_key *key = key_get(t, fq, task_flow(t, h->task).key);
 	key_refresh(t, key);
 	key->paused_until_ms = MAX_OF(key->paused_until_ms, until_ms);
 	fq->pauses_end_ms = MAX_OF(fq->pauses_end_ms, until_ms);
+
 	bool durable = tasks_may_write(t, FORMAT_FLOW); /* otherwise the pause holds only on this leader */
 	if (durable)
 		level_changed(t, key);
@@ -77,16 +79,20 @@ static bool propose_record(struct tasks *t, struct log *log)
 {
 	struct chain *unlogged = &t->flow->unlogged;
 	struct rec_flow_levels head = { .version = REC_VERSION };
-	size_t size = sizeof head, room = log_append_room(log);
+	size_t size = sizeof head;
+	size_t room = log_append_room(log);
 	room = MIN_OF(MAX_OF(room, (size_t)RECORD_TRIED_MIN), (size_t)RECORD_BYTES_MAX);
-	for (struct chain_node *n = unlogged->first; n && size + LEVEL_BYTES_MAX <= room; n = n->next, head.count++) {
+	for (struct chain_node *n = unlogged->first; n && size + LEVEL_BYTES_MAX <= room; n = n->next) {
 		const struct flow_key *key = CONTAINER_OF(n, struct flow_key, unlogged);
 		size += level_bytes(key_pause_ms(key), key->size);
+		head.count++;
 	}
+
 	uint64_t addr;
 	uint8_t *body = log_append(log, REC_FLOW_LEVELS, size, &addr);
 	if (!body)
 		return false;
+
 	memcpy(body, &head, sizeof head);
 	body += sizeof head;
 	for (uint32_t i = 0; i < head.count; i++) {
@@ -119,10 +125,13 @@ enum err flow_propose_pause(struct tasks *t, struct log *log, struct span queue,
 		(void)snprintf(text, 256, "a flow key has 1 to %d bytes", FLOW_KEY_BYTES);
 		return ERR_INVALID_INPUT;
 	}
-	const struct submit_view admitted = { .fixed.queue = (uint16_t)id, .flow_key = paused ? name : span_of(NULL, 0) };
+
+	const struct submit_view admitted = { .fixed.queue = (uint16_t)id,
+					      .flow_key = paused ? name : span_of(NULL, 0) };
 	enum err e = queue_applied(t, id) ? flow_admit(t, &admitted, text) : ERR_OK;
 	if (e != ERR_OK)
 		return e;
+
 	if (queue_applied(t, id)) {
 		struct flow_queue *fq = flow_queue_get(t, id);
 		(void)flow_clock(t, t->time_ms);
@@ -133,24 +142,42 @@ enum err flow_propose_pause(struct tasks *t, struct log *log, struct span queue,
 		level_changed(t, key);
 		key_update(t, key);
 		if (!flow_propose_levels(t, log)) {
-			(void)snprintf(text, 256, "the current log batch is full, so the change is not durable yet; try again");
+			(void)snprintf(text, 256,
+				       "the current log batch is full, so the change is not durable yet; try again");
 			return ERR_RESOURCE_EXHAUSTED;
 		}
 	}
 	return tasks_propose_queue(t, log, queue, &unchanged, false, records, text);
 }
 
+static bool is_outcome(uint8_t verb)
+{
+	switch (verb) {
+	case REPORT_COMPLETE:
+	case REPORT_FAIL:
+	case REPORT_REJECT:
+	case REPORT_RELEASE:
+	case REPORT_CANCELLED:
+		return true;
+	default:
+		return false;
+	}
+}
+
 size_t flow_prepare_report(struct tasks *t, struct log *log, const struct msg_report *m)
 {
-	bool outcome = false;
+	bool has_outcome = false;
 	size_t bytes = 0;
 	for (uint32_t i = 0; t->flow && i < m->count; i++) {
-		uint8_t verb = m->items[i].verb;
-		outcome = outcome || verb == REPORT_COMPLETE || verb == REPORT_FAIL || verb == REPORT_REJECT || verb == REPORT_RELEASE ||
-			  verb == REPORT_CANCELLED;
-		bytes += m->items[i].flags & REPORT_FLAG_PAUSE_KEY ? (size_t)LEVEL_BYTES_MAX : 0;
+		has_outcome = has_outcome || is_outcome(m->items[i].verb);
+		if (m->items[i].flags & REPORT_FLAG_PAUSE_KEY)
+			bytes += LEVEL_BYTES_MAX;
 	}
-	return outcome && !flow_propose_levels(t, log) ? bytes + log_append_room(log) : bytes;
+
+	/* The levels must be in the log first (invariant 1). If they do not fit, ask for all that is left of the batch. */
+	if (has_outcome && !flow_propose_levels(t, log))
+		return bytes + log_append_room(log);
+	return bytes;
 }
 
 /* ---- apply ---- */
@@ -170,7 +197,10 @@ static void level_set_name(struct tasks *t, struct level *level, struct span nam
 {
 	if (!level->name && name.len == 0)
 		return;
-	level->name = mem_resize(t, level->name, level->name ? 1u + level->name[0] : 0, name.len > 0 ? 1 + name.len : 0);
+
+	const size_t old_bytes = level->name ? 1u + level->name[0] : 0;
+	const size_t new_bytes = name.len > 0 ? 1 + name.len : 0;
+	level->name = mem_resize(t, level->name, old_bytes, new_bytes);
 	if (!level->name)
 		return;
 	level->name[0] = (uint8_t)name.len;
@@ -208,6 +238,7 @@ static void level_set(struct tasks *t, struct flow_queue *fq, struct rec_flow_le
 		map64_add(&fq->levels, stored.key, (uintptr_t)level, &t->memory);
 		flow_count_units(t, fq, LEVEL_UNITS);
 	}
+
 	bool earlier = level->position == 0 || expires_ms(&stored) < expires_ms(&level->stored);
 	level->stored = stored;
 	level->version = fq->version;
@@ -227,6 +258,7 @@ static void expire(struct tasks *t, uint32_t most)
 			flow_heap_set(t, expiry, (struct flow_heap_item){ expires_ms(&now), 0, &level->position });
 			continue;
 		}
+
 		struct flow_queue *fq = t->queues[level->stored.queue - 1]->flow;
 		flow_map_remove(t, &fq->levels, level->stored.key);
 		level_remove(t, fq, level);
@@ -240,10 +272,17 @@ void flow_expire_levels(struct tasks *t)
 
 static bool level_ok(const struct rec_flow_level *l)
 {
-	bool limited = l->rate > 0 && l->burst > 0 && l->period_ms > 0 && l->period_ms <= FLOW_PERIOD_MAX_MS;
-	bool unlimited = l->rate == 0 && l->burst == 0 && l->period_ms == 0 && l->spent == 0;
-	return (l->key == QUEUE_HASH || l->key % 2 == 1) && (limited || unlimited) && l->spent <= (uint64_t)UINT32_MAX * l->period_ms &&
-	       l->at_ms < NEVER / 2 && l->paused_until_ms < NEVER / 2;
+	const bool key_ok = l->key == QUEUE_HASH || l->key % 2 == 1; /* the hashes of keys are odd */
+
+	const bool period_ok = l->period_ms > 0 && l->period_ms <= FLOW_PERIOD_MAX_MS;
+	const bool limited = l->rate > 0 && l->burst > 0 && period_ok;
+	const bool limit_is_zero = l->rate == 0 && l->burst == 0 && l->period_ms == 0;
+	const bool unlimited = limit_is_zero && l->spent == 0;
+	const bool spent_ok = l->spent <= (uint64_t)UINT32_MAX * l->period_ms; /* one token is period_ms units */
+	const bool bucket_ok = (limited || unlimited) && spent_ok;
+
+	const bool times_ok = l->at_ms < NEVER / 2 && l->paused_until_ms < NEVER / 2;
+	return key_ok && bucket_ok && times_ok;
 }
 
 /* With many keys, each lookup misses the processor's cache twice: for the slot of the map, and for the level. The name of a
@@ -254,6 +293,7 @@ static void prefetch_levels(const struct tasks *t, struct span ahead)
 	struct rec_flow_level far, near;
 	if (ahead.len < FAR * sizeof far)
 		return;
+
 	memcpy(&far, ahead.data + (FAR - 1) * sizeof far, sizeof far);
 	memcpy(&near, ahead.data + (NEAR - 1) * sizeof near, sizeof near);
 	const struct flow_queue *fq = far.queue - 1 < t->queue_count ? t->queues[far.queue - 1]->flow : NULL;
@@ -271,6 +311,7 @@ void apply_flow_levels(struct tasks *t, const struct log_record *record, bool li
 	read_into(&r, &head, sizeof head);
 	ENSURE(!r.failed && head.version == REC_VERSION);
 	(void)flow_get(t);
+
 	for (uint32_t i = 0; i < head.count; i++) {
 		struct rec_flow_level stored;
 		const struct span name = read_level(&r, &stored);
@@ -278,10 +319,16 @@ void apply_flow_levels(struct tasks *t, const struct log_record *record, bool li
 		prefetch_levels(t, r.rest);
 		if (!queue_applied(t, stored.queue))
 			continue;
+
 		struct flow_queue *fq = flow_queue_get(t, stored.queue);
 		struct flow_key *key = live && t->begun ? key_by_hash(fq, stored.key) : NULL;
 		level_set(t, fq, stored, name);
-		if (key && key->unapplied > 0 && --key->unapplied == 0 && key->size > 0 && !key->lanes)
+		if (!key || key->unapplied == 0)
+			continue;
+
+		/* The key may have stayed in memory only for this level (invariant 2). */
+		key->unapplied--;
+		if (key->unapplied == 0 && key->size > 0 && !key->lanes)
 			key_update(t, key);
 	}
 	expire(t, 2 * head.count);
@@ -334,23 +381,35 @@ static int by_key_and_queue(const void *a, const void *b)
 	return x->queue < y->queue ? -1 : x->queue > y->queue;
 }
 
+static uint64_t group_of(const struct rec_flow_level *l, uint32_t groups)
+{
+	return (l->key >> 32) * groups >> 32;
+}
+
 /* Hashes are evenly spread, so their high bits divide the levels into groups of about two, which are then sorted. */
 static void append_sorted(const struct tasks *t, struct buf *out, const struct rec_flow_level *levels, uint32_t count)
 {
-	uint32_t groups = count / 2 + 1, *ends = calloc(groups + 1, sizeof *ends);
+	const uint32_t groups = count / 2 + 1;
+	uint32_t *ends = calloc(groups + 1, sizeof *ends);
 	struct rec_flow_level *sorted = calloc(count + 1, sizeof *sorted);
 	ENSURE(ends != NULL && sorted != NULL);
+
+	/* A counting sort: ends[g] is first the start of group g, and moves to its end as the group is filled. */
 	for (uint32_t i = 0; i < count; i++)
-		ends[((levels[i].key >> 32) * groups >> 32) + 1]++;
+		ends[group_of(&levels[i], groups) + 1]++;
 	for (uint32_t g = 1; g < groups; g++)
 		ends[g] += ends[g - 1];
 	for (uint32_t i = 0; i < count; i++)
-		sorted[ends[(levels[i].key >> 32) * groups >> 32]++] = levels[i];
+		sorted[ends[group_of(&levels[i], groups)]++] = levels[i];
+
 	for (uint32_t g = 0, start = 0; g < groups; start = ends[g++])
 		if (ends[g] - start > 1)
 			qsort(sorted + start, ends[g] - start, sizeof *sorted, by_key_and_queue);
+
 	for (const struct rec_flow_level *l = sorted; l < sorted + count; l++) {
-		const struct span name = l->paused_until_ms ? level_name(ids_get(&t->queues[l->queue - 1]->flow->levels, l->key)) : span_of(NULL, 0);
+		struct span name = span_of(NULL, 0);
+		if (l->paused_until_ms)
+			name = level_name(ids_get(&t->queues[l->queue - 1]->flow->levels, l->key));
 		(void)write_level(buf_extend(out, level_bytes(l->paused_until_ms, name.len)), l, name);
 	}
 	free(sorted);
@@ -366,6 +425,7 @@ void flow_levels_put(const struct tasks *t, struct buf *out)
 		if (expires_ms(&l) > t->time_ms)
 			buf_append(&levels, &l, sizeof l);
 	}
+
 	buf_append(out, &version, sizeof version);
 	append_sorted(t, out, (const void *)levels.data, (uint32_t)(levels.len / sizeof(struct rec_flow_level)));
 	buf_free(&levels);
@@ -382,8 +442,10 @@ enum err flow_levels_get(struct tasks *t, struct span section, char text[256])
 		if (ok)
 			level_set(t, flow_queue_get(t, stored.queue), stored, name);
 	}
+
 	if (ok)
 		return ERR_OK;
-	(void)snprintf(text, 256, "the checkpoint's section of rate limit levels is invalid at byte %zu", section.len - r.rest.len);
+	(void)snprintf(text, 256, "the checkpoint's section of rate limit levels is invalid at byte %zu",
+		       section.len - r.rest.len);
 	return ERR_DAMAGED;
 }
