@@ -24,11 +24,13 @@ void repair_ask_checkpoint(struct node *n)
 	struct node_link *leader = link_with(n, NODE_LEADS);
 	if (n->now_ms < n->repair.checkpoint_ms || (!leader && !n->standing.leads))
 		return;
+
 	n->repair.checkpoint_ms = n->now_ms + (uint64_t)CHECKPOINT_ELECTIONS * n->config.election_ms;
 	if (n->standing.leads)
 		log_checkpoint_now(n->log);
 	else /* every release replaces a checkpoint that is reported as damaged */
-		link_say(leader, &(struct node_msg){ .kind = NODE_GET, .file = { .kind = INSTALL_CHECKPOINT, .code = ERR_DAMAGED } });
+		link_say(leader, &(struct node_msg){ .kind = NODE_GET,
+						     .file = { .kind = INSTALL_CHECKPOINT, .code = ERR_DAMAGED } });
 }
 
 /* ---- the source ---- */
@@ -38,8 +40,10 @@ static uint64_t committed_of(const struct node_link *l) { return l->state.flags 
 
 static void request(struct repair *x, uint64_t offset, uint64_t size)
 {
-	const struct node_file file = { .ticket = x->source.ticket, .number = x->job.segment, .offset = offset, .size = size,
-					.kind = serves_ranges(x->source.link) ? FILE_RANGE : INSTALL_SEGMENT };
+	const struct node_file file = {
+		.ticket = x->source.ticket, .number = x->job.segment, .offset = offset, .size = size,
+		.kind = serves_ranges(x->source.link) ? FILE_RANGE : INSTALL_SEGMENT,
+	};
 	link_say(x->source.link, &(struct node_msg){ .kind = NODE_GET, .file = file });
 }
 
@@ -55,12 +59,16 @@ static void leave_source(struct repair *x)
 static void ask(struct node *n, size_t need)
 {
 	struct repair *x = &n->repair;
-	uint64_t at = x->gap.from + x->copy.len, end = x->gap.from + need;
-	bool opens = !serves_ranges(x->source.link) && x->source.file_bytes == 0;
+	const uint64_t at = x->gap.from + x->copy.len;
+	uint64_t end = x->gap.from + need;
+
+	/* A node of 0.2.0 needs a ticket that starts at offset 0. repair_data drops the bytes in front of `at`. */
+	const bool opens = !serves_ranges(x->source.link) && x->source.file_bytes == 0;
 	if (x->source.file_bytes == 0)
 		x->source.ticket = ++n->tickets;
 	if (!x->source.narrow)
 		end = MAX_OF(end, x->gap.to);
+
 	x->source.asked_ms = n->now_ms;
 	x->stage = REPAIR_ASKED;
 	request(x, opens ? 0 : at, MIN_OF(end - at, (uint64_t)PULL_BYTES));
@@ -108,39 +116,57 @@ static void warn_of_waiting(struct node *n)
 		x->warn_ms = n->now_ms + (uint64_t)WARN_AFTER_ELECTIONS * n->config.election_ms;
 	if (n->now_ms < x->warn_ms)
 		return;
+
 	x->warn_ms = n->now_ms + WARN_EVERY_MS;
-	node_note(n, SHARD_ERROR, "repair", "segment %08x is damaged, and no node that answers has an intact copy. The files stay as they are, "
-		  "and this node keeps asking. Start the other nodes%s", n->log ? x->job.segment : x->found.segment,
+	node_note(n, SHARD_ERROR, "repair",
+		  "segment %08x is damaged, and no node that answers has an intact copy. The files stay as they are, "
+		  "and this node keeps asking. Start the other nodes%s",
+		  n->log ? x->job.segment : x->found.segment,
 		  n->log ? "" : "; if no copy is left, stop this node and see hillockd recover");
+}
+
+static void note_outcome(struct node *n, bool done)
+{
+	const struct repair *x = &n->repair;
+	if (x->batches > 0)
+		node_note(n, SHARD_WARN, "repair", "repaired %llu batches of segment %08x with copies from other nodes",
+			  (unsigned long long)x->batches, x->job.segment);
+
+	if (n->log && x->lost_bytes > 0)
+		node_note(n, SHARD_ERROR, "repair",
+			  "no node has an intact copy of %llu bytes of segment %08x, so tasks whose payloads are there "
+			  "become dead letters; drop them, or restore the segment from a backup",
+			  (unsigned long long)x->lost_bytes, x->job.segment);
+	else if (n->log && done)
+		node_note(n, SHARD_INFO, "repair", "segment %08x is intact again", x->job.segment);
 }
 
 static void finish(struct node *n)
 {
 	struct repair *x = &n->repair;
-	bool done = n->log ? !x->incomplete : x->batches > 0;
+	const bool done = n->log ? !x->incomplete : x->batches > 0;
 	release(n);
-	x->sweep.due = !n->log && !done && !x->sweep.running && x->sweep.answered > 0;
-	if (x->batches > 0)
-		node_note(n, SHARD_WARN, "repair", "repaired %llu batches of segment %08x with copies from other nodes",
-			  (unsigned long long)x->batches, x->job.segment);
-	if (n->log && x->lost_bytes > 0)
-		node_note(n, SHARD_ERROR, "repair", "no node has an intact copy of %llu bytes of segment %08x, so tasks whose payloads are there "
-			  "become dead letters; drop them, or restore the segment from a backup", (unsigned long long)x->lost_bytes,
-			  x->job.segment);
-	else if (n->log && done)
-		node_note(n, SHARD_INFO, "repair", "segment %08x is intact again", x->job.segment);
+
+	const bool failed_without_log = !n->log && !done;
+	x->sweep.due = failed_without_log && !x->sweep.running && x->sweep.answered > 0;
+	note_outcome(n, done);
+
 	if (n->log)
 		damage_end(n->log, x->job.segment, done);
 	else
 		n->reopen = !x->sweep.running && (done || !x->confirmed);
+
 	/* An attempt may read a whole segment, so the pause grows with its duration. */
-	uint64_t took_ms = n->now_ms - x->began_ms, pause_ms = MIN_OF(4 * took_ms, 10 * (uint64_t)n->config.election_ms);
+	const uint64_t took_ms = n->now_ms - x->began_ms;
+	const uint64_t pause_ms = MIN_OF(4 * took_ms, 10 * (uint64_t)n->config.election_ms);
 	x->retry_ms = done ? 0 : n->now_ms + MAX_OF(pause_ms, n->config.election_ms / 2);
 	if (x->sweep.running) {
 		x->retry_ms = 0;
 		return;
 	}
-	x->warn_ms = done ? 0 : x->warn_ms;
+
+	if (done)
+		x->warn_ms = 0;
 	if (done || n->reopen)
 		return;
 	warn_of_waiting(n);
@@ -159,10 +185,13 @@ static void begin_scan(struct node *n)
 {
 	struct repair *x = &n->repair;
 	/* Failed reads are retried without a pause: if the error would have passed, a batch is only replaced by the same bytes. */
-	x->scan = (struct log_scan){ .io = n->io, .store = n->state.store, .segment = x->job.segment, .at = x->job.offset, .prev = x->job.prev,
-				 .end = is_replay(x) ? segment_bytes_max : x->job.end };
+	x->scan = (struct log_scan){
+		.io = n->io, .store = n->state.store, .segment = x->job.segment, .at = x->job.offset,
+		.prev = x->job.prev, .end = is_replay(x) ? segment_bytes_max : x->job.end,
+	};
 	x->stage = REPAIR_SCAN;
 	n->more = true;
+
 	int res = scan_open(&x->scan);
 	if (res < 0) {
 		x->scan.io = NULL;
@@ -188,6 +217,7 @@ static void choose_job(struct node *n)
 	x->job = x->found;
 	if (x->sweep.due && x->snapshot_from == 0)
 		(void)n->io->v->list(n->io, "", each_file, &next);
+
 	x->sweep.running = next.number != 0;
 	if (!x->sweep.running)
 		return;
@@ -200,10 +230,16 @@ void repair_tick(struct node *n)
 	struct repair *x = &n->repair;
 	if (x->stage != REPAIR_IDLE || n->now_ms < x->retry_ms || n->reopen)
 		return;
-	if (n->log ? n->standing.hurt == 0 || !damage_begin(n->log, n->standing.hurt, &x->job) : x->found.segment == 0 || n->snapshot.active)
-		return;
-	if (!n->log)
+
+	if (n->log) {
+		if (n->standing.hurt == 0 || !damage_begin(n->log, n->standing.hurt, &x->job))
+			return;
+	} else {
+		if (x->found.segment == 0 || n->snapshot.active)
+			return;
 		choose_job(n);
+	}
+
 	x->file = -1;
 	x->batches = x->lost_bytes = x->snapshot_from = 0;
 	x->incomplete = x->wants_checkpoint = x->confirmed = false;
@@ -245,14 +281,18 @@ static void end_replay(struct node *n)
 		pass(x, x->gap.to - x->gap.from, x->gap.hash);
 		return;
 	}
+
 	if (!x->sweep.running && x->round.asked_count > x->sweep.answered) {
 		x->sweep.answered = x->round.asked_count;
 		x->sweep.segment = 0;
 	}
-	if (x->sweep.running || x->batches > 0 || !open_ended || x->job.segment != x->found.segment) {
+
+	const bool may_be_in_next = x->batches == 0 && open_ended && x->job.segment == x->found.segment;
+	if (x->sweep.running || !may_be_in_next) {
 		finish(n);
 		return;
 	}
+
 	release(n);
 	x->job.segment++;
 	x->job.offset = 0;
@@ -263,15 +303,21 @@ static void end_replay(struct node *n)
 static void give_up(struct node *n)
 {
 	struct repair *x = &n->repair;
-	uint32_t voters = 0;
 	if (is_replay(x)) {
 		end_replay(n);
 		return;
 	}
+
+	uint32_t voters = 0;
 	for (uint32_t i = 0; i < n->peer_count; i++)
 		voters += roster_may_vote(n, n->peers[i].address.name);
-	uint64_t left = x->gap.to - x->gap.from, bytes = x->round.skip == 0 || x->gap.hash != 0 ? left : MIN_OF(x->round.skip, left);
-	bool lost = x->round.refusals >= voters;
+
+	/* A gap with a hash is one batch. In any other gap, a node may have a later batch. */
+	const uint64_t left = x->gap.to - x->gap.from;
+	const bool skips_part = x->round.skip != 0 && x->gap.hash == 0;
+	const uint64_t bytes = skips_part ? MIN_OF(x->round.skip, left) : left;
+
+	const bool lost = x->round.refusals >= voters;
 	if (lost && n->log)
 		damage_lost(n->log, x->job.segment, x->gap.from, x->gap.from + bytes);
 	x->lost_bytes += lost ? bytes : 0;
@@ -288,11 +334,13 @@ static void choose(struct node *n)
 	for (struct node_link *l = n->links.first; l; l = l->next)
 		if (may_ask(n, l) && (!best || best->state.flags & NODE_LEADS))
 			best = l;
+
 	if (!best) {
 		give_up(n);
 		n->more = true;
 		return;
 	}
+
 	x->round.asked[x->round.asked_count++] = best->state.id;
 	x->source = (struct repair_source){ .link = best, .committed = committed_of(best) };
 	ask(n, DISK_BLOCK);
@@ -326,9 +374,15 @@ static void submit(struct node *n)
 {
 	struct repair *x = &n->repair;
 	size_t left = x->proof.bytes - x->written;
-	x->stage = left > 0 ? REPAIR_WRITE : REPAIR_SYNC;
-	x->op = (struct io_op){ .kind = left > 0 ? IO_WRITE : IO_SYNC, .file = x->file, .data = left > 0 ? x->blocks + x->written : NULL,
-				.len = left, .offset = left > 0 ? x->gap.from + x->written : 0, .done = completed, .ctx = n };
+	if (left > 0) {
+		x->stage = REPAIR_WRITE;
+		x->op = (struct io_op){ .kind = IO_WRITE, .file = x->file, .data = x->blocks + x->written, .len = left,
+					.offset = x->gap.from + x->written, .done = completed, .ctx = n };
+	} else {
+		x->stage = REPAIR_SYNC;
+		x->op = (struct io_op){ .kind = IO_SYNC, .file = x->file, .done = completed, .ctx = n };
+	}
+
 	x->busy = true;
 	io_submit(n->io, &x->op);
 }
@@ -355,6 +409,7 @@ static void write_proven(struct node *n)
 		fail(n, "open", res);
 		return;
 	}
+
 	ENSURE(x->proof.bytes <= x->copy.len && x->gap.from < x->gap.to);
 	free(x->blocks);
 	x->blocks = aligned_alloc(DISK_BLOCK, x->proof.bytes);
@@ -375,8 +430,11 @@ static void outvote(struct repair *x)
 		buf_append(other, x->copy.data, own.len);
 		return;
 	}
+
 	for (size_t i = 0; i < own.len; i++) {
-		uint8_t a = own.data[i], b = other->data[i], c = x->copy.data[i];
+		const uint8_t a = own.data[i];
+		const uint8_t b = other->data[i];
+		const uint8_t c = x->copy.data[i];
 		other->data[i] = c;
 		x->copy.data[i] = (uint8_t)((a & b) | (a & c) | (b & c));
 	}
@@ -392,11 +450,13 @@ static void check_copy(struct node *n, bool at_end)
 		ask(n, known);
 		return;
 	}
+
 	x->proof = damage_prove(&x->job, &x->gap, n->state.store, &x->copy, committed);
 	if (x->proof.intact == 0 && known > 0 && x->copy.len >= known) {
 		outvote(x);
 		x->proof = damage_prove(&x->job, &x->gap, n->state.store, &x->copy, committed);
 	}
+
 	if (x->proof.bytes > 0) {
 		write_proven(n);
 		return;
@@ -405,6 +465,7 @@ static void check_copy(struct node *n, bool at_end)
 		ask(n, x->proof.need);
 		return;
 	}
+
 	if (x->copy.len > 0 && !x->round.has_header) {
 		x->round.has_header = x->proof.first_bytes > 0;
 		x->round.skip = MAX_OF(x->proof.first_bytes, (size_t)DISK_BLOCK);
@@ -416,11 +477,13 @@ static void take_error(struct node *n, enum err e)
 {
 	struct repair *x = &n->repair;
 	x->source.file_bytes = 0;
-	if (e == ERR_IO && !x->source.narrow && serves_ranges(x->source.link)) { /* the bad block may be in another batch */
+	if (e == ERR_IO && !x->source.narrow && serves_ranges(x->source.link)) {
+		/* The bad block may be in another batch. */
 		x->source.narrow = true;
 		check_copy(n, false);
 		return;
 	}
+
 	if (e == ERR_IO && x->round.skip == 0)
 		x->round.skip = DISK_BLOCK;
 	x->wants_checkpoint = x->wants_checkpoint || e == ERR_AGAIN;
@@ -437,7 +500,9 @@ void repair_data(struct node *n, const struct node_link *l, const struct node_ms
 		take_error(n, (enum err)m->file.code);
 		return;
 	}
-	uint64_t at = x->gap.from + x->copy.len, end = m->file.offset + m->bytes.len;
+
+	const uint64_t at = x->gap.from + x->copy.len;
+	const uint64_t end = m->file.offset + m->bytes.len;
 	bool at_end = m->bytes.len == 0 || MAX_OF(at, end) >= m->file.size;
 	n->pulled_bytes_total += m->bytes.len;
 	if (m->file.offset <= at && at < end)
@@ -463,8 +528,11 @@ static void scan_on(struct node *n)
 		finish(n);
 	} else if (step == SCAN_GAP) {
 		x->gap = x->scan.gap;
-		bool same_place = x->job.segment == x->found.segment && x->gap.from == x->job.offset; /* else the sweep has repaired it */
-		x->confirmed = x->confirmed || (x->found.unreadable ? x->gap.unreadable : !is_replay(x) || same_place);
+
+		/* If the gap is elsewhere, the sweep has repaired the reported one. */
+		const bool same_place = x->job.segment == x->found.segment && x->gap.from == x->job.offset;
+		const bool as_reported = x->found.unreadable ? x->gap.unreadable : (!is_replay(x) || same_place);
+		x->confirmed = x->confirmed || as_reported;
 		choose(n);
 	}
 }
@@ -485,16 +553,21 @@ static void written(struct node *n)
 	}
 }
 
+static bool reply_is_overdue(const struct node *n)
+{
+	return n->now_ms > n->repair.source.asked_ms + (uint64_t)REPLY_TIMEOUT_ELECTIONS * n->config.election_ms;
+}
+
 void repair_run(struct node *n)
 {
 	struct repair *x = &n->repair;
 	if (x->stage == REPAIR_IDLE || x->busy)
 		return;
+
 	if (x->stage == REPAIR_SCAN)
 		scan_on(n);
 	else if (x->stage == REPAIR_WRITE || x->stage == REPAIR_SYNC)
 		written(n);
-	else if (x->stage == REPAIR_CHOOSE || !x->source.link ||
-		 n->now_ms > x->source.asked_ms + (uint64_t)REPLY_TIMEOUT_ELECTIONS * n->config.election_ms)
+	else if (x->stage == REPAIR_CHOOSE || !x->source.link || reply_is_overdue(n))
 		choose(n);
 }
