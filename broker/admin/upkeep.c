@@ -23,48 +23,72 @@ static uint64_t search_of(const struct conn *c, const struct msg_request *m)
 {
 	const struct shard *s = c->s;
 	enum { TASKS_OF_A_PAGE = 1 << 15 };
+
 	switch (m->verb) {
-	case VERB_TASK_LIST: case VERB_QUEUE_PEEK: case VERB_DLQ_LIST: case VERB_GROUP_LIST: case VERB_GROUP_MEMBERS: case VERB_TASK_TREE:
-	case VERB_BLOB_LIST: case VERB_DLQ_REDRIVE:
+	case VERB_TASK_LIST: case VERB_TASK_TREE: case VERB_QUEUE_PEEK: case VERB_BLOB_LIST:
+	case VERB_DLQ_LIST: case VERB_DLQ_REDRIVE: case VERB_GROUP_LIST: case VERB_GROUP_MEMBERS:
 		return MIN_OF(tasks_newest(s->tasks), (uint64_t)TASKS_OF_A_PAGE);
-	case VERB_QUEUE_BIND: case VERB_QUEUE_UNBIND: case VERB_SUBSCRIPTION_ADD: case VERB_SUBSCRIPTION_REMOVE: case VERB_QUEUE_REMOVE:
+	case VERB_QUEUE_BIND: case VERB_QUEUE_UNBIND: case VERB_QUEUE_REMOVE:
+	case VERB_SUBSCRIPTION_ADD: case VERB_SUBSCRIPTION_REMOVE:
 		return topics_search_cost(tasks_topics(s->tasks), session_events_vnet(c->session, m->text), m->text) +
 		       32 * s->counters.sessions; /* they are judged anew */
-	case VERB_TASK_WHY: case VERB_WORKER_LIST: return s->sessions.slot_count + s->counters.consumers;
-	case VERB_QUEUE_LIST: return tasks_queue_count(s->tasks);
-	case VERB_SCHEDULE_LIST: return 8 * (uint64_t)schedules_count(s->state.schedules);
-	default: return 0;
+	case VERB_TASK_WHY: case VERB_WORKER_LIST:
+		return s->sessions.slot_count + s->counters.consumers;
+	case VERB_QUEUE_LIST:
+		return tasks_queue_count(s->tasks);
+	case VERB_SCHEDULE_LIST:
+		return 8 * (uint64_t)schedules_count(s->state.schedules);
+	default:
+		return 0;
 	}
 }
 
 /* Principals, tokens and rules are not among these: they are few, and an operator may need one to make room. */
 static bool adds_state(enum verb verb)
 {
-	return verb == VERB_QUEUE_CREATE || verb == VERB_QUEUE_BIND || verb == VERB_SUBSCRIPTION_ADD || verb == VERB_TYPE_REGISTER ||
-	       verb == VERB_SCHEDULE_ADD || verb == VERB_SCHEDULE_SET || verb == VERB_SCHEDULE_RUN || verb == VERB_BLOB_PIN ||
-	       verb == VERB_TASK_MOVE || verb == VERB_TASK_RERUN || verb == VERB_TASK_SEND;
+	switch (verb) {
+	case VERB_QUEUE_CREATE: case VERB_QUEUE_BIND: case VERB_SUBSCRIPTION_ADD: case VERB_TYPE_REGISTER:
+	case VERB_SCHEDULE_ADD: case VERB_SCHEDULE_SET: case VERB_SCHEDULE_RUN: case VERB_BLOB_PIN:
+	case VERB_TASK_MOVE: case VERB_TASK_RERUN: case VERB_TASK_SEND:
+		return true;
+	default:
+		return false;
+	}
 }
 
 static enum err handle(const struct request *r, bool changes)
 {
 	struct shard *s = r->c->s;
-	size_t before = r->c->traffic->out.len;
-	s->counters.requests_total += r->c->traffic->retries == 0;
-	if (r->c->traffic->retries == 0) /* the previous request may have been refused in the middle of its search */
-		task_search_end(r->c);
-	const char *full = adds_state((enum verb)r->msg->request.verb) ? memory_refusal(s) : NULL;
-	if (full) {
-		admin_reply(r->c, r->frame->correlation, ERR_RESOURCE_EXHAUSTED, full, 0);
+	const size_t out_before = r->c->traffic->out.len;
+
+	const bool first_try = r->c->traffic->retries == 0;
+	if (first_try) {
+		s->counters.requests_total++;
+		task_search_end(r->c); /* the previous request may have been refused in the middle of its search */
+	}
+
+	const char *refusal = adds_state((enum verb)r->msg->request.verb) ? memory_refusal(s) : NULL;
+	if (refusal) {
+		admin_reply(r->c, r->frame->correlation, ERR_RESOURCE_EXHAUSTED, refusal, 0);
 		return ERR_OK;
 	}
-	if ((changes && history_is_behind(s->history)) || !log_has_room(s, 64 << 10) || tasks_queue_leaving(s->tasks, 0))
+
+	if (changes && history_is_behind(s->history))
+		return ERR_AGAIN;
+	if (!log_has_room(s, 64 << 10) || tasks_queue_leaving(s->tasks, 0))
 		return ERR_AGAIN;
 	hold_urgent(s);
-	shard_looks(s, 32 + r->frame->meta.len / 8 + (r->c->traffic->retries ? 0 : search_of(r->c, &r->msg->request)));
+
+	/* The work is counted by the size of the request, its search (only once), and the size of the reply. */
+	const uint64_t search = first_try ? search_of(r->c, &r->msg->request) : 0;
+	shard_looks(s, 32 + r->frame->meta.len / 8 + search);
+
 	enum err e = admin_request(r->c, &r->msg->request, r->frame->correlation);
 	if (e != ERR_AGAIN)
 		task_search_end(r->c);
-	shard_looks(s, (r->c->traffic->out.len - MIN_OF(r->c->traffic->out.len, before)) / 16);
+
+	const size_t reply_bytes = r->c->traffic->out.len - MIN_OF(r->c->traffic->out.len, out_before);
+	shard_looks(s, reply_bytes / 16);
 	return e;
 }
 
@@ -73,6 +97,7 @@ static enum err on_request(const struct request *r)
 {
 	if (!audit_is_change(r->msg->request.verb))
 		return handle(r, false);
+
 	if (!audit_change(r->c, &r->msg->request, r->frame->correlation))
 		return ERR_AGAIN;
 	enum err e = handle(r, true);
@@ -96,10 +121,13 @@ static void stranded_timer(struct shard *s, struct timer *t)
 static enum err upkeep_begin(struct shard *s, char text[256])
 {
 	text[0] = 0;
+
 	s->upkeep->stranded.fire = stranded_timer;
 	timer_set(s, &s->upkeep->stranded, s->clock.now_ms + STRANDED_MS);
+
 	s->upkeep->sweep.timer.fire = group_sweep_timer;
 	timer_set(s, &s->upkeep->sweep.timer, s->clock.now_ms);
+
 	s->upkeep->rates = rates_begin(s);
 	return ERR_OK;
 }
@@ -122,7 +150,9 @@ static void upkeep_close(struct shard *s)
 static uint64_t overdue_ms(const struct shard *s)
 {
 	uint64_t due = tasks_forget_ms(s->tasks);
-	return due == UINT64_MAX || s->stop.stage != STOP_NOT || log_busy(s->log) ? UINT64_MAX : due + OVERDUE_MS;
+	if (due == UINT64_MAX || s->stop.stage != STOP_NOT || log_busy(s->log))
+		return UINT64_MAX;
+	return due + OVERDUE_MS;
 }
 
 static void let_time_pass(struct shard *s)
@@ -143,11 +173,23 @@ static void upkeep_due(struct shard *s)
 
 static uint64_t upkeep_next_ms(const struct shard *s)
 {
-	uint64_t schedule = schedule_due_ms(s), redrive = redrive_due_ms(s);
-	uint64_t overdue = overdue_ms(s), now_ms = s->clock.now_ms, wall_ms = s->clock.wall_ms;
-	if (overdue != UINT64_MAX) /* not at once where the log had no room */
-		schedule = MIN_OF(schedule, now_ms + (overdue > wall_ms ? overdue - wall_ms : log_append_room(s->log) < TIME_BYTES ? 100 : 0));
-	return MIN_OF(schedule, redrive);
+	const uint64_t schedule = schedule_due_ms(s);
+	const uint64_t redrive = redrive_due_ms(s);
+	const uint64_t next_ms = MIN_OF(schedule, redrive);
+
+	const uint64_t overdue = overdue_ms(s);
+	if (overdue == UINT64_MAX)
+		return next_ms;
+
+	/* `overdue` is a wall time, and the result is a monotonic one. */
+	const uint64_t now_ms = s->clock.now_ms;
+	const uint64_t wall_ms = s->clock.wall_ms;
+	uint64_t wait_ms = 0;
+	if (overdue > wall_ms)
+		wait_ms = overdue - wall_ms;
+	else if (log_append_room(s->log) < TIME_BYTES)
+		wait_ms = 100; /* let_time_pass cannot append now, so waking at once would spin */
+	return MIN_OF(next_ms, now_ms + wait_ms);
 }
 
 static bool upkeep_run(struct shard *s)
@@ -167,6 +209,6 @@ static void upkeep_figures(struct shard *s, struct figures *out)
 static const struct frame_row frames[] = { { FRAME_REQUEST, on_request }, { 0, NULL } };
 
 const struct feature admin_feature = {
-	.name = "admin", .frames = frames, .open = upkeep_open, .close = upkeep_close, .due = upkeep_due, .next_ms = upkeep_next_ms,
-	.begin = upkeep_begin, .run = upkeep_run, .figures = upkeep_figures,
+	.name = "admin", .frames = frames, .open = upkeep_open, .close = upkeep_close, .due = upkeep_due,
+	.next_ms = upkeep_next_ms, .begin = upkeep_begin, .run = upkeep_run, .figures = upkeep_figures,
 };
