@@ -21,12 +21,16 @@ uint32_t nodes_unpurged(const struct shard *s, uint32_t below, char names[256])
 	const struct node *n = node_of(s);
 	uint32_t awaited = 0;
 	size_t len = 0;
+
 	names[0] = '\0';
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
 		const struct node_link *l = link_named(n, p->address.name);
 		if (!roster_named(n, p->address.name) || p->last.purged_below >= below)
 			continue;
-		awaited += l && l->state.flags & NODE_SERVES_HISTORY && health_of(n, l->state.id) <= FOLLOWER_BEHIND;
+
+		/* Every such member is named, but only one that reports its progress and still acknowledges entries is waited for. */
+		const bool reports = l && l->state.flags & NODE_SERVES_HISTORY;
+		awaited += reports && health_of(n, l->state.id) <= FOLLOWER_BEHIND;
 		if (len < 256)
 			len += (size_t)snprintf(names + len, 256 - len, "%s%s", len ? ", " : "", p->address.name);
 	}
@@ -39,7 +43,9 @@ uint32_t nodes_unpurged(const struct shard *s, uint32_t below, char names[256])
 static const struct node_state *reported_by(const struct node *n, const struct peer *p)
 {
 	const struct node_link *l = link_named(n, p->address.name);
-	return l && roster_named(n, p->address.name) && l->state.flags & NODE_SERVES_HISTORY ? &l->state : NULL;
+	if (!l || !roster_named(n, p->address.name))
+		return NULL;
+	return l->state.flags & NODE_SERVES_HISTORY ? &l->state : NULL;
 }
 
 /* A node that is down gives nothing, so nobody waits for it. */
@@ -96,9 +102,12 @@ void history_list_asked(struct node *n, struct node_link *l, const struct node_f
 {
 	struct buf list = { NULL, 0, 0 };
 	struct node_msg answer = { .kind = NODE_DATA, .file = *m };
-	answer.file.code = history_of(n) && history_list(history_of(n), m->number, &list) ? ERR_OK : ERR_AGAIN;
+
+	const bool listed = history_of(n) && history_list(history_of(n), m->number, &list);
+	answer.file.code = listed ? ERR_OK : ERR_AGAIN;
 	answer.bytes = buf_span(&list);
 	link_say(l, &answer);
+
 	buf_free(&list);
 	n->more = true;
 }
@@ -121,10 +130,18 @@ static void give_up(struct node *n)
 
 static struct node_link *bulk_link(const struct node *n, uint64_t id)
 {
-	struct node_link *l = n->links.first;
-	while (l && !(l->bulk && l->state.id == id && link_counts(n, l)))
-		l = l->next;
-	return l;
+	for (struct node_link *l = n->links.first; l; l = l->next)
+		if (l->bulk && l->state.id == id && link_counts(n, l))
+			return l;
+	return NULL;
+}
+
+/* Of two nodes whose histories reach equally far back, a follower is preferred. */
+static bool is_better_giver(const struct node_state *other, const struct node_state *best)
+{
+	if (other->history_gap_ms != best->history_gap_ms)
+		return other->history_gap_ms < best->history_gap_ms;
+	return best->flags & NODE_LEADS;
 }
 
 /* The member whose history reaches furthest back, if that is further than this node's. 0 = none. */
@@ -132,37 +149,47 @@ static uint64_t best_giver(const struct node *n)
 {
 	const struct node_state *best = NULL;
 	for (const struct node_link *l = n->links.first; l; l = l->next) {
-		const struct node_state *x = &l->state;
-		if (!l->bulk || !link_counts(n, l) || !(x->flags & NODE_SERVES_HISTORY) || x->history_gap_ms >= history_gap_ms(history_of(n)))
+		const struct node_state *other = &l->state;
+		const bool can_give = l->bulk && link_counts(n, l) && other->flags & NODE_SERVES_HISTORY;
+		if (!can_give || other->history_gap_ms >= history_gap_ms(history_of(n)))
 			continue;
-		if (!best || x->history_gap_ms < best->history_gap_ms || (x->history_gap_ms == best->history_gap_ms && best->flags & NODE_LEADS))
-			best = x;
+
+		if (!best || is_better_giver(other, best))
+			best = other;
 	}
 	return best ? best->id : 0;
 }
 
 void history_list_arrived(struct node *n, const struct node_link *l, const struct node_msg *m)
 {
-	struct history_copy *x = &n->history;
-	if (x->stage != COPY_LISTING || m->file.ticket != x->ticket)
+	struct history_copy *copy = &n->history;
+	if (copy->stage != COPY_LISTING || m->file.ticket != copy->ticket)
 		return;
-	x->due_ms = n->now_ms + (m->file.code == ERR_OK ? 0 : RETRY_MS);
-	if (m->file.code != ERR_OK)
+
+	if (m->file.code != ERR_OK) {
+		copy->due_ms = n->now_ms + RETRY_MS;
 		return;
+	}
+
+	copy->due_ms = n->now_ms;
 	if (!history_copy_begin(history_of(n), m->bytes, l->state.history_gap_ms)) {
 		give_up(n);
 		return;
 	}
+
 	node_note(n, SHARD_DEBUG, "history", "copying the history from node %s", l->peer.name);
-	x->stage = COPY_FILES;
+	copy->stage = COPY_FILES;
 }
 
 static void fetched(struct node *n, const struct pull_order *order, enum err e)
 {
-	struct history_copy *x = &n->history;
+	struct history_copy *copy = &n->history;
 	(void)order;
 	history_copy_fetched(history_of(n), e);
-	x->due_ms = n->now_ms + (e == ERR_OK ? MIN_OF(REST_FACTOR * (n->now_ms - x->asked_ms), (uint64_t)REST_MAX_MS) : RETRY_MS);
+
+	const uint64_t took_ms = n->now_ms - copy->asked_ms;
+	const uint64_t rest_ms = MIN_OF(REST_FACTOR * took_ms, (uint64_t)REST_MAX_MS);
+	copy->due_ms = n->now_ms + (e == ERR_OK ? rest_ms : RETRY_MS);
 	if (e == ERR_IO)
 		give_up(n);
 }
@@ -170,51 +197,83 @@ static void fetched(struct node *n, const struct pull_order *order, enum err e)
 static void fetch_next(struct node *n)
 {
 	struct history *h = history_of(n);
-	struct history_copy *x = &n->history;
+	struct history_copy *copy = &n->history;
 	uint32_t number = history_copy_next(h);
-	x->asked_ms = n->now_ms;
+
+	copy->asked_ms = n->now_ms;
 	if (number == 0) {
-		x->stage = COPY_IDLE;
-		x->due_ms = n->now_ms + SILENT_MS;
+		copy->stage = COPY_IDLE;
+		copy->due_ms = n->now_ms + SILENT_MS;
 		n->more = true;
 		return;
 	}
-	const struct pull_order order = { .file = { .kind = FILE_HISTORY, .number = number, .size = history_erasure_index(h) }, .from = x->from };
+
+	const struct pull_order order = {
+		.file = { .kind = FILE_HISTORY, .number = number, .size = history_erasure_index(h) },
+		.from = copy->from,
+	};
 	pull_begin(&n->pulls[PULL_HISTORY], &order, fetched);
+	n->more = true;
+}
+
+static void choose_giver(struct node *n)
+{
+	struct history_copy *copy = &n->history;
+	copy->from = best_giver(n);
+	if (copy->from == 0)
+		return;
+
+	copy->index = log_applied(n->log);
+	copy->stage = COPY_LISTING;
+	copy->sealed = false;
+}
+
+/* Without an answer, the request is repeated after SILENT_MS. */
+static void ask_for_list(struct node *n, struct node_link *l)
+{
+	struct history_copy *copy = &n->history;
+	copy->ticket = ++n->tickets;
+	copy->due_ms = n->now_ms + SILENT_MS;
+
+	const struct node_msg request = {
+		.kind = NODE_GET,
+		.file = { .ticket = copy->ticket, .kind = FILE_HISTORY_LIST, .number = copy->index },
+	};
+	link_say(l, &request);
 	n->more = true;
 }
 
 void history_copy_run(struct node *n)
 {
 	struct history *h = history_of(n);
-	struct history_copy *x = &n->history;
-	if (!h || n->now_ms < x->due_ms || n->pulls[PULL_HISTORY].stage != PULL_IDLE)
+	struct history_copy *copy = &n->history;
+	if (!h || n->now_ms < copy->due_ms || n->pulls[PULL_HISTORY].stage != PULL_IDLE)
 		return;
-	if (!x->tidied) { /* what an earlier process has left may have been erased since */
+
+	if (!copy->tidied) { /* what an earlier process has left may have been erased since */
 		(void)n->io->v->unlink(n->io, HISTORY_INCOMING);
 		(void)n->io->v->unlink(n->io, n->pulls[PULL_HISTORY].part);
-		x->tidied = true;
+		copy->tidied = true;
 	}
-	x->due_ms = n->now_ms + RETRY_MS;
-	if (x->stage == COPY_IDLE && !n->snapshot.active && history_has_room_for_copy(h) && (x->from = best_giver(n)) != 0) {
-		x->index = log_applied(n->log);
-		x->stage = COPY_LISTING;
-		x->sealed = false;
+
+	copy->due_ms = n->now_ms + RETRY_MS;
+	if (copy->stage == COPY_IDLE && !n->snapshot.active && history_has_room_for_copy(h))
+		choose_giver(n);
+	if (copy->stage == COPY_IDLE)
+		return;
+
+	if (copy->stage == COPY_LISTING && !copy->sealed && history_copy_prepare(h, copy->index)) {
+		copy->index = log_applied(n->log); /* the files that are replaced may have rows up to here */
+		copy->sealed = true;
 	}
-	if (x->stage == COPY_LISTING && !x->sealed && history_copy_prepare(h, x->index)) {
-		x->index = log_applied(n->log); /* the files that are replaced may have rows up to here */
-		x->sealed = true;
-	}
-	struct node_link *l = x->stage == COPY_IDLE ? NULL : bulk_link(n, x->from);
-	if (!l && x->stage != COPY_IDLE) {
+
+	struct node_link *l = bulk_link(n, copy->from);
+	if (!l) {
 		give_up(n);
-	} else if (x->stage == COPY_LISTING && x->sealed) {
-		x->ticket = ++n->tickets;
-		x->due_ms = n->now_ms + SILENT_MS;
-		link_say(l, &(struct node_msg){ .kind = NODE_GET, .file = { .ticket = x->ticket, .kind = FILE_HISTORY_LIST, .number = x->index } });
-		n->more = true;
-	} else if (x->stage == COPY_FILES) {
-		x->due_ms = n->now_ms;
+	} else if (copy->stage == COPY_LISTING && copy->sealed) {
+		ask_for_list(n, l);
+	} else if (copy->stage == COPY_FILES) {
+		copy->due_ms = n->now_ms;
 		if (history_copy_may_finish(h))
 			fetch_next(n);
 	}
