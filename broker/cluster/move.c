@@ -20,20 +20,23 @@ static struct session *session_of(const struct conn *c)
 static void tell(struct session *session, enum move_stage stage, uint64_t until_ms)
 {
 	struct shard *s = session->shard;
-	struct session_move *m = &errands_of(session)->move;
-	bool answers = session->features & FEATURE_MOVES;
-	if (m->told >= stage)
+	struct session_move *move = &errands_of(session)->move;
+	const bool answers = session->features & FEATURE_MOVES;
+	if (move->told >= stage)
 		return;
-	if (m->told == MOVE_NONE)
-		m->call_last = answers ? UINT64_MAX : session->errands->call_last;
-	m->told = (uint8_t)stage;
-	m->told_ms = s->clock.now_ms;
-	m->until_ms = until_ms;
-	m->echoed_ns = s->clock.now_ns;
+
+	/* A client that gets no MOVE keeps making calls, so only those that it has now are waited for. */
+	if (move->told == MOVE_NONE)
+		move->call_last = answers ? UINT64_MAX : session->errands->call_last;
+	move->told = (uint8_t)stage;
+	move->told_ms = s->clock.now_ms;
+	move->until_ms = until_ms;
+	move->echoed_ns = s->clock.now_ns; /* stands in for the echo until one arrives */
 	if (!answers)
 		return;
+
 	s->answer.kind = FRAME_MOVE;
-	s->answer.move.stage = m->told;
+	s->answer.move.stage = move->told;
 	msg_encode(conn_out(session->conn), &s->answer, 0, NULL, 0);
 	conn_touch(session->conn);
 	s->more = true;
@@ -42,24 +45,55 @@ static void tell(struct session *session, enum move_stage stage, uint64_t until_
 static bool has_events_waiting(const struct session *session)
 {
 	const struct event_peer *peer = session->errands->events;
-	bool waiting = peer && peer->first;
-	for (const struct subscription *x = peer && !session->moving ? peer->subscriptions : NULL; x && !waiting; x = x->next)
-		waiting = x->queued > 0;
-	return waiting;
+	if (!peer)
+		return false;
+	if (peer->first)
+		return true;
+
+	/* A session that moves alone keeps its subscriptions, so their queues need not be empty. */
+	if (session->moving)
+		return false;
+
+	for (const struct subscription *sub = peer->subscriptions; sub; sub = sub->next)
+		if (sub->queued > 0)
+			return true;
+	return false;
 }
 
-/* May the session take its next step? One that has not answered the first MOVE is not waited for again. */
+static bool has_open_calls(const struct session *session)
+{
+	if (calls_running(session, session->errands->move.call_last))
+		return true;
+	return session->moving && calls_held(session) > 0;
+}
+
+/* Looks at the oldest pending proposal of the whole shard. One that was made before the echo may be this session's. */
+static bool has_unanswered_requests(const struct session *session)
+{
+	const struct shard *s = session->shard;
+	return s->pendings.count > 0 && s->pendings.at[s->pendings.head].proposed_ns <= session->errands->move.echoed_ns;
+}
+
+/* May the session take its next step? */
 static bool is_ready(const struct session *session)
 {
 	const struct shard *s = session->shard;
-	const struct session_move *m = &session->errands->move;
-	bool early = s->clock.now_ms < m->told_ms + ECHO_MS;
-	if (early && session->features & FEATURE_MOVES && m->echoed + 1 == m->told)
+	const struct session_move *move = &session->errands->move;
+	const bool may_wait = s->clock.now_ms < move->told_ms + ECHO_MS;
+
+	/* A client that has ignored an earlier MOVE is not waited for again. */
+	const bool owes_echo = session->features & FEATURE_MOVES && move->echoed + 1 == move->told;
+	if (may_wait && owes_echo)
 		return false;
-	if (s->clock.now_ms < m->until_ms && (calls_running(session, m->call_last) || (session->moving && calls_held(session) > 0)))
+
+	/* Calls have a deadline of their own. */
+	if (s->clock.now_ms < move->until_ms && has_open_calls(session))
 		return false;
-	bool unanswered = s->pendings.count > 0 && s->pendings.at[s->pendings.head].proposed_ns <= m->echoed_ns;
-	return !early || m->told < MOVE_EVERYTHING || (!unanswered && !has_events_waiting(session));
+
+	/* GOODBYE comes next, so replies and events must have left. */
+	if (may_wait && move->told >= MOVE_EVERYTHING)
+		return !has_unanswered_requests(session) && !has_events_waiting(session);
+	return true;
 }
 
 static void say_goodbye(struct conn *c, const char *text, bool stay)
@@ -67,6 +101,7 @@ static void say_goodbye(struct conn *c, const char *text, bool stay)
 	struct shard *s = c->s;
 	confirm_encode(c);
 	FEATURES_CALL(s, flush, c);
+
 	s->answer.kind = FRAME_GOODBYE;
 	s->answer.goodbye = (struct msg_goodbye){ .code = ERR_UNAVAILABLE, .text = span_str(text), .stay = stay };
 	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
@@ -84,19 +119,24 @@ void move_alone(struct conn *c)
 		conn_close(c);
 		return;
 	}
+
+	/* The follower waits for stop_ms. The calls get three quarters of that, which leaves time for the remaining steps. */
 	c->session->moving = true;
-	tell(c->session, MOVE_CALLS, s->clock.now_ms + s->config.stop_ms - s->config.stop_ms / 4); /* the follower waits for stop_ms */
-	n->moves.look_ms = n->moves.look_ms ? n->moves.look_ms : s->clock.now_ms + LOOK_MS;
+	tell(c->session, MOVE_CALLS, s->clock.now_ms + s->config.stop_ms - s->config.stop_ms / 4);
+
+	if (n->moves.look_ms == 0)
+		n->moves.look_ms = s->clock.now_ms + LOOK_MS;
 }
 
 static void step_alone(struct session *session)
 {
-	struct session_move *m = &errands_of(session)->move;
-	if (m->told == MOVE_CALLS) {
-		tell(session, MOVE_EVERYTHING, m->until_ms);
+	struct session_move *move = &errands_of(session)->move;
+	if (move->told == MOVE_CALLS) {
+		tell(session, MOVE_EVERYTHING, move->until_ms);
 		return;
 	}
-	m->until_ms = session->shard->clock.now_ms + RETURN_MS;
+
+	move->until_ms = session->shard->clock.now_ms + RETURN_MS;
 	say_goodbye(session->conn, "the node that relays this connection is stopping", false);
 }
 
@@ -107,8 +147,34 @@ static void tell_all(struct node *n, enum move_stage stage)
 	for (struct conn *c = n->shard->conns.first; c; c = c->next)
 		if (session_of(c))
 			tell(c->session, stage, n->transfer.until_ms);
+
 	n->transfer.stage = stage == MOVE_CALLS ? TRANSFER_CALLS : TRANSFER_QUIET;
 	n->moves.look_ms = n->now_ms + 1;
+}
+
+/* Advances the sessions that move alone, unless all move `together`. Returns true if any session needs another look. */
+static bool look_at_sessions(struct node *n, bool together)
+{
+	bool waits = false;
+	for (struct conn *c = n->shard->conns.first; c; c = c->next) {
+		if (!session_of(c) || !(together || c->session->moving))
+			continue;
+
+		const bool ready = is_ready(c->session);
+		if (!ready || !together)
+			waits = true;
+		if (!c->session->moving)
+			continue;
+
+		if (!ready) {
+			/* It takes calls for as long as it waits for its own. */
+			for (struct dir_entry *e = c->session->entries; e; e = e->session_next)
+				directory_room(e);
+		} else if (!together) {
+			step_alone(c->session);
+		}
+	}
+	return waits;
 }
 
 void moves_run(struct node *n)
@@ -119,21 +185,18 @@ void moves_run(struct node *n)
 	}
 	if (n->moves.look_ms == 0 || n->now_ms < n->moves.look_ms)
 		return;
-	bool together = n->transfer.stage == TRANSFER_CALLS || n->transfer.stage == TRANSFER_QUIET, waits = false;
-	for (struct conn *c = n->shard->conns.first; c; c = c->next) {
-		if (!session_of(c) || !(together || c->session->moving))
-			continue;
-		bool ready = is_ready(c->session);
-		waits = waits || !ready || !together;
-		if (ready && c->session->moving && !together)
-			step_alone(c->session);
-		for (struct dir_entry *e = !ready && c->session->moving ? c->session->entries : NULL; e; e = e->session_next)
-			directory_room(e); /* it takes calls for as long as it waits for its own */
-	}
+
+	const bool together = n->transfer.stage == TRANSFER_CALLS || n->transfer.stage == TRANSFER_QUIET;
+	const bool waits = look_at_sessions(n, together);
 	n->moves.look_ms = waits ? n->now_ms + LOOK_MS : 0;
-	if (together && (n->shard->idle || n->now_ms >= n->transfer.until_ms + ECHO_MS || (!waits && n->transfer.stage == TRANSFER_QUIET)))
+	if (!together)
+		return;
+
+	const bool overdue = n->now_ms >= n->transfer.until_ms + ECHO_MS;
+	const bool all_quiet = !waits && n->transfer.stage == TRANSFER_QUIET;
+	if (n->shard->idle || overdue || all_quiet)
 		n->transfer.stage = TRANSFER_MOVED;
-	else if (together && !waits)
+	else if (!waits)
 		tell_all(n, MOVE_EVERYTHING);
 }
 
@@ -141,11 +204,17 @@ void moves_end(struct node *n)
 {
 	for (struct conn *c = n->shard->conns.first; c; c = c->next) {
 		const struct session *session = session_of(c);
-		if (session && session->errands->events)
+		if (!session)
+			continue;
+
+		if (session->errands->events)
 			n->state.subscriptions += session->errands->events->subscription_count;
-		if (session && !session->moving && session->errands->move.echoed == MOVE_EVERYTHING && relay_stay(&n->relay, c))
+
+		const bool may_stay = !session->moving && session->errands->move.echoed == MOVE_EVERYTHING;
+		if (may_stay && relay_stay(&n->relay, c))
 			say_goodbye(c, "another node is taking over as leader", true);
 	}
+
 	n->moves.look_ms = 0;
 	moves_expect(n, n->state.subscriptions);
 }
@@ -170,21 +239,27 @@ void moves_await(struct node *n)
 static enum err on_move(const struct request *r)
 {
 	struct session *session = r->c->session;
-	if (r->msg->move.stage <= session->errands->move.told && r->msg->move.stage > session->errands->move.echoed) {
-		errands_of(session)->move.echoed = r->msg->move.stage;
-		errands_of(session)->move.echoed_ns = session->shard->clock.now_ns;
-		if (r->msg->move.stage == MOVE_EVERYTHING)
-			calls_return_waiting(session);
-	}
+	const bool was_told = r->msg->move.stage <= session->errands->move.told;
+	const bool is_new = r->msg->move.stage > session->errands->move.echoed;
+	if (!was_told || !is_new)
+		return ERR_OK;
+
+	errands_of(session)->move.echoed = r->msg->move.stage;
+	errands_of(session)->move.echoed_ns = session->shard->clock.now_ns;
+	if (r->msg->move.stage == MOVE_EVERYTHING)
+		calls_return_waiting(session);
 	return ERR_OK;
 }
 
 static void move_attached(struct session *session)
 {
 	const struct node *n = session->shard->config.cluster ? node_of(session->shard) : NULL;
+
 	session->moving = false;
 	if (session->errands->move.told != MOVE_NONE)
 		memset(&errands_of(session)->move, 0, sizeof session->errands->move);
+
+	/* A session that attaches during the first stage has missed the MOVE that the others got. */
 	if (n && n->transfer.stage == TRANSFER_CALLS && session_of(session->conn))
 		tell(session, MOVE_CALLS, n->transfer.until_ms);
 }
