@@ -25,7 +25,10 @@ void node_note(const struct node *n, enum shard_level level, const char *event, 
 static void refresh(struct node *n)
 {
 	n->now_ms = io_now_ns(n->io) / 1000000;
-	n->standing = n->log ? log_standing(n->log) : (struct log_standing){ .index = n->repair.found.index }; /* the leader keeps the rest */
+	if (n->log)
+		n->standing = log_standing(n->log);
+	else
+		n->standing = (struct log_standing){ .index = n->repair.found.index }; /* the leader keeps the rest */
 }
 
 static void must(struct node *n, enum err e, const char *text)
@@ -40,17 +43,25 @@ static enum err claim(const struct node_config *k, char text[256])
 {
 	int res = k->io->v->lock(k->io, "lock");
 	if (res < 0) {
+		const bool in_use = res == -EWOULDBLOCK;
 		(void)snprintf(text, 256, "cannot lock the data directory: %s",
-			       res == -EWOULDBLOCK ? "another process uses it; stop that process, or use another directory" : strerror(-res));
-		return res == -EWOULDBLOCK ? ERR_LOCKED : res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
+			       in_use ? "another process uses it; stop that process, or use another directory" : strerror(-res));
+		if (in_use)
+			return ERR_LOCKED;
+		return res == -ENOSPC ? ERR_DISK_FULL : ERR_IO;
 	}
+
 	struct log_origin origin;
 	if (log_origin(k->io, &origin, text) != ERR_OK)
 		return ERR_IO;
-	if (origin.store == 0 || origin.incarnation != 0 || label_is_of(k->nodes[0], k->name))
+
+	const bool ran_alone = origin.store != 0 && origin.incarnation == 0;
+	if (!ran_alone || label_is_of(k->nodes[0], k->name))
 		return ERR_OK;
-	(void)snprintf(text, 256, "node %s has an existing store, which only the first node in the \"cluster\" setting may have; name it "
-		       "first on all nodes, or move its data directory aside and keep it", k->name);
+
+	(void)snprintf(text, 256,
+		       "node %s has an existing store, which only the first node in the \"cluster\" setting may have; "
+		       "name it first on all nodes, or move its data directory aside and keep it", k->name);
 	return ERR_FOREIGN;
 }
 
@@ -58,6 +69,7 @@ static enum err open_store(struct node *n, bool create, char text[256])
 {
 	uint64_t began_ms = io_now_ns(n->io) / 1000000;
 	ENSURE(!create || label_is_of(n->config.nodes[0], n->self.name));
+
 	n->group.damage = &n->repair.found;
 	enum err e = n->config.open(n->config.ctx, &n->cluster, create, &n->shard, text);
 	n->shard = e == ERR_OK ? n->shard : NULL;
@@ -65,26 +77,35 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	if (n->shard)
 		takeover_opened(n->shard);
 	refresh(n);
+
 	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
 	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)
 		return ERR_IO;
-	bool full = e == ERR_DISK_FULL && !create;
+
+	const bool full = e == ERR_DISK_FULL && !create;
 	n->upkeep.refills = n->upkeep.hard_state_saved && e == ERR_DAMAGED && origin.member == n->state.id;
 	n->upkeep.hard_state_saved = n->upkeep.hard_state_saved && full;
 	n->upkeep.logged_full = n->upkeep.logged_full && full;
 	n->upkeep.retry_ms = 0;
+
+	/* The cases in which a node without a log keeps its id: see point 2 at the top of this file. */
 	if (n->upkeep.refills || (full && n->state.id != 0))
 		origin = (struct log_origin){ n->state.store, n->state.incarnation, n->state.id };
-	bool repairs = n->repair.found.segment != 0 || n->upkeep.refills || (full && origin.member != 0);
+	const bool lacks_only_space = full && origin.member != 0;
+	const bool repairs = n->repair.found.segment != 0 || n->upkeep.refills || lacks_only_space;
+
 	if (full)
 		upkeep_wait_for_space(n, text, n->now_ms - began_ms);
 	else if (repairs)
 		node_note(n, SHARD_WARN, "damaged", "%s; this node asks the others for intact copies", text);
 	else if (e == ERR_DAMAGED && origin.member != 0)
-		node_note(n, SHARD_ERROR, "damaged", "%s; this node rejoins as a new member and copies the data from the others. If they are "
-			  "lost, see hillockd recover", text);
+		node_note(n, SHARD_ERROR, "damaged",
+			  "%s; this node rejoins as a new member and copies the data from the others. "
+			  "If they are lost, see hillockd recover", text);
 	else if (e != ERR_OK && e != ERR_NOT_FOUND)
 		return e;
+
+	/* The bit keeps a new id from being 0 or LOG_FOUNDER. */
 	if (!n->log && !repairs) {
 		n->io->v->random(n->io, &origin.member, sizeof origin.member);
 		origin.member |= LOG_FOUNDER << 1;
@@ -96,26 +117,38 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	return ERR_OK;
 }
 
+/* Returns once every connection has left the I/O layer. One that is already closing gets a heartbeat interval to finish. */
+static void end_connections(struct node *n, struct shard *s)
+{
+	while (s->conns.first) {
+		const uint64_t grace_until_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
+
+		s->stop.stage = STOP_DONE;
+		for (struct conn *c = s->conns.first; c; c = c->next)
+			if (!c->close_started || grace_until_ms <= io_now_ns(n->io) / 1000000)
+				conn_abort(c, "this node has stopped serving");
+		(void)io_reap(n->io, io_now_ns(n->io) + 1000000);
+	}
+}
+
 static void close_store(struct node *n)
 {
 	struct shard *s = n->shard;
+
 	pulls_cancel(n);
 	snapshot_forget(n);
 	repair_cancel(n);
 	relay_end_all(&n->relay);
 	links_write(&n->links); /* loading the store again may take seconds */
-	while (s && s->conns.first) {
-		s->stop.stage = STOP_DONE;
-		for (struct conn *c = s->conns.first; c; c = c->next)
-			if (!c->close_started || n->now_ms + n->config.election_ms / LOG_BEATS <= io_now_ns(n->io) / 1000000)
-				conn_abort(c, "this node has stopped serving");
-		(void)io_reap(n->io, io_now_ns(n->io) + 1000000);
-	}
+	if (s)
+		end_connections(n, s);
+
 	history_copy_forget(n);
 	if (s)
 		n->config.close(n->config.ctx, s);
 	n->shard = NULL;
 	n->log = NULL;
+
 	copies_forget(n);
 	spreads_forget(n, UINT64_MAX);
 	spread_plan_end(n);
@@ -128,10 +161,13 @@ static void reopen(struct node *n)
 {
 	char text[256];
 	if (n->shard && n->shard->leads)
-		node_note(n, n->transfer.stage ? SHARD_INFO : SHARD_WARN, "deposed", "this node leads no more, and continues as a follower");
-	bool full = n->log && log_ended_full(n->log);
+		node_note(n, n->transfer.stage != TRANSFER_NONE ? SHARD_INFO : SHARD_WARN, "deposed",
+			  "this node leads no more, and continues as a follower");
+
+	const bool full = n->log && log_ended_full(n->log);
 	upkeep_check(n);
 	close_store(n);
+
 	if (n->upkeep.hard_state_saved && n->io->v->size_of(n->io, "lock") == -ENOENT)
 		must(n, claim(&n->config, text), text);
 	refresh(n);
@@ -151,6 +187,7 @@ static void take_over(struct node *n)
 	ENSURE(n->standing.leads && !lineage_is_stale(n) && !n->founding.claimed_by[0]);
 	if (!takeover_step(n))
 		return;
+
 	must(n, shard_lead(s, text), text);
 	n->serves_since_ms = n->now_ms;
 	announce_tick(n);
@@ -158,21 +195,34 @@ static void take_over(struct node *n)
 	moves_await(n);
 }
 
+static bool has_drained(const struct node *n)
+{
+	if (n->now_ms >= n->transfer.until_ms)
+		return true;
+
+	/* Draining began stop_ms before its deadline, and HELLOS_MS counts from then. */
+	const bool early = n->now_ms + n->shard->config.stop_ms < n->transfer.until_ms + HELLOS_MS;
+	const bool waits_for_hellos = n->relay.staying > 0 && early;
+	return n->shard->stop.stage > STOP_DRAIN && !waits_for_hellos;
+}
+
 static void run_transfer(struct node *n)
 {
-	bool waits_for_hellos = n->relay.staying > 0 && n->now_ms + n->shard->config.stop_ms < n->transfer.until_ms + HELLOS_MS;
 	if (n->transfer.stage == TRANSFER_MOVED) {
 		n->transfer.stage = TRANSFER_DRAINING;
 		n->transfer.until_ms = n->now_ms + n->shard->config.stop_ms;
 		moves_end(n);
 		shard_stop(n->shard);
 		n->more = true;
-	} else if (n->transfer.stage == TRANSFER_DRAINING &&
-		   ((n->shard->stop.stage > STOP_DRAIN && !waits_for_hellos) || n->now_ms >= n->transfer.until_ms)) {
+	} else if (n->transfer.stage == TRANSFER_DRAINING && has_drained(n)) {
 		n->transfer.stage = TRANSFER_STARTED;
-		n->transfer.until_ms = n->now_ms + (log_transfer(n->log, n->transfer.target) == ERR_OK ? n->config.election_ms : 0);
+		const bool accepted = log_transfer(n->log, n->transfer.target) == ERR_OK;
+		n->transfer.until_ms = n->now_ms + (accepted ? n->config.election_ms : 0);
 	}
-	n->reopen = n->reopen || (n->transfer.stage == TRANSFER_STARTED && n->now_ms >= n->transfer.until_ms);
+
+	/* The shard has stopped, so the store is reopened even if no other node has taken over. */
+	if (n->transfer.stage == TRANSFER_STARTED && n->now_ms >= n->transfer.until_ms)
+		n->reopen = true;
 }
 
 void node_stop(struct node *n)
@@ -182,6 +232,7 @@ void node_stop(struct node *n)
 		n->io->v->stop_listening(n->io);
 		relay_drain(&n->relay);
 	}
+
 	n->stopping = n->more = true;
 	if (n->shard && n->shard->leads && n->transfer.stage == TRANSFER_NONE) {
 		n->transfer.stage = TRANSFER_WANTED;
@@ -193,10 +244,13 @@ static bool is_draining(const struct node *n)
 {
 	if (n->now_ms >= n->drain_until_ms || !n->shard)
 		return false;
-	bool busy = n->relay.conns_out > 0;
-	for (const struct conn *c = n->shard->conns.first; c && !busy; c = c->next)
-		busy = c->closing && !c->gone;
-	return busy;
+	if (n->relay.conns_out > 0)
+		return true;
+
+	for (const struct conn *c = n->shard->conns.first; c; c = c->next)
+		if (c->closing && !c->gone)
+			return true;
+	return false;
 }
 
 bool node_stopped(const struct node *n) { return n->stopped; }
@@ -207,34 +261,46 @@ static void tick(struct node *n)
 {
 	char text[256];
 	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
+
 	peers_tick(n);
 	if (n->shard)
 		probe_tick(&n->probe, &n->links, n->now_ms);
+
 	founding_tick(n);
 	names_tick(n);
 	lineage_tick(n);
 	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
+
 	snapshot_tick(n);
 	repair_tick(n);
 	health_tick(n);
 	spread_tick(n);
 	if (n->standing.leads && !lineage_is_stale(n))
 		roster_tick(n);
+
 	announce_tick(n);
 	certificate_tick(n);
 	view_tick(n);
 	upkeep_tick(n);
 }
 
-void node_turn_until(struct node *n, uint64_t until_ns)
+/* Until when this turn may wait for I/O. 0: not at all. */
+static uint64_t wake_ns(struct node *n, uint64_t until_ns)
 {
-	until_ns = n->more || n->links.more ? 0 : MIN_OF(until_ns, n->tick_ms * 1000000);
+	const bool has_work = n->more || n->links.more;
+	until_ns = has_work ? 0 : MIN_OF(until_ns, n->tick_ms * 1000000);
 	until_ns = MIN_OF(until_ns, n->relay.due_ns);
 	if (n->moves.look_ms != 0)
 		until_ns = MIN_OF(until_ns, n->moves.look_ms * 1000000);
-	(void)io_reap(n->io, n->shard ? shard_rest(n->shard, until_ns) : until_ns);
+	return n->shard ? shard_rest(n->shard, until_ns) : until_ns;
+}
+
+void node_turn_until(struct node *n, uint64_t until_ns)
+{
+	(void)io_reap(n->io, wake_ns(n, until_ns));
 	n->more = false;
+
 	refresh(n);
 	links_read(&n->links);
 	front_turn(n);
@@ -242,11 +308,14 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 		n->shard->clock.stale = true;
 		shard_work(n->shard);
 	}
+
 	refresh(n);
-	if (n->standing.leads && !n->shard->leads && !n->stopping && roster_may_serve(n))
+	const bool elected = n->standing.leads && !n->shard->leads;
+	if (elected && !n->stopping && roster_may_serve(n))
 		take_over(n);
 	else if (n->shard && !n->shard->leads)
 		takeover_prepare(n);
+
 	if (n->now_ms >= n->tick_ms)
 		tick(n);
 	moves_run(n);
@@ -255,16 +324,21 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 		run_transfer(n);
 	if (n->shard && n->config.local_blobs)
 		copies_run(n);
+
 	peers_send_state(n);
 	pulls_run(n);
 	repair_run(n);
 	gives_run(n);
-	n->more = relay_run(&n->relay) || n->more;
+	if (relay_run(&n->relay))
+		n->more = true;
 	links_write(&n->links);
+
+	const bool shard_ends = n->reopen || n->standing.over;
 	if (n->stopping)
-		n->stopped = (n->transfer.stage == TRANSFER_NONE && !is_draining(n)) || n->reopen || n->standing.over;
-	else if (n->reopen || n->standing.over)
+		n->stopped = (n->transfer.stage == TRANSFER_NONE && !is_draining(n)) || shard_ends;
+	else if (shard_ends)
 		reopen(n);
+
 	ENSURE(n->log == (n->shard ? n->shard->log : NULL));
 	ENSURE(n->transfer.stage == TRANSFER_NONE || n->shard);
 }
@@ -279,8 +353,10 @@ static void read_nodes(struct node *n)
 		struct node_address address;
 		ENSURE(!address_read(n->config.nodes[founders->count], &address));
 		address_label(&address, m->label);
+
+		/* The id of another node is a placeholder until that node connects. */
 		m->votes = strcmp(address.name, n->config.name) == 0;
-		m->id = m->votes ? LOG_FOUNDER : LOG_FOUNDER + 1 + founders->count; /* A placeholder until that node connects. */
+		m->id = m->votes ? LOG_FOUNDER : LOG_FOUNDER + 1 + founders->count;
 		if (m->votes)
 			n->self = address;
 	}
@@ -292,26 +368,39 @@ static void advertise(struct node *n, const char *url, uint16_t port)
 	char *urls = n->state.urls;
 	size_t len = strlen(urls);
 	struct span host = url_host(url_is_everywhere(url) ? n->self.url : url);
-	if (n->config.advertise[0] || port == 0 || (url_is_local(url) && !url_is_local(n->self.url)) || len + host.len + 16 > NODE_URLS)
+	if (n->config.advertise[0] || port == 0)
 		return;
-	(void)snprintf(urls + len, NODE_URLS - len, "%s%.6s%.*s:%u", len ? "," : "", url, (int)host.len, (const char *)host.data, port);
+
+	/* A local address is of no use to clients if the cluster spans several machines. */
+	if (url_is_local(url) && !url_is_local(n->self.url))
+		return;
+
+	/* 16 bytes cover the comma, the 6 of "tcp://" or "tls://", the colon, the port and the NUL. */
+	if (len + host.len + 16 > NODE_URLS)
+		return;
+	(void)snprintf(urls + len, NODE_URLS - len, "%s%.6s%.*s:%u", len ? "," : "", url, (int)host.len,
+		       (const char *)host.data, port);
 }
 
 static enum err listen_all(struct node *n, char text[256])
 {
 	const struct node_config *k = &n->config;
 	enum err e = shard_listen(n->io, k->link_listen[0] ? k->link_listen : n->self.url, NULL, text);
+
 	probe_open(&n->probe, k->redirects ? "" : k->advertise);
 	probe_filter(&n->probe, strcmp(k->advertise, "none") == 0 ? "" : k->advertise, n->state.urls);
+
 	for (uint32_t i = 0; i < k->listen_count && e == ERR_OK; i++) {
 		if (io_url_is_web(k->listen[i]))
 			continue;
 		e = shard_listen(n->io, k->listen[i], &k->ports_out[i], text);
 		advertise(n, k->listen[i], k->ports_out[i]);
 	}
+
 	if (e == ERR_OK && !n->state.urls[0] && !k->advertise[0])
-		node_note(n, SHARD_WARN, "no_url", "this node advertises no URL, so clients on other machines cannot be redirected to it; set "
-			  "listen or cluster_advertise");
+		node_note(n, SHARD_WARN, "no_url",
+			  "this node advertises no URL, so clients on other machines cannot be redirected to it; "
+			  "set listen or cluster_advertise");
 	return e;
 }
 
@@ -331,24 +420,30 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	enum err e = claim(config, text);
 	if (e != ERR_OK)
 		return e;
+
 	struct node *n = zalloc(sizeof *n);
 	n->config = *config;
 	n->io = config->io;
-	n->cluster = (struct shard_cluster){ &n->group, admit, front_nodes, roster_request, view_metrics, copies_followed,
-					     config->local_blobs ? spread_done : NULL, copies_here, copies_damaged, takeover_date, &n->relay.port,
-					     peers_format, nodes_unpurged, move_alone, release_buffers };
+	n->cluster = (struct shard_cluster){
+		&n->group, admit, front_nodes, roster_request, view_metrics,
+		copies_followed, config->local_blobs ? spread_done : NULL, copies_here, copies_damaged,
+		takeover_date, &n->relay.port, peers_format, nodes_unpurged, move_alone, release_buffers,
+	};
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT_NEWEST;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
+
 	peers_open(n);
 	relay_open(&n->relay, &n->links);
 	read_nodes(n);
 	pulls_open(n);
+
 	e = open_store(n, false, text);
 	if (e == ERR_OK) {
 		names_load(n);
 		e = listen_all(n, text);
 	}
+
 	if (e == ERR_OK)
 		*out = n;
 	else
