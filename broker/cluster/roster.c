@@ -12,9 +12,12 @@ enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256, REFUSAL_BYTES
 
 const struct raft_member *roster_named(const struct node *n, const char *name)
 {
-	const struct raft_members *members = n->log ? log_members(n->log) : NULL;
+	if (!n->log)
+		return NULL;
+
+	const struct raft_members *members = log_members(n->log);
 	const struct raft_member *found = NULL;
-	for (uint32_t i = 0; members && i < members->count; i++)
+	for (uint32_t i = 0; i < members->count; i++)
 		if (label_is_of(members->at[i].label, name) && (!found || members->at[i].votes))
 			found = &members->at[i];
 	return found;
@@ -31,19 +34,34 @@ bool roster_may_vote(const struct node *n, const char *name)
 bool roster_may_serve(const struct node *n)
 {
 	const struct raft_members *members = log_members(n->log);
-	bool all = !n->standing.changing;
+	bool all_vote = !n->standing.changing;
 	for (uint32_t i = 0; i < members->count; i++)
-		all = all && members->at[i].votes;
-	return founding_lets_serve(n) && (all || tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0);
+		all_vote = all_vote && members->at[i].votes;
+
+	if (!founding_lets_serve(n))
+		return false;
+	return all_vote || tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0;
+}
+
+static bool can_lead(const struct node *n, const struct node_state *node)
+{
+	const bool complete_with_space = (node->flags & (NODE_WHOLE | NODE_SHORT)) == NODE_WHOLE;
+	return complete_with_space && members_is_voter(log_members(n->log), node->id) && log_keeps_up(n->log, node->id);
 }
 
 uint64_t roster_transfer_target(const struct node *n, const char *name)
 {
 	const struct node_link *best = NULL;
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
-		const struct node_link *l = !name[0] || strcmp(name, p->address.name) == 0 ? link_named(n, p->address.name) : NULL;
-		if (l && (l->state.flags & (NODE_WHOLE | NODE_SHORT)) == NODE_WHOLE && members_is_voter(log_members(n->log), l->state.id) &&
-		    log_keeps_up(n->log, l->state.id) && (!best || best->clock_ms > CLOCK_OFF_MS || best->clock_ms < -CLOCK_OFF_MS))
+		if (name[0] && strcmp(name, p->address.name) != 0)
+			continue;
+
+		const struct node_link *l = link_named(n, p->address.name);
+		if (!l || !can_lead(n, &l->state))
+			continue;
+
+		/* A node whose wall clock disagrees with this one is the last choice. */
+		if (!best || best->clock_ms > CLOCK_OFF_MS || best->clock_ms < -CLOCK_OFF_MS)
 			best = l;
 	}
 	return best ? best->state.id : 0;
@@ -51,11 +69,14 @@ uint64_t roster_transfer_target(const struct node *n, const char *name)
 
 static enum err change(struct node *n, enum raft_change what, uint64_t id, const char *label)
 {
-	bool changes_voters = what == RAFT_PROMOTE || (what == RAFT_REMOVE && members_is_voter(log_members(n->log), id));
+	const bool removes_voter = what == RAFT_REMOVE && members_is_voter(log_members(n->log), id);
+	const bool changes_voters = what == RAFT_PROMOTE || removes_voter;
 	ENSURE(!changes_voters || n->plan.id == id);
+
 	enum err e = log_change(n->log, n->shard->clock.wall_ms, what, id, label);
 	if (e != ERR_OK)
 		return e;
+
 	n->state_ms = 0;
 	n->standing.changing = true;
 	spread_plan_end(n);
@@ -64,7 +85,9 @@ static enum err change(struct node *n, enum raft_change what, uint64_t id, const
 
 static enum err remove_member(struct node *n, const struct raft_member *m, bool by_operator)
 {
-	return m->votes && !spread_allows(n, m->id, false, by_operator) ? ERR_AGAIN : change(n, RAFT_REMOVE, m->id, "");
+	if (m->votes && !spread_allows(n, m->id, false, by_operator))
+		return ERR_AGAIN;
+	return change(n, RAFT_REMOVE, m->id, "");
 }
 
 /* Takes the next step towards making the node with this name a voter. */
@@ -72,30 +95,42 @@ static void settle(struct node *n, const char *name, const struct node_state *no
 {
 	const struct raft_members *members = log_members(n->log);
 	const struct raft_member *named = roster_named(n, name);
-	bool votes = members_is_voter(members, node->id), ready = node->flags & NODE_WHOLE && log_keeps_up(n->log, node->id);
+	const bool votes = members_is_voter(members, node->id);
+	const bool ready = node->flags & NODE_WHOLE && log_keeps_up(n->log, node->id);
 	if (!named)
 		return;
+
 	if (members_find(members, node->id) < 0) {
 		(void)change(n, RAFT_ADD, node->id, named->label);
 		return;
 	}
+
+	/* An older id that votes stays until its replacement has caught up. */
 	for (const struct raft_member *m = members->at; m < members->at + members->count; m++) {
-		if (m->id != node->id && label_is_of(m->label, name) && (ready || !m->votes)) {
+		const bool is_older_id = m->id != node->id && label_is_of(m->label, name);
+		if (is_older_id && (ready || !m->votes)) {
 			(void)remove_member(n, m, false);
 			return;
 		}
 	}
+
 	/* A plan outlasts short gaps in `ready`, which each large upload can cause. */
-	bool planned = n->plan.id == node->id && n->now_ms < n->plan.began_ms + (uint64_t)PLAN_ELECTIONS * n->config.election_ms;
-	if ((ready || planned) && !votes && spread_allows(n, node->id, true, false))
+	const uint64_t plan_until_ms = n->plan.began_ms + (uint64_t)PLAN_ELECTIONS * n->config.election_ms;
+	const bool planned = n->plan.id == node->id && n->now_ms < plan_until_ms;
+	const bool deserves_vote = (ready || planned) && !votes;
+	if (deserves_vote && spread_allows(n, node->id, true, false))
 		(void)change(n, RAFT_PROMOTE, node->id, "");
 }
 
 enum err roster_begin_transfer(struct node *n, const char *name)
 {
-	uint64_t target = n->shard->leads && n->transfer.stage == TRANSFER_NONE ? roster_transfer_target(n, name) : 0;
+	if (!n->shard->leads || n->transfer.stage != TRANSFER_NONE)
+		return ERR_WRONG_STATE;
+
+	uint64_t target = roster_transfer_target(n, name);
 	if (target == 0)
 		return ERR_WRONG_STATE;
+
 	n->transfer.stage = TRANSFER_WANTED;
 	n->transfer.target = target;
 	return ERR_OK;
@@ -109,6 +144,7 @@ void roster_tick(struct node *n)
 		if (l)
 			settle(n, p->address.name, &l->state);
 	}
+
 	(void)full_disk_transfers(n, false);
 }
 
@@ -134,17 +170,26 @@ static bool lists_endpoint(const char *urls, const char *url)
 /* The member that nodes or clients reach at this URL, or NULL. */
 static const char *member_at(const struct node *n, const char *url)
 {
-	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
-		if (roster_named(n, p->address.name) && (lists_endpoint(p->address.url, url) || lists_endpoint(p->last.urls, url)))
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		if (!roster_named(n, p->address.name))
+			continue;
+		if (lists_endpoint(p->address.url, url) || lists_endpoint(p->last.urls, url))
 			return p->address.name;
-	return lists_endpoint(n->self.url, url) || lists_endpoint(n->state.urls, url) ? n->self.name : NULL;
+	}
+
+	if (lists_endpoint(n->self.url, url) || lists_endpoint(n->state.urls, url))
+		return n->self.name;
+	return NULL;
 }
 
 static bool runs_recovered(const struct node *n, const char *name)
 {
-	for (const struct node_link *l = n->links.first; l; l = l->next)
-		if (!l->gone && strcmp(l->peer.name, name) == 0 && l->state.flags & NODE_HAS_LOG && lineage_of(n, &l->state) == LINEAGE_LATER)
+	for (const struct node_link *l = n->links.first; l; l = l->next) {
+		if (l->gone || strcmp(l->peer.name, name) != 0)
+			continue;
+		if (l->state.flags & NODE_HAS_LOG && lineage_of(n, &l->state) == LINEAGE_LATER)
 			return true;
+	}
 	return false;
 }
 
@@ -153,29 +198,37 @@ static enum err add(struct node *n, const char *name, struct span url, const cha
 	const struct raft_member *named = roster_named(n, name);
 	struct node_address address;
 	char setting[2 * RAFT_LABEL], label[RAFT_LABEL];
-	uint64_t id;
+
 	(void)snprintf(setting, sizeof setting, "%s=%.*s", name, (int)url.len, url.len ? (const char *)url.data : "");
 	const char *fault = address_read(setting, &address);
 	if (fault)
 		return with_text(text, ERR_INVALID_INPUT, fault);
 	if (!url_is_tls(address.url) && !url_is_local(address.url) && !n->config.plain)
-		return with_text(text, ERR_INVALID_INPUT, "a link to another machine needs TLS; use tls://, or set cluster_plain");
+		return with_text(text, ERR_INVALID_INPUT,
+				 "a link to another machine needs TLS; use tls://, or set cluster_plain");
+
 	address_label(&address, label);
 	if (named && strcmp(named->label, label) != 0)
-		return with_text(text, ERR_EXISTS, "it is already a member, with another address; remove it first, or choose another name");
+		return with_text(text, ERR_EXISTS,
+				 "it is already a member, with another address; remove it first, or choose another name");
 	if (named)
 		return ERR_OK;
 
 	if (runs_recovered(n, name))
-		return with_text(text, ERR_WRONG_STATE, "it has a recovered store of its own; move its data directory aside, and start it empty");
+		return with_text(text, ERR_WRONG_STATE,
+				 "it has a recovered store of its own; move its data directory aside, and start it empty");
 
 	const char *owner = member_at(n, address.url);
 	if (owner) {
-		(void)snprintf(why, WHY_BYTES, "member %.63s already uses this host and port; each node needs its own", owner);
+		(void)snprintf(why, WHY_BYTES, "member %.63s already uses this host and port; each node needs its own",
+			       owner);
 		return with_text(text, ERR_EXISTS, why);
 	}
 	if (log_members(n->log)->count >= NODES_MAX)
 		return with_text(text, ERR_TOO_BIG, "a cluster can have at most 9 nodes; remove one first");
+
+	/* The id is a placeholder, which `settle` replaces when the node connects. The bit keeps it from being 0 or LOG_FOUNDER. */
+	uint64_t id;
 	n->io->v->random(n->io, &id, sizeof id);
 	enum err e = change(n, RAFT_ADD, id | LOG_FOUNDER << 1, label);
 	return e == ERR_OK ? ERR_AGAIN : e;
@@ -184,12 +237,18 @@ static enum err add(struct node *n, const char *name, struct span url, const cha
 static enum err drop(struct node *n, const char *name, bool started, const char **text)
 {
 	const struct raft_member *named = roster_named(n, name);
+	if (!named && started) /* this request has removed it */
+		return ERR_OK;
 	if (!named)
-		return started ? ERR_OK : with_text(text, ERR_NOT_FOUND, "it is not a member of the cluster; see hillock cluster show");
+		return with_text(text, ERR_NOT_FOUND, "it is not a member of the cluster; see hillock cluster show");
 	if (strcmp(name, n->self.name) == 0)
 		return with_text(text, ERR_WRONG_STATE, "it is the leader; run hillock cluster transfer first");
-	if (!started && link_named(n, name) && history_is_only_on(n, name)) /* one that is down may be lost for good */
-		return with_text(text, ERR_WRONG_STATE, "it has the only complete history; try again when cluster show lists another node as up");
+
+	/* A node that is down may be lost for good, so its history does not prevent the removal. */
+	if (!started && link_named(n, name) && history_is_only_on(n, name))
+		return with_text(text, ERR_WRONG_STATE,
+				 "it has the only complete history; try again when cluster show lists another node as up");
+
 	enum err e = remove_member(n, named, true);
 	return e == ERR_OK ? ERR_AGAIN : e;
 }
@@ -198,24 +257,31 @@ static const char *why_not(struct node *n, char why[WHY_BYTES])
 {
 	if (n->plan.id == 0)
 		return "no majority of the remaining nodes is up; start or remove the nodes that are down first";
-	(void)snprintf(why, WHY_BYTES, "%s is still copying blobs or log segments, so some would not be on a majority of the remaining nodes; "
+
+	(void)snprintf(why, WHY_BYTES,
+		       "%s is still copying blobs or log segments, so some would not be on a majority of the remaining nodes; "
 		       "try again when cluster show lists it as up", n->plan.lacking);
 	spread_plan_end(n);
 	return why;
 }
 
-static enum err add_or_drop(struct node *n, const struct conn *c, const struct msg_request *m, const char *name, const char **text,
-			    char why[WHY_BYTES])
+static enum err add_or_drop(struct node *n, const struct conn *c, const struct msg_request *m, const char *name,
+			    const char **text, char why[WHY_BYTES])
 {
-	uint64_t now_ms = c->s->clock.now_ms;
-	bool started = n->change.until_ms != 0 && n->change.conn.slot == c->io.slot && n->change.conn.generation == c->io.generation;
-	if (log_standing(n->log).changing || (!started && now_ms < n->change.until_ms))
+	const uint64_t now_ms = c->s->clock.now_ms;
+	const bool same_conn = n->change.conn.slot == c->io.slot && n->change.conn.generation == c->io.generation;
+	const bool started = n->change.until_ms != 0 && same_conn;
+	const bool other_request_runs = !started && now_ms < n->change.until_ms;
+	if (log_standing(n->log).changing || other_request_runs)
 		return ERR_AGAIN;
+
 	if (!started) {
 		n->change.conn = c->io;
 		n->change.until_ms = now_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
 	}
 	enum err e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text, why) : drop(n, name, started, text);
+
+	/* A change that is in the log may still commit, so the deadline does not fail it. */
 	if (e == ERR_AGAIN && now_ms >= n->change.until_ms && !log_standing(n->log).changing)
 		e = with_text(text, ERR_WRONG_STATE, why_not(n, why));
 	if (e != ERR_AGAIN)
@@ -227,8 +293,11 @@ static enum err add_or_drop(struct node *n, const struct conn *c, const struct m
 static bool may_qualify_soon(const struct node *n, const char *name)
 {
 	const struct node_link *l = link_named(n, name);
-	return l && members_is_voter(log_members(n->log), l->state.id) && n->transfer.stage == TRANSFER_NONE &&
-	       n->now_ms < n->serves_since_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
+	if (!l || !members_is_voter(log_members(n->log), l->state.id))
+		return false;
+
+	const bool just_elected = n->now_ms < n->serves_since_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
+	return n->transfer.stage == TRANSFER_NONE && just_elected;
 }
 
 static enum err transfer(struct node *n, const char *name, const char **text)
@@ -239,15 +308,19 @@ static enum err transfer(struct node *n, const char *name, const char **text)
 		return with_text(text, ERR_OK, n->self.name);
 	if (roster_begin_transfer(n, name) == ERR_OK)
 		return with_text(text, ERR_OK, link_to(n, n->transfer.target)->peer.name);
+
 	if (!name[0])
 		return with_text(text, ERR_WRONG_STATE, "every follower is down, behind, or short of disk space");
-	return may_qualify_soon(n, name) ? ERR_AGAIN : with_text(text, ERR_WRONG_STATE, "it is down, behind, short of disk space, or not a voter");
+	if (may_qualify_soon(n, name))
+		return ERR_AGAIN;
+	return with_text(text, ERR_WRONG_STATE, "it is down, behind, short of disk space, or not a voter");
 }
 
 static const char *refusal(uint16_t verb, const char *name, const char *cause, char out[REFUSAL_BYTES])
 {
 	if (verb != VERB_CLUSTER_TRANSFER)
-		(void)snprintf(out, REFUSAL_BYTES, "cannot %s node \"%.64s\": %.255s", verb == VERB_CLUSTER_ADD ? "add" : "remove", name, cause);
+		(void)snprintf(out, REFUSAL_BYTES, "cannot %s node \"%.64s\": %.255s",
+			       verb == VERB_CLUSTER_ADD ? "add" : "remove", name, cause);
 	else if (name[0])
 		(void)snprintf(out, REFUSAL_BYTES, "cannot make \"%.64s\" the leader: %.255s", name, cause);
 	else
@@ -255,21 +328,33 @@ static const char *refusal(uint16_t verb, const char *name, const char *cause, c
 	return out;
 }
 
+static const char *event_of(uint16_t verb)
+{
+	if (verb == VERB_CLUSTER_ADD)
+		return "added";
+	return verb == VERB_CLUSTER_REMOVE ? "removed" : "transfer";
+}
+
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
-	const char *text = "";
-	char name[NODE_NAME + 1], why[WHY_BYTES], line[REFUSAL_BYTES];
 	if (m->verb == VERB_CLUSTER_SHOW) {
 		view_reply(c, correlation);
 		return ERR_OK;
 	}
+
+	struct node *n = node_of(c->s);
+	const char *text = "";
+	char name[NODE_NAME + 1], why[WHY_BYTES], line[REFUSAL_BYTES];
 	(void)snprintf(name, sizeof name, "%.*s", (int)m->name.len, m->name.len ? (const char *)m->name.data : "");
-	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(node_of(c->s), name, &text) : add_or_drop(node_of(c->s), c, m, name, &text, why);
+
+	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(n, name, &text) : add_or_drop(n, c, m, name, &text, why);
 	if (e == ERR_AGAIN)
 		return e;
+
+	/* After a successful transfer, `text` is the name of the node that was chosen. */
 	if (e == ERR_OK)
-		node_note(node_of(c->s), SHARD_INFO, m->verb == VERB_CLUSTER_ADD ? "added" : m->verb == VERB_CLUSTER_REMOVE ? "removed" : "transfer",
-			  "node=%s by=%s peer=%s", text[0] ? text : name, c->session->who.name, c->peer);
+		node_note(n, SHARD_INFO, event_of(m->verb), "node=%s by=%s peer=%s", text[0] ? text : name,
+			  c->session->who.name, c->peer);
 	else
 		text = refusal(m->verb, name, text[0] ? text : err_name(e), line);
 	admin_reply(c, correlation, e, text, 0);
