@@ -33,23 +33,30 @@ static enum follower_health health_seen(const struct node *n, const struct node_
 static const char *absent_state(const struct node *n, const struct peer *p)
 {
 	char conflict[CONFLICT_TEXT];
-	return peer_is_foreign(n, p) ? "foreign" : peer_conflicts(n, p, conflict) ? "incompatible" : "down";
+	if (peer_is_foreign(n, p))
+		return "foreign";
+	return peer_conflicts(n, p, conflict) ? "incompatible" : "down";
 }
 
 /* The state of a node that is connected. */
 static const char *state_of(const struct node *n, const struct node_state *node, enum follower_health health)
 {
-	bool votes = members_is_voter(log_members(n->log), node->id);
+	const bool votes = members_is_voter(log_members(n->log), node->id);
+	const bool self = node == &n->state;
 	char conflict[CONFLICT_TEXT];
-	if (node == &n->state && node_conflicts(n, conflict) && !n->standing.leader)
+
+	if (self && node_conflicts(n, conflict) && !n->standing.leader)
 		return "incompatible";
-	if (node == &n->state && n->removed)
+	if (self && n->removed)
 		return "removed";
-	if (node == &n->state && n->founding.claimed_by[0])
+	if (self && n->founding.claimed_by[0])
 		return "foreign";
 	if (node->flags & NODE_STALLED)
 		return "stalled";
-	if (votes && health == FOLLOWER_SILENT && (node->flags & (NODE_HAS_LOG | NODE_STUCK)) != NODE_STUCK) /* else it waits for space */
+
+	/* A node whose disk is too full to open its store acknowledges nothing, although it is running. */
+	const bool waits_for_space = (node->flags & (NODE_HAS_LOG | NODE_STUCK)) == NODE_STUCK;
+	if (votes && health == FOLLOWER_SILENT && !waits_for_space)
 		return "down";
 	if (node->flags & (NODE_SHORT | NODE_STUCK))
 		return "full";
@@ -62,6 +69,20 @@ static const char *state_of(const struct node *n, const struct node_state *node,
 	return has_everything && health == FOLLOWER_UP ? "up" : "mending";
 }
 
+static const char *role_name(bool leads, bool voter)
+{
+	if (leads)
+		return "leader";
+	return voter ? "follower" : "standby";
+}
+
+static uint64_t lag_of(const struct node *n, const struct node_state *node, enum follower_health health)
+{
+	if (health == FOLLOWER_UP && node->flags & NODE_HAS_LOG)
+		return node->lag;
+	return n->standing.index - MIN_OF(n->standing.index, node->index);
+}
+
 /* Adds the row of a peer, or with NULL of this node. A peer that is no member gets none. */
 static void add_row(const struct node *n, const struct peer *p, struct node_report *out)
 {
@@ -69,25 +90,38 @@ static void add_row(const struct node *n, const struct peer *p, struct node_repo
 	const struct raft_member *named = roster_named(n, name);
 	if ((!named && p) || out->count == NODE_ROWS)
 		return;
-	const struct node_link *l = p ? link_named(n, name) : NULL;
-	const struct node_state *node = !p ? &n->state : l ? &l->state : &p->last;
-	bool here = !p || (l && n->now_ms < l->heard_ms + 2 * (uint64_t)n->config.election_ms);
-	bool voter = here ? members_is_voter(log_members(n->log), node->id) : named->votes;
-	bool leads = here && node->flags & NODE_SERVES && node->term >= n->standing.term;
-	enum follower_health health = here ? health_seen(n, node) : FOLLOWER_SILENT;
+
+	const struct node_state *node = &n->state;
+	bool present = true;
+	if (p) {
+		const struct node_link *l = link_named(n, name);
+		node = l ? &l->state : &p->last;
+		present = l && n->now_ms < l->heard_ms + 2 * (uint64_t)n->config.election_ms;
+	}
+
+	const bool voter = present ? members_is_voter(log_members(n->log), node->id) : named->votes;
+	const bool leads = present && node->flags & NODE_SERVES && node->term >= n->standing.term;
+	const enum follower_health health = present ? health_seen(n, node) : FOLLOWER_SILENT;
+	const bool complete_and_writable = (node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
+	const bool silent_follower = health == FOLLOWER_SILENT && !leads;
+
 	struct node_row *r = &out->rows[out->count++];
 	(void)snprintf(r->name, sizeof r->name, "%s", name);
-	(void)snprintf(r->role, sizeof r->role, "%s", leads ? "leader" : voter ? "follower" : "standby");
-	(void)snprintf(r->state, sizeof r->state, "%s", here ? state_of(n, node, health) : absent_state(n, p));
-	r->lag = health == FOLLOWER_UP && node->flags & NODE_HAS_LOG ? node->lag : n->standing.index - MIN_OF(n->standing.index, node->index);
-	r->counts = voter && health == FOLLOWER_UP && (node->flags & (NODE_WHOLE | NODE_STUCK)) == NODE_WHOLE;
+	(void)snprintf(r->role, sizeof r->role, "%s", role_name(leads, voter));
+	(void)snprintf(r->state, sizeof r->state, "%s", present ? state_of(n, node, health) : absent_state(n, p));
+	r->lag = lag_of(n, node, health);
+	r->counts = voter && health == FOLLOWER_UP && complete_and_writable;
 	r->certificate = node->certificate;
-	r->may_stop = !here || !voter || (health == FOLLOWER_SILENT && !leads); /* decide_stops has the last word */
+	r->may_stop = !present || !voter || silent_follower; /* decide_stops has the last word */
 	lineage_mark_row(n, node, r);
-	out->short_lists += here && node->flags & NODE_LIST_SHORT;
+
+	out->short_lists += present && node->flags & NODE_LIST_SHORT;
 }
 
-static int by_name(const void *a, const void *b) { return strcmp(((const struct node_row *)a)->name, ((const struct node_row *)b)->name); }
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct node_row *)a)->name, ((const struct node_row *)b)->name);
+}
 
 static bool has_leader(const struct node_report *report)
 {
@@ -131,16 +165,24 @@ static void protect_history(const struct node *n, struct node_report *report)
  * expired may not, because it could not come back. Clients of 0.2.0 see only may_lose, so that is 0 then. */
 static void decide_stops(const struct node *n, struct node_report *report)
 {
-	const uint32_t up = voters_up(report), majority = report->voters / 2 + 1;
-	const bool led = has_leader(report), settled = led && !n->removed && !n->standing.changing, successor = has_successor(n, report);
+	const uint32_t up = voters_up(report);
+	const uint32_t majority = report->voters / 2 + 1;
+	const bool led = has_leader(report);
+	const bool settled = led && !n->removed && !n->standing.changing;
+	const bool successor = has_successor(n, report);
 	report->may_lose = settled && successor ? up - MIN_OF(up, majority) : 0;
+
 	for (struct node_row *r = report->rows; r < report->rows + report->count; r++) {
-		bool needed = r->counts || strcmp(r->role, "leader") == 0;
-		bool spare = settled && up >= majority + r->counts && (successor || !needed);
 		if (r->certificate.expired && !r->may_stop)
 			report->may_lose = 0;
-		r->may_stop = (led && (r->may_stop || spare) && !r->certificate.expired) || strcmp(r->role, "stale") == 0;
+
+		const bool needed = r->counts || strcmp(r->role, "leader") == 0;
+		const bool majority_without_it = settled && up >= majority + r->counts;
+		const bool spare = majority_without_it && (successor || !needed);
+		const bool dispensable = led && (r->may_stop || spare);
+		r->may_stop = (dispensable && !r->certificate.expired) || strcmp(r->role, "stale") == 0;
 	}
+
 	protect_history(n, report);
 }
 
@@ -151,6 +193,7 @@ static void own_report(const struct node *n, struct node_report *out)
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
 		add_row(n, p, out);
 	qsort(out->rows, out->count, sizeof *out->rows, by_name);
+
 	for (uint32_t i = 0; i < log_members(n->log)->count; i++)
 		out->voters += log_members(n->log)->at[i].votes;
 	decide_stops(n, out);
@@ -170,20 +213,29 @@ static void first_hand_report(const struct node *n, struct node_report *out)
 
 void view_share(struct node *n) { first_hand_report(n, &n->state.report); }
 
+/* A peer's report is used only if the peer was heard recently, is not in an older term, and has a leader. */
+static bool forwards_report(const struct node *n, const struct node_link *l)
+{
+	const bool fresh = n->now_ms < l->heard_ms + n->config.election_ms;
+	return fresh && l->state.term >= n->standing.term && !(l->state.flags & NODE_NO_LEADER);
+}
+
 static void report_of(const struct node *n, struct node_report *out)
 {
 	if (lineage_is_stale(n)) {
 		own_report(n, out);
 		return;
 	}
+
 	first_hand_report(n, out);
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && out->count == 0 && !n->removed; p++) {
 		const struct node_link *l = link_named(n, p->address.name);
-		if (l && n->now_ms < l->heard_ms + n->config.election_ms && l->state.term >= n->standing.term && !(l->state.flags & NODE_NO_LEADER))
+		if (l && forwards_report(n, l))
 			*out = l->state.report;
 	}
 	if (out->count == 0)
 		own_report(n, out);
+
 	protect_history(n, out); /* a leader of version 0.4.0 does not */
 }
 
@@ -193,13 +245,18 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 	const uint32_t flags = p ? p->last.flags : n->state.flags;
 
 	_Static_assert((int)CERTIFICATE_TEXT <= (int)CONFLICT_TEXT, "either text fits");
-	if (strcmp(r->state, "incompatible") == 0)
-		return (p ? peer_conflicts(n, p, text) : node_conflicts(n, text)) ? text : "its log names the setting that differs";
+	if (strcmp(r->state, "incompatible") == 0) {
+		const bool explained = p ? peer_conflicts(n, p, text) : node_conflicts(n, text);
+		return explained ? text : "its log names the setting that differs";
+	}
 	if (certificate_warning(n, r->certificate, text))
 		return text;
-	if (history_is_only_on(n, r->name))
-		return strcmp(r->state, "down") == 0 ? "it has history that the running nodes lack; start it with its data, unless that is lost"
-						     : "it has the only complete history; the other nodes copy it if they have the space";
+
+	if (history_is_only_on(n, r->name)) {
+		if (strcmp(r->state, "down") == 0)
+			return "it has history that the running nodes lack; start it with its data, unless that is lost";
+		return "it has the only complete history; the other nodes copy it if they have the space";
+	}
 
 	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;
 	return copies_history ? "it serves clients, and is still copying the history; its log has any errors" : "";
@@ -210,13 +267,25 @@ static void encode_row(const struct conn *c, const struct node_row *r, struct bu
 	const struct node *n = node_of(c->s);
 	const struct peer *p = peer_of(n, r->name);
 	const struct node_link *l = link_named(n, r->name);
-	bool self = strcmp(r->name, n->self.name) == 0;
-	const struct node_state *node = self ? &n->state : l ? &l->state : p ? &p->last : NULL;
+
+	/* A report from another node can name a member that this one does not know. */
+	const struct node_state *node = NULL;
+	const char *link_url = p ? p->address.url : "";
+	if (strcmp(r->name, n->self.name) == 0) {
+		node = &n->state;
+		link_url = n->self.url;
+	} else if (l) {
+		node = &l->state;
+	} else if (p) {
+		node = &p->last;
+	}
+
 	char detail[CONFLICT_TEXT];
 	const struct member_info info = {
-		span_str(r->name), span_str(r->role), span_str(r->state), front_url(node ? node->urls : "", c),
-		span_str(self ? n->self.url : p ? p->address.url : ""), span_str(node ? node->release : ""), r->lag, node ? node->disk_free : 0,
-		l ? l->clock_ms : 0, span_str(detail_of(n, p, r, detail)), r->certificate.expires_ms, (int8_t)r->may_stop,
+		span_str(r->name), span_str(r->role), span_str(r->state),
+		front_url(node ? node->urls : "", c), span_str(link_url), span_str(node ? node->release : ""),
+		r->lag, node ? node->disk_free : 0, l ? l->clock_ms : 0,
+		span_str(detail_of(n, p, r, detail)), r->certificate.expires_ms, (int8_t)r->may_stop,
 	};
 	member_info_encode(out, &info);
 }
@@ -226,16 +295,19 @@ void view_reply(struct conn *c, uint32_t correlation)
 	struct buf bytes[NODE_ROWS] = { { NULL, 0, 0 } };
 	struct span specs[NODE_ROWS];
 	struct node_report report;
+
 	peers_list(node_of(c->s));
 	report_of(node_of(c->s), &report);
 	for (uint32_t i = 0; i < report.count; i++) {
 		encode_row(c, &report.rows[i], &bytes[i]);
 		specs[i] = buf_span(&bytes[i]);
 	}
+
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = report.may_lose, .specs = specs, .spec_count = report.count };
 	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
+
 	for (uint32_t i = 0; i < report.count; i++)
 		buf_free(&bytes[i]);
 }
@@ -244,10 +316,12 @@ void view_metrics(struct shard *s, struct figures *out)
 {
 	const struct node *n = node_of(s);
 	struct node_report report;
-	uint64_t lag = 0;
 	report_of(n, &report);
+
+	uint64_t lag = 0;
 	for (uint32_t i = 0; i < report.count; i++)
 		lag = MAX_OF(lag, report.rows[i].lag);
+
 	figure(out, "cluster_leads", !s->idle);
 	figure(out, "cluster_has_leader", has_leader(&report));
 	figure(out, "cluster_copies_history", (n->state.flags & NODE_LACKS_HISTORY) != 0);
@@ -271,45 +345,73 @@ static void log_member_changes(struct node *n, const struct node_report *report)
 		const struct node_row *r = named ? view_row(report, p->address.name) : &removed;
 		if (!r || (strcmp(r->role, p->role) == 0 && strcmp(r->state, p->state) == 0))
 			continue;
+
 		memcpy(p->role, r->role, sizeof p->role);
 		memcpy(p->state, r->state, sizeof p->state);
-		node_note(n, named && named->votes && !r->counts ? SHARD_WARN : SHARD_INFO, "member", "node=%s role=%s state=%s", p->address.name,
-			  r->role, r->state);
-		sys_event(n->shard, "member.changed", "\"node\":\"%s\",\"role\":\"%s\",\"state\":\"%s\",\"lag\":%llu", p->address.name, r->role,
-			  r->state, (unsigned long long)r->lag);
+
+		const bool voter_missing = named && named->votes && !r->counts;
+		node_note(n, voter_missing ? SHARD_WARN : SHARD_INFO, "member", "node=%s role=%s state=%s",
+			  p->address.name, r->role, r->state);
+		sys_event(n->shard, "member.changed", "\"node\":\"%s\",\"role\":\"%s\",\"state\":\"%s\",\"lag\":%llu",
+			  p->address.name, r->role, r->state, (unsigned long long)r->lag);
 	}
 }
 
 /* Lags change all the time, and travel with the next regular state. */
 static bool differ(const struct node_report *a, const struct node_report *b)
 {
-	bool same = a->count == b->count && a->may_lose == b->may_lose;
-	for (uint32_t i = 0; i < a->count && same; i++)
-		same = a->rows[i].counts == b->rows[i].counts && strcmp(a->rows[i].role, b->rows[i].role) == 0 &&
-		       strcmp(a->rows[i].state, b->rows[i].state) == 0 && a->rows[i].may_stop == b->rows[i].may_stop;
-	return !same;
+	if (a->count != b->count || a->may_lose != b->may_lose)
+		return true;
+
+	for (uint32_t i = 0; i < a->count; i++) {
+		const struct node_row *row_a = &a->rows[i];
+		const struct node_row *row_b = &b->rows[i];
+		if (row_a->counts != row_b->counts || row_a->may_stop != row_b->may_stop)
+			return true;
+		if (strcmp(row_a->role, row_b->role) != 0 || strcmp(row_a->state, row_b->state) != 0)
+			return true;
+	}
+	return false;
 }
 
 void view_tick(struct node *n)
 {
-	const struct node_link *l = n->standing.leads ? NULL : link_with(n, NODE_LEADS);
-	uint64_t term = l ? l->state.term : n->standing.leads ? n->standing.term : 0;
-	bool removed = l ? !(l->state.flags & NODE_NAMES_YOU) : n->removed && !n->standing.leads;
+	const struct node_link *leader = n->standing.leads ? NULL : link_with(n, NODE_LEADS);
+
+	/* Without a leader, the node keeps what the last one told it about its membership. */
+	uint64_t term = 0;
+	bool removed = n->removed;
+	if (leader) {
+		term = leader->state.term;
+		removed = !(leader->state.flags & NODE_NAMES_YOU);
+	} else if (n->standing.leads) {
+		term = n->standing.term;
+		removed = false;
+	}
+
 	if (term > n->logged_term)
-		node_note(n, SHARD_INFO, "leader", "node=%s term=%llu", l ? l->peer.name : n->self.name, (unsigned long long)term);
+		node_note(n, SHARD_INFO, "leader", "node=%s term=%llu", leader ? leader->peer.name : n->self.name,
+			  (unsigned long long)term);
 	n->logged_term = MAX_OF(n->logged_term, term);
+
 	if (removed && !n->removed)
-		node_note(n, SHARD_ERROR, "no_member", "%s was removed from the cluster, or never added; to let it join, run hillock cluster add %s %s",
+		node_note(n, SHARD_ERROR, "no_member",
+			  "%s was removed from the cluster, or never added; to let it join, run hillock cluster add %s %s",
 			  n->self.name, n->self.name, n->self.url);
 	n->removed = removed;
+
 	struct node_report report;
 	first_hand_report(n, &report);
 	if (differ(&report, &n->state.report))
 		n->state_ms = 0;
-	if (!(n->state.flags & NODE_SERVES) || !n->standing.leads || shard_is_fresh(n->shard))
+
+	const bool serves = n->state.flags & NODE_SERVES && n->standing.leads;
+	if (!serves || shard_is_fresh(n->shard))
 		return;
+
 	if (n->shard->fresh_ms != 0) /* subscribers are back by now */
-		sys_event(n->shard, "leader.changed", "\"node\":\"%s\",\"term\":%llu", n->self.name, (unsigned long long)term);
+		sys_event(n->shard, "leader.changed", "\"node\":\"%s\",\"term\":%llu", n->self.name,
+			  (unsigned long long)term);
 	n->shard->fresh_ms = 0;
 	log_member_changes(n, &report);
 }
