@@ -33,7 +33,8 @@ static void a_task_that_may_only_be_seen_is_refused_with_its_type(void **state)
 	rule(r, VERB_RULE_ADD, true, 1 << ACCESS_CONTROL, "hr.*");
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_SHOW, hr), ERR_OK);
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_CANCEL, hr), ERR_PERMISSION);
-	const struct asker ann = { .shard = r->w.shard, .who = &(struct who){ .kind = WHO_PRINCIPAL, .name = "ann" }, .vnet = span_str("default") };
+	const struct who who = { .kind = WHO_PRINCIPAL, .name = "ann" };
+	const struct asker ann = { .shard = r->w.shard, .who = &who, .vnet = span_str("default") };
 	assert_true(asker_may(&ann, ACCESS_SEE, hr));
 	assert_false(asker_may(&ann, ACCESS_CONTROL, hr));
 }

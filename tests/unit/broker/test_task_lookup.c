@@ -13,7 +13,8 @@ enum asking {
 enum home { OWN, OTHER, UNSERVED }; /* the task is in "default", in "lab", or in "lab" while that belongs to another cell */
 enum place { OPEN, KEPT, HISTORY, PLACES };
 enum { RECENT_MAX = 64 };
-enum { SEE = 1 << ACCESS_SEE, CONTROL = 1 << ACCESS_CONTROL, SUBMIT = 1 << ACCESS_SUBMIT, USE = 1 << ACCESS_USE, ALL = SEE | CONTROL | SUBMIT };
+enum { SEE = 1 << ACCESS_SEE, CONTROL = 1 << ACCESS_CONTROL, SUBMIT = 1 << ACCESS_SUBMIT, USE = 1 << ACCESS_USE };
+enum { ALL = SEE | CONTROL | SUBMIT };
 
 struct rule_row {
 	bool deny;

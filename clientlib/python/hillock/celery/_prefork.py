@@ -9,7 +9,8 @@ from typing import Any
 
 
 def keep_written_jobs(pool: Any) -> None:
-    flush, jobs = getattr(pool, "flush", None), getattr(getattr(pool, "_pool", None), "_cache", None)
+    flush: Any = getattr(pool, "flush", None)
+    jobs: Any = getattr(getattr(pool, "_pool", None), "_cache", None)
     if not flush or jobs is None:  # another kind of pool
         return
 
