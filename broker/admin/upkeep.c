@@ -46,7 +46,7 @@ static uint64_t search_of(const struct conn *c, const struct msg_request *m)
 /* Principals, tokens and rules are not among these: they are few, and an operator may need one to make room. */
 static bool adds_state(enum verb verb)
 {
-	switch (verb) {
+	switch ((unsigned)verb) {
 	case VERB_QUEUE_CREATE: case VERB_QUEUE_BIND: case VERB_SUBSCRIPTION_ADD: case VERB_TYPE_REGISTER:
 	case VERB_SCHEDULE_ADD: case VERB_SCHEDULE_SET: case VERB_SCHEDULE_RUN: case VERB_BLOB_PIN:
 	case VERB_TASK_MOVE: case VERB_TASK_RERUN: case VERB_TASK_SEND:
