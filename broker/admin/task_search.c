@@ -35,11 +35,14 @@ struct task_searches {
 void task_hide_denied_names(const struct session *session, struct task_info *info)
 {
 	struct span *const names[] = { &info->group, &info->after_group, &info->worker };
+
+	/* This needs the worker's name, which the loop below may blank. */
 	if (permit_denied_by_name(session, ACCESS_SEE, info->worker))
 		info->process = (struct process_info){ .pid = 0 };
 	for (size_t i = 0; i < COUNT_OF(names); i++)
 		if (permit_denied_by_name(session, ACCESS_SEE, *names[i]))
 			*names[i] = span_of(NULL, 0);
+
 	for (uint32_t i = 0; i < info->attempt_count; i++)
 		if (permit_denied_by_name(session, ACCESS_SEE, info->attempts[i].worker)) {
 			info->attempts[i].worker = span_of(NULL, 0);
@@ -50,7 +53,9 @@ void task_hide_denied_names(const struct session *session, struct task_info *inf
 void task_set_queue(const struct session *session, struct span queue, struct task_info *info)
 {
 	info->queue = vnet_short(queue);
-	info->vnet = queue.len == 0 || span_eq(vnet_of(queue), span_str(session->vnet)) ? span_of(NULL, 0) : vnet_of(queue);
+
+	const bool needs_no_vnet = queue.len == 0 || span_eq(vnet_of(queue), span_str(session->vnet));
+	info->vnet = needs_no_vnet ? span_of(NULL, 0) : vnet_of(queue);
 }
 
 bool task_is_left_out(const struct msg_request *m, const struct task_info *info)
@@ -71,6 +76,7 @@ static struct task_info shown(const struct session *session, const struct histor
 	const bool has_result = row_has_result(session->shard, row);
 	task_set_queue(session, row->queue, &info);
 	info.archived = true;
+
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
 	if (info.state != TASK_DONE && info.result.len > 0)
 		info.reason = failure_shown(info.result, bodies != BODIES_NONE);
@@ -78,6 +84,7 @@ static struct task_info shown(const struct session *session, const struct histor
 		info.result = span_of(NULL, 0);
 	if (info.gone)
 		info.result_size = 0;
+
 	for (uint32_t i = 0; i < info.attempt_count; i++)
 		info.attempts[i].text = failure_message(info.attempts[i].text);
 	task_hide_denied_names(session, &info);
@@ -189,12 +196,18 @@ static void search_clear(struct task_search *x)
 void task_search_end(struct conn *c)
 {
 	struct shard *s = c->s;
-	struct task_search *x = s->searches && s->searches->count > 0 ? search_of(s, c) : NULL;
+	const bool has_searches = s->searches && s->searches->count > 0;
+	struct task_search *x = has_searches ? search_of(s, c) : NULL;
 	if (!x)
 		return;
+
 	search_clear(x);
 	*x = (struct task_search){ .conn = NULL };
-	s->more = s->searches->count-- == SEARCHES_MAX || s->more;
+
+	/* Another request may be waiting for a free slot. */
+	if (s->searches->count == SEARCHES_MAX)
+		s->more = true;
+	s->searches->count--;
 	conn_unref(c);
 }
 
@@ -211,8 +224,13 @@ static struct task_search *search_claim(struct conn *c)
 	struct shard *s = c->s;
 	if (!s->searches)
 		s->searches = zalloc(sizeof *s->searches);
+
 	struct task_search *x = search_of(s, c);
-	if (!x && (x = search_of(s, NULL)) != NULL) {
+	if (x)
+		return x;
+
+	x = search_of(s, NULL);
+	if (x) {
 		x->conn = c;
 		c->refs++;
 		s->searches->count++;
@@ -239,8 +257,8 @@ static bool search_step(struct task_search *x, history_accept *wants, void *ctx)
 	}
 
 	uint64_t looks = 0;
-	const enum history_step step =
-		wants ? history_search_step(x->rows.search, wants, ctx, &looks) : task_rows_step(&x->rows, x->conn->session, &looks);
+	const enum history_step step = wants ? history_search_step(x->rows.search, wants, ctx, &looks)
+					     : task_rows_step(&x->rows, x->conn->session, &looks);
 	all->looks += looks;
 	shard_looks(s, looks);
 
@@ -253,9 +271,13 @@ static bool search_step(struct task_search *x, history_accept *wants, void *ctx)
 
 bool task_list_has_history(const struct shard *s, const struct msg_request *m, enum task_state state)
 {
-	if (!s->history || (m->verb != VERB_TASK_LIST && m->verb != VERB_TASK_FIND) || m->limit == 0)
+	const bool is_list = m->verb == VERB_TASK_LIST || m->verb == VERB_TASK_FIND;
+	if (!s->history || !is_list || m->limit == 0)
 		return false;
-	return state == TASK_UNKNOWN ? m->verb == VERB_TASK_FIND || m->newest_first : state >= TASK_DONE && state != TASK_DEAD;
+
+	if (state == TASK_UNKNOWN)
+		return m->verb == VERB_TASK_FIND || m->newest_first;
+	return state >= TASK_DONE && state != TASK_DEAD;
 }
 
 static bool filters_by_head(const struct msg_request *m)
@@ -268,20 +290,41 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 {
 	struct shard *s = x->conn->s;
 	uint64_t *tasks = (void *)buf_extend(&x->tasks, TASK_PAGE_MAX * sizeof *tasks);
-	uint32_t limit = MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
-	const struct task_listing listing = { .queue = queue, .state = (enum task_state)m->state, .descending = m->newest_first,
-					      .by_head = filters_by_head(m), .archived_from = history_complete_from_task(s->history),
-					      .cursor = m->cursor, .limit = m->verb == VERB_TASK_FIND ? TASK_PAGE_MAX : limit };
-	uint32_t count = queue == 0 && m->name.len > 0 ? 0 : tasks_listing(s->tasks, &listing, tasks, &x->next);
+	const uint32_t limit = MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
+	const struct task_listing listing = {
+		.queue = queue,
+		.state = (enum task_state)m->state,
+		.descending = m->newest_first,
+		.by_head = filters_by_head(m),
+		.archived_from = history_complete_from_task(s->history),
+		.cursor = m->cursor,
+		.limit = m->verb == VERB_TASK_FIND ? TASK_PAGE_MAX : limit,
+	};
+
+	const bool queue_is_gone = queue == 0 && m->name.len > 0;
+	const uint32_t count = queue_is_gone ? 0 : tasks_listing(s->tasks, &listing, tasks, &x->next);
 	x->tasks.len = count * sizeof *tasks;
 	shard_looks(s, count);
+
 	for (uint32_t i = 0; listing.by_head && i < count; i++)
 		if (tasks_has_payload(s->tasks, tasks[i]))
 			buf_append(&x->unfinished, &tasks[i], sizeof *tasks);
-	struct history_query q = { .filter = m, .descending = m->newest_first, .limit = MIN_OF(limit, (uint32_t)PAGE_ROWS_MAX),
-				   .time_ms = s->clock.wall_ms };
-	q.low = m->newest_first ? x->next + 1 : MAX_OF(m->cursor, 1u);
-	q.high = !m->newest_first ? x->next - 1 : m->cursor ? m->cursor : UINT64_MAX;
+
+	/* The history is searched from the cursor to where the list from memory has stopped. If that list is complete,
+	 * x->next is 0, which gives the bound 1, or wraps around to UINT64_MAX. */
+	struct history_query q = {
+		.filter = m,
+		.descending = m->newest_first,
+		.limit = MIN_OF(limit, (uint32_t)PAGE_ROWS_MAX),
+		.time_ms = s->clock.wall_ms,
+	};
+	if (m->newest_first) {
+		q.low = x->next + 1;
+		q.high = m->cursor ? m->cursor : UINT64_MAX;
+	} else {
+		q.low = MAX_OF(m->cursor, 1u);
+		q.high = x->next - 1;
+	}
 	x->rows.search = history_search_new(s->history, &q);
 }
 
@@ -296,30 +339,45 @@ static uint64_t first_lost_head(const struct task_search *x)
 	return 0;
 }
 
+/* Does task `a` stand before task `b` in the order of this list? */
+static bool comes_before(const struct msg_request *m, uint64_t a, uint64_t b)
+{
+	return m->newest_first ? a > b : a < b;
+}
+
 /* Unless `end` is 0, the page ends before that task. */
 static void page_merge(struct task_search *x, const struct msg_request *m, uint64_t end)
 {
 	const struct history_found found = history_search_found(x->rows.search);
-	const uint64_t *live = (const void *)x->tasks.data, flip = m->newest_first ? UINT64_MAX : 0;
-	size_t count = x->tasks.len / sizeof *live, most = m->verb == VERB_TASK_FIND ? SIZE_MAX : MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
-	struct buf all = { NULL, 0, 0 };
-	x->next = found.next ? found.next : x->next;
-	if (end && (!x->next || (end ^ flip) < (x->next ^ flip)))
+	const uint64_t *live = (const void *)x->tasks.data;
+	const size_t count = x->tasks.len / sizeof *live;
+	const size_t most = m->verb == VERB_TASK_FIND ? SIZE_MAX : MIN_OF(m->limit, (uint32_t)TASK_PAGE_MAX);
+
+	if (found.next)
+		x->next = found.next;
+	if (end && (!x->next || comes_before(m, end, x->next)))
 		x->next = end;
 
+	struct buf all = { NULL, 0, 0 };
 	for (uint32_t i = 0, k = 0; i < count || k < found.count;) {
-		uint64_t stored = k < found.count ? history_search_id(x->rows.search, k) : 0;
-		uint64_t task = stored == 0 || (i < count && (live[i] ^ flip) < (stored ^ flip)) ? live[i] : stored;
-		if (x->next && (task ^ flip) >= (x->next ^ flip))
+		const uint64_t stored = k < found.count ? history_search_id(x->rows.search, k) : 0;
+		const bool live_is_first = stored == 0 || (i < count && comes_before(m, live[i], stored));
+		const uint64_t task = live_is_first ? live[i] : stored;
+		if (x->next && !comes_before(m, task, x->next))
 			break;
 		if (all.len / sizeof task == most) {
 			x->next = task;
 			break;
 		}
+
+		/* A task that is in both lists advances both, so that it is listed once. */
 		buf_append(&all, &task, sizeof task);
-		i += i < count && live[i] == task;
-		k += stored == task;
+		if (i < count && live[i] == task)
+			i++;
+		if (stored == task)
+			k++;
 	}
+
 	buf_free(&x->tasks);
 	x->tasks = all;
 	x->merged = true;
@@ -328,10 +386,17 @@ static void page_merge(struct task_search *x, const struct msg_request *m, uint6
 static uint64_t reach_ms(const struct task_search *x, uint32_t queue, enum task_state state)
 {
 	const struct shard *s = x->conn->s;
-	uint64_t span_ms = archive_span_ms(s->tasks, queue, state), now_ms = shard_date(s, s->clock.wall_ms);
-	uint64_t lost_ms = MAX_OF(history_complete_from(s->history, state), history_search_found(x->rows.search).unread_ms);
-	lost_ms = MAX_OF(lost_ms, history_kept_from(s->history, queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0), state, now_ms));
-	return MAX_OF(MAX_OF(lost_ms, now_ms - MIN_OF(now_ms, span_ms)), 1u);
+	const uint64_t span_ms = archive_span_ms(s->tasks, queue, state);
+	const uint64_t now_ms = shard_date(s, s->clock.wall_ms);
+	const uint64_t span_from_ms = now_ms - MIN_OF(now_ms, span_ms);
+
+	const uint64_t complete_from_ms = history_complete_from(s->history, state);
+	const uint64_t unread_ms = history_search_found(x->rows.search).unread_ms;
+	const struct span queue_name = queue ? tasks_queue_name(s->tasks, queue) : span_of(NULL, 0);
+	const uint64_t kept_from_ms = history_kept_from(s->history, queue_name, state, now_ms);
+
+	const uint64_t lost_ms = MAX_OF(MAX_OF(complete_from_ms, unread_ms), kept_from_ms);
+	return MAX_OF(MAX_OF(lost_ms, span_from_ms), 1u);
 }
 
 enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t queue, struct task_search **out, struct task_page *page)
@@ -339,8 +404,9 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 	struct task_search *x = search_claim(c);
 	struct msg_request filter = *m;
 	if (m->verb != VERB_TASK_FIND) /* TaskList has no filters but these */
-		filter = (struct msg_request){ .verb = m->verb, .name = m->name, .state = m->state, .cursor = m->cursor, .limit = m->limit,
-					       .newest_first = m->newest_first };
+		filter = (struct msg_request){ .verb = m->verb, .name = m->name, .state = m->state, .cursor = m->cursor,
+					       .limit = m->limit, .newest_first = m->newest_first };
+
 	if (x && !x->rows.search)
 		page_begin(x, &filter, queue);
 	if (!x || !search_step(x, is_listed, &(struct sieve){ c->session, &filter, x }))
@@ -354,11 +420,16 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 		c->s->more = true;
 		return wait_for_history(c);
 	}
+
 	if (!x->merged || lost)
 		page_merge(x, m, lost);
 	*out = x;
-	*page = (struct task_page){ (const void *)x->tasks.data, (uint32_t)(x->tasks.len / sizeof(uint64_t)), x->next,
-				    reach_ms(x, queue, (enum task_state)m->state) };
+	*page = (struct task_page){
+		.tasks = (const void *)x->tasks.data,
+		.count = (uint32_t)(x->tasks.len / sizeof(uint64_t)),
+		.next = x->next,
+		.history_from_ms = reach_ms(x, queue, (enum task_state)m->state),
+	};
 	return ERR_OK;
 }
 
@@ -368,6 +439,7 @@ static bool has_new_vnet(void *ctx, struct history_row *row)
 	const struct span vnet = vnet_of(row->queue);
 	if (row->info.erased || map64_find(&x->vnets, portion_vnet(vnet)))
 		return false;
+
 	map64_add(&x->vnets, portion_vnet(vnet), 1, NULL);
 	if (!cells_refuse(x->conn->s->state.cells, vnet, NULL))
 		return true;
@@ -377,15 +449,24 @@ static bool has_new_vnet(void *ctx, struct history_row *row)
 
 enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uint32_t *count, uint64_t *cursor, struct task_search **out)
 {
-	struct task_search *x = *out = search_claim(c);
-	const struct history_query q = { .low = MAX_OF(*cursor, 1u), .high = UINT64_MAX, .limit = PAGE_ROWS_MAX, .time_ms = c->s->clock.wall_ms };
-	struct history_row row;
+	struct task_search *x = search_claim(c);
+	*out = x;
+
+	const struct history_query q = {
+		.low = MAX_OF(*cursor, 1u),
+		.high = UINT64_MAX,
+		.limit = PAGE_ROWS_MAX,
+		.time_ms = c->s->clock.wall_ms,
+	};
 	if (x && !x->rows.search)
 		x->rows.search = history_search_new(c->s->history, &q);
 	if (!x || !search_step(x, has_new_vnet, x))
 		return wait_for_history(c);
+
 	const struct history_found found = history_search_found(x->rows.search);
-	for (uint32_t i = *count = 0; i < found.count; i++)
+	struct history_row row;
+	*count = 0;
+	for (uint32_t i = 0; i < found.count; i++)
 		if (history_search_row(x->rows.search, history_search_id(x->rows.search, i), &row))
 			vnets[(*count)++] = vnet_of(row.queue);
 	*cursor = found.next;
@@ -429,15 +510,24 @@ enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, ui
 {
 	struct shard *s = c->s;
 	const struct task_listing listing = {
-		.queue = m->name.len ? tasks_queue_find(s->tasks, m->name) : 0, .state = (enum task_state)m->state, .descending = true,
-		.unmatchable = true, .archived_from = s->history ? history_complete_from_task(s->history) : UINT64_MAX, .cursor = m->cursor,
+		.queue = m->name.len ? tasks_queue_find(s->tasks, m->name) : 0,
+		.state = (enum task_state)m->state,
+		.descending = true,
+		.unmatchable = true,
+		.archived_from = s->history ? history_complete_from_task(s->history) : UINT64_MAX,
+		.cursor = m->cursor,
 		.limit = PAGE_ROWS_MAX,
 	};
+
 	*page = (struct task_page){ .tasks = tasks };
 	if (listing.queue != 0 || m->name.len == 0)
 		page->count = tasks_listing(s->tasks, &listing, tasks, &page->next);
 	shard_looks(s, page->count);
-	return page->count > 0 && task_search_ids(c, tasks, page->count, ACCESS_SEE, BODIES_NONE, out) == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
+	if (page->count == 0)
+		return ERR_OK;
+
+	const enum err e = task_search_ids(c, tasks, page->count, ACCESS_SEE, BODIES_NONE, out);
+	return e == ERR_AGAIN ? ERR_AGAIN : ERR_OK;
 }
 
 /* ---- the feature ---- */
@@ -447,7 +537,11 @@ static bool searches_run(struct shard *s)
 {
 	for (uint32_t i = 0; s->searches && s->searches->count > 0 && i < SEARCHES_MAX; i++) {
 		struct conn *c = s->searches->at[i].conn;
-		if (c && (c->gone || c->closing || !c->session || c->traffic->retries == 0))
+		if (!c)
+			continue;
+
+		const bool has_gone = c->gone || c->closing || !c->session;
+		if (has_gone || c->traffic->retries == 0)
 			task_search_end(c);
 	}
 	return false;
@@ -478,22 +572,29 @@ static uint64_t gap_ms(const struct shard *s, enum task_state state)
 	for (uint32_t queue = 0; queue <= tasks_queue_count(s->tasks); queue++) /* 0 stands for the broker's settings */
 		span_ms = MAX_OF(span_ms, archive_span_ms(s->tasks, queue, state));
 
-	const uint64_t now_ms = shard_date(s, s->clock.wall_ms), complete_ms = now_ms - MIN_OF(now_ms, complete_from_ms);
+	const uint64_t now_ms = shard_date(s, s->clock.wall_ms);
+	const uint64_t complete_ms = now_ms - MIN_OF(now_ms, complete_from_ms);
 	return span_ms - MIN_OF(span_ms, complete_ms);
 }
 
 static void history_figures(struct shard *s, struct figures *out)
 {
 	struct history_stats h = { 0 };
-	if (s->history)
+	uint64_t complete_from_ms = 0;
+	uint64_t longest_gap_ms = 0;
+	if (s->history) {
 		history_get_stats(s->history, &h);
+		complete_from_ms = history_complete_from(s->history, TASK_UNKNOWN);
+		longest_gap_ms = MAX_OF(gap_ms(s, TASK_DONE), gap_ms(s, TASK_FAILED));
+	}
+
 	figure(out, "history_tasks", (double)h.tasks);
 	figure(out, "history_bytes", (double)h.bytes);
 	figure(out, "history_max_bytes", (double)h.size_max);
 	figure(out, "history_memory_bytes", (double)h.memory_bytes);
 	figure(out, "history_backlog_tasks", (double)h.backlog);
-	figure(out, "history_complete_from_seconds", s->history ? (double)history_complete_from(s->history, TASK_UNKNOWN) / 1000 : 0);
-	figure(out, "history_gap_seconds", s->history ? (double)MAX_OF(gap_ms(s, TASK_DONE), gap_ms(s, TASK_FAILED)) / 1000 : 0);
+	figure(out, "history_complete_from_seconds", (double)complete_from_ms / 1000);
+	figure(out, "history_gap_seconds", (double)longest_gap_ms / 1000);
 	figure(out, "history_written_total", (double)h.written_total);
 	figure(out, "history_dropped_total", (double)h.dropped_total);
 	figure(out, "history_trimmed_files_total", (double)h.trimmed_files_total);
