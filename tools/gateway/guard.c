@@ -27,34 +27,56 @@ static enum MHD_Result each_field(void *ctx, enum MHD_ValueKind kind, const char
 	for (int i = 0; i < FIELDS; i++) {
 		if (strcasecmp(name, field_names[i]) != 0)
 			continue;
-		h->bad = h->at[i] ? name : h->bad;
+		if (h->at[i])
+			h->bad = name;
 		h->at[i] = value;
 	}
+
 	if (strcasecmp(name, "X-Forwarded-For") == 0) {
 		buf_append(&h->forwarded, ",", 1);
 		buf_append(&h->forwarded, value, strlen(value));
 	}
-	h->proxied |= strncasecmp(name, "X-Forwarded-", 12) == 0 || strcasecmp(name, "Forwarded") == 0 || strcasecmp(name, "X-Real-IP") == 0;
+	h->proxied |= strncasecmp(name, "X-Forwarded-", 12) == 0 || strcasecmp(name, "Forwarded") == 0 ||
+		      strcasecmp(name, "X-Real-IP") == 0;
 	return MHD_YES;
 }
 
-bool guard_trusts(const struct gateway *g, const struct in6_addr *ip) { return nets_have(g->guard->proxies, g->guard->proxy_count, ip); }
+bool guard_trusts(const struct gateway *g, const struct in6_addr *ip)
+{
+	return nets_have(g->guard->proxies, g->guard->proxy_count, ip);
+}
 
 static void find_caller(struct request *r, const struct head *h)
 {
 	const struct guard *x = r->g->guard;
 	struct in6_addr ip = ip_of(&r->peer->from);
-	bool named = h->forwarded.len > 0 && r->peer->proxy, near = ip_is_loopback(&ip);
-	named = named && forwarded_read(buf_span(&h->forwarded), x->proxies, x->proxy_count, &ip);
-	r->far = !x->open && !(near && ip_is_loopback(&ip) && (named || !h->proxied));
+	const bool peer_is_local = ip_is_loopback(&ip);
+
+	/* Only a trusted proxy may name the caller. From here on, `ip` is the caller's address. */
+	const bool may_name = h->forwarded.len > 0 && r->peer->proxy;
+	const bool named = may_name && forwarded_read(buf_span(&h->forwarded), x->proxies, x->proxy_count, &ip);
+
+	/* A proxy on this machine that has not named its caller may be forwarding for any machine. */
+	const bool caller_is_known = named || !h->proxied;
+	const bool is_local = peer_is_local && ip_is_loopback(&ip) && caller_is_known;
+	r->far = !x->open && !is_local;
 	r->proxied = h->proxied || r->peer->proxy;
+
 	r->source = source_hold(r->g, &ip, 0);
 	ip_print(&ip, named ? 0 : ntohs(r->peer->from.v4.sin_port), r->from);
 	if (r->source == r->peer->source)
 		return;
+
 	r->borrows = source_borrow_socket(r->source);
 	if (!r->borrows)
 		request_refuse(r, 0, HLK_UNAVAILABLE, NO_SOCKETS);
+}
+
+static bool has_bad_transfer_encoding(const struct request *r, const struct head *h)
+{
+	if (!h->at[TRANSFER])
+		return false;
+	return h->at[LENGTH] || r->peer->old || strcasecmp(h->at[TRANSFER], "chunked") != 0;
 }
 
 static bool framed(struct request *r, const struct head *h)
@@ -62,10 +84,11 @@ static bool framed(struct request *r, const struct head *h)
 	r->length = SIZE_UNKNOWN;
 	if (h->bad)
 		request_refuse(r, 0, HLK_MALFORMED, "the header \"%.60s\" is repeated, or has a space in its name", h->bad);
-	else if (h->at[TRANSFER] && (h->at[LENGTH] || r->peer->old || strcasecmp(h->at[TRANSFER], "chunked") != 0))
+	else if (has_bad_transfer_encoding(r, h))
 		request_refuse(r, 0, HLK_MALFORMED, "Transfer-Encoding: expected chunked, in HTTP/1.1 and without Content-Length");
 	else if (h->at[ENCODING] && choice_has("gzip|deflate|br|zstd", h->at[ENCODING]))
-		request_refuse(r, 415, HLK_UNSUPPORTED, "Content-Encoding %.20s is not supported; send the body unencoded", h->at[ENCODING]);
+		request_refuse(r, 415, HLK_UNSUPPORTED, "Content-Encoding %.20s is not supported; send the body unencoded",
+			       h->at[ENCODING]);
 	else if (!h->at[TRANSFER])
 		r->length = h->at[LENGTH] ? strtoull(h->at[LENGTH], NULL, 10) : 0;
 	return !r->status;
@@ -75,11 +98,16 @@ static bool framed(struct request *r, const struct head *h)
 static bool is_our_name(const struct guard *x, const char *text)
 {
 	struct span host = host_of(without_blanks(span_str(text)));
-	struct in6_addr ip;
-	host.len -= host.len > 0 && host.data[host.len - 1] == '.';
-	for (uint32_t i = 0; i < x->host_count; i++)
-		if (x->hosts[i].len == host.len && strncasecmp((const char *)x->hosts[i].data, (const char *)host.data, host.len) == 0)
+	if (host.len > 0 && host.data[host.len - 1] == '.')
+		host.len--; /* a fully qualified name may end with a dot */
+
+	for (uint32_t i = 0; i < x->host_count; i++) {
+		const struct span ours = x->hosts[i];
+		if (ours.len == host.len && strncasecmp((const char *)ours.data, (const char *)host.data, host.len) == 0)
 			return true;
+	}
+
+	struct in6_addr ip;
 	return ip_read(host, &ip) && (x->beyond_loopback || ip_is_loopback(&ip));
 }
 
@@ -87,14 +115,24 @@ static bool host_is_ours(struct request *r, const char *text, const struct publi
 {
 	const struct guard *x = r->g->guard;
 	struct span host = host_of(without_blanks(span_str(text)));
-	if ((text ? is_our_name(x, text) : r->peer->old) || (r->route && choice_has("/healthz|/readyz", r->route->path)))
+
+	/* Only HTTP/1.0 may leave out Host. */
+	const bool is_accepted = text ? is_our_name(x, text) : r->peer->old;
+	if (is_accepted)
 		return true;
+
+	const bool is_health_check = r->route && choice_has("/healthz|/readyz", r->route->path);
+	if (is_health_check)
+		return true;
+
 	/* Host may be the proxy's name for its upstream. But a proxy may also pass on an X-Forwarded-Host that a page has set. */
 	bool renamed = url->forwarded_host && is_our_name(x, url->host) && !x->open;
 	if ((x->any_host || renamed) && host.len > 0) {
-		r->far = true; /* a page that points its own name here (DNS rebinding) has no token, and must not reach an open broker */
+		/* A page that points its own name here (DNS rebinding) has no token, and must not reach an open broker. */
+		r->far = true;
 		return true;
 	}
+
 	if (host.len == 0)
 		request_refuse(r, 0, HLK_MALFORMED, "Host: expected NAME or NAME:PORT");
 	else
@@ -120,24 +158,48 @@ static bool is_foreign(const struct request *r, const struct head *h, const stru
 static void meet_foreigner(struct request *r, const char *origin, const char *method)
 {
 	const struct guard *x = r->g->guard;
-	const char *mode = request_header(r, "Sec-Fetch-Mode"), *wanted = request_header(r, "Access-Control-Request-Headers");
-	char base[PUBLIC_URL_BYTES];
-	if (!origin && mode && strcmp(mode, "navigate") == 0 && r->route && strcmp(r->route->path, "/") == 0)
-		return; /* a link to the console */
+	const char *mode = request_header(r, "Sec-Fetch-Mode");
+	const char *wanted = request_header(r, "Access-Control-Request-Headers");
+
+	const bool follows_link = !origin && mode && strcmp(mode, "navigate") == 0;
+	const bool is_console = r->route && strcmp(r->route->path, "/") == 0;
+	if (follows_link && is_console)
+		return;
+
 	if (!is_allowed(x, origin)) {
+		char base[PUBLIC_URL_BYTES];
 		request_refuse(r, 0, HLK_PERMISSION,
-			       "requests from the Origin %.150s are not allowed; see --allow-origin. The gateway takes its own URL to be %.150s; behind a "
-			       "proxy, see --trust-proxy and --public-url", origin ? origin : "by Sec-Fetch-Site", public_url_base(r, base));
+			       "requests from the Origin %.150s are not allowed; see --allow-origin. "
+			       "The gateway takes its own URL to be %.150s; behind a proxy, see --trust-proxy and --public-url",
+			       origin ? origin : "by Sec-Fetch-Site", public_url_base(r, base));
 		return;
 	}
+
 	request_add_header(r, "Access-Control-Allow-Origin", "%s", origin);
 	request_add_header(r, "Access-Control-Expose-Headers", "*");
 	if (strcmp(method, "OPTIONS") != 0)
 		return;
+
+	/* The browser's preflight request is answered here, and reaches no route. */
 	request_add_header(r, "Access-Control-Allow-Methods", "GET, POST, PUT, PATCH, DELETE");
 	request_add_header(r, "Access-Control-Allow-Headers", "%.1000s", wanted ? wanted : "Authorization");
 	request_add_header(r, "Access-Control-Max-Age", "600");
 	request_answer(r, 204, NULL, span_str(""));
+}
+
+static bool is_vnet_name(const struct request *r, const char *value)
+{
+	if (!value || !value[0] || strlen(value) >= sizeof r->own_vnet)
+		return false;
+
+	const bool is_login = r->route && (r->route->flags & ROUTE_CLIENT); /* else it may be the pattern of a rule */
+	if (strpbrk(value, is_login ? "/*" : "/"))
+		return false;
+
+	for (const char *c = value; *c; c++)
+		if ((uint8_t)*c < ' ')
+			return false;
+	return true;
 }
 
 static bool take_vnet(void *ctx, const char *name, const char *value)
@@ -145,15 +207,15 @@ static bool take_vnet(void *ctx, const char *name, const char *value)
 	struct request *r = ctx;
 	if (!query_is_namespace(name))
 		return true;
-	bool is_login = r->route && (r->route->flags & ROUTE_CLIENT); /* else it may be the pattern of a rule */
-	bool good = !r->vnet && value && value[0] && strlen(value) < sizeof r->own_vnet && !strpbrk(value, is_login ? "/*" : "/");
-	for (const char *c = value; good && *c; c++)
-		good = (uint8_t)*c >= ' ';
-	if (good)
-		r->vnet = memcpy(r->own_vnet, value, strlen(value) + 1);
-	else
-		request_refuse(r, 0, HLK_INVALID_INPUT, "%s: expected one name of 1 to %zu bytes, without / and *", name, sizeof r->own_vnet - 1);
-	return good;
+
+	if (r->vnet || !is_vnet_name(r, value)) {
+		request_refuse(r, 0, HLK_INVALID_INPUT, "%s: expected one name of 1 to %zu bytes, without / and *", name,
+			       sizeof r->own_vnet - 1);
+		return false;
+	}
+
+	r->vnet = memcpy(r->own_vnet, value, strlen(value) + 1);
+	return true;
 }
 
 bool guard_take_token(struct request *r, struct span token)
@@ -164,6 +226,7 @@ bool guard_take_token(struct request *r, struct span token)
 		request_refuse(r, 401, HLK_PERMISSION, "%s", fault);
 		return false;
 	}
+
 	chain_leave(&r->of_login);
 	r->own_token.len = 0;
 	buf_append(&r->own_token, token.data, token.len);
@@ -173,9 +236,15 @@ bool guard_take_token(struct request *r, struct span token)
 }
 
 /* Basic and other schemes are meant for a proxy, which passes the header on. */
-static bool may_have_proxy(const struct request *r) { return r->proxied || r->g->guard->open || r->g->guard->public_url.host[0]; }
+static bool may_have_proxy(const struct request *r)
+{
+	return r->proxied || r->g->guard->open || r->g->guard->public_url.host[0];
+}
 
-static bool is_issued(const char *token) { return strstr(token, "hlk1_") || strstr(token, "hla1_") || strstr(token, "hls1_"); }
+static bool is_issued(const char *token)
+{
+	return strstr(token, "hlk1_") || strstr(token, "hla1_") || strstr(token, "hls1_");
+}
 
 /* A single sign-on proxy may pass on a Bearer token of its own. It cannot be told from the free text of admin_token_file. */
 static bool may_be_for_proxy(const struct request *r, const char *bearer)
@@ -187,7 +256,9 @@ static bool may_be_for_proxy(const struct request *r, const char *bearer)
  * If any other token is refused, the worker must get 401, so that it renews the token and keeps its principal. */
 static bool may_yield_to_certificate(const char *token)
 {
-	return !token || token_has_no_parent(token) || !(is_issued(token) || strstr(token, "eyJ"));
+	if (!token || token_has_no_parent(token))
+		return true;
+	return !is_issued(token) && !strstr(token, "eyJ"); /* a JWT begins with {" in base64 */
 }
 
 /* A token that may be valid goes to the broker first, and guard_falls_back follows if it is not. */
@@ -195,28 +266,51 @@ static void take_token_or_certificate(struct request *r, struct span token)
 {
 	if (!token_fault(without_blanks(token)))
 		(void)guard_take_token(r, token);
-	if (strcmp(token_shown(r->token), "-") == 0 || token_end_ms(r->token) / 1000 < (uint64_t)time(NULL) || login_token_is_placeholder(r))
+
+	const bool has_no_token = strcmp(token_shown(r->token), "-") == 0;
+	if (has_no_token || token_end_ms(r->token) / 1000 < (uint64_t)time(NULL) || login_token_is_placeholder(r))
 		login_by_certificate(r);
 }
 
-static void take_credentials(struct request *r, const char *said, bool foreign)
+/* What follows the scheme Bearer in an Authorization header, with its leading space. NULL: no header, or another scheme. */
+static const char *bearer_of(const char *authorization)
+{
+	if (!authorization || strncasecmp(authorization, "Bearer", 6) != 0)
+		return NULL;
+
+	const char *rest = authorization + 6;
+	return *rest == ' ' || !*rest ? rest : NULL;
+}
+
+static void accept_cookie(struct request *r)
+{
+	const char *mark = request_header(r, "X-Hillock");
+	const bool is_marked = mark && strcmp(mark, "1") == 0;
+
+	r->by_cookie = true;
+	if (strcmp(r->route->method, "GET") != 0 && !is_marked)
+		request_refuse(r, 0, HLK_PERMISSION, "a change authenticated by cookie needs the header X-Hillock: 1");
+}
+
+static void take_credentials(struct request *r, const char *authorization, bool foreign)
 {
 	const char *own = r->route->token_header ? request_header(r, r->route->token_header) : NULL;
-	const char *bearer = said && strncasecmp(said, "Bearer", 6) == 0 && (said[6] == ' ' || !said[6]) ? said + 6 : NULL;
-	if (!foreign && may_yield_to_certificate(own ? own : bearer) && login_has_certificate(r)) {
-		take_token_or_certificate(r, span_str(own ? own : bearer));
+	const char *bearer = bearer_of(authorization);
+	const char *token = own ? own : bearer;
+
+	if (!foreign && may_yield_to_certificate(token) && login_has_certificate(r)) {
+		take_token_or_certificate(r, span_str(token));
 	} else if (own || (bearer && !may_be_for_proxy(r, bearer))) {
-		(void)guard_take_token(r, span_str(own ? own : bearer));
+		(void)guard_take_token(r, span_str(token));
 	} else if (!foreign && !r->route->token_header && login_by_cookie(r)) {
-		const char *mark = request_header(r, "X-Hillock");
-		r->by_cookie = true;
-		if (strcmp(r->route->method, "GET") != 0 && !(mark && strcmp(mark, "1") == 0))
-			request_refuse(r, 0, HLK_PERMISSION, "a change authenticated by cookie needs the header X-Hillock: 1");
+		accept_cookie(r);
 	} else if (bearer) {
+		/* It may be the proxy's own token, so one that is too long is ignored instead of refused. */
 		if (without_blanks(span_str(bearer)).len <= TOKEN_MAX)
 			(void)guard_take_token(r, span_str(bearer));
-	} else if (said && (r->route->flags & ROUTE_CLIENT) && !may_have_proxy(r) && !login_asks_quietly(r)) {
-		request_refuse(r, 401, HLK_PERMISSION, "Authorization: expected Bearer TOKEN");
+	} else if (authorization && (r->route->flags & ROUTE_CLIENT)) {
+		if (!may_have_proxy(r) && !login_asks_quietly(r))
+			request_refuse(r, 401, HLK_PERMISSION, "Authorization: expected Bearer TOKEN");
 	}
 }
 
@@ -226,20 +320,25 @@ void guard_request(struct request *r, const char *method)
 	(void)MHD_get_connection_values(r->peer->mhd, MHD_HEADER_KIND, each_field, &h);
 	find_caller(r, &h);
 	buf_free(&h.forwarded);
+
 	struct public_url url;
 	const char *fault = public_url_of(r, &url);
 	if (fault)
 		request_refuse(r, 0, HLK_MALFORMED, "%s", fault);
 	if (!framed(r, &h) || !host_is_ours(r, h.at[HOST], &url))
 		return;
-	bool foreign = is_foreign(r, &h, &url);
+
 	/* The page's own name has to be ours too, or DNS rebinding would get through a proxy that replaces Host. */
-	if (h.at[ORIGIN] && !foreign && url.forwarded_host && !host_is_ours(r, origin_host(h.at[ORIGIN]), &(struct public_url){ 0 }))
+	const bool foreign = is_foreign(r, &h, &url);
+	const bool is_own_page_by_proxy = h.at[ORIGIN] && !foreign && url.forwarded_host;
+	if (is_own_page_by_proxy && !host_is_ours(r, origin_host(h.at[ORIGIN]), &(struct public_url){ 0 }))
 		return;
+
 	if (r->g->guard->origin_count > 0)
 		request_add_header(r, "Vary", "Origin");
 	if (foreign)
 		meet_foreigner(r, h.at[ORIGIN], method);
+
 	if (!request_query(r, take_vnet, r))
 		request_refuse(r, 0, HLK_INVALID_INPUT, "the query contains %%00");
 	if (r->route && !r->status)
@@ -272,12 +371,18 @@ bool guard_may_log_in(struct request *r)
 
 bool guard_falls_back(struct request *r)
 {
-	const struct head h = { .at = { [ORIGIN] = request_header(r, "Origin"), [SITE] = request_header(r, "Sec-Fetch-Site") } };
-	struct public_url url;
+	const struct head h = {
+		.at = { [ORIGIN] = request_header(r, "Origin"), [SITE] = request_header(r, "Sec-Fetch-Site") },
+	};
 	if (r->status || !login_has_certificate(r) || !may_yield_to_certificate(r->token))
 		return false;
-	if (public_url_of(r, &url) || is_foreign(r, &h, &url) || !login_token_refused(r))
+
+	struct public_url url;
+	if (public_url_of(r, &url) || is_foreign(r, &h, &url))
 		return false;
+	if (!login_token_refused(r))
+		return false;
+
 	if (may_be_guessed(r))
 		source_failed(r->source, r->token);
 	return true;
@@ -289,13 +394,15 @@ void guard_refused_because(struct request *r, const char *cause)
 {
 	if (may_be_guessed(r))
 		source_failed(r->source, r->token);
+
 	if (login_asks_quietly(r))
 		request_answer_json(r, 200, json_pack("{snsb}", "principal", "open", false));
 	else if (cause[0])
 		request_refuse(r, 401, HLK_PERMISSION, "%s", cause);
 	else if (login_certificate_refused(r))
-		request_refuse(r, 401, HLK_PERMISSION, "the client certificate matches no principal, or the gateway has no administrator's "
-						       "--token-file; and the request has no valid token");
+		request_refuse(r, 401, HLK_PERMISSION,
+			       "the client certificate matches no principal, or the gateway has no administrator's "
+			       "--token-file; and the request has no valid token");
 	else if (strcmp(r->token, "-") == 0)
 		request_refuse(r, 401, HLK_PERMISSION, "this broker needs a token: log in, or send it as %s",
 			       r->route->token_header ? r->route->token_header : "Authorization: Bearer TOKEN");
@@ -307,7 +414,8 @@ void guard_refused_because(struct request *r, const char *cause)
 void guard_too_far(struct request *r)
 {
 	request_refuse(r, 0, HLK_PERMISSION,
-		       "authentication is off, so only the gateway's own machine may use it; turn it on with `hillock principal add`, or see --open");
+		       "authentication is off, so only the gateway's own machine may use it; "
+		       "turn it on with `hillock principal add`, or see --open");
 }
 
 /* ---- options ---- */
@@ -318,6 +426,7 @@ void guard_listens(struct gateway *g, struct span host, const struct in6_addr *i
 	x->hosts[x->host_count++] = host;
 	if (ip_is_loopback(ip) || x->beyond_loopback)
 		return;
+
 	x->beyond_loopback = true;
 	if (gethostname(x->machine, sizeof x->machine - 1) == 0 && x->machine[0])
 		x->hosts[x->host_count++] = span_str(x->machine);
@@ -325,29 +434,43 @@ void guard_listens(struct gateway *g, struct span host, const struct in6_addr *i
 
 static int guard_open(struct gateway *g)
 {
-	struct guard *x = g->guard = zeros_new(sizeof *x);
+	struct guard *x = zeros_new(sizeof *x);
 	const struct args *args = &g->cli->args;
 	const char *texts[ARGS_LIST];
+	g->guard = x;
 	sources_open(g);
 	x->open = args_given(args, "open");
-	for (uint32_t i = 0, count = args_list(args, "host", texts); i < count; i++) {
-		if (strcmp(texts[i], "*") == 0)
+
+	const uint32_t host_count = args_list(args, "host", texts);
+	for (uint32_t i = 0; i < host_count; i++) {
+		if (strcmp(texts[i], "*") == 0) {
 			x->any_host = true;
-		else if ((x->hosts[x->host_count++] = host_of(span_str(texts[i]))).len == 0)
+			continue;
+		}
+
+		const struct span host = host_of(span_str(texts[i]));
+		x->hosts[x->host_count++] = host;
+		if (host.len == 0)
 			return cli_usage(g->cli, "--host %.80s: expected a name such as hillock.example.com, or *", texts[i]);
 	}
 	if (x->any_host && x->open)
 		return cli_usage(g->cli, "--host '*' with --open would let any web page use the broker: list the names instead");
 	x->hosts[x->host_count++] = span_str("localhost");
+
 	const char *url = args_text(args, "public-url");
-	if (url && !public_url_parse(span_str(url), &x->public_url))
-		return cli_usage(g->cli, "--public-url %.80s: expected http[s]://HOST[:PORT][/PATH], such as https://example.com/hillock", url);
-	if (url)
+	if (url) {
+		if (!public_url_parse(span_str(url), &x->public_url))
+			return cli_usage(g->cli, "--public-url %.80s: expected http[s]://HOST[:PORT][/PATH], "
+						 "such as https://example.com/hillock", url);
 		x->hosts[x->host_count++] = host_of(span_str(x->public_url.host));
+	}
+
 	x->origin_count = args_list(args, "allow-origin", x->origins);
 	for (uint32_t i = 0; i < x->origin_count; i++)
 		if (!origin_host(x->origins[i]))
-			return cli_usage(g->cli, "--allow-origin %.80s: expected http[s]://HOST[:PORT], without a trailing /", x->origins[i]);
+			return cli_usage(g->cli, "--allow-origin %.80s: expected http[s]://HOST[:PORT], without a trailing /",
+					 x->origins[i]);
+
 	x->proxy_count = args_list(args, "trust-proxy", texts);
 	for (uint32_t i = 0; i < x->proxy_count; i++)
 		if (!net_read(texts[i], &x->proxies[i]))
