@@ -58,7 +58,8 @@ bool task_filter_given(const struct cli *cli)
 
 static int by_number(const void *a, const void *b)
 {
-	const uint64_t *x = a, *y = b;
+	const uint64_t *x = a;
+	const uint64_t *y = b;
 	return *x < *y ? -1 : *x > *y;
 }
 
@@ -66,10 +67,11 @@ static int by_number(const void *a, const void *b)
 static void ids_sort(struct edit *x)
 {
 	uint64_t *ids = ids_of(x);
-	size_t kept = 0;
 	if (!ids)
 		return;
 	qsort(ids, count_of(x), sizeof *ids, by_number);
+
+	size_t kept = 0;
 	for (size_t i = 0; i < count_of(x); i++)
 		if (kept == 0 || ids[kept - 1] != ids[i])
 			ids[kept++] = ids[i];
@@ -112,21 +114,34 @@ static void select_task(struct edit *x, const struct hlk_task_row *row)
 	buf_append(&x->ids, &row->task, sizeof row->task);
 }
 
+static bool is_wanted(const struct edit *x, const struct hlk_task_row *row)
+{
+	if (x->deed == HLK_DEED_ERASE) {
+		const bool moved = row->replaced_by && !row->type[0];
+		return !row->erased && !moved;
+	}
+
+	if (row->archived)
+		return false;
+	const bool is_in_target = x->target && strcmp(row->queue, x->target) == 0;
+	return !is_in_target;
+}
+
 static void select_row(const struct hlk_task_row *row, void *ctx)
 {
 	struct edit *x = ctx;
-	bool moved = row->replaced_by && !row->type[0];
-	bool wanted = x->deed == HLK_DEED_ERASE ? !row->erased && !moved : !row->archived && !(x->target && strcmp(row->queue, x->target) == 0);
-	if (wanted)
+	if (is_wanted(x, row))
 		select_task(x, row);
 }
 
 static void select_unmatchable(const struct hlk_task_row *row, void *ctx)
 {
 	struct edit *x = ctx;
-	bool has_data = !row->gone && (row->result_total > 0 || row->yields > 0 || row->reason[0]);
+	const bool had_data = row->result_total > 0 || row->yields > 0 || row->reason[0];
+	const bool has_data = had_data && !row->gone;
 	if (row->erased || row->replaced_by || !has_data)
 		return;
+
 	if (row->type[0] || args_number(&x->cli->args, "unmatched"))
 		select_task(x, row);
 	else
@@ -135,13 +150,20 @@ static void select_unmatchable(const struct hlk_task_row *row, void *ctx)
 
 static bool needs_submission(const struct hlk_task_filter *f)
 {
-	return f->type || f->key || f->group || f->header || f->flow_key || f->worker || f->from_ms || f->to_ms;
+	const bool by_name = f->type || f->group || f->worker;
+	const bool by_key = f->key || f->flow_key || f->header;
+	const bool by_time = f->from_ms || f->to_ms;
+	return by_name || by_key || by_time;
 }
 
 static int check_namespaces(const struct edit *x)
 {
 	const char *first = next_vnet(x, NULL);
-	if (!first || (!x->matches_own && !next_vnet(x, first)) || x->everywhere)
+	if (!first || x->everywhere)
+		return CLI_OK;
+
+	const bool has_several = x->matches_own || next_vnet(x, first);
+	if (!has_several)
 		return CLI_OK;
 	return cli_usage(x->cli, "tasks of several namespaces match, among them %s; choose one with --namespace%s", first,
 			 x->deed == HLK_DEED_ERASE ? ", or add --all-namespaces" : "");
@@ -159,8 +181,13 @@ static int search(struct edit *x)
 			code = hlk_task_find(x->cli->client, &filter, 1000, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
 	}
-	for (uint64_t cursor = UINT64_MAX; x->deed == HLK_DEED_ERASE && needs_submission(&filter) && code == HLK_OK && cursor != 0;)
-		code = erase_find_unmatchable(x->cli->client, &x->filter, &cursor, select_unmatchable, x);
+
+	if (x->deed == HLK_DEED_ERASE && needs_submission(&filter)) {
+		uint64_t cursor = UINT64_MAX; /* this list begins with the newest task */
+		while (code == HLK_OK && cursor != 0)
+			code = erase_find_unmatchable(x->cli->client, &x->filter, &cursor, select_unmatchable, x);
+	}
+
 	ids_sort(x);
 	return code;
 }
@@ -171,15 +198,19 @@ static int in_other_namespaces(struct edit *x, int (*step)(struct edit *x))
 	struct hlk *own = x->cli->client;
 	int code = HLK_OK;
 	x->shut_out = false;
+
 	for (size_t at = 0; at < x->vnets.len && code == HLK_OK; at += strlen((const char *)x->vnets.data + at) + 1) {
 		struct hlk_options options = x->cli->connect;
 		struct hlk_error error = { 0 };
 		options.vnet = (const char *)x->vnets.data + at;
-		if ((code = cli_open(x->cli, &options, &error)) == HLK_PERMISSION) {
+
+		code = cli_open(x->cli, &options, &error);
+		if (code == HLK_PERMISSION) {
 			x->shut_out = true;
 			code = HLK_OK;
 			continue;
 		}
+
 		if (code == HLK_OK) {
 			hlk_set_timeout(x->cli->client, x->cli->timeout_ms);
 			code = step(x);
@@ -189,21 +220,34 @@ static int in_other_namespaces(struct edit *x, int (*step)(struct edit *x))
 		if (code != HLK_OK)
 			cli_say("in namespace %s: %s", (const char *)x->vnets.data + at, error.text);
 	}
+
 	x->cli->client = own;
 	return code;
 }
 
-static void count_other_namespace(const char *name, void *count) { *(uint32_t *)count += strcmp(name, "default") != 0; }
+static void count_other_namespace(const char *name, void *count)
+{
+	*(uint32_t *)count += strcmp(name, "default") != 0;
+}
+
+static bool has_chosen_namespace(const struct cli *cli)
+{
+	return cli->connect.vnet && cli->connect.vnet[0];
+}
 
 /* Only a principal's search reaches other namespaces by itself. */
 static void warn_of_other_namespaces(const struct edit *x)
 {
-	uint32_t others = 0;
-	if (x->cli->connect.vnet && x->cli->connect.vnet[0])
+	if (has_chosen_namespace(x->cli))
 		return;
+
 	const char *caller = hlk_principal(x->cli->client);
-	if ((!caller[0] || strcmp(caller, "local") == 0) &&
-	    erase_each_namespace(x->cli->client, "", count_other_namespace, &others, NULL) == HLK_OK && others > 0)
+	const bool is_principal = caller[0] && strcmp(caller, "local") != 0;
+	if (is_principal)
+		return;
+
+	uint32_t others = 0;
+	if (erase_each_namespace(x->cli->client, "", count_other_namespace, &others, NULL) == HLK_OK && others > 0)
 		cli_say("only the namespace default was searched; use --namespace or --all-namespaces for the others");
 }
 
@@ -212,13 +256,23 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 {
 	x->filter = (struct hlk_task_filter){ .queue = queue, .state = x->one_state[0], .unreached = x->unreached };
 	int code = filter_read(x->cli, &x->filter); /* it keeps the times that an age such as 2h meant for the search */
-	if (code != CLI_OK || (code = cli_connect(x->cli)) != CLI_OK)
+	if (code == CLI_OK)
+		code = cli_connect(x->cli);
+	if (code != CLI_OK)
 		return code;
-	if (!queue && x->cli->connect.vnet && x->cli->connect.vnet[0] && !erase_knows_namespaces(x->cli->client))
-		return cli_usage(x->cli, "%s searches all namespaces, so it needs --queue beside --namespace", hlk_broker(x->cli->client));
-	if (x->everywhere && ((code = erase_each_namespace(x->cli->client, "", add_vnet, x, x->unreached)) != HLK_OK ||
-			      (code = erase_each_namespace(x->cli->client, "history", add_vnet, x, x->unreached)) != HLK_OK))
-		return cli_failed_at(x->cli, code, "--all-namespaces cannot list the namespaces");
+
+	if (!queue && has_chosen_namespace(x->cli) && !erase_knows_namespaces(x->cli->client))
+		return cli_usage(x->cli, "%s searches all namespaces, so it needs --queue beside --namespace",
+				 hlk_broker(x->cli->client));
+
+	if (x->everywhere) {
+		code = erase_each_namespace(x->cli->client, "", add_vnet, x, x->unreached);
+		if (code == HLK_OK)
+			code = erase_each_namespace(x->cli->client, "history", add_vnet, x, x->unreached);
+		if (code != HLK_OK)
+			return cli_failed_at(x->cli, code, "--all-namespaces cannot list the namespaces");
+	}
+
 	x->states = states;
 	code = search(x);
 	x->visitor = x->everywhere && code == HLK_UNAVAILABLE && erase_was_turned_away(x->cli->client);
@@ -226,18 +280,28 @@ static int select_matching(struct edit *x, const char *queue, const char *const 
 		code = in_other_namespaces(x, search);
 	else if (code == HLK_OK && x->deed == HLK_DEED_ERASE && !queue)
 		warn_of_other_namespaces(x);
-	return code == HLK_OK ? check_namespaces(x) : cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
+
+	if (code != HLK_OK)
+		return cli_failed(x->cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
+	return check_namespaces(x);
 }
 
 /* For a command that takes either ids, or --queue, --state and the filters. */
 static int select_tasks(struct edit *x, const char *const *states)
 {
 	const struct args *args = &x->cli->args;
-	const char *queue = args_text(args, "queue"), *const *state = x->one_state;
-	x->one_state[0] = args_text(args, "state");
-	if ((args->plain_count > 0) == (queue || state[0] || task_filter_given(x->cli)))
+	const char *queue = args_text(args, "queue");
+	const char *state = args_text(args, "state");
+	x->one_state[0] = state;
+
+	const bool by_ids = args->plain_count > 0;
+	const bool by_filters = queue || state || task_filter_given(x->cli);
+	if (by_ids == by_filters)
 		return cli_usage(x->cli, "select the tasks either by their ids, or with --queue, --state and the filters");
-	return args->plain_count > 0 ? select_named(x) : select_matching(x, queue, state[0] ? state : states);
+
+	if (by_ids)
+		return select_named(x);
+	return select_matching(x, queue, state ? x->one_state : states);
 }
 
 /* ---- the change ---- */
@@ -250,10 +314,12 @@ static void edit_row(const struct hlk_deed_row *row, void *ctx)
 	x->new_task = row->new_task;
 	if (row->code == HLK_OK)
 		return;
+
 	if (x->refused++ == 0) {
 		x->code = row->code;
 		(void)snprintf(x->text, sizeof x->text, "%s", row->text);
 	}
+
 	(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)row->task);
 	if (x->refused <= REFUSALS_SHOWN && !served)
 		cli_report(row->task ? task : "", row->text, row->code);
@@ -263,19 +329,24 @@ static int print_counts(const struct edit *x)
 {
 	const struct column fields[] = { { x->key, x->key, COLUMN_NUMBER }, { "refused", "refused", COLUMN_NUMBER },
 					 { "id", "new id", COLUMN_NUMBER } };
+
 	if (served && x->refused > 0 && x->done == 0) {
 		served_fails(x->code);
 		cli_report("", x->text, x->code);
 	}
 	if (x->refused > REFUSALS_SHOWN && !served)
 		cli_say("%llu more tasks were refused", (unsigned long long)x->refused - REFUSALS_SHOWN);
+
 	json_t *object = json_object();
 	cli_set(object, x->key, cli_integer(x->done));
 	cli_set(object, "refused", cli_integer(x->refused));
 	if (count_of(x) == 1 && x->new_task)
 		cli_set(object, "id", cli_integer(x->new_task));
 	output_one(&x->cli->out, fields, COUNT_OF(fields), object);
-	return x->refused == 0 ? CLI_OK : x->done > 0 ? CLI_PARTIAL : cli_exit_of(x->code);
+
+	if (x->refused == 0)
+		return CLI_OK;
+	return x->done > 0 ? CLI_PARTIAL : cli_exit_of(x->code);
 }
 
 /* A lack of permission counts as one refusal, so that the counts are still printed. */
@@ -299,13 +370,16 @@ static void refuse_if_shut_out(struct edit *x)
 /* The search tells which of the confirmed tasks this client can reach. Tasks that have come since then stay. */
 static int erase_matches(struct edit *x)
 {
-	size_t kept = 0, confirmed = x->confirmed.len / sizeof(uint64_t);
+	const size_t confirmed = x->confirmed.len / sizeof(uint64_t);
 	x->ids.len = 0;
 	int code = search(x);
+
+	size_t kept = 0;
 	for (size_t i = 0; i < count_of(x) && confirmed > 0; i++)
 		if (bsearch(&ids_of(x)[i], x->confirmed.data, confirmed, sizeof(uint64_t), by_number))
 			ids_of(x)[kept++] = ids_of(x)[i];
 	x->ids.len = kept * sizeof(uint64_t);
+
 	if (code == HLK_OK)
 		code = hlk_tasks_do(x->cli->client, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
 	return code == HLK_OK && x->sends_filter ? send_filter(x) : code;
@@ -324,8 +398,10 @@ static int erase_everywhere(struct edit *x)
 static void refuse_unmatchable(struct edit *x)
 {
 	char text[256];
-	(void)snprintf(text, sizeof text, "%llu finished tasks still have a result but no submission, so the filters cannot tell whether they "
-		       "match; add --unmatched to erase them too, or wait until their retention ends", (unsigned long long)x->unmatchable);
+	(void)snprintf(text, sizeof text,
+		       "%llu finished tasks still have a result but no submission, so the filters cannot tell whether they "
+		       "match; add --unmatched to erase them too, or wait until their retention ends",
+		       (unsigned long long)x->unmatchable);
 	edit_row(&(struct hlk_deed_row){ .code = HLK_WRONG_STATE, .text = text }, x);
 }
 
@@ -336,22 +412,36 @@ static void refuse_unreached(struct edit *x)
 	edit_row(&(struct hlk_deed_row){ .code = HLK_UNAVAILABLE, .text = text }, x);
 }
 
-static int edit_send(struct edit *x)
+/* The change without --all-namespaces: the ids, and then the filters if the erasure sends them. */
+static int send_selection(struct edit *x)
 {
 	struct hlk *c = x->cli->client;
-	int code = x->everywhere ? erase_everywhere(x)
-		   : x->target   ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
-				 : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
-	if (code == HLK_OK && x->sends_filter && !x->everywhere)
-		code = send_filter(x);
-	if (code == HLK_OK && x->sends_filter && !x->everywhere && x->clustered && (code = in_other_namespaces(x, send_filter)) == HLK_OK)
-		refuse_if_shut_out(x);
-	if (code == HLK_OK && x->unreached[0])
-		refuse_unreached(x);
-	if (code == HLK_OK && x->unmatchable > 0)
-		refuse_unmatchable(x);
+	int code = x->target ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
+			     : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
+	if (code != HLK_OK || !x->sends_filter)
+		return code;
+
+	code = send_filter(x);
+	if (code != HLK_OK || !x->clustered)
+		return code;
+
+	code = in_other_namespaces(x, send_filter);
 	if (code == HLK_OK)
+		refuse_if_shut_out(x);
+	return code;
+}
+
+static int edit_send(struct edit *x)
+{
+	const int code = x->everywhere ? erase_everywhere(x) : send_selection(x);
+	if (code == HLK_OK) {
+		if (x->unreached[0])
+			refuse_unreached(x);
+		if (x->unmatchable > 0)
+			refuse_unmatchable(x);
 		return print_counts(x);
+	}
+
 	if (x->done > 0)
 		cli_say("%llu of %zu tasks were %s before this error", (unsigned long long)x->done, count_of(x), x->key);
 	return cli_failed(x->cli, code, "%s", x->verb);
@@ -365,16 +455,22 @@ static int edit_run(struct edit *x, int code, const char *doing, const char *nou
 	const char *rest = x->clustered ? ", and any older matches that only other nodes have" : "";
 	if (served)
 		memcpy(served->unreached, x->unreached, sizeof served->unreached);
-	if (code == CLI_OK && dry && !served && x->unreached[0])
-		cli_say(FILTER_UNREACHED, x->unreached);
+
 	if (code == CLI_OK && dry) {
+		if (!served && x->unreached[0])
+			cli_say(FILTER_UNREACHED, x->unreached);
 		cli_say("would %s %zu %s%s%s", x->verb, count_of(x), noun, plural, rest);
 		served_would(count_of(x));
+	} else if (code == CLI_OK) {
+		/* Even if nothing has matched here, other nodes may have older matches. */
+		const bool may_change_tasks = count_of(x) > 0 || x->clustered;
+		if (doing && may_change_tasks)
+			code = cli_sure(x->cli, "%s %zu %s%s%s%s", doing, count_of(x), noun, plural, rest,
+					x->clustered ? "," : "");
+		if (code == CLI_OK)
+			code = edit_send(x);
 	}
-	if (code == CLI_OK && !dry && doing && (count_of(x) > 0 || x->clustered))
-		code = cli_sure(x->cli, "%s %zu %s%s%s%s", doing, count_of(x), noun, plural, rest, x->clustered ? "," : "");
-	if (code == CLI_OK && !dry)
-		code = edit_send(x);
+
 	buf_free(&x->ids);
 	buf_free(&x->confirmed);
 	buf_free(&x->vnets);
@@ -400,6 +496,7 @@ static int task_move(struct cli *cli)
 		return cli_usage(cli, "--target is missing; name the queue to move the tasks to");
 	if (queue && strcmp(queue, x.target) == 0)
 		return cli_usage(cli, "--queue and --target name the same queue");
+
 	bool named = cli->args.plain_count > 0;
 	int code = select_tasks(&x, (const char *const[]){ "scheduled", "ready", "dead", NULL });
 	return edit_run(&x, code, named ? NULL : "Giving a new queue and a new id to", "task");
@@ -425,27 +522,42 @@ static const struct option rerun_options[] = { RERUN_OPTIONS, { 0 } };
 static int rerun_corrected(struct edit *x, const char *text, const char *file)
 {
 	struct cli *cli = x->cli;
-	struct input in = { .payload = { .kind = HLK_INLINE, .data = served ? served->body.data : NULL, .size = served ? served->body.len : 0 } };
-	bool body = in.payload.size > 0;
+	struct input in = {
+		.payload = {
+			.kind = HLK_INLINE,
+			.data = served ? served->body.data : NULL,
+			.size = served ? served->body.len : 0,
+		},
+	};
+	const bool body = in.payload.size > 0;
 	if (body + (text != NULL) + (file != NULL) > 1)
 		return cli_usage(cli, "give the corrected payload only once");
 	if (cli->args.plain_count > 1 || strcmp(cli->args.plain[0], "-") == 0)
 		return cli_usage(cli, "a corrected payload is for one task; give one id");
+
 	int code = body ? CLI_OK : input_read(cli, text, file, &in);
 	if (code == CLI_OK)
 		code = select_named(x);
-	if (code == CLI_OK && !args_number(&cli->args, "allow-truncated") &&
-	    task_payload_is_cut_copy(cli->client, ids_of(x)[0], body ? served->body : buf_span(&in.small)))
-		code = cli_usage(cli, "the new payload ends where the shown part of the old one ends, so it looks like a truncated copy; "
-				      "get the whole payload with hillock task payload %llu, or add --allow-truncated",
+
+	const bool checks_truncation = code == CLI_OK && !args_number(&cli->args, "allow-truncated");
+	const struct span payload = body ? served->body : buf_span(&in.small);
+	if (checks_truncation && task_payload_is_cut_copy(cli->client, ids_of(x)[0], payload))
+		code = cli_usage(cli,
+				 "the new payload ends where the shown part of the old one ends, so it looks like a truncated copy; "
+				 "get the whole payload with hillock task payload %llu, or add --allow-truncated",
 				 (unsigned long long)ids_of(x)[0]);
+
 	if (code == CLI_OK && !body)
 		code = input_send(cli, &in);
 	if (code == CLI_OK) {
 		code = hlk_task_rerun(cli->client, ids_of(x)[0], &in.payload, &x->new_task);
 		x->done = 1;
-		code = code == HLK_OK ? print_counts(x) : cli_failed(cli, code, "task %llu", (unsigned long long)ids_of(x)[0]);
+		if (code == HLK_OK)
+			code = print_counts(x);
+		else
+			code = cli_failed(cli, code, "task %llu", (unsigned long long)ids_of(x)[0]);
 	}
+
 	input_free(&in);
 	return code;
 }
@@ -453,8 +565,11 @@ static int rerun_corrected(struct edit *x, const char *text, const char *file)
 int task_rerun(struct cli *cli)
 {
 	struct edit x = { .cli = cli, .verb = "rerun", .key = "rerun", .deed = HLK_DEED_RERUN };
-	const char *text = args_text(&cli->args, "payload"), *file = args_text(&cli->args, "file");
-	bool corrected = text || file || (served && served->body.len > 0);
+	const char *text = args_text(&cli->args, "payload");
+	const char *file = args_text(&cli->args, "file");
+	const bool has_body = served && served->body.len > 0;
+	const bool corrected = text || file || has_body;
+
 	int code = corrected ? rerun_corrected(&x, text, file) : select_named(&x);
 	if (code == CLI_OK && !corrected)
 		code = edit_send(&x);
@@ -465,8 +580,8 @@ int task_rerun(struct cli *cli)
 const struct command task_rerun_command = {
 	"task", "rerun", "ID...|-", 1, ARGS_PLAIN, "Run a finished task again as a new task, with the same or a corrected payload",
 	"It works for every task whose submission is still stored, including tasks that are done or only in the history. The new task has "
-	"the same type, queue, options and headers. It starts without a delay and without waiting for other tasks. Its idempotency key does "
-	"not make it a duplicate. The payload is validated against the current schema of its type.\n"
+	"the same type, queue, options and headers. It starts without a delay and without waiting for other tasks. Its idempotency key "
+	"does not make it a duplicate. The payload is validated against the current schema of its type.\n"
 	"The new task replaces a dead letter in one step, so a later redrive cannot run the old payload. With a corrected payload it also "
 	"replaces a waiting task, and keeps its remaining delay.\n"
 	"To correct a payload, save it with hillock task payload. Other commands show only its first 64 KiB, and a copy of that part is "
@@ -494,13 +609,20 @@ static int task_erase(struct cli *cli)
 	/* A search for any state omits the finished tasks whose results are not kept. */
 	static const char *const states[] = { "", "done", "failed", "cancelled", "expired", "lost", NULL };
 	struct edit x = { .cli = cli, .verb = "erase", .key = "erased", .deed = HLK_DEED_ERASE };
-	if (args_number(&cli->args, "all-namespaces") && cli->connect.vnet && cli->connect.vnet[0])
-		return cli_usage(cli, "--all-namespaces cannot be combined with a namespace, which is %s here", cli->connect.vnet);
-	x.everywhere = args_number(&cli->args, "all-namespaces") && cli->args.plain_count == 0;
+
+	const bool all_namespaces = args_number(&cli->args, "all-namespaces");
+	if (all_namespaces && has_chosen_namespace(cli))
+		return cli_usage(cli, "--all-namespaces cannot be combined with a namespace, which is %s here",
+				 cli->connect.vnet);
+	x.everywhere = all_namespaces && cli->args.plain_count == 0;
+
 	int code = select_tasks(&x, states);
 	if (code == CLI_OK && cli->args.plain_count == 0) {
 		x.clustered = erase_has_rest(cli->client);
-		x.sends_filter = x.clustered || count_of(&x) > 0 || served || args_number(&cli->args, "yes"); /* only if it is confirmed */
+
+		/* The filters are sent only if the erasure is confirmed: by the question of edit_run, or in advance. */
+		const bool will_ask = x.clustered || count_of(&x) > 0;
+		x.sends_filter = will_ask || served || args_number(&cli->args, "yes");
 	}
 	return edit_run(&x, code, "Erasing the data of", "task");
 }
@@ -530,7 +652,8 @@ static int dlq_rm(struct cli *cli)
 int dlq_purge_matching(struct cli *cli, const char *queue)
 {
 	struct edit x = { .cli = cli, .verb = "drop", .key = "purged", .deed = HLK_DEED_DLQ_REMOVE };
-	return edit_run(&x, select_matching(&x, queue, (const char *const[]){ "dead", NULL }), "Deleting", "dead letter");
+	const int code = select_matching(&x, queue, (const char *const[]){ "dead", NULL });
+	return edit_run(&x, code, "Deleting", "dead letter");
 }
 
 const struct command dlq_rm_command = {
@@ -548,12 +671,14 @@ static int compact_run(struct cli *cli)
 		return code;
 	if (!served)
 		hlk_set_timeout(cli->client, cli_left_ms(cli, HLK_FOREVER));
+
 	char nodes[256] = "";
 	code = erase_compact(cli->client, nodes);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "compact");
 	if (!nodes[0])
 		return CLI_OK;
+
 	const struct column fields[] = { { "pending_nodes", "pending nodes", COLUMN_TEXT } };
 	json_t *object = json_object();
 	cli_set(object, "pending_nodes", json_string(nodes));
@@ -566,7 +691,8 @@ static int compact_run(struct cli *cli)
 const struct command compact_command = {
 	"compact", NULL, "", 0, 0, "Rewrite the log, so that the bytes of erased tasks leave the disk",
 	"The broker copies what it still needs into new log files, writes a checkpoint, and deletes the old files. It keeps working "
-	"meanwhile. It needs free disk space for a second copy of all waiting tasks, dead letters and stored results. There is no time limit "
-	"unless you give --timeout. In a cluster, it waits for the nodes that are up, and names those that may still have the old files.",
+	"meanwhile. It needs free disk space for a second copy of all waiting tasks, dead letters and stored results. There is no time "
+	"limit unless you give --timeout. In a cluster, it waits for the nodes that are up, and names those that may still have the "
+	"old files.",
 	"hillock compact\tRun it after hillock task erase", NULL, compact_run,
 };
