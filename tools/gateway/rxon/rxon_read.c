@@ -11,31 +11,49 @@ json_t *rxon_parse(struct span text, json_error_t *error)
 				   JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY, error);
 	if (!value || !memchr(text.data, 0, text.len))
 		return value;
+
 	json_decref(value); /* jansson reads over a zero byte behind a number; others do not */
 	if (error)
 		(void)snprintf(error->text, sizeof error->text, "it contains a zero byte");
 	return NULL;
 }
 
-static const char *text_of(const json_t *value) { return json_is_string(value) ? json_string_value(value) : ""; }
-static const char *name_of(const json_t *value) { return text_of(json_is_object(value) ? json_object_get(value, "name") : value); }
+static const char *text_of(const json_t *value)
+{
+	return json_is_string(value) ? json_string_value(value) : "";
+}
+
+static const char *name_of(const json_t *value)
+{
+	return text_of(json_is_object(value) ? json_object_get(value, "name") : value);
+}
 
 /* The next key or value, without blanks around it. *at goes behind the sign that ends it. */
 static struct span next_part(struct span text, size_t *at)
 {
-	size_t from = *at, to = from;
-	for (int depth = 0, quoted = 0; to < text.len; to++) {
-		uint8_t c = text.data[to];
-		if (c == '"' || quoted) {
-			quoted ^= c == '"';
-			to += c == '\\';
-		} else if (depth == 0 && (c == ':' || c == ',' || c == '}')) {
+	size_t from = *at;
+	size_t to = from;
+	int depth = 0;
+	bool quoted = false;
+
+	for (; to < text.len; to++) {
+		const uint8_t c = text.data[to];
+		const bool is_separator = c == ':' || c == ',' || c == '}';
+		if (c == '"') {
+			quoted = !quoted;
+		} else if (quoted) {
+			if (c == '\\')
+				to++; /* the escaped character may be a quote */
+		} else if (depth == 0 && is_separator) {
 			break;
-		} else {
-			depth += (c == '{' || c == '[') - (c == '}' || c == ']');
+		} else if (c == '{' || c == '[') {
+			depth++;
+		} else if (c == '}' || c == ']') {
+			depth--;
 		}
 	}
 	*at = MIN_OF(to + 1, text.len);
+
 	while (from < to && isspace(text.data[from]))
 		from++;
 	while (from < to && isspace(text.data[to - 1]))
@@ -47,6 +65,7 @@ static bool key_is(struct span quoted, const char *key)
 {
 	if (!memchr(quoted.data, '\\', quoted.len))
 		return quoted.len > 1 && span_eq(span_sub(quoted, 1, quoted.len - 2), span_str(key));
+
 	json_t *plain = rxon_parse(quoted, NULL);
 	bool same = span_eq(span_of(text_of(plain), json_string_length(plain)), span_str(key));
 	json_decref(plain);
@@ -55,10 +74,16 @@ static bool key_is(struct span quoted, const char *key)
 
 struct span rxon_member(struct span object, const char *key)
 {
+	const uint8_t *brace = memchr(object.data, '{', object.len);
+	size_t at = (size_t)(brace - object.data) + 1;
+
+	/* If a key is repeated, the last value counts, as it does in jansson. */
 	struct span found = span_str("");
-	for (size_t at = (size_t)((const uint8_t *)memchr(object.data, '{', object.len) - object.data) + 1; at < object.len;) {
-		struct span name = next_part(object, &at), value = next_part(object, &at);
-		found = key_is(name, key) ? value : found;
+	while (at < object.len) {
+		const struct span name = next_part(object, &at);
+		const struct span value = next_part(object, &at);
+		if (key_is(name, key))
+			found = value;
 	}
 	return span_eq(found, span_str("null")) ? span_str("") : found;
 }
@@ -69,13 +94,17 @@ bool rxon_lease_read(const char *text, struct task_ref *out)
 	out->task = strtoull(text, &end, 10);
 	out->attempt = (uint32_t)strtoul(end + (*end == '.'), &end, 10);
 	out->epoch = (uint32_t)strtoul(end + (*end == '.'), &end, 10);
+
+	/* Writing it again refuses what strtoul lets pass, such as signs, blanks, overflow and trailing text. */
 	rxon_lease_write(*out, again);
 	return out->task > 0 && out->attempt > 0 && strcmp(text, again) == 0;
 }
 
 bool rxon_is_b3(const char *version)
 {
-	return version && strncmp(version, "1.0b", 4) == 0 && version[4] >= '1' && version[4] <= '3' && !version[5];
+	if (!version || strncmp(version, "1.0b", 4) != 0)
+		return false;
+	return version[4] >= '1' && version[4] <= '3' && !version[5];
 }
 
 /* ---- offers ---- */
@@ -100,12 +129,14 @@ static bool replace(json_t **at, json_t *value)
 
 static bool skills_good(const json_t *skills, char why[256])
 {
-	char text[256];
-	if ((skills && !json_is_null(skills) && !json_is_array(skills)) || json_array_size(skills) > LIMIT_SESSION_ENTRIES) {
+	const bool has_wrong_kind = skills && !json_is_null(skills) && !json_is_array(skills);
+	if (has_wrong_kind || json_array_size(skills) > LIMIT_SESSION_ENTRIES) {
 		(void)snprintf(why, 256, "supported_skills: expected a list of at most %d", LIMIT_SESSION_ENTRIES);
 		return false;
 	}
+
 	for (size_t i = 0; i < json_array_size(skills); i++) {
+		char text[256];
 		if (!name_ok("name", span_str(name_of(json_array_get(skills, i))), text)) {
 			(void)snprintf(why, 256, "supported_skills[%zu]: %.200s", i, text);
 			return false;
@@ -117,36 +148,54 @@ static bool skills_good(const json_t *skills, char why[256])
 /* Clients 1.0b1 and 1.0b2 use another name. */
 static const json_t *skills_of(const json_t *body)
 {
-	const json_t *skills = json_object_get(body, "supported_skills"), *tasks = json_object_get(body, "supported_tasks");
-	return tasks && (!skills || json_is_null(skills)) ? tasks : skills;
+	const json_t *skills = json_object_get(body, "supported_skills");
+	const json_t *tasks = json_object_get(body, "supported_tasks");
+	const bool has_skills = skills && !json_is_null(skills);
+	return tasks && !has_skills ? tasks : skills;
+}
+
+/* Empties the offer, and reads what only a registration has: the parameters and the costs. */
+static void registration_read(struct offer *o, const json_t *body, const json_t *skills)
+{
+	const json_t *costs = json_object_get(json_object_get(body, "capabilities"), "cost_per_skill");
+	rxon_offer_free(o);
+
+	char warning[PARAMS_WARNING];
+	o->params = rxon_params_read(body, warning);
+	o->warning = warning[0] ? json_string(warning) : NULL;
+
+	o->costs = json_object_size(costs) ? json_object() : NULL;
+	for (size_t i = 0; o->costs && i < json_array_size(skills); i++) {
+		const char *name = name_of(json_array_get(skills, i));
+		const double millionths = json_number_value(json_object_get(costs, name)) * 1e6;
+		const double cost = fmin(fmax(millionths, 0), UINT32_MAX);
+		if (cost > 0)
+			(void)json_object_set_new(o->costs, name, json_integer(llround(cost)));
+	}
 }
 
 int rxon_offer_read(struct offer *o, const json_t *body, bool registration, char why[256])
 {
 	const json_t *skills = skills_of(body);
-	const json_t *cache = json_object_get(body, "hot_cache"), *hot = json_object_get(body, "hot_skills");
-	bool changed = registration;
+	const json_t *cache = json_object_get(body, "hot_cache");
+	const json_t *hot = json_object_get(body, "hot_skills");
 	if (!skills_good(skills, why))
 		return -1;
-	if (registration) {
-		const json_t *costs = json_object_get(json_object_get(body, "capabilities"), "cost_per_skill");
-		rxon_offer_free(o);
-		char warning[PARAMS_WARNING];
-		o->params = rxon_params_read(body, warning);
-		o->warning = warning[0] ? json_string(warning) : NULL;
-		o->costs = json_object_size(costs) ? json_object() : NULL;
-		for (size_t i = 0; o->costs && i < json_array_size(skills); i++) {
-			const char *name = name_of(json_array_get(skills, i));
-			double cost = fmin(fmax(json_number_value(json_object_get(costs, name)) * 1e6, 0), UINT32_MAX);
-			if (cost > 0)
-				(void)json_object_set_new(o->costs, name, json_integer(llround(cost)));
-		}
-	}
-	if (registration || json_array_size(skills) > 0) { /* a busy worker says none, and polls again before it says more */
+
+	bool changed = registration;
+	if (registration)
+		registration_read(o, body, skills);
+
+	/* A busy worker reports no skills, and polls again before it reports more. */
+	if (registration || json_array_size(skills) > 0) {
 		changed |= replace(&o->skills, names_add(json_array(), skills));
 		(void)replace(&o->hash, json_sprintf("%.128s", cli_text(body, "skills_hash")));
 	}
-	if (json_array_size(cache) + json_array_size(hot) > 0 || (o->hot && (json_is_array(cache) || json_is_array(hot))))
+
+	/* An empty list clears the hot names, but a message without a list keeps them. */
+	const bool has_list = json_is_array(cache) || json_is_array(hot);
+	const bool has_names = json_array_size(cache) + json_array_size(hot) > 0;
+	if (has_names || (o->hot && has_list))
 		changed |= replace(&o->hot, names_add(names_add(json_array(), cache), hot));
 	return changed;
 }
@@ -173,11 +222,18 @@ void rxon_offer_free(struct offer *o)
 static int class_of(const char *code)
 {
 	static const struct { const char *code; int class; } classes[] = {
-		{ "PERMANENT_ERROR", HLK_PERMANENT }, { "CONTRACT_VIOLATION_ERROR", HLK_PERMANENT }, { "SECURITY_ERROR", HLK_SECURITY },
-		{ "DEPENDENCY_ERROR", HLK_DEPENDENCY }, { "INVALID_INPUT_ERROR", HLK_INVALID_INPUT }, { "TIMEOUT_ERROR", HLK_TIMEOUT },
-		{ "INTEGRITY_MISMATCH_ERROR", HLK_INTEGRITY_MISMATCH }, { "RESOURCE_EXHAUSTED_ERROR", HLK_RESOURCE_EXHAUSTED },
-		{ "LIMIT_EXCEEDED_ERROR", HLK_RESOURCE_EXHAUSTED }, { "INTERNAL_ERROR", HLK_INTERNAL },
+		{ "PERMANENT_ERROR", HLK_PERMANENT },
+		{ "CONTRACT_VIOLATION_ERROR", HLK_PERMANENT },
+		{ "SECURITY_ERROR", HLK_SECURITY },
+		{ "DEPENDENCY_ERROR", HLK_DEPENDENCY },
+		{ "INVALID_INPUT_ERROR", HLK_INVALID_INPUT },
+		{ "TIMEOUT_ERROR", HLK_TIMEOUT },
+		{ "INTEGRITY_MISMATCH_ERROR", HLK_INTEGRITY_MISMATCH },
+		{ "RESOURCE_EXHAUSTED_ERROR", HLK_RESOURCE_EXHAUSTED },
+		{ "LIMIT_EXCEEDED_ERROR", HLK_RESOURCE_EXHAUSTED },
+		{ "INTERNAL_ERROR", HLK_INTERNAL },
 	};
+
 	for (size_t i = 0; i < COUNT_OF(classes); i++)
 		if (strcmp(code, classes[i].code) == 0)
 			return classes[i].class;
@@ -187,9 +243,13 @@ static int class_of(const char *code)
 /* Words and what goes with them, cut between two characters. */
 static void line_of(char out[LIMIT_TEXT_BYTES], const char *words, struct span more)
 {
-	size_t at = LIMIT_TEXT_BYTES - 2;
-	if (snprintf(out, LIMIT_TEXT_BYTES, "%s%s%.*s", words, more.len ? " " : "", (int)more.len, (const char *)more.data) < LIMIT_TEXT_BYTES)
+	const char *space = more.len ? " " : "";
+	const int len = snprintf(out, LIMIT_TEXT_BYTES, "%s%s%.*s", words, space, (int)more.len, (const char *)more.data);
+	if (len < LIMIT_TEXT_BYTES)
 		return;
+
+	/* The last character may be incomplete, so it is dropped. Its later bytes have the form 10xxxxxx. */
+	size_t at = LIMIT_TEXT_BYTES - 2;
 	while (((uint8_t)out[at] & 0xc0) == 0x80)
 		at--;
 	out[at] = 0;
@@ -219,21 +279,35 @@ static bool means_failure(const char *status)
 	return false;
 }
 
+/* Can the status, the error and the metadata be added to the members of `data`, without repeating a key? */
+static bool can_join(const json_t *data, bool own_status, bool error)
+{
+	if (!json_is_object(data))
+		return false;
+	if (own_status && json_object_get(data, "status"))
+		return false;
+	if (json_object_get(data, "data_metadata"))
+		return false;
+	return !error || !json_object_get(data, "error");
+}
+
 /* What is said beside the data joins its members; where that cannot be, the data becomes a member itself. */
 static void result_of(const json_t *body, struct span text, bool own_status, struct buf *out)
 {
 	const json_t *data = json_object_get(body, "data");
 	struct span raw = rxon_member(text, "data");
-	bool files = json_object_size(json_object_get(body, "data_metadata")) > 0, error = has_error(body);
+	const bool files = json_object_size(json_object_get(body, "data_metadata")) > 0;
+	const bool error = has_error(body);
 	if (!own_status && !files && !error) {
 		buf_append(out, raw.data, raw.len);
 		return;
 	}
-	if (!json_is_object(data) || (own_status && json_object_get(data, "status")) || json_object_get(data, "data_metadata") ||
-	    (error && json_object_get(data, "error")))
+
+	if (!can_join(data, own_status, error))
 		put_member(out, "\"data\":", raw);
 	else if (json_object_size(data) > 0)
-		buf_append(out, raw.data, raw.len - 1);
+		buf_append(out, raw.data, raw.len - 1); /* without its closing brace */
+
 	if (own_status)
 		put_member(out, "\"status\":", rxon_member(text, "status"));
 	if (error)
@@ -248,25 +322,41 @@ static bool has_verdict(const json_t *object) { return cli_text(object, "status"
 const json_t *rxon_outcome_object(const json_t *body)
 {
 	const json_t *nested = json_object_get(body, "result");
-	bool has_outcome = json_object_get(nested, "status") || has_error(nested) || json_object_get(nested, "data");
-	return !has_verdict(body) && (has_verdict(nested) || (has_outcome && !json_object_get(body, "data"))) ? nested : body;
+	if (has_verdict(body))
+		return body;
+	if (has_verdict(nested))
+		return nested;
+
+	const bool has_outcome = json_object_get(nested, "status") || has_error(nested) || json_object_get(nested, "data");
+	return has_outcome && !json_object_get(body, "data") ? nested : body;
 }
 
 static int outcome_read(const json_t *body, struct span text, struct buf *out)
 {
 	const json_t *error = json_object_get(body, "error");
-	const char *status = cli_text(body, "status"), *message = json_is_string(error) ? text_of(error) : cli_text(error, "message");
-	bool cancelled = strcasecmp(status, "cancelled") == 0 || strcasecmp(status, "canceled") == 0;
-	if (!cancelled && !means_failure(status) && (status[0] || !has_error(body))) {
+	const char *status = cli_text(body, "status");
+	const char *message = json_is_string(error) ? text_of(error) : cli_text(error, "message");
+
+	/* An error counts as a failure by itself only if there is no status. */
+	const bool cancelled = strcasecmp(status, "cancelled") == 0 || strcasecmp(status, "canceled") == 0;
+	const bool failed = means_failure(status) || (!status[0] && has_error(body));
+	if (!cancelled && !failed) {
 		result_of(body, text, status[0] && strcmp(status, "success") != 0, out);
 		return HLK_OK;
 	}
+
 	char *line = (char *)buf_extend(out, LIMIT_TEXT_BYTES);
 	const char *words = message[0] ? message : cli_text(error, "code");
-	if (words[0])
-		line_of(line, words, json_is_object(error) ? rxon_member(rxon_member(text, "error"), "details") : span_str(""));
-	else /* the cause is in members that RXON does not define */
-		line_of(line, status[0] ? status : "failure", rxon_member(text, has_error(body) ? "error" : "data"));
+	if (words[0]) {
+		struct span details = span_str("");
+		if (json_is_object(error))
+			details = rxon_member(rxon_member(text, "error"), "details");
+		line_of(line, words, details);
+	} else {
+		/* The cause is in members that RXON does not define. */
+		const struct span cause = rxon_member(text, has_error(body) ? "error" : "data");
+		line_of(line, status[0] ? status : "failure", cause);
+	}
 	return cancelled ? HLK_CANCELLED : class_of(cli_text(error, "code"));
 }
 
@@ -275,6 +365,7 @@ int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
 	const json_t *outcome = rxon_outcome_object(body);
 	if (!json_object_get(body, "result"))
 		return outcome_read(body, text, out);
+
 	const struct span nested = rxon_member(text, "result");
 	int class = outcome_read(outcome, outcome == body ? text : nested, out);
 	if (class == HLK_OK && outcome == body && out->len == 0) /* a function has returned a plain value */
@@ -285,13 +376,20 @@ int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
 bool rxon_news_read(const json_t *body, struct span text, struct news *out)
 {
 	const char *kind = cli_text(body, "event_type");
-	const json_t *about = kind[0] ? json_object_get(body, "payload") : body, *progress = json_object_get(about, "progress");
-	if (!rxon_lease_read(cli_text(body, "target_task_id"), &out->lease) &&
-	    !rxon_lease_read(cli_text(body, "origin_task_id"), &out->lease) && !rxon_lease_read(cli_text(about, "task_id"), &out->lease))
+	const json_t *about = kind[0] ? json_object_get(body, "payload") : body;
+	const json_t *progress = json_object_get(about, "progress");
+
+	const bool has_lease = rxon_lease_read(cli_text(body, "target_task_id"), &out->lease) ||
+			       rxon_lease_read(cli_text(body, "origin_task_id"), &out->lease) ||
+			       rxon_lease_read(cli_text(about, "task_id"), &out->lease);
+	if (!has_lease)
 		return false;
-	double done = json_number_value(progress);
-	bool is_progress = json_is_number(progress) && (!kind[0] || strcmp(kind, "progress") == 0);
-	out->progress = is_progress ? fmin(fmax(done >= 2 ? done / 100 : done, 0), 1) : -1; /* some count in percent */
+
+	const double done = json_number_value(progress);
+	const double fraction = done >= 2 ? done / 100 : done; /* some workers count in percent */
+	const bool is_progress = json_is_number(progress) && (!kind[0] || strcmp(kind, "progress") == 0);
+	out->progress = is_progress ? fmin(fmax(fraction, 0), 1) : -1;
+
 	if (is_progress || !kind[0])
 		line_of(out->text, cli_text(about, "message"), span_str(""));
 	else
