@@ -11,6 +11,7 @@
 #include "admin.h"
 #include "broker/blobs/blob_check.h"
 #include "broker/permit/blob.h"
+#include "broker/refusals/refuse.h"
 #include "broker/session/audit.h"
 #include "broker/session/quota.h"
 #include "broker/state/blob_index.h"
@@ -52,16 +53,6 @@ struct source {
 	struct task_head head;
 };
 
-PRINTF_LIKE(3, 4)
-static enum err refuse(struct outcome *o, enum err code, const char *format, ...)
-{
-	__builtin_va_list args;
-	__builtin_va_start(args, format);
-	(void)vsnprintf(o->text, sizeof o->text, format, args);
-	__builtin_va_end(args);
-	return code;
-}
-
 /* ---- the source ---- */
 
 /* ERR_AGAIN while the record is being read. */
@@ -100,7 +91,7 @@ static enum err source_find(struct edit *x, struct outcome *o, struct source *ou
 
 	out->view = task.view;
 	if (out->view.moved)
-		return refuse(o, ERR_WRONG_STATE, "task %llu was moved, and has a new id; see task show",
+		return refuse_with(o->text, ERR_WRONG_STATE, "task %llu was moved, and has a new id; see task show",
 			      (unsigned long long)o->task);
 	return ERR_OK;
 }
@@ -158,18 +149,18 @@ static enum err source_for_copy(struct edit *x, struct outcome *o, struct source
 	if (e != ERR_OK)
 		return e;
 	if (!span_eq(vnet_of(src->queue), span_str(session->vnet)))
-		return refuse(o, ERR_PERMISSION, "task %llu is in another namespace", task);
+		return refuse_with(o->text, ERR_PERMISSION, "task %llu is in another namespace", task);
 	if (src->view.erased)
-		return refuse(o, ERR_WRONG_STATE, "task %llu was erased", task);
+		return refuse_with(o->text, ERR_WRONG_STATE, "task %llu was erased", task);
 
 	e = source_read(x, o->task, src);
 	if (e != ERR_OK)
 		return e;
 	if (src->head_bytes.len == 0)
-		return refuse(o, ERR_WRONG_STATE,
+		return refuse_with(o->text, ERR_WRONG_STATE,
 			      "what task %llu was submitted with is no longer stored, or cannot be read", task);
 	if (src->head.subject_type.len > 0)
-		return refuse(o, ERR_WRONG_STATE,
+		return refuse_with(o->text, ERR_WRONG_STATE,
 			      "task %llu only holds data of another task, so it cannot be moved or run", task);
 
 	src->head.queue = queue;
@@ -217,9 +208,9 @@ static enum err move(struct edit *x, struct outcome *o, struct source *src)
 	const unsigned long long task = o->task;
 	const bool finished = src->view.state >= TASK_DONE && src->view.state != TASK_DEAD;
 	if (!tasks_has_payload(x->s->tasks, o->task) || finished)
-		return refuse(o, ERR_WRONG_STATE, "task %llu has already finished, so it cannot be moved", task);
+		return refuse_with(o->text, ERR_WRONG_STATE, "task %llu has already finished, so it cannot be moved", task);
 	if (span_eq(vnet_short(src->queue), x->m->target))
-		return refuse(o, ERR_WRONG_STATE, "task %llu is in that queue already", task);
+		return refuse_with(o->text, ERR_WRONG_STATE, "task %llu is in that queue already", task);
 
 	enum err e = source_for_copy(x, o, src, x->m->target);
 	if (e != ERR_OK)
@@ -256,12 +247,12 @@ static enum err correct(struct edit *x, struct outcome *o, struct source *src, s
 	src->head.payload = x->m->spec.len > 0 ? PAYLOAD_BLOB : PAYLOAD_INLINE;
 	src->payload = x->m->payload;
 	if (x->m->payload.len > x->s->config.payload_max)
-		return refuse(o, ERR_TOO_BIG, "the payload is larger than the broker's payload_max");
+		return refuse_with(o->text, ERR_TOO_BIG, "the payload is larger than the broker's payload_max");
 	if (x->m->spec.len == 0)
 		return ERR_OK;
 
 	if (blob_info_decode(x->m->spec, &info, o->text) != ERR_OK || info.digest.len != BLOB_DIGEST)
-		return refuse(o, ERR_INVALID_INPUT, "REQUEST.spec does not name a blob");
+		return refuse_with(o->text, ERR_INVALID_INPUT, "REQUEST.spec does not name a blob");
 	*ref = (struct blob_ref){ .size = info.size };
 	memcpy(ref->digest, info.digest.data, BLOB_DIGEST);
 	src->payload = span_of(ref, sizeof *ref);
@@ -315,7 +306,7 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	if (x->m->has_payload)
 		e = correct(x, o, src, &ref);
 	else if (!src->has_payload)
-		e = refuse(o, ERR_WRONG_STATE,
+		e = refuse_with(o->text, ERR_WRONG_STATE,
 			   "the payload of task %llu was not kept; give a payload, or see the queue's history_payload",
 			   (unsigned long long)o->task);
 	if (e != ERR_OK)
@@ -339,7 +330,7 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	usage_submits(x->c->session, &copy.from);
 
 	if (copy.head_bytes.len > LIMIT_HEAD_BYTES)
-		e = refuse(o, ERR_TOO_BIG, "the task's options and headers leave no room to name a blob");
+		e = refuse_with(o->text, ERR_TOO_BIG, "the task's options and headers leave no room to name a blob");
 	else
 		e = propose_copy(x, o, &copy);
 	buf_free(&head);
@@ -403,7 +394,7 @@ static enum err erase_unknown(struct edit *x, struct outcome *o, enum err e)
 	if (o->task == 0 || o->task > others_know_up_to(x->s))
 		return e;
 	if (!may_erase_unseen(x->c->session))
-		return refuse(o, e,
+		return refuse_with(o->text, e,
 			      "task %llu not found; to erase it on the other nodes, "
 			      "you need \"see\" and \"control\" on the whole namespace",
 			      (unsigned long long)o->task);
@@ -460,7 +451,7 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 		const bool proposed = i != ABOUT_MAX && tasks_propose_erase(x->s->tasks, x->s->log, tasks[i], vnet, NULL,
 									    &x->released, &records, why) == ERR_OK;
 		if (!proposed)
-			return refuse(o, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again",
+			return refuse_with(o->text, ERR_RESOURCE_EXHAUSTED, "more tasks hold data of task %llu; erase it again",
 				      (unsigned long long)o->task);
 		o->records += records;
 		e = ERR_OK;
@@ -529,7 +520,7 @@ static void edit_applied(struct shard *s, struct pending *p, const struct applie
 	if (!o->decided && applied->affected == 0) {
 		const enum err code = applied->code ? (enum err)applied->code : ERR_WRONG_STATE;
 		for (uint32_t i = 0; i <= o->together; i++)
-			o[i].code = (uint16_t)refuse(&o[i], code,
+			o[i].code = (uint16_t)refuse_with(o[i].text, code,
 						     "task %llu or its queue changed at the same moment; try again",
 						     (unsigned long long)o[i].task);
 	}

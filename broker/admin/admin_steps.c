@@ -2,6 +2,7 @@
 #include "admin_steps.h"
 
 #include "broker/permit/blob.h"
+#include "broker/refusals/refuse.h"
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
 #include "broker/state/types.h"
@@ -20,20 +21,14 @@ struct steps_request {
 	char text[256];
 };
 
-static enum err refuse(struct steps_request *r, enum err code, const char *why)
-{
-	(void)snprintf(r->text, sizeof r->text, "%s", why);
-	return code;
-}
-
 /* ERR_AGAIN holds the connection, so a disk that does not answer becomes an error. */
 static enum err unreadable(struct steps_request *r, enum err e)
 {
 	if (e == ERR_AGAIN && r->c->traffic->retries < READ_RETRIES)
 		return e;
 	if (e == ERR_AGAIN || e == ERR_IO || e == ERR_RESOURCE_EXHAUSTED)
-		return refuse(r, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
-	return refuse(r, ERR_DAMAGED, "the journal of the task cannot be read: the log is damaged");
+		return refuse_with(r->text, ERR_UNAVAILABLE, "the task cannot be read from the disk now; try again");
+	return refuse_with(r->text, ERR_DAMAGED, "the journal of the task cannot be read: the log is damaged");
 }
 
 /* ERR_AGAIN: the next batch has room. With small segments, no batch may have room for a value that is within the protocol's limit. */
@@ -88,7 +83,7 @@ static enum err check_lease(struct steps_request *r)
 	struct holder *holder;
 	enum err e = steps_holder(r->s->tasks, &ref, &holder, r->text);
 	if (e == ERR_OK && ((const struct session *)tasks_holder_ctx(holder))->scope != r->c->session->scope)
-		e = refuse(r, ERR_STALE_LEASE, "the lease of the task has ended");
+		e = refuse_with(r->text, ERR_STALE_LEASE, "the lease of the task has ended");
 	if (e == ERR_OK)
 		steps_heard(r->s->tasks, r->task, r->s->clock.wall_ms);
 	return e;
@@ -177,7 +172,7 @@ static enum err archived_journal(struct steps_request *r)
 	struct task_search *search;
 	struct found_task task;
 	if (r->m->cursor > 0)
-		return refuse(r, ERR_UNAVAILABLE, "the journal was removed while it was being read; try again");
+		return refuse_with(r->text, ERR_UNAVAILABLE, "the journal was removed while it was being read; try again");
 	if (task_search_ids(r->c, &r->task, 1, ACCESS_SEE, BODIES_CUT, &search) == ERR_AGAIN)
 		return ERR_AGAIN;
 
@@ -185,7 +180,7 @@ static enum err archived_journal(struct steps_request *r)
 	const enum err e = task_lookup(r->c->session, rows, r->task, ACCESS_SEE, &task, r->text);
 	const bool may_lack_steps = e == ERR_DAMAGED || (e == ERR_OK && !task.in_history && task_rows_are_damaged(rows));
 	if (may_lack_steps)
-		return refuse(r, ERR_DAMAGED, "a part of the history cannot be read");
+		return refuse_with(r->text, ERR_DAMAGED, "a part of the history cannot be read");
 	if (e != ERR_OK)
 		return e;
 
@@ -232,7 +227,7 @@ static enum err find_by_key(struct steps_request *r)
 	const struct span vnet = span_str(session->vnet);
 	const uint8_t kind = span_eq(submitter, span_str("local")) ? WHO_LOCAL : WHO_PRINCIPAL;
 	if (r->m->type.len == 0 || r->m->key.len == 0)
-		return refuse(r, ERR_INVALID_INPUT, "a message needs one task id, or the type and the idempotency key of a task");
+		return refuse_with(r->text, ERR_INVALID_INPUT, "a message needs one task id, or the type and the idempotency key of a task");
 	const uint64_t scope = span_eq(submitter, own) ? session->scope : permit_scope(kind, submitter, session->vnet);
 	r->task = steps_find(r->s->tasks, scope, type, r->m->key, steps_key(r->s->tasks, vnet, submitter, type, r->m->key), r->s->clock.wall_ms);
 	return ERR_OK;
@@ -252,7 +247,8 @@ static enum err permit_send(struct steps_request *r)
 
 	const enum err e = task_lookup(r->c->session, NULL, r->task, verb, &task, r->text);
 	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0)
-		return refuse(r, e, "no task of this type was submitted with this idempotency key; keys belong to the principal that submits");
+		return refuse_with(r->text, e,
+				   "no task of this type was submitted with this idempotency key; keys belong to the principal that submits");
 	return e;
 }
 
@@ -298,7 +294,7 @@ enum err admin_steps(struct conn *c, const struct msg_request *m, uint32_t corre
 
 	enum err e;
 	if (m->tasks.count > 1 || (m->tasks.count == 0 && m->verb != VERB_TASK_SEND))
-		e = refuse(&r, ERR_INVALID_INPUT, "exactly one task id is required");
+		e = refuse_with(r.text, ERR_INVALID_INPUT, "exactly one task id is required");
 	else if (m->verb == VERB_TASK_SEND)
 		e = send_message(&r);
 	else

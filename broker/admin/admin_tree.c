@@ -5,6 +5,7 @@
  * 2. A tree ends early with its session: nobody is left whose rules would say what it may touch. Who asks again goes on. */
 #include "admin.h"
 #include "broker/lookup/task_lookup.h"
+#include "broker/refusals/refuse.h"
 #include "broker/session/session.h"
 
 enum { TREES_MAX = 64, TREE_STEP = 1024 };
@@ -121,10 +122,8 @@ enum err admin_tree(struct conn *c, const struct msg_request *m, uint32_t correl
 	s->upkeep->trees = x;
 	tenant_take(c->tenant, STOCK_TREES, 1);
 	c->refs++;
-	if (fell(s, x, m->tasks.at[0], &records) != ERR_OK) {
-		x->code = ERR_RESOURCE_EXHAUSTED;
-		(void)snprintf(x->text, sizeof x->text, "the current log batch is full; try again");
-	}
+	if (fell(s, x, m->tasks.at[0], &records) != ERR_OK)
+		x->code = refuse_batch_full(x->text);
 	if (x->code == ERR_WRONG_STATE && next_task(s, x) != 0)
 		x->code = ERR_OK;
 	x->over = x->code != ERR_OK;

@@ -9,6 +9,7 @@
  *    remembers it. */
 #include "broker/blobs/blob_check.h"
 #include "broker/permit/blob.h"
+#include "broker/refusals/refuse.h"
 #include "broker/session/audit.h"
 #include "event_publish.h"
 
@@ -190,7 +191,7 @@ static void publish_stretch(struct event_peer *peer, const struct msg_publish *m
 	if (event_is_kept(peer, m) && !event_propose(peer, m, &events, piece, &p, first + count == m->sizes.count)) {
 		e->stats.refused += count;
 		publish_answer(peer, (struct published_item){ .number = m->number, .code = ERR_RESOURCE_EXHAUSTED,
-						      .status = PUBLISH_REFUSED }, "the current log batch is full; try again");
+						      .status = PUBLISH_REFUSED }, LOG_BATCH_FULL);
 		return;
 	}
 	seen_add(e->seen, peer->session->tenant->key, m->id.hi ^ peer->id_salt, m->id.lo + first, count);

@@ -6,12 +6,12 @@
  *  3. Apply takes a letter only if it is dead, in that queue, and died before the redrive began: whatever happened to it meanwhile. */
 #include "redrive.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/tasks/edit/freeze.h"
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/loss.h"
 #include "storage/log/rewind.h"
-#include <stdarg.h>
 
 enum { REC_REDRIVES_VERSION = 1, REC_REDRIVES_OWNED = 2, SECTION_VERSION = 1 };
 enum { SUSPENDED_RETRY_MS = 200 };
@@ -54,16 +54,6 @@ struct rec_redrives {
 	uint64_t number;
 };
 _Static_assert(sizeof(struct rec_redrives) == 16, "on disk");
-
-PRINTF_LIKE(3, 4)
-static enum err refuse(char text[256], enum err code, const char *format, ...)
-{
-	va_list args;
-	va_start(args, format);
-	(void)vsnprintf(text, 256, format, args);
-	va_end(args);
-	return code;
-}
 
 struct redrives *redrives_new(void)
 {
@@ -112,21 +102,16 @@ static bool append(struct log *log, struct rec_redrives rec, struct span more, s
 	return true;
 }
 
-static enum err no_room(char text[256])
-{
-	return refuse(text, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
-}
-
 enum err redrives_propose_start(struct redrives *r, struct tasks *t, struct log *log, const struct redrive_info *ask,
 				const struct object_owner *owner, uint32_t *records, char text[256])
 {
 	uint32_t queue = ask->queue.len ? tasks_queue_find(t, ask->queue) : 0;
 	*records = 0;
 	if (queue == 0)
-		return refuse(text, ERR_NOT_FOUND, "queue \"%.*s\" not found", (int)MIN_OF(ask->queue.len, 200u),
+		return refuse_with(text, ERR_NOT_FOUND, "queue \"%.*s\" not found", (int)MIN_OF(ask->queue.len, 200u),
 			      ask->queue.len ? (const char *)ask->queue.data : "");
 	if (ask->rate == 0 || ask->rate > REDRIVE_RATE_MAX)
-		return refuse(text, ERR_INVALID_INPUT, "the redrive rate must be 1 to %d per second", (int)REDRIVE_RATE_MAX);
+		return refuse_with(text, ERR_INVALID_INPUT, "the redrive rate must be 1 to %d per second", (int)REDRIVE_RATE_MAX);
 	uint32_t all = running(r) + r->proposed_starts, own = r->proposed_starts;
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct redrive_info info;
@@ -134,12 +119,12 @@ enum err redrives_propose_start(struct redrives *r, struct tasks *t, struct log 
 		own += info.state == REDRIVE_RUNNING && span_eq(vnet_of(info.queue), vnet_of(ask->queue));
 	}
 	if (portion_room(tasks_tenant(t, vnet_of(ask->queue)), own, all, REDRIVES_RUNNING_MAX) == 0)
-		return refuse(text, ERR_RESOURCE_EXHAUSTED, "%u redrives are already running; wait for one to finish", all);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "%u redrives are already running; wait for one to finish", all);
 	const struct fixed f = { .limit = ask->limit, .rate = ask->rate, .queue = queue, .code = ask->code, .state = REDRIVE_RUNNING,
 				 .type_size = (uint8_t)ask->type.len };
 	const struct rec_redrives rec = { .op = REDRIVE_START };
 	if (!append(log, rec, span_of(&f, sizeof f), ask->type, owner))
-		return no_room(text);
+		return refuse_batch_full(text);
 	r->proposed_starts++;
 	*records = 1;
 	return ERR_OK;
@@ -150,12 +135,12 @@ enum err redrives_propose_stop(struct redrives *r, struct log *log, uint64_t num
 	const struct redrive *x = find(r, number);
 	*records = 0;
 	if (!x)
-		return refuse(text, ERR_NOT_FOUND, "redrive %llu not found", (unsigned long long)number);
+		return refuse_with(text, ERR_NOT_FOUND, "redrive %llu not found", (unsigned long long)number);
 	if (x->f.state != REDRIVE_RUNNING)
-		return refuse(text, ERR_WRONG_STATE, "redrive %llu has already finished", (unsigned long long)number);
+		return refuse_with(text, ERR_WRONG_STATE, "redrive %llu has already finished", (unsigned long long)number);
 	const struct rec_redrives rec = { .op = REDRIVE_STOP, .number = number };
 	if (!append(log, rec, span_of(NULL, 0), span_of(NULL, 0), NULL))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
@@ -440,7 +425,7 @@ enum err redrives_restore(struct redrives *r, struct span section, char text[256
 		good = get_one(r, &bytes);
 	if (good && bytes.rest.len == 0)
 		return ERR_OK;
-	return refuse(text, ERR_DAMAGED, "the checkpoint's redrive section is invalid at byte %zu", section.len - bytes.rest.len);
+	return refuse_with(text, ERR_DAMAGED, "the checkpoint's redrive section is invalid at byte %zu", section.len - bytes.rest.len);
 }
 
 /* One for each redrive, in the order of their section. */
@@ -460,5 +445,6 @@ enum err redrives_owners_get(struct redrives *r, struct span section, char text[
 		object_owner_read(&bytes, &r->all[i].owner);
 	if (good && !bytes.failed && bytes.rest.len == 0)
 		return ERR_OK;
-	return refuse(text, ERR_DAMAGED, "the checkpoint's section of redrive owners is invalid at byte %zu", section.len - bytes.rest.len);
+	return refuse_with(text, ERR_DAMAGED, "the checkpoint's section of redrive owners is invalid at byte %zu",
+			   section.len - bytes.rest.len);
 }

@@ -3,20 +3,11 @@
  *
  * Names are in order in the array. */
 #include "schedule_impl.h"
+#include "broker/refusals/refuse.h"
 #include "broker/tasks/limits/limits.h"
 
 #include "broker/state/blob_holders.h"
 
-#include <stdarg.h>
-
-enum err schedule_refuse(char text[256], enum err code, const char *format, ...)
-{
-	va_list args;
-	va_start(args, format);
-	(void)vsnprintf(text, 256, format, args);
-	va_end(args);
-	return code;
-}
 /* ---- the set ---- */
 
 struct schedules *schedules_new(struct blobs *blobs)
@@ -110,11 +101,6 @@ bool schedule_append(struct log *log, struct rec_schedule rec, struct span name,
 	return true;
 }
 
-enum err schedule_no_room(char text[256])
-{
-	return schedule_refuse(text, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
-}
-
 static bool head_ok(struct span bytes)
 {
 	struct task_head head;
@@ -145,14 +131,14 @@ enum err schedule_make(struct span name, struct span spec, uint8_t version, uint
 	enum err e = schedule_info_decode(buf_span(&x->spec), &x->info, why);
 	const struct schedule_info *i = &x->info;
 	if (e != ERR_OK)
-		e = schedule_refuse(text, e, "%s", why);
+		e = refuse_with(text, e, "%s", why);
 	else if ((i->cron.len > 0) + (i->every_ms > 0) + (i->at_ms > 0) != 1)
-		e = schedule_refuse(text, ERR_INVALID_INPUT, "a schedule needs exactly one of cron, every and at");
+		e = refuse_with(text, ERR_INVALID_INPUT, "a schedule needs exactly one of cron, every and at");
 	else if (i->head.len == 0 || !head_ok(i->head))
-		e = schedule_refuse(text, ERR_INVALID_INPUT,
+		e = refuse_with(text, ERR_INVALID_INPUT,
 				    "a schedule needs a task without an idempotency key or key window: with a key, every run would be a duplicate");
 	else if (i->every_ms > (uint64_t)366 * 86400000 || i->at_ms > (uint64_t)1 << 48 || (i->every_ms && i->every_ms < 1000))
-		e = schedule_refuse(text, ERR_INVALID_INPUT, "\"every\" must be from 1 s to 366 d, and \"at\" before the year 10000");
+		e = refuse_with(text, ERR_INVALID_INPUT, "\"every\" must be from 1 s to 366 d, and \"at\" before the year 10000");
 	else if (i->cron.len > 0)
 		e = cron_parse(i->cron, &x->cron, why);
 	x->version = version;
@@ -167,7 +153,7 @@ enum err schedule_make(struct span name, struct span spec, uint8_t version, uint
 		x->info.last_ms = x->info.last_task = x->info.fired_total = x->info.skipped_total = 0;
 		x->info.last_code = 0;
 		if (x->info.next_ms == NEVER)
-			e = schedule_refuse(text, ERR_INVALID_INPUT, i->at_ms ? "the schedule's time is in the past" : "the schedule would never run");
+			e = refuse_with(text, ERR_INVALID_INPUT, i->at_ms ? "the schedule's time is in the past" : "the schedule would never run");
 	}
 	if (e != ERR_OK) {
 		schedule_free(x);
@@ -192,7 +178,7 @@ static enum err find_blob(const struct schedules *s, struct schedule *x, char te
 	if (x->blob && x->blob->size == ref.size)
 		return ERR_OK;
 	char name[BLOB_NAME_BYTES];
-	return schedule_refuse(text, ERR_NOT_FOUND, "blob %s, the schedule's payload, was not found", blob_name(ref.digest, name));
+	return refuse_with(text, ERR_NOT_FOUND, "blob %s, the schedule's payload, was not found", blob_name(ref.digest, name));
 }
 
 enum err schedule_judge(const struct schedules *s, const struct schedule *before, struct span name, struct span spec, uint8_t version,
@@ -201,13 +187,13 @@ enum err schedule_judge(const struct schedules *s, const struct schedule *before
 	size_t others = s->bytes - (before ? before->spec.len : 0);
 	for (size_t i = 0; i < name.len; i++)
 		if (name.data[i] <= ' ' || name.data[i] >= 127)
-			return schedule_refuse(text, ERR_INVALID_INPUT, "invalid schedule name: use printable characters without spaces");
+			return refuse_with(text, ERR_INVALID_INPUT, "invalid schedule name: use printable characters without spaces");
 	if (name.len == 0 || name.len > LIMIT_NAME_BYTES)
-		return schedule_refuse(text, ERR_INVALID_INPUT, "invalid schedule name: it must have 1 to %d bytes", LIMIT_NAME_BYTES);
+		return refuse_with(text, ERR_INVALID_INPUT, "invalid schedule name: it must have 1 to %d bytes", LIMIT_NAME_BYTES);
 	if (schedule_find(s, name) != before)
-		return schedule_refuse(text, ERR_EXISTS, "schedule \"%.*s\" already exists", SHOWN(name));
+		return refuse_with(text, ERR_EXISTS, "schedule \"%.*s\" already exists", SHOWN(name));
 	if ((!before && s->count == SCHEDULES_MAX) || others + spec.len > SCHEDULES_BYTES_MAX)
-		return schedule_refuse(text, ERR_RESOURCE_EXHAUSTED, "the limit on schedules is reached: there are %u, with %zu bytes in total",
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the limit on schedules is reached: there are %u, with %zu bytes in total",
 				       s->count, s->bytes);
 	enum err e = schedule_make(name, spec, version, now_ms, out, text);
 	if (e == ERR_OK && (e = find_blob(s, *out, text)) != ERR_OK)
@@ -225,9 +211,9 @@ enum err schedule_ask(const struct schedules *s, const struct schedule *before, 
 	bool tied = is_tied(x->info.head), ending = x->blob && x->blob->ending;
 	schedule_free(x);
 	if (ending)
-		return schedule_refuse(text, ERR_NOT_FOUND, "the blob of the schedule's payload is being removed");
+		return refuse_with(text, ERR_NOT_FOUND, "the blob of the schedule's payload is being removed");
 	if (tied)
-		return schedule_refuse(text, ERR_INVALID_INPUT, "a schedule's tasks cannot have a parent, a group or dependencies");
+		return refuse_with(text, ERR_INVALID_INPUT, "a schedule's tasks cannot have a parent, a group or dependencies");
 	return ERR_OK;
 }
 
@@ -242,7 +228,7 @@ enum err schedules_propose_add(struct schedules *s, struct log *log, struct span
 	if (x || e != ERR_OK)
 		return e;
 	if (!schedule_append(log, (struct rec_schedule){ .op = SCHEDULE_ADD, .at_ms = now_ms }, name, spec))
-		return schedule_no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
@@ -253,9 +239,9 @@ enum err schedules_propose(struct schedules *s, struct log *log, struct span nam
 	struct schedule *x = schedule_find(s, name);
 	*records = 0;
 	if (!x)
-		return schedule_refuse(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
+		return refuse_with(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
 	if (!schedule_append(log, (struct rec_schedule){ .op = (uint8_t)op }, name, span_of(NULL, 0)))
-		return schedule_no_room(text);
+		return refuse_batch_full(text);
 	x->changes++;
 	schedule_settle(s, x);
 	*records = 1;

@@ -10,6 +10,7 @@
  *  2. What they say was true when they were proposed: until they are applied the schedule neither fires nor takes another change. */
 #include "schedule_impl.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/vnet.h"
 
 static const char *times_difference(const struct schedule *x, const struct schedule *y)
@@ -85,7 +86,7 @@ enum err schedule_same(const struct schedule *x, struct span name, struct span s
 									: task_difference(x, y);
 	schedule_free(y);
 	struct span shown = vnet_short(name);
-	return !what ? ERR_OK : schedule_refuse(text, ERR_EXISTS,
+	return !what ? ERR_OK : refuse_with(text, ERR_EXISTS,
 						"schedule \"%.*s\" already exists with different %s; use schedule set to change it",
 						SHOWN(shown), what);
 }
@@ -96,7 +97,7 @@ enum err schedules_propose_set(struct schedules *s, struct log *log, struct span
 	struct schedule *x = schedule_find(s, name), *y;
 	*records = 0;
 	if (!x)
-		return schedule_refuse(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
+		return refuse_with(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
 	if (x->proposed || x->changes > 0 || s->clock_proposed)
 		return ERR_AGAIN;
 	const struct schedule_info *i = &x->info;
@@ -115,7 +116,7 @@ enum err schedules_propose_set(struct schedules *s, struct log *log, struct span
 	if (e != ERR_OK)
 		return e;
 	if (log_append_room(log) < 4 * (sizeof add + name.len + 64) + spec.len || log_room(log) != LOG_ROOM_OK)
-		return schedule_no_room(text);
+		return refuse_batch_full(text);
 	bool appended = schedule_append(log, (struct rec_schedule){ .op = SCHEDULE_REMOVE }, name, span_of(NULL, 0)) &&
 			schedule_append(log, add, name, spec) && schedule_append(log, times, name, span_of(NULL, 0)) &&
 			(!i->paused || schedule_append(log, (struct rec_schedule){ .op = SCHEDULE_PAUSE }, name, span_of(NULL, 0)));

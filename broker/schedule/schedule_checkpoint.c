@@ -3,6 +3,8 @@
  * Restore trusts no number in the bytes: each schedule is judged as one that is added. */
 #include "schedule_impl.h"
 
+#include "broker/refusals/refuse.h"
+
 /* Version 2: what the records of version 2 have added is there, too. */
 enum { SECTION_VERSION = 2, ITEM_PAUSED = 1, ITEM_SINCE_2 = 2 };
 
@@ -72,5 +74,5 @@ enum err schedules_restore(struct schedules *s, struct span section, char text[2
 	s->sequence = head.sequence;
 	if (good && r.rest.len == 0)
 		return ERR_OK;
-	return schedule_refuse(text, ERR_DAMAGED, "the checkpoint's schedule section is invalid at byte %zu", section.len - r.rest.len);
+	return refuse_with(text, ERR_DAMAGED, "the checkpoint's schedule section is invalid at byte %zu", section.len - r.rest.len);
 }

@@ -7,6 +7,7 @@
  *  2. Between propose and apply of a FIRE the schedule is `proposed`: it is not fired again. */
 #include "schedule_impl.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/types.h"
 #include "wire/base/heap.h"
 
@@ -181,12 +182,12 @@ enum err schedules_run(struct schedules *s, const struct schedule_world *world, 
 	struct schedule *x = schedule_find(s, name);
 	*task_records = *records = 0;
 	if (!x)
-		return schedule_refuse(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
+		return refuse_with(text, ERR_NOT_FOUND, "schedule \"%.*s\" not found", SHOWN(name));
 	const struct rec_schedule rec = { .flags = FIRE_KEEPS_TIME, .at_ms = now_ms };
 	if (x->proposed)
 		return ERR_AGAIN;
 	if (!fire(s, x, world, rec, true, task_records))
-		return schedule_no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }

@@ -7,6 +7,7 @@
  *  2. `due` has those that fire by themselves: not paused, not `proposed`, not being changed, due at some time. The first is due first. */
 #pragma once
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
 #include "schedule.h"
@@ -64,8 +65,7 @@ struct rec_schedule {
 _Static_assert(sizeof(struct rec_schedule) == 40, "on disk");
 
 /* schedule.c */
-PRINTF_LIKE(3, 4) enum err schedule_refuse(char text[256], enum err code, const char *format, ...);
-enum err schedule_no_room(char text[256]);
+PRINTF_LIKE(3, 4) enum err refuse_with(char text[256], enum err code, const char *format, ...);
 /* ERR_OK and *out (the caller's), or why there can be no such schedule in place of `before` (NULL: beside the others). */
 enum err schedule_judge(const struct schedules *s, const struct schedule *before, struct span name, struct span spec, uint8_t version,
 			uint64_t now_ms, struct schedule **out, char text[256]) MUST_CHECK;

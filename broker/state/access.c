@@ -3,6 +3,8 @@
 #include "access_impl.h"
 #include "portion.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { ACCESS_VERSION = 1, REC_ACCESS_USE = 2, REC_ACCESS_NEW = 3 }; /* of a record with the verb `use`, and where access_info_is_new */
 struct rec_access { uint8_t version, op, pad[6]; }; /* then the bytes of an AccessInfo */
 struct section_head { uint32_t version, count; };
@@ -134,16 +136,6 @@ static uint32_t rule_place(const struct access *a, const struct access_info *rul
 
 #define SHOWN(s) (int)MIN_OF((s).len, 150u), (s).len ? (const char *)(s).data : ""
 
-PRINTF_LIKE(3, 4)
-static enum err no(char text[256], enum err code, const char *format, ...)
-{
-	__builtin_va_list args;
-	__builtin_va_start(args, format);
-	(void)vsnprintf(text, 256, format, args);
-	__builtin_va_end(args);
-	return code;
-}
-
 static bool name_ok(struct span name)
 {
 	for (size_t i = 0; i < name.len; i++) {
@@ -168,40 +160,41 @@ static enum err judge_principal(const struct access_info *info, char text[256])
 {
 	uint64_t permille = info->limits[ACCESS_LIMIT_QUEUE_PERMILLE];
 	if ((info->limit_mask >> ACCESS_LIMIT_QUEUE_PERMILLE & 1) && permille > 1000 && permille != ACCESS_LIMIT_INHERIT)
-		return no(text, ERR_INVALID_INPUT, "queue-permille must be at most 1000");
+		return refuse_with(text, ERR_INVALID_INPUT, "queue-permille must be at most 1000");
 	if (!name_ok(info->name) || span_eq(info->name, span_str("local")))
-		return no(text, ERR_INVALID_INPUT,
+		return refuse_with(text, ERR_INVALID_INPUT,
 			  "invalid principal name: use letters, digits and . _ - @ : + /, at most %d bytes; \"local\" is reserved",
 			  PRINCIPAL_BYTES);
 	for (uint32_t i = 0; i < info->vnet_count; i++)
 		if (!vnet_ok(info->vnets[i]))
-			return no(text, ERR_INVALID_INPUT, "namespace number %u is invalid: use at most %d printable characters other than / and *, or * alone",
+			return refuse_with(text, ERR_INVALID_INPUT,
+					   "namespace number %u is invalid: use at most %d printable characters other than / and *, or * alone",
 				  i + 1,
 				  VNET_BYTES);
 	for (uint32_t i = 0; i < info->certificate_count; i++)
 		if (!access_pattern_ok(info->certificates[i]) || info->certificates[i].data[0] == '*')
-			return no(text, ERR_INVALID_INPUT, "certificate name number %u is invalid: use a name, which may end in *", i + 1);
+			return refuse_with(text, ERR_INVALID_INPUT, "certificate name number %u is invalid: use a name, which may end in *", i + 1);
 	for (uint32_t i = 0; i < info->claim_count; i++)
 		if (!access_claim_ok(info->claims[i]))
-			return no(text, ERR_INVALID_INPUT, "claim number %u is invalid: use PROVIDER:CLAIM=VALUE, which may end in *", i + 1);
+			return refuse_with(text, ERR_INVALID_INPUT, "claim number %u is invalid: use PROVIDER:CLAIM=VALUE, which may end in *", i + 1);
 	return ERR_OK;
 }
 
 static enum err judge_token(const struct access *a, const struct access_info *info, char text[256])
 {
 	if (!access_principal_named(a, info->name))
-		return no(text, ERR_NOT_FOUND, "principal \"%.*s\" not found", SHOWN(info->name));
+		return refuse_with(text, ERR_NOT_FOUND, "principal \"%.*s\" not found", SHOWN(info->name));
 	if (info->token == 0 || access_token_numbered(a, info->token) || info->hash.len != 32 || info->salt.len != 16)
-		return no(text, ERR_INVALID_INPUT, "the token is invalid or already exists");
-	return a->tokens.count < TOKENS_MAX ? ERR_OK : no(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d tokens is reached", TOKENS_MAX);
+		return refuse_with(text, ERR_INVALID_INPUT, "the token is invalid or already exists");
+	return a->tokens.count < TOKENS_MAX ? ERR_OK : refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d tokens is reached", TOKENS_MAX);
 }
 
 static enum err judge_rule(const struct access *a, const struct access_info *info, char text[256])
 {
 	if (!access_pattern_ok(info->name) || !access_pattern_ok(info->target) || !access_pattern_ok(info->vnet) || info->verbs == 0)
-		return no(text, ERR_INVALID_INPUT, "a rule needs a principal, verbs, a target and a namespace; a name may end in *");
+		return refuse_with(text, ERR_INVALID_INPUT, "a rule needs a principal, verbs, a target and a namespace; a name may end in *");
 	if (rule_place(a, info) == a->rules.count && a->rules.count == RULES_MAX)
-		return no(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d rules is reached", RULES_MAX);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d rules is reached", RULES_MAX);
 	return ERR_OK;
 }
 
@@ -209,13 +202,14 @@ static enum err judge_principal_change(const struct access *a, enum access_op op
 {
 	bool there = access_principal_named(a, info->name) != NULL;
 	if (op == ACCESS_OP_PRINCIPAL_ADD && there)
-		return no(text, ERR_EXISTS, "principal \"%.*s\" already exists", SHOWN(info->name));
+		return refuse_with(text, ERR_EXISTS, "principal \"%.*s\" already exists", SHOWN(info->name));
 	if (op != ACCESS_OP_PRINCIPAL_ADD && !there)
-		return no(text, ERR_NOT_FOUND, "principal \"%.*s\" not found", SHOWN(info->name));
+		return refuse_with(text, ERR_NOT_FOUND, "principal \"%.*s\" not found", SHOWN(info->name));
 	if (op == ACCESS_OP_PRINCIPAL_ADD && a->principals.count == PRINCIPALS_MAX)
-		return no(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d principals is reached", PRINCIPALS_MAX);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the limit of %d principals is reached", PRINCIPALS_MAX);
 	if (op == ACCESS_OP_PRINCIPAL_REMOVE && a->principals.count == 1)
-		return no(text, ERR_WRONG_STATE, "cannot remove the last principal, because that would turn authentication off; disable it instead");
+		return refuse_with(text, ERR_WRONG_STATE,
+				   "cannot remove the last principal, because that would turn authentication off; disable it instead");
 	return op == ACCESS_OP_PRINCIPAL_REMOVE ? ERR_OK : judge_principal(info, text);
 }
 
@@ -228,13 +222,13 @@ static enum err judge(const struct access *a, enum access_op op, const struct ac
 	case ACCESS_OP_TOKEN_ADD: return judge_token(a, info, text);
 	case ACCESS_OP_TOKEN_END:
 	case ACCESS_OP_TOKEN_REMOVE:
-		return access_token_numbered(a, info->token) ? ERR_OK : no(text, ERR_NOT_FOUND, "token not found");
+		return access_token_numbered(a, info->token) ? ERR_OK : refuse_with(text, ERR_NOT_FOUND, "token not found");
 	case ACCESS_OP_RULE_ADD: return judge_rule(a, info, text);
 	case ACCESS_OP_RULE_REMOVE:
-		return rule_place(a, info) < a->rules.count ? ERR_OK : no(text, ERR_NOT_FOUND, "rule not found");
-	case ACCESS_OP_KEY: return info->hash.len == 32 ? ERR_OK : no(text, ERR_INVALID_INPUT, "a key must have 32 bytes");
+		return rule_place(a, info) < a->rules.count ? ERR_OK : refuse_with(text, ERR_NOT_FOUND, "rule not found");
+	case ACCESS_OP_KEY: return info->hash.len == 32 ? ERR_OK : refuse_with(text, ERR_INVALID_INPUT, "a key must have 32 bytes");
 	}
-	return no(text, ERR_INVALID_INPUT, "unknown operation %d", (int)op);
+	return refuse_with(text, ERR_INVALID_INPUT, "unknown operation %d", (int)op);
 }
 
 /* ---- the steps of a change, each as good as its judgement ---- */
@@ -367,7 +361,7 @@ enum err access_propose_behind(struct log *log, enum access_op op, const struct 
 	}
 	explicit_bzero(bytes.data, bytes.len);
 	buf_free(&bytes);
-	return body || e != ERR_OK ? e : no(text, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
+	return body || e != ERR_OK ? e : refuse_batch_full(text);
 }
 
 void access_apply(struct access *a, const struct log_entry *entry, const struct log_record *record, struct applied *out)
@@ -434,7 +428,7 @@ enum err access_restore(struct access *a, struct span section, char text[256])
 	struct access_info info;
 	read_into(&r, &head, sizeof head);
 	if (r.failed || head.version != ACCESS_VERSION)
-		return no(text, ERR_DAMAGED, "principals: the section's header is missing or has an unknown version");
+		return refuse_with(text, ERR_DAMAGED, "principals: the section's header is missing or has an unknown version");
 	for (uint32_t i = 0; i < head.count; i++) {
 		char why[256] = "";
 		read_into(&r, &item, sizeof item);
@@ -444,10 +438,10 @@ enum err access_restore(struct access *a, struct span section, char text[256])
 			    item.op == ACCESS_OP_RULE_ADD;
 		if (r.failed || bytes.len == 0 || !adds || access_info_decode(bytes, &info, why) != ERR_OK ||
 		    judge(a, (enum access_op)item.op, &info, why) != ERR_OK)
-			return no(text, ERR_DAMAGED, "principals: item %u is invalid: %.150s", i, why);
+			return refuse_with(text, ERR_DAMAGED, "principals: item %u is invalid: %.150s", i, why);
 		change(a, (enum access_op)item.op, &info);
 	}
-	return r.rest.len == 0 ? ERR_OK : no(text, ERR_DAMAGED, "principals: unexpected trailing bytes");
+	return r.rest.len == 0 ? ERR_OK : refuse_with(text, ERR_DAMAGED, "principals: unexpected trailing bytes");
 }
 
 /* ---- looking ---- */

@@ -5,6 +5,8 @@
  * which are read behind this one. Restore trusts no number in the bytes. */
 #include "blob_index_impl.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { SECTION_VERSION = 1 };
 struct section_head { uint32_t version, pad; uint64_t blobs, held[BLOB_OWNERS], added_total, collected_total; };
 struct section_blob {
@@ -149,7 +151,7 @@ enum err blobs_verify(const struct blobs *x, char text[256])
 	for (uint32_t i = 0; i < x->by_number.cap; i++) {
 		const struct blob *b = x->by_number.slots[i].key ? blob_pointer(x->by_number.slots[i].value) : NULL;
 		if (b && (b->references + b->pin_count == 0) != (b->unreferenced_ms != 0))
-			return blob_refuse(text, ERR_DAMAGED, "the blob checkpoint is inconsistent: %s has no references and no release time",
+			return refuse_with(text, ERR_DAMAGED, "the blob checkpoint is inconsistent: %s has no references and no release time",
 				      blob_name(b->digest, name));
 	}
 	return ERR_OK;
@@ -173,7 +175,7 @@ enum err blobs_restore(struct blobs *x, struct span section, char text[256])
 		good = get_blob(x, &r, &above);
 	good = good && r.rest.len == 0 && get_held(x, held_bytes, head.held);
 	if (!good)
-		return blob_refuse(text, ERR_DAMAGED, "the blob checkpoint is invalid at byte %zu", section.len - r.rest.len);
+		return refuse_with(text, ERR_DAMAGED, "the blob checkpoint is invalid at byte %zu", section.len - r.rest.len);
 	x->sums.added_total = head.added_total;
 	x->sums.collected_total = head.collected_total;
 	sort_idle(x);

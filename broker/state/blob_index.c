@@ -10,16 +10,7 @@
 
 #include "hash.h"
 
-#include <stdarg.h>
-
-enum err blob_refuse(char text[256], enum err code, const char *format, ...)
-{
-	va_list args;
-	va_start(args, format);
-	(void)vsnprintf(text, 256, format, args);
-	va_end(args);
-	return code;
-}
+#include "broker/refusals/refuse.h"
 
 struct blobs *blobs_new(uint64_t seed)
 {
@@ -70,13 +61,13 @@ enum err blobs_named(const struct blobs *x, struct span vnet, struct span payloa
 	char name[BLOB_NAME_BYTES];
 	*out = NULL;
 	if (payload.len != BLOB_REF_BYTES)
-		return blob_refuse(text, ERR_INVALID_INPUT, "a blob reference must have %d bytes, not %zu", BLOB_REF_BYTES, payload.len);
+		return refuse_with(text, ERR_INVALID_INPUT, "a blob reference must have %d bytes, not %zu", BLOB_REF_BYTES, payload.len);
 	blob_ref_read(payload, &ref);
 	struct blob *b = blobs_find(x, vnet, ref.digest);
 	if (!b || b->ending)
-		return blob_refuse(text, ERR_NOT_FOUND, "blob %s not found", blob_name(ref.digest, name));
+		return refuse_with(text, ERR_NOT_FOUND, "blob %s not found", blob_name(ref.digest, name));
 	if (b->size != ref.size)
-		return blob_refuse(text, ERR_NOT_FOUND, "blob %s has %llu bytes, not %llu", blob_name(ref.digest, name),
+		return refuse_with(text, ERR_NOT_FOUND, "blob %s has %llu bytes, not %llu", blob_name(ref.digest, name),
 			      (unsigned long long)b->size, (unsigned long long)ref.size);
 	*out = b;
 	return ERR_OK;
@@ -442,11 +433,6 @@ static bool append(struct log *log, struct rec_blob rec, const struct blob_view 
 	return true;
 }
 
-static enum err no_room(char text[256])
-{
-	return blob_refuse(text, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
-}
-
 bool blobs_propose_add(struct log *log, const struct blob_add *add)
 {
 	struct rec_blob rec = { .op = BLOB_OP_ADD, .number = add->number, .size = add->size, .unreferenced_ms = add->instead };
@@ -485,13 +471,13 @@ enum err blobs_propose_remove(struct log *log, struct blob *b, char text[256])
 {
 	char name[BLOB_NAME_BYTES];
 	if (b->references > 0 || b->pin_count > 0)
-		return blob_refuse(text, ERR_WRONG_STATE, "blob %s is in use: it has %llu references and %u pins", blob_name(b->digest, name),
+		return refuse_with(text, ERR_WRONG_STATE, "blob %s is in use: it has %llu references and %u pins", blob_name(b->digest, name),
 			      (unsigned long long)b->references, b->pin_count);
 	if (b->spared > 0)
-		return blob_refuse(text, ERR_WRONG_STATE, "blob %s is a result that a later task needs", blob_name(b->digest, name));
+		return refuse_with(text, ERR_WRONG_STATE, "blob %s is a result that a later task needs", blob_name(b->digest, name));
 	if (b->ending)
-		return blob_refuse(text, ERR_NOT_FOUND, "blob %s is being removed", blob_name(b->digest, name));
-	return append_end(log, b, BLOB_OP_REMOVE) ? ERR_OK : no_room(text);
+		return refuse_with(text, ERR_NOT_FOUND, "blob %s is being removed", blob_name(b->digest, name));
+	return append_end(log, b, BLOB_OP_REMOVE) ? ERR_OK : refuse_batch_full(text);
 }
 
 bool blobs_propose_remove_unchecked(struct log *log, struct blob *b)
@@ -522,20 +508,20 @@ enum err blobs_propose_pin(struct log *log, struct blob *b, struct span name, bo
 	*records = 0;
 	for (size_t i = 0; i < name.len; i++)
 		if (name.data[i] <= ' ' || name.data[i] >= 127)
-			return blob_refuse(text, ERR_INVALID_INPUT, "invalid pin name: use printable characters without spaces");
+			return refuse_with(text, ERR_INVALID_INPUT, "invalid pin name: use printable characters without spaces");
 	if (name.len == 0 || name.len > BLOB_PIN_NAME_BYTES)
-		return blob_refuse(text, ERR_INVALID_INPUT, "invalid pin name: it must have 1 to %d bytes", BLOB_PIN_NAME_BYTES);
+		return refuse_with(text, ERR_INVALID_INPUT, "invalid pin name: it must have 1 to %d bytes", BLOB_PIN_NAME_BYTES);
 	(void)pin_place(b, name, &there);
 	if (pin && there)
 		return ERR_OK;
 	if (!pin && !there)
-		return blob_refuse(text, ERR_NOT_FOUND, "pin \"%.*s\" not found on this blob", (int)name.len, (const char *)name.data);
+		return refuse_with(text, ERR_NOT_FOUND, "pin \"%.*s\" not found on this blob", (int)name.len, (const char *)name.data);
 	if (pin && b->pin_count >= BLOB_INFO_PINS)
-		return blob_refuse(text, ERR_RESOURCE_EXHAUSTED, "the blob already has the maximum of %u pins", b->pin_count);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the blob already has the maximum of %u pins", b->pin_count);
 	struct rec_blob rec = { .op = pin ? BLOB_OP_PIN : BLOB_OP_UNPIN, .number = b->number, .size = b->size };
 	memcpy(rec.digest, b->digest, BLOB_DIGEST);
 	if (!append(log, rec, &(struct blob_view){ .vnet = blob_vnet(b), .pin = name }))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }

@@ -35,7 +35,6 @@ static inline size_t blob_text_bytes(const struct blob *b)
 	return (size_t)b->vnet_size + b->media_size + b->principal_size;
 }
 
-enum err blob_refuse(char text[256], enum err code, const char *format, ...) PRINTF_LIKE(3, 4);
 int blob_compare(const void *a, const void *b); /* struct blob *, by number */
 struct blob **blobs_sorted(const struct blobs *x); /* all of them, by number; the caller frees */
 void blob_idle_enter(struct blobs *x, struct blob *b, uint64_t now_ms);

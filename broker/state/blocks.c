@@ -6,6 +6,8 @@
 
 #include "wire/base/predicate.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { VERSION_PLAIN = 1, VERSION_SCOPED = 2 }; /* of records, and of the checkpoint's section */
 enum { BLOCK_ADD = 1, BLOCK_REMOVE = 2, BLOCK_EXPIRE = 3, BLOCK_NOW = 1 };
 
@@ -160,12 +162,6 @@ static bool rec_append(struct log *log, struct rec_block rec, struct block_info 
 	return body != NULL;
 }
 
-static enum err no_room(char text[256])
-{
-	(void)snprintf(text, 256, "the current log batch is full; try again");
-	return ERR_RESOURCE_EXHAUSTED;
-}
-
 enum err blocks_propose_add(struct blocks *b, struct log *log, const struct block_info *info, uint64_t now_ms, uint32_t *records,
 			    char text[256])
 {
@@ -185,7 +181,7 @@ enum err blocks_propose_add(struct blocks *b, struct log *log, const struct bloc
 	const struct rec_block rec = { .op = BLOCK_ADD, .flags = info->now ? BLOCK_NOW : 0, .since_ms = now_ms,
 				       .until_ms = info->for_ms ? now_ms + info->for_ms : 0 };
 	if (!rec_append(log, rec, *info))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
@@ -202,10 +198,10 @@ enum err blocks_propose_remove(struct blocks *b, struct log *log, const struct b
 									  info->vnet.len + info->process.host.len, 8);
 	}
 	if (need > log_append_room(log))
-		return no_room(text);
+		return refuse_batch_full(text);
 	while (*records < count && rec_append(log, (struct rec_block){ .op = BLOCK_REMOVE }, infos[*records]))
 		++*records;
-	return *records > 0 ? ERR_OK : no_room(text);
+	return *records > 0 ? ERR_OK : refuse_batch_full(text);
 }
 
 uint64_t blocks_next_ms(const struct blocks *b)

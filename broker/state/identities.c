@@ -6,6 +6,8 @@
 #include "hash.h"
 #include "portion.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { IDENTITY_VERSION = 1 };
 
 struct item {
@@ -138,9 +140,7 @@ enum err identities_propose_free(const struct identities *x, struct log *log, st
 	}
 
 	*records = append(log, IDENTITY_FREE, vnet, pattern, span_of(NULL, 0));
-	if (*records == 0)
-		(void)snprintf(text, 256, "the current log batch is full; try again");
-	return *records ? ERR_OK : ERR_RESOURCE_EXHAUSTED;
+	return *records ? ERR_OK : refuse_batch_full(text);
 }
 
 /* ---- apply ---- */

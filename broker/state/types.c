@@ -2,7 +2,7 @@
  * propose. The invariants stand in types_impl.h. */
 #include "types_impl.h"
 
-#include <stdarg.h>
+#include "broker/refusals/refuse.h"
 
 /* ---- memory ---- */
 
@@ -100,15 +100,6 @@ bool types_name_ok(const char *what, struct span name, char text[256])
 	return good;
 }
 
-enum err types_refuse(char text[256], enum err code, const char *format, ...)
-{
-	va_list args;
-	va_start(args, format);
-	(void)vsnprintf(text, 256, format, args);
-	va_end(args);
-	return code;
-}
-
 /* ---- questions ---- */
 
 const struct type *types_find(const struct types *t, struct span name)
@@ -168,7 +159,7 @@ enum err type_answers(const struct type *type, bool stream, char text[256])
 {
 	if (!type || type->answers == TYPE_ANSWERS_UNSET || stream == (type->answers == TYPE_ANSWERS_STREAM))
 		return ERR_OK;
-	return types_refuse(text, ERR_SCHEMA_MISMATCH, "calls of type %.150s return %s", type->name,
+	return refuse_with(text, ERR_SCHEMA_MISMATCH, "calls of type %.150s return %s", type->name,
 			    stream ? "one reply, but this call asks for a stream" : "a stream, but this call asks for one reply");
 }
 
@@ -309,7 +300,7 @@ enum err types_diff(const struct types *t, struct span name, const struct type_i
 	const struct type *type = types_get(t, name);
 	struct type_schema *schema = NULL;
 	if (!type || !type->schema)
-		return types_refuse(text, ERR_NOT_FOUND, "type \"%.*s\" is not registered, or has no schema", SHOWN(name));
+		return refuse_with(text, ERR_NOT_FOUND, "type \"%.*s\" is not registered, or has no schema", SHOWN(name));
 	struct buf room = { NULL, 0, 0 };
 	enum err e = type_schema_compile(type->schema, type_spec_modernize(type, spec, &room).schema, spec->root, &schema, text);
 	buf_free(&room);

@@ -4,6 +4,8 @@
  * The body of a record is rec_type, then name, alias, parent, root and schema, one after the other. */
 #include "types_impl.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { TYPE_OP_REGISTER = 1, TYPE_OP_REMOVE = 2, REC_TYPE_VERSION = 1, REC_TYPE_JSON = 2 };
 
 struct rec_type {
@@ -23,9 +25,9 @@ static enum err judge_alias(const struct types *t, const struct type *type, stru
 	if (other && other == type && types_compare(type->name, alias) != 0)
 		return ERR_OK; /* it has it */
 	if (other || span_eq(alias, name))
-		return types_refuse(text, ERR_EXISTS, "alias \"%.*s\" is already the name or an alias of another type", SHOWN(alias));
+		return refuse_with(text, ERR_EXISTS, "alias \"%.*s\" is already the name or an alias of another type", SHOWN(alias));
 	if (type && type->alias_count == TYPE_ALIASES)
-		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "type \"%.*s\" already has the maximum of %d aliases", SHOWN(name), (int)TYPE_ALIASES);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "type \"%.*s\" already has the maximum of %d aliases", SHOWN(name), (int)TYPE_ALIASES);
 	return ERR_OK;
 }
 
@@ -34,10 +36,10 @@ enum err types_judge_parent(const struct types *t, const struct type *type, stru
 	const struct type *p = types_get(t, parent);
 	uint32_t above = 0;
 	if (!p)
-		return types_refuse(text, ERR_NOT_FOUND, "parent type \"%.*s\" is not registered", SHOWN(parent));
+		return refuse_with(text, ERR_NOT_FOUND, "parent type \"%.*s\" is not registered", SHOWN(parent));
 	for (; p; p = p->parent, above++)
 		if (p == type)
-			return types_refuse(text, ERR_WRONG_STATE, "parent type \"%.*s\" is a descendant of this type", SHOWN(parent));
+			return refuse_with(text, ERR_WRONG_STATE, "parent type \"%.*s\" is a descendant of this type", SHOWN(parent));
 	/* Children of this type are as deep as the deepest; one bound for all keeps it simple. */
 	uint32_t below = 0;
 	for (uint32_t i = 0; type && i < t->type_count; i++) {
@@ -50,7 +52,7 @@ enum err types_judge_parent(const struct types *t, const struct type *type, stru
 		below = x ? MAX_OF(below, steps) : below;
 	}
 	if (above + below >= TYPE_ANCESTORS)
-		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "a type can have at most %d ancestors", (int)TYPE_ANCESTORS);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "a type can have at most %d ancestors", (int)TYPE_ANCESTORS);
 	return ERR_OK;
 }
 
@@ -63,7 +65,7 @@ static enum err judge_schema(const struct types *t, const struct type *type, con
 	if (e != ERR_OK)
 		return e;
 	if (t->schema_bytes - old + spec->schema.len > TYPE_SCHEMAS_BYTES)
-		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "the total size of all schemas would exceed %d bytes", (int)TYPE_SCHEMAS_BYTES);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the total size of all schemas would exceed %d bytes", (int)TYPE_SCHEMAS_BYTES);
 	return type && type->schema ? type_schema_diff(type->schema, *schema, NULL, text) : ERR_OK;
 }
 
@@ -76,11 +78,11 @@ static enum err judge_register(const struct types *t, struct span name, const st
 	if (!types_name_ok("name", name, text))
 		return ERR_INVALID_INPUT;
 	if (type && types_compare(type->name, name) != 0)
-		return types_refuse(text, ERR_EXISTS, "\"%.*s\" is an alias of type %.100s", SHOWN(name), type->name);
+		return refuse_with(text, ERR_EXISTS, "\"%.*s\" is an alias of type %.100s", SHOWN(name), type->name);
 	if (spec->alias_count > 1)
-		return types_refuse(text, ERR_INVALID_INPUT, "only one alias can be added per request");
+		return refuse_with(text, ERR_INVALID_INPUT, "only one alias can be added per request");
 	if (t->count + (type ? 0 : 1) + spec->alias_count > TYPES_MAX)
-		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "the limit of %u type names and aliases is reached", t->count);
+		return refuse_with(text, ERR_RESOURCE_EXHAUSTED, "the limit of %u type names and aliases is reached", t->count);
 	if (spec->alias_count > 0)
 		e = judge_alias(t, type, name, spec->aliases[0], text);
 	if (e == ERR_OK && spec->parent.len > 0)
@@ -88,10 +90,10 @@ static enum err judge_register(const struct types *t, struct span name, const st
 	if (e == ERR_OK && spec->schema.len > 0)
 		e = judge_schema(t, type, spec, schema, text);
 	if (e == ERR_OK && spec->answers && type && type->answers && spec->answers != type->answers)
-		e = types_refuse(text, ERR_INCOMPATIBLE, "cannot change \"answers\": calls of type %.*s are %s", SHOWN(name),
+		e = refuse_with(text, ERR_INCOMPATIBLE, "cannot change \"answers\": calls of type %.*s are %s", SHOWN(name),
 				 type->answers == TYPE_ANSWERS_ONE ? "answered once" : "answered with a stream");
 	if (e == ERR_OK && spec->policy != TYPE_OPEN && spec->policy != TYPE_POLICY_UNSET && !*schema && !(type && type->schema))
-		e = types_refuse(text, ERR_INVALID_INPUT, "policy %s needs a schema", type_policy_name(spec->policy));
+		e = refuse_with(text, ERR_INVALID_INPUT, "policy %s needs a schema", type_policy_name(spec->policy));
 	if (e != ERR_OK) {
 		type_schema_free(*schema);
 		*schema = NULL;
@@ -103,9 +105,9 @@ static enum err judge_remove(const struct types *t, struct span name, char text[
 {
 	const struct type *type = types_get(t, name);
 	if (!type)
-		return types_refuse(text, ERR_NOT_FOUND, "type \"%.*s\" is not registered", SHOWN(name));
+		return refuse_with(text, ERR_NOT_FOUND, "type \"%.*s\" is not registered", SHOWN(name));
 	if (types_compare(type->name, name) == 0 && type->children > 0)
-		return types_refuse(text, ERR_WRONG_STATE, "type \"%.*s\" is the parent of %u other types; remove those first",
+		return refuse_with(text, ERR_WRONG_STATE, "type \"%.*s\" is the parent of %u other types; remove those first",
 				    SHOWN(name), type->children);
 	return ERR_OK;
 }
@@ -127,7 +129,7 @@ static enum err append(struct log *log, uint8_t op, struct span name, const stru
 		size += parts[i].len;
 	uint8_t *body = log_append(log, REC_TYPE, size, &addr);
 	if (!body)
-		return types_refuse(text, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
+		return refuse_batch_full(text);
 	memcpy(body, &rec, sizeof rec);
 	body += sizeof rec;
 	for (size_t i = 0; i < COUNT_OF(parts); i++) {

@@ -3,6 +3,8 @@
  * 1. A section that was changed on its way is refused or gives a registry that keeps the invariants of types_impl.h. */
 #include "types_impl.h"
 
+#include "broker/refusals/refuse.h"
+
 enum { SECTION_VERSION = 1 };
 
 /* ---- checkpoint: the types by name, parents as indexes ---- */
@@ -120,5 +122,5 @@ enum err types_restore(struct types *t, struct span section, char text[256])
 	free(parents);
 	if (good)
 		return ERR_OK;
-	return types_refuse(text, ERR_DAMAGED, "the checkpoint's type section is invalid at byte %zu", section.len - r.rest.len);
+	return refuse_with(text, ERR_DAMAGED, "the checkpoint's type section is invalid at byte %zu", section.len - r.rest.len);
 }

@@ -60,7 +60,6 @@ int types_compare(const char *text, struct span name);
 struct type *types_get(const struct types *t, struct span name);
 bool types_name_ok(const char *what, struct span name, char text[256]);
 /* Writes the text and gives back the code. */
-enum err types_refuse(char text[256], enum err code, const char *format, ...) PRINTF_LIKE(3, 4);
 
 /* An empty root is that of `before`, which may be NULL. */
 enum err type_schema_compile(const struct type_schema *before, struct span bytes, struct span root, struct type_schema **out,

@@ -1,6 +1,8 @@
 /* broker/state/types_schema.c: the schema of a type, whichever language it is in. */
 #include "types_impl.h"
 
+#include "broker/refusals/refuse.h"
+
 enum err type_schema_compile(const struct type_schema *before, struct span bytes, struct span root, struct type_schema **out,
 			     char text[256])
 {
@@ -11,9 +13,9 @@ enum err type_schema_compile(const struct type_schema *before, struct span bytes
 		root = before->root;
 	enum err e = json ? json_schema_compile(bytes, root, &s.json, why) : schema_compile(bytes, root, &s.flat, why);
 	if (e != ERR_OK && !json && (bytes.len < 8 || memcmp(bytes.data + 4, "BFBS", 4) != 0))
-		return types_refuse(text, e, "invalid schema: %.180s; a JSON Schema must start with {", why);
+		return refuse_with(text, e, "invalid schema: %.180s; a JSON Schema must start with {", why);
 	if (e != ERR_OK)
-		return types_refuse(text, e, "invalid schema: %.240s", why);
+		return refuse_with(text, e, "invalid schema: %.240s", why);
 	s.bytes = json ? json_schema_bytes(s.json) : schema_bytes(s.flat);
 	s.root = json ? json_schema_root(s.json) : schema_root(s.flat);
 	*out = malloc(sizeof s);
@@ -44,7 +46,7 @@ enum err type_schema_usable(const struct type_schema *before, const struct type_
 {
 	const char *flaw = s && s->json ? json_schema_flaw(s->json) : NULL;
 	if (flaw)
-		return types_refuse(text, ERR_INVALID_INPUT, "invalid schema: %.240s", flaw);
+		return refuse_with(text, ERR_INVALID_INPUT, "invalid schema: %.240s", flaw);
 	return before && before->json && s && s->json ? json_schema_diff_new(before->json, s->json, NULL, text) : ERR_OK;
 }
 
@@ -62,7 +64,7 @@ enum err type_schema_diff(const struct type_schema *before, const struct type_sc
 		return schema_diff(before->flat, after->flat, lines, text);
 	if (lines)
 		buf_append(lines, line, strlen(line));
-	return types_refuse(text, ERR_INCOMPATIBLE, "%.*s", (int)strlen(line) - 3, line + 2);
+	return refuse_with(text, ERR_INCOMPATIBLE, "%.*s", (int)strlen(line) - 3, line + 2);
 }
 
 uint64_t type_looks(const struct type *type, size_t bytes)

@@ -20,6 +20,8 @@
 #include "limits/rules.h"
 #include "wire/base/heap.h"
 
+#include "broker/refusals/refuse.h"
+
 static uint64_t name_hash(const struct tasks *t, struct span name)
 {
 	return bytes_hash(name, t->config.seed) | 1;
@@ -489,7 +491,7 @@ enum err tasks_propose_group_cancel(struct tasks *t, struct log *log, struct spa
 	}
 	const enum err e = g->cancelled_whole ? ERR_OK : propose_cancel(log, REC_VERSION, name, records);
 	if (e != ERR_OK)
-		(void)snprintf(text, 256, "the current log batch is full; try again");
+		(void)snprintf(text, 256, LOG_BATCH_FULL);
 	return e;
 }
 

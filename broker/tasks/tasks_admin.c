@@ -4,18 +4,13 @@
  *
  * A proposal appends one record or none; its apply works on durable state alone and says how many tasks it changed. */
 #include "after.h"
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"
 #include "steps/journal.h"
 #include "wire/base/rate.h"
-
-static enum err no_room(char text[256])
-{
-	(void)snprintf(text, 256, "the current log batch is full; try again");
-	return ERR_RESOURCE_EXHAUSTED;
-}
 
 static enum err no_queue(struct span name, char text[256])
 {
@@ -67,7 +62,7 @@ enum err tasks_propose_queue(struct tasks *t, struct log *log, struct span name,
 			t->queues[id - 1]->proposed_create = false;
 			queue_names_set(t, id, (struct span){ NULL, 0 });
 		}
-		return no_room(text);
+		return refuse_batch_full(text);
 	}
 	*records = 1;
 	return ERR_OK;
@@ -87,7 +82,7 @@ enum err tasks_propose_weight(struct tasks *t, struct log *log, struct span name
 	uint64_t addr;
 	uint8_t *body = log_append(log, REC_QUEUE, sizeof rec + name.len + pattern.len, &addr);
 	if (!body)
-		return no_room(text);
+		return refuse_batch_full(text);
 	memcpy(body, &rec, sizeof rec);
 	memcpy(body + sizeof rec, name.data, name.len);
 	memcpy(body + sizeof rec + name.len, pattern.data, pattern.len);
@@ -103,7 +98,7 @@ static enum err propose_op(struct tasks *t, struct log *log, struct span name, e
 	if (!id)
 		return no_queue(name, text);
 	if (!queue_propose(t, log, name, id, op, NULL, APPLIED_ADMIN))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
@@ -177,7 +172,7 @@ enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, ui
 		return ERR_WRONG_STATE;
 	}
 	if (!redrive_append(log, &task, 1))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
@@ -312,7 +307,7 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struc
 	}
 	item.size = (uint32_t)reason.len;
 	if (!settle_propose_texts(log, origin, &item, 1, reason, ""))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	t->peeked.count = 0;
 	if (held) {
@@ -340,7 +335,7 @@ enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct spa
 	if (h->compensates)
 		return ERR_OK;
 	if (!settle_propose_texts(log, origin, &item, 1, reason, ""))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	h->compensates = true;
 	return ERR_OK;
@@ -429,7 +424,7 @@ enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct s
 	if (count == 0)
 		return ERR_OK;
 	if (!redrive_append(log, (const void *)t->scratch_items.data, count))
-		return no_room(text);
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }

@@ -8,6 +8,7 @@
  *  2. A purge takes what was there when it began, and names the tasks that were leased when the piece was proposed: those stay. Leases
  *     are volatile, so apply cannot ask.
  *  3. Each piece is durable by itself. Over a restart what is left stays, and nobody was told that it was gone. */
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "edit/edit_apply.h"
 #include "life.h"
@@ -159,8 +160,7 @@ enum err tasks_propose_purge(struct tasks *t, struct log *log, struct purge_work
 	}
 	if (!append(log, &rec, work->from, &t->scratch_items)) {
 		work->over = false;
-		(void)snprintf(text, 256, "the current log batch is full; try again");
-		return ERR_RESOURCE_EXHAUSTED;
+		return refuse_batch_full(text);
 	}
 	t->purges_in_flight++;
 	work->from = end;

@@ -11,6 +11,7 @@
  *  3. An item is accepted at most once per (producer, sequence) within the window, and at most once per key. One that repeats a key gets a
  *     record that lets its sequence stand for the task of that key, so that others can come after it. */
 #include "after.h"
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "dedup/exclusive.h"
 #include "dedup/keys.h"
@@ -256,7 +257,7 @@ static void submit_new(struct tasks *t, struct log *log, struct submission *s, u
 	else if (log_room(log) != LOG_ROOM_OK)
 		refuse(out, s, count, ERR_DISK_FULL, "the broker's disk is too full to accept new tasks");
 	else if (out->run_count + out->records >= APPLIED_RUNS_MAX - 2 || !submit_append(t, log, s, fits, out))
-		refuse(out, s, count, ERR_RESOURCE_EXHAUSTED, "the current log batch is full; try again");
+		refuse(out, s, count, ERR_RESOURCE_EXHAUSTED, LOG_BATCH_FULL);
 	else
 		out->records++;
 }

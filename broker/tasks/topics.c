@@ -4,6 +4,7 @@
  *  1. Two queues never have an equal pattern of TOPIC_TASKS, decided in apply.
  *  2. A topic names a queue that exists: removing the queue removes its topics.
  *  3. Lists are in the order of making, which a checkpoint keeps. */
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_holders.h"
 #include "limits/limits.h"
 #include "tasks_impl.h"
@@ -395,7 +396,7 @@ enum err topics_propose_bind(struct tasks *t, struct log *log, enum topic_kind k
 	if (exists && !owner)
 		return ERR_OK;
 	if (!propose(log, TOPIC_OP_ADD, kind, id, vnet, pattern, owner)) {
-		(void)snprintf(text, 256, "the current log batch is full; try again");
+		(void)snprintf(text, 256, LOG_BATCH_FULL);
 		return *records ? ERR_OK : ERR_RESOURCE_EXHAUSTED; /* a queue that was made stays made */
 	}
 	++*records;
@@ -412,10 +413,8 @@ enum err topics_propose_unbind(struct tasks *t, struct log *log, enum topic_kind
 			       id ? "has no such pattern" : "not found");
 		return ERR_NOT_FOUND;
 	}
-	if (!propose(log, TOPIC_OP_REMOVE, kind, id, vnet, pattern, NULL)) {
-		(void)snprintf(text, 256, "the current log batch is full; try again");
-		return ERR_RESOURCE_EXHAUSTED;
-	}
+	if (!propose(log, TOPIC_OP_REMOVE, kind, id, vnet, pattern, NULL))
+		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }

@@ -14,8 +14,8 @@ import tidy
 FOLDERS: dict[str, tuple[set[str], list[list[str]]]] = {
     "wire": (set(), [["base"], ["msg", "schema", "tls"]]),
     "storage": ({"wire"}, [["io"], ["raft", "blob"], ["log"]]),
-    "broker": ({"storage", "wire"}, [["state", "refusals"], ["records", "ownership"], ["tasks"], ["schedule", "typeindex"], ["history"],
-                                     ["session"], ["lookup"], ["permit"],
+    "broker": ({"storage", "wire"}, [["refusals"], ["state"], ["records", "ownership"], ["tasks"], ["schedule", "typeindex"],
+                                     ["history"], ["session"], ["lookup"], ["permit"],
                                      ["directory", "links", "clock", "activity", "capacity"], ["blobs"],
                                      ["work", "calls", "events", "relay", "cells"],
                                      ["admin", "web"], ["cluster", "oidc"], ["settings"], ["daemon"]]),

@@ -4,14 +4,9 @@
  * among the recent tasks leads there, and that entry is marked. Once the entry is overwritten, the task is unknown. */
 #include "edit_apply.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "broker/tasks/life.h"
-
-static enum err edit_no_room(char text[256])
-{
-	(void)snprintf(text, 256, "the current log batch is full; try again");
-	return ERR_RESOURCE_EXHAUSTED;
-}
 
 static enum wipe task_wiped(const struct tasks *t, uint64_t task)
 {
@@ -61,7 +56,7 @@ enum err tasks_propose_erase_rows(struct log *log, struct span vnet, uint64_t lo
 {
 	ENSURE(filter.len > 0 && filter.len <= ERASE_FILTER_BYTES_MAX);
 	uint64_t task = (low == high ? ERASED_IF_OWN : ERASED_UP_TO) | high;
-	return erase_append(log, task, archive_vnet_hash(vnet), filter) ? ERR_OK : edit_no_room(text);
+	return erase_append(log, task, archive_vnet_hash(vnet), filter) ? ERR_OK : refuse_batch_full(text);
 }
 
 struct release { struct log *log; struct map64 *released; uint32_t records; };
@@ -91,7 +86,7 @@ enum err tasks_propose_erase(struct tasks *t, struct log *log, uint64_t task, st
 	const struct hot *h = hot_find(t, task);
 	struct release r = { log, released, 1 };
 	if (!erase_append(log, task, archive_vnet_hash(vnet), span_of(NULL, 0)))
-		return edit_no_room(text);
+		return refuse_batch_full(text);
 	if (!map64_find(&t->subjects.erasing, task))
 		map64_add(&t->subjects.erasing, task, 1, NULL);
 	blobs_each_of_task(t->blobs, task, release_blob, &r);
@@ -111,7 +106,7 @@ enum err tasks_propose_drop(struct tasks *t, struct log *log, uint64_t task, cha
 		(void)snprintf(text, 256, "task %llu is not a dead letter", (unsigned long long)task);
 		return ERR_WRONG_STATE;
 	}
-	return purge_propose_letter(t, log, h) ? ERR_OK : edit_no_room(text);
+	return purge_propose_letter(t, log, h) ? ERR_OK : refuse_batch_full(text);
 }
 
 /* ---- apply ---- */

@@ -3,6 +3,7 @@
  * Concurrency, rate and weight are each taken from the most specific pattern that sets them: an exact key, then the longest prefix. */
 #include "state.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/tasks/limits/limits.h"
 
 enum { EXCEPTIONS_MAX = 100000 /* of all queues */, SECTION_VERSION = 1 };
@@ -235,10 +236,8 @@ enum err flow_propose_exception(struct tasks *t, struct log *log, struct span qu
 		return e;
 
 	uint8_t *body = log_append(log, REC_FLOW_EXCEPTION, sizeof rec + rec.pattern_size, &addr);
-	if (!body) {
-		(void)snprintf(text, 256, "the current log batch is full; try again");
-		return ERR_RESOURCE_EXHAUSTED;
-	}
+	if (!body)
+		return refuse_batch_full(text);
 
 	memcpy(body, &rec, sizeof rec);
 	memcpy(body + sizeof rec, limit->pattern.data, rec.pattern_size);

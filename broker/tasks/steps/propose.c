@@ -1,16 +1,11 @@
 /* broker/tasks/steps/propose.c: checks what workers and senders want to add to a journal, and appends the records. */
 #include "journal.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "broker/tasks/dedup/keys.h"
 
 enum { DOMAIN_RUN_KEY = 0x73746570, DOMAIN_MESSAGE_KEY };
-
-static enum err refuse(enum err code, const char *why, char text[256])
-{
-	(void)snprintf(text, 256, "%s", why);
-	return code;
-}
 
 uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries)
 {
@@ -28,10 +23,10 @@ uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span en
 static enum err propose(struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
 {
 	if (!tasks_may_write(t, FORMAT_STEPS))
-		return refuse(ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster, and one node is older or "
-					       "has not been reached yet; upgrade or start that node", text);
+		return refuse_with(text, ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster, and one node is older or "
+					       "has not been reached yet; upgrade or start that node");
 	if (!step_record_append(log, rec, entries))
-		return refuse(ERR_RESOURCE_EXHAUSTED, "the log has no room now; try again", text);
+		return refuse_batch_full(text);
 	if (rec.owner)
 		owner_proposed(t, rec.owner, 0, 0, entries.len);
 	return ERR_OK;
@@ -44,9 +39,9 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
 	const bool current = h && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
 	if (current && h->place == PLACE_LIMBO)
-		return refuse(ERR_UNAVAILABLE, "the worker has not claimed its lease since the broker restarted; try again", text);
+		return refuse_with(text, ERR_UNAVAILABLE, "the worker has not claimed its lease since the broker restarted; try again");
 	if (!current || !h->holder)
-		return refuse(ERR_STALE_LEASE, "the lease of the task has ended", text);
+		return refuse_with(text, ERR_STALE_LEASE, "the lease of the task has ended");
 	*out = h->holder;
 	return ERR_OK;
 }
@@ -60,7 +55,7 @@ enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, ui
 {
 	struct hot *h = hot_find(t, task);
 	if (h->cancelling)
-		return refuse(ERR_CANCELLED, "the task was cancelled before its first step", text);
+		return refuse_with(text, ERR_CANCELLED, "the task was cancelled before its first step");
 	enum err e = propose(t, log, (struct rec_step){ .op = STEP_OP_BEGIN, .task = task, .extra = key }, span_of(NULL, 0), text);
 	h->begins_steps = h->begins_steps || e == ERR_OK;
 	return e;
@@ -70,13 +65,13 @@ static enum err check_value(const struct tasks *t, uint32_t class, const struct 
 {
 	struct blob *b;
 	if (!step_name_ok(s->name))
-		return refuse(ERR_INVALID_INPUT, "the name of a step or topic must have 1 to 255 bytes and no control character", text);
+		return refuse_with(text, ERR_INVALID_INPUT, "the name of a step or topic must have 1 to 255 bytes and no control character");
 	if (s->value.len > LIMIT_STEP_VALUE) {
 		(void)snprintf(text, 256, "the value has %zu bytes, and the limit is %d; store it as a blob", s->value.len, LIMIT_STEP_VALUE);
 		return ERR_TOO_BIG;
 	}
 	if (s->e.payload >= PAYLOAD_KINDS)
-		return refuse(ERR_INVALID_INPUT, "the payload kind of the value is unknown", text);
+		return refuse_with(text, ERR_INVALID_INPUT, "the payload kind of the value is unknown");
 	enum err e = payload_check("the value", s->e.payload, s->value, text);
 	if (e != ERR_OK || s->e.payload != PAYLOAD_BLOB)
 		return e;
@@ -95,21 +90,21 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	struct rec_step rec = { .op = STEP_OP_PUT, .task = task, .owner = owner_of(t, task) };
 	enum err e = ERR_OK;
 	if (!h->has_steps)
-		return refuse(ERR_WRONG_STATE, "a worker must read the journal before it adds to it", text);
+		return refuse_with(text, ERR_WRONG_STATE, "a worker must read the journal before it adds to it");
 	if (entries.len > LIMIT_STEP_REQUEST)
-		return refuse(ERR_TOO_BIG, "the entries of one request can have at most 768 KiB", text);
+		return refuse_with(text, ERR_TOO_BIG, "the entries of one request can have at most 768 KiB");
 	t->steps.scratch.len = 0;
 	for (struct step s; e == ERR_OK && step_next(&entries, &s); rec.count++) {
 		e = s.e.kind != STEP_NONE && s.e.kind <= STEP_WAIT && is_step_state(s.e.state)
 			    ? check_value(t, h->class, &s, text)
-			    : refuse(ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write", text);
+			    : refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write");
 		s.e.time_ms = now_ms;
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
 			s.e.ref = ms_after(now_ms, s.e.ref);
 		step_append(&t->steps.scratch, s);
 	}
 	if (e == ERR_OK && (entries.len > 0 || rec.count == 0))
-		e = refuse(ERR_INVALID_INPUT, "the request does not consist of whole journal entries", text);
+		e = refuse_with(text, ERR_INVALID_INPUT, "the request does not consist of whole journal entries");
 	if (e == ERR_OK)
 		e = journal_room(j, false, rec.count, t->steps.scratch.len, text);
 	if (e == ERR_OK)
@@ -147,7 +142,7 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 		return ERR_WRONG_STATE;
 	}
 	if (log_room(log) != LOG_ROOM_OK)
-		return refuse(ERR_DISK_FULL, "the broker's disk is too full to accept messages", text);
+		return refuse_with(text, ERR_DISK_FULL, "the broker's disk is too full to accept messages");
 	enum err e = check_value(t, class, &message, text);
 	if (e == ERR_OK)
 		e = journal_room(j, true, 1, step_size(&message), text);
