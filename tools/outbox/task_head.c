@@ -88,6 +88,7 @@ bool row_head_set(struct row_head *h, const struct row *row, int64_t window_ms, 
 		return false;
 	}
 	struct hlk_submit_options o = options_of(h->options);
+	o.key = NULL; /* rows share a head, and each is submitted with its own key */
 	o.type = row->type;
 	o.headers = headers;
 	for (void *at = json_object_iter(given); at; at = json_object_iter_next(given, at))

@@ -41,6 +41,13 @@ def a_relay_that_dies_before_its_confirms_leaves_no_duplicate(scratch: pathlib.P
     check_order(box.has_exactly("t.Work", 300), 30)
 
 
+def rows_with_the_same_idempotency_key_become_one_task(scratch: pathlib.Path) -> None:
+    box = Outbox(scratch)
+    box.relay()
+    rows = [box.sql("""SELECT hillock.submit('t.Work', 'payload', '{"key": "order-17"}')""") for _ in range(2)]
+    equal(box.task_of(rows[1]), box.task_of(rows[0]), "the task of the second row")
+
+
 def a_refused_row_is_set_aside_and_can_be_retried(scratch: pathlib.Path) -> None:
     box = Outbox(scratch, auto_create="false")
     box.broker.run("queue", "create", "t.Good")
@@ -58,4 +65,4 @@ def a_refused_row_is_set_aside_and_can_be_retried(scratch: pathlib.Path) -> None
 
 if __name__ == "__main__":
     main([a_task_exists_exactly_if_its_transaction_commits, a_relay_that_dies_before_its_confirms_leaves_no_duplicate,
-          a_refused_row_is_set_aside_and_can_be_retried])
+          rows_with_the_same_idempotency_key_become_one_task, a_refused_row_is_set_aside_and_can_be_retried])
