@@ -86,6 +86,16 @@ def apply_field(option: TaskOption) -> str:
     return f"\t{{ {key}, FIELD_COUNT, AT({member}), .max = {C_TYPES[HEAD[option.c]][:-2].upper()}_MAX }},"
 
 
+def apply_fields() -> list[str]:
+    """`hillock export` writes the keys in this order. People commit its output, so new keys go to the end."""
+    released = """queue priority max_attempts expires retention delay execution heartbeat close redelivery require order_key hot sticky
+        flow_key cost unique debounce debounce_max latest cancel_running trace correlation fail_fast""".split()
+    rows = {one.apply: apply_field(one) for one in PLAIN if one.apply}
+    rows["priority"] = '\t{ "priority", FIELD_COUNT, AT(task.priority), .max = LIMIT_PRIORITY, .initial = 4 },'
+    rows["redelivery"] = '\t{ "redelivery", FIELD_CHOICE, AT(task.redelivery), .choices = "default|never|safe" },'
+    return [rows[key] for key in released] + [row for key, row in rows.items() if key not in released]
+
+
 def command_parts() -> Parts:
     flags = [(one, one.command) for one in TASK_OPTIONS if one.command]
     shown = [(one, one.shown) for one in PLAIN if one.shown]
@@ -104,7 +114,7 @@ def command_parts() -> Parts:
             "task options": [f'\t{setters.get(one.kind, "set_number")}(object, "{json_key(one)}", o->{one.c});' for one, _ in shown],
         },
         "tools/cmd/task/task_options.h": {"task options": ["#define PLAIN_TASK_OPTION_FIELDS \\", *macro_body(column_rows)]},
-        "tools/definitions/def.c": {"task options": [apply_field(one) for one in PLAIN if one.apply]},
+        "tools/definitions/def.c": {"task options": apply_fields()},
     }
 
 
