@@ -25,7 +25,7 @@ struct felling {
 	struct buf reason;
 };
 
-/* ERR_AGAIN: the log has no room for it now. */
+/* ERR_AGAIN: the log has no room for it now, or the types of old tasks are still being read. */
 static enum err fell(struct shard *s, struct felling *x, uint64_t task, uint32_t *records)
 {
 	char text[256] = "";
@@ -38,7 +38,7 @@ static enum err fell(struct shard *s, struct felling *x, uint64_t task, uint32_t
 		e = x->interrupt ? tasks_propose_interrupt(s->tasks, s->log, task, reason, now_ms, records, text)
 				 : tasks_propose_cancel(s->tasks, s->log, task, reason, now_ms, records, text);
 	}
-	if (e == ERR_RESOURCE_EXHAUSTED)
+	if (e == ERR_RESOURCE_EXHAUSTED || e == ERR_AGAIN)
 		return ERR_AGAIN;
 	x->asked += e == ERR_OK && tasks_is_asked(s->tasks, task);
 	x->affected += e == ERR_OK && *records == 0;

@@ -97,7 +97,9 @@ bool task_is_denied_by_type(const struct asker *asker, enum access_verb verb, co
 
 	/* A guest needs no rule for the queue. */
 	const bool by_type = of_queue.allowed || asker->who->guest;
-	if (by_type && task->type.name.len > 0)
+	if (!by_type)
+		*name = vnet_short(task->queue);
+	else if (task->type.name.len > 0)
 		*name = task->type.resolved;
 	return by_type;
 }

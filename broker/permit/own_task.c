@@ -6,13 +6,18 @@
 enum err own_task_refusal(const struct session *session, uint64_t task)
 {
 	const bool is_member = session->who.kind == WHO_PRINCIPAL && !session->who.guest;
-	struct found_task found;
-	if (!is_member || task_lookup(session, NULL, task, ACCESS_SUBMIT, &found, NULL) != ERR_OK || found.view.addr == 0)
+	struct asker unconfined = asker_of(session);
+	unconfined.is_confined = false; /* the task is only asked about, not changed */
+
+	struct task_view view;
+	if (!is_member || !asker_may(&unconfined, ACCESS_SUBMIT, task))
+		return ERR_NOT_FOUND;
+	if (!tasks_show(session->shard->tasks, task, &view) || view.addr == 0)
 		return ERR_NOT_FOUND;
 
 	struct log_record record;
 	struct submit_record submitted;
-	const enum err e = log_fetch(session->shard->log, found.view.addr, &record);
+	const enum err e = log_fetch(session->shard->log, view.addr, &record);
 	if (e == ERR_AGAIN)
 		return e;
 	if (e != ERR_OK || submit_record_open(&record, &submitted) != ERR_OK)

@@ -59,6 +59,8 @@ static const struct row rows[] = {
 	{ "but only to see", MEMBER, OTHER, YES, DENIED, DENIED, .rules = { ALLOW(SEE, "*", "lab") } },
 	{ "but not its type", MEMBER, OTHER, HIDDEN, HIDDEN, HIDDEN, .rules = { ALLOW(ALL, "*", "lab"), DENY(ALL, "mail.*", "lab") } },
 	{ "but she is confined", CONFINED, OTHER, YES, DENIED, DENIED, .rules = { ALLOW(ALL, "*", "lab") } },
+	{ "a confined submitter's own task", CONFINED, OTHER, DENIED, HIDDEN, DENIED, .is_anns = true,
+	  .rules = { ALLOW(SUBMIT, "*", "lab") } },
 
 	{ "an unserved namespace", MEMBER, UNSERVED, HIDDEN, HIDDEN, HIDDEN, .rules = { { 0 } } },
 	{ "an unserved namespace that is open to her", MEMBER, UNSERVED, LATER, LATER, LATER, .rules = { ALLOW(ALL, "*", "lab") } },
