@@ -7,21 +7,18 @@
 #include "broker/state/blob_index.h"
 #include "storage/log/group.h"
 
-enum { UPLOADS_DIR = 256, DIRS_AT_ONCE = 64, FILES_AT_ONCE = 4096, RETRY_S = 30 };
+enum { DIRS_AT_ONCE = 64, FILES_AT_ONCE = 4096, RETRY_S = 30 };
 
-struct look { struct old_blobs *o; const struct blobs *index; char dir[16]; uint32_t files; };
+struct look { struct old_blobs *o; const struct blobs *index; uint32_t files; };
 
-static void look_at_file(void *ctx, const char *name)
+static void look_at_file(void *ctx, const struct blob_key *key, const char *path)
 {
 	struct look *look = ctx;
 	struct old_blobs *o = look->o;
-	struct blob_key key;
 	look->files++;
-	if (!blob_local_parse(name, o->dir == UPLOADS_DIR, o->dir, &key))
-		return;
-	o->highest = MAX_OF(o->highest, key.number);
-	if (key.number >> 32 < o->term && !blobs_by_number(look->index, key.number))
-		(void)snprintf((char *)buf_extend(&o->paths, BLOB_LOCAL_NAME), BLOB_LOCAL_NAME, "%s/%s", look->dir, name);
+	o->highest = MAX_OF(o->highest, key->number);
+	if (key->number >> 32 < o->term && !blobs_by_number(look->index, key->number))
+		(void)snprintf((char *)buf_extend(&o->paths, BLOB_LOCAL_NAME), BLOB_LOCAL_NAME, "%s", path);
 }
 
 static void note_result(struct old_blobs *o, int64_t res)
@@ -72,11 +69,10 @@ void old_blobs_sweep(struct old_blobs *o, struct shard *s)
 	if (o->busy)
 		return;
 	if (o->paths.len == 0 && (o->dir > 0 || begins_pass(o, s))) {
-		for (const uint32_t end = MIN_OF(o->dir + DIRS_AT_ONCE, UPLOADS_DIR + 1u); o->dir < end && look.files < FILES_AT_ONCE; o->dir++) {
-			(void)snprintf(look.dir, sizeof look.dir, o->dir < UPLOADS_DIR ? "blobs/%02x" : "blobs/up", o->dir);
-			note_result(o, o->io->v->list(o->io, look.dir, look_at_file, &look));
-		}
-		o->dir %= UPLOADS_DIR + 1;
+		const uint32_t end = MIN_OF(o->dir + DIRS_AT_ONCE, (uint32_t)BLOB_FOLDERS);
+		for (; o->dir < end && look.files < FILES_AT_ONCE; o->dir++)
+			note_result(o, blob_local_walk(o->io, o->dir, look_at_file, &look));
+		o->dir %= BLOB_FOLDERS;
 	}
 	unlink_last(o);
 }

@@ -173,20 +173,18 @@ static void scan_index(struct node *n)
 	n->more = true;
 }
 
-static void each_file(void *ctx, const char *name)
+static void each_file(void *ctx, const struct blob_key *key, const char *path)
 {
 	struct node *n = ctx;
-	struct blob_key key = { .number = 0 };
-	bool up = n->copies.sweep.dir == DIRS;
-	if (blob_local_parse(name, up, n->copies.sweep.dir, &key) && key.number - 1 < n->copies.sweep.decided - 1 && !blob_of(n, key.number))
-		follow(n, key.number, key.digest, false);
+	(void)path;
+	if (key->number - 1 < n->copies.sweep.decided - 1 && !blob_of(n, key->number))
+		follow(n, key->number, key->digest, false);
 }
 
 /* Finds orphaned files on a follower, which may have missed records, or pulled blobs that never got one. The leader has its own sweep. */
 static void sweep(struct node *n)
 {
 	struct copies *x = &n->copies;
-	char dir[16];
 	if (x->sweep.decided == 0 && (x->sweep.term != n->standing.term || n->now_ms >= x->sweep.next_ms)) {
 		const struct node_link *leader = link_with(n, NODE_SERVES);
 		x->sweep.decided = leader ? leader->state.blobs_decided : 0;
@@ -195,10 +193,9 @@ static void sweep(struct node *n)
 	}
 	if (x->sweep.decided == 0 || n->standing.index < x->sweep.index)
 		return;
-	(void)snprintf(dir, sizeof dir, x->sweep.dir < DIRS ? "blobs/%02x" : "blobs/up", x->sweep.dir);
-	(void)n->io->v->list(n->io, dir, each_file, n);
+	(void)blob_local_walk(n->io, x->sweep.dir, each_file, n);
 	n->more = true;
-	if (x->sweep.dir++ < DIRS)
+	if (++x->sweep.dir < BLOB_FOLDERS)
 		return;
 	x->sweep.decided = 0;
 	x->sweep.term = n->standing.term;

@@ -46,51 +46,45 @@ enum err backend_open(const struct config *c, struct io *io, struct blob_backend
 	return c->blob_backend == CONFIG_BLOBS_S3 ? ERR_INVALID_INPUT : err_of_res(err);
 }
 
-/* Each file's number is appended to `numbers`. Without that, the file is deleted. */
-struct walk { struct io *io; bool uploads; struct buf *numbers; unsigned index; char dir[16]; uint64_t deleted; int res; };
-
-static void on_file(void *ctx, const char *name)
+static void append_number(void *numbers, const struct blob_key *key, const char *path)
 {
-	struct walk *w = ctx;
-	struct blob_key key;
-	char path[BLOB_LOCAL_NAME];
-	if (!blob_local_parse(name, w->uploads, w->index, &key))
-		return;
-	if (w->numbers) {
-		buf_append(w->numbers, &key.number, sizeof key.number);
-		return;
-	}
-	(void)snprintf(path, sizeof path, "%s/%s", w->dir, name);
-	const int res = w->io->v->unlink(w->io, path);
-	w->deleted += res == 0;
-	w->res = res < 0 ? res : w->res;
-}
-
-static void walk_files(struct walk *w, bool uploads)
-{
-	w->uploads = uploads;
-	for (w->index = 0; w->index < (uploads ? 1u : 256u) && w->res == 0; w->index++) {
-		(void)snprintf(w->dir, sizeof w->dir, uploads ? "blobs/up" : "blobs/%02x", w->index);
-		(void)w->io->v->list(w->io, w->dir, on_file, w);
-	}
+	(void)path;
+	buf_append(numbers, &key->number, sizeof key->number);
 }
 
 void backend_list_files(struct io *io, bool uploads, struct buf *numbers)
 {
-	walk_files(&(struct walk){ .io = io, .numbers = numbers }, uploads);
+	const unsigned end = uploads ? BLOB_FOLDERS : BLOB_UPLOADS_FOLDER;
+	for (unsigned folder = uploads ? BLOB_UPLOADS_FOLDER : 0; folder < end; folder++)
+		(void)blob_local_walk(io, folder, append_number, numbers);
+}
+
+struct deletion { struct io *io; uint64_t deleted; int res; };
+
+static void delete_file(void *ctx, const struct blob_key *key, const char *path)
+{
+	struct deletion *d = ctx;
+	(void)key;
+
+	const int res = d->io->v->unlink(d->io, path);
+	if (res < 0)
+		d->res = res;
+	else
+		d->deleted++;
 }
 
 int backend_delete_files(struct io *io, uint64_t *files)
 {
-	struct walk w = { .io = io };
+	struct deletion d = { .io = io };
 	*files = 0;
 	if (io->v->size_of(io, "blobs") != -EISDIR)
 		return 0;
-	w.res = io_replace_file(io, BLOBS_BEFORE_S3, span_of(NULL, 0)); /* first, so that no file is ever reported as missing */
-	walk_files(&w, false);
-	walk_files(&w, true);
-	*files = w.deleted;
-	return w.res;
+
+	d.res = io_replace_file(io, BLOBS_BEFORE_S3, span_of(NULL, 0)); /* first, so that no file is ever reported as missing */
+	for (unsigned folder = 0; folder < BLOB_FOLDERS && d.res == 0; folder++)
+		(void)blob_local_walk(io, folder, delete_file, &d);
+	*files = d.deleted;
+	return d.res;
 }
 
 static void record_switch_to_s3(struct io *io)

@@ -99,6 +99,10 @@ struct blob_backend {
 int blob_local_open(struct io *io, struct blob_backend **out, char text[256]) MUST_CHECK;
 /* What a name in blobs/up/ (up) or in the directory of the digests that begin with `dir` means; false where nothing of ours. */
 bool blob_local_parse(const char *name, bool up, unsigned dir, struct blob_key *out);
+/* Calls `each` for every blob file in one folder, at once. The folders 0 to 255 hold the digests that begin with that byte. Returns 0
+ * or -errno. */
+enum { BLOB_UPLOADS_FOLDER = 256, BLOB_FOLDERS };
+int blob_local_walk(struct io *io, unsigned folder, void (*each)(void *ctx, const struct blob_key *key, const char *path), void *ctx);
 /* The whole name of the file of this blob. */
 enum { BLOB_LOCAL_NAME = 9 + 2 * BLOB_DIGEST + 1 + 16 + 1 };
 void blob_local_name(const struct blob_key *key, char out[BLOB_LOCAL_NAME]);

@@ -106,3 +106,32 @@ void local_list(struct blob_backend *b, struct blob_job *job, void (*each)(void 
 		s->i.err = b->io->v->list(b->io, "blobs/up", collect_name, s);
 	local_act_name(&s->i, IO_NOP, NULL, list_step);
 }
+
+/* ---- one folder at once, without a backend ---- */
+
+struct folder_walk {
+	unsigned folder;
+	char dir[16];
+	void (*each)(void *ctx, const struct blob_key *key, const char *path);
+	void *ctx;
+};
+
+static void visit_file(void *ctx, const char *name)
+{
+	const struct folder_walk *w = ctx;
+	struct blob_key key;
+	if (!blob_local_parse(name, w->folder == BLOB_UPLOADS_FOLDER, w->folder, &key))
+		return;
+
+	char path[sizeof w->dir + LOCAL_NAME_LEN + 1];
+	(void)snprintf(path, sizeof path, "%s/%s", w->dir, name);
+	w->each(w->ctx, &key, path);
+}
+
+int blob_local_walk(struct io *io, unsigned folder, void (*each)(void *ctx, const struct blob_key *key, const char *path), void *ctx)
+{
+	struct folder_walk w = { .folder = folder, .dir = "blobs/up", .each = each, .ctx = ctx };
+	if (folder != BLOB_UPLOADS_FOLDER)
+		(void)snprintf(w.dir, sizeof w.dir, "blobs/%02x", folder);
+	return io->v->list(io, w.dir, visit_file, &w);
+}
