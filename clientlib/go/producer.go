@@ -328,6 +328,11 @@ func (p *producer) unsupported(h *head) *Error {
 	return nil
 }
 
+// keyedTasksMax is how many tasks a frame with keys may have, so that their records fit into one of the broker's log batches.
+func keyedTasksMax(framePayloadMax, headBytes int) int {
+	return (orDefault(framePayloadMax, 4<<20) - frameBytes - 4096) / (2*headBytes + 1536)
+}
+
 // sendFrom sends one frame, with this submission and the following ones that have the same head.
 func (p *producer) sendFrom(first *submission) {
 	most := min(frameItems, int(p.c.welcome.WindowMax)-p.inFlight, int(p.lowest+sequenceSpan-first.sequence))
@@ -337,8 +342,7 @@ func (p *producer) sendFrom(first *submission) {
 		most = 1
 	} else if keyed || flowKeyed {
 		most = min(most, frameBytes/len(encoded)) // the broker stores a head for each key
-		// The records of all tasks must fit into one of the broker's log batches.
-		most = min(most, (int(orDefault(p.c.welcome.FramePayloadMax, 4<<20))-frameBytes-4096)/(2*len(encoded)+1536))
+		most = min(most, keyedTasksMax(int(p.c.welcome.FramePayloadMax), len(encoded)))
 	}
 	if (first.head.keyBeside || first.head.flowBeside) && !hasKeys {
 		encoded = wire.Marshal(&first.head.fields)

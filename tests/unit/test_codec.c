@@ -6,6 +6,8 @@
 #include "fuzz/msg_equal.h"
 #include "wire_samples.h"
 
+#include "wire/msg/submit_keys.h"
+
 /* A message on the wire in a buffer of exactly its length, so that sanitizers see every byte read too far. */
 struct wired {
 	struct sample_space space;
@@ -190,6 +192,22 @@ static void decodes_to_the_sample(const struct buf *bytes, struct wired *w)
 	assert_int_equal(w->frame.correlation, SAMPLE_CORRELATION);
 	assert_int_equal(decode(w), ERR_OK);
 	assert_true(msg_equal(&w->in, &w->out));
+}
+
+static void test_the_table_of_keyed_frames_has_the_most_tasks_that_fit(void **state)
+{
+	enum { PAYLOAD_BYTES = 256 << 10, LIST_BYTES = 2 * (1 + LIMIT_KEY_BYTES) };
+	size_t limit, head, tasks, rows = 0;
+	FILE *file = fopen(SOURCE_DIR "/tests/golden/keyed_frames.txt", "r");
+	(void)state;
+	assert_non_null(file);
+
+	for (; fscanf(file, "%zu %zu %zu", &limit, &head, &tasks) == 3; rows++) {
+		assert_true(submit_keys_log_bytes(tasks, head, PAYLOAD_BYTES + 2 * tasks * LIST_BYTES) <= limit);
+		assert_true(submit_keys_log_bytes(tasks + 1, head, PAYLOAD_BYTES + 2 * (tasks + 1) * LIST_BYTES) > limit);
+	}
+	(void)fclose(file);
+	assert_true(rows > 0);
 }
 
 static void test_golden_bytes_are_what_we_send_and_read(void **state)
@@ -730,6 +748,7 @@ int main(void)
 		cmocka_unit_test(test_a_head_that_comes_after_others_survives_at_any_alignment),
 		cmocka_unit_test(test_a_group_survives),
 		cmocka_unit_test(test_nothing_but_a_type_is_needed_in_a_head),
+		cmocka_unit_test(test_the_table_of_keyed_frames_has_the_most_tasks_that_fit),
 		cmocka_unit_test(test_golden_bytes_are_what_we_send_and_read),
 		cmocka_unit_test(test_every_truncation_is_refused_or_says_the_same),
 		cmocka_unit_test(test_every_changed_byte_is_survived),

@@ -50,6 +50,11 @@ function packKeys(frame: Submission[], name: "key" | "flowKey"): Buffer | undefi
   return frame[0]?.[name] && Buffer.concat(frame.flatMap(({ [name]: key }) => [Buffer.of(key!.length), key!]));
 }
 
+/** How many tasks a frame with keys may have, so that their records fit into one of the broker's log batches. */
+export function keyedTasksMax(framePayloadMax: number | undefined, headBytes: number): number {
+  return Math.floor(((framePayloadMax || 4 << 20) - FRAME_BYTES - 4096) / (2 * headBytes + 1536));
+}
+
 export class Producer implements Part {
   readonly #number = randomBytes(8).readBigUInt64LE() | 1n;
   /** Those without a sequence number, in the order of their calls. */
@@ -121,7 +126,8 @@ export class Producer implements Part {
       }
       const [first] = frame;
       const stored = one.bytes.length + (one.key || one.flowKey ? one.head.length : 0); // the broker stores a head for each key
-      const most = (one.key || one.flowKey) && hasKeys ? Math.min(FRAME_ITEMS, this.#keyedTasksMax(one.head)) : FRAME_ITEMS;
+      const keyed = (one.key || one.flowKey) && hasKeys;
+      const most = keyed ? Math.min(FRAME_ITEMS, keyedTasksMax(this.link.welcome?.framePayloadMax, one.head.length)) : FRAME_ITEMS;
       const fits = frame.length < most && size + stored <= FRAME_BYTES;
       const alone = one.alone || (one.key && !hasKeys);
       const sameLists = !one.key === !first?.key && !one.flowKey === !first?.flowKey;
@@ -135,11 +141,6 @@ export class Producer implements Part {
       size += stored;
     }
     this.#send(frame);
-  }
-
-  /** How many tasks a frame with keys may have, so that their records fit into one of the broker's log batches. */
-  #keyedTasksMax(head: Uint8Array): number {
-    return Math.floor(((this.link.welcome?.framePayloadMax || 4 << 20) - FRAME_BYTES - 4096) / (2 * head.length + 1536));
   }
 
   #send(frame: Submission[]): void {

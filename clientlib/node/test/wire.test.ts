@@ -1,9 +1,11 @@
 // Tests of the codec: the golden frames, what the broker makes of our encoding, and invalid input.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
+import { keyedTasksMax } from "../src/producer.js";
 import * as wire from "../src/wire/index.js";
 import { brokerFor } from "./support.js";
 
@@ -169,4 +171,12 @@ test("a mutated frame is refused with a WireError, or survives encoding", () => 
     }
   }
   assert.ok(accepted > 500 && refused > 500, `the mutations are one-sided: ${accepted} accepted, ${refused} refused`);
+});
+
+test("a frame with keys has as many tasks as the shared table says", () => {
+  const table = readFileSync(join(__dirname, "../../../../tests/golden/keyed_frames.txt"), "utf8");
+  for (const line of table.trim().split("\n")) {
+    const [limit, head = 0, tasks] = line.split(" ").map(Number);
+    assert.equal(keyedTasksMax(limit, head), tasks, line);
+  }
 });

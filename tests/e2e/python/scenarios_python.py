@@ -314,10 +314,19 @@ def tls_settings_with_a_tcp_url_refuse_a_token_or_warn(scratch: pathlib.Path) ->
            f"HILLOCK_TLS_CA is set, but {broker.url} is not encrypted and sends the token in clear text; use a tls:// URL"], "warnings")
 
 
+def a_frame_with_keys_has_as_many_tasks_as_the_table_says(_: pathlib.Path) -> None:
+    from hillock._tasks import FRAME_BYTES, keyed_tasks_max
+
+    for line in (ROOT / "tests/golden/keyed_frames.txt").read_text().splitlines():
+        limit, head, tasks = map(int, line.split())
+        equal(keyed_tasks_max({"frame_payload_max": limit}, bytes(head), FRAME_BYTES), tasks, line)
+
+
 main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_each_task_is_taken_once_and_run_once,
       long_work_and_subscriptions_outlive_kill_9_of_the_broker, another_store_gives_no_result_of_a_stranger,
       it_follows_the_leader_from_one_url, blobs_go_on_over_cuts_also_from_a_pipe, refusals_are_exceptions_and_cost_nothing_else,
       holders_are_found_reserved_and_asked, an_operator_pauses_a_generator_and_drains_its_worker,
       tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
       a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn,
-      specs_that_are_no_tables_come_as_bytes, journals_and_namespaces_come_with_all_their_pages])
+      specs_that_are_no_tables_come_as_bytes, journals_and_namespaces_come_with_all_their_pages,
+      a_frame_with_keys_has_as_many_tasks_as_the_table_says])
