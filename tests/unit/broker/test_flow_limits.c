@@ -67,10 +67,11 @@ TEST(leases_that_survive_a_restart_keep_their_places)
 {
 	SET(s.key_concurrency = 2);
 	uint64_t a = submit("a", 5);
-	assert_int_equal(take_all(), 2);
+	assert_int_equal(take(), a);
 	world_report(w, worker, a, REPORT_START, 0);
 	for (int i = 0; i < 8; i++)
 		pass(250);
+	assert_int_equal(take_all(), 1); /* this lease is too young to be logged */
 	world_checkpoint(w);
 	crash();
 	assert_int_equal(key_state("a").running, 1);
@@ -133,10 +134,11 @@ TEST(a_cost_above_the_burst_starts_at_a_full_bucket_and_leaves_a_debt)
 	assert_int_equal(take(), 0);
 	pass(1);
 	assert_int_equal(take(), large);
+	finish_all();
 	pass(16 * SECOND - 1);
 	crash();
 	assert_int_equal(take(), 0);
-	pass(4LL * SECOND);
+	pass(1);
 	assert_int_equal(take_all(), 1);
 }
 
