@@ -406,7 +406,7 @@ static struct parse *parse_of(cfg_t *cfg)
 /* Behind "no such option 'WORD'" comes which one may be meant. */
 static void name_nearest(char text[CONFIG_TEXT], const char *what)
 {
-	char word[64], name[64];
+	char word[64] = "", name[64];
 	if (sscanf(what, "no such option '%63[^']'", word) != 1)
 		return;
 
