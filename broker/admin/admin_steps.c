@@ -241,9 +241,7 @@ static enum err permit_send(struct steps_request *r)
 		return ERR_OK;
 
 	/* The refusal is about `control`, unless only the session's own choice of a namespace is in the way. */
-	struct asker unconfined = asker_of(r->c->session);
-	unconfined.is_confined = false;
-	const enum access_verb verb = asker_may(&unconfined, ACCESS_SUBMIT, r->task) ? ACCESS_SUBMIT : ACCESS_CONTROL;
+	const enum access_verb verb = session_may_unconfined(r->c->session, ACCESS_SUBMIT, r->task) ? ACCESS_SUBMIT : ACCESS_CONTROL;
 
 	const enum err e = task_lookup(r->c->session, NULL, r->task, verb, &task, r->text);
 	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0)

@@ -33,3 +33,11 @@ static inline bool session_may(const struct session *session, enum access_verb v
 	const struct asker asker = asker_of(session);
 	return asker_may(&asker, verb, id);
 }
+
+/* The same by the rules alone, as if the session had named no namespace. It only chooses among refusals, and must not allow a change. */
+static inline bool session_may_unconfined(const struct session *session, enum access_verb verb, uint64_t id)
+{
+	struct asker asker = asker_of(session);
+	asker.is_confined = false;
+	return asker_may(&asker, verb, id);
+}

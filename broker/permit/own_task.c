@@ -6,12 +6,10 @@
 enum err own_task_refusal(const struct session *session, uint64_t task)
 {
 	const bool is_member = session->who.kind == WHO_PRINCIPAL && !session->who.guest;
-	struct asker unconfined = asker_of(session);
-	unconfined.is_confined = false; /* the task is only asked about, not changed */
+	if (!is_member || !session_may_unconfined(session, ACCESS_SUBMIT, task))
+		return ERR_NOT_FOUND;
 
 	struct task_view view;
-	if (!is_member || !asker_may(&unconfined, ACCESS_SUBMIT, task))
-		return ERR_NOT_FOUND;
 	if (!tasks_show(session->shard->tasks, task, &view) || view.addr == 0)
 		return ERR_NOT_FOUND;
 
