@@ -436,7 +436,11 @@ static bool deliver_next(struct mock *m, const struct mock_entry *owner)
 	for (struct mock_entry *e = m->entries; e < m->entries + m->entry_count; e++) {
 		const bool shares_credit = e == owner || (owner->pool && e->pool == owner->pool);
 		struct mock_task *t = shares_credit ? next_ready(m, mock_queue_find(m, span_str(e->name)), e) : NULL;
-		if (t && (!best || t->priority > best_task->priority || (t->priority == best_task->priority && e->turn < best->turn))) {
+		if (!t)
+			continue;
+
+		const bool wins_tie = best && t->priority == best_task->priority && e->turn < best->turn;
+		if (!best || t->priority > best_task->priority || wins_tie) {
 			best = e;
 			best_task = t;
 		}

@@ -17,8 +17,10 @@ static void find_unarchived(const struct hlk_task_row *row, void *ctx)
 	const bool has_no_result = row->gone || strcmp(row->state, "expired") == 0;
 	const bool has_brief_result = row->settled_ms <= search->history_from_ms && !row->worker[0];
 	const bool is_benchmark = strncmp(row->type, BENCH_TYPE, strlen(BENCH_TYPE)) == 0; /* older brokers list them */
+	if (row->archived || row->erased || is_benchmark)
+		return;
 
-	if ((has_no_result || has_brief_result) && !row->archived && !row->erased && !is_benchmark)
+	if (has_no_result || has_brief_result)
 		search->found = true;
 }
 
