@@ -475,9 +475,12 @@ static void test_random_histories_have_one_holder_and_one_end_for_each_task(void
 		assert_int_equal(info.leased, held);
 		assert_int_equal(info.done_total, done);
 		assert_int_equal(info.ready + info.scheduled + info.leased + info.dead + done, submitted);
-		for (uint64_t task = 1; task <= submitted; task++)
-			if (world_state(w, task) == TASK_DEAD) /* only lost workers use attempts here */
+		for (uint64_t task = 1; task <= submitted; task++) { /* only lost workers use attempts here */
+			if (world_state(w, task) == TASK_DEAD)
 				assert_in_range(losses.count[task], info.settings.max_attempts, STEPS);
+			if (world_state(w, task) == TASK_SCHEDULED)
+				assert_in_range(losses.count[task], 1, STEPS);
+		}
 		for (uint32_t i = 0; i < SESSIONS; i++)
 			leave(w, s[i].h);
 		world_free(w);
