@@ -43,6 +43,8 @@ struct pull_order {
 	struct install_check check; /* Verifies a file that is not a blob. */
 	uint64_t from;              /* The only member to ask, or 0 for any. */
 	bool there;                 /* The blob's file exists already, and only its directory entry must be synced. */
+	bool in_memory;             /* No file is written. This is for a checkpoint, which `done` finds in `check.rest`. */
+	bool lacked_space;          /* Set with ERR_IO if the cause was a full disk. */
 	void *ctx;
 };
 struct pull {
@@ -84,6 +86,7 @@ void gives_close(struct node *n);
 struct snapshot {
 	bool active;              /* An attempt is running. It uses pull 0. */
 	bool cleared;             /* Copies left by an earlier process have been deleted. No attempt starts before that. */
+	uint64_t from;            /* The member that gives the checkpoint for this attempt. */
 	struct install_plan plan; /* The files that this attempt still needs. */
 	struct buf refused;       /* An array of uint32_t: a segment's number, once for each time that no node had it intact. */
 	uint64_t retry_ms;        /* The earliest time for the next attempt. */

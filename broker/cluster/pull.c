@@ -8,6 +8,7 @@
 
 #include "broker/history/copy.h"
 #include "node_impl.h"
+#include "storage/log/segment.h"
 
 enum { REPLY_TIMEOUT_ELECTIONS = 40 };
 
@@ -68,6 +69,7 @@ static void finish(struct pull *p, enum err e)
 static void fail(struct pull *p, int64_t res)
 {
 	node_note(p->node, SHARD_ERROR, "copy", "cannot write %s: %s", p->name, strerror((int)-res));
+	p->order.lacked_space = errno_is_full(res);
 	finish(p, ERR_IO);
 }
 
@@ -106,6 +108,11 @@ static void choose(struct pull *p)
 	p->order.file.ticket = ++n->tickets;
 	p->order.file.offset = p->order.check.offset = p->order.check.rest.len = 0;
 	sha256_begin(&p->hash);
+	if (p->order.in_memory) {
+		ask(p);
+		return;
+	}
+
 	(void)n->io->v->unlink(n->io, p->part);
 	p->file = n->io->v->open(n->io, p->part, IO_CREATE);
 	if (p->file < 0)
@@ -142,6 +149,21 @@ static void write_on(struct pull *p)
 		submit(p, PULL_SYNC, IO_SYNC, NULL, 0);
 }
 
+static void take_piece(struct pull *p, struct span bytes)
+{
+	if (!p->order.in_memory) {
+		buf_append(&p->bytes, bytes.data, bytes.len);
+		write_on(p);
+		return;
+	}
+
+	p->order.file.offset += bytes.len;
+	if (p->order.file.offset < p->order.file.size)
+		ask(p);
+	else
+		finish(p, ERR_OK);
+}
+
 void pulls_data(struct node *n, struct node_link *l, const struct node_msg *m)
 {
 	for (struct pull *p = n->pulls; p < n->pulls + PULLS; p++) {
@@ -150,8 +172,7 @@ void pulls_data(struct node *n, struct node_link *l, const struct node_msg *m)
 		if (m->file.code == ERR_OK && is_good(p, m)) {
 			n->pulled_bytes_total += m->bytes.len;
 			p->order.file.size = m->file.size;
-			buf_append(&p->bytes, m->bytes.data, m->bytes.len);
-			write_on(p);
+			take_piece(p, m->bytes);
 			continue;
 		}
 		if (m->file.code == ERR_OK) {
@@ -224,6 +245,7 @@ void pulls_run(struct node *n)
 void pull_begin(struct pull *p, const struct pull_order *order, void (*done)(struct node *n, const struct pull_order *order, enum err e))
 {
 	ENSURE(p->stage == PULL_IDLE);
+	ENSURE(!order->in_memory || order->file.kind == INSTALL_CHECKPOINT);
 	p->order = *order;
 	p->done = done;
 	p->stage = order->there ? PULL_SYNC_DIR : PULL_CHOOSE;

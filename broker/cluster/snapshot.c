@@ -2,7 +2,8 @@
  *
  * 1. The checkpoint comes from the leader, because that node has the entries after it. Only a damaged member takes it from any node.
  * 2. A failed attempt keeps the files that are complete. The next one waits longer, so that the others can delete what they kept for it.
- * 3. A damaged segment is accepted only after the others have had a chance to repair it, also from this node's files. */
+ * 3. A damaged segment is accepted only after the others have had a chance to repair it, also from this node's files.
+ * 4. If a file does not fit on the disk, the checkpoint is pulled into memory, to find out which of this node's segments can go. */
 #include <errno.h>
 
 #include "node_impl.h"
@@ -71,14 +72,9 @@ static bool is_beyond_repair(const struct node *n, uint32_t segment)
 	return times >= 2;
 }
 
-/* Returns false if the attempt has ended. */
-static bool plan(struct node *n, const struct install_check *checkpoint)
+static void wait_for_space(struct node *n, int res)
 {
 	struct snapshot *x = &n->snapshot;
-	install_plan(n->io, n->log, checkpoint, &x->plan);
-	int res = install_fit(n->io, n->log, &x->plan);
-	if (res == 0)
-		return true;
 	if (x->pause_ms < (uint64_t)PAUSE_FULL_ELECTIONS * n->config.election_ms)
 		node_note(n, SHARD_WARN, "snapshot", "cannot install a snapshot: %s; free some space, or wait until the cluster holds fewer tasks",
 			  strerror(-res));
@@ -86,13 +82,57 @@ static bool plan(struct node *n, const struct install_check *checkpoint)
 	end_try(n);
 	x->pause_ms = (uint64_t)PAUSE_FULL_ELECTIONS * n->config.election_ms;
 	x->retry_ms = n->now_ms + x->pause_ms;
-	return false;
+}
+
+/* Returns false if the attempt has ended. */
+static bool plan(struct node *n, const struct install_check *checkpoint)
+{
+	struct snapshot *x = &n->snapshot;
+	install_plan(n->io, n->log, checkpoint, &x->plan);
+	int res = install_fit(n->io, n->log, &x->plan);
+	if (res < 0)
+		wait_for_space(n, res);
+	return res == 0;
+}
+
+static void pulled_into_memory(struct node *n, const struct pull_order *order, enum err e)
+{
+	if (e != ERR_OK) {
+		try_later(n, e);
+		return;
+	}
+
+	const uint32_t deleted = install_delete_obsolete(n->io, n->log, &order->check);
+	if (deleted == 0) {
+		wait_for_space(n, -ENOSPC);
+		return;
+	}
+
+	node_note(n, SHARD_INFO, "snapshot", "deleted %u segments that the cluster no longer needs, to make space for a snapshot", deleted);
+	n->snapshot.pause_ms = 0;
+	try_later(n, ERR_IO);
+}
+
+/* The checkpoint and the indexes can be of any size, so no reserve is sure to hold them. */
+static void make_space(struct node *n)
+{
+	const struct pull_order order = {
+		.file = { .kind = INSTALL_CHECKPOINT }, .from = n->snapshot.from, .in_memory = true,
+		.check = { .file = { .kind = INSTALL_CHECKPOINT }, .store = n->state.store },
+	};
+	(void)install_clear(n->io);
+	pull_begin(&n->pulls[0], &order, pulled_into_memory);
 }
 
 static void pulled(struct node *n, const struct pull_order *order, enum err e)
 {
 	struct buf *files = &n->snapshot.plan.files;
 	struct install_file next = order->check.file;
+	if (order->lacked_space && n->log) {
+		make_space(n);
+		return;
+	}
+
 	if (e == ERR_NOT_FOUND && next.kind == INSTALL_SEGMENT && !next.lossy)
 		buf_append(&n->snapshot.refused, &next.number, sizeof next.number);
 	if (e != ERR_OK && !(e == ERR_NOT_FOUND && next.lossy)) {
@@ -128,6 +168,7 @@ void snapshot_needed(void *ctx, uint64_t from)
 		node_note(n, SHARD_INFO, "snapshot", "copying a snapshot from node %s", l->peer.name);
 	install_make_room(n->log);
 	n->snapshot.active = true;
+	n->snapshot.from = from;
 	n->state.store = l->state.store;
 	n->state.incarnation = l->state.incarnation;
 	pull_file(n, &(struct install_file){ .kind = INSTALL_CHECKPOINT }, from, pulled);

@@ -2,7 +2,9 @@
  *
  * 1. "identity.new" is written last and renamed last. While it is there, every start does all that is left of the exchange.
  * 2. A member keeps its vote over a snapshot. One with a new number has none.
- * 3. A snapshot replaces no sealed segment that this node has, and removes later segments only if they are of another history. */
+ * 3. A snapshot replaces no sealed segment that this node has, and removes later segments only if they are of another history.
+ * 4. A segment is deleted before the commit only if no replay needs it, and this node lacks an entry that is committed. Such a node cannot
+ *    be elected, and the checkpoint at that entry proves that the cluster is done with the segment. */
 #include "install.h"
 
 #include <errno.h>
@@ -127,20 +129,32 @@ void install_make_room(struct log *log)
 		reserve_give_all(log);
 }
 
+static uint64_t bytes_to_fetch(const struct install_plan *plan)
+{
+	const struct install_file *files = (const void *)plan->files.data;
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < plan->files.len / sizeof *files; i++)
+		bytes += files[i].kind == INSTALL_SEGMENT ? files[i].bytes : 0;
+	return bytes;
+}
+
+/* Is there space for so many bytes and for a log that goes on, once all of the old segments are gone? */
+static bool fits_in_place_of_log(const struct log *log, uint64_t bytes, uint64_t free_bytes)
+{
+	struct log_stats stats;
+	log_get_stats(log, &stats);
+	return bytes + log->config.segment_bytes + reserve_wanted(log) <= free_bytes + stats.segment_bytes_on_disk + log->reserve_bytes;
+}
+
 int install_fit(struct io *io, struct log *log, struct install_plan *plan)
 {
 	struct install_file *files = (struct install_file *)(void *)plan->files.data;
 	size_t count = plan->files.len / sizeof *files, left = 0;
-	struct log_stats stats;
-	uint64_t needed = 0;
-	for (size_t i = 0; i < count; i++)
-		needed += files[i].kind == INSTALL_SEGMENT ? files[i].bytes : 0;
+	const uint64_t needed = bytes_to_fetch(plan);
 	int64_t free_bytes = log && needed > 0 ? io->v->free_bytes(io) : -1;
 	if (free_bytes < 0 || needed + needed / 8 <= (uint64_t)free_bytes)
 		return 0;
-	log_get_stats(log, &stats);
-	uint64_t room = (uint64_t)free_bytes + stats.segment_bytes_on_disk + log->reserve_bytes;
-	if (plan->kept_bytes + needed + log->config.segment_bytes + reserve_wanted(log) > room)
+	if (!fits_in_place_of_log(log, plan->kept_bytes + needed, (uint64_t)free_bytes))
 		return -ENOSPC;
 	for (size_t i = 0; i < count; i++) {
 		char name[INSTALL_NAME];
@@ -156,6 +170,61 @@ int install_fit(struct io *io, struct log *log, struct install_plan *plan)
 	}
 	plan->files.len = left * sizeof *files;
 	return 0;
+}
+
+static bool is_behind(const struct log *log, const struct install_plan *plan)
+{
+	return !log_standing(log).over && raft_node_lacks(log->raft, (struct raft_position){ plan->index, plan->term });
+}
+
+static bool is_worth_deleting_for(struct io *io, struct log *log, const struct install_check *checkpoint)
+{
+	struct install_plan plan;
+	install_plan(io, log, checkpoint, &plan);
+	const uint64_t bytes = checkpoint->rest.len + plan.kept_bytes + bytes_to_fetch(&plan);
+	buf_free(&plan.files);
+
+	const int64_t free_bytes = io->v->free_bytes(io);
+	return is_behind(log, &plan) && free_bytes >= 0 && fits_in_place_of_log(log, bytes, (uint64_t)free_bytes);
+}
+
+/* The segment stays in the table, like one whose file a start finds missing. */
+static bool delete_file_of(struct io *io, struct log *log, struct segment *segment)
+{
+	char name[INSTALL_NAME];
+	install_name(INSTALL_SEGMENT, segment->number, false, name);
+	if (segment->ending != END_NOT || segment->reads > 0 || io->v->unlink(io, name) < 0)
+		return false;
+
+	segments_close_reader(&log->segments, segment); /* an open file keeps its blocks */
+	segment->file_bytes = 0;
+	segment->reusable = false;
+	return true;
+}
+
+uint32_t install_delete_obsolete(struct io *io, struct log *log, const struct install_check *checkpoint)
+{
+	struct checkpoint c;
+	char text[256];
+	if (io->v->pinned(io) || !is_worth_deleting_for(io, log, checkpoint))
+		return 0;
+	ENSURE(checkpoint_decode(buf_span(&checkpoint->rest), checkpoint->store, &c, text) == ERR_OK);
+
+	/* Both lists are in ascending order. */
+	struct segments *own = &log->segments;
+	const uint32_t below = MIN_OF(log->member->replayed_from, c.next_segment);
+	uint32_t deleted = 0;
+	for (uint32_t i = 0, named = 0; i < own->count && own->at[i].number < below; i++) {
+		while (named < c.segment_count && c.segments[named].number < own->at[i].number)
+			named++;
+		const bool is_named = named < c.segment_count && c.segments[named].number == own->at[i].number;
+		if (!is_named)
+			deleted += delete_file_of(io, log, &own->at[i]);
+	}
+	checkpoint_free(&c);
+
+	(void)io->v->sync_dir(io); /* some file systems free the blocks only then */
+	return deleted;
 }
 
 /* Segments behind the checkpoint may stay, so the format never goes down. If the checkpoint needs a later one, the owner of the log raises
@@ -175,7 +244,7 @@ int install_commit(struct io *io, struct log *log, const struct install_plan *pl
 	struct identity identity = { .store = as->store, .format = format_to_keep(io, log, as->store), .member = as->member,
 			.incarnation = as->incarnation, .ready = true };
 	struct buf bytes = { NULL, 0, 0 };
-	if (log && (log_standing(log).over || !raft_node_lacks(log->raft, (struct raft_position){ plan->index, plan->term })))
+	if (log && !is_behind(log, plan))
 		return -EALREADY;
 	if (io->v->pinned(io))
 		return -EBUSY;

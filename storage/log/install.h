@@ -2,7 +2,8 @@
  *
  *   checkpoint -> install_plan -> its segments and indexes -> install_commit -> log_open puts them in place
  *
- * The owner brings the bytes, has them checked, and makes them durable under the name of the copy. Until the commit the old log counts. */
+ * The owner brings the bytes, has them checked, and makes them durable under the name of the copy. Until the commit the old log counts,
+ * although install_delete_obsolete may leave it without some payloads. */
 #pragma once
 
 #include "group.h"
@@ -41,6 +42,9 @@ void install_plan(struct io *io, struct log *log, const struct install_check *ch
 int install_fit(struct io *io, struct log *log, struct install_plan *plan) MUST_CHECK;
 /* Gives the reserve to the small files of a snapshot, if the log has stopped for lack of space. */
 void install_make_room(struct log *log);
+/* For a disk that has no space even for the checkpoint and the indexes. Deletes the sealed segments that this checkpoint no longer names,
+ * but only if the snapshot will then fit. Returns their number. Their indexes stay, so the old log still opens after a crash. */
+uint32_t install_delete_obsolete(struct io *io, struct log *log, const struct install_check *checkpoint);
 /* From here on the log is over. 0 or -errno. Not so with -EALREADY: it has caught up; and -EBUSY: somebody copies it. */
 int install_commit(struct io *io, struct log *log, const struct install_plan *plan, const struct log_origin *as,
 		const char *name) MUST_CHECK;

@@ -6,7 +6,7 @@ import os
 import pathlib
 import subprocess
 
-from broker import Skip, equal, main, wait_until
+from broker import WAIT_S, Skip, equal, main, wait_until
 from cluster import Cluster
 
 
@@ -38,15 +38,28 @@ def a_leader_whose_disk_another_program_has_filled_refuses_no_blob(scratch):
     equal(cluster.ready("t.Large"), 1, "tasks")
 
 
-def comes_back(cluster, add_backlog):
+def wait_for_c(cluster, condition, what, wait_s=WAIT_S):
+    """The logs go with the scratch directory, so a failure has to quote them."""
+    try:
+        wait_until(condition, what, wait_s=wait_s, pause_s=0.1)
+    except AssertionError as error:
+        rows = "\n".join(map(str, cluster.rows("a").values()))
+        raise AssertionError(f"{error}\n{rows}\nthe end of c's log:\n{cluster.said('c')[-3000:]}") from None
+
+
+def comes_back(cluster, add_backlog, before_purge=lambda: None):
     """Tasks that stay are spread over the backlog and behind it, so the node has segments to fetch as well as to delete."""
     for _ in range(4):
         add_backlog()
         cluster.fill("t.Stays", 25, 40000)
-    wait_until(lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
-    wait_until(lambda: cluster.rows("a")["c"]["may_stop"], "c may stop")
+
+    wait_for_c(cluster, lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
+    wait_for_c(cluster, lambda: cluster.rows("a")["c"]["may_stop"], "c may stop")
+    before_purge()
+
     cluster.run("queue", "purge", "t.Backlog", "--yes")
-    wait_until(lambda: cluster.call(["blob", "gc"]) and cluster.rows("a")["c"]["state"] == "up", "c is up", wait_s=90)
+    wait_for_c(cluster, lambda: cluster.call(["blob", "gc"]) and cluster.rows("a")["c"]["state"] == "up", "c is up", wait_s=90)
+
     cluster.lead("c")
     cluster.end("a")
     sizes = cluster.scratch / "sizes"
@@ -57,6 +70,16 @@ def comes_back(cluster, add_backlog):
 def a_follower_that_a_backlog_has_filled_comes_back(scratch):
     cluster, _ = with_small_disk(scratch, "c", "32m")
     comes_back(cluster, lambda: cluster.fill("t.Backlog", 1500, 10000))
+
+
+def a_follower_without_space_for_the_leaders_checkpoint_comes_back(scratch):
+    """The purged tasks make that checkpoint grow to 770 kB. The free space depends on how the batches fall, so it is set here."""
+    cluster, disk = with_small_disk(scratch, "c", "32m")
+
+    def leave_64_kib():
+        wait_for_c(cluster, lambda: "No space left on device" in cluster.said("c"), "c has tried a snapshot")
+        (disk / "filler").write_bytes(bytes(max(0, os.statvfs(disk).f_bavail * 4096 - 65536)))
+    comes_back(cluster, lambda: cluster.fill("t.Backlog", 1500, 10000), leave_64_kib)
 
 
 def a_follower_that_blobs_have_filled_comes_back(scratch):
@@ -70,4 +93,5 @@ def a_follower_that_blobs_have_filled_comes_back(scratch):
 
 
 main([a_leader_whose_tasks_fill_its_disk_refuses_none, a_leader_whose_disk_another_program_has_filled_refuses_no_blob,
-      a_follower_that_a_backlog_has_filled_comes_back, a_follower_that_blobs_have_filled_comes_back])
+      a_follower_that_a_backlog_has_filled_comes_back, a_follower_without_space_for_the_leaders_checkpoint_comes_back,
+      a_follower_that_blobs_have_filled_comes_back])
