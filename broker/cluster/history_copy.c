@@ -184,8 +184,12 @@ void history_list_arrived(struct node *n, const struct node_link *l, const struc
 static void fetched(struct node *n, const struct pull_order *order, enum err e)
 {
 	struct history_copy *copy = &n->history;
-	(void)order;
 	history_copy_fetched(history_of(n), e);
+	if (order->lacked_space) {
+		history_copy_lacks_space(history_of(n));
+		node_note(n, SHARD_WARN, "history",
+			  "the other nodes' history does not fit on this disk; free some space, and this node copies it");
+	}
 
 	const uint64_t took_ms = n->now_ms - copy->asked_ms;
 	const uint64_t rest_ms = MIN_OF(REST_FACTOR * took_ms, (uint64_t)REST_MAX_MS);

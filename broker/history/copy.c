@@ -65,7 +65,7 @@ bool history_list(struct history *h, uint64_t index, struct buf *out)
 
 /* ---- the receiver ---- */
 
-bool history_has_room_for_copy(const struct history *h) { return !h->is_at_limit && !h->hole.lacks_space; }
+bool history_has_room_for_copy(const struct history *h) { return !h->is_at_limit && !h->hole.lacks_space && h->oversized.bytes == 0; }
 bool history_is_at_limit(const struct history *h) { return h->is_at_limit; }
 
 bool history_copy_prepare(struct history *h, uint64_t index)
@@ -189,6 +189,22 @@ void history_copy_fetched(struct history *h, enum err e)
 	if ((e == ERR_NOT_FOUND || !adopt(h, entry)) && entry.until_ms > h->time_ms)
 		miss_file(h, &entry);
 	x->left--;
+}
+
+void history_copy_lacks_space(struct history *h)
+{
+	const struct manifest *m = (const void *)h->copy.list.data;
+	const struct file_entry *entries = manifest_entries(m);
+
+	h->oversized.bytes = 0;
+	h->oversized.until_ms = UINT64_MAX;
+	for (const struct file_entry *e = entries; e < entries + m->file_count; e++) {
+		if (e->until_ms <= h->time_ms)
+			continue;
+		h->oversized.bytes += (uint64_t)e->bytes + e->summary_bytes;
+		h->oversized.until_ms = MIN_OF(h->oversized.until_ms, e->until_ms);
+	}
+	h->tidy_ms = 0;
 }
 
 void history_copy_end(struct history *h)

@@ -28,7 +28,8 @@ void history_file_name(uint32_t number, char name[32]);
 
 /* ---- the receiver ---- */
 
-/* False if history_max has made this node delete files early, or if a full disk has and there is still no space for them. */
+/* False if history_max has made this node delete files early, or if a full disk has and there is still no space for them. Also false while
+ * there is no space for a copy that has failed for lack of it. */
 bool history_has_room_for_copy(const struct history *h);
 bool history_is_at_limit(const struct history *h); /* the first of those */
 /* Closes the files that a copy as of this log entry will replace. False: call it again soon. */
@@ -41,4 +42,6 @@ bool history_copy_may_finish(const struct history *h);
 uint32_t history_copy_next(struct history *h);
 /* ERR_OK: that file has arrived. ERR_NOT_FOUND: the giver has deleted it. Anything else: it is asked for again. */
 void history_copy_fetched(struct history *h, enum err e);
+/* A file has not fitted on the disk. Call it before history_copy_end. */
+void history_copy_lacks_space(struct history *h);
 void history_copy_end(struct history *h); /* gives up, if it is not complete */

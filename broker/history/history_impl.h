@@ -134,6 +134,11 @@ struct history {
 		uint64_t bytes;    /* the size of the history when it still had them, if that is known */
 		bool lacks_space;  /* for copying them back */
 	} hole;
+	/* The last copy, if it ran out of disk space. The next one waits for that space, or until the giver's files begin to expire. */
+	struct {
+		uint64_t bytes;    /* of all of its files; 0: no copy waits */
+		uint64_t until_ms; /* when the first of them expires, by the log's time */
+	} oversized;
 	bool is_at_limit;          /* history_max has taken files, and is still over half used */
 	uint64_t unsaved_gap_ms;   /* the gap that a copy has closed, until a manifest says so; else 0 */
 	/* Finished copies, how many in a row have missed a file, and m.complete_task before the last one ended. */

@@ -400,6 +400,16 @@ static void look_at_hole(struct history *h, uint64_t total, uint64_t freed)
 	hole->lacks_space = h->copy.list.len == 0 && log_shortage(h->log, needed) > 0;
 }
 
+static void look_at_oversized_copy(struct history *h)
+{
+	if (h->oversized.bytes == 0)
+		return;
+
+	const bool has_shrunk = h->oversized.until_ms <= h->time_ms;
+	if (has_shrunk || log_shortage(h->log, h->config.disk_margin + h->oversized.bytes) == 0)
+		h->oversized.bytes = 0;
+}
+
 static void tidy(struct history *h)
 {
 	uint64_t bytes[STREAMS] = { 0 }, total = 0, freed = 0, replaced = 0;
@@ -422,10 +432,12 @@ static void tidy(struct history *h)
 
 	h->is_at_limit = h->is_at_limit && total >= h->config.size_max / 2;
 	look_at_hole(h, total, freed);
+	look_at_oversized_copy(h);
 
 	bool undeletable = h->unlink_ms != 0 && h->now_ms < h->unlink_ms + PAUSE_MS; /* this runs just before the next try */
 	log_set_reclaimable(h->log, undeletable ? 0 : total);
-	h->tidy_ms = h->file_count + h->doomed.len > 0 || h->hole.gap_ms > 0 ? h->now_ms + TIDY_MS : UINT64_MAX;
+	const bool awaits_copy = h->hole.gap_ms > 0 || h->oversized.bytes > 0;
+	h->tidy_ms = h->file_count + h->doomed.len > 0 || awaits_copy ? h->now_ms + TIDY_MS : UINT64_MAX;
 }
 
 /* ---- the turn ---- */

@@ -82,6 +82,23 @@ def a_follower_without_space_for_the_leaders_checkpoint_comes_back(scratch):
     comes_back(cluster, lambda: cluster.fill("t.Backlog", 1500, 10000), leave_64_kib)
 
 
+def a_follower_without_space_for_the_history_is_up_and_copies_it_later(scratch):
+    """The history of the purged tasks takes 60 MB. One of its files fits beside the log, and the second does not."""
+    cluster, disk = with_small_disk(scratch, "c", "112m")
+    with open(disk / "filler", "wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, 86 << 20)
+    cluster.fill("t.Backlog", 6000, 10000)
+    cluster.fill("t.Stays", 100, 40000)
+    wait_for_c(cluster, lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
+
+    cluster.run("queue", "purge", "t.Backlog", "--yes")
+    wait_for_c(cluster, lambda: "the history ends at" in cluster.said("c"), "c has a gap in its history", wait_s=90)
+    wait_for_c(cluster, lambda: cluster.rows("a")["c"]["state"] == "up", "c is up")
+
+    (disk / "filler").unlink()
+    wait_for_c(cluster, lambda: len(list(disk.glob("history/rows-*"))) >= 7, "c has copied the history", wait_s=60)
+
+
 def a_follower_that_blobs_have_filled_comes_back(scratch):
     cluster, _ = with_small_disk(scratch, "c", "32m")
 
@@ -94,4 +111,4 @@ def a_follower_that_blobs_have_filled_comes_back(scratch):
 
 main([a_leader_whose_tasks_fill_its_disk_refuses_none, a_leader_whose_disk_another_program_has_filled_refuses_no_blob,
       a_follower_that_a_backlog_has_filled_comes_back, a_follower_without_space_for_the_leaders_checkpoint_comes_back,
-      a_follower_that_blobs_have_filled_comes_back])
+      a_follower_without_space_for_the_history_is_up_and_copies_it_later, a_follower_that_blobs_have_filled_comes_back])
