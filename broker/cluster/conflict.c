@@ -56,3 +56,18 @@ bool node_conflicts(const struct node *n, char text[CONFLICT_TEXT])
 	}
 	return differ >= agree;
 }
+
+bool conflict_find_equal_sums(const uint32_t *sums, uint32_t count, uint32_t pair[2])
+{
+	for (uint32_t second = 1; second < count; second++) {
+		for (uint32_t first = 0; first < second; first++) {
+			if (sums[first] == 0 || sums[first] != sums[second])
+				continue;
+
+			pair[0] = first;
+			pair[1] = second;
+			return true;
+		}
+	}
+	return false;
+}

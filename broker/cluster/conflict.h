@@ -1,4 +1,4 @@
-/* broker/cluster/conflict.h: settings that must be equal on all nodes, and nodes on which they are not.
+/* broker/cluster/conflict.h: settings that must be equal on all nodes, nodes on which they are not, and nodes whose states differ.
  *
  * Two nodes in conflict exchange STATE and nothing else. So a minority with other settings gets no entries and no votes, and the majority
  * goes on without it. A setting that one of the two does not report is not compared. */
@@ -21,3 +21,7 @@ bool conflict_between(const char *name, const char *own, const char *their_name,
 bool peer_conflicts(const struct node *n, const struct peer *p, char text[CONFLICT_TEXT]);
 /* True: the nodes in conflict with this one are at least as many as those known to agree with it, itself included. */
 bool node_conflicts(const struct node *n, char text[CONFLICT_TEXT]);
+
+/* For nodes whose states differ: finds two that agree on their checksum, and sets `pair` to their positions, in ascending order. A sum
+ * of 0 is unknown, and equals no other. */
+bool conflict_find_equal_sums(const uint32_t *sums, uint32_t count, uint32_t pair[2]);

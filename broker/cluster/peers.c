@@ -456,22 +456,23 @@ static bool has_different_sum(const struct node *n, const struct peer *p)
 static void compare(struct node *n)
 {
 	const struct node_state *own = &n->state;
-	const struct peer *other = NULL;
+	if (own->sum == 0)
+		return;
+
+	uint32_t different[PEERS_MAX];
+	for (uint32_t i = 0; i < n->peer_count; i++)
+		different[i] = has_different_sum(n, &n->peers[i]) ? n->peers[i].last.sum : 0;
+
+	uint32_t pair[2];
+	if (!conflict_find_equal_sums(different, n->peer_count, pair))
+		return;
+
 	char text[320];
-
-	for (const struct peer *p = n->peers; p < n->peers + n->peer_count && own->sum != 0; p++) {
-		if (!has_different_sum(n, p))
-			continue;
-
-		if (other && other->last.sum == p->last.sum) {
-			(void)snprintf(text, sizeof text,
-				       "this node's state at log entry %llu differs from that of %.63s and %.63s; "
-				       "keep a copy of its data directory, and start it empty",
-				       (unsigned long long)own->checkpoint, other->address.name, p->address.name);
-			n->config.fatal(n->config.ctx, text, EILSEQ);
-		}
-		other = p;
-	}
+	(void)snprintf(text, sizeof text,
+		       "this node's state at log entry %llu differs from that of %.63s and %.63s; "
+		       "keep a copy of its data directory, and start it empty",
+		       (unsigned long long)own->checkpoint, n->peers[pair[0]].address.name, n->peers[pair[1]].address.name);
+	n->config.fatal(n->config.ctx, text, EILSEQ);
 }
 
 /* A node of version 0.2.0 does not pace its links, and has no charts. */

@@ -1,4 +1,4 @@
-/* tests/unit/broker/test_cluster_links.c: pacing on paths of many kinds, buffers, files of keys, and settings that differ between nodes. */
+/* tests/unit/broker/test_cluster_links.c: pacing on paths of many kinds, buffers, files of keys, and what differs between nodes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -179,9 +179,23 @@ static void only_settings_that_both_nodes_report_can_conflict(void **state)
 	assert_true(conflict_between("a", a, "b", b, text));
 }
 
+static void two_nodes_agree_wherever_they_are_in_the_list(void **state)
+{
+	uint32_t pair[2] = { 0 };
+	(void)state;
+	assert_false(conflict_find_equal_sums((const uint32_t[]){ 7, 8, 9 }, 3, pair));
+	assert_false(conflict_find_equal_sums((const uint32_t[]){ 0, 0, 7 }, 3, pair));
+
+	assert_true(conflict_find_equal_sums((const uint32_t[]){ 8, 7, 7 }, 3, pair));
+	assert_true(pair[0] == 1 && pair[1] == 2);
+	assert_true(conflict_find_equal_sums((const uint32_t[]){ 7, 8, 7 }, 3, pair));
+	assert_true(pair[0] == 0 && pair[1] == 2);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(two_nodes_agree_wherever_they_are_in_the_list),
 		cmocka_unit_test(slow_fast_and_long_paths_are_kept_busy_with_a_short_queue),
 		cmocka_unit_test(the_window_follows_a_slower_and_a_longer_route),
 		cmocka_unit_test(a_first_round_trip_behind_a_queue_is_corrected),
