@@ -54,6 +54,8 @@ static void test_refusals_show_how_it_is_written(void **state)
 		{ "01/02/2026", "this date is ambiguous: write 2026-01-02 or 2026-02-01" },
 		{ "1.2.2026 18:00", "this date is ambiguous: write 2026-01-02 or 2026-02-01" },
 		{ "24.12.2026", "write 2026-12-24" }, { "12/24/2026", "write 2026-12-24" }, { "18:00", form }, { "soon", form }, { "", form },
+		{ "13/13/2026", "there is no such day" }, { "31.4.2026", "there is no such day" }, { "2/29/2026", "there is no such day" },
+		{ "1/99/2026", "there is no such day" }, { "29.2.2028", "write 2028-02-29" }, { "5.5.2026", "write 2026-05-05" },
 		{ "2026-02-30", "there is no such day, or it is before 1970" }, { "1969-12-24 10:00", "there is no such day, or it is before 1970" },
 		{ "2026-12-24 25:00", "expected hours and minutes after the date: 18:00, 18:00:30" },
 		{ "2026-12-24 18:00 or so", "expected nothing more, or a zone: Z, +01:00" },

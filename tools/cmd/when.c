@@ -186,6 +186,13 @@ static bool zone_good(const char *zone, char why[256])
 	return refuse(why, "time zone %.60s: not in /usr/share/zoneinfo: expected a name like Europe/Berlin", zone);
 }
 
+static bool is_day(int year, int month, int day)
+{
+	/* timegm carries a day such as February 30 over into the next month, and changes its argument to match. */
+	struct tm tm = { .tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day };
+	return timegm(&tm) >= 0 && tm.tm_mon == month - 1 && tm.tm_mday == day;
+}
+
 /* What it may have meant. */
 static bool refuse_text(const char *text, char why[256])
 {
@@ -206,6 +213,8 @@ static bool refuse_text(const char *text, char why[256])
 
 	const int month = second <= 12 ? second : first;
 	const int day = second <= 12 ? first : second;
+	if (!is_day(year, month, day))
+		return refuse(why, "there is no such day");
 	return refuse(why, "write %04d-%02d-%02d", year, month, day);
 }
 
@@ -361,12 +370,10 @@ static bool date_read(const char *text, struct when_zone zone, uint64_t *out_ms,
 	if (month < 1 || day < 1)
 		return refuse_text(text, why);
 
-	/* timegm carries a day such as February 30 over into the next month, and changes its argument to match. */
-	struct tm tm = { .tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day };
-	struct tm check = tm;
-	if (timegm(&check) < 0 || check.tm_mon != tm.tm_mon || check.tm_mday != day)
+	if (!is_day(year, month, day))
 		return refuse(why, "there is no such day, or it is before 1970");
 
+	struct tm tm = { .tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day };
 	const bool iso = take(&at, "Tt");
 	const bool number_follows = *at == ' ' && is_digit(at[strspn(at, " ")]);
 	const bool has_clock = iso || digits > 8 || number_follows;
