@@ -116,6 +116,7 @@ static uint32_t uncomment(char *text)
 			end++;
 			continue;
 		} else if (mode == QUOTED && *at == '\\' && at[1]) {
+			line += at[1] == '\n';
 			end++;
 		} else if (mode == QUOTED && *at == quote) {
 			mode = PLAIN;

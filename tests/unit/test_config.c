@@ -256,6 +256,7 @@ static void comments_do_not_shift_the_line_numbers(void **state)
 	assert_refused(f, "/* a\n # b */ node = a # c \"\n/**/x = 1\n", ":3: no such option 'x'; hillockd --print-config lists all settings");
 	assert_refused(f, "/*/ still a comment\n*/x = 1\n", ":2: no such option 'x'; hillockd --print-config lists all settings");
 	assert_refused(f, "node = \"a # b\\\" /* \"\nx = 1\n", ":2: no such option 'x'; hillockd --print-config lists all settings");
+	assert_refused(f, "node = \"a\\\nb\"\n/* c\n", ":3: the comment that starts here is not closed");
 	assert_int_equal(read_text(f, "# only\nnode = \"a # b\" // c"), ERR_OK);
 	assert_string_equal(f->config.node, "a # b");
 }
