@@ -43,7 +43,8 @@ static void say_cuts(const struct hlk_task_row *row)
 
 static void say_gone(uint64_t task, const char *state)
 {
-	cli_say("task %llu is %s, but its result was not kept; submit with --retention 1h, or set the queue's retention, to keep it",
+	cli_say("task %llu is %s, but its result was not kept; if it had no retention, submit with --retention 1h or set the queue's "
+		"retention. Otherwise the retention has ended, the broker has reached retained_max, or the result's blob was deleted",
 		(unsigned long long)task, state);
 }
 

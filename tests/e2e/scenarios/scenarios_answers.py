@@ -236,6 +236,22 @@ def a_result_that_was_not_kept_is_no_empty_result(scratch):
     contains(broker.run("task", "watch", 2, status=None).stderr, "not kept")
 
 
+def a_result_that_retained_max_has_dropped_is_not_blamed_on_the_retention_alone(scratch):
+    broker = Broker(scratch / "data", history_max="1MiB", retained_max="100")
+    submit(broker, "t.Report", 1, retention_ms=600000)  # it would expire first, so it is the first to go
+    submit(broker, "t.Report", 149, retention_ms=3600000)
+    with Connection(broker.port) as worker:
+        worker.serve("t.Report", 150)
+        for _ in range(150):
+            worker.settle("Complete", worker.task()["ref"], bytes(60000))  # too much for the history to keep
+
+    wait_until(lambda: broker.ask("task", "show", 1).get("result_kept") is False, "the first result is dropped")
+    for verb in ("show", "wait"):
+        advice = broker.run("task", verb, 1, status=None).stderr
+        for cause in ("if it had no retention", "retained_max", "blob"):
+            contains(advice, cause)
+
+
 def an_attempt_says_why_its_worker_was_lost(scratch):
     broker = Broker(scratch / "data", queue_max_attempts=9)
 
@@ -263,4 +279,5 @@ if __name__ == "__main__":
     main([scripts_get_every_row_and_terminals_a_hundred, what_has_to_be_read_from_the_disk_is_in_the_list,
           what_comes_in_pages_is_whole, a_table_fits_its_terminal, a_list_ends_with_its_reader,
           the_recipes_of_the_help_work_at_any_size, many_dead_letters_go_back_at_once, who_was_asked_to_stop_is_not_cancelled,
-          a_result_that_was_not_kept_is_no_empty_result, an_attempt_says_why_its_worker_was_lost])
+          a_result_that_was_not_kept_is_no_empty_result, an_attempt_says_why_its_worker_was_lost,
+          a_result_that_retained_max_has_dropped_is_not_blamed_on_the_retention_alone])
