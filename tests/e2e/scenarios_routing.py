@@ -102,6 +102,24 @@ def who_could_take_a_task_is_looked_for_where_it_would_go(scratch):
                 equal(refusal(stranger, 2, 2, type="press", queue="press", fail_fast=True), 0, "and its own workers")
 
 
+def a_binding_warns_of_registered_types_that_it_does_not_route(scratch):
+    broker = Broker(scratch / "data")
+    broker.run("type", "register", "scan.v1.Page", "--alias", "old.Scan")
+    broker.run("type", "register", "scan.v1.Book")
+
+    def warning(queue, pattern):
+        broker.run("queue", "create", queue, status=None)
+        done = broker.run("queue", "bind", queue, pattern, status=None)
+        equal(done.returncode, 0, f"binding {pattern}")
+        return done.stderr
+
+    contains(warning("press", "scan.v1.Page"), 'does not apply to "scan.v1.Page", which is a registered type')
+    contains(warning("press", "old.*"), 'does not apply to "old.Scan"')
+    contains(warning("press", "scan.*"), "does not apply to 2 registered types")
+    equal(warning("press", "print.*"), "", "a pattern that matches no registered type")
+    equal(warning("scan.v1.Book", "scan.v1.Book"), "", "the queue that the type has anyway")
+
+
 def a_call_waits_for_a_holder_where_it_is_to(scratch):
     broker = Broker(scratch / "data")
     with Connection(broker.port) as caller, Connection(broker.port) as other:
@@ -163,4 +181,4 @@ def whether_a_call_is_answered_once_or_in_parts_belongs_to_its_type(scratch):
 
 main([a_task_for_one_worker_waits_for_it_and_for_nobody_else, nobody_passes_itself_off_as_another_worker,
       a_fail_fast_task_is_refused_where_nobody_could_take_it, who_could_take_a_task_is_looked_for_where_it_would_go, a_call_waits_for_a_holder_where_it_is_to,
-      whether_a_call_is_answered_once_or_in_parts_belongs_to_its_type])
+      whether_a_call_is_answered_once_or_in_parts_belongs_to_its_type, a_binding_warns_of_registered_types_that_it_does_not_route])

@@ -2,6 +2,7 @@
 #include "commands.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
+#include "wire/base/pattern.h"
 
 static void topic_row(const struct hlk_topic_row *row, void *ctx)
 {
@@ -43,9 +44,53 @@ static int after_adding(int status, struct added added)
 	return status;
 }
 
+/* The registered types that a binding matches, and cannot route. */
+struct unrouted {
+	struct pattern pattern;
+	const char *queue;
+	uint32_t count;
+	char first[256];
+};
+
+static void count_unrouted(const struct hlk_type_row *row, void *ctx)
+{
+	struct unrouted *unrouted = ctx;
+	const bool goes_there_anyway = strcmp(row->name, unrouted->queue) == 0;
+	if (goes_there_anyway)
+		return;
+
+	for (size_t i = 0; i <= row->alias_count; i++) {
+		const char *name = i == 0 ? row->name : row->aliases[i - 1];
+		if (!pattern_matches(&unrouted->pattern, span_str(name)))
+			continue;
+
+		if (unrouted->count++ == 0)
+			(void)snprintf(unrouted->first, sizeof unrouted->first, "%s", name);
+		return;
+	}
+}
+
+/* The binding is made already, so a list that is refused only costs the warning. */
+static void warn_of_registered_types(struct cli *cli)
+{
+	struct unrouted unrouted = { .pattern = pattern_parse(span_str(cli->args.plain[1])), .queue = cli->args.plain[0] };
+	if (hlk_type_list(cli->client, count_unrouted, &unrouted) != HLK_OK)
+		return;
+
+	if (unrouted.count == 1)
+		cli_say("the binding does not apply to \"%s\", which is a registered type; submit its tasks with --queue %s", unrouted.first,
+			unrouted.queue);
+	else if (unrouted.count > 1)
+		cli_say("the binding does not apply to %u registered types, such as \"%s\"; submit their tasks with --queue %s",
+			unrouted.count, unrouted.first, unrouted.queue);
+}
+
 static int bind_run(struct cli *cli)
 {
-	return after_adding(change(cli, hlk_queue_bind, "queue bind"), (struct added){ cli, "tasks", "binding" });
+	const int status = after_adding(change(cli, hlk_queue_bind, "queue bind"), (struct added){ cli, "tasks", "binding" });
+	if (status == CLI_OK && !served)
+		warn_of_registered_types(cli);
+	return status;
 }
 
 static int add_run(struct cli *cli)
