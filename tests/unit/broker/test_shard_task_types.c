@@ -54,6 +54,25 @@ static void unbinding_a_type_does_not_uncover_its_tasks(void **state)
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_PEEK, hr), ERR_NOT_FOUND);
 }
 
+static void a_denial_by_queue_is_audited_under_the_name_of_the_queue(void **state)
+{
+	struct realm *r = *state;
+	const uint64_t mail = submit(r, "mail.Send");
+	(void)ask(&r->ops, (struct msg_request){ .verb = VERB_QUEUE_BIND, .name = span_str("mixed"), .text = span_str("hr.*") });
+
+	/* The binding extends this rule to the whole queue. Its pattern is not what ann has asked for. */
+	rule(r, VERB_RULE_ADD, true, 1 << ACCESS_CONTROL, "hr.*");
+	assert_int_equal(ask_task(&r->ann, VERB_TASK_CANCEL, mail), ERR_PERMISSION);
+	world_run(&r->w, 100 * SIM_MS);
+
+	struct buf lines = { NULL, 0, 0 };
+	assert_int_equal(io_read_file(r->w.io, "audit.log", SIZE_MAX, &lines), 0);
+	buf_append(&lines, "", 1);
+	if (!strstr((const char *)lines.data, "\"what\":\"control\",\"outcome\":\"refused\",\"detail\":\"default/mixed\""))
+		fail_msg("%s", (const char *)lines.data);
+	buf_free(&lines);
+}
+
 static void register_type(struct realm *r, const char *name, const char *alias)
 {
 	struct buf spec = { NULL, 0, 0 };
@@ -407,6 +426,35 @@ static void types_are_read_from_the_log_when_the_first_rule_needs_them(void **st
 	assert_int_equal(ask_task(&r->ann, VERB_TASK_PEEK, hr), ERR_NOT_FOUND);
 }
 
+static void cancelling_a_tree_waits_for_the_types_of_its_children(void **state)
+{
+	enum { BATCH = 4000, CHILDREN = 6 * BATCH };
+	struct realm *r = *state;
+	struct task_head child = mixed("mail.Send");
+	const uint64_t root = submit_head(r, (struct task_head){ .type = span_str("root") }, 1);
+	client_serve(&r->ops, "root", 1); /* only a task's worker can give it children */
+	(void)expect_task(&r->ops, root);
+	child.parent = root;
+	const uint64_t first = submit_head(r, child, BATCH);
+	for (int i = 1; i < CHILDREN / BATCH; i++)
+		(void)submit_head(r, child, BATCH);
+	age_the_log(r);
+	restart(r);
+
+	/* A request that comes after the rule waits as a whole, so the rule has to come while the tree is being walked. */
+	struct msg cancel = { .kind = FRAME_REQUEST };
+	cancel.request = (struct msg_request){ .verb = VERB_TASK_CANCEL, .tasks = { &root, 1 }, .tree = true };
+	client_send(&r->ann, &cancel, 1, span_of(NULL, 0));
+	deny(r, "hr.*");
+	assert_true(type_index_pending(r->w.shard->state.type_index));
+	assert_int_equal(state_of(r, first), TASK_READY); /* the walk comes to the oldest child last */
+
+	const struct msg_reply *reply = &client_expect(&r->ann, FRAME_REPLY)->reply;
+	assert_int_equal(reply->code, ERR_OK);
+	for (uint64_t task = first; task < first + CHILDREN; task++)
+		assert_int_equal(state_of(r, task), TASK_CANCELLED);
+}
+
 static void serve_types(struct client *c, const char *types, uint32_t credit)
 {
 	client_serve_as(c, (struct serve_args){ .service = "mixed", .types = types, .credit = credit });
@@ -589,6 +637,7 @@ int main(void)
 		TEST(a_denied_type_is_hidden_in_a_queue_of_another_name),
 		TEST(a_task_that_may_only_be_seen_is_refused_with_its_type),
 		TEST(unbinding_a_type_does_not_uncover_its_tasks),
+		TEST(a_denial_by_queue_is_audited_under_the_name_of_the_queue),
 		TEST(a_task_keeps_the_type_that_its_alias_stood_for),
 		TEST(allowing_the_queue_by_name_wins_but_a_pattern_keeps_its_exception),
 		TEST(a_purge_leaves_denied_tasks),
@@ -606,6 +655,7 @@ int main(void)
 		TEST(random_tasks_reach_exactly_the_workers_that_may_have_them),
 		TEST(a_result_keeps_its_type_after_its_payload_is_gone),
 		TEST(types_are_read_from_the_log_when_the_first_rule_needs_them),
+		TEST(cancelling_a_tree_waits_for_the_types_of_its_children),
 		TEST(a_worker_gets_only_the_types_that_it_names_and_that_rules_allow),
 		TEST(types_are_read_from_the_log_when_a_worker_names_one),
 		TEST(a_result_of_unknown_type_is_hidden_from_restricted_principals),
