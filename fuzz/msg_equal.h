@@ -27,7 +27,8 @@ static inline bool head_equal(const struct task_head *a, const struct task_head 
 		a->debounce_max_ms == b->debounce_max_ms && a->parent_proof == b->parent_proof &&
 		a->inherited_parent == b->inherited_parent && a->replaces == b->replaces && a->subject_task == b->subject_task &&
 		span_eq(a->subject_type, b->subject_type) && span_eq(a->subject_queue, b->subject_queue) &&
-		a->key_window_ms == b->key_window_ms && a->sender_retries == b->sender_retries &&
+		a->key_window_ms == b->key_window_ms && a->sender_retries == b->sender_retries && span_eq(a->topic, b->topic) &&
+		span_eq(a->message, b->message) && a->compensation == b->compensation &&
 		/* end generated */
 		a->header_count == b->header_count;
 	for (uint32_t i = 0; same && i < a->header_count; i++)
@@ -66,7 +67,8 @@ static inline bool task_info_equal(const struct task_info *a, const struct task_
 	       span_eq(a->progress_text, b->progress_text) && attempts_equal(a, b) && a->waits == b->waits &&
 	       a->waits_for == b->waits_for && span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) &&
 	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind && process_equal(a->process, b->process) &&
-	       span_eq(a->log, b->log) && span_eq(a->vnet, b->vnet);
+	       span_eq(a->log, b->log) && span_eq(a->vnet, b->vnet) && span_eq(a->running_steps, b->running_steps) &&
+	       span_eq(a->failing_step, b->failing_step);
 }
 
 static inline bool queue_info_equal(const struct queue_info *a, const struct queue_info *b)
@@ -237,7 +239,8 @@ static inline bool request_equal(const struct msg_request *a, const struct msg_r
 	       span_eq(a->target, b->target) && a->newest_first == b->newest_first && a->unmatchable == b->unmatchable &&
 	       a->partial == b->partial && a->attempt == b->attempt && a->epoch == b->epoch && a->last_attempt == b->last_attempt &&
 	       a->payload_kind == b->payload_kind && span_eq(a->message_key, b->message_key) && span_eq(a->submitter, b->submitter) &&
-	       a->for_display == b->for_display && a->asks_for_steps == b->asks_for_steps;
+	       a->for_display == b->for_display && a->asks_for_steps == b->asks_for_steps &&
+	       span_eq(a->running, b->running) && span_eq(a->from_step, b->from_step);
 }
 
 /* The crc of a message is computed by the encoder, so it is left out. */

@@ -43,6 +43,8 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->submitter = text_of(m->submitter());
 	out->for_display = m->for_display();
 	out->asks_for_steps = m->asks_for_steps();
+	out->running = text_of(m->running());
+	out->from_step = text_of(m->from_step());
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -146,6 +148,8 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->vnet = text_of(t->vnet());
 	out->process = { text_of(t->host()), t->pid() };
 	out->log = text_of(t->log());
+	out->running_steps = text_of(t->running_steps());
+	out->failing_step = text_of(t->failing_step());
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
@@ -281,12 +285,14 @@ static void write(builder &b, const struct msg_request *m)
 	auto payload = put_bytes(b, m->payload);
 	auto message_key = put_text(b, m->message_key);
 	auto submitter = put_text(b, m->submitter);
+	auto running = put_text(b, m->running);
+	auto from_step = put_text(b, m->from_step);
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
 				   m->attempt, m->epoch, m->partial, m->last_attempt, static_cast<hw::PayloadKind>(m->payload_kind),
-				   message_key, submitter, m->for_display, m->asks_for_steps));
+				   message_key, submitter, m->for_display, m->asks_for_steps, running, from_step));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
@@ -315,6 +321,8 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 	auto vnet = put_text(b, t->vnet);
 	auto host = put_text(b, t->process.host);
 	auto lines = put_text(b, t->log);
+	auto running_steps = put_text(b, t->running_steps);
+	auto failing_step = put_text(b, t->failing_step);
 	return hw::CreateTaskInfo(b, t->task, static_cast<hw::TaskState>(t->state), type, queue, t->priority,
 				  t->submitted_ms, t->ready_ms, t->expires_ms, t->settled_ms, t->acquired, t->failed,
 				  t->max_attempts, t->size, t->code, t->app_code, reason, worker, result, payload,
@@ -322,7 +330,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  t->yields, attempts, t->waits, t->waits_for, group, after_group,
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
 				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms, head,
-				  t->replaced_by, t->erased, t->archived, vnet, host, t->process.pid, lines);
+				  t->replaced_by, t->erased, t->archived, vnet, host, t->process.pid, lines, running_steps, failing_step);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)

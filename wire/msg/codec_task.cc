@@ -266,6 +266,9 @@ __attribute__((flatten, noinline)) static enum err read_head(const hw::TaskHead 
 	out->subject_queue = text_of(m->subject_queue());
 	out->key_window_ms = m->key_window_ms();
 	out->sender_retries = m->sender_retries();
+	out->topic = text_of(m->topic());
+	out->message = words_of(m->message());
+	out->compensation = m->compensation();
 	/* end generated */
 	out->vnet = out->principal = none();
 	out->scope = 0;
@@ -408,13 +411,16 @@ static void write(builder &b, const struct task_head *h)
 	auto dedup_key = put_text(b, h->dedup_key);
 	auto subject_type = put_text(b, h->subject_type);
 	auto subject_queue = put_text(b, h->subject_queue);
+	auto topic = put_text(b, h->topic);
+	auto message = put_words<uint8_t>(b, h->message);
 	b.Finish(hw::CreateTaskHead(b,
 		type, h->fingerprint, queue, h->priority, h->delay_ms, h->expires_ms, h->execution_ms, h->max_attempts, key,
 		h->retention_ms, h->want_result, trace, correlation, headers, static_cast<hw::Redelivery>(h->redelivery), h->want_updates,
 		h->parent, h->heartbeat_ms, h->close_ms, requirements, order_key, hot, sticky, after, after_back,
 		static_cast<hw::OnFailure>(h->on_failure), group, after_group, h->group_size, static_cast<hw::PayloadKind>(h->payload),
 		h->fail_fast, flow_key, h->cost, static_cast<hw::Dedup>(h->dedup), dedup_key, h->debounce_max_ms, h->parent_proof,
-		h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue, h->key_window_ms, h->sender_retries));
+		h->inherited_parent, h->replaces, h->subject_task, subject_type, subject_queue, h->key_window_ms, h->sender_retries, topic,
+		message, h->compensation));
 	/* end generated */
 }
 

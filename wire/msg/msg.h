@@ -122,6 +122,7 @@ struct task_head {
 	uint64_t replaces, subject_task; struct span subject_type, subject_queue;
 	uint64_t key_window_ms;
 	bool sender_retries;
+	struct span topic, message; bool compensation;
 	struct span vnet; uint64_t scope; /* not sent: where the broker puts it, and whose keys they are; empty and 0: default, anybody's */
 	struct span principal;            /* not sent: who submits it */
 };
@@ -184,6 +185,7 @@ struct msg_request {
 	struct span key, group; uint64_t from_ms, to_ms;
 	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial, last_attempt;
 	uint8_t payload_kind; struct span message_key, submitter; bool for_display, asks_for_steps;
+	struct span running, from_step;
 	uint32_t attempt, epoch;
 };
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };
@@ -200,6 +202,7 @@ struct task_info {
 	uint64_t leased_ms, started_ms;
 	struct span head; uint64_t replaced_by; bool erased, archived; /* head: TaskHead bytes, not verified by the decoder */
 	struct process_info process; struct span log;
+	struct span running_steps, failing_step;
 };
 /* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
 bool task_info_fits(const struct task_info *task, const struct msg_request *filter);

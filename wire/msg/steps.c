@@ -35,7 +35,9 @@ const char *step_kind_name(uint32_t kind)
 {
 	static const char *const names[] = {
 		[STEP_RUN] = "run", [STEP_SLEEP] = "sleep", [STEP_RECEIVE] = "receive", [STEP_CHILD] = "child", [STEP_WAIT] = "wait",
+		[STEP_RACE] = "race", [STEP_CLOSE] = "close", [STEP_CONTINUE] = "continue",
 		[STEP_MESSAGE] = "message", [STEP_CHILD_END] = "child_end", [STEP_CANCEL] = "cancel", [STEP_REDRIVE] = "redrive",
+		[STEP_CHILD_RETRY] = "child_retry", [STEP_RESET] = "reset",
 	};
 	return kind < COUNT_OF(names) && names[kind] ? names[kind] : "unknown";
 }

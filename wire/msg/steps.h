@@ -6,8 +6,10 @@
 #include "msg.h"
 
 enum step_kind {
-	STEP_NONE, STEP_RUN, STEP_SLEEP, STEP_RECEIVE, STEP_CHILD, STEP_WAIT, /* a worker writes these */
-	STEP_MESSAGE = 16, STEP_CHILD_END, STEP_CANCEL, STEP_REDRIVE,        /* the broker writes these, the *arrivals* */
+	/* A worker writes these. Version 0.4.0 knows them up to STEP_WAIT. */
+	STEP_NONE, STEP_RUN, STEP_SLEEP, STEP_RECEIVE, STEP_CHILD, STEP_WAIT, STEP_RACE, STEP_CLOSE, STEP_CONTINUE,
+	/* The broker writes these, the *arrivals*. Version 0.4.0 knows them up to STEP_REDRIVE. */
+	STEP_MESSAGE = 16, STEP_CHILD_END, STEP_CANCEL, STEP_REDRIVE, STEP_CHILD_RETRY, STEP_RESET,
 };
 
 enum {

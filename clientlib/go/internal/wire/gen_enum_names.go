@@ -229,16 +229,21 @@ var namesOfSignal = map[Signal]string{
 func (v Signal) String() string { return enumName(namesOfSignal, v) }
 
 var namesOfStepKind = map[StepKind]string{
-	StepKindNone:     "NONE",
-	StepKindRun:      "RUN",
-	StepKindSleep:    "SLEEP",
-	StepKindReceive:  "RECEIVE",
-	StepKindChild:    "CHILD",
-	StepKindWait:     "WAIT",
-	StepKindMessage:  "MESSAGE",
-	StepKindChildEnd: "CHILD_END",
-	StepKindCancel:   "CANCEL",
-	StepKindRedrive:  "REDRIVE",
+	StepKindNone:       "NONE",
+	StepKindRun:        "RUN",
+	StepKindSleep:      "SLEEP",
+	StepKindReceive:    "RECEIVE",
+	StepKindChild:      "CHILD",
+	StepKindWait:       "WAIT",
+	StepKindRace:       "RACE",
+	StepKindClose:      "CLOSE",
+	StepKindContinue:   "CONTINUE",
+	StepKindMessage:    "MESSAGE",
+	StepKindChildEnd:   "CHILD_END",
+	StepKindCancel:     "CANCEL",
+	StepKindRedrive:    "REDRIVE",
+	StepKindChildRetry: "CHILD_RETRY",
+	StepKindReset:      "RESET",
 }
 
 func (v StepKind) String() string { return enumName(namesOfStepKind, v) }

@@ -130,6 +130,7 @@ const (
 	FeatureSteps       = 16384
 	FeatureKeys        = 32768
 	FeatureReasons     = 65536
+	FeatureSteps2      = 131072
 )
 
 type MoveStage uint8
@@ -258,16 +259,21 @@ const (
 type StepKind uint8
 
 const (
-	StepKindNone     StepKind = 0
-	StepKindRun      StepKind = 1
-	StepKindSleep    StepKind = 2
-	StepKindReceive  StepKind = 3
-	StepKindChild    StepKind = 4
-	StepKindWait     StepKind = 5
-	StepKindMessage  StepKind = 16
-	StepKindChildEnd StepKind = 17
-	StepKindCancel   StepKind = 18
-	StepKindRedrive  StepKind = 19
+	StepKindNone       StepKind = 0
+	StepKindRun        StepKind = 1
+	StepKindSleep      StepKind = 2
+	StepKindReceive    StepKind = 3
+	StepKindChild      StepKind = 4
+	StepKindWait       StepKind = 5
+	StepKindRace       StepKind = 6
+	StepKindClose      StepKind = 7
+	StepKindContinue   StepKind = 8
+	StepKindMessage    StepKind = 16
+	StepKindChildEnd   StepKind = 17
+	StepKindCancel     StepKind = 18
+	StepKindRedrive    StepKind = 19
+	StepKindChildRetry StepKind = 20
+	StepKindReset      StepKind = 21
 )
 
 type Overflow uint8

@@ -405,6 +405,8 @@ type Request struct {
 	Submitter    string
 	ForDisplay   bool
 	AsksForSteps bool
+	Running      string
+	FromStep     string
 }
 
 func NewRequest() (m Request) {
@@ -436,6 +438,8 @@ func (m *Request) visit(c *codec) {
 	integer(c, 27, &m.Epoch, 4, 0)
 	text(c, 31, &m.MessageKey, optional)
 	text(c, 32, &m.Submitter, optional)
+	text(c, 35, &m.Running, optional)
+	text(c, 36, &m.FromStep, optional)
 	integer(c, 0, &m.Verb, 2, 0)
 	integer(c, 10, &m.Code, 2, 0)
 	integer(c, 3, &m.State, 1, 0)
@@ -537,6 +541,8 @@ type TaskInfo struct {
 	Host         string
 	Pid          uint32
 	Log          string
+	RunningSteps string
+	FailingStep  string
 }
 
 func (m *TaskInfo) visit(c *codec) {
@@ -577,6 +583,8 @@ func (m *TaskInfo) visit(c *codec) {
 	text(c, 43, &m.Host, optional)
 	integer(c, 44, &m.Pid, 4, 0)
 	text(c, 45, &m.Log, optional)
+	text(c, 46, &m.RunningSteps, optional)
+	text(c, 47, &m.FailingStep, optional)
 	integer(c, 13, &m.Code, 2, 0)
 	integer(c, 1, &m.State, 1, 0)
 	integer(c, 4, &m.Priority, 1, 0)

@@ -213,6 +213,9 @@ type TaskHead struct {
 	SubjectQueue    string
 	KeyWindowMs     uint64
 	SenderRetries   bool
+	Topic           string
+	Message         []byte
+	Compensation    bool
 }
 
 func NewTaskHead() (m TaskHead) {
@@ -255,6 +258,8 @@ func (m *TaskHead) visit(c *codec) {
 	text(c, 34, &m.DedupKey, optional)
 	text(c, 40, &m.SubjectType, optional)
 	text(c, 41, &m.SubjectQueue, optional)
+	text(c, 44, &m.Topic, optional)
+	byteVector(c, 45, &m.Message, optional)
 	integer(c, 7, &m.MaxAttempts, 2, 0)
 	integer(c, 3, &m.Priority, 1, 4)
 	boolean(c, 10, &m.WantResult)
@@ -265,6 +270,7 @@ func (m *TaskHead) visit(c *codec) {
 	boolean(c, 30, &m.FailFast)
 	integer(c, 33, &m.Dedup, 1, 0)
 	boolean(c, 43, &m.SenderRetries)
+	boolean(c, 46, &m.Compensation)
 }
 
 type Confirms struct {

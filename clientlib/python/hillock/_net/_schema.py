@@ -16,7 +16,8 @@ enum ErrorCode : ushort { Ok = 0, Again = 1, Malformed = 10, TooBig = 11, Unknow
   Locked = 83, Network = 90, Closed = 91, Memory = 92 }
 enum ReportFlag : ubyte { Delay = 1, Blob = 2, Reference = 4, PauseKey = 8, LateAck = 16, Await = 32, Suspend = 64 }
 enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, ThisNode = 16, Peer = 32, Flow = 512,
-  StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536 }
+  StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536,
+  Steps2 = 131072 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint; }
 table Welcome { version:ushort; features:ulong; node:string; epoch:uint; resumed:bool; heartbeat_ms:uint;
@@ -43,7 +44,8 @@ table TaskHead { type:string; fingerprint:ulong; queue:string; priority:ubyte = 
   after:[ulong]; after_back:[uint]; on_failure:OnFailure; group:string; after_group:string; group_size:ulong;
   payload:PayloadKind; fail_fast:bool; flow_key:string; cost:uint; dedup:Dedup; dedup_key:string;
   debounce_max_ms:ulong; parent_proof:ulong; inherited_parent:ulong; replaces:ulong; subject_task:ulong;
-  subject_type:string; subject_queue:string; key_window_ms:ulong; sender_retries:bool; }
+  subject_type:string; subject_queue:string; key_window_ms:ulong; sender_retries:bool; topic:string;
+  message:[ubyte]; compensation:bool; }
 enum Confirm : ubyte { Durable = 0, Accepted = 1, None = 2 }
 table Submit { producer:ulong; first_seq:ulong; resolved_below:ulong; confirm:Confirm; head:[ubyte];
   sizes:[uint]; crc:uint; keys:[ubyte]; flow_keys:[ubyte]; }
@@ -84,7 +86,8 @@ enum Signal : ubyte { None = 0, Cancel, LeaseLost, DeadlineSoon, Drain, Interrup
   Postponed }
 struct SignalItem { ref:TaskRef; signal:Signal; code:ushort; left_ms:uint; }
 table Signals { items:[SignalItem]; text:string; }
-enum StepKind : ubyte { None = 0, Run, Sleep, Receive, Child, Wait, Message = 16, ChildEnd, Cancel, Redrive }
+enum StepKind : ubyte { None = 0, Run, Sleep, Receive, Child, Wait, Race, Close, Continue, Message = 16, ChildEnd,
+  Cancel, Redrive, ChildRetry, Reset }
 struct StepEntry { time_ms:ulong; ref:ulong; size:uint; duration_ms:uint; attempt:ushort; code:ushort;
   kind:StepKind; state:TaskState; payload:PayloadKind; name_size:ubyte; }
 struct StepSuspend { delay_ms:ulong; arrivals:uint; children:uint; }
@@ -134,7 +137,7 @@ table Request { verb:Verb; name:string; tasks:[ulong]; state:TaskState; cursor:u
   session:ulong; key:string; group:string; from_ms:ulong; to_ms:ulong; newest_first:bool; header:string;
   worker:string; flow_key:string; target:string; payload:[ubyte]; has_payload:bool; unmatchable:bool;
   attempt:uint; epoch:uint; partial:bool; last_attempt:bool; payload_kind:PayloadKind; message_key:string;
-  submitter:string; for_display:bool; asks_for_steps:bool; }
+  submitter:string; for_display:bool; asks_for_steps:bool; running:string; from_step:string; }
 table AttemptInfo { attempt:uint; time_ms:ulong; code:ushort; app_code:uint; worker:string; text:string;
   host:string; pid:uint; }
 table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priority:ubyte; submitted_ms:ulong;
@@ -144,7 +147,7 @@ table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priorit
   attempts:[AttemptInfo]; waits:uint; waits_for:ulong; group:string; after_group:string;
   payload_kind:PayloadKind; result_kind:PayloadKind; result_size:uint; gone:bool; principal:string;
   leased_ms:ulong; started_ms:ulong; head:[ubyte]; replaced_by:ulong; erased:bool; archived:bool; vnet:string;
-  host:string; pid:uint; log:string; }
+  host:string; pid:uint; log:string; running_steps:string; failing_step:string; }
 table QueueInfo { name:string; paused:bool; settings:QueueSettings; ready:ulong; leased:ulong;
   scheduled:ulong; dead:ulong; submitted_total:ulong; done_total:ulong; failed_total:ulong;
   expired_total:ulong; cancelled_total:ulong; dead_total:ulong; workers:uint; blocked:ulong; weights:string;

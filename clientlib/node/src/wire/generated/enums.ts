@@ -127,6 +127,7 @@ export const Feature = {
   Steps: 16384n,
   Keys: 32768n,
   Reasons: 65536n,
+  Steps2: 131072n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 
@@ -249,10 +250,15 @@ export const StepKind = {
   Receive: 3,
   Child: 4,
   Wait: 5,
+  Race: 6,
+  Close: 7,
+  Continue: 8,
   Message: 16,
   ChildEnd: 17,
   Cancel: 18,
   Redrive: 19,
+  ChildRetry: 20,
+  Reset: 21,
 } as const;
 export type StepKind = (typeof StepKind)[keyof typeof StepKind];
 

@@ -363,6 +363,8 @@ export interface Request {
   submitter: string;
   forDisplay: boolean;
   asksForSteps: boolean;
+  running: string;
+  fromStep: string;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -403,6 +405,8 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.optional("submitter", fb.text),
   fb.scalar("forDisplay", fb.bool, false),
   fb.scalar("asksForSteps", fb.bool, false),
+  fb.optional("running", fb.text),
+  fb.optional("fromStep", fb.text),
 ]);
 
 export interface QueueInfo {
@@ -494,6 +498,8 @@ export interface TaskInfo {
   host: string;
   pid: number;
   log: string;
+  runningSteps: string;
+  failingStep: string;
 }
 export type TaskInfoInit = fb.Init<TaskInfo, never, {
   attempts: AttemptInfoInit[];
@@ -545,6 +551,8 @@ export const TaskInfo = new fb.Table<TaskInfo, TaskInfoInit>("TaskInfo", [
   fb.optional("host", fb.text),
   fb.scalar("pid", fb.u32, 0),
   fb.optional("log", fb.text),
+  fb.optional("runningSteps", fb.text),
+  fb.optional("failingStep", fb.text),
 ]);
 
 export interface ScheduleInfo {

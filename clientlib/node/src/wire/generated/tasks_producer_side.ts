@@ -208,6 +208,9 @@ export interface TaskHead {
   subjectQueue: string;
   keyWindowMs: number;
   senderRetries: boolean;
+  topic: string;
+  message: Uint8Array;
+  compensation: boolean;
 }
 export type TaskHeadInit = fb.Init<TaskHead, "type", {
   headers: HeaderInit[];
@@ -257,6 +260,9 @@ export const TaskHead = new fb.Table<TaskHead, TaskHeadInit>("TaskHead", [
   fb.optional("subjectQueue", fb.text),
   fb.scalar("keyWindowMs", fb.u64Number, 0),
   fb.scalar("senderRetries", fb.bool, false),
+  fb.optional("topic", fb.text),
+  fb.optional("message", fb.bytes),
+  fb.scalar("compensation", fb.bool, false),
 ]);
 
 export interface Confirms {
