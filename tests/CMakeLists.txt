@@ -283,6 +283,16 @@ set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${ta
 add_test(NAME worker_table COMMAND ${table} --part commit) # it runs forty workers at a time
 add_test(NAME worker_table_rest COMMAND ${table} --part rest)
 set_tests_properties(worker_table worker_table_rest PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
+# The shared cases for steps, in each library against a real broker.
+set(step_kinds c)
+if(NOT HILLOCK_SANITIZE)
+  list(APPEND step_kinds python python-threads python-worker node go)
+endif()
+foreach(kind ${step_kinds})
+  string(REPLACE "-" "_" name step_cases_${kind})
+  add_test(NAME ${name} COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/steps/run.py ${PROJECT_BINARY_DIR} --kind ${kind})
+  set_tests_properties(${name} PROPERTIES LABELS "e2e;step_cases" TIMEOUT 600)
+endforeach()
 # The delivery guarantees, judged from the journals of clients in four languages.
 add_executable(ledger_peer ledger/peer.c ${client_objects})
 target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})

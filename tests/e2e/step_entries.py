@@ -39,3 +39,9 @@ def parse_entries(raw):
 def suspension(*lines, delay_ms=NO_DEADLINE, arrivals=0, children=0):
     """Each line is a kind and a name."""
     return struct.pack("<QII", delay_ms, arrivals, children) + "".join(f"{KINDS[kind]}{name}\n" for kind, name in lines).encode()
+
+
+def describe(entries: list[Entry]) -> list[str]:
+    """One line for each entry, for the report of a failed test."""
+    return [f"{number:3} {entry.kind:10} {entry.name:12} {entry.state:9} ref={'none' if entry.ref == NO_DEADLINE else entry.ref} "
+            f"code={entry.code} {entry.value[:60]!r}" for number, entry in enumerate(entries)]

@@ -8,58 +8,20 @@ from broker import wait_until
 from rules import Client, World, code, pick, rule, same, spec, specs
 from rules_admin import Realm
 from rules_live import CONTENT, DIGEST, upload
-from step_entries import NO_DEADLINE, parse_entries, step_entry, suspension
-from wire import SCHEMA, frame
+from step_entries import NO_DEADLINE, step_entry
+from step_requests import DEDUP, SEND, STEPS, SUSPEND, begin, journal, lease, record, send, suspend
 
-STEPS = 15 | 512 | 16384
-SUSPEND = 64
 STORED_BYTES = 7
-SEND = SCHEMA.enums["Verb"][1]["TaskSend"]
-DEDUP = SCHEMA.enums["Dedup"][1]
-
-
-def lease(ref):
-    return {"tasks": [ref["task"]], "attempt": ref["attempt"], "epoch": ref["epoch"]}
-
-
-def journal(c, task, **values):
-    entries, cursor = [], values.pop("cursor", 0)
-    while True:
-        reply = c.do("TaskJournal", tasks=[task], cursor=cursor, **values)
-        entries += [entry for page in reply["specs"] or [] for entry in parse_entries(bytes(page["bytes"]))]
-        if not (cursor := reply["next"]):
-            return entries
 
 
 def summary(c, task):
     return [(entry.kind, entry.name, entry.value) for entry in journal(c, task)]
 
 
-def begin(worker):
-    ref = worker.ref()
-    worker.report("Start", ref)
-    worker.do("TaskJournal", **lease(ref))
-    return ref
-
-
 def running(w, c, **head):
     worker = w.client(features=STEPS).work()
     c.put(**head)
     return worker, begin(worker)
-
-
-def record(worker, ref, *entries):
-    return worker.ask("TaskRecord", spec=b"".join(entries), **lease(ref))
-
-
-def suspend(worker, ref, *lines, **values):
-    same(worker.settle("Release", ref, suspension(*lines, **values), flags=SUSPEND)[0], "OK")
-
-
-def send(c, task, topic="go", payload=b"x", **values):
-    request = {"verb": SEND, "tasks": [task] if task else [], "name": topic, "payload": payload, **values}
-    c.socket.sendall(frame("REQUEST", request, correlation=1))
-    return c.expect("REPLY")
 
 
 def reasons(c, task):
