@@ -12,6 +12,7 @@
 #include "broker/permit/own_task.h"
 #include "broker/session/admission.h"
 #include "broker/session/feature.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/work/block.h"
 #include "broker/blobs/blob_service.h"
 #include "broker/permit/task_sieve.h"
@@ -181,6 +182,8 @@ static enum err fill_from_memory(struct ask *a, const struct found_task *found, 
 	out->phase = v.phase;
 	out->progress = v.progress;
 	out->progress_text = v.progress_text;
+	out->running_steps = steps_running(a->s->tasks, task);
+	out->failing_step = steps_failing(a->s->tasks, task);
 	out->yields = v.yields;
 	out->parent = v.parent;
 	out->root = v.root;
@@ -239,7 +242,8 @@ static size_t info_bytes(const struct task_info *i)
 {
 	return 304 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
 	       i->principal.len + i->vnet.len + i->progress_text.len + i->group.len + i->after_group.len +
-	       i->process.host.len + i->log.len + i->attempt_count * sizeof(struct attempt_info) * 4;
+	       i->process.host.len + i->log.len + i->running_steps.len + i->failing_step.len +
+	       i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
 /* Only a principal's search without a queue or a namespace reaches into other namespaces. */
@@ -447,6 +451,11 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 	case VERB_TASK_RETRY:
 		if (a->m->state == TASK_SCHEDULED)
 			return tasks_propose_run_now(s->tasks, s->log, task, records, a->text);
+		if (a->m->from_step.len > 0) {
+			e = steps_propose_reset(s->tasks, s->log, task, a->m->from_step, s->clock.wall_ms, a->text);
+			*records = e == ERR_OK;
+			return e;
+		}
 		tasks_note_last_retry(s->tasks, task, a->m->last_attempt);
 		return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
 	case VERB_DLQ_REDRIVE: return tasks_propose_retry(s->tasks, s->log, task, records, a->text);

@@ -45,8 +45,10 @@ static void reply_applied(struct pending *p, const struct applied *applied, bool
 {
 	struct shard *s = p->conn->s;
 	char text[256] = "";
-	if (applied->code != ERR_OK)
-		(void)snprintf(text, sizeof text, "%s", applied->code == ERR_WRONG_STATE ? "the task has just finished" : err_text(applied->code));
+	if (applied->code == ERR_WRONG_STATE)
+		(void)snprintf(text, sizeof text, "%s", inbox ? "the task has just finished, or closed its inbox" : "the journal has new arrivals");
+	else if (applied->code != ERR_OK)
+		(void)snprintf(text, sizeof text, "%s", err_text(applied->code));
 	else if (steps_warning(s->tasks, p->asked, inbox, text) && p->affected == 0) /* affected: it was over 80 % before */
 		shard_note(s, SHARD_WARN, "steps", "limit", "%s", text);
 	admin_reply(p->conn, p->correlation, (enum err)applied->code, text, inbox ? p->asked : applied->affected);
@@ -77,13 +79,19 @@ static enum err reply_when_applied(struct steps_request *r, enum err e)
 /* ---- workers ---- */
 
 /* A handler in a child process has a session of its own, so the same principal counts as the holder. */
-static enum err check_lease(struct steps_request *r)
+static enum err check_holder(struct steps_request *r)
 {
 	const struct task_ref ref = { r->task, r->m->attempt, r->m->epoch };
 	struct holder *holder;
 	enum err e = steps_holder(r->s->tasks, &ref, &holder, r->text);
 	if (e == ERR_OK && ((const struct session *)tasks_holder_ctx(holder))->scope != r->c->session->scope)
 		e = refuse_with(r->text, ERR_STALE_LEASE, "the lease of the task has ended");
+	return e;
+}
+
+static enum err check_lease(struct steps_request *r)
+{
+	const enum err e = check_holder(r);
 	if (e == ERR_OK)
 		steps_heard(r->s->tasks, r->task, r->s->clock.wall_ms);
 	return e;
@@ -107,9 +115,38 @@ static enum err begin(struct steps_request *r)
 	return reply_when_applied(r, steps_propose_begin(r->s->tasks, r->s->log, r->task, key, r->text));
 }
 
+static void reply_arrivals(struct steps_request *r)
+{
+	admin_reply(r->c, r->correlation, ERR_OK, "", steps_show(r->s->tasks, r->task).arrivals);
+}
+
+/* It is no heartbeat, because a library also sends it for a step that hangs. */
+static enum err note_running(struct steps_request *r)
+{
+	const enum err e = check_holder(r);
+	if (e == ERR_OK) {
+		steps_set_running(r->s->tasks, r->task, r->m->running);
+		reply_arrivals(r);
+	}
+	return e;
+}
+
+static enum err next_round(struct steps_request *r, struct step entry)
+{
+	const struct next_round round = { entry, r->m->cursor, r->m->payload };
+	const enum err e = steps_propose_continue(r->s->tasks, r->s->log, r->task, round, r->s->clock.wall_ms, r->text);
+	if (e != ERR_EXISTS)
+		return reply_when_applied(r, e);
+	reply_arrivals(r);
+	return ERR_OK;
+}
+
 static enum err record(struct steps_request *r)
 {
 	struct span rest = r->m->spec;
+	if (r->m->running.len > 0 && rest.len == 0)
+		return note_running(r);
+
 	enum err e = check_lease(r);
 	if (e == ERR_OK && r->m->asks_for_steps && rest.len == 0) {
 		admin_reply(r->c, r->correlation, ERR_OK, "", steps_begun(r->s->tasks, r->task));
@@ -117,13 +154,20 @@ static enum err record(struct steps_request *r)
 	}
 
 	if (e == ERR_OK)
-		e = check_room(r, rest.len);
+		e = check_room(r, rest.len + r->m->payload.len);
 	for (struct step s; e == ERR_OK && !permit_all_blobs(r->c->session) && step_next(&rest, &s);)
 		if (s.e.payload == PAYLOAD_BLOB && !permit_blob_refs(r->c->session, s.value, r->text))
 			e = ERR_NOT_FOUND;
 	if (e != ERR_OK)
 		return e;
-	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, r->s->clock.wall_ms, r->text));
+
+	struct step first;
+	rest = r->m->spec;
+	if (step_next(&rest, &first) && rest.len == 0 && first.e.kind == STEP_CONTINUE)
+		return next_round(r, first);
+
+	const enum steps_level worker = steps_offered(r->c->session->features);
+	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, worker, r->s->clock.wall_ms, r->text));
 }
 
 /* Times become dates, and deadlines the time that is left. */

@@ -7,6 +7,7 @@
 #include "broker/lookup/task_lookup.h"
 #include "broker/refusals/refuse.h"
 #include "broker/session/session.h"
+#include "broker/tasks/steps/steps.h"
 
 enum { TREES_MAX = 64, TREE_STEP = 1024 };
 
@@ -57,6 +58,8 @@ static uint64_t next_task(struct shard *s, struct felling *x)
 		uint64_t parent;
 		memcpy(&parent, x->tasks.data + x->at * sizeof parent, sizeof parent);
 		uint64_t child = tasks_child(s->tasks, parent, x->child);
+		while (child != 0 && !x->interrupt && steps_is_compensation(s->tasks, parent, child))
+			child = tasks_child(s->tasks, parent, x->child = child);
 		if (child != 0)
 			return child;
 	}

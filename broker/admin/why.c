@@ -88,7 +88,7 @@ static void say_entry(struct why *w, const struct consumer *x, struct span requi
 		return;
 	}
 	char text[LIMIT_NAME_BYTES + 96];
-	if (!(x->session->features & FEATURE_STEPS) && steps_begun(w->s->tasks, w->task)) {
+	if (steps_offered(x->session->features) < steps_needed(w->s->tasks, w->task)) {
 		const bool hidden = permit_denied_by_name(w->caller, ACCESS_SEE, reason.worker);
 		(void)snprintf(text, sizeof text, "it has steps, and the library of worker %s is too old for them",
 			       hidden ? "(hidden)" : x->session->client);

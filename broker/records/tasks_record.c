@@ -34,6 +34,19 @@ static struct span read_submitter(struct reader *r, uint64_t len)
 	return read_padded(r, r->failed ? 0 : len);
 }
 
+static bool read_window_and_steps(struct reader *r, struct submit_view *v)
+{
+	v->key_window_ms = read_u64(r);
+	if (v->key_window_ms > 0 && v->once.key.at[0] == 0)
+		return false;
+	if (v->fixed.version == REC_SUBMIT_WINDOW)
+		return v->key_window_ms > 0;
+
+	v->steps = read_u64(r);
+	const bool lacks_key = v->steps & SUBMIT_SENDS && !(v->fixed.flags & SUBMIT_DEDUP);
+	return v->steps > 0 && v->steps <= SUBMIT_STEP_FLAGS && v->fixed.count == 1 && !lacks_key;
+}
+
 static bool read_dedup(struct reader *r, struct submit_view *v)
 {
 	read_into(r, &v->dedup, sizeof v->dedup);
@@ -53,7 +66,8 @@ static struct span read_copy(struct reader *r, const struct rec_submit *fixed)
 	uint64_t len = read_u64(r);
 	struct span copy = read_padded(r, len <= r->rest.len ? len : 0);
 	uint8_t kind = copy.len >= sizeof(struct rec_copy) ? copy.data[0] : 0;
-	r->failed = r->failed || fixed->version != REC_SUBMIT_FLOW || kind == 0 || kind > COPY_REVIVE || (kind != COPY_MOVE && fixed->count > 1);
+	const bool may_copy = fixed->version == REC_SUBMIT_FLOW || fixed->version == REC_SUBMIT_STEPS;
+	r->failed = r->failed || !may_copy || kind == 0 || kind > COPY_REVIVE || (kind != COPY_MOVE && fixed->count > 1);
 	return copy;
 }
 
@@ -61,7 +75,7 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 {
 	struct reader r = { .rest = body };
 	read_into(&r, &out->fixed, sizeof out->fixed);
-	bool numbered = out->fixed.version >= REC_SUBMIT_NUMBERED && out->fixed.version <= REC_SUBMIT_WINDOW;
+	bool numbered = out->fixed.version >= REC_SUBMIT_NUMBERED && out->fixed.version <= REC_SUBMIT_STEPS;
 	out->first_task = numbered ? read_u64(&r) : 0;
 	out->options = (struct rec_options){ 0 };
 	if (out->fixed.flags & SUBMIT_OPTIONS)
@@ -79,8 +93,8 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 	out->once = (struct rec_once){ 0 };
 	if (out->fixed.flags & SUBMIT_ONCE)
 		read_into(&r, &out->once, sizeof out->once);
-	out->key_window_ms = 0;
-	if (out->fixed.version == REC_SUBMIT_WINDOW && ((out->key_window_ms = read_u64(&r)) == 0 || out->once.key.at[0] == 0))
+	out->key_window_ms = out->steps = 0;
+	if (out->fixed.version >= REC_SUBMIT_WINDOW && !read_window_and_steps(&r, out))
 		return ERR_DAMAGED;
 	if (out->fixed.flags & SUBMIT_DEDUP && !read_dedup(&r, out))
 		return ERR_DAMAGED;
@@ -120,7 +134,8 @@ size_t rec_submit_size(const struct submit_view *v)
 	size += v->fixed.flags & SUBMIT_LIFE ? sizeof v->life : 0;
 	size += v->fixed.flags & SUBMIT_OWNER ? sizeof v->owner : 0;
 	size += v->fixed.flags & SUBMIT_ONCE ? sizeof v->once : 0;
-	size += v->fixed.version == REC_SUBMIT_WINDOW ? sizeof v->key_window_ms : 0;
+	if (v->fixed.version >= REC_SUBMIT_WINDOW)
+		size += sizeof v->key_window_ms + (v->fixed.version == REC_SUBMIT_STEPS ? sizeof v->steps : 0);
 	size += v->fixed.flags & SUBMIT_DEDUP ? sizeof v->dedup : 0;
 	if (v->fixed.flags & SUBMIT_FLOW)
 		size += sizeof v->flow + align_up(v->flow_key.len, 8);
@@ -153,8 +168,11 @@ void rec_submit_write(const struct submit_view *v, uint8_t *out)
 		out = write_padded(out, &v->owner, sizeof v->owner);
 	if (v->fixed.flags & SUBMIT_ONCE)
 		out = write_padded(out, &v->once, sizeof v->once);
-	if (v->fixed.version == REC_SUBMIT_WINDOW)
+	if (v->fixed.version >= REC_SUBMIT_WINDOW) {
 		out = write_padded(out, &v->key_window_ms, sizeof v->key_window_ms);
+		if (v->fixed.version == REC_SUBMIT_STEPS)
+			out = write_padded(out, &v->steps, sizeof v->steps);
+	}
 	if (v->fixed.flags & SUBMIT_DEDUP)
 		out = write_padded(out, &v->dedup, sizeof v->dedup);
 	if (v->fixed.flags & SUBMIT_FLOW)

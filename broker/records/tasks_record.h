@@ -7,7 +7,8 @@
  *
  *   REC_SUBMIT   rec_submit | u64 number of the first task (from version 2 on) | rec_options (if SUBMIT_OPTIONS) |
  *                rec_lane (if SUBMIT_LANE) | rec_life (if SUBMIT_LIFE) | rec_after (if SUBMIT_AFTER) | u64 owner (if SUBMIT_OWNER) |
- *                rec_once (if SUBMIT_ONCE) | u64 key window (version 4) | rec_dedup (if SUBMIT_DEDUP) |
+ *                rec_once (if SUBMIT_ONCE) | u64 key window (from version 4 on) | u64 step flags (version 5) |
+ *                rec_dedup (if SUBMIT_DEDUP) |
  *                rec_flow, flow key (if SUBMIT_FLOW) | u32 sizes[count] | key (version 1) | requirements | principal |
  *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | u64 size, submitter (if SUBMIT_BY) |
  *                u64 size, rec_copy, error text (if SUBMIT_COPY) | head | payloads
@@ -40,12 +41,19 @@ struct key_name { uint64_t at[2]; };
 /* REC_SETTLE_LOST: laid out as with a worker, who may be nobody; the lost ones in it can be retried. */
 enum { REC_VERSION = 1, REC_SETTLE_WORKER = 2, REC_SETTLE_KINDS = 3, REC_SETTLE_LOST = 4, REC_YIELD_KINDS = 2, REC_LEASE_NOTES = 2,
        REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SETTINGS_V1 = 7, REC_SUBMIT_NUMBERED = 2, REC_SUBMIT_FLOW = 3,
-       REC_SUBMIT_WINDOW = 4 };
+       REC_SUBMIT_WINDOW = 4, REC_SUBMIT_STEPS = 5 };
 
 /* SUBMIT_BLOB: each payload names a blob, as the head says. SUBMIT_ONCE, SUBMIT_BY: from version 2 on.
  * SUBMIT_INHERITED: from version 3 on; rec_life.parent is TaskHead.inherited_parent. */
 enum { SUBMIT_OPTIONS = 1, SUBMIT_LANE = 2, SUBMIT_LIFE = 32, SUBMIT_AFTER = 64, SUBMIT_OWNER = 128, SUBMIT_BLOB = 256, SUBMIT_ONCE = 512,
        SUBMIT_BY = 1024, SUBMIT_FLOW = 2048, SUBMIT_DEDUP = 4096, SUBMIT_COPY = 8192, SUBMIT_INHERITED = 16384 };
+/* submit_view.steps: what the one task of the record means for a journal. */
+enum {
+	SUBMIT_SENDS = 1,       /* the message in its head goes to the task with its unique key */
+	SUBMIT_COMPENSATES = 2, /* a cancellation of its parent's tree leaves it alone */
+	SUBMIT_STANDS_IN = 4,   /* it is a copy, and its parent takes its end for that of the source */
+	SUBMIT_STEP_FLAGS = 7,
+};
 struct rec_life {
 	uint64_t parent, root; /* 0 = none */
 	uint64_t close_ms;     /* wall clock; 0 = never */
@@ -285,7 +293,8 @@ struct submit_view {
 	struct rec_after after;
 	uint64_t owner; /* whose limits count it, see owner.h; 0 = nobody's */
 	struct rec_once once;
-	uint64_t key_window_ms; /* the task's own, exactly in version 4; else 0 */
+	uint64_t key_window_ms; /* the task's own, or 0. Version 4 always has one */
+	uint64_t steps;         /* SUBMIT_SENDS and the like, exactly in version 5; else 0 */
 	struct rec_dedup dedup; /* set only with SUBMIT_DEDUP */
 	struct rec_flow flow;   /* these two are set only with SUBMIT_FLOW */
 	struct span flow_key;

@@ -145,7 +145,7 @@ static bool journals_there(const struct state *x) { return steps_any(x->tasks); 
 static void journals_put(const struct state *x, struct buf *out) { steps_put(x->tasks, out); }
 static enum err journals_get(struct state *x, struct span section, char text[256])
 {
-	x->format = MAX_OF(x->format, (uint32_t)FORMAT_STEPS);
+	x->format = MAX_OF(x->format, steps_format(section));
 	return steps_get(x->tasks, section, text);
 }
 

@@ -11,7 +11,7 @@
 #include "broker/schedule/schedule.h"
 #include "broker/records/topics_record.h"
 
-enum { VERSIONS_MAX = 4 };
+enum { VERSIONS_MAX = 5 };
 
 struct kind {
 	uint8_t formats[VERSIONS_MAX]; /* by version - 1. 0: there is no such version */

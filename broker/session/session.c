@@ -239,11 +239,11 @@ static void welcome(struct conn *c, bool resumed, bool forwarded, uint32_t corre
 {
 	struct shard *s = c->s;
 	const struct shard_config *k = &s->config;
+	const uint64_t echoed = FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS | FEATURE_STEPS_2;
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
-		.features = (c->session->features & (FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS)) |
-			    (forwarded ? FEATURE_PEER : 0),
+		.features = (c->session->features & echoed) | (forwarded ? FEATURE_PEER : 0),
 		.principal = span_str(c->session->who.name),
 		.open = access_is_open(s->state.access),
 		.node = span_str(k->node),

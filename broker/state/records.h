@@ -14,7 +14,7 @@
  * 5. The call that applies it. */
 #define RECORD_KINDS(OF_TASKS, OF_STATE) \
 	OF_TASKS(QUEUE, 1, "queue", FORMATS(1, 1, 3), OPERATION_AT(2, QUEUE_OP_WEIGH), apply_queue(t, record, live, out)) \
-	OF_TASKS(SUBMIT, 2, "submit", FORMATS(1, 2, 3, 4), \
+	OF_TASKS(SUBMIT, 2, "submit", FORMATS(1, 2, 3, 4, 5), \
 		 FLAGS_AT(2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER), \
 		 apply_submit(t, entry, record, live, out)) \
 	OF_TASKS(SETTLE, 3, "settle", FORMATS(1, 1, 1, 2), NO_OPERATION, apply_settle(t, entry, record, live, out)) \
@@ -46,7 +46,7 @@
 	OF_TASKS(FLOW_LEVELS, 72, "flow levels", FORMATS(3), NO_OPERATION, apply_flow_levels(t, record, live)) \
 	OF_TASKS(KEYS, 73, "keys", FORMATS(3, 4), NO_OPERATION, apply_keys(t, record, out)) \
 	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
-	OF_TASKS(STEP, 78, "step", FORMATS(4), OPERATION_AT(1, 4), apply_step(t, record, live, out)) \
+	OF_TASKS(STEP, 78, "step", FORMATS(4, 5), OPERATION_AT(1, 6), apply_step(t, record, live, out)) \
 	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out))
 
 #define RECORD_NUMBER(name, number, ...) REC_##name = (number),
@@ -70,6 +70,7 @@ enum {
 	FORMAT_KEY_WINDOWS = 4,  /* of single tasks, and automatic ones */
 	FORMAT_STEPS = 4,
 	FORMAT_RETIRE = 5,       /* a group that is forgotten early */
+	FORMAT_STEPS_2 = 5,      /* what FEATURE_STEPS_2 adds */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

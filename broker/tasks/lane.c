@@ -177,7 +177,7 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	h->seen_ms = 0;
 	h->warned = h->starts_first = h->awaits_start = h->borrows = h->has_lent = false;
 	if (h->life)
-		life_attempt_over(t, h->life);
+		life_attempt_over(t, h);
 	if (h->final == TASK_DEAD) {
 		h->state = TASK_DEAD;
 		h->place = PLACE_DEAD;

@@ -32,12 +32,27 @@ bool life_is_durable(const struct life *l)
 		     l->note_count > 0 || l->adopter_count > 0);
 }
 
-void life_attempt_over(struct tasks *t, struct life *l)
+void life_set_running(struct tasks *t, struct life *l, struct span names)
 {
+	if (l->running)
+		l->running = mem_resize(t, l->running, strlen(l->running) + 1, 0);
+	if (names.len == 0)
+		return;
+
+	const size_t size = strnlen((const char *)names.data, names.len);
+	l->running = memcpy(mem_resize(t, NULL, 0, size + 1), names.data, size);
+	l->running[size] = 0;
+}
+
+void life_attempt_over(struct tasks *t, struct hot *h)
+{
+	struct life *l = h->life;
+	life_set_running(t, l, span_of(NULL, 0));
 	if (l->log)
 		log_tail_free(t, l);
 	l->phase = PHASE_NONE;
-	l->progress = l->progress_size = 0;
+	if (!h->has_steps) /* its next delivery goes on from there */
+		l->progress = l->progress_size = 0;
 	l->never = l->left = false;
 	l->noted = NOTE_NONE;
 	l->heartbeat_ms = l->beat_ms = l->silence_ms = l->silent_ms = l->recalled_ms = 0;
@@ -91,6 +106,7 @@ void life_free(struct tasks *t, struct hot *h)
 	h->life = NULL;
 	if (l->log)
 		log_tail_free(t, l);
+	life_set_running(t, l, span_of(NULL, 0));
 	lease_drop(t, l);
 	family_leave(t, l);
 	if (l->adopter_count > 0)

@@ -60,6 +60,7 @@ struct life {
 	uint64_t postponed_ms;    /* when a wait for the blob store was last added to its deadlines */
 	uint64_t recalled_ms, recall_due_ms; /* start.h: when its holder was asked to give it back, 0 = never; the next look at that */
 	struct log_tail *log;     /* finished/details.h: the last log lines of this attempt; NULL = none */
+	char *running;            /* steps/watch.c: the steps that its worker is running; NULL = none */
 	uint32_t progress;        /* millionths */
 	bool recall_read;         /* the holder has answered a PING since then */
 	uint8_t phase, progress_size;
@@ -78,7 +79,8 @@ void life_family(struct tasks *t, struct life *l, uint64_t parent, uint64_t root
 void life_free(struct tasks *t, struct hot *h);       /* what it pins is let go */
 void history_add(struct tasks *t, struct hot *h, const struct settlement *s);
 bool life_is_durable(const struct life *l);
-void life_attempt_over(struct tasks *t, struct life *l); /* what belonged to the attempt is forgotten */
+void life_attempt_over(struct tasks *t, struct hot *h); /* what belonged to the attempt is forgotten */
+void life_set_running(struct tasks *t, struct life *l, struct span names);
 void lives_put(struct hot *const *hots, uint32_t count, struct buf *out);
 bool lives_get(struct tasks *t, struct reader *r);
 

@@ -3,6 +3,8 @@
 #include "tasks_impl.h"
 #include "topics.h"
 
+#include "steps/journal.h"
+
 /* A queue of a vnet is kept under VNET/NAME. A name that was cut is too long, and refused as such. */
 static struct span in_vnet(struct span vnet, struct span name, char full[LIMIT_NAME_BYTES + 2])
 {
@@ -90,6 +92,8 @@ bool submit_head_ok(const struct msg_submit *m, const struct task_head *head, ch
 		(void)snprintf(text, 256, "the idempotency key is too long: the limit is %d bytes", LIMIT_KEY_BYTES);
 	else if (head->key.len > 0 && head->key.data[0] == 0)
 		(void)snprintf(text, 256, "an idempotency key cannot start with a zero byte");
+	else if ((head->topic.len | head->message.len | head->compensation) && !submitted_head_ok(head, m->sizes.count, text))
+		return false;
 	else
 		return head->dedup == DEDUP_NONE || exclusive_head_ok(head, text);
 	return false;

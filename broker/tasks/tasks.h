@@ -451,7 +451,7 @@ struct task_view {
 	struct holder *holder;
 	bool cancelling;
 	uint8_t phase;        /* enum phase */
-	uint32_t progress;    /* millionths, of the current attempt */
+	uint32_t progress;    /* millionths, of the current attempt; with steps, the last that was reported */
 	uint32_t yields;
 	struct span progress_text; /* borrowed until the next call */
 	uint64_t parent, root;

@@ -135,6 +135,11 @@ static bool redrive_append(struct log *log, const uint64_t *tasks, uint32_t coun
 	return true;
 }
 
+static bool is_retriable(const struct hot *h)
+{
+	return h->final == TASK_DEAD || h->final == TASK_FAILED || h->final == TASK_CANCELLED || h->final == TASK_LOST;
+}
+
 static enum err settled_reason(struct tasks *t, uint64_t task, char text[256])
 {
 	if (!tasks_issued(t, task)) {
@@ -156,7 +161,7 @@ enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, ui
 	uint32_t class;
 	struct hot *open;
 	*records = 0;
-	bool kept = h && (h->final == TASK_DEAD || h->final == TASK_FAILED || h->final == TASK_CANCELLED || h->final == TASK_LOST);
+	bool kept = h && is_retriable(h);
 	bool delayed = h && h->final == TASK_UNKNOWN && h->state == TASK_SCHEDULED && !h->settling && !h->blocked;
 	if (!kept && !delayed) {
 		if (!task_open(t, task, &class, &open))
@@ -185,7 +190,15 @@ enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, 
 	return task_open(t, task, &class, &h) ? tasks_propose_retry(t, log, task, records, text) : settled_reason(t, task, text);
 }
 
-static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
+bool task_can_redrive(struct tasks *t, uint64_t task)
+{
+	const struct hot *h = task ? hot_find(t, task) : NULL;
+	uint64_t addr;
+	uint32_t item;
+	return h && is_retriable(h) && task_locate(t, task, &addr, &item) && queue_applied(t, class_queue(h->class));
+}
+
+bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 {
 	struct hot *h = hot_find(t, task);
 	uint64_t addr;
@@ -204,7 +217,7 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 		}
 		return true;
 	}
-	ENSURE(h->final == TASK_DEAD || h->final == TASK_FAILED || h->final == TASK_CANCELLED || h->final == TASK_LOST);
+	ENSURE(is_retriable(h));
 	uint32_t index;
 	const struct task_segment *s = segment_of(t, task, &index);
 	if (s->flows && segment_flows_within(s, index, index + 1)) /* its queue may have been removed and created again */
@@ -240,6 +253,7 @@ static bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	h->acquired = MAX_OF(h->acquired, h->attempts);
 	if (h->has_steps)
 		steps_redriven(t, h);
+	steps_child_retried(t, h);
 	if (t->begun)
 		view_enter(t, h, now_ms, false);
 	return true;

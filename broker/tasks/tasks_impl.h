@@ -228,6 +228,7 @@ struct queue {
 	/* (v) */
 	uint64_t ready, leased, scheduled, dead, proposed;
 	uint64_t failures;              /* attempts that were added to the history of a task */
+	struct { uint64_t done, failures; uint32_t failing; } steps; /* see steps/watch.c */
 	struct queue_waits waits;
 	struct { uint64_t last_ms; uint32_t gap_ms, gaps, slot; } pace; /* of its deliveries: see flow/demand.c */
 	struct queue_outcomes outcomes; /* up to its last failure */
@@ -381,6 +382,7 @@ struct tasks {
 		struct map64 journals; /* task -> struct journal */
 		struct map64 by_key;   /* steps_key -> task */
 		struct buf scratch;    /* (v) */
+		uint32_t need_steps_2; /* so many journals do */
 	} steps;
 	struct retention retained; /* final and not dead */
 	struct retention inputs;   /* the same after their retention, while a later task needs them: see inputs.c */
@@ -708,6 +710,8 @@ void apply_submit(struct tasks *t, const struct log_entry *entry, const struct l
 		  struct applied *out);
 void apply_settle(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
 		  struct applied *out);
+bool task_can_redrive(struct tasks *t, uint64_t task); /* it has ended without success, and still has its payload and queue */
+bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms);
 void apply_redrive(struct tasks *t, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void apply_purge(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
 		 struct applied *out);

@@ -19,7 +19,7 @@
 #include "flow/hooks.h"
 #include "life.h"
 #include "limits/rules.h"
-#include "steps/steps.h"
+#include "steps/journal.h"
 #include "topics.h"
 
 /* ---- propose ---- */
@@ -351,7 +351,7 @@ static bool submit_key(const struct tasks *t, struct log *log, struct submission
 		(void)producer_stretch(s->producer, s->m->first_seq, 1, &known, &task);
 	if (known)
 		return false;
-	const uint64_t whose = steps_is_child_key(head->parent, head->key) ? ~head->parent : head->scope;
+	const uint64_t whose = steps_is_child_key(t, head->parent, head->key) ? ~head->parent : head->scope;
 	s->once.key = key_name(whose, s->from->type.len ? s->from->type : head->type, head->key);
 	s->once.payload = payload_sum(head->payload, s->payload);
 	struct key_entry same = submission_same(t, s, head);
@@ -385,7 +385,7 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 		s->replaces = same->first;
 		return false;
 	}
-	if (!same || known || refused || s->from == &nobody || s->m->first_seq < s->resolved_below ||
+	if (!same || known || refused || head->topic.len > 0 || s->from == &nobody || s->m->first_seq < s->resolved_below ||
 	    !exclusive_needs_no_record(t, same->first, &s->record))
 		return false;
 	s->once.payload = s->record.dedup.payload;
@@ -393,7 +393,7 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 	return true;
 }
 
-/* Call it last: the other options set lower versions of the record. */
+/* Call it after the options that set lower versions of the record. */
 static void submit_window(const struct tasks *t, struct submission *s, uint64_t window_ms)
 {
 	if (window_ms == 0)
@@ -404,6 +404,22 @@ static void submit_window(const struct tasks *t, struct submission *s, uint64_t 
 		return;
 	s->after_code = ERR_UNSUPPORTED;
 	(void)snprintf(s->after_text, sizeof s->after_text, "a task's key window needs version 0.4.0 on every node of the cluster");
+}
+
+/* Call it last. While a cluster is upgraded, a compensation is accepted as an ordinary child, which is better than none. */
+static void submit_steps(const struct tasks *t, struct submission *s, uint64_t flags)
+{
+	if (tasks_may_write(t, FORMAT_STEPS_2)) {
+		s->record.fixed.version = REC_SUBMIT_STEPS;
+		s->record.steps = flags;
+	} else if (flags & SUBMIT_SENDS) {
+		s->after_code = ERR_UNSUPPORTED;
+		(void)snprintf(s->after_text, sizeof s->after_text, NEEDS_STEPS_2);
+	}
+
+	const struct exclusive *same = flags & SUBMIT_SENDS ? exclusive_holder(t, &s->record) : NULL;
+	if (s->after_code == ERR_OK && same && !steps_inbox_is_closed(t, same->first))
+		s->after_code = submitted_room(t, &s->record, same->first, s->after_text);
 }
 
 void tasks_propose_checked(struct tasks *t, struct log *log, const struct submitter *from, const struct msg_submit *m,
@@ -446,6 +462,8 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 		return;
 	if (head->key.len > 0)
 		submit_window(t, &s, rules_own_key_window_ms(t, head, s.queue));
+	if (head->topic.len | head->compensation)
+		submit_steps(t, &s, (head->topic.len > 0 ? SUBMIT_SENDS : 0) | (head->compensation ? SUBMIT_COMPENSATES : 0));
 	if (s.record.fixed.flags & SUBMIT_AFTER)
 		s.base = s.record;
 	if (lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&
@@ -487,6 +505,8 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 		s.record.fixed.version = REC_SUBMIT_FLOW;
 		s.record.fixed.flags = (uint16_t)((s.record.fixed.flags | SUBMIT_COPY) & ~SUBMIT_ONCE);
 		s.record.copy = section;
+		if (!copy->move && steps_begun(t, copy->head->parent))
+			submit_steps(t, &s, SUBMIT_STANDS_IN | (copy->head->compensation ? SUBMIT_COMPENSATES : 0));
 		bool has_lane = lane_class_find(t, s.queue, s.record.requires, s.record.principal) != LANE_CLASS_NONE;
 		code = has_lane ? ERR_OK : lane_class_check(t, s.queue, s.record.requires, s.record.principal, text);
 		if (code == ERR_OK && s.record.fixed.flags & SUBMIT_FLOW)
@@ -556,6 +576,8 @@ static void arrive(struct tasks *t, const struct arrival *a, uint32_t count)
 			l->inherited = a->v.fixed.flags & SUBMIT_INHERITED;
 			life_family(t, l, a->v.life.parent, a->v.life.root);
 		}
+		if (a->v.steps)
+			steps_child_submitted(t, &a->v, first + i);
 		if (a->dependency)
 			after_attach(t, h, a->dependency);
 		if (t->begun && (later || a->dependency)) {
@@ -679,17 +701,28 @@ static void arrival_same(struct tasks *t, struct arrival *a, struct producer *p,
 }
 
 /* The one task of a record with SUBMIT_DEDUP, which may have been answered already. */
-static void arrival_exclusive(struct tasks *t, struct arrival *a, struct producer *p, bool live, struct applied *out)
+static void arrival_exclusive(struct tasks *t, struct arrival *a, struct producer *p, uint64_t addr, bool live, struct applied *out)
 {
 	const struct submit_view *v = &a->v;
+	const bool sends = v->steps & SUBMIT_SENDS;
 	const struct exclusive *same = exclusive_holder(t, v);
+	if (same && sends && steps_inbox_is_closed(t, same->first))
+		same = NULL; /* the new task takes the key, and waits for that one */
+
 	const uint64_t before = t->submitted_total;
 	struct dependency blocker;
 	bool known = true;
 	uint64_t original;
 	if (a->done == 0 && v->fixed.first_seq >= p->resolved_below)
 		(void)producer_stretch(p, v->fixed.first_seq, 1, &known, &original);
-	if (!known && same) {
+
+	char text[256];
+	const enum err no_room = !known && same && sends ? submitted_room(t, v, same->first, text) : ERR_OK;
+	if (no_room != ERR_OK) {
+		arrival_refuse(t, a, 1, no_room, 0, out);
+	} else if (!known && same) {
+		if (sends)
+			submitted_send(t, v, addr, same->first);
 		arrival_same(t, a, p, &(struct key_entry){ .task = same->first, .payload = same->payload }, v->dedup.payload, out);
 		exclusive_retain(t, same->first, v->options.retention_ms);
 		once_remember(t, v, same->first);
@@ -701,6 +734,8 @@ static void arrival_exclusive(struct tasks *t, struct arrival *a, struct produce
 	if (t->submitted_total > before) {
 		once_remember(t, v, a->first_task);
 		exclusive_accept(t, v, a->first_task, live);
+		if (sends)
+			submitted_send(t, v, addr, a->first_task);
 	} else if (live) {
 		exclusive_rejected(t, v);
 	}
@@ -776,7 +811,7 @@ void apply_submit(struct tasks *t, const struct log_entry *entry, const struct l
 	else if (a.lane == LANE_CLASS_NONE)
 		arrival_refuse(t, &a, fixed->count, ERR_RESOURCE_EXHAUSTED, 0, out);
 	if (fixed->flags & SUBMIT_DEDUP)
-		arrival_exclusive(t, &a, p, live, out);
+		arrival_exclusive(t, &a, p, record->addr, live, out);
 	while (a.done < fixed->count) {
 		uint64_t accepted = t->submitted_total;
 		arrival_step(t, &a, p, out);

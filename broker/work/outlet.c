@@ -11,6 +11,7 @@
 #include "broker/permit/task_sieve.h"
 #include "wire/msg/later.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/predicate.h"
 
@@ -169,7 +170,7 @@ static int by_value(const void *a, const void *b)
 static bool same_kind(const struct entry_kind *g, const struct likeness *k)
 {
 	return g->cost == k->line->cost && g->hot_count == k->line->hot_count && span_eq(g->params, k->line->params) &&
-	       span_eq(g->types.text, k->line->types) && g->lacks_steps == !(k->session->features & FEATURE_STEPS) &&
+	       span_eq(g->types.text, k->line->types) && g->steps == steps_offered(k->session->features) &&
 	       memcmp(g->hot, k->hot, g->hot_count * sizeof *g->hot) == 0 && task_sieve_is_for(g->sieve, k->session, ACCESS_SERVE);
 }
 
@@ -223,8 +224,9 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 	g->cost = x->line->cost;
 	g->sieve = task_sieve_new(x->session, ACCESS_SERVE, o->queue);
 	o->sieves += g->sieve != NULL;
-	g->lacks_steps = !(x->session->features & FEATURE_STEPS);
-	o->lacking_steps += g->lacks_steps;
+	g->steps = (uint8_t)steps_offered(x->session->features);
+	o->lacking_steps += g->steps < STEPS_1;
+	o->lacking_steps_2 += g->steps < STEPS_2;
 	g->hot_count = x->line->hot_count;
 	g->hot = zalloc(x->line->hot_count * sizeof *g->hot + 1);
 	memcpy(g->hot, k->hot, x->line->hot_count * sizeof *g->hot);
@@ -267,7 +269,8 @@ static void group_free(struct shard *s, struct outlet *o, struct entry_kind *g)
 	o->group_hole = MIN_OF(o->group_hole, g->index);
 	free((void *)(uintptr_t)g->params.data);
 	o->sieves -= g->sieve != NULL;
-	o->lacking_steps -= g->lacks_steps;
+	o->lacking_steps -= g->steps < STEPS_1;
+	o->lacking_steps_2 -= g->steps < STEPS_2;
 	task_sieve_free(g->sieve);
 	o->typed -= g->types.text.len > 0;
 	type_set_free(&g->types);

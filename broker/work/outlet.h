@@ -38,7 +38,7 @@ struct entry_kind {
 	struct entry_kind *asking_next;
 	uint32_t asked;         /* slots below have been asked for; further ones only where it is not `asking` */
 	bool asking;
-	bool lacks_steps;       /* its workers do not have FEATURE_STEPS */
+	uint8_t steps;          /* enum steps_level: what its workers can do */
 };
 
 struct outlet {
@@ -48,7 +48,7 @@ struct outlet {
 	struct entry_kind **groups;  /* by index; NULL = free */
 	uint32_t group_count, group_cap, group_words;
 	uint32_t sieves, typed; /* groups that have a sieve, and those that name types */
-	uint32_t lacking_steps; /* groups */
+	uint32_t lacking_steps, lacking_steps_2; /* groups */
 	struct type_set named;  /* at least the types of its groups */
 	uint32_t named_max;     /* above so many, those that no group has are dropped */
 	uint64_t classes_version; /* type_classes_version by which tasks were passed over */

@@ -12,7 +12,7 @@ struct asking { struct shard *s; struct outlet *o; };
 bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
 {
 	return type_set_takes(&g->types, s, o->queue, task) && (!g->sieve || task_sieve_passes(g->sieve, task)) &&
-	       !(g->lacks_steps && steps_begun(s->tasks, task));
+	       (g->steps == STEPS_2 || g->steps >= steps_needed(s->tasks, task));
 }
 
 /* Refuses a task only because of its type: outlet_peek itself deals with a slot that no group fits. */
@@ -34,8 +34,8 @@ static bool takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 	*bin = any ? type_class(index, type_index_find(index, task)) : 0;
 	if (any && a->o->named.hashes.count > 0)
 		*bin += type_set_find(&a->o->named, a->s, a->o->queue, task);
-	if (any && a->o->lacking_steps > 0 && steps_begun(a->s->tasks, task))
-		*bin = ~*bin;
+	if (any && a->o->lacking_steps_2 > 0)
+		*bin ^= (uint64_t)steps_needed(a->s->tasks, task) << 62;
 	return !any;
 }
 

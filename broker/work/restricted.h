@@ -12,7 +12,7 @@
 static inline bool restricted_applies(const struct shard *s, const struct outlet *o)
 {
 	return o->typed > 0 || (o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX) ||
-	       (o->lacking_steps > 0 && steps_any(s->tasks));
+	       (o->lacking_steps > 0 && steps_any(s->tasks)) || (o->lacking_steps_2 > 0 && steps_any_needs_2(s->tasks));
 }
 
 /* Do the group's types and rules let it take this task? */

@@ -313,6 +313,10 @@ void exclusive_accept(struct tasks *t, const struct submit_view *v, uint64_t tas
 	const struct rec_dedup *d = &v->dedup;
 	const uint64_t deadline_ms = d->mode == DEDUP_DEBOUNCE ? d->deadline_ms : NEVER;
 	struct exclusive *k = exclusive_find(t, d->name);
+	if (k && k->unique) { /* its task has closed its inbox */
+		key_leave(t, k, k->first);
+		k = NULL;
+	}
 	if (!k) {
 		exclusive_add(t, &(struct exclusive){ .name = d->name, .first = task, .first_deadline_ms = deadline_ms, .payload = d->payload,
 						      .unique = d->mode == DEDUP_UNIQUE });

@@ -1,26 +1,47 @@
 /* broker/tasks/steps/checkpoint.c: the journals as part 30 of a checkpoint. docs/diskformat.md has the layout. */
 #include "journal.h"
 
-enum { SECTION_VERSION = 1, FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4 };
+enum { SECTION_VERSION = 1, SECTION_REVISED = 2 };
+enum { FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4, FLAG_REVISED = 8, FLAG_NEEDS_STEPS_2 = 16, FLAG_CLOSED = 32 };
 
 struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, child_key_count; struct journal_counts n; };
 
+struct stored_revision { uint32_t generation, child_count; }; /* follows with FLAG_REVISED */
+
 static bool has_journal(const struct hot *h) { return h->has_journal; }
+
+static uint32_t flags_of(const struct hot *h, const struct journal *j)
+{
+	uint32_t flags = h->has_steps ? FLAG_BEGUN : 0;
+	flags |= h->suspended ? FLAG_SUSPENDED : 0;
+	flags |= j->cancelled ? FLAG_CANCELLED : 0;
+	flags |= j->revised ? FLAG_REVISED : 0;
+	flags |= j->needs_steps_2 ? FLAG_NEEDS_STEPS_2 : 0;
+	flags |= j->closed ? FLAG_CLOSED : 0;
+	return flags;
+}
 
 void steps_put(const struct tasks *t, struct buf *out)
 {
 	uint32_t count;
 	struct hot **hots = hots_sorted(t, has_journal, &count);
-	buf_append(out, &(uint64_t){ SECTION_VERSION }, sizeof(uint64_t));
+	const size_t version_at = out->len;
+	uint64_t version = SECTION_VERSION;
+	buf_append(out, &version, sizeof version);
+
 	for (uint32_t i = 0; i < count; i++) {
 		const struct hot *h = hots[i];
 		const struct journal *j = journal_of(t, h->task);
-		const struct stored_journal stored = {
-			h->task, (h->has_steps ? FLAG_BEGUN : 0) | (h->suspended ? FLAG_SUSPENDED : 0) | (j->cancelled ? FLAG_CANCELLED : 0),
-			j->charge_count, j->child_key_count, j->n };
+		const struct stored_journal stored = { h->task, flags_of(h, j), j->charge_count, j->child_key_count, j->n };
 		buf_append(out, &stored, sizeof stored);
+		if (j->revised) {
+			version = SECTION_REVISED;
+			buf_append(out, &(struct stored_revision){ j->generation, j->child_count }, sizeof(struct stored_revision));
+		}
 		buf_append(out, j->parts, journal_offset(j, LIST_END));
 	}
+
+	memcpy(out->data + version_at, &version, sizeof version);
 	free(hots);
 }
 
@@ -29,9 +50,17 @@ static bool part_is_valid(const struct journal *j, uint32_t i)
 	const struct journal_part *p = &j->parts[i];
 	if ((i == 0 && p->first != 0) || p->first >= part_end(j, i) || p->bytes > LIMIT_STEP_REQUEST)
 		return false;
-	if (p->what == PART_ENTRIES)
-		return p->addr != 0;
-	return part_end(j, i) == p->first + 1 && (p->what >= TASK_DONE ? p->what <= TASK_DEAD : p->what <= PART_REDRIVE && p->addr == 0);
+
+	const uint32_t count = part_end(j, i) - p->first;
+	switch (p->what) {
+	case PART_ENTRIES: return p->addr != 0;
+	case PART_SLICE: return p->addr != 0 && count == (uint32_t)p->ref;
+	case PART_SUBMITTED: return p->addr != 0 && count == 1;
+	case PART_CANCEL:
+	case PART_REDRIVE:
+	case PART_CHILD_RETRY: return p->addr == 0 && count == 1;
+	default: return part_is_child_end(p) && count == 1;
+	}
 }
 
 static bool charges_are_valid(const struct journal *j, struct span lists)
@@ -47,11 +76,15 @@ static bool get_journal(struct tasks *t, struct reader *r)
 {
 	struct stored_journal stored;
 	read_into(r, &stored, sizeof stored);
+	struct stored_revision revision = { 0, 0 };
+	if (!r->failed && stored.flags & FLAG_REVISED)
+		read_into(r, &revision, sizeof revision);
 	struct hot *h = r->failed || stored.task == 0 ? NULL : hot_find(t, stored.task);
-	if (!h || h->has_journal)
+	if (!h || h->has_journal || revision.child_count > UINT16_MAX)
 		return false;
 	const struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,
-					.cancelled = (stored.flags & FLAG_CANCELLED) != 0 };
+					.generation = revision.generation, .child_count = (uint16_t)revision.child_count,
+					.cancelled = stored.flags & FLAG_CANCELLED, .closed = stored.flags & FLAG_CLOSED };
 	const struct span lists = read_bytes(r, journal_offset(&loaded, LIST_END));
 	if (r->failed || (stored.n.waits_size > 0 && lists.data[lists.len - 1] != '\n') || (stored.n.entries > 0) != (stored.n.part_count > 0) ||
 	    !charges_are_valid(&loaded, lists))
@@ -66,6 +99,10 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	h->suspended = stored.flags & FLAG_SUSPENDED;
 	h->compensates = j->cancelled;
 	journal_index(t, h->task, j->n.key);
+	if (stored.flags & FLAG_REVISED)
+		journal_revise(t, j, stored.flags & FLAG_NEEDS_STEPS_2);
+	watch_failing(t, h, j, h->final == TASK_UNKNOWN && h->suspended && journal_wait(j, STEP_RUN).data);
+
 	bool valid = true;
 	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
 	for (uint32_t i = 1; i < j->child_key_count; i++)
@@ -78,10 +115,17 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	return valid;
 }
 
+uint32_t steps_format(struct span section)
+{
+	struct reader r = { .rest = section };
+	return read_u64(&r) == SECTION_REVISED ? FORMAT_STEPS_2 : FORMAT_STEPS;
+}
+
 enum err steps_get(struct tasks *t, struct span section, char text[256])
 {
 	struct reader r = { .rest = section };
-	bool valid = read_u64(&r) == SECTION_VERSION;
+	const uint64_t version = read_u64(&r);
+	bool valid = version == SECTION_VERSION || version == SECTION_REVISED;
 	while (valid && r.rest.len > 0)
 		valid = get_journal(t, &r);
 	if (valid)

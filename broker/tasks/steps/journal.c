@@ -5,6 +5,7 @@
  *  2. A suspended task has read every arrival from before its suspension. A later one that it waits for makes it ready. */
 #include "journal.h"
 
+#include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "broker/tasks/lease.h"
 
@@ -44,18 +45,27 @@ static void parts_replace(struct tasks *t, struct journal *j, uint32_t from, uin
 		pin_add(t, part.addr, PIN_BYTES + part.bytes);
 }
 
-static void parts_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end)
+void journal_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end)
 {
 	for (uint32_t i = from; i < end; i++)
 		if (j->parts[i].addr)
 			pin_drop(t, j->parts[i].addr);
 }
 
-static void part_add(struct tasks *t, struct journal *j, struct journal_part part, uint32_t count)
+void journal_append(struct tasks *t, struct journal *j, struct journal_part part, uint32_t count)
 {
 	part.first = j->n.entries;
 	parts_replace(t, j, j->n.part_count, j->n.part_count, part);
 	j->n.entries += count;
+}
+
+void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2)
+{
+	j->revised = true;
+	if (needs_steps_2 && !j->needs_steps_2) {
+		j->needs_steps_2 = true;
+		t->steps.need_steps_2++;
+	}
 }
 
 uint32_t journal_position(const struct journal *j, uint32_t entry)
@@ -76,7 +86,9 @@ void journal_free(struct tasks *t, struct hot *h)
 	slot = j->n.key ? map64_find(&t->steps.by_key, j->n.key) : NULL;
 	if (slot && slot->value == h->task)
 		map64_remove(&t->steps.by_key, slot);
-	parts_unpin(t, j, 0, j->n.part_count);
+	t->steps.need_steps_2 -= j->needs_steps_2;
+	watch_failing(t, h, j, false);
+	journal_unpin(t, j, 0, j->n.part_count);
 	journal_count_charges(t, j, -1);
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
 	(void)mem_resize(t, j->parts, journal_offset(j, LIST_END), 0);
@@ -121,6 +133,8 @@ static bool limit_passed(const struct journal *j, bool message, uint32_t count, 
 enum err journal_room(const struct journal *j, bool message, uint32_t count, size_t bytes, char text[256])
 {
 	struct usage_of_limit u;
+	if (message && j && j->closed)
+		return refuse_with(text, ERR_WRONG_STATE, "the task has closed its inbox");
 	if (!limit_passed(j, message, count, bytes, 100, &u))
 		return ERR_OK;
 	(void)snprintf(text, 256, "a task can have at most %llu %s", (unsigned long long)u.limit, u.what);
@@ -174,6 +188,21 @@ static bool waits_for_topic(const struct journal *j, struct span topic)
 	return false;
 }
 
+/* Takes arrivals that came while the worker was suspending the task for the ends of children, which is the worst case unless the task
+ * waits for a message. Returns true if they cannot have ended a wait. */
+static bool sleeps_through(struct journal *j, uint32_t missed)
+{
+	if (!j->revised || j->cancelled || journal_wait(j, STEP_RECEIVE).data)
+		return false;
+	if (j->n.children == 0)
+		return true;
+	if (missed >= j->n.children)
+		return false;
+
+	j->n.children = (uint16_t)(j->n.children - missed);
+	return true;
+}
+
 void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
 {
 	struct journal *j = journal_of(t, h->task);
@@ -183,18 +212,21 @@ void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
 	h->suspended = s->item.verb == REPORT_RELEASE && !r.failed;
 	j->n.children = h->suspended ? (uint16_t)MIN_OF(suspend.children, (uint32_t)UINT16_MAX) : 0;
 	set_waits(t, j, h->suspended ? r.rest : span_of(NULL, 0));
+	watch_failing(t, h, j, h->suspended && suspend.delay_ms > 0 && journal_wait(j, STEP_RUN).data);
 	if (!h->suspended)
 		return;
 	h->result_addr = h->result_size = 0;
-	if (suspend.arrivals != j->n.arrivals)
+	if (suspend.arrivals != j->n.arrivals && !sleeps_through(j, j->n.arrivals - suspend.arrivals))
 		h->ready_ms = 0;
-	if (h->life && !life_is_durable(h->life))
+
+	const bool shows_progress = h->life && (h->life->progress > 0 || h->life->progress_size > 0);
+	if (h->life && !life_is_durable(h->life) && !shows_progress)
 		life_free(t, h);
 }
 
-static void arrive(struct tasks *t, struct journal *j, struct journal_part part)
+void journal_arrive(struct tasks *t, struct journal *j, struct journal_part part)
 {
-	part_add(t, j, part, 1);
+	journal_append(t, j, part, 1);
 	j->n.arrivals++;
 }
 
@@ -204,7 +236,7 @@ void steps_cancel(struct tasks *t, struct hot *h)
 	if (j->cancelled)
 		return;
 	j->cancelled = h->compensates = true;
-	arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_CANCEL });
+	journal_arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_CANCEL });
 	wake(t, h);
 }
 
@@ -212,7 +244,7 @@ void steps_redriven(struct tasks *t, struct hot *h)
 {
 	struct journal *j = journal_of(t, h->task);
 	j->cancelled = h->compensates = h->suspended = false;
-	arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_REDRIVE });
+	journal_arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_REDRIVE });
 }
 
 struct hot *steps_parent(const struct tasks *t, const struct hot *child)
@@ -229,7 +261,7 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 		return;
 	struct journal *j = journal_of(t, h->task);
 	struct blob *blob = s->kind == PAYLOAD_BLOB ? task_blob(t, h->class, s->text) : NULL;
-	struct journal_part part = { .ref = child->task, .what = s->item.state & 15u, .code = (uint8_t)s->item.code };
+	struct journal_part part = { .ref = journal_child_of(j, child->task), .what = s->item.state & 15u, .code = (uint8_t)s->item.code };
 	bool fits = s->text.len <= LIMIT_STEP_VALUE && j->n.bytes + s->text.len <= LIMIT_STEP_BYTES && (blob || s->kind != PAYLOAD_BLOB);
 	if (s->record && s->text.len > 0 && fits) {
 		part.addr = s->result_addr;
@@ -240,7 +272,7 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 	} else if (s->item.state == TASK_DONE && s->text.len > 0) {
 		part.code = ERR_TOO_BIG;
 	}
-	arrive(t, j, part);
+	journal_arrive(t, j, part);
 	if (h->suspended && j->n.children > 0 && --j->n.children == 0)
 		wake(t, h);
 }
@@ -255,29 +287,58 @@ static bool blobs_exist(const struct tasks *t, uint32_t class, struct span entri
 	return true;
 }
 
-static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step *s)
+void journal_count_message(struct tasks *t, struct hot *h, struct journal *j, const struct step *message)
+{
+	j->n.message_bytes += (uint32_t)step_size(message);
+	j->n.messages++;
+	j->n.unread++;
+	j->n.arrivals++;
+	if (h->suspended && waits_for_topic(j, message->name))
+		wake(t, h);
+}
+
+void steps_progress(struct tasks *t, struct hot *h)
+{
+	h->failed = 0;
+	if (h->unsure && t->begun)
+		lease_changed(t, h, t->time_ms); /* its note still has the mark */
+	h->unsure = false;
+}
+
+static bool closes_inbox(const struct step *s)
+{
+	return s->e.kind == STEP_CLOSE && s->e.state == TASK_DONE;
+}
+
+/* A message may have come since the worker found the inbox empty. A Close is the only entry of its record. */
+static bool closes_too_late(const struct journal *j, struct span entries)
+{
+	struct step s;
+	return step_next(&entries, &s) && closes_inbox(&s) && !j->closed && s.e.ref != j->n.arrivals;
+}
+
+static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step *s, bool live)
 {
 	if (s->e.payload == PAYLOAD_BLOB)
 		blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, task_blob(t, h->class, s->value));
 	if (s->e.kind == STEP_MESSAGE) {
-		j->n.message_bytes += (uint32_t)step_size(s);
-		j->n.messages++;
-		j->n.unread++;
-		j->n.arrivals++;
-		if (h->suspended && waits_for_topic(j, s->name))
-			wake(t, h);
+		journal_count_message(t, h, j, s);
 		return;
 	}
+
 	j->n.bytes += (uint32_t)step_size(s);
 	j->n.written++;
-	if (s->e.kind == STEP_RECEIVE && s->e.state == TASK_DONE && j->n.unread > 0)
+	watch_entry(t, h, j, &s->e, live);
+
+	const bool takes_message = s->e.kind == STEP_RECEIVE || (s->e.kind == STEP_RACE && s->value.len > 0);
+	if (takes_message && s->e.state == TASK_DONE && j->n.unread > 0)
 		j->n.unread--;
-	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED) { /* progress: the task has all its attempts again */
-		h->failed = 0;
-		if (h->unsure && t->begun)
-			lease_changed(t, h, t->time_ms); /* its note still has the mark */
-		h->unsure = false;
+	if (closes_inbox(s)) {
+		j->closed = true;
+		j->n.unread = 0;
 	}
+	if (s->e.kind != STEP_RUN || s->e.state != TASK_SCHEDULED)
+		steps_progress(t, h);
 }
 
 static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struct span entries, uint64_t addr, bool live)
@@ -295,19 +356,23 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 		return ERR_OK;
 	if (!task_open(t, rec->task, &class, &h) || (!message && !(h && h->has_steps)))
 		return message ? ERR_WRONG_STATE : ERR_STALE_LEASE;
+	if (rec->version == REC_STEP_2 && j && closes_too_late(j, entries))
+		return ERR_WRONG_STATE;
 	enum err e = blobs_exist(t, class, entries) ? journal_room(j, message, rec->count, entries.len, text) : ERR_NOT_FOUND;
 	if (e != ERR_OK)
 		return e;
 	h = task_object(t, rec->task);
 	j = journal_make(t, h);
-	part_add(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
+	if (rec->version == REC_STEP_2)
+		journal_revise(t, j, rec->needs_steps_2);
+	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
 	journal_charge(t, j, rec->owner, entries.len);
 	if (message && rec->extra) {
 		journal_splice(t, j, LIST_IDS, j->n.id_count * sizeof rec->extra, 0, span_of(&rec->extra, sizeof rec->extra));
 		j->n.id_count++;
 	}
 	for (struct step s; step_next(&entries, &s);)
-		count_entry(t, h, j, &s);
+		count_entry(t, h, j, &s, live);
 	return ERR_OK;
 }
 
@@ -331,12 +396,12 @@ static enum err apply_begin(struct tasks *t, const struct rec_step *rec)
 static void apply_merge(struct tasks *t, const struct rec_step *rec, struct span entries, uint64_t addr)
 {
 	struct journal *j = journal_of(t, rec->task);
-	if (!j || rec->count == 0 || rec->extra + rec->count > j->n.entries)
+	if (!j || rec->generation != j->generation || rec->count == 0 || rec->extra + rec->count > j->n.entries)
 		return;
 	const uint32_t first = (uint32_t)rec->extra, from = journal_position(j, first), last = journal_position(j, first + rec->count - 1);
 	if (j->parts[from].first != first || part_end(j, last) != first + rec->count)
 		return;
-	parts_unpin(t, j, from, last + 1);
+	journal_unpin(t, j, from, last + 1);
 	parts_replace(t, j, from, last + 1, (struct journal_part){ .addr = addr, .first = first, .bytes = entries.len & 0xfffff });
 }
 
@@ -353,6 +418,17 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 		return;
 	}
 	out->origin = APPLIED_ADMIN;
-	out->code = (uint16_t)(rec.op == STEP_OP_BEGIN ? apply_begin(t, &rec) : apply_entries(t, &rec, r.rest, record->addr, live));
+	if (rec.op == STEP_OP_RESET) {
+		out->code = (uint16_t)apply_reset(t, &rec, r.rest, record->addr);
+		out->affected = out->code == ERR_OK;
+		return;
+	}
+
+	if (rec.op == STEP_OP_BEGIN)
+		out->code = (uint16_t)apply_begin(t, &rec);
+	else if (rec.op == STEP_OP_CONTINUE)
+		out->code = (uint16_t)apply_continue(t, &rec, r.rest, record->addr, live);
+	else
+		out->code = (uint16_t)apply_entries(t, &rec, r.rest, record->addr, live);
 	out->affected = steps_show(t, rec.task).arrivals;
 }

@@ -6,26 +6,39 @@
 #include "broker/tasks/life.h"
 #include "steps.h"
 
-enum rec_step_op { STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE };
+#define NEEDS_STEPS_2 "this use of steps needs version 0.5.0 on every node of the cluster; finish the upgrade first"
+
+enum { REC_STEP_2 = 2 }; /* the version that format 5 adds. It makes the journal `revised` */
+enum rec_step_op { STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET };
 struct rec_step { /* `count` entries follow */
-	uint8_t version, op, compacts, pad;
+	uint8_t version, op, compacts;
+	uint8_t needs_steps_2; /* a worker without FEATURE_STEPS_2 would misread the journal from here on */
 	uint32_t count;
 	uint64_t task;
 	uint64_t extra; /* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry */
-	uint64_t owner; /* PUT and MESSAGE: whose stored bytes the entries count as; 0 = nobody's */
+	union {
+		uint64_t owner;      /* PUT and MESSAGE: whose stored bytes the entries count as; 0 = nobody's */
+		uint64_t generation; /* MERGE, CONTINUE and RESET: that of the journal at the proposal. In another one they do nothing */
+	};
 };
 
 /* journal_part.what is one of these, or the final state of a child. */
-enum { PART_ENTRIES, PART_CANCEL, PART_REDRIVE };
+enum {
+	PART_ENTRIES, PART_CANCEL, PART_REDRIVE, PART_CHILD_RETRY,
+	PART_SUBMITTED,  /* the message in the head of a REC_SUBMIT */
+	PART_SLICE = 15, /* some entries of a REC_STEP. `ref` has the number to skip in its upper half, and their count in the lower */
+};
 
 /* Consecutive entries in a REC_STEP, or a single arrival that has no REC_STEP. */
 struct journal_part {
 	uint64_t addr;  /* pinned. For a child it is the REC_SETTLE with its result, or 0 */
-	uint64_t ref;   /* the child's id, or the time of a cancellation or redrive */
+	uint64_t ref;   /* the child's id, or the time of a cancellation, a redrive or a submitted message */
 	uint32_t first; /* number of its first entry */
-	uint32_t bytes : 20, what : 4;
+	uint32_t bytes : 20, what : 4; /* the bytes of a slice are an estimate */
 	uint8_t code;
 };
+
+static inline bool part_is_child_end(const struct journal_part *p) { return p->what >= TASK_DONE && p->what <= TASK_DEAD; }
 
 struct journal_counts {
 	uint64_t key;
@@ -41,6 +54,7 @@ enum journal_list {
 	LIST_PARTS,
 	LIST_CHARGES,    /* pairs: an owner, and the bytes that count against its limit */
 	LIST_CHILD_KEYS, /* pairs: a step's key, and its child; ascending by key */
+	LIST_CHILDREN,   /* pairs, ascending, of the few tasks that children.c describes */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,
@@ -51,8 +65,14 @@ struct journal {
 	struct journal_counts n;
 	struct journal_part *parts; /* the first of the lists */
 	uint16_t charge_count, child_key_count;
-	uint32_t unapplied : 31; /* (v) proposed records of its workers */
-	uint32_t cancelled : 1;
+	uint32_t generation;
+	uint16_t child_count;
+	bool cancelled : 1;
+	bool revised : 1;       /* all nodes have version 0.5.0, so apply may differ from that of version 0.4.0 */
+	bool needs_steps_2 : 1; /* see struct rec_step */
+	bool closed : 1;        /* its inbox takes no more messages */
+	bool failing : 1;       /* (v) see watch.c */
+	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
 
 static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
@@ -74,8 +94,14 @@ void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sig
 
 struct journal *journal_make(struct tasks *t, struct hot *h); /* found or made */
 void journal_index(struct tasks *t, uint64_t task, uint64_t key);
+void journal_append(struct tasks *t, struct journal *j, struct journal_part part, uint32_t count); /* pins its record */
+void journal_arrive(struct tasks *t, struct journal *j, struct journal_part part);                 /* the same for one arrival */
+void journal_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end);          /* these parts */
+void steps_progress(struct tasks *t, struct hot *h); /* the task has all its attempts again */
+void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2);
+void journal_count_message(struct tasks *t, struct hot *h, struct journal *j, const struct step *message);
 uint32_t journal_position(const struct journal *j, uint32_t entry); /* of the part that has it */
-/* Why these entries do not fit, or ERR_OK. `j` may be NULL. */
+/* Why these entries do not fit, or the inbox is closed; else ERR_OK. `j` may be NULL. */
 enum err journal_room(const struct journal *j, bool message, uint32_t count, size_t bytes, char text[256]);
 bool journal_has_message(const struct journal *j, uint64_t id);
 void journal_free(struct tasks *t, struct hot *h);
@@ -89,8 +115,38 @@ void steps_redriven(struct tasks *t, struct hot *h);
 struct hot *steps_parent(const struct tasks *t, const struct hot *child);
 void steps_child_ended(struct tasks *t, const struct hot *child, const struct settlement *s);
 
+/* ---- children.c ---- */
+
+/* Call these when a task has been accepted, and when a finished one is open again. They do nothing unless its parent has steps. */
+void steps_child_submitted(struct tasks *t, const struct submit_view *v, uint64_t task);
+void steps_child_retried(struct tasks *t, const struct hot *child);
+uint64_t journal_child_of(const struct journal *j, uint64_t task); /* the child that the journal knows this task as */
+void journal_forget_children(struct tasks *t, struct journal *j);  /* at the end of a round */
+
+/* ---- generation.c ---- */
+
+enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span body, uint64_t addr, bool live);
+enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span entry, uint64_t addr);
+
+/* ---- submitted.c: the message of a submission ---- */
+
+bool submitted_head_ok(const struct task_head *head, uint32_t count, char text[256]);
+bool submitted_message(struct span head, struct step *out); /* false if the head cannot be read */
+bool steps_inbox_is_closed(const struct tasks *t, uint64_t task);
+enum err submitted_room(const struct tasks *t, const struct submit_view *v, uint64_t task, char text[256]);
+void submitted_send(struct tasks *t, const struct submit_view *v, uint64_t addr, uint64_t task);
+
+/* ---- watch.c ---- */
+
+void watch_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step_entry *e, bool live);
+void watch_failing(struct tasks *t, const struct hot *h, struct journal *j, bool failing);
+struct span journal_wait(const struct journal *j, enum step_kind kind); /* the name in its first line of that kind. data = NULL: none */
+
 /* ---- propose.c ---- */
 
+/* Appends the record, unless a node is too old for its version. */
+enum err step_propose(struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256]);
+enum err step_check_value(const struct tasks *t, uint32_t class, const struct step *s, char text[256]);
 uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries); /* returns their copy; NULL: no room */
 /* Fills in the settlement of a Release that suspends. False: the report is invalid. */
 bool steps_suspend(const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item);

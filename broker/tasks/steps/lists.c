@@ -6,6 +6,7 @@ size_t journal_offset(const struct journal *j, enum journal_list list)
 	const size_t sizes[LIST_END] = { j->n.part_count * sizeof *j->parts,
 					 j->charge_count * sizeof(struct journal_pair),
 					 j->child_key_count * sizeof(struct journal_pair),
+					 j->child_count * sizeof(struct journal_pair),
 					 j->n.id_count * sizeof(uint64_t), j->n.waits_size };
 	size_t offset = 0;
 	for (size_t i = 0; i < (size_t)list; i++)
@@ -67,14 +68,21 @@ void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sig
 
 /* ---- the keys of children ---- */
 
-bool steps_is_child_key(uint64_t parent, struct span key)
+bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key)
 {
 	enum { STORE_DIGITS = 16 };
 	char id[24];
 	if (parent == 0)
 		return false;
-	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu-", (unsigned long long)parent);
-	return key.len > STORE_DIGITS + size && memcmp(key.data + STORE_DIGITS, id, size) == 0;
+
+	const struct journal *j = journal_of(t, parent);
+	const bool has_generations = j && j->generation > 0;
+	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu", (unsigned long long)parent);
+	if (key.len <= STORE_DIGITS + size + 1 || memcmp(key.data + STORE_DIGITS, id, size) != 0)
+		return false;
+
+	const uint8_t next = key.data[STORE_DIGITS + size];
+	return next == '-' || (next == '.' && has_generations);
 }
 
 /* Where this key is in the list, or belongs. */
@@ -109,7 +117,7 @@ void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t
 	char text[256];
 	if (!j || j->child_key_count >= LIMIT_STEP_ENTRIES ||
 	    task_head_decode(v->head, &head, text) != ERR_OK ||
-	    !steps_is_child_key(head.parent, head.key))
+	    !steps_is_child_key(t, head.parent, head.key))
 		return;
 	const struct journal_pair pair = { v->once.key.at[0], child };
 	journal_splice(t, j, LIST_CHILD_KEYS, child_key_position(j, pair.key) * sizeof pair, 0,

@@ -13,21 +13,23 @@ uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span en
 	uint8_t *body = log_append(log, REC_STEP, sizeof rec + entries.len, &addr);
 	if (!body)
 		return NULL;
-	rec.version = REC_VERSION;
+	rec.version = rec.version ? rec.version : REC_VERSION;
 	memcpy(body, &rec, sizeof rec);
 	if (entries.len > 0)
 		memcpy(body + sizeof rec, entries.data, entries.len);
 	return body + sizeof rec;
 }
 
-static enum err propose(struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
+enum err step_propose(struct tasks *t, struct log *log, struct rec_step rec, struct span entries, char text[256])
 {
 	if (!tasks_may_write(t, FORMAT_STEPS))
 		return refuse_with(text, ERR_UNSUPPORTED, "steps and messages need version 0.4.0 on every node of the cluster, and one node is older or "
 					       "has not been reached yet; upgrade or start that node");
+	if (rec.version == REC_STEP_2 && !tasks_may_write(t, FORMAT_STEPS_2))
+		return refuse_with(text, ERR_UNSUPPORTED, NEEDS_STEPS_2);
 	if (!step_record_append(log, rec, entries))
 		return refuse_batch_full(text);
-	if (rec.owner)
+	if (rec.op < STEP_OP_MERGE && rec.owner)
 		owner_proposed(t, rec.owner, 0, 0, entries.len);
 	return ERR_OK;
 }
@@ -56,12 +58,12 @@ enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, ui
 	struct hot *h = hot_find(t, task);
 	if (h->cancelling)
 		return refuse_with(text, ERR_CANCELLED, "the task was cancelled before its first step");
-	enum err e = propose(t, log, (struct rec_step){ .op = STEP_OP_BEGIN, .task = task, .extra = key }, span_of(NULL, 0), text);
+	enum err e = step_propose(t, log, (struct rec_step){ .op = STEP_OP_BEGIN, .task = task, .extra = key }, span_of(NULL, 0), text);
 	h->begins_steps = h->begins_steps || e == ERR_OK;
 	return e;
 }
 
-static enum err check_value(const struct tasks *t, uint32_t class, const struct step *s, char text[256])
+enum err step_check_value(const struct tasks *t, uint32_t class, const struct step *s, char text[256])
 {
 	struct blob *b;
 	if (!step_name_ok(s->name))
@@ -83,7 +85,31 @@ static bool is_step_state(uint8_t state)
 	return state == TASK_SCHEDULED || (state >= TASK_DONE && state <= TASK_EXPIRED);
 }
 
-enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms, char text[256])
+static enum err check_entry(const struct tasks *t, const struct hot *h, const struct step *s, bool is_alone, char text[256])
+{
+	if (s->e.kind == STEP_NONE || s->e.kind > STEP_CLOSE || !is_step_state(s->e.state))
+		return refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write");
+	if (s->e.kind == STEP_CLOSE && s->e.state == TASK_DONE && !is_alone)
+		return refuse_with(text, ERR_INVALID_INPUT, "an entry that closes the inbox must be the only one of its request");
+	return step_check_value(t, h->class, s, text);
+}
+
+/* Raises the record to version 2 if this entry of a worker with FEATURE_STEPS_2 needs that, or gains from it. During the upgrade of a
+ * cluster, only those are refused that version 0.4.0 does not know. */
+static void choose_version(const struct tasks *t, const struct journal *j, const struct step *s, struct rec_step *rec)
+{
+	const bool is_unknown = s->e.kind > STEP_WAIT || (s->e.kind == STEP_WAIT && s->value.len > 0);
+	const bool may_compensate = j->cancelled && s->e.state != TASK_CANCELLED; /* an older worker might cancel it */
+	const bool has_children = !j->revised && (s->e.kind == STEP_CHILD || s->e.kind == STEP_WAIT);
+
+	if (is_unknown || ((may_compensate || has_children) && tasks_may_write(t, FORMAT_STEPS_2))) {
+		rec->version = REC_STEP_2;
+		rec->needs_steps_2 |= is_unknown || may_compensate;
+	}
+}
+
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, enum steps_level worker, uint64_t now_ms,
+			   char text[256])
 {
 	const struct hot *h = hot_find(t, task);
 	struct journal *j = journal_of(t, task);
@@ -95,9 +121,9 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 		return refuse_with(text, ERR_TOO_BIG, "the entries of one request can have at most 768 KiB");
 	t->steps.scratch.len = 0;
 	for (struct step s; e == ERR_OK && step_next(&entries, &s); rec.count++) {
-		e = s.e.kind != STEP_NONE && s.e.kind <= STEP_WAIT && is_step_state(s.e.state)
-			    ? check_value(t, h->class, &s, text)
-			    : refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write");
+		e = check_entry(t, h, &s, rec.count == 0 && entries.len == 0, text);
+		if (worker == STEPS_2 || s.e.kind > STEP_WAIT)
+			choose_version(t, j, &s, &rec);
 		s.e.time_ms = now_ms;
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
 			s.e.ref = ms_after(now_ms, s.e.ref);
@@ -108,7 +134,7 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	if (e == ERR_OK)
 		e = journal_room(j, false, rec.count, t->steps.scratch.len, text);
 	if (e == ERR_OK)
-		e = propose(t, log, rec, buf_span(&t->steps.scratch), text);
+		e = step_propose(t, log, rec, buf_span(&t->steps.scratch), text);
 	if (e == ERR_OK)
 		j->unapplied++;
 	return e;
@@ -143,7 +169,7 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 	}
 	if (log_room(log) != LOG_ROOM_OK)
 		return refuse_with(text, ERR_DISK_FULL, "the broker's disk is too full to accept messages");
-	enum err e = check_value(t, class, &message, text);
+	enum err e = step_check_value(t, class, &message, text);
 	if (e == ERR_OK)
 		e = journal_room(j, true, 1, step_size(&message), text);
 	if (e != ERR_OK)
@@ -158,7 +184,7 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 	t->steps.scratch.len = 0;
 	step_append(&t->steps.scratch, message);
 	const struct rec_step rec = { .op = STEP_OP_MESSAGE, .count = 1, .task = task, .extra = id, .owner = owner };
-	return propose(t, log, rec, buf_span(&t->steps.scratch), text);
+	return step_propose(t, log, rec, buf_span(&t->steps.scratch), text);
 }
 
 uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principal, struct span type, struct span key)

@@ -13,6 +13,15 @@ bool steps_begun(const struct tasks *t, uint64_t task)
 	return h && h->has_steps;
 }
 
+enum steps_level steps_needed(const struct tasks *t, uint64_t task)
+{
+	if (!steps_begun(t, task))
+		return STEPS_NONE;
+	return journal_of(t, task)->needs_steps_2 ? STEPS_2 : STEPS_1;
+}
+
+bool steps_any_needs_2(const struct tasks *t) { return t->steps.need_steps_2 > 0; }
+
 bool steps_unapplied(const struct tasks *t, uint64_t task)
 {
 	const struct journal *j = journal_of(t, task);
@@ -32,33 +41,67 @@ struct steps_view steps_show(const struct tasks *t, uint64_t task)
 
 static size_t part_size(const struct journal_part *p)
 {
-	return p->bytes + (p->what == PART_ENTRIES ? 0 : sizeof(struct step_entry));
+	return p->bytes + (p->what == PART_ENTRIES || p->what == PART_SLICE ? 0 : sizeof(struct step_entry));
+}
+
+static enum err slice_read(const struct log_record *record, const struct journal_part *p, uint32_t skip, struct buf *out)
+{
+	if (record->kind != REC_STEP || record->body.len < sizeof(struct rec_step))
+		return ERR_DAMAGED;
+
+	struct span entries = span_sub(record->body, sizeof(struct rec_step), record->body.len - sizeof(struct rec_step));
+	const uint64_t first = p->ref >> 32, end = first + (uint32_t)p->ref;
+	struct step s;
+	for (uint64_t i = 0; i < end; i++) {
+		if (!step_next(&entries, &s))
+			return ERR_DAMAGED;
+		if (i >= first + skip)
+			step_append(out, s);
+	}
+	return ERR_OK;
+}
+
+/* An arrival that has no REC_STEP. `record` is that of the part, if it has one. */
+static enum err arrival_read(const struct log_record *record, const struct journal_part *p, struct buf *out)
+{
+	struct step s = { .e = { .time_ms = p->ref, .kind = p->what == PART_CANCEL ? STEP_CANCEL : STEP_REDRIVE, .state = TASK_DONE } };
+	if (p->what == PART_CHILD_RETRY) {
+		s.e = (struct step_entry){ .ref = p->ref, .kind = STEP_CHILD_RETRY, .state = TASK_READY };
+	} else if (p->what == PART_SUBMITTED) {
+		struct submit_view v;
+		if (record->kind != REC_SUBMIT || rec_submit_read(record->body, &v) != ERR_OK || !submitted_message(v.head, &s))
+			return ERR_DAMAGED;
+		s.e.time_ms = p->ref;
+	} else if (part_is_child_end(p)) {
+		s.e = (struct step_entry){ .ref = p->ref, .kind = STEP_CHILD_END, .state = p->what, .code = p->code };
+		if (p->addr)
+			s.value = settle_record_result(record, p->ref, &s.e.payload);
+	}
+
+	if (s.name.len + s.value.len != p->bytes)
+		return ERR_DAMAGED;
+	step_append(out, s);
+	return ERR_OK;
 }
 
 /* Appends the part's entries, without the first `skip`. */
 static enum err part_read(struct log *log, const struct journal_part *p, uint32_t skip, struct buf *out)
 {
-	struct log_record record;
-	struct step s = { .e = { .time_ms = p->ref, .kind = p->what == PART_CANCEL ? STEP_CANCEL : STEP_REDRIVE, .state = TASK_DONE } };
+	struct log_record record = { .kind = 0 };
 	enum err e = p->addr ? log_fetch(log, p->addr, &record) : ERR_OK;
 	if (e != ERR_OK)
 		return e == ERR_RESOURCE_EXHAUSTED ? ERR_AGAIN : e;
-	if (p->what == PART_ENTRIES) {
-		if (!p->addr || record.kind != REC_STEP || record.body.len != sizeof(struct rec_step) + p->bytes)
-			return ERR_DAMAGED;
-		struct span entries = span_sub(record.body, sizeof(struct rec_step), p->bytes);
-		while (skip > 0 && step_next(&entries, &s))
-			skip--;
-		buf_append(out, entries.data, entries.len);
-		return ERR_OK;
-	}
-	if (p->what >= TASK_DONE)
-		s.e = (struct step_entry){ .ref = p->ref, .kind = STEP_CHILD_END, .state = p->what, .code = p->code };
-	if (p->addr)
-		s.value = settle_record_result(&record, p->ref, &s.e.payload);
-	if (s.value.len != p->bytes)
+	if (p->what == PART_SLICE)
+		return slice_read(&record, p, skip, out);
+	if (p->what != PART_ENTRIES)
+		return arrival_read(&record, p, out);
+
+	if (record.kind != REC_STEP || record.body.len != sizeof(struct rec_step) + p->bytes)
 		return ERR_DAMAGED;
-	step_append(out, s);
+	struct span entries = span_sub(record.body, sizeof(struct rec_step), p->bytes);
+	for (struct step s; skip > 0 && step_next(&entries, &s);)
+		skip--;
+	buf_append(out, entries.data, entries.len);
 	return ERR_OK;
 }
 
@@ -67,9 +110,17 @@ static enum err parts_read(struct log *log, const struct journal *j, uint32_t *a
 {
 	const uint32_t from = *at;
 	enum err e = ERR_OK;
-	while (*at < end && (*at == from || out->len + part_size(&j->parts[*at]) <= max) &&
-	       (e = part_read(log, &j->parts[*at], *at == from ? skip : 0, out)) == ERR_OK)
-		++*at;
+	for (; *at < end && (*at == from || out->len + part_size(&j->parts[*at]) <= max); ++*at) {
+		const size_t before = out->len;
+		e = part_read(log, &j->parts[*at], *at == from ? skip : 0, out);
+
+		const bool is_underestimated = *at > from && out->len > max;
+		if (e != ERR_OK || is_underestimated) {
+			out->len = before;
+			break;
+		}
+	}
+
 	struct log_record record;
 	for (uint32_t i = *at + 1; e == ERR_AGAIN && i < MIN_OF(end, *at + READ_AHEAD); i++)
 		if (j->parts[i].addr && log_fetch(log, j->parts[i].addr, &record) == ERR_RESOURCE_EXHAUSTED)
@@ -119,8 +170,8 @@ static enum err merge(struct tasks *t, struct log *log, uint64_t task, uint32_t 
 	enum err e = parts_read(log, j, at, end, 0, most, &t->steps.scratch);
 	if (e != ERR_OK)
 		return e;
-	const struct rec_step rec = { .op = STEP_OP_MERGE, .compacts = compacts, .count = part_end(j, *at - 1) - first, .task = task,
-				      .extra = first };
+	const struct rec_step rec = { .version = j->revised ? REC_STEP_2 : REC_VERSION, .op = STEP_OP_MERGE, .compacts = compacts,
+				      .count = part_end(j, *at - 1) - first, .task = task, .extra = first, .generation = j->generation };
 	return step_record_append(log, rec, buf_span(&t->steps.scratch)) ? ERR_OK : ERR_RESOURCE_EXHAUSTED;
 }
 

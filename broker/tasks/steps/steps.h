@@ -6,6 +6,7 @@
 
 #include "broker/records/tasks_record.h"
 #include "broker/tasks/tasks.h"
+#include "wire/msg/later.h"
 #include "wire/msg/steps.h"
 
 /* The holder of this lease, if it may use the journal. ERR_STALE_LEASE; ERR_UNAVAILABLE: the lease waits for its worker's SERVE. */
@@ -13,6 +14,16 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
 bool steps_begun(const struct tasks *t, uint64_t task); /* a worker has opened its journal */
 bool steps_any(const struct tasks *t);                  /* some task has a journal */
+/* The features that a worker needs for a task, or has. */
+enum steps_level { STEPS_NONE, STEPS_1, STEPS_2 };
+enum steps_level steps_needed(const struct tasks *t, uint64_t task);
+bool steps_any_needs_2(const struct tasks *t);
+static inline enum steps_level steps_offered(uint64_t features)
+{
+	if (!(features & FEATURE_STEPS))
+		return STEPS_NONE;
+	return features & FEATURE_STEPS_2 ? STEPS_2 : STEPS_1;
+}
 uint32_t steps_journal_count(const struct tasks *t);
 bool steps_unapplied(const struct tasks *t, uint64_t task);
 
@@ -20,8 +31,19 @@ bool steps_unapplied(const struct tasks *t, uint64_t task);
 
 /* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal. */
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256]) MUST_CHECK;
-enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t now_ms,
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, enum steps_level worker, uint64_t now_ms,
 			   char text[256]) MUST_CHECK;
+
+struct next_round {
+	struct step entry;  /* the Continue */
+	uint64_t read;      /* so many entries the worker has read */
+	struct span unread; /* the numbers (u32) of the unread messages among them */
+};
+/* ERR_EXISTS: the round has begun already. */
+enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task, struct next_round round, uint64_t now_ms,
+				char text[256]) MUST_CHECK;
+/* Retries a finished task from this step. The record's `affected` is 1 if it has done so. */
+enum err steps_propose_reset(struct tasks *t, struct log *log, uint64_t task, struct span step, uint64_t now_ms, char text[256]) MUST_CHECK;
 /* ERR_EXISTS: the task has a message with this idempotency key already. */
 enum err steps_propose_send(struct tasks *t, struct log *log, const struct submitter *from, uint64_t task, struct step message,
 			    struct span key, uint64_t now_ms, char text[256]) MUST_CHECK;
@@ -29,10 +51,20 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 /* ---- children ---- */
 
 /* Is this the key of one of the parent's steps? Such a key belongs to the parent, whose next worker may be another principal. */
-bool steps_is_child_key(uint64_t parent, struct span key);
+bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key);
 /* The parent keeps such a key beyond its window, until its journal has the child. Returns the child, or 0. */
 uint64_t steps_find_child(const struct tasks *t, uint64_t parent, struct key_name name);
 void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t child); /* for any task that has a parent and a key */
+bool steps_is_compensation(const struct tasks *t, uint64_t parent, uint64_t child);
+
+/* ---- what operators see. None of it is durable. ---- */
+
+void steps_set_running(struct tasks *t, uint64_t task, struct span names); /* of a task that is held */
+struct span steps_running(const struct tasks *t, uint64_t task);           /* borrowed, like the next */
+struct span steps_failing(const struct tasks *t, uint64_t task);           /* the step that waits for its next attempt, or empty */
+uint64_t tasks_queue_step_failures(const struct tasks *t, uint32_t queue); /* failed attempts of steps since this node started */
+uint64_t tasks_queue_steps_done(const struct tasks *t, uint32_t queue);    /* the same for those that succeeded */
+uint32_t tasks_queue_failing_steps(const struct tasks *t, uint32_t queue); /* tasks with a step that waits for its next attempt */
 
 /* ---- reading ---- */
 
@@ -64,4 +96,5 @@ uint64_t steps_find(const struct tasks *t, uint64_t scope, struct span type, str
 
 /* Writes every journal, or nothing if there is none. steps_get refuses a part that contradicts the tasks, and `text` says why. */
 void steps_put(const struct tasks *t, struct buf *out);
+uint32_t steps_format(struct span section); /* of the store that has this part */
 enum err steps_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;

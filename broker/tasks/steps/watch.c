@@ -1,0 +1,82 @@
+/* broker/tasks/steps/watch.c: what operators see of steps: which are running, and which keep failing. None of it is durable.
+ *
+ * A journal is `failing` from a suspension in which a step waits for its next attempt, until a step ends or the task does. */
+#include "journal.h"
+
+enum { RUNNING_BYTES_MAX = 1024 };
+
+struct span journal_wait(const struct journal *j, enum step_kind kind)
+{
+	const uint8_t *lines = journal_list(j, LIST_WAITS);
+	for (size_t from = 0, end = 0; from < j->n.waits_size; from = ++end) {
+		while (lines[end] != '\n')
+			end++;
+		if (lines[from] == '0' + kind)
+			return span_of(lines + from + 1, end - from - 1);
+	}
+	return span_of(NULL, 0);
+}
+
+void watch_failing(struct tasks *t, const struct hot *h, struct journal *j, bool failing)
+{
+	if (j->failing == failing)
+		return;
+
+	j->failing = failing;
+	uint32_t *count = &t->queues[class_queue(h->class) - 1]->steps.failing;
+	*count = failing ? *count + 1 : *count - 1;
+}
+
+void watch_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step_entry *e, bool live)
+{
+	if (h->life)
+		life_set_running(t, h->life, span_of(NULL, 0));
+	if (e->kind != STEP_RUN)
+		return;
+	if (e->state != TASK_SCHEDULED)
+		watch_failing(t, h, j, false);
+	if (!live)
+		return;
+
+	/* A step that is only listed, or is put back without a failure, has no attempt yet. */
+	struct queue *q = t->queues[class_queue(h->class) - 1];
+	q->steps.done += e->state == TASK_DONE;
+	q->steps.failures += e->state == TASK_FAILED || (e->state == TASK_SCHEDULED && e->attempt > 0);
+}
+
+void steps_set_running(struct tasks *t, uint64_t task, struct span names)
+{
+	if (names.len > RUNNING_BYTES_MAX) {
+		const uint8_t *last_end = memrchr(names.data, '\n', RUNNING_BYTES_MAX);
+		names.len = last_end ? (size_t)(last_end - names.data) : 0;
+	}
+	life_set_running(t, life_of(t, hot_find(t, task)), names);
+}
+
+struct span steps_running(const struct tasks *t, uint64_t task)
+{
+	const struct hot *h = task ? hot_find(t, task) : NULL;
+	const bool is_running = h && h->holder && h->life && h->life->running;
+	return is_running ? span_str(h->life->running) : span_of(NULL, 0);
+}
+
+struct span steps_failing(const struct tasks *t, uint64_t task)
+{
+	const struct journal *j = journal_of(t, task);
+	return j && j->failing ? journal_wait(j, STEP_RUN) : span_of(NULL, 0);
+}
+
+uint64_t tasks_queue_step_failures(const struct tasks *t, uint32_t queue)
+{
+	return t->queues[queue - 1]->steps.failures;
+}
+
+uint64_t tasks_queue_steps_done(const struct tasks *t, uint32_t queue)
+{
+	return t->queues[queue - 1]->steps.done;
+}
+
+uint32_t tasks_queue_failing_steps(const struct tasks *t, uint32_t queue)
+{
+	return t->queues[queue - 1]->steps.failing;
+}
