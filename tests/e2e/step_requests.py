@@ -1,9 +1,11 @@
 """The requests of section 18 of the protocol, for tests that play a worker or a sender with the raw client."""
 
+import struct
+from collections.abc import Sequence
 from typing import Any
 
 from rules import Client, Table, same
-from step_entries import Entry, parse_entries, suspension
+from step_entries import Entry, parse_entries, step_entry, suspension
 from wire import SCHEMA, frame
 
 STEPS = 15 | 512 | 16384  # the features of a worker of version 0.4.0
@@ -11,6 +13,7 @@ STEPS2 = STEPS | SCHEMA.enums["Feature"][1]["Steps2"]
 SUSPEND = 64
 SEND = SCHEMA.enums["Verb"][1]["TaskSend"]
 DEDUP = SCHEMA.enums["Dedup"][1]
+OPEN_STATES = ("Scheduled", "Ready", "Leased", "Started")
 
 
 def lease(ref: Table) -> Table:
@@ -50,6 +53,12 @@ def ask_with_payload(c: Client, verb: str, **values: Any) -> Table:
 
 def send(c: Client, task: int, topic: str = "go", payload: bytes = b"x", **values: Any) -> Table:
     return ask_with_payload(c, "TaskSend", tasks=[task] if task else [], name=topic, payload=payload, **values)
+
+
+def continue_round(worker: Client, ref: Table, generation: int, read: int, messages: Sequence[int] = (), value: bytes = b"") -> Table:
+    """`read` is the number of entries that the worker has read, and `messages` are the numbers of the unread ones among them."""
+    return ask_with_payload(worker, "TaskRecord", spec=step_entry("Continue", "continue", value, ref=generation), cursor=read,
+                            payload=struct.pack(f"<{len(messages)}I", *messages), **lease(ref))
 
 
 def unread(entries: list[Entry]) -> list[int]:

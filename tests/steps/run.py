@@ -22,11 +22,10 @@ from broker import WAIT_S, Broker, Process, scratch_directory, started  # noqa: 
 from case_file import Case, read_cases  # noqa: E402
 from rules import Client, Table, code, same  # noqa: E402
 from step_entries import NO_DEADLINE, describe, step_entry  # noqa: E402
-from step_requests import STEPS, STEPS2, ask_with_payload, begin, journal, record, send, suspend, unread  # noqa: E402
+from step_requests import OPEN_STATES, STEPS, STEPS2, ask_with_payload, begin, journal, record, send, suspend, unread  # noqa: E402
 from wire import CODES, SIGNALS, STATE_NAMES  # noqa: E402
 from worker_kinds import KINDS, Kind, read_effects  # noqa: E402
 
-OPEN_STATES = {"Scheduled", "Ready", "Leased", "Started"}
 FAR_MS = 600_000  # a task that is due later than this has nothing to do
 
 
