@@ -87,6 +87,9 @@
 	M(MESSAGE_AGAIN, "messages that were sent again")                                    \
 	M(CHILD_AGAIN, "children that were submitted again")                                 \
 	M(SUSPENSION_OVERTAKEN, "suspensions that a message had overtaken")                  \
+	M(ROUND_WITH_MESSAGES, "new rounds that had unread messages")                        \
+	M(CLOSE_OVERTAKEN, "closings of an inbox that a message had overtaken")              \
+	M(RUN_RESET, "deliveries of a run that was reset")                                   \
 	M(PAUSE_OVER_RESTART, "pauses of a namespace that lasted over a restart")            \
 	M(FAIR_START, "starts that were held against the bounds of a fair queue")             \
 	M(RESTORED, "backups restored")                                                      \
@@ -168,7 +171,7 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses;
+	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses, workload_rounds;
 
 struct shard;
 /* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted

@@ -262,6 +262,8 @@ void steps_worker_start(struct steps *s, uint32_t number)
 	w->link = (struct link){
 		.up = up, .down = down, .frame = frame, .features = FEATURE_KEEPS | FEATURE_STEPS
 	};
+	if (number == 0) /* the other worker has the library of version 0.4.0 */
+		w->link.features |= FEATURE_STEPS_2;
 	w->steps = s;
 	w->producer.id = sim_rand(s->scene->world) | 1;
 	(void)snprintf(w->name, sizeof w->name, "steps-worker-%u", number);
