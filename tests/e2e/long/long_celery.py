@@ -532,7 +532,8 @@ def the_broker_sees_tasks_run_and_fail(scratch):
             failed = site.queue()["failed_total"]
             equal(tasks.retried.delay().get(WAIT_S), 2, "retries")
             equal(worker.end(signal.SIGTERM), 0, worker.text)
-            equal((site.is_idle(), site.queue()["failed_total"], site.queue()["dead"]), (True, failed, 0), f"after retries in {name}")
+            equal((site.is_idle(), site.queue()["failed_total"], site.queue()["dead"]), (True, failed, 0),
+                  f"after retries in {name}, with the tasks\n{site.broker.run('task', 'ls')}\nand the log\n{worker.text[-2000:]}")
 
 
 def a_task_that_exits_its_thread_fails(scratch):
