@@ -18,6 +18,7 @@ struct steps_request {
 	const struct msg_request *m;
 	uint32_t correlation;
 	uint64_t task;
+	bool cut_off; /* for the reply to a worker */
 	char text[256];
 };
 
@@ -205,7 +206,8 @@ static void prepare_for_operator(const struct steps_request *r, struct buf *entr
 static void reply_page(struct steps_request *r, struct span page, uint32_t arrivals, uint32_t next)
 {
 	r->s->answer.kind = FRAME_REPLY;
-	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0 };
+	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0,
+						 .cut_off = r->cut_off };
 	msg_encode(conn_out(r->c), &r->s->answer, r->correlation, NULL, 0);
 	conn_touch(r->c);
 }
@@ -249,6 +251,8 @@ static enum err journal(struct steps_request *r)
 		return begin(r);
 	if (by_worker && r->m->cursor == 0 && steps_unapplied(s->tasks, r->task)) /* an earlier attempt may have written it */
 		return ERR_AGAIN;
+	r->cut_off = by_worker && steps_may_be_cut_off(s->tasks, r->task);
+
 	struct buf entries = { NULL, 0, 0 };
 	const struct steps_view view = steps_show(s->tasks, r->task);
 	uint32_t next = (uint32_t)MIN_OF(r->m->cursor, (uint64_t)view.entries);

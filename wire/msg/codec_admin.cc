@@ -65,6 +65,7 @@ static enum err read(const hw::Reply *m, struct msg_reply *out, char *)
 	out->next = m->next();
 	out->asked = m->asked();
 	out->history_from_ms = m->history_from_ms();
+	out->cut_off = m->cut_off();
 	out->tasks = nullptr;
 	out->task_count = m->tasks() ? m->tasks()->size() : 0;
 	out->queues = nullptr;
@@ -391,7 +392,7 @@ static void write(builder &b, const struct msg_reply *m)
 	auto topics = put_all<hw::TopicInfo>(b, m->topics, m->topic_count, put);
 	auto specs = put_all<hw::Spec>(b, m->specs, m->spec_count, put);
 	b.Finish(hw::CreateReply(b, m->code, text, m->count, m->next, tasks, queues, workers, stats, specs, topics,
-				   m->retry_after_ms, m->asked, m->history_from_ms));
+				   m->retry_after_ms, m->asked, m->history_from_ms, m->cut_off));
 }
 
 static void write_kind(builder &b, const struct msg *m)

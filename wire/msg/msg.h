@@ -223,7 +223,7 @@ enum { TOPIC_KIND_TASKS = 1, TOPIC_KIND_EVENTS = 2 };
 struct topic_info { uint8_t kind; struct span queue, pattern, vnet, owner, suspended; };
 struct stat_item { struct span name; double value; };
 struct msg_reply {
-	uint16_t code; struct span text; uint64_t count, next, asked, history_from_ms; uint32_t retry_after_ms;
+	uint16_t code; struct span text; uint64_t count, next, asked, history_from_ms; uint32_t retry_after_ms; bool cut_off;
 	/* Encoding: arrays owned by the caller. Decoding: counts only; read items with msg_reply_*. */
 	const struct task_info *tasks; uint32_t task_count;
 	const struct queue_info *queues; uint32_t queue_count;

@@ -212,6 +212,8 @@ void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
 	h->suspended = s->item.verb == REPORT_RELEASE && !r.failed;
 	j->n.children = h->suspended ? (uint16_t)MIN_OF(suspend.children, (uint32_t)UINT16_MAX) : 0;
 	set_waits(t, j, h->suspended ? r.rest : span_of(NULL, 0));
+	j->rests = t->begun && h->suspended;
+	j->first_reader = 0;
 	watch_failing(t, h, j, h->suspended && suspend.delay_ms > 0 && journal_wait(j, STEP_RUN).data);
 	if (!h->suspended)
 		return;
@@ -383,7 +385,12 @@ static enum err apply_begin(struct tasks *t, const struct rec_step *rec)
 	if (!task_open(t, rec->task, &class, &h))
 		return ERR_STALE_LEASE;
 	h = task_object(t, rec->task);
-	journal_make(t, h)->n.key = rec->extra;
+	struct journal *j = journal_make(t, h);
+	if (!h->has_steps && t->begun) {
+		j->rests = true;
+		j->first_reader = h->acquired;
+	}
+	j->n.key = rec->extra;
 	journal_index(t, rec->task, rec->extra);
 	h->has_steps = true;
 	h->expires_ms = 0; /* it has started, even if no record says so */

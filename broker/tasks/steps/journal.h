@@ -72,6 +72,8 @@ struct journal {
 	bool needs_steps_2 : 1; /* see struct rec_step */
 	bool closed : 1;        /* its inbox takes no more messages */
 	bool failing : 1;       /* (v) see watch.c */
+	bool rests : 1;         /* (v) this leader has seen it begin or suspend, when no step was in progress */
+	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
 	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
 

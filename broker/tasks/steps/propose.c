@@ -4,6 +4,7 @@
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "broker/tasks/dedup/keys.h"
+#include "broker/tasks/start/start.h"
 
 enum { DOMAIN_RUN_KEY = 0x73746570, DOMAIN_MESSAGE_KEY };
 
@@ -51,6 +52,18 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
 {
 	beat(t, hot_find(t, task), now_ms);
+}
+
+/* The last attempt is left to the compensation, in case it is the step that hangs or kills its workers. */
+bool steps_may_be_cut_off(struct tasks *t, uint64_t task)
+{
+	const struct hot *h = hot_find(t, task);
+	struct journal *j = journal_of(t, task);
+	if (j->first_reader == 0)
+		j->first_reader = h->acquired;
+
+	const bool follows_rest = j->rests && j->first_reader == h->acquired;
+	return !follows_rest && !is_last_attempt(t, h);
 }
 
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256])

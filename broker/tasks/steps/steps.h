@@ -12,6 +12,7 @@
 /* The holder of this lease, if it may use the journal. ERR_STALE_LEASE; ERR_UNAVAILABLE: the lease waits for its worker's SERVE. */
 enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256]) MUST_CHECK;
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
+bool steps_may_be_cut_off(struct tasks *t, uint64_t task); /* call it when the holder reads the journal: see Reply.cut_off */
 bool steps_begun(const struct tasks *t, uint64_t task); /* a worker has opened its journal */
 bool steps_any(const struct tasks *t);                  /* some task has a journal */
 /* The features that a worker needs for a task, or has. */
