@@ -22,7 +22,7 @@ from broker import WAIT_S, Broker, Process, scratch_directory, started  # noqa: 
 from case_file import Case, read_cases  # noqa: E402
 from rules import Client, Table, code, same  # noqa: E402
 from step_entries import NO_DEADLINE, describe, step_entry  # noqa: E402
-from step_requests import OPEN_STATES, STEPS, STEPS2, ask_with_payload, begin, journal, record, send, suspend, unread  # noqa: E402
+from step_requests import OPEN_STATES, STEPS, STEPS2, ask_with_payload, begin, journal, record, send, unread  # noqa: E402
 from wire import CODES, SIGNALS, STATE_NAMES  # noqa: E402
 from worker_kinds import KINDS, Kind, read_effects  # noqa: E402
 
@@ -175,7 +175,7 @@ def submit(cases: list[Case], port: int, children: Children) -> list[Play]:
         same(code(old_worker.entries()), "OK")  # it takes no more tasks
         for play in plays:
             play.write_journal(old_worker, refs[play.task])
-            suspend(old_worker, refs[play.task], delay_ms=0)
+            same(old_worker.settle("Release", refs[play.task])[0], "OK")  # no suspension, so a step may have been cut off
 
     plays += [Play(case, client, children) for case in cases if not case.journal]
     for play in plays:

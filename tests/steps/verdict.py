@@ -1,7 +1,7 @@
 """Judges one finished task of a random run from the workers' effects, its journals and what its senders were told.
 
-A kill can cut off a step between its effect and its entry. The step then runs again with the same key, unless a cancellation comes first:
-the rules end it as Cancelled, although it has had its effect. Such a step is counted as `in doubt`, and is no fault. Without a kill, it is."""
+A kill can cut off a step between its effect and its entry. The step must then run again with the same key, even if a cancellation comes
+first. So after a kill, and only then, a step may repeat, and the next step of each branch may start in spite of a cancellation."""
 
 import collections
 import dataclasses
@@ -34,6 +34,10 @@ def key_of(effect: str) -> Key:
     return name, int(generation or 0)
 
 
+def has_failed_attempt(entry: Entry) -> bool:
+    return entry.kind == "Run" and entry.state == "Scheduled" and entry.code != 0
+
+
 class Verdict:
     def __init__(self, history: History) -> None:
         self.history, self.program = history, history.program
@@ -43,6 +47,8 @@ class Verdict:
 
         last_kill = max((at for at, effect in enumerate(history.effects) if effect == KILL), default=0)
         self.before_a_kill = {key_of(effect) for effect in history.effects[:last_kill]}
+        own = [at for at, effect in enumerate(history.effects) if effect != KILL]
+        self.has_met_a_kill = bool(own) and KILL in history.effects[own[0]:]
         self.counts: collections.Counter[str] = collections.Counter()
         self.faults = [*self.check_end(), *self.check_money(), *self.check_cancellation(), *self.check_messages()]
 
@@ -59,6 +65,10 @@ class Verdict:
             return key in self.runs
         return any((entry.kind, entry.name, entry.state) == ("Run", key[0], "Done") for entry in self.last_journal)
 
+    def has_failed(self, key: Key) -> bool:
+        """A function with the sign `!` fails after its effect if the broker is away. The program has then seen no charge or shipment."""
+        return any(entry.name == key[0] and has_failed_attempt(entry) for entry in self.last_journal)
+
     def check_money(self) -> Iterator[str]:
         orders = set()
         for key, count in self.runs.items():
@@ -71,10 +81,8 @@ class Verdict:
                 self.counts["repeated after a kill"] += 1
                 if not was_cut:
                     yield f"money: {key} has run {count} times, although nothing was killed"
-            if not self.is_done(key):
-                self.counts["in doubt"] += 1
-                if match[1] == "refund" or not was_cut:
-                    yield f"money: {key} has run, and has not ended as Done"
+            if not self.is_done(key) and (match[1] == "refund" or not was_cut or not self.has_failed(key)):
+                yield f"money: {key} has run, and has not ended as Done"
 
         for number, generation in sorted(orders):
             charges, shipments, refunds = (int(self.is_done((stem + number, generation))) for stem in ("charge", "ship", "refund"))
@@ -90,10 +98,11 @@ class Verdict:
         for entries in self.history.journals.values() if self.program.is_marked else ():
             cancel: int | None = None
             stored_since: set[str] = set()
+            excused: set[str] = set()  # they may have been cut off
             ended: set[str] = set()  # a repeated request stores an outcome twice
             for number, entry in enumerate(entries):
                 if entry.kind == "Cancel" and cancel is None:
-                    cancel, stored_since = number, set()
+                    cancel, stored_since, excused = number, set(), set()
                 elif entry.kind == "Redrive":
                     cancel, ended = None, set()
                 if entry.kind not in ("Run", "Sleep", "Receive", "Race", "Child", "Wait") or entry.name in ended:
@@ -101,15 +110,19 @@ class Verdict:
 
                 if cancel is not None and entry.name in self.program.forward:
                     self.counts["cancelled forward steps"] += entry.state == "Cancelled"
-                    if self.ignores(entry, cancel, stored_since):
+                    is_first_of_branch = excused.isdisjoint(self.program.forward[entry.name])
+                    may_be_cut = self.has_met_a_kill and entry.kind in ("Run", "Child") and is_first_of_branch
+                    if may_be_cut and self.ignores(entry, cancel, stored_since):
+                        excused.add(entry.name)
+                        self.counts["started after a kill in spite of a cancellation"] += 1
+                    elif self.ignores(entry, cancel, stored_since):
                         yield f"cancellation: the forward step {entry.name} has gone on after it, in entry {number}"
                 if entry.state != "Scheduled":
                     ended.add(entry.name)
                     stored_since.add(entry.name)
 
     def ignores(self, entry: Entry, cancel: int, stored_since: set[str]) -> bool:
-        has_failed_attempt = entry.kind == "Run" and entry.state == "Scheduled" and entry.code != 0
-        if entry.state not in ("Done", "Failed", "Expired") and not has_failed_attempt:
+        if entry.state not in ("Done", "Failed", "Expired") and not has_failed_attempt(entry):
             return False
 
         takes_later_arrival = entry.kind in ("Receive", "Race") and entry.state == "Done" and entry.ref > cancel
@@ -135,7 +148,8 @@ class Verdict:
 
         for text in sorted({*places, *self.history.confirmed}):
             if len(places[text]) != 1 or text not in self.history.confirmed:
-                yield f"messages: {text} was {'confirmed' if text in self.history.confirmed else 'refused'}, and is in {places[text] or None}"
+                answer = "confirmed" if text in self.history.confirmed else "refused"
+                yield f"messages: {text} was {answer}, and is in {places[text] or 'no journal'}"
         if any((entry.kind, entry.state) == ("Close", "Done") for entry in self.last_journal):
             self.counts["closed inboxes"] += 1
             if left:

@@ -129,6 +129,34 @@ def an_older_worker_gets_only_the_journals_that_it_can_read(w: World, c: Client)
 # ---- running steps and races
 
 
+@rule("18.1", session_grace="1ms")
+def a_worker_learns_whether_a_step_may_have_been_cut_off(w: World, c: Client) -> None:
+    def cut_off(worker: Client, ref: Table) -> bool:
+        return bool(worker.do("TaskJournal", **lease(ref))["cut_off"])
+
+    worker, ref = running(w, c, max_attempts=3)
+    same(cut_off(worker, ref), False)
+    suspend(worker, ref, delay_ms=0)
+    same(cut_off(worker, worker.ref()), False)
+
+    worker.close()
+    worker = new_worker(w)
+    same([cut_off(worker, ref := worker.ref()), cut_off(worker, ref)], [True, True])
+    suspend(worker, ref, delay_ms=0)
+    same(cut_off(worker, ref := worker.ref()), False)
+
+    rest(worker, ref)
+    w.restart()  # the log may lack a later delivery
+    worker = new_worker(w)
+    send(worker, ref["task"], "wake")
+    same(cut_off(worker, ref := worker.ref()), True)
+
+    store(worker, ref, step_entry("Run", "a"))  # the count of failed attempts starts again
+    for is_last_attempt in (False, True):
+        worker.settle("Fail", ref, **{"class": 60})
+        same(cut_off(worker, ref := worker.ref()), not is_last_attempt)
+
+
 @rule("18.2")
 def the_running_steps_are_shown_and_not_stored(w: World, c: Client) -> None:
     worker, ref = running(w, c)

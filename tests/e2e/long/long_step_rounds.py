@@ -70,9 +70,11 @@ class Loop:
         self.round += 1
 
     def rare_steps(self) -> list[bytes]:
-        child = self.worker.put("child", parent=self.task, key=f"{0:016x}-{self.task}.{self.round}-child")
+        child = self.worker.put("child", parent=self.task, key=f"{0:016x}-{self.task}.{self.round}-child",
+                                resolved_below=self.worker.seq)
         self.helper.settle("Complete", self.helper.ref(), b"result")
-        return [step_entry("Child", "child", ref=child), step_entry("Run", "large", store_blob(self.worker, b"%05d" % self.round), payload=1)]
+        blob = store_blob(self.worker, b"%05d" % self.round)
+        return [step_entry("Child", "child", ref=child), step_entry("Run", "large", blob, payload=1)]
 
     def compacted_bytes(self) -> int:
         self.ops.do("Compact")
