@@ -231,6 +231,7 @@ class Run:
             row, entries = self.client.show(task), journal(self.client, task)
             history.state = STATE_NAMES[row["state"]]
             history.note_journal(entries)
+            history.shown_unread = len(self.broker.ask("task", "show", task).get("unread_messages", ()))
             verdict = Verdict(history)
             counts += verdict.counts
             if verdict.faults:

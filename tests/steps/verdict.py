@@ -23,6 +23,7 @@ class History:
     effects: list[str] = dataclasses.field(default_factory=list)
     journals: dict[int, list[Entry]] = dataclasses.field(default_factory=dict)  # the last that was seen of each generation
     confirmed: set[str] = dataclasses.field(default_factory=set)  # the texts of messages
+    shown_unread: int = 0  # the unread messages that `hillock task show` lists
     refund_children: dict[str, set[int]] = dataclasses.field(default_factory=dict)  # the completed ones, by name
 
     def note_journal(self, entries: list[Entry]) -> None:
@@ -143,6 +144,8 @@ class Verdict:
 
         left = unread(self.last_journal)
         self.counts["unread"] += len(left)
+        if self.history.shown_unread != len(left):
+            yield f"messages: {len(left)} are unread, and the command shows {self.history.shown_unread}"
         for number in left:
             places[self.last_journal[number].value.decode().strip('"')].add(f"unread in entry {number}")
 

@@ -21,7 +21,9 @@ SEGMENT = 256 << 10
 SETTINGS = {"segment_size": f"{SEGMENT >> 10}KiB", "blob_max": "4MiB", "blob_grace": "1s", "queue_retention": "0s", "key_window": "1s"}
 STORED_BYTES = 7
 COSTS = ("log_bytes_appended_total", "log_records_total", "bytes_out_total")
-SIZES = {"tasks_memory_bytes": 16384, "log_checkpoint_bytes": 8192, "log_segments": 2}  # with the growth that is no trend
+
+# How much each may grow. A checkpoint has 40 bytes for each recently ended task, so also for each child, until that table is full.
+SIZES = {"tasks_memory_bytes": 16384, "log_checkpoint_bytes": 8192 + 40 * ROUNDS // RARE, "log_segments": 2}
 
 
 def store_blob(worker: Client, content: bytes) -> bytes:
