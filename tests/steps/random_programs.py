@@ -1,7 +1,8 @@
 """Draws programs in the notation of README.md. Each has one or more orders: a charge, and then a shipment or else a refund.
 
 The steps of order 3 are named charge3, ship3 and refund3. A program that does not mark its compensation keeps to the patterns that are
-safe without marks: it raises every error again, its compensation only runs functions, and no branch waits behind a semaphore."""
+safe without marks: it raises every error again, its compensation only runs functions, and no branch waits behind a semaphore.
+There is no `until`, because each interpreter stores the time in its own format."""
 
 import dataclasses
 import itertools
@@ -30,8 +31,8 @@ class Branch:
 
 
 class Author:
-    def __init__(self, draw: random.Random, has_branches: bool) -> None:
-        self.draw, self.has_branches = draw, has_branches
+    def __init__(self, draw: random.Random, has_branches: bool, slow_step: str) -> None:
+        self.draw, self.has_branches, self.slow_step = draw, has_branches, slow_step
         self.program = Program(is_marked=draw.random() < 0.55)
         self.rounds = draw.choice((1, 1, 1, 2, 4))
         self.numbers = itertools.count(1)
@@ -42,6 +43,7 @@ class Author:
 
     def step(self, branch: Branch, word: str, name: str, *arguments: str, is_forward: bool = True) -> None:
         has_sign = word in ("run", "fail", "flaky") and self.cancels_itself and self.draw.random() < 0.25
+        has_sign |= name.rstrip("0123456789") == self.slow_step
         branch.words += [word, name + "!" * has_sign, *arguments]
         if is_forward:
             self.program.forward[name] = branch.before
@@ -78,7 +80,7 @@ class Author:
 
     def work(self, branch: Branch, depth: int) -> None:
         """A few forward steps."""
-        weights = {"run": 6, "flaky": 1, "fail": 1, "once": 1, "until": 0.5, "wait": 2, "any": 1}
+        weights = {"run": 6, "flaky": 1, "fail": 1, "once": 1, "wait": 2, "any": 1}
         if self.rounds == 1 or not branch.is_parallel:
             weights |= {"receive": 3, "poll": 1, "race": 2}
         if self.has_branches and depth == 0:
@@ -116,7 +118,8 @@ class Author:
         number = next(self.numbers)
         self.step(branch, "run", f"charge{number}")
         branch.words += ["try", "("]
-        self.work(branch, depth)
+        if self.slow_step != "ship":
+            self.work(branch, depth)
         self.step(branch, "run", f"ship{number}")
 
         branch.words += [")", "catch", "(", *["undo", "("] * self.program.is_marked]
@@ -139,5 +142,11 @@ class Author:
         return self.program
 
 
-def draw_program(draw: random.Random, has_branches: bool) -> Program:
-    return Author(draw, has_branches).write()
+def draw_program(draw: random.Random, has_branches: bool, slow_step: str = "") -> Program:
+    """With a `slow_step`, "charge" or "ship", the program soon spends 200 ms in that step, after its effect."""
+    while True:
+        program = Author(draw, has_branches, slow_step).write()
+        words = program.text.split()
+        fits_c_interpreter = len(words) < 120 and len(program.text) < 1000 and words.count("submit") < 8
+        if has_branches or fits_c_interpreter:
+            return program

@@ -41,17 +41,18 @@ PAUSE_S = 0.015  # between two actions
 
 
 def planted(program: Program) -> Program:
-    """A refund without its mark can be cancelled. A program without any mark goes on after a cancellation that it has caught."""
+    """A refund without its mark can be cancelled. Forward steps that have the mark go on after a cancellation."""
     if arguments.plant == "money":
         return dataclasses.replace(program, text=program.text.replace("undo (", "try (").replace(") throw", ") catch ( ) throw"))
     if arguments.plant == "cancellation":
-        return dataclasses.replace(program, text=program.text.replace("mark ", "").replace("undo (", "rounds 1 ("))
+        return dataclasses.replace(program, text=f"undo ( {program.text.replace(' sleep ', ' run ')} )")
     return program
 
 
 class Run:
     def __init__(self, seed: int, scratch: pathlib.Path, folder: pathlib.Path) -> None:
         self.draw, self.scratch, self.folder = random.Random(seed), scratch, folder
+        self.draw_for_programs = random.Random(f"programs {seed}")  # the other draws depend on the timing
         self.kills, self.has_branches = seed % 2 == 1, seed % 3 != 0
         self.kinds = [name for name in arguments.kind or KINDS if name != "c" or not self.has_branches]
         self.tasks: dict[int, History] = {}
@@ -84,7 +85,7 @@ class Run:
     # ---- what users do
 
     def submit(self, program: Program | None = None, **head: object) -> Table:
-        program = program or planted(draw_program(self.draw, self.has_branches))
+        program = program or planted(draw_program(self.draw_for_programs, self.has_branches))
         run = self.client.offer("spec.Run", payload=json.dumps(program.text).encode(), **head)
         assert code(run) == "OK", f"a submission was refused with {code(run)}"
         self.tasks.setdefault(run["first_task"], History(program))
@@ -136,7 +137,7 @@ class Run:
         if not self.children:
             return
 
-        number = random.Random(self.draw.random()).choice(list(self.children))
+        number = self.draw.choice(list(self.children))
         child = self.children.pop(number)
         name = json.loads(child["payload"])
         if name.startswith("bad") and number not in self.broken:
@@ -160,6 +161,14 @@ class Run:
             self.note_kill()
         else:
             old.process.send_signal(how)
+
+    def cut_off(self, kill: Callable[[], None]) -> None:
+        """Other steps are too short for a kill to hit them. Most of these tasks are cancelled before a worker replays them."""
+        programs = [draw_program(self.draw_for_programs, self.has_branches, step) for step in ("charge", "ship") * WORKERS]
+        tasks = [self.submit(program)["first_task"] for program in programs]
+        self.take_children(0.1)
+        kill()
+        self.client.ask("TaskCancel", tasks=tasks[1:])
 
     def kill_broker(self, with_worker: bool) -> None:
         """A message is on its way, and its sender repeats it after the restart."""
@@ -186,8 +195,10 @@ class Run:
             self.submit: 14, self.send_or_start: 6, self.send: 30, self.cancel: 8, self.cancel_again: 2, self.retry: 10,
             self.end_child: 20, self.retry_child: 2, functools.partial(self.replace_worker, signal.SIGTERM): 0.8}
         if self.kills:
-            weights |= {functools.partial(self.replace_worker, signal.SIGKILL): 0.6, functools.partial(self.kill_broker, False): 0.2,
-                        functools.partial(self.kill_broker, True): 0.2}
+            kills = {functools.partial(self.replace_worker, signal.SIGKILL): 0.3, functools.partial(self.kill_broker, False): 0.1,
+                     functools.partial(self.kill_broker, True): 0.2}
+            for kill, weight in kills.items():
+                weights |= {kill: weight, functools.partial(self.cut_off, kill): weight}
 
         first = self.submit(Program(False, "run warm-up"))["first_task"]
         self.client.outcome(first)

@@ -214,9 +214,14 @@ def run_kind(name: str, cases: list[Case], scratch: pathlib.Path) -> bool:
 
     effects = read_effects(effects_file)
     for play in plays if not waiting else []:
-        play.judge(effects[play.task])
-        if play.problems:
-            print(f"FAILED  {name}: {play.case.text}{play.report(effects[play.task])}\n")
+        try:
+            play.judge(effects[play.task])
+            report = play.report(effects[play.task]) if play.problems else ""
+        except AssertionError as error:  # the broker refuses to show the task, which must not hide the other cases
+            play.problems.append(str(error))
+            report = f": {error}"
+        if report:
+            print(f"FAILED  {name}: {play.case.text}{report}\n")
 
     failed = len(plays) if waiting else sum(bool(play.problems) for play in plays)
     if problem := stop(worker):

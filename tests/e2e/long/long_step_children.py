@@ -1,4 +1,4 @@
-"""In each library, a parent of 1,000 children is delivered only a few times.
+"""In Python, TypeScript and Go, a parent of 1,000 children is delivered only a few times. The interpreter in C has room for 8.
 
 Usage: run.py long_step_children BUILD_DIR [TEST...]"""
 
@@ -51,4 +51,4 @@ def test_of(kind: str) -> Callable[[pathlib.Path], None]:
     return test
 
 
-main([test_of(kind) for kind in KINDS])
+main([test_of(kind) for kind in KINDS if kind != "c"])
