@@ -335,6 +335,8 @@ struct hlk_submit_options {
 	uint64_t parent_proof;    /* from hlk_task_proof, if another client holds `parent` or `inherited_parent` */
 	uint64_t inherited_parent; /* a parent whose cancellation does not reach this task; left out, never refused, if it is not held */
 	uint64_t key_window_ms;   /* how long the idempotency key is kept, at most 365 days; 0 = the queue's or the broker's setting */
+	const char *topic;        /* with unique: sends `message` to the task that has the key, which may be the new one; see hlk_task_send */
+	const void *message; size_t message_size; /* it shares 16 KiB with the other options and the headers */
 };
 
 /* Encodes what equal tasks share, once. Belongs to the caller until hlk_head_free; may be used with any client. NULL and

@@ -71,6 +71,8 @@ struct hlk_task_row {
 	const char *host; uint64_t pid;         /* of `worker`, as in hlk_process_row */
 	const struct hlk_process_row *attempt_processes; /* one for each of `attempts` */
 	const char *log; /* hlk_task_show: the last 4 KiB of the last failed attempt's log. Each line begins with its level as a digit */
+	const char *running_steps; /* the steps that have been running for half a second or more, one on each line */
+	const char *failing_step;  /* the task is suspended, and this step waits for its next attempt; "" = none */
 };
 struct hlk_worker_row {
 	const char *name, *address;

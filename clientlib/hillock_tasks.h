@@ -78,6 +78,13 @@ HLK_API int hlk_tasks_move(struct hlk *c, const uint64_t *tasks, size_t count, c
  * HLK_WRONG_STATE if the submission or its payload is no longer stored. */
 struct hlk_payload;
 HLK_FIT int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out);
+/* Retries a finished task with steps, so that `step` and all later steps run again. After the retry, `each` (may be NULL) gets the
+ * name of each of those steps. Returns HLK_INVALID_INPUT if the task has no such step, and the error text then lists its steps. Without
+ * the permission `see`, the name is not checked and `each` is not called. It needs a broker of version 0.5.0. */
+typedef void hlk_step_name_fn(const char *name, void *ctx);
+HLK_API int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx);
+/* Counts the messages of a task that no step has received, also after the task has ended and in the history. It reads the journal. */
+HLK_API int hlk_task_unread(struct hlk *c, uint64_t task, uint64_t *count_out);
 /* Rewrites the broker's log, so that the bytes of erased tasks leave its disk. That can take minutes: see hlk_set_timeout. */
 HLK_API int hlk_compact(struct hlk *c);
 

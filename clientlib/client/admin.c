@@ -230,7 +230,7 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.leased_ms = t.leased_ms, .started_ms = t.started_ms,
 			.options = head_options_read(t.head, &sent), .replaced_by = t.replaced_by, .erased = t.erased, .archived = t.archived,
 			.vnet = text_of(t.vnet), .host = text_of(t.process.host), .pid = t.process.pid, .attempt_processes = processes,
-			.log = text_of(t.log),
+			.log = text_of(t.log), .running_steps = text_of(t.running_steps), .failing_step = text_of(t.failing_step),
 		};
 		rows->each(&row, rows->ctx);
 	}

@@ -152,6 +152,7 @@ struct hlk_head {
 	bool child;                      /* has a parent, which this client holds */
 	bool numbers;                    /* names tasks by their numbers */
 	bool flow;                       /* needs a broker with FEATURE_FLOW */
+	bool message;                    /* has a topic, and so needs a broker with FEATURE_STEPS_2 */
 	bool want_result, want_updates;
 	uint32_t reach;                  /* how far back it refers */
 	uint32_t flow_at;                /* where its flow key begins, as keyed_head.key_at; 0 = it shares no frame with other heads */

@@ -76,6 +76,8 @@ bool flow_supported(const struct hlk *c)
 int request_supported(struct hlk *c, const struct msg_request *r)
 {
 	const int code = access_request_check(c, r);
+	if (code == HLK_OK && r->from_step.len > 0 && !(c->session.features & FEATURE_STEPS_2))
+		return error_set(c, HLK_UNSUPPORTED, "a retry from a step needs a broker of version 0.5.0 or later");
 	if (code != HLK_OK || !c->session.lacks_flow)
 		return code;
 	const char *setting = r->verb == VERB_QUEUE_CREATE || r->verb == VERB_QUEUE_SET ? newer_setting(&r->settings) : NULL;

@@ -3,6 +3,7 @@
 
 #include "flow_options.h"
 #include "wire/base/predicate.h"
+#include "wire/msg/steps.h"
 #include "wire/msg/submit_keys.h"
 
 static struct span optional(const char *text)
@@ -84,6 +85,32 @@ static bool after_good(const struct hlk_submit_options *o, struct hlk_error *err
 	return false;
 }
 
+static void message_too_big(const struct hlk_submit_options *o, struct hlk_error *error)
+{
+	error_fill(error, HLK_TOO_BIG, "the message has %zu bytes, and must fit into %d bytes together with the task's options and headers; "
+		   "submit the task first, and then send the message to it", o->message_size, LIMIT_HEAD_BYTES);
+}
+
+static bool message_good(const struct hlk_submit_options *o, struct hlk_error *error)
+{
+	if (!o->topic && o->message_size == 0)
+		return true;
+
+	if (!o->topic)
+		error_fill(error, HLK_INVALID_INPUT, "a message requires a topic");
+	else if (!step_name_ok(span_str(o->topic)))
+		error_fill(error, HLK_INVALID_INPUT, "a topic must have 1 to %d bytes, and no control character", LIMIT_NAME_BYTES);
+	else if (!o->unique || !*o->unique)
+		error_fill(error, HLK_INVALID_INPUT, "a topic requires unique, whose key names the task that gets the message");
+	else if (!o->message && o->message_size > 0)
+		error_fill(error, HLK_INVALID_INPUT, "message is NULL, but message_size is %zu", o->message_size);
+	else if (o->message_size > LIMIT_HEAD_BYTES)
+		message_too_big(o, error);
+	else
+		return true;
+	return false;
+}
+
 static bool options_good(const struct hlk_submit_options *o, struct hlk_error *error)
 {
 	const char *field = too_long(o);
@@ -104,7 +131,7 @@ static bool options_good(const struct hlk_submit_options *o, struct hlk_error *e
 	else if ((unsigned)o->confirm > HLK_CONFIRM_NONE)
 		error_fill(error, HLK_INVALID_INPUT, "unknown confirm mode %u", (unsigned)o->confirm);
 	else
-		return after_good(o, error) && flow_options_good(o, error) && requirements_good(o, error);
+		return after_good(o, error) && flow_options_good(o, error) && message_good(o, error) && requirements_good(o, error);
 	return false;
 }
 
@@ -143,6 +170,7 @@ static void encode_head(struct hlk_head *head, const struct hlk_submit_options *
 		.after_back = span_of(o->after_back, o->after_back_count * sizeof *o->after_back),
 		.on_failure = o->run_on_failure ? ON_FAILURE_RUN : ON_FAILURE_CANCEL,
 		.parent_proof = o->parent_proof, .inherited_parent = o->parent ? 0 : o->inherited_parent,
+		.topic = span_str(o->topic), .message = span_of(o->message, o->message_size),
 	};
 	t.requirements = buf_span(&requirements); /* they include `worker` */
 	flow_options_dedup(o, &t);
@@ -171,6 +199,7 @@ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct h
 	head->numbers = options->parent != 0 || options->after_count > 0;
 	head->key = options->key && *options->key;
 	head->key_window = options->key_window_ms > 0;
+	head->message = options->topic != NULL;
 	head->alone = head->key || (options->after_group && *options->after_group);
 	for (size_t i = 0; i < options->after_back_count; i++)
 		head->reach = MAX_OF(head->reach, options->after_back[i]);
@@ -179,8 +208,11 @@ struct hlk_head *hlk_head_new(const struct hlk_submit_options *options, struct h
 	encode_head(head, options);
 	if (head->bytes.len <= LIMIT_HEAD_BYTES)
 		return head;
-	error_fill(error, HLK_TOO_BIG, "the task's options and headers take %zu bytes; the limit is %d", head->bytes.len,
-		   LIMIT_HEAD_BYTES);
+	if (head->bytes.len - options->message_size <= LIMIT_HEAD_BYTES)
+		message_too_big(options, error);
+	else
+		error_fill(error, HLK_TOO_BIG, "the task's options and headers take %zu bytes; the limit is %d", head->bytes.len,
+			   LIMIT_HEAD_BYTES);
 	hlk_head_free(head);
 	return NULL;
 }
@@ -191,7 +223,8 @@ struct hlk_head *head_with_bytes(const struct hlk_head *head, struct span bytes)
 	ENSURE(copy != NULL);
 	*copy = (struct hlk_head){ .refs = 1, .above = atomic_load(&head->above), .confirm = head->confirm, .alone = true,
 				   .key_window = head->key_window, .child = head->child, .numbers = head->numbers, .flow = head->flow,
-				   .want_result = head->want_result, .want_updates = head->want_updates, .reach = head->reach };
+				   .message = head->message, .want_result = head->want_result, .want_updates = head->want_updates,
+				   .reach = head->reach };
 	buf_append(&copy->bytes, bytes.data, bytes.len);
 	return copy;
 }

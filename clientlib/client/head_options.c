@@ -1,4 +1,5 @@
-/* clientlib/client/head_options.c: see head_options.h. It is the inverse of encode_head in head.c. */
+/* clientlib/client/head_options.c: see head_options.h. It is the inverse of encode_head in head.c, but leaves out the topic and the
+ * message, so that a task that is submitted with these options does not send them again. */
 #include "head_options.h"
 
 /* Strings of a verified FlatBuffer end in a zero byte. */

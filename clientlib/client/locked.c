@@ -190,6 +190,9 @@ LOCKED(int, hlk_tasks_do, (struct hlk *c, enum hlk_deed deed, const uint64_t *ta
 		hlk_deed_fn *each, void *ctx), (c, deed, tasks, count, reason, each, ctx), c, returned)
 LOCKED(int, hlk_tasks_move, (struct hlk *c, const uint64_t *tasks, size_t count, const char *queue, hlk_deed_fn *each,
 		void *ctx), (c, tasks, count, queue, each, ctx), c, returned)
+LOCKED(int, hlk_task_retry_from, (struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx),
+		(c, task, step, each, ctx), c, returned)
+LOCKED(int, hlk_task_unread, (struct hlk *c, uint64_t task, uint64_t *count_out), (c, task, count_out), c, returned)
 LOCKED(int, hlk_compact, (struct hlk *c), (c), c, returned)
 LOCKED(int, hlk_group_cancel_asked, (struct hlk *c, const char *name, uint64_t *count, uint64_t *asked), (c, name,
 		count, asked), c, returned)

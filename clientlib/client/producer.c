@@ -263,6 +263,8 @@ static const char *unsupported(const struct hlk *c, const struct hlk_head *head)
 		return FLOW_TASK_REFUSAL;
 	if (head->key_window && c->session.known && !(c->session.features & FEATURE_KEYS))
 		return "a task's key window needs a broker of version 0.4.0 or later";
+	if (head->message && c->session.known && !(c->session.features & FEATURE_STEPS_2))
+		return "a message with a submission needs a broker of version 0.5.0 or later";
 	return NULL;
 }
 

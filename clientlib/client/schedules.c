@@ -97,12 +97,20 @@ static int ask_add(struct hlk *c, const char *name, const struct schedule_info *
 	return code;
 }
 
+static int check_no_message(struct hlk *c, const struct hlk_submit_options *task)
+{
+	const bool has_message = task && (task->topic || task->message_size > 0);
+	return has_message ? error_set(c, HLK_INVALID_INPUT, "the tasks of a schedule cannot have a topic or a message") : HLK_OK;
+}
+
 int hlk_schedule_add(struct hlk *c, const char *name, const struct hlk_schedule_spec *o)
 {
 	struct schedule_info info = { .payload = span_of(o->payload, o->payload_size) };
 	struct hlk_error error = { 0 };
 	char cron[CRON_TEXT];
 	int code = say_times(c, o, &info, cron, "schedule add");
+	if (code == HLK_OK)
+		code = check_no_message(c, o->task);
 	if (code != HLK_OK)
 		return code;
 	struct hlk_head *head = hlk_head_new(o->task, &error);
@@ -187,6 +195,8 @@ int hlk_schedule_set(struct hlk *c, const char *name, const struct hlk_schedule_
 			(o->task->max_attempts > UINT16_MAX && o->task->max_attempts != UINT32_MAX)))
 		return error_set(c, HLK_INVALID_INPUT, "a schedule's priority must be 1 to 32, and its max_attempts at most 65535");
 	struct hlk_error error = { 0 };
+	if (check_no_message(c, o->task) != HLK_OK)
+		return HLK_INVALID_INPUT;
 	if (o->task && !flow_options_good(o->task, &error))
 		return error_set(c, error.code, "%s", error.text);
 	int code = admin_ask(c, &(struct msg_request){ .verb = VERB_SCHEDULE_SHOW, .name = span_str(name) }, true, "schedule set",

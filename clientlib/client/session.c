@@ -36,7 +36,7 @@ void session_say_hello(struct hlk *c)
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
-	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS |
+	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_STEPS_2 |
 			     FEATURE_KEYS | FEATURE_REASONS | (c->this_node ? FEATURE_THIS_NODE : 0) | (c->session.drained ? FEATURE_DRAINED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
@@ -137,7 +137,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	s->blob_max = m->blob_max;
 	c->producer.window_now = m->window_max ? MIN_OF(m->window_max, c->producer.window) : c->producer.window;
 	s->lacks_flow = !(m->features & FEATURE_FLOW);
-	if (s->lacks_flow || !(m->features & FEATURE_KEYS))
+	if (s->lacks_flow || !(m->features & FEATURE_KEYS) || !(m->features & FEATURE_STEPS_2))
 		producer_refuse_unsupported(c);
 	c->link.state = LINK_READY;
 	c->link.attempts = c->link.round = c->link.refused_by = 0;

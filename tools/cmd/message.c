@@ -33,6 +33,9 @@ bool message_submit_read(struct args *args, struct message_room *room, struct hl
 		.header_count = args->list_count,
 		.after = room->after,
 		.run_on_failure = strcmp(args_text(args, "on-failure"), "run") == 0,
+		.topic = args_text(args, "topic"),
+		.message = args_text(args, "message"),
+		.message_size = span_str(args_text(args, "message")).len,
 		/* begin generated: task options (tools/generate.py) */
 		.queue = args_text(args, "queue"),
 		.key = args_text(args, "key"),
@@ -65,6 +68,9 @@ bool message_submit_read(struct args *args, struct message_room *room, struct hl
 		.parent = args_number(args, "parent"),
 		/* end generated */
 	};
+	if (out->message && !out->topic)
+		return expected(args, "message", out->message, "--topic, too");
+
 	char *end = NULL;
 	for (const char *at = args_text(args, "after"); at && *at; at = *end ? end + 1 : end) {
 		if (out->after_count == LIMIT_AFTER) {

@@ -133,6 +133,20 @@ TASK_OPTIONS = [
         form=Form("Unique key", hint="Not submitted while a task with this key is unfinished."),
     ),
     TaskOption(
+        "topic", "own", "With `unique`, send a [message](../guides/steps.md) with this topic to the task that has the key, which may be "
+                        "the new one",
+        unit="text",
+        command=Flag(
+            "topic", "TOPIC", "With --unique, send a message with this topic to the task that has the key, which may be the new one",
+            kind="text",
+        ),
+    ),
+    TaskOption(
+        "message", "own", "The payload of that message. It shares 16 KiB with the other options and the headers",
+        default="empty", unit="bytes",
+        command=Flag("message", "TEXT", "With --topic, the payload of the message. It shares 16 KiB with the other options", kind="any"),
+    ),
+    TaskOption(
         "debounce", "text", "Replace the waiting task with this key, and start after the delay has passed without another submission",
         python="debounce", apply="debounce", outbox=True,
         command=Flag(

@@ -52,42 +52,74 @@ static struct step_summary *summary_new(struct step_fold *f, struct buf *list,
 /* ---- steps ---- */
 
 /* Names are told apart by their digests, because a worker chooses them. */
-static struct step_summary *step_named(struct step_fold *f, const struct step *entry)
+static uint64_t name_key(struct span name)
 {
 	struct sha256 hash;
 	uint8_t digest[SHA256_BYTES];
 	uint64_t key;
 	sha256_begin(&hash);
-	sha256_add(&hash, entry->name);
+	sha256_add(&hash, name);
 	sha256_end(&hash, digest);
 	memcpy(&key, digest, sizeof key);
-	struct map64_slot *slot = map64_find(&f->by_name, key | 1);
+	return key | 1;
+}
+
+static struct step_summary *step_named(struct step_fold *f, const struct step *entry)
+{
+	const uint64_t key = name_key(entry->name);
+	struct map64_slot *slot = map64_find(&f->by_name, key);
 	if (slot && !step_at(&f->steps, slot->value)->is_gone)
 		return step_at(&f->steps, slot->value);
 	if (slot)
 		slot->value = step_count(&f->steps);
 	else
-		map64_add(&f->by_name, key | 1, step_count(&f->steps), NULL);
+		map64_add(&f->by_name, key, step_count(&f->steps), NULL);
+	f->began_at = f->entries;
 	return summary_new(f, &f->steps, entry);
 }
 
-static void take_message(struct step_fold *f, struct step_summary *receive)
+/* The arrival in this list whose entry has the number, or NULL. */
+static struct step_summary *arrival_numbered(const struct buf *list, uint64_t number)
 {
 	size_t low = 0;
-	for (size_t high = step_count(&f->unread); low < high;) {
+	for (size_t high = step_count(list); low < high;) {
 		const size_t middle = low + (high - low) / 2;
-		if (step_at(&f->unread, middle)->first < receive->ref)
+		if (step_at(list, middle)->first < number)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	if (low == step_count(&f->unread) || step_at(&f->unread, low)->first != receive->ref)
+	const bool found = low < step_count(list) && step_at(list, low)->first == number;
+	return found ? step_at(list, low) : NULL;
+}
+
+static void take_message(struct step_fold *f, struct step_summary *step)
+{
+	struct step_summary *message = arrival_numbered(&f->unread, step->ref);
+	if (!message)
 		return;
-	struct step_summary *message = step_at(&f->unread, low);
 	message->is_gone = true;
-	receive->value = message->value;
-	receive->payload = message->payload;
-	receive->is_cut = message->is_cut;
+	step->value = message->value;
+	step->payload = message->payload;
+	step->is_cut = message->is_cut;
+}
+
+static void keep_topic(struct step_fold *f, struct step_summary *s, const struct step *entry)
+{
+	const size_t most = s->kind == STEP_RACE ? STEP_SHOWN_BYTES : LIMIT_NAME_BYTES;
+	s->topic = keep_text(f, span_of(entry->value.data, MIN_OF(entry->value.len, most)));
+}
+
+/* The history has no numbers of entries, so its `ref` is already the child. */
+static void take_winner(struct step_fold *f, struct step_summary *race, const struct step *entry)
+{
+	keep_topic(f, race, entry);
+	if (f->from_history)
+		return;
+
+	take_message(f, race);
+	const struct step_summary *end = arrival_numbered(&f->child_ends, race->ref);
+	race->ref = end ? end->ref : 0;
 }
 
 static void add_step(struct step_fold *f, const struct step *entry)
@@ -103,10 +135,8 @@ static void add_step(struct step_fold *f, const struct step *entry)
 	const bool is_new =
 	    s->first == f->entries || (e->kind == STEP_RUN && e->attempt > s->attempts);
 	s->attempts = MAX_OF(s->attempts, e->attempt);
-	if (e->kind == STEP_RECEIVE && s->topic.size == 0)
-		s->topic =
-		    keep_text(f, span_of(entry->value.data,
-					 MIN_OF(entry->value.len, (size_t)LIMIT_NAME_BYTES)));
+	if ((e->kind == STEP_RECEIVE || e->kind == STEP_RACE) && s->topic.size == 0)
+		keep_topic(f, s, entry);
 	if (e->state == TASK_FAILED || (e->kind == STEP_RUN && e->state == TASK_SCHEDULED))
 		keep_error(f, s, entry);
 	if (e->state == TASK_SCHEDULED) {
@@ -123,6 +153,8 @@ static void add_step(struct step_fold *f, const struct step *entry)
 		keep_value(f, s, entry);
 	if (e->state == TASK_DONE && e->kind == STEP_RECEIVE)
 		take_message(f, s);
+	if (e->state == TASK_DONE && e->kind == STEP_RACE)
+		take_winner(f, s, entry);
 }
 
 /* ---- arrivals ---- */
@@ -132,12 +164,25 @@ static void redrive(struct step_fold *f)
 	f->cancelled_ms = 0;
 	for (size_t i = 0; i < step_count(&f->steps); i++) {
 		struct step_summary *s = step_at(&f->steps, i);
-		if ((s->state == TASK_FAILED || s->state == TASK_CANCELLED) &&
-		    s->last >= step_at(&f->steps, step_count(&f->steps) - 1)->first)
-			s->is_gone = true;
+		s->is_gone = s->is_gone || step_redrive_removes(f, s);
 	}
 }
 
+static void reset(struct step_fold *f, const struct step *entry)
+{
+	const struct map64_slot *slot = map64_find(&f->by_name, name_key(entry->name));
+	const struct step_summary no_step = { .first = UINT32_MAX };
+	const bool is_known = slot && !step_at(&f->steps, slot->value)->is_gone;
+	const struct step_summary *from = is_known ? step_at(&f->steps, slot->value) : &no_step;
+
+	f->generation = entry->e.ref;
+	for (size_t i = 0; i < step_count(&f->steps); i++) {
+		struct step_summary *s = step_at(&f->steps, i);
+		s->is_gone = s->is_gone || step_reset_removes(from, s);
+	}
+}
+
+/* For a ChildEnd or a ChildRetry. */
 static void add_child_end(struct step_fold *f, const struct step *entry)
 {
 	struct map64_slot *known = entry->e.ref ? map64_find(&f->by_child, entry->e.ref) : NULL;
@@ -148,6 +193,11 @@ static void add_child_end(struct step_fold *f, const struct step *entry)
 	else
 		map64_add(&f->by_child, entry->e.ref, step_count(&f->child_ends), NULL);
 	struct step_summary *end = summary_new(f, &f->child_ends, entry);
+	end->ref = entry->e.ref;
+	end->state = TASK_UNKNOWN;
+	if (entry->e.kind == STEP_CHILD_RETRY)
+		return;
+
 	end->state = entry->e.state;
 	end->code = entry->e.code;
 	(end->state == TASK_DONE ? keep_value : keep_error)(f, end, entry);
@@ -160,12 +210,17 @@ void step_fold_add(struct step_fold *f, const struct step *entry)
 		f->from_history = true;
 		f->steps_omitted = entry->e.ref;
 		f->unread_omitted = entry->e.attempt;
+		f->generation = entry->e.duration_ms;
 		f->code = entry->e.code;
+		break;
+	case STEP_CONTINUE:
+		f->generation = entry->e.ref;
 		break;
 	case STEP_MESSAGE:
 		keep_value(f, summary_new(f, &f->unread, entry), entry);
 		break;
 	case STEP_CHILD_END:
+	case STEP_CHILD_RETRY:
 		add_child_end(f, entry);
 		break;
 	case STEP_CANCEL:
@@ -173,6 +228,9 @@ void step_fold_add(struct step_fold *f, const struct step *entry)
 		break;
 	case STEP_REDRIVE:
 		redrive(f);
+		break;
+	case STEP_RESET:
+		reset(f, entry);
 		break;
 	default:
 		if (entry->e.kind < STEP_MESSAGE)
@@ -256,7 +314,12 @@ void step_fold_put(const struct step_fold *f, size_t bytes_max, struct buf *out)
 			break;
 	}
 	out->len = start;
+
+	/* The generation has no entry of its own, because version 0.4.0 would show a Continue as a
+	 * step. */
+	const uint32_t generation = (uint32_t)MIN_OF(f->generation, (uint64_t)UINT32_MAX);
 	step_append(out, (struct step){ .e = { .ref = first,
+					       .duration_ms = generation,
 					       .attempt = (uint16_t)step_count(&f->unread),
 					       .code = f->code } });
 	if (f->cancelled_ms)

@@ -3,56 +3,22 @@
  * Data flow: pages of TaskJournal -> a fold -> fields of the task's JSON -> (tables). */
 #include "task_steps.h"
 
-#include "clientlib/client/admin/ask.h"
+#include "clientlib/client/admin/task_journal.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/moment.h"
 #include "tools/cmd/served.h"
 #include "wire/msg/failure_text.h"
-#include "wire/msg/step_fold.h"
 
 enum { TABLE_ROWS = 50, TABLE_VALUE_BYTES = 40 };
 
 /* ---- reading ---- */
 
-struct reading {
-	struct step_fold *fold;
-	uint64_t next;
-};
-
-static void take_page(struct hlk *c, const struct msg_reply *reply, void *arg)
-{
-	struct reading *r = arg;
-	struct span rest = reply->spec_count > 0 ? msg_reply_spec(reply, 0) : span_of(NULL, 0);
-	(void)c;
-	for (struct step entry; step_next(&rest, &entry);)
-		step_fold_add(r->fold, &entry);
-	if (rest.len > 0)
-		r->fold->code = ERR_MALFORMED;
-	r->next = reply->next > r->next ? reply->next : 0;
-}
-
 /* A guest of another namespace may see its task, but not the steps. For it, the fold stays empty.
  */
 static int read_journal(struct hlk *c, uint64_t task, struct step_fold *fold)
 {
-	struct reading r = { fold, 0 };
-	int code;
-	if (!broker_has_steps(c))
-		return HLK_OK;
-	do {
-		const struct msg_request request = { .verb = VERB_TASK_JOURNAL,
-						     .tasks = { &task, 1 },
-						     .cursor = r.next,
-						     .for_display = true,
-						     .text = span_str(STEP_FOR_OPERATORS) };
-		code = admin_ask(c, &request, true, "the steps of a task", take_page, &r);
-	} while (code == HLK_OK && r.next != 0);
-	step_fold_end(fold);
-	if (code == HLK_OK && fold->code != ERR_OK)
-		return error_set(
-		    c, fold->code,
-		    "a part of the journal could not be read, so later steps may be missing");
-	return code == HLK_PERMISSION && r.next == 0 ? HLK_OK : code;
+	const int code = task_journal_read(c, task, fold);
+	return code == HLK_PERMISSION && fold->entries == 0 ? HLK_OK : code;
 }
 
 bool task_steps_cancelled(struct hlk *c, uint64_t task)

@@ -441,9 +441,9 @@ const struct route task_routes[] = {
 	{ "POST", "/v1/submit/{type}", submit, ROUTE_CLIENT | ROUTE_PIECES, "submits the body as one task, or each of its lines as a task",
 	  &submit_command,
 	  /* begin generated: task options (tools/generate.py) */
-	  "queue|priority|key|key-window|order-key|flow-key|cost|unique|debounce|debounce-max|latest|cancel-running|delay|"
-	  "expires|execution|close|heartbeat|max-attempts|retention|never-again|again|require|worker|hot|sticky|fail-fast|"
-	  "after|on-failure|group|after-group|group-size|header|fingerprint|"
+	  "queue|priority|key|key-window|order-key|flow-key|cost|unique|topic|message|debounce|debounce-max|latest|"
+	  "cancel-running|delay|expires|execution|close|heartbeat|max-attempts|retention|never-again|again|require|worker|hot|"
+	  "sticky|fail-fast|after|on-failure|group|after-group|group-size|header|fingerprint|"
 	  /* end generated */
 	  "chain",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },

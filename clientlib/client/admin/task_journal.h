@@ -1,0 +1,11 @@
+/* clientlib/client/admin/task_journal.h: reads the journal of a task as an operator, without a
+ * lease. Private; the command uses it too. */
+#pragma once
+
+#include "wire/msg/step_fold.h"
+
+struct hlk;
+
+/* Fills and ends a fold that starts with zeros. It stays empty if the task has no journal. After an
+ * error it has the steps that were read. */
+int task_journal_read(struct hlk *c, uint64_t task, struct step_fold *fold) MUST_CHECK;
