@@ -7,10 +7,11 @@
 #include "broker/permit/objects.h"
 #include "broker/work/restricted.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/work/outlet.h"
 #include "wire/base/predicate.h"
 
-enum { ROWS_MAX = 200, FACTS_PER_ROW = 9, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
+enum { ROWS_MAX = 200, FACTS_PER_ROW = 10, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
 
 struct page {
 	struct queue_info rows[ROWS_MAX];
@@ -117,6 +118,8 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 		fact(p, "done_since", (uint64_t)__builtin_ctzll(outcomes.failed));
 		fact(p, "failure_age_ms", s->clock.wall_ms - MIN_OF(outcomes.last_ms, s->clock.wall_ms));
 	}
+	if (tasks_queue_failing_steps(s->tasks, id) > 0)
+		fact(p, "failing_steps", tasks_queue_failing_steps(s->tasks, id));
 	if (q->ready > 0 && !q->paused) {
 		add_held(p, s, id);
 		add_delivery(p, caller, id);

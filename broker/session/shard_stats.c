@@ -105,6 +105,14 @@ static void put_shard(struct shard *s, struct figures *o)
 	figure(o, "time_seconds", (double)s->clock.date_ms / 1000);
 }
 
+static uint32_t count_failing_steps(const struct tasks *t)
+{
+	uint32_t count = 0;
+	for (uint32_t queue = 1; steps_any(t) && queue <= tasks_queue_count(t); queue++)
+		count += tasks_queue_failing_steps(t, queue);
+	return count;
+}
+
 static void put_tasks(struct shard *s, struct figures *o)
 {
 	struct tasks_stats t;
@@ -116,6 +124,7 @@ static void put_tasks(struct shard *s, struct figures *o)
 	PUT("tasks_", t, blocked);
 	PUT("tasks_", t, groups);
 	figure(o, "tasks_journals", steps_journal_count(s->tasks));
+	figure(o, "tasks_failing_steps", count_failing_steps(s->tasks));
 	PUT("tasks_", t, dead);
 	PUT("tasks_", t, retained);
 	PUT("tasks_", t, producers);

@@ -6,6 +6,7 @@
 
 #include "broker/calls/call.h"
 #include "broker/state/vnet.h"
+#include "broker/tasks/steps/steps.h"
 #include "broker/work/work.h"
 #include "series.h"
 #include "wire/base/predicate.h"
@@ -215,6 +216,8 @@ static void take_queue(struct scrape *x, struct shard *s, uint32_t id, const str
 		[VALUE_CANCELLED] = q->cancelled_total, [VALUE_DIED] = q->dead_total, [VALUE_STARTED] = waits.started, [VALUE_WAITED] = waits.wait_ms,
 		[VALUE_RUNS_DONE] = waits.ended[RUN_DONE], [VALUE_RUNS_FAILED] = waits.ended[RUN_FAILED],
 		[VALUE_RUNS_CANCELLED] = waits.ended[RUN_CANCELLED], [VALUE_RAN] = waits.run_ms,
+		[VALUE_STEPS_DONE] = tasks_queue_steps_done(s->tasks, id), [VALUE_STEPS_FAILED] = tasks_queue_step_failures(s->tasks, id),
+		[VALUE_FAILING_STEPS] = tasks_queue_failing_steps(s->tasks, id),
 	} };
 	flow_held_ms(s->tasks, id, s->clock.wall_ms, &row.values[VALUE_HELD]);
 	scrape_label(&x->labels, "{vnet", vnet_of(q->name));

@@ -274,6 +274,33 @@ tests:
             exp_annotations: {summary: "Most attempts in default/mail fail. See hillock doctor."}
   - interval: 1m
     input_series:
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="outage",outcome="failed"}', values: 0+60x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="outage",outcome="done"}', values: 0+1x60}
+      - {series: 'hillock_queue_failing_steps{vnet="default",queue="outage"}', values: 20x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="stuck",outcome="failed"}', values: 0+0.2x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="stuck",outcome="done"}', values: 0+100x60}
+      - {series: 'hillock_queue_failing_steps{vnet="default",queue="stuck"}', values: 1x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="flaky",outcome="failed"}', values: 0+120x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="flaky",outcome="done"}', values: 0+9000x60}
+      - {series: 'hillock_queue_failing_steps{vnet="default",queue="flaky"}', values: 2x60}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="recovered",outcome="failed"}', values: 0 1 2 3 4 5x55}
+      - {series: 'hillock_queue_step_attempts_total{vnet="default",queue="recovered",outcome="done"}', values: 0+100x60}
+      - {series: 'hillock_queue_failing_steps{vnet="default",queue="recovered"}', values: 0 1 1 1 1 0x55}
+    alert_rule_test:
+      - {alertname: HillockStepsFailing, eval_time: 1m}
+      - alertname: HillockStepsFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, vnet: default, queue: outage}
+            exp_annotations: {summary: "Most attempts of steps in default/outage fail. See hillock task ls --failing."}
+      - {alertname: HillockStepKeepsFailing, eval_time: 10m}
+      - alertname: HillockStepKeepsFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, vnet: default, queue: stuck}
+            exp_annotations: {summary: "A step in default/stuck keeps failing. See hillock task ls --failing."}
+  - interval: 1m
+    input_series:
       - {series: 'hillock_queue_settled_total{vnet="default",queue="mail",outcome="expired"}', values: 0+10x60}
       - {series: 'hillock_queue_settled_total{vnet="default",queue="mail",outcome="done"}', values: 0+1x60}
       - {series: 'hillock_queue_settled_total{vnet="default",queue="busy",outcome="expired"}', values: 0+10x60}

@@ -75,6 +75,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Most attempts in {{ $labels.vnet }}/{{ $labels.queue }} fail. See hillock doctor."
+      - alert: HillockStepsFailing
+        expr: >-
+          increase(hillock_queue_step_attempts_total{outcome="failed"}[15m]) >= 3
+          > ignoring (outcome) increase(hillock_queue_step_attempts_total{outcome="done"}[15m])
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Most attempts of steps in {{ $labels.vnet }}/{{ $labels.queue }} fail. See hillock task ls --failing."
+      # Waiting tasks divided by failures per second is the mean wait for the next attempt, which grows only if a step fails repeatedly.
+      - alert: HillockStepKeepsFailing
+        expr: >-
+          avg_over_time(hillock_queue_failing_steps[15m]) > 0.5
+          > ignoring (outcome) 60 * rate(hillock_queue_step_attempts_total{outcome="failed"}[15m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A step in {{ $labels.vnet }}/{{ $labels.queue }} keeps failing. See hillock task ls --failing."
       - alert: HillockTasksExpire
         expr: >-
           increase(hillock_queue_settled_total{outcome="expired",queue!="celery.results"}[15m]) >= 3
