@@ -274,8 +274,9 @@ static enum err check_schema(struct edit *x, struct outcome *o, const struct sou
 	return e == ERR_OK ? blob_check(x->c, type, src->payload, o->text) : e;
 }
 
-/* The source's head for a corrected payload of this kind. It loses the header in which the Python package describes the old payload. */
-static struct span corrected_head(struct span bytes, uint8_t kind, struct buf *room)
+/* The source's head for a rerun with a payload of this kind. It loses the message that was sent with the source. With a corrected payload,
+ * it also loses the header in which the Python package describes the old one. */
+static struct span rerun_head(struct span bytes, uint8_t kind, bool is_corrected, struct buf *room)
 {
 	struct task_head head;
 	char why[128];
@@ -284,13 +285,14 @@ static struct span corrected_head(struct span bytes, uint8_t kind, struct buf *r
 	ENSURE(e == ERR_OK);
 
 	for (uint32_t i = 0; i < head.header_count; i++)
-		if (!span_eq(head.headers[i].name, span_str("hillock-types")))
+		if (!is_corrected || !span_eq(head.headers[i].name, span_str("hillock-types")))
 			head.headers[kept++] = head.headers[i];
-	if (kept == head.header_count && head.payload == kind)
+	if (kept == head.header_count && head.payload == kind && head.topic.len == 0)
 		return bytes;
 
 	head.header_count = kept;
 	head.payload = kind;
+	head.topic = head.message = span_of(NULL, 0);
 	task_head_encode(room, &head);
 	return buf_span(room);
 }
@@ -325,8 +327,9 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 		.from = { .principal = src->head.principal, .root = src->view.root },
 		.head = &src->head, .head_bytes = src->head_bytes, .sizes = { &size, 1 }, .payload = src->payload,
 	};
-	if (copy.corrected)
-		copy.head_bytes = corrected_head(src->head_bytes, src->head.payload, &head);
+	if (copy.corrected || src->head.topic.len > 0)
+		copy.head_bytes = rerun_head(src->head_bytes, src->head.payload, copy.corrected, &head);
+	src->head.topic = src->head.message = span_of(NULL, 0);
 	usage_submits(x->c->session, &copy.from);
 
 	if (copy.head_bytes.len > LIMIT_HEAD_BYTES)
