@@ -4,7 +4,7 @@
  * Properties: an entry that is written again has the same bytes. The texts of a summary are short and lie inside the fold.
  * The form for the history keeps to its size, and folds to the same steps. A message is received once. */
 #include "clientlib/client/steps/journal.h"
-#include "wire/msg/step_fold.h"
+#include "wire/msg/step_retry.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -46,6 +46,13 @@ static struct step_fold fold_of(struct span journal)
 
 	check_summaries(&fold, &fold.steps);
 	check_summaries(&fold, &fold.unread);
+
+	/* Any error that the journal has can be the task's own. */
+	for (int state = 0; state < TASK_STATES; state++) {
+		const struct task_ending ending = { (uint8_t)state, 0, buf_span(&fold.texts) };
+		const struct retry_obstacle found = step_retry_obstacle(&fold, ending);
+		ENSURE(found.step ? !step_redrive_removes(&fold, found.step) : !found.later);
+	}
 	return fold;
 }
 
@@ -54,7 +61,7 @@ static bool broker_accepts(struct span journal)
 {
 	for (struct step s; step_next(&journal, &s);) {
 		const bool has_step_state = s.e.state == TASK_SCHEDULED || (s.e.state >= TASK_DONE && s.e.state <= TASK_EXPIRED);
-		if (s.e.kind < STEP_MESSAGE && (s.e.kind == STEP_NONE || s.e.kind > STEP_WAIT || !has_step_state))
+		if (s.e.kind < STEP_MESSAGE && (s.e.kind == STEP_NONE || s.e.kind > STEP_CONTINUE || !has_step_state))
 			return false;
 	}
 	return true;

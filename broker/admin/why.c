@@ -196,6 +196,7 @@ static void say_steps(struct why *w, const struct steps_view *steps)
 		[STEP_SLEEP] = { "it sleeps in step \"", "\"" },
 		[STEP_RECEIVE] = { "it waits for a message with the topic \"", "\"" },
 		[STEP_WAIT] = { "step \"", "\" waits for child tasks" },
+		[STEP_RACE] = { "step \"", "\" is a race, and waits for the first of its messages or child tasks" },
 	};
 	char text[LIMIT_STEP_WAITS_BYTES + 64];
 	for (const uint8_t *at = steps->waits.data, *end; at && at < steps->waits.data + steps->waits.len; at = end + 1) {

@@ -109,6 +109,8 @@ def act(task: Row, action: str) -> None:
         send([number], *words)
         if len(show(number)["unread_messages"]) != 1:
             raise SystemExit(f"{task['order']}: the task has forgotten the key of its message")
+    elif verb == "retry":  # the replay is under test, and without --force the command refuses a task that has compensated
+        hillock("task", verb, number, "--force")
     else:
         hillock("task", verb, number)
 

@@ -68,8 +68,10 @@ bool message_submit_read(struct args *args, struct message_room *room, struct hl
 		.parent = args_number(args, "parent"),
 		/* end generated */
 	};
-	if (out->message && !out->topic)
-		return expected(args, "message", out->message, "--topic, too");
+	if (out->message && !out->topic) {
+		(void)snprintf(args->error, sizeof args->error, "--message needs --topic");
+		return false;
+	}
 
 	char *end = NULL;
 	for (const char *at = args_text(args, "after"); at && *at; at = *end ? end + 1 : end) {

@@ -10,6 +10,7 @@
 #include "wire/base/limits.h"
 #include "wire/base/span.h"
 #include "feed.h"
+#include "tools/cmd/task/task_steps.h"
 #include "tools/cmd/work/inherit.h"
 #include "input.h"
 #include "message.h"
@@ -133,6 +134,8 @@ static int many_read(struct cli *cli, struct request *request)
 		return cli_usage(cli, "--chain needs --lines");
 	if (request->callback && !(request->lines && request->options.group))
 		return cli_usage(cli, "--callback needs --lines and --group");
+	if (request->lines && request->options.topic)
+		return cli_usage(cli, "--topic sends a single message, so it cannot be combined with --lines");
 	if (request->lines && request->options.after_group)
 		return cli_usage(cli, "--after-group submits a single task, so it cannot be combined with --lines");
 	return CLI_OK;
@@ -184,6 +187,8 @@ static void doubt_print(struct cli *cli, const struct request *request, int code
 {
 	if (request->options.key)
 		cli_say("you can safely run the same command again: its --key prevents a second task");
+	else if (request->options.topic)
+		cli_say("a repeat may send the message twice: use --key to make repeats safe");
 	else
 		cli_say("a repeat may make a second task: look for this one with hillock task ls, and use --key to make repeats safe");
 	output_one(&cli->out, one_fields, COUNT_OF(one_fields),
@@ -287,6 +292,8 @@ static int wait_one(struct cli *cli, const struct request *request, uint64_t tas
 		result_set(cli->client, object, &w.result);
 		code = w.result.code == HLK_OK ? CLI_OK : CLI_PARTIAL;
 	}
+	if (request->options.topic && strcmp(w.result.state, "unknown") != 0)
+		task_steps_say_unread(cli->client, task);
 	buf_free(&w.data);
 	return code;
 }

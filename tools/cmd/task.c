@@ -3,6 +3,7 @@
  * Also owns how a task looks in every listing (queue peek and dlq use the same row). */
 #include "commands.h"
 
+#include "clientlib/client/admin/task_journal.h"
 #include "tools/cmd/task/filter.h"
 #include "input.h"
 #include "moment.h"
@@ -10,6 +11,7 @@
 #include "served.h"
 #include "tools/cmd/task/task_edit.h"
 #include "tools/cmd/task/task_options.h"
+#include "tools/cmd/task/task_retry.h"
 #include "tools/cmd/task/task_steps.h"
 #include "wire/msg/failure_text.h"
 
@@ -44,7 +46,8 @@ static void say_cuts(const struct hlk_task_row *row)
 static void say_gone(uint64_t task, const char *state)
 {
 	cli_say("task %llu is %s, but its result was not kept; if it had no retention, submit with --retention 1h or set the queue's "
-		"retention. Otherwise the retention has ended, the broker has reached retained_max, or the result's blob was deleted",
+		"retention. Otherwise the retention has ended, the broker has reached retained_max, the result's blob was deleted, or the "
+		"task was erased",
 		(unsigned long long)task, state);
 }
 
@@ -127,6 +130,7 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 		cli_set(object, "progress", json_real(row->progress));
 	if (row->progress_text && row->progress_text[0])
 		output_set_bytes(object, "progress_text", row->progress_text, strlen(row->progress_text));
+	task_steps_set_current(object, row);
 	if (row->yields > 0)
 		cli_set(object, "yields", json_integer(row->yields));
 	if (row->parent)
@@ -215,6 +219,8 @@ const struct column cli_task_fields[] = {
 	{ "host", "host", COLUMN_TEXT },
 	{ "pid", "pid", COLUMN_NUMBER },
 	{ "phase", "phase", COLUMN_STATE },
+	{ "running_steps", "running steps", COLUMN_LONG },
+	{ "failing_step", "failing step", COLUMN_TEXT },
 	{ "progress", "progress", COLUMN_DECIMAL },
 	{ "progress_text", "progress text", COLUMN_TEXT },
 	{ "yields", "yields", COLUMN_NUMBER },
@@ -243,7 +249,11 @@ void cli_task_row(const struct hlk_task_row *row, void *ctx)
 	struct cli *cli = ctx;
 	if (!rows_take(cli))
 		return;
-	output_row(&cli->out, cli_task_json(cli, row));
+	json_t *object = cli_task_json(cli, row);
+	if (!served && cli->out.format == OUTPUT_TABLE && row->failing_step[0] && !row->reason[0])
+		cli_set(object, "reason",
+			json_sprintf("step \"%s\" has failed, and waits for its next attempt", cli_text(object, "failing_step")));
+	output_row(&cli->out, object);
 	if (!served && (cli->out.format != OUTPUT_TABLE || cli->out.table.room == 0)) /* on a terminal the cell ends with an ellipsis */
 		say_cuts(row);
 }
@@ -302,6 +312,7 @@ static const struct option ls_options[] = {
 	{ "state", OPTION_CHOICE, 0, "scheduled|ready|leased|started|done|failed|cancelled|expired|lost|dead", NULL, 0, 0,
 	  "List only tasks in this state" },
 	FILTER_OPTIONS,
+	{ "failing", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List only tasks with a step that has failed and waits for its next attempt" },
 	{ "newest", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List the newest tasks first, including those in the history" },
 	ROWS_OPTIONS,
 	{ 0 },
@@ -324,7 +335,31 @@ static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, uin
 		cli_say("no task found; the history reaches back to %s", text);
 }
 
-static int list_tasks(struct cli *cli, const char *queue, const char *state, bool newest_first)
+struct failing_page { struct cli *cli; uint64_t first_left_out; };
+
+static void failing_row(const struct hlk_task_row *row, void *ctx)
+{
+	struct failing_page *page = ctx;
+	if (!row->failing_step[0] || page->first_left_out)
+		return;
+	cli_task_row(row, page->cli);
+	page->first_left_out = page->cli->rows.cut ? row->task : 0;
+}
+
+/* The broker has no such filter, so the pages are as large as they can be. A cursor is the id of the first task of its page. */
+static int find_failing(struct cli *cli, const struct hlk_task_filter *filter, uint64_t *cursor)
+{
+	enum { PAGE_TASKS = 1000 };
+	struct failing_page page = { cli, 0 };
+	int code = failing_steps_supported(cli->client);
+	if (code == HLK_OK)
+		code = hlk_task_find(cli->client, filter, PAGE_TASKS, cursor, failing_row, &page);
+	if (page.first_left_out)
+		*cursor = page.first_left_out;
+	return code;
+}
+
+static int list_tasks(struct cli *cli, const char *queue, const char *state, bool newest_first, bool only_failing)
 {
 	uint64_t page_from_ms = 0, from_ms = 0;
 	char unreached[256] = "";
@@ -335,7 +370,8 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, boo
 		return code;
 	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do {
-		code = hlk_task_find(cli->client, &filter, rows_more(cli), &cursor, cli_task_row, cli);
+		code = only_failing ? find_failing(cli, &filter, &cursor)
+				    : hlk_task_find(cli->client, &filter, rows_more(cli), &cursor, cli_task_row, cli);
 		from_ms = MAX_OF(from_ms, page_from_ms);
 	} while (code == HLK_OK && rows_go_on(cli, cursor));
 	if (code != HLK_OK)
@@ -349,14 +385,21 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, boo
 
 int cli_task_list(struct cli *cli, const char *queue, const char *state)
 {
-	return list_tasks(cli, queue, state, false);
+	return list_tasks(cli, queue, state, false, false);
 }
 
 static int task_ls(struct cli *cli)
 {
 	const struct args *args = &cli->args;
+	const bool only_failing = args_number(args, "failing");
+	const char *state = args_text(args, "state");
+	if (only_failing && state && strcmp(state, "scheduled") != 0)
+		return cli_usage(cli, "a task with a failing step is scheduled, so --failing cannot be combined with --state %s", state);
+
 	int code = cli_connect(cli);
-	return code == CLI_OK ? list_tasks(cli, args_text(args, "queue"), args_text(args, "state"), args_number(args, "newest") != 0) : code;
+	if (code != CLI_OK)
+		return code;
+	return list_tasks(cli, args_text(args, "queue"), only_failing ? "scheduled" : state, args_number(args, "newest") != 0, only_failing);
 }
 
 const struct command task_ls_command = {
@@ -367,6 +410,7 @@ const struct command task_ls_command = {
 	"hillock task ls --newest --header customer=acme -n 20\tList the last 20 tasks with this header\n"
 	"hillock task ls --queue mail --state ready\tList the waiting tasks of one queue\n"
 	"hillock task ls --type 'mail.*' --state failed --from 2h\tList the failed tasks among those submitted in the last two hours\n"
+	"hillock task ls --failing\tList the tasks with a step that is being retried\n"
 	"hillock task ls --state started -o jsonl\tList running tasks, one JSON object per line",
 	ls_options, task_ls,
 };
@@ -393,7 +437,8 @@ const struct command task_show_command = {
 	"It shows up to 64 KiB each of the payload and the result. If there is more, it warns on standard error, and JSON has "
 	"payload_truncated or result_truncated. Use hillock task payload and hillock task wait to get all the bytes.\n"
 	"For a task with steps, it also lists the steps and the unread messages, with the beginning of each value. A step appears once it "
-	"waits or has ended an attempt. If the steps cannot be read, the exit code is 3, and JSON has steps_error.",
+	"waits or has ended an attempt, and under running steps after half a second. If the steps cannot be read, the "
+	"exit code is 3, and JSON has steps_error.",
 	"hillock task show 4711\tShow its state, options, headers, attempts, worker, payload and result\n"
 	"hillock task show 4711 -o json | jq -r .state\tPrint only its state",
 	show_options, task_show,
@@ -406,21 +451,27 @@ static const struct column result_fields[] = {
 	{ "error", "error", COLUMN_TEXT },
 };
 
-void result_set(struct hlk *c, json_t *object, const struct hlk_result *result)
+/* Unlike result_set, it does not warn of a result that was not kept. */
+static void result_set_quietly(struct hlk *c, json_t *object, const struct hlk_result *result)
 {
 	cli_set(object, "id", cli_integer(result->task));
 	cli_set(object, "state", json_string(result->state && result->state[0] ? result->state : "unknown"));
 	cli_set(object, "code", json_string(hlk_error_name(result->code)));
 	cli_set(object, "app_code", json_integer(result->app_code));
 	cli_set(object, "failed", json_integer(result->failed));
-	if (result->gone) {
+	if (result->gone)
 		cli_set(object, "result_kept", json_false());
-		say_gone(result->task, result->state);
-	}
 	if (result->code == HLK_OK)
 		input_describe(c, object, "result", result->kind, result->data, result->size);
 	else
 		output_set_bytes(object, "error", result->data, result->size);
+}
+
+void result_set(struct hlk *c, json_t *object, const struct hlk_result *result)
+{
+	result_set_quietly(c, object, result);
+	if (result->gone)
+		say_gone(result->task, result->state);
 }
 
 static const struct option wait_options[] = {
@@ -437,7 +488,7 @@ static int result_save(struct cli *cli, const struct hlk_result *result, const c
 		cli_say("task %llu has no result: its state is %s%s%.*s (%s)", (unsigned long long)result->task,
 			result->state && result->state[0] ? result->state : "unknown", result->size ? ": " : "",
 			(int)result->size, result->size ? (const char *)result->data : "", hlk_error_name(result->code));
-	return CLI_PARTIAL; /* result_set reports a result that was not kept */
+	return CLI_PARTIAL; /* the caller reports a result that was not kept */
 }
 
 int result_print_raw(struct cli *cli, const struct hlk_result *result)
@@ -445,6 +496,43 @@ int result_print_raw(struct cli *cli, const struct hlk_result *result)
 	if (result->gone)
 		say_gone(result->task, result->state);
 	return result_save(cli, result, "-");
+}
+
+/* An exit code. */
+static int print_outcome(struct cli *cli, struct hlk_result *result)
+{
+	if (cli->out.format == OUTPUT_RAW)
+		return result_save(cli, result, "-");
+	json_t *object = json_object();
+	const char *file = args_text(&cli->args, "file");
+	if (!file)
+		input_fetch_small(cli, result);
+	result_set_quietly(cli->client, object, result);
+	bool has_result = result->code == HLK_OK && !result->gone;
+	int code = file ? result_save(cli, result, file) : result->code == HLK_OK ? CLI_OK : CLI_PARTIAL;
+	if (file && (input_is_stdout(file) || (has_result && code != CLI_OK))) {
+		json_decref(object);
+		return code;
+	}
+	if (file && has_result)
+		cli_set(object, "result", json_string(file));
+	output_one(&cli->out, result_fields, COUNT_OF(result_fields), object);
+	return code;
+}
+
+static void take_erased(const struct hlk_task_row *row, void *is_erased)
+{
+	*(bool *)is_erased = row->erased;
+}
+
+/* An outcome does not say whether the task was erased, and then no retention would have helped. */
+static void explain_gone(struct cli *cli, uint64_t task, const char *state)
+{
+	bool is_erased = false;
+	if (hlk_connected(cli->client) && hlk_task_show(cli->client, task, take_erased, &is_erased) == HLK_OK && is_erased)
+		cli_say("task %llu is %s, but its result was not kept, because the task was erased", (unsigned long long)task, state);
+	else
+		say_gone(task, state);
 }
 
 static int task_wait(struct cli *cli)
@@ -462,29 +550,19 @@ static int task_wait(struct cli *cli)
 	code = hlk_await_wait(cli->client, task, deadline, &result);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
-	if (cli->out.format == OUTPUT_RAW)
-		return result_print_raw(cli, &result);
-	json_t *object = json_object();
-	const char *file = args_text(&cli->args, "file");
-	if (!file)
-		input_fetch_small(cli, &result);
-	result_set(cli->client, object, &result);
-	bool has_result = result.code == HLK_OK && !result.gone;
-	code = file ? result_save(cli, &result, file) : result.code == HLK_OK ? CLI_OK : CLI_PARTIAL;
-	if (file && (input_is_stdout(file) || (has_result && code != CLI_OK))) {
-		json_decref(object);
-		return code;
-	}
-	if (file && has_result)
-		cli_set(object, "result", json_string(file));
-	output_one(&cli->out, result_fields, COUNT_OF(result_fields), object);
+
+	code = print_outcome(cli, &result);
+	if (result.gone)
+		explain_gone(cli, task, result.state);
+	task_steps_say_unread(cli->client, task);
 	return code;
 }
 
 const struct command task_wait_command = {
 	"task", "wait", "ID", 1, 1, "Wait for a task to finish, and print its outcome",
 	"Any process can wait for any task. That includes a task that has already finished, as long as its result is kept. There is no "
-	"time limit unless you give --timeout. Exit code 3 means that the task finished but did not succeed.\n"
+	"time limit unless you give --timeout. Exit code 3 means that the task finished but did not succeed. If it has left "
+	"messages unread, the command warns on standard error.\n"
 	"With --file or -o raw, the exit code is 0 only if the whole result was written. If the result was not kept, the exit code is 3 "
 	"and FILE is left unchanged. With -o raw or --file -, standard output gets only the bytes of the result.",
 	"hillock task wait 4711 --timeout 1m\tWait for at most a minute, then exit with 4\n"
@@ -511,6 +589,7 @@ struct deed {
 	uint64_t done, asked, refused;
 	int failed;
 	uint64_t first_asked[8]; /* the rest of the array is 0 */
+	json_t *steps;           /* of a retry: the names of those that will run again */
 };
 
 static void deed_row(const struct hlk_deed_row *row, void *ctx)
@@ -556,7 +635,8 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code == CLI_OK) {
-		code = hlk_tasks_do(cli->client, deed->deed, tasks, args->plain_count, reason, deed_row, deed);
+		code = deed->deed == HLK_DEED_RETRY ? tasks_retry(cli, tasks, args->plain_count, deed->steps, deed_row, deed)
+						    : hlk_tasks_do(cli->client, deed->deed, tasks, args->plain_count, reason, deed_row, deed);
 		code = code == HLK_OK ? CLI_OK : cli_failed(cli, code, "%s", deed->what);
 	}
 	free(tasks);
@@ -564,14 +644,19 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 		return code;
 	bool stops = reason != NULL;
 	const unsigned long long compensating = find_compensating(cli, deed);
+	const bool has_steps = json_array_size(deed->steps) > 0;
+	const struct column steps = { "steps", "steps that run again", COLUMN_LONG };
+	const struct column asked = { "asked", compensating ? "tasks asked to stop" : "workers asked to stop", COLUMN_NUMBER };
 	const struct column fields[] = { { deed->key, deed->key, COLUMN_NUMBER }, { "refused", "refused", COLUMN_NUMBER },
-					 { "asked", compensating ? "tasks asked to stop" : "workers asked to stop", COLUMN_NUMBER } };
+					 has_steps ? steps : asked };
 	json_t *object = json_object();
 	cli_set(object, deed->key, cli_integer(deed->done));
 	cli_set(object, "refused", cli_integer(deed->refused));
 	if (stops)
 		cli_set(object, "asked", cli_integer(deed->asked));
-	output_one(&cli->out, fields, stops ? 3 : 2, object);
+	if (has_steps)
+		cli_set(object, "steps", json_incref(deed->steps));
+	output_one(&cli->out, fields, stops || has_steps ? 3 : 2, object);
 	if (compensating)
 		cli_say("task %llu has steps, so it runs again and may compensate before it ends; hillock task interrupt %llu ends it now",
 			compensating, compensating);
@@ -599,13 +684,28 @@ DEED(pause, PAUSE, "asked")
 DEED(resume, RESUME, "asked")
 DEED(step, STEP, "asked")
 
-static const struct option retry_options[] = { RERUN_OPTIONS, { 0 } };
+static const struct option retry_options[] = {
+	{ "from", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "For a task with steps, run this step and all later ones again" },
+	{ "force", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Retry a task with steps even if its stored outcomes would end it again" },
+	RERUN_OPTIONS,
+	{ 0 },
+};
 
 static int task_retry(struct cli *cli)
 {
-	if (args_given(&cli->args, "payload") || args_given(&cli->args, "file"))
+	const struct args *args = &cli->args;
+	const bool reruns = args_given(args, "payload") || args_given(args, "file"), resets = args_given(args, "from");
+	if (reruns + resets + (args_number(args, "force") != 0) > 1)
+		return cli_usage(cli, "--from, --force and a new payload are different ways to retry; choose one");
+	if (reruns)
 		return task_rerun(cli);
-	return each_task(cli, &(struct deed){ .deed = HLK_DEED_RETRY, .key = "retried", .what = "retry" }, NULL);
+
+	struct deed deed = { .deed = HLK_DEED_RETRY, .key = "retried", .what = "retry", .steps = json_array() };
+	const int code = each_task(cli, &deed, NULL);
+	if (resets && deed.done > 0 && json_array_size(deed.steps) == 0)
+		cli_say("you may not see the steps, so the name after --from was not checked");
+	json_decref(deed.steps);
+	return code;
 }
 
 static int task_run_now(struct cli *cli)
@@ -690,8 +790,12 @@ const struct command task_retry_command = {
 	"You can retry a dead letter at any time, and a lost task for a week. You can retry a failed or cancelled task for as long as "
 	"its result is kept, and for at least ten minutes.\n"
 	"A task that is delayed or in backoff becomes ready, as with hillock task run-now.\n"
+	"A task with steps goes on at the step that has failed. If another step has started since, or a child has not been retried, the task "
+	"would only end in the same way, so the command refuses it. --from then runs a step and all later ones again, and lists them. "
+	"Those that had succeeded get new keys, so their effects happen again.\n"
 	"With --payload or --file, this is hillock task rerun: a new task with a new id takes the place of a dead letter. Use that command "
 	"also for a task that is done, or is only in the history.",
 	"hillock task retry 4711\tRequeue a task, and reset its attempts\n"
+	"hillock task retry 4711 --from charge\tRun the step charge and all later steps again\n"
 	"hillock task ls --state failed -o jsonl | hillock task retry -\tRequeue all failed tasks", retry_options, task_retry,
 };

@@ -33,7 +33,8 @@ struct step_summary {
 	uint8_t kind, state, payload;
 	uint8_t child_state; /* TASK_UNKNOWN until the child has ended, and while it is retried */
 	bool is_cut;         /* `value` is only the beginning */
-	bool is_gone; /* a step that a Redrive or Reset has removed, or a message that a step has taken */
+	bool is_gone; /* a step that a Redrive or Reset has removed, or a message that a step has
+			 taken */
 };
 
 /* Start with zeros. */
@@ -47,7 +48,8 @@ struct step_fold {
 	uint32_t unread_omitted;  /* and so many unread messages */
 	uint16_t code;            /* why the entries are incomplete, or ERR_OK */
 
-	struct buf child_ends; /* one for each ChildEnd, and a TASK_UNKNOWN one for each ChildRetry */
+	struct buf
+	    child_ends; /* one for each ChildEnd, and a TASK_UNKNOWN one for each ChildRetry */
 	struct buf texts;
 	struct map64 by_name, by_child; /* to an index; for a child, that of its latest entry */
 	uint32_t entries;
@@ -65,6 +67,10 @@ static inline struct step_summary *step_at(const struct buf *list, size_t i)
 static inline struct span step_text(const struct step_fold *f, struct step_text t)
 {
 	return span_of(t.size ? f->texts.data + t.at : NULL, t.size);
+}
+static inline size_t step_unread_count(const struct step_fold *f)
+{
+	return step_count(&f->unread) + f->unread_omitted;
 }
 
 /* Would a Redrive at this point remove the step? */

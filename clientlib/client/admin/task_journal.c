@@ -47,11 +47,19 @@ int task_journal_read(struct hlk *c, uint64_t task, struct step_fold *fold)
 	return code;
 }
 
+int failing_steps_supported(struct hlk *c)
+{
+	if (c->session.features & FEATURE_STEPS_2)
+		return HLK_OK;
+	return error_set(c, HLK_UNSUPPORTED,
+			 "a search for failing steps needs a broker of version 0.5.0 or later");
+}
+
 int hlk_task_unread(struct hlk *c, uint64_t task, uint64_t *count_out)
 {
 	struct step_fold fold = { .entries = 0 };
 	const int code = task_journal_read(c, task, &fold);
-	*count_out = code == HLK_OK ? step_count(&fold.unread) + fold.unread_omitted : 0;
+	*count_out = code == HLK_OK ? step_unread_count(&fold) : 0;
 	step_fold_free(&fold);
 	return code;
 }

@@ -284,7 +284,7 @@ def a_redrive_repeats_a_failed_step_unless_it_was_compensated(app, broker):
             ran.clear()
             with raises("PERMANENT", 'step "ship" failed: no stock'):
                 (task := order.submit(compensates)).result(WAIT_S)
-            broker.run("task", "retry", task.id)
+            broker.run("task", "retry", task.id, *["--force"] * compensates)
             wait_until(lambda: task.state == state, state)
             equal(ran, ["charge", "ship", last], "the steps")
 
@@ -341,7 +341,7 @@ def a_compensation_that_was_cut_short_or_has_failed_keeps_the_failure(app, broke
             task = order.submit(crashes)
             for _ in range(2):
                 wait_until(lambda: task.state == "dead", "the dead letter")
-                broker.run("task", "retry", task.id)
+                broker.run("task", "retry", task.id, "--force")
             wait_until(lambda: task.state == "dead", "the dead letter")
             equal(ran, ["ship", "refund"], "the steps")
 
@@ -373,7 +373,7 @@ def a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted(a
             broken.clear()
             broker.run("task", "retry", children[-1].id)
             wait_until(lambda: children[-1].task.state == "done", "the repaired child")
-            broker.run("task", "retry", task.id)
+            broker.run("task", "retry", task.id, *["--force"] * compensates)
             wait_until(lambda: task.state == state, state)
             if compensates:
                 with raises("DEPENDENCY", "broken"):

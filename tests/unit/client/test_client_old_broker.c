@@ -1,5 +1,5 @@
 /* A broker without FEATURE_FLOW would skip the fields of flow control, so the client must refuse them and send nothing. The same holds
- * for a key window without FEATURE_KEYS. */
+ * for a key window without FEATURE_KEYS, and for a message or a retry from a step without FEATURE_STEPS_2. */
 #include "tests/unit/client_world.h"
 
 #include "wire/msg/later.h"
@@ -68,6 +68,26 @@ static void test_a_key_window_is_refused(void **state)
 	welcome_with(b, c, false, 60000, FEATURE_FLOW);
 	assert_true(log.refusals == 1 && log.code == HLK_UNSUPPORTED && strstr(log.text, "version 0.4.0"));
 	assert_int_equal(submit(c, windowed, &log), HLK_UNSUPPORTED);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void test_a_message_and_a_retry_from_a_step_are_refused(void **state)
+{
+	const struct hlk_submit_options sending = { .type = "t.X", .unique = "k", .topic = "paid", .message = "1", .message_size = 1 };
+	const struct hlk_schedule_spec schedule = { .every_ms = 1000, .task = &sending };
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .refusals = 0 };
+	(void)state;
+	assert_int_equal(submit(c, sending, &log), HLK_OK);
+	welcome_with(b, c, false, 60000, FEATURE_FLOW | FEATURE_KEYS);
+	assert_true(log.refusals == 1 && log.code == HLK_UNSUPPORTED && strstr(log.text, "version 0.5.0"));
+	assert_int_equal(submit(c, sending, &log), HLK_UNSUPPORTED);
+	assert_int_equal(hlk_task_retry_from(c, 1, "charge", NULL, NULL), HLK_UNSUPPORTED);
+
+	assert_int_equal(hlk_schedule_add(c, "s", &schedule), HLK_INVALID_INPUT);
+	assert_int_equal(hlk_schedule_set(c, "s", &schedule), HLK_INVALID_INPUT);
 	hlk_close(c, 0);
 	broker_free(b);
 }
@@ -202,6 +222,7 @@ int main(void)
 		cmocka_unit_test(test_tasks_that_waited_for_the_connection_are_refused_and_the_others_sent),
 		cmocka_unit_test(test_settings_and_schedules_are_refused),
 		cmocka_unit_test(test_a_key_window_is_refused),
+		cmocka_unit_test(test_a_message_and_a_retry_from_a_step_are_refused),
 		cmocka_unit_test(test_a_batch_with_keys_is_split_for_an_older_leader),
 		cmocka_unit_test(test_a_batch_with_flow_keys_is_split_for_an_older_leader),
 		cmocka_unit_test(test_a_batch_with_flow_keys_is_split_for_a_broker_with_small_log_batches),

@@ -29,11 +29,47 @@ bool task_steps_cancelled(struct hlk *c, uint64_t task)
 	return is_cancelled;
 }
 
+void task_steps_say_unread(struct hlk *c, uint64_t task)
+{
+	uint64_t count = 0;
+	if (hlk_connected(c) && hlk_task_unread(c, task, &count) == HLK_OK && count > 0)
+		cli_say(
+		    "task %llu has ended with %llu unread message%s; see hillock task show %llu",
+		    (unsigned long long)task, (unsigned long long)count, count == 1 ? "" : "s",
+		    (unsigned long long)task);
+}
+
 /* ---- JSON ---- */
+
+/* An array of the lines that are not empty. */
+static json_t *lines_json(struct span text)
+{
+	json_t *lines = json_array();
+	for (size_t from = 0, to = 0; from < text.len; from = ++to) {
+		while (to < text.len && text.data[to] != '\n')
+			to++;
+		if (to == from)
+			continue;
+		json_t *line = json_stringn((const char *)text.data + from, to - from);
+		(void)json_array_append_new(
+		    lines, line ? line : json_string("(a name that is not UTF-8)"));
+	}
+	return lines;
+}
+
+void task_steps_set_current(json_t *task, const struct hlk_task_row *row)
+{
+	if (row->running_steps[0])
+		cli_set(task, "running_steps", lines_json(span_str(row->running_steps)));
+	if (row->failing_step[0])
+		output_set_bytes(task, "failing_step", row->failing_step,
+				 strlen(row->failing_step));
+}
 
 struct showing {
 	struct cli *cli;
 	struct step_fold fold;
+	const json_t *running; /* the names in running_steps */
 	bool has_ended;
 };
 
@@ -62,9 +98,37 @@ static void set_value(const struct showing *x, json_t *object, const struct step
 		cli_set(object, "value_truncated", json_true());
 }
 
+/* The journal does not say when the next attempt of a step has begun. */
+static bool is_running(const struct showing *x, const struct step_summary *s)
+{
+	for (size_t i = 0; s->state == TASK_SCHEDULED && i < json_array_size(x->running); i++) {
+		const char *name = json_string_value(json_array_get(x->running, i));
+		if (span_eq(step_text(&x->fold, s->name), span_str(name)))
+			return true;
+	}
+	return false;
+}
+
+static void set_topics(const struct showing *x, json_t *object, const struct step_summary *s)
+{
+	struct span topics = step_text(&x->fold, s->topic);
+	if (s->kind != STEP_RACE || s->state == TASK_DONE) {
+		set_text(x, object, "topic", s->topic);
+		return;
+	}
+
+	while (topics.len > 0 && topics.data[topics.len - 1] != '\n') /* a long list was cut */
+		topics.len--;
+	if (topics.len > 0)
+		cli_set(object, "topics", lines_json(topics));
+}
+
 static json_t *step_json(const struct showing *x, const struct step_summary *s)
 {
-	const char *attempting = s->due_ms ? "retrying" : "running";
+	const uint64_t due_ms = x->has_ended || is_running(x, s) ? 0 : s->due_ms;
+	const bool has_child =
+	    s->kind == STEP_CHILD || s->kind == STEP_WAIT || s->kind == STEP_RACE;
+	const char *attempting = due_ms ? "retrying" : "running";
 	const char *open = x->has_ended          ? "unfinished"
 			   : s->kind == STEP_RUN ? attempting
 						 : "waiting";
@@ -75,10 +139,10 @@ static json_t *step_json(const struct showing *x, const struct step_summary *s)
 		json_string(s->state == TASK_SCHEDULED ? open : task_state_name(s->state)));
 	cli_set(object, "started_ms", cli_integer(s->started_ms));
 	cli_set(object, "ended_ms", cli_integer(s->ended_ms));
-	set_number(object, "due_ms", x->has_ended ? 0 : s->due_ms);
+	set_number(object, "due_ms", due_ms);
 	set_number(object, "attempts", s->kind == STEP_RUN ? s->attempts : 0);
-	set_text(x, object, "topic", s->topic);
-	set_number(object, "child", s->kind == STEP_CHILD || s->kind == STEP_WAIT ? s->ref : 0);
+	set_topics(x, object, s);
+	set_number(object, "child", has_child ? s->ref : 0);
 	if (s->child_state != TASK_UNKNOWN)
 		cli_set(object, "child_state", json_string(task_state_name(s->child_state)));
 	if (s->code != ERR_OK)
@@ -142,19 +206,33 @@ static void add_value(struct buf *detail, const json_t *row)
 		add_detail(detail, "%.*s", (int)text_shorten(text, sizeof text, whole), text);
 }
 
+static void add_topics(struct buf *detail, const json_t *row)
+{
+	const char *topic = cli_text(row, "topic");
+	const json_t *topics = json_object_get(row, "topics");
+	const bool is_race = strcmp(cli_text(row, "kind"), "race") == 0;
+	const bool differs =
+	    json_object_get(row, "name") && strcmp(topic, cli_text(row, "name")) != 0;
+	if (topic[0] && (is_race || differs))
+		add_detail(detail, "topic %s", topic);
+	for (size_t i = 0; i < json_array_size(topics); i++)
+		add_detail(detail, "topic %s", json_string_value(json_array_get(topics, i)));
+}
+
 /* What a table has no column for. */
 static void set_detail(json_t *row)
 {
 	const json_t *due = json_object_get(row, "due_ms"), *child = json_object_get(row, "child");
-	const char *topic = cli_text(row, "topic"), *error = json_object_get(row, "error_base64")
-								 ? "(binary)"
-								 : cli_text(row, "error");
+	const char *error =
+	    json_object_get(row, "error_base64") ? "(binary)" : cli_text(row, "error");
 	const char *child_state = cli_text(row, "child_state"), *code = cli_text(row, "code");
 	const bool is_run = strcmp(cli_text(row, "kind"), "run") == 0;
 	struct buf detail = { NULL, 0, 0 };
 	char time[MOMENT_TEXT];
-	if (topic[0] && json_object_get(row, "name") && strcmp(topic, cli_text(row, "name")) != 0)
-		add_detail(&detail, "topic %s", topic);
+	add_topics(&detail, row);
+	if (strcmp(cli_text(row, "kind"), "close") == 0 &&
+	    strcmp(cli_text(row, "state"), "expired") == 0)
+		add_detail(&detail, "left open, because a message was unread");
 	if (due)
 		add_detail(&detail, "%s %.*s", is_run ? "next attempt at" : "until",
 			   (int)moment_shorten(
@@ -212,6 +290,11 @@ static void print_tables(const struct showing *x, const json_t *task, uint64_t m
 	if (step_count(&f->steps) > most)
 		output_note(out, "the last %llu of %zu steps", (unsigned long long)most,
 			    step_count(&f->steps));
+	if (f->generation)
+		output_note(
+		    out,
+		    "generation %llu: the task has continued as new, or was retried from a step",
+		    (unsigned long long)f->generation);
 	if (f->steps_omitted)
 		output_note(out, "the history has not kept the first %llu steps",
 			    (unsigned long long)f->steps_omitted);
@@ -221,8 +304,8 @@ static void print_tables(const struct showing *x, const json_t *task, uint64_t m
 			    step_count(&f->unread));
 	if (longest > most)
 		output_note(out, "add --steps %zu to see all", longest);
-	if (f->unread_omitted)
-		output_note(out, "messages that it never read: %u", f->unread_omitted);
+	if (x->has_ended && step_unread_count(f) > 0)
+		output_note(out, "messages that it never read: %zu", step_unread_count(f));
 	if (f->cancelled_ms && moment_format(time, (int64_t)f->cancelled_ms, NULL) > 0)
 		output_note(out, "\ncancellation requested at %s", time);
 }
@@ -235,6 +318,7 @@ int task_steps_show(struct cli *cli, json_t *task)
 			      : is_table                      ? TABLE_ROWS
 							      : UINT64_MAX;
 	struct showing x = { .cli = cli,
+			     .running = json_object_get(task, "running_steps"),
 			     .has_ended = !choice_has("scheduled|ready|leased|started",
 						      cli_text(task, "state")) };
 	const int code =
@@ -247,6 +331,8 @@ int task_steps_show(struct cli *cli, json_t *task)
 	set_number(task, "unread_messages_omitted",
 		   set_list(&x, task, "unread_messages", &x.fold.unread, most) +
 		       x.fold.unread_omitted);
+	set_number(task, "unread_count", step_unread_count(&x.fold));
+	set_number(task, "generation", x.fold.generation);
 	set_number(task, "cancel_requested_ms", x.fold.cancelled_ms);
 	if (is_table)
 		print_tables(&x, task, most);

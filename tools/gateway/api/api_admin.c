@@ -58,14 +58,14 @@ const struct route admin_routes[] = {
 	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
 	{ AS(GET, "activity", queue_activity), .takes = "last", OWN(MAY("queue", "NAME", "only this queue; default: the sum of all")) },
 
-	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|" FILTER_NAMES, OWN(PAGES) },
+	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|" FILTER_NAMES, OWN(PAGES) },
 	{ AS(GET, "tasks/{id}", task_show), .takes = "steps" }, /* for /v1/live; requests go to the one that can wait */
 	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
 	{ AS(GET, "tasks/{id}/tree", task_tree), OWN(PAGES) },
 	{ AS(GET, "tasks/{id}/graph", task_graph) },
 	{ AS(POST, "tasks/{id}/cancel", task_cancel), .takes = "reason|tree" },
 	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
-	{ AS(POST, "tasks/{id}/retry", task_retry) },
+	{ AS(POST, "tasks/{id}/retry", task_retry), .takes = "from|force" },
 	{ AS(POST, "tasks/{id}/run-now", task_run_now) },
 	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload|allow-truncated", .body = BYTES },
 	{ AS(POST, "tasks/{id}/move", task_move), .takes = "target" },

@@ -21,6 +21,7 @@ struct following {
 	struct errand look;
 	bool hurried;
 	char state[16]; /* the desk's until `looked` */
+	bool erased;    /* the same */
 	struct task_payload payload; /* the same */
 };
 
@@ -68,6 +69,7 @@ static void state_take(const struct hlk_task_row *row, void *ctx)
 {
 	struct following *f = ctx;
 	(void)snprintf(f->state, sizeof f->state, "%s", row->state);
+	f->erased = row->erased;
 }
 
 static int look_work(struct errand *e, struct hlk *c)
@@ -140,6 +142,8 @@ struct hlk_head *submit_head(struct visit *v, bool of_lines, bool chained)
 		visit_refuse(v, HLK_INVALID_INPUT, key[0] ? "Idempotency-Key and key= differ; give only one" : "Idempotency-Key is empty");
 	else if (key && of_lines && strlen(key) > LINES_KEY_MAX)
 		visit_refuse(v, HLK_INVALID_INPUT, "the key is too long: with a task for each line, the limit is 234 bytes");
+	else if (of_lines && options.topic)
+		visit_refuse(v, HLK_INVALID_INPUT, "topic sends a single message, so it cannot be used with a task for each line");
 	else if (!key && options.key_window_ms > 0)
 		visit_refuse(v, HLK_INVALID_INPUT, "key-window needs Idempotency-Key or key=");
 	if (!visit_open(v))
@@ -318,6 +322,16 @@ static void result_looked(struct following *f)
 		desk_refuse(&f->look);
 }
 
+static void result_gone(struct following *f)
+{
+	if (f->erased)
+		request_refuse(f->v.r, 410, HLK_NOT_FOUND, "the task is done, but its result was not kept, because the task was erased");
+	else
+		request_refuse(f->v.r, 410, HLK_NOT_FOUND,
+			       "the task is done, but its result was not kept; if it had no retention, submit with retention=1h. Otherwise the "
+			       "retention has ended, the broker has reached retained_max, or the result's blob was deleted");
+}
+
 static void result_awaited(struct following *f, const struct hlk_result *result)
 {
 	struct request *r = f->v.r;
@@ -331,8 +345,10 @@ static void result_awaited(struct following *f, const struct hlk_result *result)
 		request_add_header(r, "X-Task-Code", "%s", hlk_error_name(result->code));
 		as_attachment(r);
 		request_answer(r, 422, "text/plain; charset=utf-8", bytes.len ? bytes : span_str(hlk_error_text(result->code)));
+	} else if (result->gone && !f->looked) {
+		look(f, result_gone);
 	} else if (result->gone) {
-		request_refuse(r, 410, HLK_NOT_FOUND, "the task is done, but its result was not stored; submit with retention=1h to keep it");
+		result_gone(f);
 	} else {
 		payload_answer(&f->v, result->kind, bytes);
 	}

@@ -233,6 +233,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "TasksRetried", NULL, "The effect of a retry." },
 	{ "retried", "integer", "Tasks that will run again." },
 	{ "refused", "integer", "Tasks that could not be retried." },
+	{ "steps?", "[]string", "With the parameter from: the steps that will run again. Absent if you may not see them." },
 
 	{ "TasksMadeReady", NULL, "The effect of run-now." },
 	{ "ready", "integer", "Tasks that no longer wait for a time." },
@@ -669,7 +670,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "count?", "integer", "For a check of queues: the number of problems, including those that `findings` leaves out." },
 
 	{ "QueueFinding", NULL, "A problem of one queue." },
-	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,dead,paused,late,full", "The kind of problem." },
+	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,failing_steps,dead,paused,late,full", "The kind of problem." },
 	{ "queue", "text", "The queue." },
 	{ "vnet?", "text", "Its namespace. Absent if the broker is older than 0.3.0." },
 	{ "tasks", "integer", "How many tasks the problem affects." },

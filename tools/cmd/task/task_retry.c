@@ -1,0 +1,197 @@
+/* tools/cmd/task/task_retry.c: see task_retry.h. */
+#include "task_retry.h"
+
+#include "clientlib/client/admin/ask.h"
+#include "clientlib/client/admin/many.h"
+#include "clientlib/client/admin/task_journal.h"
+#include "tools/cmd/served.h"
+#include "wire/msg/failure_text.h"
+#include "wire/msg/step_retry.h"
+
+enum { TEXT_BYTES = 500, CAUSE_BYTES = 224, NAME_SHOWN_BYTES = 60 };
+
+static bool broker_is_gone(int code)
+{
+	return code == HLK_NETWORK || code == HLK_TIMEOUT || code == HLK_INTERRUPTED;
+}
+
+/* ---- from a step ---- */
+
+struct step_names {
+	json_t *list, *known;
+};
+
+static void add_name(const char *name, void *ctx)
+{
+	const struct step_names *names = ctx;
+	json_t *text = json_string(name);
+	if (!text)
+		text = json_string("(a name that is not UTF-8)");
+
+	if (!json_object_get(names->known, json_string_value(text))) {
+		cli_set(names->known, json_string_value(text), json_true());
+		(void)json_array_append(names->list, text);
+	}
+	json_decref(text);
+}
+
+static int retry_from(struct cli *cli, const uint64_t *tasks, size_t count, json_t *steps,
+		      hlk_deed_fn *each, void *ctx)
+{
+	struct step_names names = { steps, json_object() };
+	const char *step = args_text(&cli->args, "from");
+	int code = HLK_OK;
+	for (size_t i = 0; i < count && !broker_is_gone(code); i++) {
+		code = hlk_task_retry_from(cli->client, tasks[i], step, add_name, &names);
+		const char *text = code == HLK_OK ? "" : hlk_last_error(cli->client)->text;
+		if (!broker_is_gone(code))
+			each(&(struct hlk_deed_row){ .task = tasks[i], .code = code, .text = text },
+			     ctx);
+	}
+	json_decref(names.known);
+	return broker_is_gone(code) ? code : HLK_OK;
+}
+
+/* ---- a retry that cannot help ---- */
+
+struct verdict {
+	struct step_fold fold;
+	char text[TEXT_BYTES]; /* why the retry cannot help, or empty */
+};
+
+static const char *short_name(const struct step_fold *fold, const struct step_summary *step,
+			      char name[NAME_SHOWN_BYTES + 1])
+{
+	const struct span whole = step_text(fold, step->name);
+	name[text_shorten(name, NAME_SHOWN_BYTES, whole)] = '\0';
+	return name;
+}
+
+static void describe_cause(const struct step_fold *fold, struct retry_obstacle obstacle,
+			   char cause[CAUSE_BYTES])
+{
+	const struct step_summary *step = obstacle.step;
+	char name[NAME_SHOWN_BYTES + 1], later[NAME_SHOWN_BYTES + 40] = "";
+	if (obstacle.later)
+		(void)snprintf(later, sizeof later, ", and step \"%s\" began after that",
+			       short_name(fold, obstacle.later, name));
+	else if (step->state == TASK_FAILED || step->state == TASK_CANCELLED) /* it was removed */
+		(void)snprintf(later, sizeof later, ", and another step began after that");
+
+	const char *outcome = step->state == TASK_FAILED      ? "has failed"
+			      : step->state == TASK_CANCELLED ? "was cancelled"
+							      : "has timed out";
+	if (step->state == TASK_DONE)
+		(void)snprintf(cause, CAUSE_BYTES, "its child %llu (step \"%s\") did not succeed%s",
+			       (unsigned long long)step->ref, short_name(fold, step, name), later);
+	else
+		(void)snprintf(cause, CAUSE_BYTES, "step \"%s\" %s%s", short_name(fold, step, name),
+			       outcome, later);
+}
+
+static void describe(struct verdict *v, uint64_t task, struct retry_obstacle obstacle)
+{
+	char cause[CAUSE_BYTES], child_first[48] = "";
+	describe_cause(&v->fold, obstacle, cause);
+	if (obstacle.step->state == TASK_DONE && !obstacle.later)
+		(void)snprintf(child_first, sizeof child_first, "retry task %llu first, ",
+			       (unsigned long long)obstacle.step->ref);
+
+	(void)snprintf(
+	    v->text, sizeof v->text,
+	    "task %llu would end in the same way: %s; %sgive the first step that must run "
+	    "again with %s, start over with %s, or use %s if new code handles this",
+	    (unsigned long long)task, cause, child_first, served ? "from=STEP" : "--from STEP",
+	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force");
+}
+
+static void judge_row(const struct hlk_task_row *row, void *ctx)
+{
+	struct verdict *v = ctx;
+	struct task_ending ending = { TASK_UNKNOWN, (uint16_t)row->code, span_str(row->reason) };
+	while (ending.state < TASK_STATES && strcmp(task_state_name(ending.state), row->state) != 0)
+		ending.state++;
+
+	const struct retry_obstacle obstacle = step_retry_obstacle(&v->fold, ending);
+	if (obstacle.step && !row->replaced_by)
+		describe(v, row->task, obstacle);
+}
+
+/* Whatever cannot be read, for lack of a permission or otherwise, is no reason to refuse. */
+static int judge(struct hlk *c, uint64_t task, struct verdict *v)
+{
+	int code = task_journal_read(c, task, &v->fold);
+	if (code == HLK_OK && !v->fold.from_history)
+		code = hlk_task_show(c, task, judge_row, v);
+	step_fold_free(&v->fold);
+	return broker_is_gone(code) ? code : HLK_OK;
+}
+
+static void take_probe(uint32_t index, int code, const char *text, const struct msg_reply *reply,
+		       void *ctx)
+{
+	bool *has_journal = ctx;
+	(void)text, (void)reply;
+	has_journal[index] = code == HLK_OK;
+}
+
+/* Most tasks have no steps, and must not cost a round trip each. A request for a page beyond the
+ * end reads nothing, and succeeds only if the broker has the journal. */
+static int find_journals(struct hlk *c, const uint64_t *tasks, uint32_t count, bool *has_journal)
+{
+	struct msg_request *requests = calloc(count, sizeof *requests);
+	ENSURE(requests != NULL);
+	for (uint32_t i = 0; i < count; i++)
+		requests[i] = (struct msg_request){ .verb = VERB_TASK_JOURNAL,
+						    .tasks = { &tasks[i], 1 },
+						    .cursor = UINT32_MAX,
+						    .for_display = true,
+						    .text = span_str(STEP_FOR_OPERATORS),
+						    .settings = QUEUE_SETTINGS_UNSET };
+
+	const int code = many_ask(c, requests, count, take_probe, has_journal);
+	free(requests);
+	return code;
+}
+
+/* Tells `each` of the tasks that a retry cannot help, and leaves the others in `tasks`. */
+static int refuse_hopeless(struct hlk *c, uint64_t *tasks, size_t *count, hlk_deed_fn *each,
+			   void *ctx)
+{
+	bool has_journal[MANY_WINDOW];
+	size_t kept = 0;
+	int code = HLK_OK;
+	for (size_t i = 0; i < *count && code == HLK_OK; i++) {
+		struct verdict v = { .text = "" };
+		if (i % MANY_WINDOW == 0)
+			code = find_journals(c, tasks + i,
+					     (uint32_t)MIN_OF(*count - i, (size_t)MANY_WINDOW),
+					     has_journal);
+		if (code == HLK_OK && has_journal[i % MANY_WINDOW])
+			code = judge(c, tasks[i], &v);
+
+		if (v.text[0])
+			each(&(struct hlk_deed_row){ tasks[i], HLK_WRONG_STATE, v.text, 0, 0, 0 },
+			     ctx);
+		else
+			tasks[kept++] = tasks[i];
+	}
+	*count = kept;
+
+	/* The library's own error could say that a change is in doubt. */
+	return code == HLK_OK ? code
+			      : error_set(c, code, "%s; no task was retried", hlk_error_text(code));
+}
+
+int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, json_t *steps, hlk_deed_fn *each,
+		void *ctx)
+{
+	struct hlk *c = cli->client;
+	if (args_given(&cli->args, "from"))
+		return retry_from(cli, tasks, count, steps, each, ctx);
+
+	const bool checks = !args_number(&cli->args, "force") && broker_has_steps(c);
+	const int code = checks ? refuse_hopeless(c, tasks, &count, each, ctx) : HLK_OK;
+	return code == HLK_OK ? hlk_tasks_do(c, HLK_DEED_RETRY, tasks, count, NULL, each, ctx)
+			      : code;
+}
