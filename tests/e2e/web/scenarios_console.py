@@ -11,6 +11,35 @@ from rules_steps import STEPS, begin, record, suspend
 from step_entries import step_entry
 
 
+def a_step_is_repaired(c: Console) -> None:
+    task = c.submit("order")
+    worker = Client(c.broker.port, features=STEPS | 131072).work("order")
+    ref = begin(worker)
+    record(worker, ref, step_entry("Run", "charge", duration_ms=4000), step_entry("Run", "ship", b"no", "Scheduled", 3_600_000, code=60))
+    suspend(worker, ref, ("Run", "ship"), delay_ms=3_600_000)
+    c.go("")
+    c.sees("Steps in order are failing")
+    c.press("See the tasks")
+    c.sees("step ship is failing", "tbody")
+
+    c.broker.run("task", "run-now", task)
+    ref = begin(worker)
+    record(worker, ref, step_entry("Run", "ship", b"no", "Failed", attempt=2, code=60), step_entry("Run", "refund"))
+    worker.settle("Reject", ref, b'step "ship" failed: no')
+    c.go("tasks?queue=order")
+    c.sees("in all", "tbody")
+    c.go(f"tasks/{task}")
+    c.sees("refund", ".axis")
+    c.press("Retry")
+    c.sees("would end in the same way", "dialog")
+    c.press("Close")
+    c.press("Retry from step…")
+    c.value("document.querySelector('[name=from]').value = 'charge'")
+    c.press("Retry from step")
+    c.sees("These steps run again: charge, ship, refund.")
+    equal(c.task(task)["generation"], 1, "the reset")
+
+
 def in_a_browser(scratch: pathlib.Path) -> None:
     with Console(scratch) as c:
         task = c.submit("film", "-p", MARKUP, "--key", MARKUP)
@@ -32,6 +61,8 @@ def in_a_browser(scratch: pathlib.Path) -> None:
         c.sees("Unread message approval", ".timeline")
         equal(c.texts("b"), [], "elements made of a step's text")
         equal(c.log(), [], "the browser's log")
+        equal(c.texts(".axis .clamp"), [MARKUP, "ok"], "the steps on the time axis")
+        a_step_is_repaired(c)
     c.gateway.stop()
 
 
@@ -43,7 +74,14 @@ def its_files(scratch: pathlib.Path) -> None:
     served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
     files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[3] / "tools/gateway/console").iterdir()}
     files |= {name: re.sub(rb"(?m)^ *(//.*)?", b"", text) for name, text in files.items() if name.endswith(".js")}
-    assert served | {"index.html": page.body} == files, "the page names each file, and only indentation and comment lines are left out"
+    files["style.css"] = re.sub(rb"([{;:]) +", rb"\1", files["style.css"])
+    operator = rb" (=>|===|!==|\?\?|\|\|) "
+    for name in (name for name in files if name.endswith(".js")):
+        code = re.sub(rb"\$\{[^{}]*\}| // .*", b"", files[name])
+        texts = re.findall(rb"'(?:[^'\\\n]|\\.)*'|\"[^\"\n]*\"|`[^`\n]*`", code)
+        equal([text for text in texts if re.search(operator, text) and b"${" not in text], [], f"strings of {name} that the build changes")
+        files[name] = re.sub(operator, rb"\1", files[name])
+    assert served | {"index.html": page.body} == files, "the page names each file, and only some spaces and comment lines are left out"
     assert sum(map(len, files.values())) <= 150_000
     gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})

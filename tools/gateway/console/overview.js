@@ -44,6 +44,7 @@ const PROBLEMS = {
   unfit: ['urgent', name => `Tasks in ${name} match no worker`, 'Open the queue'],
   unreadable: ['urgent', name => `${name} is blocked`, 'Open the queue'],
   failing: ['urgent', name => `Tasks in ${name} are failing`, 'Open the queue'],
+  failing_steps: ['warning', name => `Steps in ${name} are failing`, 'See the tasks'],
   dead: ['warning', name => `${name} has dead letters`, 'See why'],
   paused: ['warning', name => `${name} is paused`, 'Open the queue'],
   late: ['warning', name => `${name} is falling behind`, 'Add workers'],
@@ -52,11 +53,12 @@ const PROBLEMS = {
 const capital = text => text[0].toUpperCase() + text.slice(1), sentence = text => `${capital(text)}.`;
 
 function queueNeed({ problem, queue, vnet: its, text }) {
-  const [level, heading, remedy] = PROBLEMS[problem], place = problem === 'dead' ? url('dead', { queue }) : url(['queues', queue]);
+  const [level, heading, remedy] = PROBLEMS[problem];
+  const list = { dead: url('dead', { queue }), failing_steps: url('tasks', { queue, steps: 'failing' }) }[problem];
   const other = its && its !== namespace();
   return [level, heading(other ? `${queue} (namespace ${its})` : queue), sentence(text),
-    (problem !== 'dead' || may('see', !other && queue)) &&
-      h('a.button', { href: `${other ? url('', { vnet: its }) : ''}#/${place}` }, remedy)];
+    (!list || may('see', !other && queue)) &&
+      h('a.button', { href: `${other ? url('', { vnet: its }) : ''}#/${list ?? url(['queues', queue])}` }, remedy)];
 }
 
 // What the rows of `hillock doctor --queues` say.

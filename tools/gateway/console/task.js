@@ -3,10 +3,11 @@ import { address, ask, live, session } from './api.js';
 import { h, redraw, url } from './dom.js';
 import { graphOf } from './graph.js';
 import {
-  PAGE, action, asks, badge, card, copyable, dim, empty, facts, field, head, jump, link, loaded, time, tone,
+  PAGE, action, asks, badge, button, card, copyable, dialog, dim, empty, facts, field, head, jump, link, loaded, tell, time, tone,
 } from './parts.js';
 import { contentOf, download, sendLine, viewer } from './payload.js';
 import { may } from './rights.js';
+import { stepAxis, stepTone } from './steps.js';
 import { FINAL, taskLink, taskTable } from './tasks.js';
 import { count, date, duration, processOf, span, textOf } from './words.js';
 
@@ -54,12 +55,12 @@ const valueOf = ({ value, value_base64: binary, value_truncated: cut }) =>
   value && (binary || value.size >= 0 ? '(not text)' : cut ? `${value}…` : value);
 
 function stepEvent(s) {
-  const kind = { waiting: 'busy', running: 'busy', retrying: 'warn' }[s.state] ?? tone(s.state);
   const what = [`Step ${s.name} (${s.kind}): ${s.state}`, s.ended_ms > s.started_ms && ` after ${span(s.ended_ms - s.started_ms)}`,
     s.attempts > 1 && `, ${s.attempts} attempts`, s.topic && s.topic !== s.name && `, topic ${s.topic}`,
+    s.topics && `, topics ${s.topics.join(', ')}`,
     s.due_ms && [s.kind === 'run' ? ', next attempt ' : ', ends ', time(s.due_ms)],
     s.child && [', task ', taskLink(s.child), s.child_state && ` is ${s.child_state}`]];
-  return [s.started_ms, kind, what, [valueOf(s), s.code && `${s.code}: ${s.error ?? ''}`].filter(Boolean).join(' · last error ')];
+  return [s.started_ms, stepTone(s), what, [valueOf(s), s.code && `${s.code}: ${s.error ?? ''}`].filter(Boolean).join(' · last error ')];
 }
 
 function timeline(t) {
@@ -125,7 +126,8 @@ export function activity(t, state) {
     t.log && card('Log of the last failed attempt',
       h('div.content.log', { role: 'group', 'aria-label': 'Stored log', tabindex: 0 }, h('div', t.log.map(logLine))),
       dim('The last 4 KiB')),
-    (t.state === 'started' || state.lines) && card('Progress and log', [
+    final && t.unread_count > 0 && h('p.note.warn', `It has ended with ${count(t.unread_count, 'unread message')}.`),
+    (t.state === 'started' || state.lines || (!final && Boolean(progress || text))) && card('Progress and log', [
       !final && Boolean(progress || text) && h('p', h('strong', `${Math.round(100 * progress)} % `), text,
         h('progress', { value: progress, 'aria-label': 'Progress' })),
       h('div.content.log', { role: 'log', 'aria-label': 'Log', tabindex: 0 }, h('div', state.lines?.map(line => logLine(line, line.key))
@@ -171,33 +173,53 @@ function runAgain(t) {
     fields: [field('Payload', 'payload', { rows: 8, value: text }), field('Or a file as the payload', 'file', { type: 'file' })] });
 }
 
+const awaitedTopic = t => t.steps.filter(s => s.state === 'waiting').map(s => s.topic ?? s.topics?.[0]).find(Boolean);
+
 const sendMessage = t => asks('Send message', { title: `Send a message to task ${t.id}`, done: 'The message is stored.', wide: true,
-  fields: [field('Topic', 'topic', { required: true, value: t.steps.find(s => s.topic && s.state === 'waiting')?.topic }),
+  fields: [field('Topic', 'topic', { required: true, value: awaitedTopic(t) }),
     field('Payload', 'payload', { rows: 4, hint: 'Most handlers expect JSON, such as "yes".' })],
   run: ({ topic, payload }) => ask('POST', ['tasks', t.id, 'send'], { topic }, new Blob([payload])) });
 
+const RETRIED = 'It is back in its queue.';
+
+// The gateway refuses a retry that would only replay the same error.
+function retry(t) {
+  const send = options => ask('POST', ['tasks', t.id, 'retry'], options);
+  const refused = error => !t.steps || error.status !== 409 ? tell(error.message, true)
+    : dialog({ title: `Retry task ${t.id} anyway?`, text: error.message, verb: 'Retry anyway', run: () => send({ force: true }),
+      done: RETRIED });
+  return button('Retry', event => event.detail > 1 || send().then(() => tell(RETRIED), refused));
+}
+
+const retryFromStep = t => asks('Retry from step', { title: `Retry task ${t.id} from a step?`,
+  text: 'This step and all later ones run again. Those that have succeeded get new keys, so their effects happen again.',
+  fields: field('Step', 'from', { required: true, placeholder: 'choose one',
+    choices: t.steps_omitted ? undefined : ['', ...t.steps.map(s => s.name)] }),
+  run: values => ask('POST', ['tasks', t.id, 'retry'], values),
+  done: ({ steps = [] }) => `These steps run again: ${steps.slice(0, 10).join(', ')}${steps.length > 10 ? ', …' : '.'}` });
+
 function actions(t) {
-  const tell = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
+  const post = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
   const template = jump('Use as template', 'try', { like: t.id, type: t.type, ...optionsOf(t) });
   const send = !final && t.steps && sendMessage(t);
   if (!may('control', t.queue)) return !t.erased && [may('submit', t.type) && send, template];
   return !t.erased && [
     send,
-    t.state === 'started' && (t.phase?.startsWith('paus') ? action('Resume', () => tell('resume'), 'Its worker is asked to resume.')
-      : action('Pause', () => tell('pause'), 'Its worker is asked to pause.')),
+    t.state === 'started' && (t.phase?.startsWith('paus') ? action('Resume', () => post('resume'), 'Its worker is asked to resume.')
+      : action('Pause', () => post('pause'), 'Its worker is asked to pause.')),
     t.state === 'scheduled' && !t.waits && !t.after_group && !waitsInStep(t) &&
-      action('Run now', () => tell('run-now'), 'It is ready.'),
-    final && t.state !== 'done' && !t.archived && !t.replaced_by && action('Retry', () => tell('retry'), 'It is back in its queue.'),
+      action('Run now', () => post('run-now'), 'It is ready.'),
+    final && t.state !== 'done' && !t.archived && !t.replaced_by && [retry(t), t.steps && retryFromStep(t)],
     final && may('submit', t.type) && runAgain(t),
     template,
     may('submit', t.type) &&
     ['scheduled', 'ready', 'dead'].includes(t.state) && asks('Move', { title: `Move task ${t.id}?`, done: 'This is the moved task.',
       text: 'It gets a new id in the other queue.', fields: field('To the queue', 'target', { required: true }),
-      run: values => tell('move', values).then(openNew) }),
+      run: values => post('move', values).then(openNew) }),
     !final && asks('Cancel task', { title: `Cancel task ${t.id}?`, danger: true,
       text: t.steps ? 'It is woken, and may run further steps to compensate.' : 'If it is running, its worker is asked to stop.',
-      fields: field('Reason', 'reason'), run: values => tell('cancel', values), done: 'It is being cancelled.' }),
-    asks('Erase', { title: `Erase task ${t.id}?`, danger: true, run: () => tell('erase', { yes: true }), done: 'It is erased.',
+      fields: field('Reason', 'reason'), run: values => post('cancel', values), done: 'It is being cancelled.' }),
+    asks('Erase', { title: `Erase task ${t.id}?`, danger: true, run: () => post('erase', { yes: true }), done: 'It is erased.',
       text: [!final && 'It is cancelled. ', 'Its payload, result, keys, headers, errors and log are erased, and you cannot undo that. ',
         'The bytes stay on the disk until the broker deletes their file, or you run ', h('code', 'hillock compact'), '.'] }),
   ];
@@ -216,6 +238,7 @@ export function task({ name, state }) {
             viewer('Payload', payload, state, t.size, download('tasks', t.id, 'payload'))),
             h('div.stack', timeline(t),
               payload.length === t.size && card('The same in a terminal', copyable(sendLine('submit', t.type, optionsOf(t), payload))))),
+          stepAxis(t),
           graphOf(t),
         ],
         below.length > 0 && card(below.length < PAGE ? 'Subtasks' : 'The first subtasks', taskTable(below)),

@@ -15,15 +15,21 @@ export const taskLink = id => link(`#${id}`, ['tasks', id]);
 export const classFilter = () => filter('Error class', 'code', { choices: ['', 'TRANSIENT', 'PERMANENT', 'INVALID_INPUT', 'TIMEOUT',
   'DEPENDENCY', 'INTERNAL', 'RESOURCE_EXHAUSTED', 'SECURITY', 'INTEGRITY_MISMATCH', 'EXPIRED', 'LOST', 'DAMAGED'] });
 
-const note = t => t.reason ?? [t.key && `key ${t.key}`, t.flow_key && `flow key ${t.flow_key}`, t.worker && `at ${t.worker}`]
-  .filter(Boolean).join(', ');
+const note = t => t.reason ?? [t.failing_step && `step ${t.failing_step} is failing`, t.running_steps && `in ${t.running_steps.join(', ')}`,
+  t.key && `key ${t.key}`, t.flow_key && `flow key ${t.flow_key}`, t.worker && `at ${t.worker}`].filter(Boolean).join(', ');
 
 // "9 h ago" would be the same for a whole page of last night's tasks.
 const submitted = ({ submitted_ms: ms }) => ms && Date.now() - ms > 36e5 ? h('time', { title: ago(ms) }, date(ms)) : time(ms);
-const runTime = t => t.settled_ms && t.started_ms ? span(t.settled_ms - t.started_ms) : dim('–');
+
+// A task with steps is delivered again after each wait, without a failure. Its last delivery says little about how long it took.
+function runTime(t) {
+  const hasWaited = t.acquired > t.failed + 1;
+  if (t.settled_ms && t.submitted_ms && hasWaited) return [span(t.settled_ms - t.submitted_ms), h('small', 'in all')];
+  return t.settled_ms && t.started_ms ? span(t.settled_ms - t.started_ms) : dim('–');
+}
 
 export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id, [
-  ['Task', t => taskLink(t.id), 'short'], ['State', t => badge(t.state), 'short'],
+  ['Task', t => taskLink(t.id), 'short'], ['State', t => [badge(t.state), t.failing_step && badge('failing')], 'short'],
   ['Type', t => [t.type, t.queue !== t.type && h('small', `in ${t.queue}`)]], ['Note', t => note(t) && h('span.clamp.dim', note(t))],
   ['Failures', t => t.failed ? `${t.failed} of ${t.max_attempts}` : dim(0), 'number'], ['Run time', runTime, 'number'],
   ['Submitted', submitted, 'number'], ...more,
@@ -35,7 +41,8 @@ const reach = ms => h('div.foot', dim(ms ? `History reaches back to ${date(ms)} 
 export function tasks({ query }) {
   const { queue, state, type, code, key, flow_key: flowKey, header, worker, group, from, to, cursor } = query;
   const seconds = text => text && Date.parse(text) / 1000, oldest = query.order === 'oldest';
-  const chosen = { queue, state, type, code, key, 'flow-key': flowKey, header, worker, group, from: seconds(from), to: seconds(to) };
+  const chosen = { queue, state, type, code, key, 'flow-key': flowKey, header, worker, group, from: seconds(from), to: seconds(to),
+    failing: query.steps === 'failing' };
   const list = live('tasks', { ...chosen, newest: !oldest, cursor, limit: PAGE }), filtered = Object.values(chosen).some(Boolean);
   const since = ms => refine({ from: date(Date.now() - ms).slice(0, -3).replace(' ', 'T'), to: '' });
   return [
@@ -46,6 +53,7 @@ export function tasks({ query }) {
       })),
     card('', [
       filters(filter('Queue', 'queue'), filter('Type', 'type'), filter('State', 'state', { choices: ['', ...OPEN, ...FINAL] }),
+        filter('Steps', 'steps', { choices: ['', 'failing'] }),
         classFilter(), filter('Idempotency key', 'key'), filter('Flow key', 'flow_key'),
         filter('Header', 'header', { placeholder: 'order=17' }), filter('Worker', 'worker'), filter('Group', 'group'),
         filter('Submitted from', 'from', { type: 'datetime-local' }), filter('Submitted until', 'to', { type: 'datetime-local' })),
@@ -54,7 +62,8 @@ export function tasks({ query }) {
           name => refine({ order: name === 'Oldest first' && 'oldest' }))),
       loaded(list, rows => [taskTable(rows, list.next ? empty('None so far', 'The search has not reached the end. Go on with Next.')
         : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
-          : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list), !OPEN.includes(state) && reach(list.reach),
+          : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list),
+        !OPEN.includes(state) && !chosen.failing && reach(list.reach),
         list.incomplete && h('div.foot', 'Namespaces that are paused or belong to another cell were not searched.')]),
     ]),
   ];
