@@ -714,6 +714,7 @@ type Reply struct {
 	RetryAfterMs  uint32
 	Asked         uint64
 	HistoryFromMs uint64
+	CutOff        bool
 }
 
 func (m *Reply) visit(c *codec) {
@@ -730,4 +731,5 @@ func (m *Reply) visit(c *codec) {
 	tables(c, 9, &m.Topics, optional)
 	integer(c, 10, &m.RetryAfterMs, 4, 0)
 	integer(c, 0, &m.Code, 2, 0)
+	boolean(c, 13, &m.CutOff)
 }
