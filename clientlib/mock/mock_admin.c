@@ -27,6 +27,7 @@ static void add_task(struct answer *a, const struct mock_task *t, bool payload)
 		.progress_text = span_str(t->progress_text ? t->progress_text : ""), .head = buf_span(&t->head),
 		.max_attempts = t->max_attempts, .size = (uint32_t)t->payload.len, .app_code = t->app_code, .code = t->code,
 	};
+	mock_steps_describe(t, &tasks[r->task_count - 1]);
 }
 
 static uint64_t oldest_ready_ms(const struct mock *m, const struct mock_queue *q)
@@ -166,6 +167,9 @@ static enum err family_verb(struct mock *m, struct answer *a, const struct msg_r
 	uint32_t count = mock_family(m, t->id, tree ? UINT32_MAX : 1, false, &family);
 	enum err first = ERR_OK;
 	for (uint32_t i = 0; i < count; i++) {
+		if (!interrupt && mock_steps_compensates(m, family[i], t))
+			continue;
+
 		enum err e = (interrupt ? mock_interrupt : mock_steps_cancel)(m, family[i], r->text);
 		a->msg.reply.count += e == ERR_OK;
 		if (e != ERR_OK && (i == 0 && !tree))
@@ -182,6 +186,18 @@ static void tree(struct mock *m, struct answer *a, const struct msg_request *r, 
 	for (uint32_t i = 0; i < count; i++)
 		add_task(a, family[i], false);
 	free(family);
+}
+
+static enum err retry_from_step(struct mock *m, struct answer *a, struct mock_task *t, struct span step)
+{
+	if (!mock_final(t->state) || t->state == TASK_DONE)
+		return refuse(a, ERR_WRONG_STATE, "the task cannot be retried from a step: it must be dead, failed or cancelled");
+	if (!mock_steps_begun(t))
+		return refuse(a, ERR_WRONG_STATE, "the task has no steps");
+
+	mock_steps_reset(m, t, step);
+	mock_task_again(m, t);
+	return ERR_OK;
 }
 
 static enum err task_verb(struct mock *m, struct answer *a, const struct msg_request *r)
@@ -208,6 +224,8 @@ static enum err task_verb(struct mock *m, struct answer *a, const struct msg_req
 	}
 	if (r->state == TASK_SCHEDULED && t->state != TASK_SCHEDULED)
 		return refuse(a, ERR_WRONG_STATE, "the task is not delayed");
+	if (r->from_step.len > 0)
+		return retry_from_step(m, a, t, r->from_step);
 	if (mock_leased(t->state) || t->state == TASK_DONE)
 		return refuse(a, ERR_WRONG_STATE, "a task that is running or done cannot be retried");
 	mock_task_again(m, t);

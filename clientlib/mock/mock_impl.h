@@ -1,6 +1,6 @@
 /* clientlib/mock/mock_impl.h: the broker in memory behind mock://. Private to mock.c (frames), mock_tasks.c (the task machine),
  * mock_life.c (what becomes known of a task in work), mock_directory.c (entries, watches, reservations), mock_call.c (calls),
- * mock_event.c (events), mock_blob.c (blobs), mock_steps.c (journals) and mock_admin.c (requests).
+ * mock_event.c (events), mock_blob.c (blobs), mock_steps.c and mock_arrivals.c (journals) and mock_admin.c (requests).
  *
  * 1. It speaks the wire protocol to the client above it, so the client's own code paths are what a test runs.
  * 2. Its clock moves by hlk_mock_advance alone, and nothing in it is random: a test repeats exactly.
@@ -57,6 +57,8 @@ struct mock_task {
 	struct buf *yields;
 	uint8_t *yield_kinds;
 	uint32_t yield_count;
+	bool is_compensation;            /* a cancellation of the tree leaves it alone */
+	const struct mock_task *follows; /* it has taken the unique key of that task, and starts when that has ended; NULL: none */
 	struct mock_journal *journal;    /* NULL: it has neither steps nor messages */
 };
 
@@ -216,10 +218,19 @@ void mock_blobs_free(struct mock *m);
 void mock_steps_request(struct mock *m, const struct msg_request *r, uint32_t correlation);
 uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span data); /* returns the task's delay */
 void mock_steps_delivered(struct mock_task *t);
+bool mock_steps_begun(const struct mock_task *t); /* false for NULL */
+void mock_steps_describe(const struct mock_task *t, struct task_info *info);
+void mock_steps_free(struct mock_task *t);
+
+/* ---- mock_arrivals.c ---- */
+bool mock_inbox_is_closed(const struct mock_task *t); /* false for NULL */
+enum err mock_steps_send(struct mock *m, struct mock_task *t, const struct task_head *head); /* the head's message, if it has one */
 void mock_steps_ended(struct mock *m, const struct mock_task *child); /* adds its end to its parent's journal */
 enum err mock_steps_cancel(struct mock *m, struct mock_task *t, struct span reason); /* mock_task_cancel, if it has no steps */
+/* Is the task, or one between it and its ancestor `root`, a compensation? */
+bool mock_steps_compensates(struct mock *m, const struct mock_task *t, const struct mock_task *root);
 void mock_steps_redriven(struct mock *m, struct mock_task *t);
-void mock_steps_free(struct mock_task *t);
+void mock_steps_reset(struct mock *m, struct mock_task *t, struct span step); /* of a task that has begun its steps */
 
 /* ---- mock_admin.c ---- */
 void mock_request(struct mock *m, const struct msg_request *r, uint32_t correlation);

@@ -1,47 +1,21 @@
-/* clientlib/mock/mock_steps.c: journals, messages and suspensions in the broker in memory. See
- * mock_impl.h, and "Steps" in docs/protocol.md.
+/* clientlib/mock/mock_steps.c: journals and suspensions in the broker in memory. See mock_impl.h,
+ * and "Steps" in docs/protocol.md.
  *
  * Sleeps and retry delays are skipped: each journal has a clock of its own, which jumps to their
  * deadline. The task is delivered again all the same, so its handler really replays. The timeout of
- * a Receive passes only with the mock's clock. */
-#include "mock_impl.h"
+ * a Receive or a Race passes only with the mock's clock. */
+#include "mock_journal.h"
 
-#include "wire/msg/steps.h"
+#include "wire/msg/step_fold.h"
 
-struct usage {
-	uint32_t entries, bytes;
-};
-
-struct mock_journal {
-	struct buf entries, offsets; /* offsets: where each entry begins, size_t each */
-	uint32_t arrivals, unread;
-	struct usage written, messages;
-	struct buf keys; /* of messages, each with a zero byte */
-	bool begun, cancelled;
-	uint64_t skipped_ms;
-	struct buf waits;  /* the lines of the suspension, until the task wakes */
-	uint32_t children; /* that must end before it does */
-	uint32_t cost; /* of the task, which costs no token while it is suspended; 0: it is not */
-};
-
-struct answer {
-	struct msg_reply reply;
-	struct buf page;
-	char why[128];
-};
-
-static enum err refuse(struct answer *a, enum err code, const char *text)
-{
-	a->reply.text = span_str(text);
-	return code;
-}
+enum { MESSAGE_KEYS_KEPT = 1000 }; /* by a new round */
 
 static uint64_t later(uint64_t ms, uint64_t by_ms)
 {
 	return by_ms > UINT64_MAX - ms ? UINT64_MAX : ms + by_ms;
 }
 
-static struct mock_journal *journal_of(struct mock_task *t)
+struct mock_journal *mock_journal_of(struct mock_task *t)
 {
 	if (!t->journal)
 		t->journal = calloc(1, sizeof *t->journal);
@@ -49,191 +23,222 @@ static struct mock_journal *journal_of(struct mock_task *t)
 	return t->journal;
 }
 
-static bool has_begun(const struct mock_task *t)
+bool mock_steps_begun(const struct mock_task *t)
 {
 	return t && t->journal && t->journal->begun;
 }
 
-static void append(const struct mock *m, struct mock_journal *j, struct step s)
+static void entry_add(struct mock_journal *j, struct step s)
 {
-	s.e.time_ms = later(m->now_ms, j->skipped_ms);
-	if (s.e.state == TASK_SCHEDULED)
-		s.e.ref = later(s.e.time_ms, s.e.ref);
 	buf_append(&j->offsets, &j->entries.len, sizeof j->entries.len);
 	step_append(&j->entries, s);
 	j->arrivals += s.e.kind >= STEP_MESSAGE;
 }
 
-static void wake(struct mock *m, struct mock_task *t)
+void mock_journal_append(const struct mock *m, struct mock_journal *j, struct step s)
 {
-	if (t->state == TASK_SCHEDULED)
-		t->ready_ms = m->now_ms;
+	s.e.time_ms = later(m->now_ms, j->skipped_ms);
+	if (s.e.state == TASK_SCHEDULED)
+		s.e.ref = later(s.e.time_ms, s.e.ref);
+	entry_add(j, s);
 }
 
-/* Counts one more entry, or refuses it. */
-static enum err charge(struct answer *a, struct usage *u, const struct step *s, const char *what)
+enum err mock_journal_charge(struct steps_answer *a, struct journal_usage *u, const struct step *s,
+			     const char *what)
 {
 	if (u->entries >= LIMIT_STEP_ENTRIES || u->bytes + step_size(s) > LIMIT_STEP_BYTES) {
 		(void)snprintf(a->why, sizeof a->why,
 			       "a task can have at most %d %s, with %d bytes in all",
 			       LIMIT_STEP_ENTRIES, what, LIMIT_STEP_BYTES);
-		return refuse(a, ERR_TOO_BIG, a->why);
+		return steps_refuse(a, ERR_TOO_BIG, a->why);
 	}
 	u->entries++;
 	u->bytes += (uint32_t)step_size(s);
 	return ERR_OK;
 }
 
-/* ---- workers ---- */
+/* ---- reading ---- */
 
-static enum err journal_read(struct mock *m, struct answer *a, struct mock_task *t, uint64_t cursor)
+static void page_fill(const struct mock *m, struct steps_answer *a, const struct mock_journal *j,
+		      const struct msg_request *r)
 {
-	struct mock_journal *j = journal_of(t);
-	if (!j->begun && t->cancel_ms)
-		return refuse(a, ERR_CANCELLED, "the task was cancelled before its first step");
-	j->begun = true;
-	t->expires_ms = 0;
 	const uint64_t now_ms = later(m->now_ms, j->skipped_ms);
+	const bool for_display = r->for_display && r->attempt == 0;
+	uint64_t cursor = r->cursor;
 	size_t from = j->entries.len;
 	if (cursor < j->offsets.len / sizeof from)
 		memcpy(&from, j->offsets.data + cursor * sizeof from, sizeof from);
+
 	struct span rest = span_sub(buf_span(&j->entries), from, j->entries.len - from);
 	for (struct step s; a->reply.next == 0 && step_next(&rest, &s); cursor++) {
-		if (s.e.state == TASK_SCHEDULED &&
-		    (s.e.ref != STEP_NO_DEADLINE || now_ms == UINT64_MAX))
+		const bool has_deadline = s.e.state == TASK_SCHEDULED &&
+					  (s.e.ref != STEP_NO_DEADLINE || now_ms == UINT64_MAX);
+		if (for_display)
+			s.value.len = MIN_OF(s.value.len, (size_t)STEP_SHOWN_BYTES);
+		else if (has_deadline)
 			s.e.ref -= MIN_OF(s.e.ref, now_ms);
+
 		if (a->page.len + step_size(&s) > LIMIT_STEP_REQUEST)
 			a->reply.next = cursor;
 		else
 			step_append(&a->page, s);
 	}
+}
+
+static enum err journal_read(struct mock *m, struct steps_answer *a, struct mock_task *t,
+			     const struct msg_request *r)
+{
+	struct mock_journal *j = mock_journal_of(t);
+	if (!j->begun && t->cancel_ms)
+		return steps_refuse(a, ERR_CANCELLED,
+				    "the task was cancelled before its first step");
+	j->begun = true;
+	t->expires_ms = 0;
+	page_fill(m, a, j, r);
 	return ERR_OK;
 }
 
-static enum err journal_record(struct mock *m, struct answer *a, struct mock_task *t,
-			       struct span entries)
+/* ---- rounds ---- */
+
+static void old_keys_drop(struct buf *keys)
 {
-	struct mock_journal *j = journal_of(t);
+	size_t from = keys->len;
+	for (uint32_t kept = 0; from > 0 && kept < MESSAGE_KEYS_KEPT; kept++)
+		for (from--; from > 0 && keys->data[from - 1] != 0;)
+			from--;
+
+	if (from > 0)
+		memmove(keys->data, keys->data + from, keys->len - from);
+	keys->len -= from;
+}
+
+static void arrival_keep(struct mock_journal *j, struct step s)
+{
+	entry_add(j, s);
+	if (s.e.kind != STEP_MESSAGE) {
+		j->written.bytes += (uint32_t)s.value.len;
+		return;
+	}
+
+	j->unread++;
+	j->messages.entries++;
+	j->messages.bytes += (uint32_t)step_size(&s);
+}
+
+static enum err round_begin(const struct mock *m, struct steps_answer *a, struct mock_journal *j,
+			    struct step entry, const struct msg_request *r)
+{
+	if (entry.e.ref < j->generation) /* a repeated request */
+		return ERR_OK;
+	if (j->closed)
+		return steps_refuse(
+		    a, ERR_WRONG_STATE,
+		    "a task that has closed its inbox cannot continue in a new round");
+
+	struct buf old = j->entries;
+	j->entries = (struct buf){ NULL, 0, 0 };
+	j->offsets.len = 0;
+	j->arrivals = j->unread = 0;
+	j->messages = (struct journal_usage){ 0, 0 };
+	j->written = (struct journal_usage){ 0, (uint32_t)step_size(&entry) };
+	old_keys_drop(&j->keys);
+	entry.e.ref = ++j->generation;
+	mock_journal_append(m, j, entry);
+
+	struct span rest = buf_span(&old), unread = r->payload;
+	struct step s;
+	for (uint32_t number = 0; step_next(&rest, &s); number++) {
+		const bool is_unread =
+		    unread.len >= sizeof number && memcmp(unread.data, &number, sizeof number) == 0;
+		if (is_unread)
+			unread = span_sub(unread, sizeof number, unread.len - sizeof number);
+		if (is_unread || number >= r->cursor)
+			arrival_keep(j, s);
+	}
+	buf_free(&old);
+	return ERR_OK;
+}
+
+/* ---- writing ---- */
+
+static enum err entry_record(const struct mock *m, struct steps_answer *a, struct mock_journal *j,
+			     struct step s)
+{
+	const bool is_done = s.e.state == TASK_DONE, closes = is_done && s.e.kind == STEP_CLOSE;
+	if (closes && j->arrivals > s.e.ref)
+		return steps_refuse(a, ERR_WRONG_STATE, "the journal has new arrivals");
+	if (mock_journal_charge(a, &j->written, &s, "entries in its journal") != ERR_OK)
+		return ERR_TOO_BIG;
+
+	mock_journal_append(m, j, s);
+	j->closed = j->closed || closes;
+
+	const bool is_about_message =
+	    s.e.kind == STEP_RECEIVE || (s.e.kind == STEP_RACE && s.value.len > 0);
+	if (is_done && is_about_message && j->unread > 0)
+		j->unread--;
+	return ERR_OK;
+}
+
+static enum err journal_record(struct mock *m, struct steps_answer *a, struct mock_task *t,
+			       const struct msg_request *r)
+{
+	struct mock_journal *j = mock_journal_of(t);
+	struct span entries = r->spec;
+	j->running.len = 0;
+
 	for (struct step s; step_next(&entries, &s);) {
-		if (charge(a, &j->written, &s, "entries in its journal") != ERR_OK)
-			return ERR_TOO_BIG;
-		append(m, j, s);
-		j->unread -= s.e.kind == STEP_RECEIVE && s.e.state == TASK_DONE && j->unread > 0;
+		const enum err code = s.e.kind == STEP_CONTINUE ? round_begin(m, a, j, s, r)
+								: entry_record(m, a, j, s);
+		if (code != ERR_OK)
+			return code;
 		if (s.e.kind != STEP_RUN || s.e.state != TASK_SCHEDULED)
 			t->failed = 0;
 	}
 	return ERR_OK;
 }
 
-static enum err worker_request(struct mock *m, struct answer *a, const struct msg_request *r)
+/* ---- requests ---- */
+
+static enum err worker_request(struct mock *m, struct steps_answer *a, struct mock_task *t,
+			       const struct msg_request *r)
 {
-	struct mock_task *t = r->tasks.count == 1 ? mock_task_find(m, r->tasks.at[0]) : NULL;
 	if (!t || !mock_leased(t->state) || t->attempt != r->attempt || m->epoch != r->epoch)
-		return refuse(a, ERR_STALE_LEASE, "the lease of the task has ended");
+		return steps_refuse(a, ERR_STALE_LEASE, "the lease of the task has ended");
+
+	if (r->running.len > 0 && r->spec.len == 0) { /* it is no heartbeat */
+		struct buf *running = &mock_journal_of(t)->running;
+		running->len = 0;
+		buf_append(running, r->running.data, r->running.len);
+		return ERR_OK;
+	}
+
 	if (t->state == TASK_STARTED && t->heartbeat_ms)
 		t->silent_at_ms = m->now_ms + t->heartbeat_ms;
-	enum err code = r->verb == VERB_TASK_JOURNAL ? journal_read(m, a, t, r->cursor)
-						     : journal_record(m, a, t, r->spec);
-	a->reply.count = t->journal->arrivals;
+	return r->verb == VERB_TASK_JOURNAL ? journal_read(m, a, t, r) : journal_record(m, a, t, r);
+}
+
+static enum err journal_request(struct mock *m, struct steps_answer *a, const struct msg_request *r)
+{
+	struct mock_task *t = r->tasks.count == 1 ? mock_task_find(m, r->tasks.at[0]) : NULL;
+	const bool has_lease = r->verb == VERB_TASK_RECORD || r->attempt > 0;
+	enum err code = ERR_OK;
+	if (has_lease)
+		code = worker_request(m, a, t, r);
+	else if (!t)
+		code = steps_refuse(a, ERR_NOT_FOUND, "task not found");
+	else if (t->journal)
+		page_fill(m, a, t->journal, r);
+
+	a->reply.count = t && t->journal ? t->journal->arrivals : 0;
 	return code;
-}
-
-uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span data)
-{
-	struct mock_journal *j = journal_of(t);
-	struct reader r = { .rest = data };
-	struct step_suspend suspend;
-	read_into(&r, &suspend, sizeof suspend);
-	ENSURE(!r.failed && r.rest.len > 0);
-	j->cost = t->cost;
-	t->cost = 0;
-	if (suspend.arrivals != j->arrivals)
-		return 0;
-	if (r.rest.data[0] == '0' + STEP_RUN ||
-	    r.rest.data[0] == '0' + STEP_SLEEP) { /* a Receive or a Wait is always the first line */
-		j->skipped_ms = later(j->skipped_ms, suspend.delay_ms);
-		return 0;
-	}
-	buf_append(&j->waits, r.rest.data, r.rest.len);
-	j->children = suspend.children;
-	return MIN_OF(suspend.delay_ms, UINT64_MAX - m->now_ms);
-}
-
-void mock_steps_delivered(struct mock_task *t)
-{
-	if (t->journal && t->journal->cost > 0) {
-		t->cost = t->journal->cost;
-		t->journal->waits.len = 0;
-		t->journal->children = t->journal->cost = 0;
-	}
-}
-
-/* ---- arrivals ---- */
-
-static struct mock_task *addressee(struct mock *m, const struct msg_request *r)
-{
-	if (r->tasks.count > 0)
-		return mock_task_find(m, r->tasks.at[0]);
-	for (uint64_t i = m->task_count; i-- > 0;) {
-		struct mock_task *t = m->tasks[i];
-		if (span_eq(span_str(t->type), r->type) && span_eq(span_str(t->key), r->key) &&
-		    (has_begun(t) || m->now_ms < t->key_until_ms) &&
-		    span_eq(span_str(t->principal),
-			    r->worker.len > 0 ? r->worker : span_str(m->principal)))
-			return t;
-	}
-	return NULL;
-}
-
-static bool has_key(const struct mock_journal *j, struct span key)
-{
-	for (size_t at = 0; at < j->keys.len; at += strlen((const char *)j->keys.data + at) + 1)
-		if (span_eq(span_str((const char *)j->keys.data + at), key))
-			return true;
-	return false;
-}
-
-static bool waits_for_topic(const struct mock_journal *j, struct span topic)
-{
-	const struct span w = buf_span(&j->waits);
-	return w.len >= topic.len + 2 && w.data[0] == '0' + STEP_RECEIVE &&
-	       span_eq(span_sub(w, 1, topic.len), topic) && w.data[topic.len + 1] == '\n';
-}
-
-static enum err message_request(struct mock *m, struct answer *a, const struct msg_request *r)
-{
-	const struct step message = {
-		.e = { .kind = STEP_MESSAGE, .state = TASK_DONE, .payload = (uint8_t)r->code },
-		r->name,
-		r->payload
-	};
-	struct mock_task *t = addressee(m, r);
-	if (!t)
-		return refuse(a, ERR_NOT_FOUND, "task not found");
-	struct mock_journal *j = journal_of(t);
-	a->reply.count = t->id;
-	if (has_key(j, r->text))
-		return ERR_OK;
-	if (mock_final(t->state))
-		return refuse(a, ERR_WRONG_STATE, "the task has already finished");
-	if (j->unread >= LIMIT_STEP_INBOX)
-		return refuse(a, ERR_QUEUE_FULL, "a task can have at most 1000 unread messages");
-	if (charge(a, &j->messages, &message, "messages") != ERR_OK)
-		return ERR_TOO_BIG;
-	j->unread++;
-	buf_append(&j->keys, r->text.data, r->text.len);
-	buf_append(&j->keys, "", 1);
-	append(m, j, message);
-	if (waits_for_topic(j, r->name))
-		wake(m, t);
-	return ERR_OK;
 }
 
 void mock_steps_request(struct mock *m, const struct msg_request *r, uint32_t correlation)
 {
-	struct answer a = { .why = "" };
+	struct steps_answer a = { .why = "" };
 	const enum err code =
-	    r->verb == VERB_TASK_SEND ? message_request(m, &a, r) : worker_request(m, &a, r);
+	    r->verb == VERB_TASK_SEND ? mock_message_request(m, &a, r) : journal_request(m, &a, r);
 	const struct span page = buf_span(&a.page);
 	struct msg msg __attribute__((uninitialized));
 	msg.kind = FRAME_REPLY;
@@ -245,47 +250,71 @@ void mock_steps_request(struct mock *m, const struct msg_request *r, uint32_t co
 	buf_free(&a.page);
 }
 
-void mock_steps_ended(struct mock *m, const struct mock_task *child)
+/* ---- suspensions ---- */
+
+uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span data)
 {
-	struct mock_task *t = child->inherited ? NULL : mock_task_find(m, child->parent);
-	if (!has_begun(t))
+	struct mock_journal *j = mock_journal_of(t);
+	struct reader r = { .rest = data };
+	struct step_suspend suspend;
+	read_into(&r, &suspend, sizeof suspend);
+	ENSURE(!r.failed);
+	j->cost = t->cost;
+	t->cost = 0;
+
+	const bool is_handed_over = r.rest.len == 0;
+	if (is_handed_over || suspend.arrivals != j->arrivals)
+		return 0;
+
+	/* A wait for a message or a child is always the first line. */
+	if (r.rest.data[0] == '0' + STEP_RUN || r.rest.data[0] == '0' + STEP_SLEEP) {
+		j->skipped_ms = later(j->skipped_ms, suspend.delay_ms);
+		return 0;
+	}
+	buf_append(&j->waits, r.rest.data, r.rest.len);
+	j->children = suspend.children;
+	return MIN_OF(suspend.delay_ms, UINT64_MAX - m->now_ms);
+}
+
+void mock_steps_delivered(struct mock_task *t)
+{
+	if (!t->journal)
 		return;
-	struct mock_journal *j = t->journal;
-	struct step end = { .e = { .kind = STEP_CHILD_END,
-				   .state = child->state,
-				   .code = child->code,
-				   .ref = child->id } };
-	if (child->result.len <= LIMIT_STEP_VALUE &&
-	    j->written.bytes + child->result.len <= LIMIT_STEP_BYTES) {
-		end.e.payload = child->result_kind;
-		end.value = buf_span(&child->result);
-		j->written.bytes += (uint32_t)end.value.len;
-	} else if (child->state == TASK_DONE) {
-		end.e.code = ERR_TOO_BIG;
+
+	t->journal->running.len = 0;
+	if (t->journal->cost > 0) {
+		t->cost = t->journal->cost;
+		t->journal->waits.len = 0;
+		t->journal->children = t->journal->cost = 0;
 	}
-	append(m, j, end);
-	if (j->children > 0 && --j->children == 0)
-		wake(m, t);
 }
 
-enum err mock_steps_cancel(struct mock *m, struct mock_task *t, struct span reason)
+bool mock_next_wait(struct span *lines, enum step_kind kind, struct span *text)
 {
-	if (!has_begun(t) || mock_final(t->state) || t->cancel_ms)
-		return mock_task_cancel(m, t, reason);
-	if (!t->journal->cancelled) {
-		append(m, t->journal, (struct step){ .e.kind = STEP_CANCEL });
-		wake(m, t);
+	while (lines->len > 0) {
+		const uint8_t *line = lines->data, *end = memchr(line, '\n', lines->len);
+		ENSURE(end != NULL);
+		const size_t size = (size_t)(end - line);
+		*lines = span_sub(*lines, size + 1, lines->len - size - 1);
+
+		if (line[0] == '0' + kind) {
+			*text = span_of(line + 1, size - 1);
+			return true;
+		}
 	}
-	t->journal->cancelled = true;
-	return ERR_OK;
+	return false;
 }
 
-void mock_steps_redriven(struct mock *m, struct mock_task *t)
+void mock_steps_describe(const struct mock_task *t, struct task_info *info)
 {
-	if (has_begun(t)) {
-		t->journal->cancelled = false;
-		append(m, t->journal, (struct step){ .e.kind = STEP_REDRIVE });
-	}
+	if (!t->journal)
+		return;
+
+	struct span waits = buf_span(&t->journal->waits);
+	if (mock_leased(t->state))
+		info->running_steps = buf_span(&t->journal->running);
+	else if (!mock_final(t->state))
+		(void)mock_next_wait(&waits, STEP_RUN, &info->failing_step);
 }
 
 void mock_steps_free(struct mock_task *t)
@@ -295,6 +324,7 @@ void mock_steps_free(struct mock_task *t)
 	buf_free(&t->journal->entries);
 	buf_free(&t->journal->offsets);
 	buf_free(&t->journal->keys);
+	buf_free(&t->journal->running);
 	buf_free(&t->journal->waits);
 	free(t->journal);
 }

@@ -117,6 +117,7 @@ static void task_fill(struct mock *m, struct mock_task *t, const struct task_hea
 	t->want_result = h->want_result;
 	t->watched = h->want_updates;
 	t->never = h->redelivery == REDELIVERY_NEVER || (h->redelivery == REDELIVERY_DEFAULT && s->redelivery == QUEUE_NEVER_AGAIN);
+	t->is_compensation = h->compensation;
 	t->inherited = !h->parent && t->root;
 	t->parent = t->inherited ? h->inherited_parent : h->parent;
 	t->heartbeat_ms = h->heartbeat_ms ? h->heartbeat_ms : (uint64_t)MAX_OF(s->heartbeat_ms, 0);
@@ -124,7 +125,7 @@ static void task_fill(struct mock *m, struct mock_task *t, const struct task_hea
 	t->max_attempts = h->max_attempts ? h->max_attempts : (uint32_t)MAX_OF(s->max_attempts, 0); /* 0: no limit */
 	t->queue->submitted_total++;
 	t->queue->count[TASK_UNKNOWN]++;
-	mock_task_state(m, t, h->delay_ms ? TASK_SCHEDULED : TASK_READY);
+	mock_task_state(m, t, h->delay_ms || t->follows ? TASK_SCHEDULED : TASK_READY);
 }
 
 static bool takes_type(const struct mock_entry *e, struct span type) { return !e->type[0] || span_eq(span_str(e->type), type); }
@@ -156,7 +157,15 @@ struct mock_task *mock_task_submit(struct mock *m, struct span head, struct span
 		return NULL;
 	q = q ? q : mock_queue_new(m, name);
 	struct mock_task *t = find_key(m, h.type, h.key);
-	t = t ? t : find_unique(m, q, &h);
+	struct mock_task *unique = t ? NULL : find_unique(m, q, &h);
+	const bool takes_key = h.topic.len > 0 && mock_inbox_is_closed(unique);
+	if (unique && !takes_key) {
+		*code = mock_steps_send(m, unique, &h);
+		if (*code != ERR_OK)
+			return NULL;
+		t = unique;
+	}
+
 	uint64_t root = 0, parent = h.parent ? h.parent : h.inherited_parent;
 	enum err held = parent ? mock_parent(m, parent, &root) : ERR_OK;
 	if (t) {
@@ -195,7 +204,13 @@ struct mock_task *mock_task_submit(struct mock *m, struct span head, struct span
 	t->requirements = requirements;
 	buf_append(&t->head, head.data, head.len);
 	buf_append(&t->payload, payload.data, payload.len);
+	if (takes_key) {
+		unique->unique_key[0] = 0;
+		t->follows = unique;
+	}
+
 	task_fill(m, t, &h);
+	*code = mock_steps_send(m, t, &h);
 	return t;
 }
 
@@ -234,10 +249,11 @@ void mock_task_settle(struct mock *m, struct mock_task *t, enum task_state state
 static void back_to_waiting(struct mock *m, struct mock_task *t, uint64_t delay_ms)
 {
 	t->phase = PHASE_NONE;
-	t->progress = 0;
+	if (!mock_steps_begun(t)) /* with steps, the next delivery goes on from there */
+		t->progress = 0;
 	t->overrun_ms = t->silent_at_ms = t->cancel_ms = 0;
 	t->ready_ms = m->now_ms + delay_ms;
-	mock_task_state(m, t, delay_ms ? TASK_SCHEDULED : TASK_READY);
+	mock_task_state(m, t, delay_ms || t->follows ? TASK_SCHEDULED : TASK_READY);
 }
 
 static uint64_t backoff(const struct mock_task *t)
@@ -370,6 +386,9 @@ static void overrun(struct mock *m, struct mock_task *t, const char *why)
 static void task_tick(struct mock *m, struct mock_task *t)
 {
 	uint64_t now = m->now_ms;
+	if (t->follows && mock_final(t->follows->state))
+		t->follows = NULL;
+
 	if (!mock_final(t->state) && t->close_at_ms && t->close_at_ms <= now) {
 		if (mock_leased(t->state))
 			mock_signal(m, t, SIGNAL_LEASE_LOST, ERR_EXPIRED);
@@ -383,7 +402,7 @@ static void task_tick(struct mock *m, struct mock_task *t)
 		overrun(m, t, "the lease expired: the worker sent no heartbeat");
 	} else if ((t->state == TASK_READY || t->state == TASK_SCHEDULED) && t->expires_ms && t->expires_ms <= now) {
 		mock_task_settle(m, t, TASK_EXPIRED, ERR_EXPIRED, (struct span){ NULL, 0 });
-	} else if (t->state == TASK_SCHEDULED && t->ready_ms <= now) {
+	} else if (t->state == TASK_SCHEDULED && t->ready_ms <= now && !t->follows) {
 		mock_task_state(m, t, TASK_READY);
 	}
 }
