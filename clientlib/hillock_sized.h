@@ -125,6 +125,9 @@ HLK_API int hlk_step_submit_sized(struct hlk_task *task, const char *name, const
 HLK_API int hlk_step_wait_sized(struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
 		struct hlk_step *failed, size_t failed_size);
 HLK_API int hlk_step_result_sized(struct hlk_task *task, uint64_t child, struct hlk_step *result, size_t result_size);
+HLK_API int hlk_step_race_sized(struct hlk_task *task, const char *name, const struct hlk_race *race, size_t race_size,
+		int64_t timeout_ms, struct hlk_step *winner, size_t winner_size);
+HLK_API int hlk_step_carried_sized(struct hlk_task *task, struct hlk_step *value, size_t value_size);
 HLK_API int hlk_task_send_sized(struct hlk *c, const struct hlk_message *message, size_t message_size,
 		uint64_t *task_out);
 
@@ -414,6 +417,15 @@ static __inline__ int hlk_step_wait(struct hlk_task *task, const char *name, con
 static __inline__ int hlk_step_result(struct hlk_task *task, uint64_t child, struct hlk_step *result)
 {
 	return hlk_step_result_sized(task, child, result, sizeof *result);
+}
+static __inline__ int hlk_step_race(struct hlk_task *task, const char *name, const struct hlk_race *race,
+		int64_t timeout_ms, struct hlk_step *winner)
+{
+	return hlk_step_race_sized(task, name, race, sizeof *race, timeout_ms, winner, sizeof *winner);
+}
+static __inline__ int hlk_step_carried(struct hlk_task *task, struct hlk_step *value)
+{
+	return hlk_step_carried_sized(task, value, sizeof *value);
 }
 static __inline__ int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out)
 {

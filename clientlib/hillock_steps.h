@@ -23,7 +23,10 @@ extern "C" {
  * Every other code ends the delivery: later steps return it again, and the library ignores how you settle the task. After HLK_SUSPENDED
  * the task waits at the broker, and after HLK_INTERRUPTED it returns to its queue. Neither uses an attempt. A temporary error fails the
  * attempt. Misuse and HLK_TOO_BIG make the task a dead letter. HLK_CANCELLED also ends the delivery if the task was interrupted, or was
- * cancelled before its first step. */
+ * cancelled before its first step.
+ *
+ * A worker that is stopping hands the task over to the next one: a step that would run or submit a child returns HLK_SUSPENDED instead.
+ * The handler of an at-most-once task goes on. */
 enum {
 	HLK_SUSPENDED = 201,   /* the task must wait: return from the handler */
 	HLK_STEP_RUN = 202,    /* the step has no outcome: do its work, then call hlk_step_put or hlk_step_fail */
@@ -38,7 +41,8 @@ struct hlk_step {
 	enum hlk_payload_kind kind; /* HLK_INLINE, since blobs are downloaded; HLK_REFERENCE if a child or a sender gave one */
 	int code;                   /* after HLK_STEP_FAILED: the failure class */
 	uint32_t attempt;           /* the attempt that is due, or the last one; the first is 1 */
-	uint64_t child;             /* the child whose result or error this is; otherwise 0 */
+	uint64_t child;             /* the child whose result or error this is, or that has won a race; otherwise 0 */
+	const char *topic;          /* of a message; otherwise NULL */
 };
 
 /* Returns the stored outcome of a step, or HLK_STEP_RUN. The step is then open until you put it or fail it. Several steps can be open at
@@ -61,27 +65,58 @@ HLK_FIT int hlk_step_fail(struct hlk_task *task, struct hlk_step *step, const st
 
 #define HLK_STEP_KEY_BYTES 240
 /* Writes a text that is the same in every attempt of this step. Pass it to other services as an idempotency key. It does not wait, and
- * its only error, HLK_INVALID_INPUT for a bad name, does not end the delivery. */
+ * its only error, HLK_INVALID_INPUT for a bad name, does not end the delivery. The key changes with each round, and when a retry from a
+ * step repeats this one after it was done. So call it after hlk_step_get or hlk_step_carried, which read the journal. If you call it
+ * earlier and the key has changed, the task becomes a dead letter. */
 HLK_API int hlk_step_key(const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]);
+
+/* Marks the steps that begin from now on as compensation, or with `on` false as ordinary work again. Call it with false at the top of the
+ * handler. After any call, a cancellation ends every ordinary step, and never a compensation. Without a call, the library infers which
+ * steps compensate from the errors that it has returned. It does not wait. */
+HLK_API int hlk_step_compensate(struct hlk_task *task, bool on);
 
 /* Returns HLK_OK once duration_ms have passed since the step began. With a second or more left it returns HLK_SUSPENDED. */
 HLK_API int hlk_step_sleep(struct hlk_task *task, const char *name, int64_t duration_ms);
 /* Takes the oldest message of `topic` (NULL: the step's name), also one that was sent before the call. Returns HLK_TIMEOUT if none has
- * come within timeout_ms, which can be HLK_FOREVER. It waits as hlk_step_sleep does. `message` may be NULL. */
+ * come within timeout_ms. With 0 it does not wait, and any negative timeout means HLK_FOREVER. It waits as hlk_step_sleep does. `message`
+ * may be NULL. */
 HLK_FIT int hlk_step_receive(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms, struct hlk_step *message);
+/* Closes the inbox if no message is unread, and sets *closed_out (may be NULL) to whether it did. A closed inbox refuses messages, so the
+ * handler can end without losing one. It never suspends, and a cancellation does not end it. It needs a broker of version 0.5.0. */
+HLK_API int hlk_step_close_inbox(struct hlk_task *task, const char *name, bool *closed_out);
 
 /* Submits a child task once, and gives its id to *child_out (may be NULL). The child inherits the trace and the flow key. The options key,
- * unique, debounce, latest, parent, after_back and confirm are refused. */
+ * unique, topic, message, debounce, latest, parent, after_back and confirm are refused. */
 HLK_FIT int hlk_step_submit(struct hlk_task *task, const char *name, const struct hlk_submit_options *options, const void *payload,
 			    size_t size, uint64_t *child_out);
 /* Returns HLK_SUSPENDED until all these children have ended. If one is not done, it returns HLK_STEP_FAILED, and *failed (may be NULL) has
- * the error of the first such child in the array. */
+ * the error of the first such child in the array. A child that is retried before the wait ends counts with its latest outcome. */
 HLK_FIT int hlk_step_wait(struct hlk_task *task, const char *name, const uint64_t *children, size_t count, struct hlk_step *failed);
 /* Returns HLK_SUSPENDED until one of these children has ended in any way. *first_out (may be NULL) is the one that ended first. */
 HLK_API int hlk_step_wait_any(struct hlk_task *task, const char *name, const uint64_t *children, size_t count, uint64_t *first_out);
 /* Gives the result of a child that you have waited for, or HLK_STEP_FAILED and its error. That is HLK_TOO_BIG if the child is done but
  * its result did not fit into the journal. */
 HLK_FIT int hlk_step_result(struct hlk_task *task, uint64_t child, struct hlk_step *result);
+
+/* What a race waits for: at least one topic or child. */
+struct hlk_race {
+	const char *const *topics;
+	size_t topic_count;
+	const uint64_t *children;
+	size_t child_count;
+};
+/* Waits for the earliest of these messages and ends of children, and stores the winner. If that is a message, *winner (may be NULL) has
+ * its topic and data, and the other messages stay unread. If it is a child, pass winner->child to hlk_step_result. The timeout is as for
+ * hlk_step_receive. It needs a broker of version 0.5.0. */
+HLK_FIT int hlk_step_race(struct hlk_task *task, const char *name, const struct hlk_race *race, int64_t timeout_ms,
+			  struct hlk_step *winner);
+
+/* Gives the value that the previous round has passed to hlk_step_continue_as_new. In the first round the value is empty. */
+HLK_FIT int hlk_step_carried(struct hlk_task *task, struct hlk_step *value);
+/* Ends this round, and returns HLK_SUSPENDED. The handler then starts again with an empty journal, and the task keeps its id and its unread
+ * messages. No step may be open, and the inbox must not be closed. Returns HLK_CANCELLED if the task is being cancelled, and you can then
+ * compensate. It needs a broker of version 0.5.0. */
+HLK_API int hlk_step_continue_as_new(struct hlk_task *task, const void *data, size_t size);
 
 /* A message for hlk_step_receive. Set either `task`, or `type` and `task_key`. */
 struct hlk_message {
@@ -95,7 +130,8 @@ struct hlk_message {
 };
 /* Stores a message for an unfinished task, and gives the task's id to *task_out (may be NULL). It waits for the client's timeout at most,
  * and repeats the request after a reconnect. Unlike other blocking calls, it also works in the handlers of hlk_worker_run and
- * hlk_worker_run_pool. Returns HLK_WRONG_STATE if the task has finished, and HLK_QUEUE_FULL if it has 1,000 unread messages. */
+ * hlk_worker_run_pool. Returns HLK_WRONG_STATE if the task has finished or closed its inbox, and HLK_QUEUE_FULL if it has 1,000 unread
+ * messages. */
 HLK_FIT int hlk_task_send(struct hlk *c, const struct hlk_message *message, uint64_t *task_out);
 
 #ifdef __cplusplus

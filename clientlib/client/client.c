@@ -10,6 +10,7 @@
 
 #include "environment.h"
 #include "move.h"
+#include "steps/hooks.h"
 #include "wire/base/token.h"
 #include "worker/give_back.h"
 
@@ -338,6 +339,8 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.limits_due_ms);
 	if (c->worker.stuck_due_ms)
 		due = MIN_OF(due, c->worker.stuck_due_ms);
+	if (c->worker.running_due_ms)
+		due = MIN_OF(due, c->worker.running_due_ms);
 	if (c->worker.timing.held_until_ms || c->worker.item_count > 0)
 		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
@@ -402,6 +405,8 @@ void client_step(struct hlk *c)
 	net_timers(c);
 	time_limit_timers(c);
 	stuck_timers(c);
+	if (c->worker.running_due_ms)
+		steps_timers(c);
 	report_timers(c);
 	blob_step(c);
 	if (!c->loop->under)

@@ -339,6 +339,7 @@ struct worker {
 	int64_t again_ms;
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
 	int64_t stuck_due_ms;            /* the same for stuck.c */
+	int64_t running_due_ms;          /* the same for steps/running.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
 	struct report_timing timing;

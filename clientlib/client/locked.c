@@ -280,7 +280,12 @@ LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, 
 		void *ctx), (c, queue, key, limit, each, ctx), c, returned)
 LOCKED(int, hlk_step_key, (const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]), (task, name,
 		key), task->client, returned)
+LOCKED(int, hlk_step_compensate, (struct hlk_task *task, bool on), (task, on), task->client, returned)
 LOCKED(int, hlk_step_sleep, (struct hlk_task *task, const char *name, int64_t duration_ms), (task, name, duration_ms),
+		task->client, returned)
+LOCKED(int, hlk_step_close_inbox, (struct hlk_task *task, const char *name, bool *closed_out), (task, name, closed_out),
 		task->client, returned)
 LOCKED(int, hlk_step_wait_any, (struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
 		uint64_t *first_out), (task, name, children, count, first_out), task->client, returned)
+LOCKED(int, hlk_step_continue_as_new, (struct hlk_task *task, const void *data, size_t size), (task, data, size),
+		task->client, returned)

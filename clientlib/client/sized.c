@@ -664,6 +664,28 @@ int hlk_step_result_sized(struct hlk_task *task, uint64_t child, struct hlk_step
 	return returned;
 }
 
+int hlk_step_race_sized(struct hlk_task *task, const char *name, const struct hlk_race *race, size_t race_size,
+		int64_t timeout_ms, struct hlk_step *winner, size_t winner_size)
+{
+	struct hlk_race race_whole;
+	struct hlk_step winner_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_race(task, name, WHOLE(race), timeout_ms, WHOLE(winner));
+	shared_leave(locked, returned);
+	BACK(winner);
+	return returned;
+}
+
+int hlk_step_carried_sized(struct hlk_task *task, struct hlk_step *value, size_t value_size)
+{
+	struct hlk_step value_whole;
+	struct hlk *locked = shared_enter(task->client);
+	int returned = hlk_step_carried(task, WHOLE(value));
+	shared_leave(locked, returned);
+	BACK(value);
+	return returned;
+}
+
 int hlk_task_send_sized(struct hlk *c, const struct hlk_message *message, size_t message_size, uint64_t *task_out)
 {
 	struct hlk_message message_whole;

@@ -37,13 +37,18 @@ static void fulfil(struct hlk *client, struct hlk_task *task, void *ctx)
 	struct hlk_step approval;
 	(void)client;
 	(void)ctx;
+
+	/* From here on, a cancellation ends every step that is not marked as compensation. */
+	(void)hlk_step_compensate(task, false);
 	if (bank_step(task, "charge") != HLK_OK)
 		return;
 	int code = hlk_step_receive(task, "approval", NULL, THREE_DAYS_MS, &approval);
-	if (code == HLK_TIMEOUT || code == HLK_CANCELLED)
+	if (code == HLK_TIMEOUT || code == HLK_CANCELLED) {
+		(void)hlk_step_compensate(task, true);
 		(void)bank_step(task, "refund");
-	else if (code == HLK_OK)
+	} else if (code == HLK_OK) {
 		(void)hlk_complete(task, approval.data, approval.size);
+	}
 }
 
 int main(int argc, char **argv)

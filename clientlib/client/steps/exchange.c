@@ -98,6 +98,7 @@ void steps_down(struct hlk *c)
 {
 	while (c->worker.step_requests.first)
 		chain_leave(c->worker.step_requests.first);
+	running_down(c);
 }
 
 static int request_send(struct exchange *x, const struct msg_request *request, uint64_t store,

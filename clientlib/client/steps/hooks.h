@@ -1,6 +1,7 @@
 /* clientlib/client/steps/hooks.h: what the rest of the client calls for durable steps. Private.
  *
- *   calls.c (the public functions) -> replay.c (one delivery) -> journal.c (the entries, by name)
+ *   attempts.c, waits.c, children.c, rounds.c (the public functions) -> call.c (one call) ->
+ *   replay.c (one delivery) -> journal.c (the entries, by name)
  *   send.c, replay.c -> exchange.c (requests and blobs that a handler waits for) */
 #pragma once
 
@@ -17,6 +18,10 @@ void steps_finish(struct hlk_task *task);
 /* Takes the answer to a request of steps. False: the correlation belongs to something else. */
 bool steps_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *reply);
 void steps_down(struct hlk *c); /* the connection is gone, so its requests are sent again */
+
+/* ---- running.c ---- */
+void steps_timers(struct hlk *c); /* while worker.running_due_ms is not 0 */
+void running_down(struct hlk *c); /* the connection is gone, so the names are sent again */
 
 /* ---- report.c ---- */
 /* Settles the task with a Release that suspends it. `waits` is a struct step_suspend and its lines.

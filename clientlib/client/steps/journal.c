@@ -5,7 +5,7 @@
 #include "clientlib/client/client.h"
 
 struct topic_messages {
-	struct journal_item *first, *last;
+	struct journal_message *first, *last;
 }; /* `first` moves on as messages are taken */
 
 static void *find_or_make(struct map64 *map, uint64_t key, size_t size)
@@ -19,6 +19,12 @@ static void *find_or_make(struct map64 *map, uint64_t key, size_t size)
 	return object;
 }
 
+/* NULL for a free slot. */
+static void *object_at(const struct map64 *map, uint32_t slot)
+{
+	return map->slots[slot].key != 0 ? (void *)(uintptr_t)map->slots[slot].value : NULL;
+}
+
 static void value_set(struct journal_value *value, const struct step *entry)
 {
 	value->kind = entry->e.payload;
@@ -26,6 +32,8 @@ static void value_set(struct journal_value *value, const struct step *entry)
 	if (entry->value.len > 0)
 		journal_terminate(value);
 }
+
+/* ---- looking up ---- */
 
 struct journal_step *journal_step(struct journal *j, struct span name)
 {
@@ -41,17 +49,29 @@ struct journal_step *journal_step(struct journal *j, struct span name)
 	return step;
 }
 
-struct journal_item *journal_message(const struct journal *j, uint64_t number)
+uint64_t journal_key_generation(const struct journal *j, struct span name)
+{
+	const struct journal_step *step =
+	    j->generation > j->round ? ids_get(&j->names, client_hash(name)) : NULL;
+	return step ? MAX_OF(step->generation, j->round) : j->round;
+}
+
+struct journal_message *journal_message(const struct journal *j, uint64_t number)
 {
 	return number < UINT32_MAX ? ids_get(&j->messages, number + 1) : NULL;
 }
 
-struct journal_item *journal_child(const struct journal *j, uint64_t id)
+struct journal_end *journal_end(const struct journal *j, uint64_t number)
+{
+	return number < UINT32_MAX ? ids_get(&j->ends, number + 1) : NULL;
+}
+
+struct journal_child *journal_child(const struct journal *j, uint64_t id)
 {
 	return id != 0 ? ids_get(&j->children, id) : NULL;
 }
 
-struct journal_item *journal_unread(struct journal *j, struct span topic)
+struct journal_message *journal_unread(struct journal *j, struct span topic)
 {
 	struct topic_messages *t = ids_get(&j->topics, client_hash(topic));
 	while (t && t->first && t->first->taken)
@@ -59,50 +79,61 @@ struct journal_item *journal_unread(struct journal *j, struct span topic)
 	return t ? t->first : NULL;
 }
 
-bool journal_cancels(const struct journal *j, const struct journal_step *step)
+/* ---- entries of workers ---- */
+
+static struct journal_child *child_of(struct journal *j, uint64_t id)
 {
-	return j->cancelling ||
-	       (step->history.state == TASK_SCHEDULED && step->history.first < j->cancelled_at);
+	return find_or_make(&j->children, id, sizeof(struct journal_child));
 }
 
 static void outcome_add(struct journal *j, struct step_history *h, const struct step *entry)
 {
 	const struct step_entry *e = &entry->e;
-	struct journal_item *message =
-	    e->kind == STEP_RECEIVE && e->state == TASK_DONE ? journal_message(j, e->ref) : NULL;
+	const bool is_done = e->state == TASK_DONE;
 	h->ref = e->ref;
 	h->code = e->code;
 	value_set(&h->value, entry);
-	if (message)
+
+	const bool takes_arrival = is_done && (e->kind == STEP_RECEIVE || e->kind == STEP_RACE);
+	struct journal_message *message = takes_arrival ? journal_message(j, e->ref) : NULL;
+	if (message && !message->taken) {
 		message->taken = true;
-	if (e->kind == STEP_CHILD && e->state == TASK_DONE && e->ref != 0)
-		((struct journal_item *)find_or_make(&j->children, e->ref,
-						     sizeof(struct journal_item)))
-		    ->submitted = true;
+		j->unread--;
+	}
+
+	if (e->kind == STEP_CHILD && is_done && e->ref != 0)
+		child_of(j, e->ref)->submitted = true;
+	if (e->kind == STEP_WAIT || (takes_arrival && !message))
+		j->waited = j->arrivals;
+
 	if (e->state == TASK_FAILED || e->state == TASK_CANCELLED)
 		j->failed_at = j->written;
-	if (e->kind == STEP_WAIT)
-		j->waited = j->arrivals;
-	if (e->state == TASK_CANCELLED && j->cancelling) {
-		j->cancelling = false;
+	if (e->state == TASK_CANCELLED && j->cancelled_at == 0)
 		j->cancelled_at = j->written;
-	}
 }
 
 void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 {
 	const struct step_entry *e = &entry->e;
+	if (e->kind == STEP_CONTINUE) {
+		j->generation = j->round = e->ref;
+		value_set(&j->carried, entry);
+		return;
+	}
+
 	struct journal_step *step = journal_step(j, entry->name);
 	struct step_history *h = &step->history;
 	j->written++;
 	if (step_has_outcome(step))
 		return;
+
 	const bool repeated = h->state == TASK_SCHEDULED && e->attempt <= h->attempt;
 	if (h->kind == STEP_NONE) {
 		*h = (struct step_history){ .kind = e->kind, .first = j->written };
 		j->began_at = j->written;
 		j->acted = j->waited;
 	}
+
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
 	h->last = j->written;
@@ -112,76 +143,93 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		h->ref = e->ref > STEP_NO_DEADLINE - now_ms ? STEP_NO_DEADLINE : now_ms + e->ref;
 }
 
-static void drop_later_end(struct journal_item *child)
+/* ---- repairs ---- */
+
+static void history_remove(struct step_history *h)
 {
-	if (child->next)
-		buf_free(&child->next->value.bytes);
-	free(child->next);
-	child->next = NULL;
+	buf_free(&h->value.bytes);
+	*h = (struct step_history){ .kind = STEP_NONE };
 }
 
-static void take_later_end(struct journal_item *child)
+static void replace_failed_ends(struct journal *j)
 {
-	const struct journal_value old = child->value;
-	child->state = child->next->state;
-	child->code = child->next->code;
-	child->value = child->next->value;
-	child->next->value = old;
-	drop_later_end(child);
-}
-
-static struct journal_item *child_at(const struct journal *j, uint32_t slot)
-{
-	const struct map64_slot *s = &j->children.slots[slot];
-	return s->key != 0 ? (struct journal_item *)(uintptr_t)s->value : NULL;
+	for (uint32_t i = 0; i < j->ends.cap; i++) {
+		struct journal_end *end = object_at(&j->ends, i);
+		if (end && end->state != TASK_DONE && end->arrivals > j->acted)
+			end->replacement = journal_child(j, end->child)->latest;
+	}
 }
 
 static void redrive(struct journal *j)
 {
-	j->cancelling = false;
+	j->has_cancel = false;
 	j->cancelled_at = j->failed_at = 0;
-	for (uint32_t i = 0; i < j->children.cap; i++) {
-		struct journal_item *child = child_at(j, i);
-		if (child && child->next && child->arrivals > j->acted)
-			take_later_end(child);
-	}
+	replace_failed_ends(j);
+
 	for (uint32_t i = 0; i < j->step_count; i++) {
 		struct step_history *h = &j->steps[i]->history;
 		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
-		    h->last >= j->began_at) {
-			buf_free(&h->value.bytes);
-			*h = (struct step_history){ .kind = STEP_NONE };
-		}
+		    h->last >= j->began_at)
+			history_remove(h);
+
+		if (h->state == TASK_CANCELLED &&
+		    (j->cancelled_at == 0 || h->last < j->cancelled_at))
+			j->cancelled_at = h->last;
 	}
 }
+
+/* The steps that it removes still count as having begun. So the Redrive that follows keeps an
+ * earlier failure for which they have compensated. */
+static void reset(struct journal *j, const struct step *entry)
+{
+	const uint32_t from = journal_step(j, entry->name)->history.first;
+	j->generation = entry->e.ref;
+
+	for (uint32_t i = 0; i < j->step_count; i++) {
+		struct journal_step *step = j->steps[i];
+		const bool is_reached = from > 0 && step->history.first >= from;
+		if (!is_reached && step->history.kind != STEP_CLOSE)
+			continue;
+
+		if (step->history.state == TASK_DONE)
+			step->generation = j->generation;
+		history_remove(&step->history);
+	}
+}
+
+/* ---- arrivals ---- */
 
 static void message_add(struct journal *j, const struct step *entry, uint32_t number)
 {
 	struct topic_messages *t = find_or_make(&j->topics, client_hash(entry->name), sizeof *t);
-	struct journal_item *message =
-	    find_or_make(&j->messages, (uint64_t)number + 1, sizeof *message);
+	struct journal_message *message =
+	    find_or_make(&j->messages, (uint64_t)number + 1, sizeof *message + entry->name.len + 1);
 	message->number = number;
+	if (entry->name.len > 0)
+		memcpy(message->topic, entry->name.data, entry->name.len);
 	value_set(&message->value, entry);
+
 	*(t->first ? &t->last->next : &t->first) = message;
 	t->last = message;
+	j->unread++;
 }
 
 static void child_end_add(struct journal *j, const struct step *entry, uint32_t number)
 {
-	struct journal_item *child = find_or_make(&j->children, entry->e.ref, sizeof *child);
-	if (child->state == TASK_DONE)
-		return;
-	if (child->state != TASK_UNKNOWN) {
-		drop_later_end(child);
-		child->next = calloc(1, sizeof *child);
-		ENSURE(child->next != NULL);
-		child = child->next;
-	}
-	child->number = number;
-	child->arrivals = j->arrivals;
-	child->state = entry->e.state;
-	child->code = entry->e.code;
-	value_set(&child->value, entry);
+	struct journal_child *child = child_of(j, entry->e.ref);
+	struct journal_end *end = find_or_make(&j->ends, (uint64_t)number + 1, sizeof *end);
+	*end = (struct journal_end){ .earlier = child->latest,
+				     .child = entry->e.ref,
+				     .number = number,
+				     .arrivals = j->arrivals,
+				     .state = entry->e.state,
+				     .code = entry->e.code };
+	value_set(&end->value, entry);
+
+	if (!child->first)
+		child->first = end;
+	child->latest = end;
+	child->is_retried = false;
 }
 
 void journal_arrive(struct journal *j, const struct step *entry, uint32_t number)
@@ -191,21 +239,22 @@ void journal_arrive(struct journal *j, const struct step *entry, uint32_t number
 		message_add(j, entry, number);
 	else if (entry->e.kind == STEP_CHILD_END && entry->e.ref != 0)
 		child_end_add(j, entry, number);
+	else if (entry->e.kind == STEP_CHILD_RETRY && entry->e.ref != 0)
+		child_of(j, entry->e.ref)->is_retried = true;
 	else if (entry->e.kind == STEP_CANCEL)
-		j->cancelling = true;
+		j->has_cancel = true;
+	else if (entry->e.kind == STEP_RESET)
+		reset(j, entry);
 	else if (entry->e.kind == STEP_REDRIVE)
 		redrive(j);
 }
 
-static void objects_free(struct map64 *map, bool are_items)
+/* ---- freeing ---- */
+
+static void objects_free(struct map64 *map)
 {
-	for (uint32_t i = 0; i < map->cap; i++) {
-		void *object =
-		    map->slots[i].key != 0 ? (void *)(uintptr_t)map->slots[i].value : NULL;
-		if (object && are_items)
-			buf_free(&((struct journal_item *)object)->value.bytes);
-		free(object);
-	}
+	for (uint32_t i = 0; i < map->cap; i++)
+		free(object_at(map, i));
 	map64_free(map, NULL);
 }
 
@@ -213,12 +262,22 @@ void journal_free(struct journal *j)
 {
 	for (uint32_t i = 0; i < j->step_count; i++)
 		buf_free(&j->steps[i]->history.value.bytes);
+	for (uint32_t i = 0; i < j->messages.cap; i++) {
+		struct journal_message *message = object_at(&j->messages, i);
+		if (message)
+			buf_free(&message->value.bytes);
+	}
+	for (uint32_t i = 0; i < j->ends.cap; i++) {
+		struct journal_end *end = object_at(&j->ends, i);
+		if (end)
+			buf_free(&end->value.bytes);
+	}
+	buf_free(&j->carried.bytes);
+
 	free(j->steps);
-	objects_free(&j->names, false);
-	objects_free(&j->topics, false);
-	objects_free(&j->messages, true);
-	for (uint32_t i = 0; i < j->children.cap; i++)
-		if (child_at(j, i))
-			drop_later_end(child_at(j, i));
-	objects_free(&j->children, true);
+	objects_free(&j->names);
+	objects_free(&j->topics);
+	objects_free(&j->messages);
+	objects_free(&j->ends);
+	objects_free(&j->children);
 }

@@ -5,6 +5,7 @@
  * they are until journal_free. */
 #pragma once
 
+#include "wire/base/chain.h"
 #include "wire/base/map64.h"
 #include "wire/msg/steps.h"
 
@@ -14,7 +15,7 @@ struct journal_value {
 	struct buf bytes;
 };
 
-/* What the entries of one step add up to. A Redrive can reset it. */
+/* What the entries of one step add up to. A Redrive or a Reset can remove it. */
 struct step_history {
 	uint8_t kind;  /* STEP_NONE: the step has no entry */
 	uint8_t state; /* TASK_UNKNOWN, TASK_SCHEDULED, or the outcome */
@@ -27,34 +28,63 @@ struct step_history {
 
 struct journal_step {
 	struct step_history history;
-	bool used, open; /* by this delivery; an attempt is running */
-	uint64_t opened_ms;
+	uint64_t generation; /* of the last Reset that removed it when it was Done; 0: none */
+
+	/* The rest belongs to this delivery. */
+	bool used;
+	bool has_early_key;     /* the handler took its key before the journal was read */
+	bool is_cancellable;    /* a Cancel ends it: see cancel.h */
+	struct chain_node open; /* in replay.open while an attempt is running */
+	int64_t opened_ms;
 	char name[];
 };
 
-/* A message, or a child. */
-struct journal_item {
-	struct journal_item *next; /* of the same topic; of a child: its latest end, or NULL */
-	uint32_t number;           /* of the entry of the message or of the child's end */
-	bool taken;                /* a Receive has the message */
-	bool submitted, counted;   /* a Child entry names the child; a wait is counting it */
-	uint8_t state;             /* how the child ended; TASK_UNKNOWN: it has not */
+struct journal_message {
+	struct journal_message *next; /* of the same topic */
+	uint32_t number;              /* of its entry */
+	bool taken;                   /* by a Receive or a Race */
+	struct journal_value value;
+	char topic[];
+};
+
+/* One ChildEnd. */
+struct journal_end {
+	struct journal_end *earlier;     /* of the same child */
+	struct journal_end *replacement; /* a Redrive has made this later end count instead */
+	uint64_t child;
+	uint32_t number;   /* of its entry */
+	uint32_t arrivals; /* journal.arrivals with it */
+	uint8_t state;
 	uint16_t code;
 	struct journal_value value;
-	uint32_t arrivals; /* journal.arrivals with the child's end */
+};
+
+struct journal_child {
+	struct journal_end *first, *latest; /* NULL: it has never ended */
+	bool is_retried;                    /* a ChildRetry follows its latest end */
+	bool submitted;                     /* a Child entry names it */
+
+	/* The rest belongs to this delivery. */
+	bool is_counted;             /* a wait is counting the children of its list */
+	struct journal_end *awaited; /* the end that the last wait for it has counted */
 };
 
 struct journal {
-	struct map64 names, topics, messages, children;
+	struct map64 names, topics, children;
+	struct map64 messages, ends; /* by the number of the entry, plus 1 */
 	struct journal_step **steps; /* in the order of their first mention */
 	uint32_t step_count, step_cap;
-	uint32_t written, arrivals; /* how many entries of each sort were added */
-	uint32_t began_at, failed_at; /* `written` at the last first entry, and at the last Failed or
-					 Cancelled outcome that a Redrive has not removed */
-	uint32_t waited, acted; /* `arrivals` at the last outcome of a Wait; the same for the last
-				   one that a step has followed */
-	bool cancelling;       /* there is a Cancel, and no step has ended as Cancelled since */
-	uint32_t cancelled_at; /* `written` at that step's entry; 0: none */
+	uint32_t written, arrivals;   /* how many entries of each sort were added */
+	uint32_t unread;              /* messages that no step has taken */
+	uint32_t began_at, failed_at; /* `written` at the last first entry, and at the last Failed
+					 or Cancelled outcome that a Redrive has not removed */
+	uint32_t waited, acted; /* `arrivals` at the last outcome of a wait for children; the same
+				   for the last one that a step has followed */
+	bool has_cancel;        /* a Cancel is in force: no Redrive has followed it */
+	uint32_t cancelled_at;  /* `written` at the first Cancelled outcome; 0: none */
+	uint64_t generation;    /* of the task */
+	uint64_t round;         /* the generation of the Continue; 0: there is none */
+	struct journal_value carried; /* the value of the Continue */
 };
 
 /* Adds an entry that a worker wrote. A time in its `ref` counts from now_ms. */
@@ -63,13 +93,27 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms);
 void journal_arrive(struct journal *j, const struct step *entry, uint32_t number);
 /* Finds a step, or makes one without entries. */
 struct journal_step *journal_step(struct journal *j, struct span name);
-/* Must this step, which has no outcome, end as Cancelled? */
-bool journal_cancels(const struct journal *j, const struct journal_step *step);
-/* These return NULL if there is none. */
-struct journal_item *journal_unread(struct journal *j, struct span topic);
-struct journal_item *journal_message(const struct journal *j, uint64_t number);
-struct journal_item *journal_child(const struct journal *j, uint64_t id);
+/* The generation in the key of a step, or 0 if its key has none. */
+uint64_t journal_key_generation(const struct journal *j, struct span name);
 void journal_free(struct journal *j);
+
+/* These return NULL if there is none. */
+struct journal_message *journal_unread(struct journal *j, struct span topic);
+struct journal_message *journal_message(const struct journal *j, uint64_t number);
+struct journal_end *journal_end(const struct journal *j, uint64_t number);
+struct journal_child *journal_child(const struct journal *j, uint64_t id);
+
+/* The end with which a child counts in a wait that is decided now, or NULL if it is open. */
+static inline struct journal_end *child_current_end(const struct journal_child *child)
+{
+	return child->is_retried ? NULL : child->latest;
+}
+
+/* The end that counts in the place of this one, which may be NULL. */
+static inline struct journal_end *end_after_redrives(struct journal_end *end)
+{
+	return end && end->replacement ? end->replacement : end;
+}
 
 static inline bool step_has_outcome(const struct journal_step *step)
 {

@@ -37,26 +37,73 @@ int replay_stop(struct replay *r, const char *name)
 
 /* The arrivals are those that the first waiting step has seen. If a later request reads more, the
  * broker wakes the task at once. */
-int replay_suspend(struct replay *r, const struct journal_step *step, const char *topic,
+static void suspension_begin(struct replay *r, uint32_t children)
+{
+	r->stopped = true;
+	r->suspend = (struct step_suspend){ .arrivals = r->journal.arrivals, .children = children };
+	r->wake_ms = STEP_NO_DEADLINE;
+}
+
+/* Returns false if there is no room. */
+static bool line_add(struct replay *r, enum step_kind kind, struct span text)
+{
+	const char digit = (char)('0' + kind);
+	if (r->lines.len + text.len + 2 > LIMIT_STEP_WAITS_BYTES)
+		return false;
+
+	buf_append(&r->lines, &digit, 1);
+	buf_append(&r->lines, text.data, text.len);
+	buf_append(&r->lines, "\n", 1);
+	return true;
+}
+
+/* If the topics do not fit, every message wakes the task. */
+static void race_lines_add(struct replay *r, struct span topics)
+{
+	const size_t start = r->lines.len;
+	for (size_t from = 0, end = 0; from < topics.len; from = ++end) {
+		while (topics.data[end] != '\n')
+			end++;
+		if (!line_add(r, STEP_RECEIVE, span_sub(topics, from, end - from))) {
+			r->lines.len = start;
+			(void)line_add(r, STEP_RECEIVE, span_of(NULL, 0));
+			return;
+		}
+	}
+}
+
+int replay_suspend(struct replay *r, const struct journal_step *step, struct span topics,
 		   uint32_t children)
 {
-	const char *what = topic ? topic : step->name;
-	const char kind = (char)('0' + step->history.kind);
+	const enum step_kind kind = (enum step_kind)step->history.kind;
 	if (!r->stopped) {
-		r->stopped = true;
-		r->suspend =
-		    (struct step_suspend){ .arrivals = r->journal.arrivals, .children = children };
-		r->wake_ms = STEP_NO_DEADLINE;
+		suspension_begin(r, children);
 		error_fill(&r->error, HLK_SUSPENDED,
 			   "step \"%s\" is waiting; return from the handler", step->name);
 	}
 	r->wake_ms = MIN_OF(r->wake_ms, step->history.ref);
-	if (r->lines.len + strlen(what) + 2 <=
-	    LIMIT_STEP_WAITS_BYTES) { /* later lines are retries, which need only their deadline */
-		buf_append(&r->lines, &kind, 1);
-		buf_append(&r->lines, what, strlen(what));
-		buf_append(&r->lines, "\n", 1);
-	}
+
+	/* The first step's line fits. Later ones are retries, which need only their deadline. */
+	(void)line_add(r, kind, kind == STEP_RECEIVE ? topics : span_str(step->name));
+	if (kind == STEP_RACE)
+		race_lines_add(r, topics);
+	return stop_error(r);
+}
+
+/* The other registrations of the client are not stopping, and would get the task back at once. */
+bool replay_must_hand_over(const struct replay *r)
+{
+	const struct hlk_task *task = r->task;
+	const struct worker *w = &task->client->worker;
+	const bool is_stopping = atomic_load(&w->stop) || w->draining || w->stop_asked;
+	return is_stopping && task->entry == w->running && !task->info.never_again;
+}
+
+int replay_hand_over(struct replay *r, const char *why)
+{
+	suspension_begin(r, 0);
+	r->wake_ms = 0;
+	error_fill(&r->error, HLK_SUSPENDED, "%s; return from the handler", why);
 	return stop_error(r);
 }
 
@@ -103,7 +150,7 @@ void steps_overrule(struct hlk_task *task)
 void steps_finish(struct hlk_task *task)
 {
 	struct replay *r = task->steps;
-	if (!task->ended)
+	if (r->entered && !task->ended)
 		settle(r);
 	journal_free(&r->journal);
 	buf_free(&r->lines);
@@ -114,18 +161,11 @@ void steps_finish(struct hlk_task *task)
 
 /* ---- the journal at the broker ---- */
 
-static int request(struct replay *r, enum verb verb, struct span entries,
-		   struct exchange_reply *reply)
+static int request(struct replay *r, const struct msg_request *m, struct exchange_reply *reply)
 {
 	struct hlk_task *task = r->task;
 	struct exchange x = replay_exchange(r);
-	const struct msg_request m = { .verb = (uint16_t)verb,
-				       .tasks = { &task->info.id, 1 },
-				       .attempt = task->info.attempt,
-				       .epoch = task->epoch,
-				       .cursor = r->cursor,
-				       .spec = entries };
-	int code = exchange_request(&x, &m, reply);
+	int code = exchange_request(&x, m, reply);
 	if (code == HLK_OK && reply->text[0] && !r->warned && !task->lost) {
 		r->warned = true;
 		report_add(
@@ -155,7 +195,8 @@ int replay_read(struct replay *r, const char *name)
 	struct exchange_reply reply = { .count = 0 };
 	int code = HLK_OK;
 	for (bool more = true, first = true; code == HLK_OK && more; first = false) {
-		code = request(r, VERB_TASK_JOURNAL, span_of(NULL, 0), &reply);
+		const struct msg_request m = replay_request(r, VERB_TASK_JOURNAL);
+		code = request(r, &m, &reply);
 		const bool whole = code != HLK_OK || page_add(r, buf_span(&reply.page));
 		more = reply.next != 0 || r->journal.arrivals < reply.count;
 		if (code == HLK_OK &&
@@ -170,27 +211,43 @@ int replay_read(struct replay *r, const char *name)
 	return code == HLK_OK ? code : replay_stop(r, name);
 }
 
-static int store_one(struct replay *r, const struct journal_step *step, struct step_entry entry,
-		     struct span value)
+/* Sends one entry. `unread` is for a Continue. *arrivals is the count of the reply. */
+static int record(struct replay *r, struct step entry, struct span unread, uint64_t *arrivals)
+{
+	struct exchange x = replay_exchange(r);
+	struct blob_ref ref;
+	int code = exchange_spill(&x, &entry, &ref);
+	if (code != HLK_OK)
+		return code;
+
+	struct exchange_reply reply = { .count = 0 };
+	struct buf bytes = { NULL, 0, 0 };
+	struct msg_request m = replay_request(r, VERB_TASK_RECORD);
+	step_append(&bytes, entry);
+	m.spec = buf_span(&bytes);
+	m.payload = unread;
+	m.has_payload = unread.len > 0;
+	code = request(r, &m, &reply);
+
+	*arrivals = reply.count;
+	buf_free(&bytes);
+	buf_free(&reply.page);
+	return code;
+}
+
+int replay_offer(struct replay *r, const struct journal_step *step, struct step_entry entry,
+		 struct span value, int refusal)
 {
 	const struct step whole = { entry, span_str(step->name), value };
 	const uint64_t now_ms = replay_now_ms(r);
-	struct exchange x = replay_exchange(r);
-	struct exchange_reply reply = { .count = 0 };
-	struct step sent = whole;
-	struct blob_ref ref;
-	struct buf bytes = { NULL, 0, 0 };
-	int code = exchange_spill(&x, &sent, &ref);
-	if (code == HLK_OK) {
-		step_append(&bytes, sent);
-		code = request(r, VERB_TASK_RECORD, buf_span(&bytes), &reply);
-	}
-	buf_free(&bytes);
-	buf_free(&reply.page);
+	uint64_t arrivals = 0;
+	const int code = record(r, whole, span_of(NULL, 0), &arrivals);
 	if (code != HLK_OK)
-		return replay_stop(r, step->name);
+		return code == refusal ? code : replay_stop(r, step->name);
+
 	journal_add(&r->journal, &whole, now_ms);
-	return reply.count > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
+	running_forgotten(r);
+	return arrivals > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
 }
 
 /* Each open step gets an entry before a failure, so that a redrive does not take it for a
@@ -201,12 +258,33 @@ int replay_store(struct replay *r, const struct journal_step *step, struct step_
 	const struct step_entry running = { .kind = STEP_RUN, .state = TASK_SCHEDULED };
 	const bool fails = entry.state == TASK_FAILED || entry.state == TASK_CANCELLED;
 	int code = HLK_OK;
-	for (uint32_t i = 0; fails && code == HLK_OK && i < r->journal.step_count; i++) {
-		const struct journal_step *other = r->journal.steps[i];
-		if (other->open && other->history.kind == STEP_NONE)
-			code = store_one(r, other, running, span_of(NULL, 0));
+	for (struct chain_node *n = r->open.first; fails && code == HLK_OK && n; n = n->next) {
+		const struct journal_step *other = CONTAINER_OF(n, struct journal_step, open);
+		if (other->history.kind == STEP_NONE)
+			code = replay_offer(r, other, running, span_of(NULL, 0), HLK_OK);
 	}
-	return code == HLK_OK ? store_one(r, step, entry, value) : code;
+	return code == HLK_OK ? replay_offer(r, step, entry, value, HLK_OK) : code;
+}
+
+int replay_continue(struct replay *r, struct span value)
+{
+	struct buf unread = { NULL, 0, 0 };
+	for (uint32_t number = 0; r->journal.unread > 0 && number < r->cursor; number++) {
+		const struct journal_message *message = journal_message(&r->journal, number);
+		if (message && !message->taken)
+			buf_append(&unread, &number, sizeof number);
+	}
+
+	const struct step entry = {
+		{ .kind = STEP_CONTINUE, .state = TASK_DONE, .ref = r->journal.generation },
+		span_str("continue"),
+		value,
+	};
+	uint64_t arrivals;
+	const int code = record(r, entry, buf_span(&unread), &arrivals);
+	buf_free(&unread);
+	return code == HLK_OK ? replay_hand_over(r, "the task continues in a new round")
+			      : replay_stop(r, NULL);
 }
 
 int replay_fetch(struct replay *r, const char *name, struct journal_value *value)
@@ -245,7 +323,21 @@ static int delivery_check(struct hlk_task *task, bool closes)
 	return exchange_allowed(c);
 }
 
-int replay_enter(struct hlk_task *task, const char *name, bool closes, struct replay **out)
+/* With an outdated key, another service would take new work for a repeat. */
+static int early_keys_check(struct replay *r)
+{
+	const struct journal *j = &r->journal;
+	for (uint32_t i = 0; r->has_early_key && i < j->step_count; i++) {
+		const struct journal_step *step = j->steps[i];
+		if (step->has_early_key && journal_key_generation(j, span_str(step->name)) > 0) {
+			(void)error_set(r->task->client, HLK_INVALID_INPUT, EARLY_KEY);
+			return replay_stop(r, step->name);
+		}
+	}
+	return HLK_OK;
+}
+
+int replay_check_caller(struct hlk_task *task)
 {
 	struct hlk *c = task->client;
 	ENSURE(c != NULL); /* it was settled */
@@ -255,16 +347,35 @@ int replay_enter(struct hlk_task *task, const char *name, bool closes, struct re
 		return error_set(
 		    c, HLK_WRONG_STATE,
 		    "steps work only inside the task's own handler, and not in a batch handler");
+	return HLK_OK;
+}
+
+struct replay *replay_of(struct hlk_task *task)
+{
 	if (!task->steps) {
 		task->steps = calloc(1, sizeof *task->steps);
 		ENSURE(task->steps != NULL);
 		task->steps->task = task;
 		task->users++;
 	}
-	struct replay *r = *out = task->steps;
+	return task->steps;
+}
+
+int replay_enter(struct hlk_task *task, const char *name, bool closes, struct replay **out)
+{
+	int code = replay_check_caller(task);
+	if (code != HLK_OK)
+		return code;
+
+	struct replay *r = *out = replay_of(task);
+	r->entered = true;
 	if (r->stopped && !(closes && r->error.code == HLK_SUSPENDED && !task->ended))
 		return stop_error(r);
 	if (delivery_check(task, closes) != HLK_OK)
 		return replay_stop(r, name);
-	return r->loaded ? HLK_OK : replay_read(r, name);
+	if (r->loaded)
+		return HLK_OK;
+
+	code = replay_read(r, name);
+	return code == HLK_OK ? early_keys_check(r) : code;
 }

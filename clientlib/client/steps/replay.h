@@ -5,18 +5,30 @@
  * 2. An error that is no stored outcome stops the delivery. The first such error counts, and
  * decides how the task is settled.
  * 3. A suspension is reported only when the handler settles or returns, so the steps that are open
- * can still be stored. */
+ * can still be stored.
+ * 4. The calls that do not wait can make it before the first step. Until that step, it has no
+ * effect on how the task is settled. */
 #pragma once
 
+#include "cancel.h"
 #include "exchange.h"
 #include "journal.h"
+
+#define EARLY_KEY                                                                                  \
+	"hlk_step_key was called before the journal was read, so its key can be that of an "       \
+	"earlier run; call hlk_step_carried first"
 
 struct replay {
 	struct hlk_task *task;
 	struct journal journal;
 	uint32_t cursor; /* the number of the next entry to read */
 	bool loaded,
-	    warned; /* the journal has been read once; the broker's warning has been logged */
+	    warned;   /* the journal has been read once; the broker's warning has been logged */
+	bool entered; /* the handler has called a function that reads the journal */
+	bool has_early_key; /* as in struct journal_step, for any step */
+	struct cancel_rule cancel;
+	struct chain open;   /* the steps with a running attempt, the oldest first */
+	int64_t reported_ms; /* when the broker was last told of them; 0: it knows of none */
 	bool stopped;
 	struct hlk_error
 	    error; /* why it has stopped, or else the last outcome that was no success */
@@ -25,27 +37,54 @@ struct replay {
 	struct buf lines; /* of the suspension */
 };
 
-/* Begins each public function. On success the journal is loaded. `closes`: the call ends an open
- * step, as it may after a suspension. */
+/* HLK_OK if the caller is the task's own handler. */
+int replay_check_caller(struct hlk_task *task);
+/* Finds or makes the steps of a task whose handler is running. */
+struct replay *replay_of(struct hlk_task *task);
+/* Begins each public function that may wait. On success the journal is loaded. `closes`: the call
+ * ends an open step, as it may after a suspension. */
 int replay_enter(struct hlk_task *task, const char *name, bool closes, struct replay **out);
 /* Stops the delivery with the client's last error, in front of which it puts the step's name (NULL:
  * none). Returns the code. */
 int replay_stop(struct replay *r, const char *name);
-/* Reads the entries that have arrived since the last read. Like the next three, it stops the
+/* Reads the entries that have arrived since the last read. Like the next four, it stops the
  * delivery if it fails. */
 int replay_read(struct replay *r, const char *name);
 /* Makes an entry durable, and adds it to the journal. */
 int replay_store(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value);
+/* As replay_store, but the delivery goes on if the broker refuses the entry with `refusal`. */
+int replay_offer(struct replay *r, const struct journal_step *step, struct step_entry entry,
+		 struct span value, int refusal);
 int replay_fetch(struct replay *r, const char *name,
 		 struct journal_value *value); /* downloads a blob */
 int replay_pause(struct replay *r, const char *name, int64_t ms);
-/* Adds a waiting step to the suspension, and returns HLK_SUSPENDED. `children`: how many must end
- * before it can go on. */
-int replay_suspend(struct replay *r, const struct journal_step *step, const char *topic,
+/* Adds a waiting step to the suspension, and returns HLK_SUSPENDED. `topics` and `children` are as
+ * in struct step_call. */
+int replay_suspend(struct replay *r, const struct journal_step *step, struct span topics,
 		   uint32_t children);
+/* Is the worker stopping, and may another one go on with the task? */
+bool replay_must_hand_over(const struct replay *r);
+/* Suspends the task with no delay, and returns HLK_SUSPENDED. */
+int replay_hand_over(struct replay *r, const char *why);
+/* Replaces the journal by that of the next round, and hands the task over. */
+int replay_continue(struct replay *r, struct span value);
 /* The clock of deadlines. With a mock it stands still, like the mock's own. */
 uint64_t replay_now_ms(const struct replay *r);
+
+/* ---- running.c ---- */
+void running_schedule(struct replay *r);  /* a step has been opened */
+void running_forgotten(struct replay *r); /* an entry has been stored */
+
+/* A request under the task's lease. */
+static inline struct msg_request replay_request(const struct replay *r, enum verb verb)
+{
+	return (struct msg_request){ .verb = (uint16_t)verb,
+				     .tasks = { &r->task->info.id, 1 },
+				     .attempt = r->task->info.attempt,
+				     .epoch = r->task->epoch,
+				     .cursor = r->cursor };
+}
 
 static inline struct exchange replay_exchange(const struct replay *r)
 {

@@ -75,7 +75,7 @@ def main() -> None:
         call = f"{name}({', '.join(argument(*declared(p)) for p in parameters.split(',') if p != 'void')})"
         if "&x.task" in call:  # an array of one
             call = call.replace("(size_t)draw(3)", "(size_t)draw(2)")
-        if name.endswith("_new"):
+        if name.endswith("_new") and result.endswith("*"):
             call = f"{name[:-4]}_free({call})"
         is_code = result == "int " and name not in ("hlk_fd", "hlk_topic_wanted")
         out.append(f"static int try_{name}(void) {{ {'return ' + call if is_code else f'(void){call}; return 0'}; }}")
