@@ -10,7 +10,7 @@ static struct {
 	const char *url;
 	struct hlk *c;
 	char type[32], child_type[32];
-	uint64_t id;
+	uint64_t id, fragile_id;
 	int variant; /* what the handler does differently */
 	struct log log;
 } w;
@@ -101,6 +101,15 @@ static inline void task_is(const char *expected)
 	assert_string_equal(text, expected);
 }
 
+/* A child that fails for good at first, and succeeds when it is retried. */
+static inline void fragile(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	(void)c, (void)ctx;
+	w.fragile_id = hlk_task_info(task)->id;
+	OK(hlk_task_info(task)->attempt == 1 ? hlk_fail(task, HLK_PERMANENT, 0, "broken", -1)
+					     : hlk_complete(task, "whole", 5));
+}
+
 #define HANDLER(name)                                                                              \
 	static void name##_body(struct hlk_task *task);                                            \
 	static void name(struct hlk *c, struct hlk_task *task, void *ctx)                          \
@@ -112,3 +121,4 @@ static inline void task_is(const char *expected)
 
 #define STEPS_TEST(name, url)                                                                      \
 	cmocka_unit_test_prestate_setup_teardown(name, world_begin, world_end, url)
+#define ON_BOTH(name) STEPS_TEST(name, mock), STEPS_TEST(name, real.url)

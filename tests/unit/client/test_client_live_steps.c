@@ -374,15 +374,6 @@ static void a_parent_waits_for_the_first_child_and_then_for_all(void **state)
 	assert_int_equal(children, 3);
 }
 
-static uint64_t fragile_id;
-
-HANDLER(fragile)
-{
-	fragile_id = hlk_task_info(task)->id;
-	OK(hlk_task_info(task)->attempt == 1 ? hlk_fail(task, HLK_PERMANENT, 0, "broken", -1)
-					     : hlk_complete(task, "whole", 5));
-}
-
 /* Variant 1 compensates for the failure of its child. */
 HANDLER(parent_of_fragile)
 {
@@ -409,7 +400,7 @@ static void a_redrive_takes_a_repaired_child_unless_the_parent_has_acted(void **
 		work_on(w.child_type, fragile);
 		work_on(w.type, parent_of_fragile);
 		task_is("dead 1 child");
-		OK(hlk_task_retry(w.c, fragile_id));
+		OK(hlk_task_retry(w.c, w.fragile_id));
 		work_on(w.child_type, fragile);
 		OK(hlk_task_retry(w.c, w.id));
 		assert_string_equal(work(parent_of_fragile),
@@ -524,8 +515,6 @@ static void the_mock_skips_sleeps_and_retry_delays_but_not_timeouts(void **state
 	OK(hlk_await_wait(w.c, w.id, PATIENCE_MS, &result));
 	assert_string_equal(w.log.text, "top top top SUSPENDED top TIMEOUT ");
 }
-
-#define ON_BOTH(name) STEPS_TEST(name, mock), STEPS_TEST(name, real.url)
 
 int main(void)
 {
