@@ -164,6 +164,10 @@ void mock_tick(struct mock *m);
 void mock_tasks_free(struct mock *m);
 static inline bool mock_final(uint32_t state) { return state >= TASK_DONE; }
 static inline bool mock_leased(uint32_t state) { return state == TASK_LEASED || state == TASK_STARTED; }
+static inline bool mock_is_last_attempt(const struct mock_task *t)
+{
+	return t->never || (t->max_attempts > 0 && t->failed + 1 >= t->max_attempts);
+}
 
 /* ---- mock_life.c ---- */
 void mock_phase(struct mock *m, struct mock_task *t, enum phase phase, enum err code);

@@ -16,6 +16,8 @@ struct mock_journal {
 	struct buf keys; /* of messages, each with a zero byte */
 	bool begun, cancelled, closed;
 	uint64_t generation;
+	uint32_t first_reader; /* the first attempt that has read it since the last suspension; 0:
+				  none */
 	uint64_t skipped_ms;
 	struct buf running; /* the names that the worker has reported */
 	struct buf waits;   /* the lines of the suspension, until the task wakes */

@@ -95,6 +95,10 @@ static enum err journal_read(struct mock *m, struct steps_answer *a, struct mock
 	j->begun = true;
 	t->expires_ms = 0;
 	page_fill(m, a, j, r);
+
+	if (j->first_reader == 0)
+		j->first_reader = t->attempt;
+	a->reply.cut_off = j->first_reader != t->attempt && !mock_is_last_attempt(t);
 	return ERR_OK;
 }
 
@@ -261,6 +265,7 @@ uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span dat
 	ENSURE(!r.failed);
 	j->cost = t->cost;
 	t->cost = 0;
+	j->first_reader = 0;
 
 	const bool is_handed_over = r.rest.len == 0;
 	if (is_handed_over || suspend.arrivals != j->arrivals)

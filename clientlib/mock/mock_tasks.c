@@ -438,11 +438,10 @@ static void deliver(struct mock *m, struct mock_entry *e, struct mock_task *t)
 	mock_flow_delivered(m, t);
 	mock_steps_delivered(t);
 	const struct deliver_item item = { t->id, t->attempt, (uint32_t)t->payload.len };
-	const bool is_last = t->never || (t->max_attempts > 0 && t->failed + 1 >= t->max_attempts);
 	const struct msg_deliver d = { .entry = e->id, .epoch = m->epoch, .lease_ms = (uint32_t)MIN_OF(t->queue->settings.lease_ms, UINT32_MAX),
 				       .principal = span_str(t->principal), .head = buf_span(&t->head), .queue = span_str(t->queue->name),
 				       .items = &item, .count = 1, .yields = &t->yield_count, .yield_count = t->yield_count > 0,
-				       .last_attempt = is_last };
+				       .last_attempt = mock_is_last_attempt(t) };
 	const struct span payload = buf_span(&t->payload);
 	msg_encode_deliver(&m->output, &d, &payload, 1);
 }

@@ -49,7 +49,9 @@ static int attempt_close(struct step_call *call, struct hlk_task *task, const st
 	if (!call->step->open.in)
 		return call_misuse(
 		    call, "it is not open; put or fail a step once after each HLK_STEP_RUN");
+
 	chain_leave(&call->step->open);
+	call->step->may_be_cut_off = call->replay->cancel.cut_off = false;
 	return HLK_OK;
 }
 

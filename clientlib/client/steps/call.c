@@ -68,9 +68,12 @@ int call_claim(struct step_call *call, struct hlk_task *task, const char *name)
 		return call_stop(call);
 	}
 
+	const struct replay *r = call->replay;
+	const enum step_kind kind = (enum step_kind)call->kind;
 	step->used = true;
-	step->is_cancellable = cancel_ends_step(&call->replay->cancel, &call->replay->journal, step,
-						(enum step_kind)call->kind);
+	step->is_cancellable = cancel_ends_step(&r->cancel, &r->journal, step, kind);
+	step->may_be_cut_off = (kind == STEP_RUN || kind == STEP_CHILD) && r->cancel.cut_off &&
+			       cancel_may_be_cut_off(&r->journal, step, replay_now_ms(r));
 	return HLK_OK;
 }
 
@@ -102,7 +105,7 @@ int call_store(const struct step_call *call, enum task_state state, uint64_t ref
 bool call_is_pending(const struct step_call *call, int *code)
 {
 	if (call_needs_outcome(call, *code) && call->replay->journal.has_cancel &&
-	    call->step->is_cancellable)
+	    call->step->is_cancellable && !call->step->may_be_cut_off)
 		*code = call_store(call, TASK_CANCELLED, 0,
 				   call->kind == STEP_RECEIVE ? call->topics : span_of(NULL, 0));
 	return call_needs_outcome(call, *code);
@@ -118,13 +121,16 @@ static bool follows_failure(const struct step_call *call)
 
 bool call_may_start(const struct step_call *call, int *code)
 {
-	if (replay_must_hand_over(call->replay))
+	if (replay_must_hand_over(call->replay)) {
+		call->replay->releases = call->step->may_be_cut_off;
 		*code = replay_hand_over(call->replay, "the worker is stopping");
-	else if (follows_failure(call))
+		return false;
+	}
+	if (follows_failure(call)) {
 		*code = call_store(call, TASK_SCHEDULED, 0, span_of(NULL, 0));
-	else
-		return true;
-	return false;
+		return false;
+	}
+	return true;
 }
 
 int call_suspend(const struct step_call *call)

@@ -13,6 +13,7 @@ enum cancel_stage { STAGE_FORWARD, STAGE_FAILED, STAGE_CANCELLED };
 struct cancel_rule {
 	bool is_marked;    /* the handler has called hlk_step_compensate */
 	bool compensating; /* with `on` */
+	bool cut_off;      /* the first read said so, and no attempt has ended since */
 	enum cancel_stage stage;
 };
 
@@ -29,6 +30,14 @@ static inline bool cancel_ends_step(const struct cancel_rule *rule, const struct
 		return step->history.state == TASK_SCHEDULED &&
 		       step->history.first < j->cancelled_at;
 	return true;
+}
+
+/* May an earlier delivery have been in the middle of this step? Its effect would then need an
+ * outcome, so that the handler can compensate for it. */
+static inline bool cancel_may_be_cut_off(const struct journal *j, const struct journal_step *step,
+					 uint64_t now_ms)
+{
+	return step->history.kind == STEP_NONE ? j->cancelled_at == 0 : step->history.ref <= now_ms;
 }
 
 /* The handler gets the error of a step or a child, or a cancellation. */

@@ -47,6 +47,7 @@ static int child_submit(const struct step_call *call, const struct hlk_submit_op
 	if (code == HLK_OK)
 		code = exchange_submit(&x, head, payload, &id);
 	hlk_head_free(head);
+	call->replay->cancel.cut_off = false;
 	return code == HLK_OK ? call_store(call, TASK_DONE, id, span_of(NULL, 0)) : call_stop(call);
 }
 

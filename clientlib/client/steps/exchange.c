@@ -85,6 +85,7 @@ bool steps_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 	p->code = m->code;
 	p->reply->count = m->count;
 	p->reply->next = m->next;
+	p->reply->cut_off = m->cut_off;
 	p->reply->page.len = 0;
 	buf_append(&p->reply->page, page.data, page.len);
 	(void)snprintf(p->reply->text, sizeof p->reply->text, "%.*s", (int)text.len,

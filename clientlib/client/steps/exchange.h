@@ -18,6 +18,7 @@ struct exchange {
 
 struct exchange_reply {
 	uint64_t count, next;
+	bool cut_off;
 	struct buf page; /* the caller frees it */
 	char text[256];
 };

@@ -34,6 +34,7 @@ struct journal_step {
 	bool used;
 	bool has_early_key;     /* the handler took its key before the journal was read */
 	bool is_cancellable;    /* a Cancel ends it: see cancel.h */
+	bool may_be_cut_off;    /* so it gets one attempt in spite of a Cancel */
 	struct chain_node open; /* in replay.open while an attempt is running */
 	int64_t opened_ms;
 	char name[];

@@ -124,11 +124,11 @@ static void settle(struct replay *r)
 	struct hlk_task *task = r->task;
 	const int code = r->error.code;
 	task->steps = NULL; /* or these calls would be overruled in turn */
-	if (code == HLK_SUSPENDED)
+	if (code == HLK_SUSPENDED && !r->releases)
 		suspend(r);
 	else if (code == HLK_CANCELLED)
 		(void)hlk_confirm_cancel(task);
-	else if (code == HLK_INTERRUPTED || code == HLK_AGAIN)
+	else if (code == HLK_SUSPENDED || code == HLK_INTERRUPTED || code == HLK_AGAIN)
 		(void)hlk_release(task, -1);
 	else if (code == HLK_OK)
 		(void)hlk_fail(task, HLK_PERMANENT, 0,
@@ -207,6 +207,8 @@ int replay_read(struct replay *r, const char *name)
 					 "the broker sent an incomplete journal");
 	}
 	buf_free(&reply.page);
+	if (!r->loaded)
+		r->cancel.cut_off = reply.cut_off;
 	r->loaded = true;
 	return code == HLK_OK ? code : replay_stop(r, name);
 }

@@ -31,7 +31,9 @@ struct replay {
 	int64_t reported_ms; /* when the broker was last told of them; 0: it knows of none */
 	bool stopped;
 	struct hlk_error
-	    error; /* why it has stopped, or else the last outcome that was no success */
+	    error;     /* why it has stopped, or else the last outcome that was no success */
+	bool releases; /* instead of suspending, which would tell the broker that no step is cut off
+			*/
 	struct step_suspend suspend;
 	uint64_t wake_ms; /* the earliest deadline of the waiting steps */
 	struct buf lines; /* of the suspension */

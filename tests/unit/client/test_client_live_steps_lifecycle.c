@@ -429,6 +429,33 @@ static void only_a_failure_that_is_not_forgotten_spares_the_next_step(void **sta
 	assert_string_equal(work(is_cancelled_later), "ship next ");
 }
 
+/* Variant 0 fails in the middle of the charge, and the worker of variant 1 is stopping. */
+HANDLER(is_cut_off)
+{
+	struct hlk_step step;
+	if (w.variant == 1)
+		hlk_stop(w.c);
+	OK(hlk_step_compensate(task, false));
+
+	if (w.variant == 0 && hlk_step_get(task, "charge", &step) == HLK_STEP_RUN)
+		OK(hlk_fail(task, HLK_TRANSIENT, 0, "crashed", 0));
+	else if (run(task, "charge") == HLK_OK)
+		(void)run(task, "ship");
+}
+
+static void a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over(void **state)
+{
+	static const char *const logs[] = { "", "SUSPENDED ", "charge CANCELLED " };
+	(void)state;
+	submit(NULL);
+	for (w.variant = 0; w.variant < 3; w.variant++) {
+		assert_string_equal(work(is_cut_off), logs[w.variant]);
+		if (w.variant == 0)
+			OK(hlk_task_cancel(w.c, w.id, ""));
+	}
+	task_is("cancelled");
+}
+
 HANDLER(compensates_twice)
 {
 	if (run(task, "charge") == HLK_OK && fail_for_good(task, "ship") == HLK_STEP_FAILED)
@@ -621,6 +648,7 @@ int main(void)
 		ON_BOTH(a_race_wakes_for_a_topic_that_did_not_fit_into_the_suspension),
 		ON_BOTH(a_redrive_takes_the_repaired_winner_unless_the_parent_has_acted),
 		STEPS_TEST(only_a_failure_that_is_not_forgotten_spares_the_next_step, real.url),
+		ON_BOTH(a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over),
 		ON_BOTH(a_reset_of_the_compensation_keeps_the_failure_before_it),
 		ON_BOTH(the_arguments_of_a_finished_step_do_not_matter),
 		ON_BOTH(misuse_makes_a_dead_letter_that_names_the_cause),
