@@ -673,6 +673,7 @@ export interface Reply {
   retryAfterMs: number;
   asked: bigint;
   historyFromMs: number;
+  cutOff: boolean;
 }
 export type ReplyInit = fb.Init<Reply, never, {
   tasks: TaskInfoInit[];
@@ -696,4 +697,5 @@ export const Reply = new fb.Table<Reply, ReplyInit>("Reply", [
   fb.scalar("retryAfterMs", fb.u32, 0),
   fb.scalar("asked", fb.u64, 0n),
   fb.scalar("historyFromMs", fb.u64Number, 0),
+  fb.scalar("cutOff", fb.bool, false),
 ]);
