@@ -74,7 +74,7 @@ const DEDUP_OPTIONS = new Map<number, string>([
 function sqlOptions({ type, priority, fingerprint, headers, redelivery, dedup, dedupKey, ...rest }: wire.TaskHead): string {
   const options: Record<string, unknown> = { priority };
   for (const [field, value] of Object.entries(rest)) {
-    if (Array.isArray(value) ? value.length === 0 : !value) continue;
+    if (Array.isArray(value) || value instanceof Uint8Array ? value.length === 0 : !value) continue;
     if (!PLAIN_FIELDS.has(field)) {
       throw invalid(`${type}: an outbox does not support the option "${field === "onFailure" ? "afterFailure" : field}"`);
     }
