@@ -20,7 +20,7 @@ import { Registry } from "./worker/registry.js";
 import type { BatchHandler, BatchOptions, CloseOptions, Handler, Worker, WorkOptions } from "./worker/types.js";
 import { LocalWorker } from "./worker/worker.js";
 
-const SUBMIT_OPTIONS = [...TASK_OPTIONS, ...WAIT_OPTIONS];
+const SUBMIT_OPTIONS = [...TASK_OPTIONS, ...WAIT_OPTIONS, "message"];
 /** These limit the tasks of one `submitMany` that are unconfirmed at a time. */
 const CHUNK_SIZE = 1024;
 const CHUNKS_AT_ONCE = 4;

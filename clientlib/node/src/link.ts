@@ -126,6 +126,10 @@ export class Link {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Keys) !== 0n;
   }
 
+  get hasSteps2(): boolean {
+    return this.welcome !== undefined && (this.welcome.features & wire.Feature.Steps2) !== 0n;
+  }
+
   /** True if something is waiting for the next flush. */
   get flushDue(): boolean {
     return this.#dueFlush !== undefined;

@@ -5,6 +5,7 @@ import type { AnyDefinition } from "./definition.js";
 import { errorOf, invalid, type HillockError } from "./errors.js";
 import { stringify } from "./json.js";
 import type { WaitOptions } from "./link.js";
+import type { StartMessage } from "./steps/types.js";
 import * as wire from "./wire/index.js";
 
 /** A task's id as decimal text or as a bigint, or an object with that id, such as a `Task` or a `Context`. */
@@ -94,7 +95,10 @@ export interface TaskOptions<Input = unknown> {
 }
 
 /** `timeout` limits the wait for the broker's confirm. Its default is the client's timeout. */
-export interface SubmitOptions<Input = unknown> extends TaskOptions<Input>, WaitOptions {}
+export interface SubmitOptions<Input = unknown> extends TaskOptions<Input>, WaitOptions {
+  /** With `unique`, a message for `step.receive`. It goes to the open task that has the key, or else to the new one. At most 16 KiB. */
+  message?: StartMessage;
+}
 
 export const TASK_OPTIONS: readonly string[] = [
   "queue", "priority", "key", "orderKey", "flowKey", "cost", "unique", "debounce", "debounceMax", "latest", "cancelRunning", "delay",

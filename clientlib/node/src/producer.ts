@@ -115,13 +115,13 @@ export class Producer implements Part {
       this.#openBytes += one.bytes.length;
       due.push(one);
     }
-    const { hasFlow, hasKeys } = this.link;
+    const { hasKeys } = this.link;
     let frame: Submission[] = [];
     let size = 0;
     for (const one of due) {
-      const flowOption = hasFlow ? "" : flowOptionIn(one.fields);
-      if (flowOption || (one.fields.keyWindowMs && !hasKeys)) {
-        one.fail(flowOption ? tooOld(`the option ${flowOption}`) : tooOld("the option keyWindow", "0.4.0"));
+      const unsupported = this.#unsupported(one.fields);
+      if (unsupported) {
+        one.fail(unsupported);
         continue;
       }
       const [first] = frame;
@@ -141,6 +141,15 @@ export class Producer implements Part {
       size += stored;
     }
     this.#send(frame);
+  }
+
+  /** The error for an option that the broker would ignore. */
+  #unsupported(fields: wire.TaskHeadInit): HillockError | undefined {
+    const { link } = this;
+    const flowOption = link.hasFlow ? "" : flowOptionIn(fields);
+    if (fields.topic && !link.hasSteps2) return tooOld("the option message", "0.5.0");
+    if (flowOption) return tooOld(`the option ${flowOption}`);
+    return fields.keyWindowMs && !link.hasKeys ? tooOld("the option keyWindow", "0.4.0") : undefined;
   }
 
   #send(frame: Submission[]): void {

@@ -62,6 +62,10 @@ export async function request<V extends Verb>(link: Link, verb: V, fields: Reque
     await link.ready(options);
     if (!link.hasFlow) throw tooOld(feature);
   }
+  if (fields.fromStep) {
+    await link.ready(options);
+    if (!link.hasSteps2) throw tooOld("a retry from a step", "0.5.0");
+  }
 
   const reply = await link.request(init, options);
   while (reply.next && fields.limit === undefined && /(List|Members|Tree|Blocked)$/.test(verb)) {

@@ -34,7 +34,7 @@ export interface Timing {
 }
 
 /** The options of the tasks that a schedule submits. */
-export type ScheduledOptions<Input> = Omit<SubmitOptions<Input>, (typeof NOT_IN_SCHEDULES)[number]>;
+export type ScheduledOptions<Input> = Omit<SubmitOptions<Input>, (typeof NOT_IN_SCHEDULES)[number] | "message">;
 
 /** A schedule as the broker has it. */
 export interface Schedule extends Timing {

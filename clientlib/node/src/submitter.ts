@@ -8,6 +8,7 @@ import type { Link, WaitOptions } from "./link.js";
 import { taskHead, timeoutOf, withDefaults, type SubmitOptions } from "./options.js";
 import { Order } from "./order.js";
 import { keyBeside, Producer, type Submission } from "./producer.js";
+import { addMessage, LARGE_MESSAGE_ADVICE } from "./steps/messages.js";
 import { performance } from "./timing.js";
 import * as wire from "./wire/index.js";
 
@@ -34,15 +35,17 @@ interface Progress {
   offer?: Submission;
 }
 
-function encodeHead(fields: wire.TaskHeadInit): Buffer {
+export function encodeHead(fields: wire.TaskHeadInit): Buffer {
   let bytes;
   try {
     bytes = wire.encode(wire.TaskHead, fields);
   } catch (error) {
     throw invalid(`${fields.type}: ${messageOf(error)}`);
   }
-  if (bytes.length > HEAD_MAX) throw invalid(`${fields.type}: options and headers take ${bytes.length} bytes; the limit is ${HEAD_MAX}`);
-  return bytes;
+  if (bytes.length <= HEAD_MAX) return bytes;
+
+  const advice = fields.topic ? `; they include the message, so ${LARGE_MESSAGE_ADVICE}` : "";
+  throw invalid(`${fields.type}: options and headers take ${bytes.length} bytes; the limit is ${HEAD_MAX}${advice}`);
 }
 
 /** Adds to an error of the library whether the task may exist. */
@@ -89,8 +92,10 @@ export class Submitter {
     return !this.link.welcome && parent !== null;
   }
 
-  head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, parent: Running | null): Head {
+  head(definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, parent: Running | null, compensation = false): Head {
     const fields = taskHead(definition, input, options);
+    addMessage(fields, options.message);
+    if (compensation) fields.compensation = true;
     inherit(fields, withDefaults(definition, options), this.hooks, this.link.hasFlow, parent);
     const [key, flowKey] = [keyBeside(fields, "key"), keyBeside(fields, "flowKey")];
     const shared = key || flowKey ? { ...fields, key: key ? "" : fields.key, flowKey: flowKey ? "" : fields.flowKey } : fields;

@@ -33,20 +33,21 @@ const DELAY_MAX = 2 ** 31 - 1;
 const STALL_MS = 1000;
 
 /**
- * Calls `expire` after `delay` milliseconds, and returns a function that cancels this. The timer does not keep the process alive.
+ * Calls `expire` after `delay` milliseconds, and returns a function that cancels this. By default, it lets the process exit.
  * If it fires late because the event loop was blocked, it waits a little longer, once, because the work could not proceed either.
  */
-export function startTimer(delay: number, expire: () => void): () => void {
+export function startTimer(delay: number, expire: () => void, { keepAlive = false } = {}): () => void {
   if (delay === Infinity) return () => undefined;
   let end = performance.now() + delay;
   let extended = false;
+  const arm = (time: number): NodeJS.Timeout => setTimeout(fire, Math.min(time, DELAY_MAX))[keepAlive ? "ref" : "unref"]();
   const fire = (): void => {
     const now = performance.now();
     if (!extended && now - end > STALL_MS) [end, extended] = [now + Math.min(delay, 5000), true];
-    if (end - now >= 1) timer = setTimeout(fire, Math.min(end - now, DELAY_MAX)).unref();
+    if (end - now >= 1) timer = arm(end - now);
     else expire();
   };
-  let timer = setTimeout(fire, Math.min(Math.ceil(delay), DELAY_MAX)).unref();
+  let timer = arm(Math.ceil(delay));
   return () => clearTimeout(timer);
 }
 

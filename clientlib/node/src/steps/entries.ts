@@ -2,6 +2,7 @@
 
 import { json, type Codec } from "../codec.js";
 import { invalid } from "../errors.js";
+import { milliseconds } from "../options.js";
 import { Reader, Writer } from "../wire/buffers.js";
 import * as wire from "../wire/index.js";
 
@@ -36,13 +37,42 @@ export function checkName(what: string, name: unknown): asserts name is string {
   throw invalid(`${what} must be a string of 1 to ${NAME_MAX} bytes without control characters, got ${shown}`);
 }
 
-export function codecOf({ codec = json }: { codec?: Codec }): Codec {
+/** Whole milliseconds. A time that is computed from a deadline becomes negative when that has passed, and then counts as 0. */
+export function timeLeft(name: string, time: number | Date): number {
+  return typeof time === "number" && time < 0 ? 0 : milliseconds(name, time);
+}
+
+export function timeoutLeft(timeout: number | Date = Infinity): number {
+  return timeout === Infinity ? Infinity : timeLeft("timeout", timeout);
+}
+
+export function codecOf(options: { codec?: Codec }): Codec {
+  if (typeof options !== "object" || options === null) throw invalid("the options must be an object");
+  const { codec = json } = options;
   if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") throw invalid("codec must be a codec, such as json");
   return codec;
 }
 
 export function entryOf(kind: number, name: string, state: number, fields?: Partial<Entry>): Entry {
   return { kind, name, state, timeMs: 0, ref: 0n, durationMs: 0, attempt: 0, code: 0, payload: 0, value: NO_VALUE, ...fields };
+}
+
+/** The value of the entry with which a step begins to wait. */
+export function topicsValue(kind: number, topics: readonly string[] = []): Uint8Array {
+  return Buffer.from(topics.map((topic) => (kind === StepKind.Race ? `${topic}\n` : topic)).join(""));
+}
+
+/** The reverse of `topicsValue`. */
+export function topicsOf({ kind, value }: Entry): string[] | undefined {
+  if (kind !== StepKind.Receive && kind !== StepKind.Race) return undefined;
+  return Buffer.from(value).toString().split("\n").filter(Boolean);
+}
+
+/** Each number takes 32 bits. */
+export function encodeNumbers(numbers: readonly number[]): Buffer {
+  const bytes = Buffer.alloc(4 * numbers.length);
+  numbers.forEach((number, at) => bytes.writeUInt32LE(number, 4 * at));
+  return bytes;
 }
 
 export function sizeOf({ name, value }: Entry): number {

@@ -1,71 +1,66 @@
-// What the entries of a journal mean: the state of each step, the unread messages, the ends of children, and the cancellation.
-// These are rules 2 to 5 of "How a library replays" in the protocol.
+// What the entries of a journal mean: the state of each step, the unread messages, the generation, and whether a Cancel is in force.
+// These are rules 2, 3, 5 and 7 of "How a library replays" in the protocol.
 
 import { StepKind, TaskState } from "../wire/index.js";
-import { NO_DEADLINE, type Entry } from "./entries.js";
+import { ChildEnds } from "./child_ends.js";
+import { NO_DEADLINE, topicsOf, type Entry } from "./entries.js";
 
-/** An entry with its place in the journal. */
-export interface Numbered {
-  entry: Entry;
-  number: number;
-}
-
+/** `began` and `ended` are positions in the order in which the history got its entries. */
 export interface StepState {
   readonly kind: number;
-  outcome?: Numbered;
+  readonly began: number;
+  ended?: number;
+  outcome?: Entry;
   /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
   deadline: number;
   /** The failed attempts of a Run. */
   failures: number;
-  /** It was waiting when another step took the cancellation, so it ends as Cancelled too. */
-  doomed: boolean;
-  /** The topic of a Receive that waits. */
-  topic?: string;
+  /** The topics of a Receive or Race that waits. */
+  topics?: string[];
   /** It has taken a message, and a Redrive has followed before another step began. */
   redriven?: boolean;
 }
 
 export class History {
+  /** In the order in which they began. */
   readonly steps = new Map<string, StepState>();
   /** By their place in the journal. */
   readonly messages = new Map<number, Entry>();
-  readonly childEnds = new Map<bigint, Numbered>();
+  readonly childEnds = new ChildEnds();
   arrivals = 0;
   /** The task was cancelled. Even after a redrive, a replay can then meet a cancelled step. */
   cancelled = false;
-  /** It has not been redriven since. */
-  #cancelling = false;
-  /** No step has ended as Cancelled since then. */
-  #cancelIsDue = false;
+  /** It has not been redriven since, so the Cancel is in force. */
+  cancelling = false;
+  inboxClosed = false;
+  generation = 0;
+  /** The Continue with which this round began. */
+  carried: Entry | undefined;
+  #position = 0;
+  /** The position of the first Cancelled outcome that still counts. */
+  #firstCancelled: number | undefined;
   readonly #topics = new Map<string, { numbers: number[]; next: number }>();
   readonly #taken = new Set<number>();
+  /** For each step that a Reset has removed when it was Done, the generation of that Reset. */
+  readonly #resets = new Map<string, number>();
   /** The Failed and Cancelled steps after whose outcome no step has begun. */
   #redrivable: string[] = [];
   /** The same for those that have taken a message. */
   #received: StepState[] = [];
-  /** The number of arrivals before the last outcome of a Wait, and the same for the last one that a step has followed. */
+  /** The number of arrivals before the last outcome of a wait for children, and the same for the last one that a step has followed. */
   #waited = 0;
   #acted = 0;
-  /** By child: the number of arrivals up to its first end, and its latest end. */
-  readonly #failedChildren = new Map<bigint, { arrivals: number; entry: Entry }>();
 
   /** The place of a worker's own new entry is not known. Only that of an arrival is used. */
   add(entry: Entry, number: number, now: number): void {
-    if (entry.kind < StepKind.Message) return this.#addToStep(entry, number, now);
-    this.arrivals++;
-    if (entry.kind === StepKind.Message) {
-      this.messages.set(number, entry);
-      if (!this.#topics.has(entry.name)) this.#topics.set(entry.name, { numbers: [], next: 0 });
-      this.#topics.get(entry.name)!.numbers.push(number);
-    } else if (entry.kind === StepKind.ChildEnd) {
-      if (!this.childEnds.has(entry.ref)) this.childEnds.set(entry.ref, { entry, number });
-      if (this.childEnds.get(entry.ref)!.entry.state === TaskState.Done) return;
-      this.#failedChildren.set(entry.ref, { arrivals: this.#failedChildren.get(entry.ref)?.arrivals ?? this.arrivals, entry });
-    } else if (entry.kind === StepKind.Cancel) {
-      this.#cancelIsDue ||= !this.#cancelling;
-      this.cancelled = this.#cancelling = true;
-    } else if (entry.kind === StepKind.Redrive) {
-      this.#redrive();
+    this.#position++;
+    if (entry.kind >= StepKind.Message) {
+      this.#addArrival(entry, number);
+    } else if (entry.kind === StepKind.Continue) {
+      this.carried = entry;
+      this.generation = Number(entry.ref);
+    } else {
+      this.#addToStep(entry, now);
     }
   }
 
@@ -74,9 +69,18 @@ export class History {
     return this.#redrivable.length > 0 && !this.steps.has(name);
   }
 
-  /** For a step without an outcome. */
-  mustCancel(name: string): boolean {
-    return this.#cancelIsDue || this.steps.get(name)?.doomed === true;
+  get hasCancelledStep(): boolean {
+    return this.#firstCancelled !== undefined;
+  }
+
+  /** True if a step has ended as Cancelled, and this one had begun by then. */
+  beganBeforeCancellation(name: string): boolean {
+    return this.#firstCancelled !== undefined && (this.steps.get(name)?.began ?? Infinity) < this.#firstCancelled;
+  }
+
+  /** The generation in the step's key, or 0. */
+  generationOf(name: string): number {
+    return this.#resets.get(name) ?? Number(this.carried?.ref ?? 0);
   }
 
   /** The place of the topic's oldest message that no step has taken. */
@@ -86,38 +90,98 @@ export class History {
     return queue?.numbers[queue.next];
   }
 
-  #addToStep(entry: Entry, number: number, now: number): void {
+  get hasUnread(): boolean {
+    return this.messages.size > this.#taken.size;
+  }
+
+  /** The places of the messages that no step has taken, in ascending order. */
+  unread(): number[] {
+    return [...this.messages.keys()].filter((number) => !this.#taken.has(number));
+  }
+
+  #addArrival(entry: Entry, number: number): void {
+    this.arrivals++;
+    switch (entry.kind) {
+      case StepKind.Message:
+        this.messages.set(number, entry);
+        if (!this.#topics.has(entry.name)) this.#topics.set(entry.name, { numbers: [], next: 0 });
+        this.#topics.get(entry.name)!.numbers.push(number);
+        break;
+      case StepKind.ChildEnd:
+        this.childEnds.add({ entry, number, arrivals: this.arrivals });
+        break;
+      case StepKind.ChildRetry:
+        this.childEnds.reopen(entry.ref);
+        break;
+      case StepKind.Cancel:
+        this.cancelled = this.cancelling = true;
+        break;
+      case StepKind.Reset:
+        this.#reset(entry);
+        break;
+      case StepKind.Redrive:
+        this.#redrive();
+        break;
+    }
+  }
+
+  #addToStep(entry: Entry, now: number): void {
     let step = this.steps.get(entry.name);
     if (!step) {
-      this.steps.set(entry.name, (step = { kind: entry.kind, deadline: 0, failures: 0, doomed: false }));
+      this.steps.set(entry.name, (step = { kind: entry.kind, began: this.#position, deadline: 0, failures: 0 }));
       this.#redrivable = [];
       this.#received = [];
       this.#acted = this.#waited;
     }
-    if (step.outcome || (entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code)) return;
-    if (entry.state === TaskState.Scheduled) {
-      step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
-      step.failures = Math.max(step.failures, entry.attempt);
-      if (entry.kind === StepKind.Receive) step.topic = Buffer.from(entry.value).toString();
-      return;
-    }
-    step.outcome = { entry, number };
-    if (entry.state === TaskState.Failed || entry.state === TaskState.Cancelled) this.#redrivable.push(entry.name);
-    if (entry.kind === StepKind.Wait) this.#waited = this.arrivals;
-    if (entry.kind === StepKind.Receive && entry.state === TaskState.Done) {
+
+    const isListing = entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code;
+    if (step.outcome || isListing) return;
+    if (entry.state !== TaskState.Scheduled) return this.#addOutcome(step, entry);
+
+    step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
+    step.failures = Math.max(step.failures, entry.attempt);
+    step.topics = topicsOf(entry);
+  }
+
+  #addOutcome(step: StepState, entry: Entry): void {
+    const { kind, state } = entry;
+    [step.outcome, step.ended] = [entry, this.#position];
+    if (state === TaskState.Failed || state === TaskState.Cancelled) this.#redrivable.push(entry.name);
+    if (state === TaskState.Cancelled) this.#firstCancelled ??= this.#position;
+    if (kind === StepKind.Wait) this.#waited = this.arrivals;
+    if (state !== TaskState.Done) return;
+
+    if (kind === StepKind.Receive || (kind === StepKind.Race && entry.value.length > 0)) {
       this.#taken.add(Number(entry.ref));
       this.#received.push(step);
+    } else if (kind === StepKind.Race) {
+      this.#waited = this.arrivals; // a child has won, so the next step may compensate for it, as after a Wait
+    } else if (kind === StepKind.Close) {
+      this.inboxClosed = true;
     }
-    if (entry.state !== TaskState.Cancelled || !this.#cancelIsDue) return;
-    this.#cancelIsDue = false;
-    for (const other of this.steps.values()) other.doomed = !other.outcome;
+  }
+
+  #reset({ name: from, ref }: Entry): void {
+    const first = this.steps.get(from)?.began ?? Infinity;
+    this.generation = Number(ref);
+    this.inboxClosed = false;
+
+    for (const [name, { kind, began, outcome }] of this.steps) {
+      if (began < first && kind !== StepKind.Close) continue;
+      if (outcome?.state === TaskState.Done) this.#resets.set(name, this.generation);
+      this.steps.delete(name);
+    }
   }
 
   #redrive(): void {
-    this.#cancelling = this.#cancelIsDue = false;
+    this.cancelling = false;
     for (const name of this.#redrivable.splice(0)) this.steps.delete(name);
-    for (const step of this.steps.values()) step.doomed = false;
     for (const step of this.#received) step.redriven = true;
-    for (const [child, { arrivals, entry }] of this.#failedChildren) if (arrivals > this.#acted) this.childEnds.get(child)!.entry = entry;
+    this.childEnds.redrive(this.#acted);
+
+    this.#firstCancelled = undefined;
+    for (const { outcome, ended } of this.steps.values()) {
+      if (outcome?.state === TaskState.Cancelled) this.#firstCancelled = Math.min(this.#firstCancelled ?? Infinity, ended!);
+    }
   }
 }

@@ -1,9 +1,10 @@
 // One delivery's view of its task's journal: it reads new entries and writes its own, through a broker or the test kit.
 //
 // 1. One write is on its way at a time, and takes all entries that have gathered. So a repeated request cannot reorder them.
-// 2. An own entry counts in the history at once, so two steps never take the same message or cancellation.
+// 2. An own entry counts in the history at once, so two steps never take the same message. Only an entry that the
+//    broker may refuse counts once it is stored.
 
-import { errorOf, codeNumber, HillockError } from "../errors.js";
+import { errorOf, codeNumber, HillockError, type ErrorName } from "../errors.js";
 import { UINT_MAX } from "../options.js";
 import { performance } from "../timing.js";
 import { StepKind } from "../wire/index.js";
@@ -12,18 +13,31 @@ import { History } from "./history.js";
 
 const REQUEST_MAX = 768 << 10;
 
+export interface Page {
+  entries: Entry[];
+  more: boolean;
+  /** Those of the whole journal. */
+  arrivals: number;
+  /** An earlier delivery may have ended in the middle of a step. */
+  cutOff: boolean;
+}
+
 export interface JournalStore {
-  /** `arrivals` counts those of the whole journal. The first answer for a task may have no entries. */
-  read(cursor: number): Promise<{ entries: Entry[]; more: boolean; arrivals: number }>;
+  /** The first answer for a task may have no entries. */
+  read(cursor: number): Promise<Page>;
   /** Returns the number of arrivals, once the entries are durable. */
   record(entries: Entry[]): Promise<number>;
+  /** Replaces the journal by a Continue, the `unread` messages, and the entries from `cursor` on. Returns the number of arrivals. */
+  replace(entry: Entry, cursor: number, unread: number[]): Promise<number>;
   /** A monotonic clock in milliseconds. */
   now(): number;
 }
 
 interface Write {
   entry: Entry;
-  resolve(): void;
+  /** It is the only entry of its request, and is not in the history yet. */
+  offered?: { refusal: ErrorName | undefined };
+  resolve(stored: boolean): void;
   reject(error: unknown): void;
 }
 
@@ -31,12 +45,16 @@ export class Journal {
   readonly history = new History();
   /** The entries of earlier deliveries have been read. */
   loaded = false;
+  /** As in the first page. */
+  cutOff: boolean | undefined;
   #cursor = 0;
   #loading: Promise<void> | undefined;
   #lastRead: Promise<void> = Promise.resolve();
   #nextRead: Promise<void> | undefined;
   readonly #writes: Write[] = [];
-  #writing = false;
+  #writing: Promise<void> | undefined;
+  /** A Continue has been sent, so the cursor means nothing to the broker any more. */
+  #replaced = false;
 
   constructor(private readonly store: JournalStore, private readonly onArrival: () => void) {}
 
@@ -61,15 +79,31 @@ export class Journal {
   write(entry: Entry, began?: number): Promise<void> {
     if (began !== undefined) entry.durationMs = Math.min(Math.round(performance.now() - began), UINT_MAX);
     this.history.add(entry, Infinity, this.store.now());
-    return new Promise((resolve, reject) => {
-      this.#writes.push({ entry, resolve, reject });
-      if (!this.#writing) void this.#writeAll();
-    });
+    return new Promise((resolve, reject) => this.#enqueue({ entry, resolve: () => resolve(), reject }));
+  }
+
+  /** Like `write`, but it resolves to false if the broker refuses the entry with the code `refusal`. */
+  offer(entry: Entry, refusal: ErrorName | undefined): Promise<boolean> {
+    return new Promise((resolve, reject) => this.#enqueue({ entry, offered: { refusal }, resolve, reject }));
+  }
+
+  /** Resolves when no write is on its way. */
+  async flushed(): Promise<void> {
+    await this.#writing;
+  }
+
+  /** Starts a new round with this Continue, and returns the number of arrivals in it. All own entries must have been read. */
+  replace(entry: Entry): Promise<number> {
+    this.#replaced = true;
+    return this.store.replace(entry, this.#cursor, this.history.unread());
   }
 
   async #readPages(): Promise<number> {
-    for (;;) {
-      const { entries, more, arrivals } = await this.store.read(this.#cursor);
+    while (!this.#replaced) {
+      const { entries, more, arrivals, cutOff } = await this.store.read(this.#cursor);
+      this.cutOff ??= cutOff;
+      if (this.#replaced) break;
+
       const now = this.store.now();
       for (const entry of entries) {
         if (!this.loaded || entry.kind >= StepKind.Message) this.history.add(entry, this.#cursor, now);
@@ -77,23 +111,36 @@ export class Journal {
       }
       if (!more) return arrivals;
     }
+    return this.history.arrivals;
+  }
+
+  #enqueue(write: Write): void {
+    this.#writes.push(write);
+    this.#writing ??= this.#writeAll();
   }
 
   async #writeAll(): Promise<void> {
-    this.#writing = true;
     while (this.#writes.length > 0) {
       let size = 0;
-      const tooMany = this.#writes.findIndex(({ entry }) => (size += sizeOf(entry)) > REQUEST_MAX);
-      const batch = this.#writes.splice(0, tooMany < 0 ? Infinity : Math.max(tooMany, 1));
-      try {
-        if ((await this.store.record(batch.map(({ entry }) => entry))) > this.history.arrivals) await this.refresh();
-        for (const write of batch) write.resolve();
-      } catch (error) {
-        const what = `step "${batch[0]!.entry.name}" cannot be stored`;
-        const named = error instanceof HillockError ? errorOf(codeNumber(error), `${what}: ${error.text}`) : error;
-        for (const write of [...batch, ...this.#writes.splice(0)]) write.reject(named);
-      }
+      const end = this.#writes.findIndex(({ entry, offered }) => offered !== undefined || (size += sizeOf(entry)) > REQUEST_MAX);
+      await this.#writeBatch(this.#writes.splice(0, end < 0 ? Infinity : Math.max(end, 1)));
     }
-    this.#writing = false;
+    this.#writing = undefined;
+  }
+
+  async #writeBatch(batch: Write[]): Promise<void> {
+    const first = batch[0]!;
+    try {
+      const arrivals = await this.store.record(batch.map(({ entry }) => entry));
+      if (first.offered) this.history.add(first.entry, Infinity, this.store.now());
+      if (arrivals > this.history.arrivals) await this.refresh();
+      for (const write of batch) write.resolve(true);
+    } catch (error) {
+      if (error instanceof HillockError && error.code === first.offered?.refusal) return first.resolve(false);
+
+      const what = `step "${first.entry.name}" cannot be stored`;
+      const named = error instanceof HillockError ? errorOf(codeNumber(error), `${what}: ${error.text}`) : error;
+      for (const write of [...batch, ...this.#writes.splice(0)]) write.reject(named);
+    }
   }
 }

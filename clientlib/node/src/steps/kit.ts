@@ -5,31 +5,44 @@ import { running, type Running } from "../context.js";
 import { decodeInput, decodeOutput, definitionOf, encodeInput, encodeOutput } from "../definition.js";
 import type { AnyDefinition, Target, TaskDefinition } from "../definition.js";
 import { errorOf, invalid, isError } from "../errors.js";
-import { checkOptions, milliseconds, taskHead, type TaskOptions } from "../options.js";
-import { ErrorCode, PayloadKind, Redelivery, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
+import { checkOptions, milliseconds, taskHead, type SubmitOptions, type TaskOptions } from "../options.js";
+import { encodeHead } from "../submitter.js";
+import { Dedup, ErrorCode, PayloadKind, Redelivery, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
 import { classify, clip } from "../worker/failure.js";
 import { isGenerator } from "../worker/run.js";
 import type { Handler } from "../worker/types.js";
-import { entryOf, NO_DEADLINE, type Entry, type Suspension } from "./entries.js";
-import { Replay, type StepHost } from "./replay.js";
-import { encodeMessage } from "./requests.js";
+import { stepsOf } from "./api.js";
+import { checkName, entryOf, type Entry, type Suspension } from "./entries.js";
+import type { StepHost } from "./host.js";
+import { MemoryJournal } from "./memory_journal.js";
+import { addMessage, encodeMessage } from "./messages.js";
+import { Replay } from "./replay.js";
 import type { LateBranch } from "./scheduler.js";
 import type { SendOptions } from "./types.js";
 
 type AnyHandler = Handler<unknown, unknown, unknown>;
 type Outcome = { result: Uint8Array } | { error: unknown; cancelled?: boolean };
+type UniqueOptions<Input> = Pick<SubmitOptions<Input>, "delay" | "headers" | "flowKey" | "priority" | "unique" | "message">;
 
 /** A task of a {@link StepTester}. */
 export interface TestTask<Output = unknown> {
   readonly id: string;
   /** How often the handler has started from the top. */
   readonly deliveries: number;
-  /** The names of the steps that have an outcome, in the order in which they ended. */
+  /** The names of this round's steps that have an outcome, in the order in which they ended. */
   readonly steps: string[];
+  /** The tasks that its steps have submitted, in that order. A rerun of a child is one more. */
+  readonly children: readonly TestTask[];
+  /** The number of its messages that no step has taken. */
+  readonly unread: number;
   /** Gives the task a message, which is kept until a step takes it. */
   send(topic: string, value?: unknown, options?: Pick<SendOptions, "key" | "codec">): void;
-  /** Cancels the task. To cancel it at a certain step, call `advance` first. */
-  cancel(): void;
+  /** Cancels the task, and with `tree` its descendants. To cancel it at a certain step, call `advance` first. */
+  cancel(options?: { tree?: boolean }): void;
+  /** Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again. */
+  retry(options?: { fromStep?: string }): void;
+  /** Does what `hillock task rerun` does to a task that has ended, with this input. The parent counts the new task as the same child. */
+  rerun(input: unknown): TestTask<Output>;
   /**
    * Runs all tasks and skips time until this one has ended. Rejects with the error of its handler, which is not retried.
    * It also rejects if the task waits without a timeout for a message that you have not sent.
@@ -46,10 +59,17 @@ function noBlobs(): Error {
   return errorOf(ErrorCode.Unsupported, "StepTester has no blob store; use startBroker to test with a BlobRef");
 }
 
+interface Parent {
+  task: MemoryTask;
+  /** For a rerun, the id of the child that the parent has submitted. */
+  knowsAs?: string;
+}
+
 /** What a task needs of its tester. */
 interface World {
   now(): number;
-  add(definition: AnyDefinition, input: unknown, options: TaskOptions<never>, parent: MemoryTask): MemoryTask;
+  add(definition: AnyDefinition, input: unknown, head: TaskHeadInit, parent: Parent | undefined): MemoryTask;
+  reopen(task: MemoryTask): void;
   runUntilEnd(task: MemoryTask): Promise<void>;
 }
 
@@ -59,34 +79,84 @@ class MemoryTask implements TestTask {
   /** When it runs next, or Infinity. */
   due: number;
   suspension: Suspension | undefined;
-  readonly #entries: Entry[] = [];
+  /** The task that has taken its unique key, and starts when this one has ended. */
+  #successor: { task: MemoryTask; due: number } | undefined;
+  readonly children: MemoryTask[] = [];
+  readonly journal = new MemoryJournal(() => this.world.now());
+  #hasYielded = false;
   readonly #messageKeys = new Set<string>();
   readonly #lateTasks = new Map<string, LateBranch>();
-  #arrivals = 0;
 
   constructor(
     private readonly world: World, readonly id: string, readonly definition: AnyDefinition, private readonly head: TaskHeadInit,
-    readonly input: Promise<Uint8Array>, private readonly parent: MemoryTask | undefined,
+    readonly input: Promise<Uint8Array>, private readonly parent: Parent | undefined,
   ) {
     this.due = world.now() + (head.delayMs ?? 0);
+    parent?.task.children.push(this);
   }
 
   get steps(): string[] {
-    return this.#entries.filter(({ kind, state }) => kind < StepKind.Message && state !== TaskState.Scheduled).map(({ name }) => name);
+    return this.journal.finishedSteps;
+  }
+
+  get unread(): number {
+    return this.journal.unread;
   }
 
   send(topic: string, value?: unknown, options: SendOptions = {}): void {
     const content = inline(encodeMessage(topic, value, options));
     if (options.key && this.#messageKeys.has(options.key)) return;
-    if (this.outcome) throw errorOf(ErrorCode.WrongState, `task ${this.id} has already finished`);
+
+    this.addMessage(topic, content);
     if (options.key) this.#messageKeys.add(options.key);
-    this.#arrive(entryOf(StepKind.Message, topic, TaskState.Done, { value: content }));
   }
 
-  cancel(): void {
-    if (this.outcome) return;
-    if (this.deliveries > 0) this.#arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
-    else this.#end({ error: errorOf(ErrorCode.Cancelled, `task ${this.id} was cancelled`), cancelled: true });
+  addMessage(topic: string, value: Uint8Array): void {
+    if (this.outcome) throw errorOf(ErrorCode.WrongState, `task ${this.id} has already finished`);
+    if (this.journal.inboxClosed) throw errorOf(ErrorCode.WrongState, `task ${this.id} has closed its inbox`);
+
+    this.#arrive(entryOf(StepKind.Message, topic, TaskState.Done, { value }));
+  }
+
+  precede(task: MemoryTask): void {
+    this.#successor = { task, due: task.due };
+    task.due = Infinity;
+  }
+
+  cancel(options: { tree?: boolean } = {}): void {
+    checkOptions("cancel", options, ["tree"]);
+
+    if (!this.outcome && this.deliveries > 0) this.#arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
+    else if (!this.outcome) this.#end({ error: errorOf(ErrorCode.Cancelled, `task ${this.id} was cancelled`), cancelled: true });
+
+    if (options.tree) for (const child of this.children) if (!child.head.compensation) child.cancel(options);
+  }
+
+  retry(options: { fromStep?: string } = {}): void {
+    checkOptions("retry", options, ["fromStep"]);
+    if (!this.outcome || "result" in this.outcome) {
+      throw errorOf(ErrorCode.WrongState, `task ${this.id} cannot be retried: it must be dead, failed or cancelled`);
+    }
+
+    if (options.fromStep !== undefined) {
+      checkName("fromStep", options.fromStep);
+      if (!this.journal.begun) throw errorOf(ErrorCode.WrongState, `task ${this.id} has no steps`);
+      this.journal.reset(options.fromStep);
+    }
+    this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done));
+
+    [this.outcome, this.due] = [undefined, this.world.now()];
+    this.world.reopen(this);
+    this.#tellParent(StepKind.ChildRetry);
+  }
+
+  rerun(input: unknown): MemoryTask {
+    if (!this.outcome) throw errorOf(ErrorCode.WrongState, `task ${this.id} cannot be rerun, because it has not ended`);
+
+    const parent = this.parent && { knowsAs: this.id, ...this.parent };
+    const task = this.world.add(this.definition, input, { ...this.head, delayMs: 0 }, parent);
+    task.#tellParent(StepKind.ChildRetry);
+    return task;
   }
 
   async result(): Promise<unknown> {
@@ -98,17 +168,18 @@ class MemoryTask implements TestTask {
   /** Runs the handler from the top, until it ends or the task is suspended. */
   async deliver(handler: AnyHandler, worker: AnyDefinition): Promise<void> {
     this.deliveries++;
+    this.#hasYielded = false;
     [this.due, this.suspension] = [Infinity, undefined];
     const stop = new AbortController();
     const outcome = await new Promise<Outcome | undefined>((resolve) => {
-      const replay = new Replay(this.#host(resolve));
+      const replay = new Replay(this.#host(resolve, stop.signal));
       const run = async (): Promise<Uint8Array> => {
         const input = await decodeInput(worker, await this.input);
         const context = this.#context(replay, stop.signal, worker);
         const result = await running.run(context, async () => {
           const returned = handler(input, context);
           if (!isGenerator(returned)) return returned;
-          for (let item; ; ) if ((item = await returned.next()).done) return item.value as unknown;
+          for (let item; ; this.#hasYielded = true) if ((item = await returned.next()).done) return item.value as unknown;
         });
         if (isError(result)) throw result;
         replay.halt();
@@ -125,8 +196,7 @@ class MemoryTask implements TestTask {
   }
 
   #arrive(entry: Entry): void {
-    this.#entries.push(entry);
-    this.#arrivals++;
+    this.journal.arrive(entry);
     const { suspension } = this;
     if (!suspension || this.outcome) return;
     const wakes = entry.kind === StepKind.ChildEnd
@@ -137,18 +207,34 @@ class MemoryTask implements TestTask {
 
   #end(outcome: Outcome): void {
     [this.outcome, this.due] = [outcome, Infinity];
-    if (!this.parent) return;
-    const entry = entryOf(StepKind.ChildEnd, "", TaskState.Done, { ref: BigInt(this.id) });
-    if ("result" in outcome) return this.parent.#arrive({ ...entry, value: outcome.result });
-    if (outcome.cancelled) return this.parent.#arrive({ ...entry, state: TaskState.Cancelled, code: ErrorCode.Cancelled });
+    this.journal.cutOff = this.journal.begun;
+
+    const successor = this.#successor;
+    this.#successor = undefined;
+    if (successor && !successor.task.outcome) successor.task.due = successor.due;
+
+    const { ChildEnd } = StepKind;
+    if ("result" in outcome) return this.#tellParent(ChildEnd, { value: outcome.result });
+    if (outcome.cancelled) return this.#tellParent(ChildEnd, { state: TaskState.Cancelled, code: ErrorCode.Cancelled });
+
     const { code, text } = classify(outcome.error, false);
-    this.parent.#arrive({ ...entry, state: code === ErrorCode.InvalidInput ? TaskState.Failed : TaskState.Dead, code, value: clip(text) });
+    this.#tellParent(ChildEnd, { state: code === ErrorCode.InvalidInput ? TaskState.Failed : TaskState.Dead, code, value: clip(text) });
   }
 
-  #host(end: (outcome?: Outcome) => void): StepHost {
-    const { world } = this;
-    const hasDeadline = ({ state, ref }: Entry): boolean => state === TaskState.Scheduled && ref !== NO_DEADLINE;
+  #tellParent(kind: number, fields?: Partial<Entry>): void {
+    if (!this.parent) return;
+
+    const { task, knowsAs = this.id } = this.parent;
+    task.#arrive(entryOf(kind, "", TaskState.Done, { ref: BigInt(knowsAs), ...fields }));
+  }
+
+  #host(end: (outcome?: Outcome) => void, signal: AbortSignal): StepHost {
+    const { world, journal } = this;
     return {
+      signal,
+      hasSteps2: true,
+      stopping: false,
+      hasYielded: () => this.#hasYielded,
       shortWait: 0,
       keyPrefix: `${"0".repeat(16)}-${this.id}`,
       attempt: this.deliveries,
@@ -158,19 +244,13 @@ class MemoryTask implements TestTask {
       wake: () => {
         if (this.suspension && !this.outcome) this.due = world.now();
       },
-      read: (cursor) => {
-        const left = (entry: Entry): bigint => BigInt(Math.max(entry.timeMs + Number(entry.ref) - world.now(), 0));
-        const entries = this.#entries.slice(cursor).map((entry) => (hasDeadline(entry) ? { ...entry, ref: left(entry) } : entry));
-        return Promise.resolve({ entries, more: false, arrivals: this.#arrivals });
-      },
-      record: (entries) => {
-        for (const entry of entries) this.#entries.push({ ...entry, timeMs: world.now() });
-        return Promise.resolve(this.#arrivals);
-      },
+      read: (cursor) => journal.read(cursor),
+      record: (entries) => journal.record(entries),
+      replace: (entry, cursor, unread) => journal.replace(entry, cursor, unread),
       pack: (bytes) => ({ kind: PayloadKind.Inline, bytes }),
       fetch: () => Promise.reject(noBlobs()),
-      submit: async (definition, input, options) => {
-        const child = world.add(definition, input, options, this);
+      submit: async (definition, input, options, compensation) => {
+        const child = world.add(definition, input, { ...taskHead(definition, input, options), compensation }, { task: this });
         await child.input;
         return BigInt(child.id);
       },
@@ -178,7 +258,8 @@ class MemoryTask implements TestTask {
       abort: (error) => end({ error }),
       suspend: (suspension) => {
         this.suspension = suspension;
-        this.due = world.now() + (suspension.arrivals === this.#arrivals ? suspension.delay : 0);
+        journal.cutOff = false;
+        this.due = world.now() + (suspension.arrivals === journal.arrivals ? suspension.delay : 0);
         end();
       },
       parked: () => undefined,
@@ -194,7 +275,7 @@ class MemoryTask implements TestTask {
     return {
       id: this.id, isCall: false, attempt: this.deliveries, type, queue: queue || type, trace, principal: "", flowKey, priority, signal,
       lastAttempt, headers: Object.fromEntries(headers.map(({ name = "", value = "" }) => [name, value])),
-      step: replay.api, throwIfAborted: () => signal.throwIfAborted(), progress: ignore, log: ignore, extend: ignore,
+      step: stepsOf(replay), throwIfAborted: () => signal.throwIfAborted(), progress: ignore, log: ignore, extend: ignore,
       session: new Uint8Array(), ended: true, waitsFor: ignore, // so that a real client inherits nothing from this task
     };
   }
@@ -217,9 +298,12 @@ export class StepTester {
   #turn: Promise<unknown> = Promise.resolve();
   readonly #open = new Set<MemoryTask>();
   readonly #workers = new Map<string, [AnyHandler, AnyDefinition]>();
+  /** The latest task of each unique key. */
+  readonly #unique = new Map<string, MemoryTask>();
   readonly #world: World = {
     now: () => this.#now,
-    add: (definition, input, options, parent) => this.#add(definition, input, options, parent),
+    add: (definition, input, head, parent) => this.#add(definition, input, head, parent),
+    reopen: (task) => void this.#open.add(task),
     runUntilEnd: (task) => this.#inTurn(async () => {
       while (!task.outcome) if (!(await this.#runNext(Infinity))) throw this.#deadlock();
     }),
@@ -240,13 +324,28 @@ export class StepTester {
     return this;
   }
 
-  /** Adds a task. The options set its delay, and what its context shows. */
+  /** Adds a task. The options set its delay, and what its context shows. `unique` and `message` work as in `client.submit`. */
   submit<Input, Output>(
     target: Target<Input, Output>, input: NoInfer<Input>,
-    options: Pick<TaskOptions<NoInfer<Input>>, "delay" | "headers" | "flowKey" | "priority"> = {},
+    options: Pick<TaskOptions<NoInfer<Input>>, "delay" | "headers" | "flowKey" | "priority"> | UniqueOptions<NoInfer<Input>> = {},
   ): TestTask<Output> {
-    checkOptions("submit", options, ["delay", "headers", "flowKey", "priority"]);
-    return this.#add(definitionOf(target), input, options) as TestTask<Output>;
+    checkOptions("submit", options, ["delay", "headers", "flowKey", "priority", "unique", "message"]);
+    const definition = definitionOf(target);
+    const { unique, message } = options as UniqueOptions<Input>;
+    const head = taskHead(definition, input, options);
+    addMessage(head, message);
+    if (message) encodeHead(head); // it throws if the message is too large
+
+    // A key that only the definition sets does not merge tasks, so that the tasks of one tester stay independent.
+    const key = head.dedup === Dedup.Unique ? JSON.stringify([head.type, head.queue, head.dedupKey]) : undefined;
+    const latest = key && (unique !== undefined || message) ? this.#unique.get(key) : undefined;
+    const open = latest?.outcome ? undefined : latest;
+
+    const task = open && !(message && open.journal.inboxClosed) ? open : this.#add(definition, input, head);
+    if (open && open !== task) open.precede(task);
+    if (key) this.#unique.set(key, task);
+    if (message) task.addMessage(head.topic!, head.message!);
+    return task as TestTask<Output>;
   }
 
   /** Moves the clock by this many milliseconds, and runs all tasks until they wait for a later time. */
@@ -258,9 +357,8 @@ export class StepTester {
     });
   }
 
-  #add(definition: AnyDefinition, input: unknown, options: TaskOptions<never>, parent?: MemoryTask): MemoryTask {
+  #add(definition: AnyDefinition, input: unknown, head: TaskHeadInit, parent?: Parent): MemoryTask {
     if (input instanceof BlobRef) throw noBlobs();
-    const head = taskHead(definition, input, options);
     const content = Promise.resolve(encodeInput(definition, input, true));
     content.catch(() => undefined); // the delivery reports it
     const task = new MemoryTask(this.#world, String(++this.#lastId), definition, head, content, parent);

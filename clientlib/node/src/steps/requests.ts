@@ -2,14 +2,15 @@
 
 import { randomUUID } from "node:crypto";
 import { BlobRef, type Blobs } from "../blobs.js";
-import { converted, type Payload } from "../definition.js";
+import type { Payload } from "../definition.js";
 import { codeNumber, errorOf, HillockError, invalid, isTemporary } from "../errors.js";
 import type { Link, WaitOptions } from "../link.js";
-import { checkOptions, keyText, taskId, timeoutOf, WAIT_OPTIONS, type TaskIdLike } from "../options.js";
+import { checkOptions, keyText, taskId, timeoutOf, type TaskIdLike } from "../options.js";
 import { inlineMax } from "../submitter.js";
 import { performance, sleep } from "../timing.js";
 import * as wire from "../wire/index.js";
-import { checkName, codecOf, VALUE_MAX } from "./entries.js";
+import { VALUE_MAX } from "./entries.js";
+import { encodeMessage } from "./messages.js";
 import type { SendOptions, TaskByKey } from "./types.js";
 
 const { ErrorCode, PayloadKind } = wire;
@@ -56,14 +57,6 @@ function addressOf(task: TaskIdLike | TaskByKey): wire.RequestInit {
   const address = { type: typeof task.type === "string" ? task.type : task.type?.name, key: keyText("key", task.key) };
   if (!address.type || !address.key) throw invalid("send needs a task's id, or its type and its idempotency key");
   return { ...address, submitter: task.submitter };
-}
-
-/** Checks the arguments of a message, and returns its content. */
-export function encodeMessage(topic: string, value: unknown, options: SendOptions): Uint8Array | BlobRef {
-  checkOptions("send", options, [...WAIT_OPTIONS, "key", "codec"]);
-  checkName("the topic", topic);
-  const codec = codecOf(options);
-  return value instanceof BlobRef ? value : converted(`the message "${topic}"`, () => codec.encode(value));
 }
 
 /**

@@ -1,4 +1,5 @@
-// Tracks which steps of one delivery are busy and which wait, and suspends the task when all of them wait.
+// Tracks which steps of one delivery are busy and which wait, and acts when none is busy: it suspends the task, hands it over, or
+// returns the errors that it has held back during a cancellation.
 //
 // Once it is closed, no promise of a step settles. Nothing refers to those promises, so the handler is collected as garbage.
 //
@@ -8,6 +9,7 @@
 // 3. A step that begins after the suspension wakes the task, and the next delivery waits twice as long as that branch took.
 
 import { clearImmediate, clearTimeout, performance, setImmediate, setTimeout, startTimer } from "../timing.js";
+import { StepKind } from "../wire/index.js";
 import type { Suspension } from "./entries.js";
 
 /** Waiting steps look for arrivals this often while the task stays in the worker. */
@@ -37,6 +39,8 @@ export interface SchedulerHost {
   readonly timeLimit: number;
   /** By `keyPrefix`. Losing an entry costs a replay. */
   readonly lateTasks: Map<string, LateBranch>;
+  /** The worker is stopping, and another one should go on with the task. */
+  readonly stopping: boolean;
   now(): number;
   suspend(suspension: Suspension): void;
   /** Ends the suspension, which this step has missed. */
@@ -47,8 +51,8 @@ export interface SchedulerHost {
 
 export interface Wait {
   kind: number;
-  /** The name of the step, or the topic of a Receive. */
   name: string;
+  topics?: readonly string[] | undefined;
   deadline: number;
   /** How many more children must end, or 0. */
   children: number;
@@ -61,6 +65,28 @@ export interface Unreached {
   overdue: boolean;
 }
 
+/** What the scheduler needs to know about the journal. */
+export interface JournalView {
+  arrivals(): number;
+  readOn(): void;
+  unreached(): Unreached;
+  /** True if this delivery has not reached a step that began before this position in the history. */
+  missesBranch(before: number): boolean;
+}
+
+/** An error that waits until the other branches are at rest. */
+export interface HeldError {
+  isCancellation: boolean;
+  /** The position in the history of the outcome that has caused it. */
+  position: number;
+}
+
+/** The lines of a suspension for this wait. A Receive has only the line of its topic. */
+function linesOf({ kind, name, topics = [] }: Wait): Suspension["waits"] {
+  const lines = topics.map((topic) => ({ kind: StepKind.Receive, name: topic }));
+  return kind === StepKind.Receive ? lines : [{ kind, name }, ...lines];
+}
+
 export class Scheduler {
   /** The steps that are in progress and do not wait. */
   busy = 0;
@@ -69,6 +95,13 @@ export class Scheduler {
   #hasParked = false;
   /** Each wait has a function that ends it, and one that cancels its timer. */
   readonly #waits = new Map<Wait, { resolve: () => void; cancelTimer: () => void }>();
+  #held: (HeldError & { resolve: () => void })[] = [];
+  /** The steps that are left for the next delivery. */
+  readonly #deferred: (() => void)[] = [];
+  /** Since when errors are held or steps deferred, while no step has begun or ended. Arrivals must not prolong that wait. */
+  #stalledSince: number | undefined;
+  /** A late branch has used up its time once, and does not delay further errors. */
+  #gaveUpOnBranch = false;
   readonly #onIdle: (() => void)[] = [];
   #quiet: NodeJS.Immediate | undefined;
   #poll: NodeJS.Timeout | undefined;
@@ -82,12 +115,7 @@ export class Scheduler {
   /** Once the late branch has reached its step, the wait for further ones must not run into the time limit. */
   #patienceEnds = Infinity;
 
-  constructor(
-    private readonly host: SchedulerHost,
-    private readonly arrivals: () => number,
-    private readonly readOn: () => void,
-    private readonly unreached: () => Unreached,
-  ) {
+  constructor(private readonly host: SchedulerHost, private readonly journal: JournalView) {
     this.#lateBefore = host.lateTasks.get(host.keyPrefix);
     host.lateTasks.delete(host.keyPrefix);
   }
@@ -120,9 +148,11 @@ export class Scheduler {
       const end = <V>(settle: (value: V) => void) => (value: V): void => {
         if (this.closed) this.#hasParked = true;
         else settle(value);
+        this.#stalledSince = undefined;
         this.#leave();
       };
       this.busy++;
+      this.#stalledSince = undefined;
       step().then(end(resolve), end(reject));
     });
     promise.catch(() => undefined); // a parallel step may fail before the handler awaits it, which must not end the process
@@ -138,15 +168,39 @@ export class Scheduler {
     });
   }
 
+  /** Resolves when the program may get this error. Call it like `wait`. */
+  holdBack(error: HeldError): Promise<void> {
+    return new Promise((resolve) => {
+      this.#held.push({ ...error, resolve });
+      this.#leave();
+    });
+  }
+
+  /** Hands the task over as soon as no step is busy. It resolves only after `wakeAll`. Call it like `wait`. */
+  defer(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#deferred.push(resolve);
+      this.#leave();
+    });
+  }
+
   wakeAll(): void {
     for (const wait of this.#waits.keys()) this.#wake(wait);
+    for (const resolve of this.#deferred.splice(0)) this.#resume(resolve);
+  }
+
+  /** Suspends the task with no delay. */
+  handOver(arrivals = this.journal.arrivals()): void {
+    this.close();
+    this.host.suspend({ delay: 0, arrivals, children: 0, waits: [] });
   }
 
   close(): void {
     this.closed = true;
-    this.#hasParked ||= this.#waits.size > 0;
+    this.#hasParked ||= this.#waits.size > 0 || this.#isStalled;
     for (const { cancelTimer } of this.#waits.values()) cancelTimer();
     this.#waits.clear();
+    this.#held.length = this.#deferred.length = 0;
     clearTimeout(this.#poll);
     this.#changed();
   }
@@ -164,8 +218,16 @@ export class Scheduler {
     const { resolve, cancelTimer } = this.#waits.get(wait)!;
     this.#waits.delete(wait);
     cancelTimer();
+    this.#resume(resolve);
+  }
+
+  #resume(resolve: () => void): void {
     this.busy++;
     resolve();
+  }
+
+  get #isStalled(): boolean {
+    return this.#held.length + this.#deferred.length > 0;
   }
 
   #keepPolling(): void {
@@ -173,7 +235,7 @@ export class Scheduler {
       this.#poll = undefined;
       if (this.#waits.size === 0) return;
       this.#keepPolling();
-      this.readOn();
+      this.journal.readOn();
     }, POLL_MS);
   }
 
@@ -188,29 +250,70 @@ export class Scheduler {
     this.#quiet = undefined;
     if (this.busy > 0) return;
     for (const resolve of this.#onIdle.splice(0)) resolve();
-    if (this.#waits.size > 0) this.#suspendAfter(QUIET_TURNS, performance.now());
+    if (this.#waits.size > 0 || this.#isStalled) this.#restAfter(QUIET_TURNS, performance.now());
     else if (this.#hasParked && !this.#handlerEnded) this.#quiet = setImmediate(() => this.host.parked());
   }
 
-  #suspendAfter(turns: number, quietSince: number): void {
-    if (this.busy > 0 || this.#holds > 0) return;
-    if (turns > 0) return void (this.#quiet = setImmediate(() => this.#suspendAfter(turns - 1, quietSince)));
+  #restAfter(turns: number, quietSince: number): void {
+    if (this.busy > 0 || (this.#holds > 0 && !this.#isStalled)) return;
+
+    if (turns > 0) this.#quiet = setImmediate(() => this.#restAfter(turns - 1, quietSince));
+    else if (this.#isStalled) this.#endStall((this.#stalledSince ??= quietSince));
+    else this.#suspend(quietSince);
+  }
+
+  /** Returns false if the handler has been quiet for long enough. Otherwise it looks again when that is so. */
+  #staysPatient(patience: number, quietSince: number): boolean {
+    const left = patience - (performance.now() - quietSince);
+    if (left > 0) this.#patience = setTimeout(() => this.#restAfter(QUIET_TURNS, quietSince), left);
+    return left > 0;
+  }
+
+  get #growth(): number {
+    return 2 ** Math.min(this.host.attempt - 1, 20);
+  }
+
+  /** How long a branch that is busy outside of steps gets. `isExpected` means that the journal has a step for it. */
+  #patienceFor(isExpected: boolean, quietSince: number): number {
+    const forExpected = isExpected ? Math.min(PATIENCE_MS * this.#growth, PATIENCE_MAX_MS, this.host.timeLimit / 2) : 0;
+    const forLate = this.#lateBefore ? Math.min(2 * this.#lateBefore.took + PATIENCE_MS, this.#patienceEnds - quietSince) : 0;
+    return Math.max(forExpected, forLate);
+  }
+
+  /** A hand-over drops the held errors, because the next delivery raises them again. */
+  #endStall(since: number): void {
+    const handsOver = this.#deferred.length > 0;
+    const earliest = this.#held.reduce((least, { position }) => Math.min(least, position), Infinity);
+    const forBranch = handsOver || this.#gaveUpOnBranch ? 0 : this.#patienceFor(this.journal.missesBranch(earliest), since);
+    const patience = Math.min(this.#holds > 0 ? Infinity : forBranch, PATIENCE_MAX_MS, this.host.timeLimit / 2);
+    if (this.#staysPatient(patience, since)) return;
+    if (handsOver) return this.handOver();
+
+    // The failures go first, so that the compensation for a failure is judged in the same way in every delivery.
+    const failures = this.#held.filter(({ isCancellation }) => !isCancellation);
+    const due = failures.length > 0 ? failures : this.#held;
+    this.#held = failures.length > 0 ? this.#held.filter(({ isCancellation }) => isCancellation) : [];
+    this.#gaveUpOnBranch ||= forBranch > 0;
+    for (const { resolve } of due) this.#resume(resolve);
+  }
+
+  #suspend(quietSince: number): void {
     const { host } = this;
     const timeLeft = (waits: Wait[]): number => waits.reduce((least, { deadline }) => Math.min(least, deadline), Infinity) - host.now();
     const reached = [...this.#waits.keys()];
-    if (timeLeft(reached) < host.shortWait) return;
-    const { waits: unreached, overdue } = this.unreached();
-    const growth = 2 ** Math.min(host.attempt - 1, 20);
-    const forOverdue = overdue ? Math.min(PATIENCE_MS * growth, PATIENCE_MAX_MS, host.timeLimit / 2) : 0;
-    const forLate = this.#lateBefore ? Math.min(2 * this.#lateBefore.took + PATIENCE_MS, this.#patienceEnds - quietSince) : 0;
-    const patience = Math.max(forOverdue, forLate) - (performance.now() - quietSince);
-    if (patience > 0) return void (this.#patience = setTimeout(() => this.#suspendAfter(QUIET_TURNS, quietSince), patience));
+    if (timeLeft(reached) < host.shortWait && !host.stopping) return;
+
+    const { waits: unreached, overdue } = this.journal.unreached();
+    if (this.#staysPatient(this.#patienceFor(overdue, quietSince), quietSince)) return;
+
+    const growth = this.#growth;
     const rechecks = overdue && (host.shortWait > 0 || PATIENCE_MS * growth < PATIENCE_MAX_MS); // the test kit would skip pauses for ever
     const waits = [...reached, ...unreached];
     const delay = Math.max(Math.min(timeLeft(waits), rechecks ? Math.min(500 * growth, RECHECK_MAX_MS) : Infinity), 0);
     const children = waits.reduce((least, wait) => (least && wait.children ? Math.min(least, wait.children) : least || wait.children), 0);
+
     this.#suspendedAfter = quietSince;
     this.close();
-    host.suspend({ delay, arrivals: this.arrivals(), children, waits });
+    host.suspend({ delay, arrivals: this.journal.arrivals(), children, waits: waits.flatMap(linesOf) });
   }
 }

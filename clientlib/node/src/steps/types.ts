@@ -13,6 +13,11 @@ export interface RunOptions {
   backoff?: (failures: number, error: unknown) => number;
   /** Return false to make a failure final. It is not asked about a `TransientError`. */
   retryIf?: (error: unknown) => boolean;
+  /**
+   * The time limit of each attempt, in milliseconds. The function then gets a signal, which aborts at that time, and the attempt fails
+   * with `TIMEOUT`. With 0 or less, it fails without a call of the function. Default: no limit, and no signal.
+   */
+  timeout?: number;
   /** The codec of the value. Default: `json`. */
   codec?: Codec;
 }
@@ -20,9 +25,33 @@ export interface RunOptions {
 export interface ReceiveOptions {
   /** Default: the name of the step. */
   topic?: string;
-  /** Milliseconds to wait, or a deadline. Default: no limit. */
+  /** Milliseconds to wait, or a deadline. With 0 or less, it takes only a message that has arrived already. Default: no limit. */
   timeout?: number | Date;
   /** The codec of the message. Default: `json`. */
+  codec?: Codec;
+}
+
+/** Give at least one topic or child. */
+export interface RaceOptions<One extends Child = Child> extends Omit<ReceiveOptions, "topic"> {
+  topics?: readonly string[];
+  children?: readonly One[];
+}
+
+/** A message, or a child that has ended. */
+export type RaceWinner<T = unknown, One extends Child = Child> =
+  | { topic: string; value: T; child?: undefined }
+  | { child: One; topic?: undefined; value?: undefined };
+
+export interface CarryOptions {
+  /** The codec of the value that one round passes to the next. Default: `json`. */
+  codec?: Codec;
+}
+
+/** A message that travels with a submission. */
+export interface StartMessage {
+  topic: string;
+  value?: unknown;
+  /** The codec of the value. Default: `json`. */
   codec?: Codec;
 }
 
@@ -48,7 +77,7 @@ export type ChildOptions<Input = unknown> =
 /** A task that `step.submit` has submitted. */
 export interface Child<Output = unknown> {
   readonly id: string;
-  /** Returns the child's result, or rejects with its error. Call it after `wait` has covered the child, or `waitAny` has returned it. */
+  /** Returns the child's result, or rejects with its error. Call it after a step has waited for the child's end. */
   result(): Promise<Output>;
 }
 
@@ -57,19 +86,22 @@ export interface Child<Output = unknown> {
  * stored outcome. A name has 1 to 200 bytes, and must be unique within the task.
  *
  * During a wait of a second or more, the task leaves the worker. The promise of the step then never settles, so neither `catch` nor
- * `finally` runs. If the task is cancelled, the waiting steps or else the next step reject with `CANCELLED`, and later steps work as usual.
+ * `finally` runs. If the task is cancelled, the waiting or next step of each branch rejects with `CANCELLED`. See `compensation`.
  */
 export interface Steps {
   /** Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too, so a `Date` is a string. */
-  run<T>(name: string, fn: () => T | PromiseLike<T>, options?: RunOptions): Promise<T>;
-  /** A key that is the same at each attempt of this step, and unique otherwise. Pass it to other services as an idempotency key. */
+  run<T>(name: string, fn: (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>), options?: RunOptions): Promise<T>;
+  /**
+   * A key that is the same at each attempt of this step, and unique otherwise. Pass it to other services as an idempotency key.
+   * It changes with each round, and when an operator repeats a finished step. So call it in or after a step, or after `carried`.
+   */
   key(name: string): string;
   /**
    * Returns the outcome of `work`, and keeps the task in the worker until then. Use it where a parallel branch awaits anything but a step.
    * It is no step: nothing is stored, and every replay does the work again.
    */
   hold<T>(work: PromiseLike<T>): Promise<T>;
-  /** Waits for this many milliseconds, or until this date. */
+  /** Waits for this many milliseconds, or until this date. A negative time counts as 0. */
   sleep(name: string, time: number | Date): Promise<void>;
   /**
    * Returns the oldest unread message of the topic, or `undefined` after the timeout. A message without a value is `null`.
@@ -87,4 +119,26 @@ export interface Steps {
   ): Promise<{ -readonly [At in keyof All]: All[At] extends Child<infer Output> ? Output : never }>;
   /** Returns the child that ended first, whether it succeeded or not. The others go on. */
   waitAny<One extends Child>(name: string, children: readonly One[]): Promise<One>;
+  /**
+   * Waits for a message with one of the topics, or for the end of one of the children, and stores which came first.
+   * Returns `undefined` after the timeout. Other messages stay unread, and other children go on.
+   */
+  race<T = unknown, One extends Child = Child>(
+    name: string, options: RaceOptions<One> & { timeout?: undefined },
+  ): Promise<RaceWinner<T, One>>;
+  race<T = unknown, One extends Child = Child>(name: string, options: RaceOptions<One>): Promise<RaceWinner<T, One> | undefined>;
+  /** Returns false if a message is unread. Otherwise it closes the inbox, so that further messages are refused, and returns true. */
+  closeInbox(name: string): Promise<boolean>;
+  /** Returns the value that the previous round has passed to `continueAsNew`, or `initial` in the first round. It is no step. */
+  carried<T = undefined>(initial?: T, options?: CarryOptions): Promise<T>;
+  /**
+   * Starts the handler again with an empty journal. The task keeps its id, its input and its unread messages. Return or await the
+   * promise. It never resolves, and rejects with `CANCELLED` if the task is cancelled.
+   */
+  continueAsNew(value?: unknown, options?: CarryOptions): Promise<never>;
+  /**
+   * Returns the same methods for steps that undo earlier ones. Call it at the top of the handler. From then on, a cancellation ends
+   * every other step and none of these. Without this call, the steps that follow an error count as compensation.
+   */
+  compensation(): Steps;
 }

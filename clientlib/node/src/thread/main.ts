@@ -23,7 +23,7 @@ const { ErrorCode, Feature, FrameKind, Signal } = wire;
 const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
-  Feature.StartFirst | Feature.Moves | Feature.Steps | Feature.Keys | Feature.Reasons;
+  Feature.StartFirst | Feature.Moves | Feature.Steps | Feature.Keys | Feature.Reasons | Feature.Steps2;
 const CLAIM = THREAD_CORRELATIONS;
 const RENEWAL = THREAD_CORRELATIONS + 1;
 const WITHDRAWAL = THREAD_CORRELATIONS + 2;

@@ -4,6 +4,7 @@ import type { Context, LogLevel, Running } from "../context.js";
 import type { Payload } from "../definition.js";
 import { errorOf, type HillockError } from "../errors.js";
 import { milliseconds, UINT_MAX } from "../options.js";
+import { stepsOf } from "../steps/api.js";
 import { Replay } from "../steps/replay.js";
 import type { Steps } from "../steps/types.js";
 import { LOG_LEVELS } from "../task.js";
@@ -86,6 +87,7 @@ export class Job {
   /** Set while it waits for the answer to its Start. */
   onStartAnswered: (() => void) | undefined;
 
+  #steps: { api: Steps; host: BrokerHost } | undefined;
   #context: Running | undefined;
   #controller: AbortController | undefined;
   #progress: Report | undefined;
@@ -122,9 +124,14 @@ export class Job {
   get steps(): Steps {
     const refused = refusedSteps(this);
     if (refused) return refused;
-    this.replay ??= new Replay(new BrokerHost(this));
-    if (this.settled) this.replay.halt();
-    return this.replay.api;
+
+    if (!this.#steps) {
+      const host = new BrokerHost(this);
+      this.replay = new Replay(host);
+      this.#steps = { api: stepsOf(this.replay), host };
+    }
+    if (this.settled) this.replay?.halt();
+    return this.#steps.api;
   }
 
   get description(): string {
@@ -201,6 +208,7 @@ export class Job {
   /** After a reconnect. */
   repeatReports(): void {
     this.#progress = undefined;
+    this.#steps?.host.running.reconnected();
     if (this.started) this.leases.report(reportOf(this.ref, ReportVerb.Start));
     const left = this.#limit?.extended ? Math.ceil(this.#limit.end - performance.now()) : 0;
     if (left > 0) this.#reportExtension(left);
@@ -385,6 +393,10 @@ export class Job {
   }
 
   // Generators
+
+  get hasYielded(): boolean {
+    return this.#yields > 0;
+  }
 
   /** Sends one item, unless an earlier attempt has stored it. Returns when the generator may go on. */
   async yield(pack: () => Payload | Promise<Payload>): Promise<void> {

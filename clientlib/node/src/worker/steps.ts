@@ -5,8 +5,9 @@ import type { Codec } from "../codec.js";
 import { unpack, type AnyDefinition, type Payload } from "../definition.js";
 import { codeNumber, errorOf, HillockError, messageOf } from "../errors.js";
 import type { TaskOptions } from "../options.js";
-import { decodeEntries, encodeEntries, encodeSuspension, type Entry, type Suspension } from "../steps/entries.js";
-import type { StepHost } from "../steps/replay.js";
+import { decodeEntries, encodeEntries, encodeNumbers, encodeSuspension, type Entry, type Suspension } from "../steps/entries.js";
+import type { StepHost } from "../steps/host.js";
+import type { Page } from "../steps/journal.js";
 import { fitsInline, hasSteps, persist, requireSteps } from "../steps/requests.js";
 import type { LateBranch } from "../steps/scheduler.js";
 import type { Steps } from "../steps/types.js";
@@ -15,6 +16,7 @@ import * as wire from "../wire/index.js";
 import { clip, Mismatch } from "./failure.js";
 import type { Job } from "./job.js";
 import { upload } from "./run.js";
+import { RunningSteps } from "./running_steps.js";
 
 const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
 const lateTasks = new Map<string, LateBranch>();
@@ -49,7 +51,11 @@ export function refusedSteps({ isCall, worker, delivery: { type } }: Job): Steps
     throw new Mismatch(`${type}: ${why}`);
   };
   const step = (): Promise<never> => new Promise(key);
-  return { key, hold: (work) => Promise.resolve(work), run: step, sleep: step, receive: step, submit: step, wait: step, waitAny: step };
+  const steps: Steps = {
+    key, hold: (work) => Promise.resolve(work), compensation: () => steps, run: step, sleep: step, receive: step, submit: step, wait: step,
+    waitAny: step, race: step, closeInbox: step, carried: step, continueAsNew: step,
+  };
+  return steps;
 }
 
 /** @internal */
@@ -59,6 +65,7 @@ export class BrokerHost implements StepHost {
   readonly attempt: number;
   readonly timeLimit: number;
   readonly lateTasks = lateTasks;
+  readonly running = new RunningSteps((names) => this.#reportRunning(names), () => this.job.settled);
   #warned = false;
 
   constructor(private readonly job: Job) {
@@ -67,21 +74,50 @@ export class BrokerHost implements StepHost {
     this.timeLimit = job.delivery.attemptTimeout || job.worker.attemptTimeout || Infinity;
   }
 
+  get hasSteps2(): boolean {
+    return this.job.leases.link.hasSteps2;
+  }
+
+  get signal(): AbortSignal {
+    return this.job.signal;
+  }
+
+  get stopping(): boolean {
+    const { worker } = this.job;
+    return worker.closing && !worker.isOnce(this.job);
+  }
+
+  hasYielded(): boolean {
+    return this.job.hasYielded;
+  }
+
   now(): number {
     return performance.now();
   }
 
-  async read(cursor: number): Promise<{ entries: Entry[]; more: boolean; arrivals: number }> {
+  async read(cursor: number): Promise<Page> {
     requireSteps(this.job.leases.link);
-    const { specs, next, count } = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
-    return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count) };
+    const { specs, next, count, cutOff } = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
+    return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count), cutOff };
   }
 
   async record(entries: Entry[]): Promise<number> {
     const { count, text } = await this.#request({ verb: Verb.TaskRecord, spec: encodeEntries(entries) });
+    this.running.entriesStored();
     if (text && !this.#warned) this.job.leases.link.log.warn(text);
     this.#warned ||= text !== "";
     return Number(count);
+  }
+
+  async replace(entry: Entry, cursor: number, unread: number[]): Promise<number> {
+    const round = { spec: encodeEntries([entry]), cursor: BigInt(cursor), payload: encodeNumbers(unread) };
+    return Number((await this.#request({ verb: Verb.TaskRecord, ...round })).count);
+  }
+
+  /** It is only for display, so errors are ignored. */
+  #reportRunning(running: string): void {
+    const { link } = this.job.leases;
+    if (link.hasSteps2) link.request({ verb: Verb.TaskRecord, running, ...leaseOf(this.job) }).catch(() => undefined);
   }
 
   async #request(request: wire.RequestInit): Promise<wire.Reply> {
@@ -107,10 +143,11 @@ export class BrokerHost implements StepHost {
     return (await unpack(worker.registry.blobs, codec, payload, { timeout: Infinity, signal }, (data) => data)) as Uint8Array | BlobRef;
   }
 
-  submit(definition: AnyDefinition, input: unknown, options: TaskOptions<never>): Promise<bigint> {
-    const { worker, signal, context } = this.job;
+  async submit(definition: AnyDefinition, input: unknown, options: TaskOptions<never>, compensation: boolean): Promise<bigint> {
+    const { worker: { registry: { submitter } }, signal, context } = this.job;
     const all = { ...options, parent: context, timeout: Infinity, signal };
-    return worker.registry.submitter.submit(definition, input, all, undefined, context);
+    const head = submitter.head(definition, input, all, context, compensation && this.hasSteps2);
+    return await submitter.submit(definition, input, all, head, context);
   }
 
   attemptFailed(text: string, error: unknown): void {

@@ -1,0 +1,85 @@
+// Decides which steps a Cancel ends. This is rule 4 of "How a library replays"; the scheduler holds back the errors.
+
+import { StepKind } from "../wire/index.js";
+import type { History } from "./history.js";
+
+/** One call of a step. */
+export interface Step {
+  readonly name: string;
+  readonly kind: number;
+  /** It was called on the result of `step.compensation()`. */
+  readonly compensates: boolean;
+  /** Whether the Cancel ends it, once that is decided. */
+  endsAsCancelled?: boolean;
+  /** An earlier delivery may have been running it, and this one has not tried it yet. */
+  mayBeCutOff?: boolean;
+}
+
+/** The kinds that can wait for a long time without doing any work, even through a child. */
+const IDLE_KINDS: readonly number[] = [StepKind.Sleep, StepKind.Receive, StepKind.Race];
+
+export class Cancellation {
+  /** The program marks its compensation, so its other steps are forward work. */
+  marked = false;
+  /** The error that this delivery has returned to the program. Without a mark, that is the only sign of a compensation. */
+  #seen: "nothing" | "failure" | "cancellation" = "nothing";
+  #inProgress = 0;
+  #hadParallelSteps = false;
+  /** The steps that an earlier delivery may have been running when it ended. */
+  #cutOff: "none" | "any" | Set<string> = "none";
+
+  constructor(private readonly history: History) {}
+
+  /** True if only a replay can tell a branch that compensates for a failure from the branches that do forward work. */
+  get needsReplay(): boolean {
+    return !this.marked && this.#seen === "failure" && this.#hadParallelSteps;
+  }
+
+  /** For a step that has no outcome and no running attempt. The first answer under a Cancel is final. */
+  ends(step: Step): boolean {
+    return this.history.cancelling && (step.endsAsCancelled ??= this.wouldEnd(step));
+  }
+
+  wouldEnd({ name, kind, compensates }: Step): boolean {
+    if (!this.history.cancelling) return false;
+    if (this.marked) return !compensates;
+    if (this.#seen === "cancellation") return this.history.beganBeforeCancellation(name);
+    return this.#seen === "nothing" || IDLE_KINDS.includes(kind);
+  }
+
+  /** The journal has been read, and the broker has reported a cut-off. After a Cancelled outcome, a new step would have had an entry. */
+  noteCutOff(): void {
+    this.#cutOff = this.history.hasCancelledStep ? new Set(this.history.steps.keys()) : "any";
+  }
+
+  /** The steps that are called from now on may follow from that attempt, which no earlier delivery has stored. */
+  attemptEnded(): void {
+    this.#cutOff = "none";
+  }
+
+  /** Such a step may have had its effect, so the program must learn its outcome. Ask when the step is called. */
+  mayBeCutOff({ name, kind }: Step): boolean {
+    if (this.#cutOff === "none" || (kind !== StepKind.Run && kind !== StepKind.Child)) return false;
+    if (this.#cutOff !== "any") return this.#cutOff.has(name);
+
+    // No earlier delivery has seen a cancellation, so none has reached a step that follows from one.
+    return this.#seen !== "cancellation" || this.history.steps.has(name);
+  }
+
+  stepBegins(): void {
+    this.#hadParallelSteps ||= this.#inProgress > 0;
+    this.#inProgress++;
+  }
+
+  stepEnds({ kind }: Step, succeeded: boolean): void {
+    this.#inProgress--;
+
+    const hasMovedOn = succeeded && IDLE_KINDS.includes(kind) && this.#inProgress === 0;
+    if (hasMovedOn && this.#seen === "failure") this.#seen = "nothing";
+  }
+
+  /** The program gets an error. */
+  noteError(isCancellation: boolean): void {
+    if (this.#seen !== "cancellation") this.#seen = isCancellation ? "cancellation" : "failure";
+  }
+}

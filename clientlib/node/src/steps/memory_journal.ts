@@ -1,0 +1,68 @@
+// The journal of a task in the test kit. It answers as the broker does in section 18 of the protocol.
+
+import { errorOf } from "../errors.js";
+import { ErrorCode, StepKind, TaskState } from "../wire/index.js";
+import { entryOf, NO_DEADLINE, type Entry } from "./entries.js";
+import { History } from "./history.js";
+import type { JournalStore, Page } from "./journal.js";
+
+const isArrival = ({ kind }: Entry): boolean => kind >= StepKind.Message;
+
+export class MemoryJournal implements JournalStore {
+  /** A handler has begun its steps. */
+  begun = false;
+  /** The last delivery has used steps, and has not suspended the task. */
+  cutOff = false;
+  inboxClosed = false;
+  arrivals = 0;
+  #entries: Entry[] = [];
+  #generation = 0;
+
+  constructor(readonly now: () => number) {}
+
+  /** The names of the steps that have an outcome, in the order in which they ended. */
+  get finishedSteps(): string[] {
+    return this.#entries.filter(({ kind, state }) => kind < StepKind.Continue && state !== TaskState.Scheduled).map(({ name }) => name);
+  }
+
+  get unread(): number {
+    const history = new History();
+    this.#entries.forEach((entry, number) => history.add(entry, number, 0));
+    return history.unread().length;
+  }
+
+  arrive(entry: Entry): void {
+    this.#entries.push(entry);
+    this.arrivals++;
+  }
+
+  reset(step: string): void {
+    this.inboxClosed = false;
+    this.arrive(entryOf(StepKind.Reset, step, TaskState.Done, { ref: BigInt(++this.#generation) }));
+  }
+
+  read(cursor: number): Promise<Page> {
+    const hasDeadline = ({ state, ref }: Entry): boolean => state === TaskState.Scheduled && ref !== NO_DEADLINE;
+    const left = (entry: Entry): bigint => BigInt(Math.max(entry.timeMs + Number(entry.ref) - this.now(), 0));
+    const entries = this.#entries.slice(cursor).map((entry) => (hasDeadline(entry) ? { ...entry, ref: left(entry) } : entry));
+
+    this.begun = true;
+    return Promise.resolve({ entries, more: false, arrivals: this.arrivals, cutOff: this.cutOff });
+  }
+
+  record(entries: Entry[]): Promise<number> {
+    const close = entries.find(({ kind, state }) => kind === StepKind.Close && state === TaskState.Done);
+    if (close && close.ref < this.arrivals) return Promise.reject(errorOf(ErrorCode.WrongState, "the journal has new arrivals"));
+
+    this.inboxClosed ||= close !== undefined;
+    for (const entry of entries) this.#entries.push({ ...entry, timeMs: this.now() });
+    return Promise.resolve(this.arrivals);
+  }
+
+  replace(entry: Entry, cursor: number, unread: number[]): Promise<number> {
+    const kept = [...unread.map((number) => this.#entries[number]!), ...this.#entries.slice(cursor).filter(isArrival)];
+    this.#entries = [{ ...entry, ref: BigInt(++this.#generation) }, ...kept];
+    this.arrivals = kept.length;
+    return Promise.resolve(this.arrivals);
+  }
+}

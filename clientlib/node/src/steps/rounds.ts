@@ -1,0 +1,72 @@
+// `step.continueAsNew` and `step.carried`, with which a task runs in rounds, and the keys of steps, which differ between the rounds.
+
+import { BlobRef } from "../blobs.js";
+import { converted, type Payload } from "../definition.js";
+import { checkOptions } from "../options.js";
+import { StepKind, TaskState } from "../wire/index.js";
+import { checkName, codecOf, entryOf } from "./entries.js";
+import { cancellationAt, type Replay } from "./replay.js";
+import type { CarryOptions } from "./types.js";
+
+/** @internal */
+export function keyOf(replay: Replay, name: string): string {
+  checkName("the name of a step", name);
+  if (!replay.begun) replay.earlyKeys.add(name);
+
+  const generation = replay.begun ? replay.history.generationOf(name) : 0;
+  return `${replay.host.keyPrefix}${generation ? `.${generation}` : ""}-${name}`;
+}
+
+/** @internal */
+export function carried(replay: Replay, initial: unknown, options: CarryOptions): Promise<unknown> {
+  return replay.scheduler.track(async () => {
+    const codec = replay.checked("step.carried", () => {
+      checkOptions("the second argument", options, ["codec"]);
+      return codecOf(options);
+    });
+
+    await replay.load();
+    const entry = replay.history.carried;
+    return entry ? replay.decode(entry, codec, (data) => converted("the value of the previous round", () => codec.decode(data))) : initial;
+  });
+}
+
+/** Replaces the journal and ends the delivery, unless the task turns out to be cancelled. */
+async function startRound(replay: Replay, { kind, bytes }: Payload): Promise<void> {
+  const { history, journal } = replay;
+  await replay.readOn(); // the broker keeps every entry that the worker has not read, and those include its own
+  replay.checkOpen();
+  if (history.cancelling) return;
+  if (history.inboxClosed) throw replay.misuse("step.continueAsNew cannot follow step.closeInbox, because a closed inbox stays closed");
+
+  const entry = entryOf(StepKind.Continue, "continue", TaskState.Done, { ref: BigInt(history.generation), payload: kind, value: bytes });
+  replay.scheduler.handOver(await replay.orAbort(journal.replace(entry)));
+}
+
+/** @internal */
+export function continueAsNew(replay: Replay, value: unknown, options: CarryOptions): Promise<never> {
+  if (replay.isInsideStep) return replay.refuseNested("step.continueAsNew");
+
+  const { history, scheduler } = replay;
+  scheduler.noteStep("continue", () => true);
+  return scheduler.track(async () => {
+    const content = replay.checked("step.continueAsNew", () => {
+      checkOptions("the second argument", options, ["codec"]);
+      return value instanceof BlobRef ? value : codecOf(options).encode(value);
+    });
+
+    await replay.load();
+    replay.requireSteps2("continueAsNew");
+    for (const name of replay.earlyKeys) throw replay.earlyKeyMisuse(name);
+    if (replay.host.hasYielded()) {
+      throw replay.misuse("step.continueAsNew cannot follow a yield, because the items of the next round would be skipped as repeats");
+    }
+
+    // Another branch may be continuing already.
+    while (replay.isFrozen && !scheduler.closed) await scheduler.defer();
+    if (!history.cancelling) await replay.alone(async () => startRound(replay, await replay.pack("the value for the next round", content)));
+
+    replay.checkOpen();
+    return replay.raise(cancellationAt("step.continueAsNew"));
+  });
+}
