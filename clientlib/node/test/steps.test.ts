@@ -1,3 +1,6 @@
 // Durable steps against a real broker, and in the test kit.
 import "./steps/broker.js";
 import "./steps/kit.js";
+import "./steps/agreement.js";
+import "./steps/cases.js";
+import "./steps/worker.js";

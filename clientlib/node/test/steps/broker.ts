@@ -340,7 +340,7 @@ describe("steps on a broker", { concurrency: true }, () => {
       [/"b" is inside the function of another step/, (step) => step.run("a", () => step.run("b", () => 1))],
       [/1 to 200 bytes/, (step) => step.run("é".repeat(101), () => 1)],
       [/"a": run: unknown option "retries"/, (step) => step.run("a", () => 1, { retries: 1 } as never)],
-      [/"a": the time must be/, (step) => step.sleep("a", -1)],
+      [/"a": the time must be/, (step) => step.sleep("a", NaN)],
       [/"a": a child cannot have the option unique/, (step) => step.submit("a", defineTask("child", { unique: true }), 1)],
       [/"a": pass an array of the children/, (step) => step.wait("a", [{ id: "1", result: decline }])],
       [/no step has waited for child/, async (step) => (await step.submit("a", "unserved", 1)).result()],
