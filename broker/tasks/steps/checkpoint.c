@@ -55,6 +55,7 @@ static bool part_is_valid(const struct journal *j, uint32_t i)
 	switch (p->what) {
 	case PART_ENTRIES: return p->addr != 0;
 	case PART_SLICE: return p->addr != 0 && count == (uint32_t)p->ref;
+	case PART_STAND_IN:
 	case PART_SUBMITTED: return p->addr != 0 && count == 1;
 	case PART_CANCEL:
 	case PART_REDRIVE:

@@ -256,6 +256,18 @@ struct hot *steps_parent(const struct tasks *t, const struct hot *child)
 	return h && h->has_steps ? h : NULL;
 }
 
+/* A part has room for one id, and the record knows the result under another one. */
+static struct journal_part stand_in_part(struct journal_part part, const struct settlement *s)
+{
+	uint32_t position = 0;
+	while (s->record->items[position].task != s->item.task)
+		position++;
+
+	part.what = PART_STAND_IN;
+	part.bytes = position & 0xfffff;
+	return part;
+}
+
 void steps_child_ended(struct tasks *t, const struct hot *child, const struct settlement *s)
 {
 	struct hot *h = steps_parent(t, child);
@@ -271,6 +283,8 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 		j->n.bytes += part.bytes;
 		if (blob)
 			blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, blob);
+		if (part.ref != child->task)
+			part = stand_in_part(part, s);
 	} else if (s->item.state == TASK_DONE && s->text.len > 0) {
 		part.code = ERR_TOO_BIG;
 	}

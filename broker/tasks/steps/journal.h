@@ -26,7 +26,9 @@ struct rec_step { /* `count` entries follow */
 enum {
 	PART_ENTRIES, PART_CANCEL, PART_REDRIVE, PART_CHILD_RETRY,
 	PART_SUBMITTED,  /* the message in the head of a REC_SUBMIT */
-	PART_SLICE = 15, /* some entries of a REC_STEP. `ref` has the number to skip in its upper half, and their count in the lower */
+	/* The end of a task that stands in for the child in `ref`, with a result or error. `bytes` is its position in the REC_SETTLE. */
+	PART_STAND_IN = 14,
+	PART_SLICE,      /* some entries of a REC_STEP. `ref` has the number to skip in its upper half, and their count in the lower */
 };
 
 /* Consecutive entries in a REC_STEP, or a single arrival that has no REC_STEP. */
@@ -127,6 +129,7 @@ void journal_forget_children(struct tasks *t, struct journal *j);  /* at the end
 
 /* ---- generation.c ---- */
 
+/* They return the code for the reply. `body` and `entry` are what follows the rec_step in the record at `addr`. */
 enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span body, uint64_t addr, bool live);
 enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span entry, uint64_t addr);
 

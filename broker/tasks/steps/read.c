@@ -61,6 +61,19 @@ static enum err slice_read(const struct log_record *record, const struct journal
 	return ERR_OK;
 }
 
+static enum err stand_in_read(const struct log_record *record, const struct journal_part *p, struct buf *out)
+{
+	struct settle_view v;
+	if (record->kind != REC_SETTLE || rec_settle_read(record->body, &v) != ERR_OK || p->bytes >= v.fixed.count)
+		return ERR_DAMAGED;
+
+	const struct rec_settle_item *item = &v.items[p->bytes];
+	struct step s = { .e = { .ref = p->ref, .kind = STEP_CHILD_END, .state = item->state, .code = p->code } };
+	s.value = settle_record_result(record, item->task, &s.e.payload);
+	step_append(out, s);
+	return ERR_OK;
+}
+
 /* An arrival that has no REC_STEP. `record` is that of the part, if it has one. */
 static enum err arrival_read(const struct log_record *record, const struct journal_part *p, struct buf *out)
 {
@@ -93,6 +106,8 @@ static enum err part_read(struct log *log, const struct journal_part *p, uint32_
 		return e == ERR_RESOURCE_EXHAUSTED ? ERR_AGAIN : e;
 	if (p->what == PART_SLICE)
 		return slice_read(&record, p, skip, out);
+	if (p->what == PART_STAND_IN)
+		return stand_in_read(&record, p, out);
 	if (p->what != PART_ENTRIES)
 		return arrival_read(&record, p, out);
 
