@@ -104,14 +104,14 @@ class Contract:
             raise TypeError(f"{self.service}: the codec {self._codec.name} carries one argument, which is the previous step's result")
         return b"" if self._codec.single else Contract.payload(self, args, named, True)
 
-    def value(self, data: bytes) -> Any:
-        """A result or a yielded item."""
+    def value(self, data: bytes, stored: bool = False) -> Any:
+        """A result or a yielded item. `stored`: it comes from the journal of the task's parent."""
         if not data:
             return None
         value = decoded(self._codec, data, returns := self.returns, self._result_path)
         if type(value) is returns and returns in SIMPLE or passes(self._returned_as_is, value):
             return value
-        return checked(value, returns, self._result_path, self._reader)
+        return checked(value, returns, self._result_path, self._reader.of_journal if stored else self._reader)
 
 
 class Binding:

@@ -54,6 +54,19 @@ def _refusal(value: Any, hint: Any, path: str, why: object = "") -> InvalidInput
     return InvalidInput(f"{path}: want {name_of(hint)}, got {shown}: {why}".removesuffix(": "))
 
 
+def _added_defaults(named_tuple: Any, items: Any) -> list[Any] | None:
+    """The values of the fields that follow the items. None if there are too many items, or a missing field has no default."""
+    added, defaults = named_tuple._fields[len(items):], getattr(named_tuple, "_field_defaults", {})
+    fits = len(items) <= len(named_tuple._fields) and all(name in defaults for name in added)
+    return [defaults[name] for name in added] if fits else None
+
+
+def _has_changed(value: Noted, own: Any) -> bool:
+    """For a record or a NamedTuple."""
+    assert value.sent
+    return value.sent.layout != _records.describe(own).layout if value.tag == "record" else len(value.raw) != len(own._fields)
+
+
 def _from_iso(kind: Any, text: str) -> Any:
     if not hasattr(kind, "tz_localize"):
         return kind.fromisoformat(text)
@@ -90,6 +103,8 @@ class Reader:
     strict: bool = False  # converts nothing: used to choose the member of a union
     trial: bool = False  # the sender's check of its own payload: structures are not expanded
     foreign: bool = False  # the hint is the caller's own wish, not the function's: where it says Any, values keep their JSON form
+    stored: bool = False  # the value comes from a journal: an object whose class has changed keeps it, or raises ClassChanged
+    trusted: bool = False  # the receiver has written the value itself, so it may run the constructor of a class that no hint names
 
     @functools.cached_property
     def exactly(self) -> Reader:
@@ -97,7 +112,11 @@ class Reader:
 
     @functools.cached_property
     def of_fields(self) -> Reader:
-        return Reader(trial=self.trial)
+        return dataclasses.replace(self, strict=False, foreign=False)
+
+    @functools.cached_property
+    def of_journal(self) -> Reader:
+        return dataclasses.replace(self, stored=True)
 
     def check(self, value: Any, hint: Any, path: str) -> Any:
         """The value as the hint wants it. Raises InvalidInput, whose text begins with `path`."""
@@ -158,6 +177,8 @@ class Reader:
             if isinstance(kind, type) and (own := self._class_of(value, kind)):
                 with contextlib.suppress(NeedsHint):
                     return self._object(value, own, kind, hint, path)
+            elif self.trusted and kind is object and value.tag == "record" and _records.is_gone(value.sent):
+                raise ClassChanged(f"{path}: the module {value.sent.module:.80} no longer has the class {value.sent.name:.80}")
             if self.strict and kind is not object:
                 raise ValueError()
             return self.check(value.plain, hint, path)
@@ -204,7 +225,11 @@ class Reader:
             try:
                 build = self.of_fields._record if value.tag == "record" else self.of_fields._named_tuple
                 value.outcomes[key] = build(value, own, kind, hint, path), None
-            except InvalidInput as error:
+            except (InvalidInput, *_FAULTS) as error:
+                if self.stored and _has_changed(value, own):
+                    raise ClassChanged(f"{path}: the class {own.__name__} has changed: {getattr(error, 'text', error)}") from None
+                if not isinstance(error, InvalidInput):
+                    raise
                 value.outcomes[key] = None, error
         made, failure = value.outcomes[key]
         if failure:
@@ -212,12 +237,12 @@ class Reader:
         return made
 
     def _named_tuple(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
-        if len(items := getattr(value.plain, "plain", ())) != len(own._fields):
+        if (defaults := _added_defaults(own, items := getattr(value.plain, "plain", ()))) is None:
             raise ValueError(f"{own.__name__} has {len(own._fields)} fields in this process")
         if kind in LISTS:
-            return tuple.__new__(own, self.check(value.plain, hint, path))
+            return tuple.__new__(own, [*self.check(value.plain, hint, path), *defaults])
         return tuple.__new__(own, [self.check(item, filled(hints_of(own).get(name, Any), hint), f"{path}.{name}")
-                                   for name, item in zip(own._fields, items)])
+                                   for name, item in zip(own._fields, items)] + defaults)
 
     def _as_sent(self, value: Any, hint: Any, path: str) -> Any:
         """A field that the sender's constructor has checked, and perhaps given another type."""
@@ -231,7 +256,13 @@ class Reader:
     def _record(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
         assert value.sent
         (sent, _, unset, lost), model, fields = value.details[:4], _records.pydantic_version(own), _records.fields_of(own)
-        same, expected = value.sent.layout == _records.describe(own).layout, kind is not object or own in _records.sent_here.values()
+        same = value.sent.layout == _records.describe(own).layout
+        expected = self.trusted or kind is not object or own in _records.sent_here.values()
+        needs_constructor = not same and not value.sent.converts
+        if needs_constructor and self.stored and not expected:
+            if _records.describe(own).converts:
+                raise ValueError("it now has validators or a constructor of its own, which run only if you name the class in a hint")
+            needs_constructor = False  # such a constructor would only add the defaults
         if not model and not (isinstance(value.raw, dict) and value.raw.keys() <= sent.keys()):
             raise ValueError("its type note does not match the value")
         if not expected and hasattr(own, "__del__"):
@@ -243,9 +274,9 @@ class Reader:
             if model and isinstance(value.raw, dict):
                 absent = {_records.key_of(own, name) for name in unset}
                 return self._instance({key: item for key, item in value.raw.items() if key not in absent}, None, own, hint, path)
-            return self._instance(value.raw, None, own, hint, path) if model else own(**{
+            return self._instance(value.raw, None, own, hint, path) if model else _records.construct(own, {
                 name: copy.copy(state[name]) if type(state[name]) in (list, dict, set) else state[name] for name in value.raw})
-        if model and not same and not value.sent.converts:
+        if model and needs_constructor:
             return constructed()
         read = self._as_sent if same and (model or value.sent.converts) else self.check
         state = {name: (read if name in fields and (model or name in value.raw) else self._as_sent)(
@@ -253,7 +284,7 @@ class Reader:
         if model:
             check_fields(own, state, unset)
         elif not same:
-            if not value.sent.converts:
+            if needs_constructor:
                 return constructed()
             if odd := value.raw.keys() - fields.keys():
                 raise ValueError(f"{own.__name__} has no field {min(odd)!r} in this process")
@@ -331,13 +362,14 @@ class Reader:
             return value
         if self.strict and not typed_dict:
             raise ValueError()
-        if hasattr(kind, "_fields") and isinstance(value, list) and len(value) == len(kind._fields):  # a NamedTuple
+        if hasattr(kind, "_fields") and isinstance(value, list) and _added_defaults(kind, value) is not None:  # a NamedTuple
             value = dict(zip(kind._fields, value))
-        if isinstance(value, dict) and any(hasattr(kind, sign) for sign in ("__dataclass_fields__", "_fields", "__total__")):
+        if isinstance(value, dict) and (_records.is_data_class(kind) or hasattr(kind, "_fields") or typed_dict):
             if missing := sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
                 raise ValueError(f"{missing[0]!r} is missing")
             hints = hints_of(kind)
-            return kind(**{name: self.check(item, filled(hints.get(name, Any), hint), f"{path}.{name}") for name, item in value.items()})
+            return _records.construct(kind, {name: self.check(item, filled(hints.get(name, Any), hint), f"{path}.{name}")
+                                             for name, item in value.items()})
         if noted:
             return self._instance(noted.raw, None, kind, hint, path)
         if (kind, type(value)) in ((float, int), (bytearray, bytes)) or isinstance(kind, enum.EnumMeta):
@@ -360,6 +392,10 @@ class Reader:
 
 class NeedsHint(Exception):
     """Restoring the object would run code of a class that no hint names, so it arrives in its JSON form."""
+
+
+class ClassChanged(Exception):
+    """An object in a journal does not fit the present version of its class. That is a fault of the code, and not of the value."""
 
 
 class Unverifiable(BaseException):

@@ -6,7 +6,6 @@ import base64
 import collections
 import collections.abc
 import contextlib
-import dataclasses
 import datetime
 import decimal
 import enum
@@ -126,11 +125,12 @@ class Writer:
         return form if exact and small else None
 
     def _dataclass(self, value: Any, other: Step | None) -> Form:
-        names = [field.name for field in dataclasses.fields(value) if field.init]
+        kind: Any = type(value)
+        names = [name for name, field in _records.fields_of(kind).items() if field.init]
         items, notes = self._all([getattr(value, name) for name in names], other)
         others = {name: self._attempt(item, True) for name, item in _records.state_of(value).items() if name not in names}
         kept, lost = [[name, *form] for name, form in others.items() if form], [[name, None] for name, form in others.items() if not form]
-        return dict(zip(names, items)), ["record", self._class(type(value)), notes, 0, kept, [], lost]
+        return dict(zip(names, items)), ["record", self._class(kind), notes, 0, kept, [], lost]
 
     def _model(self, value: Any) -> Form:
         """The JSON form is the model's own dump. Attributes that differ from it, or are not in it, go into the note."""
@@ -170,7 +170,7 @@ class Writer:
             raise InvalidInput("the value contains itself, or is nested too deeply")
         self._open.add(id(value))
         try:
-            return self._dataclass(value, other) if dataclasses.is_dataclass(type(value)) else self._model(value)
+            return self._dataclass(value, other) if _records.is_data_class(type(value)) else self._model(value)
         finally:
             self._open.remove(id(value))
 
@@ -213,7 +213,7 @@ class Writer:
             return form
         if isinstance(value, (collections.abc.Mapping, *MANY, range)):
             return self._builtin(value, other)
-        if dataclasses.is_dataclass(kind) or hasattr(value, "model_validate") or hasattr(value, "parse_obj"):
+        if _records.is_data_class(kind) or hasattr(value, "model_validate") or hasattr(value, "parse_obj"):
             return self._record(value, other)
         if hasattr(value, "get_secret_value"):
             plain, note = self.form(value.get_secret_value())

@@ -1,4 +1,4 @@
-"""Dataclasses and pydantic models: reads the state of an object, and makes an object from a state without running its constructor.
+"""Dataclasses, attrs classes and pydantic models: reads the state of an object, and makes one from a state without its constructor.
 Also names the sender's classes and finds them again among those that the receiver has loaded."""
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import sys
 import types
 import weakref
 import zlib
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._scripts import MAIN, places, script_name
 from ._hints import descendants, hints_of, name_of
@@ -26,14 +26,45 @@ def pydantic_version(kind: Any) -> int:
     return 2 if hasattr(kind, "__pydantic_fields_set__") else 1 if hasattr(kind, "__fields_set__") else 0
 
 
+def is_data_class(kind: Any) -> bool:
+    """True for a dataclass and for a class of attrs."""
+    return dataclasses.is_dataclass(kind) or hasattr(kind, "__attrs_attrs__")
+
+
 def is_record(kind: Any) -> bool:
-    return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or bool(pydantic_version(kind)))
+    return isinstance(kind, type) and (is_data_class(kind) or bool(pydantic_version(kind)))
+
+
+class AttrsField(NamedTuple):
+    """An attribute of an attrs class, in the terms of dataclasses.Field."""
+    init: bool
+    default: Any
+    default_factory: Any
+    parameter: str  # of the constructor
+    converts: bool
+
+
+def _attrs_field(attribute: Any) -> AttrsField:
+    attrs, default, missing = sys.modules["attr"], attribute.default, dataclasses.MISSING
+    is_factory = isinstance(default, attrs.Factory)
+    return AttrsField(attribute.init, missing if is_factory or default is attrs.NOTHING else default,
+                      default.factory if is_factory and not default.takes_self else missing,
+                      getattr(attribute, "alias", None) or attribute.name.lstrip("_"), bool(attribute.converter))
+
+
+def construct(kind: Any, fields: dict[str, Any]) -> Any:
+    """Calls the constructor with the values of these fields."""
+    if hasattr(kind, "__attrs_attrs__"):
+        fields = {getattr(fields_of(kind).get(name), "parameter", name): item for name, item in fields.items()}
+    return kind(**fields)
 
 
 @functools.lru_cache(1024)
 def fields_of(kind: Any) -> dict[str, Any]:
     if version := pydantic_version(kind):
         return dict(kind.model_fields if version == 2 else kind.__fields__)
+    if hasattr(kind, "__attrs_attrs__"):
+        return {attribute.name: _attrs_field(attribute) for attribute in kind.__attrs_attrs__}
     return {field.name: field for field in dataclasses.fields(kind)}
 
 
@@ -72,7 +103,11 @@ def _converts(kind: Any) -> bool:
         lists += [getattr(kind, name, 0) for name in ("__validators__", "__pre_root_validators__", "__post_root_validators__")]
         marks = [mark for field in fields_of(kind).values() for mark in field.metadata] if version == 2 else []
         return any(lists) or any(hasattr(mark, "func") for mark in marks)
-    generated = getattr(getattr(kind.__init__, "__code__", None), "co_filename", "") == "<string>"
+    source = getattr(getattr(kind.__init__, "__code__", None), "co_filename", "")
+    if hasattr(kind, "__attrs_attrs__"):
+        has_converters = any(field.converts for field in fields_of(kind).values())
+        return has_converters or hasattr(kind, "__attrs_post_init__") or not source.startswith("<attrs generated")
+    generated = source == "<string>"
     return hasattr(kind, "__post_init__") or hasattr(kind, "__pydantic_validator__") or not generated
 
 
@@ -97,6 +132,12 @@ def loaded(sent: SentClass) -> Any:
         if isinstance(found, type):
             return found
     return sent_here.get((sent.module, sent.name))
+
+
+def is_gone(sent: SentClass) -> bool:
+    """True if the class's module is loaded and lacks it. A class that was made at run time has no such place."""
+    has_place = all(map(str.isidentifier, sent.name.split("."))) and sent.module.partition(".")[0] not in (*_LIBRARIES, "types", "abc")
+    return has_place and not loaded(sent) and places(sent.module, sent.script)[0] in sys.modules
 
 
 def matching(sent: SentClass, kind: type, by_name: bool) -> Any:
@@ -129,6 +170,10 @@ def fields_set(value: Any) -> set[str]:
     return set(value.__pydantic_fields_set__ if pydantic_version(type(value)) == 2 else value.__fields_set__)
 
 
+def _has_default(field: Any) -> bool:
+    return field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
+
+
 def _default(kind: Any, name: str) -> Any:
     field, version = fields_of(kind)[name], pydantic_version(kind)
     if version and not is_required(kind, name):
@@ -143,7 +188,8 @@ def _default(kind: Any, name: str) -> Any:
 def restored(kind: Any, state: dict[str, Any], unset: list[str], onto: Any = None) -> Any:
     """An object with this state. `onto`: an object that the constructor has made, for the attributes that could not travel."""
     value, fields, version = object.__new__(kind) if onto is None else onto, fields_of(kind), pydantic_version(kind)
-    absent = [name for name, field in fields.items() if name not in state and onto is None and (version or field.init)]
+    absent = [name for name, field in fields.items()
+              if name not in state and onto is None and (version or field.init or _has_default(field))]
     state = {**state, **{name: _default(kind, name) for name in absent}}
     private = {name[1:]: state.pop(name) for name in list(state) if name[:1] == PRIVATE}
     given = {name for name in state if name not in unset and name not in absent}
