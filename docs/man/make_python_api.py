@@ -28,7 +28,7 @@ SECTIONS = {
     "Apps and functions": "App Function Remote find afind Addressed Reserved Task Update Context current_task RetryPolicy "
                           "Batching Stream close",
     "Workflows": "chain group Workflow Signature Chain Group GroupTask",
-    "Durable steps": "Steps Child StepFailed Suspended",
+    "Durable steps": "Steps Child Winner StepFailed Suspended",
     "The outbox": "Outbox OutboxTask",
     "Events": "publish apublish subscribe asubscribe Namespace Event",
     "Values": "Codec structure Blob",

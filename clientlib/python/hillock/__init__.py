@@ -26,7 +26,7 @@ from .function import Function
 from .outbox import Outbox, OutboxTask
 from .remote import Remote, afind, find
 from .reserved import Addressed, Reserved
-from .steps import Child, Steps, Suspended
+from .steps import Child, Steps, Suspended, Winner
 from .task import Task
 from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
 from .workflow import Chain, Group, GroupTask, Signature, Workflow, chain, group
@@ -37,5 +37,5 @@ __all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Change
            "InvalidInput", "JSON", "KeyLimit", "KeyState", "Namespace", "Network", "NotDelivered", "NotFound", "Outbox", "OutboxTask",
            "PICKLE", "Permanent", "Permission", "QueueFull", "QueueLimits", "RateLimited", "Reason", "Remote", "Reservation", "Reserved",
            "Retry", "RetryPolicy", "ScheduleRecord", "SearchResult", "Signature", "StepFailed", "Steps", "Stream", "Suspended", "Task",
-           "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Workflow", "afind", "apublish", "asubscribe", "blocking",
-           "chain", "close", "current_task", "find", "group", "publish", "structure", "subscribe"]
+           "TaskRecord", "TimeLimitExceeded", "Timeout", "Transient", "Update", "Winner", "Workflow", "afind", "apublish", "asubscribe",
+           "blocking", "chain", "close", "current_task", "find", "group", "publish", "structure", "subscribe"]

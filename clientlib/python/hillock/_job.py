@@ -67,6 +67,7 @@ class Context:
     _plain = False  # it may run before its Start is sent
     _deferrable = False  # the same, if the Start follows at once. Unlike a plain task, it may have a time limit or a blob
     _last_for_broker = False  # the broker has said that this attempt is the last; a retry policy can differ
+    _has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
     _sender_retries = False  # as a bridge does, so only the broker can tell whether the attempt is the last
     _arrived = 0.0  # in loop time
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
@@ -175,6 +176,10 @@ class Context:
 
     def _client(self) -> Client:
         return self._worker.client
+
+    def _is_leaving(self) -> bool:
+        """True if its worker is stopping. For any thread."""
+        return self._entry.leaving
 
     def _begin_steps(self) -> None:
         """On the link's loop. A stored step resets the count of failed attempts, so the retry policy must ask for it again."""

@@ -16,7 +16,7 @@ from ._loops._green import Queue
 from ._loops._own_loop import inbox_for
 from ._net._link import PASSING, Link, Part, refusal
 from ._net._wire import NAMES, Table
-from ._producer._flow import flow_option_in, has_flow, too_old
+from ._producer._flow import flow_option_in, has_flow, has_message, has_steps2, too_old
 from ._producer._keys import KEYS, has_window, head_with_key, keyed_tasks_max, pack_keys
 from ._waits import OutcomeInbox, note_use
 from .errors import Error, NotFound, Timeout, before_sending, error_of, remote_error, with_outcome
@@ -132,6 +132,8 @@ class Producer(Part):
                 self.link.loop.call_soon(self.settle, lead, too_old(f"the option {option}"))
             elif not has_keys and has_window(lead.head):
                 self.link.loop.call_soon(self.settle, lead, too_old("the option key_window", "0.4.0"))
+            elif lead.alone and not has_steps2(self.link.welcome) and has_message(lead.head):
+                self.link.loop.call_soon(self.settle, lead, too_old("the option message", "0.5.0"))
             elif not (lead.key or lead.flow_key):
                 self.send(self.frame_from(lead, end, has_keys), {"head": lead.head})
             elif not has_keys:

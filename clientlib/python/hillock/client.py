@@ -25,9 +25,10 @@ from ._net import _local, _wire
 from ._net._link import MOVE_CALLS, MOVE_EVERYTHING, Link, log, ms
 from ._net._wire import Table
 from ._policy import RetryPolicy
-from ._producer._flow import flow_field_in, flow_fields, require_flow
+from ._producer._flow import flow_field_in, flow_fields, has_steps2, require_flow, too_old
 from ._producer._inherit import inherit, with_trace
 from ._producer._keys import split_key
+from ._producer._message import check_size, encoded_message, message_fields
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
 from ._steps._requests import Receiver, message_bytes, send_message
@@ -80,12 +81,14 @@ def task_head(type: str, kind: int, options: Table, key_beside: bool = False) ->
         raise ValueError("key_window needs key")
     times = {name + "_ms": milliseconds(name, options[name]) for name in TIMES if options[name]}
     after, parent = task_ids(options["after"]), task_id(options["parent"] or 0)
-    flow = flow_fields(options)
+    flow, message = flow_fields(options), message_fields(options)
     head = _head("TaskHead", tuple(options["headers"].items()), type=type, payload=kind, priority=options["priority"],
                  requirements=_predicate(options["require"]), redelivery=options["never_again"], after=after, parent=parent,
                  on_failure=options["after_failure"], parent_proof=options.get("parent_proof", 0),
-                 inherited_parent=options.get("inherited_parent", 0), **times, **flow,
-                 **{name: options[name] for name in AS_THEY_ARE if options[name]})
+                 inherited_parent=options.get("inherited_parent", 0), compensation=options.get("compensation", False), **times, **flow,
+                 **message, **{name: options[name] for name in AS_THEY_ARE if options[name]})
+    if message:
+        check_size(len(head))
     return head, bool(options["key"] or options["after_group"] or after or "dedup" in flow)
 
 
@@ -149,7 +152,8 @@ class Client(TaskAdmin):
                      trace: str = "", fingerprint: int = 0, timeout: Seconds | None = None, attempt_timeout: Seconds | None = None,
                      total_timeout: When | None = None, at_most_once: bool | None = None, flow_key: str = "", cost: int = 0,
                      unique: str = "", debounce: str = "", debounce_max: Seconds = 0, latest: str = "", cancel_running: bool = False,
-                     inherit: bool | Collection[str] = True, inherit_priority: bool = False, key_window: Seconds = 0) -> int:
+                     inherit: bool | Collection[str] = True, inherit_priority: bool = False, key_window: Seconds = 0,
+                     message: tuple[str, Any] | None = None) -> int:
         """Submits a task and returns its id once it is durable. Concurrent submissions share one write to the disk.
 
         After an error or a cancellation the task is not sent later. If `error.outcome_unknown` is true, or the call was cancelled, it may
@@ -166,6 +170,8 @@ class Client(TaskAdmin):
         flow_key: a key, such as a customer id, to which the queue applies its limits per key and its fairness (default: none).
         cost: the units that each delivery takes from the queue's rate limits (default 0, which counts as 1).
         unique: a key; while a task with this key has not ended, you get that task instead of a new one (default: none).
+        message: with `unique`, a topic and a value, which are sent as by `send` to the task with that key, in the same atomic change.
+            That may be the new task. The value shares 16 KiB with the other options and the headers (default: none).
         debounce: a key; the task replaces one with this key that has not started, and starts after `delay` (default: none).
         debounce_max: with `debounce`, the most seconds from the first submission to the start (default 0: ten times `delay`, and at
             least 60).
@@ -201,10 +207,16 @@ class Client(TaskAdmin):
             Giving both names of one option raises TypeError."""
         execution, close = either("attempt_timeout", attempt_timeout, execution), either("total_timeout", total_timeout, close)
         never_again = either("at_most_once", at_most_once, never_again)
-        options = {**locals(), "after": task_ids(after)}
-        if not order_key:
-            return (await self._submit(type, payload, options, self._time(timeout)))[0]
-        async with self._order.turn(order_key, queue or type, payload, self._time(timeout)) as turn:
+        if message is not None:
+            message = await awaiting(encoded_message, message)
+        return await self._submit_in_order(type, payload, {**locals(), "after": task_ids(after)})
+
+    async def _submit_in_order(self, type: str, payload: Payload, options: Table) -> int:
+        """`options`: all those of `submit`, under their released names."""
+        timeout = self._time(options["timeout"])
+        if not options["order_key"]:
+            return (await self._submit(type, payload, options, timeout))[0]
+        async with self._order.turn(options["order_key"], options["queue"] or type, payload, timeout) as turn:
             task, turn.inline = await self._submit(type, payload, options, turn.timeout)
             return task
 
@@ -561,6 +573,11 @@ class Client(TaskAdmin):
             fields["spec"] = _wire.encode(table, with_zone(with_plain_cron(spec)) if table == "ScheduleInfo" else spec)
         if new := flow_field_in(fields, spec or {}):
             await require_flow(self._link, new, self._time(timeout))
+        if fields.get("from_step"):  # an older broker would ignore it, and make an ordinary retry
+            with before_sending():
+                await self._link.ready(self._time(timeout))
+            if not has_steps2(self._link.welcome):
+                raise too_old("from_step", "0.5.0")
         reply = await self._link.request(verb, {"name": name, **fields}, self._time(timeout))
         while reply["next"] and verb.endswith(PAGED) and "limit" not in fields:
             page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))

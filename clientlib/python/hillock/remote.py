@@ -65,7 +65,8 @@ class Remote(Generic[P, R]):
 
         options: those of Client.submit and Client.call, which give their units and defaults. They override the options of `register`.
         A call uses `timeout`, `require`, `wait`, `headers`, `trace` and `fingerprint`, and `attempt_timeout` and `total_timeout` shorten
-        its timeout. It refuses `delay`, `after` and `after_group`. In a map, each item gets its own idempotency key, derived from `key`.
+        its timeout. It refuses `delay`, `after`, `after_group` and `message`. In a map, each item gets its own idempotency key, derived
+        from `key`.
 
         `flow_key`, `cost`, `key`, `order_key`, `unique`, `debounce` and `latest` may be functions that compute the value from a task's
         arguments, such as `lambda customer: customer`. For the last three, True derives the key from all arguments."""

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import copy
+import dataclasses
 import functools
 import inspect
 import itertools
+import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, cast
 
 from ._failure import GROUP, LASTING, Failed, Failure, failure_of
@@ -18,19 +21,22 @@ from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._producer._flow import DEDUP
-from ._steps._branches import INSIDE
+from ._steps._branches import INSIDE, is_handlers_own, running_branch
+from ._steps._cancellation import FAILURE, Call
 from ._steps._entries import NO_DEADLINE, Entry, is_name
 from ._steps._lease import Over
 from ._steps._replay import Replay
-from ._steps._requests import TOPIC_MAX
+from ._steps._requests import check_topic
+from ._steps._stored import OWN, RECEIVED, advice, convert, value_of
+from ._steps._timeouts import CANNOT_STOP, may_be_stoppable, within
 from ._units import Seconds, When, milliseconds, seconds
-from ._values._awaiting import awaiting
+from ._values._decode import ClassChanged
 from ._values._notes import with_header, with_trailer
 from ._worker._retry import RETRIED
-from .errors import Cancelled, Error, Internal, Permanent, StepFailed, error_of, final, remote_error
+from .errors import Cancelled, Error, Internal, InvalidInput, Permanent, StepFailed, error_of, final, remote_error
 from .remote import Remote
 from .task import Task
-from .values import JSON, Codec, checked, decoded, encoded
+from .values import JSON, Codec, encoded
 
 NAME_MAX = 200  # bytes
 
@@ -45,41 +51,48 @@ class Child(Generic[R]):
     id: its id.
     task: its Task, for example to cancel it or to send it a message inside a step."""
 
-    def __init__(self, steps: Steps, task: Task[R]) -> None:
-        self.id, self.task, self._steps = task.id, task, steps
+    def __init__(self, replay: Replay, task: Task[R]) -> None:
+        self.id, self.task, self._replay = task.id, task, replay
         self._outcome: tuple[Any, Error | None] | None = None
 
     def __repr__(self) -> str:
         return f"Child(id={self.id})"
 
     def result(self) -> R:
-        """Returns the child's result, or raises its error. It never waits: call it after `wait`, or on what `wait_any` has returned."""
+        """Returns the child's result, or raises its error. It never waits: call it after `wait`, or on a winner of `wait_any` or `race`."""
         if not self._outcome:
-            raise final(Permanent(f"task {self.id}: the result of a child is known only after step.wait or step.wait_any"))
+            raise final(Permanent(f"task {self.id}: the result of a child is known only after step.wait, step.wait_any or step.race"))
         if error := self._outcome[1]:
+            self._replay.cancellation.note_error(running_branch(), False)
             raise error
         return cast(R, self._outcome[0])
 
 
-async def _convert(function: Callable[..., T], *args: Any) -> T:
-    return await awaiting(function, *args) if asyncio._get_running_loop() else function(*args)
+@dataclasses.dataclass(frozen=True)
+class Winner:
+    """What has won `Steps.race`.
 
-
-async def _settled(out: Awaitable[T]) -> T:
-    return await out
+    topic: the topic of the message, or None if a child has won.
+    value: the message, or None if a child has won.
+    child: the Child, even if it has failed, or None if a message has won. Read it with `result()`."""
+    topic: str | None = None
+    value: Any = None
+    child: Child[Any] | None = None
 
 
 def _time_left(option: str, given: When) -> int:
-    """In milliseconds. A handler that subtracts the present time from a deadline gets a negative one in a replay."""
+    """In milliseconds. A handler that subtracts the present time from a deadline can get a negative one."""
     left = seconds(cast(Seconds, given))
     return 0 if isinstance(left, (int, float)) and left < 0 else milliseconds(option, given)
 
 
-def _value(codec: Codec, data: bytes, returns: Any, path: str) -> Any:
-    try:
-        return checked(decoded(codec, data, returns, path), returns, path)
-    except Error as error:
-        raise final(error) from None
+def _timeout_ms(timeout: Seconds | None) -> int:
+    return NO_DEADLINE if timeout is None else _time_left("timeout", timeout)
+
+
+def _is_in_except_block() -> bool:
+    error = sys.exc_info()[1]
+    return error is not None and not any(isinstance(one, Suspended) for one in _leaves(error)) and is_handlers_own(error)
 
 
 def _leaves(error: BaseException | None) -> list[BaseException]:
@@ -99,29 +112,48 @@ def _step_failed(outcome: Entry) -> StepFailed:
 
 
 class Steps:
-    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `key`.
+    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `key` and `compensation`.
 
     After a failure or a wait the handler runs again from the top, and each step that has ended returns its stored outcome.
-    A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, the next step raises Cancelled."""
+    A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, its steps raise Cancelled."""
 
     def __init__(self, job: Context) -> None:
         if not job.task or job._in_batch or getattr(job, "_place", None) is not None:
             raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
         self._job, self._replay = job, Replay(job, job._client())
         self._attempts: set[asyncio.Task[Any]] = set()  # the coroutines that are inside the function of a step
+        self._compensation: Steps | None = None
+
+    def compensation(self) -> Steps:
+        """Returns an object with the same methods, whose steps are compensation. Call it at the top of the function.
+
+        From this call on, a cancellation ends every other step that has not started, and never one of these. Both objects share their
+        names and their children."""
+        if not self._compensation:
+            marked = copy.copy(self)
+            self._compensation = marked._compensation = marked
+            self._replay.cancellation.marked = True
+        return self._compensation
 
     def key(self, name: str) -> str:
-        """Returns an idempotency key for another service. It is the same in every attempt, and differs for each task and name.
+        """Returns an idempotency key for another service. It is the same in every attempt, and differs for each task, round and name.
+        In a coroutine that continues or may be reset, call it only after `carried` or a step.
 
-        name: usually the name of the step that uses the key."""
+        name: usually the name of the step that uses the key. A reset then gives a finished step a new key."""
         self._check_name(name)
-        if not (link := self._replay.lease.link).welcome:  # a child process connects at its first step
-            block(link.loop, link.ready(link.timeout))
-        return self._replay.lease.key(name)
+        lease = self._replay.lease
+        if not lease.link.welcome:  # a child process connects at its first step
+            block(lease.link.loop, lease.link.ready(lease.link.timeout))
+
+        if not lease.loaded and asyncio._get_running_loop():
+            lease.guesses_keys = True
+        elif not lease.loaded and self._job.attempt > 1 and lease.has_steps2():  # a first delivery has no round or reset before it
+            block(lease.link.loop, lease.read_if_begun(name))
+        return lease.key(name)
 
     def run(self, name: str, function: Callable[[], Any], *, max_attempts: int = 5, backoff: Seconds = 1,
-            backoff_max: Seconds | None = None, retry_on: Classes = BaseException, no_retry_on: Classes = (), returns: Any = Any,
-            codec: Codec = JSON) -> Any:
+            backoff_max: Seconds | None = None, retry_on: Classes = BaseException, no_retry_on: Classes = (),
+            timeout: Seconds | None = None, returns: Any = Any, codec: Codec = JSON) -> Any:
         """Calls a function until it succeeds, stores its result, and returns that as it is decoded. Raises StepFailed if it gives up.
 
         name: the name of the step.
@@ -131,36 +163,40 @@ class Steps:
         backoff_max: the longest pause in seconds (default 300, or `backoff` if that is longer).
         retry_on: the exception class or classes that are retried (default: all).
         no_retry_on: those that are never retried (default: none).
+        timeout: seconds after which an attempt is cancelled and fails with TIMEOUT. The function must be a coroutine function, or a
+            lambda that returns a coroutine. With 0 or less, each attempt fails at once (default: no limit).
         returns: the type to convert the result to (default: the type that was stored).
         codec: how the result is encoded (default JSON)."""
-        def policy() -> RetryPolicy:
+        def rules() -> tuple[RetryPolicy, int | None]:
             if not callable(function):
                 raise TypeError(f"expected a function without arguments, got {function!r:.80}")
             if not isinstance(max_attempts, int) or not 1 <= max_attempts <= 0xFFFF:
                 raise ValueError(f"max_attempts must be from 1 to 65535, got {max_attempts!r}")
-            longest = max(300, milliseconds("backoff", backoff) / 1000) if backoff_max is None else seconds(backoff_max)
-            return RetryPolicy(max_attempts=max_attempts, retry_on=retry_on, no_retry_on=no_retry_on, backoff=backoff, backoff_max=longest,
-                               jitter=False)
-        retries = self._valid(name, policy)
+            if timeout is not None and not may_be_stoppable(function):
+                raise TypeError(CANNOT_STOP)
 
-        async def run() -> Any:
+            longest = max(300, milliseconds("backoff", backoff) / 1000) if backoff_max is None else seconds(backoff_max)
+            policy = RetryPolicy(max_attempts=max_attempts, retry_on=retry_on, no_retry_on=no_retry_on, backoff=backoff,
+                                 backoff_max=longest, jitter=False)
+            return policy, None if timeout is None else _time_left("timeout", timeout)
+
+        async def run(call: Call) -> Any:
             try:
-                return await self._run(name, function, retries, returns, codec)
+                return await self._run(call, function, rules, returns, codec)
             except BaseException:
-                tell(self._replay.loop, functools.partial(self._replay.attempt_ended, name))
+                tell(self._replay.loop, self._replay.attempts.end, name)
                 raise
-        return self._step(name, run)
+        return self._step("Run", name, run)
 
     def sleep(self, name: str, seconds: When) -> Any:
         """Waits without holding a worker, and returns None. The time counts from the first call.
 
         name: the name of the step.
         seconds: how long, also as a timedelta, or until when as a datetime with a time zone. A negative time counts as 0."""
-        delay_ms = self._valid(name, lambda: _time_left("delay", seconds))
-
-        async def sleep() -> None:
-            await self._outcome_of(self._replay.sleep(name, delay_ms))
-        return self._step(name, sleep)
+        async def sleep(call: Call) -> None:
+            delay_ms = await self._time(name, lambda: _time_left("delay", seconds))
+            await self._outcome_of(call, self._replay.sleep(call, delay_ms))
+        return self._step("Sleep", name, sleep)
 
     def receive(self, name: str, *, topic: str | None = None, timeout: Seconds | None = None, returns: Any = Any,
                 codec: Codec = JSON) -> Any:
@@ -169,42 +205,79 @@ class Steps:
 
         name: the name of the step.
         topic: the topic that the sender gives (default: the name).
-        timeout: seconds to wait, counted from the first call (default: no limit).
+        timeout: seconds to wait, counted from the first call. With 0 or less, it takes only a message that is there
+            (default: no limit).
         returns: the type to convert the message to (default: the type that was sent).
         codec: the sender's codec (default JSON)."""
-        timeout_ms = NO_DEADLINE if timeout is None else self._valid(name, functools.partial(_time_left, "timeout", timeout))
-        if topic is not None and not is_name(topic, TOPIC_MAX):
-            raise self._misuse(name, f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
+        if topic is not None:
+            self._valid(name, functools.partial(check_topic, topic))
 
-        async def receive() -> Any:
+        async def receive(first: Call) -> Any:
+            timeout_ms = await self._time(name, lambda: _timeout_ms(timeout))
             for number in itertools.count(1):
-                step = f"{name}#{number}" if number > 1 else name
-                if (message := await self._outcome_of(self._replay.receive(step, topic or name, timeout_ms))).state == "Expired":
+                call = dataclasses.replace(first, name=f"{name}#{number}") if number > 1 else first
+                if (message := await self._outcome_of(call, self._replay.receive(call, topic or name, timeout_ms))).state == "Expired":
                     return None
                 try:
-                    return await _convert(_value, codec, message.value, returns, f'the message of step "{name}"')
-                except Error:
-                    if not self._replay.journal.steps[step].redriven:
-                        raise
-        return self._step(name, receive)
+                    return await convert(value_of, RECEIVED, codec, message.value, returns, f'the message of step "{name}"')
+                except (Error, ClassChanged) as error:
+                    if not self._replay.journal.steps[call.name].redriven:
+                        raise await self._bad_message(call, error) from None
+        return self._step("Receive", name, receive)
+
+    def race(self, name: str, topics: Iterable[str] = (), children: Iterable[Child[Any]] = (), timeout: Seconds | None = None, *,
+             returns: Any = Any, codec: Codec = JSON) -> Any:
+        """Waits without holding a worker for the earliest of several messages and children, and returns a Winner. It returns None after
+        the timeout. The other messages stay unread, and the other children go on. Give at least one topic or child.
+
+        name: the name of the step.
+        topics: a list of the topics to wait for (default: none).
+        children: what `submit` has returned (default: none).
+        timeout: as for `receive` (default: no limit).
+        returns: the type to convert a message to (default: the type that was sent).
+        codec: the sender's codec (default JSON)."""
+        if isinstance(topics, str):
+            raise self._misuse(name, f"topics must be a list, such as [{topics!r:.80}]")
+        wanted = self._valid(name, lambda: dict.fromkeys(topics))
+        for topic in wanted:
+            self._valid(name, functools.partial(check_topic, topic))
+        by_id = {child.id: child for child in self._children(name, children)}
+        if not wanted and not by_id:
+            raise self._misuse(name, "race needs at least one topic or child")
+
+        async def race(call: Call) -> Winner | None:
+            timeout_ms = await self._time(name, lambda: _timeout_ms(timeout))
+            if (won := await self._outcome_of(call, self._replay.race(call, wanted, by_id, timeout_ms))).state == "Expired":
+                return None
+            if won.kind == "Race":
+                child = self._replay.journal.children.by_number[won.ref].entry.ref
+                return Winner(child=await self._winning_child(call, won, by_id.get(child)))
+            try:
+                return Winner(won.name, await convert(value_of, RECEIVED, codec, won.value, returns, f'the message of step "{name}"'))
+            except (Error, ClassChanged) as error:
+                raise await self._bad_message(call, error) from None
+        return self._step("Race", name, race)
 
     def submit(self, name: str, function: Remote[..., Any], /, *args: Any, **named: Any) -> Any:
         """Submits a child task once, and returns its Child. The child goes to the broker and namespace of this worker.
 
         name: the name of the step.
         function: a registered function, or one from `find`. Give options as in `f.options(priority=9)`, except `key`, `parent`,
-            `unique`, `debounce` and `latest`.
+            `unique`, `message`, `debounce` and `latest`.
         args, named: its arguments."""
         if not isinstance(function, Remote):
             raise self._misuse(name, f"expected a registered function or one from hillock.find, got {function!r:.80}")
-        if conflicts := [option for option in ("key", "parent", *DEDUP) if function._of_tasks.get(option)]:
+        if conflicts := [option for option in ("key", "parent", *DEDUP, "message") if function._of_tasks.get(option)]:
             raise self._misuse(name, f"a child cannot have the option {conflicts[0]}, because the step gives it its key and its parent")
 
-        async def submit() -> Child[Any]:
-            data = await _convert(function._payload, args, named)
-            payload, options = with_header(data, function.service, function._task_options(args, named))
-            return Child(self, function.task((await self._outcome_of(self._replay.submit(name, function.service, payload, options))).ref))
-        return self._step(name, submit)
+        async def submit(call: Call) -> Child[Any]:
+            payload, options = b"", function._of_tasks
+            if not await self._is_finished(name):
+                data = await convert(function._payload, args, named)
+                payload, options = with_header(data, function.service, function._task_options(args, named))
+            outcome = await self._outcome_of(call, self._replay.submit(call, function.service, payload, options))
+            return Child(self._replay, function.task(outcome.ref))
+        return self._step("Child", name, submit)
 
     def wait(self, name: str, children: Iterable[Child[Any]]) -> Any:
         """Waits without holding a worker until all children have ended, and returns the list of their results.
@@ -214,11 +287,12 @@ class Steps:
         children: what `submit` has returned."""
         listed = self._children(name, children)
 
-        async def wait() -> list[Any]:
-            await self._outcome_of(self._replay.children(name, {child.id for child in listed}, False))
-            await self._read_ends(name, listed)
+        async def wait(call: Call) -> list[Any]:
+            outcome = await self._outcome_of(call, self._replay.children(call, {child.id for child in listed}, False))
+            if errors := await self._read_ends(outcome, listed):
+                raise await self._passed(call, errors[0])
             return [child.result() for child in listed]
-        return self._step(name, wait)
+        return self._step("Wait", name, wait)
 
     def wait_any(self, name: str, children: Iterable[Child[Any]]) -> Any:
         """Waits without holding a worker, and returns the Child that has ended first, even if it has failed. The others go on.
@@ -228,11 +302,44 @@ class Steps:
         if not (by_id := {child.id: child for child in self._children(name, children)}):
             raise self._misuse(name, "wait_any needs at least one child")
 
-        async def wait_any() -> Child[Any]:
-            first = by_id[(await self._outcome_of(self._replay.children(name, set(by_id), True))).ref]
-            await self._read_ends(name, [first])
-            return first
-        return self._step(name, wait_any)
+        async def wait_any(call: Call) -> Child[Any]:
+            outcome = await self._outcome_of(call, self._replay.children(call, set(by_id), True))
+            return await self._winning_child(call, outcome, by_id.get(outcome.ref))
+        return self._step("Wait", name, wait_any)
+
+    def close_inbox(self, name: str) -> Any:
+        """Returns True if no message was unread. The task then refuses further messages, so it can end without losing one.
+        If it returns False, receive the messages and try again under another name. It never waits, and a cancellation does not end it.
+
+        name: the name of the step."""
+        async def close_inbox(call: Call) -> bool:
+            return (await self._outcome_of(call, self._replay.close_inbox(call))).state == "Done"
+        return self._step("Close", name, close_inbox)
+
+    def carried(self, default: Any = None, *, returns: Any = Any, codec: Codec = JSON) -> Any:
+        """Returns the value that the previous round has given to `continue_as_new`. It is no step, and stores nothing.
+
+        default: what it returns in the first round (default None).
+        returns: the type to convert the value to (default: the type that was stored).
+        codec: the codec that was given to `continue_as_new` (default JSON)."""
+        async def carried(call: Call) -> Any:
+            entry = await self._on_link(self._replay.carried(call.name))
+            return await self._own_value(entry, "the carried value", returns, codec) if entry else default
+        return self._step("", "continue", carried)
+
+    def continue_as_new(self, value: Any = None, *, codec: Codec = JSON) -> Any:
+        """Ends this round, and runs the function again with an empty journal. The task keeps its id, its arguments and its unread messages.
+        It never returns: it raises Suspended, or Cancelled if the task was cancelled. Running steps of other branches finish first.
+
+        value: what `carried` returns in the next round (default None).
+        codec: how the value is encoded (default JSON)."""
+        async def continue_as_new(call: Call) -> None:
+            try:
+                data = with_trailer(await convert(encoded, codec, value, "the carried value"))
+            except InvalidInput as error:
+                raise self._misuse(call.name, error.text) from None
+            await self._outcome_of(call, self._replay.continue_as_new(call, data))
+        return self._step("Continue", "continue", continue_as_new)
 
     # ---- arguments
 
@@ -243,29 +350,52 @@ class Steps:
         if not is_name(name, NAME_MAX):
             raise self._misuse(f"{name!a:.80}".strip("'"), f"a name must be a text of 1 to {NAME_MAX} bytes without control characters")
 
-    def _valid(self, name: str, convert: Callable[[], T]) -> T:
+    def _valid(self, name: str, check: Callable[[], T]) -> T:
         try:
-            return convert()
+            return check()
         except (TypeError, ValueError) as error:
             raise self._misuse(name, str(error)) from None
+
+    async def _is_finished(self, name: str) -> bool:
+        """The arguments of a finished step do not matter."""
+        if not self._replay.lease.loaded:
+            await self._on_link(self._replay.lease.read(name))
+        return bool(self._replay.journal.outcome(name))
+
+    async def _time(self, name: str, in_milliseconds: Callable[[], int]) -> int:
+        try:
+            return in_milliseconds()
+        except (TypeError, ValueError) as error:
+            why = str(error)
+        if await self._is_finished(name):
+            return 0
+        raise self._misuse(name, why)
 
     def _children(self, name: str, children: Iterable[Child[Any]]) -> list[Child[Any]]:
         listed = self._valid(name, lambda: list(children))
         for child in listed:
-            if not isinstance(child, Child) or child._steps is not self:
+            if not isinstance(child, Child) or child._replay is not self._replay:
                 raise self._misuse(name, f"it can wait only for what step.submit has returned, got {child!r:.80}")
         return listed
 
     # ---- Each step is written once, as a coroutine. In a thread its awaits block, so it runs to its end without a loop.
 
-    def _step(self, name: str, work: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
-        async def step() -> Any:
-            with self._replay.taking_step():
-                return await work()
+    def _step(self, kind: str, name: str, work: Callable[[Call], Coroutine[Any, Any, Any]]) -> Any:
+        """Without a kind it is no step, but is awaited like one."""
+        replay, loop = self._replay, asyncio._get_running_loop()
         self._check_name(name)
-        if (outer := INSIDE.get()) and outer[0] is self:
+        if kind and (outer := INSIDE.get()) and outer[0] is replay:
             raise self._misuse(name, f'it is inside the function of step "{outer[1]}", which a replay does not run; move it out')
-        if asyncio._get_running_loop():
+        call = Call(kind, name, compensates=self._compensation is self, in_except=_is_in_except_block(),
+                    caller=loop and asyncio.current_task(), is_early=not replay.cancellation.has_ended_attempt)
+
+        async def step() -> Any:
+            with replay.waiting.taking_step(call):
+                result = await work(call)
+                if replay.cancellation.failed and kind:
+                    replay.cancellation.note_success(call, len(replay.waiting.active) == 1)
+                return result
+        if loop:
             return step()
         try:
             step().send(None)
@@ -277,44 +407,103 @@ class Steps:
         try:
             return await hop(self._replay.loop, work) if awaited else block(self._replay.loop, work)
         except Over:
-            if awaited and not self._replay.suspension:  # the handler has left this coroutine behind
+            if awaited and not self._replay.waiting.suspension:  # the handler has left this coroutine behind
                 raise asyncio.CancelledError from None
             raise Suspended from None
 
-    async def _outcome_of(self, work: Coroutine[Any, Any, Entry]) -> Entry:
+    async def _passed(self, call: Call, error: Error, is_cancellation: bool = False) -> Error:
+        """Returns the step's error when the handler may get it."""
+        await self._on_link(self._replay.waiting.pass_error(call, is_cancellation, running_branch()))
+        return error
+
+    async def _outcome_of(self, call: Call, work: Coroutine[Any, Any, Entry]) -> Entry:
         if (outcome := await self._on_link(work)).state == "Cancelled":
-            raise final(Cancelled(f'the task was cancelled at step "{outcome.name}"'))
+            raise await self._passed(call, final(Cancelled(f'the task was cancelled at step "{outcome.name}"')), True)
         if outcome.state == "Failed":
-            raise _step_failed(outcome)
+            raise await self._passed(call, _step_failed(outcome))
         return outcome
 
-    async def _call(self, name: str, function: Callable[[], Any]) -> Any:
-        task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, INSIDE.set((self, name))
+    # ---- stored values
+
+    def _unreadable(self, name: str, error: Exception) -> Error:
+        """The handler cannot catch this for good. If it compensated, a retry could not help once the class is fixed."""
+        return self._misuse(name, advice(error, self._job.task))
+
+    async def _own_value(self, entry: Entry, path: str, returns: Any, codec: Codec) -> Any:
+        try:
+            return await convert(value_of, OWN, codec, entry.value, returns, path)
+        except (InvalidInput, ClassChanged) as error:
+            raise self._unreadable(entry.name, error) from None
+
+    async def _bad_message(self, call: Call, error: Exception) -> Error:
+        return await self._passed(call, error) if isinstance(error, Error) else self._unreadable(call.name, error)
+
+    async def _read_ends(self, outcome: Entry, children: list[Child[Any]]) -> list[Error]:
+        """Gives each child its outcome, and returns the errors among those."""
+        ends, errors = await self._on_link(self._replay.child_ends(outcome, [child.id for child in children])), []
+        for child, end in zip(children, ends):
+            try:
+                child._outcome = await self._child_result(outcome.name, child, end), None
+            except Error as error:
+                if error is self._replay.lease.error:
+                    raise
+                errors.append(final(error))
+                child._outcome = None, error
+        return errors
+
+    async def _child_result(self, name: str, child: Child[Any], end: Entry) -> Any:
+        if end.state != "Done":
+            raise remote_error(end.code, end.value, 0, child.id, end.state.lower())
+        if end.code:
+            raise error_of(end.code, f'step "{name}": the result of task {child.id} does not fit into the journal of its parent')
+
+        contract = child.task.function._contract
+        try:
+            return await convert(contract.value, end.value, True)
+        except (InvalidInput, ClassChanged) as error:
+            if isinstance(error, InvalidInput) and contract._reader.foreign:  # the hint is the caller's wish, and may never have fitted
+                raise
+            raise self._unreadable(name, error) from None
+
+    async def _winning_child(self, call: Call, outcome: Entry, child: Child[Any] | None) -> Child[Any]:
+        if not child:
+            raise self._replay.other_children(call.name)
+        if await self._read_ends(outcome, [child]):  # `result` will raise it, and cannot wait for the other branches
+            await self._on_link(self._replay.waiting.hold(call, FAILURE))
+        return child
+
+    # ---- attempts
+
+    async def _call(self, name: str, function: Callable[[], Any], timeout_ms: int | None) -> Any:
+        task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, INSIDE.set((self._replay, name))
         if task:
             self._attempts.add(task)
         try:
-            if not inspect.isawaitable(out := function()):
-                return out
-            return await out if task else block(background(COROUTINES), _settled(out))
+            if inspect.isawaitable(out := function()):
+                return await within(out, timeout_ms) if task else block(background(COROUTINES), within(out, timeout_ms))
+            if timeout_ms is not None:
+                raise self._misuse(name, CANNOT_STOP)
+            return out
         finally:
             self._attempts -= {task}
             INSIDE.reset(inside)
 
-    async def _run(self, name: str, function: Callable[[], Any], policy: RetryPolicy, returns: Any, codec: Codec) -> Any:
-        path, attempt = f'the result of step "{name}"', None
-        while (entry := await self._outcome_of(self._replay.run(name, attempt))).state == "Scheduled":
-            began, has_returned = time.monotonic(), False
+    async def _run(self, call: Call, function: Callable[[], Any], rules: Callable[[], tuple[RetryPolicy, int | None]], returns: Any,
+                   codec: Codec) -> Any:
+        name, path, attempt = call.name, f'the result of step "{call.name}"', None
+        while (entry := await self._outcome_of(call, self._replay.run(call, attempt))).state == "Scheduled":
+            (policy, timeout_ms), began, has_returned = self._valid(name, rules), time.monotonic(), False
             try:
-                out, has_returned = await self._call(name, function), True
-                data = with_trailer(await _convert(encoded, codec, out, path))
-                value = await _convert(_value, codec, data, returns, path)
+                out, has_returned = await self._call(name, function, timeout_ms), True
+                data = with_trailer(await convert(encoded, codec, out, path))
+                value = await convert(value_of, OWN, codec, data, returns, path)
                 attempt = Entry("Run", name, value=data, attempt=entry.attempt + 1)
             except Exception as error:
                 if self._job.cancelled or self._replay.lease.error:
                     raise
                 attempt = self._failed_attempt(entry, failure_of(error), None if has_returned else policy)
             attempt = attempt._replace(duration_ms=min(int((time.monotonic() - began) * 1000), 0xFFFFFFFF))
-        return value if attempt else await _convert(_value, codec, entry.value, returns, path)
+        return value if attempt else await self._own_value(entry, path, returns, codec)
 
     def _failed_attempt(self, due: Entry, failure: Failure, policy: RetryPolicy | None) -> Entry:
         """Without a policy, the failure is final."""
@@ -330,22 +519,11 @@ class Steps:
                     f"is retried in {attempt.ref / 1000:g} s" if attempt.ref else "is not retried", repr(failure.text[:1000])[1:-1])
         return attempt
 
-    async def _read_ends(self, name: str, children: list[Child[Any]]) -> None:
-        for child, end in zip(children, await self._on_link(self._replay.child_ends(name, [child.id for child in children]))):
-            try:
-                if end.state != "Done":
-                    raise remote_error(end.code, end.value, 0, child.id, end.state.lower())
-                if end.code:
-                    raise error_of(end.code, f'step "{name}": the result of task {child.id} does not fit into the journal of its parent')
-                child._outcome = await _convert(child.task.function._value, end.value), None
-            except Error as error:
-                child._outcome = None, final(error)
-
     # ---- for the worker
 
     def _pause(self, error: BaseException | None) -> str:
         """"suspended" or "cancelled" if that is what the end of the handler means. Neither is a failure."""
-        if self._replay.suspension and not self._replay.lease.error:
+        if self._replay.waiting.suspension and not self._replay.lease.error:
             return "suspended"
         return "cancelled" if self._replay.journal.had_cancel and any(isinstance(one, Cancelled) for one in _leaves(error)) else ""
 
@@ -355,7 +533,8 @@ class Steps:
         for task in () if self._job.cancelled else self._attempts.copy():  # a cancelled handler may be cleaning up
             tell(task.get_loop(), task.cancel)
         if pause := self._pause(error):
-            return Failed(Failure(Cancelled.code, "", put_back=True, suspension=self._replay.suspension, compensated=pause == "cancelled"))
+            suspension = self._replay.waiting.suspension
+            return Failed(Failure(Cancelled.code, "", put_back=True, suspension=suspension, compensated=pause == "cancelled"))
         if self._replay.lease.error:
             return self._replay.lease.error
         return next((one for one in _leaves(error) if isinstance(one, Error) and one._final), error)

@@ -15,7 +15,7 @@ from .task import Task
 
 
 def time_out(task: Task[Any], step: str) -> None:
-    """Skips the timeout of a `receive` step, now or when the task reaches it. A message that is there by then still wins.
+    """Skips the timeout of a `receive` or `race` step, now or when the task reaches it. A message that is there by then still wins.
 
     task: a task of a mock:// broker.
     step: the name of the step."""

@@ -11,6 +11,7 @@ from typing import Any
 
 from .._net._link import log
 from .._producer._flow import DEDUP
+from .._producer._message import encoded_message
 from .._units import milliseconds, seconds, task_ids
 from .._values._canonical import canonical
 from ..client import Client
@@ -43,9 +44,11 @@ def refuse_unknown(subject: str, given: Collection[str], known: Collection[str])
 
 
 def accepted(service: str, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Refuses unknown names, replaces aliases, and reads `after` now, because it may be an iterator."""
+    """Refuses unknown names, replaces aliases, and reads `after` and `message` now, because they may change or be used up."""
     refuse_unknown(service, options, OF_TASKS | OF_CALLS)
     options = with_released_names(options)
+    if options.get("message") is not None:
+        options["message"] = encoded_message(options["message"])
     return {**options, "after": task_ids(options["after"])} if options.get("after") else dict(options)
 
 
@@ -66,6 +69,8 @@ def of_call(service: str, options: dict[str, Any], chosen: Mapping[str, Any], cl
     for name in POSTPONING:
         if chosen.get(name):
             raise TypeError(f"{service}: a call runs at once, so it cannot have the option {name!r}; use submit(...).result()")
+    if chosen.get("message"):
+        raise TypeError(f"{service}: a call has no inbox, so it cannot have the option 'message'; use submit(...)")
     for name in UNMET_BY_CALLS:
         if chosen.get(name) and (service, name) not in _warned:
             _warned.add((service, name))

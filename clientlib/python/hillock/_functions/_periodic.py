@@ -27,7 +27,7 @@ OVERLAP = {"allow": 0, "skip": 1, "replace": 2}
 MISSED = {"skip": 0, "once": 1, "all": 2}
 NAMED_TIMES = {"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *",
                "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
-NOT_IN_SCHEDULES = ("key", "key_window", "parent", "group", "after", "after_group")
+NOT_IN_SCHEDULES = ("key", "key_window", "parent", "group", "after", "after_group", "message")
 LIST_TIMEOUT = 5  # seconds, for an app that only looks for schedules to remove
 
 

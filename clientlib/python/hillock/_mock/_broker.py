@@ -27,7 +27,7 @@ from .._net._wire import ENUMS, KINDS, NAMES, Table, decode, frame, frames
 from .._producer._keys import KEYS, head_with_key, unpack_keys
 from .._queue_defaults import QUEUE_DEFAULTS
 from ..errors import Error, error_of
-from . import _rules, _search
+from . import _repair, _rules, _search
 from ._dedup import Dedup
 from ._flows import Flows
 from ._limits import Limits, Scope
@@ -70,6 +70,7 @@ class Task:
     head: Table
     payload: bytes
     attempt: int = 0
+    running_steps: str = ""
     failed: int = 0
     cancelling: bool = False
     state: str = "Scheduled"  # until it has an outcome
@@ -80,6 +81,7 @@ class Task:
     watchers: set[Session] = dataclasses.field(default_factory=set)
     at_end: list[Callable[[], object]] = dataclasses.field(default_factory=list)
     parent: Task | None = None
+    known_as: int = 0  # with the option `parent`: the id under which its parent waits for it. A rerun keeps that of its original
     children: list[Task] = dataclasses.field(default_factory=list)
     adopters: list[Task] = dataclasses.field(default_factory=list)  # tasks that submitted a duplicate of it
     replaced_by: Task | None = None
@@ -89,6 +91,10 @@ class Task:
     def scopes(self) -> list[Scope]:
         """Its queue, and then its flow key if it has one."""
         return [(self.head["queue"] or self.head["type"], key) for key in dict.fromkeys(("", self.head["flow_key"]))]
+
+    @property
+    def is_last_attempt(self) -> bool:
+        return bool(self.head["redelivery"] == 1 or self.failed + 1 >= (self.head["max_attempts"] or MAX_ATTEMPTS))
 
     @property
     def last(self) -> Task:
@@ -104,7 +110,8 @@ class Task:
                 "attempts": self.failures[-8:], "head": self.raw_head, "queue": self.scopes[0][0], "priority": self.head["priority"],
                 "key": self.head["key"], "parent": self.parent.id if self.parent else 0, "code": self.outcome[1] if self.outcome else 0,
                 "reason": self.outcome[3].decode(errors="replace") if self.outcome and self.outcome[1] else "",
-                "replaced_by": self.replaced_by.id if self.replaced_by else 0, "size": len(self.payload), "submitted_ms": self.submitted_ms}
+                "replaced_by": self.replaced_by.id if self.replaced_by else 0, "size": len(self.payload), "submitted_ms": self.submitted_ms,
+                "running_steps": self.running_steps if self.holder else ""}
 
     def end(self, outcome: tuple[int, int, int, bytes]) -> None:
         self.outcome, self.holder = outcome, None
@@ -144,6 +151,7 @@ class Broker:
 
     def add(self, raw_head: bytes, head: Table, payload: bytes) -> Task:
         if original := self.dedup.original(head):
+            self.journals.send_with_start(original, head)
             return original
         self.flows.admit(head)
         parent = self.tasks.get(head["parent"] or head["inherited_parent"])
@@ -156,11 +164,14 @@ class Broker:
         task.parent = parent if parent and parent.holder else None
         if task.parent:
             task.parent.children.append(task)
-        if parent and head["parent"]:
-            task.at_end.append(functools.partial(self.journals.child_ended, parent, task))
-        task.at_end.append(self.deliver_soon)
+        task.known_as = task.id if head["parent"] else 0
+        self.journals.send_with_start(task, head)
+        self.watch_end(task)
         self.flows.add(task, functools.partial(background().call_at, background().time() + self.dedup.add(task), self.ready, task))
         return task
+
+    def watch_end(self, task: Task) -> None:
+        task.at_end += [functools.partial(self.journals.child_ended, task), self.deliver_soon]
 
     def cancel(self, task: Task) -> None:
         if self.journals.has_steps(task):
@@ -192,13 +203,13 @@ class Broker:
             background().call_soon(self.deliver)
 
     def lease(self, task: Task, session: Session, entry: Table) -> None:
-        task.holder, task.state, task.attempt = session, "Leased", task.attempt + 1
+        task.holder, task.state, task.attempt, task.running_steps = session, "Leased", task.attempt + 1, ""
         session.add_credit(entry, -1)
         session.sent[entry["id"]] += 1
         self.limits.lease(task)
         session.send("Deliver", task.payload, entry=entry["id"], epoch=1, head=task.raw_head, yields=[len(task.yields)],
                      once=task.head["redelivery"] == 1, queue=task.scopes[0][0], items=[(task.id, task.attempt, len(task.payload))],
-                     last_attempt=task.head["redelivery"] == 1 or task.failed + 1 >= (task.head["max_attempts"] or MAX_ATTEMPTS))
+                     last_attempt=task.is_last_attempt)
 
     def can_start(self, task: Task) -> bool:
         return task.state == "Ready" and not task.outcome and task.id not in self.times.held
@@ -285,7 +296,7 @@ class Session(asyncio.Protocol):
 
     def on_hello(self, m: Table) -> None:
         self.client = m["client"]
-        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"] | KEYS
+        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"] | ENUMS["Feature"]["Steps2"] | KEYS
         self.send("Welcome", version=1, features=features, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:
@@ -356,13 +367,9 @@ class Session(asyncio.Protocol):
             if not (found := [show(self.broker.tasks[number]) for number in m["tasks"] if number in self.broker.tasks]):
                 raise error_of("NotFound", f"task {', '.join(map(str, m['tasks']))} not found")
             return self.send("Reply", b"", m["correlation"], count=len(found), tasks=found)
-        if verb != "TaskCancel":
+        if verb not in _repair.VERBS:
             raise lack(verb)
-        for number, task in zip(m["tasks"], map(self.broker.tasks.get, m["tasks"])):
-            if not task or task.outcome:
-                raise error_of("WrongState" if task else "NotFound", f"task {number} " + ("has already ended" if task else "not found"))
-            self.broker.cancel(task)
-        self.send("Reply", b"", m["correlation"], count=len(m["tasks"]))
+        self.send("Reply", b"", m["correlation"], **_repair.VERBS[verb](self.broker, m))
 
     def declare(self, entries: list[Table]) -> None:
         self.entries = entries

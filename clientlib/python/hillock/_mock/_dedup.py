@@ -27,8 +27,9 @@ class Dedup:
         self.held: set[int] = set()  # tasks that are ready, but wait for the one that runs
 
     def original(self, head: Table) -> Task | None:
-        """The task that stands for a unique submission."""
-        return next(iter(self.open.get(_key(head), ())), None) if head["dedup"] == MODES["Unique"] else None
+        """The task that stands for a unique submission. One that has closed its inbox passes the key on to a task with a message."""
+        line = self.open.get(_key(head)) if head["dedup"] == MODES["Unique"] else None
+        return line[-1] if line and not (head["topic"] and self.broker.journals.of(line[-1]).closed) else None
 
     def add(self, task: Task) -> float:
         """Returns the seconds until the task may start."""
@@ -40,7 +41,7 @@ class Dedup:
         task.at_end.append(lambda: self.ended(task))
         if all(one.holder for one in earlier):
             self.first_at[key] = now
-        for one in earlier:
+        for one in earlier if head["dedup"] != MODES["Unique"] else ():
             if not one.holder:
                 self.replace(one, task)
             elif head["dedup"] == MODES["LatestCancel"] and not one.cancelling:
@@ -55,7 +56,7 @@ class Dedup:
         old.end(REPLACED)
 
     def successor(self, task: Task) -> Task | None:
-        line = self.open.get(_key(task.head), []) if task.head["dedup"] and not task.outcome else []
+        line = self.open.get(_key(task.head), []) if task.head["dedup"] > MODES["Unique"] and not task.outcome else []
         return line[-1] if line and line[-1] is not task else None
 
     def holds(self, task: Task) -> bool:

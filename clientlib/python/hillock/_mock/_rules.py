@@ -49,6 +49,7 @@ def _task(raw: bytes, key_beside: bool) -> None:
     _at_most("after", len(head["after"]), 1024, " tasks")
     _require(not head["dedup"] or not (head["group"] or callback), "unique, debounce and latest cannot be combined with a group")
     _require(head["dedup"] <= ENUMS["Dedup"]["Unique"] or not head["after"], "debounce and latest cannot be combined with after")
+    _require(not head["topic"] or not head["after"], "a submission with a message cannot wait for other tasks")
     _require(not 0 < head["debounce_max_ms"] < head["delay_ms"], "debounce_max cannot be shorter than delay")
 
 

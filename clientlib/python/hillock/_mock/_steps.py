@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import struct
 import time
 from typing import TYPE_CHECKING
 
@@ -13,18 +14,23 @@ from ..errors import error_of
 if TYPE_CHECKING:
     from ._broker import Broker, Task
 
-ENTRIES_MAX, PAGE_BYTES = 10_000, 512 << 10
+ENTRIES_MAX, UNREAD_MAX, PAGE_BYTES = 10_000, 1000, 512 << 10
+WITH_TIMEOUT = ("Receive", "Race")
 
 
 @dataclasses.dataclass
 class Journal:
     entries: list[Entry] = dataclasses.field(default_factory=list)  # the `ref` of a Scheduled one is a time of the task's clock
     keys: set[str] = dataclasses.field(default_factory=set)
-    timed_out: set[str] = dataclasses.field(default_factory=set)  # the Receive steps whose timeout is skipped
-    waiting: set[str] = dataclasses.field(default_factory=set)  # the Receive steps that have a timeout and no outcome
+    timed_out: set[str] = dataclasses.field(default_factory=set)  # the Receive and Race steps whose timeout is skipped
+    waiting: set[str] = dataclasses.field(default_factory=set)  # those that have a timeout and no outcome
     begun: bool = False
     cancelled: bool = False
+    closed: bool = False
+    first_reader: int = 0  # the first attempt that has had the journal since the last suspension
     arrivals: int = 0
+    unread: int = 0
+    generation: int = 0
     skipped_ms: int = 0
     lines: list[bytes] | None = None  # while the task is suspended
     children: int = 0
@@ -35,7 +41,16 @@ class Journal:
     def for_worker(self, entry: Entry) -> Entry:
         if entry.state != "Scheduled" or entry.ref == NO_DEADLINE:
             return entry
-        return entry._replace(ref=0 if entry.kind == "Receive" and entry.name in self.timed_out else max(entry.ref - self.now_ms(), 0))
+        return entry._replace(ref=0 if entry.kind in WITH_TIMEOUT and entry.name in self.timed_out else max(entry.ref - self.now_ms(), 0))
+
+    def ends_wait(self, arrival: Entry) -> bool:
+        """Counts an arrival against the suspension, and returns True if the task must wake up."""
+        if arrival.kind == "ChildEnd":
+            self.children -= 1
+            return self.children == 0
+        if arrival.kind == "Message":
+            return any(b"%d" % KINDS["Receive"] + topic in (self.lines or ()) for topic in (b"", arrival.name.encode()))
+        return arrival.kind == "Cancel"
 
 
 class Journals:
@@ -59,11 +74,26 @@ class Journals:
             if not task.holder or task.attempt != m["attempt"]:
                 raise error_of("StaleLease", "the lease of the task has ended")
             if verb == "TaskRecord" and not m["spec"]:
-                raise error_of("InvalidInput" if self.has_steps(task) else "WrongState", "the request has no entries")
+                return self.without_entries(task, m)
             if task.cancelling:
                 raise error_of("Cancelled", "the task was cancelled before its first step")
             self.of(task).begun = True
-        return self.record(task, m["spec"]) if verb == "TaskRecord" else self.read(self.of(task), m["cursor"])
+        if verb == "TaskRecord":
+            return self.record(task, m)
+        return {**self.read(self.of(task), m["cursor"]), "cut_off": bool(m["attempt"]) and self.may_be_cut_off(task)}
+
+    def may_be_cut_off(self, task: Task) -> bool:
+        journal = self.of(task)
+        journal.first_reader = journal.first_reader or task.attempt
+        return journal.first_reader != task.attempt and not task.is_last_attempt
+
+    def without_entries(self, task: Task, m: Table) -> Table:
+        if m["running"]:
+            task.running_steps = m["running"]
+            return {"count": self.of(task).arrivals}
+        if m["asks_for_steps"]:
+            return {"count": int(self.has_steps(task))}
+        raise error_of("InvalidInput" if self.has_steps(task) else "WrongState", "the request has no entries")
 
     def read(self, journal: Journal, cursor: int) -> Table:
         page = bytearray()
@@ -72,31 +102,65 @@ class Journals:
             cursor += 1
         return {"count": journal.arrivals, "next": cursor * (cursor < len(journal.entries)), "specs": [{"bytes": bytes(page)}] * bool(page)}
 
-    def record(self, task: Task, spec: bytes) -> Table:
-        journal = self.of(task)
-        for entry in unpack(spec):
-            if len(journal.entries) - journal.arrivals >= ENTRIES_MAX:
-                raise error_of("TooBig", f"a task can have at most {ENTRIES_MAX} entries in its journal")
-            is_timed = entry.state == "Scheduled" and entry.ref != NO_DEADLINE
-            journal.entries.append(entry._replace(ref=entry.ref + journal.now_ms() * is_timed, time_ms=int(time.time() * 1000)))
-            (journal.waiting.add if is_timed and entry.kind == "Receive" else journal.waiting.discard)(entry.name)
+    def record(self, task: Task, m: Table) -> Table:
+        journal, task.running_steps = self.of(task), ""
+        for entry in unpack(m["spec"]):
+            if entry.kind == "Continue":
+                self.next_round(journal, entry, m["cursor"], m["payload"])
+            else:
+                self.append(journal, entry)
             if (entry.kind, entry.state) != ("Run", "Scheduled"):
                 task.failed = 0
         return {"count": journal.arrivals}
 
+    def append(self, journal: Journal, entry: Entry) -> None:
+        if len(journal.entries) - journal.arrivals >= ENTRIES_MAX:
+            raise error_of("TooBig", f"a task can have at most {ENTRIES_MAX} entries in its journal")
+        if (entry.kind, entry.state) == ("Close", "Done"):
+            if entry.ref != journal.arrivals and not journal.closed:
+                raise error_of("WrongState", "the journal has new arrivals")
+            journal.closed = True
+
+        is_timed = entry.state == "Scheduled" and entry.ref != NO_DEADLINE
+        journal.entries.append(entry._replace(ref=entry.ref + journal.now_ms() * is_timed, time_ms=int(time.time() * 1000)))
+        (journal.waiting.add if is_timed and entry.kind in WITH_TIMEOUT else journal.waiting.discard)(entry.name)
+        journal.unread -= entry.kind in WITH_TIMEOUT and entry.state == "Done" and bool(entry.value)
+
+    def next_round(self, journal: Journal, entry: Entry, cursor: int, unread: bytes) -> None:
+        if entry.ref < journal.generation:
+            return
+        if journal.closed:
+            raise error_of("WrongState", "a task that has closed its inbox cannot continue in a new round")
+
+        kept = [journal.entries[number] for number, in struct.iter_unpack("<I", unread)] + journal.entries[cursor:]
+        journal.timed_out -= {old.name for old in journal.entries if old.kind in WITH_TIMEOUT}  # each skip is for one round
+        journal.generation += 1
+        journal.entries, journal.arrivals = [entry._replace(ref=journal.generation), *kept], len(kept)
+        journal.waiting.clear()
+
     def send(self, task: Task, m: Table) -> Table:
         if not m["text"] or m["text"] not in self.of(task).keys:
-            if task.outcome:
-                raise error_of("WrongState", f"task {task.id} has already finished")
+            self.add_message(task, m["name"], m["payload"])
             self.of(task).keys.add(m["text"])
-            wakes = {b"%d" % KINDS["Receive"] + topic for topic in (b"", m["name"].encode())} & {*(self.of(task).lines or ())}
-            self.arrive(task, Entry("Message", m["name"], value=m["payload"]), bool(wakes))
         return {"count": task.id}
 
-    def arrive(self, task: Task, entry: Entry, wakes: bool) -> None:
-        self.of(task).entries.append(entry)
-        self.of(task).arrivals += 1
-        if wakes:
+    def send_with_start(self, task: Task, head: Table) -> None:
+        if head["topic"]:
+            self.add_message(task, head["topic"], head["message"])
+
+    def add_message(self, task: Task, topic: str, data: bytes) -> None:
+        if task.outcome or self.of(task).closed:
+            raise error_of("WrongState", f"task {task.id} has already finished" if task.outcome else "the task has closed its inbox")
+        if self.of(task).unread >= UNREAD_MAX:
+            raise error_of("QueueFull", f"a task can have at most {UNREAD_MAX} unread messages")
+        self.of(task).unread += 1
+        self.arrive(task, Entry("Message", topic, value=data))
+
+    def arrive(self, task: Task, entry: Entry) -> None:
+        journal = self.of(task)
+        journal.entries.append(entry)
+        journal.arrivals += 1
+        if journal.ends_wait(entry):
             self.wake(task)
 
     def wake(self, task: Task) -> None:
@@ -108,13 +172,15 @@ class Journals:
     def suspend(self, task: Task, data: bytes) -> None:
         journal, (delay_ms, arrivals, children) = self.of(task), SUSPEND.unpack_from(data)
         task.holder, task.state, journal.children, journal.lines = None, "Scheduled", children, data[SUSPEND.size:].split(b"\n")[:-1]
-        if arrivals != journal.arrivals or journal.waiting & journal.timed_out:
+        journal.first_reader = 0
+        missed = [entry for entry in journal.entries if entry.is_arrival][arrivals:] if arrivals != journal.arrivals else []
+        if not delay_ms or any(map(journal.ends_wait, missed)) or journal.waiting & journal.timed_out:
             self.wake(task)
         elif any(int(line[:1]) in (KINDS["Sleep"], KINDS["Run"]) for line in journal.lines):
             journal.skipped_ms += delay_ms
             self.wake(task)
         elif delay_ms != NO_DEADLINE:
-            self.broker.times.set(task, "wake", max(delay_ms, 1), lambda: self.wake(task))
+            self.broker.times.set(task, "wake", delay_ms, lambda: self.wake(task))
 
     def time_out(self, task: Task, step: str) -> None:
         self.of(task).timed_out.add(step)
@@ -124,10 +190,24 @@ class Journals:
     def cancel(self, task: Task) -> None:
         if not self.of(task).cancelled:
             self.of(task).cancelled = True
-            self.arrive(task, Entry("Cancel", ""), True)
+            self.arrive(task, Entry("Cancel", ""))
 
-    def child_ended(self, parent: Task, child: Task) -> None:
-        if self.has_steps(parent) and child.outcome:
+    def redrive(self, task: Task, from_step: str) -> None:
+        if not self.has_steps(task):
+            return
+
+        journal = self.of(task)
+        journal.cancelled, journal.lines = False, None
+        if from_step:
+            journal.generation, journal.closed = journal.generation + 1, False
+            self.arrive(task, Entry("Reset", from_step, ref=journal.generation))
+        self.arrive(task, Entry("Redrive", ""))
+
+    def child_retried(self, child: Task) -> None:
+        if child.parent and child.known_as and self.has_steps(child.parent):
+            self.arrive(child.parent, Entry("ChildRetry", "", "Ready", child.known_as))
+
+    def child_ended(self, child: Task) -> None:
+        if child.parent and child.known_as and child.outcome and self.has_steps(child.parent):
             _, code, state, data = child.outcome
-            self.of(parent).children -= 1
-            self.arrive(parent, Entry("ChildEnd", "", NAMES["TaskState"][state], child.id, data, code=code), self.of(parent).children == 0)
+            self.arrive(child.parent, Entry("ChildEnd", "", NAMES["TaskState"][state], child.known_as, data, code=code))

@@ -25,7 +25,7 @@ from ._wire import Table
 log = logging.getLogger("hillock")
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
-                                           for name in ("StartFirst", "Moves", "Records", "Steps", "Keys", "Reasons"))
+                                           for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons"))
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")

@@ -182,7 +182,7 @@ table FlowLimit { pattern:string; concurrency:int = -1; rate:int = -1; rate_peri
   weight:int = -1; is_key:bool; held:ubyte; running:ulong; waiting:ulong; paused_until_ms:ulong; }
 table Reply { code:ushort; text:string; count:ulong; next:ulong; tasks:[TaskInfo]; queues:[QueueInfo];
   workers:[WorkerInfo]; stats:[Stat]; specs:[Spec]; topics:[TopicInfo]; retry_after_ms:uint; asked:ulong;
-  history_from_ms:ulong; }
+  history_from_ms:ulong; cut_off:bool; }
 table Watch { watch:uint; service:string; where:string; once:bool; }
 table Unwatch { watch:uint; }
 enum ChangeKind : ubyte { None = 0, Joined, Changed, Left }

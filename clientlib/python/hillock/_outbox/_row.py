@@ -12,7 +12,7 @@ from .._values._notes import with_header
 from .._waits import note_use
 from ..client import Client, task_head
 
-NEED_THE_BROKER = ("parent", "after", "after_failure", "group", "after_group", "group_size", "fail_fast")
+NEED_THE_BROKER = ("parent", "after", "after_failure", "group", "after_group", "group_size", "fail_fast", "message")
 REDELIVERY = {ENUMS["Redelivery"]["Never"]: "never_again", ENUMS["Redelivery"]["Safe"]: "again"}
 
 

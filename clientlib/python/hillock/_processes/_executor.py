@@ -104,6 +104,9 @@ class ChildContext(Context):
         shared = self._executor.shared[self._service]
         return shared.client() or shared.wait(itself)
 
+    def _is_leaving(self) -> bool:
+        return self._service in self._executor.leaving
+
     def _begin_steps(self) -> None:
         self._executor.send("steps", self._ticket)
 
@@ -139,6 +142,7 @@ class Executor:
         self.handlers: dict[str, Handler] = {}
         self.shared: dict[str, Shared] = {}  # by service: the client of its app, which steps use
         self.provisions: dict[str, Any] = {}
+        self.leaving: set[str] = set()  # the services that the worker is withdrawing
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -191,6 +195,9 @@ class Executor:
                 self.stop(self.loop)
             self.send("stopped")
         spawn(stop, "hillock stop")
+
+    def on_leave(self, service: str) -> None:
+        self.leaving.add(service)
 
     def on_reserve(self, service: str, reserved: bool) -> None:
         self.provisions[service].reserve(reserved)

@@ -24,7 +24,8 @@ SIZE = struct.Struct("<Q")
 TICKET_BYTES = 8
 BATCH_MAX = 64  # 512 bytes of tickets, which every POSIX system writes atomically
 FIELDS = ("task", "attempt", "type", "trace", "principal", "headers", "payload", "blob", "kind", "_ref", "_once", "_stream", "_after",
-          "flow_key", "_priority", "_queue", "_delayed", "_cancel_running", "_key", "_session", "last_attempt")
+          "flow_key", "_priority", "_queue", "_delayed", "_cancel_running", "_key", "_session", "last_attempt",
+          "_has_one_attempt", "_execution_ms")
 
 
 def frame(message: tuple[Any, ...]) -> bytes:

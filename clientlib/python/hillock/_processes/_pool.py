@@ -58,6 +58,9 @@ class Lane:
     def hangs(self) -> bool:
         return False  # its process would be killed
 
+    def leave(self) -> None:
+        self.pool.leave(self.entry.declared["service"])
+
     def close(self) -> None:
         self.pool.hungry.pop(self, None)
         for child in self.pool.children:
@@ -80,6 +83,7 @@ class Pool:
         self.answer: Callable[[], None] | None = None  # of the open probe
         self.suspects: dict[int, None] = {}  # tasks that were in a shared child when it died
         self.reserved: dict[str, bool] = {}
+        self.leaving: set[str] = set()  # the services that are being withdrawn
         self.touched = self.closing = self.serving = False
         self.backoff = self.failed_at = self.usable_at = 0.0
         self.failure: StartError | None = None  # why it cannot go on
@@ -233,6 +237,11 @@ class Pool:
         for child in self.children:
             child.control.send("reserve", service, reserved)
 
+    def leave(self, service: str) -> None:
+        self.leaving.add(service)
+        for child in self.children:
+            child.control.send("leave", service)
+
     # ---- processes
 
     def spawn(self) -> bool:
@@ -247,6 +256,8 @@ class Pool:
             return False
         for service, reserved in self.reserved.items():
             child.control.send("reserve", service, reserved)
+        for service in self.leaving:
+            child.control.send("leave", service)
         return True
 
     def grow(self) -> None:

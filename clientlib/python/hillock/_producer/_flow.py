@@ -15,7 +15,7 @@ from ..errors import Error, before_sending, error_of
 if TYPE_CHECKING:
     from .._net._link import Link
 
-FLOW = ENUMS["Feature"]["Flow"]
+FLOW, STEPS2 = ENUMS["Feature"]["Flow"], ENUMS["Feature"]["Steps2"]
 DEDUP = {"unique": ENUMS["Dedup"]["Unique"], "debounce": ENUMS["Dedup"]["Debounce"], "latest": ENUMS["Dedup"]["Latest"]}
 NEW_SETTINGS = list(QUEUE_DEFAULTS)[list(QUEUE_DEFAULTS).index("concurrency"):]  # those that came with the feature
 NEW_FIELDS = ("newest_first", "header", "worker", "flow_key", "target", "has_payload")  # of a Request
@@ -24,6 +24,15 @@ FAIR = ("off", "principal", "key")
 
 def has_flow(welcome: Table) -> bool:
     return bool(welcome.get("features", 0) & FLOW)
+
+
+def has_steps2(welcome: Table) -> bool:
+    return bool(welcome.get("features", 0) & STEPS2)
+
+
+@functools.lru_cache(256)
+def has_message(head: bytes) -> bool:
+    return bool(decode("TaskHead", head)["topic"])
 
 
 def too_old(what: str, version: str = "0.3.0") -> Error:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from .._job import Context
 
 IDLE, UNSURE, BUSY = range(3)  # UNSURE: it waits for a lock, an event or a queue, which may depend on a step or not
-INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Steps and the name
+INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Replay and the name
 LIBRARY = __name__.partition(".")[0]
 EXECUTOR = "concurrent.futures.thread"
 WAITING = ("threading", "queue", "concurrent.futures._base", EXECUTOR)
@@ -39,6 +39,7 @@ JOINABLE = (asyncio.Future, concurrent.futures.Future, threading.Thread)
 class Finding(NamedTuple):
     state: int = IDLE
     branch: str = ""
+    queued: tuple[object, ...] = ()  # the tasks that wait for an asyncio lock or semaphore
 
 
 def _module(frame: FrameType) -> str:
@@ -125,21 +126,46 @@ def _sources(future: Any) -> list[Any]:
     return [future]
 
 
+def running_branch() -> object:
+    """The asyncio task or the thread of the caller. A thread of an executor runs many branches, so there it is the piece of work."""
+    if asyncio._get_running_loop():
+        return asyncio.current_task()
+    frames = (frame for frame in _stack(sys._getframe()) if _module(frame) == EXECUTOR and frame.f_code.co_name == "run")
+    return next((frame.f_locals.get("self") for frame in frames), threading.current_thread())
+
+
+def is_handlers_own(error: BaseException) -> bool:
+    """For an exception that is being handled. False if the `except` block is around the worker, as in `except OSError: app.run()`."""
+    stack = list(itertools.dropwhile(lambda frame: _package(frame) == LIBRARY, _stack(sys._getframe())))
+    packages = [*map(_package, stack), "asyncio"]
+    worker = packages.index(LIBRARY if LIBRARY in packages else "asyncio")  # a task of the handler may run on the program's own loop
+    return not error.__traceback__ or error.__traceback__.tb_frame not in stack[worker:]
+
+
 class Branches:
     def __init__(self, job: Context) -> None:
         self.job = job
+        self.first: object = None  # the task or thread that has taken the first step
+        self.are_several = False
         self.threads: dict[int, Loop | None] = {}  # those that have taken steps, each with the loop that it runs
         self.packages = {_package(frame) for frame in _stack(sys._getframe())}  # they include that of the handler
 
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its task or thread."""
         loop = self.threads[threading.get_ident()] = asyncio._get_running_loop()
-        return asyncio.current_task() if loop else threading.current_thread()
+        branch = asyncio.current_task() if loop else threading.current_thread()
+        self.first = self.first or branch
+        self.are_several |= branch is not self.first
+        return branch
 
     def loops(self) -> list[Loop]:
         """Those on which steps were taken, and that of the handler."""
         loops = {*list(self.threads.values()), self.job._running and self.job._running.get_loop()}
         return [loop for loop in loops if loop and loop.is_running()]
+
+    def handles(self) -> list[object]:
+        """The objects through which a thread can take steps."""
+        return [one for one in (self.job, self.job._steps, self.job._steps and self.job._steps._compensation) if one]
 
     async def examine(self, in_steps: Collection[object]) -> Finding:
         """Returns the busiest branch."""
@@ -170,7 +196,9 @@ class Question(NamedTuple):
         own = {*self.in_steps, *self.tasks, *self.stacks, *futures}.__contains__
         found = [Finding(self.of_task(task, own), task.get_name()) for task in self.tasks if task not in self.in_steps]
         found += [Finding(self.of_thread(stack, own), thread.name) for thread, stack in self.stacks.items() if thread not in self.in_steps]
-        return max(found, default=Finding())
+        queued = [task for task in self.tasks for frame in _awaits(task)[-1:]
+                  if (_module(frame), frame.f_code.co_name) == ("asyncio.locks", "acquire")]
+        return max(found, default=Finding())._replace(queued=tuple(queued))
 
     def of_task(self, task: asyncio.Task[Any], own: Callable[[object], bool]) -> int:
         if not (waiter := getattr(task, "_fut_waiter", None)) or waiter.done():
@@ -201,7 +229,7 @@ _questions: weakref.WeakKeyDictionary[Loop, list[Question]] = weakref.WeakKeyDic
 
 def _search(questions: list[Question]) -> None:
     """Fills in their tasks and stacks. A task that the function of a step has started is no branch, and nor is a thread with a loop."""
-    by_id = {id(one): question for question in questions for one in (question.branches.job, question.branches.job._steps)}
+    by_id = {id(one): question for question in questions for one in question.branches.handles()}
     loops = {loop for question in questions for loop in question.branches.loops()}
     for task in [task for loop in loops for task in asyncio.all_tasks(loop)]:
         job = (context := _context(task)).get(RUNNING)

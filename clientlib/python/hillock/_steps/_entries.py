@@ -32,6 +32,11 @@ class Entry(NamedTuple):
         """True if the broker has written it."""
         return KINDS.get(self.kind, 255) >= KINDS["Message"]
 
+    @property
+    def topics(self) -> tuple[str, ...]:
+        """What a Scheduled entry waits for."""
+        return tuple(filter(None, self.value.decode(errors="replace").split("\n"))) if self.kind in ("Receive", "Race") else ()
+
     def pack(self) -> bytes:
         name = self.name.encode()
         return ENTRY.pack(self.time_ms, self.ref, len(self.value), self.duration_ms, self.attempt, self.code, KINDS[self.kind],

@@ -1,10 +1,12 @@
-"""What the entries of a journal say, indexed so that each step takes constant time. It applies rules 2 to 5 of "How a library replays"."""
+"""What the entries of a journal say, indexed so that each step takes constant time. It applies rules 2, 3, 5 and 7 of "How a library
+replays"."""
 
 from __future__ import annotations
 
 import collections
 import dataclasses
 import math
+from collections.abc import Iterable
 
 from ._entries import NO_DEADLINE, Entry
 
@@ -17,8 +19,52 @@ class Step:
     outcome_place: int = 0
     deadline: float = math.inf  # in loop time
     failures: int = 0  # of a Run
-    topic: str = ""  # of a Receive that waits
+    topics: tuple[str, ...] = ()  # of a Receive or a Race that waits
     redriven: bool = False  # a Redrive has followed its outcome before another step began
+    after_cancel: bool = False  # a Cancel was in force when it ended
+
+
+@dataclasses.dataclass
+class End:
+    """One ChildEnd."""
+    number: int  # of its entry
+    arrivals: int  # in the journal up to and including it
+    entry: Entry  # a Redrive can replace it with a later one
+
+
+class Children:
+    """The ends of the task's children. A child that was retried has several."""
+
+    def __init__(self) -> None:
+        self.ends: dict[int, list[End]] = {}  # by child, oldest first
+        self.first: dict[int, End] = {}
+        self.latest: dict[int, End] = {}  # without the children that are open again
+        self.by_number: dict[int, End] = {}
+        self.failed: list[End] = []
+
+    def add(self, end: End) -> None:
+        child = end.entry.ref
+        self.ends.setdefault(child, []).append(end)
+        self.first.setdefault(child, end)
+        self.latest[child] = self.by_number[end.number] = end
+        if end.entry.state != "Done":
+            self.failed.append(end)
+
+    def counted(self, outcome: Entry, child: int) -> End | None:
+        """The end of the child that counts for a Wait or a Race that is Done. None if that step was not for this child."""
+        if outcome.kind == "Race":
+            end = self.by_number.get(outcome.ref)
+            return end if end and end.entry.ref == child else None
+        if not outcome.value:
+            return self.first.get(child)
+        arrivals = int.from_bytes(outcome.value, "little")
+        return next((end for end in reversed(self.ends.get(child, ())) if end.arrivals <= arrivals), None)
+
+    def redrive(self, acted: int) -> None:
+        """The parent has acted on the first `acted` arrivals, so those stay as they are."""
+        for end in self.failed:
+            if end.arrivals > acted:
+                end.entry = self.ends[end.entry.ref][-1].entry
 
 
 class Journal:
@@ -28,75 +74,116 @@ class Journal:
         self.added = self.arrivals = 0
         self.messages: dict[int, Entry] = {}  # by the number of the entry
         self.topics: dict[str, collections.deque[int]] = collections.defaultdict(collections.deque)
-        self.taken: set[int] = set()
-        self.child_ends: dict[int, tuple[int, Entry]] = {}  # by child: the number of the entry, and the entry
+        self.unread: set[int] = set()
+        self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
-        self.cancelled_at = math.inf  # the place of the first Cancelled outcome since the Cancel
+        self.cancel_at = 0  # the place after the Cancel
+        self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
-        self.waited = self.acted = 0  # the arrivals before the last outcome of a Wait; the same for the last one that a step has followed
-        self.failed_children: dict[int, tuple[int, Entry]] = {}  # by child: the arrivals up to its first end, and its latest end
+        self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
+        self.carried: Entry | None = None  # the Continue
+        self.generation = 0
+        self.reset_in: dict[str, int] = {}  # by step: the generation of the last Reset that has removed it when it was Done
 
     def arrive(self, number: int, entry: Entry) -> None:
         self.arrivals += 1
         if entry.kind == "Message":
             self.messages[number] = entry
             self.topics[entry.name].append(number)
+            self.unread.add(number)
         elif entry.kind == "ChildEnd":
-            if self.child_ends.setdefault(entry.ref, (number, entry))[1].state != "Done":
-                self.failed_children[entry.ref] = self.failed_children.get(entry.ref, (self.arrivals,))[0], entry
-        elif entry.kind == "Cancel":
+            self.children.add(End(number, self.arrivals, entry))
+        elif entry.kind == "ChildRetry":
+            self.children.latest.pop(entry.ref, None)
+        elif entry.kind == "Cancel" and not self.cancelling:
             self.cancelling = self.had_cancel = True
+            self.cancel_at = self.added + 1
         elif entry.kind == "Redrive":
             self.redrive()
+        elif entry.kind == "Reset":
+            self.reset(entry.name, entry.ref)
 
     def add(self, entry: Entry, now: float) -> None:
         """For an entry of a worker."""
+        if entry.kind == "Continue":
+            self.carried, self.generation = entry, entry.ref
+            return
+
         self.added += 1
         step = self.steps.setdefault(entry.name, Step(entry.kind, self.added))
         if step.place == self.added:
             self.began_at, self.acted = self.added, self.waited
         elif step.outcome or (entry.state, entry.attempt, entry.code, entry.kind) == ("Scheduled", 0, 0, "Run"):
             return
+
         if entry.state == "Scheduled":
             self.scheduled.add(entry.name)
             step.deadline = math.inf if entry.ref == NO_DEADLINE else now + entry.ref / 1000
             step.failures = max(step.failures, entry.attempt)
-            step.topic = entry.value.decode(errors="replace") if entry.kind == "Receive" else ""
-            return
-        self.scheduled.discard(entry.name)
-        step.outcome, step.outcome_place = entry, self.added
-        if entry.state in ("Failed", "Cancelled"):
+            step.topics = entry.topics
+        else:
+            self.end(step, entry)
+
+    def end(self, step: Step, outcome: Entry) -> None:
+        self.scheduled.discard(outcome.name)
+        step.outcome, step.outcome_place, step.after_cancel = outcome, self.added, self.cancelling
+        if outcome.state in ("Failed", "Cancelled"):
             self.failed_at = self.added
-        if entry.kind == "Wait":
+        if outcome.state == "Cancelled":
+            self.cancelled_at = self.cancelled_at or self.added
+
+        has_winner = outcome.state == "Done" and outcome.kind in ("Receive", "Race")
+        if outcome.kind == "Wait" or (has_winner and outcome.ref in self.children.by_number):
             self.waited = self.arrivals
-        if entry.state == "Cancelled" and self.cancelling:
-            self.cancelled_at = min(self.cancelled_at, self.added)
-        elif entry.state == "Done" and entry.kind == "Receive":
-            self.taken.add(entry.ref)
+        elif has_winner:
+            self.unread.discard(outcome.ref)
+
+    def remove(self, names: Iterable[str]) -> None:
+        for name in names:
+            del self.steps[name]
+            self.scheduled.discard(name)
+        cancelled = (step for step in self.steps.values() if step.outcome and step.outcome.state == "Cancelled")
+        self.cancelled_at = min((step.outcome_place for step in cancelled), default=0)
 
     def redrive(self) -> None:
-        self.cancelling, self.cancelled_at = False, math.inf
-        self.failed_at = 0
-        for child, (arrivals, end) in self.failed_children.items():
-            if arrivals > self.acted:
-                self.child_ends[child] = self.child_ends[child][0], end
-        for name, step in list(self.steps.items()):
-            if step.outcome and step.outcome_place >= self.began_at:
-                step.redriven = True
-                if step.outcome.state in ("Failed", "Cancelled"):
-                    del self.steps[name]
+        self.cancelling, self.failed_at = False, 0
+        self.children.redrive(self.acted)
+
+        last = [step.outcome for step in self.steps.values() if step.outcome and step.outcome_place >= self.began_at]
+        for outcome in last:
+            self.steps[outcome.name].redriven = True
+        self.remove(outcome.name for outcome in last if outcome.state in ("Failed", "Cancelled"))
+
+    def reset(self, first: str, generation: int) -> None:
+        start = self.steps[first].place if first in self.steps else math.inf
+        removed = {name: step.outcome for name, step in self.steps.items() if step.place >= start or step.kind == "Close"}
+        self.reset_in.update({name: generation for name, outcome in removed.items() if outcome and outcome.state == "Done"})
+        self.generation = generation
+        self.remove(removed)
+
+    def outcome(self, name: str) -> Entry | None:
+        return step.outcome if (step := self.steps.get(name)) else None
+
+    def key_generation(self, name: str) -> int:
+        """The generation in the key of a step, or 0 if the key has none."""
+        return self.reset_in.get(name, self.carried.ref if self.carried else 0)
 
     def follows_failure(self, name: str) -> bool:
         """True if this would be the first step to begin since a failure that a redrive can still remove."""
         return name not in self.steps and self.failed_at >= self.began_at > 0
 
-    def cancels(self, name: str) -> bool:
-        """True if this step, which has no outcome, must end as Cancelled."""
-        step = self.steps.get(name)
-        return self.cancelling and (self.cancelled_at == math.inf or (step is not None and step.place < self.cancelled_at))
+    def began_before_cancellation(self, name: str) -> bool:
+        """A refused Continue stores no Cancelled outcome, so the Cancel stands in for it."""
+        return name in self.steps and self.steps[name].place < (self.cancelled_at or self.cancel_at)
 
     def next_message(self, topic: str) -> int | None:
         numbers = self.topics[topic]
-        while numbers and numbers[0] in self.taken:
+        while numbers and numbers[0] not in self.unread:
             numbers.popleft()
         return numbers[0] if numbers else None
+
+    def first_arrival(self, topics: Iterable[str], children: Iterable[int] = ()) -> int | None:
+        """The number of the earliest among the unread messages of these topics and the ends of these children."""
+        messages = [number for number in map(self.next_message, topics) if number is not None]
+        ends = [end.number for end in map(self.children.latest.get, children) if end]
+        return min(messages + ends, default=None)

@@ -6,15 +6,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
+import struct
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from .._loop import T
 from .._net._link import log
 from .._net._wire import Table
+from .._producer._flow import has_steps2
 from .._waits import RUNNING
 from ..errors import Cancelled, Error, Permanent, error_of, final
+from ._cancellation import Cancellation
 from ._entries import Entry, unpack
 from ._journal import Journal
 from ._requests import TEMPORARY, pack_value, require_steps
@@ -24,20 +28,32 @@ if TYPE_CHECKING:
     from ..client import Client
 
 LASTING = ("TOO_BIG", "UNSUPPORTED", "INVALID_INPUT")  # another attempt would get the same refusal
+NEED_STEPS2 = {"Race": "race", "Close": "close_inbox", "Continue": "continue_as_new"}
+EARLY_KEY = ("step.key was called before the journal was read, and a key changes with each round and reset; "
+             "call step.carried() first")
 
 
 class Over(Exception):
     """The task is suspended, or its handler has ended."""
 
 
+class Refused(Exception):
+    """The broker has refused a request in the way that its caller had expected."""
+
+
 class Lease:
     def __init__(self, job: Context, client: Client, on_arrivals: Callable[[], None]) -> None:
         self.job, self.client, self.link, self.on_arrivals = job, client, client._link, on_arrivals
         self.journal = Journal()
+        self.cancellation = Cancellation(self.journal)
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
         self.called: dict[str, str] = {}  # the kinds of the Run and Child steps that were called since the last failure was stored
+        self.on_stored: Callable[[], object] = int
+        self.early_keys: set[str] = set()  # the names whose keys the handler has got before the journal was read
+        self.guesses_keys = False  # it has got one where the journal could not be read for it
+        self.refuses_wait_values = self.has_reset_failures = False
 
     @functools.cached_property
     def reading(self) -> asyncio.Lock:
@@ -69,20 +85,33 @@ class Lease:
                 pause = min(error.retry_after or 0.1, 1)
             await asyncio.sleep(pause)
 
-    async def essential(self, name: str, work: Callable[[], Awaitable[T]]) -> T:
-        """As `repeat`, for work without which the delivery cannot go on."""
+    async def essential(self, name: str, work: Callable[[], Awaitable[T]], expected: str = "") -> T:
+        """As `repeat`, for work without which the delivery cannot go on. An error with the name `expected` raises Refused instead."""
         try:
             return await self.repeat(work)
         except Error as error:
+            if error.name == expected and error is not self.error:
+                raise Refused(error.text) from None
             if error.name in ("STALE_LEASE", "CANCELLED", "CLOSED"):
                 self.job._stop(lost=error.name != "CANCELLED")
                 raise Cancelled("the task was cancelled, or its lease has ended") from None
             raise self.fail(name, error.text, Permanent.code if error.name in LASTING else error.code) from None
 
-    async def request(self, name: str, verb: str, **fields: object) -> Table:
+    def has_steps2(self) -> bool:
+        return has_steps2(self.link.welcome)
+
+    def counts_latest_ends(self) -> bool:
+        """False if the broker cannot store a Wait that a later end of a child has decided."""
+        return self.has_steps2() and not self.refuses_wait_values
+
+    def fields(self) -> Table:
+        """Those that name the lease in a request."""
         task, attempt, epoch = self.job._ref
-        fields.update(tasks=[task], attempt=attempt, epoch=epoch)
-        reply = await self.essential(name, lambda: self.link.request(verb, fields, self.link.timeout))
+        return {"tasks": [task], "attempt": attempt, "epoch": epoch}
+
+    async def request(self, name: str, verb: str, expected: str = "", **fields: object) -> Table:
+        fields.update(self.fields())
+        reply = await self.essential(name, lambda: self.link.request(verb, fields, self.link.timeout), expected)
         self.announced = max(self.announced, reply["count"])
         if reply["text"] and not self.warned:
             self.warned = True
@@ -101,8 +130,13 @@ class Lease:
                 while ask or self.is_behind():
                     reply = await self.request(name, "TaskJournal", cursor=self.cursor)
                     self.take_page(b"".join(page["bytes"] for page in reply["specs"]))
+                    if not self.loaded:
+                        self.cancellation.cut_off |= reply["cut_off"]
+                        self.cancellation.was_cancelled_before = bool(self.journal.cancelled_at)
                     ask = bool(reply["next"])
                     self.loaded = self.loaded or not ask
+                if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:
+                    raise self.fail(stale[0], EARLY_KEY)
         self.check()
 
     def take_page(self, page: bytes) -> None:
@@ -116,22 +150,64 @@ class Lease:
         if self.journal.arrivals > arrivals:
             self.on_arrivals()
 
+    async def packed(self, entry: Entry) -> Entry:
+        """The entry with a blob in place of its value, if that is large."""
+        kind, data = await self.essential(entry.name, lambda: pack_value(self.client._blobs, entry.value, self.link.timeout))
+        return entry._replace(payload=kind, value=data)
+
+    async def record(self, entries: list[Entry], expected: str = "", **fields: object) -> None:
+        last = entries[-1]
+        if last.kind in NEED_STEPS2 and not self.has_steps2():
+            raise self.fail(last.name, f"step.{NEED_STEPS2[last.kind]} needs a broker of version 0.5.0 or later")
+        await self.request(last.name, "TaskRecord", expected, spec=b"".join(one.pack() for one in entries), **fields)
+
     async def store(self, entry: Entry) -> Entry:
-        """Returns the entry when it is durable. A large value goes into a blob."""
+        """Returns the entry when it is durable."""
         self.check()
-        stored = entry
-        if entry.kind == "Run" and entry.state == "Done":
-            kind, data = await self.essential(entry.name, lambda: pack_value(self.client._blobs, entry.value, self.link.timeout))
-            stored = entry._replace(payload=kind, value=data)
-        entries = [stored]
+        entries = [await self.packed(entry) if entry.kind == "Run" and entry.state == "Done" else entry]
         if entry.state in ("Failed", "Cancelled"):  # rule 5: a redrive must not take a parallel step for a compensation
             entries[:0] = [Entry(kind, name, "Scheduled") for name, kind in self.called.items()
                            if name != entry.name and name not in self.journal.steps]
             self.called.clear()
         for one in entries:
             self.journal.add(one, self.link.loop.time())
-        await self.request(entry.name, "TaskRecord", spec=b"".join(one.pack() for one in entries))
+        await self.record(entries)
+        await self.after_store(entry)
         return entry
+
+    async def try_store(self, entry: Entry, refusal: str) -> bool:
+        """As `store`, but returns False if the broker answers with the error of this name."""
+        try:
+            await self.record([entry], refusal)
+        except Refused:
+            return False
+        self.journal.add(entry, self.link.loop.time())
+        await self.after_store(entry)
+        return True
+
+    async def after_store(self, entry: Entry) -> None:
+        self.on_stored()
+        if self.is_behind():  # a Cancel that came before the entry must be known before the handler gets the outcome
+            await self.read(entry.name)
+            self.journal.steps[entry.name].after_cancel = self.journal.cancelling
+        if self.job.last_attempt and not self.has_reset_failures and (entry.kind, entry.state) != ("Run", "Scheduled"):
+            self.has_reset_failures = True
+            await self.review_last_attempt()
+
+    async def review_last_attempt(self) -> None:
+        """The task has all its attempts again. Only the broker knows how many those are, and it tells only a worker that may see it."""
+        if not self.job._has_one_attempt:
+            with contextlib.suppress(Error):
+                reply = await self.link.request("TaskShow", {"tasks": [self.job.task]}, self.link.timeout)
+                self.job.last_attempt = reply["tasks"][0]["max_attempts"] == 1
+
+    async def replace_journal(self, entry: Entry) -> None:
+        """Stores a Continue."""
+        unread = sorted(self.journal.unread)
+        try:
+            await self.record([entry], "WRONG_STATE", cursor=self.cursor, payload=struct.pack(f"<{len(unread)}I", *unread))
+        except Refused as refusal:
+            raise self.fail(entry.name, str(refusal)) from None
 
     async def value(self, name: str, entry: Entry) -> Entry:
         """The entry with the content of its blob, if it has one."""
@@ -140,13 +216,33 @@ class Lease:
         data = await self.essential(name, lambda: self.client._blobs.unpack(entry.payload, entry.value, self.link.timeout))
         return entry._replace(payload=0, value=data)
 
-    def key(self, name: str) -> str:
-        return f"{self.link.welcome['store']:016x}-{self.job.task}-{name}"
+    async def read_if_begun(self, name: str) -> None:
+        """For a key. A first read would begin the steps, which changes how a task that takes none is cancelled."""
+        with contextlib.suppress(Error, Over):  # `read` checks the key later, and the next step raises what matters
+            if (await self.link.request("TaskRecord", {**self.fields(), "asks_for_steps": True}, self.link.timeout))["count"]:
+                await self.read(name)
 
-    async def submit(self, name: str, type: str, payload: bytes, options: Table) -> int:
-        def submit() -> Awaitable[int]:
-            return self.client.submit(type, payload, **options)
-        options = {**options, "key": self.key(name), "parent": self.job.task}
+    def key(self, name: str) -> str:
+        """For any thread."""
+        if not self.loaded:
+            self.early_keys.add(name)
+        generation = self.journal.key_generation(name) if self.loaded else 0
+        return f"{self.link.welcome['store']:016x}-{self.job.task}{f'.{generation}' if generation else ''}-{name}"
+
+    def require_late_keys(self, name: str) -> None:
+        if self.guesses_keys:
+            raise self.fail(name, EARLY_KEY)
+
+    async def submit(self, name: str, type: str, payload: bytes, options: Table, compensates: bool) -> int:
+        async def submit() -> int:
+            if compensates and self.has_steps2():
+                try:
+                    return await self.client._submit_in_order(type, payload, {**options, "compensation": True})
+                except Error as error:
+                    if error.name != "UNSUPPORTED":  # as from a cluster during its upgrade
+                        raise
+            return await self.client._submit_in_order(type, payload, options)
+        options = {**(self.client.submit.__kwdefaults__ or {}), **options, "key": self.key(name), "parent": self.job.task}
         RUNNING.set(self.job)  # the step may come from a thread that the handler has started
         try:
             return await self.repeat(submit)

@@ -28,6 +28,11 @@ async def require_steps(link: Link, timeout: float) -> None:
         raise error_of("Unsupported", "steps and messages need a broker of version 0.4.0 or later")
 
 
+def check_topic(topic: object) -> None:
+    if not is_name(topic, TOPIC_MAX):
+        raise ValueError(f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
+
+
 async def pack_value(blobs: Blobs, data: bytes, timeout: float) -> tuple[int, bytes]:
     return await blobs.pack(data, timeout, spill=len(data) > INLINE_MAX)
 
@@ -50,8 +55,10 @@ async def send_message(blobs: Blobs, to: Receiver, topic: str, data: bytes, key:
     """Returns the task's id. The request always has a key, so it can be repeated."""
     link, address, unknown = blobs.link, _address(to), False
     until = link.loop.time() + timeout
-    if not is_name(topic, TOPIC_MAX):
-        raise InvalidInput(f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
+    try:
+        check_topic(topic)
+    except ValueError as error:
+        raise InvalidInput(str(error)) from None
     with before_sending():
         await require_steps(link, timeout)
         kind, data = await pack_value(blobs, data, timeout)

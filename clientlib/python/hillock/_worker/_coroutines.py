@@ -180,6 +180,9 @@ class Coroutines:
             tell(self.entry.loop, self.cancel, job)
             self.settle(job, None, Cancelled("the function was stopped"))
 
+    def leave(self) -> None:
+        """Its handlers see the entry."""
+
     def hangs(self) -> bool:
         """A blocked loop alone is no sign of it: a long handler may block it."""
         return any(job._overdue for job in self.tasks.copy())

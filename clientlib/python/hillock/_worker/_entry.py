@@ -59,6 +59,9 @@ class Runner(Protocol):
     def hangs(self) -> bool:
         """True if a handler still runs after its time limit. An outage or a caller that gives up is no such sign. For any thread."""
 
+    def leave(self) -> None:
+        """The entry is being withdrawn. Handlers that cannot see `Entry.leaving` must learn it, to hand their tasks over between steps."""
+
     def close(self) -> None:
         """The entry was withdrawn."""
 

@@ -132,6 +132,7 @@ class Failures:
         job._last_for_broker, limit = for_broker, self.limit(job)
         has_one_attempt = job._max_attempts == 1 and not job._sender_retries
         job.last_attempt = bool(job._once) or (limit == 1 if limit else for_broker or has_one_attempt)
+        job._has_one_attempt = job.last_attempt and bool(job._once or limit == 1 or has_one_attempt or job.attempt == 1)
 
     async def admit(self, job: Context) -> bytes:
         """A crash or a time limit fails an attempt without the policy, so the broker may deliver a task that has none left."""

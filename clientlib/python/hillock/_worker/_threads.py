@@ -112,6 +112,9 @@ class Threads:
         except RuntimeError:  # no thread can be started, which the jobs will find out
             self.loop.call_soon(answer)
 
+    def leave(self) -> None:
+        """Its handlers see the entry."""
+
     def hangs(self) -> bool:
         return bool(self.stuck) or any(job._overdue for job in self.abandoned.copy())
 

@@ -94,6 +94,8 @@ class Worker(Part):
         """Tasks that have not begun go back; the others and all calls get their time. The entry stays for its calls, which end with it."""
         entry.leaving, until = True, self.link.loop.time() + grace
         self.declare()
+        if entry.runner:
+            entry.runner.leave()
         for job in entry.unstarted():
             if not is_call(job) and self.dequeue(job):
                 self.turn_away(job)

@@ -1,0 +1,103 @@
+"""Decides which steps a Cancel ends. That is rule 4 of "How a library replays", and what only Python can see beyond it:
+
+1. A Run, a Child or a Wait that is called inside an `except` block of the handler is compensation.
+2. A failure is forgotten when its branch has finished a step outside any `except` block before the Cancel came.
+3. A branch that is queued behind an asyncio lock or semaphore cannot take its turn with the others. It is *owed* the cancellation.
+
+None of this applies to a program that has marked its compensation."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection
+
+from ._branches import running_branch
+from ._journal import Journal
+
+OPEN_ENDED = ("Sleep", "Receive", "Race")  # a Cancel ends these even after a failure
+RESULT, FAILURE, CANCELLATION = range(3)  # what can be held back, in the order of its release
+
+
+@dataclasses.dataclass(eq=False)
+class Call:
+    """A step as the handler has called it in this delivery."""
+    kind: str
+    name: str
+    compensates: bool  # it was called through `Steps.compensation`
+    in_except: bool
+    caller: object  # the asyncio task that has called it, or None. Another task may await it, as in `gather`
+    is_early: bool  # no attempt of this delivery had ended yet. It is cleared once it has had its attempt
+    branch: object = None  # the task or thread that awaits it
+    is_cancelled: bool | None = None  # None until it has met a Cancel
+
+
+class Cancellation:
+    """What this delivery has returned to the handler so far, and what follows from that."""
+
+    def __init__(self, journal: Journal) -> None:
+        self.journal = journal
+        self.marked = False
+        self.cut_off = False  # an earlier delivery may have ended in the middle of a step
+        self.was_cancelled_before = False  # the journal had a Cancelled outcome when it was first read
+        self.has_ended_attempt = False
+        self.cancelled = False  # the handler has got a Cancelled outcome
+        self.failed: set[object] = set()  # the branches with a failure that is not forgotten
+        self.had_error: set[object] = set()  # the branches that have got a failure or a cancellation
+        self.owed: set[object] = set()
+        self.held: dict[Call, int] = {}  # what is held back from each step
+        self.has_leftovers = False  # the last release has returned failures and kept cancellations
+
+    def may_be_cut_off(self, call: Call) -> bool:
+        """True if this Run or Child may have had its effect in an earlier delivery, so that it needs an attempt in spite of a Cancel."""
+        return self.cut_off and call.is_early and (call.name in self.journal.steps or not self.was_cancelled_before)
+
+    def ends(self, call: Call) -> bool:
+        """True if this step, which has no outcome and no running attempt, must end as Cancelled."""
+        if self.journal.cancelling and call.is_cancelled is None:
+            call.is_cancelled = self.decide(call)
+        return bool(call.is_cancelled)
+
+    def decide(self, call: Call) -> bool:
+        if self.marked:
+            return not call.compensates
+        if call.in_except and call.kind not in OPEN_ENDED:
+            return False
+        if self.is_owed(call):
+            return True
+        if self.cancelled:
+            return self.journal.began_before_cancellation(call.name)
+        return call.kind in OPEN_ENDED or not self.failed
+
+    def is_owed(self, call: Call) -> bool:
+        return call.branch in self.owed or call.caller in self.owed
+
+    def must_hold(self, call: Call) -> bool:
+        """The error of an owed branch changes nothing once others were cancelled, and a long queue of them should not crawl."""
+        return self.journal.cancelling and not (self.cancelled and self.is_owed(call))
+
+    def release(self, queued: Collection[object]) -> None:
+        """Lets the first kind go among those that are held. `queued`: the branches behind a lock or semaphore."""
+        first = min(self.held.values())
+        self.held = {call: kind for call, kind in self.held.items() if kind != first}
+        if first == RESULT:
+            return
+
+        may_be_compensating = self.cancelled or self.has_leftovers or (first == FAILURE and self.failed)
+        if not may_be_compensating:
+            self.owed.update(branch for branch in queued if branch not in self.had_error)
+        self.has_leftovers = bool(self.held)
+
+    def note_error(self, branch: object, is_cancellation: bool, caller: object = None) -> None:
+        self.had_error.add(branch)
+        self.owed -= {branch, caller}
+        if is_cancellation:
+            self.cancelled = True
+        else:
+            self.failed.add(branch)
+
+    def note_success(self, call: Call, is_alone: bool) -> None:
+        """Call it in the step's branch. `is_alone`: no other step is in progress."""
+        if call.kind in OPEN_ENDED and is_alone:
+            self.failed.clear()
+        elif not call.in_except and (step := self.journal.steps.get(call.name)) and not step.after_cancel:
+            self.failed.discard(running_branch())

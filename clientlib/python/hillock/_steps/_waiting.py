@@ -1,0 +1,257 @@
+"""The steps of one delivery that wait, and what happens when all of them do: errors are released, or the task suspends.
+
+1. Everything but `taking_step` and `close` runs on the link's loop.
+2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`.
+3. A suspension also has the open waits of the journal that this delivery has not reached.
+4. The task never suspends while errors are held."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from .._loop import hop, resolve, tell
+from .._net._link import log
+from .._worker._retry import ONCE_BY_WORKER
+from ..errors import Error, Internal
+from ._branches import BUSY, IDLE, UNSURE, Branches, Finding
+from ._cancellation import CANCELLATION, FAILURE, Call
+from ._entries import NO_DEADLINE, suspension
+from ._lease import Lease, Over
+
+STAY = 1.0  # seconds; a wait with less time left stays in the worker
+POLL = 0.5  # seconds between two reads while steps wait in the worker
+QUIET = 0.01  # seconds in which no step must have begun or ended before a suspension
+PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to a step; it doubles with each delivery
+WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
+DAY = 86400.0
+
+
+class Wait(NamedTuple):
+    kind: str  # empty if the step waits only for the rest of this delivery
+    name: str
+    topics: tuple[str, ...] = ()
+    deadline: float = math.inf
+    children: int = 0  # how many more must end
+
+    def lines(self) -> list[tuple[str, str]]:
+        """For a suspension."""
+        own = [(self.kind, self.name)] if self.kind not in ("", "Receive") else []
+        return own + [("Receive", topic) for topic in self.topics]
+
+
+class Waiting:
+    def __init__(self, lease: Lease) -> None:
+        self.lease, self.job, self.journal, self.loop = lease, lease.job, lease.journal, lease.link.loop
+        self.cancellation, self.branches = lease.cancellation, Branches(lease.job)
+        self.used: set[str] = set()  # the names of the steps that this delivery has reached
+        self.active: dict[Call, object] = {}  # the task or thread of each
+        self.activity = 0  # it changes whenever a step begins, waits or ends
+        self.waits: dict[asyncio.Future[None], Wait] = {}
+        self.is_mock = lease.link.url.startswith("mock://")  # it skips the time for which a task is suspended
+        self.watcher: asyncio.Task[None] | None = None
+        self.stirred: asyncio.Future[None] | None = None
+        self.suspension = b""
+        self.restarting = False  # the task is handed over, because only a replay can give every branch its cancellation
+        self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
+        self.warned = False
+
+    # ---- for any thread
+
+    @contextlib.contextmanager
+    def taking_step(self, call: Call) -> Iterator[None]:
+        self.active[call] = call.branch = self.branches.enter()
+        self.activity += 1
+        try:
+            yield
+        finally:
+            self.activity += 1
+            del self.active[call]
+            if self.waits:
+                tell(self.loop, self.stir)
+
+    def close(self) -> None:
+        self.lease.over = True
+        if self.active:
+            tell(self.loop, self.wake_all)
+
+    # ---- one step
+
+    async def pause(self, wait: Wait) -> None:
+        """Returns at the deadline, after an arrival, and when the delivery is over."""
+        woken = self.loop.create_future()
+        self.waits[woken] = wait
+        timer = self.loop.call_at(wait.deadline, self.wake, woken) if wait.deadline < math.inf else None
+        if not self.watcher or self.watcher.done():
+            self.watcher = self.loop.create_task(self.watch())
+        self.stir()
+        try:
+            await woken
+        finally:
+            self.wake(woken)
+            if timer:
+                timer.cancel()
+
+    async def park(self, name: str) -> None:
+        """As `pause`, for a step that must not go on now. Raises Over when the task has been handed over."""
+        self.lease.check()
+        await self.pause(Wait("", name))
+        self.lease.check()
+
+    async def hold(self, call: Call, kind: int) -> None:
+        """Returns when the handler may get the step's outcome."""
+        if not self.cancellation.must_hold(call):
+            return
+        self.cancellation.held[call] = kind
+        try:
+            while call in self.cancellation.held:
+                await self.park(call.name)
+        finally:
+            self.cancellation.held.pop(call, None)
+
+    async def pass_error(self, call: Call, is_cancellation: bool, branch: object) -> None:
+        """As `hold`, for an error that the branch is about to get."""
+        await self.hold(call, CANCELLATION if is_cancellation else FAILURE)
+        self.cancellation.note_error(branch, is_cancellation, call.caller)
+
+    def stir(self) -> None:
+        self.activity += 1
+        if self.stirred:
+            resolve(self.stirred)
+
+    def wake(self, woken: asyncio.Future[None]) -> None:
+        if self.waits.pop(woken, None):
+            resolve(woken)
+            self.stir()
+
+    def wake_all(self) -> None:
+        for woken in list(self.waits):
+            self.wake(woken)
+
+    # ---- all steps
+
+    def is_handing_over(self) -> bool:
+        return self.restarting or (self.job._is_leaving() and not self.job._once)
+
+    def all_wait(self) -> bool:
+        return 0 < len(self.waits) == len(self.active)
+
+    def has_work(self) -> bool:
+        """True if there are errors to release or a task to suspend, once the branches are at rest."""
+        if not self.all_wait():
+            return False
+        time_left = min(wait.deadline for wait in self.waits.values()) - self.loop.time()
+        return bool(self.cancellation.held) or time_left >= (0 if self.is_mock else STAY)
+
+    def within_time_limit(self, seconds: float) -> float:
+        return min(seconds, self.job._execution_ms / 2000 or math.inf)
+
+    def unreached(self) -> tuple[list[Wait], bool]:
+        """Returns the waits of earlier deliveries that this one has not reached, and whether one of them could go on."""
+        journal, waits, overdue = self.journal, [], False
+        for name in journal.scheduled - self.used:
+            step = journal.steps[name]
+            for_children = step.kind in ("Wait", "Race")  # the journal does not say for which
+            has_arrived = journal.first_arrival(step.topics) is not None or (for_children and bool(journal.children.ends))
+            is_due = step.deadline <= self.loop.time()
+            is_cancelled = journal.cancelling and (not journal.cancelled_at or journal.began_before_cancellation(name))
+            overdue = overdue or has_arrived or is_due or is_cancelled
+            if step.topics or not is_due:
+                waits.append(Wait(step.kind, name, step.topics, math.inf if is_due else step.deadline, int(for_children)))
+        return waits, overdue
+
+    async def rest(self, seconds: float) -> asyncio.Future[None]:
+        """Ends early if a step begins to wait or ends. Returns the future that tells so."""
+        self.stirred = self.loop.create_future()
+        await asyncio.wait([self.stirred], timeout=seconds)
+        return self.stirred
+
+    async def stays_quiet(self, seconds: float) -> bool:
+        """Gives the other branches of the handler the time to begin their next step."""
+        async def turns() -> None:
+            for _ in range(10):
+                await asyncio.sleep(0)
+        before = self.activity
+        stirred = await self.rest(seconds)
+        for loop in self.branches.loops() if self.activity == before else ():  # it may be too busy to have run them yet
+            await asyncio.wait([asyncio.ensure_future(hop(loop, turns())), stirred], return_when=asyncio.FIRST_COMPLETED)
+        return self.activity == before
+
+    async def watch(self) -> None:
+        """Runs while steps wait. Nothing else would wake them, so any error here must end the delivery. They get it from `Lease.check`."""
+        try:
+            await self.keep_watch()
+        except (Error, Over):
+            pass
+        except Exception as error:
+            log.exception("task %d (%s) cannot wait in its steps", self.job.task, self.job.type)
+            self.lease.error = self.lease.error or Internal(f"the task cannot wait in its steps: {error!r}")
+        self.wake_all()
+
+    async def keep_watch(self) -> None:
+        next_read, quiet = self.loop.time() + POLL, 0.0
+        while self.waits:
+            self.lease.check()
+            pause = min(max(quiet / 4, QUIET), POLL)
+            if self.is_handing_over() and self.all_wait() and not self.cancellation.held:
+                self.suspend([*self.waits.values(), *self.unreached()[0]], 0)
+            elif not self.has_work():
+                quiet = 0
+                await self.rest(next_read - self.loop.time())
+            elif await self.stays_quiet(pause) and self.has_work():
+                before, asked = self.activity, self.loop.time()
+                finding = await self.branches.examine(set(self.active.copy().values()))
+                quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.has_work() else 0
+                if quiet:
+                    (self.release_if_idle if self.cancellation.held else self.suspend_if_idle)(quiet, finding)
+                quiet *= self.activity == before
+            else:
+                quiet = 0
+
+            if self.waits and self.loop.time() >= next_read:
+                await self.lease.read(next(iter(self.waits.values())).name, ask=True)
+                next_read = self.loop.time() + POLL
+
+    def release_if_idle(self, quiet: float, finding: Finding) -> None:
+        """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors."""
+        if finding.state != IDLE:
+            if quiet < min(self.patience, PATIENCE if finding.state == UNSURE else math.inf):
+                return
+            self.patience -= quiet
+        self.cancellation.release(finding.queued)
+        self.wake_all()
+
+    def suspend_if_idle(self, quiet: float, finding: Finding) -> None:
+        """If the handler may have more to do, the task is delivered again after a pause that doubles, and then gets more time."""
+        if finding.state == BUSY:
+            if quiet >= WARN_AFTER and not self.warned:
+                self.warned = True
+                log.warning("task %d (%s) cannot suspend, because %s is busy outside of steps", self.job.task, self.job.type,
+                            finding.branch)
+            return
+
+        unreached, overdue = self.unreached()
+        growth, again = 2.0 ** min(self.job.attempt - 1, 20), math.inf
+        if overdue or finding.state == UNSURE:
+            if quiet < self.within_time_limit(min(PATIENCE * growth, PATIENCE_MAX)):
+                return
+            if not self.is_mock or PATIENCE * growth < PATIENCE_MAX:
+                again = min(growth / 2, DAY)
+        self.suspend([*self.waits.values(), *unreached], again)
+
+    def require_redelivery(self, name: str) -> None:
+        if self.job._once == ONCE_BY_WORKER:
+            raise self.lease.fail(name, "the function has at_most_once, so its worker would refuse the delivery after "
+                                        "the wait; first run `hillock queue set QUEUE --redelivery never`")
+
+    def suspend(self, waits: list[Wait], longest: float) -> None:
+        self.lease.check()
+        self.require_redelivery(waits[0].name)
+        left = min(min(wait.deadline for wait in waits) - self.loop.time(), longest)
+        self.suspension = suspension(NO_DEADLINE if left == math.inf else math.ceil(max(left, 0) * 1000), self.journal.arrivals,
+                                     min((wait.children for wait in waits if wait.children), default=0),
+                                     [line for wait in waits for line in wait.lines()])
+        self.close()
