@@ -3,42 +3,20 @@
 Usage: run.py scenarios_py_steps_faults BUILD_DIR [TEST...]"""
 
 import asyncio
-import contextlib
 import itertools
 import os
-import pathlib
-import sys
 import threading
 from unittest import mock
 
 import pooled
-from broker import WAIT_S, Broker, Process, Skip, equal, main, wait_until
+from broker import WAIT_S, Broker, Skip, equal, main, wait_until
 from package import hillock, raises
 from step_support import journal, logged, new_app, on_broker, suspended_in
+from steps_workers import held_in_step_b, notes, worker
 
 Context = hillock.Context
 KINDS = list(itertools.product((False, True), (hillock.find("s", "plain"), hillock.find("s", "awaited"))))
 RESULT = ["a", "child", "b", "yes", True]
-
-
-def worker(processes):
-    process = pooled.command("steps_app:app", "--processes", 1) if processes else Process([sys.executable, pooled.HERE / "steps_app.py"])
-    process.wait_for("s serves ")
-    return process
-
-
-def notes():
-    return pathlib.Path("notes").read_text().split()
-
-
-@contextlib.contextmanager
-def held_in_step_b(function):
-    pathlib.Path("notes").write_text("")
-    pathlib.Path("hold-b").touch()
-    task = function.submit()
-    wait_until(lambda: "b" in notes(), "step b")
-    yield task
-    os.remove("hold-b")
 
 
 @pooled.with_broker()

@@ -1,6 +1,7 @@
-"""The worker of scenarios_py_steps_faults.py. Each step appends its name to the file "notes" in the working directory."""
+"""The worker that steps_workers.py starts. Each step appends its name to the file "notes" in the working directory."""
 
 import asyncio
+import functools
 import os
 import time
 
@@ -43,6 +44,30 @@ async def awaited(ctx: hillock.Context) -> list[object]:
     except hillock.Cancelled:
         await step.run("undo", lambda: note("undo"))
         raise
+
+
+@app.register
+def export(ctx: hillock.Context) -> int:
+    for name in "bc":
+        ctx.step.run(name, functools.partial(note, name))
+    return ctx.attempt
+
+
+@app.register
+async def export_awaited(ctx: hillock.Context) -> int:
+    for name in "bc":
+        await ctx.step.run(name, functools.partial(asyncio.to_thread, note, name))
+    return ctx.attempt
+
+
+@app.register
+async def approve(ctx: hillock.Context) -> list[str]:
+    place = asyncio.Semaphore(1)
+
+    async def ask(who: str) -> str:
+        async with place:
+            return await ctx.step.receive(who)
+    return await asyncio.gather(ask("ann"), ask("bob"))
 
 
 if __name__ == "__main__":
