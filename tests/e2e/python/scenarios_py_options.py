@@ -55,6 +55,8 @@ ROWS: dict[str, list[tuple[dict[str, Any], str, str]]] = {
     "flow_key": [({"flow_key": lambda x: x}, "echo", "ok"), ({"flow_key": LONG}, "echo", "TOO_BIG")],
     "cost": [({"cost": 0.5}, "echo", "ValueError")],
     "unique": [({"unique": True}, "echo", "ok"), ({"unique": True, "group": "g"}, "echo", "INVALID_INPUT")],
+    "message": [({"unique": True, "message": ("go", 1)}, "echo", "ok"), ({"message": ("go", 1)}, "echo", "ValueError"),
+                ({"unique": True, "message": ("go", "x" * 20_000)}, "echo", "TOO_BIG")],
     "debounce": [({"debounce": True, "delay": 0.001}, "echo", "ok")],
     "debounce_max": [({"debounce": True, "delay": 2, "debounce_max": 1}, "echo", "INVALID_INPUT")],
     "latest": [({"latest": lambda x: LONG}, "echo", "TOO_BIG")],
