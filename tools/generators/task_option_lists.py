@@ -202,7 +202,7 @@ def from_head(option: TaskOption) -> str:
 
 
 def library_parts() -> Parts:
-    in_python = [one for one in TASK_OPTIONS if one.c in HEAD and one.python and one.c != "headers"]
+    in_python = [one for one in TASK_OPTIONS if one.c in HEAD and one.python and one.c not in ("headers", "message")]
     return {
         "clientlib/client/head.c": {"task options": fill(map(to_head, IN_HEAD), "\t\t")},
         "clientlib/client/head_options.c": {"task options": fill(map(from_head, IN_HEAD), "\t\t")},

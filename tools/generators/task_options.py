@@ -143,7 +143,7 @@ TASK_OPTIONS = [
     ),
     TaskOption(
         "message", "own", "The payload of that message. It shares 16 KiB with the other options and the headers",
-        default="empty", unit="bytes",
+        default="empty", unit="bytes; in Python a topic and a value", python="message",
         command=Flag("message", "TEXT", "With --topic, the payload of the message. It shares 16 KiB with the other options", kind="any"),
     ),
     TaskOption(
