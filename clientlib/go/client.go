@@ -215,6 +215,8 @@ func (c *Client) writeWarnings() {
 func (c *Client) hasFlow() bool { return c.welcome.Features&wire.FeatureFlow != 0 }
 func (c *Client) hasKeys() bool { return c.welcome.Features&wire.FeatureKeys != 0 }
 
+func (c *Client) hasSteps2() bool { return c.welcome.Features&wire.FeatureSteps2 != 0 }
+
 func (c *Client) nextNumber() uint32 {
 	c.number = max(c.number+1, 1)
 	return c.number

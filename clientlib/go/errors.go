@@ -151,6 +151,10 @@ func tooOld(what string) *Error {
 	return newError(ErrUnsupported, "this broker is too old for %s; upgrade it to version 0.3.0 or later", what)
 }
 
+func needsSteps2(what string) *Error {
+	return newError(ErrUnsupported, "this broker is too old for %s; upgrade it to version 0.5.0 or later", what)
+}
+
 // withOutcome returns a copy that also states whether the operation may have taken effect.
 func (e *Error) withOutcome(unknown bool) *Error {
 	marked := *e

@@ -91,7 +91,8 @@ type rareState struct {
 	batch          *Job
 	stoppedMembers int // of a batch
 
-	unanswered bool // it waits for the broker to answer its Start
+	unanswered   bool // it waits for the broker to answer its Start
+	hadNoJournal bool // StepKey has asked the broker
 
 	limit    *time.Timer
 	limitAt  time.Time

@@ -8,6 +8,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -91,6 +92,24 @@ func withDedup(mode wire.Dedup, key string) Option {
 // WithUnique returns the existing task instead of a new one, while a task with this key has not ended.
 // A task has at most one of WithUnique, WithDebounce, WithLatest and WithLatestCancel: the last one applies. An empty key means none.
 func WithUnique(key string) Option { return withDedup(wire.DedupUnique, key) }
+
+// WithMessage sends a message to the open task that has the key of WithUnique, or else to the new task. That is one atomic change.
+// The handler takes it with Receive. If that task has called CloseInbox, the new one gets the message, and starts after it has ended.
+//
+// The value is encoded like an output, and shares 16 KiB with the other options. It is no option of children, schedules or an outbox.
+func WithMessage(topic string, value any) Option {
+	message, err := encodeMessage(topic, value)
+	if err == nil && message.kind != wire.PayloadKindInline {
+		err = errors.New("the value cannot be a Blob; use Send for that")
+	}
+	data := bytes.Clone(message.data) // a Raw belongs to the caller
+
+	return func(o *taskOptions) {
+		if o.head.Topic, o.head.Message = topic, data; err != nil {
+			o.err = newError(ErrInvalidInput, "WithMessage: %s", asError(err, ErrInvalidInput).Message)
+		}
+	}
+}
 
 // WithDebounce replaces a task with this key that has not started, and starts the new one after the quiet period.
 // longest limits the time from the first submission to the start. With 0, it is ten times the quiet period and at least a minute.
@@ -349,6 +368,10 @@ type head struct {
 type lane struct{ queue, key string }
 
 func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
+	if o.head.Topic != "" && o.head.Dedup != wire.DedupUnique {
+		return nil, newError(ErrInvalidInput, "WithMessage needs WithUnique, whose key names the task that gets the message")
+	}
+
 	h := &head{flowOption: o.flowOption(), lane: lane{orDefault(o.head.Queue, name), o.head.OrderKey}}
 	from.apply(o)
 	h.fields = o.head
@@ -361,10 +384,15 @@ func newHead(name string, o *taskOptions, from inheritance) (*head, error) {
 		h.fields.FlowKey = ""
 	}
 	h.encoded = wire.Marshal(&h.fields)
-	if h.fields.Key, h.fields.FlowKey = o.head.Key, o.head.FlowKey; len(h.encoded) > headMax {
-		return nil, newError(ErrTooBig, "the options and headers take %d bytes, which is over the limit of %d", len(h.encoded), headMax)
+	if h.fields.Key, h.fields.FlowKey = o.head.Key, o.head.FlowKey; len(h.encoded) <= headMax {
+		return h, nil
 	}
-	return h, nil
+
+	if len(h.encoded)-len(o.head.Message) <= headMax {
+		return nil, newError(ErrTooBig, "the options and the message take %d bytes, which is over the limit of %d; "+
+			"submit without WithMessage, and then use Send", len(h.encoded), headMax)
+	}
+	return nil, newError(ErrTooBig, "the options and headers take %d bytes, which is over the limit of %d", len(h.encoded), headMax)
 }
 
 // forBlob returns the same head for a task whose payload is a blob.

@@ -71,8 +71,8 @@ func (s outboxSettings) quotedSchema() (string, error) {
 // commits, and `hillock outbox run` then sends it to the broker. SubmitTx needs no Client, works while the broker is down, and never
 // commits.
 //
-// It refuses a Blob as the input, and WithAfter, WithAfterFailure, WithGroup, WithAfterGroup, WithParent and WithFailFast. In a
-// handler, the task inherits as it does with Submit, but gets no parent.
+// It refuses a Blob as the input, and WithAfter, WithAfterFailure, WithGroup, WithAfterGroup, WithParent, WithFailFast and WithMessage.
+// In a handler, the task inherits as it does with Submit, but gets no parent.
 //
 // An *Error matches ErrNotSubmitted, and leaves the transaction usable. Any other error wraps that of your driver.
 func (t *TaskType[In, Out]) SubmitTx(ctx context.Context, tx Tx, input In, options ...Option) (OutboxTask[Out], error) {
@@ -152,6 +152,9 @@ var dedupOptions = map[wire.Dedup]string{
 	wire.DedupUnique: "unique", wire.DedupDebounce: "debounce", wire.DedupLatest: "latest", wire.DedupLatestCancel: "latest",
 }
 
+// optionNames has the fields of a head whose option has another name.
+var optionNames = map[string]string{"OnFailure": "AfterFailure", "Topic": "Message"}
+
 // sqlOptions returns the options of the SQL function as JSON. It refuses any field of the head that has no counterpart there.
 func sqlOptions(h wire.TaskHead) (string, error) {
 	options, texts := map[string]any{"priority": h.Priority}, []string{}
@@ -183,7 +186,7 @@ func sqlOptions(h wire.TaskHead) (string, error) {
 			}
 			options["headers"] = headers
 		default:
-			return "", newError(ErrInvalidInput, "an outbox does not support With%s", strings.Replace(name, "OnFailure", "AfterFailure", 1))
+			return "", newError(ErrInvalidInput, "an outbox does not support With%s", orDefault(optionNames[name], name))
 		}
 	}
 	for _, text := range texts { // encoding/json would change the invalid bytes, and two keys could become one

@@ -322,6 +322,8 @@ func (p *producer) unsupported(h *head) *Error {
 	switch {
 	case h.flowOption != "" && !p.c.hasFlow():
 		return tooOld(h.flowOption)
+	case h.fields.Topic != "" && !p.c.hasSteps2():
+		return needsSteps2("WithMessage")
 	case h.fields.KeyWindowMs != 0 && !p.c.hasKeys():
 		return newError(ErrUnsupported, "this broker is too old for WithKeyWindow; upgrade it to version 0.4.0 or later")
 	}

@@ -19,10 +19,14 @@ func (c *Client) ask(ctx context.Context, m wire.Request) (*wire.Reply, error) {
 	if len(wire.Marshal(&m)) > 1<<20 {
 		return nil, newError(ErrTooBig, "the request is larger than 1 MiB").withOutcome(false)
 	}
-	if what := flowPartOf(&m); what != "" {
+	if what := flowPartOf(&m); what != "" || m.FromStep != "" {
 		c.mu.Lock()
 		err := c.ready(ctx)
-		if err == nil && !c.hasFlow() {
+		switch {
+		case err != nil:
+		case m.FromStep != "" && !c.hasSteps2():
+			err = needsSteps2("a retry from a step")
+		case !c.hasFlow():
 			err = tooOld(what)
 		}
 		c.mu.Unlock()

@@ -49,7 +49,7 @@ type Schedule struct {
 // even while your program is not running. Each time fires once, however many programs declare the schedule.
 //
 // An identical schedule is left as it is, so you can call Schedule at every start. A paused schedule stays paused. The task cannot have an
-// idempotency key, a parent, a group or dependencies.
+// idempotency key, a parent, a group, dependencies or a message.
 func (t *TaskType[In, Out]) Schedule(ctx context.Context, c *Client, name string, when Schedule, in In, options ...Option) error {
 	info, err := when.toWire(time.Now())
 	if err != nil {
@@ -61,6 +61,9 @@ func (t *TaskType[In, Out]) Schedule(ctx context.Context, c *Client, name string
 	}
 	if o.timely {
 		return newError(ErrInvalidInput, "schedule %q: use Schedule.At instead of WithStartAt", name).withOutcome(false)
+	}
+	if o.head.Topic != "" {
+		return newError(ErrInvalidInput, "schedule %q: a schedule cannot have WithMessage", name).withOutcome(false)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()

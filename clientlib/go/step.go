@@ -39,6 +39,7 @@ type StepOption func(*stepOptions)
 type stepOptions struct {
 	maxAttempts int
 	backoff     func(failures int) time.Duration
+	timeout     time.Duration
 }
 
 // StepMaxAttempts sets the number of failed attempts after which the step's failure is final, from 1 to 65,535. Default: 5.
@@ -50,6 +51,13 @@ func StepMaxAttempts(attempts int) StepOption {
 // Default: 1 s, doubling up to 5 minutes.
 func StepBackoff(backoff func(failures int) time.Duration) StepOption {
 	return func(o *stepOptions) { o.backoff = backoff }
+}
+
+// StepTimeout ends the context of each attempt after d. If the function then returns an error, the attempt fails with ErrTimeout, and is
+// retried like any other. Step always waits for the function, and keeps a value that comes late. A negative d has already passed.
+// Default: 0, which is no limit.
+func StepTimeout(d time.Duration) StepOption {
+	return func(o *stepOptions) { o.timeout = d }
 }
 
 func defaultStepBackoff(failures int) time.Duration {
@@ -65,8 +73,9 @@ func defaultStepBackoff(failures int) time.Duration {
 // An error of fn has the same meaning as that of a handler, except that RateLimited only snoozes. The final failure is a *StepError.
 // If ctx ends first, Step stores no failure, and a replay runs fn again.
 //
-// Every kind of step can also return ErrSuspended, or an error that matches ErrCancelled. After the task has been cancelled, the next
-// step and those that are waiting return the latter. Later steps run as usual, so that the handler can undo its work.
+// Every kind of step can also return ErrSuspended, or an error that matches ErrCancelled. After the task has been cancelled, running
+// attempts finish, and the next step of each goroutine returns the latter. Use Job.Compensation for the steps that undo the work.
+// Without it, the steps that follow a cancellation run as usual. So do those that follow a failure, except for Sleep, Receive and Race.
 func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
 	o := stepOptions{maxAttempts: 5}
 	for _, option := range options {
@@ -89,9 +98,14 @@ func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Con
 	}
 	if outcome.State != wire.TaskStateDone {
 		last := remoteError(Code(outcome.Code), outcome.Value, 0)
-		return none, &StepError{Step: name, Code: last.Code, Message: last.Message, Attempts: int(outcome.Attempt)}
+		return none, s.failure(ctx, name, &StepError{Step: name, Code: last.Code, Message: last.Message, Attempts: int(outcome.Attempt)})
 	}
-	return decodeStep[T](s, name, "its value", outcome)
+
+	value, err := decodeStep[T](s, name, "its value", outcome)
+	if err != nil {
+		return none, s.failure(ctx, name, err)
+	}
+	return value, nil
 }
 
 // run makes attempts until the step has an outcome.
@@ -101,7 +115,7 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 	}
 	for state.outcome == nil {
 		if state.scheduled > 0 {
-			if err := s.wait(ctx, &stepWait{state: state, line: state.name}); err != nil || state.outcome != nil {
+			if err := s.wait(ctx, &stepWait{state: state}); err != nil || state.outcome != nil {
 				return err
 			}
 		}
@@ -110,7 +124,8 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 		}
 		var entry wire.Step
 		attempt := state.failures + 1
-		s.unlocked(func() { entry = s.attempt(ctx, state.name, attempt, o, fn) })
+		s.whileRunning(state.name, func() { entry = s.attempt(ctx, state.name, attempt, o, fn) })
+		s.noteAttemptEnded(state)
 		if entry.State != wire.TaskStateDone && (ctx.Err() != nil || s.refusal() != nil) { // the failure is not the step's own
 			return s.interrupted(ctx, state)
 		}
@@ -124,7 +139,7 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 // attempt runs fn once, and returns the entry for its outcome. It is called without s.mu.
 func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOptions, fn func(context.Context) (any, error)) wire.Step {
 	began := time.Now()
-	value, err := callStepFunction(context.WithValue(ctx, insideStepKey{}, s), fn)
+	value, err := callWithTimeout(context.WithValue(ctx, insideStepKey{}, s), o.timeout, fn)
 	entry := stepEntry(wire.TaskStateDone, 0)
 	entry.Attempt, entry.DurationMs = uint16(attempt), uint32(min(time.Since(began).Milliseconds(), math.MaxUint32))
 	f := classify(err)
@@ -154,6 +169,23 @@ func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOpt
 	return entry
 }
 
+func callWithTimeout(ctx context.Context, timeout time.Duration, fn func(context.Context) (any, error)) (payload, error) {
+	if timeout == 0 {
+		return callStepFunction(ctx, fn)
+	}
+
+	deadline := time.Now().Add(timeout)
+	limited, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	value, err := callStepFunction(limited, fn)
+
+	// The function may notice the deadline before its context does, as when it has given the deadline to a socket.
+	if err != nil && !time.Now().Before(deadline) {
+		err = &Error{Code: ErrTimeout, Message: fmt.Sprintf("the attempt has exceeded its timeout of %s: %v", timeout, err)}
+	}
+	return value, err
+}
+
 // callStepFunction returns the encoded value of fn. insideStep looks for its frame on the stack.
 func callStepFunction(ctx context.Context, fn func(context.Context) (any, error)) (p payload, err error) {
 	defer func() {
@@ -171,25 +203,12 @@ func callStepFunction(ctx context.Context, fn func(context.Context) (any, error)
 	return p, nil
 }
 
-// StepKey returns a key that is the same in every attempt of the step, and differs for every other step and task. Pass it to other
-// services as an idempotency key.
-func (j *Job) StepKey(name string) string {
-	var store uint64
-	if !j.detached() {
-		c := j.client()
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		store = c.welcome.Store
-	}
-	return fmt.Sprintf("%016x-%d-%s", store, j.ID(), name)
-}
-
 // Sleep is a step that ends after d, counted from its first call. If a second or more is left, it returns ErrSuspended, and the task
-// waits without a worker. See Step for the name and the other errors.
+// waits without a worker. A negative d counts as 0. See Step for the name and the other errors.
 func Sleep(ctx context.Context, job *Job, name string, d time.Duration) error {
 	_, _, err := job.step(ctx, wire.StepKindSleep, name, func(s *steps, state *stepState) error {
 		first := stepEntry(wire.TaskStateScheduled, toMilliseconds(d))
-		if err := s.wait(ctx, &stepWait{state: state, line: name, first: first}); err != nil || state.outcome != nil {
+		if err := s.wait(ctx, &stepWait{state: state, first: first}); err != nil || state.outcome != nil {
 			return err
 		}
 		return s.store(state, stepEntry(wire.TaskStateDone, 0))
@@ -217,28 +236,26 @@ func Receive[T any](ctx context.Context, job *Job, name string, options *Receive
 
 // receiveMessage is one round of Receive. Each round after the first is a step of its own.
 func receiveMessage[T any](ctx context.Context, job *Job, base string, round int, o ReceiveOptions) (message T, ok bool, err error) {
-	name, topic := base, orDefault(o.Topic, base)
+	name, topics := base, []string{orDefault(o.Topic, base)}
 	if round > 1 {
 		name = fmt.Sprintf("%s#%d", base, round)
 	}
 	nameMax := stepNameMax + len(name) - len(base)
 	s, outcome, err := job.stepWithLimit(ctx, wire.StepKindReceive, name, nameMax, func(s *steps, state *stepState) error {
-		if !validStepName(topic, topicMax) {
-			return s.misuse(name, "its topic must have 1 to %d bytes and no control character", topicMax)
+		if err := s.checkTopics(name, topics); err != nil {
+			return err
 		}
-		entry := stepEntry(wire.TaskStateScheduled, wire.NoDeadline)
-		if entry.Value = []byte(topic); o.Timeout != 0 {
-			entry.Ref = toMilliseconds(o.Timeout)
-		}
+		entry := scheduledWithTimeout(o.Timeout)
+		entry.Value = []byte(topics[0])
 		arrived := func() bool {
-			_, found := s.oldestMessage(topic)
+			_, found := s.oldestMessage(topics)
 			return found
 		}
-		if err := s.wait(ctx, &stepWait{state: state, line: topic, first: entry, arrived: arrived}); err != nil || state.outcome != nil {
+		if err := s.wait(ctx, &stepWait{state: state, topics: topics, first: entry, arrived: arrived}); err != nil || state.outcome != nil {
 			return err
 		}
 		entry.State, entry.Ref = wire.TaskStateExpired, 0
-		if number, found := s.oldestMessage(topic); found {
+		if number, found := s.oldestMessage(topics); found {
 			entry.State, entry.Ref = wire.TaskStateDone, number
 		}
 		return s.store(state, entry)
@@ -246,18 +263,49 @@ func receiveMessage[T any](ctx context.Context, job *Job, base string, round int
 	if err != nil || outcome.State != wire.TaskStateDone {
 		return message, false, err
 	}
+	if message, err = takenMessage[T](s, name, outcome); err == nil {
+		return message, true, nil
+	}
+
 	s.mu.Lock()
-	taken, redriven := s.messages[outcome.Ref], s.states[name].redriven
+	waitsAgain := s.states[name].redriven && s.refused == nil
+	s.mu.Unlock()
+	if waitsAgain {
+		return receiveMessage[T](ctx, job, base, round+1, o)
+	}
+	return message, false, s.failure(ctx, name, err)
+}
+
+func (s *steps) checkTopics(name string, topics []string) error {
+	for _, topic := range topics {
+		if !validStepName(topic, topicMax) {
+			return s.misuse(name, "its topic must have 1 to %d bytes and no control character", topicMax)
+		}
+	}
+	return nil
+}
+
+// scheduledWithTimeout returns the first entry of a Receive or Race.
+func scheduledWithTimeout(timeout time.Duration) wire.Step {
+	if timeout == 0 {
+		return stepEntry(wire.TaskStateScheduled, wire.NoDeadline)
+	}
+	return stepEntry(wire.TaskStateScheduled, toMilliseconds(timeout))
+}
+
+// takenMessage decodes the message that an outcome names. It is called without s.mu.
+func takenMessage[T any](s *steps, name string, outcome *wire.Step) (message T, err error) {
+	s.mu.Lock()
+	taken := s.messages[outcome.Ref]
 	if taken == nil {
 		err = s.misuse(name, "its message is not in the journal")
 	}
 	s.mu.Unlock()
-	if err == nil {
-		if message, err = decodeStep[T](s, name, "the message", taken); err != nil && redriven {
-			return receiveMessage[T](ctx, job, base, round+1, o)
-		}
+
+	if err != nil {
+		return message, err
 	}
-	return message, err == nil, err
+	return decodeStep[T](s, name, "the message", taken)
 }
 
 // decodeStep decodes the value of an entry. It is called without s.mu.

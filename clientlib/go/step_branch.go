@@ -64,6 +64,8 @@ func (l *lateTasks) take(task uint64) (by time.Duration, found bool) {
 
 // Hold keeps the task in the worker until you call release, even if all its steps wait. Call it before you start a goroutine that does slow
 // work outside of steps, and release it before that goroutine's next step. Without it, such a branch costs a replay.
+//
+// After a cancellation, it keeps errors from the other goroutines for up to 8 s. It does not keep the task in a worker that is stopping.
 func (j *Job) Hold() (release func()) {
 	s, err := j.openSteps("")
 	if err != nil { // this job is never suspended
@@ -79,14 +81,14 @@ func (j *Job) Hold() (release func()) {
 	return sync.OnceFunc(func() { add(-1) })
 }
 
-// unreachedWaits returns the waits of earlier deliveries that can still end. The journal does not say which children a Wait needs.
+// unreachedWaits returns the waits of earlier deliveries that can still end. The journal does not say which children they need.
 func (s *steps) unreachedWaits() (waits []*stepWait) {
 	for state := range s.unreached {
-		w := &stepWait{state: state, line: orDefault(state.topic, state.name)}
-		if state.kind == wire.StepKindWait {
-			w.children = func() int { return 1 }
+		w := &stepWait{state: state, topics: state.topics}
+		if state.mayWaitForChildren() {
+			w.children = oneChild
 		}
-		if state.topic != "" || state.deadline.IsZero() || state.deadline.After(s.now()) {
+		if len(w.topics) > 0 || w.children != nil || state.deadline.IsZero() || state.deadline.After(s.now()) {
 			waits = append(waits, w)
 		}
 	}
@@ -95,8 +97,8 @@ func (s *steps) unreachedWaits() (waits []*stepWait) {
 
 // mayGoOn reports whether an open step might do more than wait, if the handler reached it now.
 func (s *steps) mayGoOn(state *stepState) bool {
-	_, hasMessage := s.oldestMessage(state.topic)
-	return hasMessage || s.mustCancel(state) || (state.kind == wire.StepKindWait && len(s.childEnds) > 0) ||
+	_, hasMessage := s.oldestMessage(state.topics)
+	return hasMessage || s.mayBeCancelled(state) || (state.mayWaitForChildren() && len(s.children) > 0) ||
 		(!state.deadline.IsZero() && !state.deadline.After(s.now()))
 }
 
@@ -112,17 +114,28 @@ func (s *steps) isOverdue() bool {
 // growth doubles with each delivery.
 func (s *steps) growth() time.Duration { return 1 << min(s.job.Attempt()-1, 20) }
 
-// patience returns how long all steps must have been waiting before the task suspends.
+// patience returns how long all steps must have been at rest before endRest.
 func (s *steps) patience() time.Duration {
-	if !s.wasLate && !s.isOverdue() {
+	switch {
+	case len(s.held) > 0 && s.cancelling:
+		return s.errorPatience()
+	case len(s.held) > 0 || s.handingOver || (!s.wasLate && !s.isOverdue()):
 		return 0
 	}
-	patience := min(patienceMin*s.growth(), patienceMax) + 2*s.lateBefore
-	if s.client != nil {
-		limit := orDefault(fromMilliseconds(s.job.from.head.ExecutionMs), s.job.from.handler.timeLimit)
-		patience = min(patience, orDefault(limit/2, patience))
+	return s.patienceLimit(s.latePatience())
+}
+
+func (s *steps) latePatience() time.Duration {
+	return min(patienceMin*s.growth(), patienceMax) + 2*s.lateBefore
+}
+
+// patienceLimit shortens a wait to half of the attempt's time limit.
+func (s *steps) patienceLimit(patience time.Duration) time.Duration {
+	if s.client == nil {
+		return patience
 	}
-	return patience
+	limit := orDefault(fromMilliseconds(s.job.from.head.ExecutionMs), s.job.from.handler.timeLimit)
+	return min(patience, orDefault(limit/2, patience))
 }
 
 // recheckDelay returns the milliseconds until a task that may have more to do is delivered again.
@@ -169,11 +182,15 @@ func (s *steps) noteInterruptedBranch(err error) {
 
 // deliverAgain shortens the suspension. If more patience has not helped, the branch may be a reaction to it, so the pauses grow.
 func (s *steps) deliverAgain() {
+	if s.handingOver { // it has no delay, and has not waited for any branch
+		return
+	}
+
 	s.lateNow = max(s.lateNow, time.Since(s.suspendedAt))
 	s.late.put(s.job.ID(), max(s.lateNow, s.lateBefore))
 	delay := s.recheckDelay()
 	switch {
-	case s.stored:
+	case s.stored > 0:
 		delay = 0
 	case !s.wasLate || s.lateNow > 2*s.lateBefore+patienceMin:
 		delay = toMilliseconds(patienceMin)

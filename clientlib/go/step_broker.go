@@ -4,6 +4,7 @@ package hillock
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
@@ -67,8 +68,7 @@ type brokerJournal struct {
 // ask sends a request under the job's lease.
 func (b *brokerJournal) ask(m wire.Request) (*wire.Reply, error) {
 	job, c := b.job, b.job.client()
-	m.Tasks, m.Attempt, m.Epoch = []uint64{job.ref.Task}, job.ref.Attempt, job.ref.Epoch
-	reply, err := c.askSteps(job.Context(), &m)
+	reply, err := c.askSteps(job.Context(), job.underLease(m))
 	switch {
 	case err == nil && reply.Text != "":
 		b.warnOnce.Do(func() {
@@ -82,36 +82,74 @@ func (b *brokerJournal) ask(m wire.Request) (*wire.Reply, error) {
 	return reply, err
 }
 
-func (b *brokerJournal) read(cursor uint64) (entries []wire.Step, more bool, arrivals uint64, err error) {
+func (b *brokerJournal) read(cursor uint64) (page journalPage, err error) {
 	var reply *wire.Reply
 	err = persist(b.job.Context(), func() (err error) {
 		reply, err = b.ask(wire.Request{Verb: wire.VerbTaskJournal, Cursor: cursor})
 		return err
 	})
 	if err != nil {
-		return nil, false, 0, err
+		return page, err
 	}
 	if len(reply.Specs) > 0 {
-		if entries, err = wire.UnmarshalSteps(reply.Specs[0].Bytes); err != nil {
-			return nil, false, 0, badReply(err)
+		if page.entries, err = wire.UnmarshalSteps(reply.Specs[0].Bytes); err != nil {
+			return page, badReply(err)
 		}
 	}
-	return entries, reply.Next != 0, reply.Count, nil
+	page.more, page.arrivals, page.cutOff = reply.Next != 0, reply.Count, reply.CutOff
+	return page, nil
 }
 
 func (b *brokerJournal) record(entry wire.Step) (arrivals uint64, err error) {
+	return b.write(wire.Request{}, entry)
+}
+
+func (b *brokerJournal) replace(entry wire.Step, cursor uint64, unread []uint64) (arrivals uint64, err error) {
+	m := wire.Request{Cursor: cursor}
+	for _, number := range unread {
+		m.Payload = binary.LittleEndian.AppendUint32(m.Payload, uint32(number))
+	}
+	return b.write(m, entry)
+}
+
+// write sends the entry in a TaskRecord that has the other fields of m.
+func (b *brokerJournal) write(m wire.Request, entry wire.Step) (arrivals uint64, err error) {
 	ctx, value := b.job.Context(), payload{entry.Payload, entry.Value}
-	err = persist(ctx, func() error {
-		reply, err := b.job.client().askWithValue(ctx, value, func(p payload) (*wire.Reply, error) {
-			entry.Payload, entry.Value = p.kind, p.data
-			return b.ask(wire.Request{Verb: wire.VerbTaskRecord, Spec: wire.MarshalStep(entry)})
-		})
-		if err == nil {
-			arrivals = reply.Count
+	send := func(p payload) (*wire.Reply, error) {
+		entry.Payload, entry.Value = p.kind, p.data
+		m.Verb, m.Spec = wire.VerbTaskRecord, wire.MarshalStep(entry)
+		return b.ask(m)
+	}
+
+	// A replay reads topics and error texts straight from their entries.
+	canBeBlob := entry.State == wire.TaskStateDone && (entry.Kind == wire.StepKindRun || entry.Kind == wire.StepKindContinue)
+	var reply *wire.Reply
+	err = persist(ctx, func() (err error) {
+		if canBeBlob {
+			reply, err = b.job.client().askWithValue(ctx, value, send)
+		} else {
+			reply, err = send(value)
 		}
 		return err
 	})
-	return arrivals, err
+	if err != nil {
+		return 0, err
+	}
+	return reply.Count, nil
+}
+
+func (b *brokerJournal) showRunning(names string) {
+	if job := b.job; b.hasSteps2() {
+		m := job.underLease(wire.Request{Verb: wire.VerbTaskRecord, Running: names})
+		_, _ = job.client().askSteps(job.Context(), m) // it is only for display
+	}
+}
+
+func (b *brokerJournal) hasSteps2() bool {
+	c := b.job.client()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hasSteps2()
 }
 
 // stop also reports the outcome if the handler does not return, as when it ignores ErrSuspended in a loop.
@@ -142,13 +180,27 @@ func (j *Job) hasJournal() bool {
 	if j.steps.Load() != nil || j.Attempt() == 1 {
 		return j.steps.Load() != nil
 	}
-	question := wire.Request{Verb: wire.VerbTaskRecord, AsksForSteps: true, Tasks: []uint64{j.ref.Task}}
-	question.Attempt, question.Epoch = j.ref.Attempt, j.ref.Epoch
-	reply, err := j.client().askSteps(j.Context(), &question)
-	if err == nil {
-		return reply.Count > 0
-	}
+	found, _ := j.askForJournal()
+	return found
+}
+
+// askForJournal asks the broker whether the task has begun its steps, without beginning them.
+func (j *Job) askForJournal() (bool, error) {
+	reply, err := j.client().askSteps(j.Context(), j.underLease(wire.Request{Verb: wire.VerbTaskRecord, AsksForSteps: true}))
 
 	// A broker of version 0.4.0 takes the question for an empty write, and refuses that as invalid if there is a journal.
-	return errors.Is(err, ErrInvalidInput)
+	switch {
+	case err == nil:
+		return reply.Count > 0, nil
+	case errors.Is(err, ErrInvalidInput):
+		return true, nil
+	case errors.Is(err, ErrWrongState):
+		return false, nil
+	}
+	return false, err
+}
+
+func (j *Job) underLease(m wire.Request) *wire.Request {
+	m.Tasks, m.Attempt, m.Epoch = []uint64{j.ref.Task}, j.ref.Attempt, j.ref.Epoch
+	return &m
 }

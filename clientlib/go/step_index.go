@@ -4,6 +4,8 @@
 package hillock
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -14,31 +16,61 @@ type stepState struct {
 	name      string
 	kind      wire.StepKind
 	outcome   *wire.Step // nil until the step has ended
+	began     int        // the position of its first entry, or 0
 	scheduled int        // the position of its first Scheduled entry, or 0
+	ended     int        // the position of its outcome, or 0
 	deadline  time.Time  // of its wait; zero for none
 	failures  int        // of a Run
-	topic     string     // of a Receive that waits
+	topics    []string   // of a Receive or Race that waits
 	redriven  bool       // a Receive whose outcome a Redrive has followed before another step began
 	unlisted  bool       // a Run or Child in progress without a durable entry
 	listed    bool       // listOthers has given it one
-	used      bool       // by this delivery
+
+	// These describe the call of the step in this delivery.
+	used         bool
+	compensation bool // its context comes from Job.Compensation
+	owed         bool // it may have been cut off, and has had no attempt since
+	spared       bool // the cancellation has been found not to end it
+}
+
+// mayWaitForChildren is all that the journal says about the children of a step.
+func (state *stepState) mayWaitForChildren() bool {
+	return state.kind == wire.StepKindWait || state.kind == wire.StepKindRace
 }
 
 type childEnd struct {
 	*wire.Step
-	number   uint64
-	waited   bool       // a wait of this delivery has returned it
-	arrivals uint64     // how many the journal had with this one
-	latest   *wire.Step // a later end of a child that has not succeeded
+	number      uint64
+	arrivals    uint64    // how many the journal had with this one
+	replacement *childEnd // the later end that counts instead since a Redrive
 }
 
+func (e *childEnd) counted() *childEnd { return orDefault(e.replacement, e) }
+
+func (e *childEnd) succeeded() bool {
+	return e.State == wire.TaskStateDone && e.Code == wire.ErrorCodeOk
+}
+
+// childHistory exists once a child has ended for the first time.
+type childHistory struct {
+	ends     []*childEnd
+	reopened bool      // a ChildRetry follows the last end
+	returned *childEnd // what a wait of this delivery has returned, for Child.Result
+}
+
+func (h *childHistory) latest() *childEnd { return h.ends[len(h.ends)-1] }
+
 type journalIndex struct {
-	states    map[string]*stepState
-	messages  map[uint64]*wire.Step // by the number of their entry
-	inbox     map[string][]uint64   // by topic, oldest first; it can still list messages that are taken
-	taken     map[uint64]bool
-	childEnds map[uint64]*childEnd
-	arrivals  uint64
+	states   map[string]*stepState
+	messages map[uint64]*wire.Step // by the number of their entry
+	inbox    map[string][]uint64   // by topic, oldest first; it can still list messages that are taken
+	taken    map[uint64]bool
+	children map[uint64]*childHistory
+	arrivals uint64
+
+	continued  *wire.Step        // the Continue with which the journal starts, or nil
+	generation uint64            // of the task
+	resetIn    map[string]uint64 // the generation of the latest Reset that has removed the step when it was Done
 
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
@@ -46,13 +78,13 @@ type journalIndex struct {
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
 	received    []*stepState // the same for those that have taken a message
-	waitedAt    uint64       // the arrivals before the last outcome of a Wait
+	waitedAt    uint64       // the arrivals before the last outcome of a Wait, or of a Race that a child has won
 	actedAt     uint64       // the same for the last one that a step has followed
 }
 
 func newJournalIndex() journalIndex {
 	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
-		taken: map[uint64]bool{}, childEnds: map[uint64]*childEnd{}}
+		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, resetIn: map[string]uint64{}}
 }
 
 func stepEntry(state wire.TaskState, ref uint64) wire.Step {
@@ -67,31 +99,68 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 	case wire.StepKindMessage:
 		x.messages[number], x.inbox[entry.Name] = entry, append(x.inbox[entry.Name], number)
 	case wire.StepKindChildEnd:
-		if end := x.childEnds[entry.Ref]; end == nil {
-			x.childEnds[entry.Ref] = &childEnd{Step: entry, number: number, arrivals: x.arrivals}
-		} else if end.State != wire.TaskStateDone {
-			end.latest = entry
+		if x.children[entry.Ref] == nil {
+			x.children[entry.Ref] = &childHistory{}
+		}
+		child := x.children[entry.Ref]
+		child.ends, child.reopened = append(child.ends, &childEnd{Step: entry, number: number, arrivals: x.arrivals}), false
+	case wire.StepKindChildRetry:
+		if child := x.children[entry.Ref]; child != nil {
+			child.reopened = true
 		}
 	case wire.StepKindCancel:
 		x.cancelling, x.hadCancel = true, true
 	case wire.StepKindRedrive:
-		for _, state := range x.redrivable {
-			delete(x.states, state.name)
-		}
-		for _, state := range x.received {
-			state.redriven = true
-		}
-		for _, end := range x.childEnds {
-			if end.latest != nil && end.arrivals > x.actedAt {
-				end.Step = end.latest
+		x.redrive()
+	case wire.StepKindReset:
+		x.reset(entry.Name, entry.Ref)
+	}
+}
+
+func (x *journalIndex) redrive() {
+	for _, state := range x.redrivable {
+		delete(x.states, state.name)
+	}
+	for _, state := range x.received {
+		state.redriven = true
+	}
+	for _, child := range x.children {
+		for _, end := range child.ends[:len(child.ends)-1] {
+			if end.counted().State != wire.TaskStateDone && end.arrivals > x.actedAt {
+				end.replacement = child.latest()
 			}
 		}
-		x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
 	}
+	x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
+}
+
+func (x *journalIndex) reset(name string, generation uint64) {
+	x.generation = generation
+	from := x.states[name]
+	for _, state := range x.states {
+		isLater := from != nil && state.began >= from.began
+		if !isLater && state.kind != wire.StepKindClose {
+			continue
+		}
+		if state.outcome != nil && state.outcome.State == wire.TaskStateDone {
+			x.resetIn[state.name] = generation
+		}
+		delete(x.states, state.name)
+	}
+}
+
+// keyGeneration returns the generation in the key of a step, or 0 if the key has none.
+func (x *journalIndex) keyGeneration(name string) uint64 {
+	return max(orZero(x.continued).Ref, x.resetIn[name])
 }
 
 // addEarlier adds an entry that an earlier delivery has stored.
 func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
+	if entry.Kind == wire.StepKindContinue {
+		x.continued, x.generation = entry, entry.Ref
+		return
+	}
+
 	state := x.states[entry.Name]
 	if state == nil {
 		state = &stepState{name: entry.Name, kind: entry.Kind}
@@ -107,47 +176,110 @@ func isListing(entry *wire.Step) bool {
 	return entry.State == wire.TaskStateScheduled && entry.Attempt == 0 && entry.Code == wire.ErrorCodeOk
 }
 
+// takesMessage reports whether the entry is an outcome whose Ref is the number of a message.
+func takesMessage(entry *wire.Step) bool {
+	canTake := entry.Kind == wire.StepKindReceive || (entry.Kind == wire.StepKindRace && len(entry.Value) > 0)
+	return canTake && entry.State == wire.TaskStateDone
+}
+
 // add adds an entry of a step that has no outcome.
 func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	if x.position++; state.scheduled == 0 && !state.listed {
 		x.redrivable, x.received, x.actedAt = nil, nil, x.waitedAt
 	}
+	state.began = orDefault(state.began, x.position)
+
 	switch {
 	case entry.State == wire.TaskStateScheduled:
-		state.scheduled, state.deadline = orDefault(state.scheduled, x.position), time.Time{}
-		state.failures = max(state.failures, int(entry.Attempt))
-		if state.kind == wire.StepKindReceive {
-			state.topic = string(entry.Value)
-		}
-		if entry.Ref != wire.NoDeadline {
-			state.deadline = now.Add(fromMilliseconds(entry.Ref))
-		}
+		x.schedule(state, entry, now)
 		return
 	case entry.State == wire.TaskStateCancelled && x.cancelling:
 		x.cancelledAt = orDefault(x.cancelledAt, x.position)
-	case entry.State == wire.TaskStateDone && entry.Kind == wire.StepKindReceive:
+	case takesMessage(entry):
 		x.taken[entry.Ref], x.received = true, append(x.received, state)
 	}
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		x.redrivable = append(x.redrivable, state)
 	}
-	if state.outcome = entry; state.kind == wire.StepKindWait {
+
+	state.outcome, state.ended = entry, x.position
+	childHasWon := state.kind == wire.StepKindRace && entry.State == wire.TaskStateDone && !takesMessage(entry)
+	if state.kind == wire.StepKindWait || childHasWon {
 		x.waitedAt = x.arrivals
 	}
 }
 
-// mustCancel reports whether a step that has no outcome ends as Cancelled.
-func (x *journalIndex) mustCancel(state *stepState) bool {
-	return x.cancelling && (x.cancelledAt == 0 || (state.scheduled > 0 && state.scheduled < x.cancelledAt))
+func (x *journalIndex) schedule(state *stepState, entry *wire.Step, now time.Time) {
+	state.scheduled, state.deadline = orDefault(state.scheduled, x.position), time.Time{}
+	state.failures = max(state.failures, int(entry.Attempt))
+	if state.kind == wire.StepKindReceive || state.kind == wire.StepKindRace {
+		state.topics = strings.FieldsFunc(string(entry.Value), func(r rune) bool { return r == '\n' })
+	}
+	if entry.Ref != wire.NoDeadline {
+		state.deadline = now.Add(fromMilliseconds(entry.Ref))
+	}
 }
 
-// oldestMessage returns the number of the first message of the topic that no Receive has taken.
-func (x *journalIndex) oldestMessage(topic string) (number uint64, found bool) {
-	for queue := x.inbox[topic]; len(queue) > 0; queue = queue[1:] {
-		if !x.taken[queue[0]] {
-			return queue[0], true
+// oldestMessage returns the number of the first message with one of the topics that no step has taken.
+func (x *journalIndex) oldestMessage(topics []string) (number uint64, found bool) {
+	for _, topic := range topics {
+		queue := x.inbox[topic]
+		for len(queue) > 0 && x.taken[queue[0]] {
+			queue = queue[1:]
+			x.inbox[topic] = queue
 		}
-		x.inbox[topic] = queue[1:]
+		if len(queue) > 0 && (!found || queue[0] < number) {
+			number, found = queue[0], true
+		}
 	}
-	return 0, false
+	return number, found
+}
+
+func (x *journalIndex) unreadCount() int { return len(x.messages) - len(x.taken) }
+
+// unreadMessages returns their numbers in ascending order.
+func (x *journalIndex) unreadMessages() (numbers []uint64) {
+	for number := range x.messages {
+		if !x.taken[number] {
+			numbers = append(numbers, number)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+// currentEnd returns the end with which a child decides a wait now, or nil if the child is open.
+func (x *journalIndex) currentEnd(id uint64) *childEnd {
+	if child := x.children[id]; child != nil && !child.reopened {
+		return child.latest()
+	}
+	return nil
+}
+
+// firstEnd returns the end that a finished Wait without a value counts, or nil.
+func (x *journalIndex) firstEnd(id uint64) *childEnd {
+	if child := x.children[id]; child != nil {
+		return child.ends[0].counted()
+	}
+	return nil
+}
+
+// latestEndAmong returns the end that a finished Wait counts whose value is this number of arrivals, or nil.
+func (x *journalIndex) latestEndAmong(id, arrivals uint64) (latest *childEnd) {
+	for _, end := range orZero(x.children[id]).ends {
+		if end.arrivals <= arrivals {
+			latest = end.counted()
+		}
+	}
+	return latest
+}
+
+// earliestEnd returns the earliest of the ends that endOf finds for the children, or nil.
+func earliestEnd(ids []uint64, endOf func(id uint64) *childEnd) (earliest *childEnd) {
+	for _, id := range ids {
+		if end := endOf(id); end != nil && (earliest == nil || end.number < earliest.number) {
+			earliest = end
+		}
+	}
+	return earliest
 }

@@ -31,12 +31,25 @@ const (
 
 // journal is where the entries of a task are stored: in the broker, or in a TestWorker. Its methods are called without steps.mu.
 type journal interface {
-	// read returns entries from the cursor on, whether more follow, and the number of arrivals in the whole journal.
-	read(cursor uint64) (entries []wire.Step, more bool, arrivals uint64, err error)
+	// read returns entries from the cursor on.
+	read(cursor uint64) (journalPage, error)
 	// record returns the number of arrivals once the entry is durable.
 	record(entry wire.Step) (arrivals uint64, err error)
+	// replace is record for a Continue. cursor is the number of entries that were read, and unread has the messages to keep of those.
+	replace(entry wire.Step, cursor uint64, unread []uint64) (arrivals uint64, err error)
+	// showRunning names the steps that are running, one on each line.
+	showRunning(names string)
+	// hasSteps2 reports whether the broker has that feature. It may be called with steps.mu.
+	hasSteps2() bool
 	// stop ends the job's context.
 	stop(cause *Error)
+}
+
+type journalPage struct {
+	entries  []wire.Step
+	more     bool   // further entries follow
+	arrivals uint64 // in the whole journal
+	cutOff   bool   // an earlier delivery may have ended in the middle of a step
 }
 
 type steps struct {
@@ -54,17 +67,24 @@ type steps struct {
 	loaded  bool         // the entries of earlier deliveries are in the index
 	refused error        // why no step can run any more
 	active  int          // calls of step functions that have not returned
-	stored  bool         // this delivery has added an entry
+	stored  int          // the entries that this delivery has added
 	runs    []*stepState // the Run and Child steps that have started since the last failure was stored
+
+	continuing bool // ContinueAsNew is in progress
+
 	waits
 	branches
+	cancellation
+	cutOff
+	handOver
+	runningSteps
 
 	suspension atomic.Pointer[report]
 }
 
 func newSteps(job *Job, c *Client, j journal, now func() time.Time, late *lateTasks) *steps {
 	return &steps{job: job, client: c, journal: j, now: now, journalIndex: newJournalIndex(), waits: newWaits(),
-		branches: branches{late: late, unreached: map[*stepState]bool{}}}
+		branches: branches{late: late, unreached: map[*stepState]bool{}}, handOver: newHandOver(job)}
 }
 
 // openSteps creates the job's steps on first use.
@@ -104,21 +124,20 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.refusal(); err != nil {
-		s.noteLateStep(name)
+	if err := s.enter(name); err != nil {
 		return nil, nil, err
 	}
-	s.active++
-	defer func() {
-		s.active--
-		s.moved()
-		s.noteSuspendedCaller()
-	}()
+	defer s.leave()
+
 	state, err := s.claim(ctx, kind, name, nameMax)
+	if err == nil && state.outcome == nil {
+		err = s.awaitOwedAttempt(ctx, state)
+	}
+	if err == nil && state.outcome == nil {
+		err = s.admit(ctx, state)
+	}
 	switch {
 	case err != nil || state.outcome != nil:
-	case s.mustCancel(state):
-		err = s.store(state, stepEntry(wire.TaskStateCancelled, 0))
 	case ctx.Err() != nil:
 		err = s.interrupted(ctx, state)
 	default:
@@ -127,12 +146,52 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if state.outcome.State == wire.TaskStateCancelled {
-		return nil, nil, &Error{Code: ErrCancelled, Message: fmt.Sprintf("the task was cancelled at step %q", name), origin: fromJournal}
+		return nil, nil, s.cancelled(ctx, name, state.ended)
+	}
+	if isOpenEnded(kind) && s.active == 1 { // the handler has got over its failure
+		s.failed = false
 	}
 	outcome := *state.outcome
 	state.outcome.Value = nil // it can be large, and this delivery cannot ask for it again
 	return s, &outcome, nil
+}
+
+// enter counts a call as active, unless it fails. leave must follow.
+func (s *steps) enter(name string) error {
+	if err := s.refusal(); err != nil {
+		s.noteLateStep(name)
+		return err
+	}
+	s.active++
+	s.noteParallelCall()
+	return nil
+}
+
+func (s *steps) leave() {
+	s.active--
+	s.moved()
+	s.noteSuspendedCaller()
+}
+
+// admit returns nil when a step may go on, or has got the outcome Cancelled.
+func (s *steps) admit(ctx context.Context, state *stepState) error {
+	if err := s.pause(ctx, state); err != nil {
+		return err
+	}
+	if s.mustCancel(state) {
+		return s.store(state, stepEntry(wire.TaskStateCancelled, 0))
+	}
+	return nil
+}
+
+// prepareCall refuses a call from the function of a step, and reads the journal.
+func (s *steps) prepareCall(ctx context.Context, name string) error {
+	if ctx.Value(insideStepKey{}) == s || (s.active > s.resting()+1 && insideStep()) {
+		return s.misuse(name, "a step cannot run inside the function of another step")
+	}
+	return s.load(name)
 }
 
 // claim reserves the name for one call of this delivery.
@@ -140,10 +199,7 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, name
 	if !validStepName(name, nameMax) {
 		return nil, s.misuse(clip(name, stepNameMax), "a name must have 1 to %d bytes and no control character", stepNameMax)
 	}
-	if ctx.Value(insideStepKey{}) == s || (s.active > len(s.parked)+1 && insideStep()) {
-		return nil, s.misuse(name, "a step cannot run inside the function of another step")
-	}
-	if err := s.read(name, func() bool { return !s.loaded }); err != nil {
+	if err := s.prepareCall(ctx, name); err != nil {
 		return nil, err
 	}
 	state := s.states[name]
@@ -158,7 +214,7 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, name
 			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()))
 	}
 	delete(s.unreached, state)
-	state.used = true
+	state.used, state.compensation = true, s.marked && ctx.Value(compensationKey{}) == s
 	return state, s.refusal()
 }
 
@@ -183,6 +239,17 @@ func (s *steps) unlocked(do func()) {
 	do()
 }
 
+// load reads the entries of earlier deliveries, once.
+func (s *steps) load(name string) error { return s.read(name, func() bool { return !s.loaded }) }
+
+// readOn reads the entries that have come since the last read.
+func (s *steps) readOn(name string) error {
+	if err := s.read(name, func() bool { return s.refused == nil }); err != nil {
+		return err
+	}
+	return s.refusal()
+}
+
 // read reads to the end of the journal, if that is still needed once other reads have finished.
 func (s *steps) read(name string, needed func() bool) error {
 	if !needed() {
@@ -191,25 +258,31 @@ func (s *steps) read(name string, needed func() bool) error {
 	s.unlocked(s.reading.Lock)
 	defer s.reading.Unlock()
 	for more, empty := needed(), 0; more; {
-		var entries []wire.Step
-		var arrivals uint64
+		var page journalPage
 		var err error
-		cursor, before := s.cursor, s.arrivals
-		if s.unlocked(func() { entries, more, arrivals, err = s.journal.read(cursor) }); err != nil {
+		cursor, before, wasCancelling := s.cursor, s.arrivals, s.cancelling
+		if s.unlocked(func() { page, err = s.journal.read(cursor) }); err != nil {
 			return s.abort(name, err)
 		}
-		for i := range entries {
-			if entry := &entries[i]; isArrival(entry) {
+		if page.cutOff && !s.loaded {
+			s.mayBeCutOff = true
+		}
+		for i := range page.entries {
+			if entry := &page.entries[i]; isArrival(entry) {
 				s.addArrival(entry, s.cursor)
 			} else if !s.loaded { // later ones are this delivery's own
 				s.addEarlier(entry, s.now())
 			}
 			s.cursor++
 		}
+		if s.cancelling && !wasCancelling && s.failedIn != "" {
+			s.cancelCameLate = true
+		}
 		if s.arrivals != before {
 			s.wakeAll()
 		}
-		if more = more || s.arrivals < arrivals; more && len(entries) == 0 { // only the reply that begins the steps is like that
+		more = page.more || s.arrivals < page.arrivals
+		if more && len(page.entries) == 0 { // only the reply that begins the steps is like that
 			if empty++; empty > 1 {
 				return s.abort(name, badReply("entries of the journal are missing"))
 			}
@@ -221,20 +294,18 @@ func (s *steps) read(name string, needed func() bool) error {
 		for _, state := range s.states {
 			if state.outcome == nil {
 				s.unreached[state] = true
+			} else if state.outcome.State == wire.TaskStateCancelled {
+				s.hadCancelled = true
 			}
 		}
 	}
 	return nil
 }
 
-// store adds an entry of a step, and returns once it is durable. The index has it at once, so that no other step takes the same message
-// or the same cancellation meanwhile.
+// store adds an entry of a step, and returns once it is durable. The index has it at once, so that no other step takes its message.
 func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 	entry.Kind, entry.Name = state.kind, state.name
-	cancelledAt := s.cancelledAt
-	if s.add(state, &entry, s.now()); s.cancelledAt != cancelledAt {
-		s.wakeAll()
-	}
+	s.add(state, &entry, s.now())
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		err = s.listOthers(state)
 	}
@@ -245,7 +316,26 @@ func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 	if err != nil {
 		return s.abort(state.name, err)
 	}
-	s.stored, state.unlisted = true, false
+	return s.noteStored(state, arrivals)
+}
+
+// storeUnless is store for an outcome that takes no message, and that the broker may refuse with this code.
+func (s *steps) storeUnless(code Code, state *stepState, entry wire.Step) (refused bool, err error) {
+	entry.Kind, entry.Name = state.kind, state.name
+	var arrivals uint64
+	if s.unlocked(func() { arrivals, err = s.journal.record(entry) }); errors.Is(err, code) && s.refusal() == nil {
+		return true, nil
+	} else if err != nil {
+		return false, s.abort(state.name, err)
+	}
+
+	s.add(state, &entry, s.now())
+	return false, s.noteStored(state, arrivals)
+}
+
+func (s *steps) noteStored(state *stepState, arrivals uint64) error {
+	s.stored++
+	state.unlisted = false
 	return s.read(state.name, func() bool { return s.arrivals < arrivals })
 }
 
@@ -304,6 +394,12 @@ func (s *steps) refuse(reason error) error {
 		s.refused = reason
 		s.wakeAll()
 		s.idle.fire()
+		for call := range s.held {
+			call.released.fire()
+		}
+		if s.runningTimer != nil {
+			s.runningTimer.Stop()
+		}
 	}
 	return s.refused
 }
@@ -313,14 +409,15 @@ func (s *steps) misuse(name, format string, args ...any) error {
 	return s.refuse(misfit("step %q: %s", name, fmt.Sprintf(format, args...)))
 }
 
-// abort ends all steps because the journal or a blob cannot be used. The task is retried unless it has reached a limit.
+// abort ends all steps because the journal or a blob cannot be used. The task is retried unless it has reached a limit,
+// or uses a kind of step that the broker does not have.
 func (s *steps) abort(name string, cause error) error {
 	if err := s.refusal(); err != nil {
 		return err
 	}
 	e := asError(cause, ErrInternal)
 	err := newError(e.Code, "step %q: %s", name, e.Message)
-	if e.Code == ErrTooBig || e.Code == ErrInvalidInput {
+	if e.Code == ErrTooBig || e.Code == ErrInvalidInput || (e.Code == ErrUnsupported && s.loaded) {
 		err.origin = fromCodec
 	}
 	return s.refuse(err)

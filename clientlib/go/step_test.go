@@ -34,11 +34,15 @@ type effects struct {
 // step is a Step whose value is its name.
 func (e *effects) step(ctx context.Context, job *Job, name string) (string, error) {
 	return Step(ctx, job, name, func(context.Context) (string, error) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.names = append(e.names, name)
+		e.add(name)
 		return name, nil
 	})
+}
+
+func (e *effects) add(name string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.names = append(e.names, name)
 }
 
 func (e *effects) String() string {

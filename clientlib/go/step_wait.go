@@ -31,11 +31,13 @@ var errSuspended = &Error{Code: ErrAgain, Message: ErrSuspended.Error(), cause: 
 
 type stepWait struct {
 	state    *stepState
-	line     string      // the name of the step, or the topic of a Receive
+	topics   []string    // of the messages that end the wait
 	first    wire.Step   // the Scheduled entry to store if there is none yet
 	arrived  func() bool // reports whether the journal has what the step waits for; nil if only its deadline ends the wait
 	children func() int  // returns how many more children must end; nil unless it waits for children
 }
+
+func oneChild() int { return 1 }
 
 // waits is the part of steps that belongs to this file.
 type waits struct {
@@ -43,7 +45,7 @@ type waits struct {
 	news       chan struct{} // closed by wakeAll
 	idle       wakeup        // tells supervise that every active step may be parked
 	moves      int           // counts the steps that have parked or returned
-	waiting    int           // calls of wait that have not returned
+	waiting    int           // calls of wait, pause and holdBack that have not returned
 	supervised bool
 	suspended  wire.StepSuspend
 	lines      string
@@ -62,9 +64,20 @@ func (s *steps) wakeAll() {
 	}
 }
 
+// resting returns the number of active calls that are parked or held back.
+func (s *steps) resting() int { return len(s.parked) + len(s.held) }
+
 func (s *steps) moved() {
-	if s.moves++; len(s.parked) == s.active {
+	if s.moves++; s.resting() == s.active {
 		s.idle.fire()
+	}
+}
+
+// rest follows a step that has become parked or held.
+func (s *steps) rest(name string) {
+	if s.moved(); !s.supervised {
+		s.supervised = true
+		go s.supervise(name)
 	}
 }
 
@@ -74,6 +87,10 @@ func (s *steps) wait(ctx context.Context, w *stepWait) error {
 	s.waiting++
 	defer func() { s.waiting-- }()
 	for due, checked := false, false; ; {
+		if err := s.admit(ctx, state); err != nil || state.outcome != nil {
+			return err
+		}
+
 		if state.scheduled == 0 {
 			due = w.first.Ref == 0
 		} else if !state.deadline.IsZero() && !s.now().Before(state.deadline) {
@@ -81,16 +98,12 @@ func (s *steps) wait(ctx context.Context, w *stepWait) error {
 		}
 		var err error
 		switch {
-		case s.refusal() != nil:
-			return s.refused
-		case s.mustCancel(state):
-			return s.store(state, stepEntry(wire.TaskStateCancelled, 0))
 		case w.arrived != nil && w.arrived(), due && (checked || w.arrived == nil):
 			return nil
 		case ctx.Err() != nil:
 			return s.interrupted(ctx, state)
 		case due: // a message wins over a timeout
-			checked, err = true, s.read(state.name, func() bool { return true })
+			checked, err = true, s.readOn(state.name)
 		case state.scheduled == 0:
 			err = s.store(state, w.first)
 		default:
@@ -116,16 +129,18 @@ func (s *steps) park(ctx context.Context, w *stepWait) (due bool) {
 	}
 	s.parked[w] = ctx
 	defer delete(s.parked, w)
-	if s.moved(); !s.supervised {
-		s.supervised = true
-		go s.supervise(w.state.name)
+	s.rest(w.state.name)
+
+	news, stopping := s.news, s.stopping
+	if s.handingOver {
+		stopping = nil
 	}
-	news := s.news
 	s.unlocked(func() {
 		select {
 		case <-deadline:
 			due = true
 		case <-news:
+		case <-stopping:
 		case <-ctx.Done():
 		case <-s.job.Context().Done():
 		}
@@ -133,7 +148,7 @@ func (s *steps) park(ctx context.Context, w *stepWait) (due bool) {
 	return due
 }
 
-// supervise suspends the task as soon as it can, and until then looks for arrivals. It is called without s.mu.
+// supervise acts whenever all steps have come to rest, and until then looks for arrivals. It is called without s.mu.
 func (s *steps) supervise(name string) {
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
@@ -144,10 +159,10 @@ func (s *steps) supervise(name string) {
 			quiet, moves = 0, s.moves
 		}
 		polling := false
-		switch able := s.canSuspend(); {
-		case able && quiet >= quietTicks && time.Duration(quiet)*quietTick >= s.patience():
-			s.suspend()
-		case able:
+		switch atRest := s.isAtRest(); {
+		case atRest && quiet >= quietTicks && time.Duration(quiet)*quietTick >= s.patience():
+			s.endRest()
+		case atRest:
 			ticks := 1 + quiet/16 // a long patience needs no precision
 			s.unlocked(func() { time.Sleep(time.Duration(ticks) * quietTick) })
 			quiet += ticks
@@ -170,12 +185,15 @@ func (s *steps) supervise(name string) {
 	s.supervised = false
 }
 
-func (s *steps) canSuspend() bool {
-	if len(s.parked) < s.active || len(s.parked) == 0 || s.holds > 0 {
+// isAtRest reports whether endRest is due, if nothing moves for a while.
+func (s *steps) isAtRest() bool {
+	wouldWait := len(s.held) == 0 && !s.handingOver
+	if s.resting() < s.active || s.resting() == 0 || (wouldWait && s.holds > 0) {
 		return false
 	}
+
 	soon := s.now()
-	if s.client != nil { // a TestWorker skips short waits too
+	if wouldWait && s.client != nil { // a TestWorker skips short waits too
 		soon = soon.Add(shortWait)
 	}
 	for w, ctx := range s.parked {
@@ -184,6 +202,17 @@ func (s *steps) canSuspend() bool {
 		}
 	}
 	return true
+}
+
+func (s *steps) endRest() {
+	switch {
+	case len(s.held) > 0:
+		s.releaseNextTurn()
+	case s.handingOver:
+		s.suspendWithoutDelay(s.arrivals)
+	default:
+		s.suspend()
+	}
 }
 
 func (s *steps) suspend() {
@@ -204,10 +233,11 @@ func (s *steps) suspend() {
 			missing := uint32(w.children())
 			s.suspended.Children = min(orDefault(s.suspended.Children, missing), missing)
 		}
-		if line := fmt.Sprintf("%d%s\n", w.state.kind, w.line); w.state.kind == wire.StepKindReceive {
-			topics = append(topics, line)
-		} else {
-			others = append(others, line)
+		for _, topic := range w.topics {
+			topics = append(topics, fmt.Sprintf("%d%s\n", wire.StepKindReceive, topic))
+		}
+		if w.state.kind != wire.StepKindReceive {
+			others = append(others, fmt.Sprintf("%d%s\n", w.state.kind, w.state.name))
 		}
 	}
 	slices.Sort(topics)
@@ -220,11 +250,15 @@ func (s *steps) suspend() {
 			s.lines += line
 		}
 	}
+	s.endDelivery()
+	time.Sleep(quietTick) // a group of goroutines returns its first error, which should be that of a branch that has been interrupted
+}
+
+func (s *steps) endDelivery() {
 	s.prepareSuspension()
 	s.refuse(ErrSuspended)
 	s.journal.stop(errSuspended)
 	s.suspendedAt = time.Now()
-	time.Sleep(quietTick) // a group of goroutines returns its first error, which should be that of a branch that has been interrupted
 }
 
 func (s *steps) prepareSuspension() {

@@ -163,7 +163,7 @@ func (t Task[Out]) Watch(ctx context.Context, onUpdate func(Update) error) (outp
 	return decoderOf[Out](unmarshalValue)(ctx, c, result)
 }
 
-// Cancel cancels the task. If it is running, the context of its handler ends. A task with steps gets an error from its next step
+// Cancel cancels the task. If it is running, the context of its handler ends. A task with steps gets an error from its next steps
 // instead: see Step. The broker keeps the reason with the task.
 func (t Task[Out]) Cancel(ctx context.Context, reason string) error {
 	if err := t.check(); err != nil {

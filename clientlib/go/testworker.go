@@ -13,10 +13,7 @@ import (
 	"hillock.invalid/hillock/internal/wire"
 )
 
-const (
-	never          = time.Duration(math.MaxInt64)
-	stepEntriesMax = 10000 // the broker's limit
-)
+const never = time.Duration(math.MaxInt64)
 
 // TestWorker runs handlers with steps in a unit test. It keeps their journals in memory, and has a clock of its own, so sleeps, timeouts
 // and the pauses between the attempts of a step take no time. Each wait suspends the handler and replays it from the top, which shows
@@ -51,6 +48,10 @@ type testTask struct {
 
 	entries  []wire.Step // a Scheduled one has its deadline by the worker's clock
 	arrivals uint64
+	closed   bool // its inbox
+	cutOff   bool // its last delivery has not suspended it
+
+	successor *testTask // it has taken the unique key, and starts when this task has ended
 
 	end *wire.Step // what its parent gets; nil until it has ended
 	err error
@@ -70,7 +71,8 @@ func (t *TaskType[In, Out]) HandleTest(w *TestWorker, fn func(ctx context.Contex
 }
 
 // SubmitTest creates a task in a TestWorker. Of the options, only the delay, the headers, the queue and the flow key have an effect.
-// As on a broker, Job.LastAttempt is true for a task with WithMaxAttempts(1) or WithAtMostOnce.
+// So have WithMessage and the WithUnique beside it. As on a broker, Job.LastAttempt is true for a task with WithMaxAttempts(1) or
+// WithAtMostOnce.
 func (t *TaskType[In, Out]) SubmitTest(w *TestWorker, input In, options ...Option) (TestTask[Out], error) {
 	o, err := t.optionsFor(input, options)
 	if err != nil {
@@ -90,6 +92,12 @@ func (t *TaskType[In, Out]) submitTest(w *TestWorker, parent *testTask, input In
 	if err != nil {
 		return 0, err
 	}
+	if o.head.Topic != "" {
+		if _, err := newHead(t.name, o, inheritance{}); err != nil {
+			return 0, err
+		}
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.handlers[t.name] == nil {
@@ -99,9 +107,35 @@ func (t *TaskType[In, Out]) submitTest(w *TestWorker, parent *testTask, input In
 	if task.head.Type, task.head.Payload = t.name, p.kind; parent != nil && o.inherit&InheritFlowKey != 0 {
 		task.head.FlowKey = orDefault(task.head.FlowKey, parent.head.FlowKey)
 	}
+	if task.head.Topic != "" {
+		return w.sendWithStart(task).id, nil
+	}
 	w.tasks = append(w.tasks, task)
 	return task.id, nil
 }
+
+// sendWithStart returns the task that has got the message in the head of the new task.
+func (w *TestWorker) sendWithStart(task *testTask) *testTask {
+	head := task.head
+	var owner *testTask
+	for _, other := range w.tasks {
+		sameKey := other.head.Dedup == wire.DedupUnique && other.head.DedupKey == head.DedupKey
+		if sameKey && other.end == nil && other.head.Type == head.Type && other.queue() == task.queue() {
+			owner = other
+		}
+	}
+
+	if owner == nil || owner.closed {
+		if owner != nil {
+			owner.successor, task.wakeAt = task, never
+		}
+		owner, w.tasks = task, append(w.tasks, task)
+	}
+	owner.arrive(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindMessage}, Name: head.Topic, Value: head.Message})
+	return owner
+}
+
+func (t *testTask) queue() string { return orDefault(t.head.Queue, t.head.Type) }
 
 // Elapsed returns the time that has passed on the worker's clock.
 func (w *TestWorker) Elapsed() time.Duration {
@@ -143,7 +177,7 @@ func (t TestTask[Out]) Result(ctx context.Context) (output Out, err error) {
 	return decoderOf[Out](unmarshalValue)(ctx, nil, payload{task.end.Payload, task.end.Value})
 }
 
-// Send gives the task a message, which it keeps until a Receive takes it.
+// Send gives the task a message, which it keeps until a step takes it. After CloseInbox, the error matches ErrWrongState.
 func (t TestTask[Out]) Send(topic string, value any) error {
 	p, err := encodeMessage(topic, value)
 	if err != nil {
@@ -157,12 +191,13 @@ func (t TestTask[Out]) Cancel() error {
 	return t.task.notify(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindCancel}})
 }
 
-// Steps returns the names of the task's steps that have ended, in that order.
+// Steps returns the names of the steps that have ended in the task's current round, in that order.
 func (t TestTask[Out]) Steps() (names []string) {
 	t.task.worker.mu.Lock()
 	defer t.task.worker.mu.Unlock()
 	for i := range t.task.entries {
-		if entry := &t.task.entries[i]; !isArrival(entry) && entry.State != wire.TaskStateScheduled {
+		entry := &t.task.entries[i]
+		if isStep := !isArrival(entry) && entry.Kind != wire.StepKindContinue; isStep && entry.State != wire.TaskStateScheduled {
 			names = append(names, entry.Name)
 		}
 	}
@@ -175,6 +210,9 @@ func (t *testTask) notify(entry wire.Step) error {
 	defer t.worker.mu.Unlock()
 	if t.end != nil {
 		return newError(ErrWrongState, "task %d has already finished", t.id)
+	}
+	if t.closed && entry.Kind == wire.StepKindMessage {
+		return newError(ErrWrongState, "task %d has closed its inbox", t.id)
 	}
 	t.arrive(entry)
 	return nil
@@ -209,7 +247,7 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 	w.elapsed, task.wakeAt, task.suspended = max(w.elapsed, task.wakeAt), never, false
 	task.deliveries++
 	isLast := task.head.MaxAttempts == 1 || task.head.Redelivery == wire.RedeliveryNever // no attempt of it has failed
-	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: orDefault(task.head.Queue, task.head.Type)})
+	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: task.queue()})
 	job.from.head, job.input = &task.head, slices.Clone(task.input)
 	now := clockOrigin.Add(w.elapsed)
 	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now }, &w.late)
@@ -232,12 +270,16 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 // conclude applies the outcome of a delivery. It needs s.mu too, which is never held while w.mu is taken.
 func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
 	end := wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindChildEnd, Ref: task.id, State: wire.TaskStateDone}}
-	switch stopped := s.job.stopped.Load(); {
+	stopped := s.job.stopped.Load()
+	if s.loaded {
+		task.cutOff = stopped != errSuspended
+	}
+	switch {
 	case f == nil:
 		end.Payload, end.Value = s.job.outputKind, s.job.output
 	case stopped == errSuspended:
 		task.suspended, task.wakeAt = true, w.after(s.suspended.DelayMs)
-		if task.waitsFor, _, _ = strings.Cut(s.lines[1:], "\n"); uint64(s.suspended.Arrivals) != task.arrivals {
+		if task.waitsFor, _, _ = strings.Cut(s.lines[min(len(s.lines), 1):], "\n"); uint64(s.suspended.Arrivals) != task.arrivals {
 			task.wakeAt = w.elapsed
 		}
 		return
@@ -252,44 +294,10 @@ func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
 			end.State = wire.TaskStateFailed
 		}
 	}
-	if task.end, task.err = &end, err; task.parent != nil && task.parent.end == nil {
+	if task.end, task.err = &end, err; task.parent != nil {
 		task.parent.arrive(end)
 	}
-}
-
-// testJournal is the journal of a testTask during one delivery.
-type testJournal struct {
-	*testTask
-	job *Job
-}
-
-func (j *testJournal) read(cursor uint64) ([]wire.Step, bool, uint64, error) {
-	j.worker.mu.Lock()
-	defer j.worker.mu.Unlock()
-	entries, now := slices.Clone(j.entries[cursor:]), toMilliseconds(j.worker.elapsed)
-	for i := range entries {
-		e := &entries[i]
-		if e.Value = slices.Clone(e.Value); e.State == wire.TaskStateScheduled && e.Ref != wire.NoDeadline {
-			e.Ref -= min(e.Ref, now)
-		}
+	if next := task.successor; next != nil {
+		next.wakeAt, task.successor = w.after(next.head.DelayMs), nil
 	}
-	return entries, false, j.arrivals, nil
 }
-
-func (j *testJournal) record(entry wire.Step) (uint64, error) {
-	j.worker.mu.Lock()
-	defer j.worker.mu.Unlock()
-	if cause := j.job.stopped.Load(); cause != nil {
-		return 0, cause
-	}
-	if uint64(len(j.entries))-j.arrivals >= stepEntriesMax {
-		return 0, newError(ErrTooBig, "a journal can have at most %d entries", stepEntriesMax)
-	}
-	if entry.Value = slices.Clone(entry.Value); entry.State == wire.TaskStateScheduled && entry.Ref != wire.NoDeadline {
-		entry.Ref += toMilliseconds(j.worker.elapsed)
-	}
-	j.entries = append(j.entries, entry)
-	return j.arrivals, nil
-}
-
-func (j *testJournal) stop(cause *Error) { j.job.stop(cause) }

@@ -1,0 +1,79 @@
+// The journal of a task in a TestWorker, which answers as the broker does.
+
+package hillock
+
+import (
+	"slices"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const stepEntriesMax = 10000 // the broker's limit
+
+// testJournal is the journal of a testTask during one delivery.
+type testJournal struct {
+	*testTask
+	job *Job
+}
+
+func (j *testJournal) read(cursor uint64) (journalPage, error) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	entries, now := slices.Clone(j.entries[cursor:]), toMilliseconds(j.worker.elapsed)
+	for i := range entries {
+		e := &entries[i]
+		if e.Value = slices.Clone(e.Value); e.State == wire.TaskStateScheduled && e.Ref != wire.NoDeadline {
+			e.Ref -= min(e.Ref, now)
+		}
+	}
+	return journalPage{entries: entries, arrivals: j.arrivals, cutOff: j.cutOff && !j.job.LastAttempt()}, nil
+}
+
+func (j *testJournal) record(entry wire.Step) (uint64, error) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	if cause := j.job.stopped.Load(); cause != nil {
+		return 0, cause
+	}
+	if uint64(len(j.entries))-j.arrivals >= stepEntriesMax {
+		return 0, newError(ErrTooBig, "a journal can have at most %d entries", stepEntriesMax)
+	}
+
+	if entry.Kind == wire.StepKindClose && entry.State == wire.TaskStateDone {
+		if j.arrivals > entry.Ref {
+			return 0, newError(ErrWrongState, "the journal has new arrivals")
+		}
+		j.closed = true
+	}
+	if entry.Value = slices.Clone(entry.Value); entry.State == wire.TaskStateScheduled && entry.Ref != wire.NoDeadline {
+		entry.Ref += toMilliseconds(j.worker.elapsed)
+	}
+	j.entries = append(j.entries, entry)
+	return j.arrivals, nil
+}
+
+func (j *testJournal) replace(entry wire.Step, cursor uint64, unread []uint64) (uint64, error) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	if cause := j.job.stopped.Load(); cause != nil {
+		return 0, cause
+	}
+	if j.closed {
+		return 0, newError(ErrWrongState, "its inbox is closed")
+	}
+
+	entry.Ref, entry.Value = entry.Ref+1, slices.Clone(entry.Value)
+	entries := []wire.Step{entry}
+	for _, number := range unread {
+		entries = append(entries, j.entries[number])
+	}
+	j.entries = append(entries, j.entries[cursor:]...)
+	j.arrivals = uint64(len(j.entries) - 1)
+	return j.arrivals, nil
+}
+
+func (j *testJournal) showRunning(string) {}
+
+func (j *testJournal) hasSteps2() bool { return true }
+
+func (j *testJournal) stop(cause *Error) { j.job.stop(cause) }
