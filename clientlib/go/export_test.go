@@ -1,0 +1,93 @@
+// What operators and earlier workers do to a task, for the shared cases in a TestWorker.
+
+package hillock
+
+import (
+	"encoding/json"
+	"strings"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+func arrival(kind wire.StepKind, name string, ref uint64) wire.Step {
+	return wire.Step{StepEntry: wire.StepEntry{Kind: kind, Ref: ref}, Name: name}
+}
+
+func (t TestTask[Out]) journalIndex() journalIndex {
+	index := newJournalIndex()
+	for i := range t.task.entries {
+		if entry := &t.task.entries[i]; isArrival(entry) {
+			index.addArrival(entry, uint64(i))
+		} else {
+			index.addEarlier(entry, clockOrigin)
+		}
+	}
+	return index
+}
+
+// AddEntry takes the names of a kind and a state.
+func (t TestTask[Out]) AddEntry(kind, name, state string) {
+	entry := wire.Step{Name: name, Value: []byte("null")}
+	for !strings.EqualFold(entry.Kind.String(), kind) {
+		entry.Kind++
+	}
+	for !strings.EqualFold(entry.State.String(), state) {
+		entry.State++
+	}
+
+	switch {
+	case entry.Kind == wire.StepKindReceive:
+		entry.Ref, entry.Value = wire.NoDeadline, []byte(name)
+	case entry.State == wire.TaskStateFailed:
+		entry.Attempt, entry.Code = 1, wire.ErrorCodePermanent
+	}
+	t.task.entries, t.task.cutOff = append(t.task.entries, entry), true
+}
+
+// Retry runs a finished task again, with a Reset if fromStep is not empty.
+func (t TestTask[Out]) Retry(fromStep string) {
+	task := t.task
+	if fromStep != "" {
+		task.closed = false
+		task.arrive(arrival(wire.StepKindReset, fromStep, t.journalIndex().generation+1))
+	}
+	task.arrive(arrival(wire.StepKindRedrive, "", 0))
+	task.end, task.err, task.wakeAt = nil, nil, task.worker.elapsed
+	if task.parent != nil {
+		task.parent.arrive(arrival(wire.StepKindChildRetry, "", task.id))
+	}
+}
+
+// Rerun is Retry with another input.
+func (t TestTask[Out]) Rerun(input Raw, fromStep string) {
+	t.task.input = input
+	t.Retry(fromStep)
+}
+
+// Children returns all children, and the latest one for each input.
+func (t TestTask[Out]) Children() (all []TestTask[Out], byInput map[string]TestTask[Out]) {
+	byInput = map[string]TestTask[Out]{}
+	for _, task := range t.task.worker.tasks {
+		if child := (TestTask[Out]{task.id, task}); task.parent == t.task {
+			var input string
+			_ = json.Unmarshal(task.input, &input)
+			all, byInput[input] = append(all, child), child
+		}
+	}
+	return all, byInput
+}
+
+func (t TestTask[Out]) IsCompensation() bool { return t.task.head.Compensation }
+
+// EndState returns "" for a task that has not ended.
+func (t TestTask[Out]) EndState() State {
+	if t.task.end == nil {
+		return ""
+	}
+	return stateOf(t.task.end.State)
+}
+
+func (t TestTask[Out]) Unread() int {
+	index := t.journalIndex()
+	return index.unreadCount()
+}

@@ -1,0 +1,1 @@
+../../../../clientlib/go/internal/interpreter/interpreter.go
