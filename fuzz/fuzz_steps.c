@@ -96,7 +96,7 @@ static void check_history_form(struct span journal, size_t bytes_max)
 
 static void receive_all(struct journal *j, struct span topic)
 {
-	for (struct journal_item *message; (message = journal_unread(j, topic)) != NULL;) {
+	for (struct journal_message *message; (message = journal_unread(j, topic)) != NULL;) {
 		ENSURE(!message->taken && journal_message(j, message->number) == message);
 		message->taken = true;
 	}
@@ -118,7 +118,8 @@ static void replay(struct span journal)
 		const struct journal_step *step = journal_step(&j, entry.name);
 		const struct buf *value = &step->history.value.bytes;
 		ENSURE(value->len == 0 || value->data[value->len] == '\0');
-		(void)journal_cancels(&j, step);
+		(void)journal_key_generation(&j, entry.name);
+		(void)end_after_redrives(journal_end(&j, entry.e.ref));
 		(void)journal_child(&j, entry.e.ref);
 		receive_all(&j, entry.name);
 	}
