@@ -152,6 +152,7 @@ struct hlk_head {
 	bool child;                      /* has a parent, which this client holds */
 	bool numbers;                    /* names tasks by their numbers */
 	bool flow;                       /* needs a broker with FEATURE_FLOW */
+	bool message;                    /* has a topic, and so needs a broker with FEATURE_STEPS_2 */
 	bool want_result, want_updates;
 	uint32_t reach;                  /* how far back it refers */
 	uint32_t flow_at;                /* where its flow key begins, as keyed_head.key_at; 0 = it shares no frame with other heads */
@@ -338,6 +339,7 @@ struct worker {
 	int64_t again_ms;
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
 	int64_t stuck_due_ms;            /* the same for stuck.c */
+	int64_t running_due_ms;          /* the same for steps/running.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
 	struct report_timing timing;

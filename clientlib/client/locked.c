@@ -190,6 +190,9 @@ LOCKED(int, hlk_tasks_do, (struct hlk *c, enum hlk_deed deed, const uint64_t *ta
 		hlk_deed_fn *each, void *ctx), (c, deed, tasks, count, reason, each, ctx), c, returned)
 LOCKED(int, hlk_tasks_move, (struct hlk *c, const uint64_t *tasks, size_t count, const char *queue, hlk_deed_fn *each,
 		void *ctx), (c, tasks, count, queue, each, ctx), c, returned)
+LOCKED(int, hlk_task_retry_from, (struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx),
+		(c, task, step, each, ctx), c, returned)
+LOCKED(int, hlk_task_unread, (struct hlk *c, uint64_t task, uint64_t *count_out), (c, task, count_out), c, returned)
 LOCKED(int, hlk_compact, (struct hlk *c), (c), c, returned)
 LOCKED(int, hlk_group_cancel_asked, (struct hlk *c, const char *name, uint64_t *count, uint64_t *asked), (c, name,
 		count, asked), c, returned)
@@ -277,7 +280,12 @@ LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, 
 		void *ctx), (c, queue, key, limit, each, ctx), c, returned)
 LOCKED(int, hlk_step_key, (const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]), (task, name,
 		key), task->client, returned)
+LOCKED(int, hlk_step_compensate, (struct hlk_task *task, bool on), (task, on), task->client, returned)
 LOCKED(int, hlk_step_sleep, (struct hlk_task *task, const char *name, int64_t duration_ms), (task, name, duration_ms),
+		task->client, returned)
+LOCKED(int, hlk_step_close_inbox, (struct hlk_task *task, const char *name, bool *closed_out), (task, name, closed_out),
 		task->client, returned)
 LOCKED(int, hlk_step_wait_any, (struct hlk_task *task, const char *name, const uint64_t *children, size_t count,
 		uint64_t *first_out), (task, name, children, count, first_out), task->client, returned)
+LOCKED(int, hlk_step_continue_as_new, (struct hlk_task *task, const void *data, size_t size), (task, data, size),
+		task->client, returned)
