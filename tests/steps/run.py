@@ -78,6 +78,7 @@ class Play:
         self.case, self.client, self.children = case, client, children
         self.task = client.put("spec.Run", payload=encoded(case.program))
         self.stage = "the first delivery"
+        self.sent_topics: set[str] = set()
         self.problems: list[str] = []
 
     def write_journal(self, old_worker: Client, ref: Table) -> None:
@@ -95,6 +96,7 @@ class Play:
     def act(self, action: str, name: str = "", text: str = "") -> None:
         if action in ("send", "refused-send"):
             same(code(send(self.client, self.task, name, encoded(text))), "OK" if action == "send" else "WRONG_STATE")
+            self.sent_topics.add(name)
         elif action in ("cancel", "cancel-tree"):
             self.client.do("TaskCancel", tasks=[self.task], tree=action == "cancel-tree")
         elif action in ("retry", "reset"):
@@ -118,8 +120,17 @@ class Play:
         row = self.client.show(self.task)
         state = STATE_NAMES[row["state"]]
         is_due_soon = 0 < row["ready_ms"] < time.time() * 1000 + FAR_MS
-        is_idle = state not in OPEN_STATES or (state == "Scheduled" and not is_due_soon)
+        is_idle = state not in OPEN_STATES or (state == "Scheduled" and (not is_due_soon or self.only_looks_again()))
         return row["acquired"] if is_idle else None
+
+    def only_looks_again(self) -> bool:
+        """Python cannot tell what a branch behind a semaphore waits for, so it keeps delivering the task although no step is due."""
+        if "pair" not in self.case.program.split():
+            return False
+
+        latest = {entry.name: entry for entry in journal(self.client, self.task) if entry.kind != "Message"}
+        deadlines = {entry.ref for entry in latest.values() if entry.state == "Scheduled"}
+        return deadlines == {NO_DEADLINE} and all(latest[name].state != "Scheduled" for name in self.sent_topics if name in latest)
 
     def is_at_rest(self) -> bool:
         """An action wakes the task before the broker confirms it. But a child that is still on its way here may end by itself."""
