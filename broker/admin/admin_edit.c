@@ -323,7 +323,7 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	struct buf head = { NULL, 0, 0 };
 	const uint32_t size = (uint32_t)src->payload.len;
 	struct task_copy copy = {
-		.source = o->task, .corrected = x->m->has_payload,
+		.source = o->task, .corrected = x->m->has_payload, .succeeded = src->view.state == TASK_DONE,
 		.from = { .principal = src->head.principal, .root = src->view.root },
 		.head = &src->head, .head_bytes = src->head_bytes, .sizes = { &size, 1 }, .payload = src->payload,
 	};

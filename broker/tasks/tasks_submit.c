@@ -418,7 +418,7 @@ static void submit_steps(const struct tasks *t, struct submission *s, uint64_t f
 	}
 
 	const struct exclusive *same = flags & SUBMIT_SENDS ? exclusive_holder(t, &s->record) : NULL;
-	if (s->after_code == ERR_OK && same && !steps_inbox_is_closed(t, same->first))
+	if (s->after_code == ERR_OK && same && !steps_is_ending(t, same->first))
 		s->after_code = submitted_room(t, &s->record, same->first, s->after_text);
 }
 
@@ -505,7 +505,7 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 		s.record.fixed.version = REC_SUBMIT_FLOW;
 		s.record.fixed.flags = (uint16_t)((s.record.fixed.flags | SUBMIT_COPY) & ~SUBMIT_ONCE);
 		s.record.copy = section;
-		if (!copy->move && steps_begun(t, copy->head->parent))
+		if (!copy->succeeded && m.sizes.count == 1 && steps_begun(t, copy->head->parent))
 			submit_steps(t, &s, SUBMIT_STANDS_IN | (copy->head->compensation ? SUBMIT_COMPENSATES : 0));
 		bool has_lane = lane_class_find(t, s.queue, s.record.requires, s.record.principal) != LANE_CLASS_NONE;
 		code = has_lane ? ERR_OK : lane_class_check(t, s.queue, s.record.requires, s.record.principal, text);
@@ -706,7 +706,7 @@ static void arrival_exclusive(struct tasks *t, struct arrival *a, struct produce
 	const struct submit_view *v = &a->v;
 	const bool sends = v->steps & SUBMIT_SENDS;
 	const struct exclusive *same = exclusive_holder(t, v);
-	if (same && sends && steps_inbox_is_closed(t, same->first))
+	if (same && sends && steps_is_ending(t, same->first))
 		same = NULL; /* the new task takes the key, and waits for that one */
 
 	const uint64_t before = t->submitted_total;

@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-static const struct retry_obstacle no_obstacle = { NULL, NULL };
+static const struct retry_obstacle no_obstacle = { .step = NULL };
 
 static const struct step_summary *last_step(const struct step_fold *f)
 {
@@ -72,6 +72,40 @@ static const struct step_summary *final_failure(const struct step_fold *f,
 	return NULL;
 }
 
+/* The end of a round takes a cancellation without an entry. After a Redrive the loop would go on,
+ * although it has compensated. */
+static struct retry_obstacle compensation_of_round(const struct step_fold *f)
+{
+	for (size_t i = 0; i < step_count(&f->steps); i++)
+		if (step_at(&f->steps, i)->state == TASK_CANCELLED)
+			return no_obstacle;
+
+	const struct step_summary *last = last_step(f);
+	const bool has_compensated =
+	    f->cancelled_ms > 0 && last->started_ms >= f->cancelled_ms && last->state == TASK_DONE;
+	return has_compensated ? (struct retry_obstacle){ last, NULL, OBSTACLE_COMPENSATION }
+			       : no_obstacle;
+}
+
+/* Unlike a Receive, a Race does not wait again after a Redrive. */
+static struct retry_obstacle undecodable_winner(const struct step_fold *f,
+						struct task_ending ending)
+{
+	for (size_t i = 0; ending.code == ERR_INVALID_INPUT && i < step_count(&f->steps); i++) {
+		const struct step_summary *s = step_at(&f->steps, i);
+		if (s->kind != STEP_RACE || s->state != TASK_DONE || s->topic.size == 0)
+			continue;
+
+		const struct span name = step_text(f, s->name);
+		char words[LIMIT_NAME_BYTES + 16];
+		(void)snprintf(words, sizeof words, "step \"%.*s\"", (int)name.len,
+			       (const char *)name.data);
+		if (contains(ending.text, span_str(words)))
+			return (struct retry_obstacle){ s, NULL, OBSTACLE_MESSAGE };
+	}
+	return no_obstacle;
+}
+
 /* ---- children ---- */
 
 /* Numbers of entries. 0: there is none. */
@@ -129,7 +163,8 @@ static struct retry_obstacle final_child(const struct step_fold *f, struct task_
 
 		const struct step_summary *step = step_of_child(f, end->ref);
 		const bool is_acted_on = end->first < waits.acted_at;
-		return (struct retry_obstacle){ step, step && is_acted_on ? last_step(f) : NULL };
+		return (struct retry_obstacle){ step, step && is_acted_on ? last_step(f) : NULL,
+						OBSTACLE_OUTCOME };
 	}
 	return no_obstacle;
 }
@@ -170,9 +205,13 @@ struct retry_obstacle step_retry_obstacle(const struct step_fold *f, struct task
 	ending.text = failure_message(ending.text);
 	const struct step_summary *step =
 	    is_cancelled ? final_cancellation(f) : final_failure(f, ending);
-	if (!step)
-		return is_cancelled ? no_obstacle : final_child(f, ending);
+	if (!step && is_cancelled)
+		return compensation_of_round(f);
+	if (!step) {
+		const struct retry_obstacle message = undecodable_winner(f, ending);
+		return message.step ? message : final_child(f, ending);
+	}
 
 	const bool is_followed = last_step(f)->first > step->last;
-	return (struct retry_obstacle){ step, is_followed ? last_step(f) : NULL };
+	return (struct retry_obstacle){ step, is_followed ? last_step(f) : NULL, OBSTACLE_OUTCOME };
 }

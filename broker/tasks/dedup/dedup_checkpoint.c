@@ -115,7 +115,7 @@ static bool get_key(struct tasks *t, struct reader *r)
 	/* Invariants 1 and 3 of exclusive.h. A parked key is not in by_name, so an open task may have the same name. */
 	struct hot *first = hot_find(t, k.first);
 	if (k.parked) {
-		if (!first || first->final == TASK_UNKNOWN)
+		if (!first || (first->final == TASK_UNKNOWN && !k.unique))
 			return false;
 	} else if (!is_open(t, k.first) || exclusive_find(t, k.name)) {
 		return false;

@@ -313,8 +313,9 @@ void exclusive_accept(struct tasks *t, const struct submit_view *v, uint64_t tas
 	const struct rec_dedup *d = &v->dedup;
 	const uint64_t deadline_ms = d->mode == DEDUP_DEBOUNCE ? d->deadline_ms : NEVER;
 	struct exclusive *k = exclusive_find(t, d->name);
-	if (k && k->unique) { /* its task has closed its inbox */
-		key_leave(t, k, k->first);
+	if (k && k->unique) { /* its task is ending, and the new one has a message for the next run */
+		name_unlink(t, k);
+		k->parked = true;
 		k = NULL;
 	}
 	if (!k) {
@@ -367,6 +368,18 @@ static void keep_turn(struct tasks *t, struct hot *h, uint64_t since_ms)
 	h->since_ms = since_ms;
 }
 
+/* The parked key of the earlier run that this task waits for, or NULL. */
+static struct exclusive *earlier_run(const struct tasks *t, const struct exclusive *k, const struct hot *h)
+{
+	struct blocked_info blocked;
+	if (!k->unique || k->parked || !h || !h->blocked || !tasks_blocked(t, h->task, &blocked) || blocked.open == 0)
+		return NULL;
+
+	struct exclusive *earlier = ids_get(&t->dedup->by_task, blocked.first);
+	const bool has_same_name = earlier && memcmp(&earlier->name, &k->name, sizeof k->name) == 0;
+	return has_same_name && earlier->parked && hot_find(t, earlier->first)->final == TASK_UNKNOWN ? earlier : NULL;
+}
+
 bool exclusive_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, const struct settlement *s)
 {
 	struct exclusive *k = ids_get(&t->dedup->by_task, task);
@@ -386,7 +399,13 @@ bool exclusive_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t cl
 		if (t->begun && h->state == TASK_READY)
 			since_ms = h->since_ms ? h->since_ms : age_since(t, queue_at(t, class_queue(class)), task);
 	}
+
+	struct exclusive *earlier = earlier_run(t, k, h);
 	key_leave(t, k, task);
+	if (earlier) {
+		earlier->parked = false;
+		name_link(t, earlier);
+	}
 	task_finish(t, task, h, class, &own); /* comes back here, and finds no key */
 	if (since_ms)
 		keep_turn(t, hot_find(t, own.replaced_by), since_ms);

@@ -11,7 +11,8 @@
  * Invariants
  *  1. A key in by_name has an open first task. Each of its tasks leads to it in by_task.
  *  2. The first task is superseded exactly while there is a next one.
- *  3. A task that has ended but can be retried has a parked copy of its key, which is only in by_task.
+ *  3. A task that has ended but can be retried has a parked copy of its key, which is only in by_task. So has a unique task
+ *     whose next run waits for it. If that one ends first, the key goes back.
  *  4. No task comes after one that can be replaced, and none of them is in a group: edges must lead to older tasks. */
 #pragma once
 

@@ -15,6 +15,7 @@ struct task_copy {
 	uint64_t source;              /* the first task to copy */
 	bool move;                    /* the copy keeps the state of its source; otherwise it is to run (again) */
 	bool corrected;               /* it has another payload */
+	bool succeeded;               /* the source is done */
 	struct submitter from;
 	struct task_head *head;       /* with the queue, namespace and principal of the copy. The proposal changes it */
 	struct span head_bytes;       /* what the copy stores and delivers */

@@ -121,46 +121,66 @@ enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task,
 
 /* ---- applying a round ---- */
 
-/* Appends the entries of `old` from `number` on, up to `end` or the end of their part. Returns the number of the next one. */
-static uint32_t keep_entries(struct tasks *t, struct journal *j, const struct journal *old, uint32_t number, uint32_t end)
+/* What a round leaves to the next one. */
+struct kept {
+	struct buf parts; /* struct journal_part, whose `first` is the number of its entries */
+	uint64_t entries, bytes;
+};
+
+/* Keeps the entries from `number` up to `end`. */
+static void keep_range(struct kept *kept, const struct journal *j, uint32_t number, uint32_t end)
 {
-	const uint32_t at = journal_position(old, number), whole = part_end(old, at) - old->parts[at].first;
-	const uint32_t count = MIN_OF(end, part_end(old, at)) - number;
-	struct journal_part part = old->parts[at];
-	if (count < whole) {
-		const uint64_t skipped = (part.what == PART_SLICE ? part.ref >> 32 : 0) + (number - part.first);
-		part.ref = skipped << 32 | count;
-		part.bytes = ((uint64_t)part.bytes * count / whole) & 0xfffff;
-		part.what = PART_SLICE;
-	}
+	while (number < end) {
+		const uint32_t at = journal_position(j, number), whole = part_end(j, at) - j->parts[at].first;
+		const uint32_t count = MIN_OF(end, part_end(j, at)) - number;
+		struct journal_part part = j->parts[at];
+		if (count < whole) {
+			const uint64_t skipped = (part.what == PART_SLICE ? part.ref >> 32 : 0) + (number - part.first);
+			part.ref = skipped << 32 | count;
+			part.bytes = ((uint64_t)part.bytes * count / whole) & 0xfffff;
+			part.what = PART_SLICE;
+		}
 
-	journal_append(t, j, part, count);
-	j->n.arrivals += count;
-
-	const bool has_messages = part.what == PART_ENTRIES || part.what == PART_SLICE || part.what == PART_SUBMITTED;
-	if (has_messages) {
-		j->n.messages = (uint16_t)MIN_OF(j->n.messages + count, (uint32_t)LIMIT_STEP_ENTRIES);
-		j->n.message_bytes += part.bytes;
-	} else {
-		j->n.bytes += part.bytes;
+		part.first = count;
+		buf_append(&kept->parts, &part, sizeof part);
+		kept->entries += count;
+		kept->bytes += part.bytes;
+		number += count;
 	}
-	return number + count;
 }
 
-static void keep_unread(struct tasks *t, struct journal *j, const struct journal *old, struct span unread, uint32_t read)
+static struct kept kept_of(const struct journal *j, struct span unread, uint32_t read)
 {
+	struct kept kept = { .entries = 0 };
 	const size_t count = unread.len / sizeof(uint32_t);
 	for (size_t i = 0; i < count;) {
 		const uint32_t first = number_at(unread, i);
 		uint32_t end = first;
 		for (; i < count && number_at(unread, i) == end; i++)
 			end++;
-		for (uint32_t number = first; number < end;)
-			number = keep_entries(t, j, old, number, end);
+		keep_range(&kept, j, first, end);
 	}
 
-	for (uint32_t number = read; number < old->n.entries;)
-		number = keep_entries(t, j, old, number, old->n.entries);
+	keep_range(&kept, j, read, j->n.entries);
+	return kept;
+}
+
+static void append_kept(struct tasks *t, struct journal *j, const struct kept *kept)
+{
+	const struct journal_part *parts = (const void *)kept->parts.data;
+	for (size_t i = 0; i < kept->parts.len / sizeof *parts; i++) {
+		const uint32_t count = parts[i].first;
+		journal_append(t, j, parts[i], count);
+		j->n.arrivals += count;
+
+		const bool has_messages = parts[i].what == PART_ENTRIES || parts[i].what == PART_SLICE || parts[i].what == PART_SUBMITTED;
+		if (has_messages) {
+			j->n.messages = (uint16_t)(j->n.messages + count);
+			j->n.message_bytes += parts[i].bytes;
+		} else {
+			j->n.bytes += parts[i].bytes;
+		}
+	}
 	j->n.unread = j->n.messages;
 }
 
@@ -232,6 +252,13 @@ enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span
 	if (j->closed)
 		return ERR_WRONG_STATE;
 
+	/* The broker cannot tell whether the worker has named only messages. */
+	struct kept kept = kept_of(j, unread, round.read);
+	if (kept.entries > LIMIT_STEP_ENTRIES || kept.bytes + step_size(&entry) > LIMIT_STEP_BYTES) {
+		buf_free(&kept.parts);
+		return ERR_TOO_BIG;
+	}
+
 	release_blobs(t, h, blobs, round.checked > 0 && round.checked == j->n.entries);
 	if (value)
 		blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, value);
@@ -239,7 +266,8 @@ enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span
 	const struct journal old = end_round(t, j);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .ref = 1, .bytes = step_size(&entry) & 0xfffff, .what = PART_SLICE }, 1);
 	j->n.bytes = (uint32_t)step_size(&entry);
-	keep_unread(t, j, &old, unread, round.read);
+	append_kept(t, j, &kept);
+	buf_free(&kept.parts);
 	if (j->cancelled) /* its Cancel may have been among the entries that are gone */
 		journal_arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_CANCEL });
 

@@ -137,7 +137,7 @@ enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span en
 
 bool submitted_head_ok(const struct task_head *head, uint32_t count, char text[256]);
 bool submitted_message(struct span head, struct step *out); /* false if the head cannot be read */
-bool steps_inbox_is_closed(const struct tasks *t, uint64_t task);
+bool steps_is_ending(const struct tasks *t, uint64_t task); /* it has closed its inbox or was cancelled, so the next run gets the message */
 enum err submitted_room(const struct tasks *t, const struct submit_view *v, uint64_t task, char text[256]);
 void submitted_send(struct tasks *t, const struct submit_view *v, uint64_t addr, uint64_t task);
 

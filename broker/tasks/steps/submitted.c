@@ -31,10 +31,11 @@ bool submitted_message(struct span head, struct step *out)
 	return true;
 }
 
-bool steps_inbox_is_closed(const struct tasks *t, uint64_t task)
+bool steps_is_ending(const struct tasks *t, uint64_t task)
 {
 	const struct journal *j = journal_of(t, task);
-	return j && j->closed;
+	const struct hot *h = hot_find(t, task);
+	return (j && (j->closed || j->cancelled)) || (h && h->cancel_noted);
 }
 
 enum err submitted_room(const struct tasks *t, const struct submit_view *v, uint64_t task, char text[256])

@@ -593,3 +593,52 @@ def a_parent_sleeps_until_the_last_of_a_thousand_children_has_ended(w: World, c:
         same(c.state(parent), "Scheduled")
     finish(1)
     same((worker.ref()["attempt"], arrivals(c, parent)), (2, 1000))
+
+
+@rule("18.5")
+def the_rerun_of_a_child_that_has_succeeded_does_not_count(w: World, c: Client) -> None:
+    worker, ref = running(w, c)
+    helper, child = new_worker(w, "child"), worker.put("child", parent=ref["task"], retention_ms=60000)
+    store(worker, ref, step_entry("Child", "a", ref=child))
+    helper.settle("Complete", helper.ref(), b"shipped")
+
+    c.do("TaskRerun", tasks=[child])
+    helper.settle("Reject", helper.ref())
+    same([(entry.kind, entry.state) for entry in journal(c, ref["task"]) if entry.ref == child], [("Child", "Done"), ("ChildEnd", "Done")])
+
+
+@rule("18.5")
+def a_dead_child_that_is_moved_stays_the_same_compensation(w: World, c: Client) -> None:
+    worker, ref = running(w, c)
+    helper, child = new_worker(w, "child"), worker.put("child", parent=ref["task"], compensation=True)
+    store(worker, ref, step_entry("Child", "refund", ref=child))
+    helper.settle("Reject", helper.ref())
+
+    moved = c.do("TaskMove", tasks=[child], target="other")["tasks"][0]["replaced_by"]
+    c.do("TaskRetry", tasks=[moved])
+    c.do("TaskCancel", tasks=[ref["task"]], tree=True)
+    same(c.state(moved), "Ready")
+    same([(entry.kind, entry.ref) for entry in journal(c, ref["task"]) if entry.kind != "Cancel"][-1], ("ChildRetry", child))
+
+
+@rule("18.2")
+def a_new_round_cannot_keep_more_than_a_journal_may_hold(w: World, c: Client) -> None:
+    """A worker that names its own entries as unread would otherwise add a whole journal in each round."""
+    worker, ref = running(w, c)
+    for generation, answer in enumerate(("OK", "TOO_BIG")):
+        for number in range(24):
+            store(worker, ref, step_entry("Run", f"s{number}", bytes(500000)))
+        same(code(continue_round(worker, ref, generation, 0)), answer)
+
+
+@rule("18.4")
+def a_message_for_a_cancelled_run_starts_the_next_one(w: World, c: Client) -> None:
+    worker, ref = running(w, c, **ORDER)
+    c.do("TaskCancel", tasks=[ref["task"]])
+    second = send_or_start(c, b"paid")["first_task"]
+    same((c.state(second), messages(c, second), messages(c, ref["task"])), ("Scheduled", [b"paid"], []))
+
+    rest(worker, ref)
+    c = restart_twice(w, ref["task"], second)
+    c.do("TaskCancel", tasks=[second])
+    same(c.state(send_or_start(c, b"again")["first_task"]), "Scheduled")
