@@ -5,13 +5,15 @@ Usage: run.py scenarios_py_steps_cancellation BUILD_DIR [TEST...]"""
 import asyncio
 import concurrent.futures
 import contextlib
+import importlib
 import pathlib
+import threading
 from collections.abc import Callable
 from unittest import mock
 
 from broker import WAIT_S, equal, main, wait_until
 from package import hillock, raises
-from step_support import journal, new_app, on_both, suspended_in
+from step_support import DAY, journal, new_app, on_both, suspended_in
 
 Context = hillock.Context
 
@@ -185,6 +187,165 @@ def a_slow_branch_still_finishes_its_step_that_may_have_been_cut_off(app: "hillo
     equal(ran, ["hotel", "stored", "car"], "the steps")
 
 
+@on_both
+def work_that_is_queued_in_a_thread_pool_gets_the_cancellation(app: "hillock.App") -> None:
+    ran = []
+
+    @app.register
+    def book(ctx: Context) -> None:
+        def branch(number: int) -> None:
+            ctx.step.run(f"book-{number}", (lambda: ran.append("book")) if number else cancel_own(book, ctx))
+            ctx.step.run(f"pay-{number}", lambda: ran.append("pay"))
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            ends = [future.exception() for future in [pool.submit(branch, number) for number in range(30)]]
+            list(pool.map(lambda number: ctx.step.run(f"undo-{number}", lambda: ran.append("undo")), range(3)))
+        raise ends[0]
+    with app, raises("CANCELLED"):
+        book.submit().result(WAIT_S)
+    equal(ran, ["undo"] * 3, "the steps after the cancellation")
+
+
+@on_both
+def refunds_behind_a_semaphore_are_not_owed_a_cancellation_that_follows_the_failure(app: "hillock.App") -> None:
+    ran = []
+
+    @app.register
+    async def book(ctx: Context) -> None:
+        places = asyncio.Semaphore(1)
+
+        async def undo(number: int) -> None:
+            async with places:
+                await ctx.step.run(f"refund-{number}", lambda: ran.append(number))
+                await ctx.step.receive(f"receipt-{number}")
+        try:
+            await ctx.step.run("ship", fail)
+        except hillock.StepFailed:
+            await asyncio.gather(*map(undo, range(3)), return_exceptions=True)
+    with app:
+        suspended_in(task := book.submit(), "receipt-0")
+        task.cancel()
+        task.result(WAIT_S)
+    equal(ran, [0, 1, 2], "the refunds")
+
+
+@on_both
+def a_refund_that_is_being_retried_survives_the_cancellation_of_another_branch(app: "hillock.App") -> None:
+    attempts = []
+
+    @app.register
+    async def book(ctx: Context) -> str:
+        def refund() -> str:
+            attempts.append(ctx.attempt)
+            if len(attempts) == 1:
+                raise hillock.Retry(1.1)
+            return "refunded"
+
+        async def ship() -> str:
+            with contextlib.suppress(hillock.StepFailed):
+                await ctx.step.run("ship", fail)
+            if attempts:
+                await asyncio.wait([nap])
+            return await ctx.step.run("refund", refund)
+
+        async def cancel() -> None:
+            while ("refund", "Scheduled") not in await asyncio.to_thread(journal, book.task(ctx.task)) or not attempts:
+                await asyncio.sleep(0.001)
+            await book.task(ctx.task).acancel()
+        nap = asyncio.create_task(ctx.step.sleep("nap", DAY))
+        return (await asyncio.gather(ship(), ctx.step.run("cancel", cancel), nap, return_exceptions=True))[0]
+    with app:
+        equal(book.submit().result(WAIT_S), "refunded", "the result")
+
+
+@on_both
+def a_new_step_cannot_have_been_cut_off_if_it_follows_a_cancellation(app: "hillock.App") -> None:
+    ran = []
+
+    @app.register
+    async def book(first_naps: bool, ctx: Context) -> None:
+        ctx.step.compensation()
+        if ctx.attempt == 1:
+            await ctx.step.run("cancel", book.task(ctx.task).acancel)
+            if first_naps:
+                await asyncio.gather(ctx.step.sleep("nap", DAY), return_exceptions=True)
+            raise hillock.Retry(0)
+
+        if not first_naps:
+            await asyncio.gather(ctx.step.sleep("nap", DAY), return_exceptions=True)
+        await asyncio.gather(*(ctx.step.run(name, lambda name=name: ran.append(name)) for name in "abc"))
+    with app:
+        for first_naps in (False, True):
+            with raises("CANCELLED"):
+                book.submit(first_naps).result(WAIT_S)
+            equal(ran, [], f"the steps after the cancellation, first_naps: {first_naps}")
+
+
+@on_both
+def a_forward_child_that_may_have_been_cut_off_is_cancelled_with_the_tree(app: "hillock.App") -> None:
+    @app.register
+    def child(ctx: Context) -> None:
+        ctx.step.receive("go")
+
+    @app.register
+    def book(marked: bool, ctx: Context) -> None:
+        undo = ctx.step.compensation() if marked else ctx.step
+        ctx.step.run("cancel", cancel_own(book, ctx))
+        if ctx.attempt == 1:
+            raise hillock.Retry(0)
+
+        children["ship"] = ctx.step.submit("ship", child).task
+        with contextlib.suppress(hillock.Cancelled):
+            ctx.step.sleep("nap", DAY)
+        children["refund"] = undo.submit("refund", child).task
+        undo.receive("end")
+    with app:
+        for marked in (True, False):
+            children = {}
+            suspended_in(task := book.submit(marked), "end")
+            book._shared.wait(lambda client, task=task: client.request("task cancel", tasks=[task], tree=True))
+            with raises("CANCELLED"):
+                children["ship"].result(WAIT_S)
+            children["refund"].send("go")
+            children["refund"].result(WAIT_S)
+
+
+@on_both
+def the_result_of_a_step_that_may_have_been_cut_off_does_not_wait_for_other_attempts(app: "hillock.App") -> None:
+    @app.register
+    async def book(ctx: Context) -> bool:
+        booked = threading.Event()
+
+        async def hotel() -> None:
+            await ctx.step.run("hotel", int)
+            booked.set()
+        await ctx.step.run("cancel", book.task(ctx.task).acancel)
+        if ctx.attempt == 1:
+            raise hillock.Retry(0)
+        return (await asyncio.gather(hotel(), ctx.step.run("car", lambda: asyncio.to_thread(booked.wait, WAIT_S / 2))))[1]
+    with app:
+        equal(book.submit().result(WAIT_S), True, "the other branch has gone on during the attempt")
+
+
+def stored_failures_behind_a_semaphore_are_not_held_one_by_one(_: pathlib.Path) -> None:
+    """Each release looks at all branches, so the cost would be quadratic."""
+    cancellation = importlib.import_module("hillock._steps._cancellation").Cancellation
+    with new_app("mock://") as app, mock.patch.object(cancellation, "release", autospec=True, side_effect=cancellation.release) as release:
+        @app.register
+        async def items(ctx: Context) -> None:
+            places = asyncio.Semaphore(1)
+
+            async def item(number: int) -> None:
+                async with places:
+                    await ctx.step.run(f"item-{number}", fail)
+            await asyncio.gather(*map(item, range(20)), return_exceptions=True)
+            await ctx.step.receive("go")
+        with app, raises("CANCELLED"):
+            suspended_in(task := items.submit(), "go")
+            task.cancel()
+            task.result(WAIT_S)
+    equal(release.call_count, 2, "the releases")
+
+
 def a_branch_that_is_always_busy_delays_the_errors_only_once(_: pathlib.Path) -> None:
     with new_app("mock://") as app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", WAIT_S / 100):
         @app.register
@@ -217,4 +378,11 @@ def a_fault_in_the_wait_fails_the_attempt(_: pathlib.Path) -> None:
 main([steps_in_an_except_block_are_not_cancelled, an_except_block_around_the_worker_protects_no_step,
       a_loop_that_tolerates_failures_can_be_cancelled, a_failure_is_not_forgotten_after_the_cancel_or_by_another_branch,
       branches_behind_a_semaphore_or_lock_get_the_cancellation, a_branch_that_is_always_busy_delays_the_errors_only_once,
-      a_slow_branch_still_finishes_its_step_that_may_have_been_cut_off, a_fault_in_the_wait_fails_the_attempt])
+      a_slow_branch_still_finishes_its_step_that_may_have_been_cut_off, a_fault_in_the_wait_fails_the_attempt,
+      work_that_is_queued_in_a_thread_pool_gets_the_cancellation,
+      refunds_behind_a_semaphore_are_not_owed_a_cancellation_that_follows_the_failure,
+      a_refund_that_is_being_retried_survives_the_cancellation_of_another_branch,
+      a_new_step_cannot_have_been_cut_off_if_it_follows_a_cancellation,
+      a_forward_child_that_may_have_been_cut_off_is_cancelled_with_the_tree,
+      the_result_of_a_step_that_may_have_been_cut_off_does_not_wait_for_other_attempts,
+      stored_failures_behind_a_semaphore_are_not_held_one_by_one])

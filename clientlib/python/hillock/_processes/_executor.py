@@ -228,6 +228,10 @@ class Executor:
             job._say_progress()
         self.send("done", job._ticket, time.perf_counter() - began, out, None if error is None else failure_of(error))
 
+    async def emit(self, job: ChildContext, item: Any) -> None:
+        job._yielded += 1
+        await self.ask("item", job._ticket, item)
+
     def run(self, handler: Handler, job: ChildContext) -> None:
         began, running = time.perf_counter(), RUNNING.set(job)
         try:
@@ -237,7 +241,7 @@ class Executor:
             elif inspect.isgenerator(out):
                 with contextlib.closing(out):
                     for item in out:
-                        block(background(), self.ask("item", job._ticket, item))
+                        block(background(), self.emit(job, item))
                 out = b""
             elif inspect.iscoroutine(out) or inspect.isasyncgen(out):
                 return block(self.loop, self.arun(lambda _: out, job))
@@ -255,7 +259,7 @@ class Executor:
             if inspect.isasyncgen(out := handler(job)):
                 try:
                     async for item in out:
-                        await self.ask("item", job._ticket, item)
+                        await self.emit(job, item)
                 finally:
                     await out.aclose()
             else:

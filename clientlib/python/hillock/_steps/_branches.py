@@ -39,7 +39,7 @@ JOINABLE = (asyncio.Future, concurrent.futures.Future, threading.Thread)
 class Finding(NamedTuple):
     state: int = IDLE
     branch: str = ""
-    queued: tuple[object, ...] = ()  # the tasks that wait for an asyncio lock or semaphore
+    queued: tuple[object, ...] = ()  # the tasks that wait for an asyncio lock or semaphore, and the work that waits for a thread
 
 
 def _module(frame: FrameType) -> str:
@@ -98,13 +98,21 @@ def _variables(frame: FrameType) -> list[Any]:
     return []
 
 
+def _is_executor_loop(frame: FrameType) -> bool:
+    return (_module(frame), frame.f_code.co_name) == (EXECUTOR, "_worker")
+
+
+def _queued_work(queue: object) -> list[Any]:
+    """For the queue of an executor. Before Python 3.13, it holds a list."""
+    return [item for part in gc.get_referents(queue) for item in (part if type(part) is list else [part]) if item]
+
+
 def _next_work(stack: list[FrameType]) -> list[Any]:
-    """The same for the work that a free thread of an executor is about to begin. Before Python 3.13, its queue holds a list."""
-    if not stack or (_module(stack[0]), stack[0].f_code.co_name) != (EXECUTOR, "_worker"):
+    """As `_variables`, for the work that a free thread of an executor is about to begin."""
+    if not stack or not _is_executor_loop(stack[0]):
         return []
     variables = stack[0].f_locals
-    queued = [item for part in gc.get_referents(variables["work_queue"]) for item in (part if type(part) is list else [part])]
-    return _calls([variables.get("work_item"), *filter(None, queued)][:20])
+    return _calls([variables.get("work_item"), *_queued_work(variables["work_queue"])][:20])
 
 
 def _joined(frame: FrameType) -> list[Any]:
@@ -130,7 +138,7 @@ def running_branch() -> object:
     """The asyncio task or the thread of the caller. A thread of an executor runs many branches, so there it is the piece of work."""
     if asyncio._get_running_loop():
         return asyncio.current_task()
-    frames = (frame for frame in _stack(sys._getframe()) if _module(frame) == EXECUTOR and frame.f_code.co_name == "run")
+    frames = (frame for frame in _stack(sys._getframe()) if frame.f_back and _is_executor_loop(frame.f_back))
     return next((frame.f_locals.get("self") for frame in frames), threading.current_thread())
 
 
@@ -198,7 +206,8 @@ class Question(NamedTuple):
         found += [Finding(self.of_thread(stack, own), thread.name) for thread, stack in self.stacks.items() if thread not in self.in_steps]
         queued = [task for task in self.tasks for frame in _awaits(task)[-1:]
                   if (_module(frame), frame.f_code.co_name) == ("asyncio.locks", "acquire")]
-        return max(found, default=Finding())._replace(queued=tuple(queued))
+        pools = {frame.f_locals["work_queue"] for stack in self.stacks.values() for frame in stack if _is_executor_loop(frame)}
+        return max(found, default=Finding())._replace(queued=(*queued, *(work for queue in pools for work in _queued_work(queue))))
 
     def of_task(self, task: asyncio.Task[Any], own: Callable[[object], bool]) -> int:
         if not (waiter := getattr(task, "_fut_waiter", None)) or waiter.done():

@@ -2,7 +2,8 @@
 
 1. A Run, a Child or a Wait that is called inside an `except` block of the handler is compensation.
 2. A failure is forgotten when its branch has finished a step outside any `except` block before the Cancel came.
-3. A branch that is queued behind an asyncio lock or semaphore cannot take its turn with the others. It is *owed* the cancellation.
+3. A branch that is queued behind an asyncio lock or semaphore, or in a thread pool, cannot take its turn with the others. It is *owed*
+   the cancellation that it would have got with them.
 
 None of this applies to a program that has marked its compensation."""
 
@@ -25,7 +26,7 @@ class Call:
     name: str
     compensates: bool  # it was called through `Steps.compensation`
     in_except: bool
-    caller: object  # the asyncio task that has called it, or None. Another task may await it, as in `gather`
+    caller: object  # the asyncio task or the work of a pool that has called it, or None. Another task may await it, as in `gather`
     is_early: bool  # no attempt of this delivery had ended yet. It is cleared once it has had its attempt
     branch: object = None  # the task or thread that awaits it
     is_cancelled: bool | None = None  # None until it has met a Cancel
@@ -38,18 +39,24 @@ class Cancellation:
         self.journal = journal
         self.marked = False
         self.cut_off = False  # an earlier delivery may have ended in the middle of a step
-        self.was_cancelled_before = False  # the journal had a Cancelled outcome when it was first read
+        self.first_read = 0  # the place of the last entry of earlier deliveries
         self.has_ended_attempt = False
         self.cancelled = False  # the handler has got a Cancelled outcome
         self.failed: set[object] = set()  # the branches with a failure that is not forgotten
         self.had_error: set[object] = set()  # the branches that have got a failure or a cancellation
-        self.owed: set[object] = set()
+        self.owed: dict[object, bool] = {}  # by branch: True if a failure had been returned before its turn
         self.held: dict[Call, int] = {}  # what is held back from each step
         self.has_leftovers = False  # the last release has returned failures and kept cancellations
 
     def may_be_cut_off(self, call: Call) -> bool:
         """True if this Run or Child may have had its effect in an earlier delivery, so that it needs an attempt in spite of a Cancel."""
-        return self.cut_off and call.is_early and (call.name in self.journal.steps or not self.was_cancelled_before)
+        if not (self.cut_off and call.is_early):
+            return False
+
+        step = self.journal.steps.get(call.name)
+        had_entry = step is not None and step.place <= self.first_read
+        follows_cancellation = self.cancelled or 0 < self.journal.cancelled_at <= self.first_read
+        return had_entry or not follows_cancellation
 
     def ends(self, call: Call) -> bool:
         """True if this step, which has no outcome and no running attempt, must end as Cancelled."""
@@ -63,20 +70,25 @@ class Cancellation:
         if call.in_except and call.kind not in OPEN_ENDED:
             return False
         if self.is_owed(call):
-            return True
-        if self.cancelled:
-            return self.journal.began_before_cancellation(call.name)
-        return call.kind in OPEN_ENDED or not self.failed
+            return call.kind in OPEN_ENDED or not (self.owed.get(call.branch) or self.owed.get(call.caller))
+
+        follows_failure = bool(self.failed) and call.kind not in OPEN_ENDED
+        follows_cancellation = self.cancelled and not self.journal.began_before_cancellation(call.name)
+        return not (follows_failure or follows_cancellation)
 
     def is_owed(self, call: Call) -> bool:
         return call.branch in self.owed or call.caller in self.owed
 
-    def must_hold(self, call: Call) -> bool:
-        """The error of an owed branch changes nothing once others were cancelled, and a long queue of them should not crawl."""
-        return self.journal.cancelling and not (self.cancelled and self.is_owed(call))
+    def must_hold(self, call: Call, kind: int) -> bool:
+        """The error of an owed branch changes nothing once others have got such an error, and a long queue of them should not crawl."""
+        is_repeat = self.cancelled or (kind == FAILURE and bool(self.failed))
+        return self.journal.cancelling and not (is_repeat and self.is_owed(call))
+
+    def holds_results(self) -> bool:
+        return RESULT in self.held.values()
 
     def release(self, queued: Collection[object]) -> None:
-        """Lets the first kind go among those that are held. `queued`: the branches behind a lock or semaphore."""
+        """Lets the first kind go among those that are held. `queued`: the branches that wait for their turn."""
         first = min(self.held.values())
         self.held = {call: kind for call, kind in self.held.items() if kind != first}
         if first == RESULT:
@@ -84,12 +96,13 @@ class Cancellation:
 
         may_be_compensating = self.cancelled or self.has_leftovers or (first == FAILURE and self.failed)
         if not may_be_compensating:
-            self.owed.update(branch for branch in queued if branch not in self.had_error)
+            self.owed = {branch: bool(self.failed) for branch in queued if branch not in self.had_error} | self.owed
         self.has_leftovers = bool(self.held)
 
     def note_error(self, branch: object, is_cancellation: bool, caller: object = None) -> None:
         self.had_error.add(branch)
-        self.owed -= {branch, caller}
+        self.owed.pop(branch, None)
+        self.owed.pop(caller, None)
         if is_cancellation:
             self.cancelled = True
         else:

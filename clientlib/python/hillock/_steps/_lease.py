@@ -132,7 +132,7 @@ class Lease:
                     self.take_page(b"".join(page["bytes"] for page in reply["specs"]))
                     if not self.loaded:
                         self.cancellation.cut_off |= reply["cut_off"]
-                        self.cancellation.was_cancelled_before = bool(self.journal.cancelled_at)
+                        self.cancellation.first_read = self.journal.added
                     ask = bool(reply["next"])
                     self.loaded = self.loaded or not ask
                 if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:

@@ -27,7 +27,8 @@ class Replay:
     def __init__(self, job: Context, client: Client) -> None:
         self.job, self.loop, self.lease = job, client._link.loop, Lease(job, client, self.on_arrivals)
         self.journal, self.cancellation = self.lease.journal, self.lease.cancellation
-        self.waiting, self.attempts = Waiting(self.lease), Attempts(self.lease)
+        self.attempts = Attempts(self.lease)
+        self.waiting = Waiting(self.lease, self.attempts.began)
         self.lease.on_stored = self.attempts.show_again
         self.has_read_cancel = False
         self.continuing = False  # a Continue waits for the other steps, or is being stored
@@ -122,7 +123,8 @@ class Replay:
             elif self.journal.follows_failure(name):
                 await self.lease.store(Entry("Child", name, "Scheduled"))
             else:
-                child = await self.lease.submit(name, type, payload, options, call.compensates or self.journal.cancelling)
+                is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
+                child = await self.lease.submit(name, type, payload, options, call.compensates or is_spared)
                 outcome = await self.lease.store(Entry("Child", name, ref=child))
                 await self.end_attempt(call)
                 return outcome
@@ -263,6 +265,9 @@ class Replay:
         async with self.lease.reading:
             if self.journal.cancelling:
                 return
+            if self.job._yielded:
+                raise self.lease.fail(entry.name, "step.continue_as_new cannot follow a yield, because the items of the next round would "
+                                                  "be skipped as repeats")
             try:
                 await self.lease.replace_journal(entry)
             finally:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sized
 from typing import NamedTuple
 
 from .._loop import hop, resolve, tell
@@ -44,7 +44,8 @@ class Wait(NamedTuple):
 
 
 class Waiting:
-    def __init__(self, lease: Lease) -> None:
+    def __init__(self, lease: Lease, attempts: Sized) -> None:
+        self.attempts = attempts  # those that are running
         self.lease, self.job, self.journal, self.loop = lease, lease.job, lease.journal, lease.link.loop
         self.cancellation, self.branches = lease.cancellation, Branches(lease.job)
         self.used: set[str] = set()  # the names of the steps that this delivery has reached
@@ -103,7 +104,7 @@ class Waiting:
 
     async def hold(self, call: Call, kind: int) -> None:
         """Returns when the handler may get the step's outcome."""
-        if not self.cancellation.must_hold(call):
+        if not self.cancellation.must_hold(call, kind):
             return
         self.cancellation.held[call] = kind
         try:
@@ -141,6 +142,8 @@ class Waiting:
 
     def has_work(self) -> bool:
         """True if there are errors to release or a task to suspend, once the branches are at rest."""
+        if self.cancellation.holds_results():  # they wait only until the other steps have begun, whose attempts may depend on them
+            return len(self.waits) + len(self.attempts) == len(self.active)
         if not self.all_wait():
             return False
         time_left = min(wait.deadline for wait in self.waits.values()) - self.loop.time()
@@ -220,7 +223,7 @@ class Waiting:
         if finding.state != IDLE:
             if quiet < min(self.patience, PATIENCE if finding.state == UNSURE else math.inf):
                 return
-            self.patience -= quiet
+            self.patience -= 0 if self.cancellation.holds_results() else quiet
         self.cancellation.release(finding.queued)
         self.wake_all()
 
