@@ -387,7 +387,8 @@ class Steps:
         if kind and (outer := INSIDE.get()) and outer[0] is replay:
             raise self._misuse(name, f'it is inside the function of step "{outer[1]}", which a replay does not run; move it out')
         call = Call(kind, name, compensates=self._compensation is self, in_except=_is_in_except_block(),
-                    caller=loop and asyncio.current_task(), is_early=not replay.cancellation.has_ended_attempt)
+                    caller=running_branch() if loop or replay.cancellation.owed else None,  # that is slow in a thread
+                    is_early=not replay.cancellation.has_ended_attempt)
 
         async def step() -> Any:
             with replay.waiting.taking_step(call):
@@ -474,27 +475,26 @@ class Steps:
 
     # ---- attempts
 
-    async def _call(self, name: str, function: Callable[[], Any], timeout_ms: int | None) -> Any:
+    async def _call(self, name: str, function: Callable[[], Any], timeout_ms: int | None) -> tuple[Any, bool]:
+        """Returns the result, and whether the function has ignored a timeout."""
         task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, INSIDE.set((self._replay, name))
         if task:
             self._attempts.add(task)
         try:
-            if inspect.isawaitable(out := function()):
-                return await within(out, timeout_ms) if task else block(background(COROUTINES), within(out, timeout_ms))
-            if timeout_ms is not None:
-                raise self._misuse(name, CANNOT_STOP)
-            return out
+            if not inspect.isawaitable(out := function()):
+                return out, timeout_ms is not None
+            return await within(out, timeout_ms) if task else block(background(COROUTINES), within(out, timeout_ms)), False
         finally:
             self._attempts -= {task}
             INSIDE.reset(inside)
 
     async def _run(self, call: Call, function: Callable[[], Any], rules: Callable[[], tuple[RetryPolicy, int | None]], returns: Any,
                    codec: Codec) -> Any:
-        name, path, attempt = call.name, f'the result of step "{call.name}"', None
+        name, path, attempt, ignores_timeout = call.name, f'the result of step "{call.name}"', None, False
         while (entry := await self._outcome_of(call, self._replay.run(call, attempt))).state == "Scheduled":
             (policy, timeout_ms), began, has_returned = self._valid(name, rules), time.monotonic(), False
             try:
-                out, has_returned = await self._call(name, function, timeout_ms), True
+                (out, ignores_timeout), has_returned = await self._call(name, function, timeout_ms), True
                 data = with_trailer(await convert(encoded, codec, out, path))
                 value = await convert(value_of, OWN, codec, data, returns, path)
                 attempt = Entry("Run", name, value=data, attempt=entry.attempt + 1)
@@ -503,6 +503,9 @@ class Steps:
                     raise
                 attempt = self._failed_attempt(entry, failure_of(error), None if has_returned else policy)
             attempt = attempt._replace(duration_ms=min(int((time.monotonic() - began) * 1000), 0xFFFFFFFF))
+
+        if ignores_timeout:  # only now, because the function has had its effect, which a retry of the task must not repeat
+            raise self._misuse(name, CANNOT_STOP)
         return value if attempt else await self._own_value(entry, path, returns, codec)
 
     def _failed_attempt(self, due: Entry, failure: Failure, policy: RetryPolicy | None) -> Entry:

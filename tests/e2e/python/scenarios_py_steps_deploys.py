@@ -5,10 +5,12 @@ Usage: run.py scenarios_py_steps_deploys BUILD_DIR [TEST...]"""
 import importlib
 import importlib.util
 import itertools
+import json
 import pathlib
 import re
 import sys
 import types
+from unittest import mock
 
 import pooled
 from broker import WAIT_S, Broker, contains, equal, main, wait_until
@@ -105,6 +107,41 @@ def a_class_that_no_longer_fits_stops_the_task_without_compensation_until_it_is_
             equal((task.result(WAIT_S), refunds), ("Receipt(id='a', currency='EUR')", []), f"{source}, {package}")
 
 
+def a_replay_imports_the_class_of_a_result_but_not_that_of_a_message(scratch: pathlib.Path) -> None:
+    def make(module: str) -> object:
+        return importlib.import_module(module).Receipt(id="a")
+    modules = "for_result", "for_message", "removed"
+    for module in modules:
+        (scratch / f"{module}.py").write_text("import dataclasses\n" + SHAPES["dataclasses"] % "")
+
+    with new_app("mock://") as app, mock.patch.object(sys, "path", [*sys.path, str(scratch)]):
+        @app.register
+        def order(ctx: Context) -> str:
+            values = [ctx.step.run(module, lambda module=module: make(module)) for module in ("for_result", "removed")]
+            values.append(ctx.step.receive("message"))
+            ctx.step.receive("go")
+            return repr(values)
+        with app:
+            (task := order.submit()).send("message", make("for_message"))
+            suspended_in(task, "go")
+
+            (scratch / "removed.py").unlink()
+            for module in modules:
+                del sys.modules[module]
+            importlib.invalidate_caches()
+            importlib.import_module("hillock._values._records").sent_here.clear()
+            task.send("go")
+            equal(task.result(WAIT_S), "[Receipt(id='a'), {'id': 'a'}, {'id': 'a'}]", "the values in the replay")
+
+
+def attrs_changes_no_encoding_of_an_earlier_version(_: pathlib.Path) -> None:
+    if not importlib.util.find_spec("attrs"):
+        return
+    shop = deploy("attrs", "@attrs.define(slots=False)\nclass Base:\n pass\n@dataclasses.dataclass\nclass Receipt(Base):\n id: str\n"
+                           "@attrs.define(slots=False, init=False)\nclass Name(str):\n pass")
+    equal(json.loads(hillock.JSON.encode([shop.Receipt("a"), shop.Name("b")])), [{"id": "a"}, "b"], "the JSON form")
+
+
 def a_hint_adds_the_default_to_the_result_of_a_child(_: pathlib.Path) -> None:
     """Such a result is plain JSON, without type notes."""
     for package, stored in (("dataclasses", b'{"id":"a"}'), ("typing", b'["a"]'), ("attrs", b'{"id":"a"}')):
@@ -138,6 +175,16 @@ def a_child_process_suspends_behind_a_semaphore(_: Broker) -> None:
     equal(process.end(15), 0, process.text)
 
 
+@pooled.with_broker()
+def a_generator_that_has_yielded_cannot_continue(_: Broker) -> None:
+    for processes in (False, True):
+        process = worker(processes)
+        for name in ("feed", "feed_awaited"):
+            with raises("PERMANENT", "cannot follow a yield"):
+                hillock.find("s", name).submit().result(WAIT_S)
+        equal(process.end(15), 0, process.text)
+
+
 def a_child_process_has_every_field_of_the_job_that_steps_read(_: pathlib.Path) -> None:
     package = ROOT / "clientlib/python/hillock"
     sources = [path.read_text() for path in [package / "steps.py", *package.glob("_steps/*.py")]]
@@ -150,4 +197,5 @@ def a_child_process_has_every_field_of_the_job_that_steps_read(_: pathlib.Path) 
 main([a_stored_object_keeps_its_class_when_that_gains_a_field_with_a_default,
       a_class_that_no_longer_fits_stops_the_task_without_compensation_until_it_is_fixed, a_hint_adds_the_default_to_the_result_of_a_child,
       a_stopping_worker_hands_the_task_over_between_steps, a_child_process_suspends_behind_a_semaphore,
-      a_child_process_has_every_field_of_the_job_that_steps_read])
+      a_child_process_has_every_field_of_the_job_that_steps_read, a_generator_that_has_yielded_cannot_continue,
+      a_replay_imports_the_class_of_a_result_but_not_that_of_a_message, attrs_changes_no_encoding_of_an_earlier_version])

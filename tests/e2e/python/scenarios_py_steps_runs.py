@@ -97,6 +97,30 @@ def an_attempt_is_stopped_at_its_timeout_and_retried(app: "hillock.App") -> None
     equal(len(stopped), 2, "the attempts that were stopped")
 
 
+def a_plain_lambda_with_a_timeout_is_refused_but_does_not_run_twice(_: pathlib.Path) -> None:
+    charges = []
+    with new_app("mock://") as app:
+        @app.register
+        def order(ctx: Context) -> None:
+            ctx.step.run("charge", lambda: charges.append(ctx.attempt), timeout=WAIT_S if ctx.attempt == 1 else None)
+        with app:
+            with raises("PERMANENT", "a plain function cannot be stopped"):
+                (task := order.submit()).result(WAIT_S)
+            request(order, "task retry", tasks=[task])
+            task.result(WAIT_S)
+    equal(charges, [1], "the deliveries that have charged")
+
+
+def type_notes_leave_room_for_the_message(_: pathlib.Path) -> None:
+    values = {str(number): [(1,), {2}, datetime.date(2030, 1, 2)][number % 3] for number in range(1000)}
+    with new_app("mock://") as app:
+        @app.register
+        def order(values: object, ctx: Context) -> object:
+            return values, len(ctx.step.receive("paid"))
+        with app:
+            equal(order.options(unique="a", message=("paid", "x" * 16_100)).submit(values).result(WAIT_S), (values, 16_100), "the result")
+
+
 def misuse_is_final_but_the_arguments_of_a_finished_step_do_not_matter(_: pathlib.Path) -> None:
     with new_app("mock://") as app:
         code, child = [None], app.register(lambda number: number, name="child")
@@ -325,4 +349,5 @@ main([a_submission_with_a_message_reaches_the_one_open_run, a_message_at_the_sta
       the_mock_skips_the_timeout_of_a_race_for_one_round, a_round_ends_after_its_running_steps_and_loses_no_message,
       a_key_is_never_that_of_an_earlier_round_or_of_a_step_that_was_reset, a_slow_step_is_shown_as_running_also_after_the_entry_of_another,
       a_parent_is_woken_only_when_all_its_children_have_ended, an_attempt_is_no_longer_the_last_once_a_step_is_stored,
-      an_older_broker_counts_the_first_end_of_a_child_and_runs_compensation, an_older_broker_is_named_as_the_cause])
+      an_older_broker_counts_the_first_end_of_a_child_and_runs_compensation, an_older_broker_is_named_as_the_cause,
+      a_plain_lambda_with_a_timeout_is_refused_but_does_not_run_twice, type_notes_leave_room_for_the_message])

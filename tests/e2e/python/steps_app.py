@@ -4,6 +4,7 @@ import asyncio
 import functools
 import os
 import time
+from collections.abc import AsyncIterator, Iterator
 
 import hillock
 
@@ -68,6 +69,20 @@ async def approve(ctx: hillock.Context) -> list[str]:
         async with place:
             return await ctx.step.receive(who)
     return await asyncio.gather(ask("ann"), ask("bob"))
+
+
+@app.register
+def feed(ctx: hillock.Context) -> Iterator[int]:
+    yield (number := ctx.step.carried(0))
+    if not number:
+        ctx.step.continue_as_new(1)
+
+
+@app.register
+async def feed_awaited(ctx: hillock.Context) -> AsyncIterator[int]:
+    yield (number := await ctx.step.carried(0))
+    if not number:
+        await ctx.step.continue_as_new(1)
 
 
 if __name__ == "__main__":

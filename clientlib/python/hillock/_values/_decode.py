@@ -104,7 +104,7 @@ class Reader:
     trial: bool = False  # the sender's check of its own payload: structures are not expanded
     foreign: bool = False  # the hint is the caller's own wish, not the function's: where it says Any, values keep their JSON form
     stored: bool = False  # the value comes from a journal: an object whose class has changed keeps it, or raises ClassChanged
-    trusted: bool = False  # the receiver has written the value itself, so it may run the constructor of a class that no hint names
+    trusted: bool = False  # the receiver has written the value itself, so it may import and construct a class that no hint names
 
     @functools.cached_property
     def exactly(self) -> Reader:
@@ -174,6 +174,8 @@ class Reader:
                     if type(own := self.exactly.check(value, type(one), path)) is type(one) and own == one:
                         return one
         elif value.sent:
+            if self.trusted:
+                _records.import_class(value.sent)
             if isinstance(kind, type) and (own := self._class_of(value, kind)):
                 with contextlib.suppress(NeedsHint):
                     return self._object(value, own, kind, hint, path)

@@ -6,6 +6,7 @@ import base64
 import collections
 import collections.abc
 import contextlib
+import dataclasses
 import datetime
 import decimal
 import enum
@@ -213,7 +214,7 @@ class Writer:
             return form
         if isinstance(value, (collections.abc.Mapping, *MANY, range)):
             return self._builtin(value, other)
-        if _records.is_data_class(kind) or hasattr(value, "model_validate") or hasattr(value, "parse_obj"):
+        if dataclasses.is_dataclass(kind) or hasattr(value, "model_validate") or hasattr(value, "parse_obj"):
             return self._record(value, other)
         if hasattr(value, "get_secret_value"):
             plain, note = self.form(value.get_secret_value())
@@ -223,6 +224,8 @@ class Writer:
         if other:
             with contextlib.suppress(TypeError, ValueError):
                 return self.form(other(value))
+        if _records.is_attrs_class(kind):  # last, because version 0.4.0 has encoded some of them in the ways above
+            return self._record(value, other)
         raise InvalidInput(f"the class {kind.__name__} cannot be encoded as JSON; use hillock.structure or another codec")
 
 

@@ -125,6 +125,7 @@ def with_header(data: bytes, service: str, options: dict[str, Any]) -> tuple[byt
     value = _seal(service) + (text if text[:1] == b"[" else base64.b64encode(text)).decode()
     size = HEAD_FIELDS + 8 * len(options.get("after") or ()) + 2 * len(str(options.get("require", "")).encode())
     size += sum(32 + len(f"{name}{item}".encode()) for name, item in headers.items())
+    size += len(options["message"].data) if options.get("message") else 0
     if len(value) > min(VALUE_MAX, HEAD_MAX - size) or len(headers) >= HEADERS_MAX:
         return with_trailer(data), options
     return bytes(data), {**options, "headers": {**headers, HEADER: value}}

@@ -5,14 +5,16 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import importlib
 import inspect
+import logging
 import sys
 import types
 import weakref
 import zlib
 from typing import Any, NamedTuple
 
-from .._scripts import MAIN, places, script_name
+from .._scripts import MAIN, local_name, places, script_name
 from ._hints import descendants, hints_of, name_of
 from ._notes import SentClass
 
@@ -26,9 +28,14 @@ def pydantic_version(kind: Any) -> int:
     return 2 if hasattr(kind, "__pydantic_fields_set__") else 1 if hasattr(kind, "__fields_set__") else 0
 
 
+def is_attrs_class(kind: Any) -> bool:
+    """A class that is also a dataclass counts as that."""
+    return hasattr(kind, "__attrs_attrs__") and not dataclasses.is_dataclass(kind)
+
+
 def is_data_class(kind: Any) -> bool:
     """True for a dataclass and for a class of attrs."""
-    return dataclasses.is_dataclass(kind) or hasattr(kind, "__attrs_attrs__")
+    return dataclasses.is_dataclass(kind) or is_attrs_class(kind)
 
 
 def is_record(kind: Any) -> bool:
@@ -54,7 +61,7 @@ def _attrs_field(attribute: Any) -> AttrsField:
 
 def construct(kind: Any, fields: dict[str, Any]) -> Any:
     """Calls the constructor with the values of these fields."""
-    if hasattr(kind, "__attrs_attrs__"):
+    if is_attrs_class(kind):
         fields = {getattr(fields_of(kind).get(name), "parameter", name): item for name, item in fields.items()}
     return kind(**fields)
 
@@ -63,7 +70,7 @@ def construct(kind: Any, fields: dict[str, Any]) -> Any:
 def fields_of(kind: Any) -> dict[str, Any]:
     if version := pydantic_version(kind):
         return dict(kind.model_fields if version == 2 else kind.__fields__)
-    if hasattr(kind, "__attrs_attrs__"):
+    if is_attrs_class(kind):
         return {attribute.name: _attrs_field(attribute) for attribute in kind.__attrs_attrs__}
     return {field.name: field for field in dataclasses.fields(kind)}
 
@@ -104,7 +111,7 @@ def _converts(kind: Any) -> bool:
         marks = [mark for field in fields_of(kind).values() for mark in field.metadata] if version == 2 else []
         return any(lists) or any(hasattr(mark, "func") for mark in marks)
     source = getattr(getattr(kind.__init__, "__code__", None), "co_filename", "")
-    if hasattr(kind, "__attrs_attrs__"):
+    if is_attrs_class(kind):
         has_converters = any(field.converts for field in fields_of(kind).values())
         return has_converters or hasattr(kind, "__attrs_post_init__") or not source.startswith("<attrs generated")
     generated = source == "<string>"
@@ -134,10 +141,30 @@ def loaded(sent: SentClass) -> Any:
     return sent_here.get((sent.module, sent.name))
 
 
+def _has_place(sent: SentClass) -> bool:
+    """False for a class that was made at run time."""
+    return all(map(str.isidentifier, sent.name.split("."))) and sent.module.partition(".")[0] not in (*_LIBRARIES, "types", "abc")
+
+
+@functools.lru_cache(1024)
+def _import_once(module: str) -> None:
+    try:
+        importlib.import_module(module)
+    except Exception as error:  # the handler may not even use the value
+        logging.getLogger("hillock").warning("the stored objects of module %.80r get their JSON form, because its import has failed: %r",
+                                             module, error)
+
+
+def import_class(sent: SentClass) -> None:
+    """Only for a value that the receiver has written itself. It also waits for an import in another thread, and never runs a script."""
+    is_script = sent.module.rpartition(".")[2] in MAIN or local_name(sent.module) in MAIN
+    if not is_script and _has_place(sent) and not loaded(sent):
+        _import_once(sent.module)
+
+
 def is_gone(sent: SentClass) -> bool:
-    """True if the class's module is loaded and lacks it. A class that was made at run time has no such place."""
-    has_place = all(map(str.isidentifier, sent.name.split("."))) and sent.module.partition(".")[0] not in (*_LIBRARIES, "types", "abc")
-    return has_place and not loaded(sent) and places(sent.module, sent.script)[0] in sys.modules
+    """True if the class's module is loaded and lacks it."""
+    return _has_place(sent) and not loaded(sent) and places(sent.module, sent.script)[0] in sys.modules
 
 
 def matching(sent: SentClass, kind: type, by_name: bool) -> Any:
