@@ -27,6 +27,7 @@ def build_node(scratch: pathlib.Path) -> list[object]:
 @functools.cache
 def build_go(scratch: pathlib.Path) -> list[object]:
     project = shutil.copytree(HERE / "go", scratch / "go")
+    shutil.copytree(toolchains.GO / "internal/interpreter", project / "interpreter")  # another module cannot import an internal package
     toolchains.make_go_project(project)
     toolchains.go("build", "-o", scratch / "go_worker", ".", folder=project)
     return [scratch / "go_worker"]

@@ -1,4 +1,5 @@
-// Runs the Go interpreter of the shared cases as a worker, until SIGTERM. run.py builds it in a module named "example".
+// Runs the Go interpreter of the shared cases as a worker, until SIGTERM.
+// run.py builds it in a module named "example", with a copy of clientlib/go/internal/interpreter.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // Package interpreter runs the programs of tests/steps/cases.txt, whose notation is in tests/steps/README.md.
-// The library's tests run it in a TestWorker. tests/steps/go links to this file, and runs it as a worker of a real broker.
+// The library's tests run it in a TestWorker. tests/steps/run.py copies this folder, and runs it in a worker of a real broker.
 package interpreter
 
 import (

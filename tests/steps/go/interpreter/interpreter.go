@@ -1,1 +1,0 @@
-../../../../clientlib/go/internal/interpreter/interpreter.go
