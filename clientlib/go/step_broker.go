@@ -152,6 +152,13 @@ func (b *brokerJournal) hasSteps2() bool {
 	return c.hasSteps2()
 }
 
+func (b *brokerJournal) hasYielded() bool {
+	c := b.job.client()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return b.job.storedYields > 0 || b.job.more().yields > 0
+}
+
 // stop also reports the outcome if the handler does not return, as when it ignores ErrSuspended in a loop.
 func (b *brokerJournal) stop(cause *Error) {
 	b.job.tell(func(l *leases, job *Job) {

@@ -88,7 +88,7 @@ func isOpenEnded(kind wire.StepKind) bool {
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
 func (s *steps) mustCancel(state *stepState) bool {
 	switch {
-	case !s.cancelling || state.spared || state.owed || state.kind == wire.StepKindClose:
+	case !s.cancelling || state.spared || state.kind == wire.StepKindClose:
 		return false
 	case s.marked:
 		state.spared = state.compensation
@@ -97,7 +97,7 @@ func (s *steps) mustCancel(state *stepState) bool {
 		followsCancellation := s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
 		state.spared = followsFailure || followsCancellation
 	}
-	return !state.spared
+	return !state.spared && !state.owed
 }
 
 func (state *stepState) wasScheduledBefore(position int) bool {

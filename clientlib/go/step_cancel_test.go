@@ -241,6 +241,32 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 		same(t, ran.String(), "check")
 	})
 
+	for name, compensates := range map[string]bool{"marked": false, "unmarked": false, "after_a_failure": true} {
+		name, compensates := name, compensates
+		t.Run("a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it_"+name, func(t *testing.T) {
+			kind := Define[none, none]("child")
+			w, task := startTestRun(t, func(ctx context.Context, job *Job) (none, error) {
+				if _, _ = Carried(job, 0); name == "marked" {
+					job.Compensation(ctx)
+				} else if name == "after_a_failure" {
+					_ = failingStep(ctx, job, "ship")
+				}
+				if job.Attempt() == 1 {
+					return none{}, Snooze(time.Hour)
+				}
+				_, err := kind.SubmitChild(ctx, job, "child", none{})
+				return none{}, err
+			})
+			kind.HandleTest(w, func(context.Context, *Job, none) (none, error) { return none{}, nil })
+
+			succeeds(t, w.Advance(ctx, 0))
+			succeeds(t, task.Cancel())
+			got(task.Result(ctx))(t)
+			children, _ := task.Children()
+			same(t, children[0].IsCompensation(), compensates)
+		})
+	}
+
 	t.Run("compensation_can_wait_after_a_refused_continue", func(t *testing.T) {
 		w, task := startTestRun(t, func(ctx context.Context, job *Job) (string, error) {
 			if err := ContinueAsNew(ctx, job, 1); !errors.Is(err, ErrCancelled) {

@@ -5,7 +5,6 @@ package hillock
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -40,7 +39,7 @@ func (t *TaskType[In, Out]) SubmitChild(ctx context.Context, job *Job, name stri
 		}
 
 		var id uint64
-		compensates := (state.compensation || s.cancelling) && s.journal.hasSteps2()
+		compensates := (state.compensation || state.spared) && s.journal.hasSteps2()
 		s.unlocked(func() { id, err = t.submitChild(ctx, s, name, input, options, compensates) })
 		s.noteAttemptEnded(state)
 		if err == nil {
@@ -83,14 +82,10 @@ func (t *TaskType[In, Out]) submitChild(ctx context.Context, s *steps, name stri
 	withCompensation := func(o *taskOptions) { o.head.Compensation = compensates }
 	options = append(slices.Clip(options), WithParent(job.ID()), WithIdempotencyKey(job.StepKey(name)), withCompensation)
 	var task Task[Out]
-	submit := func() (err error) {
+	err = persist(ctx, func() (err error) {
 		task, err = t.Submit(ctx, s.client, input, options...)
 		return err
-	}
-	if err = persist(ctx, submit); compensates && errors.Is(err, ErrUnsupported) { // a cluster refuses the flag during its upgrade
-		compensates = false
-		err = persist(ctx, submit)
-	}
+	})
 	return task.ID, err
 }
 

@@ -182,3 +182,15 @@ func TestStepsCountTheFirstEndIfTheBrokerRefusesALaterOne(t *testing.T) {
 	failsWith(t, err, "broken")
 	same(t, refusals.Load(), 1)
 }
+
+// The other libraries do the same, and a journal must mean the same to all of them.
+func TestStepsTakeTheLatestEndOfAFailedChildAtEachRedrive(t *testing.T) {
+	index := newJournalIndex()
+	for i, state := range []wire.TaskState{wire.TaskStateDead, wire.TaskStateDone, wire.TaskStateDone} {
+		end, redrive := arrival(wire.StepKindChildEnd, "", 7), arrival(wire.StepKindRedrive, "", 0)
+		end.State = state
+		index.addArrival(&end, uint64(2*i))
+		index.addArrival(&redrive, uint64(2*i+1))
+		same(t, index.firstEnd(7).number, uint64(2*i))
+	}
+}

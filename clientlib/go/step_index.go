@@ -126,7 +126,7 @@ func (x *journalIndex) redrive() {
 	}
 	for _, child := range x.children {
 		for _, end := range child.ends[:len(child.ends)-1] {
-			if end.counted().State != wire.TaskStateDone && end.arrivals > x.actedAt {
+			if end.State != wire.TaskStateDone && end.arrivals > x.actedAt {
 				end.replacement = child.latest()
 			}
 		}

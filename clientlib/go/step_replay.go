@@ -41,6 +41,8 @@ type journal interface {
 	showRunning(names string)
 	// hasSteps2 reports whether the broker has that feature. It may be called with steps.mu.
 	hasSteps2() bool
+	// hasYielded reports whether any delivery of the task has yielded an item. It may be called with steps.mu.
+	hasYielded() bool
 	// stop ends the job's context.
 	stop(cause *Error)
 }

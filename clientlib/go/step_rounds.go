@@ -71,7 +71,7 @@ func Carried[T any](job *Job, first T) (value T, err error) {
 // its id, its input and its unread messages. Steps that are running finish first. Children keep running, but cannot be awaited any more.
 //
 // It always returns an error, which the handler should return. That is ErrSuspended, or one that matches ErrCancelled if the task has been
-// cancelled. It cannot follow a CloseInbox that has closed the inbox.
+// cancelled. It cannot follow a Job.Yield, or a CloseInbox that has closed the inbox.
 func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	s, err := job.openSteps(continueName)
 	if err != nil {
@@ -94,6 +94,9 @@ func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	}
 	if !s.journal.hasSteps2() {
 		return s.abort(continueName, needsSteps2("ContinueAsNew"))
+	}
+	if s.journal.hasYielded() {
+		return s.misuse(continueName, "ContinueAsNew cannot follow a Yield, because the items of the next round would be skipped as repeats")
 	}
 
 	if err := s.endRound(ctx, carried); err != nil {

@@ -48,6 +48,21 @@ func TestStepsInRounds(t *testing.T) {
 		same(t, got(task.Result(ctx))(t), []string{padding, id + "-charge", id + ".1-charge", id + ".2-charge"})
 	})
 
+	t.Run("a_round_cannot_end_after_a_yield", func(t *testing.T) {
+		handler := func(ctx context.Context, job *Job) (none, error) {
+			isLast, err := Carried(job, false)
+			if err = errors.Join(err, job.Yield(ctx, isLast)); isLast || err != nil {
+				return none{}, err
+			}
+			return none{}, ContinueAsNew(ctx, job, true)
+		}
+
+		_, task := startTestRun(t, handler)
+		_, err := task.Result(ctx)
+		failsWith(t, err, "cannot follow a Yield")
+		diesAtOnce(t, startRun(t, c, handler), "cannot follow a Yield")
+	})
+
 	t.Run("a_key_does_not_begin_the_steps", func(t *testing.T) {
 		task := startRun(t, c, func(_ context.Context, job *Job) (bool, error) {
 			if job.StepKey("charge"); job.Attempt() == 1 {

@@ -76,4 +76,6 @@ func (j *testJournal) showRunning(string) {}
 
 func (j *testJournal) hasSteps2() bool { return true }
 
+func (j *testJournal) hasYielded() bool { return j.yielded.Load() }
+
 func (j *testJournal) stop(cause *Error) { j.job.stop(cause) }

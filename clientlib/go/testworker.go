@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -45,6 +46,7 @@ type testTask struct {
 	wakeAt     time.Duration
 	suspended  bool
 	waitsFor   string
+	yielded    atomic.Bool // it needs no lock
 
 	entries  []wire.Step // a Scheduled one has its deadline by the worker's clock
 	arrivals uint64
@@ -136,6 +138,11 @@ func (w *TestWorker) sendWithStart(task *testTask) *testTask {
 }
 
 func (t *testTask) queue() string { return orDefault(t.head.Queue, t.head.Type) }
+
+func (t *testTask) noteYield(any) error {
+	t.yielded.Store(true)
+	return nil
+}
 
 // Elapsed returns the time that has passed on the worker's clock.
 func (w *TestWorker) Elapsed() time.Duration {
@@ -247,7 +254,7 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 	w.elapsed, task.wakeAt, task.suspended = max(w.elapsed, task.wakeAt), never, false
 	task.deliveries++
 	isLast := task.head.MaxAttempts == 1 || task.head.Redelivery == wire.RedeliveryNever // no attempt of it has failed
-	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: task.queue()})
+	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: task.queue(), Yield: task.noteYield})
 	job.from.head, job.input = &task.head, slices.Clone(task.input)
 	now := clockOrigin.Add(w.elapsed)
 	s := newSteps(job, nil, &testJournal{task, job}, func() time.Time { return now }, &w.late)
