@@ -3,4 +3,5 @@ import "./steps/broker.js";
 import "./steps/kit.js";
 import "./steps/agreement.js";
 import "./steps/cases.js";
+import "./steps/cut_off.js";
 import "./steps/worker.js";

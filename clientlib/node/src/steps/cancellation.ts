@@ -13,6 +13,8 @@ export interface Step {
   endsAsCancelled?: boolean;
   /** An earlier delivery may have been running it, and this one has not tried it yet. */
   mayBeCutOff?: boolean;
+  /** Before that attempt, the other branches have had the time to reach their own steps. */
+  hasLetOthersCatchUp?: boolean;
 }
 
 /** The kinds that can wait for a long time without doing any work, even through a child. */
@@ -21,8 +23,9 @@ const IDLE_KINDS: readonly number[] = [StepKind.Sleep, StepKind.Receive, StepKin
 export class Cancellation {
   /** The program marks its compensation, so its other steps are forward work. */
   marked = false;
-  /** The error that this delivery has returned to the program. Without a mark, that is the only sign of a compensation. */
-  #seen: "nothing" | "failure" | "cancellation" = "nothing";
+  /** The errors that this delivery has returned to the program. Without a mark, they are the only sign of a compensation. */
+  #gotFailure = false;
+  #gotCancellation = false;
   #inProgress = 0;
   #hadParallelSteps = false;
   /** The steps that an earlier delivery may have been running when it ended. */
@@ -32,7 +35,7 @@ export class Cancellation {
 
   /** True if only a replay can tell a branch that compensates for a failure from the branches that do forward work. */
   get needsReplay(): boolean {
-    return !this.marked && this.#seen === "failure" && this.#hadParallelSteps;
+    return !this.marked && this.#gotFailure && !this.#gotCancellation && this.#hadParallelSteps;
   }
 
   /** For a step that has no outcome and no running attempt. The first answer under a Cancel is final. */
@@ -43,8 +46,15 @@ export class Cancellation {
   wouldEnd({ name, kind, compensates }: Step): boolean {
     if (!this.history.cancelling) return false;
     if (this.marked) return !compensates;
-    if (this.#seen === "cancellation") return this.history.beganBeforeCancellation(name);
-    return this.#seen === "nothing" || IDLE_KINDS.includes(kind);
+
+    const followsFailure = this.#gotFailure && !IDLE_KINDS.includes(kind);
+    const followsCancellation = this.#gotCancellation && !this.history.beganBeforeCancellation(name);
+    return !followsFailure && !followsCancellation;
+  }
+
+  /** False for forward work, even if that runs in spite of a Cancel because it was cut off. */
+  isCompensation(step: Step): boolean {
+    return step.compensates || (this.history.cancelling && !this.ends(step));
   }
 
   /** The journal has been read, and the broker has reported a cut-off. After a Cancelled outcome, a new step would have had an entry. */
@@ -63,7 +73,7 @@ export class Cancellation {
     if (this.#cutOff !== "any") return this.#cutOff.has(name);
 
     // No earlier delivery has seen a cancellation, so none has reached a step that follows from one.
-    return this.#seen !== "cancellation" || this.history.steps.has(name);
+    return !this.#gotCancellation || this.history.steps.has(name);
   }
 
   stepBegins(): void {
@@ -75,11 +85,12 @@ export class Cancellation {
     this.#inProgress--;
 
     const hasMovedOn = succeeded && IDLE_KINDS.includes(kind) && this.#inProgress === 0;
-    if (hasMovedOn && this.#seen === "failure") this.#seen = "nothing";
+    if (hasMovedOn) this.#gotFailure = false;
   }
 
   /** The program gets an error. */
   noteError(isCancellation: boolean): void {
-    if (this.#seen !== "cancellation") this.#seen = isCancellation ? "cancellation" : "failure";
+    if (isCancellation) this.#gotCancellation = true;
+    else this.#gotFailure = true;
   }
 }

@@ -63,12 +63,13 @@ export class Children {
     };
   }
 
-  async #submit({ name, compensates }: Step, definition: AnyDefinition, input: unknown, options: TaskOptions<never>): Promise<void> {
+  async #submit(step: Step, definition: AnyDefinition, input: unknown, options: TaskOptions<never>): Promise<void> {
     const { replay } = this;
+    const { name } = step;
     const began = performance.now();
     let ref;
     try {
-      ref = await replay.host.submit(definition, input, { ...options, key: keyOf(replay, name) }, compensates || replay.history.cancelling);
+      ref = await replay.host.submit(definition, input, { ...options, key: keyOf(replay, name) }, replay.cancellation.isCompensation(step));
     } catch (error) {
       const isRefusal = error instanceof HillockError && !error.outcomeUnknown && !isTemporary(codeNumber(error));
       throw isRefusal ? replay.misuse(`step "${name}": cannot submit ${definition.name}: ${error.text}`) : replay.abort(error);

@@ -10,7 +10,7 @@ import type { SchedulerHost } from "./scheduler.js";
 export interface StepHost extends JournalStore, SchedulerHost {
   /** The broker knows what version 0.5.0 has added to steps. */
   readonly hasSteps2: boolean;
-  /** The handler is a generator, and has yielded an item in this delivery. */
+  /** The handler is a generator, and has yielded an item in this delivery or an earlier one. */
   hasYielded(): boolean;
   /** Aborts when the handler should stop. */
   readonly signal: AbortSignal;

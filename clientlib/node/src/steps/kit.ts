@@ -168,7 +168,6 @@ class MemoryTask implements TestTask {
   /** Runs the handler from the top, until it ends or the task is suspended. */
   async deliver(handler: AnyHandler, worker: AnyDefinition): Promise<void> {
     this.deliveries++;
-    this.#hasYielded = false;
     [this.due, this.suspension] = [Infinity, undefined];
     const stop = new AbortController();
     const outcome = await new Promise<Outcome | undefined>((resolve) => {

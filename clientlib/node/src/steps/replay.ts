@@ -17,7 +17,7 @@ import { replayed, StepFailed } from "./errors.js";
 import type { History } from "./history.js";
 import type { StepHost } from "./host.js";
 import { Journal } from "./journal.js";
-import { Scheduler, type Unreached } from "./scheduler.js";
+import { Scheduler, Turn, type Unreached } from "./scheduler.js";
 
 const { Cancelled, Failed, Scheduled } = TaskState;
 
@@ -51,8 +51,10 @@ export class Replay {
   readonly #called: Step[] = [];
   /** Each ends when its attempt is stored or given up. */
   readonly #attempts = new Set<Promise<void>>();
-  /** While there is a reason, no step gets a new entry except from a running attempt, and no error is returned. */
-  #freezes = 0;
+  /** A call of `alone` is in progress. */
+  #isAlone = false;
+  /** The task is being handed over, because only a replay can give each branch its cancellation. */
+  #restarts = false;
   #knowsCancel = false;
   #loading: Promise<void> | undefined;
   /** The steps of earlier deliveries that this one may not have reached yet, the oldest last. */
@@ -99,7 +101,7 @@ export class Replay {
   #arrived(): void {
     const isNewCancel = this.history.cancelling && !this.#knowsCancel;
     this.#knowsCancel = this.history.cancelling;
-    if (isNewCancel && this.cancellation.needsReplay) this.#freezes++;
+    if (isNewCancel && this.cancellation.needsReplay) this.#restarts = true;
 
     this.scheduler.wakeAll();
   }
@@ -203,8 +205,9 @@ export class Replay {
     let entry;
     while (!(entry = this.history.steps.get(name)?.outcome)) {
       this.checkOpen();
-      if (this.isFrozen) await this.scheduler.defer();
-      else if (kind === StepKind.Close || this.#owesAttempt(step) || !this.cancellation.ends(step)) await advance();
+      const owesAttempt = this.#owesAttempt(step);
+      if (this.#isAlone || (this.#restarts && !owesAttempt)) await this.scheduler.defer();
+      else if (kind === StepKind.Close || owesAttempt || !this.cancellation.ends(step)) await advance();
       else await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
     }
 
@@ -224,7 +227,8 @@ export class Replay {
     const isCancellation = cancellations.has(error as object);
     while (this.isFrozen && !this.scheduler.closed) await this.scheduler.defer();
     if (this.history.cancelling && !this.scheduler.closed) {
-      await this.scheduler.holdBack({ isCancellation, position: this.history.steps.get(name ?? "")?.ended ?? 0 });
+      const turn = isCancellation ? Turn.Cancellation : Turn.Failure;
+      await this.scheduler.holdBack({ turn, position: this.history.steps.get(name ?? "")?.ended ?? 0 });
     }
 
     this.cancellation.noteError(isCancellation);
@@ -237,6 +241,12 @@ export class Replay {
     // After a hand-over, the broker would no longer report the cut-off.
     if (this.host.stopping && !step.mayBeCutOff) return this.scheduler.defer();
     if (this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
+
+    // Once this attempt has ended, the Cancel would end the step that was cut off in a slower branch.
+    if (step.mayBeCutOff && this.history.cancelling && !step.hasLetOthersCatchUp) {
+      step.hasLetOthersCatchUp = true;
+      return this.scheduler.holdBack({ turn: Turn.CutOffAttempt, position: Infinity });
+    }
 
     step.mayBeCutOff = false;
     const attempt = start();
@@ -258,19 +268,20 @@ export class Replay {
     return insideStep.getStore() === this;
   }
 
+  /** True while no error is returned, and no step gets a new entry except from an attempt that is running or owed. */
   get isFrozen(): boolean {
-    return this.#freezes > 0;
+    return this.#isAlone || this.#restarts;
   }
 
   /** Stops all other steps. Once their running attempts are stored, it calls `action`, and then lets them go on. */
   async alone(action: () => Promise<void>): Promise<void> {
-    this.#freezes++;
+    this.#isAlone = true;
     try {
       await Promise.allSettled(this.#attempts);
       await this.journal.flushed();
       await action();
     } finally {
-      this.#freezes--;
+      this.#isAlone = false;
       this.scheduler.wakeAll();
     }
   }

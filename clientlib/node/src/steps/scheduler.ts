@@ -74,10 +74,13 @@ export interface JournalView {
   missesBranch(before: number): boolean;
 }
 
-/** An error that waits until the other branches are at rest. */
-export interface HeldError {
-  isCancellation: boolean;
-  /** The position in the history of the outcome that has caused it. */
+/** The order in which held calls go on. Failures precede cancellations, so that every delivery judges their compensation alike. */
+export const Turn = { CutOffAttempt: 0, Failure: 1, Cancellation: 2 } as const;
+
+/** An error or an attempt that waits until the other branches are at rest. */
+export interface HeldCall {
+  turn: number;
+  /** The position in the history of the outcome that has caused the error, or Infinity. */
   position: number;
 }
 
@@ -95,7 +98,7 @@ export class Scheduler {
   #hasParked = false;
   /** Each wait has a function that ends it, and one that cancels its timer. */
   readonly #waits = new Map<Wait, { resolve: () => void; cancelTimer: () => void }>();
-  #held: (HeldError & { resolve: () => void })[] = [];
+  #held: (HeldCall & { resolve: () => void })[] = [];
   /** The steps that are left for the next delivery. */
   readonly #deferred: (() => void)[] = [];
   /** Since when errors are held or steps deferred, while no step has begun or ended. Arrivals must not prolong that wait. */
@@ -168,10 +171,10 @@ export class Scheduler {
     });
   }
 
-  /** Resolves when the program may get this error. Call it like `wait`. */
-  holdBack(error: HeldError): Promise<void> {
+  /** Resolves when it is this call's turn. Call it like `wait`. */
+  holdBack(call: HeldCall): Promise<void> {
     return new Promise((resolve) => {
-      this.#held.push({ ...error, resolve });
+      this.#held.push({ ...call, resolve });
       this.#leave();
     });
   }
@@ -280,19 +283,18 @@ export class Scheduler {
     return Math.max(forExpected, forLate);
   }
 
-  /** A hand-over drops the held errors, because the next delivery raises them again. */
+  /** A hand-over drops the held errors, because the next delivery raises them again. It would not repeat a cut-off attempt. */
   #endStall(since: number): void {
-    const handsOver = this.#deferred.length > 0;
+    const next = this.#held.reduce((least, { turn }) => Math.min(least, turn), Infinity);
+    const handsOver = this.#deferred.length > 0 && next !== Turn.CutOffAttempt;
     const earliest = this.#held.reduce((least, { position }) => Math.min(least, position), Infinity);
     const forBranch = handsOver || this.#gaveUpOnBranch ? 0 : this.#patienceFor(this.journal.missesBranch(earliest), since);
     const patience = Math.min(this.#holds > 0 ? Infinity : forBranch, PATIENCE_MAX_MS, this.host.timeLimit / 2);
     if (this.#staysPatient(patience, since)) return;
     if (handsOver) return this.handOver();
 
-    // The failures go first, so that the compensation for a failure is judged in the same way in every delivery.
-    const failures = this.#held.filter(({ isCancellation }) => !isCancellation);
-    const due = failures.length > 0 ? failures : this.#held;
-    this.#held = failures.length > 0 ? this.#held.filter(({ isCancellation }) => isCancellation) : [];
+    const due = this.#held.filter(({ turn }) => turn === next);
+    this.#held = this.#held.filter(({ turn }) => turn !== next);
     this.#gaveUpOnBranch ||= forBranch > 0;
     for (const { resolve } of due) this.#resume(resolve);
   }

@@ -109,7 +109,7 @@ export interface Steps {
    */
   receive<T = unknown>(name: string, options?: ReceiveOptions & { timeout?: undefined }): Promise<T>;
   receive<T = unknown>(name: string, options: ReceiveOptions): Promise<T | undefined>;
-  /** Submits a child task once. If the broker refuses it, this rejects with `StepFailed`. */
+  /** Submits a child task once. If the broker refuses it for good, the parent becomes a dead letter. */
   submit<Input, Output>(
     name: string, task: Target<Input, Output>, input: NoInfer<Input> | BlobRef, options?: ChildOptions<NoInfer<Input>>,
   ): Promise<Child<Output>>;
@@ -133,7 +133,7 @@ export interface Steps {
   carried<T = undefined>(initial?: T, options?: CarryOptions): Promise<T>;
   /**
    * Starts the handler again with an empty journal. The task keeps its id, its input and its unread messages. Return or await the
-   * promise. It never resolves, and rejects with `CANCELLED` if the task is cancelled.
+   * promise. It never resolves, and rejects with `CANCELLED` if the task is cancelled. It cannot follow a `yield` or a closed inbox.
    */
   continueAsNew(value?: unknown, options?: CarryOptions): Promise<never>;
   /**

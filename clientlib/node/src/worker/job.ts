@@ -395,7 +395,7 @@ export class Job {
   // Generators
 
   get hasYielded(): boolean {
-    return this.#yields > 0;
+    return this.#yields > 0 || this.storedYields > 0;
   }
 
   /** Sends one item, unless an earlier attempt has stored it. Returns when the generator may go on. */

@@ -288,6 +288,30 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
     assert.deepEqual([await task.result(), ran], [["rejected", "rejected"], []]);
   });
 
+  both("parallel branches submit equal children as compensation", async (start, place) => {
+    const refund = await place.serve(() => "refunded");
+    const task = await start(async (step) => {
+      const undo = step.compensation();
+      return undo.wait("all", await Promise.all(range(2).map((at) => undo.submit(`refund-${at}`, refund, at))));
+    });
+
+    assert.deepEqual(await task.result(), ["refunded", "refunded"]);
+  });
+
+  both("a round cannot end after a yield of an earlier delivery", async (start) => {
+    const task = await start(async function* (step, { attempt }) {
+      if (attempt === 1) yield 1;
+      if (await step.carried(false)) return;
+
+      await step.receive("go");
+      await step.continueAsNew(true);
+    });
+
+    await task.waits();
+    await task.send("go");
+    await assert.rejects(task.result(), /cannot follow a yield/);
+  });
+
   both("a step can read the failure of a child during a cancellation", async (start, place) => {
     const child = await place.serve(decline);
     const [submitted, seen] = [latch<Run>(), [] as unknown[]];
@@ -318,6 +342,21 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
     })().catch((error: HillockError) => assert.equal(error.code, "WRONG_STATE"));
     assert.deepEqual(await result, confirmed);
   });
+});
+
+test("a refund that is being retried outlasts the cancellation of an abandoned wait", async () => {
+  let refunds = 0;
+  const tester = new StepTester().work("order", async (_, { step, attempt }) => {
+    const approval = step.receive("approval").catch(codeOf);
+    await step.run("ship", decline).catch(() => (attempt > 1 ? approval : undefined));
+    await step.run("refund", () => assert.ok(++refunds > 1), { backoff: () => DAY });
+  });
+  const task = tester.submit("order", undefined);
+
+  await tester.advance();
+  task.cancel();
+  await task.result();
+  assert.equal(refunds, 2);
 });
 
 test("the tester runs many rounds, and keeps only the steps of the last", async () => {
