@@ -114,8 +114,8 @@ HLK_FIT int hlk_step_race(struct hlk_task *task, const char *name, const struct 
 /* Gives the value that the previous round has passed to hlk_step_continue_as_new. In the first round the value is empty. */
 HLK_FIT int hlk_step_carried(struct hlk_task *task, struct hlk_step *value);
 /* Ends this round, and returns HLK_SUSPENDED. The handler then starts again with an empty journal, and the task keeps its id and its unread
- * messages. No step may be open, and the inbox must not be closed. Returns HLK_CANCELLED if the task is being cancelled, and you can then
- * compensate. It needs a broker of version 0.5.0. */
+ * messages. No step may be open, the inbox must not be closed, and the task must not have yielded. Returns HLK_CANCELLED if the task is
+ * being cancelled, and you can then compensate. It needs a broker of version 0.5.0. */
 HLK_API int hlk_step_continue_as_new(struct hlk_task *task, const void *data, size_t size);
 
 /* A message for hlk_step_receive. Set either `task`, or `type` and `task_key`. */

@@ -72,8 +72,9 @@ int call_claim(struct step_call *call, struct hlk_task *task, const char *name)
 	const enum step_kind kind = (enum step_kind)call->kind;
 	step->used = true;
 	step->is_cancellable = cancel_ends_step(&r->cancel, &r->journal, step, kind);
-	step->may_be_cut_off = (kind == STEP_RUN || kind == STEP_CHILD) && r->cancel.cut_off &&
-			       cancel_may_be_cut_off(&r->journal, step, replay_now_ms(r));
+	step->may_be_cut_off =
+	    (kind == STEP_RUN || kind == STEP_CHILD) &&
+	    cancel_may_be_cut_off(&r->cancel, &r->journal, step, replay_now_ms(r));
 	return HLK_OK;
 }
 
@@ -161,9 +162,10 @@ int call_unsuccessful(const struct step_call *call)
 	if (!call->replay->stopped)
 		call->replay->error = call->client->error;
 
-	if (code != HLK_TIMEOUT)
-		cancel_advance(&call->replay->cancel,
-			       code == HLK_CANCELLED ? STAGE_CANCELLED : STAGE_FAILED);
+	if (code == HLK_CANCELLED)
+		call->replay->cancel.got_cancellation = true;
+	else if (code != HLK_TIMEOUT)
+		call->replay->cancel.got_failure = true;
 	return code;
 }
 

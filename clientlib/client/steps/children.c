@@ -38,7 +38,8 @@ static int child_submit(const struct step_call *call, const struct hlk_submit_op
 
 	struct hlk_head *head = hlk_head_new(&own, &call->client->error);
 	int code = head ? HLK_OK : call->client->error.code;
-	const bool compensates = r->cancel.compensating || r->journal.has_cancel;
+	const bool compensates =
+	    r->cancel.compensating || (r->journal.has_cancel && !call->step->is_cancellable);
 	if (head && compensates && call->client->session.features & FEATURE_STEPS_2)
 		code = mark_as_compensation(call->client, head);
 

@@ -127,7 +127,9 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 	if (step_has_outcome(step))
 		return;
 
-	const bool repeated = h->state == TASK_SCHEDULED && e->attempt <= h->attempt;
+	/* An attempt that was put off has a code, but not a higher number. */
+	const bool repeated =
+	    h->state == TASK_SCHEDULED && e->attempt <= h->attempt && e->code == ERR_OK;
 	if (h->kind == STEP_NONE) {
 		*h = (struct step_history){ .kind = e->kind, .first = j->written };
 		j->began_at = j->written;

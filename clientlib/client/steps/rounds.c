@@ -55,6 +55,9 @@ static int check_round_can_end(const struct step_call *call)
 	const struct replay *r = call->replay;
 	if (r->has_early_key)
 		return call_misuse(call, EARLY_KEY);
+	if (r->task->next_yield > 0 || r->task->info.yielded > 0)
+		return call_misuse(call, "a new round cannot follow hlk_yield, because its items "
+					 "would be skipped as repeats");
 	if (!r->open.first)
 		return call_require_steps_2(call, "a new round");
 

@@ -9,7 +9,7 @@ static int wait_outcome(const struct step_call *call, int code, struct hlk_step 
 {
 	code = call_outcome(call, code, out);
 	if ((code == HLK_OK || code == HLK_TIMEOUT) && !call->replay->open.first)
-		cancel_forget_failure(&call->replay->cancel);
+		call->replay->cancel.got_failure = false; /* it is no longer compensating */
 	return code;
 }
 

@@ -2,6 +2,7 @@
  * Most tests run against a broker and against the mock. */
 #include "steps_world.h"
 
+#include "clientlib/client/steps/journal.h"
 #include "clientlib/hillock_bridge.h"
 
 static void submit_with(struct hlk_submit_options options)
@@ -456,6 +457,103 @@ static void a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over(
 	task_is("cancelled");
 }
 
+/* Fails the first attempt outside of a step, and returns true then. */
+static bool crashes_at_first(struct hlk_task *task)
+{
+	struct hlk_step carried;
+	OK(hlk_step_carried(task, &carried));
+	if (hlk_task_info(task)->attempt > 1)
+		return false;
+
+	OK(hlk_fail(task, HLK_TRANSIENT, 0, "crashed", 0));
+	return true;
+}
+
+/* Variant 0 marks its compensation, variant 1 does not, and variant 2 compensates for a failure. */
+HANDLER(is_cut_off_at_a_child)
+{
+	if (w.variant == 0)
+		OK(hlk_step_compensate(task, false));
+	if (w.variant == 2)
+		assert_int_equal(fail_for_good(task, "ship"), HLK_STEP_FAILED);
+	if (crashes_at_first(task))
+		return;
+
+	w.fragile_id = submit_child(task, "child");
+	OK(hlk_release(task, DAY_MS));
+}
+
+static void a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it(void **state)
+{
+	(void)state;
+	for (w.variant = 0; w.variant < 3; w.variant++) {
+		submit(NULL);
+		(void)work(is_cut_off_at_a_child);
+		OK(hlk_task_cancel(w.c, w.id, ""));
+		(void)work(is_cut_off_at_a_child);
+
+		OK(hlk_task_cancel_tree(w.c, w.id, "", NULL));
+		w.id = w.fragile_id;
+		task_is(w.variant == 2 ? "ready" : "cancelled");
+	}
+}
+
+HANDLER(goes_on_after_a_refused_round)
+{
+	OK(hlk_step_compensate(task, false));
+	if (!crashes_at_first(task) && hlk_step_continue_as_new(task, "", 0) == HLK_CANCELLED)
+		(void)run(task, "ship");
+}
+
+static void a_step_that_follows_a_cancellation_was_not_cut_off(void **state)
+{
+	(void)state;
+	submit(NULL);
+	(void)work(goes_on_after_a_refused_round);
+	OK(hlk_task_cancel(w.c, w.id, ""));
+	assert_string_equal(work(goes_on_after_a_refused_round), "CANCELLED ");
+}
+
+/* Variant 1 meets a wait, which a branch in another language would have begun. */
+HANDLER(retries_its_refund)
+{
+	const struct hlk_step_failure busy = { .code = HLK_TRANSIENT, .retry_after_ms = DAY_MS };
+	struct hlk_step step;
+	assert_int_equal(fail_for_good(task, "ship"), HLK_STEP_FAILED);
+	if (w.variant == 1)
+		noted(hlk_step_receive(task, "approval", NULL, HLK_FOREVER, NULL));
+	if (noted(hlk_step_get(task, "refund", &step)) == HLK_STEP_RUN)
+		(void)hlk_step_fail(task, &step, &busy);
+}
+
+static void a_refund_that_is_being_retried_outlasts_the_cancellation_of_a_wait(void **state)
+{
+	(void)state;
+	submit(NULL);
+	(void)work(retries_its_refund);
+	OK(hlk_task_cancel(w.c, w.id, ""));
+	w.variant = 1;
+	assert_string_equal(work(retries_its_refund), "CANCELLED SUSPENDED ");
+}
+
+/* The other libraries can put a step off without counting the attempt. */
+static void a_delay_counts_although_the_attempt_does_not(void **state)
+{
+	const struct step listed = { .e = { .kind = STEP_RUN, .state = TASK_SCHEDULED },
+				     .name = span_str("pay") };
+	struct step delayed = listed;
+	struct journal j = { .written = 0 };
+	(void)state;
+	delayed.e.code = ERR_TRANSIENT;
+	delayed.e.ref = DAY_MS;
+
+	journal_add(&j, &listed, 0);
+	journal_add(&j, &delayed, 0);
+	journal_add(&j, &listed, 0);
+	assert_int_equal(journal_step(&j, listed.name)->history.ref, DAY_MS);
+	journal_free(&j);
+}
+
 HANDLER(compensates_twice)
 {
 	if (run(task, "charge") == HLK_OK && fail_for_good(task, "ship") == HLK_STEP_FAILED)
@@ -510,6 +608,8 @@ HANDLER(misuses)
 		assert_int_equal(hlk_step_get(task, "a", &step), HLK_STEP_RUN);
 	if (w.variant == 4)
 		OK(hlk_step_close_inbox(task, "a", NULL));
+	if (w.variant == 5)
+		OK(hlk_yield(task, "item", 4));
 	(void)hlk_step_continue_as_new(task, "", 0);
 }
 
@@ -521,6 +621,7 @@ static void misuse_makes_a_dead_letter_that_names_the_cause(void **state)
 		"dead 1 step \"a\": a child cannot have",
 		"dead 1 step \"a\": it is still open",
 		"dead 1 a task that has closed its inbox cannot continue",
+		"dead 1 a new round cannot follow hlk_yield",
 	};
 	(void)state;
 	for (w.variant = 0; w.variant < (int)COUNT_OF(reasons); w.variant++) {
@@ -649,6 +750,11 @@ int main(void)
 		ON_BOTH(a_redrive_takes_the_repaired_winner_unless_the_parent_has_acted),
 		STEPS_TEST(only_a_failure_that_is_not_forgotten_spares_the_next_step, real.url),
 		ON_BOTH(a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over),
+		ON_BOTH(a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it),
+		ON_BOTH(a_step_that_follows_a_cancellation_was_not_cut_off),
+		STEPS_TEST(a_refund_that_is_being_retried_outlasts_the_cancellation_of_a_wait,
+			   real.url),
+		cmocka_unit_test(a_delay_counts_although_the_attempt_does_not),
 		ON_BOTH(a_reset_of_the_compensation_keeps_the_failure_before_it),
 		ON_BOTH(the_arguments_of_a_finished_step_do_not_matter),
 		ON_BOTH(misuse_makes_a_dead_letter_that_names_the_cause),
