@@ -103,9 +103,20 @@ func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Con
 
 	value, err := decodeStep[T](s, name, "its value", outcome)
 	if err != nil {
-		return none, s.failure(ctx, name, err)
+		return none, s.failure(ctx, name, s.unfitValue(err))
 	}
 	return value, nil
+}
+
+// unfitValue ends the steps of a handler that marks its compensation, because the step has succeeded and must not be undone. Other
+// handlers may rely on ignoring the error. It is called without s.mu.
+func (s *steps) unfitValue(err error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.marked {
+		return s.refuse(err)
+	}
+	return err
 }
 
 // run makes attempts until the step has an outcome.

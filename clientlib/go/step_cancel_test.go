@@ -363,3 +363,19 @@ func TestStepsAtTheStopOfAWorker(t *testing.T) {
 		waitForState(t, task, StateReady)
 	})
 }
+
+func TestAStoredValueThatDoesNotFitIsNotCompensated(t *testing.T) {
+	t.Parallel()
+	_, _, c := withBroker(t)
+
+	var ran effects
+	task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
+		undo := job.Compensation(ctx)
+		_, err := Step(ctx, job, "ship", func(context.Context) (fmt.Stringer, error) { return time.Second, nil })
+		_, _ = ran.step(undo, job, "refund")
+		return none{}, err
+	})
+
+	waitForState(t, task, StateDead)
+	same(t, ran.String(), "")
+}

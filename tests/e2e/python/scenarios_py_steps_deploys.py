@@ -90,6 +90,8 @@ def a_class_that_no_longer_fits_stops_the_task_without_compensation_until_it_is_
             ctx.step.run("refund", lambda: refunds.append(source))
             raise
     changes = [(source, package, SHAPES[package] % "currency: str") for source in sources for package in ("dataclasses", "typing")]
+    if importlib.util.find_spec("pydantic"):  # it would ignore the old name of a field, and give the new one its default
+        changes.append(("run", "pydantic", SHAPES["pydantic"].replace("id: str", 'number: str = ""') % ""))
     with app:
         for source, package, broken in [*changes, ("run", "dataclasses", "")]:
             deploy(package, SHAPES[package] % "")

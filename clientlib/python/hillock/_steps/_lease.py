@@ -234,14 +234,9 @@ class Lease:
             raise self.fail(name, EARLY_KEY)
 
     async def submit(self, name: str, type: str, payload: bytes, options: Table, compensates: bool) -> int:
-        async def submit() -> int:
-            if compensates and self.has_steps2():
-                try:
-                    return await self.client._submit_in_order(type, payload, {**options, "compensation": True})
-                except Error as error:
-                    if error.name != "UNSUPPORTED":  # as from a cluster during its upgrade
-                        raise
-            return await self.client._submit_in_order(type, payload, options)
+        def submit() -> Awaitable[int]:
+            is_protected = compensates and self.has_steps2()
+            return self.client._submit_in_order(type, payload, {**options, "compensation": True} if is_protected else options)
         options = {**(self.client.submit.__kwdefaults__ or {}), **options, "key": self.key(name), "parent": self.job.task}
         RUNNING.set(self.job)  # the step may come from a thread that the handler has started
         try:

@@ -61,6 +61,17 @@ def _added_defaults(named_tuple: Any, items: Any) -> list[Any] | None:
     return [defaults[name] for name in added] if fits else None
 
 
+def _renamed_field(model: Any, stored: Any) -> str | None:
+    """A stored key that pydantic would drop while it gives a new field its default. A model with validators may convert it."""
+    if not isinstance(stored, dict) or _records.describe(model).converts:
+        return None
+
+    keys = [{name, _records.key_of(model, name), str(getattr(field, "validation_alias", name))}
+            for name, field in _records.fields_of(model).items()]
+    has_new_field = any(names.isdisjoint(stored) for names in keys)
+    return min(stored.keys() - set().union(*keys), default=None) if has_new_field else None
+
+
 def _has_changed(value: Noted, own: Any) -> bool:
     """For a record or a NamedTuple."""
     assert value.sent
@@ -265,6 +276,8 @@ class Reader:
             if _records.describe(own).converts:
                 raise ValueError("it now has validators or a constructor of its own, which run only if you name the class in a hint")
             needs_constructor = False  # such a constructor would only add the defaults
+        if model and self.stored and not same and (renamed := _renamed_field(own, value.raw)):
+            raise ValueError(f"it has lost the field {renamed!r} and gained another; give the new field the old name as an alias")
         if not model and not (isinstance(value.raw, dict) and value.raw.keys() <= sent.keys()):
             raise ValueError("its type note does not match the value")
         if not expected and hasattr(own, "__del__"):
