@@ -296,9 +296,7 @@ def older_mock(announces_steps2: bool) -> Iterator["hillock.App"]:
         append(journals, stored, entry)
 
     def old_add(broker: object, raw_head: bytes, head: dict, payload: bytes) -> object:
-        if head["compensation"]:
-            assert announces_steps2
-            raise module.lack("compensation")
+        assert announces_steps2 or not head["compensation"]  # during an upgrade, a cluster takes it for an ordinary child
         return add(broker, raw_head, head, payload)
     with mock.patch.object(module.Session, "send", old_send), mock.patch.object(module.Journals, "append", old_append):
         with mock.patch.object(module.Broker, "add", old_add), new_app("mock://") as app:
