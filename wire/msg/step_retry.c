@@ -72,36 +72,29 @@ static const struct step_summary *final_failure(const struct step_fold *f,
 	return NULL;
 }
 
-/* The end of a round takes a cancellation without an entry. After a Redrive the loop would go on,
- * although it has compensated. */
-static struct retry_obstacle compensation_of_round(const struct step_fold *f)
+/* The first words are those of Python and TypeScript, and the others those of Go. */
+static bool is_about_message(struct span step, struct span error)
 {
-	for (size_t i = 0; i < step_count(&f->steps); i++)
-		if (step_at(&f->steps, i)->state == TASK_CANCELLED)
-			return no_obstacle;
-
-	const struct step_summary *last = last_step(f);
-	const bool has_compensated =
-	    f->cancelled_ms > 0 && last->started_ms >= f->cancelled_ms && last->state == TASK_DONE;
-	return has_compensated ? (struct retry_obstacle){ last, NULL, OBSTACLE_COMPENSATION }
-			       : no_obstacle;
+	char words[2][LIMIT_NAME_BYTES + 48];
+	const char *name = (const char *)step.data;
+	(void)snprintf(words[0], sizeof words[0], "the message of step \"%.*s\"", (int)step.len,
+		       name);
+	(void)snprintf(words[1], sizeof words[1], "step \"%.*s\": cannot decode", (int)step.len,
+		       name);
+	return contains(error, span_str(words[0])) || contains(error, span_str(words[1]));
 }
 
 /* Unlike a Receive, a Race does not wait again after a Redrive. */
 static struct retry_obstacle undecodable_winner(const struct step_fold *f,
 						struct task_ending ending)
 {
-	for (size_t i = 0; ending.code == ERR_INVALID_INPUT && i < step_count(&f->steps); i++) {
+	for (size_t i = 0; i < step_count(&f->steps); i++) {
 		const struct step_summary *s = step_at(&f->steps, i);
 		if (s->kind != STEP_RACE || s->state != TASK_DONE || s->topic.size == 0)
 			continue;
 
-		const struct span name = step_text(f, s->name);
-		char words[LIMIT_NAME_BYTES + 16];
-		(void)snprintf(words, sizeof words, "step \"%.*s\"", (int)name.len,
-			       (const char *)name.data);
-		if (contains(ending.text, span_str(words)))
-			return (struct retry_obstacle){ s, NULL, OBSTACLE_MESSAGE };
+		if (is_about_message(step_text(f, s->name), ending.text))
+			return (struct retry_obstacle){ s, NULL, true };
 	}
 	return no_obstacle;
 }
@@ -163,8 +156,7 @@ static struct retry_obstacle final_child(const struct step_fold *f, struct task_
 
 		const struct step_summary *step = step_of_child(f, end->ref);
 		const bool is_acted_on = end->first < waits.acted_at;
-		return (struct retry_obstacle){ step, step && is_acted_on ? last_step(f) : NULL,
-						OBSTACLE_OUTCOME };
+		return (struct retry_obstacle){ step, step && is_acted_on ? last_step(f) : NULL, false };
 	}
 	return no_obstacle;
 }
@@ -206,12 +198,12 @@ struct retry_obstacle step_retry_obstacle(const struct step_fold *f, struct task
 	const struct step_summary *step =
 	    is_cancelled ? final_cancellation(f) : final_failure(f, ending);
 	if (!step && is_cancelled)
-		return compensation_of_round(f);
+		return no_obstacle;
 	if (!step) {
 		const struct retry_obstacle message = undecodable_winner(f, ending);
 		return message.step ? message : final_child(f, ending);
 	}
 
 	const bool is_followed = last_step(f)->first > step->last;
-	return (struct retry_obstacle){ step, is_followed ? last_step(f) : NULL, OBSTACLE_OUTCOME };
+	return (struct retry_obstacle){ step, is_followed ? last_step(f) : NULL, false };
 }

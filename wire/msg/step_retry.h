@@ -22,9 +22,7 @@ struct retry_obstacle {
 	/* The last step that began after that outcome and was not removed, or NULL. For a child,
 	 * NULL means that a retry helps once the child has succeeded. */
 	const struct step_summary *later;
-	/* Instead of the above, `step` can be one that ran after a cancellation which no step has
-	 * stored, or a Race whose message cannot be decoded. */
-	enum { OBSTACLE_OUTCOME, OBSTACLE_COMPENSATION, OBSTACLE_MESSAGE } kind;
+	bool is_undecodable; /* instead of the above, `step` is a Race, and that is its message */
 };
 
 /* The fold must be ended, and must not be from the history. */

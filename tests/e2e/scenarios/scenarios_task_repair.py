@@ -77,11 +77,11 @@ def a_retry_that_would_replay_the_failure_is_refused(scratch: pathlib.Path) -> N
     timed_out = Run(w, step_entry("Receive", "paid", b"paid", "Expired")).dies(b'step "paid" got no message in time')
     contains(refusal(w, timed_out), "has timed out")
 
-    racing = Run(w)
-    equal(code(send(racing.worker, racing.id, "pay", b"oops")), "OK", "a message")
-    racing.store(step_entry("Race", "first", b"pay", ref=0))
-    racing.worker.settle("Reject", racing.ref, b'the message of step "first" is not JSON', **{"class": CODES["INVALID_INPUT"]})
-    contains(refusal(w, racing.id), 'the message of step "first" cannot be decoded')
+    for error in (b'the message of step "first": want int', b'step "first": cannot decode the message'):
+        racing = Run(w)
+        equal(code(send(racing.worker, racing.id, "pay", b"oops")), "OK", "a message")
+        racing.store(step_entry("Race", "first", b"pay", ref=0))
+        contains(refusal(w, racing.dies(error)), 'the message of step "first" cannot be decoded')
 
     is_retried(w, Run(w, CHARGE, SHIP_FAILS).dies(SHIP_ERROR))
     is_retried(w, Run(w, CHARGE, SHIP_FAILS, step_entry("Run", "refund", b"down", "Failed", code=PERMANENT)).dies(SHIP_ERROR))
@@ -112,12 +112,6 @@ def a_retry_that_would_replay_the_cancellation_is_refused(scratch: pathlib.Path)
     contains(refusal(w, cancelled(REFUND)), 'step "rest" was cancelled, and step "refund" began after that')
     is_retried(w, cancelled())
     is_retried(w, cancelled(step_entry("Run", "refund", b"down", "Scheduled", HOUR_MS, code=TRANSIENT)))  # it did not finish compensating
-
-    loop = Run(w, CHARGE)  # the end of its round takes the cancellation, which leaves no entry
-    w.broker.run("task", "cancel", loop.id)
-    loop.store(REFUND)
-    loop.worker.settle("Cancelled", loop.ref)
-    contains(refusal(w, loop.id), 'step "refund" ran after it was cancelled')
 
 
 def a_parent_is_retried_once_its_child_is(scratch: pathlib.Path) -> None:

@@ -81,10 +81,7 @@ static void describe_cause(const struct step_fold *fold, struct retry_obstacle o
 	const char *outcome = step->state == TASK_FAILED      ? "has failed"
 			      : step->state == TASK_CANCELLED ? "was cancelled"
 							      : "has timed out";
-	if (obstacle.kind == OBSTACLE_COMPENSATION)
-		(void)snprintf(cause, CAUSE_BYTES, "step \"%s\" ran after it was cancelled",
-			       short_name(fold, step, name));
-	else if (obstacle.kind == OBSTACLE_MESSAGE)
+	if (obstacle.is_undecodable)
 		(void)snprintf(cause, CAUSE_BYTES, "the message of step \"%s\" cannot be decoded",
 			       short_name(fold, step, name));
 	else if (step->state == TASK_DONE)
@@ -99,18 +96,15 @@ static void describe(struct verdict *v, uint64_t task, struct retry_obstacle obs
 {
 	char cause[CAUSE_BYTES], child_first[48] = "";
 	describe_cause(&v->fold, obstacle, cause);
-	if (obstacle.kind == OBSTACLE_OUTCOME && obstacle.step->state == TASK_DONE && !obstacle.later)
+	if (!obstacle.is_undecodable && obstacle.step->state == TASK_DONE && !obstacle.later)
 		(void)snprintf(child_first, sizeof child_first, "retry task %llu first, ",
 			       (unsigned long long)obstacle.step->ref);
 
-	const char *result = obstacle.kind == OBSTACLE_COMPENSATION
-				 ? "would go on although it may have compensated"
-				 : "would end in the same way";
 	(void)snprintf(
 	    v->text, sizeof v->text,
-	    "task %llu %s: %s; %sgive the first step that must run "
+	    "task %llu would end in the same way: %s; %sgive the first step that must run "
 	    "again with %s, start over with %s, or use %s if new code handles this",
-	    (unsigned long long)task, result, cause, child_first, served ? "from=STEP" : "--from STEP",
+	    (unsigned long long)task, cause, child_first, served ? "from=STEP" : "--from STEP",
 	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force");
 }
 
