@@ -52,14 +52,20 @@ func (t TestTask[Out]) Retry(fromStep string) {
 		task.arrive(arrival(wire.StepKindReset, fromStep, t.journalIndex().generation+1))
 	}
 	task.arrive(arrival(wire.StepKindRedrive, "", 0))
-	task.end, task.err, task.wakeAt = nil, nil, task.worker.elapsed
+	task.end, task.err, task.cancelled, task.wakeAt = nil, nil, false, task.worker.elapsed
 	if task.parent != nil {
 		task.parent.arrive(arrival(wire.StepKindChildRetry, "", task.id))
 	}
 }
 
-// Rerun is Retry with another input.
+// Rerun is Retry with another input. If the task has succeeded, it adds a task with a new id instead, for which no step waits.
 func (t TestTask[Out]) Rerun(input Raw, fromStep string) {
+	if old, w := t.task, t.task.worker; old.end.State == wire.TaskStateDone {
+		id := uint64(len(w.tasks) + 1)
+		w.tasks = append(w.tasks, &testTask{worker: w, id: id, parent: old.parent, head: old.head, input: input, wakeAt: w.elapsed})
+		return
+	}
+
 	t.task.input = input
 	t.Retry(fromStep)
 }

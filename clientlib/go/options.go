@@ -94,7 +94,8 @@ func withDedup(mode wire.Dedup, key string) Option {
 func WithUnique(key string) Option { return withDedup(wire.DedupUnique, key) }
 
 // WithMessage sends a message to the open task that has the key of WithUnique, or else to the new task. That is one atomic change.
-// The handler takes it with Receive. If that task has called CloseInbox, the new one gets the message, and starts after it has ended.
+// The handler takes it with Receive. If the open task has closed its inbox or was cancelled, the new one gets the message, and starts
+// after that task has ended.
 //
 // The value is encoded like an output, and shares 16 KiB with the other options. It is no option of children, schedules or an outbox.
 func WithMessage(topic string, value any) Option {

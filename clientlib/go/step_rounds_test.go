@@ -202,4 +202,31 @@ func TestStepsInRoundsOfATestWorker(t *testing.T) {
 		same(t, w.Elapsed(), 2*day)
 		same(t, got(first.Result(ctx))(t), []int{1, 2})
 	})
+
+	t.Run("a_message_for_a_cancelled_run_starts_the_next_one", func(t *testing.T) {
+		w, kind := NewTestWorker(), typeOf[none, int](t)
+		kind.HandleTest(w, func(ctx context.Context, job *Job, _ none) (int, error) {
+			undo := job.Compensation(ctx)
+			paid, _, err := Receive[int](ctx, job, "paid", nil)
+			if err != nil {
+				return 0, Sleep(undo, job, "refund", day)
+			}
+			return paid, nil
+		})
+		send := func(topic string, n int) TestTask[int] {
+			return got(kind.SubmitTest(w, none{}, WithUnique("key"), WithMessage(topic, n)))(t)
+		}
+
+		first := send("placed", 1)
+		succeeds(t, w.Advance(ctx, 0))
+		succeeds(t, first.Cancel())
+		second := send("paid", 2)
+		same(t, second.ID == first.ID, false)
+
+		succeeds(t, second.Cancel())
+		_, err := second.Result(ctx)
+		same(t, []any{errors.Is(err, ErrCancelled), w.Elapsed()}, []any{true, time.Duration(0)})
+		same(t, got(send("paid", 3).Result(ctx))(t), 3)
+		same(t, w.Elapsed(), day)
+	})
 }

@@ -48,12 +48,14 @@ type testTask struct {
 	waitsFor   string
 	yielded    atomic.Bool // it needs no lock
 
-	entries  []wire.Step // a Scheduled one has its deadline by the worker's clock
-	arrivals uint64
-	closed   bool // its inbox
-	cutOff   bool // its last delivery has not suspended it
+	entries   []wire.Step // a Scheduled one has its deadline by the worker's clock
+	arrivals  uint64
+	closed    bool // its inbox
+	cancelled bool
+	cutOff    bool // its last delivery has not suspended it
 
 	successor *testTask // it has taken the unique key, and starts when this task has ended
+	isHeld    bool      // it is the successor of a task that has not ended
 
 	end *wire.Step // what its parent gets; nil until it has ended
 	err error
@@ -127,9 +129,9 @@ func (w *TestWorker) sendWithStart(task *testTask) *testTask {
 		}
 	}
 
-	if owner == nil || owner.closed {
+	if owner == nil || owner.closed || owner.cancelled {
 		if owner != nil {
-			owner.successor, task.wakeAt = task, never
+			owner.successor, task.isHeld, task.wakeAt = task, true, never
 		}
 		owner, w.tasks = task, append(w.tasks, task)
 	}
@@ -193,7 +195,7 @@ func (t TestTask[Out]) Send(topic string, value any) error {
 	return t.task.notify(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindMessage, Payload: p.kind}, Name: topic, Value: p.data})
 }
 
-// Cancel cancels the task. Its handler learns that at its next step.
+// Cancel cancels the task. Its handler learns that at its next step. A task that waits for an earlier run (see WithMessage) ends at once.
 func (t TestTask[Out]) Cancel() error {
 	return t.task.notify(wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindCancel}})
 }
@@ -222,6 +224,12 @@ func (t *testTask) notify(entry wire.Step) error {
 		return newError(ErrWrongState, "task %d has closed its inbox", t.id)
 	}
 	t.arrive(entry)
+
+	t.cancelled = t.cancelled || entry.Kind == wire.StepKindCancel
+	if t.cancelled && t.isHeld { // it ends without a delivery, and the earlier run has the key again
+		end := wire.StepEntry{Kind: wire.StepKindChildEnd, Ref: t.id, State: wire.TaskStateCancelled, Code: wire.ErrorCodeCancelled}
+		t.end, t.err = &wire.Step{StepEntry: end}, errJobCancelled
+	}
 	return nil
 }
 
@@ -304,7 +312,7 @@ func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
 	if task.end, task.err = &end, err; task.parent != nil {
 		task.parent.arrive(end)
 	}
-	if next := task.successor; next != nil {
-		next.wakeAt, task.successor = w.after(next.head.DelayMs), nil
+	if next := task.successor; next != nil && next.end == nil {
+		next.wakeAt, next.isHeld, task.successor = w.after(next.head.DelayMs), false, nil
 	}
 }

@@ -88,9 +88,9 @@ enum err mock_message_request(struct mock *m, struct steps_answer *a, const stru
 	return code;
 }
 
-bool mock_inbox_is_closed(const struct mock_task *t)
+bool mock_steps_is_ending(const struct mock_task *t)
 {
-	return t && t->journal && t->journal->closed;
+	return t && (t->cancel_ms || (t->journal && (t->journal->closed || t->journal->cancelled)));
 }
 
 enum err mock_steps_send(struct mock *m, struct mock_task *t, const struct task_head *head)

@@ -227,7 +227,7 @@ void mock_steps_describe(const struct mock_task *t, struct task_info *info);
 void mock_steps_free(struct mock_task *t);
 
 /* ---- mock_arrivals.c ---- */
-bool mock_inbox_is_closed(const struct mock_task *t); /* false for NULL */
+bool mock_steps_is_ending(const struct mock_task *t); /* it has closed its inbox or was cancelled; false for NULL */
 enum err mock_steps_send(struct mock *m, struct mock_task *t, const struct task_head *head); /* the head's message, if it has one */
 void mock_steps_ended(struct mock *m, const struct mock_task *child); /* adds its end to its parent's journal */
 enum err mock_steps_cancel(struct mock *m, struct mock_task *t, struct span reason); /* mock_task_cancel, if it has no steps */

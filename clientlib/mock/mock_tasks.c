@@ -83,9 +83,10 @@ static struct mock_task *find_key(struct mock *m, struct span type, struct span 
 	return NULL;
 }
 
+/* The newest open task has the key, so it goes back to an earlier run if the next one ends first. */
 static struct mock_task *find_unique(struct mock *m, const struct mock_queue *q, const struct task_head *h)
 {
-	for (uint64_t i = 0; h->dedup == DEDUP_UNIQUE && i < m->task_count; i++) {
+	for (uint64_t i = m->task_count; h->dedup == DEDUP_UNIQUE && i-- > 0;) {
 		struct mock_task *t = m->tasks[i];
 		if (t->queue == q && !mock_final(t->state) && span_eq(span_str(t->unique_key), h->dedup_key) &&
 		    span_eq(span_str(t->type), h->type) && strcmp(t->principal, m->principal) == 0)
@@ -158,7 +159,7 @@ struct mock_task *mock_task_submit(struct mock *m, struct span head, struct span
 	q = q ? q : mock_queue_new(m, name);
 	struct mock_task *t = find_key(m, h.type, h.key);
 	struct mock_task *unique = t ? NULL : find_unique(m, q, &h);
-	const bool takes_key = h.topic.len > 0 && mock_inbox_is_closed(unique);
+	const bool takes_key = h.topic.len > 0 && mock_steps_is_ending(unique);
 	if (unique && !takes_key) {
 		*code = mock_steps_send(m, unique, &h);
 		if (*code != ERR_OK)
@@ -204,10 +205,7 @@ struct mock_task *mock_task_submit(struct mock *m, struct span head, struct span
 	t->requirements = requirements;
 	buf_append(&t->head, head.data, head.len);
 	buf_append(&t->payload, payload.data, payload.len);
-	if (takes_key) {
-		unique->unique_key[0] = 0;
-		t->follows = unique;
-	}
+	t->follows = takes_key ? unique : NULL;
 
 	task_fill(m, t, &h);
 	*code = mock_steps_send(m, t, &h);

@@ -52,6 +52,33 @@ def a_submission_with_a_message_reaches_the_one_open_run(app: "hillock.App") -> 
         suspended_in(first.rerun(), "paid-0")
 
 
+@on_both
+def a_message_for_a_cancelled_run_starts_the_next_one(app: "hillock.App") -> None:
+    @app.register
+    def order(ctx: Context) -> object:
+        undo = ctx.step.compensation()
+        try:
+            return ctx.step.receive("paid")
+        except hillock.Cancelled:
+            return undo.receive("refunded")
+
+    def send(topic: str, value: int) -> "hillock.Task":
+        return order.options(unique="order-17", message=(topic, value)).submit()
+    with app:
+        suspended_in(first := send("placed", 1), "paid")
+        first.cancel()
+        suspended_in(first, "refunded")
+        equal(order.options(unique="order-17").submit().id, first.id, "the task for a submission without a message")
+        equal((second := send("paid", 2)).id == first.id, False, "the cancelled task has got the message")
+
+        second.cancel()
+        wait_until(second.ready, "the end of the second run")
+        equal(order.options(unique="order-17").submit().id, first.id, "the task that has the key again")
+        equal((third := send("paid", 3)).state, "scheduled", "the third run")
+        first.send("refunded", 0)
+        equal([first.result(WAIT_S), third.result(WAIT_S)], [0, 3], "the results")
+
+
 def a_message_at_the_start_is_refused_where_it_cannot_work(_: pathlib.Path) -> None:
     with new_app("mock://") as app:
         order = app.register(lambda: None, name="order")
@@ -350,4 +377,5 @@ main([a_submission_with_a_message_reaches_the_one_open_run, a_message_at_the_sta
       a_key_is_never_that_of_an_earlier_round_or_of_a_step_that_was_reset, a_slow_step_is_shown_as_running_also_after_the_entry_of_another,
       a_parent_is_woken_only_when_all_its_children_have_ended, an_attempt_is_no_longer_the_last_once_a_step_is_stored,
       an_older_broker_counts_the_first_end_of_a_child_and_runs_compensation, an_older_broker_is_named_as_the_cause,
-      a_plain_lambda_with_a_timeout_is_refused_but_does_not_run_twice, type_notes_leave_room_for_the_message])
+      a_plain_lambda_with_a_timeout_is_refused_but_does_not_run_twice, type_notes_leave_room_for_the_message,
+      a_message_for_a_cancelled_run_starts_the_next_one])

@@ -266,6 +266,11 @@ HANDLER(succeeds)
 	OK(hlk_complete(task, "", 0));
 }
 
+HANDLER(waits_for_ever)
+{
+	(void)hlk_step_receive(task, "never", "never", -1, NULL);
+}
+
 static uint64_t send_with_start(const char *text, const char *key)
 {
 	submit_with((struct hlk_submit_options){ .unique = "u",
@@ -292,6 +297,24 @@ static void a_submission_sends_to_the_open_task_or_starts_the_next(void **state)
 	work_on(w.child_type, succeeds);
 	assert_string_equal(work(drains), "one two ");
 	assert_string_equal(work(drains), "three four ");
+}
+
+static void a_message_for_a_cancelled_run_starts_the_next_one(void **state)
+{
+	(void)state;
+	const uint64_t first = send_with_start("one", NULL);
+	assert_string_equal(work(waits_for_ever), "");
+	OK(hlk_task_cancel(w.c, first, NULL));
+	const uint64_t second = send_with_start("two", NULL);
+	assert_int_not_equal(second, first);
+
+	OK(hlk_task_cancel(w.c, second, NULL));
+	const uint64_t third = send_with_start("three", NULL);
+	assert_true(third > second);
+	task_is("scheduled 0");
+
+	work(waits_for_ever);
+	assert_string_equal(work(drains), "three ");
 }
 
 static _Atomic int confirmed_messages;
@@ -745,6 +768,7 @@ int main(void)
 		ON_BOTH(a_handler_without_a_step_can_take_a_key_and_keep_its_task),
 		STEPS_TEST(a_message_outlasts_more_rounds_than_a_journal_has_entries, mock),
 		ON_BOTH(a_submission_sends_to_the_open_task_or_starts_the_next),
+		ON_BOTH(a_message_for_a_cancelled_run_starts_the_next_one),
 		STEPS_TEST(every_confirmed_message_is_received_before_the_inbox_closes, real.url),
 		ON_BOTH(a_race_wakes_for_a_topic_that_did_not_fit_into_the_suspension),
 		ON_BOTH(a_redrive_takes_the_repaired_winner_unless_the_parent_has_acted),

@@ -41,7 +41,10 @@ export interface TestTask<Output = unknown> {
   cancel(options?: { tree?: boolean }): void;
   /** Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again. */
   retry(options?: { fromStep?: string }): void;
-  /** Does what `hillock task rerun` does to a task that has ended, with this input. The parent counts the new task as the same child. */
+  /**
+   * Does what `hillock task rerun` does to a task that has ended, with this input.
+   * Unless the task has succeeded, its parent counts the new task as the same child.
+   */
   rerun(input: unknown): TestTask<Output>;
   /**
    * Runs all tasks and skips time until this one has ended. Rejects with the error of its handler, which is not retried.
@@ -84,6 +87,7 @@ class MemoryTask implements TestTask {
   readonly children: MemoryTask[] = [];
   readonly journal = new MemoryJournal(() => this.world.now());
   #hasYielded = false;
+  #cancelled = false;
   readonly #messageKeys = new Set<string>();
   readonly #lateTasks = new Map<string, LateBranch>();
 
@@ -101,6 +105,11 @@ class MemoryTask implements TestTask {
 
   get unread(): number {
     return this.journal.unread;
+  }
+
+  /** It has closed its inbox or was cancelled, so the next run gets the message of a submission. */
+  get isEnding(): boolean {
+    return this.journal.inboxClosed || this.#cancelled;
   }
 
   send(topic: string, value?: unknown, options: SendOptions = {}): void {
@@ -126,6 +135,7 @@ class MemoryTask implements TestTask {
   cancel(options: { tree?: boolean } = {}): void {
     checkOptions("cancel", options, ["tree"]);
 
+    this.#cancelled = true;
     if (!this.outcome && this.deliveries > 0) this.#arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
     else if (!this.outcome) this.#end({ error: errorOf(ErrorCode.Cancelled, `task ${this.id} was cancelled`), cancelled: true });
 
@@ -145,7 +155,7 @@ class MemoryTask implements TestTask {
     }
     this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done));
 
-    [this.outcome, this.due] = [undefined, this.world.now()];
+    [this.outcome, this.#cancelled, this.due] = [undefined, false, this.world.now()];
     this.world.reopen(this);
     this.#tellParent(StepKind.ChildRetry);
   }
@@ -153,9 +163,10 @@ class MemoryTask implements TestTask {
   rerun(input: unknown): MemoryTask {
     if (!this.outcome) throw errorOf(ErrorCode.WrongState, `task ${this.id} cannot be rerun, because it has not ended`);
 
-    const parent = this.parent && { knowsAs: this.id, ...this.parent };
+    const standsIn = !("result" in this.outcome); // a success is never withdrawn
+    const parent = this.parent && (standsIn ? { knowsAs: this.id, ...this.parent } : { task: this.parent.task });
     const task = this.world.add(this.definition, input, { ...this.head, delayMs: 0 }, parent);
-    task.#tellParent(StepKind.ChildRetry);
+    if (standsIn) task.#tellParent(StepKind.ChildRetry);
     return task;
   }
 
@@ -297,8 +308,8 @@ export class StepTester {
   #turn: Promise<unknown> = Promise.resolve();
   readonly #open = new Set<MemoryTask>();
   readonly #workers = new Map<string, [AnyHandler, AnyDefinition]>();
-  /** The latest task of each unique key. */
-  readonly #unique = new Map<string, MemoryTask>();
+  /** The tasks of each unique key, oldest first. The last one that is open has the key. */
+  readonly #unique = new Map<string, MemoryTask[]>();
   readonly #world: World = {
     now: () => this.#now,
     add: (definition, input, head, parent) => this.#add(definition, input, head, parent),
@@ -337,12 +348,14 @@ export class StepTester {
 
     // A key that only the definition sets does not merge tasks, so that the tasks of one tester stay independent.
     const key = head.dedup === Dedup.Unique ? JSON.stringify([head.type, head.queue, head.dedupKey]) : undefined;
-    const latest = key && (unique !== undefined || message) ? this.#unique.get(key) : undefined;
-    const open = latest?.outcome ? undefined : latest;
+    const runs = key ? this.#unique.get(key) ?? [] : [];
+    while (runs.at(-1)?.outcome) runs.pop();
+    const open = unique !== undefined || message ? runs.at(-1) : undefined;
 
-    const task = open && !(message && open.journal.inboxClosed) ? open : this.#add(definition, input, head);
+    const task = open && !(message && open.isEnding) ? open : this.#add(definition, input, head);
     if (open && open !== task) open.precede(task);
-    if (key) this.#unique.set(key, task);
+    if (open !== task) runs.push(task);
+    if (key) this.#unique.set(key, runs);
     if (message) task.addMessage(head.topic!, head.message!);
     return task as TestTask<Output>;
   }

@@ -179,6 +179,30 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
     await assert.rejects(add("x".repeat(17_000)), { code: "INVALID_INPUT", message: /then call task.send/ });
   });
 
+  both("a message for a cancelled run starts the next one, which gives the key back if it ends first", async (_, place) => {
+    const ended: string[] = [];
+    const type = await place.serve(async (step, { id }) => {
+      const undo = step.compensation();
+      const value = await step.receive("paid").catch(() => undo.receive("refunded"));
+      ended.push(id);
+      return value;
+    });
+    const send = (topic: string, value: number): Promise<Run> => place.submit(type, { unique: "order", message: { topic, value } });
+
+    const first = await send("placed", 1);
+    await first.waits();
+    await first.cancel();
+    const second = await send("paid", 2);
+    assert.notEqual(second.id, first.id);
+
+    await second.cancel();
+    assert.equal((await place.submit(type, { unique: "order" })).id, first.id);
+    const third = await send("paid", 3);
+    await third.waits();
+    await first.send("refunded", 0);
+    assert.deepEqual([await third.result(), await first.result(), ended], [3, 0, [first.id, third.id]]);
+  });
+
   both("a new round waits for running attempts, and starts no further step", async (start) => {
     const ran: string[] = [];
     const task = await start(async (step) => {

@@ -81,7 +81,7 @@ class Task:
     watchers: set[Session] = dataclasses.field(default_factory=set)
     at_end: list[Callable[[], object]] = dataclasses.field(default_factory=list)
     parent: Task | None = None
-    known_as: int = 0  # with the option `parent`: the id under which its parent waits for it. A rerun keeps that of its original
+    known_as: int = 0  # with the option `parent`: the id under which its parent waits for it. The rerun of a failure keeps it
     children: list[Task] = dataclasses.field(default_factory=list)
     adopters: list[Task] = dataclasses.field(default_factory=list)  # tasks that submitted a duplicate of it
     replaced_by: Task | None = None

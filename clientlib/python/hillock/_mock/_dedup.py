@@ -27,9 +27,9 @@ class Dedup:
         self.held: set[int] = set()  # tasks that are ready, but wait for the one that runs
 
     def original(self, head: Table) -> Task | None:
-        """The task that stands for a unique submission. One that has closed its inbox passes the key on to a task with a message."""
+        """The task that stands for a unique submission. One that is ending passes the key on to a task with a message."""
         line = self.open.get(_key(head)) if head["dedup"] == MODES["Unique"] else None
-        return line[-1] if line and not (head["topic"] and self.broker.journals.of(line[-1]).closed) else None
+        return line[-1] if line and not (head["topic"] and self.broker.journals.is_ending(line[-1])) else None
 
     def add(self, task: Task) -> float:
         """Returns the seconds until the task may start."""

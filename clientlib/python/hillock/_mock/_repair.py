@@ -67,9 +67,11 @@ def rerun(broker: Broker, m: Table) -> Table:
                                    if name not in NOT_COPIED and value != DEFAULTS["TaskHead"][name]})
         new = broker.add(head, decode("TaskHead", head), m["payload"] if m["has_payload"] else old.payload)
         if old.parent and old.known_as:
-            new.parent, new.known_as = old.parent, old.known_as
+            stands_in = old.outcome[2] != ENUMS["TaskState"]["Done"]  # a success is never withdrawn
+            new.parent, new.known_as = old.parent, old.known_as if stands_in else new.id
             old.parent.children.append(new)
-            broker.journals.child_retried(new)
+            if stands_in:
+                broker.journals.child_retried(new)
         rows.append({"task": number, "replaced_by": new.id})
     return {"count": len(rows), "tasks": rows}
 

@@ -64,6 +64,10 @@ class Journals:
     def has_steps(self, task: Task) -> bool:
         return task in self.journals and self.journals[task].begun
 
+    def is_ending(self, task: Task) -> bool:
+        """It has closed its inbox or was cancelled, so the next run gets the message of a submission."""
+        return task.cancelling or self.of(task).closed or self.of(task).cancelled
+
     def request(self, verb: str, m: Table) -> Table:
         """Answers TaskSend, TaskJournal and TaskRecord."""
         if not (task := self.broker.tasks.get(m["tasks"][0] if m["tasks"] else self.broker.keys.get((m["type"], m["key"]), 0))):
