@@ -130,6 +130,9 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 				return err
 			}
 		}
+		if err := s.admitAttempt(ctx, state); err != nil || state.outcome != nil {
+			return err
+		}
 		if ctx.Err() != nil {
 			return s.interrupted(ctx, state)
 		}

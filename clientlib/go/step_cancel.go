@@ -21,7 +21,7 @@ type cancellation struct {
 
 	failed       bool // the handler has got a failure, which is not forgotten yet
 	gotCancelled bool // the handler has got a cancellation
-	firstCancel  int  // with gotCancelled: the position of the first Cancelled entry, or 0 if there is none
+	firstCancel  int  // with gotCancelled: the position of the first Cancelled entry
 
 	failedIn       string // the goroutine that has got the first failure, or ""
 	parallel       bool   // steps have overlapped, or one has followed that failure in another goroutine
@@ -117,10 +117,10 @@ func (s *steps) noteParallelCall() {
 // needsReplay reports whether it is unknown which branches are compensating. A replay finds that out, because it holds the failure back.
 func (s *steps) needsReplay() bool { return s.cancelCameLate && s.parallel }
 
-// cancelled returns the error for a Cancelled outcome at this position, or for a refused Continue with the position 0.
+// cancelled returns the error for a Cancelled outcome at this position.
 func (s *steps) cancelled(ctx context.Context, name string, position int) error {
 	if s.cancelling {
-		if err := s.holdBack(ctx, name, turnOfCancellations, orDefault(position, s.position+1)); err != nil {
+		if err := s.holdBack(ctx, name, turnOfCancellations, position); err != nil {
 			return err
 		}
 	}

@@ -267,6 +267,43 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 		})
 	}
 
+	t.Run("only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation", func(t *testing.T) {
+		child := Define[none, none]("child")
+		for _, submits := range []bool{false, true} {
+			for _, pause := range []time.Duration{0, 2 * replyAgeMax} {
+				var w *TestWorker
+				var task TestTask[bool]
+				w, task = startTestRun(t, func(ctx context.Context, job *Job) (bool, error) {
+					_, err := new(effects).step(ctx, job, "first")
+					if err = errors.Join(err, task.Cancel()); err != nil {
+						return false, err
+					}
+
+					s := job.steps.Load()
+					s.repliedAt = s.repliedAt.Add(-pause)
+					if submits {
+						_, err = child.SubmitChild(ctx, job, "second", none{})
+					} else {
+						_, err = new(effects).step(ctx, job, "second")
+					}
+					return errors.Is(err, ErrCancelled), nil
+				})
+				child.HandleTest(w, func(context.Context, *Job, none) (none, error) { return none{}, nil })
+				same(t, got(task.Result(ctx))(t), pause > 0)
+			}
+		}
+	})
+
+	t.Run("a_refused_continue_is_stored_once", func(t *testing.T) {
+		_, task := startTestRun(t, func(ctx context.Context, job *Job) (bool, error) {
+			return errors.Is(ContinueAsNew(ctx, job, 1), ErrCancelled) && errors.Is(ContinueAsNew(ctx, job, 1), ErrCancelled), nil
+		})
+
+		succeeds(t, task.Cancel())
+		same(t, got(task.Result(ctx))(t), true)
+		same(t, task.Steps(), []string{"continue_as_new"})
+	})
+
 	t.Run("compensation_can_wait_after_a_refused_continue", func(t *testing.T) {
 		w, task := startTestRun(t, func(ctx context.Context, job *Job) (string, error) {
 			if err := ContinueAsNew(ctx, job, 1); !errors.Is(err, ErrCancelled) {

@@ -34,7 +34,7 @@ func (t *TaskType[In, Out]) SubmitChild(ctx context.Context, job *Job, name stri
 		if err = s.start(state); err != nil {
 			return err
 		}
-		if err = s.admit(ctx, state); err != nil || state.outcome != nil { // start may have read a Cancel
+		if err = s.admitAttempt(ctx, state); err != nil || state.outcome != nil {
 			return err
 		}
 

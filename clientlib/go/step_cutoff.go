@@ -25,8 +25,11 @@ func (s *steps) awaitOwedAttempt(ctx context.Context, state *stepState) error {
 	}
 
 	followsCancellation := state.began == 0 && (s.hadCancelled || s.gotCancelled)
-	if state.owed = !followsCancellation; !state.owed || !s.cancelling {
+	if state.owed = !followsCancellation; !state.owed {
 		return nil
+	}
+	if err := s.readIfStale(state.name); err != nil || !s.cancelling {
+		return err
 	}
 
 	// A quick attempt could end before another goroutine has called its step.

@@ -27,6 +27,7 @@ import (
 const (
 	stepNameMax = 200
 	topicMax    = 255
+	replyAgeMax = time.Second // after that time, the broker is asked before an attempt
 )
 
 // journal is where the entries of a task are stored: in the broker, or in a TestWorker. Its methods are called without steps.mu.
@@ -72,7 +73,10 @@ type steps struct {
 	stored  int          // the entries that this delivery has added
 	runs    []*stepState // the Run and Child steps that have started since the last failure was stored
 
-	continuing bool // ContinueAsNew is in progress
+	repliedAt time.Time // when the journal last told the number of arrivals
+
+	continuing        bool // ContinueAsNew is in progress
+	hasCalledContinue bool
 
 	waits
 	branches
@@ -188,6 +192,14 @@ func (s *steps) admit(ctx context.Context, state *stepState) error {
 	return nil
 }
 
+// admitAttempt is admit for the moment before the work of a Run or a Child.
+func (s *steps) admitAttempt(ctx context.Context, state *stepState) error {
+	if err := s.readIfStale(state.name); err != nil {
+		return err
+	}
+	return s.admit(ctx, state)
+}
+
 // prepareCall refuses a call from the function of a step, and reads the journal.
 func (s *steps) prepareCall(ctx context.Context, name string) error {
 	if ctx.Value(insideStepKey{}) == s || (s.active > s.resting()+1 && insideStep()) {
@@ -252,6 +264,11 @@ func (s *steps) readOn(name string) error {
 	return s.refusal()
 }
 
+// readIfStale reads on if the last reply is old, because no signal announces a Cancel.
+func (s *steps) readIfStale(name string) error {
+	return s.read(name, func() bool { return s.refused == nil && s.now().Sub(s.repliedAt) > replyAgeMax })
+}
+
 // read reads to the end of the journal, if that is still needed once other reads have finished.
 func (s *steps) read(name string, needed func() bool) error {
 	if !needed() {
@@ -266,6 +283,7 @@ func (s *steps) read(name string, needed func() bool) error {
 		if s.unlocked(func() { page, err = s.journal.read(cursor) }); err != nil {
 			return s.abort(name, err)
 		}
+		s.repliedAt = s.now()
 		if page.cutOff && !s.loaded {
 			s.mayBeCutOff = true
 		}
@@ -337,6 +355,7 @@ func (s *steps) storeUnless(code Code, state *stepState, entry wire.Step) (refus
 
 func (s *steps) noteStored(state *stepState, arrivals uint64) error {
 	s.stored++
+	s.repliedAt = s.now()
 	state.unlisted = false
 	return s.read(state.name, func() bool { return s.arrivals < arrivals })
 }

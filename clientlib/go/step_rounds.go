@@ -9,7 +9,10 @@ import (
 	"hillock.invalid/hillock/internal/wire"
 )
 
-const continueName = "continue"
+const (
+	continueName     = "continue"
+	refusedRoundName = "continue_as_new" // of the Sleep whose Cancelled outcome stands for a refused Continue
+)
 
 // CloseInbox is a step that closes the task's inbox if no message is unread, and reports whether it has. Call it before the handler
 // returns, and go on receiving if the answer is false. Then no message is confirmed that the task does not read.
@@ -92,6 +95,35 @@ func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	if encodeErr != nil {
 		return s.misuse(continueName, "%s", asError(encodeErr, ErrInvalidInput).Message)
 	}
+
+	refusal, err := s.claimRefusedRound()
+	if err == nil && refusal.outcome == nil {
+		err = s.continueOrRefuse(ctx, refusal, carried)
+	}
+	if err != nil {
+		return err
+	}
+	return s.cancelled(ctx, refusal.name, refusal.ended)
+}
+
+// claimRefusedRound is claim for the step that stands for a refused Continue. A delivery may call it more than once.
+func (s *steps) claimRefusedRound() (*stepState, error) {
+	state := s.states[refusedRoundName]
+	switch {
+	case state == nil:
+		state = &stepState{name: refusedRoundName, kind: wire.StepKindSleep}
+		s.states[refusedRoundName] = state
+	case s.hasCalledContinue:
+	case state.kind != wire.StepKindSleep || orZero(state.outcome).State != wire.TaskStateCancelled:
+		return nil, s.misuse(refusedRoundName, "ContinueAsNew needs this name; give the step another name")
+	}
+
+	s.hasCalledContinue, state.used = true, true
+	return state, s.refusal()
+}
+
+// continueOrRefuse returns nil only if refusal has got its outcome.
+func (s *steps) continueOrRefuse(ctx context.Context, refusal *stepState, carried payload) error {
 	if !s.journal.hasSteps2() {
 		return s.abort(continueName, needsSteps2("ContinueAsNew"))
 	}
@@ -102,7 +134,10 @@ func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	if err := s.endRound(ctx, carried); err != nil {
 		return err
 	}
-	return s.cancelled(ctx, continueName, 0)
+	if err := s.pause(ctx, refusal); err != nil || refusal.outcome != nil { // another branch may have stored it
+		return err
+	}
+	return s.store(refusal, stepEntry(wire.TaskStateCancelled, 0))
 }
 
 // endRound returns nil only if the task is being cancelled.

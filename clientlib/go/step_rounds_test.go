@@ -172,6 +172,19 @@ func TestStepsInRoundsOfATestWorker(t *testing.T) {
 		same(t, []any{task.Steps(), len(task.task.entries)}, []any{[]string{"work"}, 2})
 	})
 
+	t.Run("a_step_can_have_the_name_of_a_refused_round_unless_the_task_continues", func(t *testing.T) {
+		_, task := startTestRun(t, func(ctx context.Context, job *Job) (string, error) {
+			return new(effects).step(ctx, job, "continue_as_new")
+		})
+		same(t, got(task.Result(ctx))(t), "continue_as_new")
+
+		_, task = startTestRun(t, func(ctx context.Context, job *Job) (string, error) {
+			return "", errors.Join(Sleep(ctx, job, "continue_as_new", 0), ContinueAsNew(ctx, job, 1))
+		})
+		_, err := task.Result(ctx)
+		failsWith(t, err, "needs this name")
+	})
+
 	t.Run("a_message_that_overtakes_the_close_keeps_the_inbox_open", func(t *testing.T) {
 		var task TestTask[bool]
 		_, task = startTestRun(t, func(ctx context.Context, job *Job) (bool, error) {

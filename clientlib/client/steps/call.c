@@ -3,8 +3,9 @@
 
 enum {
 	NAME_BYTES = 200,
-	SUSPEND_FROM_MS = 1000, /* a shorter wait stays in the worker */
-	READ_EVERY_MS = 500,    /* during such a wait */
+	SUSPEND_FROM_MS = 1000,  /* a shorter wait stays in the worker */
+	READ_EVERY_MS = 500,     /* during such a wait */
+	REPLY_AGE_MAX_MS = 1000, /* after that time, the broker is asked before an attempt */
 };
 
 /* ---- beginning ---- */
@@ -129,6 +130,12 @@ bool call_may_start(const struct step_call *call, int *code)
 	}
 	if (follows_failure(call)) {
 		*code = call_store(call, TASK_SCHEDULED, 0, span_of(NULL, 0));
+		return false;
+	}
+
+	/* No signal announces a Cancel. */
+	if (replay_now_ms(call->replay) - call->replay->replied_ms > REPLY_AGE_MAX_MS) {
+		*code = replay_read(call->replay, call->step->name);
 		return false;
 	}
 	return true;

@@ -34,7 +34,8 @@ bool call_is_pending(const struct step_call *call, int *code);
 int call_store(const struct step_call *call, enum task_state state, uint64_t ref,
 	       struct span value);
 /* Does what must come before an attempt or a submission: it hands the task over if the worker is
- * stopping, or lists the step. Returns true if it did neither, and the work can start. */
+ * stopping, lists the step, or looks for a Cancel if the last reply is old. Returns true if it did
+ * none of these, and the work can start. */
 bool call_may_start(const struct step_call *call, int *code);
 /* Lets a scheduled step come closer to its deadline. The caller then checks it again. */
 int call_pass_time(const struct step_call *call);

@@ -166,6 +166,8 @@ static int request(struct replay *r, const struct msg_request *m, struct exchang
 	struct hlk_task *task = r->task;
 	struct exchange x = replay_exchange(r);
 	int code = exchange_request(&x, m, reply);
+	if (code == HLK_OK)
+		r->replied_ms = replay_now_ms(r);
 	if (code == HLK_OK && reply->text[0] && !r->warned && !task->lost) {
 		r->warned = true;
 		report_add(

@@ -21,7 +21,8 @@
 struct replay {
 	struct hlk_task *task;
 	struct journal journal;
-	uint32_t cursor; /* the number of the next entry to read */
+	uint32_t cursor;     /* the number of the next entry to read */
+	uint64_t replied_ms; /* when the broker last told the number of arrivals */
 	bool loaded,
 	    warned;   /* the journal has been read once; the broker's warning has been logged */
 	bool entered; /* the handler has called a function that reads the journal */

@@ -42,6 +42,9 @@ int hlk_step_key(const struct hlk_task *task, const char *name, char key[HLK_STE
 
 /* ---- rounds ---- */
 
+/* The name of the Sleep whose Cancelled outcome stands for a refused Continue. */
+#define REFUSED_ROUND "continue_as_new"
+
 int hlk_step_carried(struct hlk_task *task, struct hlk_step *value)
 {
 	struct step_call call = { .client = task->client };
@@ -67,20 +70,35 @@ static int check_round_can_end(const struct step_call *call)
 			   CONTAINER_OF(r->open.first, struct journal_step, open)->name);
 }
 
+/* Returns HLK_OK only if a Cancel refuses the new round. */
+static int round_end(const struct step_call *call, struct span value)
+{
+	int code = check_round_can_end(call);
+	if (code == HLK_OK) /* the cursor must be past the entries of this delivery */
+		code = replay_read(call->replay, NULL);
+	if (code != HLK_OK || call->replay->journal.has_cancel)
+		return code;
+	return replay_continue(call->replay, value);
+}
+
 int hlk_step_continue_as_new(struct hlk_task *task, const void *data, size_t size)
 {
 	struct step_call call = { .client = task->client };
 	int code = replay_enter(task, NULL, false, &call.replay);
-	if (code == HLK_OK)
-		code = check_round_can_end(&call);
-	if (code == HLK_OK) /* the cursor must be past the entries of this delivery */
-		code = replay_read(call.replay, NULL);
 	if (code != HLK_OK)
 		return code;
 
-	if (!call.replay->journal.has_cancel)
-		return replay_continue(call.replay, span_of(data, size));
+	struct step_call refusal = call;
+	refusal.kind = STEP_SLEEP;
+	refusal.step = journal_step(&call.replay->journal, span_str(REFUSED_ROUND));
+	const struct step_history *stored = &refusal.step->history;
+	if (stored->kind == STEP_SLEEP && stored->state == TASK_CANCELLED)
+		return call_outcome(&refusal, HLK_OK, NULL);
+	if (stored->kind != STEP_NONE)
+		return call_misuse(&refusal, "a new round needs this name; rename the step");
 
-	(void)error_set(call.client, HLK_CANCELLED, "the task was cancelled before its next round");
-	return call_unsuccessful(&call);
+	code = round_end(&call, span_of(data, size));
+	if (code == HLK_OK)
+		code = call_store(&refusal, TASK_CANCELLED, 0, span_of(NULL, 0));
+	return call_outcome(&refusal, code, NULL);
 }

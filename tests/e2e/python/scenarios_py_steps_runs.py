@@ -195,6 +195,46 @@ def a_round_ends_after_its_running_steps_and_loses_no_message(app: "hillock.App"
 
 
 @on_both
+def a_refused_round_is_stored_once_under_a_name_that_is_otherwise_free(app: "hillock.App") -> None:
+    @app.register
+    def refused_twice(ctx: Context) -> list[tuple[str, str]]:
+        ctx.step.run("cancel", lambda: bool(refused_twice.task(ctx.task).cancel()))
+        for _ in range(2):
+            with raises("CANCELLED"):
+                ctx.step.continue_as_new()
+        return [entry for entry in journal(refused_twice.task(ctx.task)) if entry[0] == "continue_as_new"]
+
+    @app.register
+    def takes_the_name(continues: bool, ctx: Context) -> str:
+        ctx.step.sleep("continue_as_new", 0)
+        return ctx.step.continue_as_new() if continues else "done"
+    with app:
+        equal(refused_twice.submit().result(WAIT_S), [("continue_as_new", "Cancelled")], "the entries")
+        equal(takes_the_name.submit(False).result(WAIT_S), "done", "the result")
+        with raises("PERMANENT", "needs this name"):
+            takes_the_name.submit(True).result(WAIT_S)
+
+
+@on_both
+def only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation(app: "hillock.App") -> None:
+    child = app.register(lambda: None, name="child")
+
+    @app.register
+    def pauses(seconds: float, submits: bool, ctx: Context) -> str:
+        ctx.step.run("first", int)
+        pauses.task(ctx.task).cancel()
+        ctx.step._replay.lease.replied_at -= seconds
+        try:
+            _ = ctx.step.submit("second", child) if submits else ctx.step.run("second", int)
+        except hillock.Cancelled:
+            return "cancelled"
+        return "started"
+    with app, mock.patch("hillock._steps._replay.REPLY_AGE_MAX", DAY):
+        for submits in False, True:
+            equal([pauses.submit(seconds, submits).result(WAIT_S) for seconds in (0, 2 * DAY)], ["started", "cancelled"], "the outcomes")
+
+
+@on_both
 def a_key_is_never_that_of_an_earlier_round_or_of_a_step_that_was_reset(app: "hillock.App") -> None:
     keys = []
 
@@ -346,6 +386,8 @@ main([a_submission_with_a_message_reaches_the_one_open_run, a_message_at_the_sta
       an_attempt_is_stopped_at_its_timeout_and_retried, misuse_is_final_but_the_arguments_of_a_finished_step_do_not_matter,
       the_mock_skips_the_timeout_of_a_race_for_one_round, a_round_ends_after_its_running_steps_and_loses_no_message,
       a_key_is_never_that_of_an_earlier_round_or_of_a_step_that_was_reset, a_slow_step_is_shown_as_running_also_after_the_entry_of_another,
+      a_refused_round_is_stored_once_under_a_name_that_is_otherwise_free,
+      only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation,
       a_parent_is_woken_only_when_all_its_children_have_ended, an_attempt_is_no_longer_the_last_once_a_step_is_stored,
       an_older_broker_counts_the_first_end_of_a_child_and_runs_compensation, an_older_broker_is_named_as_the_cause,
       a_plain_lambda_with_a_timeout_is_refused_but_does_not_run_twice, type_notes_leave_room_for_the_message])

@@ -2,7 +2,7 @@
  * Most tests run against a broker and against the mock. */
 #include "steps_world.h"
 
-#include "clientlib/client/steps/journal.h"
+#include "clientlib/client/steps/replay.h"
 #include "clientlib/hillock_bridge.h"
 
 static void submit_with(struct hlk_submit_options options)
@@ -514,6 +514,53 @@ static void a_step_that_follows_a_cancellation_was_not_cut_off(void **state)
 	assert_string_equal(work(goes_on_after_a_refused_round), "CANCELLED ");
 }
 
+HANDLER(is_refused_two_rounds)
+{
+	if (crashes_at_first(task))
+		return;
+	noted(hlk_step_continue_as_new(task, "", 0));
+	noted(hlk_step_continue_as_new(task, "", 0));
+}
+
+static void a_refused_round_is_refused_again(void **state)
+{
+	(void)state;
+	submit(NULL);
+	(void)work(is_refused_two_rounds);
+	OK(hlk_task_cancel(w.c, w.id, ""));
+	assert_string_equal(work(is_refused_two_rounds), "CANCELLED CANCELLED ");
+	task_is("cancelled");
+}
+
+/* Variant 0 is quick, and variant 2 submits a child. */
+HANDLER(pauses_between_steps)
+{
+	const struct hlk_submit_options child = { .type = w.child_type };
+	const uint64_t began_ms = (uint64_t)client_clock_ms();
+	OK(run(task, "first"));
+	assert_true(task->steps->replied_ms >= began_ms);
+
+	struct hlk *other = live_client(w.url);
+	OK(hlk_task_cancel(other, w.id, ""));
+	hlk_close(other, 0);
+	task->steps->replied_ms = replay_now_ms(task->steps) - (w.variant == 0 ? 0 : 2000);
+
+	if (w.variant == 2)
+		noted(hlk_step_submit(task, "second", &child, "", 0, NULL));
+	else
+		(void)run(task, "second");
+}
+
+static void only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation(void **state)
+{
+	(void)state;
+	for (w.variant = 0; w.variant < 3; w.variant++) {
+		submit(NULL);
+		assert_string_equal(work(pauses_between_steps),
+				    w.variant == 0 ? "first second " : "first CANCELLED ");
+	}
+}
+
 /* Variant 1 meets a wait, which a branch in another language would have begun. */
 HANDLER(retries_its_refund)
 {
@@ -610,6 +657,8 @@ HANDLER(misuses)
 		OK(hlk_step_close_inbox(task, "a", NULL));
 	if (w.variant == 5)
 		OK(hlk_yield(task, "item", 4));
+	if (w.variant == 6)
+		OK(run(task, "continue_as_new"));
 	(void)hlk_step_continue_as_new(task, "", 0);
 }
 
@@ -622,6 +671,7 @@ static void misuse_makes_a_dead_letter_that_names_the_cause(void **state)
 		"dead 1 step \"a\": it is still open",
 		"dead 1 a task that has closed its inbox cannot continue",
 		"dead 1 a new round cannot follow hlk_yield",
+		"dead 1 step \"continue_as_new\": a new round needs this name",
 	};
 	(void)state;
 	for (w.variant = 0; w.variant < (int)COUNT_OF(reasons); w.variant++) {
@@ -752,6 +802,9 @@ int main(void)
 		ON_BOTH(a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over),
 		ON_BOTH(a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it),
 		ON_BOTH(a_step_that_follows_a_cancellation_was_not_cut_off),
+		ON_BOTH(a_refused_round_is_refused_again),
+		STEPS_TEST(only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation,
+			   real.url),
 		STEPS_TEST(a_refund_that_is_being_retried_outlasts_the_cancellation_of_a_wait,
 			   real.url),
 		cmocka_unit_test(a_delay_counts_although_the_attempt_does_not),

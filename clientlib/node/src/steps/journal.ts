@@ -12,6 +12,7 @@ import { sizeOf, type Entry } from "./entries.js";
 import { History } from "./history.js";
 
 const REQUEST_MAX = 768 << 10;
+const REPLY_AGE_MAX_MS = 1000;
 
 export interface Page {
   entries: Entry[];
@@ -48,6 +49,8 @@ export class Journal {
   /** As in the first page. */
   cutOff: boolean | undefined;
   #cursor = 0;
+  /** When the store last told the number of arrivals. */
+  #repliedAt = -Infinity;
   #loading: Promise<void> | undefined;
   #lastRead: Promise<void> = Promise.resolve();
   #nextRead: Promise<void> | undefined;
@@ -63,6 +66,11 @@ export class Journal {
       if (arrivals > this.history.arrivals) await this.#readPages();
       this.loaded = true;
     }));
+  }
+
+  /** True if the last reply is so old that the store must be asked before an attempt. No signal announces a Cancel. */
+  get isStale(): boolean {
+    return this.store.now() - this.#repliedAt > REPLY_AGE_MAX_MS;
   }
 
   /** Resolves when a read that starts after this call has ended. */
@@ -104,7 +112,7 @@ export class Journal {
       this.cutOff ??= cutOff;
       if (this.#replaced) break;
 
-      const now = this.store.now();
+      const now = (this.#repliedAt = this.store.now());
       for (const entry of entries) {
         if (!this.loaded || entry.kind >= StepKind.Message) this.history.add(entry, this.#cursor, now);
         this.#cursor++;
@@ -132,6 +140,7 @@ export class Journal {
     const first = batch[0]!;
     try {
       const arrivals = await this.store.record(batch.map(({ entry }) => entry));
+      this.#repliedAt = this.store.now();
       if (first.offered) this.history.add(first.entry, Infinity, this.store.now());
       if (arrivals > this.history.arrivals) await this.refresh();
       for (const write of batch) write.resolve(true);

@@ -29,7 +29,7 @@ const insideStep = new AsyncLocalStorage<Replay>();
 const cancellations = new WeakSet<object>();
 const kindName = (kind: number): string => (kind === StepKind.Child ? "submit" : enumName(StepKind, kind).toLowerCase());
 
-export function cancellationAt(where: string): HillockError {
+function cancellationAt(where: string): HillockError {
   const error = replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at ${where}`));
   cancellations.add(error);
   return error;
@@ -47,6 +47,7 @@ export class Replay {
   readonly earlyKeys = new Set<string>();
   /** The delivery is over, so nothing may be stored any more. */
   halted = false;
+  hasCalledContinue = false;
   /** The Run and Child steps that were called since the last failure was stored. */
   readonly #called: Step[] = [];
   /** Each ends when its attempt is stored or given up. */
@@ -241,6 +242,7 @@ export class Replay {
     // After a hand-over, the broker would no longer report the cut-off.
     if (this.host.stopping && !step.mayBeCutOff) return this.scheduler.defer();
     if (this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
+    if (this.journal.isStale) return this.readOn();
 
     // Once this attempt has ended, the Cancel would end the step that was cut off in a slower branch.
     if (step.mayBeCutOff && this.history.cancelling && !step.hasLetOthersCatchUp) {

@@ -5,8 +5,11 @@ import { converted, type Payload } from "../definition.js";
 import { checkOptions } from "../options.js";
 import { StepKind, TaskState } from "../wire/index.js";
 import { checkName, codecOf, entryOf } from "./entries.js";
-import { cancellationAt, type Replay } from "./replay.js";
+import type { Replay } from "./replay.js";
 import type { CarryOptions } from "./types.js";
+
+/** The name of the Sleep whose Cancelled outcome stands for a refused Continue. */
+const REFUSED_ROUND = "continue_as_new";
 
 /** @internal */
 export function keyOf(replay: Replay, name: string): string {
@@ -43,11 +46,31 @@ async function startRound(replay: Replay, { kind, bytes }: Payload): Promise<voi
   replay.scheduler.handOver(await replay.orAbort(journal.replace(entry)));
 }
 
+/** Reserves the name of the refusal, which a delivery may do more than once. Returns true if the refusal is stored. */
+function claimRefusal(replay: Replay): boolean {
+  const stored = replay.history.steps.get(REFUSED_ROUND);
+  const isRefused = stored?.kind === StepKind.Sleep && stored.outcome?.state === TaskState.Cancelled;
+  const isTaken = stored !== undefined || (replay.names.has(REFUSED_ROUND) && !replay.hasCalledContinue);
+  if (isTaken && !isRefused) throw replay.misuse(`step.continueAsNew needs the name of step "${REFUSED_ROUND}"; rename that step`);
+
+  replay.hasCalledContinue = true;
+  replay.names.add(REFUSED_ROUND);
+  return isRefused;
+}
+
+function checkRoundCanEnd(replay: Replay): void {
+  replay.requireSteps2("continueAsNew");
+  for (const name of replay.earlyKeys) throw replay.earlyKeyMisuse(name);
+  if (replay.host.hasYielded()) {
+    throw replay.misuse("step.continueAsNew cannot follow a yield, because the items of the next round would be skipped as repeats");
+  }
+}
+
 /** @internal */
 export function continueAsNew(replay: Replay, value: unknown, options: CarryOptions): Promise<never> {
   if (replay.isInsideStep) return replay.refuseNested("step.continueAsNew");
 
-  const { history, scheduler } = replay;
+  const { scheduler } = replay;
   scheduler.noteStep("continue", () => true);
   return scheduler.track(async () => {
     const content = replay.checked("step.continueAsNew", () => {
@@ -56,17 +79,12 @@ export function continueAsNew(replay: Replay, value: unknown, options: CarryOpti
     });
 
     await replay.load();
-    replay.requireSteps2("continueAsNew");
-    for (const name of replay.earlyKeys) throw replay.earlyKeyMisuse(name);
-    if (replay.host.hasYielded()) {
-      throw replay.misuse("step.continueAsNew cannot follow a yield, because the items of the next round would be skipped as repeats");
-    }
+    if (!claimRefusal(replay)) checkRoundCanEnd(replay);
 
-    // Another branch may be continuing already.
-    while (replay.isFrozen && !scheduler.closed) await scheduler.defer();
-    if (!history.cancelling) await replay.alone(async () => startRound(replay, await replay.pack("the value for the next round", content)));
-
-    replay.checkOpen();
-    return replay.raise(cancellationAt("step.continueAsNew"));
+    // The only outcome that this step can get is Cancelled, so `outcome` always throws.
+    const step = { name: REFUSED_ROUND, kind: StepKind.Sleep, compensates: false, endsAsCancelled: true };
+    const endRound = async (): Promise<void> => startRound(replay, await replay.pack("the value for the next round", content));
+    const error = await replay.outcome(step, () => replay.alone(endRound)).catch((thrown: unknown) => thrown);
+    return replay.raise(error, REFUSED_ROUND);
   });
 }

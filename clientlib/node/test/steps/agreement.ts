@@ -210,6 +210,20 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
     assert.match(ran.join(), /^[\da-f]{16}-\d+-refund$/);
   });
 
+  both("a refused round is refused again, under a name that is otherwise free", async (start) => {
+    const submitted = latch<Run>();
+    const task = await start(async (step) => {
+      await step.run("cancel", async () => void await (await submitted).cancel());
+      return [await step.continueAsNew().catch(codeOf), await step.continueAsNew().catch(codeOf)];
+    });
+    submitted.open(task);
+    assert.deepEqual(await task.result(), ["CANCELLED", "CANCELLED"]);
+
+    assert.equal(await (await start((step) => step.run("continue_as_new", () => "done"))).result(), "done");
+    const clash = await start((step) => step.sleep("continue_as_new", 0).then(() => step.continueAsNew()));
+    await assert.rejects(clash.result(), /needs the name of step "continue_as_new"/);
+  });
+
   both("a key that was taken before the journal was read is never silently wrong", async (start) => {
     const misuse = { message: /step.key\("charge"\) was called before the first step.*carried/ };
     const early = await start((step) => step.continueAsNew(step.key("charge")));

@@ -1,10 +1,13 @@
 // What only a real worker does with steps: it stops, reports running steps, and meets older brokers.
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { errorOf } from "../../src/errors.js";
-import { PermanentError, type Context, type Steps, type Task, type Worker } from "../../src/index.js";
-import { decodeEntries } from "../../src/steps/entries.js";
-import { ErrorCode, Feature, StepKind, Verb } from "../../src/wire/index.js";
+import { PermanentError, type Context, type HillockError, type Steps, type Task, type Worker } from "../../src/index.js";
+import { decodeEntries, entryOf } from "../../src/steps/entries.js";
+import { Journal } from "../../src/steps/journal.js";
+import { MemoryJournal } from "../../src/steps/memory_journal.js";
+import { ErrorCode, Feature, StepKind, TaskState, Verb } from "../../src/wire/index.js";
 import { clientFor, latch, shared, type TestClient } from "../clients.js";
 import { until } from "../support.js";
 
@@ -59,6 +62,39 @@ describe("a worker with steps", { concurrency: true }, () => {
       }));
       await inState(task, "cancelled");
       assert.deepEqual(ran, waits ? [] : ["charge"]);
+    }
+  });
+
+  test("sees a cancellation that has come while the handler was slow between steps", async () => {
+    const seconds: Record<string, (step: Steps) => Promise<unknown>> = {
+      run: (step) => step.run("second", () => 2),
+      submit: (step) => step.submit("second", "unserved", 2),
+    };
+
+    await Promise.all(Object.entries(seconds).map(async ([name, second]) => {
+      const submitted = latch<Task>();
+      await the.client.work(`pauses.${name}`, async (_, { step }) => {
+        await step.run("first", () => 1);
+        await (await submitted).cancel();
+        await setTimeout(1100);
+        return second(step).then(() => "started", (error: HillockError) => error.code);
+      });
+
+      const task = await the.client.submit(`pauses.${name}`, undefined);
+      submitted.open(task);
+      assert.equal(await task.result(), "CANCELLED");
+    }));
+  });
+
+  test("does not ask for arrivals within a second of a read or a write", async () => {
+    let now = 0;
+    const journal = new Journal(new MemoryJournal(() => now), () => undefined);
+    for (const request of [() => journal.load(), () => journal.write(entryOf(StepKind.Run, "a", TaskState.Done))]) {
+      await request();
+      now += 1000;
+      assert.equal(journal.isStale, false);
+      now++;
+      assert.equal(journal.isStale, true);
     }
   });
 

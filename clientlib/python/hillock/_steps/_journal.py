@@ -77,7 +77,6 @@ class Journal:
         self.unread: set[int] = set()
         self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
-        self.cancel_at = 0  # the place after the Cancel
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
         self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
@@ -95,9 +94,8 @@ class Journal:
             self.children.add(End(number, self.arrivals, entry))
         elif entry.kind == "ChildRetry":
             self.children.latest.pop(entry.ref, None)
-        elif entry.kind == "Cancel" and not self.cancelling:
+        elif entry.kind == "Cancel":
             self.cancelling = self.had_cancel = True
-            self.cancel_at = self.added + 1
         elif entry.kind == "Redrive":
             self.redrive()
         elif entry.kind == "Reset":
@@ -173,8 +171,7 @@ class Journal:
         return name not in self.steps and self.failed_at >= self.began_at > 0
 
     def began_before_cancellation(self, name: str) -> bool:
-        """A refused Continue stores no Cancelled outcome, so the Cancel stands in for it."""
-        return name in self.steps and self.steps[name].place < (self.cancelled_at or self.cancel_at)
+        return name in self.steps and self.steps[name].place < self.cancelled_at
 
     def next_message(self, topic: str) -> int | None:
         numbers = self.topics[topic]

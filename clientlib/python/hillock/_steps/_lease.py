@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import math
 import struct
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
@@ -47,6 +48,7 @@ class Lease:
         self.journal = Journal()
         self.cancellation = Cancellation(self.journal)
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
+        self.replied_at = 0.0  # the loop time of the last reply that has counted them
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
         self.called: dict[str, str] = {}  # the kinds of the Run and Child steps that were called since the last failure was stored
@@ -113,6 +115,7 @@ class Lease:
         fields.update(self.fields())
         reply = await self.essential(name, lambda: self.link.request(verb, fields, self.link.timeout), expected)
         self.announced = max(self.announced, reply["count"])
+        self.replied_at = self.link.loop.time()
         if reply["text"] and not self.warned:
             self.warned = True
             log.warning("%s: %s", self.job.type, reply["text"])
@@ -121,10 +124,15 @@ class Lease:
     def is_behind(self) -> bool:
         return not self.loaded or self.journal.arrivals < self.announced
 
-    async def read(self, name: str, ask: bool = False) -> None:
-        """Reads what is known to be new. With `ask`, it asks the broker in any case. `name` is the step for error messages."""
-        if ask or self.is_behind():
+    def is_older_than(self, seconds: float) -> bool:
+        return self.link.loop.time() - self.replied_at > seconds
+
+    async def read(self, name: str, ask: bool = False, max_age: float = math.inf) -> None:
+        """Reads what is known to be new. It asks the broker in any case with `ask`, or if the last reply is older than `max_age` seconds.
+        `name` is the step for error messages."""
+        if ask or self.is_behind() or self.is_older_than(max_age):
             async with self.reading:
+                ask = ask or self.is_older_than(max_age)  # parallel steps share one request
                 if not self.loaded:
                     self.job._begin_steps()
                 while ask or self.is_behind():

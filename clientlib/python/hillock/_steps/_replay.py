@@ -22,6 +22,9 @@ if TYPE_CHECKING:
     from .._job import Context
     from ..client import Client
 
+REPLY_AGE_MAX = 1.0  # seconds; no signal announces a Cancel, so after that time the broker is asked before an attempt
+REFUSED_ROUND = "continue_as_new"  # the name of the Sleep whose Cancelled outcome stands for a refused Continue
+
 
 class Replay:
     def __init__(self, job: Context, client: Client) -> None:
@@ -32,6 +35,7 @@ class Replay:
         self.lease.on_stored = self.attempts.show_again
         self.has_read_cancel = False
         self.continuing = False  # a Continue waits for the other steps, or is being stored
+        self.has_called_continue = False
 
     def close(self) -> None:
         """For any thread."""
@@ -90,7 +94,7 @@ class Replay:
             return await self.lease.value(name, outcome)
 
         while True:
-            await self.lease.read(name)
+            await self.lease.read(name, max_age=REPLY_AGE_MAX)
             step = self.journal.steps.get(name)
             is_due = not step or step.deadline <= self.loop.time()
             resumes = is_due and self.cancellation.may_be_cut_off(call)
@@ -115,6 +119,7 @@ class Replay:
             return outcome
 
         while True:
+            await self.lease.read(name, max_age=REPLY_AGE_MAX)
             resumes = self.cancellation.may_be_cut_off(call)
             if not self.may_start_work(resumes):
                 await self.waiting.park(name)
@@ -237,6 +242,9 @@ class Replay:
     async def continue_as_new(self, call: Call, value: bytes) -> Entry:
         """Raises Over when the next round is stored. It returns only a cancellation."""
         await self.lease.read(call.name)
+        if refusal := self.begin_continue():
+            return refusal
+
         self.lease.require_late_keys(call.name)
         self.waiting.require_redelivery(call.name)
         entry = await self.lease.packed(Entry("Continue", call.name, ref=self.journal.generation, value=value))
@@ -258,7 +266,19 @@ class Replay:
         while self.waiting.restarting:
             await self.waiting.park(call.name)
         self.lease.check()
-        return entry._replace(state="Cancelled")
+        return self.journal.outcome(REFUSED_ROUND) or await self.cancel(Entry("Sleep", REFUSED_ROUND))
+
+    def begin_continue(self) -> Entry | None:
+        """As `begin`, but a delivery may call it more than once. Returns the outcome if a Cancel has refused this round's Continue."""
+        outcome = self.journal.outcome(REFUSED_ROUND)
+        is_refused = outcome is not None and (outcome.kind, outcome.state) == ("Sleep", "Cancelled")
+        is_taken = REFUSED_ROUND in self.journal.steps or (REFUSED_ROUND in self.waiting.used and not self.has_called_continue)
+        if is_taken and not is_refused:
+            raise self.lease.fail(REFUSED_ROUND, "step.continue_as_new needs this name; give the step another name")
+
+        self.has_called_continue = True
+        self.waiting.used.add(REFUSED_ROUND)
+        return outcome
 
     async def start_next_round(self, entry: Entry) -> None:
         """The numbers of the entries change, so no read may overlap with this, and the delivery must end even if the caller gives up."""
