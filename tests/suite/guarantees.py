@@ -1,7 +1,9 @@
-"""The tests that check each guarantee of docs/concepts/guarantees.md in the commit suite. docs/testing.md lists the others.
+"""The tests that check each guarantee of docs/concepts/guarantees.md in the commit suite. guarantees.txt lists the others.
 
 "PROGRAM: CASE" adds one case of a program that is too slow to run whole. A name alone is a program that the commit suite runs whole.
 test_selection.py checks that no guarantee is missing, and that the commit suite runs each of these."""
+
+import pathlib
 
 GUARANTEES = {
     "1": ["kill9", "e2e_scenarios_backup: what_was_confirmed_before_is_in_a_copy_that_starts"],
@@ -47,3 +49,20 @@ def named_cases() -> dict[str, list[str]]:
             if case:
                 cases.setdefault(program, []).append(case)
     return cases
+
+
+def listed_tests() -> dict[str, list[str]]:
+    """The tests of guarantees.txt, as "PATH" or "PATH: NAME", by their guarantee or failure."""
+    listed: dict[str, list[str]] = {}
+    title = ""
+    for line in pathlib.Path(__file__).with_suffix(".txt").read_text().splitlines():
+        text = line.partition("#")[0].strip()
+        if not text:
+            continue
+
+        if line[0].isspace():
+            listed[title].append(text)
+        else:
+            title = text
+            listed.setdefault(title, [])
+    return listed

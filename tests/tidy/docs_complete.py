@@ -17,29 +17,31 @@ for name, code in re.findall(r"\bX\((\w+), (\d+), [01], \"", (tidy.ROOT / "wire/
     if not any(re.search(rf"\b{name}\b", line) and re.search(rf"\b{code}\b", line) for line in protocol):
         findings.append(f"docs/protocol.md: error {name} ({code}) is missing")
 
-# The map in testing.md has each numbered guarantee and each failure. It names a file, or a test inside one (`file: name`).
-testing = (docs / "testing.md").read_text()
+# guarantees.txt has tests for each numbered guarantee and each failure, and for nothing else.
+LIST = "tests/suite/guarantees.txt"
+listed = runpy.run_path(str(tidy.ROOT / "tests/suite/guarantees.py"))["listed_tests"]()
 guarantees = re.findall(r"(?m)^## (\d+[a-z]?\. .*)", (docs / "concepts/guarantees.md").read_text())
-mapped = dict(re.findall(r"(?ms)^### (\d+[a-z]?\. [^\n]*)\n(.*?)(?=^#|\Z)", testing))
+failures = re.findall(r"(?m)^\| (?!Failure \|)(.*?) \|", (docs / "concepts/failures.md").read_text())
 if [int(title.split(".")[0]) for title in guarantees if title.split(".")[0].isdigit()] != list(range(1, 15)):
     findings.append("docs/concepts/guarantees.md: the guarantees must be numbered 1 to 14, because tests and comments cite the numbers")
-for title in sorted(set(mapped) - set(guarantees)):
-    findings.append(f"docs/testing.md: '{title}' is not a heading of docs/concepts/guarantees.md")
-for title in guarantees:
+for title in sorted(set(listed) - set(guarantees + failures)):
+    findings.append(f"{LIST}: '{title}' is neither a guarantee nor a failure in docs/concepts")
+for title in guarantees + failures:
     looked_at += 1
-    if not re.search(r"`(?:tests|fuzz|clientlib)/[^`]+`", mapped.get(title, "")):
-        findings.append(f"docs/testing.md: guarantee '{title}' has no test")
-for failure in re.findall(r"(?m)^\| (?!Failure \|)(.*?) \|", (docs / "concepts/failures.md").read_text()):
+    if not any(test.startswith("tests/") for test in listed.get(title, [])):
+        findings.append(f"{LIST}: '{title}' has no test")
+
+# That list and testing.md name a file, or a test inside one (`file: name`).
+in_page = re.findall(r"`((?:tests|fuzz|clientlib|tools)/[\w./-]+\.\w+(?:: \w+)?)`", (docs / "testing.md").read_text())
+named = [(LIST, test) for tests in listed.values() for test in tests] + [("docs/testing.md", test) for test in in_page]
+for source, test in named:
     looked_at += 1
-    if f"| {failure} | `tests/" not in testing:
-        findings.append(f"docs/testing.md: failure '{failure}' has no test")
-for path, inner in re.findall(r"`((?:tests|fuzz|clientlib|tools)/[\w./-]+\.\w+)(?:: (\w+))?`", testing):
-    looked_at += 1
+    path, _, inner = test.partition(": ")
     target = tidy.ROOT / path
     if not target.exists():
-        findings.append(f"docs/testing.md: {path} does not exist")
-    elif inner and not re.search(rf"\b{inner}\b", target.read_text()):
-        findings.append(f"docs/testing.md: {path} has no {inner}")
+        findings.append(f"{source}: {path} does not exist")
+    elif inner and not re.search(rf"\b{re.escape(inner)}\b", target.read_text()):
+        findings.append(f"{source}: {path} has no {inner}")
 
 # The life cycle has each state of a task in its diagram and in its table.
 life_cycle = (docs / "concepts/task-life-cycle.md").read_text()
