@@ -308,6 +308,8 @@ void host_get_cost(int statm, struct host_cost *out)
 	struct rusage usage;
 	if (getrusage(RUSAGE_SELF, &usage) == 0)
 		out->cpu_seconds = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
+	if (getrusage(RUSAGE_CHILDREN, &usage) == 0) /* child processes write the large checkpoints */
+		out->cpu_seconds += seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
 	if (getrusage(RUSAGE_THREAD, &usage) == 0)
 		out->thread_seconds = seconds_of(usage.ru_utime) + seconds_of(usage.ru_stime);
 	char text[128];

@@ -22,6 +22,7 @@ struct bench_plan {
 	uint32_t size, window, prefetch;
 	uint64_t count;                       /* tasks to submit; without producers: tasks to settle */
 	uint64_t rate;                        /* per second over all producers; 0: as fast as the window allows */
+	uint64_t retention_ms;                /* of each task's result; 0: the queue's setting */
 	enum hlk_confirm confirm;
 	int timeout_ms;
 	uint32_t lanes, first_lane, stretch;  /* kinds of tasks (0 = one), the number of the first; tasks of a kind in a row */

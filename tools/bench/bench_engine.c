@@ -466,7 +466,8 @@ static int heads_make(struct bench *b, struct bench_result *result)
 	struct hlk_error error;
 	const struct hlk_header header = { BENCH_TASK_HEADER, b->scope->name };
 	struct hlk_submit_options submit = {
-		.type = plan->type, .confirm = plan->confirm, .headers = &header, .header_count = plan->named
+		.type = plan->type, .confirm = plan->confirm, .headers = &header, .header_count = plan->named,
+		.retention_ms = plan->retention_ms,
 	};
 	const char *guard = plan->named && plan->workers > 0 ? "bench == 1" : NULL;
 	const char *besides = guard ? " && bench == 1" : plan->named ? " || drain == 1" : "";

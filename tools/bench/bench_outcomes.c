@@ -54,3 +54,27 @@ void bench_warn_of_outcomes(struct cli *cli, const char *queue)
 		cli_say("warning: in queue \"%s\", the benchmark's tasks count toward history_max and retained_max like any others, and "
 			"task ls may list them afterwards", queue);
 }
+
+static void note_no_results(const char *name, double value, void *ctx)
+{
+	bool *stores_none = ctx;
+	if (strcmp(name, "tasks_retained") == 0)
+		*stores_none = value < 1;
+}
+
+/* All namespaces share retained_max, so a search in the caller's own would not be enough. */
+int bench_check_results(struct cli *cli)
+{
+	bool stores_none = false;
+	int code = hlk_stats(cli->client, note_no_results, &stores_none);
+	if (code != HLK_OK && code != HLK_PERMISSION)
+		return cli_failed(cli, code, "the number of stored results");
+
+	if (!stores_none)
+		return cli_sure(cli, "The broker %s other results. Beyond retained_max, those of --retention push them out, which",
+				code == HLK_OK ? "stores" : "may store");
+
+	if (!args_number(&cli->args, "yes"))
+		cli_say("warning: the benchmark's results stay until --retention has passed, and count toward retained_max");
+	return CLI_OK;
+}

@@ -12,9 +12,11 @@
 #include "bench_outcomes.h"
 #include "bench_queues.h"
 
+enum { RETENTION_MAX_MS = 3600000 }; /* the results outlast the run */
+
 #define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" }
 #define OPTION_RATE { "rate", OPTION_COUNT, 0, "R", "0", 0, 0, "Tasks per second, on a fixed schedule. 0 means no limit" }
-#define OPTION_YES { "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask before using a queue that has other tasks or workers" }
+#define OPTION_YES { "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask if the run can affect other tasks, workers or results" }
 #define OPTION_THREADS(fallback)                                                                             \
 	{ "threads", OPTION_COUNT, 0, "N", fallback, 0, BENCH_THREADS, "Number of client threads. 0 means one per producer and worker" }
 #define OPTION_OWN_QUEUE                                                                                     \
@@ -22,6 +24,9 @@
 	OPTION_YES
 #define OPTION_HISTORY                                                                                       \
 	{ "history", OPTION_DURATION, 0, "D", "0", 0, 0, "Keep the tasks in the history for this long, to measure what that costs" }
+#define OPTION_RETENTION                                                                                     \
+	{ "retention", OPTION_DURATION, 0, "D", "0", 0, RETENTION_MAX_MS,                                    \
+	  "Store each result for this long. The libraries for Python, TypeScript and Go use 10m" }
 #define OPTIONS_LOAD                                                                                         \
 	OPTION_PAYLOAD,                                                                                      \
 	{ "window", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_PRODUCER_WINDOW, "Number of unconfirmed tasks per producer" }, \
@@ -49,6 +54,7 @@ static const struct option task_options[] = {
 	{ "alike", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Use the same task kinds without requirements, to show the cost of matching" },
 	OPTION_OWN_QUEUE,
 	OPTION_HISTORY,
+	OPTION_RETENTION,
 	{ "acks", OPTION_CHOICE, 0, "auto|late|prompt", "auto", 0, 0,
 	  "When completions are acknowledged, as in bench fleet. auto means late for several workers with --prefetch 1 and no --rate" },
 	{ "shared", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Let a producer and a worker share one connection" },
@@ -64,6 +70,7 @@ static const struct option fleet_options[] = {
 	OPTION_RATE,
 	OPTION_OWN_QUEUE,
 	OPTION_HISTORY,
+	OPTION_RETENTION,
 	{ "acks", OPTION_CHOICE, 0, "late|prompt", "late", 0, 0, "Whether the acknowledgement of a completion may wait for the next task" },
 	{ "spread", OPTION_FLAG, 0, NULL, NULL, 0, 0,
 	  "Divide the connections among the URLs of --server. Connections to a follower stay there and are relayed" },
@@ -148,6 +155,7 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 	cli_set(object, "window", json_integer(plan->window));
 	cli_set(object, "prefetch", json_integer(plan->prefetch));
 	cli_set(object, "rate", cli_integer(plan->rate));
+	cli_set(object, "retention_ms", cli_integer(plan->retention_ms));
 	cli_set(object, "lanes", json_integer(plan->lanes));
 	cli_set(object, "flow_keys", json_integer(plan->flow_keys));
 	cli_set(object, "entries", json_integer(plan->entries));
@@ -303,7 +311,12 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 		return cli_usage(cli, "mock:// has one producer and one worker");
 	if (queues.history_ms > 0 && (plan.named || mock))
 		return cli_usage(cli, "--history needs a real broker and a temporary queue, so leave out --queue");
+	plan.retention_ms = plan.workers > 0 ? args_number(&cli->args, "retention") : 0;
+	if (plan.retention_ms > 0 && (plan.named || mock))
+		return cli_usage(cli, "--retention needs a real broker and a temporary queue, so leave out --queue");
 	int code = cli_connect(cli);
+	if (code == CLI_OK && plan.retention_ms > 0)
+		code = bench_check_results(cli);
 	if (code == CLI_OK)
 		code = bench_queues_check(cli, &queues);
 	if (code != CLI_OK)
@@ -357,8 +370,11 @@ const struct command bench_task_command = {
 	"configured it meanwhile. In a named queue, its tasks and workers keep apart from the others, and it asks first if there are "
 	"any.\n"
 	"task ls leaves out the finished tasks of a benchmark, unless you give --type 'bench.*'. They still count toward recent_max, so "
-	"the command warns if the broker has finished tasks that are not in its history.\n" BENCH_LARGE_HELP,
+	"the command warns if the broker has finished tasks that are not in its history.\n"
+	"With --retention, the results stay until it has passed, and count toward retained_max. They can push out other results, so the "
+	"command asks first if the broker stores any.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
+	"hillock bench task --history 1d --retention 10m --count 1M\tMeasure it with the defaults of hillock up and the libraries\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
 	"Measure 1,000 registrations with 100 requirements. Add --alike to compare without them\n"

@@ -77,6 +77,29 @@ def a_stored_result_outlasts_a_large_benchmark(scratch: pathlib.Path) -> None:
     equal([row["id"] for row in broker.ask("task", "ls")], [task], "the tasks with a result")
 
 
+def a_run_with_a_retention_leaves_only_its_results(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    contains(bench(broker, "task", "-n", 30, "--retention", "10m"), "count toward retained_max")
+    bench(broker, "fleet", "-P", 2, "-W", 2, "-n", 20, "--retention", "10m", "--yes")
+    bench(broker, "task", "-n", 7)
+    equal((broker.ask("stats")["tasks_retained"], broker.ask("queue", "ls"), broker.ask("task", "ls")), (50, [], []), "what is left")
+
+    bench(broker, "task", "-n", 10, "--retention", "50ms", "--yes")
+    wait_until(lambda: broker.ask("stats")["tasks_retained"] == 50, "the results of a removed queue expire")
+
+
+def a_retention_is_refused_where_it_could_push_out_a_result(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="0", queue_retention="10m", retained_max="100")
+    task = finish_a_task(broker)
+
+    for words, cause in ((["1h"], "stores other results"), (["1h", "--vnet", "other"], "stores other results"),
+                         (["1h", "-q", "mail", "--yes"], "leave out --queue"), (["2h", "--yes"], "--retention")):
+        run = Process([HILLOCK, "--server", broker.url, "bench", "task", "-n", 200, "--retention", *words])
+        equal(run.end(), 1, run.text)
+        contains(run.text, cause)
+    equal([row["id"] for row in broker.ask("task", "ls")], [task], "the tasks with a result")
+
+
 def it_warns_if_an_outcome_is_only_in_memory(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", **DEFAULTS)
     for _ in range(2):
@@ -110,5 +133,6 @@ def a_users_queue_named_bench_is_listed(scratch: pathlib.Path) -> None:
 
 main([no_form_changes_the_lists, a_run_that_is_cut_short_leaves_nothing_in_the_lists, the_history_keeps_an_outcome_over_a_large_benchmark,
       a_stored_result_outlasts_a_large_benchmark, it_warns_if_an_outcome_is_only_in_memory,
+      a_run_with_a_retention_leaves_only_its_results, a_retention_is_refused_where_it_could_push_out_a_result,
       it_warns_if_a_result_is_stored_only_for_its_waiting_submitter,
       a_search_for_their_type_finds_the_tasks_of_a_benchmark, a_users_queue_named_bench_is_listed])
