@@ -11,6 +11,10 @@ add_executable(hillock main.c ${client_objects})
 target_link_libraries(hillock PRIVATE hillock_commands)
 set_target_properties(hillock PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+# bench/peers.sh builds this driver when it needs it.
+add_executable(hillock_fleet EXCLUDE_FROM_ALL bench/hillock_fleet.c bench/peer_fleet.c $<TARGET_OBJECTS:hillock_wire>)
+set_target_properties(hillock_fleet PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 if(CMAKE_CROSSCOMPILING)
   message(STATUS "without the man page and the shell completion of hillock, because a cross build cannot run it: "
     "`hillock manual` and `hillock completion SHELL` print them on the target machine")

@@ -65,7 +65,7 @@ void peer_work(void)
 		for (held = 0; held < next; held++) {
 			(void)fprintf(worker.out, "delete %lld\r\n", atoll(line_of(worker, "RESERVED", line)));
 			ENSURE(fread(payload, plan.size + 2, 1, worker.in) == 1);
-			numbers[held] = task_number(payload, plan.size);
+			numbers[held] = task_delivered(payload, plan.size);
 		}
 	}
 	free(payload);

@@ -1,5 +1,5 @@
 /* tools/bench/jetstream_task.c: peer_task.h on a JetStream work queue with KIND replicas, by libnats. That keeps the window by itself.
- * A task counts as settled when its acknowledgement is sent; the run ends when the stream is empty. */
+ * A task counts as settled when the worker has it; the run ends when the stream is empty. */
 #include <nats/nats.h>
 
 #include "peer_task.h"
@@ -71,8 +71,8 @@ void peer_work(void)
 		natsMsgList list = { 0 };
 		ENSURE(natsSubscription_Fetch(&list, subscription, plan.rate ? 1 : (int)MIN_OF(plan.window, plan.count - done), 60000, NULL) == NATS_OK);
 		for (int i = 0; i < list.Count; i++, done++) {
+			task_settled(task_delivered(natsMsg_GetData(list.Msgs[i]), (size_t)natsMsg_GetDataLength(list.Msgs[i])));
 			ENSURE(natsMsg_Ack(list.Msgs[i], NULL) == NATS_OK);
-			task_settled(task_number(natsMsg_GetData(list.Msgs[i]), (size_t)natsMsg_GetDataLength(list.Msgs[i])));
 		}
 		natsMsgList_Destroy(&list);
 	}

@@ -1,4 +1,4 @@
-/* tools/bench/peer_fleet.h: the load of `hillock bench fleet` on another broker. peer_fleet.c and one file for that broker make a program:
+/* tools/bench/peer_fleet.h: the load of `hillock bench fleet` from a thin client. peer_fleet.c and one file for a broker make a program:
  *
  *	PROGRAM PORT KIND COUNT PRODUCERS WORKERS BROKER-PID        prints tasks per second, and the broker's CPU microseconds per task
  *
@@ -8,7 +8,7 @@
 
 #include "wire/base/base.h"
 
-enum { FLEET_PAYLOAD_BYTES = 128, FLEET_BUFFER_BYTES = 1024 };
+enum { FLEET_PAYLOAD_BYTES = 128, FLEET_BUFFER_BYTES = 4096 };
 
 struct fleet { int port; const char *kind; uint64_t count; uint32_t producers, workers; };
 extern struct fleet fleet;
@@ -19,7 +19,7 @@ struct client {
 	bool is_worker;
 	uint64_t delivery_tag; /* for a protocol that sends it in a frame before the payload */
 	size_t received;
-	char in[FLEET_BUFFER_BYTES];
+	_Alignas(8) char in[FLEET_BUFFER_BYTES];
 };
 
 int fleet_connect(void);

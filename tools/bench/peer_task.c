@@ -7,7 +7,7 @@
 #define SECOND 1000000000ull
 
 struct plan plan;
-static uint64_t *due_ns, *took_ns;
+static uint64_t *due_ns, *delivery_ns, *took_ns;
 
 static uint64_t now_ns(void)
 {
@@ -16,11 +16,13 @@ static uint64_t now_ns(void)
 	return (uint64_t)t.tv_sec * SECOND + (uint64_t)t.tv_nsec;
 }
 
-uint64_t task_number(const void *payload, size_t size)
+uint64_t task_delivered(const void *payload, size_t size)
 {
 	uint64_t number;
 	ENSURE(size == plan.size);
 	memcpy(&number, payload, sizeof number);
+	ENSURE(number < plan.count);
+	delivery_ns[number] = now_ns() - due_ns[number];
 	return number;
 }
 
@@ -58,10 +60,10 @@ static int by_size(const void *a, const void *b)
 }
 
 /* The nearest rank in the sorted times, as in hist_quantile. */
-static double quantile_us(uint64_t percent)
+static double quantile_us(const uint64_t *times_ns, uint64_t percent)
 {
 	const uint64_t rank = (plan.count * percent + 99) / 100;
-	return (double)took_ns[rank - 1] / 1000;
+	return (double)times_ns[rank - 1] / 1000;
 }
 
 int main(int argc, char **argv)
@@ -72,8 +74,9 @@ int main(int argc, char **argv)
 			      strtoull(argv[6], NULL, 10) };
 	char *payload = calloc(1, plan.size);
 	due_ns = calloc(plan.count, sizeof *due_ns);
+	delivery_ns = calloc(plan.count, sizeof *delivery_ns);
 	took_ns = calloc(plan.count, sizeof *took_ns);
-	ENSURE(payload && due_ns && took_ns && plan.size >= sizeof(uint64_t));
+	ENSURE(payload && due_ns && delivery_ns && took_ns && plan.size >= sizeof(uint64_t));
 	peer_open();
 	uint64_t began_ns = now_ns();
 	ENSURE(pthread_create(&worker, NULL, work, NULL) == 0);
@@ -82,6 +85,8 @@ int main(int argc, char **argv)
 	double rate = (double)plan.count * SECOND / (double)(now_ns() - began_ns);
 	peer_close();
 	free(payload);
+	qsort(delivery_ns, plan.count, sizeof *delivery_ns, by_size);
 	qsort(took_ns, plan.count, sizeof *took_ns, by_size);
-	return printf("%.0f %.0f %.0f\n", rate, quantile_us(50), quantile_us(99)) < 0;
+	return printf("%.0f %.0f %.0f %.0f %.0f\n", rate, quantile_us(delivery_ns, 50), quantile_us(delivery_ns, 99),
+		      quantile_us(took_ns, 50), quantile_us(took_ns, 99)) < 0;
 }

@@ -1,7 +1,8 @@
 /* tools/bench/peer_task.h: the work of `hillock bench task` on another broker. peer_task.c and one file for that broker make a program:
  *
- *	PROGRAM PORT KIND COUNT WINDOW SIZE RATE        prints tasks a second, and the median and p99 from due to settled in us
+ *	PROGRAM PORT KIND COUNT WINDOW SIZE RATE
  *
+ * It prints tasks a second, and then the median and p99 in microseconds, from due to delivered and from due to settled.
  * One producer with WINDOW tasks unconfirmed, one worker with as many under way, each in a thread. RATE 0: as fast as it goes. */
 #pragma once
 
@@ -10,7 +11,7 @@
 struct plan { int port; const char *kind; uint64_t count, window, size, rate; };
 extern struct plan plan;
 
-uint64_t task_number(const void *payload, size_t size);
+uint64_t task_delivered(const void *payload, size_t size); /* returns its number */
 void task_settled(uint64_t number); /* once for each */
 
 /* Of each broker. */

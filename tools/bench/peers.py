@@ -13,19 +13,22 @@ import sys
 import time
 from typing import Any, NamedTuple
 
+import counters
+
 QUIET, BUSY = "quiet", "beside a neighbour"
 PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
-RATE, CPU, SEGMENTS, MEDIAN, P99 = "tasks/s", "broker CPU µs per task", "TCP segments per task", "median µs", "p99 µs"
+RATE, CPU, SEGMENTS = "tasks/s", "broker CPU µs per task", "TCP segments per task"
+DELIVERED, SETTLED = ("delivered, median µs", "delivered, p99 µs"), ("settled, median µs", "settled, p99 µs")
 DECIMALS = {CPU: 1, SEGMENTS: 2}
-OURS = "Hillock"
+OURS, CEILING, WITH_BENCH = "Hillock", "Ceiling", ", with hillock bench"
 
 
 class Peer(NamedTuple):
     name: str
-    pid: str
-    program: str  # the hillock command, or the prefix of the peer's drivers
+    pid: int
+    program: str  # the prefix of its drivers, which for Hillock is also its command
     port: str
-    kind: str  # an argument of the peer's drivers, or Hillock's history
+    kind: str  # an argument of its drivers; for Hillock, the retention in milliseconds
 
     @property
     def ours(self) -> bool:
@@ -35,8 +38,9 @@ class Peer(NamedTuple):
     def durable(self) -> bool:
         return "not durable" not in self.name
 
-    def cpu_seconds(self) -> float:
-        return time.clock_gettime(~int(self.pid) << 3 | 2)  # as clock_getcpuclockid
+    @property
+    def answers_acknowledgements(self) -> bool:
+        return not self.name.startswith(("JetStream", "RabbitMQ"))
 
 
 class Case(NamedTuple):
@@ -57,18 +61,18 @@ class Settings(NamedTuple):
     seconds: float
 
 
-PIPELINED = [Case("128 B, window 1", (RATE,), window=1, drawn=True), Case("128 B, window 256", (RATE, CPU), drawn=True),
-             Case("128 B, window 1,024", (RATE, CPU), window=1024), Case("1 KiB, window 256", (RATE,), size=1024),
+PIPELINED = [Case("128 B, window 1", (RATE,), window=1, drawn=True), Case("128 B, window 256", (RATE, CPU)),
+             Case("128 B, window 1,024", (RATE, CPU), window=1024, drawn=True), Case("1 KiB, window 256", (RATE,), size=1024),
              Case("16 KiB, window 256", (RATE,), size=16384, drawn=True)]
-STEADY = [Case(f"steady {rate:,}/s", (MEDIAN, P99), rate=rate) for rate in (1000, 5000)]
+STEADY = [Case(f"steady {rate:,}/s", DELIVERED + SETTLED, rate=rate) for rate in (1000, 5000)]
 FLEETS = [Case(f"fleet {producers:,} x {workers:,}", (RATE, CPU, SEGMENTS), producers=producers, workers=workers, drawn=True)
           for producers, workers in ((16, 64), (100, 100), (100, 1000), (1000, 5000))]
 TABLES = {
-    "One producer and one worker, pipelined. Valkey and Redis use a stream.": PIPELINED,
-    "Latency from the scheduled submit until the broker has answered the worker's acknowledgement. JetStream and RabbitMQ send no answer, "
-    "so their time ends at the delivery.": STEADY,
-    "Producers x workers, each with its own connection and one task in flight. Valkey and Redis use LPUSH and BLMOVE. TCP segments are "
-    "counted for the whole network namespace. The cost of a task in Valkey grows with the number of idle workers.": FLEETS,
+    "One producer and one worker, pipelined, through each broker's C library. Valkey and Redis use a stream.": PIPELINED,
+    "Latency from the scheduled submit until a worker has the task, and until the broker has answered its acknowledgement. Hillock's "
+    "worker asks for a prompt answer. JetStream and RabbitMQ send none.": STEADY,
+    "Producers x workers, each with its own connection and one task in flight, from equally thin clients. Valkey and Redis use LPUSH and "
+    "BLMOVE. TCP segments are counted for the whole network namespace.": FLEETS,
 }
 Sample = dict[str, float]  # by metric
 Figures = dict[tuple[str, Case, str], dict[Peer, float]]  # by pass, case and metric
@@ -82,7 +86,8 @@ def setting(name: str, default: str, pattern: str, expected: str) -> str:
 
 
 def read_settings() -> Settings:
-    known, pattern = PIPELINED + STEADY + FLEETS, os.environ.get("CASES", "")
+    # The pipelined cases come last, because they leave millions of results behind.
+    known, pattern = STEADY + FLEETS + PIPELINED, os.environ.get("CASES", "")
     try:
         cases = [case for case in known if re.search(pattern, case.title)]
     except re.error as error:
@@ -102,48 +107,39 @@ def output_of(program: str, arguments: str) -> bytes:
 
 
 def bench(peer: Peer, arguments: str) -> Any:
-    return json.loads(output_of(peer.program, f"bench {arguments} -s tcp://127.0.0.1:{peer.port} --history {peer.kind} -o json"))
+    settings = f"--history {os.environ['HILLOCKD_HISTORY']} --retention {peer.kind}ms --yes"
+    return json.loads(output_of(peer.program, f"bench {arguments} -s tcp://127.0.0.1:{peer.port} {settings} -o json"))
 
 
 def takes_part(peer: Peer, case: Case) -> bool:
-    """The history costs most where tasks are cheapest, so only those cases also run without it."""
+    if peer.name.endswith(WITH_BENCH):  # the client's own cost matters most where all connections are busy
+        return case in FLEETS and case.producers == case.workers
     if peer.ours:
-        return peer.name == OURS or (case in PIPELINED and CPU in case.metrics)
-    return case not in FLEETS or os.path.exists(f"{peer.program}_fleet")
-
-
-def segments_sent() -> int:
-    names, values = (line.split() for line in pathlib.Path("/proc/net/snmp").read_text().splitlines() if line.startswith("Tcp:"))
-    return int(values[names.index("OutSegs")])
+        return peer.name == OURS or CPU in case.metrics
+    return os.path.exists(f"{peer.program}_{'fleet' if case in FLEETS else 'task'}")
 
 
 def run_pair(peer: Peer, case: Case, count: int) -> Sample:
-    before = peer.cpu_seconds()
+    before = counters.own_cpu_seconds(peer.pid)
     if peer.ours:
-        result = bench(peer, f"task -n {count} --window {case.window} --prefetch {case.window} --size {case.size} --rate {case.rate}")
-        rate, median, p99 = result["tasks_per_s"], result["e2e_us"]["p50"], result["e2e_us"]["p99"]
+        load = f"--window {case.window} --prefetch {case.window} --size {case.size} --rate {case.rate}"
+        result = bench(peer, f"task -n {count} {load} --acks prompt")
+        rate, times = result["tasks_per_s"], [result[end][rank] for end in ("deliver_us", "e2e_us") for rank in ("p50", "p99")]
     else:
         arguments = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
-        rate, median, p99 = map(float, output_of(f"{peer.program}_task", arguments).split())
-    return {RATE: rate, MEDIAN: median, P99: p99, CPU: (peer.cpu_seconds() - before) / count * 1e6}
+        rate, *times = map(float, output_of(f"{peer.program}_task", arguments).split())
+
+    latencies = dict(zip(DELIVERED + SETTLED if peer.answers_acknowledgements else DELIVERED, times))
+    return {RATE: rate, CPU: (counters.own_cpu_seconds(peer.pid) - before) / count * 1e6, **latencies}
 
 
 def run_fleet(peer: Peer, case: Case, count: int) -> Sample:
     """The drivers read the broker's CPU time themselves, to leave out the cost of connecting."""
-    if peer.ours:
+    if peer.name.endswith(WITH_BENCH):
         result = bench(peer, f"fleet -P {case.producers} -W {case.workers} -n {count}")
         return {RATE: result["tasks_per_s"], CPU: result["broker_cpu_s_per_million"]}
     rate, cpu = output_of(f"{peer.program}_fleet", f"{peer.port} {peer.kind} {count} {case.producers} {case.workers} {peer.pid}").split()
     return {RATE: float(rate), CPU: float(cpu)}
-
-
-def wait_until_idle(peer: Peer) -> None:
-    """Waits up to 20 s for the broker to clean up after a run, which would slow the next broker down."""
-    for _ in range(400):
-        before = peer.cpu_seconds()
-        time.sleep(0.05)
-        if peer.cpu_seconds() - before < 0.005:
-            return
 
 
 class Series:
@@ -156,12 +152,15 @@ class Series:
         self.warm_up_segments = 0
 
     def run(self, seconds: float) -> None:
-        count = max(4 * self.warm_up_count, int(self.samples[-1][RATE] * seconds)) if self.samples else self.warm_up_count
+        count = max(2 * self.warm_up_count, int(self.samples[-1][RATE] * seconds)) if self.samples else self.warm_up_count
         os.sync()  # the dirty pages of the previous run
-        before = segments_sent()
+        before, children_before = counters.segments_sent(), counters.children_cpu_seconds(self.peer.pid)
         sample = (run_fleet if self.case in FLEETS else run_pair)(self.peer, self.case, count)
-        wait_until_idle(self.peer)
-        segments = segments_sent() - before
+        counters.wait_until_idle(self.peer.pid)
+        if not self.peer.name.endswith(WITH_BENCH):  # its figure includes them
+            sample[CPU] += (counters.children_cpu_seconds(self.peer.pid) - children_before) / count * 1e6
+
+        segments = counters.segments_sent() - before
         if self.samples:  # connecting and closing cost the same in the warm-up, so the difference leaves them out
             sample[SEGMENTS] = (segments - self.warm_up_segments) / (count - self.warm_up_count)
         else:
@@ -183,7 +182,7 @@ def measure(peers: list[Peer], settings: Settings, load: str, figures: Figures, 
                     failures.append(f"- {series.peer.name}: FAILED in {case.title}, {load}: {error}\n")
                     running.remove(series)
         for series in running:
-            for metric in case.metrics:
+            for metric in (metric for metric in case.metrics if metric in series.samples[-1]):
                 values = [sample[metric] for sample in series.samples[1:]]
                 print(f"  {series.peer.name}, {metric}:", *(cell(value, metric) for value in values), file=sys.stderr)
                 figures[load, case, metric][series.peer] = statistics.median(values)
@@ -199,24 +198,30 @@ def ratio(column: dict[Peer, float], metric: str, ours: Peer, others: list[Peer]
     return f"**{column[ours] / (max(values) if metric == RATE else min(values)):.2f}**" if values and ours in column else "-"
 
 
+def comparisons(peers: list[Peer]) -> list[tuple[Peer, str, list[Peer]]]:
+    """The rows of ratios: a peer, and the title and the members of the group that it is compared with."""
+    ours, ceiling = [peer for peer in peers if peer.ours], [peer for peer in peers if peer.name == CEILING]
+    others = [peer for peer in peers if peer not in ours + ceiling]
+    groups = {"the best durable peer": [peer for peer in others if peer.durable], **{peer.name: [peer] for peer in others[:1] + ceiling}}
+
+    rows = [(peer, title, group) for peer in ours + ceiling for title, group in groups.items() if group and peer not in group]
+    return rows + [(ours[0], without_results.name, [without_results]) for without_results in ours[1:2]]
+
+
 def table(peers: list[Peer], cases: list[Case], load: str, figures: Figures) -> str:
+    peers = [peer for peer in peers if any(takes_part(peer, case) for case in cases)]
     columns = [(case, metric) for case in cases for metric in case.metrics]
+
     rows = [[f"Broker ({load})", *(f"{case.title}: {metric}" for case, metric in columns)], ["---"] + ["---:"] * len(columns)]
-    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)]
-             for peer in peers if any(takes_part(peer, case) for case in cases)]
-    others = [peer for peer in peers if not peer.ours]
-    variants = [peer for peer in peers[1:] if peer.ours and any(takes_part(peer, case) for case in cases)]
-    references = {peer.name: [peer] for peer in variants + others[:1]}
-    durable = [peer for peer in others if peer.durable]
-    if len(durable) > 1:
-        references["the best durable peer"] = durable
-    rows += [[f"{OURS} / {name}", *(ratio(figures[load, case, metric], metric, peers[0], group) for case, metric in columns)]
-             for name, group in references.items()]
+    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)] for peer in peers]
+    rows += [[f"{peer.name} / {title}", *(ratio(figures[load, case, metric], metric, peer, group) for case, metric in columns)]
+             for peer, title, group in comparisons(peers)]
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 
 def picture(peers: list[Peer], settings: Settings, figures: Figures) -> str:
     parts, y = [], 6
+    peers = [peer for peer in peers if not peer.name.endswith(WITH_BENCH)]
     for case in (case for case in settings.cases if case.drawn):
         columns = {210 + 340 * i: figures[load, case, RATE] for i, load in enumerate(settings.passes)}
         most = max((rate for column in columns.values() for rate in column.values()), default=1)
@@ -224,7 +229,7 @@ def picture(peers: list[Peer], settings: Settings, figures: Figures) -> str:
         parts += [f'<text x="{x}" y="{y}" font-weight="bold">{case.title}, {load}</text>' for x, load in zip(columns, settings.passes)]
         for peer in (peer for peer in peers if all(peer in column for column in columns.values())):
             y += 19
-            colour = "#1a7f4b" if peer.name == OURS else "#57606a" if peer.durable else "#c4c9cf"
+            colour = "#1a7f4b" if peer.ours else "#57606a" if peer.durable and peer.name != CEILING else "#c4c9cf"
             parts.append(f'<text x="200" y="{y}" text-anchor="end">{peer.name}</text>')
             for x, column in columns.items():
                 width = max(1, round(250 * column[peer] / most))
@@ -236,12 +241,18 @@ def picture(peers: list[Peer], settings: Settings, figures: Figures) -> str:
                       '<title>Tasks a second</title><rect width="100%" height="100%" fill="white"/>', *parts, "</svg>\n"])
 
 
+def read_peers(path: pathlib.Path) -> list[Peer]:
+    peers = [Peer(name, int(pid), *rest) for name, pid, *rest in (line.split("\t") for line in path.read_text().splitlines())]
+    ours = [peer for peer in peers if peer.ours]
+    return ours + [peer._replace(name=peer.name + WITH_BENCH) for peer in ours] + [peer for peer in peers if not peer.ours]
+
+
 def main() -> int:
     settings = read_settings()
     if sys.argv[1:] == ["--check"]:
         return 0
     peer_list, notes, out = map(pathlib.Path, sys.argv[1:])
-    peers = [Peer(*line.split("\t")) for line in peer_list.read_text().splitlines()]
+    peers = read_peers(peer_list)
     figures: Figures = collections.defaultdict(dict)
     failures: list[str] = []
     for load in settings.passes:

@@ -1,6 +1,7 @@
 #!/bin/bash
 # tools/bench/peers.sh [BUILD-DIR [OUT-DIR]]: compares one node of Hillock with Valkey, Redis, NATS JetStream, RabbitMQ and beanstalkd, each
-# at its durable setting and at its default. Hillock has the settings of `hillock up`, the image and the chart.
+# at its durable setting and at its default. Hillock has the settings of `hillock up`, the image and the chart, and keeps
+# results for 10 minutes as its libraries do. Fleets also run on a server that does nothing, which shows the ceiling of this machine.
 # Writes peers.md and peers.svg into OUT-DIR (default: BUILD-DIR). A full run takes over an hour.
 #
 #   CASES        regular expression for the cases to run, such as 'fleet|5,000/s'. Default: all
@@ -87,10 +88,32 @@ start_rabbit() {
 	peer "$1" "$(grep -o 'Starting RabbitMQ .*' rabbit1.log | version)" "$(cat rabbit1.pid)" ./rabbit 26301 "$2"
 }
 
-"$build/hillockd" --size auto --data hillock --listen tcp://127.0.0.1:26001 2>hillock.log &
-await 'ready: listening' hillock.log
-peer Hillock "$("$build/hillockd" --version | version), size = auto, history = $HILLOCKD_HISTORY" $! "$build/hillock" 26001 "$HILLOCKD_HISTORY"
-[ "$HILLOCKD_HISTORY" = 0 ] || printf '%s\t%s\t%s\t26001\t0\n' 'Hillock without history' $! "$build/hillock" >>peers
+# start_hillock NAME PORT RETENTION-MS: each retention has its own broker, because kept results would slow the other's checkpoints down
+start_hillock() {
+	"$build/hillockd" --size auto --data "$2" --listen "tcp://127.0.0.1:$2" 2>"$2.log" &
+	await 'ready: listening' "$2.log"
+	peer "$1" "$("$build/hillockd" --version | version), size = auto, history = $HILLOCKD_HISTORY, retention $(($3 / 1000)) s" \
+		$! "$build/hillock" "$2" "$3"
+}
+
+start_ceiling() {
+	compile ceiling fleet
+	cc -O2 -D_GNU_SOURCE -I"$here/../.." -o ceiling_server "$here/ceiling_server.c" -luring
+	./ceiling_server 26011 ceiling.data 2>ceiling.log &
+	await . ceiling.log
+	if ! grep -qx ready ceiling.log; then
+		note "Ceiling: skipped, because it needs io_uring of Linux 6.1, O_DIRECT and port 26011: $(cat ceiling.log)"
+		return
+	fi
+	note 'Ceiling: a server that only syncs each task and passes it on (ceiling_server.c)'
+	printf 'Ceiling\t%s\t./ceiling\t26011\t-\n' $! >>peers
+}
+
+cmake --build "$build" --target hillock_fleet >&2
+start_hillock Hillock 26001 600000
+start_hillock 'Hillock, no results kept' 26010 0
+start_ceiling
+own_notes=$(wc -l <notes)
 
 always=(--save '' --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0)
 start_redis 'Valkey, fsync always' "${VALKEY_SERVER:-valkey-server}" 26008 "${always[@]}"
@@ -104,7 +127,7 @@ start_redis 'Redis, not durable' "${REDIS_SERVER:-redis-server}" 26005
 start_nats 'JetStream, not durable' 26007 ''
 start_beanstalk 'beanstalkd, not durable' 26006
 start_rabbit 'RabbitMQ, not durable' classic
-if [ "$(wc -l <notes)" = 1 ] && ! [[ Hillock =~ $ONLY ]]; then
+if [ "$(wc -l <notes)" = "$own_notes" ] && ! [[ Hillock =~ $ONLY ]]; then
 	echo "ONLY=$ONLY matches no peer; try Valkey, Redis, JetStream, RabbitMQ, beanstalkd or Hillock" >&2
 	exit 1
 fi

@@ -43,7 +43,7 @@ void peer_work(void)
 		ENSURE(amqp_consume_message(worker, &task, NULL, 0).reply_type == AMQP_RESPONSE_NORMAL);
 		if (done % (plan.window / 8 + 1) == 0 || done == plan.count) /* many at once, which it is best at */
 			ENSURE(amqp_basic_ack(worker, RABBIT_CHANNEL, task.delivery_tag, true) == 0);
-		task_settled(task_number(task.message.body.bytes, task.message.body.len));
+		task_settled(task_delivered(task.message.body.bytes, task.message.body.len));
 		amqp_destroy_envelope(&task);
 	}
 }

@@ -49,24 +49,27 @@ uint64_t peer_confirmed(void)
 void peer_work(void)
 {
 	const char **words = calloc(plan.window + 3, sizeof *words);
-	ENSURE(words && redisAppendCommand(worker, READ, (int)plan.window) == REDIS_OK);
+	uint64_t *numbers = calloc(plan.window, sizeof *numbers);
+	ENSURE(words && numbers && redisAppendCommand(worker, READ, (int)plan.window) == REDIS_OK);
 	memcpy(words, (const char *[]){ "XACK", "tasks", "workers" }, 3 * sizeof *words);
 	for (uint64_t done = 0; done < plan.count;) {
 		redisReply *all = reply_of(worker), *tasks = all->element[0]->element[1];
-		for (size_t i = 0; i < tasks->elements; i++, done++)
+		for (size_t i = 0; i < tasks->elements; i++, done++) {
+			const redisReply *payload = tasks->element[i]->element[1]->element[1];
+			numbers[i] = task_delivered(payload->str, payload->len);
 			words[3 + i] = tasks->element[i]->element[0]->str;
+		}
 		ENSURE(redisAppendCommandArgv(worker, 3 + (int)tasks->elements, words, NULL) == REDIS_OK);
 		ENSURE(redisAppendCommand(worker, "XTRIM tasks MINID ~ %s", words[2 + tasks->elements]) == REDIS_OK);
 		ENSURE(done == plan.count || redisAppendCommand(worker, READ, (int)plan.window) == REDIS_OK);
 		freeReplyObject(reply_of(worker));
 		freeReplyObject(reply_of(worker));
-		for (size_t i = 0; i < tasks->elements; i++) {
-			const redisReply *payload = tasks->element[i]->element[1]->element[1];
-			task_settled(task_number(payload->str, payload->len));
-		}
+		for (size_t i = 0; i < tasks->elements; i++)
+			task_settled(numbers[i]);
 		freeReplyObject(all);
 	}
 	free(words);
+	free(numbers);
 }
 
 void peer_close(void)
