@@ -31,6 +31,11 @@ struct caller {
 	struct alarms deadlines;
 };
 
+static inline bool caller_has_output(const struct caller *w)
+{
+	return w->batch.count > 0 || w->stale || w->cancels.len > 0 || w->unsent.len > 0;
+}
+
 void caller_flush(struct hlk *c); /* sends the calls that may leave now */
 void caller_moved(struct hlk *c, const char *why); /* the store is another one: ends calls to an address */
 void caller_down(struct hlk *c); /* ends the calls that were sent */

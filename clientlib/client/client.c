@@ -2,7 +2,8 @@
  *
  *   client_step: net_step (connect, read, callbacks) -> timers -> flush
  *
- * 1. Every blocking call is a loop over client_wait with its own condition and deadline. */
+ * 1. Every blocking call is a loop over client_wait with its own condition and deadline.
+ * 2. A step calls only the parts that have work. With single tasks, the calls of idle parts would be a tenth of the library's cost. */
 #include <errno.h>
 #include <sys/random.h>
 #include <time.h>
@@ -372,19 +373,26 @@ void client_flush(struct hlk *c)
 	}
 	c->flushing = true;
 	c->touched = false;
-	producer_flush(c);
+	if (c->producer.head)
+		producer_flush(c);
 	report_flush_due(c);
 	entries_flush(c);
-	results_flush(c);
-	subscribe_flush(c);
-	publish_flush(c);
-	if (c->directory.watches) /* these two have large stack frames, which cost a probe for each page */
+	if (c->results.ask.count > 0 || c->results.forget.count > 0)
+		results_flush(c);
+	if (c->events.subscribe_dirty || c->events.credit_dirty)
+		subscribe_flush(c);
+	if (c->events.topic || c->events.first)
+		publish_flush(c);
+	if (c->directory.watches)
 		directory_flush(c);
 	if (c->bindings.first)
 		binding_flush(c);
-	caller_flush(c);
-	holder_flush(c);
-	blob_flush(c); /* behind all else, and only as much as the socket takes */
+	if (caller_has_output(&c->caller))
+		caller_flush(c);
+	if (c->holder.items.len > 0)
+		holder_flush(c);
+	if (c->blobs.first)
+		blob_flush(c); /* behind all else, and only as much as the socket takes */
 	net_write(c);
 	if (c->health.watched)
 		health_publish(c);
@@ -399,10 +407,13 @@ static void run_callbacks(struct hlk *c)
 	if (c->worker.batchers.first)
 		batches_run(c);
 	c->loop->safe = true;
-	results_timers(c, looked_ms);
-	caller_timers(c, looked_ms);
+	if (c->results.deadlines.count > 0)
+		results_timers(c, looked_ms);
+	if (c->caller.deadlines.count > 0)
+		caller_timers(c, looked_ms);
 	c->loop->safe = false;
-	entries_sweep(c);
+	if (c->worker.any_gone)
+		entries_sweep(c);
 }
 
 void client_step(struct hlk *c)
@@ -415,16 +426,21 @@ void client_step(struct hlk *c)
 	if (c->health.watched)
 		atomic_store(&c->health.stepped_ms, c->now_ms);
 	net_timers(c);
-	time_limit_timers(c);
-	stuck_timers(c);
+	if (c->worker.limits_due_ms)
+		time_limit_timers(c);
+	if (c->worker.stuck_due_ms)
+		stuck_timers(c);
 	if (c->worker.running_due_ms)
 		steps_timers(c);
-	report_timers(c);
-	blob_step(c);
+	if (c->worker.dropped_count > 0 || c->worker.again_ms)
+		report_timers(c);
+	if (c->blobs.first || c->blobs.due_ms != INT64_MAX)
+		blob_step(c);
 	if (!c->loop->under)
 		run_callbacks(c);
 	client_flush(c);
-	producer_written(c);
+	if (c->producer.none_frames > 0)
+		producer_written(c);
 }
 
 int client_may_block(struct hlk *c)

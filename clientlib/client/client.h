@@ -263,6 +263,7 @@ struct entry {
 /* A DELIVER frame, kept while one of its tasks lives. */
 struct delivery {
 	uint32_t refs;
+	size_t capacity;                 /* of `bytes` */
 	struct start_rules start;
 	struct span head;
 	struct span after;               /* u64 each */
@@ -653,7 +654,7 @@ void worker_wind_down(struct hlk *c);  /* worker_run.c: after a stop, takes no m
 bool worker_can_hand_over(const struct hlk *c); /* the next task for the loop's thread does not wait for its Start */
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);
-void delivery_drop(struct delivery *d);
+void delivery_drop(struct hlk *c, struct delivery *d);
 bool task_use(struct hlk_task *task);  /* true: it stays valid, even if it is settled, until task_unuse */
 void task_unuse(struct hlk_task *task);
 

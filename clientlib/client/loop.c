@@ -16,8 +16,6 @@
 
 #include "client.h"
 
-enum { SMALL_OUT_BYTES = 4096 /* a buffer that is quickly made anew */ };
-
 static bool watch(const struct loop *l, int fd, uint32_t events)
 {
 	struct epoll_event event = { .events = events };
@@ -108,6 +106,7 @@ void loop_leave(struct hlk *c)
 			(void)close(fds[i]);
 	buf_free(&l->spare_in);
 	free(l->spare_tls);
+	spares_free(&l->spares);
 	tls_ctx_unref(l->tls_ctx);
 	free(l->due.at);
 	shared_free(&l->shared);
@@ -161,7 +160,9 @@ static void arm(struct loop *l)
 
 void loop_plan(struct hlk *c)
 {
-	alarm_set(&c->loop->due, &c->alarm, client_next_due(c));
+	const int64_t due_ms = client_next_due(c);
+	if (!c->alarm.place || c->alarm.at_ms != due_ms)
+		alarm_set(&c->loop->due, &c->alarm, due_ms);
 	if (!c->loop->in_step || c->loop->shared.keeper.serving)
 		arm(c->loop);
 }
@@ -259,8 +260,8 @@ static int turn(struct hlk *c, int timeout_ms)
 		client_step(one);
 		one->in_step = false;
 		one->link.empty_ms = 0;
-		if (l->clients > 1 && one->link.out.len == 0 && one->link.out.cap <= SMALL_OUT_BYTES)
-			buf_free(&one->link.out);
+		if (l->clients > 1 && one->link.out.len == 0 && one->link.out.cap <= SPARE_BYTES_MAX)
+			spare_return(&l->spares.out, &one->link.out);
 		loop_plan(one);
 	}
 	while (l->postponed.first) {

@@ -6,6 +6,7 @@
 #include "alarm.h"
 #include "interrupt.h"
 #include "shared.h"
+#include "spares.h"
 #include "wire/base/chain.h"
 #include "wire/base/sha256.h"
 
@@ -22,6 +23,7 @@ struct loop {
 	struct interrupt interrupt;
 	struct buf spare_in;             /* lent to whoever reads */
 	uint8_t *spare_tls;
+	struct spares spares;
 	bool shares_tls;                 /* see link_share_tls */
 	struct tls_ctx *tls_ctx;         /* the shared context; NULL: none yet */
 	uint8_t tls_id[SHA256_BYTES];    /* the hash of the settings that it was made from */

@@ -434,7 +434,7 @@ void net_write(struct hlk *c)
 {
 	do
 		write_out(c);
-	while (c->link.out.len == 0 && !c->link.failed && producer_more(c));
+	while (c->producer.unsent && c->link.out.len == 0 && !c->link.failed && producer_more(c));
 }
 
 uint64_t net_queue(struct hlk *c, struct span bytes)
@@ -449,6 +449,8 @@ uint64_t net_queue(struct hlk *c, struct span bytes)
 		l->last_sent_ms = c->now_ms;
 		bytes = span_sub(bytes, (size_t)sent, bytes.len - (size_t)sent);
 	}
+	if (l->out.cap == 0)
+		l->out = spare_take(&c->loop->spares.out);
 	buf_append(&l->out, bytes.data, bytes.len);
 	if (sent > 0)
 		watch_writable(c, bytes.len > 0);
@@ -462,7 +464,7 @@ static size_t parse(struct hlk *c)
 {
 	struct link *l = &c->link;
 	size_t used, need = LIMIT_FRAME_HEADER;
-	char text[128];
+	char text[128] __attribute__((uninitialized));
 	while (!l->failed && l->in_from < l->in.len) {
 		struct frame frame;
 		struct span rest = span_sub(buf_span(&l->in), l->in_from, l->in.len - l->in_from);
@@ -516,7 +518,7 @@ static ssize_t receive_some(struct hlk *c)
 static void read_all(struct hlk *c)
 {
 	struct link *l = &c->link;
-	size_t need = parse(c); /* under a handler there may be frames behind its own */
+	size_t need = l->in.len > 0 ? parse(c) : LIMIT_FRAME_HEADER; /* under a handler there may be frames behind its own */
 	for (int round = 0; round < READ_ROUNDS && !l->failed && l->state >= LINK_HELLO; round++) {
 		if (is_paused(c)) {
 			l->last_heard_ms = c->now_ms;
@@ -563,7 +565,8 @@ void net_step(struct hlk *c)
 	if (l->failed)
 		take_down(c);
 	if (l->in.cap > 0 && l->in_from == l->in.len) {
-		buf_free(&c->loop->spare_in);
+		if (c->loop->spare_in.data)
+			buf_free(&c->loop->spare_in);
 		c->loop->spare_in = (struct buf){ l->in.data, 0, l->in.cap };
 		l->in = (struct buf){ NULL, 0, 0 };
 		l->in_from = 0;
@@ -575,7 +578,8 @@ void net_timers(struct hlk *c)
 	struct link *l = &c->link;
 	if (client_inherited(c)) /* a callback has forked, and returned in the child */
 		return;
-	refusal_timers(c);
+	if (c->refusal.look_ms)
+		refusal_timers(c);
 	if (l->state == LINK_READY && !l->failed)
 		session_heartbeat(c);
 	if (l->state == LINK_CONNECTING && c->now_ms >= l->due_ms)

@@ -488,7 +488,7 @@ void producer_confirms(struct hlk *c, const struct msg_confirms *m)
 		struct hlk_confirmed answer = { .code = run.code, .duplicate = run.duplicate != 0,
 						.payload_differs = run.duplicate && m->payload_differs,
 						.level = run.level > CONFIRM_NONE ? HLK_CONFIRM_ACCEPTED : (enum hlk_confirm)run.level, .text = err_text(run.code) };
-		char text[256];
+		char text[256] __attribute__((uninitialized));
 		if (run.code != ERR_OK && first_refusal && m->text.len > 0) {
 			(void)snprintf(text, sizeof text, "%.*s", (int)MIN_OF(m->text.len, 255u), (const char *)m->text.data);
 			answer.text = text;

@@ -32,8 +32,9 @@ static bool same_ref(const struct task_ref *a, const struct task_ref *b)
 
 static struct report_frame *keep_frame(struct worker *w)
 {
-	struct report_frame *f = calloc(1, sizeof *f + w->item_kept * sizeof f->keys[0]);
+	struct report_frame *f = malloc(sizeof *f + w->item_kept * sizeof f->keys[0]); /* glibc's calloc skips its fast path */
 	ENSURE(f != NULL);
+	*f = (struct report_frame){ 0 };
 	for (uint32_t i = 0; i < w->item_count; i++)
 		if (is_kept(w->items[i].verb))
 			f->keys[f->count++] = (struct report_key){ .ref = w->items[i].ref, .verb = w->items[i].verb,
@@ -73,7 +74,7 @@ void report_flush(struct hlk *c)
 	bool late = !report_acks_awaited(c) && !c->mock && mark_late(w);
 	const struct msg_report m = { .items = w->items, .count = w->item_count };
 	const struct span payload = buf_span(&w->payload);
-	struct buf bytes = { 0 };
+	struct buf bytes = spare_take(&c->loop->spares.report);
 	msg_encode_report(&bytes, &m, &payload, 1);
 	uint32_t correlation = client_correlation(c);
 	frame_set_correlation(&bytes, 0, correlation);
@@ -86,7 +87,7 @@ void report_flush(struct hlk *c)
 		queue_report(c, &bytes, late);
 	}
 	if (!f) {
-		buf_free(&bytes); /* starts that find no connection are said again by worker_up */
+		spare_return(&c->loop->spares.report, &bytes); /* starts that find no connection are said again by worker_up */
 		return;
 	}
 	f->bytes = bytes;
@@ -503,8 +504,9 @@ bool report_pending(const struct worker *w, const struct task_ref *ref)
 	return w->spills && report_waits(w, ref);
 }
 
-static void drop_frame(struct worker *w, struct report_frame *gone)
+static void drop_frame(struct hlk *c, struct report_frame *gone)
 {
+	struct worker *w = &c->worker;
 	struct report_frame **at = &w->first, *before = NULL;
 	while (*at != gone) {
 		before = *at;
@@ -517,7 +519,7 @@ static void drop_frame(struct worker *w, struct report_frame *gone)
 		w->last = before;
 	w->cursor = gone->next;
 	w->cursor_key = 0;
-	buf_free(&gone->bytes);
+	spare_return(&c->loop->spares.report, &gone->bytes);
 	free(gone);
 }
 
@@ -551,7 +553,7 @@ static void finish(struct hlk *c, struct report_key *key, int code)
 	key->done = true;
 	w->undone--;
 	if (--w->cursor->undone == 0)
-		drop_frame(w, w->cursor);
+		drop_frame(c, w->cursor);
 	if (yield && refused)
 		worker_lost(c, &ref);
 	if (w->settled && tell)

@@ -362,7 +362,7 @@ static void note_retry(struct hlk *c, const struct msg *m)
 
 void session_frame(struct hlk *c, const struct frame *frame)
 {
-	char text[128];
+	char text[128] __attribute__((uninitialized));
 	bool ready = c->link.state == LINK_READY;
 	if (frame->kind == FRAME_DELIVER && ready) {
 		worker_deliver(c, frame);
@@ -372,10 +372,12 @@ void session_frame(struct hlk *c, const struct frame *frame)
 		holder_invoke(c, frame);
 		return;
 	}
-	struct msg room __attribute__((uninitialized)), *m = &room;
+	struct msg *m = spare_msg_take(&c->loop->spares);
 	enum err e = msg_decode(frame, m, text);
-	if (e == ERR_UNKNOWN_KIND && ready)
+	if (e == ERR_UNKNOWN_KIND && ready) {
+		spare_msg_return(&c->loop->spares, m);
 		return; /* a newer broker may say more than we asked for */
+	}
 	if (e == ERR_OK)
 		note_retry(c, m);
 	if (e != ERR_OK)
@@ -390,18 +392,19 @@ void session_frame(struct hlk *c, const struct frame *frame)
 		net_fail(c, ERR_NOT_READY, "the broker sent %s instead of WELCOME", frame_kind_name(frame->kind));
 	else
 		ready_frame(c, frame, m);
+	spare_msg_return(&c->loop->spares, m);
 }
 
 void session_handled(struct hlk *c, const struct frame *frame)
 {
-	struct msg m __attribute__((uninitialized));
-	char text[128];
-	enum err e = msg_decode(frame, &m, text);
-	if (e != ERR_OK) {
+	struct msg *m = spare_msg_take(&c->loop->spares);
+	char text[128] __attribute__((uninitialized));
+	enum err e = msg_decode(frame, m, text);
+	if (e == ERR_OK)
+		ready_frame(c, frame, m);
+	else
 		net_fail(c, (int)e, "the broker sent a bad %s: %s", frame_kind_name(frame->kind), text);
-		return;
-	}
-	ready_frame(c, frame, &m);
+	spare_msg_return(&c->loop->spares, m);
 }
 
 void session_down(struct hlk *c)
@@ -429,8 +432,10 @@ static int64_t ping_due(const struct hlk *c)
 void session_heartbeat(struct hlk *c)
 {
 	int64_t beat = c->session.heartbeat_ms;
-	session_renewal_timers(c);
-	renew_due(c);
+	if (c->renewal.look_ms)
+		session_renewal_timers(c);
+	if (c->renew.due_ms)
+		renew_due(c);
 	if (c->looked_ms - c->link.last_heard_ms >= 3 * beat) {
 		net_fail(c, HLK_NETWORK, "no heartbeat from the broker for %lld ms", (long long)(3 * beat));
 		return;

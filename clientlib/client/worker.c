@@ -14,6 +14,7 @@
 #include "client.h"
 #include "clientlib/client/admin/key_pause.h"
 #include "steps/hooks.h"
+#include "wire/msg/head_again.h"
 #include "wire/msg/submit_keys.h"
 #include "worker/give_back.h"
 
@@ -40,12 +41,32 @@ static struct hlk_task *task_alloc(struct worker *w)
 	return task;
 }
 
-void delivery_drop(struct delivery *d)
+/* Returns one with a single reference, and room for `size` bytes. */
+static struct delivery *delivery_new(struct hlk *c, size_t size)
+{
+	struct delivery *d = c->loop->spares.delivery;
+	c->loop->spares.delivery = NULL;
+	if (!d || d->capacity < size) {
+		free(d);
+		d = malloc(size_add(sizeof *d, size));
+		ENSURE(d != NULL);
+		d->capacity = size;
+	}
+
+	d->refs = 1;
+	d->flow_keys = NULL;
+	return d;
+}
+
+void delivery_drop(struct hlk *c, struct delivery *d)
 {
 	if (--d->refs > 0)
 		return;
 	free(d->flow_keys);
-	free(d);
+	if (c->loop->spares.delivery || d->capacity > SPARE_BYTES_MAX)
+		free(d);
+	else
+		c->loop->spares.delivery = d;
 }
 
 void task_free(struct hlk_task *task)
@@ -66,7 +87,7 @@ void task_free(struct hlk_task *task)
 		task->next->prev = task->prev;
 	shape_release_task(task);
 	buf_free(&task->fetched);
-	delivery_drop(task->delivery);
+	delivery_drop(task->client, task->delivery);
 	chain_leave(&task->waiting);
 	if (task->batch)
 		batch_leave(task);
@@ -371,14 +392,10 @@ void worker_run_handlers(struct hlk *c)
 
 void worker_deliver(struct hlk *c, const struct frame *from)
 {
-	size_t size = size_add(from->meta.len, from->payload.len);
-	struct delivery *d = malloc(size_add(sizeof *d, size));
-	struct msg room __attribute__((uninitialized)), *m = &room;
-	struct task_head head __attribute__((uninitialized)); /* two kilobytes, which task_head_receive fills */
-	char text[128];
-	ENSURE(d != NULL);
-	d->refs = 1; /* ours */
-	d->flow_keys = NULL;
+	struct delivery *d = delivery_new(c, size_add(from->meta.len, from->payload.len));
+	struct msg *m = spare_msg_take(&c->loop->spares);
+	struct task_head head __attribute__((uninitialized)); /* two kilobytes, which task_head_reread fills */
+	char text[128] __attribute__((uninitialized));
 	struct frame frame = *from;
 	frame.meta = span_of(d->bytes, from->meta.len);
 	frame.payload = span_of(d->bytes + from->meta.len, from->payload.len);
@@ -386,15 +403,11 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	if (from->payload.len > 0)
 		memcpy(d->bytes + from->meta.len, from->payload.data, from->payload.len);
 	enum err e = msg_decode(&frame, m, text);
-	if (e == ERR_OK)
-		e = task_head_receive(m->deliver.head, &head, text);
 	if (e != ERR_OK) {
 		net_fail(c, (int)e, "the broker sent a bad DELIVER: %s", text);
-		delivery_drop(d);
-		return;
-	}
-	struct entry *entry = worker_entry(c, m->deliver.entry);
-	if (m->deliver.entry > 0 && m->deliver.entry <= c->worker.last_entry) {
+	} else if (m->deliver.entry > 0 && m->deliver.entry <= c->worker.last_entry) {
+		struct entry *entry = worker_entry(c, m->deliver.entry);
+		task_head_reread(m->deliver.head, &head); /* msg_decode has verified it */
 		d->info = info_of(&m->deliver, &head, d);
 		if (m->deliver.flow_keys.len > 0)
 			d->flow_keys = flow_key_texts(m->deliver.flow_keys);
@@ -402,7 +415,8 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 	} else {
 		net_fail(c, HLK_MALFORMED, "the broker delivered to registration %u, which does not exist", m->deliver.entry);
 	}
-	delivery_drop(d);
+	spare_msg_return(&c->loop->spares, m);
+	delivery_drop(c, d);
 }
 
 /* ---- connections ---- */

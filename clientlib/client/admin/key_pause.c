@@ -14,11 +14,11 @@ struct key_pause {
 	int64_t until_ms;
 };
 
-static void drop(struct key_pause **at)
+static void drop(struct hlk *c, struct key_pause **at)
 {
 	struct key_pause *pause = *at;
 	*at = pause->next;
-	delivery_drop(pause->delivery);
+	delivery_drop(c, pause->delivery);
 	free(pause);
 }
 
@@ -63,11 +63,11 @@ void key_pause_forget(struct hlk *c, uint64_t task, uint32_t attempt)
 	while (*at && ((*at)->task != task || (*at)->attempt != attempt))
 		at = &(*at)->next;
 	if (*at)
-		drop(at);
+		drop(c, at);
 }
 
 void key_pauses_free(struct hlk *c)
 {
 	while (c->worker.pauses)
-		drop(&c->worker.pauses);
+		drop(c, &c->worker.pauses);
 }

@@ -235,10 +235,10 @@ static void send_credit(struct hlk *c)
 	}
 	if (m.count == 0)
 		return;
-	struct buf bytes = { 0 };
+	struct buf bytes = spare_take(&c->loop->spares.credit);
 	msg_encode_credit(&bytes, &m);
 	net_queue(c, buf_span(&bytes));
-	buf_free(&bytes);
+	spare_return(&c->loop->spares.credit, &bytes);
 }
 
 /* What was refused and may be taken now is said again. */

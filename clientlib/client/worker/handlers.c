@@ -64,7 +64,7 @@ void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes)
 bool handlers_waiting(const struct hlk *c)
 {
 	const struct handlers *h = &c->handlers;
-	return h->notices.len > 0 || h->later.len > 0 || h->signalled.first || worker_can_hand_over(c) || h->calls.first;
+	return h->notices.len > 0 || h->later.len > 0 || h->signalled.first || h->calls.first || (h->tasks.first && worker_can_hand_over(c));
 }
 
 static void queues_run(struct hlk *c)
@@ -90,7 +90,8 @@ void handlers_run(struct hlk *c)
 			holder_run_handlers(c);
 		queues_run(c);
 	}
-	buf_free(&h->read);
+	if (h->read.data)
+		buf_free(&h->read);
 }
 
 void handlers_close(struct hlk *c)

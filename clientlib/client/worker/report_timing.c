@@ -29,7 +29,7 @@ void report_request_acks(struct hlk *c)
 
 void report_flush_due(struct hlk *c)
 {
-	if (c->worker.timing.held_until_ms <= c->now_ms)
+	if (c->worker.item_count > 0 && c->worker.timing.held_until_ms <= c->now_ms)
 		report_flush(c);
 	if (report_acks_awaited(c))
 		report_request_acks(c);
