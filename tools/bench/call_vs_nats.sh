@@ -11,12 +11,12 @@ window=${WINDOW:-64}
 count=${COUNT:-300000}
 dir=$(mktemp -d)
 cc -O2 -o "$dir/nats_call" "$here/nats_call.c"
-nats-server -a 127.0.0.1 -p 46381 >"$dir/nats.log" 2>&1 &
+nats-server -a 127.0.0.1 -p 26381 >"$dir/nats.log" 2>&1 &
 nats=$!
-"$build/hillockd" --data "$dir/data" --listen tcp://127.0.0.1:46382 >"$dir/hillockd.log" 2>&1 &
+"$build/hillockd" --data "$dir/data" --listen tcp://127.0.0.1:26382 >"$dir/hillockd.log" 2>&1 &
 hillockd=$!
 trap 'kill $nats $hillockd 2>/dev/null; wait 2>/dev/null; rm -rf "$dir"' EXIT
-export HILLOCK_URL=tcp://127.0.0.1:46382
+export HILLOCK_URL=tcp://127.0.0.1:26382
 for _ in $(seq 100); do
 	grep -q 'ready: ' "$dir/hillockd.log" && grep -q 'Server is ready' "$dir/nats.log" && break
 	sleep 0.1
@@ -25,7 +25,7 @@ median() { sort -n | sed -n "$(((rounds + 1) / 2))p"; }
 for _ in $(seq "$rounds"); do
 	"$build/hillock" bench call --count "$count" --size 128 --window "$window" -o json |
 		sed -n 's/.*"calls_per_s": \([0-9]*\).*/\1/p' >>"$dir/h"
-	"$dir/nats_call" 46381 "$count" 128 "$window" | sed -n 's/.*"calls_per_s":\([0-9]*\).*/\1/p' >>"$dir/n"
+	"$dir/nats_call" 26381 "$count" 128 "$window" | sed -n 's/.*"calls_per_s":\([0-9]*\).*/\1/p' >>"$dir/n"
 done
 h=$(median <"$dir/h")
 n=$(median <"$dir/n")

@@ -1,15 +1,15 @@
 #!/bin/bash
 # tools/bench/cluster_vs_peers.sh BUILD-DIR: tasks of 128 B a second through three nodes on this machine: Hillock, NATS JetStream (R3) and a
 # quorum queue of RabbitMQ, and Hillock alone, in turns. One producer, one worker, WINDOW (8192) tasks under way; medians of ROUNDS (5).
-# Then how long a confirm of Hillock takes, with three nodes and with one. Hillock runs COUNT (3M) tasks in each round.
+# Then how long a confirm of Hillock takes, with three nodes and with one. Hillock runs COUNT (3M) tasks in each round, and keeps
+# their results for 10 minutes. PEERS=no runs only Hillock.
 set -euo pipefail
 build=$(cd "${1:?usage: cluster_vs_peers.sh BUILD-DIR}" && pwd)
-rounds=${ROUNDS:-5} window=${WINDOW:-8192}
+rounds=${ROUNDS:-5} window=${WINDOW:-8192} peers=${PEERS:-yes}
+[[ $peers =~ ^(yes|no)$ ]] || { echo "PEERS=$peers: expected yes or no" >&2 && exit 1; }
 # shellcheck source=tools/bench/peer_servers.sh
 . "$(dirname "$0")/peer_servers.sh"
-needs jq nats-server libnats-dev rabbitmq-server librabbitmq-dev
-driver jetstream -lnats
-driver rabbit -lrabbitmq
+needs jq
 
 # jetstream PORTS SETTING: fails where this version does not know the setting
 jetstream() {
@@ -40,23 +40,31 @@ rabbits() {
 
 # hillock URL NODES
 hillock() {
-	"$build/hillock" --server "$1" bench task --history "$HILLOCKD_HISTORY" --count "${COUNT:-3M}" --window "$window" --prefetch "$window" -o json >run.json
+	local bench=("$build/hillock" --server "$1" bench task --history "$HILLOCKD_HISTORY" --retention 10m --yes)
+	"${bench[@]}" --count "${COUNT:-3M}" --window "$window" --prefetch "$window" -o json >run.json
 	jq .tasks_per_s run.json >>"Hillock, $2.rate"
 	jq '.confirm_us.p99 | round' run.json >>"p99 under that load.$2"
-	"$build/hillock" --server "$1" bench task --history "$HILLOCKD_HISTORY" --count 3000 --window 1 --prefetch 1 -o json |
+	"${bench[@]}" --count 1000 --window 1 --prefetch 1 -o json |
 		jq '.confirm_us.p50 | round' >>"median, one at a time.$2"
 }
 
 "$build/hillockd" --data alone --listen tcp://127.0.0.1:26001 2>alone.log &
 "$build/hillock" cluster try three >three.log &
-jetstream 261 ''
-always=yes
-jetstream 262 'sync_interval: always' || always=
-rabbits
+if [ "$peers" = yes ]; then
+	command -v nats-server >/dev/null || needs nats-server
+	needs libnats-dev rabbitmq-server librabbitmq-dev
+	driver jetstream -lnats
+	driver rabbit -lrabbitmq
+	jetstream 261 ''
+	always=yes
+	jetstream 262 'sync_interval: always' || always=
+	rabbits
+fi
 await HILLOCK_URL three.log
 for _ in $(seq "$rounds"); do
 	hillock "$(cat three/url)" 'three nodes'
 	hillock tcp://127.0.0.1:26001 'one node'
+	[ "$peers" = yes ] || continue
 	./rabbit_task 26301 quorum 50000 "$window" 128 0 | cut -d" " -f1 >>"RabbitMQ quorum queue.rate"
 	./jetstream_task 26101 3 50000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, not synced.rate"
 	[ -z "$always" ] || ./jetstream_task 26201 3 10000 "$window" 128 0 | cut -d" " -f1 >>"JetStream R3, sync_interval always.rate"

@@ -21,7 +21,8 @@ from collections.abc import Iterator
 from statistics import median
 from typing import Any, NamedTuple
 
-import counters
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+from tools.bench import counters  # noqa: E402
 
 KEEP = "--retention 10m"
 
@@ -110,7 +111,7 @@ def workers(options: argparse.Namespace) -> None:
 
     print_head("Workers", "Tasks/s", "Broker CPU per task, µs", "TCP segments per task")
     for size in sizes:
-        rate, cpu, segments = map(median, zip(*(turn[size] for turn in rounds)))
+        rate, cpu, segments = (median(column) for column in zip(*(turn[size] for turn in rounds)))
         print(f"| {size:,} | {rate:,.0f} | {cpu:.1f} | {(segments - connecting[size]) / count:.2f} |")
 
 

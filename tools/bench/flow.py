@@ -80,18 +80,19 @@ def report(part: str, **figures: object) -> None:
 
 def rate(options: argparse.Namespace) -> None:
     """Each task has another key than the one before it. Plain and keyed runs alternate, and the medians are compared."""
-    keys, count = 100_000 // options.smaller, 2_000_000 // options.smaller
-    plain, keyed, history = [], [], ("--history", os.environ["HILLOCKD_HISTORY"])
+    keys, count = 100_000 // options.smaller, options.count // options.smaller
+    plain, keyed, settings = [], [], ("--history", os.environ["HILLOCKD_HISTORY"], "--retention", "10m", "--yes")
     for _ in range(options.runs):
         with new_broker(options) as broker:
-            plain.append(broker.call("bench", "task", *history, "--count", count)["tasks_per_s"])
-            keyed.append(broker.call("bench", "task", *history, "--count", count, "--flow-keys", keys, "--limits")["tasks_per_s"])
+            plain.append(broker.call("bench", "task", *settings, "--count", count)["tasks_per_s"])
+        with new_broker(options) as broker:
+            keyed.append(broker.call("bench", "task", *settings, "--count", count, "--flow-keys", keys, "--limits")["tasks_per_s"])
     report("rate", keys=keys, plain_per_s=plain, keyed_per_s=keyed, ratio=round(statistics.median(keyed) / statistics.median(plain), 3))
 
 
 def keys(options: argparse.Namespace) -> None:
     """All tasks are submitted before the first is delivered, so every key has waiting tasks."""
-    count = 2_000_000 // options.smaller
+    count = options.count // options.smaller
     for number in (0, 100, 1000, 10_000, 100_000, 1_000_000):
         if number > count:
             break
@@ -145,6 +146,7 @@ def main() -> None:
     parser.add_argument("build", type=pathlib.Path, help="the directory with hillockd and hillock")
     parser.add_argument("--parts", nargs="+", choices=list(parts), default=list(parts), help="what to measure (default: all)")
     parser.add_argument("--data", help="a directory on the disk to measure (default: the system's temporary directory)")
+    parser.add_argument("--count", type=int, default=2_000_000, help="tasks in a run of rate and keys (default: 2 million)")
     parser.add_argument("--runs", type=int, default=3, help="how often to measure the rate (default: 3)")
     parser.add_argument("--smaller", type=int, default=1, help="divide the sizes by this, to try the script (default: 1)")
     options = parser.parse_args()

@@ -1,7 +1,7 @@
 // The measurement of node_vs_bullmq.py: tasks with empty handlers, from the first submission until the server has them all completed.
 //
 // Each system has one producer process and one worker process with a concurrency of 300, and connects over loopback TCP. Both servers
-// sync each write, and neither client asks to keep results. The systems take turns, and each figure is the median of 3 rounds that
+// sync each write, and both keep results for 10 minutes. The systems take turns, and each figure is the median of ROUNDS (5) rounds that
 // follow one warm-up round.
 import { fork, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,9 +11,9 @@ import { Queue, Worker } from "bullmq";
 import { Client, defineTask } from "hillock";
 import { freePort, supervise } from "./processes.mjs";
 
-const CONCURRENCY = 300, BULK = 1000, ROUNDS = 3;
+const CONCURRENCY = 300, BULK = 1000, ROUNDS = Number(process.env.ROUNDS ?? 5);
 const REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"];
-const nothing = defineTask("nothing", { retention: 0 });
+const nothing = defineTask("nothing");
 const handler = async () => {};
 const connection = (port) => ({ host: "127.0.0.1", port: Number(port) });
 
@@ -37,7 +37,7 @@ const SYSTEMS = {
     server: (port) => ["redis-server", [...REDIS, "--port", port]],
     work: (port) => new Worker("nothing", handler, { connection: connection(port), concurrency: CONCURRENCY }).waitUntilReady(),
     producer(port) {
-      const queue = new Queue("nothing", { connection: connection(port), defaultJobOptions: { removeOnComplete: true } });
+      const queue = new Queue("nothing", { connection: connection(port), defaultJobOptions: { removeOnComplete: { age: 600 } } });
       return {
         one: (data) => queue.add("nothing", data),
         many: (inputs) => queue.addBulk(inputs.map((data) => ({ name: "nothing", data }))),

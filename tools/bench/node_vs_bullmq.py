@@ -27,7 +27,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         (folder / "package.json").write_text("{}\n")
-        toolchains.run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES], folder)
+        toolchains.run(["npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES], folder)
         (folder / "node_modules/hillock").symlink_to(toolchains.node_package())
         shutil.copy(HERE / "processes.mjs", folder)
         script = shutil.copy(HERE / "node_vs_bullmq.mjs", folder)

@@ -13,7 +13,8 @@ import sys
 import time
 from typing import Any, NamedTuple
 
-import counters
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+from tools.bench import counters  # noqa: E402
 
 QUIET, BUSY = "quiet", "beside a neighbour"
 PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
@@ -148,7 +149,7 @@ class Series:
     def __init__(self, peer: Peer, case: Case) -> None:
         self.peer, self.case = peer, case
         self.samples: list[Sample] = []
-        self.warm_up_count = max(500, case.workers) if case in FLEETS else 100 if case.rate else 100 + case.window
+        self.warm_up_count = max(500, case.workers) if case in FLEETS else 500 if case.rate else 100 + case.window
         self.warm_up_segments = 0
 
     def run(self, seconds: float) -> None:

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """python_vs_peers.py BUILD_DIR: functions that do nothing, from their submission to their results: Hillock, and Celery and RQ over Redis.
 
-One producer and one worker, in turns; medians of 3. Redis syncs each write, as Hillock does. A worker is one process, which is the peers'
+One producer and one worker, in turns; medians. Redis syncs each write, as Hillock does. A worker is one process, which is the peers'
 fastest form, except for the two pools, which have a child for each core. It also shows the CPU time that producer and worker spend on a
-task, and on echoing 250 kB.
+task, and on echoing 250 kB. ROUNDS (5) sets the runs for each median, and SMALLER (1) divides the number of tasks in a run.
 Needs redis-server, python3-celery, python3-redis and python3-rq."""
 
 import contextlib
@@ -22,6 +22,7 @@ from collections.abc import Callable
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "clientlib/python"))
 hillock, celery, redis, rq = map(importlib.import_module, ("hillock", "celery", "redis", "rq"))
 HILLOCK, REDIS = "tcp://127.0.0.1:26401", "redis://127.0.0.1:26402"
+ROUNDS, SMALLER = int(os.environ.get("ROUNDS", 5)), int(os.environ.get("SMALLER", 1))
 
 
 def nothing(x: int) -> int:
@@ -62,6 +63,7 @@ WAYS: dict[str, tuple[int, Callable[[int], object]]] = {
     POOL: (20000, lambda count: pooled.map(range(count))),
     PREFORK: (1000, lambda count: [one.get() for one in [preforked.delay(x) for x in range(count)]]),
     "RQ, `enqueue_many`": (500, by_rq)}
+WAYS = {name: (max(1, count // SMALLER), way) for name, (count, way) in WAYS.items()}
 
 
 def seconds(way: Callable[[int], object], count: int) -> float:
@@ -98,8 +100,8 @@ def compare(build: str) -> None:
             time.sleep(1)
         stack.callback(hillock.close)
         stack.callback(gc.collect)  # results of Celery speak to Redis when they go
-        single = {name: statistics.median(seconds(way, 1) for _ in range(21)) for name, (_, way) in WAYS.items()}
-        turns = [{name: count / seconds(way, count) for name, (count, way) in WAYS.items()} for _ in range(3)]
+        single = {name: statistics.median(seconds(way, 1) for _ in range(9)) for name, (_, way) in WAYS.items()}
+        turns = [{name: count / seconds(way, count) for name, (count, way) in WAYS.items()} for _ in range(ROUNDS)]
         costs = {"an empty task of `map`": cpu_each(lambda: function.map(range(50000)), 50000),
                  "echoing 250 kB": cpu_each(lambda: [echo.submit("x" * 250_000).result() for _ in range(100)], 100)}
         for name in (POOL, PREFORK):

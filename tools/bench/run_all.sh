@@ -6,6 +6,7 @@
 # Every run has a fresh broker on DATA_DIR/hillock-bench, which is removed first. One JSON line per run goes to standard output: the
 # result of the command with "part", "run" and the load average before it in front, so that a noisy run can be told from a quiet one.
 # RUNS (default 5), BACKLOG (10000000), RESTART ("1000000 10000000"), IDLE (10000), BENCH_PORT (4791) and NICE (0) may be set.
+# IDLE_RUNS (RUNS) is the number of rates that are measured beside the idle workers.
 set -euo pipefail
 export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} # as "hillock up" sets it
 
@@ -109,13 +110,15 @@ part_backlog() {
 }
 
 part_restart() {
-	local count signal
+	local count signal run
 	for count in ${RESTART:-1000000 10000000}; do
 		fresh; start
 		measure "restart:fill:$count" 1 bench submit --count "$count" --size 128
-		for signal in KILL KILL KILL TERM TERM TERM; do
-			stop "$signal"; start
-			say "restart:$signal:$count" 1 "{\"start_ms\": $start_ms, \"waiting\": $(stat tasks_waiting)}"
+		for signal in KILL TERM; do
+			for run in $(seq "$runs"); do
+				stop "$signal"; start
+				say "restart:$signal:$count" "$run" "{\"start_ms\": $start_ms, \"waiting\": $(stat tasks_waiting)}"
+			done
 		done
 		stop TERM
 	done
@@ -130,13 +133,13 @@ part_idle() {
 	read -r -u "${WORKERS[0]}"
 	after=$(anon_kb)
 	say idle:memory 1 "{\"workers\": $count, \"bytes_each\": $(((after - before) * 1024 / count)), \"conns\": $(stat conns)}"
-	for run in $(seq "$runs"); do
+	for run in $(seq "${IDLE_RUNS:-$runs}"); do
 		measure idle:beside "$run" bench task --history "$HILLOCKD_HISTORY" --count 1000000
 	done
 	local input=${WORKERS[1]}
 	exec {input}>&-
 	wait "$WORKERS_PID" || true
-	for run in $(seq "$runs"); do
+	for run in $(seq "${IDLE_RUNS:-$runs}"); do
 		measure idle:without "$run" bench task --history "$HILLOCKD_HISTORY" --count 1000000
 	done
 	stop TERM

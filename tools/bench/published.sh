@@ -1,0 +1,82 @@
+#!/bin/bash
+# tools/bench/published.sh BUILD-DIR OUT-DIR [PART...]: measures the figures of the manual in one run, with the settings that users get.
+# Each part writes PART.md and PART.log into OUT-DIR, and run.md describes the run. A part that fails does not stop the others.
+#
+#   TMPDIR   a directory on the disk to measure
+#   ROUNDS   runs for each median. Default: 5
+#   MINUTES  the part that is running after this time is stopped, and the rest are skipped. Default: 60
+#   SMALLER  divides the sizes, to try the script. Default: 1
+#
+# The script of each part says which servers it needs. The part `sizes` needs a build with the tests.
+set -euo pipefail
+build=$(cd "${1:?usage: published.sh BUILD-DIR OUT-DIR [PART...]}" && pwd)
+out=$(realpath -m "${2:?usage: published.sh BUILD-DIR OUT-DIR [PART...]}")
+shift 2
+cd "$(dirname "$0")"
+export HILLOCKD_SIZE=auto HILLOCKD_HISTORY=1d ROUNDS=${ROUNDS:-5} SMALLER=${SMALLER:-1} PATH=$PATH:/usr/sbin
+ulimit -n "$(ulimit -Hn)"
+
+# Sets `command`.
+select_part() {
+	case $1 in
+	peers) command=(env ONLY='always|quorum' CASES='window 1|steady 1,|fleet (16|100) ' NEIGHBOUR=no
+		RUN_SECONDS="$(printf 0.%03d $((600 / SMALLER)))" ./peers.sh "$build" "$out") ;;
+	kept | syncs | workers) command=(./costs.py "$build" --rounds "$ROUNDS" --smaller "$SMALLER" --parts "$1") ;;
+	cluster) command=(env PEERS=no WINDOW=1024 COUNT=$((300000 / SMALLER)) ./cluster_vs_peers.sh "$build") ;;
+	takeover) command=(./takeover.py "$build" --count $((1000000 / SMALLER)) --rounds "$ROUNDS" --watch 1) ;;
+	python) command=(env SMALLER=$((4 * SMALLER)) ./python_vs_peers.py "$build") ;;
+	typescript) command=(./node_vs_bullmq.py "$build" 1) ;;
+	sizes) command=(env RUNS="$ROUNDS" BACKLOG=$((5000000 / SMALLER)) RESTART=$((1000000 / SMALLER)) IDLE=$((10000 / SMALLER))
+		IDLE_RUNS=0 ./run_all.sh "$build" "${TMPDIR:-/tmp}" backlog restart idle) ;;
+	calls) command=(env COUNT=$((100000 / SMALLER)) ./call_vs_nats.sh "$build") ;;
+	events) command=(env SMALLER=$((2 * SMALLER)) ./publish_vs_redis.sh "$build") ;;
+	steps) command=(./steps_vs_peers.py "$build" 1 "$ROUNDS") ;;
+	outbox) command=(./outbox_vs_peers.py "$build" $((200000 / SMALLER)) 2 "$ROUNDS") ;;
+	flow) command=(./flow.py "$build" --parts rate --count 300000 --runs "$ROUNDS" --smaller "$SMALLER") ;;
+	*) echo "unknown part $1; use: ${parts[*]}" >&2 && exit 1 ;;
+	esac
+}
+
+# Turns the JSON lines of run_all.sh into a table.
+sizes_table() {
+	jq -rs '"| Size and restart | Result |", "|---|---:|",
+		(.[] | select(.part == "backlog:memory") | "| Memory per waiting task, of \(.tasks) | \(.rss_per_task | round) B |",
+			"| The same without the cache of the log | \(.rss_per_task_without_cache | round) B |",
+			"| Disk space per byte of payload | \(.disk_per_payload_byte * 100 | round / 100) B |"),
+		(.[] | select(.part == "idle:memory") | "| Memory per idle worker, of \(.workers) | \(.bytes_each) B |"),
+		(map(select(.start_ms)) | group_by(.part)[] | sort_by(.start_ms) | .[length / 2 | floor] |
+			"| Ready after SIG\(.part | split(":")[1]), with \(.waiting) waiting tasks | \(.start_ms) ms |")'
+}
+
+run_part() {
+	local left=$((${MINUTES:-60} * 60 - SECONDS))
+	: >"$out/$1.md"
+	echo 'no time was left' >"$out/$1.log"
+	[ "$left" -gt 0 ] || return 1
+
+	select_part "$1"
+	timeout --verbose --signal INT --kill-after 20 "$left" "${command[@]}" >"$out/$1.md" 2>"$out/$1.log" &
+	wait $! || return 1
+	[ "$1" != sizes ] || { mv "$out/sizes.md" "$out/sizes.json" && sizes_table <"$out/sizes.json" >"$out/sizes.md"; }
+}
+
+parts=(peers kept syncs workers cluster takeover python typescript sizes calls events flow steps outbox)
+[ $# -gt 0 ] || set -- "${parts[@]}"
+for part; do select_part "$part"; done
+trap 'jobs -p | xargs -r kill -INT; wait' EXIT
+
+mkdir -p "$out"
+{
+	echo "$("$build/hillockd" --version), $(date -u +%FT%RZ), medians of $ROUNDS, sizes divided by $SMALLER"
+	echo "$(nproc) cores of$(grep -m1 'model name' /proc/cpuinfo | cut -d: -f2), $(uname -sr)"
+	grep MemTotal /proc/meminfo
+	"$build/hillock" bench disk --dir "${TMPDIR:-/tmp}" || true
+} | tee -a "$out/run.md"
+
+status=0
+for part; do
+	began=$SECONDS outcome=ok
+	run_part "$part" || { outcome="FAILED, see $part.log" status=1; }
+	echo "- $part: $outcome ($((SECONDS - began)) s)" | tee -a "$out/run.md"
+done
+exit $status
