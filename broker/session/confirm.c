@@ -13,7 +13,7 @@
 #include "wire/base/prefetch.h"
 #include "wire/msg/late_ack.h"
 
-enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACKS_MAX = 16, LATE_ACK_GAPS = 3 };
+enum { ANSWER_ITEMS_MAX = 4096, UNCHANGED_MAX = 1 << 16, LATE_ACK_GAPS = 3 };
 
 void confirm_push(struct shard *s, const struct pending *p)
 {

@@ -9,8 +9,10 @@
  * 1. Submits, reports and what the broker proposes by itself are held; a request, or a batch without room, takes all with it at once.
  * 2. A hold ends when all have answered, else HOLD_FACTOR usual gaps after the confirms; at the latest after one write and a half.
  * 3. What is usual is learned for each connection from every gap, held or not. One that still owes an answer is not waited for.
- * 4. Nothing is answered earlier for it: a hold only moves the start of a write. */
+ * 4. Nothing is answered earlier for it: a hold only moves the start of a write.
+ * 5. While submissions keep coming, settlements that nothing waits for are deferred: they start no write for DEFER_NS. */
 #include "session.h"
+#include "wire/msg/late_ack.h"
 
 enum {
 	HOLD_FACTOR = 2,
@@ -21,6 +23,8 @@ enum {
 	AHEAD_SUBMITS = 15, /* so many in a row, each after the confirm of the one before: it waits for them */
 	HEAD_START_TASKS = 100, /* fewer are delivered too soon to be worth a system call */
 	HEAD_START_PRODUCERS = 3, /* their tasks usually go to as many workers, each with a send of its own */
+	DEFER_NS = 5 * 1000 * 1000,
+	STEADY_NS = 4 * DEFER_NS, /* with longer gaps between confirms, a deferral would seldom save a write */
 };
 _Static_assert(HOLD_FACTOR * WRITE_MAX_NS / TICK_NS <= UINT16_MAX, "conn.gap");
 
@@ -53,8 +57,11 @@ void hold_confirmed(struct conn *c, uint32_t tasks)
 {
 	struct shard *s = c->s;
 	struct hold *hold = &s->hold;
-	if (hold->began_ns != s->clock.now_ns)
+	if (hold->began_ns != s->clock.now_ns) {
+		if (s->clock.now_ns - hold->began_ns < STEADY_NS)
+			s->deferral.steady_until_ns = s->clock.now_ns + STEADY_NS;
 		*hold = (struct hold){ .began_ns = s->clock.now_ns, .urgent = hold->urgent };
+	}
 	hold->tasks += tasks;
 	hold->producers += c->asked == 0;
 	hold->alone = hold->tasks == 1;
@@ -98,9 +105,42 @@ void hold_urgent(struct shard *s)
 	s->hold.urgent = true;
 }
 
+bool hold_may_defer(const struct shard *s, uint32_t tasks)
+{
+	const struct deferral *d = &s->deferral;
+	const bool has_no_other_record = log_pending_records(s->log) == d->records + 1;
+	return has_no_other_record && d->tasks + tasks <= LATE_ACKS_MAX && s->clock.now_ns < d->steady_until_ns;
+}
+
+void hold_defer(struct shard *s, uint32_t tasks)
+{
+	struct deferral *d = &s->deferral;
+	if (d->records == 0)
+		d->until_ns = s->clock.now_ns + DEFER_NS;
+	d->records++;
+	d->tasks += tasks;
+}
+
+void hold_end_deferral(struct shard *s)
+{
+	s->deferral.records = s->deferral.tasks = 0;
+}
+
+static bool is_deferred(const struct shard *s)
+{
+	const struct deferral *d = &s->deferral;
+	return d->records > 0 && d->records == log_pending_records(s->log) && s->clock.now_ns < d->until_ns && !s->hold.urgent;
+}
+
 void hold_or_flush(struct shard *s)
 {
 	struct hold *hold = &s->hold;
+	if (is_deferred(s)) {
+		hold->until_ns = s->deferral.until_ns;
+		return;
+	}
+	hold_end_deferral(s);
+
 	const uint64_t until_ns = hold->began_ns + hold->longest_ns;
 	const bool held = hold->awaited > 0 && !hold->urgent && until_ns > s->clock.now_ns && log_waiting(s->log);
 	hold->until_ns = held ? until_ns : 0;

@@ -39,6 +39,9 @@ static enum err on_ping(const struct request *r)
 {
 	struct msg *m = &r->c->s->answer;
 	r->c->pinged_ms = (uint32_t)r->c->s->clock.now_ms;
+	if (r->c->refs > 0) /* it asks for the acknowledgements of its reports */
+		hold_end_deferral(r->c->s);
+
 	m->kind = FRAME_PONG;
 	m->ping.echo = r->msg->ping.echo;
 	msg_encode(conn_out(r->c), m, r->frame->correlation, NULL, 0);

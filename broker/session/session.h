@@ -262,6 +262,7 @@ struct session {
 	bool visitor : 1;  /* its namespace is not served here, so it may only administer the broker as a whole */
 	bool evicted : 1;  /* it has been disconnected for that reason, and cannot resume until the namespace is served */
 	bool repeats : 1;  /* it has reconnected, and may repeat reports whose records are not applied yet */
+	bool warm : 1;     /* it has completed all its tasks quickly, and has had none since */
 	bool goodbye : 1;  /* it ends because its client said so */
 };
 
@@ -351,6 +352,17 @@ struct hold {
 	bool alone;            /* that turn has confirmed one task */
 	bool urgent;           /* the pending batch holds more than submits and reports, or is full */
 };
+
+/* Settlements that nothing waits for. They are the first records of the pending batch. */
+struct deferral {
+	uint64_t steady_until_ns; /* until then, another submission is likely */
+	uint64_t until_ns;        /* when they are written at the latest */
+	uint32_t records, tasks;  /* 0 = none are deferred */
+};
+bool hold_may_defer(const struct shard *s, uint32_t tasks); /* the last record, which settles so many tasks */
+void hold_defer(struct shard *s, uint32_t tasks);
+void hold_end_deferral(struct shard *s); /* a client may now be waiting for one of them */
+
 void hold_confirmed(struct conn *c, uint32_t tasks); /* a durable confirm is on its way to it */
 void hold_delivered(struct conn *c);  /* tasks are */
 void hold_submitted(struct conn *c);  /* its submit was proposed, and is not counted as unanswered yet */
@@ -436,6 +448,7 @@ struct shard {
 	struct { enum stop_stage stage; uint64_t at_ms; bool cut; } stop; /* cut: the time for it is over, connections were cut */
 	struct { struct timer timer; uint64_t batches; bool again, dating, reclaim_due; } compaction;
 	struct hold hold;
+	struct deferral deferral;
 
 	struct conns conns;
 	struct shard_tls tls;

@@ -22,6 +22,7 @@
 #include "wire/msg/head_again.h"
 
 enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000, NO_ROOM_RETRY_MS = 10 };
+enum { FREE_WORKERS_IN_TURN = 32 }; /* up to so many, free workers always take turns */
 
 /* ---- lists ---- */
 
@@ -43,7 +44,15 @@ static void make_runnable(struct shard *s, struct outlet *o)
 
 static bool needs_types(const struct consumer *x) { return x->group->sieve || x->group->types.text.len > 0; }
 
-/* Puts a bound entry to the end of the bucket of its credit, where it may be in one. */
+/* In a large fleet, a worker's turn would come so seldom that its acknowledgements travel alone and its state has left the caches. So
+ * quick tasks stay with the workers that have just run one (docs/adr/0070). */
+static bool goes_first(const struct shard *s, const struct consumer *x)
+{
+	return x->session->warm && s->work->outlets[x->queue]->linked >= FREE_WORKERS_IN_TURN &&
+	       tasks_queue_selection(s->tasks, x->queue) == SELECT_CREDIT;
+}
+
+/* Puts a bound entry into the bucket of its credit, where it may be in one. */
 static void link_consumer(struct shard *s, struct consumer *x)
 {
 	ENSURE(x->queue > 0);
@@ -57,7 +66,7 @@ static void link_consumer(struct shard *s, struct consumer *x)
 		c->starved = true;
 		return;
 	}
-	outlet_link(s->work->outlets[x->queue], x);
+	outlet_link(s->work->outlets[x->queue], x, goes_first(s, x));
 	make_runnable(s, s->work->outlets[x->queue]);
 }
 
@@ -326,6 +335,20 @@ void deliver_credit(struct session *session, const struct msg_credit *m)
 		if (x) /* else a later SERVE took it back */
 			credit_set(session->shard, x, MIN_OF(x->credit + m->items[i].credit, (uint32_t)LIMIT_ENTRY_CREDIT));
 	}
+}
+
+void deliver_warm(struct session *session)
+{
+	session->warm = true;
+
+	/* The credit for those tasks may have come before their report. */
+	struct consumer *last = session->consumers;
+	for (struct consumer *x = last; x; x = x->session_next)
+		last = x->sent_at > last->sent_at ? x : last;
+	shard_looks(session->shard, session->consumer_count / 16);
+
+	if (last && last->link && goes_first(session->shard, last))
+		link_consumer(session->shard, last);
 }
 
 void deliver_refund(struct session *session, uint32_t entry)
@@ -651,6 +674,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	x->sent += count;
 	x->sent_at = s->counters.deliver_frames_total + 1;
 	x->session->counts.delivered += count;
+	x->session->warm = false;
 	credit_set(s, x, x->credit - count);
 	conn_touch(c);
 	if (s->config.memory_cap > 0)

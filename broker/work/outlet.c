@@ -5,7 +5,7 @@
  * 1. A group is in a bucket's row of `levels` exactly while it has an entry with so much credit.
  * 2. fits[slot][group] == groups[group].slots[slot]: asked when the slot or the group came to be, or clear until it is. Slot 0 fits all.
  * 3. A group with credit that is not hungry fits no lane with tasks, except fresh ones.
- * 4. The first of a bucket has waited longest there: most free credit, then round robin, is found without looking at others. */
+ * 4. The first of a bucket is next: it has waited longest there, unless it was linked as `first`. It is found without looking at others. */
 #include "outlet.h"
 
 #include "broker/permit/task_sieve.h"
@@ -392,7 +392,7 @@ void outlet_unlink(struct outlet *o, struct consumer *x)
 		o->filled &= ~(1u << x->bucket);
 }
 
-void outlet_link(struct outlet *o, struct consumer *x)
+void outlet_link(struct outlet *o, struct consumer *x, bool first)
 {
 	struct entry_kind *g = x->group;
 	ENSURE(!x->link && g && x->credit > 0);
@@ -401,10 +401,13 @@ void outlet_link(struct outlet *o, struct consumer *x)
 	x->bucket = outlet_bucket(x->credit);
 	x->stamp = ++o->clock;
 	o->linked++;
-	x->next = NULL;
-	x->link = g->tails[x->bucket];
+	x->link = first ? &g->buckets[x->bucket] : g->tails[x->bucket];
+	x->next = *x->link;
 	*x->link = x;
-	g->tails[x->bucket] = &x->next;
+	if (x->next)
+		x->next->link = &x->next;
+	else
+		g->tails[x->bucket] = &x->next;
 	g->filled |= 1u << x->bucket;
 	bit_set(row(o->levels, o->group_words, x->bucket), g->index);
 	o->filled |= 1u << x->bucket;

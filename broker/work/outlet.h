@@ -21,7 +21,7 @@ enum {
 };
 
 struct entry_kind {
-	struct consumer *buckets[CREDIT_BUCKETS]; /* by the size of their credit, in powers of two; oldest first */
+	struct consumer *buckets[CREDIT_BUCKETS]; /* by the size of their credit, in powers of two; next one first */
 	struct consumer **tails[CREDIT_BUCKETS];
 	uint32_t filled;        /* bit per bucket */
 	uint32_t index, entries;
@@ -91,8 +91,8 @@ void outlet_free(struct shard *s, struct outlet *o);
 /* An entry joins the group of its like, or leaves it. */
 void outlet_join(struct shard *s, struct outlet *o, struct consumer *x);
 void outlet_leave(struct shard *s, struct outlet *o, struct consumer *x);
-/* It can take tasks, as many as its credit says; or not now. */
-void outlet_link(struct outlet *o, struct consumer *x);
+/* It can take tasks, as many as its credit says; or not now. `first`: before the others of its bucket, not after them. */
+void outlet_link(struct outlet *o, struct consumer *x, bool first);
 void outlet_unlink(struct outlet *o, struct consumer *x);
 /* The entry could take tasks, now or when it has done what it has; or could not any more. */
 void outlet_able(struct consumer *x, bool able);

@@ -101,6 +101,18 @@ static struct watch *find(const struct session *session, uint64_t task)
 	return NULL;
 }
 
+bool results_awaited(const struct shard *s, uint64_t task)
+{
+	const struct watch *all = s->work->watches;
+	if (s->work->watch_count == 0)
+		return false;
+
+	for (uint64_t at = hash_of(s, task); all[at].task != 0; at = (at + 1) & (s->work->watch_cap - 1))
+		if (all[at].task == task)
+			return true;
+	return false;
+}
+
 void results_watch(struct session *session, uint64_t first_task, uint32_t count)
 {
 	struct shard *s = session->shard;
@@ -223,8 +235,10 @@ static bool await_one(struct session *session, uint64_t task, bool want_updates,
 	shard_looks(s, 4);
 	if (results_room(session, updates) == 0 && !(open && find(session, task)))
 		return false;
-	if (open)
+	if (open) {
 		results_watch(session, task, 1);
+		hold_end_deferral(s);
+	}
 	if (updates)
 		streams_open(s, task, 1, session, from_yield);
 	if (!open && !(updates && streams_final(s, task, session)))

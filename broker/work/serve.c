@@ -7,8 +7,11 @@
 #include "broker/session/permit.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/outage.h"
+#include "broker/tasks/reported.h"
 #include "wire/msg/late_ack.h"
 #include "work.h"
+
+enum { QUICK_TASK_MS = 20 }; /* from its delivery to its report */
 
 /* Returns which entry is refused, from 1; 0 = none. */
 static uint32_t forbidden(const struct session *session, const struct msg_serve *m, char text[256])
@@ -102,12 +105,50 @@ static void report_applied_late(struct shard *s, struct pending *p, const struct
 	confirm_reported_late(p, applied->reported, applied->reported_count);
 }
 
-static bool allows_late_ack(const struct msg_report *m)
+/* Of a report that has only Starts and Completes. Any other report gives zeros. */
+struct successes {
+	uint32_t count;
+	bool allow_late_ack;
+};
+
+static struct successes successes_of(const struct msg_report *m)
 {
-	for (uint32_t i = 0; i < m->count; i++)
-		if (m->items[i].verb != REPORT_START && (m->items[i].verb != REPORT_COMPLETE || !(m->items[i].flags & REPORT_FLAG_LATE_ACK)))
-			return false;
-	return true;
+	struct successes found = { .allow_late_ack = true };
+	for (uint32_t i = 0; i < m->count; i++) {
+		if (m->items[i].verb == REPORT_START)
+			continue;
+		if (m->items[i].verb != REPORT_COMPLETE)
+			return (struct successes){ 0 };
+
+		found.count++;
+		found.allow_late_ack = found.allow_late_ack && m->items[i].flags & REPORT_FLAG_LATE_ACK;
+	}
+	return found;
+}
+
+static bool is_any_end_awaited(struct shard *s, const struct msg_report *m)
+{
+	for (uint32_t i = 0; i < m->count; i++) {
+		const uint64_t task = m->items[i].ref.task;
+		if (m->items[i].verb == REPORT_COMPLETE && (results_awaited(s, task) || tasks_end_is_needed(s->tasks, task)))
+			return true;
+	}
+	return false;
+}
+
+static void report_proposed(struct conn *c, const struct msg_report *m, uint32_t records)
+{
+	struct shard *s = c->s;
+	const struct successes successes = successes_of(m);
+	confirm_push(s, &(struct pending){ .applied = successes.allow_late_ack ? report_applied_late : report_applied,
+					   .origin = APPLIED_REPORT, .records = records, .conn = c });
+
+	if (successes.allow_late_ack && hold_may_defer(s, successes.count) && !is_any_end_awaited(s, m))
+		hold_defer(s, successes.count);
+
+	/* Only successes count. A worker that fails at once would otherwise attract every task. */
+	if (successes.count > 0 && tasks_holder_was_quick(c->session->holder, s->clock.wall_ms - QUICK_TASK_MS))
+		deliver_warm(c->session);
 }
 
 /* A result or yield that names a blob which this session may not use must be refused like one that names no blob. Returns the payload,
@@ -197,7 +238,6 @@ enum err on_report(const struct request *r)
 	if (tasks_holder_through(holder))
 		hold_answered(c);
 	if (records > 0)
-		confirm_push(s, &(struct pending){ .applied = allows_late_ack(m) ? report_applied_late : report_applied,
-						   .origin = APPLIED_REPORT, .records = records, .conn = c });
+		report_proposed(c, m, records);
 	return ERR_OK;
 }

@@ -111,6 +111,7 @@ bool identity_judged(struct session *session); /* false: it is another's now, an
 bool deliver_room(const struct session *session, uint32_t entries); /* for so many entries, should all be of new kinds */
 void deliver_serve(struct session *session, const struct msg_serve *m);
 void deliver_credit(struct session *session, const struct msg_credit *m);
+void deliver_warm(struct session *session); /* it has completed all its tasks quickly */
 void deliver_drain(struct shard *s, struct session *session); /* no new tasks for it */
 void deliver_withdraw(struct shard *s, struct session *session); /* all its entries */
 void deliver_withdraw_one(struct shard *s, struct session *session, uint32_t entry);
@@ -138,6 +139,7 @@ void deliver_free(struct shard *s);
 
 uint64_t results_room(const struct session *session, bool updates); /* for how many more it may wait */
 void results_watch(struct session *session, uint64_t first_task, uint32_t count); /* there is room */
+bool results_awaited(const struct shard *s, uint64_t task); /* by any session */
 void results_forget(struct session *session, uint64_t task);
 void results_settled(struct shard *s, uint64_t task);
 /* The same for tasks that had been submitted before: they may be final. */

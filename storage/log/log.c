@@ -557,6 +557,11 @@ bool log_waiting(const struct log *log)
 	return log->pending.records > 0 && !log->flying && (!log->member || member_may_submit(log));
 }
 
+uint32_t log_pending_records(const struct log *log)
+{
+	return log->pending.records;
+}
+
 uint64_t log_write_ns(const struct log *log)
 {
 	return log->write_ns;

@@ -151,6 +151,7 @@ void log_drive(struct log *log);
 uint64_t log_next_ms(const struct log *log);
 /* A batch is pending and no write is in flight: a log_flush starts one. */
 bool log_waiting(const struct log *log);
+uint32_t log_pending_records(const struct log *log); /* in the batch that is being filled */
 /* How long a write has taken lately, until its completion was seen. */
 uint64_t log_write_ns(const struct log *log);
 /* True while a batch is pending or in flight: nothing confirmed may be assumed durable beyond what was applied. */

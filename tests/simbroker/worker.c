@@ -1,6 +1,7 @@
 /* tests/simbroker/worker.c: serves the queue, and does to it what real workers do: finish, fail, give back, reject, vanish in the
  * middle, answer twice, answer long after, and try an old token. What it reported it sends again until it is answered. */
 #include "link.h"
+#include "wire/msg/late_ack.h"
 
 enum { HELD_MAX = 512, OWED_MAX = 2048 };
 
@@ -74,6 +75,8 @@ static void finish(void *ctx)
 		item.verb = REPORT_RELEASE;
 	} else if ((dice -= mood->release) < mood->reject) {
 		item.verb = REPORT_REJECT;
+	} else if (mood->batch_max % 3 == 0) { /* in a third of the seeds, so the broker may defer the settlement */
+		item.flags = REPORT_FLAG_LATE_ACK;
 	}
 	owe(w, item);
 	if (sim_rand_below(sc->world, 1000) < mood->answer_twice)
