@@ -14,7 +14,7 @@ HLK_API void hlk_set_timeout(struct hlk *c, int timeout_ms);
 
 /* How a queue chooses among the matching workers that have free credit. Ties go to the most free credit, then round robin. */
 enum hlk_selection {
-	HLK_SELECT_CREDIT,      /* the worker with the most free credit */
+	HLK_SELECT_CREDIT,      /* the worker with the most free credit; in a large fleet, one that has just run a quick task */
 	HLK_SELECT_ROUND_ROBIN, /* the worker that has waited longest */
 	HLK_SELECT_CHEAPEST,    /* the worker with the lowest cost */
 	HLK_SELECT_HOT,         /* a worker whose hot set has the task's `hot` name */

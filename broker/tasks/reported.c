@@ -3,10 +3,7 @@
 
 #include "dedup/exclusive.h"
 
-enum {
-	QUEUE_ROOM_MIN = 1024, /* with less room, a producer may need the place of a finished task */
-	QUICK_LEASES_MAX = 16, /* bounds the walk over a holder's tasks */
-};
+enum { QUICK_LEASES_MAX = 16 }; /* bounds the walk over a holder's tasks */
 
 static bool has_successors(struct tasks *t, const struct hot *h)
 {
@@ -19,8 +16,8 @@ static bool has_successors(struct tasks *t, const struct hot *h)
 
 static bool counts_against_a_limit(struct tasks *t, const struct hot *h)
 {
-	const uint32_t queue = class_queue(h->class);
-	return queue_at(t, queue)->flow || !tasks_queue_room(t, queue, QUEUE_ROOM_MIN) || owner_of(t, h->task) != 0;
+	const struct queue *q = queue_at(t, class_queue(h->class));
+	return q->flow || q->settings.length_max > 0 || owner_of(t, h->task) != 0;
 }
 
 bool tasks_end_is_needed(struct tasks *t, uint64_t task)

@@ -214,10 +214,10 @@ static void expect_no_deferral(struct scene *s, struct queue_settings settings)
 	assert_true(settles_at_once(s, deliver(s)));
 }
 
-static void a_place_in_a_short_queue_is_freed_at_once(void **state)
+static void a_place_in_a_bounded_queue_is_freed_at_once(void **state)
 {
 	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
-	settings.length_max = 10;
+	settings.length_max = 2000;
 	expect_no_deferral(*state, settings);
 }
 
@@ -342,7 +342,7 @@ int main(void)
 		TEST(nothing_is_deferred_if_submissions_are_rare),
 		TEST(at_most_sixteen_tasks_are_deferred),
 		TEST(a_settlement_that_something_waits_for_is_written_at_once),
-		TEST(a_place_in_a_short_queue_is_freed_at_once),
+		TEST(a_place_in_a_bounded_queue_is_freed_at_once),
 		TEST(a_place_under_a_concurrency_limit_is_freed_at_once),
 		TEST(the_wait_ends_when_a_client_asks),
 		TEST(a_stopping_broker_stores_what_it_has_deferred),
