@@ -3,10 +3,13 @@
 Usage: run.py scenarios_py_single BUILD_DIR [TEST...]"""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import datetime
+import functools
 import importlib
 import math
+import os
 import pathlib
 import random
 import signal
@@ -19,8 +22,8 @@ from unittest import mock
 from broker import WAIT_S, Broker, equal, main, wait_until
 from package import hillock, raises, refused
 
-wire, templates, keys, heads, lean = (importlib.import_module(f"hillock.{name}") for name in (
-    "_net._wire", "_net._templates", "_producer._keys", "_producer._heads", "_loops._lean"))
+wire, templates, keys, heads, lean, alarms = (importlib.import_module(f"hillock.{name}") for name in (
+    "_net._wire", "_net._templates", "_producer._keys", "_producer._heads", "_loops._lean", "_loops._alarm"))
 
 
 def random_item(dice: random.Random, struct: str) -> Any:
@@ -97,6 +100,7 @@ def a_lean_loop_runs_callbacks_in_the_order_of_asyncio(_: pathlib.Path) -> None:
         dice, (near, far), now = random.Random(seed), socket.socketpair(), [0.0]
         seen: list[object] = []
         handles: list[asyncio.Handle] = []
+        clocks = [alarms.Alarm(loop, functools.partial(seen.append, f"alarm {name}")) for name in "ab"]
 
         def writable() -> None:
             seen.append("writable")
@@ -109,6 +113,8 @@ def a_lean_loop_runs_callbacks_in_the_order_of_asyncio(_: pathlib.Path) -> None:
             dice.choice([lambda: handles.append(loop.call_soon(seen.append, -number)),
                          lambda: handles.append(loop.call_at(now[0] + dice.uniform(0.1, 9), seen.append, f"timer {number}")),
                          lambda: handles and dice.choice(handles[-4:]).cancel(),
+                         lambda: dice.choice(clocks).set(dice.uniform(0.1, 9)),
+                         lambda: dice.choice(clocks).clear(),
                          lambda: far.send(b"x"),
                          lambda: loop.add_writer(near, writable)])()
             loop.call_soon_threadsafe(step, number + 1) if number < 200 else loop.stop()
@@ -133,6 +139,40 @@ def a_lean_loop_does_not_sleep_for_a_timer_that_is_not_a_number(_: pathlib.Path)
     ended = threading.Event()
     threading.Thread(target=run, daemon=True).start()
     assert ended.wait(WAIT_S)
+
+
+def a_sleeping_lean_loop_wakes_for_each_thread_and_alarm(_: pathlib.Path) -> None:
+    def ask() -> None:
+        answered = threading.Semaphore(0)
+        alarm = alarms.Alarm(loop, answered.release)
+        for number in range(300):
+            loop.call_soon_threadsafe(answered.release if number % 30 else functools.partial(alarm.set, 0.001))
+            assert answered.acquire(timeout=WAIT_S), f"no answer to call {number}"
+
+    with contextlib.closing(lean.LeanLoop()) as loop, concurrent.futures.ThreadPoolExecutor(3) as threads:
+        (running := threading.Thread(target=loop.run_forever, daemon=True)).start()
+        for count in (1, 3):
+            for asking in [threads.submit(ask) for _thread in range(count)]:
+                asking.result()
+        loop.call_soon_threadsafe(loop.stop)
+        running.join(WAIT_S)
+    with refused(RuntimeError, "closed"):
+        loop.call_soon_threadsafe(print)
+
+
+def a_child_of_fork_writes_no_wakeup_into_its_own_files(scratch: pathlib.Path) -> None:
+    """A daemon closes what it has inherited, and its files get the same numbers."""
+    with contextlib.closing(lean.LeanLoop()) as loop, open(scratch / "file", "wb") as file:
+        if not (pid := os.fork()):
+            try:
+                for number in os.listdir("/proc/self/fd"):
+                    os.dup2(file.fileno(), int(number))
+                loop.call_soon_threadsafe(print)
+                os.write(file.fileno(), b"end")
+            finally:
+                os._exit(0)
+        os.waitpid(pid, 0)
+    equal((scratch / "file").read_bytes(), b"end", "the child's file")
 
 
 def an_unknown_python_gets_the_turn_of_asyncio(_: pathlib.Path) -> None:
@@ -241,6 +281,7 @@ def a_wait_times_out_while_the_clock_of_its_loop_is_frozen(scratch: pathlib.Path
 
 main([templates_write_the_bytes_of_the_general_codec, templates_read_the_values_of_the_general_codec, a_cached_head_is_that_of_its_options,
       a_lean_loop_runs_callbacks_in_the_order_of_asyncio, a_lean_loop_does_not_sleep_for_a_timer_that_is_not_a_number,
+      a_sleeping_lean_loop_wakes_for_each_thread_and_alarm, a_child_of_fork_writes_no_wakeup_into_its_own_files,
       an_unknown_python_gets_the_turn_of_asyncio, asubmit_times_out_and_is_cancelled_while_the_broker_is_silent,
       a_closed_loop_of_a_caller_does_not_cost_the_connection, concurrent_asubmits_keep_their_order_and_their_keys,
       a_direct_wait_gives_every_outcome_and_leaves_no_watcher, a_wait_times_out_while_the_clock_of_its_loop_is_frozen])

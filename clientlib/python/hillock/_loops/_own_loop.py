@@ -34,7 +34,7 @@ def is_exiting() -> bool:
 class OwnLoop(LeanLoop):
     def __init__(self, name: str) -> None:
         super().__init__(native_selector() if name == CONNECTIONS else None)
-        self.name, self.pid, self.parked = name, os.getpid(), False
+        self.name, self.parked = name, False
         self._helpers = self._open = 0  # the threads of run_in_executor, and the orders that they have not finished
 
     def time(self) -> float:

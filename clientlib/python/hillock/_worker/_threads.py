@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from .._failure import Failed, failure_of
 from .._job import Context, Handler
 from .._loop import block, tell
+from .._loops._alarm import Alarm
 from .._loops._green import for_functions, patched
 from .._net._link import log
 from .._waits import RUNNING, interrupt_waits
@@ -59,7 +60,7 @@ class Threads:
         self.running: dict[int, tuple[Context, float]] = {}  # by thread: its job, and since when
         self.idle = self.busy = 0
         self.woken = self.closed = False
-        self.ticking: asyncio.TimerHandle | None = None
+        self.ticking = Alarm(self.loop, self.tick)
         self.abandoned: set[Context] = set()
         self.stuck: dict[Context, None] = {}  # beyond the limit of abandoned threads: they keep their slots
         self.giving_up: asyncio.TimerHandle | None = None
@@ -72,8 +73,10 @@ class Threads:
         while self.work_off(self.orders.get()):
             if not self.woken:
                 self.woken = True
-                with contextlib.suppress(RuntimeError):  # the loop is closed
+                try:
                     self.loop.call_soon_threadsafe(self.worker.link.flush_after, self.collect)
+                except RuntimeError:  # the loop is closed
+                    pass
 
     def work_off(self, job: Context | None) -> bool:
         if not job:
@@ -91,7 +94,8 @@ class Threads:
             job._ended = job._done = True  # before _pinned is read; Worker.pin does the two in the opposite order
             ended = clock()
             job._took, began = ended - began, ended
-            if following := None if job._pinned or type(result[1]) is not bytes else self.worker.take_one(entry):
+            may_go_on = entry.waiting and not job._pinned and type(result[1]) is bytes
+            if following := self.worker.take_one(entry) if may_go_on else None:
                 job._slot, following._slot, job._chained = False, True, True
             else:
                 del self.running[me]
@@ -128,8 +132,8 @@ class Threads:
                 return self.worker.returned(job, None, error)
         self.busy += 1
         self.orders.put(job)
-        if not job._pinned and not self.ticking:
-            self.ticking = self.loop.call_later(TICK, self.tick)
+        if not job._pinned and not self.ticking.is_set:
+            self.ticking.set(TICK)
 
     def collect(self) -> None:
         self.woken = False
@@ -144,9 +148,8 @@ class Threads:
             if job._lost:
                 self.came_back(job)
             self.worker.returned(job, out, error)
-        if self.ticking and not self.busy:
-            self.ticking.cancel()
-            self.ticking = None
+        if not self.busy:
+            self.ticking.clear()
 
     def tick(self) -> None:
         self.collect()
@@ -155,7 +158,8 @@ class Threads:
             if now - began > TICK / 2:
                 self.worker.started(job)
             pinned += job._pinned and not job._done
-        self.ticking = self.loop.call_later(TICK, self.tick) if self.busy > pinned or self.done else None
+        if self.busy > pinned or self.done:
+            self.ticking.set(TICK)
 
     def stop(self, job: Context) -> None:
         if job._cancel_running:
