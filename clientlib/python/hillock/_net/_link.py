@@ -29,6 +29,7 @@ FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew"))
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts
+READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and once a read has filled that
 HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
 # The frames that go straight to a part, with the names of their handlers. The link itself looks at the others.
@@ -93,9 +94,12 @@ class Part:
         """Sends what this turn of the loop has collected."""
 
 
-class Connection(asyncio.Protocol):
+class Connection(asyncio.BufferedProtocol):
+    """For a plain Protocol, asyncio allocates 256 KiB in each read. With glibc that can cost three system calls and a page fault."""
+
     def __init__(self, link: Link) -> None:
         self.link, self.buffer = link, bytearray()
+        self.chunk = memoryview(bytearray(READ_MIN))
         self.ended: asyncio.Future[None] = link.loop.create_future()
         self.why: Error | None = None
         self.refused = False  # the broker has refused the credentials
@@ -104,9 +108,15 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
 
-    def data_received(self, data: bytes) -> None:
-        self.buffer += data
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self.chunk
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.buffer += self.chunk[:nbytes]
         self.silent = 0
+        if nbytes == READ_MIN == len(self.chunk):
+            self.chunk = memoryview(bytearray(READ_MAX))
+
         try:
             for kind, m in _wire.frames(self.buffer, _templates.decode):
                 if not self.transport.is_closing():

@@ -50,12 +50,12 @@ def _writer(kind: str, sample: Table, *names: str) -> Writer:
     """The writer takes the payload, the correlation, and the values of the named fields in the order of the message."""
     message = _wire.encode(kind, sample)
     form, number = _cut(message, _holes(kind, message, names)), KINDS[kind]
-    pieces = list(form.unpack(message))
+    pieces, size = list(form.unpack(message)), form.size
 
     def write(payload: bytes, correlation: int, *holes: object) -> bytes:
         filled, padding = pieces.copy(), PADDING[len(payload) % 8]
         filled[1::2] = holes
-        header = HEADER.pack(form.size + len(payload) + len(padding), number, 0, form.size, correlation & 0xFFFFFFFF)
+        header = HEADER.pack(size + len(payload) + len(padding), number, 0, size, correlation & 0xFFFFFFFF)
         return b"".join((header, form.pack(*filled), payload, padding))
     return write
 
@@ -79,13 +79,18 @@ _write_credit = _writer("Credit", {"items": [(0, 0)]}, "items")
 _write_await = _writer("Await", {"tasks": [0]}, "tasks")
 
 
+@functools.lru_cache(KNOWN_MAX)
+def _credit(item: tuple[int, int], correlation: int) -> bytes:
+    return _write_credit(b"", correlation, STRUCTS["CreditItem"].pack(*item))
+
+
 def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> bytes:
     """As `_wire.frame`."""
     try:
         if kind == "Report" and len(values["items"]) == 1:
             return _write_report(payload, correlation, _wire.crc32c(payload), STRUCTS["ReportItem"].pack(*values["items"][0]))
         if kind == "Credit" and len(values["items"]) == 1:
-            return _write_credit(payload, correlation, STRUCTS["CreditItem"].pack(*values["items"][0]))
+            return _credit(values["items"][0], correlation)
         if kind == "Await" and len(values) == len(values["tasks"]) == 1:
             return _write_await(payload, correlation, struct.pack("<Q", *values["tasks"]))
     except struct.error:  # the general codec names the field
@@ -100,7 +105,8 @@ class Layout:
 
     def __init__(self, kind: str, message: bytes) -> None:
         holes = _holes(kind, message, (ITEMS[kind], "crc", "head", "expires_ms", "flow_keys"))
-        self.form, self.names = _cut(message, holes), [name for _, _, name in holes]
+        self.form = _cut(message, holes)
+        self.names = [(name, 2 * number + 1) for number, (_, _, name) in enumerate(holes)]  # each with its place among the pieces
         self.items, self.item = ITEMS[kind], STRUCTS[FIELDS[kind][ITEMS[kind]][1:-1]]
         self.known: dict[tuple[bytes, ...], Table] = {}  # decoded messages, by their constants
 
@@ -115,7 +121,8 @@ def decode(kind: str, message: bytes) -> Table:
         pieces = layout.form.unpack(message)
         if known := layout.known.get(pieces[::2]):
             values = known.copy()
-            values.update(zip(layout.names, pieces[1::2]))
+            for name, place in layout.names:
+                values[name] = pieces[place]
             values[layout.items] = [layout.item.unpack(values[layout.items])]
             return values
 

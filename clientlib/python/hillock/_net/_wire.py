@@ -14,7 +14,7 @@ from ._schema import SCHEMA
 
 Table = dict[str, Any]
 HEADER, U32, I32 = struct.Struct("<IHHII"), struct.Struct("<I"), struct.Struct("<i")
-FRAME_MAX = 5 << 20
+HEADER_BYTES, FRAME_MAX = HEADER.size, 5 << 20
 SCALARS = {"bool": "?", "ubyte": "B", "ushort": "H", "uint": "I", "ulong": "Q", "int": "i", "long": "q", "double": "d"}
 ENUMS: dict[str, dict[str, int]] = {}
 STRUCTS: dict[str, struct.Struct] = {}
@@ -60,6 +60,7 @@ def _crc_of_byte(value: int) -> int:
 # A row (n, a, ..., f) says that x^n = 1 + x^a + ... + x^f modulo the CRC's polynomial. It shortens a number of up to 2n - f bits to n bits.
 # So these rows in turn take fewer than SHORT bytes to FOLDED bytes.
 FOLDS = ((998, 13, 18, 33, 41, 50, 71), (543, 4, 17, 39, 42, 53, 79), (304, 7, 22, 35, 36, 54, 59))
+LOW_BITS = {n: (1 << n) - 1 for n, *_ in FOLDS}
 SHORT, FOLDED = 241, 38
 MIRRORED = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))  # a CRC takes the lowest bit of a byte first
 
@@ -79,13 +80,15 @@ def _crc_tables() -> tuple[list[list[int]], list[int]]:
 def _crc_of_short(data: bytes) -> int:
     """A CRC is linear, so each byte can be looked up alone. Folding first leaves few of them."""
     tables, of_zeros = _crc_tables()
-    crc, rest = of_zeros[len(data)], bytes(data).translate(MIRRORED)[::-1]
+    crc, rest = of_zeros[len(data)], bytes(data).translate(MIRRORED)
     if len(rest) > FOLDED:
-        number = int.from_bytes(rest, "little")
+        number = int.from_bytes(rest, "big")
         for n, a, b, c, d, e, f in FOLDS:
             if high := number >> n:
-                number ^= high ^ high << a ^ high << b ^ high << c ^ high << d ^ high << e ^ high << f ^ high << n
+                number = number & LOW_BITS[n] ^ (high ^ high << a ^ high << b ^ high << c ^ high << d ^ high << e ^ high << f)
         rest = number.to_bytes(FOLDED, "little")
+    else:
+        rest = rest[::-1]
 
     for table, byte in zip(tables, rest):
         crc ^= table[byte]
@@ -243,22 +246,26 @@ WITH_PAYLOAD = {*SIZE_IN_ITEM, "BlobData", "BlobChunk", *(kind for kind in KINDS
 
 def frames(buffer: bytearray, read: Callable[[str, bytes], Table] = decode) -> Iterator[tuple[str, Table]]:
     """Takes the whole frames off its front. Each table gets `correlation`, and in `parts` its payloads."""
-    while len(buffer) >= HEADER.size:
+    while len(buffer) >= HEADER_BYTES:
         size, number, _, meta, correlation = HEADER.unpack_from(buffer)
         if not meta <= size <= FRAME_MAX or (size | meta) % 8:
             raise ValueError("the server does not speak Hillock's protocol; check the host and port")
-        if len(buffer) < HEADER.size + size:
+        if len(buffer) < (end := HEADER_BYTES + size):
             return
-        raw, kind = bytes(buffer[HEADER.size:HEADER.size + size]), NAMES["FrameKind"].get(number)
-        del buffer[:HEADER.size + size]
+        raw, kind = bytes(buffer[HEADER_BYTES:end]), NAMES["FrameKind"].get(number)
+        del buffer[:end]
         if kind is None:
             continue
         m, at = read(kind, raw[:meta]), meta
         m["correlation"], m["parts"] = correlation, []
         if kind in WITH_PAYLOAD:
-            sizes = [item[SIZE_IN_ITEM[kind]] for item in m["items"]] if kind in SIZE_IN_ITEM else m.get("sizes", ())
-            for length in [m["size"]] if "size" in m else sizes:
-                m["parts"].append(raw[at:(at := at + length)])
+            parts = m["parts"]
+            if place := SIZE_IN_ITEM.get(kind):
+                for item in m["items"]:
+                    parts.append(raw[at:(at := at + item[place])])
+            else:
+                for length in [m["size"]] if "size" in m else m.get("sizes", ()):
+                    parts.append(raw[at:(at := at + length)])
             if at > size or ("crc" in m and crc32c(raw[meta:at]) != m["crc"]):
                 raise ValueError(f"the payload of a {kind} is damaged")
         yield kind, m
