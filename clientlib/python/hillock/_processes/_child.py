@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import operator
 import os
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
@@ -16,11 +15,12 @@ from typing import TYPE_CHECKING, Any
 from .._failure import Failed, Failure
 from .._job import Context
 from .._loop import tell
+from .._loops._alarm import Alarm
 from .._loops._green import spawn
 from .._net._link import log
 from .._worker._leftovers import log_outlasted
 from ..errors import Cancelled, Error, Internal
-from ._pipes import FIELDS, Sender, Tickets, take_messages
+from ._pipes import Sender, Tickets, pack_job, take_messages
 from ._resources import resident_bytes
 from ._spawn import Spawned, describe_exit
 
@@ -32,7 +32,6 @@ SETTLE = 0.004  # seconds
 LOST_GRACE = 1.0  # seconds for a task that is past its time limit, or has lost its lease, to return by itself
 RETURN_GRACE = 0.1  # seconds for a job that is cancelled at the end of the grace period to return, before the stop hooks run beside it
 EXIT_MIN = 1.5  # seconds that a child gets for its stop hooks, even if the grace period is over
-fields_of = operator.attrgetter(*FIELDS)
 
 
 def _name(job: Context) -> str:
@@ -47,8 +46,9 @@ class Child:
         self.offered = 0  # jobs of the offer that is not settled yet
         self.accepting = True  # shared: it has read the last offer, so its loop is not blocked
         self.last_ticket = self.finished = 0
+        self.capacity: int = pool.options["max_tasks"] or 1 << 62  # how many more jobs it may get before it is replaced
         self.idle_since, self.problem = self.loop.time(), ""
-        self.settling: asyncio.TimerHandle | None = None
+        self.settling = Alarm(self.loop, self.review)
         self.deadlines: dict[int, asyncio.TimerHandle] = {}  # by ticket, or 0 for its exit: when it is killed
         self.answers: set[asyncio.Task[None]] = set()
         with contextlib.ExitStack() as self.pipes, contextlib.ExitStack() as theirs:
@@ -70,22 +70,21 @@ class Child:
     def usable(self) -> bool:
         return self.ready and not self.retiring
 
-    def capacity(self) -> int:
-        """How many more jobs it may get before it is replaced."""
-        return int(self.pool.options["max_tasks"] or 1 << 62) - self.finished - len(self.jobs)
-
     # ---- offers
 
     def offer(self, jobs: list[Context], shared: bool) -> None:
-        tickets = range(self.last_ticket + 1, self.last_ticket + 1 + len(jobs))
-        self.last_ticket, self.offered, self.shared, self.accepting = tickets[-1], len(jobs), shared, not shared
-        self.jobs.update(zip(tickets, jobs))
+        self.offered, self.shared, self.accepting = len(jobs), shared, not shared
+        self.capacity -= len(jobs)
+        tickets, orders = [], []
+        for job in jobs:
+            ticket = self.last_ticket = self.last_ticket + 1
+            self.jobs[ticket] = job
+            tickets.append(ticket)
+            orders.append((ticket, job._entry.declared["service"], pack_job(job)))
+
         self.tickets.issue(tickets)
-        self.orders.send(shared, [(ticket, job._entry.declared["service"], fields_of(job), [*map(fields_of, job.batch)])
-                                  for ticket, job in zip(tickets, jobs)])
-        if self.settling:
-            self.settling.cancel()
-        self.settling = self.loop.call_later(SETTLE, self.review)
+        self.orders.send(shared, orders)
+        self.settling.set(SETTLE)
 
     def probe(self) -> None:
         """An empty offer, which the child accepts once its loop has run."""
@@ -95,9 +94,8 @@ class Child:
 
     def review(self) -> None:
         """A child that has not begun keeps the offer, which may be large, unless its loop is busy and another process is free."""
-        self.settling = None
         if self.offered and self.tickets.unclaimed() == self.offered and not (len(self.jobs) > self.offered and self.pool.has_spare()):
-            self.settling = self.loop.call_later(SETTLE, self.review)
+            self.settling.set(SETTLE)
         else:
             self.settle()
 
@@ -105,7 +103,12 @@ class Child:
         if not self.offered:
             return
         first, self.offered = self.last_ticket - self.offered + 1, 0
+        self.settling.clear()
+        if not self.jobs:  # all have ended
+            return
+
         unstarted = [self.jobs.pop(ticket) for ticket in self.tickets.revoke()]
+        self.capacity += len(unstarted)
         started = [self.jobs[ticket] for ticket in range(first, self.last_ticket + 1) if ticket in self.jobs]
         for job in started if self.shared else started[-1:]:
             job._worker.started(job)
@@ -123,13 +126,24 @@ class Child:
         if not data:
             self.loop.remove_reader(self.reports)
         self.buffer += data
+
+        worker = self.jobs[self.last_ticket]._worker if self.last_ticket in self.jobs else None
+        if worker and len(worker.jobs) == 1:  # no other result could share a frame with this one
+            worker.link.flush_after(self.take_reports)
+        else:
+            self.take_reports()
+        return bool(data)
+
+    def take_reports(self) -> None:
         finished = self.finished
         for verb, *arguments in take_messages(self.buffer):
-            getattr(self, f"on_{verb}")(*arguments)
+            HANDLERS[verb](self, *arguments)
+
         if self.finished != finished:
             self.idle_since = self.loop.time()
-            self.pool.touch()
-        return bool(data)
+            if not self.jobs and not self.shared:
+                self.settle()
+            self.pool.jobs_ended(self)
 
     def on_ready(self) -> None:
         self.ready, self.idle_since = True, self.loop.time()
@@ -302,3 +316,6 @@ class Child:
             job._worker.started(job)
             failure = Failure(Internal.code, text, put_back=not (guilty or job._once or not job.task))
             job._worker.returned(job, None, Cancelled("the function was stopped") if self.killed and job.cancelled else Failed(failure))
+
+
+HANDLERS = {name.removeprefix("on_"): method for name, method in vars(Child).items() if name.startswith("on_")}  # by the verb of a report

@@ -17,7 +17,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from .._blobs import File
@@ -38,7 +38,7 @@ from ..app import App
 from ..client import Client
 from ..errors import Cancelled, error_of
 from . import _targets
-from ._pipes import FIELDS, claim_ticket, frame, read_messages
+from ._pipes import PackedJob, claim_ticket, frame, read_messages, unpack_fields
 from ._reload import Reporter
 
 PROGRESS_PERIOD = 0.05  # seconds between two reports of a job's progress
@@ -54,13 +54,13 @@ class ChildContext(Context):
     _service = ""  # of the function that runs it
     _task: asyncio.Task[None] | None = None  # only keeps it alive. A task that is cancelled before its first step would report nothing
 
-    def __init__(self, executor: Executor, ticket: int, fields: tuple[Any, ...], members: Sequence[tuple[Any, ...]] = (),
-                 place: int | None = None) -> None:
+    def __init__(self, executor: Executor, ticket: int, packed: PackedJob, place: int | None = None) -> None:
         """`place`: its position, if it is a member of a batch."""
-        vars(self).update(zip(FIELDS, fields))
+        common, own, members = packed
+        self.__dict__ = unpack_fields(common, own)
         self._executor, self._ticket, self._place = executor, ticket, place
         if members:
-            self.batch = [ChildContext(executor, ticket, member, (), place) for place, member in enumerate(members)]
+            self.batch = [ChildContext(executor, ticket, member, place) for place, member in enumerate(members)]
 
     @property
     def _session(self) -> bytes:
@@ -204,10 +204,10 @@ class Executor:
 
     # ---- jobs
 
-    def claimed(self, batch: list[tuple[int, str, tuple[Any, ...], Any]]) -> Iterator[tuple[Handler, ChildContext]]:
+    def claimed(self, batch: list[tuple[int, str, PackedJob]]) -> Iterator[tuple[Handler, ChildContext]]:
         """The jobs that the supervisor has not taken back. A job can be cancelled from the moment its ticket is claimed."""
-        for ticket, service, fields, members in batch:
-            job = self.jobs[ticket] = ChildContext(self, ticket, fields, members)
+        for ticket, service, packed in batch:
+            job = self.jobs[ticket] = ChildContext(self, ticket, packed)
             self.ticket = self.ticket or claim_ticket(self.tickets)
             if self.ticket != ticket:
                 del self.jobs[ticket]

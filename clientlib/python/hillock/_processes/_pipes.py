@@ -1,6 +1,6 @@
 """The four pipes between a supervisor and a child process. Three carry pickled tuples.
 
-    orders    to the child: (shared, [(ticket, service, fields of the Context, those of a batch's members), ...]). Its end means: exit
+    orders    to the child: (shared, [(ticket, service, the job from pack_job), ...]). Its end means: exit
     control   to the child: (verb, arguments ...) for the method on_VERB of its Executor. A thread reads them while a function runs
     reports   from the child: (verb, arguments ...) for the method on_VERB of the supervisor's Child
     tickets   to the child: one number for each job of a batch, in order
@@ -13,6 +13,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import fcntl
+import functools
+import operator
 import os
 import pickle
 import struct
@@ -20,12 +22,34 @@ import termios
 from collections.abc import Iterator, Sequence
 from typing import IO, Any
 
-SIZE = struct.Struct("<Q")
+from .._job import Context
+
+SIZE = TICKET = struct.Struct("<Q")
 TICKET_BYTES = 8
 BATCH_MAX = 64  # 512 bytes of tickets, which every POSIX system writes atomically
-FIELDS = ("task", "attempt", "type", "trace", "principal", "headers", "payload", "blob", "kind", "_ref", "_once", "_stream", "_after",
-          "flow_key", "_priority", "_queue", "_delayed", "_cancel_running", "_key", "_session", "last_attempt",
-          "_has_one_attempt", "_execution_ms")
+
+# The fields of a Context that a child gets. The common ones are immutable and the same for most jobs, so both sides cache them.
+OWN_FIELDS = "task", "trace", "headers", "payload", "blob", "flow_key", "_ref", "_after", "_key"
+COMMON_FIELDS = ("attempt", "type", "principal", "kind", "last_attempt", "_once", "_stream", "_priority", "_queue", "_delayed",
+                 "_cancel_running", "_session", "_has_one_attempt", "_execution_ms")
+_own_of, _common_of = operator.attrgetter(*OWN_FIELDS), operator.attrgetter(*COMMON_FIELDS)
+PackedJob = tuple[bytes, tuple[Any, ...], Sequence[Any]]  # the common fields, its own fields, and the packed members of a batch
+_pack_common = functools.lru_cache(1024)(pickle.dumps)
+
+
+@functools.lru_cache(1024)
+def _unpack_common(packed: bytes) -> dict[str, Any]:
+    return dict(zip(COMMON_FIELDS, pickle.loads(packed)), **dict.fromkeys(OWN_FIELDS))  # so that a copy need not grow
+
+
+def pack_job(job: Context) -> PackedJob:
+    return _pack_common(_common_of(job)), _own_of(job), [*map(pack_job, job.batch)] if job.batch else ()
+
+
+def unpack_fields(common: bytes, own: tuple[Any, ...]) -> dict[str, Any]:
+    fields = _unpack_common(common).copy()
+    fields.update(zip(OWN_FIELDS, own))
+    return fields
 
 
 def frame(message: tuple[Any, ...]) -> bytes:
@@ -41,9 +65,9 @@ def read_messages(stream: IO[bytes]) -> Iterator[Any]:
 
 def take_messages(buffer: bytearray) -> list[Any]:
     """Removes the complete messages from the buffer."""
-    messages, at = [], 0
-    while at + SIZE.size <= len(buffer) and (end := at + SIZE.size + SIZE.unpack_from(buffer, at)[0]) <= len(buffer):
-        messages.append(pickle.loads(buffer[at + SIZE.size:end]))
+    messages, at, prefix, length = [], 0, SIZE.size, len(buffer)
+    while (start := at + prefix) <= length and (end := start + SIZE.unpack_from(buffer, at)[0]) <= length:
+        messages.append(pickle.loads(buffer[start:end]))
         at = end
     del buffer[:at]
     return messages
@@ -98,7 +122,7 @@ class Tickets:
         os.set_blocking(self.reader, False)
 
     def issue(self, tickets: Sequence[int]) -> None:
-        os.write(self.writer, struct.pack(f"<{len(tickets)}Q", *tickets))
+        os.write(self.writer, b"".join(map(TICKET.pack, tickets)))
 
     def unclaimed(self) -> int:
         return int(struct.unpack("i", fcntl.ioctl(self.reader, termios.FIONREAD, bytes(4)))[0]) // TICKET_BYTES

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import os
 from collections.abc import Callable
 from typing import Any, cast
@@ -45,11 +44,11 @@ class Lane:
         pool = self.pool
         is_only_job = not (pool.touched or pool.backlog or pool.hungry or self.entry.waiting or self.asynchronous)
         pool.promised.discard(job)
-        pool.backlog[job] = None
-        if is_only_job:  # there is nothing to balance, and no job to offer with it
-            pool.dispatch()
-            pool.slots.review()
+        if is_only_job and not pool.overflows() and (child := pool.last_idle()):  # there is nothing to balance, and no job to offer with it
+            child.offer([job], False)
+            pool.slots.touch_if_shared()
         else:
+            pool.backlog[job] = None
             pool.touch()
 
     def stop(self, job: Context) -> None:
@@ -81,6 +80,7 @@ class Pool:
     def __init__(self, loop: asyncio.AbstractEventLoop, options: dict[str, Any], services: list[str], grace: float) -> None:
         self.loop, self.options, self.services, self.grace = loop, options, services, max(grace, EXIT_MIN)
         self.size: int = options["processes"]
+        self.exclusive_max: int = self.size + options["max_waiting"]
         self.children: list[Child] = []
         self.promised: set[Context] = set()  # plain jobs that were admitted, until their lane gets them
         self.backlog: dict[Context, None] = {}  # jobs that hold a slot and are in no child
@@ -103,16 +103,24 @@ class Pool:
 
     def usable(self) -> int:
         """The children that run a job or could run one. A child that is starting or leaving does not count."""
-        return sum(not child.killed and bool(child.jobs or (child.usable and child.capacity() > 0)) for child in self.children)
+        return len([child for child in self.children if not child.killed and (child.jobs or (child.usable and child.capacity > 0))])
 
     def idle(self) -> list[Child]:
-        return [child for child in self.children if not child.jobs and child.usable and child.accepting and child.capacity() > 0]
+        return [child for child in self.children if not child.jobs and child.usable and child.accepting and child.capacity > 0]
+
+    def last_idle(self) -> Child | None:
+        """The child that became idle last. It gets the next job, so that extra children stay idle."""
+        last = None
+        for child in self.idle():
+            if not last or child.idle_since > last.idle_since:
+                last = child
+        return last
 
     def shared(self) -> list[Child]:
-        return [child for child in self.children if child.jobs and child.shared and child.usable and child.capacity() > 0]
+        return [child for child in self.children if child.jobs and child.shared and child.usable and child.capacity > 0]
 
     def overflows(self) -> bool:
-        most = self.size + int(self.options["max_waiting"])
+        most = self.exclusive_max
         return len(self.children) >= most and sum(bool(child.jobs) and not child.shared for child in self.children) >= most
 
     def hosts(self) -> list[Child]:
@@ -139,12 +147,23 @@ class Pool:
             self.grow()
         return False
 
+    def computing(self) -> int:
+        """The plain jobs that run and do not wait for another task."""
+        count = 0
+        for child in self.children:
+            for job in child.jobs.values():
+                count += not (job._waits or job._lent or _is_asynchronous(job))
+                if not child.shared:  # its other jobs have not started
+                    break
+        return count
+
     def room_to_compute(self) -> bool:
-        self.promised = {job for job in self.promised if not job._done}
-        coming = len(self.promised) + sum(not _is_asynchronous(job) for job in self.backlog)
-        computing = sum(not (job._waits or job._lent) and not _is_asynchronous(job) for child in self.children
-                        for job in itertools.islice(child.jobs.values(), None if child.shared else 1))
-        if computing + coming >= self.size:
+        coming = 0
+        if self.promised or self.backlog:
+            self.promised = {job for job in self.promised if not job._done}
+            coming = len(self.promised) + sum(not _is_asynchronous(job) for job in self.backlog)
+
+        if self.computing() + coming >= self.size:
             return False
         if self.overflows():
             return self.room_to_share()
@@ -155,6 +174,8 @@ class Pool:
 
     def next_job(self, besides: Entry | None = None) -> Context | None:
         """The first of the plain jobs that wait only for a child."""
+        if not self.hungry:
+            return None
         entries = (lane.entry for lane in self.hungry if not lane.asynchronous and lane.entry is not besides)
         jobs = [entry.waiting[0] for entry in entries if entry.waiting and entry.free > 0]
         return min(jobs, key=rank) if jobs else None
@@ -172,11 +193,18 @@ class Pool:
 
     # ---- jobs
 
+    def jobs_ended(self, child: Child) -> None:
+        is_awaited = self.backlog or self.hungry or self.answer
+        if is_awaited or child.retiring or child.capacity <= 0:
+            self.touch()
+        else:
+            self.slots.touch_if_shared()
+
     def balance(self) -> None:
         """After any change: replaces children, and fills those that are free."""
         self.touched = False
         for child in self.children:
-            if not child.jobs and not child.killed and (child.retiring or child.capacity() <= 0) and 0 not in child.deadlines:
+            if not child.jobs and not child.killed and (child.retiring or child.capacity <= 0) and 0 not in child.deadlines:
                 child.dismiss(self.grace)
         while sum(not child.retiring for child in self.children) < self.size and self.spawn():
             pass
@@ -203,10 +231,9 @@ class Pool:
                 together.append(job)
             elif self.overflows():  # a suspect coroutine waits for a child of its own
                 continue
-            elif idle := self.idle():
-                child = max(idle, key=lambda child: child.idle_since)  # so that extra children stay idle
+            elif child := self.last_idle():
                 del self.backlog[job]
-                most = min(BATCH_MAX, child.capacity(), len(job._entry.waiting) // self.size + 2) - 1
+                most = min(BATCH_MAX, child.capacity, len(job._entry.waiting) // self.size + 2) - 1
                 alone = _is_asynchronous(job) or len(job.payload) > BATCH_PAYLOAD
                 child.offer([job, *([] if alone else job._worker.take(job._entry, most, self.next_job(job._entry)))], shared=False)
             else:
@@ -217,7 +244,7 @@ class Pool:
     def share(self, jobs: list[Context]) -> None:
         batches: dict[Child, list[Context]] = {child: [] for child in self.hosts()}
         for job in jobs:
-            if not (open := [child for child, batch in batches.items() if len(batch) < min(BATCH_MAX, child.capacity())]):
+            if not (open := [child for child, batch in batches.items() if len(batch) < min(BATCH_MAX, child.capacity)]):
                 self.room_to_share()
                 break
             batches[min(open, key=lambda child: len(child.jobs) + len(batches[child]))].append(job)

@@ -10,7 +10,7 @@ spends on the highest priority. The credit is derived from the worker's state: C
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from .._net._wire import Table
 from ._slots import Slots, demand, has_own_window
@@ -25,15 +25,12 @@ DELAY_MAX, DELAY_PERIOD = 0.1, 2.0  # seconds that the round trips of rule 1 may
 SERVE_COST = 50e-6  # seconds to encode one registration
 
 
-class Plan(NamedTuple):
-    credits: dict[int, int]  # by pool. A function is in the common pool unless its id is here
-    rationed: bool  # the common credit is less than the free slots
-
-    def pool_of(self, entry: Entry) -> int:
-        is_full_queue = entry.function is not entry and entry.room <= 0  # of tasks for other functions
-        if is_full_queue:
-            return entry.id
-        return entry.function.id if entry.function.id in self.credits else COMMON
+def pool_of(entry: Entry, credits: dict[int, int]) -> int:
+    """`credits`: by pool. A function is in the common pool unless its id is there."""
+    is_full_queue = entry.function is not entry and entry.room <= 0  # of tasks for other functions
+    if is_full_queue:
+        return entry.id
+    return entry.function.id if entry.function.id in credits else COMMON
 
 
 class Sharing:
@@ -56,25 +53,28 @@ class Sharing:
     def is_closed(self, function: Entry) -> bool:
         return function.leaving or function.halted or bool(function.slots and function.declared["service"] not in function.slots.opened)
 
-    def plan(self, functions: list[Entry]) -> Plan:
-        """The functions that are left out are idle, and stay in the common pool."""
+    def plan(self, functions: list[Entry]) -> tuple[dict[int, int], bool]:
+        """Returns the credit of each pool, and whether the common credit is rationed: less than the free slots.
+
+        The functions that are left out are idle, and stay in the common pool."""
         free, assured, common = self.slots.count() if self.slots else (0, 0, 0)
-        credits, limits = {}, [common]
+        credits = {COMMON: common}
 
         for one in functions:
+            room = one.room if one.room > 0 else 0
             if self.is_closed(one):
                 credits[one.id] = 0
             elif not one.slots or one.extra:
-                credits[one.id] = max(one.room, 0)
+                credits[one.id] = room
             elif has_own_window(one):
                 lacking = max(one.concurrency - len(one.blocked) - max(free + demand(one), assured), 0)
                 credits[one.id] = max(one.room - lacking * one.declared.get("batch", 1), 0)
             elif self.fits_common(one, common):
-                limits.append(max(one.room, 0))
+                credits[COMMON] = min(credits[COMMON], room)
             else:
-                credits[one.id] = max(min(one.room, common), 0)
+                credits[one.id] = min(room, common)
 
-        return Plan({**credits, COMMON: min(limits)}, min(limits) < common)
+        return credits, credits[COMMON] < common
 
     def fits_common(self, function: Entry, common: int) -> bool:
         can_stay = function.pool == COMMON and max(function.room, 0) >= common
@@ -104,24 +104,25 @@ class Sharing:
         if self.slots:
             self.slots.sessions[self] = None
 
-        plan = self.plan(self.functions)
+        credits, _ = self.plan(self.functions)
         self.granted, self.speakers, self.asked_at = {}, {}, self.loop.time()
         for entry, table in zip(entries, declared):
             if entry.shares:
-                entry.pool, entry.counted = plan.pool_of(entry), entry.received
+                entry.pool, entry.counted = pool_of(entry, credits), entry.received
                 table["pool"] = entry.pool
-                table["credit"] = self.granted[entry.pool] = plan.credits.get(entry.pool, 0)
+                table["credit"] = self.granted[entry.pool] = credits.get(entry.pool, 0)
                 self.speakers.setdefault(entry.pool, entry.id)
 
     def answered(self) -> None:
         self.round_trip = min(self.round_trip, self.loop.time() - self.asked_at)
 
     def count_deliveries(self) -> None:
-        for entry in [one for group in (self.functions, self.queues) for one in group if one.received != one.counted]:
-            self.granted[entry.pool] = max(self.granted.get(entry.pool, 0) - (entry.received - entry.counted), 0)
-            entry.counted = entry.received
-            if self.slots and len(self.slots.sessions) > 1:  # this session updates its credit at the task's Start or end
-                self.slots.touch()
+        for entry in self.functions + self.queues:
+            if entry.received != entry.counted:
+                left = self.granted.get(entry.pool, 0) - (entry.received - entry.counted)
+                self.granted[entry.pool], entry.counted = left if left > 0 else 0, entry.received
+                if self.slots:  # this session updates its credit at the task's Start or end
+                    self.slots.touch_if_shared()
 
     def is_spent(self, function: Entry) -> bool:
         self.count_deliveries()
@@ -130,25 +131,34 @@ class Sharing:
     def update(self) -> None:
         """Sends CREDIT, or asks the worker for a SERVE."""
         self.count_deliveries()
-        size = self.slots.size if self.slots else 0
-        notable = [one for one in self.functions if one.room != size or one.pool != COMMON or one.extra]
-        plan = self.plan(notable)
-        for one in notable:
-            one.freed = 0
+        size, notable = self.slots.size if self.slots else 0, []
+        for one in self.functions:
+            if one.room != size or one.pool != COMMON or one.extra:
+                notable.append(one)
+                one.freed = 0
 
-        if any(plan.pool_of(entry) != entry.pool for group in (notable, self.queues) for entry in group):
-            self.charge(self.round_trip + SERVE_COST * len(self.worker.entries))
-            return self.worker.declare()
+        credits, is_rationed = self.plan(notable)
+        for entry in notable + self.queues:
+            if pool_of(entry, credits) != entry.pool:
+                self.charge(self.round_trip + SERVE_COST * len(self.worker.entries))
+                return self.worker.declare()
+        self.grant(credits, is_rationed)
 
-        changes = {pool: plan.credits.get(pool, 0) - granted for pool, granted in self.granted.items()}
-        self.watch_excess(any(change < 0 for change in changes.values()))
-        raised = {pool: change for pool, change in changes.items() if change > 0 and self.is_worth_a_frame(pool, change)}
-        for pool, change in raised.items():
-            self.granted[pool] += change
-        if raised:
-            self.worker.link.send("Credit", {"items": [(self.speakers[pool], change) for pool, change in raised.items()]})
-        if plan.rationed and COMMON in raised:
-            self.charge(self.round_trip)
+    def grant(self, credits: dict[int, int], is_rationed: bool) -> None:
+        items, has_excess = [], False
+        for pool, granted in self.granted.items():
+            change = credits.get(pool, 0) - granted
+            if change < 0:
+                has_excess = True
+            elif change and self.is_worth_a_frame(pool, change):
+                self.granted[pool] += change
+                items.append((self.speakers[pool], change))
+                if is_rationed and pool == COMMON:
+                    self.charge(self.round_trip)
+
+        self.watch_excess(has_excess)
+        if items:
+            self.worker.link.send("Credit", {"items": items})
 
     def is_worth_a_frame(self, pool: int, change: int) -> bool:
         """Below an eighth, the broker has plenty. A batch needs all of its credit to fill."""

@@ -53,11 +53,15 @@ class Slots:
         for session in self.sessions:
             session.worker.link.touch()
 
-    def review(self) -> None:
-        """After a change in the pool. A session notices by itself what its own jobs do."""
-        seen, self.seen = self.seen, self.usable()
-        if seen != self.seen or len(self.sessions) > 1:
+    def touch_if_shared(self) -> None:
+        """After a job has come or gone. Its own session notices that by itself."""
+        if len(self.sessions) > 1:
             self.touch()
+
+    def review(self) -> None:
+        """After a change in the pool."""
+        seen, self.seen = self.seen, self.usable()
+        self.touch() if seen != self.seen else self.touch_if_shared()
 
     def busy(self) -> list[Entry]:
         return [one for session in self.sessions for one in session.functions
@@ -65,13 +69,17 @@ class Slots:
 
     def count(self) -> tuple[int, int, int]:
         """Returns the free slots, which can be negative; the slots that each function may count on anyway; and the common credit."""
-        busy = self.busy()
-        free = min(self.usable(), self.size) - sum(map(demand, busy))
+        busy, free, has_prefetched = self.busy(), min(self.usable(), self.size), False
+        for one in busy:
+            free -= demand(one)
+            if one.prefetch and one.waiting:
+                has_prefetched = True
+
         if free < 0 and not self.timer:
             self.timer = self.loop.call_later(SURPLUS_WAIT, self.give_back_surplus)
 
-        if not any(one.prefetch and one.waiting for one in busy):
-            return free, 0, max(free, 0)
+        if not has_prefetched:
+            return free, 0, free if free > 0 else 0
         has_rival = any(one.waiting and one.free > 0 and not (one.extra or has_own_window(one)) for one in busy)
         return free, 1, max(free, 0 if has_rival else 1)
 
