@@ -49,8 +49,8 @@ class Blobs(Part):
             box.put(error)
 
     def is_small(self, data: bytes) -> bool:
-        most = self.link.welcome["payload_max"]
-        return bool(len(data) <= min(self.link.welcome["blob_above"] or most, most))
+        size, limits = len(data), self.link.welcome
+        return not (size > limits["payload_max"] or size > limits["blob_above"] > 0)
 
     async def pack(self, payload: Payload, timeout: float | None, spill: bool = False) -> tuple[int, bytes]:
         """Its kind and its bytes, for a message."""

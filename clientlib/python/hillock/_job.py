@@ -53,6 +53,7 @@ class Context:
     cancelled: True once the task or call has been cancelled; for a batch, once all its tasks have."""
 
     # One is made for each task, so fields that most tasks never change have their initial values here.
+    # That also keeps a typical task below 30 attributes, beyond which CPython stores them in a slower way.
     blob: Blob | None = None
     batch: Sequence[Context] = ()
     cancelled = last_attempt = False
@@ -62,6 +63,9 @@ class Context:
     _yielded = _yielded_before = 0
     _begun = _lost = _pausing = _progress_due = False  # _begun: its Start has been reported
     _cancel_running = False  # it was submitted with that option
+    _priority = 0
+    _delayed, _stream = False, True
+    _after: Sequence[int] | None = ()
     _key = ""  # its idempotency key
     _overdue = False  # it was stopped by its time limit
     _plain = False  # it may run before its Start is sent
@@ -95,16 +99,20 @@ class Context:
         self.principal: str = m["principal"]  # who asks, as the broker knows; "": nobody in particular
         self.headers: dict[str, str] = {header["name"]: header["value"] for header in head["headers"]} if head["headers"] else {}
         self.flow_key: str = head.get("flow_key", "")
-        self._priority: int = head.get("priority", 0)
         self._queue: str = m.get("queue", "")
-        self._delayed = bool(head.get("delay_ms"))
+        if head.get("priority"):
+            self._priority = head["priority"]
+        if head.get("delay_ms"):
+            self._delayed = True
         if head.get("key"):
             self._key = head["key"]
         if head.get("dedup") == LATEST_CANCEL:
             self._cancel_running = True
-        self._after: Sequence[int] | None = head.get("after")
+        if (after := head.get("after")) != ():  # None in a call
+            self._after = after
         self._worker, self._entry, self._ref, self._arrival = worker, entry, ref, next(ARRIVALS)
-        self._stream = m.get("stream", True)
+        if "stream" in m:
+            self._stream = m["stream"]
         self._once = m.get("once") or head.get("redelivery") == 1
         if m.get("start_first"):
             self._start_first, self._awaits_start = not self._once, m["await_start"]

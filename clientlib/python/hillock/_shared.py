@@ -29,7 +29,8 @@ class Shared:
         self.url, self.options = url, with_released_names(options)
 
     def key(self) -> tuple[Any, ...]:
-        return (self.url or os.environ.get("HILLOCK_URL", ""), *sorted(self.options.items()))
+        url = self.url or os.environ.get("HILLOCK_URL", "")
+        return (url, *sorted(self.options.items())) if self.options else (url,)
 
     def client(self) -> Client | None:
         client = _clients.get(self.key())

@@ -232,7 +232,7 @@ class Producer(Part):
 
     def on_confirms(self, m: Table) -> None:
         for first, task, count, code, _, duplicate in m["runs"]:
-            for sequence in range(max(first, self.lowest), min(first + count, self.next)):
+            for sequence in (first,) if count == 1 else range(max(first, self.lowest), min(first + count, self.next)):
                 if code:
                     self.refuse(sequence, error_of(code, m["text"], m["retry_after_ms"]))
                 elif one := self.open.get(sequence):

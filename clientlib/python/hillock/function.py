@@ -14,10 +14,12 @@ from ._functions._generic import F, Generic, P, R
 from ._job import Context, Handler
 from ._shared import Shared
 from ._values._awaiting import awaiting
-from ._values._notes import STEP_HEADER
+from ._values._notes import SIMPLE, STEP_HEADER
 from ._worker._provision import Callback, Provision
 from .remote import Remote
 from .values import Codec
+
+DATA = SIMPLE | {list, dict}  # the usual types of results
 
 
 class Function(Remote[P, R], Generic[P, R, F]):
@@ -121,7 +123,9 @@ class Function(Remote[P, R], Generic[P, R, F]):
 
     def _plain(self, job: Context) -> Any:
         """Behind a decorator it may turn out to be any kind."""
-        if inspect.iscoroutine(out := self._invoke(job)):
+        if type(out := self._invoke(job)) in DATA:
+            return self._result(out, STEP_HEADER in job.headers)
+        if inspect.iscoroutine(out):
             return self._awaited(job, out)
         if inspect.isasyncgen(out):
             return self._async_items(job, out)

@@ -61,12 +61,13 @@ def _marked(plain: dict[str, Any]) -> Any:
     return {key[1:] if key[:2] == "$$" and MARK.match(key) else key: item for key, item in plain.items()}
 
 
+_BACKSLASH = ord("\\")  # `in` is much cheaper for a number than for bytes
 _scan = json.JSONDecoder().raw_decode
 from_text = json.JSONDecoder(object_hook=_marked).decode
 
 
 def from_json(data: bytes) -> Any:
-    if (data.find(b"$", 3 if data[:8] == b'{"$args"' else 0) >= 0) or (b"\\" in data and b"\\u0024" in data):
+    if (data.find(b"$", 3 if data[:8] == b'{"$args"' else 0) >= 0) or (_BACKSLASH in data and b"\\u0024" in data):
         return json.loads(data, object_hook=_marked)
     try:
         value, end = _scan(text := data.decode())

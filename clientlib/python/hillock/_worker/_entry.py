@@ -109,6 +109,9 @@ class Entry:
 
     def enqueue(self, jobs: list[Context]) -> None:
         """Adds the tasks of one delivery behind those with the same priority. Threads may take jobs from the front meanwhile."""
+        if not self.waiting:
+            return self.waiting.extend(jobs)
+
         passed, place = [], rank(jobs[0])
         with contextlib.suppress(IndexError):
             while self.waiting and rank(self.waiting[-1]) > place:

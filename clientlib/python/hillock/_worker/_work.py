@@ -224,31 +224,41 @@ class Worker(Part):
             self.serve()
             for entry in self.entries.values():
                 entry.freed = min(entry.room, 0)
-        elif freed := [entry for entry in self.entries.values()  # below an eighth the broker has plenty
-                       if entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared)
-                       and not (entry.leaving or entry.halted or entry.shares)]:
-            self.link.send("Credit", {"items": [(entry.declared["id"], entry.freed) for entry in freed]})
-            for entry in freed:
-                entry.freed = 0
+        else:
+            self.send_credit()
+
         if self.returns.unsent and (self.serving is None or self.returns.urgent):
             self.reports += self.returns.take()
-        self.reported_since_ping |= bool(self.reports)
-        if 0 < len(self.reports) <= FRAME_ITEMS:
-            items, payloads = zip(*self.reports)
-            if sum(map(len, payloads)) <= FRAME_BYTES:
-                self.link.send("Report", {"items": items}, b"".join(payloads))
-                self.reports.clear()
-        first = size = 0
-        for end, (_, data) in enumerate(self.reports, 1):
-            size += len(data)
-            if end in (len(self.reports), first + FRAME_ITEMS) or size + len(self.reports[end][1]) > FRAME_BYTES:
-                items, payloads = zip(*self.reports[first:end])
-                self.link.send("Report", {"items": items}, b"".join(payloads))
-                first, size = end, 0
-        self.reports.clear()
+        if self.reports:
+            self.send_reports()
+            self.reports.clear()
+            self.reported_since_ping = True
         if self.withdrawals and self.reported_since_ping:
             self.reported_since_ping = False
             self.link.send("Ping", {})
+
+    def send_credit(self) -> None:
+        items = []
+        for entry in self.entries.values():
+            is_due = entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared)  # otherwise the broker has plenty
+            if is_due and not (entry.leaving or entry.halted or entry.shares):
+                items.append((entry.declared["id"], entry.freed))
+                entry.freed = 0
+        if items:
+            self.link.send("Credit", {"items": items})
+
+    def send_reports(self) -> None:
+        items: list[tuple[int, ...]] = []
+        payloads: list[bytes] = []
+        size = 0
+        for item, data in self.reports:
+            size += len(data)
+            if items and (size > FRAME_BYTES or len(items) == FRAME_ITEMS):
+                self.link.send("Report", {"items": items}, b"".join(payloads))
+                items, payloads, size = [], [], len(data)
+            items.append(item)
+            payloads.append(data)
+        self.link.send("Report", {"items": items}, b"".join(payloads))
 
     # ---- what is said of jobs
 
@@ -279,10 +289,11 @@ class Worker(Part):
 
     def on_reported(self, m: Table) -> None:
         for task, attempt, epoch, code, verb, _, number in m["items"]:
-            key, error = ((task, attempt, epoch), verb, number), error_of(code, m["text"]) if code else None
-            if not error and verb == COMPLETE:
+            key = (task, attempt, epoch), verb, number
+            if not code and verb == COMPLETE:
                 self.kept.pop(key, None)
                 continue
+            error = error_of(code, m["text"]) if code else None
             if error and error.name in PASSING:
                 self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
                 continue
@@ -346,14 +357,14 @@ class Worker(Part):
                 return
         plain, epoch, yields = False, m["epoch"], iter(m["yields"])
         defers, now, jobs = not m["start_first"], self.link.loop.time(), []
-        most = entry.retry.max_attempts if entry.retry else 0
+        is_last = m["last_attempt"] or (head["max_attempts"] or (entry.retry and entry.retry.max_attempts)) == 1
         for (task, attempt, _), payload in zip(m["items"], m["parts"]):
             ref = task, attempt, epoch
             job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
             job._arrived = now
             if yielded := next(yields, 0):
                 job._yielded_before = yielded
-            if m["last_attempt"] or job._once or (head["max_attempts"] or most) == 1:
+            if is_last or job._once:
                 self.failures.mark_last(job, m["last_attempt"])
             elif defers and attempt == 1:
                 job._deferrable = True
@@ -361,7 +372,7 @@ class Worker(Part):
             jobs.append(job)
         if jobs:
             entry.enqueue(jobs)
-        entry.received, entry.room = entry.received + len(m["items"]), entry.room - len(m["items"])
+        entry.received, entry.room = entry.received + len(jobs), entry.room - len(jobs)
         if entry.automatic:
             self.prefetch.delivered(entry, plain)
         self.release_waiting(entry) if entry.halted else self.begin(entry)
