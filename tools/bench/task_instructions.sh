@@ -1,28 +1,47 @@
 #!/bin/bash
-# tools/bench/task_instructions.sh BUILD-DIR [PROFILE-DIR]: the instructions that each thread of the broker spends on a task of a fleet.
+# tools/bench/task_instructions.sh BUILD-DIR [PROFILE-DIR]: the instructions that the broker spends on a task of a fleet.
 #
-# Runs hillockd under callgrind with 100 producers and 200 workers. The counts include the start and the stop of the broker.
-# COUNT (20000), IO_THREADS (1) and HILLOCKD_HISTORY (1d) change the run. PROFILE-DIR keeps the profiles for callgrind_annotate.
+# Runs hillockd under callgrind twice, with 100 producers and 100 workers. The second run has COUNT more tasks than the first, so the
+# difference leaves out the start, the connecting and the stop.
+# COUNT (20000), WORKERS (100), IO_THREADS (0) and HILLOCKD_HISTORY (1d) change the runs.
+# PROFILE-DIR keeps the profiles for callgrind_annotate: short-NN and long-NN, where NN is the thread.
 set -eu
 build=$(cd "${1:?usage: task_instructions.sh BUILD-DIR [PROFILE-DIR]}" && pwd)
 dir=$(mktemp -d)
 profiles=${2:-$dir}
 count=${COUNT:-20000}
-export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} HILLOCKD_IO_THREADS=${IO_THREADS:-1}
+warm_up=1000
+hillockd=
+export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} HILLOCKD_IO_THREADS=${IO_THREADS:-0}
+trap '[ -z "$hillockd" ] || kill -KILL "$hillockd" 2>/dev/null || true; rm -rf "$dir"' EXIT
+
+# profile NAME TASKS
+profile() {
+	local log=$dir/$1.log url
+	rm -f "$profiles/$1"-[0-9]*
+
+	# Valgrind cannot follow io_uring, and the sandbox would refuse its system calls.
+	HILLOCKD_IO_BACKEND=epoll HILLOCKD_SANDBOX=off \
+		valgrind --tool=callgrind --separate-threads=yes --callgrind-out-file="$profiles/$1" \
+		"$build/hillockd" --data "$dir/$1.data" --listen tcp://127.0.0.1:0 >"$log" 2>&1 &
+	hillockd=$!
+	until url=$(grep -os 'ready: listening on [^ ]*' "$log"); do
+		kill -0 "$hillockd" 2>/dev/null || { hillockd=; cat "$log" >&2; exit 1; }
+		sleep 0.1
+	done
+
+	"$build/hillock" bench fleet --server "${url##* }" --producers 100 --workers "${WORKERS:-100}" --count "$2" \
+		--history "$HILLOCKD_HISTORY" >/dev/null
+	kill "$hillockd"
+	wait "$hillockd"
+	hillockd=
+}
+
 mkdir -p "$profiles"
-# Valgrind cannot follow io_uring, and the sandbox would refuse its system calls.
-HILLOCKD_IO_BACKEND=epoll HILLOCKD_SANDBOX=off valgrind --tool=callgrind --separate-threads=yes --callgrind-out-file="$profiles/thread" \
-	"$build/hillockd" --data "$dir/data" --listen tcp://127.0.0.1:0 >"$dir/hillockd.log" 2>&1 &
-hillockd=$!
-trap 'kill -KILL $hillockd 2>/dev/null || true; rm -rf "$dir"' EXIT
-until grep -qs 'ready: ' "$dir/hillockd.log"; do
-	kill -0 $hillockd 2>/dev/null || { cat "$dir/hillockd.log" >&2; exit 1; }
-	sleep 0.1
-done
-url=$(grep -o 'ready: listening on [^ ]*' "$dir/hillockd.log")
-"$build/hillock" bench fleet --server "${url##* }" --producers 100 --workers 200 --count "$count" --history "$HILLOCKD_HISTORY" >/dev/null
-kill $hillockd
-wait $hillockd
+profile short "$warm_up"
+profile long $((warm_up + count))
+
 awk -v count="$count" '/^thread:/ { thread = $2 }
-	/^totals:/ { sum += $2; printf "thread %d%s: %.0f\n", thread, thread == 1 ? " (state)" : "", $2 / count }
-	END { printf "all threads: %.0f instructions per task\n", sum / count }' "$profiles"/thread-*
+	/^totals:/ { all += sign * $2; if (thread == 1) main += sign * $2 }
+	END { printf "main thread: %.0f\nall threads: %.0f instructions per task\n", main / count, all / count }' \
+	sign=-1 "$profiles"/short-[0-9]* sign=1 "$profiles"/long-[0-9]*
