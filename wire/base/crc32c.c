@@ -83,17 +83,31 @@ static uint32_t update_table(uint32_t state, const uint8_t *at, size_t len)
 #endif
 
 #ifdef WITH_CRC
+WITH_CRC __attribute__((always_inline)) static inline uint64_t update_words(uint64_t state, const uint8_t **at, size_t count)
+{
+#pragma GCC unroll 8
+	for (size_t i = 0; i < count; i++)
+		state = CRC_U64(state, load_u64(*at + 8 * i));
+	*at += 8 * count;
+	return state;
+}
+
 /* Returns the finished sum, so that crc32c can jump here for short input. */
 WITH_CRC static uint32_t finish_words(uint32_t state, const uint8_t *at, size_t len)
 {
 	uint64_t wide = state;
-	for (; len >= 32; at += 32, len -= 32)
-		wide = CRC_U64(CRC_U64(CRC_U64(CRC_U64(wide, load_u64(at)), load_u64(at + 8)), load_u64(at + 16)), load_u64(at + 24));
-	for (; len >= 8; at += 8, len -= 8)
-		wide = CRC_U64(wide, load_u64(at));
+	for (size_t blocks = len / 64; blocks > 0; blocks--)
+		wide = update_words(wide, &at, 8);
+	if (len & 32)
+		wide = update_words(wide, &at, 4);
+	if (len & 16)
+		wide = update_words(wide, &at, 2);
+	if (len & 8)
+		wide = update_words(wide, &at, 1);
+
 	state = (uint32_t)wide;
-	for (; len > 0; at++, len--)
-		state = CRC_U8(state, *at);
+	for (size_t i = 0; i < len % 8; i++)
+		state = CRC_U8(state, at[i]);
 	return ~state;
 }
 

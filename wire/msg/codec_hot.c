@@ -10,6 +10,7 @@
  * 2. Vectors start 8-aligned in the frame, so that the receiver can borrow structs and nested heads in place.
  * 3. A template's vtable speaks for the template's own layout: each position is asserted below. */
 #include "wire/base/crc32c.h"
+#include "frame_header.h"
 #include "msg.h"
 
 /* The start of a meta part whose table is behind a vtable of `fields` fields. `pad` keeps 64-bit fields aligned. */
@@ -98,49 +99,73 @@ _Static_assert(offsetof(struct submit_meta, producer) == 32 && TABLE(submit_meta
 _Static_assert(offsetof(struct confirms_wait_meta, producer) == 24 && TABLE(confirms_wait_meta) == 20, "8-aligned fields");
 _Static_assert(offsetof(struct confirms_meta, producer) == 24 && TABLE(confirms_meta) == 20, "8-aligned fields");
 
-/* A frame under construction. */
+/* A frame under construction, in room that was reserved behind the end of `out`. */
 struct hot {
 	struct buf *out;
-	size_t begin, meta; /* offsets in out: they survive its growth */
+	enum frame_kind kind;
+	uint8_t *frame;
+	size_t meta, len, room; /* counted from `frame` */
 };
 
-/* Inlined, as is put_vector: most sizes are constants, which turn calls of memcpy and memset into a few stores. */
-__attribute__((always_inline)) static inline struct hot hot_begin(struct buf *out, enum frame_kind kind, const void *template,
-								  size_t template_size, size_t more)
+/* Most sizes are constants, so inlining turns calls of memcpy and memset into a few stores, and keeps a struct hot in registers. */
+#define INLINED __attribute__((always_inline)) static inline
+
+/* What a vector needs besides its items: up to 7 bytes of gap, its length and a terminator. */
+enum { VECTOR_EXTRA = 12, VECTORS_MAX = 6, PADDING = 8 };
+
+/* `more` is the size of all items, strings and payloads that follow the template. */
+INLINED struct hot hot_begin(struct buf *out, enum frame_kind kind, const void *template, size_t template_size, size_t more)
 {
-	buf_reserve(out, size_add(size_add(LIMIT_FRAME_HEADER + 64, template_size), more));
-	struct hot h = { .out = out, .begin = frame_begin(out, kind, 0) };
-	h.meta = out->len;
-	buf_append(out, template, template_size);
+	const size_t len = LIMIT_FRAME_HEADER + template_size;
+	const size_t room = size_add(len + (size_t)VECTORS_MAX * VECTOR_EXTRA + (size_t)2 * PADDING, more);
+	buf_reserve(out, room);
+
+	const struct hot h = { .out = out, .kind = kind, .frame = out->data + out->len, .meta = LIMIT_FRAME_HEADER, .len = len, .room = room };
+	memcpy(h.frame + h.meta, template, template_size);
 	return h;
 }
 
-static void put_u32(const struct hot *h, size_t at, uint32_t value)
+/* The end of the frame, where so many bytes are about to be written. */
+INLINED uint8_t *hot_end(const struct hot *h, size_t bytes)
 {
-	memcpy(h->out->data + h->meta + at, &value, sizeof value);
+	ENSURE(bytes <= h->room - h->len);
+	return h->frame + h->len;
+}
+
+INLINED void put_u32(const struct hot *h, size_t at, uint32_t value)
+{
+	memcpy(h->frame + h->meta + at, &value, sizeof value);
 }
 
 /* Appends a vector whose first byte is 8-aligned, and points the field at `field` (of the template) to it.
  * `tail` zero bytes follow: a string's terminator. */
-__attribute__((always_inline)) static inline void put_vector(const struct hot *h, size_t field, const void *items, size_t count,
-							     size_t item_size, size_t tail)
+INLINED void put_vector(struct hot *h, size_t field, const void *items, size_t count, size_t item_size, size_t tail)
 {
-	size_t bytes = size_mul(count, item_size);
-	size_t gap = (4 - (h->out->len - h->meta)) % 8, length_at = h->out->len - h->meta + gap;
-	uint8_t *at = buf_extend(h->out, size_add(gap + 4 + tail, bytes));
-	memset(at, 0, 4); /* these two stores cover a gap of 0 to 7 bytes, and the length overwrites the rest */
-	memset(at + gap / 4 * 4, 0, 4);
-	uint32_t length = (uint32_t)count;
+	const size_t bytes = size_mul(count, item_size), gap = (4 - h->len) % 8;
+	const uint32_t length = (uint32_t)count;
+	uint8_t *at = hot_end(h, size_add(VECTOR_EXTRA, bytes));
+	put_u32(h, field, (uint32_t)(h->len + gap - h->meta - field));
+	h->len += gap + sizeof length + bytes + tail;
+
+	memset(at, 0, PADDING);
 	memcpy(at + gap, &length, sizeof length);
-	if (bytes > 0)
-		memcpy(at + gap + 4, items, bytes);
-	memset(at + gap + 4 + bytes, 0, tail);
-	put_u32(h, field, (uint32_t)(length_at - field));
+	at += gap + sizeof length;
+	memset(at + bytes, 0, tail);
+	if (item_size > 1 && count == 1)
+		memcpy(at, items, item_size);
+	else if (bytes > 0)
+		memcpy(at, items, bytes);
 }
 
-static void put_string(const struct hot *h, size_t field, struct span text)
+INLINED void put_string(struct hot *h, size_t field, struct span text)
 {
 	put_vector(h, field, text.data, text.len, 1, 1);
+}
+
+INLINED void put_padding(struct hot *h)
+{
+	memset(hot_end(h, PADDING), 0, PADDING);
+	h->len += -h->len % PADDING;
 }
 
 static size_t bytes_in(const struct span *pieces, uint32_t count)
@@ -152,29 +177,38 @@ static size_t bytes_in(const struct span *pieces, uint32_t count)
 	return bytes;
 }
 
-/* Appends the payload part. Returns its place. */
-static struct span append_payload(const struct hot *h, const struct span *pieces, uint32_t count, size_t expected)
+/* Appends the payload part, and adds the frame to `out`. Returns the place of the payload. */
+INLINED struct span finish(struct hot *h, const struct span *pieces, uint32_t count, size_t expected)
 {
-	frame_meta_done(h->out, h->begin);
-	size_t from = h->out->len;
-	for (uint32_t i = 0; i < count; i++)
-		buf_append(h->out, pieces[i].data, pieces[i].len);
-	ENSURE(h->out->len - from == expected);
-	return span_of(h->out->data + from, expected);
+	put_padding(h);
+	const size_t meta_end = h->len;
+
+	for (uint32_t i = 0; i < count; i++) {
+		if (pieces[i].len > 0)
+			memcpy(hot_end(h, pieces[i].len), pieces[i].data, pieces[i].len);
+		h->len += pieces[i].len;
+	}
+	ENSURE(h->len - meta_end == expected);
+	if (count > 0)
+		put_padding(h);
+
+	ENSURE(meta_end - LIMIT_FRAME_HEADER <= LIMIT_META_BYTES && h->len <= LIMIT_FRAME_BYTES);
+	const struct header header = { .size = (uint32_t)(h->len - LIMIT_FRAME_HEADER), .kind = (uint16_t)h->kind,
+				       .meta_size = (uint32_t)(meta_end - LIMIT_FRAME_HEADER) };
+	memcpy(h->frame, &header, sizeof header);
+	h->out->len += h->len;
+	return span_of(h->frame + meta_end, expected);
 }
 
 /* The same, with its checksum at `crc_field` of the meta part. */
-static void put_payload(const struct hot *h, size_t crc_field, const struct span *pieces, uint32_t count,
-			size_t expected)
+INLINED void put_payload(struct hot *h, size_t crc_field, const struct span *pieces, uint32_t count, size_t expected)
 {
-	put_u32(h, crc_field, crc32c(0, append_payload(h, pieces, count, expected)));
-	frame_end(h->out, h->begin);
+	put_u32(h, crc_field, crc32c(0, finish(h, pieces, count, expected)));
 }
 
-static void finish_without_payload(const struct hot *h)
+INLINED void finish_without_payload(struct hot *h)
 {
-	frame_meta_done(h->out, h->begin);
-	frame_end(h->out, h->begin);
+	(void)finish(h, NULL, 0, 0);
 }
 
 void msg_encode_submit(struct buf *out, const struct msg_submit *m, const struct span *payload,
@@ -321,7 +355,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		t.vtable[1] = FIELD(deliver_meta, principal);
 		t.vtable[11] = 0;
 	}
-	size_t more = m->head.len + m->queue.len + sizeof(struct deliver_item) * m->count + bytes;
+	size_t more = m->head.len + m->queue.len + m->principal.len + sizeof(struct deliver_item) * m->count +
+		      sizeof *m->yields * m->yield_count + bytes;
 	const bool has_later_fields = (m->start_first | m->await_start | m->last_attempt | m->expires_ms | m->flow_keys.len) != 0;
 	struct hot h = has_later_fields ? begin_deliver_start(out, m, &t, more)
 		: hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
@@ -333,13 +368,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 		put_vector(&h, offsetof(struct deliver_meta, yields), m->yields, m->yield_count, sizeof *m->yields, 0);
 	if (m->principal.len > 0)
 		put_string(&h, offsetof(struct deliver_meta, principal), m->principal);
-	if (!m->crc_known) {
-		put_payload(&h, offsetof(struct deliver_meta, crc), payload, payload_count, expected);
-		return;
-	}
-	put_u32(&h, offsetof(struct deliver_meta, crc), m->crc);
-	(void)append_payload(&h, payload, payload_count, expected);
-	frame_end(out, h.begin);
+	const struct span sent = finish(&h, payload, payload_count, expected);
+	put_u32(&h, offsetof(struct deliver_meta, crc), m->crc_known ? m->crc : crc32c(0, sent));
 }
 
 void msg_encode_report(struct buf *out, const struct msg_report *m, const struct span *payload,

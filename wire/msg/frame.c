@@ -5,14 +5,8 @@
  * 2. Every part is padded with zeros to a multiple of 8, so in a buffer that is 8-aligned every frame is, and
  *    so is its meta part, whose structs are read in place.
  * 3. Decoding a prefix of the input gives either ERR_AGAIN or the answer of the whole. */
-#include "frame.h"
+#include "frame_header.h"
 
-struct header {
-	uint32_t size;
-	uint16_t kind, flags;
-	uint32_t meta_size, correlation;
-};
-_Static_assert(sizeof(struct header) == LIMIT_FRAME_HEADER, "the header on the wire");
 _Static_assert(LIMIT_META_BYTES % 8 == 0 && LIMIT_FRAME_PAYLOAD % 8 == 0, "parts end 8-aligned");
 
 const char *frame_kind_name(uint16_t kind)
