@@ -9,6 +9,7 @@
 #include "permit.h"
 #include "sysevent.h"
 #include "broker/ownership/cells.h"
+#include "wire/msg/known_heads.h"
 #include "wire/msg/node.h"
 
 enum err request_refuse(const struct request *r, enum err code, const char *text)
@@ -140,7 +141,7 @@ static bool is_for_system_events(const struct msg *m, uint16_t kind)
 
 /* A visitor's requests are checked by their verb. If its namespace is moving or has moved, it is disconnected so that it follows, and
  * sends its tasks again. All other new work is refused. */
-static bool turns_visitor_away(struct conn *c, const struct frame *frame)
+__attribute__((noinline)) static bool turns_visitor_away(struct conn *c, const struct frame *frame)
 {
 	const struct cells *cells = c->s->state.cells;
 	const struct span vnet = span_str(c->session->vnet);
@@ -177,7 +178,7 @@ enum err route_frame(struct conn *c, const struct frame *frame, char text[256])
 	bool admit_first = s->config.cluster && frame->kind != FRAME_HELLO && frame->kind != FRAME_REQUEST && c->traffic->retries > 0;
 	enum err e = admit_first ? s->config.cluster->admit(&r) : ERR_OK;
 	if (e == ERR_OK)
-		e = msg_decode(frame, &s->msg, text);
+		e = msg_decode_known(frame, &s->known_heads, &s->msg, text);
 	if (e == ERR_OK && s->config.cluster && !admit_first)
 		e = s->config.cluster->admit(&r);
 	if (e == ERR_OK && c->session && c->session->visitor && turns_visitor_away(c, frame))

@@ -13,6 +13,7 @@
 #include "wire/msg/later.h"
 #include "wire/base/map64.h"
 #include "wire/base/bucket.h"
+#include "wire/base/memo.h"
 #include "broker/refusals/refusals.h"
 #include "broker/state/hash.h"
 #include "shard.h"
@@ -454,6 +455,7 @@ struct shard {
 	struct { struct histogram confirm_times; uint64_t refused[ERR_CODES_MAX]; } submits; /* frames, by histogram_short_ns; tasks, by code */
 	struct applied applied;
 	struct msg msg, answer;   /* the frame that is being read; the one that is being written */
+	struct memo known_heads;  /* for msg_decode_known */
 
 	const struct system_events *system; /* sysevent.h: who hands them out */
 	/* What the features own. */

@@ -185,20 +185,19 @@ static enum err read(const hw::Signals *m, struct msg_signals *out, char text[12
 
 __attribute__((flatten)) static enum err read_kind(uint16_t kind, struct span meta, struct msg *out, char text[128])
 {
-	const char *name = frame_kind_name(kind);
 	switch (kind) {
-	case FRAME_SUBMIT: return verify_and_read<hw::Submit>(meta, name, &out->submit, text, read);
-	case FRAME_CONFIRMS: return verify_and_read<hw::Confirms>(meta, name, &out->confirms, text, read);
-	case FRAME_AWAIT: return verify_and_read<hw::Await>(meta, name, &out->tasks, text, read);
-	case FRAME_FORGET: return verify_and_read<hw::Forget>(meta, name, &out->tasks, text, read);
-	case FRAME_RESULTS: return verify_and_read<hw::Results>(meta, name, &out->results, text, read);
-	case FRAME_UPDATES: return verify_and_read<hw::Updates>(meta, name, &out->updates, text, read);
-	case FRAME_SERVE: return verify_and_read<hw::Serve>(meta, name, &out->serve, text, read);
-	case FRAME_CREDIT: return verify_and_read<hw::Credit>(meta, name, &out->credit, text, read);
-	case FRAME_DELIVER: return verify_and_read<hw::Deliver>(meta, name, &out->deliver, text, read);
-	case FRAME_REPORT: return verify_and_read<hw::Report>(meta, name, &out->report, text, read);
-	case FRAME_REPORTED: return verify_and_read<hw::Reported>(meta, name, &out->reported, text, read);
-	case FRAME_SIGNALS: return verify_and_read<hw::Signals>(meta, name, &out->signals, text, read);
+	case FRAME_SUBMIT: return verify_and_read<hw::Submit>(meta, "SUBMIT", &out->submit, text, read);
+	case FRAME_CONFIRMS: return verify_and_read<hw::Confirms>(meta, "CONFIRMS", &out->confirms, text, read);
+	case FRAME_AWAIT: return verify_and_read<hw::Await>(meta, "AWAIT", &out->tasks, text, read);
+	case FRAME_FORGET: return verify_and_read<hw::Forget>(meta, "FORGET", &out->tasks, text, read);
+	case FRAME_RESULTS: return verify_and_read<hw::Results>(meta, "RESULTS", &out->results, text, read);
+	case FRAME_UPDATES: return verify_and_read<hw::Updates>(meta, "UPDATES", &out->updates, text, read);
+	case FRAME_SERVE: return verify_and_read<hw::Serve>(meta, "SERVE", &out->serve, text, read);
+	case FRAME_CREDIT: return verify_and_read<hw::Credit>(meta, "CREDIT", &out->credit, text, read);
+	case FRAME_DELIVER: return verify_and_read<hw::Deliver>(meta, "DELIVER", &out->deliver, text, read);
+	case FRAME_REPORT: return verify_and_read<hw::Report>(meta, "REPORT", &out->report, text, read);
+	case FRAME_REPORTED: return verify_and_read<hw::Reported>(meta, "REPORTED", &out->reported, text, read);
+	case FRAME_SIGNALS: return verify_and_read<hw::Signals>(meta, "SIGNALS", &out->signals, text, read);
 	default: return unknown_kind(kind, text);
 	}
 }

@@ -3,6 +3,7 @@
  * 1. A message leaves msg_decode only when its structure (codec.cc) and its values (msg_check.c) are good.
  * 2. The hot kinds are built by codec_hot.c, the others by codec.cc; readers cannot tell. */
 #include "codec.h"
+#include "known_heads.h"
 #include "wire/base/crc32c.h"
 
 const char *task_state_name(uint32_t state)
@@ -28,12 +29,7 @@ const char *phase_name(uint32_t phase)
 
 enum err msg_decode(const struct frame *frame, struct msg *out, char text[128])
 {
-	ENSURE((uintptr_t)frame->meta.data % 8 == 0); /* our own buffers: never the peer's doing */
-	enum err e = codec_read(frame->kind, frame->meta, out, text);
-	if (e != ERR_OK)
-		return e;
-	out->kind = (enum frame_kind)frame->kind;
-	return msg_check(out, frame->payload, text);
+	return msg_decode_known(frame, NULL, out, text);
 }
 
 enum err task_head_decode(struct span head, struct task_head *out, char text[128])

@@ -8,6 +8,7 @@
 #include <stdarg.h>
 
 #include "check.h"
+#include "known_heads.h"
 #include "submit_keys.h"
 #include "wire/base/crc32c.h"
 #include "wire/base/token.h"
@@ -134,19 +135,11 @@ enum err task_head_check(const struct task_head *h, char text[128])
 	return ERR_OK;
 }
 
-static enum err submit_check(const struct msg_submit *m, struct span payload, char text[128])
+/* Checks the head, and whether it suits this frame. If it would suit any frame without key lists, it is added to `slot`. */
+__attribute__((noinline)) static enum err submit_head_check(const struct msg_submit *m, struct memo_slot *slot, uint8_t *payload_kind,
+							    char text[128])
 {
 	struct task_head head UNINITIALIZED;
-	CHECK(check_count("SUBMIT.sizes", m->sizes.count, text));
-	if (m->sizes.count == 0)
-		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.sizes: empty");
-	if (m->producer == 0)
-		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.producer: 0 is not allowed");
-	if (m->first_seq == 0 || m->first_seq > UINT64_MAX - m->sizes.count)
-		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.first_seq: %llu is out of range",
-				  (unsigned long long)m->first_seq);
-	if (m->confirm > CONFIRM_NONE)
-		return check_range(text, "SUBMIT.confirm", 0, m->confirm);
 	CHECK(task_head_decode(m->head, &head, text));
 	if (head.key.len > 0 && m->sizes.count > 1)
 		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.head: a key is for one task, not for %u",
@@ -161,6 +154,34 @@ static enum err submit_check(const struct msg_submit *m, struct span payload, ch
 	if (edges > LIMIT_AFTER_EDGES)
 		return msg_refuse(text, ERR_TOO_BIG, "SUBMIT.head: all its tasks wait for %llu tasks, the limit is %u",
 				  (unsigned long long)edges, (unsigned)LIMIT_AFTER_EDGES);
+
+	const bool depends_on_frame = (head.key.len | head.key_window_ms | head.dedup | head.after_group.len | edges) != 0;
+	const bool may_come_again = head.trace.len == 0;
+	if (!depends_on_frame && head.payload == PAYLOAD_INLINE && may_come_again)
+		memo_add(slot, m->head);
+	*payload_kind = head.payload;
+	return ERR_OK;
+}
+
+/* `heads` is as for msg_decode_known, or NULL. */
+static enum err submit_check(const struct msg_submit *m, struct span payload, struct memo *heads, char text[128])
+{
+	CHECK(check_count("SUBMIT.sizes", m->sizes.count, text));
+	if (m->sizes.count == 0)
+		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.sizes: empty");
+	if (m->producer == 0)
+		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.producer: 0 is not allowed");
+	if (m->first_seq == 0 || m->first_seq > UINT64_MAX - m->sizes.count)
+		return msg_refuse(text, ERR_INVALID_INPUT, "SUBMIT.first_seq: %llu is out of range",
+				  (unsigned long long)m->first_seq);
+	if (m->confirm > CONFIRM_NONE)
+		return check_range(text, "SUBMIT.confirm", 0, m->confirm);
+
+	uint8_t payload_kind = PAYLOAD_INLINE;
+	struct memo_slot *slot = heads && !submit_has_keys(m) ? memo_slot_for(heads, m->head) : NULL;
+	if (!memo_has(slot, m->head))
+		CHECK(submit_head_check(m, slot, &payload_kind, text));
+
 	uint64_t bytes = 0;
 	for (uint32_t i = 0; i < m->sizes.count; i++) {
 		if (m->sizes.at[i] > LIMIT_PAYLOAD_BYTES)
@@ -168,7 +189,7 @@ static enum err submit_check(const struct msg_submit *m, struct span payload, ch
 		bytes += m->sizes.at[i];
 	}
 	CHECK(check_payload("SUBMIT", payload, bytes, m->crc, text));
-	return check_pieces("SUBMIT", head.payload, m->sizes, payload, text);
+	return check_pieces("SUBMIT", payload_kind, m->sizes, payload, text);
 }
 
 static enum err confirms_check(const struct msg_confirms *m, char text[128])
@@ -461,7 +482,7 @@ enum err msg_check(const struct msg *msg, struct span payload, char text[128])
 	if (msg->kind >= FRAME_BLOB_PUT && msg->kind <= FRAME_BLOB_MORE)
 		return msg_check_blob(msg, payload, text);
 	if (msg->kind == FRAME_SUBMIT)
-		return submit_check(&msg->submit, payload, text);
+		return submit_check(&msg->submit, payload, NULL, text);
 	if (msg->kind == FRAME_DELIVER)
 		return deliver_check(&msg->deliver, payload, text);
 	if (msg->kind == FRAME_REPORT)
@@ -472,4 +493,20 @@ enum err msg_check(const struct msg *msg, struct span payload, char text[128])
 		return results_check(&msg->results, payload, text);
 	CHECK(check_no_payload(msg, payload, text));
 	return plain_check(msg, text);
+}
+
+enum err msg_decode_known(const struct frame *frame, struct memo *heads, struct msg *out, char text[128])
+{
+	ENSURE((uintptr_t)frame->meta.data % 8 == 0); /* our own buffers: never the peer's doing */
+	CHECK(codec_read(frame->kind, frame->meta, out, text));
+	out->kind = (enum frame_kind)frame->kind;
+
+	/* The three frames of every task come first. */
+	if (out->kind == FRAME_SUBMIT)
+		return submit_check(&out->submit, frame->payload, heads, text);
+	if (out->kind == FRAME_REPORT)
+		return report_check(&out->report, frame->payload, text);
+	if (out->kind == FRAME_CREDIT && frame->payload.len == 0)
+		return credit_check(&out->credit, text);
+	return msg_check(out, frame->payload, text);
 }
