@@ -26,9 +26,22 @@ static uint64_t backlog_bytes(const struct history *h)
 
 /* ---- from apply ---- */
 
-static enum stream_kind stream_of(const struct finished *f)
+/* Any other name fails at its first letters, but that of a benchmark is read to its end. A benchmark should not measure that. */
+static bool is_of_benchmark(struct history *h, struct span queue)
 {
-	if (f->discarded || is_benchmark_queue(f->info.queue))
+	if (queue.len > 0 && span_eq(queue, buf_span(&h->benchmark_queue)))
+		return true;
+	if (!is_benchmark_queue(queue))
+		return false;
+
+	h->benchmark_queue.len = 0;
+	buf_append(&h->benchmark_queue, queue.data, queue.len);
+	return true;
+}
+
+static enum stream_kind stream_of(struct history *h, const struct finished *f)
+{
+	if (f->discarded || is_of_benchmark(h, f->queue))
 		return STREAM_SPARE;
 	return f->info.state != TASK_DONE ? STREAM_FAILURES : f->until_ms - f->info.settled_ms > LASTING_MS ? STREAM_LASTING : STREAM_SUCCESSES;
 }
@@ -37,11 +50,10 @@ static void on_finished(void *ctx, struct finished *f)
 {
 	struct history *h = ctx;
 	const struct dates *dates = h->config.dates;
-	struct history_row row = { .info = f->info, .queue = f->info.queue, .until_ms = f->until_ms, .result_until_ms = f->result_until_ms };
 	struct waiting w = {
 		.index = log_applying(h->log), .task = f->info.task, .addr = f->addr, .result_addr = f->result_addr, .item = f->item,
 		.settled_ms = dates_shown(dates, f->info.settled_ms), .until_ms = f->until_ms, .keeps_payload = f->keeps_payload,
-		.stream = (uint8_t)stream_of(f), .failed = f->info.state != TASK_DONE,
+		.stream = (uint8_t)stream_of(h, f), .state = f->info.state, .attempt_count = (uint8_t)f->info.attempt_count,
 	};
 	h->last.known = false;
 	if (w.index <= h->m.through) /* a replay of what is on disk already */
@@ -53,18 +65,18 @@ static void on_finished(void *ctx, struct finished *f)
 	}
 	const struct task_type *type = type_index_find(h->config.types, w.task);
 	if (type && !span_eq(type->name, type->resolved))
-		row.resolved = type->resolved;
-	row.info.settled_ms = w.settled_ms;
-	row.info.leased_ms = dates_shown(dates, row.info.leased_ms);
-	row.info.started_ms = dates_shown(dates, row.info.started_ms);
-	for (uint32_t i = 0; i < row.info.attempt_count; i++)
-		row.info.attempts[i].time_ms = dates_shown(dates, row.info.attempts[i].time_ms);
-	row.info.worker.len = MIN_OF(row.info.worker.len, (size_t)LIMIT_NAME_BYTES);
+		f->resolved = type->resolved;
+	f->info.settled_ms = w.settled_ms;
+	f->info.leased_ms = dates_shown(dates, f->info.leased_ms);
+	f->info.started_ms = dates_shown(dates, f->info.started_ms);
+	for (uint32_t i = 0; i < f->info.attempt_count; i++)
+		f->info.attempts[i].time_ms = dates_shown(dates, f->info.attempts[i].time_ms);
+	f->info.worker.len = MIN_OF(f->info.worker.len, (size_t)LIMIT_NAME_BYTES);
 	size_t start = h->backlog.len;
 	(void)buf_extend(&h->backlog, sizeof w);
-	row_put_outcome(&h->backlog, &row);
+	w.texts_at = row_put_outcome(&h->backlog, f);
 	w.outcome_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
-	row_put_processes(&h->backlog, &row, (w.result_addr && w.failed) || f->journal.len > 0);
+	row_put_processes(&h->backlog, f, (w.result_addr && w.state != TASK_DONE) || f->journal.len > 0);
 	w.extra_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
 	(void)buf_extend(&h->backlog, start + entry_bytes(&w) - h->backlog.len);
 	if (f->journal.len > 0) {
@@ -293,19 +305,20 @@ static void put_log_and_steps(const struct history *h, struct history_row *row, 
 	buf_free(&steps);
 }
 
-/* A row that has only the entry's outcome. That is parsed only if it differs from the last one. */
+/* A row without a submission. Of the outcome it has only what chunk_add reads, since the entry has those bytes ready. */
 static struct history_row *begin_row(struct history *h, const struct waiting *w)
 {
-	const struct span outcome = span_of(w + 1, w->outcome_bytes);
-	struct history_row *row = &h->built.row;
-	if (!span_eq(outcome, buf_span(&h->built.outcome))) {
-		h->built.outcome.len = 0;
-		buf_append(&h->built.outcome, outcome.data, outcome.len);
-		const bool read = row_read_outcome(buf_span(&h->built.outcome), row);
-		ENSURE(read);
-	}
-	row_clear_submission(row);
+	struct history_row *row = &h->built;
 	row->info.task = w->task;
+	row->info.state = w->state;
+	row->info.settled_ms = w->settled_ms;
+	row->info.attempt_count = w->attempt_count;
+	row->until_ms = w->until_ms;
+
+	const bool read = row_read_outcome_texts(span_of((const uint8_t *)(w + 1) + w->texts_at, w->outcome_bytes - w->texts_at), row);
+	ENSURE(read);
+
+	row_clear_submission(row);
 	h->copyable.count = 0;
 	return row;
 }
@@ -318,7 +331,7 @@ bool backlog_build_row(struct history *h, struct buf *out)
 		return false;
 	enum err head = w->addr ? log_fetch(h->log, w->addr, &submitted) : ERR_NOT_FOUND;
 	enum err result = w->result_addr ? log_fetch(h->log, w->result_addr, &settled) : ERR_OK;
-	if (waits_for_records(h, head, result))
+	if ((head != ERR_OK || result != ERR_OK) && waits_for_records(h, head, result))
 		return false;
 	struct history_row *row = begin_row(h, w);
 	struct submit_record r;
@@ -341,7 +354,7 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	}
 	if (w->result_addr && result == ERR_OK)
 		row->info.result = settle_record_next(&settled, w->task, &row->info.result_kind, &h->result_place);
-	if (w->result_addr && result == ERR_OK && w->failed)
+	if (w->result_addr && result == ERR_OK && w->state != TASK_DONE)
 		row->info.log = settle_record_detail(&settled, w->task).log;
 	if (w->stream == STREAM_FAILURES)
 		row->info.result.len = MIN_OF(row->info.result.len, (size_t)ERROR_BYTES_MAX);

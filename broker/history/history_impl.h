@@ -64,7 +64,9 @@ struct waiting {
 	uint16_t extra_bytes;      /* that follow it */
 	uint16_t outcome_bytes;    /* the part of those that is the outcome */
 	uint8_t stream;            /* STREAMS: it is an erasure */
-	bool keeps_payload, failed;
+	uint8_t texts_at;          /* where the texts of the outcome begin */
+	uint8_t state, attempt_count;
+	bool keeps_payload;
 	uint32_t journal_bytes;
 	uint32_t followers;        /* it also stands for so many tasks with the next ids and items */
 };
@@ -150,7 +152,8 @@ struct history {
 	size_t backlog_at;
 	uint64_t follower_bytes;   /* what followers would take as entries of their own. The limits count it, since they bound the delay too */
 	struct { size_t at; const struct task_type *type; bool known; } last; /* the entry of the last finished task */
-	struct { struct history_row row; struct buf outcome; } built; /* the last row; it borrows `outcome` and the log's records */
+	struct buf benchmark_queue; /* the last name that is_benchmark_queue has accepted */
+	struct history_row built;  /* of the last row, its submission and what its summary needs. It borrows the backlog and the log's records */
 	struct { const uint32_t *sizes; uint32_t count; } copyable;   /* payload sizes of the followers whose rows are copies of it */
 	uint64_t added, taken, visible;
 	uint64_t awaited;          /* a search waits until `visible` has reached this */

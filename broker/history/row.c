@@ -1,6 +1,7 @@
 /* broker/history/row.c: writes and parses rows. Numbers are varints, and a text is its length and its bytes. */
 #include "row.h"
 
+#include "broker/tasks/finished/finished.h"
 #include "wire/base/crc32c.h"
 
 #define OUTCOME_NUMBERS(X) \
@@ -18,12 +19,45 @@
 
 enum { NUMBER_BYTES_MAX = 10 };
 
-static inline uint8_t *write_number(uint8_t *at, uint64_t value)
+/* Every date from 1972 to 2108 is a varint of six bytes. This spreads its bits without a loop, and overwrites eight bytes. */
+static inline uint8_t *write_date(uint8_t *at, uint64_t value)
 {
+	uint64_t word = (value & 0xfffffff) | (value >> 28) << 32;
+	word += (word & 0xfffc000) * 3;
+	word += word & 0x3f803f803f80;
+	word |= 0x8080808080;
+	memcpy(at, &word, sizeof word);
+	return at + 6;
+}
+
+__attribute__((always_inline)) static inline uint8_t *write_number(uint8_t *at, uint64_t value)
+{
+	if (__builtin_expect(value < 0x80, 1)) {
+		*at = (uint8_t)value;
+		return at + 1;
+	}
+	if (value >> 35 != 0 && value >> 42 == 0)
+		return write_date(at, value);
+
 	for (; value >= 0x80; value >>= 7)
 		*at++ = (uint8_t)(value | 0x80);
 	*at++ = (uint8_t)value;
 	return at;
+}
+
+__attribute__((always_inline)) static inline uint8_t *write_text(uint8_t *at, struct span text)
+{
+	at = write_number(at, text.len);
+	if (text.len > 0)
+		memcpy(at, text.data, text.len);
+	return at + text.len;
+}
+
+/* Returns the end of `out`, behind which so many bytes may be written. */
+static inline uint8_t *room_for(struct buf *out, size_t bytes)
+{
+	buf_reserve(out, bytes);
+	return out->data + out->len;
 }
 
 static inline void put_number(struct buf *out, uint64_t value)
@@ -52,13 +86,10 @@ static inline uint64_t get_number(struct reader *r)
 
 #define PUT_NUMBER(field) put_number(out, x->field);
 #define WRITE_NUMBER(field) at = write_number(at, x->field);
-#define ONE_BYTE(field) 0,
-/* Reserves the room for a whole list at once. */
-#define PUT_NUMBERS(LIST) \
-	buf_reserve(out, NUMBER_BYTES_MAX * sizeof (char[]){ LIST(ONE_BYTE) }); \
-	uint8_t *at = out->data + out->len; \
-	LIST(WRITE_NUMBER) \
-	out->len = (size_t)(at - out->data);
+#define WRITE_TEXT(field) at = write_text(at, x->field);
+#define COUNT_NUMBER(field) most += NUMBER_BYTES_MAX;
+#define COUNT_TEXT(field) most += NUMBER_BYTES_MAX + x->field.len;
+#define COPY_FIELD(field) f.field = row->field;
 #define PUT_TEXT(field) put_number(out, x->field.len); buf_append(out, x->field.data, x->field.len);
 #define CLEAR_NUMBER(field) x->field = 0;
 #define CLEAR_TEXT(field) x->field = span_of(NULL, 0);
@@ -71,45 +102,72 @@ static void put_attempt(struct buf *out, const struct attempt_info *x)
 	ATTEMPT_TEXTS(PUT_TEXT)
 }
 
-void row_put_outcome(struct buf *out, const struct history_row *row)
+uint8_t row_put_outcome(struct buf *out, const struct finished *f)
 {
-	const struct history_row *x = row;
-	PUT_NUMBERS(OUTCOME_NUMBERS)
-	OUTCOME_TEXTS(PUT_TEXT)
+	const struct finished *x = f;
+	size_t most = 0;
+	OUTCOME_NUMBERS(COUNT_NUMBER)
+	ENSURE(most <= UINT8_MAX);
+	OUTCOME_TEXTS(COUNT_TEXT)
+
+	uint8_t *const start = room_for(out, most);
+	uint8_t *at = start;
+	OUTCOME_NUMBERS(WRITE_NUMBER)
+	const uint8_t texts_at = (uint8_t)(at - start);
+	OUTCOME_TEXTS(WRITE_TEXT)
+	out->len += (size_t)(at - start);
+
 	for (uint32_t i = 0; i < x->info.attempt_count; i++)
 		put_attempt(out, &x->info.attempts[i]);
+	return texts_at;
 }
 
-static void put_padding(struct buf *out)
+static inline void put_padding(struct buf *out)
 {
-	static const uint8_t zeros[ROW_ALIGN];
-	buf_append(out, zeros, -out->len % ROW_ALIGN);
+	if (out->len % ROW_ALIGN == 0)
+		return;
+
+	memset(room_for(out, ROW_ALIGN), 0, ROW_ALIGN);
+	out->len += -out->len % ROW_ALIGN;
 }
 
 void row_put_submission(struct buf *out, const struct history_row *row)
 {
 	const struct history_row *x = row;
-	PUT_NUMBERS(SUBMISSION_NUMBERS)
-	SUBMISSION_TEXTS(PUT_TEXT)
-	put_number(out, x->info.head.len);
+	size_t most = NUMBER_BYTES_MAX;
+	SUBMISSION_NUMBERS(COUNT_NUMBER)
+	SUBMISSION_TEXTS(COUNT_TEXT)
+
+	uint8_t *at = room_for(out, most);
+	SUBMISSION_NUMBERS(WRITE_NUMBER)
+	SUBMISSION_TEXTS(WRITE_TEXT)
+	WRITE_NUMBER(info.head.len)
+	out->len = (size_t)(at - out->data);
+
 	put_padding(out);
 	buf_append(out, x->info.head.data, x->info.head.len);
 	put_padding(out);
 }
 
-static void put_process(struct buf *out, const struct process_info *x)
+__attribute__((always_inline)) static inline void put_process(struct buf *out, const struct process_info *x)
 {
-	PUT_TEXT(host)
-	PUT_NUMBER(pid)
+	uint8_t *at = room_for(out, NUMBER_BYTES_MAX + x->host.len + NUMBER_BYTES_MAX);
+	WRITE_TEXT(host)
+	WRITE_NUMBER(pid)
+	out->len = (size_t)(at - out->data);
 }
 
-void row_put_processes(struct buf *out, const struct history_row *row, bool log_may_follow)
+void row_put_processes(struct buf *out, const struct finished *f, bool log_may_follow)
 {
-	bool needed = log_may_follow || row->info.process.host.len > 0;
-	for (uint32_t i = 0; i < row->info.attempt_count; i++)
-		needed = needed || row->info.attempts[i].process.host.len > 0;
-	for (uint32_t i = 0; needed && i <= row->info.attempt_count; i++)
-		put_process(out, i == 0 ? &row->info.process : &row->info.attempts[i - 1].process);
+	bool needed = log_may_follow || f->info.process.host.len > 0;
+	for (uint32_t i = 0; !needed && i < f->info.attempt_count; i++)
+		needed = f->info.attempts[i].process.host.len > 0;
+	if (!needed)
+		return;
+
+	put_process(out, &f->info.process);
+	for (uint32_t i = 0; i < f->info.attempt_count; i++)
+		put_process(out, &f->info.attempts[i].process);
 }
 
 void row_put_log(struct buf *out, const struct history_row *row)
@@ -139,11 +197,17 @@ void row_seal(uint8_t *row, size_t size, uint64_t task)
 
 void row_put(struct buf *out, const struct history_row *row)
 {
+	struct attempt_info attempts[LIMIT_HISTORY];
+	struct finished f = { .info = { .process = row->info.process, .attempts = attempts } };
+	memcpy(attempts, row->info.attempts, sizeof attempts);
+	OUTCOME_NUMBERS(COPY_FIELD)
+	OUTCOME_TEXTS(COPY_FIELD)
+
 	size_t start = out->len;
 	(void)buf_extend(out, sizeof(struct row_frame));
-	row_put_outcome(out, row);
+	(void)row_put_outcome(out, &f);
 	row_put_submission(out, row);
-	row_put_processes(out, row, row->info.log.len + row->steps.len > 0);
+	row_put_processes(out, &f, row->info.log.len + row->steps.len > 0);
 	row_put_log(out, row);
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
@@ -214,9 +278,8 @@ static void get_process(struct reader *r, struct process_info *x)
 	GET_NUMBER(pid)
 }
 
-static inline bool get_outcome(struct reader *r, struct history_row *x)
+static inline bool get_outcome_texts(struct reader *r, struct history_row *x)
 {
-	OUTCOME_NUMBERS(GET_NUMBER)
 	OUTCOME_TEXTS(GET_TEXT)
 	if (x->info.attempt_count > LIMIT_HISTORY || x->info.state >= TASK_STATES)
 		return false;
@@ -225,9 +288,9 @@ static inline bool get_outcome(struct reader *r, struct history_row *x)
 	return !r->failed;
 }
 
-bool row_read_outcome(struct span outcome, struct history_row *out)
+__attribute__((flatten)) bool row_read_outcome_texts(struct span texts, struct history_row *out)
 {
-	return get_outcome(&(struct reader){ .rest = outcome }, out);
+	return get_outcome_texts(&(struct reader){ .rest = texts }, out);
 }
 
 void row_clear_submission(struct history_row *row)
@@ -247,7 +310,8 @@ bool row_read(struct span row, struct history_row *out)
 	if (r->failed || frame.crc != crc_of(row))
 		return false;
 	*x = (struct history_row){ .info.task = frame.task };
-	if (!get_outcome(r, x))
+	OUTCOME_NUMBERS(GET_NUMBER)
+	if (!get_outcome_texts(r, x))
 		return false;
 	SUBMISSION_NUMBERS(GET_NUMBER)
 	SUBMISSION_TEXTS(GET_TEXT)

@@ -26,11 +26,14 @@ struct history_row {
 	bool has_payload;
 };
 
-void row_put_outcome(struct buf *out, const struct history_row *row);
+struct finished;
+
+/* The times of `f` must be dates. Returns how many of the appended bytes come before the outcome's texts. */
+uint8_t row_put_outcome(struct buf *out, const struct finished *f);
 /* The row must begin at an aligned offset of `out`. */
 void row_put_submission(struct buf *out, const struct history_row *row);
 /* Appends nothing if no process is known and neither log lines nor steps can follow. */
-void row_put_processes(struct buf *out, const struct history_row *row, bool log_may_follow);
+void row_put_processes(struct buf *out, const struct finished *f, bool log_may_follow);
 /* Appends the log lines and the steps, which ends the row. */
 void row_put_log(struct buf *out, const struct history_row *row);
 /* Appends a whole row. */
@@ -45,8 +48,8 @@ void row_seal(uint8_t *row, size_t size, uint64_t task);
 bool row_next(struct span *rest, struct span *row, uint64_t *task);
 /* False if the row is damaged. *out borrows `row`. It lacks what only the head has: see row_read_head. */
 bool row_read(struct span row, struct history_row *out);
-/* Reads what row_put_outcome has written, and leaves the other fields as they are. */
-bool row_read_outcome(struct span outcome, struct history_row *out);
+/* Reads the texts that row_put_outcome has written, and out->info.attempt_count attempts. The other fields stay as they are. */
+bool row_read_outcome_texts(struct span texts, struct history_row *out);
 /* Empties the fields that row_put_submission and row_put_log write. */
 void row_clear_submission(struct history_row *row);
 /* Decodes the head, and sets the type, key and groups from it. False if the row has no head. */

@@ -4,6 +4,7 @@
 #include "summary.h"
 
 #include "broker/state/hash.h"
+#include "wire/base/memo.h"
 #include "wire/msg/filter.h"
 
 enum { KEY_BYTES = 4 * CHUNK_ROWS, TERM_BYTES = 8 * CHUNK_ROWS, FILTER_BYTES_MIN = 8, PROBES = 6, RANGE_GAP = 4096 };
@@ -93,7 +94,7 @@ static void add_id(struct summary *s, uint64_t task)
 }
 
 /* False if `last` has this text already. Otherwise it gets it. */
-static bool is_new(struct buf *last, struct span text)
+__attribute__((always_inline)) static inline bool is_new(struct buf *last, struct span text)
 {
 	if (span_eq(buf_span(last), text))
 		return false;
@@ -102,9 +103,34 @@ static bool is_new(struct buf *last, struct span text)
 	return true;
 }
 
+/* Adds the terms of the row's head, unless the chunk has them. Tasks of a few types usually take turns. */
+__attribute__((noinline)) static void add_head_terms(struct open_chunk *c, uint64_t seed, struct history_row *row)
+{
+	if (!c->heads && c->summary->rows > 1) {
+		c->heads = calloc(1, sizeof *c->heads);
+		ENSURE(c->heads != NULL);
+	}
+	struct memo_slot *slot = c->heads ? memo_slot_for(c->heads, row->info.head) : NULL;
+	if (memo_has(slot, row->info.head))
+		return;
+
+	uint8_t *keys = c->summary->filters, *terms = keys + KEY_BYTES;
+	struct task_head head __attribute__((uninitialized)); /* two kilobytes, and decoding sets all that is read */
+	if (row_read_head(row, &head)) {
+		filter_add(keys, KEY_BYTES, term_hash(seed, TERM_KEY, head.key));
+		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_FLOW_KEY, head.flow_key));
+		for (uint32_t i = 0; i < head.header_count; i++)
+			filter_add(terms, TERM_BYTES, header_hash(seed, head.headers[i].name, head.headers[i].value));
+		if (head.key.len + head.trace.len == 0) /* else it will not come again */
+			memo_add(slot, row->info.head);
+	}
+	if (is_new(&c->type, row->info.type))
+		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_TYPE, row->info.type));
+}
+
 static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *row)
 {
-	uint8_t *keys = c->summary->filters, *terms = keys + KEY_BYTES;
+	uint8_t *terms = c->summary->filters + KEY_BYTES;
 	filter_add(terms, TERM_BYTES, id_hash(seed, row->info.task));
 	for (uint32_t i = 0; i < row->info.attempt_count; i++)
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.attempts[i].worker));
@@ -112,17 +138,8 @@ static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *r
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_QUEUE, row->queue));
 	if (is_new(&c->worker, row->info.worker))
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.worker));
-	if (!is_new(&c->head, row->info.head) && row->info.head.len > 0)
-		return;
-	struct task_head head __attribute__((uninitialized)); /* two kilobytes, and decoding sets all that is read */
-	if (row_read_head(row, &head)) {
-		filter_add(keys, KEY_BYTES, term_hash(seed, TERM_KEY, head.key));
-		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_FLOW_KEY, head.flow_key));
-		for (uint32_t i = 0; i < head.header_count; i++)
-			filter_add(terms, TERM_BYTES, header_hash(seed, head.headers[i].name, head.headers[i].value));
-	}
-	if (is_new(&c->type, row->info.type))
-		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_TYPE, row->info.type));
+	if (is_new(&c->head, row->info.head) || row->info.head.len == 0)
+		add_head_terms(c, seed, row);
 }
 
 void chunk_add(struct open_chunk *c, uint64_t seed, uint32_t offset, uint32_t size, struct history_row *row)
@@ -187,6 +204,8 @@ void chunk_free(struct open_chunk *c)
 {
 	free(c->summary);
 	c->summary = NULL;
+	free(c->heads);
+	c->heads = NULL;
 	buf_free(&c->head);
 	buf_free(&c->type);
 	buf_free(&c->queue);

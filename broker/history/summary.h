@@ -26,6 +26,7 @@ static inline size_t summary_size(const struct summary *s) { return sizeof *s + 
 struct open_chunk {
 	struct summary *summary; /* NULL = there is none */
 	struct buf head, type, queue, worker; /* of the last row, whose terms the next row often repeats */
+	struct memo *heads;      /* earlier heads of this chunk; NULL until the head changes */
 };
 
 /* Adds the row that takes `size` bytes at `offset`. A NULL row stands for padding. */

@@ -127,7 +127,7 @@ static uint32_t take_rows(struct history *h, const struct waiting *w)
 	if (!backlog_build_row(h, &s->out))
 		return 0;
 	const uint32_t size = (uint32_t)(s->out.len - start);
-	chunk_add(&s->chunk, h->m.store, e->bytes + (uint32_t)start, size, &h->built.row);
+	chunk_add(&s->chunk, h->m.store, e->bytes + (uint32_t)start, size, &h->built);
 	const uint32_t rows = 1 + (h->copyable.count > 0 ? take_copies(h, s, w, size) : 0);
 	e->rows += rows;
 	e->settled_high = MAX_OF(e->settled_high, w->settled_ms);

@@ -50,7 +50,7 @@ uint64_t bytes_hash_keyed(struct span bytes, const struct hash_key *key, uint64_
 	return s.a ^ s.b ^ s.c ^ s.d;
 }
 
-uint64_t bytes_hash(struct span bytes, uint64_t seed)
+__attribute__((flatten)) uint64_t bytes_hash(struct span bytes, uint64_t seed)
 {
 	const struct hash_key key = { { seed, seed * 0x9e3779b97f4a7c15u + 1 } };
 	return bytes_hash_keyed(bytes, &key, 0);

@@ -82,7 +82,7 @@ bool archive_wants_success(const struct tasks *t, uint32_t class, const struct h
 }
 
 /* If the settlement names no worker, a task that has not succeeded is attributed to its last attempt. */
-static void take_worker_from_last_attempt(struct task_info *info)
+static void take_worker_from_last_attempt(struct finished_info *info)
 {
 	if (info->worker.len > 0 || info->attempt_count == 0)
 		return;
@@ -92,51 +92,60 @@ static void take_worker_from_last_attempt(struct task_info *info)
 	info->worker = info->attempts[info->attempt_count - 1].worker;
 }
 
-/* `v` describes the task as final. `s` is NULL for a task that has ended earlier. False: it has expired already. */
-static bool hand_over(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
+/* Adds what the queue's settings decide, and gives the task to the history. False: it has expired already. */
+static bool hand_over(struct tasks *t, struct finished *f, uint32_t queue, uint64_t retention_ms)
 {
-	const struct span worker = s ? settlement_worker(s) : span_of(NULL, 0);
-	const uint64_t replaced_by = s ? s->replaced_by : 0;
-	const struct queue *q = t->queues[v->queue - 1];
-	const bool success = v->state == TASK_DONE;
+	const struct queue *q = t->queues[queue - 1];
+	const bool success = f->info.state == TASK_DONE;
 	const bool keeps_all = q->settings.history_payload == HISTORY_PAYLOAD_ALL;
 	const bool keeps_failures = q->settings.history_payload == HISTORY_PAYLOAD_FAILURES;
-	const uint64_t until_ms = ms_after(v->settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
 	t->archive.last.task = 0;
-	if (until_ms <= t->time_ms)
+	f->until_ms = ms_after(f->info.settled_ms, MAX_OF(setting_ms(t, q, success), retention_ms));
+	if (f->until_ms <= t->time_ms)
 		return false;
 
-	uint64_t result_until_ms = 0;
 	if (success && keeps_all)
-		result_until_ms = until_ms;
+		f->result_until_ms = f->until_ms;
 	else if (success && retention_ms)
-		result_until_ms = ms_after(v->settled_ms, retention_ms);
+		f->result_until_ms = ms_after(f->info.settled_ms, retention_ms);
+	else if (success)
+		f->result_addr = 0;
 
+	f->queue = tasks_queue_name(t, queue);
+	f->keeps_payload = keeps_all || (!success && keeps_failures);
+	t->archive.hooks.finished(t->archive.hooks.ctx, f);
+	return true;
+}
+
+/* `v` describes the task as final. `s` is NULL for a task that has ended earlier. */
+static void hand_over_view(struct tasks *t, uint64_t task, const struct task_view *v, uint64_t retention_ms, const struct settlement *s)
+{
+	const bool success = v->state == TASK_DONE;
+	struct attempt_info attempts[LIMIT_HISTORY];
 	struct finished f = {
 		.info = {
-			.task = task, .state = (uint8_t)v->state, .priority = v->priority,
-			.queue = tasks_queue_name(t, v->queue), .reason = v->asked, .worker = worker,
+			.task = task, .state = (uint8_t)v->state, .priority = v->priority, .reason = v->asked,
 			.settled_ms = v->settled_ms, .leased_ms = v->leased_ms, .started_ms = v->started_ms,
 			.acquired = v->acquired, .failed = v->failed, .max_attempts = v->max_attempts,
 			.app_code = v->app_code, .code = v->code, .parent = v->parent, .root = v->root,
-			.yields = v->yields, .result_size = success ? v->result_size : 0, .replaced_by = replaced_by,
+			.yields = v->yields, .result_size = success ? v->result_size : 0,
+			.attempts = attempts, .attempt_count = tasks_history(t, task, attempts),
 		},
-		.addr = v->addr, .item = v->item, .until_ms = until_ms, .result_until_ms = result_until_ms,
-		.keeps_payload = keeps_all || (!success && keeps_failures),
-		.discarded = s && (s->replaced_by != 0 || s->purged),
+		.addr = v->addr, .item = v->item, .result_addr = v->result_addr,
 	};
 
-	f.result_addr = !success || f.result_until_ms ? v->result_addr : 0;
-	f.info.attempt_count = tasks_history(t, task, f.info.attempts);
 	if (t->steps.journals.count > 0)
 		f.journal = steps_places(t, task);
-	if (s)
+	if (s) {
+		f.info.worker = settlement_worker(s);
 		f.info.process = settlement_process(s);
+		f.info.replaced_by = s->replaced_by;
+		f.discarded = s->replaced_by != 0 || s->purged;
+	}
 	if (!success)
 		take_worker_from_last_attempt(&f.info);
 
-	t->archive.hooks.finished(t->archive.hooks.ctx, &f);
-	return true;
+	(void)hand_over(t, &f, v->queue, retention_ms);
 }
 
 /* False if the task is no success, or has more to tell than these facts. */
@@ -157,12 +166,14 @@ static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_
 	const struct process_info process = settlement_process(s);
 	*out = (struct success_facts){
 		.record = s->result_addr, .started_ms = item->ready_ms, .retention_ms = retention_of(t, class, h),
-		.host = process.host.data, .pid = process.pid, .queue = class_queue(class),
-		.options = h ? UINT32_MAX : class_options(class), .priority = class_priority(class),
+		.host = process.host.data, .host_size = (uint32_t)process.host.len, .pid = process.pid,
+		.queue = class_queue(class), .priority = class_priority(class),
 		.acquired = item->attempt, .code = item->code, .app_code = item->app_code, .result_size = item->size,
 	};
-	if (!h)
+	if (!h) {
+		out->max_attempts = class_options(class) < OPTIONS_MAX ? t->options[class_options(class)].max_attempts : 0;
 		return true;
+	}
 
 	out->leased_ms = h->leased_ms;
 	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : item->ready_ms;
@@ -190,14 +201,42 @@ static bool hand_over_alike(struct tasks *t, uint64_t task)
 	return a->hooks.alike(a->hooks.ctx, task, a->last.addr, a->last.item);
 }
 
-/* Describes the task in full. With `facts`, later tasks that have the same ones need no description. */
+/* Describes a plain success from its facts, so that later tasks with the same ones need no description. False: it has no payload. */
+static __attribute__((noinline)) bool hand_over_success(struct tasks *t, uint64_t task, const struct settlement *s,
+							const struct success_facts *facts)
+{
+	struct archive *a = &t->archive;
+	const struct queue *q = queue_at(t, facts->queue);
+	if (!q || !task_locate(t, task, &a->last.addr, &a->last.item))
+		return false;
+
+	struct finished f = {
+		.info = {
+			.task = task, .state = TASK_DONE, .priority = (uint8_t)facts->priority,
+			.settled_ms = s->time_ms, .leased_ms = facts->leased_ms, .started_ms = facts->started_ms,
+			.acquired = facts->acquired, .failed = facts->failed,
+			.max_attempts = facts->max_attempts ? facts->max_attempts : (uint32_t)q->settings.max_attempts,
+			.app_code = facts->app_code, .code = (uint16_t)facts->code, .result_size = facts->result_size,
+			.worker = settlement_worker(s), .process = { span_of(facts->host, facts->host_size), facts->pid },
+		},
+		.addr = a->last.addr, .item = a->last.item, .result_addr = facts->result_size ? facts->record : 0,
+	};
+
+	const bool shares_record = s->record->fixed.count > 1;
+	if (hand_over(t, &f, facts->queue, facts->retention_ms) && shares_record) {
+		a->last.facts = *facts;
+		a->last.task = task;
+	}
+	return true;
+}
+
+/* Describes any task in full. */
 static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class,
-							const struct settlement *s, const struct success_facts *facts)
+							const struct settlement *s)
 {
 	const struct rec_settle_item *item = &s->item;
-	struct archive *a = &t->archive;
 	struct task_view v;
-	a->last.task = 0;
+	t->archive.last.task = 0;
 	if (!tasks_show(t, task, &v))
 		return;
 
@@ -211,12 +250,7 @@ static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_
 	if (item->state == TASK_DONE && v.started_ms == 0)
 		v.started_ms = item->ready_ms; /* only the leader has seen the start */
 
-	if (!hand_over(t, task, &v, retention_of(t, class, h), s) || !facts)
-		return;
-	a->last.facts = *facts;
-	a->last.task = task;
-	a->last.addr = v.addr;
-	a->last.item = v.item;
+	hand_over_view(t, task, &v, retention_of(t, class, h), s);
 }
 
 void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class, const struct settlement *s)
@@ -234,8 +268,10 @@ void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint3
 	struct success_facts facts __attribute__((uninitialized));
 	const bool plain = a->hooks.alike && success_facts_of(t, h, class, s, &facts);
 	const bool is_like_last = plain && a->last.task != 0 && memcmp(&facts, &a->last.facts, sizeof facts) == 0;
-	if (!is_like_last || !hand_over_alike(t, task))
-		hand_over_settled(t, task, h, class, s, plain ? &facts : NULL);
+	if (is_like_last && hand_over_alike(t, task))
+		return;
+	if (!plain || !hand_over_success(t, task, s, &facts))
+		hand_over_settled(t, task, h, class, s);
 }
 
 void archive_forgotten(struct tasks *t, const struct hot *h)
@@ -247,7 +283,7 @@ void archive_forgotten(struct tasks *t, const struct hot *h)
 
 	struct task_view v;
 	if (tasks_has_payload(t, h->task) && tasks_show(t, h->task, &v))
-		(void)hand_over(t, h->task, &v, retention_of(t, h->class, h), NULL);
+		hand_over_view(t, h->task, &v, retention_of(t, h->class, h), NULL);
 }
 
 /* ---- erasures ---- */

@@ -11,13 +11,27 @@
 struct hot;
 struct settlement;
 
+/* What memory knows of a finished task. The fields mean what they do in struct task_info, which is many times as large. */
+struct finished_info {
+	uint64_t task, settled_ms, leased_ms, started_ms, parent, root, replaced_by;
+	uint32_t acquired, failed, max_attempts, app_code, yields, result_size, attempt_count;
+	uint16_t code;
+	uint8_t state, priority;
+	bool erased;
+	struct span worker, reason;
+	struct process_info process;
+	struct attempt_info *attempts;
+};
+
 struct finished {
-	struct task_info info;      /* all that memory knows. Times are log times, and `queue` has its namespace */
+	struct finished_info info;  /* times are log times, until the history turns them into dates */
+	struct span queue;          /* with its namespace */
+	struct span resolved;       /* set by the history, as in struct history_row */
 	uint64_t addr, result_addr; /* the records with its head and payload, and with its result or error; 0 = none */
-	uint32_t item;              /* its place in the first of those */
 	uint64_t until_ms;          /* the history keeps it until then, */
 	uint64_t result_until_ms;   /* and the result of a success until then; 0 = not at all */
 	struct span journal;        /* steps_places */
+	uint32_t item;              /* its place in the record at `addr` */
 	bool keeps_payload;
 	bool discarded;             /* it was replaced or purged, which is no failure of its own */
 };
@@ -49,7 +63,7 @@ struct archive_hooks {
 struct success_facts {
 	uint64_t record, leased_ms, started_ms, retention_ms;
 	const uint8_t *host;
-	uint32_t pid, queue, options, priority, acquired, failed, max_attempts, code, app_code, result_size;
+	uint32_t host_size, pid, queue, priority, acquired, failed, max_attempts, code, app_code, result_size;
 };
 
 struct archive {
