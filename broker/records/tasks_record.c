@@ -71,36 +71,53 @@ static struct span read_copy(struct reader *r, const struct rec_submit *fixed)
 	return copy;
 }
 
-enum err rec_submit_read(struct span body, struct submit_view *out)
+/* The sections of a task that has no lane, parent, dependency, flow key or deduplication. */
+enum { USUAL_FLAGS = SUBMIT_OPTIONS | SUBMIT_OWNER | SUBMIT_BLOB | SUBMIT_ONCE | SUBMIT_BY };
+
+static inline bool is_usual_submit(struct span body)
+{
+	struct rec_submit fixed;
+	if (!body.data || body.len < sizeof fixed + sizeof(uint64_t))
+		return false;
+
+	memcpy(&fixed, body.data, sizeof fixed);
+	return fixed.version == REC_SUBMIT_NUMBERED && (fixed.flags & ~USUAL_FLAGS) == 0;
+}
+
+/* Set `usual` only after is_usual_submit. It is a constant, so the compiler leaves out the sections that such a record lacks. */
+__attribute__((always_inline)) static inline enum err read_submit(struct span body, bool usual, struct submit_view *out)
 {
 	struct reader r = { .rest = body };
 	read_into(&r, &out->fixed, sizeof out->fixed);
-	bool numbered = out->fixed.version >= REC_SUBMIT_NUMBERED && out->fixed.version <= REC_SUBMIT_STEPS;
+	const uint16_t flags = usual ? out->fixed.flags & USUAL_FLAGS : out->fixed.flags;
+	const uint8_t version = usual ? (uint8_t)REC_SUBMIT_NUMBERED : out->fixed.version;
+
+	bool numbered = version >= REC_SUBMIT_NUMBERED && version <= REC_SUBMIT_STEPS;
 	out->first_task = numbered ? read_u64(&r) : 0;
 	out->options = (struct rec_options){ 0 };
-	if (out->fixed.flags & SUBMIT_OPTIONS)
+	if (flags & SUBMIT_OPTIONS)
 		read_into(&r, &out->options, sizeof out->options);
 	out->lane = (struct rec_lane){ 0 };
-	if (out->fixed.flags & SUBMIT_LANE)
+	if (flags & SUBMIT_LANE)
 		read_into(&r, &out->lane, sizeof out->lane);
 	out->life = (struct rec_life){ 0 };
-	if (out->fixed.flags & SUBMIT_LIFE)
+	if (flags & SUBMIT_LIFE)
 		read_into(&r, &out->life, sizeof out->life);
 	out->after = (struct rec_after){ 0 };
-	if (out->fixed.flags & SUBMIT_AFTER)
+	if (flags & SUBMIT_AFTER)
 		read_into(&r, &out->after, sizeof out->after);
-	out->owner = out->fixed.flags & SUBMIT_OWNER ? read_u64(&r) : 0;
+	out->owner = flags & SUBMIT_OWNER ? read_u64(&r) : 0;
 	out->once = (struct rec_once){ 0 };
-	if (out->fixed.flags & SUBMIT_ONCE)
+	if (flags & SUBMIT_ONCE)
 		read_into(&r, &out->once, sizeof out->once);
 	out->key_window_ms = out->steps = 0;
-	if (out->fixed.version >= REC_SUBMIT_WINDOW && !read_window_and_steps(&r, out))
+	if (version >= REC_SUBMIT_WINDOW && !read_window_and_steps(&r, out))
 		return ERR_DAMAGED;
-	if (out->fixed.flags & SUBMIT_DEDUP && !read_dedup(&r, out))
+	if (flags & SUBMIT_DEDUP && !read_dedup(&r, out))
 		return ERR_DAMAGED;
-	if (out->fixed.flags & SUBMIT_FLOW && !read_flow(&r, out))
+	if (flags & SUBMIT_FLOW && !read_flow(&r, out))
 		return ERR_DAMAGED;
-	if (r.failed || (numbered ? out->first_task == 0 : out->fixed.version != REC_VERSION || out->fixed.flags & (SUBMIT_ONCE | SUBMIT_BY)))
+	if (r.failed || (numbered ? out->first_task == 0 : version != REC_VERSION || flags & (SUBMIT_ONCE | SUBMIT_BY)))
 		return ERR_DAMAGED;
 	if (out->once.key.at[0] && out->fixed.count != 1)
 		return ERR_DAMAGED;
@@ -117,12 +134,22 @@ enum err rec_submit_read(struct span body, struct submit_view *out)
 	out->backs = read_padded(&r, out->after.back_count * sizeof(uint32_t));
 	out->group = read_padded(&r, out->after.group_len);
 	out->after_group = read_padded(&r, out->after.after_group_len);
-	out->submitter = out->fixed.flags & SUBMIT_BY ? read_submitter(&r, read_u64(&r)) : span_of(NULL, 0);
-	if (out->fixed.flags & SUBMIT_COPY)
+	out->submitter = flags & SUBMIT_BY ? read_submitter(&r, read_u64(&r)) : span_of(NULL, 0);
+	if (flags & SUBMIT_COPY)
 		out->copy = read_copy(&r, &out->fixed);
 	out->head = read_padded(&r, out->fixed.head_size);
 	out->payload = r.rest;
 	return r.failed ? ERR_DAMAGED : ERR_OK;
+}
+
+__attribute__((noinline)) static enum err read_any_submit(struct span body, struct submit_view *out)
+{
+	return read_submit(body, false, out);
+}
+
+__attribute__((flatten)) enum err rec_submit_read(struct span body, struct submit_view *out)
+{
+	return is_usual_submit(body) ? read_submit(body, true, out) : read_any_submit(body, out);
 }
 
 size_t rec_submit_size(const struct submit_view *v)
@@ -379,12 +406,53 @@ enum err rec_yield_read(struct span body, struct yield_view *out)
 	return bytes == r.rest.len ? ERR_OK : ERR_DAMAGED;
 }
 
+/* Finds the parts of a usual REC_SUBMIT by their offsets. If anything is amiss it returns false, and read_submit decides. */
+static inline bool reopen_usual(struct span body, struct submit_record *out)
+{
+	struct rec_submit fixed;
+	uint64_t first_task, submitter_size = 0;
+	uint16_t key_size = 0;
+	memcpy(&fixed, body.data, sizeof fixed);
+	memcpy(&first_task, body.data + sizeof fixed, sizeof first_task);
+	if (first_task == 0 || fixed.count == 0 || fixed.count > LIMIT_FRAME_ITEMS || fixed.priority > LIMIT_PRIORITY)
+		return false;
+	if (fixed.flags & SUBMIT_ONCE && fixed.count > 1)
+		return false;
+
+	const size_t options_at = sizeof fixed + sizeof first_task;
+	const size_t sizes_at = options_at + (fixed.flags & SUBMIT_OPTIONS ? sizeof(struct rec_options) : 0) +
+				(fixed.flags & SUBMIT_OWNER ? sizeof(uint64_t) : 0) + (fixed.flags & SUBMIT_ONCE ? sizeof(struct rec_once) : 0);
+	size_t at = sizes_at + align_up(fixed.count * sizeof(uint32_t), 8);
+	if (at + sizeof submitter_size > body.len)
+		return false;
+
+	if (fixed.flags & SUBMIT_OPTIONS)
+		memcpy(&key_size, body.data + options_at + offsetof(struct rec_options, key_size), sizeof key_size);
+	if (fixed.flags & SUBMIT_BY) {
+		memcpy(&submitter_size, body.data + at, sizeof submitter_size);
+		at += sizeof submitter_size;
+	}
+	if (key_size > 0 || submitter_size > PRINCIPAL_BYTES)
+		return false;
+
+	const size_t head_at = at + align_up(submitter_size, 8), payload_at = head_at + align_up(fixed.head_size, 8);
+	if (payload_at > body.len)
+		return false;
+
+	*out = (struct submit_record){
+		.head = span_of(body.data + head_at, fixed.head_size), .payload = span_of(body.data + payload_at, body.len - payload_at),
+		.sizes = (const uint32_t *)(const void *)(body.data + sizes_at), .count = fixed.count, .queues = 1,
+		.submitted_ms = fixed.submitted_ms, .submitter = span_of(submitter_size ? body.data + at : NULL, submitter_size),
+	};
+	return true;
+}
+
 /* Flattened, so that the sections that it does not return are skipped and not copied. */
-__attribute__((flatten)) enum err submit_record_reopen(const struct log_record *record, struct submit_record *out)
+__attribute__((flatten, noinline)) static enum err reopen_any(const struct log_record *record, struct submit_record *out)
 {
 	if (record->kind == REC_SUBMIT) {
 		struct submit_view v;
-		enum err e = rec_submit_read(record->body, &v);
+		enum err e = read_submit(record->body, false, &v);
 		if (e != ERR_OK)
 			return e;
 		*out = (struct submit_record){ v.head, v.sizes, v.fixed.count, v.payload, v.fixed.submitted_ms, 1, v.submitter };
@@ -411,6 +479,12 @@ __attribute__((flatten)) enum err submit_record_reopen(const struct log_record *
 		return ERR_DAMAGED;
 	*out = (struct submit_record){ kept.head, kept.size, 1, kept.payload, kept.fixed.submitted_ms, 1, kept.submitter };
 	return ERR_OK;
+}
+
+enum err submit_record_reopen(const struct log_record *record, struct submit_record *out)
+{
+	const bool usual = record->kind == REC_SUBMIT && is_usual_submit(record->body);
+	return usual && reopen_usual(record->body, out) ? ERR_OK : reopen_any(record, out);
 }
 
 enum err submit_record_open(const struct log_record *record, struct submit_record *out)

@@ -5,12 +5,25 @@
 
 #include "steps/journal.h"
 
+/* Copies a text up to its first zero byte, and at most `room` bytes. Returns how many. */
+static size_t copy_text(char *to, struct span text, size_t room)
+{
+	if (text.len == 0)
+		return 0;
+
+	const size_t len = strnlen((const char *)text.data, MIN_OF(text.len, room));
+	memcpy(to, text.data, len);
+	return len;
+}
+
 /* A queue of a vnet is kept under VNET/NAME. A name that was cut is too long, and refused as such. */
 static struct span in_vnet(struct span vnet, struct span name, char full[LIMIT_NAME_BYTES + 2])
 {
-	int len = snprintf(full, LIMIT_NAME_BYTES + 2, "%.*s/%.*s", (int)vnet.len, (const char *)vnet.data, (int)name.len,
-			   (const char *)name.data);
-	return span_of(full, MIN_OF((size_t)len, (size_t)LIMIT_NAME_BYTES + 1));
+	size_t len = copy_text(full, vnet, LIMIT_NAME_BYTES);
+	full[len++] = '/';
+	len += copy_text(full + len, name, LIMIT_NAME_BYTES + 1 - len);
+	full[len] = 0;
+	return span_of(full, len);
 }
 
 uint32_t tasks_submit_queue(const struct tasks *t, const struct task_head *head, struct span *name, char room[LIMIT_NAME_BYTES + 2])

@@ -378,7 +378,7 @@ static struct report_sum report_sort(struct tasks *t, struct holder *holder, con
 }
 
 /* Gives FAILURE_NO_TEXT to the failures that have only log lines. It goes behind a copy of the payload in scratch_texts, which is
- * otherwise left empty. Returns the bytes that this adds. Like report_ending, it is kept out of the code that every report runs. */
+ * otherwise left empty. Returns the bytes that this adds. Like report_details, it is kept out of the code that every report runs. */
 __attribute__((noinline)) static uint64_t report_fill_texts(struct tasks *t, const struct holder *holder, struct span payload)
 {
 	uint64_t bytes = 0;
@@ -399,17 +399,22 @@ __attribute__((noinline)) static uint64_t report_fill_texts(struct tasks *t, con
 	return bytes;
 }
 
-/* The end of a record that names its worker: the details, and then the name. `size` is that of all before it. */
-__attribute__((noinline)) static struct span report_ending(struct tasks *t, struct log *log, const struct holder *holder, size_t size)
+/* The details of a record that names its worker. `size` is that of all its other parts. */
+__attribute__((noinline)) static struct span report_details(struct tasks *t, struct log *log, const struct holder *holder, size_t size,
+							    bool may_have_logs)
 {
 	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
-	const struct span name = span_str(said(holder->name));
-	const size_t room = details_room(log, size + name.len);
+	const size_t room = details_room(log, size);
 	t->details.scratch.len = 0;
+
+	if (!may_have_logs) { /* the process of the first item stands for all */
+		details_add(t, 0, (struct attempt_detail){ .process = holder->process }, room);
+		return buf_span(&t->details.scratch);
+	}
+
 	for (uint32_t k = 0; k < t->scratch_items.len / sizeof *items; k++)
 		details_add(t, k, detail_of(holder, sources[k].hot, &items[k]), room);
-	buf_append(&t->details.scratch, name.data, name.len);
 	return buf_span(&t->details.scratch);
 }
 
@@ -420,24 +425,28 @@ static bool report_append(struct tasks *t, struct log *log, const struct holder 
 	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
 	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
-	bool named = sum.names_worker, kinds = false;
+	bool named = sum.names_worker, kinds = false, may_have_logs = false;
 	uint64_t bytes = sum.bytes;
 	for (uint32_t k = 0; k < count; k++) {
 		named = named || sources[k].item->verb == REPORT_FAIL || sources[k].item->verb == REPORT_REJECT;
 		kinds = kinds || report_payload_kind(sources[k].item->flags) != PAYLOAD_INLINE;
+		may_have_logs = may_have_logs || items[k].state != TASK_DONE;
 	}
 	size_t kinds_size = kinds ? align_up(count, 8) : 0;
 	struct rec_settle head = { .version = kinds ? REC_SETTLE_KINDS : named ? REC_SETTLE_WORKER : REC_VERSION,
 				   .origin = APPLIED_REPORT, .count = count };
-	struct span ending = { NULL, 0 };
-	if (named) { /* only failures and the history ask for it */
-		head.worker_size = (uint16_t)strlen(said(holder->name));
+	if (named && may_have_logs) {
 		bytes += report_fill_texts(t, holder, payload);
 		payload = t->scratch_texts.len > 0 ? buf_span(&t->scratch_texts) : payload;
-		ending = report_ending(t, log, holder, sizeof head + t->scratch_items.len + kinds_size + bytes);
 	}
+
+	const struct span worker = span_str(named ? holder->name : NULL); /* only failures and the history ask for it */
+	size_t size = sizeof head + t->scratch_items.len + kinds_size + bytes + worker.len;
+	const struct span details = named ? report_details(t, log, holder, size, may_have_logs) : span_of(NULL, 0);
+	size += details.len;
+	head.worker_size = (uint16_t)worker.len;
+
 	uint64_t addr;
-	size_t size = sizeof head + t->scratch_items.len + kinds_size + bytes + ending.len;
 	uint8_t *body = full ? NULL : log_append(log, REC_SETTLE, size, &addr);
 	if (!body) {
 		for (uint32_t k = 0; k < count; k++) {
@@ -449,7 +458,8 @@ static bool report_append(struct tasks *t, struct log *log, const struct holder 
 	memcpy(body, &head, sizeof head);
 	memcpy(body + sizeof head, t->scratch_items.data, t->scratch_items.len);
 	uint8_t *kind = body + sizeof head + t->scratch_items.len, *result = kind + kinds_size;
-	memset(kind, 0, kinds_size);
+	if (kinds)
+		memset(kind, 0, kinds_size);
 	for (uint32_t k = 0; k < count; k++) {
 		if (kinds)
 			kind[k] = report_payload_kind(sources[k].item->flags);
@@ -460,8 +470,10 @@ static bool report_append(struct tasks *t, struct log *log, const struct holder 
 		if (sources[k].hot->heap_index)
 			view_timer(t, sources[k].hot);
 	}
-	if (ending.len > 0)
-		memcpy(result, ending.data, ending.len);
+	if (details.len > 0)
+		memcpy(result, details.data, details.len);
+	if (worker.len > 0)
+		memcpy(result + details.len, worker.data, worker.len);
 	return true;
 }
 

@@ -341,8 +341,9 @@ bool task_locate(struct tasks *t, uint64_t task, uint64_t *addr, uint32_t *item)
 		*item = 0; /* where it was moved to it is alone */
 		return true;
 	}
-	bool found = task_origin(t, task, addr, item);
-	ENSURE(found);
+	ENSURE(s->offsets != NULL);
+	*addr = (uint64_t)s->id << 32 | s->offsets[index];
+	*item = item_index(s, index);
 	return true;
 }
 

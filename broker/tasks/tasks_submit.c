@@ -98,43 +98,47 @@ static uint64_t parent_in_format_3(const struct tasks *t, const struct submissio
 	return head->parent ? head->parent : head->inherited_parent;
 }
 
-static struct submit_view record_template(const struct tasks *t, const struct submission *s, const struct task_head *head)
+/* Fills s->record, which is still blank, with what all records of the frame share. */
+static void record_template(const struct tasks *t, struct submission *s, const struct task_head *head)
 {
 	const struct queue *q = t->queues[s->queue - 1];
-	struct submit_view v = { .head = s->m->head, .once = s->once, .submitter = head->principal };
+	struct submit_view *v = &s->record;
+	v->head = s->m->head;
+	v->once = s->once;
+	v->submitter = head->principal;
+
 	uint64_t expires = head->expires_ms ? head->expires_ms : (uint64_t)q->settings.expires_ms;
 	uint64_t retention = head->retention_ms ? head->retention_ms : (uint64_t)q->settings.retention_ms;
 	retention += head->retention_ms == RETENTION_DEFAULT_MS; /* the history tells it from the default by this millisecond */
 	if (retention == 0 && (head->want_result || head->want_updates))
 		retention = RETENTION_DEFAULT_MS;
-	v.fixed = (struct rec_submit){ .version = REC_SUBMIT_NUMBERED, .priority = head->priority, .queue = (uint16_t)s->queue,
-				       .head_size = (uint16_t)s->m->head.len, .producer = s->m->producer,
-				       .submitted_ms = s->now_ms };
-	v.options.ready_ms = head->delay_ms ? ms_after(s->now_ms, head->delay_ms) : 0;
-	v.options.expires_ms = expires ? ms_after(s->now_ms, expires) : 0;
-	v.options.retention_ms = retention;
-	v.options.max_attempts = head->max_attempts;
+	v->fixed = (struct rec_submit){ .version = REC_SUBMIT_NUMBERED, .priority = head->priority, .queue = (uint16_t)s->queue,
+					.head_size = (uint16_t)s->m->head.len, .producer = s->m->producer,
+					.submitted_ms = s->now_ms };
+	v->options.ready_ms = head->delay_ms ? ms_after(s->now_ms, head->delay_ms) : 0;
+	v->options.expires_ms = expires ? ms_after(s->now_ms, expires) : 0;
+	v->options.retention_ms = retention;
+	v->options.max_attempts = head->max_attempts;
 	if (head->parent | head->inherited_parent | head->subject_task | head->close_ms) {
 		uint64_t linked = parent_in_format_3(t, s, head), parent = head->parent ? head->parent : linked;
-		v.fixed.version = linked ? REC_SUBMIT_FLOW : REC_SUBMIT_NUMBERED;
-		v.fixed.flags = (parent || head->close_ms ? SUBMIT_LIFE : 0) | (parent != head->parent ? SUBMIT_INHERITED : 0);
-		v.life = (struct rec_life){ parent, parent ? s->from->root : 0, head->close_ms ? ms_after(s->now_ms, head->close_ms) : 0 };
+		v->fixed.version = linked ? REC_SUBMIT_FLOW : REC_SUBMIT_NUMBERED;
+		v->fixed.flags = (parent || head->close_ms ? SUBMIT_LIFE : 0) | (parent != head->parent ? SUBMIT_INHERITED : 0);
+		v->life = (struct rec_life){ parent, parent ? s->from->root : 0, head->close_ms ? ms_after(s->now_ms, head->close_ms) : 0 };
 	}
-	if (v.options.ready_ms || v.options.expires_ms || retention || head->max_attempts)
-		v.fixed.flags |= SUBMIT_OPTIONS;
+	if (v->options.ready_ms || v->options.expires_ms || retention || head->max_attempts)
+		v->fixed.flags |= SUBMIT_OPTIONS;
 	if (head->payload == PAYLOAD_BLOB)
-		v.fixed.flags |= SUBMIT_BLOB;
+		v->fixed.flags |= SUBMIT_BLOB;
 	if (head->key.len > 0 || (!s->producer && s->from != &nobody))
-		v.fixed.flags |= SUBMIT_ONCE;
-	if (v.submitter.len > 0)
-		v.fixed.flags |= SUBMIT_BY;
-	submit_lane(t, &v, head, s->from->principal);
+		v->fixed.flags |= SUBMIT_ONCE;
+	if (v->submitter.len > 0)
+		v->fixed.flags |= SUBMIT_BY;
+	submit_lane(t, v, head, s->from->principal);
 	if (head->flow_key.len > 0 || head->cost > 1)
-		flow_describe(&v, head);
-	v.owner = owner_of_submitter(s->from);
-	if (v.owner)
-		v.fixed.flags |= SUBMIT_OWNER;
-	return v;
+		flow_describe(v, head);
+	v->owner = owner_of_submitter(s->from);
+	if (v->owner)
+		v->fixed.flags |= SUBMIT_OWNER;
 }
 
 static uint64_t edges_of(const struct submit_view *v, uint32_t count)
@@ -454,7 +458,7 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 		       (unsigned long long)out->wait_ms / 1000 + 1);
 		return;
 	}
-	s.record = record_template(t, &s, head);
+	record_template(t, &s, head);
 	s.after_code = after_prepare(t, head, &s.record, s.after_text);
 	if (s.record.fixed.flags & SUBMIT_FLOW && s.after_code == ERR_OK)
 		s.after_code = flow_admit(t, &s.record, s.after_text);
@@ -466,7 +470,8 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 		submit_steps(t, &s, (head->topic.len > 0 ? SUBMIT_SENDS : 0) | (head->compensation ? SUBMIT_COMPENSATES : 0));
 	if (s.record.fixed.flags & SUBMIT_AFTER)
 		s.base = s.record;
-	if (lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&
+	const bool is_in_plain_lane = s.record.requires.len + s.record.principal.len == 0;
+	if (!is_in_plain_lane && lane_class_find(t, s.queue, s.record.requires, s.record.principal) == LANE_CLASS_NONE &&
 	    (code = lane_class_check(t, s.queue, s.record.requires, s.record.principal, text)) != ERR_OK) {
 		refuse(out, &s, count, code, "%s", text);
 		return;
@@ -501,7 +506,7 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 	char text[256] = "";
 	*out = (struct submit_answer){ .records = 0 };
 	if ((s.queue = submit_queue(t, log, copy->head, NULL, &code, text)) != 0) {
-		s.record = record_template(t, &s, copy->head);
+		record_template(t, &s, copy->head);
 		s.record.fixed.version = REC_SUBMIT_FLOW;
 		s.record.fixed.flags = (uint16_t)((s.record.fixed.flags | SUBMIT_COPY) & ~SUBMIT_ONCE);
 		s.record.copy = section;
