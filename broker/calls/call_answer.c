@@ -17,11 +17,8 @@ static void answers_encode(struct conn *c)
 }
 
 /* At the end of a turn. */
-void call_encode(struct conn *c)
+__attribute__((noinline)) static void encode_queued(struct conn *c, struct conn_calls *x)
 {
-	struct conn_calls *x = c->traffic->calls;
-	if (!x)
-		return;
 	if (x->answers.len > 0)
 		answers_encode(c);
 	const uint64_t *cancels = (const void *)x->cancels.data;
@@ -31,6 +28,12 @@ void call_encode(struct conn *c)
 		msg_encode(conn_out(c), &c->s->answer, 0, NULL, 0);
 	}
 	x->cancels.len = 0;
+}
+
+void call_encode(struct conn *c)
+{
+	if (c->traffic->calls)
+		encode_queued(c, c->traffic->calls);
 }
 
 /* Most connections never have anything to say about calls. */

@@ -93,7 +93,7 @@ static void cell_due(struct shard *s)
 		w->due_ms = s->clock.now_ms + wait_ms;
 }
 
-static void cell_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
+__attribute__((noinline)) static void cell_changed(struct shard *s, const struct log_record *record, const struct applied *applied)
 {
 	static const char *const events[CELL_OP_MARK + 1] = {
 		[CELL_OP_DRAIN] = "draining", [CELL_OP_PAUSE] = "paused", [CELL_OP_RESUME] = "resumed", [CELL_OP_HAND_OVER] = "moved",
@@ -101,8 +101,6 @@ static void cell_applied(struct shard *s, const struct log_record *record, const
 	};
 	struct cells *cells = s->state.cells;
 	struct rec_cell rec;
-	if (record->kind != REC_CELL)
-		return;
 	memcpy(&rec, record->body.data, sizeof rec);
 	s->cell->waits = s->cell->waits && applied->origin != APPLIED_INTERNAL;
 	s->cell->requests -= s->cell->requests > 0 && applied->origin == APPLIED_ADMIN;
@@ -115,6 +113,12 @@ static void cell_applied(struct shard *s, const struct log_record *record, const
 		s->cell->drop = (struct drop){ .step = 0 };
 	shard_note(s, SHARD_INFO, "cell", events[rec.op], "namespace=%s", rec.move.vnet);
 	update(s);
+}
+
+static void cell_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
+{
+	if (record->kind == REC_CELL)
+		cell_changed(s, record, applied);
 }
 
 static uint64_t cell_next_ms(const struct shard *s)

@@ -250,7 +250,7 @@ static void welcomed(struct conn *c)
 }
 
 /* False: stop reading from this connection (paused, or it is being closed). */
-static bool on_frame(struct conn *c, const struct frame *frame)
+__attribute__((always_inline)) static inline bool on_frame(struct conn *c, const struct frame *frame)
 {
 	struct traffic *tr = traffic_of(c);
 	char text[256] = "";
@@ -290,7 +290,7 @@ static bool on_frame(struct conn *c, const struct frame *frame)
 	return !c->closing && !c->gone;
 }
 
-static enum err decode(struct conn *c, struct span in, struct frame *frame, size_t *used)
+__attribute__((always_inline)) static inline enum err decode(struct conn *c, struct span in, struct frame *frame, size_t *used)
 {
 	char text[128] = "";
 	size_t max = c->session ? LIMIT_FRAME_BYTES : LIMIT_HANDSHAKE_BYTES;

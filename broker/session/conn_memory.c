@@ -106,16 +106,14 @@ void conns_prefetch(void *const *conns, uint32_t count)
 	}
 }
 
-void conn_account(struct conn *c)
+/* `now` is what its buffers and its head cache hold. */
+__attribute__((noinline)) static void account(struct conn *c, size_t now)
 {
 	const struct traffic *tr = c->traffic;
-	size_t now = tr->in.cap + tr->out.cap + tr->sending.cap + tr->confirms.cap + tr->reported.cap + tr->signals.cap;
 	if (c->tls)
 		now += conn_tls_memory(c);
 	if (tr->calls)
 		now += sizeof *tr->calls + tr->calls->answers.cap + tr->calls->bytes.cap + tr->calls->cancels.cap;
-	if (tr->cache)
-		now += sizeof *tr->cache + tr->cache->bytes.cap;
 	if (now == tr->accounted && tr->in.cap == tr->accounted_in)
 		return;
 	c->s->conns.input_bytes += tr->in.cap - tr->accounted_in;
@@ -124,6 +122,18 @@ void conn_account(struct conn *c)
 	if (c->tenant)
 		tenant_take(c->tenant, STOCK_BUFFER_BYTES, now - tr->accounted);
 	traffic_of(c)->accounted = now;
+}
+
+void conn_account(struct conn *c)
+{
+	const struct traffic *tr = c->traffic;
+	size_t now = tr->in.cap + tr->out.cap + tr->sending.cap + tr->confirms.cap + tr->reported.cap + tr->signals.cap;
+	if (tr->cache)
+		now += sizeof *tr->cache + tr->cache->bytes.cap;
+
+	const bool is_unchanged = !c->tls && !tr->calls && now == tr->accounted && tr->in.cap == tr->accounted_in;
+	if (!is_unchanged)
+		account(c, now);
 }
 
 size_t conn_waiting(const struct conn *c)
@@ -209,5 +219,9 @@ void conns_relieve(struct shard *s)
 
 bool conn_full(struct conn *c)
 {
+	const bool is_drained = c->traffic->out.len + c->traffic->sending.len == 0 && !c->encrypts;
+	if (is_drained && c->s->config.memory_cap == 0)
+		return false;
+
 	return conn_waiting(c) > conn_soft(c) || conn_queued(c) > c->s->config.out_buffer_max / 2 || conns_are_pressed(c->s);
 }

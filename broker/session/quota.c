@@ -247,11 +247,9 @@ void usage_subscriptions(struct session *session, int64_t more)
 		untold(session->usage, ACCESS_LIMIT_SUBSCRIPTIONS);
 }
 
-uint64_t usage_received(struct session *session, size_t bytes, uint32_t frames)
+__attribute__((noinline)) static uint64_t meter_received(struct session *session, size_t bytes, uint32_t frames)
 {
 	struct usage *u = session->usage;
-	if (u->limits[ACCESS_LIMIT_BYTES_RATE] == 0 && u->limits[ACCESS_LIMIT_FRAMES_RATE] == 0)
-		return 0;
 	uint64_t now = session->shard->clock.now_ms;
 	uint64_t a = meter_take(&u->bytes, u->limits[ACCESS_LIMIT_BYTES_RATE], bytes, now);
 	uint64_t b = meter_take(&u->frames, u->limits[ACCESS_LIMIT_FRAMES_RATE], frames, now);
@@ -264,6 +262,13 @@ uint64_t usage_received(struct session *session, size_t bytes, uint32_t frames)
 	if (b > 0)
 		tell_session(session, ACCESS_LIMIT_FRAMES_RATE);
 	return MAX_OF(a, b);
+}
+
+uint64_t usage_received(struct session *session, size_t bytes, uint32_t frames)
+{
+	const uint64_t *limits = session->usage->limits;
+	const bool has_rate = limits[ACCESS_LIMIT_BYTES_RATE] > 0 || limits[ACCESS_LIMIT_FRAMES_RATE] > 0;
+	return has_rate ? meter_received(session, bytes, frames) : 0;
 }
 
 void usage_submits(const struct session *session, struct submitter *out)

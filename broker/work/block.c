@@ -242,10 +242,8 @@ static void blocks_expire(struct shard *s)
 }
 
 /* Told at once; sessions are looked at once in the turn. */
-static void block_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
+__attribute__((noinline)) static void block_changed(struct shard *s, const struct log_record *record)
 {
-	if (record->kind != REC_BLOCK || applied->code != ERR_OK)
-		return;
 	struct sys_text pattern, reason, vnet, host;
 	struct block_change change;
 	char id[ID_BYTES], scope[2 * sizeof vnet + 128];
@@ -264,6 +262,12 @@ static void block_applied(struct shard *s, const struct log_record *record, cons
 	sys_event(s, "worker.blocked", "\"pattern\":\"%s\",\"reason\":\"%s\",\"until_ms\":%llu,%s", sys_quote(&pattern, i->pattern),
 		  sys_quote(&reason, i->reason), (unsigned long long)shard_date(s, i->until_ms), scope);
 	s->work->blocks_changed = true;
+}
+
+static void block_applied(struct shard *s, const struct log_record *record, const struct applied *applied)
+{
+	if (record->kind == REC_BLOCK && applied->code == ERR_OK)
+		block_changed(s, record);
 }
 
 /* Its leases are taken back with the session. It may come back, and is refused then. */
