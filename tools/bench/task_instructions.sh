@@ -4,6 +4,7 @@
 # Runs hillockd under callgrind twice, with 100 producers and 100 workers. The second run has COUNT more tasks than the first, so the
 # difference leaves out the start, the connecting and the stop.
 # COUNT (20000), WORKERS (100), IO_THREADS (0) and HILLOCKD_HISTORY (1d) change the runs.
+# The background check of the log is off unless you set HILLOCKD_SCRUB_RATE: its work grows with the duration of a run.
 # PROFILE-DIR keeps the profiles for callgrind_annotate: short-NN and long-NN, where NN is the thread.
 set -eu
 build=$(cd "${1:?usage: task_instructions.sh BUILD-DIR [PROFILE-DIR]}" && pwd)
@@ -13,6 +14,7 @@ count=${COUNT:-20000}
 warm_up=1000
 hillockd=
 export HILLOCKD_HISTORY=${HILLOCKD_HISTORY:-1d} HILLOCKD_IO_THREADS=${IO_THREADS:-0}
+export HILLOCKD_SCRUB_RATE=${HILLOCKD_SCRUB_RATE:-0}
 trap '[ -z "$hillockd" ] || kill -KILL "$hillockd" 2>/dev/null || true; rm -rf "$dir"' EXIT
 
 # profile NAME TASKS
