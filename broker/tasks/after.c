@@ -20,7 +20,8 @@ struct wait *wait_find(const struct tasks *t, uint64_t task)
 
 enum task_state after_outcome(const struct tasks *t, uint64_t task)
 {
-	const struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(t, task, &copy);
 	const struct recent *r = &t->recent[task & t->recent_mask];
 	uint32_t position = segment_position(t, task);
 	const struct task_segment *s = position < t->segment_count ? t->segments[position] : NULL;

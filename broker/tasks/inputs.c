@@ -70,7 +70,8 @@ static void readers_append(struct tasks *t, uint64_t input, uint64_t reader)
 
 static bool is_kept(const struct tasks *t, uint64_t task)
 {
-	const struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(t, task, &copy);
 	return h && hot_is_kept(h);
 }
 
@@ -125,12 +126,16 @@ static uint64_t next_review(const struct tasks *t, const struct hot *h)
 	return (t->time_ms / step + 1) * step;
 }
 
-void inputs_keep_or_forget(struct tasks *t, struct hot *h)
+void inputs_keep_or_forget(struct tasks *t, uint64_t task)
 {
+	HOT_COPY(copy);
+	struct hot *h = task_find(t, task, &copy);
 	if (t->groups.count + t->readers.count == 0 || !is_needed(t, h)) {
 		task_forget(t, h);
 		return;
 	}
+
+	h = task_unpack(t, task);
 	archive_forgotten(t, h);
 	retained_remove(t, h);
 	task_drop_payload(t, h->task);
@@ -139,14 +144,16 @@ void inputs_keep_or_forget(struct tasks *t, struct hot *h)
 		journal_free(t, h);
 	h->spared_blob = blobs_spare_result(t->blobs, h->task, t->time_ms);
 	retained_add(t, &t->inputs, h, next_review(t, h));
-	if (t->inputs.count > t->rules.retained_max)
-		task_forget(t, t->inputs.fullest.items[0].hot);
+
+	const uint64_t surplus = retained_surplus(t, &t->inputs);
+	if (surplus)
+		task_forget(t, hot_find(t, surplus));
 }
 
 void inputs_review(struct tasks *t)
 {
-	struct hot *h;
-	for (uint32_t left = FORGET_MAX; left > 0 && (h = retained_due(t, &t->inputs)) != NULL; left--) {
+	for (uint32_t left = FORGET_MAX; left > 0 && retained_due(t, &t->inputs); left--) {
+		struct hot *h = hot_find(t, retained_due(t, &t->inputs));
 		if (is_needed(t, h))
 			retained_postpone(t, h, next_review(t, h));
 		else

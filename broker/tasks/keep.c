@@ -6,6 +6,7 @@
  *  1. It changes where something is, nothing else. If the task names another record by then (it was retried, or is forgotten), nothing.
  *  2. A payload that several tasks have, as events for several queues do, is written once. */
 #include "life.h"
+#include "results/packed.h"
 
 static uint8_t *append(struct log *log, const struct rec_keep *rec, size_t more)
 {
@@ -116,7 +117,8 @@ size_t keep_append_result(struct log *log, uint64_t from, const struct rec_settl
 
 static enum err keep_result(struct tasks *t, struct log *log, const struct keep_item *i, size_t *bytes)
 {
-	const struct hot *h = hot_find(t, i->task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(t, i->task, &copy);
 	struct log_record from;
 	uint8_t kind;
 	if (!h || h->final == TASK_UNKNOWN || h->result_addr != i->from)
@@ -248,6 +250,8 @@ static void result_moved(struct tasks *t, struct hot *h, uint64_t addr, uint64_t
 {
 	pin_drop(t, h->result_addr);
 	h->result_addr = addr;
+	if (h->packed)
+		packed_find(t, h->task)->result_addr = addr;
 	pin_add(t, addr, bytes);
 }
 
@@ -275,7 +279,8 @@ void apply_keep(struct tasks *t, const struct log_record *record, bool live)
 	(void)read_bytes(&r, sizeof(struct rec_yield)); /* as long as that of a REC_SETTLE; the task is first in both kinds of items */
 	uint64_t task = read_u64(&r);
 	ENSURE(!r.failed);
-	struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	struct hot *h = task_find(t, task, &copy);
 	if (v.fixed.what == KEEP_RESULT) {
 		if (h && h->final != TASK_UNKNOWN && h->result_addr == v.fixed.from)
 			result_moved(t, h, record->addr, bytes);

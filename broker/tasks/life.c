@@ -525,7 +525,7 @@ bool lives_get(struct tasks *t, struct reader *r)
 	for (uint64_t i = 0; i < lives && !r->failed; i++) {
 		struct checkpoint_life c;
 		read_into(r, &c, sizeof c);
-		struct hot *h = r->failed ? NULL : hot_find(t, c.task);
+		struct hot *h = r->failed ? NULL : task_unpack(t, c.task);
 		if (!h || h->life)
 			return false;
 		struct life *l = life_of(t, h);

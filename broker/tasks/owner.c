@@ -1,7 +1,7 @@
 /* broker/tasks/owner.c: tasks and bytes of those whom a limit counts. The contract and the invariants stand in owner.h. */
 #include "owner.h"
 
-#include "tasks_impl.h"
+#include "results/packed.h"
 
 #define OWNER_DOMAIN 0x6f776e657273ull
 
@@ -218,7 +218,8 @@ uint64_t owner_of(struct tasks *t, uint64_t task)
 
 bool tasks_owned_by(struct tasks *t, uint64_t task, struct span principal)
 {
-	const struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(t, task, &copy);
 	return (h && h->owner ? h->owner : owner_of(t, task)) == owner_hash(principal);
 }
 
@@ -322,17 +323,11 @@ void owner_runs_shrink(struct tasks *t, struct task_segment *s)
 		runs_resize(t, s, s->owner_count);
 }
 
-void owners_put(struct hot *const *hots, uint32_t count, struct buf *out)
+void owners_put(struct span pairs, struct buf *out)
 {
-	uint64_t owned = 0;
-	for (uint32_t i = 0; i < count; i++)
-		owned += hots[i]->owner != 0;
+	const uint64_t owned = pairs.len / (2 * sizeof(uint64_t));
 	buf_append(out, &owned, sizeof owned);
-	for (uint32_t i = 0; i < count; i++) {
-		const uint64_t pair[2] = { hots[i]->task, hots[i]->owner };
-		if (hots[i]->owner)
-			buf_append(out, pair, sizeof pair);
-	}
+	buf_append(out, pairs.data, pairs.len);
 }
 
 bool owners_get(struct tasks *t, struct reader *r)
@@ -340,10 +335,13 @@ bool owners_get(struct tasks *t, struct reader *r)
 	uint64_t last = 0;
 	for (uint64_t left = read_u64(r); left > 0; left--) {
 		uint64_t task = read_u64(r), owner = read_u64(r);
-		struct hot *h = r->failed || task <= last ? NULL : hot_find(t, task);
+		HOT_COPY(copy);
+		struct hot *h = r->failed || task <= last ? NULL : task_find(t, task, &copy);
 		if (!h || owner == 0 || h->final == TASK_UNKNOWN)
 			return false;
 		h->owner = owner;
+		if (h->packed)
+			packed_find(t, task)->owner = owner;
 		owner_kept(t, h);
 		last = task;
 	}

@@ -72,5 +72,5 @@ void owner_runs_take(struct tasks *t, struct task_segment *to, const struct task
 void owner_runs_free(struct tasks *t, struct task_segment *s);
 void owner_runs_shrink(struct tasks *t, struct task_segment *s);
 /* In the checkpoint: whose results are kept. */
-void owners_put(struct hot *const *hots, uint32_t count, struct buf *out);
+void owners_put(struct span pairs, struct buf *out); /* {u64 task, u64 owner}, by task */
 bool owners_get(struct tasks *t, struct reader *r);

@@ -11,6 +11,7 @@
  *  4. A queue never gets an id by which something else still means another queue. One that is made again under its name gets its
  *     id back, and what is kept of it is its own again. */
 #include "flow/hooks.h"
+#include "results/packed.h"
 #include "topics.h"
 #include "wire/base/queue_settings_released.h"
 
@@ -224,6 +225,15 @@ bool queue_propose(struct tasks *t, struct log *log, struct span name, uint32_t 
 	return true;
 }
 
+static void forget_packed(struct tasks *t, uint32_t queue)
+{
+	HOT_COPY(copy);
+	struct packed_walk walk = packed_walk_begin(t);
+	for (uint64_t task; (task = packed_walk_next(&walk)) != 0;)
+		if (class_queue(packed_expand(t, task, &copy)->class) == queue)
+			task_forget(t, &copy);
+}
+
 /* Another queue gets this id. Only a log of an earlier version can have results left that name it: what was of one is not shown as the
  * other's. How tasks have ended is known on; of which queue they were is not. */
 static void id_clear(struct tasks *t, uint32_t id)
@@ -234,6 +244,8 @@ static void id_clear(struct tasks *t, uint32_t id)
 		if (class_queue(kept[i]->class) == id)
 			task_forget(t, kept[i]);
 	free(kept);
+	if (t->queues[id - 1]->kept > 0)
+		forget_packed(t, id);
 	for (uint32_t i = 0; t->queues[id - 1]->submitted > 0 && i <= t->recent_mask; i++)
 		if (t->recent[i].queue == id)
 			t->recent[i].queue = 0;

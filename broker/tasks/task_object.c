@@ -267,8 +267,7 @@ struct hot *hot_make(struct tasks *t, uint64_t task, uint32_t class)
 	struct hot *h = slab_take(t);
 	uint32_t options = class_options(class);
 	const uint8_t place = h->place_in_slab;
-	for (size_t at = 0; at < sizeof *h; at += 64) /* all at once, gcc would take a string instruction, which is slow to start */
-		memset((char *)h + at, 0, 64);
+	hot_clear(h);
 	h->task = task;
 	h->class = class;
 	h->state = TASK_READY;
@@ -429,14 +428,14 @@ static bool is_in_list(const struct hot *h)
 	return h->place != PLACE_NONE && h->place != PLACE_FRESH && h->place != PLACE_LIMBO;
 }
 
-/* A list points to its ends, and two more heaps to the first object of a shelf. An object does not know where those pointers are. */
+/* A list points to its ends. An object does not know where those pointers are. */
 static bool can_move(struct tasks *t, const struct hot *h)
 {
 	const struct heap *heap = heap_of(t, h);
-	const bool ends_list = is_in_list(h) && !(h->prev && h->next), leads_shelf = hot_is_kept(h) && h->heap_index == 1;
+	const bool ends_list = is_in_list(h) && !(h->prev && h->next);
 	const bool knows_heap = !heap || (h->heap_index <= heap->count && heap->items[h->heap_index - 1].hot == h);
 
-	return !ends_list && !leads_shelf && knows_heap;
+	return !ends_list && knows_heap;
 }
 
 static void move_object(struct tasks *t, struct hot *from, struct hot *to)
@@ -520,15 +519,14 @@ static bool heap_before(const void *x, const void *y)
 
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due)
 {
-	size_t position_offset = offsetof(struct hot, heap_index) + heap->index_at;
-	uint32_t position = heap->count > 0 ? *(uint32_t *)(void *)((char *)h + position_offset) : 0;
+	uint32_t position = heap->count > 0 ? h->heap_index : 0;
 	if (due == NEVER && position == 0)
 		return;
 	ENSURE(position == 0 || (position <= heap->count && heap->items[position - 1].hot == h));
 
 	const struct heap_kind kind = {
 		.item_size = sizeof *heap->items, .arity = 2, .before = heap_before, .tracked = true,
-		.owner_offset = offsetof(struct heap_item, hot), .position_offset = position_offset,
+		.owner_offset = offsetof(struct heap_item, hot), .position_offset = offsetof(struct hot, heap_index),
 	};
 	if (due == NEVER) {
 		heap_remove(&kind, heap->items, heap->count--, position - 1);
@@ -546,10 +544,22 @@ void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due)
 	heap_sift(&kind, heap->items, heap->count, position - 1, &(struct heap_item){ due, h });
 }
 
-static int by_task(const void *a, const void *b)
+static int by_key(const void *a, const void *b)
 {
-	const struct hot *x = *(struct hot *const *)a, *y = *(struct hot *const *)b;
-	return x->task < y->task ? -1 : x->task > y->task;
+	const struct map64_slot *x = a, *y = b;
+	return x->key < y->key ? -1 : x->key > y->key;
+}
+
+struct map64_slot *slots_sorted(const struct map64 *m)
+{
+	struct map64_slot *sorted = malloc(size_mul(size_add(m->count, 1), sizeof *sorted));
+	ENSURE(sorted != NULL);
+	for (uint32_t i = 0, n = 0; i < m->cap; i++)
+		if (m->slots[i].key)
+			sorted[n++] = m->slots[i];
+
+	qsort(sorted, m->count, sizeof *sorted, by_key);
+	return sorted;
 }
 
 struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h), uint32_t *count)
@@ -557,11 +567,17 @@ struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h
 	struct hot **out = malloc(size_mul(size_add(t->hots.count, 1), sizeof(struct hot *)));
 	ENSURE(out != NULL);
 	uint32_t n = 0;
-	uint64_t at = 0, task;
-	for (struct hot *h; (h = hots_next(t, &at, &task)) != NULL;)
-		if (keep(h))
-			out[n++] = h;
-	qsort(out, n, sizeof(struct hot *), by_task);
+
+	/* Sorting the pages is much quicker than sorting the objects, where each comparison misses the cache. */
+	struct map64_slot *pages = slots_sorted(&t->hots.pages);
+	for (uint32_t i = 0; i < t->hots.pages.count; i++) {
+		const struct hot_page *page = (struct hot_page *)(uintptr_t)pages[i].value;
+		for (uint32_t k = 0; k < HOT_PAGE; k++)
+			if (page->at[k] && keep(page->at[k]))
+				out[n++] = page->at[k];
+	}
+	free(pages);
+
 	*count = n;
 	return out;
 }

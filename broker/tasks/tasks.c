@@ -15,6 +15,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "results/packed.h"
 #include "steps/journal.h"
 #include "topics.h"
 #include "wire/base/queue_settings_released.h"
@@ -43,7 +44,6 @@ struct tasks *tasks_new(const struct tasks_config *config)
 	t->config = *config;
 	tasks_set_defaults(t, config);
 	rules_begin(t);
-	retained_begin(t);
 	keys_new(t);
 	t->next_task = 1;
 	t->next_group_ms = t->leases.due_ms = NEVER;
@@ -197,7 +197,8 @@ static bool show_recent(const struct tasks *t, uint64_t task, struct task_view *
 bool tasks_show(struct tasks *t, uint64_t task, struct task_view *out)
 {
 	*out = (struct task_view){ 0 };
-	const struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(t, task, &copy);
 	uint32_t index;
 	const struct task_segment *s = segment_of(t, task, &index);
 	bool live = s && segment_is_live(s, index);
@@ -294,7 +295,9 @@ static uint32_t list_live(const struct tasks *t, uint32_t queue, enum task_state
 static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_state state, uint64_t cursor, uint32_t limit,
 			     uint64_t *out, uint32_t count, uint64_t *next)
 {
-	uint64_t task = MAX_OF(cursor, 1u), objects = state == TASK_UNKNOWN ? t->hots.count : t->retained.count + t->inputs.count;
+	HOT_COPY(copy);
+	uint64_t task = MAX_OF(cursor, 1u);
+	uint64_t objects = state == TASK_UNKNOWN ? t->hots.count + t->packed.count : t->retained.count + t->inputs.count;
 	uint64_t candidates = objects + t->recent_mask;
 	if (state == TASK_SCHEDULED || state == TASK_LEASED || state == TASK_STARTED || state == TASK_DEAD)
 		return list_live(t, queue, state, cursor, limit, out, count, next);
@@ -302,7 +305,7 @@ static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_st
 	/* Ids in front of a skip (loss.h) can be dense, too: a short search finds out. */
 	uint64_t end = MIN_OF(t->next_task, task + (dense ? SPECIAL_WORK_MAX : MIN_OF(candidates / 8, (uint64_t)SPECIAL_WORK_MAX)));
 	for (; task < end && list_wants(out, count, limit, cursor, task); task++)
-		if (is_special(t, task, hot_find(t, task), queue, state))
+		if (is_special(t, task, task_find(t, task, &copy), queue, state))
 			list_insert(out, &count, limit, task);
 	if (dense && task == end && end < t->next_task)
 		list_stop(next, end);
@@ -317,10 +320,14 @@ static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_st
 			if (list_wants(out, count, limit, cursor, kept->hot->task) && is_special(t, kept->hot->task, kept->hot, queue, state))
 				list_insert(out, &count, limit, kept->hot->task);
 	}
+	const bool wants_successes = state == TASK_UNKNOWN || state == TASK_DONE;
+	for (uint64_t at = 0; wants_successes && (task = packed_next(t, &at)) != 0;)
+		if (list_wants(out, count, limit, cursor, task) && is_of(class_queue(packed_find(t, task)->class), queue))
+			list_insert(out, &count, limit, task);
 	bool terminal = state >= TASK_DONE && state < TASK_DEAD;
 	for (uint32_t i = 0; terminal && i <= t->recent_mask; i++) {
 		const struct recent *r = &t->recent[i];
-		if (r->task != 0 && list_wants(out, count, limit, cursor, r->task) && !hot_find(t, r->task) &&
+		if (r->task != 0 && list_wants(out, count, limit, cursor, r->task) && !task_has_details(t, r->task) &&
 		    is_special(t, r->task, NULL, queue, state))
 			list_insert(out, &count, limit, r->task);
 	}
@@ -437,7 +444,7 @@ uint64_t tasks_memory(const struct tasks *t)
 	uint64_t items = (t->dedup ? t->dedup->by_task.count : 0) + t->producers.count + t->groups.count + t->waits.count +
 			 2 * (uint64_t)t->steps.journals.count;
 	uint64_t entries = (uint64_t)t->edge_count + t->range_count + t->moved.count + (t->dedup ? t->dedup->forwards.count : 0);
-	uint64_t checkpoint = (uint64_t)t->hots.count * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note) +
+	uint64_t checkpoint = ((uint64_t)t->hots.count + t->packed.count) * CHECKPOINT_BYTES + t->notes_kept * sizeof(struct attempt_note) +
 			      items * CHECKPOINT_ITEM_BYTES + entries * CHECKPOINT_ENTRY_BYTES + keys_checkpoint_size(t);
 	return t->memory + t->scratch_items.cap + t->scratch_sources.cap + t->scratch_yields.cap + t->scratch_texts.cap + t->found.cap +
 	       t->details.scratch.cap + checkpoint;
@@ -500,5 +507,14 @@ void tasks_memory_by_vnet(const struct tasks *t, struct map64 *out)
 		const struct journal *j = journal_of(t, h->task);
 		uint64_t bytes = sizeof *h + CHECKPOINT_BYTES + life + (j ? sizeof *j + j->n.part_count * sizeof *j->parts : 0);
 		portion_take(out, queue_portion(t->queues[class_queue(h->class) - 1]), bytes * t->hots.count / samples, NULL);
+	}
+
+	/* Neighbours are mostly of one queue, and pages of packed results have eight times as many. */
+	at = 0;
+	samples = MIN_OF(t->packed.count, 8u * SAMPLES);
+	for (uint64_t i = 0; i < samples; i++) {
+		const struct packed_row *row = packed_find(t, packed_next(t, &at));
+		const uint64_t bytes = (sizeof *row + CHECKPOINT_BYTES) * t->packed.count / samples;
+		portion_take(out, queue_portion(t->queues[class_queue(row->class) - 1]), bytes, NULL);
 	}
 }

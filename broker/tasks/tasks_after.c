@@ -227,7 +227,8 @@ enum err after_resolve(struct tasks *t, const struct submit_view *v, const struc
 
 static void link_if_final(struct tasks *t, uint64_t input, uint64_t reader)
 {
-	const struct hot *h = input ? hot_find(t, input) : NULL;
+	HOT_COPY(copy);
+	const struct hot *h = input ? task_find(t, input, &copy) : NULL;
 	if (h && h->final != TASK_UNKNOWN)
 		inputs_link(t, input, reader);
 }

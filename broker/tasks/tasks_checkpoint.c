@@ -16,6 +16,7 @@
 #include "broker/state/blob_index.h"
 #include "dedup/keys.h"
 #include "finished/details.h"
+#include "results/packed.h"
 #include "wire/base/crc32c.h"
 
 enum { CHECKPOINT_MAGIC = 0x43544b48, CHECKPOINT_VERSION = 7 };
@@ -52,12 +53,6 @@ static bool is_durable(const struct hot *h)
 	return !hot_is_plain(h);
 }
 
-static int by_key(const void *a, const void *b)
-{
-	const struct map64_slot *x = a, *y = b;
-	return x->key < y->key ? -1 : x->key > y->key;
-}
-
 static void put_queue(struct buf *out, const struct queue *q)
 {
 	struct checkpoint_queue c = { .totals = { q->alive, q->submitted, q->done, q->failed, q->expired, q->cancelled,
@@ -84,17 +79,12 @@ static void put_queue(struct buf *out, const struct queue *q)
 
 static void put_moved(const struct tasks *t, struct buf *out)
 {
-	struct buf sorted = { NULL, 0, 0 };
-	for (uint32_t i = 0; i < t->moved.cap; i++)
-		if (t->moved.slots[i].key)
-			buf_append(&sorted, &t->moved.slots[i], sizeof t->moved.slots[i]);
-	if (t->moved.count > 0)
-		qsort(sorted.data, t->moved.count, sizeof(struct map64_slot), by_key);
-	buf_append(out, sorted.data, sorted.len);
-	buf_free(&sorted);
+	struct map64_slot *sorted = slots_sorted(&t->moved);
+	buf_append(out, sorted, t->moved.count * sizeof *sorted);
+	free(sorted);
 }
 
-static void put_hot(const struct tasks *t, struct buf *out, const struct hot *h)
+static void put_hot(const struct tasks *t, struct buf *out, struct buf *owners, const struct hot *h)
 {
 	struct checkpoint_hot c = {
 		.task = h->task, .ready_ms = h->ready_ms, .expires_ms = h->expires_ms, .retention_ms = h->retention_ms,
@@ -112,6 +102,26 @@ static void put_hot(const struct tasks *t, struct buf *out, const struct hot *h)
 		c.retained_until_ms = h->settled_ms;
 	}
 	buf_append(out, &c, sizeof c);
+
+	const uint64_t pair[2] = { h->task, h->owner };
+	if (h->owner)
+		buf_append(owners, pair, sizeof pair);
+}
+
+/* Packed results are written as the objects that they stand for, merged with the others by id. */
+static void put_hots(const struct tasks *t, struct buf *out, struct buf *owners, struct hot *const *sorted, uint32_t count)
+{
+	HOT_COPY(copy);
+	struct packed_walk walk = packed_walk_begin(t);
+	uint32_t i = 0;
+
+	for (uint64_t task; (task = packed_walk_next(&walk)) != 0;) {
+		for (; i < count && sorted[i]->task < task; i++)
+			put_hot(t, out, owners, sorted[i]);
+		put_hot(t, out, owners, packed_expand(t, task, &copy));
+	}
+	for (; i < count; i++)
+		put_hot(t, out, owners, sorted[i]);
 }
 
 static uint32_t recent_count(const struct tasks *t)
@@ -137,6 +147,7 @@ uint64_t tasks_checkpoint_size(const struct tasks *t)
 {
 	uint64_t size = t->memory - (t->recent_mask + 1) * sizeof *t->recent / 16 * 15 + t->reader_links * sizeof *t->recent;
 	size += t->keys->large ? 0 : key_table_count(t->keys->table) * (KEY_STORED_BYTES / 2); /* these take more here */
+	size += t->packed.count * (sizeof(struct checkpoint_hot) + 2 * sizeof(uint64_t) - sizeof(struct packed_row)); /* so do these */
 	for (uint32_t i = 0; i < t->segment_count; i++) {
 		const struct task_segment *s = t->segments[i];
 		if (s->indexed && s->offsets)
@@ -153,7 +164,7 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 	struct checkpoint_head head = {
 		CHECKPOINT_MAGIC, CHECKPOINT_VERSION, t->next_task, t->time_ms, t->submitted_total, t->done_total,
 		t->failed_total, t->duplicates_total, t->expired_total, t->options_count, queues_applied(t),
-		t->segment_count, t->moved.count, hots, recent_count(t),
+		t->segment_count, t->moved.count, hots + t->packed.count, recent_count(t),
 	};
 	const struct checkpoint_secret secret = { t->secret.key, t->secret.set };
 	const uint64_t no_keys = 0; /* they are in a part of their own: tasks_once_put */
@@ -169,8 +180,8 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 	for (uint32_t i = 0; i < t->segment_count; i++)
 		segment_put(out, t->segments[i], true);
 	put_moved(t, out);
-	for (uint32_t i = 0; i < hots; i++)
-		put_hot(t, out, sorted[i]);
+	struct buf owners = { NULL, 0, 0 };
+	put_hots(t, out, &owners, sorted, hots);
 	producers_put(t, out);
 	buf_append(out, &no_keys, sizeof no_keys);
 	t->details.stored_at = out->len - start;
@@ -185,7 +196,8 @@ void tasks_checkpoint(struct tasks *t, struct buf *out)
 	lives_put(sorted, hots, out);
 	groups_put(t, out);
 	after_put(t, out);
-	owners_put(sorted, hots, out);
+	owners_put(buf_span(&owners), out);
+	buf_free(&owners);
 	free(sorted);
 }
 
@@ -330,7 +342,7 @@ static bool get_hot(struct tasks *t, struct reader *r)
 	read_into(r, &c, sizeof c);
 	bool open = c.final == TASK_UNKNOWN, terminal = c.final >= TASK_DONE && c.final <= TASK_DEAD;
 	uint32_t options = class_options(c.class), queue = class_queue(c.class);
-	if (r->failed || c.task == 0 || c.task >= t->next_task || hot_find(t, c.task) || !(open || terminal) ||
+	if (r->failed || c.task == 0 || c.task >= t->next_task || task_has_details(t, c.task) || !(open || terminal) ||
 	    (options != OPTIONS_MAX && options >= t->options_count) || queue == 0 || queue > t->queue_count)
 		return false;
 	uint64_t until_ms = c.input ? c.ready_ms : c.retained_until_ms;
@@ -359,6 +371,12 @@ static bool get_hot(struct tasks *t, struct reader *r)
 		pin_add(t, h->result_addr, PIN_BYTES + h->result_size);
 	if (terminal)
 		h->state = h->final;
+
+	/* A later part that has more to say about the task unpacks it again. ids_part (tasks_verify.c) looks only at objects. */
+	const bool may_pack = c.final == TASK_DONE && !c.input && !t->ids_mixed && !task_is_live(t, c.task);
+	if (may_pack && retained_add_packed(t, h, until_ms))
+		return true;
+
 	if (hot_is_kept(h))
 		retained_add(t, c.input ? &t->inputs : &t->retained, h, until_ms);
 	if (retained_is_input(t, h)) {

@@ -17,6 +17,7 @@
  *  4. What was found not to be worth it, or cannot be read, is not looked at again until an eighth of it is gone. */
 #include "edit/edit.h"
 #include "life.h"
+#include "results/packed.h"
 #include "segment/reclaim.h"
 #include "steps/journal.h"
 
@@ -24,7 +25,7 @@ enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = RECLAIM_SEGMENTS_MAX, ITEMS_MAX = 16, P
 enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20, KEEP_JOURNAL = 0 /* a keep_item that needs no REC_KEEP */ };
 
 struct compaction {
-	enum { STEP_LOOK, STEP_PAYLOADS, STEP_MOVED, STEP_OBJECTS, STEP_END } step;
+	enum { STEP_LOOK, STEP_PAYLOADS, STEP_MOVED, STEP_OBJECTS, STEP_PACKED, STEP_END } step;
 	uint32_t victims[VICTIMS_MAX], victim_count; /* segments, ascending */
 	uint32_t from;      /* LOOK: the next segment; PAYLOADS: the next victim */
 	uint64_t at;        /* place in the table that is walked over */
@@ -260,6 +261,20 @@ static bool walk_objects(const struct tasks *t, struct compaction *c, uint32_t *
 	return false;
 }
 
+static bool walk_packed(const struct tasks *t, struct compaction *c, uint32_t *looks)
+{
+	for (; *looks < LOOKS_MAX && has_room(c); ++*looks) {
+		const uint64_t task = packed_next(t, &c->at);
+		if (task == 0)
+			return true;
+
+		const uint64_t addr = packed_find(t, task)->result_addr;
+		if (addr && is_victim(c, addr))
+			found(c, KEEP_RESULT, task, addr);
+	}
+	return false;
+}
+
 static void walk(struct tasks *t, struct compaction *c)
 {
 	uint32_t looks = 0;
@@ -267,7 +282,8 @@ static void walk(struct tasks *t, struct compaction *c)
 	while (over && c->step != STEP_END) {
 		over = c->step == STEP_PAYLOADS ? walk_payloads(t, c, &looks)
 		       : c->step == STEP_MOVED	? walk_moved(t, c, &looks)
-						: walk_objects(t, c, &looks);
+		       : c->step == STEP_OBJECTS ? walk_objects(t, c, &looks)
+						: walk_packed(t, c, &looks);
 		if (over) {
 			c->step++;
 			c->at = 0;
@@ -331,7 +347,7 @@ void compaction_applied(struct tasks *t, uint64_t bytes)
 
 bool compaction_is_walking(const struct tasks *t)
 {
-	return t->compaction && (t->compaction->step == STEP_MOVED || t->compaction->step == STEP_OBJECTS);
+	return t->compaction && t->compaction->step >= STEP_MOVED && t->compaction->step < STEP_END;
 }
 
 void compaction_free(struct tasks *t)

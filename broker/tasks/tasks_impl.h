@@ -3,6 +3,7 @@
  * Which state is where:
  *   tasks_segment.c  a task exists: its number, record, queue, priority (waiting tasks have nothing else)
  *   task_object.c            what only some tasks have: leases, failures, delays, deadlines, dead letters, results
+ *   results/         the kept results of plain successes, which need no object
  *   lane.c, queue.c  which waiting task is next, per queue, priority and lane class (volatile)
  *   lane_class.c     what tasks of a lane have in common: queue, requirements, principal
  *   fair.c, shares.c whose turn it is among principals (volatile), and by which weights
@@ -83,6 +84,7 @@ struct hot {
 	bool begins_steps : 1;          /* (v) has_steps is proposed */
 	bool compensates : 1;           /* (v) its journal has a cancellation, or that is proposed */
 	bool is_last_retry : 1;         /* (v) see tasks_note_last_retry */
+	bool packed : 1;                /* (v) this is only a copy of a packed result: see task_find */
 	uint8_t place_in_slab;          /* (v) */
 	bool warned : 1;                /* (v) the holder knows that a deadline is near */
 	bool fixed : 1;                 /* options are only here (the table was full) */
@@ -115,13 +117,15 @@ struct hot {
 		struct shelf *shelf;    /* while it is kept: see retained.c */
 		uint64_t since_ms;      /* while it is open: when it became ready; 0 = its number tells (age.c) */
 	};
-	uint32_t soonest_index;
-	union {
-		uint32_t fullest_index;
-		uint32_t lease_mark;    /* while it is leased: see flow/hooks.h. 0 for a plain task in a queue without flow control */
-	};
+	uint32_t lease_mark;            /* while it is leased: see flow/hooks.h. 0 for a plain task in a queue without flow control */
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
+
+static inline void hot_clear(struct hot *h)
+{
+	for (size_t at = 0; at < sizeof *h; at += 64) /* all at once, gcc would take a string instruction, which is slow to start */
+		memset((char *)h + at, 0, 64);
+}
 
 /* When the task expires; 0 = never. Its first start ends that: a record then leaves a failure or a code (release_code in start.h). */
 static inline uint64_t task_expiry(const struct hot *h) { return h->failed > 0 || h->code != ERR_OK ? 0 : h->expires_ms; }
@@ -145,13 +149,13 @@ struct hots {
 struct heap {
 	struct heap_item { uint64_t due; struct hot *hot; } *items;
 	uint32_t count, cap;
-	uint32_t index_at; /* which field of an object says where it is: so many bytes behind heap_index */
 };
 
 struct retention {
 	struct map64 shelves; /* by vnet */
-	struct heap soonest, fullest;
-	uint32_t count;
+	struct shelf_rank *soonest, *fullest; /* heaps of all shelves */
+	uint32_t rank_cap;
+	uint32_t count;       /* of tasks */
 };
 
 struct hot_slab; /* task_object.c */
@@ -224,7 +228,7 @@ struct queue {
 	uint64_t alive;                 /* open tasks and dead letters */
 	uint64_t submitted, done, failed, expired, cancelled, dead_total;
 	uint64_t blocked;               /* how many wait for other tasks */
-	uint64_t kept;                  /* final ones that are not dead letters and still have an object */
+	uint64_t kept;                  /* final ones that are not dead letters and still have an object, or are packed */
 	/* (v) */
 	uint64_t ready, leased, scheduled, dead, proposed;
 	uint64_t failures;              /* attempts that were added to the history of a task */
@@ -385,6 +389,7 @@ struct tasks {
 		uint32_t need_steps_2; /* so many journals do */
 	} steps;
 	struct retention retained; /* final and not dead */
+	struct { struct map64 pages; uint32_t count; } packed; /* those of them that have no object: see results/packed.h */
 	struct retention inputs;   /* the same after their retention, while a later task needs them: see inputs.c */
 	struct map64 readers;      /* task -> the tasks that came after it */
 	uint64_t reader_links;     /* in all those lists */
@@ -467,7 +472,7 @@ void task_unprepare(struct tasks *t, struct hot *h);
 
 /* task_object.c */
 void *mem_resize(struct tasks *t, void *old, size_t old_size, size_t new_size);
-struct hot *hot_find(const struct tasks *t, uint64_t task);
+struct hot *hot_find(const struct tasks *t, uint64_t task); /* misses most tasks that have succeeded: see task_find */
 struct hot *hot_new(struct tasks *t, uint64_t task, uint32_t class); /* not there yet */
 struct hot *hot_make(struct tasks *t, uint64_t task, uint32_t class); /* the caller sets the special bit */
 struct hot *task_object(struct tasks *t, uint64_t task); /* of an open task, found or made; it keeps its place */
@@ -487,30 +492,40 @@ bool hots_pack(struct tasks *t); /* frees slabs by moving objects; true: there i
 void heap_set(struct tasks *t, struct heap *heap, struct hot *h, uint64_t due); /* NEVER removes */
 void heap_free(struct tasks *t, struct heap *heap);
 void heap_shrink(struct tasks *t, struct heap *heap);
+struct map64_slot *slots_sorted(const struct map64 *m); /* its entries by ascending key; the caller frees */
 /* All hot objects that `keep` accepts, ascending by task; the caller frees. */
 struct hot **hots_sorted(const struct tasks *t, bool (*keep)(const struct hot *h), uint32_t *count);
 
 /* The number of the next task that is proposed. */
 static inline uint64_t tasks_next_number(const struct tasks *t) { return MAX_OF(t->proposed_task, t->next_task); }
 
+/* results/packed.c */
+/* The object of a task, or `copy` if the task is packed, or NULL. A copy can be read and given to task_forget. Changes to it are lost. */
+struct hot *task_find(const struct tasks *t, uint64_t task, struct hot *copy);
+#define HOT_COPY(name) struct hot name __attribute__((uninitialized)) /* clearing it would cost more than the lookup */
+bool task_has_details(const struct tasks *t, uint64_t task); /* would task_find find it? */
+
 /* retained.c */
-void retained_begin(struct tasks *t);
+/* Adds a task that keeps no payload to t->retained, and frees its object. False: it cannot be packed, and nothing has changed. */
+bool retained_add_packed(struct tasks *t, struct hot *h, uint64_t until_ms);
+struct hot *task_unpack(struct tasks *t, uint64_t task); /* as hot_find, but a packed task gets its object back */
 void retained_add(struct tasks *t, struct retention *r, struct hot *h, uint64_t until_ms); /* r: t->retained or t->inputs */
 void retained_postpone(struct tasks *t, struct hot *h, uint64_t until_ms);
 bool retained_is_input(const struct tasks *t, const struct hot *h);
 void retained_remove(struct tasks *t, struct hot *h);
 struct heap *retained_heap(const struct hot *h);
 uint64_t retained_until(const struct hot *h);
-const struct heap *retained_shelf(const struct tasks *t, uint32_t index); /* of both kinds, from 0; NULL = there are no more */
-struct hot *retained_due(const struct tasks *t, const struct retention *r); /* whose time is over, or NULL */
-struct hot *retained_surplus(const struct tasks *t); /* that goes early, for there are too many, or NULL */
+const struct heap *retained_shelf(const struct tasks *t, uint32_t index); /* its objects; of both kinds, from 0; NULL = no more */
+uint64_t retained_due(const struct tasks *t, const struct retention *r);     /* a task whose time is over, or 0 */
+uint64_t retained_surplus(const struct tasks *t, const struct retention *r); /* one that goes early because there are too many, or 0 */
+void retained_shrink(struct tasks *t, const struct retention *r);
 void retained_free(struct tasks *t);
 
 /* inputs.c */
 bool inputs_can_run(struct tasks *t, uint64_t task);                /* open, dead, or to be retried by hand. Once false, always false */
 void inputs_link(struct tasks *t, uint64_t input, uint64_t reader); /* does nothing unless `input` is kept or can run */
 void inputs_unlink(struct tasks *t, uint64_t task);                 /* the task is about to be forgotten */
-void inputs_keep_or_forget(struct tasks *t, struct hot *h);         /* its time in t->retained is over */
+void inputs_keep_or_forget(struct tasks *t, uint64_t task);         /* its time in t->retained is over */
 void inputs_review(struct tasks *t);                                /* time has passed */
 void inputs_put_links(const struct tasks *t, struct buf *out);      /* reader_links entries for the checkpoint's recent tasks */
 bool inputs_get_link(struct tasks *t, const struct recent *link);   /* false: it is an ordinary entry */

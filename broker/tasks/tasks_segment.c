@@ -233,7 +233,7 @@ uint64_t tasks_first_known(struct tasks *t, uint64_t first, uint32_t count)
 		return first;
 	uint32_t next = segment_position(t, first);
 	uint64_t end = next < t->segment_count ? MIN_OF(first + count, t->segments[next]->base) : first + count;
-	while (task < end && t->recent[task & t->recent_mask].task != task && !(any_kept && hot_find(t, task)))
+	while (task < end && t->recent[task & t->recent_mask].task != task && !(any_kept && task_has_details(t, task)))
 		task++;
 	return task;
 }

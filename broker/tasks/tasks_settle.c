@@ -126,7 +126,8 @@ struct blob *task_blob(const struct tasks *t, uint32_t class, struct span payloa
 void task_forget(struct tasks *t, struct hot *h)
 {
 	ENSURE(h->final != TASK_UNKNOWN);
-	archive_forgotten(t, h);
+	if (!h->packed)
+		archive_forgotten(t, h);
 	owner_let_go(t, h);
 	if (h->result_addr)
 		pin_drop(t, h->result_addr);
@@ -147,6 +148,8 @@ void task_forget(struct tasks *t, struct hot *h)
 		exclusive_forget(t, task);
 	if (t->readers.count > 0)
 		inputs_unlink(t, task);
+	if (h->packed) /* it has neither object nor payload */
+		return;
 	hot_free(t, h);
 	task_drop_payload(t, task);
 }
@@ -191,11 +194,17 @@ static void retain(struct tasks *t, struct hot *h, const struct settlement *s, u
 	h->settling = false;
 	h->state = h->final;
 	h->retention_ms = retention_ms;
-	retained_add(t, &t->retained, h, ms_after(s->time_ms, retention_ms));
-	if (s->keep_ms == 0)
-		task_drop_payload(t, h->task);
-	if (retained_surplus(t))
-		inputs_keep_or_forget(t, retained_surplus(t));
+
+	const uint64_t task = h->task, until_ms = ms_after(s->time_ms, retention_ms);
+	const bool keeps_payload = s->keep_ms > 0;
+	if (keeps_payload || !retained_add_packed(t, h, until_ms))
+		retained_add(t, &t->retained, h, until_ms);
+	if (!keeps_payload)
+		task_drop_payload(t, task);
+
+	const uint64_t surplus = retained_surplus(t, &t->retained);
+	if (surplus)
+		inputs_keep_or_forget(t, surplus);
 	if (t->paced)
 		forget_due(t, 2); /* so that they go faster than they come */
 }

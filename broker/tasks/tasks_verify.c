@@ -103,7 +103,8 @@ static bool verify_owner(void *ctx, enum blob_owner owner, uint64_t task)
 	struct verify *v = ctx;
 	uint32_t index;
 	const struct task_segment *s = segment_of(v->t, task, &index);
-	const struct hot *h = hot_find(v->t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(v->t, task, &copy);
 	static const char *const names[] = { "payload", "result", "yields" };
 	bool good = owner == BLOB_OF_PAYLOAD	? s && segment_is_live(s, index)
 		    : owner == BLOB_OF_RESULT	? h && h->final == TASK_DONE && h->result_addr != 0

@@ -48,7 +48,8 @@ static uint64_t naive_bytes(struct model *m, uint32_t owner)
 			continue;
 		if (task_locate(m->w->t, s->task, &addr, &item))
 			sum += s->bytes;
-		const struct hot *h = hot_find(m->w->t, s->task);
+		HOT_COPY(copy);
+		const struct hot *h = task_find(m->w->t, s->task, &copy);
 		if (h && h->final != TASK_UNKNOWN && h->result_addr)
 			sum += h->result_size;
 	}

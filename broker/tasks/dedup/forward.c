@@ -182,7 +182,7 @@ void forwards_expire(struct tasks *t)
 {
 	struct forward *f;
 	for (uint32_t left = REVIEW_TASKS_MAX; left > 0 && (f = first_ended(t->dedup)) != NULL && f->review_ms <= t->time_ms; left--) {
-		if (hot_find(t, f->task))
+		if (task_has_details(t, f->task))
 			review_later(t, f);
 		else
 			left -= forward_shrink(t, f, left) - 1;

@@ -17,7 +17,8 @@ static enum wipe task_wiped(const struct tasks *t, uint64_t task)
 void task_wipe(struct tasks *t, uint64_t task, enum wipe why)
 {
 	struct recent *r = &t->recent[task & t->recent_mask];
-	struct hot *h = hot_find(t, task);
+	HOT_COPY(copy);
+	struct hot *h = task_find(t, task, &copy);
 	if (h)
 		task_forget(t, h);
 	if (r->task == task)

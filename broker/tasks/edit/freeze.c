@@ -2,6 +2,7 @@
 #include "freeze.h"
 
 #include "broker/tasks/lease.h"
+#include "broker/tasks/results/packed.h"
 
 /* tasks_tick has taken the timers that came due out of the heap. */
 static void thaw(struct tasks *t, const bool *thawed, uint64_t now_ms)
@@ -50,15 +51,35 @@ uint64_t tasks_leased_in(const struct tasks *t, struct span vnet)
 	return leased;
 }
 
+/* A cursor has the place in its table, above that the size of the table, and in its highest bit which table that is. */
+enum { SIZE_SHIFT = 56 };
+#define IN_PACKED (1ull << 63)
+
+static uint64_t next_in_table(const struct tasks *t, uint64_t *at)
+{
+	/* A table that was resized has another order, so its walk begins again. */
+	const uint64_t in_packed = *at & IN_PACKED;
+	const uint32_t cap = in_packed ? t->packed.pages.cap : t->hots.pages.cap;
+	const uint64_t table = in_packed | (uint64_t)__builtin_ctz(cap | 1u << 31) << SIZE_SHIFT;
+	uint64_t task = 0, place = *at >> SIZE_SHIFT << SIZE_SHIFT == table ? *at - table : 0;
+
+	if (in_packed)
+		task = packed_next(t, &place);
+	else
+		(void)hots_next(t, &place, &task);
+	*at = table + place;
+	return task;
+}
+
 uint64_t tasks_next_object(const struct tasks *t, uint64_t *at, uint32_t *queue)
 {
-	/* A table that was resized has another order, so the walk begins again. The cursor has the size in its highest byte. */
-	enum { SIZE_SHIFT = 56 };
-	const uint64_t size = (uint64_t)__builtin_ctz(t->hots.pages.cap | 1u << 31) << SIZE_SHIFT;
-	uint64_t task = 0, place = *at >> SIZE_SHIFT << SIZE_SHIFT == size ? *at - size : 0;
+	uint64_t task = next_in_table(t, at);
+	if (task == 0 && !(*at & IN_PACKED)) {
+		*at = IN_PACKED;
+		task = next_in_table(t, at);
+	}
 
-	const struct hot *h = hots_next(t, &place, &task);
-	*at = size + place;
-	*queue = h ? class_queue(h->class) : 0;
-	return h ? task : 0;
+	HOT_COPY(copy);
+	*queue = task ? class_queue(task_find(t, task, &copy)->class) : 0;
+	return task;
 }

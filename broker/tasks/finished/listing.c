@@ -3,6 +3,8 @@
  * Tasks that have a payload are found through their segments. Other finished tasks are in the table of recent outcomes, or retained. */
 #include "listed.h"
 
+#include "broker/tasks/results/packed.h"
+
 enum { STEPS_MAX = 1 << 15, SCAN_MAX = 1 << 18, DENSE_FACTOR = 8 };
 
 struct page {
@@ -81,7 +83,8 @@ static bool fits_object(const struct page *p, const struct hot *h)
 /* For a task without a payload. As in tasks_list, a task of which only the outcome is remembered is listed only under its state. */
 static bool fits_finished(const struct page *p, uint64_t task)
 {
-	const struct hot *h = hot_find(p->t, task);
+	HOT_COPY(copy);
+	const struct hot *h = task_find(p->t, task, &copy);
 	const struct recent *r = &p->t->recent[task & p->t->recent_mask];
 	if (h)
 		return fits_object(p, h);
@@ -218,7 +221,7 @@ static void walk_finished(struct page *p)
 	for (uint32_t i = 0; p->l->state != TASK_UNKNOWN && i <= t->recent_mask; i++) {
 		const struct recent *r = &t->recent[(task - i) & t->recent_mask];
 		const bool is_ahead = r->task <= task && r->task >= p->low;
-		if (is_ahead && fits(p, r->queue, r->state) && !hot_find(t, r->task))
+		if (is_ahead && fits(p, r->queue, r->state) && !task_has_details(t, r->task))
 			consider(p, r->task);
 	}
 
@@ -230,6 +233,11 @@ static void walk_finished(struct page *p)
 				consider(p, h->task);
 		}
 	}
+
+	const bool wants_successes = p->l->state == TASK_UNKNOWN || p->l->state == TASK_DONE;
+	for (uint64_t at = 0, packed; wants_successes && (packed = packed_next(t, &at)) != 0;)
+		if (packed <= task)
+			consider(p, packed);
 }
 
 uint32_t tasks_listing(struct tasks *t, const struct task_listing *l, uint64_t *out, uint64_t *next)

@@ -20,17 +20,12 @@ static void shrink_maps(struct tasks *t)
 		map64_shrink(&t->dedup->forwards, &t->memory);
 	}
 
-	/* A compaction walks over these two in several turns. */
+	/* A compaction walks over these in several turns. */
 	if (!compaction_is_walking(t)) {
 		map64_shrink(&t->hots.pages, &t->memory);
+		map64_shrink(&t->packed.pages, &t->memory);
 		map64_shrink(&t->moved, &t->memory);
 	}
-}
-
-static void shrink_shelves(struct tasks *t, const struct retention *r)
-{
-	for (uint32_t i = 0; i < r->soonest.count; i++)
-		heap_shrink(t, retained_heap(r->soonest.items[i].hot));
 }
 
 bool tasks_shrink(struct tasks *t)
@@ -40,8 +35,8 @@ bool tasks_shrink(struct tasks *t)
 
 	shrink_maps(t);
 	heap_shrink(t, &t->timers);
-	shrink_shelves(t, &t->retained);
-	shrink_shelves(t, &t->inputs);
+	retained_shrink(t, &t->retained);
+	retained_shrink(t, &t->inputs);
 	after_shrink(t);
 	flow_shrink(t);
 	return false;

@@ -80,7 +80,7 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	struct stored_revision revision = { 0, 0 };
 	if (!r->failed && stored.flags & FLAG_REVISED)
 		read_into(r, &revision, sizeof revision);
-	struct hot *h = r->failed || stored.task == 0 ? NULL : hot_find(t, stored.task);
+	struct hot *h = r->failed || stored.task == 0 ? NULL : task_unpack(t, stored.task);
 	if (!h || h->has_journal || revision.child_count > UINT16_MAX)
 		return false;
 	const struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,

@@ -304,7 +304,7 @@ static void a_flood_of_results_pushes_out_none_of_a_vnet_that_keeps_less(void **
 		client_free(&c);
 	}
 	for (uint64_t task = 1; task <= 40; task++)
-		assert_int_equal(hot_find(w.shard->tasks, task) != NULL, task <= 3 || task == 30 || task > 34);
+		assert_int_equal(task_has_details(w.shard->tasks, task), task <= 3 || task == 30 || task > 34);
 	world_close(&w);
 }
 
