@@ -340,6 +340,7 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 	struct delivery *d = malloc(size_add(sizeof *d, size_add(from->meta.len, from->payload.len)));
 	ENSURE(d != NULL);
 	d->refs = 1; /* ours */
+	d->capacity = from->meta.len + from->payload.len;
 	d->flow_keys = NULL;
 	struct frame frame = *from;
 	frame.meta = span_of(d->bytes, from->meta.len);

@@ -73,7 +73,8 @@ TABLES = {
     "Latency from the scheduled submit until a worker has the task, and until the broker has answered its acknowledgement. Hillock's "
     "worker asks for a prompt answer. JetStream and RabbitMQ send none.": STEADY,
     "Producers x workers, each with its own connection and one task in flight, from equally thin clients. Valkey and Redis use LPUSH and "
-    "BLMOVE. TCP segments are counted for the whole network namespace.": FLEETS,
+    "BLMOVE, and answer each completion at once. Hillock sends that answer with the next task, as it does for its libraries, and the "
+    "ceiling sends none. TCP segments are counted for the whole network namespace.": FLEETS,
 }
 Sample = dict[str, float]  # by metric
 Figures = dict[tuple[str, Case, str], dict[Peer, float]]  # by pass, case and metric
