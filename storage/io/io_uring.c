@@ -160,6 +160,7 @@ static uint32_t reap(struct io *io, uint64_t deadline_ns)
 		}
 		if (handled == 0 && now < deadline_ns) {
 			sleep_until(u, now, deadline_ns);
+			u->writer.stint.slept_ns += os_now() - now;
 			handled = drain(u);
 		}
 	}

@@ -61,8 +61,8 @@ static bool writer_takes(struct uring *u, struct io_op *op, int fd)
 {
 	struct uring_writer *w = &u->writer;
 	op->impl[1] = op->kind == IO_WRITE && w->worker && !w->op && u->os.files[op->file].synced ? os_now() : 0;
-	if (op->impl[1] && !op->hurried)
-		stint_begin_write(&w->stint, op->impl[1] - w->ended_ns, op->len);
+	if (op->impl[1])
+		stint_begin_write(&w->stint, op->hurried ? 0 : op->impl[1] - w->ended_ns, op->len);
 	if (!op->impl[1] || w->stint.left == 0)
 		return false;
 	w->op = op;

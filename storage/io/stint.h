@@ -4,6 +4,7 @@
  * difference between the two counts. Begins as zeros. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 enum {
@@ -18,19 +19,30 @@ struct stint {
 	uint32_t left, length;      /* writes that the thread has still to make, and got last */
 	uint64_t since;             /* writes of the ring since then */
 	int64_t ring_ns, thread_ns; /* running means */
+	uint64_t slept_ns;          /* the loop adds its sleeps; counted from the last start or end of a write */
 };
+
+/* Ends a write, or a pause between two. Its length says something only if the loop has slept for most of it. A busy loop is itself late
+ * to start a write and to see its end, and the thread would then only compete with it for a core. */
+static inline bool stint_loop_has_waited(struct stint *s, uint64_t ns)
+{
+	const bool has_waited = s->slept_ns > ns / 2;
+	s->slept_ns = 0;
+	return has_waited;
+}
 
 /* A small write after a pause is part of a light load. That does not miss the time of two wake-ups, but a write that waits for a tick
  * would be its slowest. So the thread makes this write and the next, which usually has the task's result. */
 static inline void stint_begin_write(struct stint *s, uint64_t idle_ns, uint64_t bytes)
 {
-	if (idle_ns >= STINT_IDLE_NS && bytes <= STINT_SMALL_BYTES && s->left < 2)
+	if (stint_loop_has_waited(s, idle_ns) && idle_ns >= STINT_IDLE_NS && bytes <= STINT_SMALL_BYTES && s->left < 2)
 		s->left = 2;
 }
 
 static inline void stint_thread_wrote(struct stint *s, int64_t ns)
 {
 	s->left--;
+	s->slept_ns = 0;
 	s->thread_ns += (ns - s->thread_ns) / (s->thread_ns == 0 ? 1 : 32);
 	s->ring_ns = s->thread_ns; /* it begins its next turn as an equal */
 }
@@ -38,6 +50,9 @@ static inline void stint_thread_wrote(struct stint *s, int64_t ns)
 /* The sooner the ring falls behind again, the longer the thread has the writes. */
 static inline void stint_ring_wrote(struct stint *s, int64_t ns)
 {
+	if (!stint_loop_has_waited(s, (uint64_t)ns) && ns >= STINT_SLOW_NS)
+		return;
+
 	s->since++;
 	s->ring_ns += (ns - s->ring_ns) / 16;
 	if (ns < STINT_SLOW_NS)

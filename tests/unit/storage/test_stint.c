@@ -31,10 +31,14 @@ static uint32_t share(struct stint *s, struct machine m)
 	for (int i = 0; i < WRITES; i++) {
 		int64_t us = m.disk_us + (below(100) < m.late_percent ? below(4000) : 0);
 		by_thread += s->left > 0;
-		if (s->left > 0)
+		if (s->left > 0) {
 			stint_thread_wrote(s, (us + THREAD_US) * 1000);
-		else
-			stint_ring_wrote(s, (us + (below(100) < m.tick_percent ? m.tick_us : 0)) * 1000);
+			continue;
+		}
+
+		us += below(100) < m.tick_percent ? m.tick_us : 0;
+		s->slept_ns += (uint64_t)us * 1000;
+		stint_ring_wrote(s, us * 1000);
 	}
 	return by_thread * 100 / WRITES;
 }
@@ -67,17 +71,37 @@ static void test_what_is_over_is_forgotten(void **state)
 	assert_in_range(share(&s, (struct machine){ .disk_us = 150 }), 0, 5);
 }
 
+static void a_loop_that_is_late_itself_keeps_the_ring(void **state)
+{
+	struct stint s = { 0 };
+	(void)state;
+	for (int i = 0; i < 100; i++) {
+		stint_begin_write(&s, 600000, 4096);
+		assert_int_equal(s.left, 0);
+
+		s.slept_ns += 200000;
+		stint_ring_wrote(&s, 1500000);
+		assert_int_equal(s.left, 0);
+	}
+}
+
+static void begin_after_sleep(struct stint *s, uint64_t ns, uint64_t bytes)
+{
+	s->slept_ns += ns;
+	stint_begin_write(s, ns, bytes);
+}
+
 static void a_light_load_gets_the_thread_and_a_heavy_one_does_not(void **state)
 {
 	struct stint s = { 0 };
 	(void)state;
-	stint_begin_write(&s, 100000, 4096);   /* a producer that waits for each confirm */
-	stint_begin_write(&s, 1000000, 65536); /* a large batch */
+	begin_after_sleep(&s, 100000, 4096);   /* a producer that waits for each confirm */
+	begin_after_sleep(&s, 1000000, 65536); /* a large batch */
 	assert_int_equal(s.left, 0);
-	stint_begin_write(&s, 600000, 4096);
+	begin_after_sleep(&s, 600000, 4096);
 	assert_int_equal(s.left, 2);
 	s.left = 100;
-	stint_begin_write(&s, 600000, 4096);
+	begin_after_sleep(&s, 600000, 4096);
 	assert_int_equal(s.left, 100);
 }
 
@@ -87,6 +111,7 @@ int main(void)
 		cmocka_unit_test(test_the_ring_keeps_the_writes_where_the_thread_is_no_quicker),
 		cmocka_unit_test(test_the_thread_has_them_where_the_ring_waits_for_ticks),
 		cmocka_unit_test(a_light_load_gets_the_thread_and_a_heavy_one_does_not),
+		cmocka_unit_test(a_loop_that_is_late_itself_keeps_the_ring),
 		cmocka_unit_test(test_what_is_over_is_forgotten),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
