@@ -7,10 +7,12 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -27,7 +29,7 @@ type Tx interface {
 type Row interface{ Scan(dest ...any) error }
 
 // QueryFunc runs a query that returns one row, in your transaction. It connects TaskType.SubmitVia to any PostgreSQL driver.
-// SubmitVia calls it twice if the transaction has not written anything yet.
+// SubmitVia may call it twice if the transaction has not written anything yet.
 type QueryFunc func(ctx context.Context, query string, args ...any) Row
 
 // Pgx adapts a pgx.Tx for TaskType.SubmitVia. A pool or a connection does not fit.
@@ -88,18 +90,15 @@ func (t *TaskType[In, Out]) SubmitTx(ctx context.Context, tx Tx, input In, optio
 	return t.SubmitVia(ctx, query, input, options...)
 }
 
-// SubmitVia is SubmitTx for a driver that does not use database/sql. If the query runs outside a transaction, it writes nothing and
-// returns ErrInvalidInput.
+// SubmitVia is SubmitTx for a driver that does not use database/sql. If the query runs outside a transaction, the row is committed at
+// once, and slog.Default() gets one warning.
 //
 //	task, err := Confirm.SubmitVia(ctx, hillock.Pgx(tx), order)
 func (t *TaskType[In, Out]) SubmitVia(ctx context.Context, query QueryFunc, input In, options ...Option) (OutboxTask[Out], error) {
-	return t.submitRow(ctx, query, writeRowInTransaction, input, options)
+	return t.submitRow(ctx, query, writeRowAndWarn, input, options)
 }
 
-// notWritten stands in for the id of a row. It is not empty, because the fake query of a unit test may leave the id so.
-const notWritten = "not written"
-
-// rowWriter runs the SQL expression submit. The id is notWritten if it has refused to.
+// rowWriter runs the SQL expression submit.
 type rowWriter func(ctx context.Context, query QueryFunc, submit string, args []any) (id string, transaction sql.NullString, err error)
 
 func writeRow(ctx context.Context, query QueryFunc, submit string, args []any) (id string, transaction sql.NullString, err error) {
@@ -107,23 +106,32 @@ func writeRow(ctx context.Context, query QueryFunc, submit string, args []any) (
 	return id, transaction, err
 }
 
-// transactionMark tells a transaction from all others, even before it has written anything.
-const transactionMark = "pg_backend_pid()::text || ' ' || now()::text"
+// firstWrite precedes the id of a transaction that had written nothing before. A third column would not fit the fake query of a unit test.
+const firstWrite = "first "
 
-// writeRowInTransaction writes only in a transaction that outlasts the statement, because a function does not show where its queries go.
-// A transaction that has written before proves that by its id. Any other returns its mark, which a second statement must find again.
-func writeRowInTransaction(
-	ctx context.Context, query QueryFunc, submit string, args []any,
-) (id string, transaction sql.NullString, err error) {
-	writeIf := func(condition string, args []any) error {
-		statement := fmt.Sprintf("SELECT CASE WHEN %[1]s THEN %[2]s ELSE '%[4]s' END, "+
-			"CASE WHEN %[1]s THEN pg_current_xact_id()::text ELSE %[3]s END", condition, submit, transactionMark, notWritten)
-		return query(ctx, statement, args...).Scan(&id, &transaction)
+var hasWarnedOfAutocommit atomic.Bool
+
+// writeRowAndWarn warns once if the transaction ends with the statement. A function that queries a pool is a mistake, but it cannot be
+// refused, because it looks the same as one that queries a connection in autocommit.
+func writeRowAndWarn(ctx context.Context, query QueryFunc, submit string, args []any) (id string, transaction sql.NullString, err error) {
+	statement := "SELECT " + submit + ", prefix || pg_current_xact_id()::text FROM (SELECT CASE WHEN " +
+		"pg_current_xact_id_if_assigned() IS NULL THEN '" + firstWrite + "' ELSE '' END AS prefix OFFSET 0) AS evaluated_first"
+	if err = query(ctx, statement, args...).Scan(&id, &transaction); err != nil {
+		return id, transaction, err
 	}
 
-	err = writeIf("pg_current_xact_id_if_assigned() IS NOT NULL", args)
-	if err == nil && id == notWritten {
-		err = writeIf(transactionMark+" = $4::text", append(args, transaction.String))
+	var isFirstWrite bool
+	transaction.String, isFirstWrite = strings.CutPrefix(transaction.String, firstWrite)
+	if !isFirstWrite || hasWarnedOfAutocommit.Load() {
+		return id, transaction, nil
+	}
+
+	var current sql.NullString
+	err = query(ctx, "SELECT pg_current_xact_id_if_assigned()::text").Scan(&current)
+	hasEnded := err == nil && current != transaction
+	if hasEnded && !hasWarnedOfAutocommit.Swap(true) {
+		slog.Warn("hillock: the outbox query does not run in a transaction, so a rollback would not discard the task; " +
+			"unless you intend that, begin one and pass it")
 	}
 	return id, transaction, err
 }
@@ -143,10 +151,6 @@ func (t *TaskType[In, Out]) submitRow(
 	task.ID, task.transaction, err = write(ctx, query, schema+".submit($1::text, $2::bytea, $3::text::jsonb)::text", args)
 	if err != nil {
 		return OutboxTask[Out]{}, fmt.Errorf("cannot write %s to the outbox: %w", t.name, err)
-	}
-	if task.ID == notWritten {
-		const reason = "the query does not run in a transaction, so a rollback would not discard the task; begin one, and pass that"
-		return OutboxTask[Out]{}, newError(ErrInvalidInput, reason).withOutcome(false)
 	}
 	return task, nil
 }

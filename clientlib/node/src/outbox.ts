@@ -7,6 +7,7 @@ import { definitionOf, encodeInput, type AnyDefinition, type Target } from "./de
 import { errorOf, invalid } from "./errors.js";
 import type { WaitOptions } from "./link.js";
 import { checkOptions, TASK_OPTIONS, taskHead, timeoutOf, WAIT_OPTIONS, withDefaults, type TaskOptions } from "./options.js";
+import { safeLogger } from "./settings.js";
 import type { Task } from "./task.js";
 import { onAbort, performance, sleep, startTimer } from "./timing.js";
 import { encoded, headersOf } from "./values.js";
@@ -17,6 +18,8 @@ const { Dedup, ErrorCode, Redelivery } = wire;
 /** A `Pool` or a `Client` of node-postgres, a `DataSource` or `EntityManager` of TypeORM, or any object with the same `query`. */
 export interface Database {
   query(text: string, values: unknown[]): Promise<{ rows: unknown[] }>;
+  /** A wrapper sets this if it holds a pool and not a transaction. `submitIn` then refuses it. */
+  readonly isPool?: boolean;
 }
 
 /** The result of `pool.connect()`, or an object whose queries all run in one transaction. */
@@ -121,39 +124,51 @@ async function queryRow<Row>(database: Database, text: string, values: unknown[]
   return row as Row;
 }
 
+/** A `DataSource`, a `QueryRunner` or an `EntityManager`. The first two have one of the last. */
+interface TypeOrmObject {
+  "@instanceof"?: unknown;
+  manager?: TypeOrmObject;
+  queryRunner?: { isTransactionActive: boolean };
+}
+
+/** Refuses what is known to run outside the caller's transaction. */
+function checkTransaction(db: DatabaseClient & TypeOrmObject): void {
+  if (db.totalCount !== undefined) {
+    throw invalid("submitIn: a Pool would run outside your transaction; pass the client from pool.connect() on which you ran BEGIN");
+  }
+
+  const isTypeOrm = typeof db["@instanceof"] === "symbol";
+  const isOutside = isTypeOrm ? !(db.manager ?? db).queryRunner?.isTransactionActive : db.isPool === true;
+  if (isOutside) {
+    throw invalid("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
+      "pass the object that your library gives you for the transaction");
+  }
+}
+
 interface Written {
   id: string;
   transaction: string;
+  /** The transaction's id before this statement. It has none until its first write. */
+  earlier: string | null;
 }
 
-/** Tells a transaction from all others, even before it has written anything. */
-const TRANSACTION_MARK = "pg_backend_pid()::text || ' ' || now()::text";
+let hasWarned = false;
 
-/** How many calls in this transaction are between their two statements. A rollback to a savepoint resets it too. */
-const UNFINISHED = "coalesce(nullif(current_setting('hillock.unfinished', true), ''), '0')::integer";
-
-/**
- * Writes the row only in a transaction that outlasts the statement, because a wrapper does not show where its queries go.
- * A transaction that has written before proves that by its id. Any other returns its mark, which a second statement must find again.
- * A call that follows an unfinished one also takes two statements, or its row would overtake.
- */
-async function writeInTransaction(db: Database, submit: string, values: unknown[]): Promise<Written> {
-  type Answer = { id: string | null; transaction: string };
-  const writeIf = (condition: string, unfinished: string, more: unknown[]): Promise<Answer> => queryRow(db,
-    `SELECT CASE WHEN writes THEN ${submit} END AS id,
-      CASE WHEN writes THEN pg_current_xact_id()::text ELSE ${TRANSACTION_MARK} END AS transaction,
-      set_config('hillock.unfinished', (${unfinished})::text, true)
-    FROM (SELECT n, ${condition} AS writes FROM (SELECT ${UNFINISHED} AS n OFFSET 0) u OFFSET 0) w`, [...values, ...more]);
-
-  const first = await writeIf("n = 0 AND pg_current_xact_id_if_assigned() IS NOT NULL", "n + (NOT writes)::integer", []);
-  const { id, transaction } = first.id === null
-    ? await writeIf(`n > 0 AND ${TRANSACTION_MARK} = $4::text`, "n - writes::integer", [first.transaction])
-    : first;
-  if (id === null) {
-    throw invalid("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
-      "pass the object that your library gives you for the transaction, and await submitIn before it ends");
+/** A wrapper around a pool is a mistake, but looks the same as one around a connection in autocommit. So this only warns, once. */
+async function warnIfEnded(db: Database, transaction: string): Promise<void> {
+  try {
+    const { id } = await queryRow<{ id: string | null }>(db, "SELECT pg_current_xact_id_if_assigned()::text AS id", []);
+    if (id === transaction || hasWarned) return;
+  } catch (error) {
+    // An error of the server aborts the transaction. Otherwise, the caller's library may just have ended it after the write.
+    const { severity, cause } = Object(error) as { severity?: string; cause?: { severity?: string } };
+    if (severity ?? cause?.severity) throw error;
+    return;
   }
-  return { id, transaction };
+
+  hasWarned = true;
+  safeLogger(undefined).warn("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
+    "unless you intend that, wrap the object that your library gives you for the transaction, and await submitIn before it ends");
 }
 
 interface Status {
@@ -247,16 +262,14 @@ class OutboxHandle<Output, Yield> implements OutboxTask<Output, Yield> {
  * await db.query("COMMIT");
  * ```
  *
- * On a client of node-postgres without `BEGIN`, the row is committed at once. Any other object is refused outside a transaction.
+ * Without `BEGIN`, the row is committed at once, and a wrapper causes one warning. An object that is known to be a pool is refused.
  * The errors of your driver are passed on unchanged, and abort the transaction like those of any other statement.
  */
 export async function submitIn<Input, Output, Yield>(
   db: DatabaseClient, target: Target<Input, Output, Yield>, input: NoInfer<Input>, given: SubmitInOptions<NoInfer<Input>> = {},
 ): Promise<OutboxTask<Output, Yield>> {
   checkDatabase("submitIn: the first argument", db);
-  if (db.totalCount !== undefined) {
-    throw invalid("submitIn: a Pool would run outside your transaction; pass the client from pool.connect() on which you ran BEGIN");
-  }
+  checkTransaction(db);
   const definition = definitionOf(target);
   checkOptions(definition.name, given, SUBMIT_IN_OPTIONS);
   if (input instanceof BlobRef) throw invalid(`${definition.name}: an outbox cannot keep a blob alive; pass the content itself`);
@@ -266,11 +279,13 @@ export async function submitIn<Input, Output, Yield>(
   const content = encodeInput(definition, input, true);
   const payload = Buffer.from(content instanceof Promise ? await content : content);
 
-  const [submit, values] = [`${schema}.submit($1::text, $2::bytea, $3::text::jsonb)::text`, [definition.name, payload, stored]];
+  const text = `SELECT ${schema}.submit($1::text, $2::bytea, $3::text::jsonb)::text AS id, pg_current_xact_id()::text AS transaction,
+    earlier FROM (SELECT pg_current_xact_id_if_assigned()::text AS earlier OFFSET 0) AS evaluated_first`;
+  const { id, transaction, earlier } = await queryRow<Written>(db, text, [definition.name, payload, stored]);
+
   const isPgClient = "connectionParameters" in db; // one connection, on which the caller decides whether to run BEGIN
-  const { id, transaction } = isPgClient
-    ? await queryRow<Written>(db, `SELECT ${submit} AS id, pg_current_xact_id()::text AS transaction`, values)
-    : await writeInTransaction(db, submit, values);
+  const mayBePool = earlier === null && !isPgClient;
+  if (mayBePool && !hasWarned) await warnIfEnded(db, transaction);
   return new OutboxHandle(id, definition, schema, transaction);
 }
 

@@ -70,14 +70,21 @@ test("an object outside a transaction is refused, and writes no row", async (t) 
     "a DataSource": dataSource, "its manager": dataSource.manager, "a QueryRunner": runner, "a pool": pool,
     knex, Drizzle: db, Prisma: prisma,
     "wrapped knex": fromKnex(knex), "wrapped Drizzle": fromDrizzle(db), "wrapped Prisma": fromPrisma(prisma),
-    "a wrapped pool": { query: (text: string, values: unknown[]) => pool.query(text, values) },
-    "a transaction for each query": { query: (text: string, values: unknown[]) => dataSource.transaction((tx) => tx.query(text, values)) },
   };
 
   for (const [name, object] of Object.entries(outside)) {
     await assert.rejects(submitIn(object as Database, confirm, name), { code: "INVALID_INPUT", message: /transaction|wrapper/ }, name);
   }
   assert.deepEqual(await inputs(), []);
+});
+
+test("a wrapper that hides its pool gets a warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => undefined);
+  await submitIn({ query: (text, values) => dataSource.transaction((tx) => tx.query(text, values)) }, confirm, "own transaction");
+  assert.equal(warn.mock.callCount(), 1); // it is given once, so no earlier test has caused it
+
+  await submitIn({ query: (text, values) => pool.query(text, values) }, confirm, "autocommit");
+  assert.deepEqual(await inputs(), ["own transaction", "autocommit"]);
 });
 
 test("a client of node-postgres can still submit without a transaction", async (t) => {

@@ -47,26 +47,43 @@ test("a pool is refused by the compiler and at run time", async () => {
   await assert.rejects(submitIn(pool, next, { n: 1n }), /a Pool would run outside your transaction/);
 });
 
-test("calls on a wrapper that are not awaited keep their order, or fail", async () => {
-  const submit = (db: pg.PoolClient, input: string): Promise<unknown> =>
-    submitIn({ query: (statement, values) => db.query(statement, values) }, "unawaited", input, { schema: 'Idle "é"' });
-  const written = async (db: pg.Pool | pg.PoolClient): Promise<string[]> => (await db.query(
-    `SELECT encode(payload, 'escape') AS input FROM "Idle ""é""".outbox WHERE type = 'unawaited' ORDER BY seq`,
-  )).rows.map(({ input }) => /first|second|third/.exec(input)![0]);
+const submitWrapped = (db: pg.PoolClient, type: string, input: string): Promise<unknown> =>
+  submitIn({ query: (statement, values) => db.query(statement, values) }, type, input, { schema: 'Idle "é"' });
 
+const written = async (db: pg.Pool | pg.PoolClient, type: string): Promise<string[]> => (await db.query(
+  `SELECT encode(payload, 'escape') AS input FROM "Idle ""é""".outbox WHERE type = $1 ORDER BY seq`, [type],
+)).rows.map(({ input }) => /first|second|third/.exec(input)![0]);
+
+test("a wrapper in autocommit writes its rows, with one warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => undefined);
+  await transaction(async (db) => {
+    for (const input of ["first", "second"]) await submitWrapped(db, "autocommit", input);
+  }, "ROLLBACK");
+  assert.equal(warn.mock.callCount(), 0);
+
+  const db = await pool.connect();
+  t.after(() => db.release());
+  for (const input of ["second", "third"]) await submitWrapped(db, "autocommit", input);
+  assert.deepEqual(await written(pool, "autocommit"), ["second", "third"]);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments.join(), /a rollback would not discard the task/);
+});
+
+test("calls on a wrapper that are not awaited keep their order, and follow their transaction", async () => {
+  const submit = (db: pg.PoolClient, input: string): Promise<unknown> => submitWrapped(db, "unawaited", input);
   await transaction(async (db) => {
     await Promise.all([submit(db, "first"), db.query("SELECT pg_current_xact_id()"), submit(db, "second")]);
-    const [, rows] = await Promise.all([submit(db, "third"), written(db)]); // one statement, once the transaction has written
+    const [, rows] = await Promise.all([submit(db, "third"), written(db, "unawaited")]);
     assert.deepEqual(rows, ["first", "second", "third"]);
   }, "ROLLBACK");
 
-  for (const end of ["COMMIT AND CHAIN", "ROLLBACK AND CHAIN", "ROLLBACK TO start"]) {
+  for (const [input, end] of Object.entries({ first: "COMMIT AND CHAIN", second: "ROLLBACK AND CHAIN", third: "ROLLBACK TO start" })) {
     await transaction(async (db) => {
       await db.query("SAVEPOINT start");
-      await Promise.all([assert.rejects(submit(db, "first"), { code: "INVALID_INPUT", message: /await submitIn/ }, end), db.query(end)]);
+      await Promise.all([submit(db, input), db.query(end)]);
     });
   }
-  assert.deepEqual(await written(pool), []);
+  assert.deepEqual(await written(pool, "unawaited"), ["first"]);
 });
 
 test("a fake query method is called once, with the type, the payload and the options", async () => {

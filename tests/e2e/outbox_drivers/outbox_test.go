@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log"
 	"math"
 	"os"
 	"strings"
@@ -102,7 +103,7 @@ type poolAsTx struct{ *sql.DB }
 
 func (poolAsTx) Commit() error { return nil }
 
-func TestAQueryOutsideATransactionIsRefusedAndWritesNoRow(t *testing.T) {
+func TestAQueryOutsideATransactionWritesItsRowWithOneWarning(t *testing.T) {
 	kind := hillock.Define[int, int]("outside", hillock.WithOutboxSchema(`Idle "é"`))
 	rows := func() (count int) {
 		check(db.QueryRow(`SELECT count(*) FROM "Idle ""é""".outbox WHERE type = 'outside'`).Scan(&count))
@@ -118,14 +119,10 @@ func TestAQueryOutsideATransactionIsRefusedAndWritesNoRow(t *testing.T) {
 		return err
 	}
 
-	connection := must(db.Conn(ctx))
-	defer connection.Close()
-	_, disguised := kind.SubmitTx(ctx, poolAsTx{db}, 1)
-	for _, err := range []error{via(db), via(connection), disguised} {
-		if !errors.Is(err, hillock.ErrInvalidInput) || !errors.Is(err, hillock.ErrNotSubmitted) || rows() != 0 {
-			t.Fatalf("got %v and %d rows", err, rows())
-		}
-	}
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	warnings := func() int { return strings.Count(logged.String(), "a rollback would not discard the task") }
 
 	for _, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
 		tx := must(db.Begin())
@@ -133,8 +130,17 @@ func TestAQueryOutsideATransactionIsRefusedAndWritesNoRow(t *testing.T) {
 		must(kind.SubmitTx(ctx, struct{ *sql.Tx }{tx}, 1))
 		check(end(tx))
 	}
-	if rows() != 2 {
-		t.Fatalf("got %d rows, want those of the commit", rows())
+	if rows() != 2 || warnings() != 0 {
+		t.Fatalf("got %d rows and %d warnings, want only the rows of the commit", rows(), warnings())
+	}
+
+	connection := must(db.Conn(ctx))
+	defer connection.Close()
+	check(via(connection))
+	check(via(db))
+	must(kind.SubmitTx(ctx, poolAsTx{db}, 1))
+	if rows() != 5 || warnings() != 1 {
+		t.Fatalf("got %d rows and %d warnings, want 5 and 1", rows(), warnings())
 	}
 }
 
