@@ -16,6 +16,12 @@ import (
 	"hillock.invalid/hillock/internal/wire"
 )
 
+// Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops.
+const (
+	compensationSteps = 5  // a failure is forgotten after so many steps in a row have succeeded
+	sparedMax         = 20 // failures delay a Cancel by at most so many steps
+)
+
 // cancellation is the part of steps that belongs to this file.
 type cancellation struct {
 	marked bool // the handler has called Job.Compensation
@@ -26,6 +32,9 @@ type cancellation struct {
 
 	// With failed: the pattern of the step that returned the first failure. Later ones may belong to a compensation, which can loop too.
 	failedPattern string
+
+	successesSinceFailure int
+	sparedSteps           int // those that have ended after both a failure and a Cancel
 
 	failedIn       string // the goroutine that has got the first failure, or ""
 	parallel       bool   // steps have overlapped, or one has followed that failure in another goroutine
@@ -99,12 +108,26 @@ func (s *steps) repeatsFailedStep(name string) bool {
 	return s.failed && patternOf(name) == s.failedPattern
 }
 
+// noteOutcome is called before the handler gets an outcome other than Cancelled.
+func (s *steps) noteOutcome(state *stepState) {
+	if s.failed && state.afterCancel {
+		s.sparedSteps++
+	}
+	if state.outcome.State == wire.TaskStateDone {
+		s.successesSinceFailure++
+	}
+	if s.hasMovedOn(state) {
+		s.failed = false
+	}
+}
+
 // hasMovedOn reports whether the outcome of this step shows that the handler does not compensate for its failure.
 func (s *steps) hasMovedOn(state *stepState) bool {
 	if isOpenEnded(state.kind) {
 		return s.active == 1
 	}
-	return state.outcome.State == wire.TaskStateDone && !s.parallel && s.repeatsFailedStep(state.name)
+	isLoop := s.successesSinceFailure >= compensationSteps || s.repeatsFailedStep(state.name)
+	return state.outcome.State == wire.TaskStateDone && !s.parallel && isLoop
 }
 
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
@@ -115,7 +138,8 @@ func (s *steps) mustCancel(state *stepState) bool {
 	case s.marked:
 		state.spared = state.compensation
 	default:
-		followsFailure := s.failed && !isOpenEnded(state.kind) && !s.repeatsFailedStep(state.name)
+		mayCompensate := s.failed && s.sparedSteps < sparedMax
+		followsFailure := mayCompensate && !isOpenEnded(state.kind) && !s.repeatsFailedStep(state.name)
 		followsCancellation := s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
 		state.spared = followsFailure || followsCancellation
 	}
@@ -178,6 +202,7 @@ func (s *steps) holdBackFailure(ctx context.Context, name string) error {
 }
 
 func (s *steps) noteFailure(name string) {
+	s.successesSinceFailure = 0
 	if !s.failed {
 		s.failed, s.failedPattern = true, patternOf(name)
 	}

@@ -19,12 +19,15 @@ type stepState struct {
 	began     int        // the position of its first entry, or 0
 	scheduled int        // the position of its first Scheduled entry, or 0
 	ended     int        // the position of its outcome, or 0
-	deadline  time.Time  // of its wait; zero for none
-	failures  int        // of a Run
-	topics    []string   // of a Receive or Race that waits
-	redriven  bool       // a Receive whose outcome a Redrive has followed before another step began
-	unlisted  bool       // a Run or Child in progress without a durable entry
-	listed    bool       // listOthers has given it one
+
+	afterCancel bool // a Cancel was in force when it ended
+
+	deadline time.Time // of its wait; zero for none
+	failures int       // of a Run
+	topics   []string  // of a Receive or Race that waits
+	redriven bool      // a Receive whose outcome a Redrive has followed before another step began
+	unlisted bool      // a Run or Child in progress without a durable entry
+	listed   bool      // listOthers has given it one
 
 	// These describe the call of the step in this delivery.
 	used         bool
@@ -203,7 +206,7 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 		x.redrivable = append(x.redrivable, state)
 	}
 
-	state.outcome, state.ended = entry, x.position
+	state.outcome, state.ended, state.afterCancel = entry, x.position, x.cancelling
 	childHasWon := state.kind == wire.StepKindRace && entry.State == wire.TaskStateDone && !takesMessage(entry)
 	if state.kind == wire.StepKindWait || childHasWon {
 		x.waitedAt = x.arrivals

@@ -156,9 +156,7 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 	if state.outcome.State == wire.TaskStateCancelled {
 		return nil, nil, s.cancelled(ctx, name, state.ended)
 	}
-	if s.hasMovedOn(state) {
-		s.failed = false
-	}
+	s.noteOutcome(state)
 	outcome := *state.outcome
 	state.outcome.Value = nil // it can be large, and this delivery cannot ask for it again
 	return s, &outcome, nil

@@ -200,10 +200,10 @@ int call_outcome(const struct step_call *call, int code, struct hlk_step *out)
 		*out = (struct hlk_step){
 			.name = name, .data = "", .code = h->code, .attempt = h->attempt
 		};
-	if (h->state == TASK_DONE) {
-		cancel_note_success(&call->replay->cancel, call->step);
+
+	cancel_note_outcome(&call->replay->cancel, call->step);
+	if (h->state == TASK_DONE)
 		return call->kind == STEP_RUN ? call_give_value(call, &h->value, out) : HLK_OK;
-	}
 
 	if (h->state == TASK_CANCELLED)
 		(void)error_set(call->client, HLK_CANCELLED,

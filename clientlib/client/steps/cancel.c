@@ -5,6 +5,12 @@
 
 enum { UUID_CHARS_MIN = 32 };
 
+/* Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops. */
+enum {
+	COMPENSATION_STEPS = 5, /* a failure is forgotten after so many steps in a row have succeeded */
+	SPARED_MAX = 20,        /* failures delay a Cancel by at most so many steps */
+};
+
 /* The length of the number or UUID at the start of the text, or 0. */
 static size_t number_length(const char *text)
 {
@@ -41,9 +47,16 @@ void cancel_note_call(struct cancel_rule *rule, const struct journal_step *step,
 		rule->had_parallel_steps = true;
 }
 
-void cancel_note_success(struct cancel_rule *rule, const struct journal_step *step)
+void cancel_note_outcome(struct cancel_rule *rule, const struct journal_step *step)
 {
-	if (!rule->had_parallel_steps && repeats_failed_step(rule, step))
+	if (rule->got_failure && step->history.after_cancel)
+		rule->spared++;
+	if (step->history.state != TASK_DONE)
+		return;
+
+	rule->successes_since_failure++;
+	const bool is_loop = rule->successes_since_failure >= COMPENSATION_STEPS || repeats_failed_step(rule, step);
+	if (!rule->had_parallel_steps && is_loop)
 		cancel_forget_failure(rule);
 }
 
@@ -53,6 +66,7 @@ void cancel_note_failure(struct cancel_rule *rule, const struct journal_step *st
 	if (!rule->got_failure)
 		rule->failed = step;
 	rule->got_failure = true;
+	rule->successes_since_failure = 0;
 }
 
 void cancel_forget_failure(struct cancel_rule *rule)
@@ -72,7 +86,8 @@ bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j,
 	const bool is_open_ended = kind == STEP_SLEEP || kind == STEP_RECEIVE || kind == STEP_RACE;
 	const bool was_scheduled_before =
 	    step->history.state == TASK_SCHEDULED && step->history.first < j->cancelled_at;
-	const bool follows_failure = rule->got_failure && !is_open_ended && !repeats_failed_step(rule, step);
+	const bool may_compensate = rule->got_failure && rule->spared < SPARED_MAX;
+	const bool follows_failure = may_compensate && !is_open_ended && !repeats_failed_step(rule, step);
 	const bool follows_cancellation = rule->got_cancellation && !was_scheduled_before;
 	return !follows_failure && !follows_cancellation;
 }

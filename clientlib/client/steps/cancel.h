@@ -18,12 +18,14 @@ struct cancel_rule {
 	bool got_failure;                  /* of a step or a child, and not forgotten since */
 	const struct journal_step *failed; /* the step that returned the first of them, or NULL */
 	bool got_cancellation;
+	uint32_t successes_since_failure;
+	uint32_t spared; /* the steps that have ended after both a failure and a Cancel */
 };
 
 /* The handler begins a step. `others_are_open`: an attempt of another step is running. */
 void cancel_note_call(struct cancel_rule *rule, const struct journal_step *step, bool others_are_open);
-/* The step is Done. If it is the next round of a loop, the failure is forgotten. */
-void cancel_note_success(struct cancel_rule *rule, const struct journal_step *step);
+/* The step has ended. If its success shows that the handler is in a loop, the failure is forgotten. */
+void cancel_note_outcome(struct cancel_rule *rule, const struct journal_step *step);
 /* `step` is NULL for a child that no step has waited for. */
 void cancel_note_failure(struct cancel_rule *rule, const struct journal_step *step);
 void cancel_forget_failure(struct cancel_rule *rule);

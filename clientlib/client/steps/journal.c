@@ -106,6 +106,7 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 	if (e->kind == STEP_WAIT || (takes_arrival && !message))
 		j->waited = j->arrivals;
 
+	h->after_cancel = j->has_cancel;
 	if (e->state == TASK_FAILED || e->state == TASK_CANCELLED)
 		j->failed_at = j->written;
 	if (e->state == TASK_CANCELLED && j->cancelled_at == 0)

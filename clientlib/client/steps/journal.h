@@ -23,6 +23,7 @@ struct step_history {
 	uint64_t ref;         /* while it is scheduled: the deadline on the caller's clock, or
 				 STEP_NO_DEADLINE */
 	uint32_t first, last; /* the values of journal.written at its first and its last entry */
+	bool after_cancel;    /* a Cancel was in force when it ended */
 	struct journal_value value;
 };
 

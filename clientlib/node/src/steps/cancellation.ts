@@ -20,6 +20,12 @@ export interface Step {
 /** The kinds that can wait for a long time without doing any work, even through a child. */
 const IDLE_KINDS: readonly number[] = [StepKind.Sleep, StepKind.Receive, StepKind.Race];
 
+// Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops.
+/** A failure is forgotten after so many steps in a row have succeeded. */
+const COMPENSATION_STEPS = 5;
+/** Failures delay a Cancel by at most so many steps. */
+const SPARED_MAX = 20;
+
 /** A name without its numbers and UUIDs. It is the same in each round of a loop. */
 function patternOf(name: string): string {
   return name.replace(/[0-9a-fA-F-]{32,}|[0-9]+/g, "0");
@@ -33,6 +39,8 @@ export class Cancellation {
   #gotCancellation = false;
   /** The pattern of the step that returned the first failure. Later failures may belong to a compensation, which can loop too. */
   #failedPattern = "";
+  #successesSinceFailure = 0;
+  #spared = 0;
   #inProgress = 0;
   #hadParallelSteps = false;
   /** The steps that an earlier delivery may have been running when it ended. */
@@ -54,7 +62,8 @@ export class Cancellation {
     if (!this.history.cancelling) return false;
     if (this.marked) return !compensates;
 
-    const followsFailure = this.#gotFailure && !IDLE_KINDS.includes(kind) && !this.#repeatsFailedStep(name);
+    const mayCompensate = this.#gotFailure && this.#spared < SPARED_MAX;
+    const followsFailure = mayCompensate && !IDLE_KINDS.includes(kind) && !this.#repeatsFailedStep(name);
     const followsCancellation = this.#gotCancellation && !this.history.beganBeforeCancellation(name);
     return !followsFailure && !followsCancellation;
   }
@@ -93,15 +102,25 @@ export class Cancellation {
     this.#inProgress++;
   }
 
+  /** The step has its outcome, which the program has not got yet. */
+  noteOutcome({ name }: Step): void {
+    if (this.#gotFailure && this.history.steps.get(name)?.afterCancel) this.#spared++;
+  }
+
   stepEnds({ name, kind }: Step, succeeded: boolean): void {
     this.#inProgress--;
+    if (!succeeded) return;
 
-    const hasMovedOn = IDLE_KINDS.includes(kind) ? this.#inProgress === 0 : !this.#hadParallelSteps && this.#repeatsFailedStep(name);
-    if (succeeded && hasMovedOn) this.#gotFailure = false;
+    this.#successesSinceFailure++;
+    const isLoop = this.#successesSinceFailure >= COMPENSATION_STEPS || this.#repeatsFailedStep(name);
+    const hasMovedOn = IDLE_KINDS.includes(kind) ? this.#inProgress === 0 : !this.#hadParallelSteps && isLoop;
+    if (hasMovedOn) this.#gotFailure = false;
   }
 
   /** The program gets an error from this step. */
   noteError(isCancellation: boolean, name = ""): void {
+    if (!isCancellation) this.#successesSinceFailure = 0;
+
     if (isCancellation) this.#gotCancellation = true;
     else if (!this.#gotFailure) [this.#gotFailure, this.#failedPattern] = [true, patternOf(name)];
   }

@@ -11,6 +11,8 @@ export interface StepState {
   readonly began: number;
   ended?: number;
   outcome?: Entry;
+  /** A Cancel was in force at its last entry. */
+  afterCancel?: boolean;
   /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
   deadline: number;
   /** The failed attempts of a Run. */
@@ -133,6 +135,7 @@ export class History {
       this.#received = [];
       this.#acted = this.#waited;
     }
+    if (!step.outcome) step.afterCancel = this.cancelling;
 
     const isListing = entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code;
     if (step.outcome || isListing) return;

@@ -212,6 +212,7 @@ export class Replay {
       else await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
     }
 
+    this.cancellation.noteOutcome(step);
     if (entry.state === Cancelled) throw cancellationAt(`step "${name}"`);
     if (entry.state !== Failed) return entry;
     throw new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, Buffer.from(entry.value).toString(), entry.attempt);
