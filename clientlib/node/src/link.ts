@@ -10,7 +10,7 @@ import { sharedIntegers, Vital } from "./health/vitals.js";
 import { timeoutOf } from "./options.js";
 import { safeLogger, threadSettings, type ClientOptions, type Logger } from "./settings.js";
 import { Claims } from "./thread/claims.js";
-import { Counter, THREAD_CORRELATIONS } from "./thread/messages.js";
+import { Counter, isUrgent, THREAD_CORRELATIONS } from "./thread/messages.js";
 import type { Failure, FromThread, Settings, ShortData, ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
 import { clearImmediate, clearTimeout, onAbort, performance, requireRealTimers, setImmediate, setTimeout, startTimer } from "./timing.js";
@@ -197,7 +197,7 @@ export class Link {
     for (const part of this.#parts) part.flush?.();
     this.#flushing = false;
     if (written) this.#awaitingWrite.push(written);
-    else if (this.#out.length === 0) return;
+    else if (this.#out.length === 0) return void Atomics.notify(this.#counters, Counter.Urgent); // no quick result is coming
     const data = Buffer.allocUnsafeSlow(this.#out.reduce((size, frame) => size + frame.length, 0));
     let at = 0;
     for (const frame of this.#out) {
@@ -208,7 +208,7 @@ export class Link {
     const acknowledge = written && (this.#writes = (this.#writes + 1) | 0);
     const message: ToThread = { type: "send", connection: this.#connection, data, acknowledge, canWait };
     if (this.upcoming) message.upcoming = this.upcoming();
-    this.#port.postMessage(message, data.length > 4096 ? [data.buffer] : []);
+    this.#post(message, data.length > 4096 ? [data.buffer] : undefined);
   }
 
   /** Flushes, and blocks until the frames have left the process. If that is slow, it returns a promise for the rest of the wait. */
@@ -353,8 +353,14 @@ export class Link {
     await this.#stopped;
   }
 
-  #post(message: ToThread): void {
-    this.#port.postMessage(message);
+  #post(message: ToThread, transferred?: ArrayBuffer[]): void {
+    this.#port.postMessage(message, transferred);
+    if (isUrgent(message)) {
+      Atomics.add(this.#counters, Counter.Urgent, 1);
+      Atomics.notify(this.#counters, Counter.Urgent);
+    } else {
+      Atomics.store(this.#counters, Counter.Quick, 1);
+    }
   }
 
   #keepAlive(change: 1 | -1): void {

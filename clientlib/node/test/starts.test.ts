@@ -89,6 +89,14 @@ test("a quick handler that blocks is reported as started, and the tasks behind i
   for (const task of behind) assert.notEqual(await task.state(), "started");
 });
 
+test("so is a single task that blocks while the connection thread waits for a quick result", async (t) => {
+  const worker = script(t, `
+    await new Client({ url: "${the.broker.url}" }).work("single", (input) => input === "block" && (print(input), block()));`);
+  for (const input of range(50)) await (await the.client.submit("single", input)).result();
+  const blocker = await the.client.submit("single", "block");
+  await until("it has started", async () => worker.output && (await blocker.state()) === "started");
+});
+
 test("a task whose Start was answered goes back if the event loop blocks or the process exits before its handler", async (t) => {
   for (const interruption of ["block()", "process.exit(1)"]) {
     const type = `interrupted.${++types}`;

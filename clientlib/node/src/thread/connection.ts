@@ -6,7 +6,7 @@ import { messageOf } from "../errors.js";
 import * as wire from "../wire/index.js";
 import type { Address } from "./address.js";
 import type { Credentials } from "./credentials.js";
-import type { Failure } from "./messages.js";
+import { HOLD_MS, type Failure } from "./messages.js";
 
 const { ErrorCode, FrameKind } = wire;
 /** The time in which a broker must answer is counted in this many ticks, so that a suspended process does not blame the broker. */
@@ -15,7 +15,6 @@ const HANDSHAKE_BYTES_MAX = 1 << 20;
 const READ_BYTES = 64 << 10;
 /** Frequent frames that mean nothing to this thread. The main thread verifies them. */
 const PASSED_ON = [FrameKind.Confirms, FrameKind.Results];
-const HOLD_MS = 2;
 
 export interface Ending extends Failure {
   /** The nodes of the cluster, from a redirect or a GOODBYE. */
@@ -78,6 +77,8 @@ export class Connection {
   #silentTicks = 0;
   #timer: NodeJS.Timeout;
   #why: Ending | undefined;
+  /** A socket that is kept stays writable, but belongs to the next connection. */
+  #hasEnded = false;
   #end!: (ending: Ending) => void;
 
   /** @param timeout Milliseconds for connecting and for the broker's first answer. */
@@ -97,6 +98,7 @@ export class Connection {
     socket.on("data", onData).on("error", onError).once("close", onClose);
     this.ended = new Promise((resolve) => {
       this.#end = (ending) => {
+        this.#hasEnded = true;
         clearInterval(this.#timer);
         clearTimeout(this.#holdTimer);
         if (ending.kept) socket.off("data", onData).off("error", onError).off("close", onClose);
@@ -106,14 +108,21 @@ export class Connection {
   }
 
   write(data: Uint8Array, written?: () => void): void {
-    if (!this.#socket.writable) return;
-    if (!this.#socket.writableCorked) {
-      this.#socket.cork(); // the frames of all waiting messages share one system call
-      setImmediate(() => this.#socket.uncork());
-    }
+    if (this.#hasEnded || !this.#socket.writable) return;
+    if (this.#held.length === 0) return void this.#socket.write(data, written);
+
     clearTimeout(this.#holdTimer);
-    for (const earlier of this.#held.splice(0)) this.#socket.write(earlier);
-    this.#socket.write(data, written);
+    this.writeTogether(() => {
+      for (const earlier of this.#held.splice(0)) this.#socket.write(earlier);
+      this.#socket.write(data, written);
+    });
+  }
+
+  /** All that `writes` writes shares one system call. */
+  writeTogether(writes: () => void): void {
+    this.#socket.cork();
+    writes();
+    this.#socket.uncork();
   }
 
   /** Sends the data with the next write, or after HOLD_MS. */

@@ -16,6 +16,7 @@ import { Claims } from "./claims.js";
 import { Connection, type Ending } from "./connection.js";
 import { Credentials } from "./credentials.js";
 import { HeldLeases, type Held } from "./held.js";
+import { Mailbox } from "./mailbox.js";
 import { Counter, SHORT_DATA_MAX, ThreadCorrelation, type FromThread, type Settings, type ShortData, type ToThread } from "./messages.js";
 import { Nodes, type Attempt } from "./nodes.js";
 import { PrefetchWatch } from "./prefetch_watch.js";
@@ -52,6 +53,7 @@ class Session {
   readonly #held: HeldLeases;
   readonly #starts: Starts;
   readonly #prefetchWatch: PrefetchWatch;
+  readonly #mailbox: Mailbox;
   #registrations: wire.EntryInit[] = [];
   #beat: NodeJS.Timeout | undefined;
   #watch: NodeJS.Timeout | undefined;
@@ -73,6 +75,8 @@ class Session {
   #retry: (() => void) | undefined;
   /** A task with an expiry has been delivered. From then on, the main thread is told when data has arrived. */
   #hasSeenExpiry = false;
+  /** The tasks in the data that is passed on next. */
+  #newTasks = 0;
 
   constructor(private readonly settings: Settings) {
     this.#nodes = new Nodes(settings.urls);
@@ -83,7 +87,7 @@ class Session {
     const pulse = (): number => Atomics.load(settings.counters, Counter.Pulse);
     this.#starts = new Starts(this.#held, this.#claims, { pulse, writer: () => this.#writer });
     this.#prefetchWatch = new PrefetchWatch({ pulse, blocked: (entries, isFirstTick) => this.#endPrefetch(entries, isFirstTick) });
-    settings.port.on("message", (message: ToThread) => this.#take(message));
+    this.#mailbox = new Mailbox(settings, (batch, isOverdue) => this.#takeBatch(batch, isOverdue));
   }
 
   async run(): Promise<void> {
@@ -194,6 +198,9 @@ class Session {
     Atomics.add(this.settings.counters, Counter.Unread, data.length);
     const isShort = data.length < SHORT_DATA_MAX && !this.#hasSeenExpiry;
     this.#post(isShort ? data.toString("latin1") : { type: "data", data, at: process.uptime() });
+
+    if (this.#newTasks === 1) this.#mailbox.awaitQuickResult();
+    this.#newTasks = 0;
   }
 
   #checkPulse(): void {
@@ -248,7 +255,10 @@ class Session {
   }
 
   #observe(attempt: Attempt, frame: wire.Frame): void {
-    if (frame.kind === FrameKind.Deliver) this.#hasSeenExpiry ||= frame.message.expiresMs > 0;
+    if (frame.kind === FrameKind.Deliver) {
+      this.#hasSeenExpiry ||= frame.message.expiresMs > 0;
+      this.#newTasks += frame.message.items.length;
+    }
     this.#held.observe(frame);
     this.#starts.observe(frame);
     this.#renewal?.observe(frame);
@@ -266,7 +276,14 @@ class Session {
     }
   }
 
-  #take(message: ToThread): void {
+  #takeBatch(batch: ToThread[], isOverdue: boolean): void {
+    const mayHold = batch.length === 1 && !isOverdue;
+    const takeEach = (): void => batch.forEach((message) => this.#take(message, mayHold));
+    if (batch.length > 1 && this.#connection) this.#connection.writeTogether(takeEach);
+    else takeEach();
+  }
+
+  #take(message: ToThread, mayHold: boolean): void {
     const current = "connection" in message && message.connection === this.#number && this.#connection?.welcomed;
     switch (message.type) {
       case "send": {
@@ -277,7 +294,8 @@ class Session {
           this.#post({ type: "written", connection });
         };
         if (current) this.#starts.expect(message.upcoming);
-        if (current && message.canWait && !written) this.#connection?.writeSoon(message.data);
+        const holds = mayHold && message.canWait && !written;
+        if (current && holds) this.#connection?.writeSoon(message.data);
         else if (current) this.#connection?.write(message.data, written);
         break;
       }

@@ -14,6 +14,10 @@ export const Counter = {
   Pulse: 2,
   /** The `acknowledge` number of the last message that has left the process. */
   Written: 3,
+  /** The messages so far that could not wait. The main thread notifies it after each. */
+  Urgent: 4,
+  /** The main thread sets it to 1 when it starts a quick handler. See `Mailbox`. */
+  Quick: 5,
 } as const;
 
 /** The correlations from this one on belong to the connection thread. */
@@ -58,6 +62,13 @@ export type ToThread =
   | { type: "beat" }
   | { type: "retry" }
   | { type: "close"; held: wire.TaskRef[] | undefined };
+
+/** The longest that the thread holds a message that can wait. */
+export const HOLD_MS = 2;
+
+export function isUrgent(message: ToThread): boolean {
+  return message.type !== "send" || !message.canWait;
+}
 
 export type FromThread =
   | { type: "up"; connection: number; welcome: wire.Welcome; url: string; lastTask: number }

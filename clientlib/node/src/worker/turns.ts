@@ -197,6 +197,7 @@ class Turns {
       turn.go();
     }
     link.upcoming = undefined;
+    if (startCanWait) link.touch(); // the thread must not wait for a handler that turns out to be slow
     this.#quick = isQuick();
   }
 
