@@ -137,8 +137,10 @@ function checkTransaction(db: DatabaseClient & TypeOrmObject): void {
     throw invalid("submitIn: a Pool would run outside your transaction; pass the client from pool.connect() on which you ran BEGIN");
   }
 
-  const isTypeOrm = typeof db["@instanceof"] === "symbol";
-  const isOutside = isTypeOrm ? !(db.manager ?? db).queryRunner?.isTransactionActive : db.isPool === true;
+  const hasManager = "@instanceof" in db || db.manager?.queryRunner === (db as object); // a user's wrapper may have such a field too
+  const manager = (hasManager && db.manager) || db;
+  const isTypeOrm = manager["@instanceof"] === Symbol.for("EntityManager");
+  const isOutside = isTypeOrm ? !manager.queryRunner?.isTransactionActive : db.isPool === true;
   if (isOutside) {
     throw invalid("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
       "pass the object that your library gives you for the transaction");
