@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { SubmitOptions, Task } from "../src/index.js";
-import { encode, encodeFrame, FrameKind, ReportVerb, TaskHead, TaskState } from "../src/wire/index.js";
+import { encode, encodeFrame, FrameKind, PayloadKind, ReportVerb, TaskHead, TaskState } from "../src/wire/index.js";
+import { AutoPrefetch } from "../src/worker/prefetch.js";
 import { clientFor, latch, range, shared } from "./clients.js";
 import { peer, welcome } from "./peer.js";
 import { script, until } from "./support.js";
@@ -38,6 +39,22 @@ async function assertOthersCanRun(t: Parameters<typeof clientFor>[0], type: stri
   await clientFor(t, { url: the.broker.url }).work(type, () => "other");
   for (const task of behind) assert.deepEqual([await task.result(), (await the.client.show(task)).failed], ["other", 0]);
 }
+
+test("one pause that delays many tasks counts as one slow task", () => {
+  const growsAfter = (slowStarts: number[]): boolean => {
+    let credit = 0;
+    const ignore = (): void => undefined;
+    const prefetch = new AutoPrefetch({ addCredit: (more) => (credit += more), withdrawCredit: ignore, waiting: () => [], watch: ignore });
+    for (const at of range(64)) prefetch.count(at, at);
+    for (const at of slowStarts) prefetch.count(at, at + 5);
+    for (const at of range(32)) prefetch.count(200 + at, 200 + at);
+
+    prefetch.delivered({ ref: { attempt: 1 }, delivery: { payloadKind: PayloadKind.Inline } } as never, 0, 0);
+    prefetch.stop();
+    return credit > 0;
+  };
+  assert.deepEqual([growsAfter([100, 100, 100]), growsAfter([100, 110, 120])], [true, false]);
+});
 
 test("prefetched tasks behind a slow handler go to another worker without a failure", async (t) => {
   let gate = latch();

@@ -5,6 +5,7 @@
 import { clearTimeout, setTimeout } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
 import type { Job } from "./job.js";
+import { QUICK_MS } from "./turns.js";
 
 export const PREFETCH_MAX = 512;
 const CHECK_MS = 100;
@@ -36,6 +37,7 @@ export class AutoPrefetch {
 
   #size = 0;
   #score = 0;
+  #halvedAt = 0;
   /** The tasks that have run since the last check. */
   #finished = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -54,9 +56,15 @@ export class AutoPrefetch {
     if (!this.#timer && (this.#size > 0 || room < 0)) this.#scheduleCheck();
   }
 
-  count(wasQuick: boolean): void {
+  count(calledAt: number, endedAt: number): void {
     this.#finished++;
-    this.#score = wasQuick ? Math.min(this.#score + 1, SCORE_MAX) : this.#score >> 1;
+    if (endedAt - calledAt < QUICK_MS) {
+      this.#score = Math.min(this.#score + 1, SCORE_MAX);
+    } else if (calledAt >= this.#halvedAt) {
+      // One pause of the process, as for garbage collection, delays all running tasks. So those that overlap count once.
+      this.#score >>= 1;
+      this.#halvedAt = endedAt;
+    }
   }
 
   /** Takes the credit back. The waiting tasks stay until then, because tasks keep their order only if they go back together. */

@@ -278,7 +278,7 @@ export class LocalWorker {
     const freeSlot = (): void => {
       const now = performance.now();
       this.returnedQuickly = now - began < QUICK_MS;
-      if (jobs[0]!.called) this.prefetch?.count(now - jobs[0]!.calledAt < QUICK_MS);
+      if (jobs[0]!.called) this.prefetch?.count(jobs[0]!.calledAt, now);
       clearTimeout(timer);
       if (holdsSlot) this.#freeSlots++;
       holdsSlot = false;
