@@ -29,7 +29,7 @@ type Tx interface {
 type Row interface{ Scan(dest ...any) error }
 
 // QueryFunc runs a query that returns one row, in your transaction. It connects TaskType.SubmitVia to any PostgreSQL driver.
-// SubmitVia may call it twice if the transaction has not written anything yet.
+// SubmitVia may call it twice if the transaction has not written anything yet, unless it comes from Pgx.
 type QueryFunc func(ctx context.Context, query string, args ...any) Row
 
 // Pgx adapts a pgx.Tx for TaskType.SubmitVia. A pool or a connection does not fit.
@@ -41,8 +41,13 @@ func Pgx[R Row](tx interface {
 	if tx == nil {
 		return nil
 	}
-	return func(ctx context.Context, query string, args ...any) Row { return tx.QueryRow(ctx, query, args...) }
+	return func(ctx context.Context, query string, args ...any) Row {
+		return rowOfTx{tx.QueryRow(ctx, query, args...)}
+	}
 }
+
+// rowOfTx tells SubmitVia that the query is known to run in a transaction.
+type rowOfTx struct{ Row }
 
 // outboxSettings apply whenever a task is written to an outbox, or is looked up there.
 type outboxSettings struct {
@@ -116,16 +121,19 @@ var hasWarnedOfAutocommit atomic.Bool
 func writeRowAndWarn(ctx context.Context, query QueryFunc, submit string, args []any) (id string, transaction sql.NullString, err error) {
 	statement := "SELECT " + submit + ", prefix || pg_current_xact_id()::text FROM (SELECT CASE WHEN " +
 		"pg_current_xact_id_if_assigned() IS NULL THEN '" + firstWrite + "' ELSE '' END AS prefix OFFSET 0) AS evaluated_first"
-	if err = query(ctx, statement, args...).Scan(&id, &transaction); err != nil {
+	row := query(ctx, statement, args...)
+	if err = row.Scan(&id, &transaction); err != nil {
 		return id, transaction, err
 	}
 
 	var isFirstWrite bool
 	transaction.String, isFirstWrite = strings.CutPrefix(transaction.String, firstWrite)
-	if !isFirstWrite || hasWarnedOfAutocommit.Load() {
+	_, isInTransaction := row.(rowOfTx)
+	if isInTransaction || !isFirstWrite || hasWarnedOfAutocommit.Load() {
 		return id, transaction, nil
 	}
 
+	// An error is not returned, because the row may be committed already. If it has aborted a transaction, the commit reports that.
 	var current sql.NullString
 	err = query(ctx, "SELECT pg_current_xact_id_if_assigned()::text").Scan(&current)
 	hasEnded := err == nil && current != transaction
@@ -133,7 +141,7 @@ func writeRowAndWarn(ctx context.Context, query QueryFunc, submit string, args [
 		slog.Warn("hillock: the outbox query does not run in a transaction, so a rollback would not discard the task; " +
 			"unless you intend that, begin one and pass it")
 	}
-	return id, transaction, err
+	return id, transaction, nil
 }
 
 func (t *TaskType[In, Out]) submitRow(

@@ -18,7 +18,7 @@ const { Dedup, ErrorCode, Redelivery } = wire;
 /** A `Pool` or a `Client` of node-postgres, a `DataSource` or `EntityManager` of TypeORM, or any object with the same `query`. */
 export interface Database {
   query(text: string, values: unknown[]): Promise<{ rows: unknown[] }>;
-  /** A wrapper sets this if it holds a pool and not a transaction. `submitIn` then refuses it. */
+  /** For a wrapper: true if it holds a pool, which `submitIn` refuses, and false if it holds a transaction, which saves a query. */
   readonly isPool?: boolean;
 }
 
@@ -131,8 +131,8 @@ interface TypeOrmObject {
   queryRunner?: { isTransactionActive: boolean };
 }
 
-/** Refuses what is known to run outside the caller's transaction. */
-function checkTransaction(db: DatabaseClient & TypeOrmObject): void {
+/** Refuses what is known to run outside the caller's transaction. Returns true if it is known to run inside. */
+function checkTransaction(db: DatabaseClient & TypeOrmObject): boolean {
   if (db.totalCount !== undefined) {
     throw invalid("submitIn: a Pool would run outside your transaction; pass the client from pool.connect() on which you ran BEGIN");
   }
@@ -145,6 +145,7 @@ function checkTransaction(db: DatabaseClient & TypeOrmObject): void {
     throw invalid("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
       "pass the object that your library gives you for the transaction");
   }
+  return isTypeOrm || db.isPool === false;
 }
 
 interface Written {
@@ -152,6 +153,19 @@ interface Written {
   transaction: string;
   /** The transaction's id before this statement. It has none until its first write. */
   earlier: string | null;
+}
+
+const IN_FAILED_TRANSACTION = "25P02";
+
+/** The caller must learn of an aborted transaction, because its COMMIT would roll back without an error. */
+async function isAborted(db: Database): Promise<boolean> {
+  try {
+    await db.query("SELECT 1", []);
+    return false;
+  } catch (error) {
+    const { code, cause, message } = Object(error) as { code?: unknown; cause?: { code?: unknown }; message?: unknown };
+    return [code, cause?.code, message].some((text) => String(text).includes(IN_FAILED_TRANSACTION)); // libraries wrap the error
+  }
 }
 
 let hasWarned = false;
@@ -162,9 +176,8 @@ async function warnIfEnded(db: Database, transaction: string): Promise<void> {
     const { id } = await queryRow<{ id: string | null }>(db, "SELECT pg_current_xact_id_if_assigned()::text AS id", []);
     if (id === transaction || hasWarned) return;
   } catch (error) {
-    // An error of the server aborts the transaction. Otherwise, the caller's library may just have ended it after the write.
-    const { severity, cause } = Object(error) as { severity?: string; cause?: { severity?: string } };
-    if (severity ?? cause?.severity) throw error;
+    // The row may be committed already, and a caller that got the error would submit it again.
+    if (await isAborted(db)) throw error;
     return;
   }
 
@@ -271,7 +284,7 @@ export async function submitIn<Input, Output, Yield>(
   db: DatabaseClient, target: Target<Input, Output, Yield>, input: NoInfer<Input>, given: SubmitInOptions<NoInfer<Input>> = {},
 ): Promise<OutboxTask<Output, Yield>> {
   checkDatabase("submitIn: the first argument", db);
-  checkTransaction(db);
+  const isInTransaction = checkTransaction(db);
   const definition = definitionOf(target);
   checkOptions(definition.name, given, SUBMIT_IN_OPTIONS);
   if (input instanceof BlobRef) throw invalid(`${definition.name}: an outbox cannot keep a blob alive; pass the content itself`);
@@ -286,7 +299,7 @@ export async function submitIn<Input, Output, Yield>(
   const { id, transaction, earlier } = await queryRow<Written>(db, text, [definition.name, payload, stored]);
 
   const isPgClient = "connectionParameters" in db; // one connection, on which the caller decides whether to run BEGIN
-  const mayBePool = earlier === null && !isPgClient;
+  const mayBePool = earlier === null && !isPgClient && !isInTransaction;
   if (mayBePool && !hasWarned) await warnIfEnded(db, transaction);
   return new OutboxHandle(id, definition, schema, transaction);
 }

@@ -54,6 +54,29 @@ const written = async (db: pg.Pool | pg.PoolClient, type: string): Promise<strin
   `SELECT encode(payload, 'escape') AS input FROM "Idle ""é""".outbox WHERE type = $1 ORDER BY seq`, [type],
 )).rows.map(({ input }) => /first|second|third/.exec(input)![0]);
 
+// The next two tests must precede the warning, after which no call makes a second query.
+test("a failure of the second query fails the call only if it has aborted the transaction", async () => {
+  const submit = (db: pg.Pool | pg.PoolClient, input: string): Promise<unknown> => {
+    let calls = 0;
+    const query = (statement: string, values: unknown[]) => db.query(++calls === 2 ? "SELECT 1 / 0" : statement, values);
+    return submitIn({ query }, "probed", input, { schema: 'Idle "é"' });
+  };
+
+  await submit(pool, "first");
+  await transaction((db) => assert.rejects(submit(db, "second"), /division by zero/));
+  assert.deepEqual(await written(pool, "probed"), ["first"]);
+});
+
+test("a known transaction gets no second query", async (t) => {
+  for (const sign of [{ isPool: false }, { "@instanceof": Symbol.for("EntityManager"), queryRunner: { isTransactionActive: true } }]) {
+    await transaction(async (db) => {
+      const query = t.mock.fn((statement: string, values: unknown[]) => db.query(statement, values));
+      await submitIn({ ...sign, query }, next, { n: 1n });
+      assert.equal(query.mock.callCount(), 1);
+    }, "ROLLBACK");
+  }
+});
+
 test("a wrapper in autocommit writes its rows, with one warning", async (t) => {
   const warn = t.mock.method(console, "warn", () => undefined);
   await transaction(async (db) => {

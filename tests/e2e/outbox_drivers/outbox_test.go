@@ -98,6 +98,44 @@ func TestAMistakeThatOnlyTheSQLFunctionFindsIsAnErrorOfTheDriverAndAbortsTheTran
 	}
 }
 
+// countingTx has the methods of a pgx.Tx.
+type countingTx struct {
+	tx      *sql.Tx
+	queries int
+}
+
+func (c *countingTx) Commit(context.Context) error { return c.tx.Commit() }
+
+func (c *countingTx) QueryRow(ctx context.Context, query string, args ...any) *sql.Row {
+	c.queries++
+	return c.tx.QueryRowContext(ctx, query, args...)
+}
+
+// This test and the next must precede the warning, after which no call makes a second query.
+func TestPgxGetsNoSecondQuery(t *testing.T) {
+	counting := &countingTx{tx: must(db.Begin())}
+	defer counting.tx.Rollback()
+	must(hillock.Define[int, int]("known").SubmitVia(ctx, hillock.Pgx[*sql.Row](counting), 1))
+	if counting.queries != 1 {
+		t.Fatalf("got %d queries", counting.queries)
+	}
+}
+
+func TestAFailureOfTheSecondQueryDoesNotFailACommittedRow(t *testing.T) {
+	calls := 0
+	failsSecond := func(ctx context.Context, query string, args ...any) hillock.Row {
+		if calls++; calls == 2 {
+			query = "SELECT 1 / 0"
+		}
+		return db.QueryRowContext(ctx, query, args...)
+	}
+
+	task, err := hillock.Define[int, int]("probed", hillock.WithOutboxSchema(`Idle "é"`)).SubmitVia(ctx, failsSecond, 1)
+	if err != nil || task.ID == "" || calls != 2 {
+		t.Fatalf("got %v and the id %q after %d queries", err, task.ID, calls)
+	}
+}
+
 // poolAsTx fits hillock.Tx, as the wrappers of some libraries do even when they hold a pool.
 type poolAsTx struct{ *sql.DB }
 
