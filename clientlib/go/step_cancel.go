@@ -18,8 +18,8 @@ import (
 
 // Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops.
 const (
-	compensationSteps = 5  // a failure is forgotten after so many steps in a row have succeeded
-	sparedMax         = 20 // failures delay a Cancel by at most so many steps
+	compensationSteps = 5  // a failure is forgotten after so many steps in a row have succeeded before a Cancel
+	sparedMax         = 20 // failures delay a Cancel by so many steps, plus one for each step that may need undoing
 )
 
 // cancellation is the part of steps that belongs to this file.
@@ -34,7 +34,9 @@ type cancellation struct {
 	failedPattern string
 
 	successesSinceFailure int
-	sparedSteps           int // those that have ended after both a failure and a Cancel
+	sparedSteps           int // those that have ended after both a failure and the Cancel in force
+	successes             int // of all other steps
+	undoable              int // those successes that precede the latest failure
 
 	failedIn       string // the goroutine that has got the first failure, or ""
 	parallel       bool   // steps have overlapped, or one has followed that failure in another goroutine
@@ -110,10 +112,15 @@ func (s *steps) repeatsFailedStep(name string) bool {
 
 // noteOutcome is called before the handler gets an outcome other than Cancelled.
 func (s *steps) noteOutcome(state *stepState) {
-	if s.failed && state.afterCancel {
+	isDone := state.outcome.State == wire.TaskStateDone
+	underThisCancel := state.afterCancel && state.ended > s.redrivenAt
+	if s.failed && underThisCancel {
 		s.sparedSteps++
+	} else if isDone {
+		s.successes++
 	}
-	if state.outcome.State == wire.TaskStateDone {
+
+	if isDone && !state.afterCancel {
 		s.successesSinceFailure++
 	}
 	if s.hasMovedOn(state) {
@@ -138,7 +145,7 @@ func (s *steps) mustCancel(state *stepState) bool {
 	case s.marked:
 		state.spared = state.compensation
 	default:
-		mayCompensate := s.failed && s.sparedSteps < sparedMax
+		mayCompensate := s.failed && s.sparedSteps < sparedMax+s.undoable
 		followsFailure := mayCompensate && !isOpenEnded(state.kind) && !s.repeatsFailedStep(state.name)
 		followsCancellation := s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
 		state.spared = followsFailure || followsCancellation
@@ -202,7 +209,7 @@ func (s *steps) holdBackFailure(ctx context.Context, name string) error {
 }
 
 func (s *steps) noteFailure(name string) {
-	s.successesSinceFailure = 0
+	s.successesSinceFailure, s.undoable = 0, s.successes
 	if !s.failed {
 		s.failed, s.failedPattern = true, patternOf(name)
 	}

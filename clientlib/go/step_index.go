@@ -80,6 +80,7 @@ type journalIndex struct {
 	cancelling  bool         // there is a Cancel, and no Redrive after it
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
+	redrivenAt  int          // the position at the last Redrive
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
 	received    []*stepState // the same for those that have taken a message
 	waitedAt    uint64       // the arrivals before the last outcome of a Wait, or of a Race that a child has won
@@ -136,6 +137,7 @@ func (x *journalIndex) redrive() {
 		}
 	}
 	x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
+	x.redrivenAt = x.position
 }
 
 func (x *journalIndex) reset(name string, generation uint64) {

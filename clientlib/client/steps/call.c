@@ -201,7 +201,7 @@ int call_outcome(const struct step_call *call, int code, struct hlk_step *out)
 			.name = name, .data = "", .code = h->code, .attempt = h->attempt
 		};
 
-	cancel_note_outcome(&call->replay->cancel, call->step);
+	cancel_note_outcome(&call->replay->cancel, &call->replay->journal, call->step);
 	if (h->state == TASK_DONE)
 		return call->kind == STEP_RUN ? call_give_value(call, &h->value, out) : HLK_OK;
 

@@ -7,8 +7,8 @@ enum { UUID_CHARS_MIN = 32 };
 
 /* Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops. */
 enum {
-	COMPENSATION_STEPS = 5, /* a failure is forgotten after so many steps in a row have succeeded */
-	SPARED_MAX = 20,        /* failures delay a Cancel by at most so many steps */
+	COMPENSATION_STEPS = 5, /* a failure is forgotten after so many steps in a row have succeeded before a Cancel */
+	SPARED_MAX = 20,        /* failures delay a Cancel by so many steps, plus one for each step that may need undoing */
 };
 
 /* The length of the number or UUID at the start of the text, or 0. */
@@ -38,23 +38,32 @@ static bool repeats_failed_step(const struct cancel_rule *rule, const struct jou
 	return rule->failed && differ_only_in_numbers(step->name, rule->failed->name);
 }
 
-void cancel_note_call(struct cancel_rule *rule, const struct journal_step *step, bool others_are_open)
+void cancel_note_call(struct cancel_rule *rule, struct journal_step *step, bool others_are_open)
 {
 	/* A replay opens no attempts, so only the order of the entries shows an overlap. */
 	const bool began_before_failure =
 	    rule->failed && step->history.kind != STEP_NONE && step->history.first < rule->failed->history.last;
 	if (others_are_open || began_before_failure)
 		rule->had_parallel_steps = true;
+	step->follows_failure = rule->got_failure && !began_before_failure;
 }
 
-void cancel_note_outcome(struct cancel_rule *rule, const struct journal_step *step)
+void cancel_note_outcome(struct cancel_rule *rule, const struct journal *j, const struct journal_step *step)
 {
-	if (rule->got_failure && step->history.after_cancel)
+	const bool under_this_cancel = step->history.after_cancel && step->history.last > j->redriven_at;
+	const bool was_spared = step->follows_failure && under_this_cancel;
+	if (was_spared)
 		rule->spared++;
 	if (step->history.state != TASK_DONE)
 		return;
 
-	rule->successes_since_failure++;
+	if (!was_spared)
+		rule->successes++;
+	if (rule->got_failure && !step->follows_failure)
+		rule->undoable++; /* it was running at the failure */
+	if (!step->history.after_cancel)
+		rule->successes_since_failure++;
+
 	const bool is_loop = rule->successes_since_failure >= COMPENSATION_STEPS || repeats_failed_step(rule, step);
 	if (!rule->had_parallel_steps && is_loop)
 		cancel_forget_failure(rule);
@@ -67,6 +76,7 @@ void cancel_note_failure(struct cancel_rule *rule, const struct journal_step *st
 		rule->failed = step;
 	rule->got_failure = true;
 	rule->successes_since_failure = 0;
+	rule->undoable = rule->successes;
 }
 
 void cancel_forget_failure(struct cancel_rule *rule)
@@ -86,7 +96,7 @@ bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j,
 	const bool is_open_ended = kind == STEP_SLEEP || kind == STEP_RECEIVE || kind == STEP_RACE;
 	const bool was_scheduled_before =
 	    step->history.state == TASK_SCHEDULED && step->history.first < j->cancelled_at;
-	const bool may_compensate = rule->got_failure && rule->spared < SPARED_MAX;
+	const bool may_compensate = rule->got_failure && rule->spared < SPARED_MAX + rule->undoable;
 	const bool follows_failure = may_compensate && !is_open_ended && !repeats_failed_step(rule, step);
 	const bool follows_cancellation = rule->got_cancellation && !was_scheduled_before;
 	return !follows_failure && !follows_cancellation;

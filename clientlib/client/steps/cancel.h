@@ -19,13 +19,15 @@ struct cancel_rule {
 	const struct journal_step *failed; /* the step that returned the first of them, or NULL */
 	bool got_cancellation;
 	uint32_t successes_since_failure;
-	uint32_t spared; /* the steps that have ended after both a failure and a Cancel */
+	uint32_t spared;    /* the steps that began after a failure, and ended under the Cancel in force */
+	uint32_t successes; /* of all other steps */
+	uint32_t undoable;  /* those successes that precede the latest failure */
 };
 
 /* The handler begins a step. `others_are_open`: an attempt of another step is running. */
-void cancel_note_call(struct cancel_rule *rule, const struct journal_step *step, bool others_are_open);
+void cancel_note_call(struct cancel_rule *rule, struct journal_step *step, bool others_are_open);
 /* The step has ended. If its success shows that the handler is in a loop, the failure is forgotten. */
-void cancel_note_outcome(struct cancel_rule *rule, const struct journal_step *step);
+void cancel_note_outcome(struct cancel_rule *rule, const struct journal *j, const struct journal_step *step);
 /* `step` is NULL for a child that no step has waited for. */
 void cancel_note_failure(struct cancel_rule *rule, const struct journal_step *step);
 void cancel_forget_failure(struct cancel_rule *rule);

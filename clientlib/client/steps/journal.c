@@ -166,6 +166,7 @@ static void replace_failed_ends(struct journal *j)
 static void redrive(struct journal *j)
 {
 	j->has_cancel = false;
+	j->redriven_at = j->written;
 	j->cancelled_at = j->failed_at = 0;
 	replace_failed_ends(j);
 

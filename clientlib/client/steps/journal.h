@@ -34,6 +34,7 @@ struct journal_step {
 	/* The rest belongs to this delivery. */
 	bool used;
 	bool has_early_key;     /* the handler took its key before the journal was read */
+	bool follows_failure;   /* it began after a failure that was not forgotten */
 	bool is_cancellable;    /* a Cancel ends it: see cancel.h */
 	bool may_be_cut_off;    /* so it gets one attempt in spite of a Cancel */
 	struct chain_node open; /* in replay.open while an attempt is running */
@@ -85,6 +86,7 @@ struct journal {
 				   for the last one that a step has followed */
 	bool has_cancel;        /* a Cancel is in force: no Redrive has followed it */
 	uint32_t cancelled_at;  /* `written` at the first Cancelled outcome; 0: none */
+	uint32_t redriven_at;   /* `written` at the last Redrive */
 	uint64_t generation;    /* of the task */
 	uint64_t round;         /* the generation of the Continue; 0: there is none */
 	struct journal_value carried; /* the value of the Continue */

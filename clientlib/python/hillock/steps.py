@@ -393,7 +393,7 @@ class Steps:
         async def step() -> Any:
             with replay.waiting.taking_step(call):
                 result = await work(call)
-                if replay.cancellation.failed and kind:
+                if kind:
                     replay.cancellation.note_success(call, len(replay.waiting.active) == 1)
                 return result
         if loop:

@@ -537,6 +537,41 @@ static void a_step_that_follows_a_cancellation_was_not_cut_off(void **state)
 	assert_string_equal(work(goes_on_after_a_refused_round), "CANCELLED ");
 }
 
+/* Variant 1 leaves the refund to a replay. */
+HANDLER(fails_beside_many_attempts)
+{
+	struct hlk_step open[21], ship;
+	const bool runs = hlk_step_get(task, "ship", &ship) == HLK_STEP_RUN;
+	for (size_t i = 0; i < COUNT_OF(open); i++) {
+		const char name[] = { (char)('a' + i), 0 };
+		assert_int_equal(hlk_step_get(task, name, &open[i]), runs ? HLK_STEP_RUN : HLK_OK);
+	}
+
+	if (runs) {
+		struct hlk *other = live_client(w.url);
+		OK(hlk_task_cancel(other, w.id, ""));
+		hlk_close(other, 0);
+
+		(void)hlk_step_fail(task, &ship, &(struct hlk_step_failure){ .code = HLK_PERMANENT });
+		for (size_t i = 0; i < COUNT_OF(open); i++)
+			OK(hlk_step_put(task, &open[i], "", 0));
+		if (w.variant == 1)
+			hlk_stop(w.c);
+	}
+	(void)run(task, "refund");
+}
+
+static void attempts_that_were_open_at_a_failure_do_not_cost_the_refund(void **state)
+{
+	(void)state;
+	for (w.variant = 0; w.variant < 2; w.variant++) {
+		submit(NULL);
+		if (w.variant == 1)
+			assert_string_equal(work(fails_beside_many_attempts), "SUSPENDED ");
+		assert_string_equal(work(fails_beside_many_attempts), "refund ");
+	}
+}
+
 HANDLER(is_refused_two_rounds)
 {
 	if (crashes_at_first(task))
@@ -826,6 +861,7 @@ int main(void)
 		ON_BOTH(a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over),
 		ON_BOTH(a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it),
 		ON_BOTH(a_step_that_follows_a_cancellation_was_not_cut_off),
+		STEPS_TEST(attempts_that_were_open_at_a_failure_do_not_cost_the_refund, real.url),
 		ON_BOTH(a_refused_round_is_refused_again),
 		STEPS_TEST(only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation,
 			   real.url),

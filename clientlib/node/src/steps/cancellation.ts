@@ -1,6 +1,6 @@
 // Decides which steps a Cancel ends. This is rule 4 of "How a library replays"; the scheduler holds back the errors.
 
-import { StepKind } from "../wire/index.js";
+import { StepKind, TaskState } from "../wire/index.js";
 import type { History } from "./history.js";
 
 /** One call of a step. */
@@ -21,9 +21,9 @@ export interface Step {
 const IDLE_KINDS: readonly number[] = [StepKind.Sleep, StepKind.Receive, StepKind.Race];
 
 // Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops.
-/** A failure is forgotten after so many steps in a row have succeeded. */
+/** A failure is forgotten after so many steps in a row have succeeded before a Cancel. */
 const COMPENSATION_STEPS = 5;
-/** Failures delay a Cancel by at most so many steps. */
+/** Failures delay a Cancel by so many steps, plus one for each step that may need undoing. */
 const SPARED_MAX = 20;
 
 /** A name without its numbers and UUIDs. It is the same in each round of a loop. */
@@ -41,6 +41,9 @@ export class Cancellation {
   #failedPattern = "";
   #successesSinceFailure = 0;
   #spared = 0;
+  /** The successes of steps that were not spared, and those among them that precede the latest failure. */
+  #successes = 0;
+  #undoable = 0;
   #inProgress = 0;
   #hadParallelSteps = false;
   /** The steps that an earlier delivery may have been running when it ended. */
@@ -62,7 +65,7 @@ export class Cancellation {
     if (!this.history.cancelling) return false;
     if (this.marked) return !compensates;
 
-    const mayCompensate = this.#gotFailure && this.#spared < SPARED_MAX;
+    const mayCompensate = this.#gotFailure && this.#spared < SPARED_MAX + this.#undoable;
     const followsFailure = mayCompensate && !IDLE_KINDS.includes(kind) && !this.#repeatsFailedStep(name);
     const followsCancellation = this.#gotCancellation && !this.history.beganBeforeCancellation(name);
     return !followsFailure && !followsCancellation;
@@ -104,14 +107,15 @@ export class Cancellation {
 
   /** The step has its outcome, which the program has not got yet. */
   noteOutcome({ name }: Step): void {
-    if (this.#gotFailure && this.history.steps.get(name)?.afterCancel) this.#spared++;
+    if (this.#gotFailure && this.history.endedUnderThisCancel(name)) this.#spared++;
+    else if (this.history.steps.get(name)?.outcome?.state === TaskState.Done) this.#successes++;
   }
 
   stepEnds({ name, kind }: Step, succeeded: boolean): void {
     this.#inProgress--;
     if (!succeeded) return;
 
-    this.#successesSinceFailure++;
+    if (!this.history.steps.get(name)?.afterCancel) this.#successesSinceFailure++;
     const isLoop = this.#successesSinceFailure >= COMPENSATION_STEPS || this.#repeatsFailedStep(name);
     const hasMovedOn = IDLE_KINDS.includes(kind) ? this.#inProgress === 0 : !this.#hadParallelSteps && isLoop;
     if (hasMovedOn) this.#gotFailure = false;
@@ -119,7 +123,7 @@ export class Cancellation {
 
   /** The program gets an error from this step. */
   noteError(isCancellation: boolean, name = ""): void {
-    if (!isCancellation) this.#successesSinceFailure = 0;
+    if (!isCancellation) [this.#successesSinceFailure, this.#undoable] = [0, this.#successes];
 
     if (isCancellation) this.#gotCancellation = true;
     else if (!this.#gotFailure) [this.#gotFailure, this.#failedPattern] = [true, patternOf(name)];

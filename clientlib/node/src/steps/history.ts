@@ -39,6 +39,7 @@ export class History {
   /** The Continue with which this round began. */
   carried: Entry | undefined;
   #position = 0;
+  #redrivenAt = 0;
   /** The position of the first Cancelled outcome that still counts. */
   #firstCancelled: number | undefined;
   readonly #topics = new Map<string, { numbers: number[]; next: number }>();
@@ -78,6 +79,12 @@ export class History {
   /** True if a step has ended as Cancelled, and this one had begun by then. */
   beganBeforeCancellation(name: string): boolean {
     return this.#firstCancelled !== undefined && (this.steps.get(name)?.began ?? Infinity) < this.#firstCancelled;
+  }
+
+  /** False if a Redrive has lifted the Cancel under which the step ended. */
+  endedUnderThisCancel(name: string): boolean {
+    const { afterCancel = false, ended = 0 } = this.steps.get(name) ?? {};
+    return afterCancel && ended > this.#redrivenAt;
   }
 
   /** The generation in the step's key, or 0. */
@@ -178,6 +185,7 @@ export class History {
 
   #redrive(): void {
     this.cancelling = false;
+    this.#redrivenAt = this.#position;
     for (const name of this.#redrivable.splice(0)) this.steps.delete(name);
     for (const step of this.#received) step.redriven = true;
     this.childEnds.redrive(this.#acted);

@@ -18,6 +18,9 @@ from ._journal import Journal
 OPEN_ENDED = ("Sleep", "Receive", "Race")  # a Cancel ends these even after a failure
 RESULT, FAILURE, CANCELLATION = range(3)  # what can be held back, in the order of its release
 
+# This limit stops a loop that catches failures. Steps inside an `except` block do not count.
+SPARED_MAX = 20  # failures delay a Cancel by so many steps, plus one for each step that may need undoing
+
 
 @dataclasses.dataclass(eq=False)
 class Call:
@@ -43,6 +46,8 @@ class Cancellation:
         self.has_ended_attempt = False
         self.cancelled = False  # the handler has got a Cancelled outcome
         self.failed: set[object] = set()  # the branches with a failure that is not forgotten
+        self.spared = 0  # the steps that have ended after both a failure and the Cancel in force
+        self.successes = self.undoable = 0  # of the other steps; those among them that precede the latest failure
         self.had_error: set[object] = set()  # the branches that have got a failure or a cancellation
         self.owed: dict[object, bool] = {}  # by branch: True if a failure had been returned before its turn
         self.held: dict[Call, int] = {}  # what is held back from each step
@@ -72,7 +77,8 @@ class Cancellation:
         if self.is_owed(call):
             return call.kind in OPEN_ENDED or not (self.owed.get(call.branch) or self.owed.get(call.caller))
 
-        follows_failure = bool(self.failed) and call.kind not in OPEN_ENDED
+        may_compensate = bool(self.failed) and self.spared < SPARED_MAX + self.undoable
+        follows_failure = may_compensate and call.kind not in OPEN_ENDED
         follows_cancellation = self.cancelled and not self.journal.began_before_cancellation(call.name)
         return not (follows_failure or follows_cancellation)
 
@@ -99,6 +105,18 @@ class Cancellation:
             self.owed = {branch: bool(self.failed) for branch in queued if branch not in self.had_error} | self.owed
         self.has_leftovers = bool(self.held)
 
+    def note_outcome(self, call: Call) -> None:
+        """The step has its outcome, which the handler has not got yet."""
+        step = self.journal.steps.get(call.name)
+        if not step or not step.outcome or call.in_except:
+            return
+
+        under_this_cancel = step.after_cancel and step.outcome_place > self.journal.redriven_at
+        if self.failed and under_this_cancel:
+            self.spared += 1
+        elif step.outcome.state == "Done":
+            self.successes += 1
+
     def note_error(self, branch: object, is_cancellation: bool, caller: object = None) -> None:
         self.had_error.add(branch)
         self.owed.pop(branch, None)
@@ -107,9 +125,14 @@ class Cancellation:
             self.cancelled = True
         else:
             self.failed.add(branch)
+            self.undoable = self.successes
 
     def note_success(self, call: Call, is_alone: bool) -> None:
         """Call it in the step's branch. `is_alone`: no other step is in progress."""
+        self.note_outcome(call)
+        if not self.failed:
+            return
+
         if call.kind in OPEN_ENDED and is_alone:
             self.failed.clear()
         elif not call.in_except and (step := self.journal.steps.get(call.name)) and not step.after_cancel:

@@ -78,6 +78,7 @@ class Journal:
         self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
+        self.redriven_at = 0  # the last place before the last Redrive
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
         self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
         self.carried: Entry | None = None  # the Continue
@@ -144,7 +145,7 @@ class Journal:
         self.cancelled_at = min((step.outcome_place for step in cancelled), default=0)
 
     def redrive(self) -> None:
-        self.cancelling, self.failed_at = False, 0
+        self.cancelling, self.failed_at, self.redriven_at = False, 0, self.added
         self.children.redrive(self.acted)
 
         last = [step.outcome for step in self.steps.values() if step.outcome and step.outcome_place >= self.began_at]

@@ -115,6 +115,7 @@ class Waiting:
 
     async def pass_error(self, call: Call, is_cancellation: bool, branch: object) -> None:
         """As `hold`, for an error that the branch is about to get."""
+        self.cancellation.note_outcome(call)
         await self.hold(call, CANCELLATION if is_cancellation else FAILURE)
         self.cancellation.note_error(branch, is_cancellation, call.caller)
 
