@@ -7,7 +7,7 @@
 #include "broker/session/permit.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/outage.h"
-#include "broker/tasks/reported.h"
+#include "broker/tasks/results/reported.h"
 #include "wire/msg/late_ack.h"
 #include "work.h"
 

@@ -1,7 +1,7 @@
-/* broker/tasks/reported.h: questions about tasks that a worker has reported, and whose settlement is not applied yet. */
+/* broker/tasks/results/reported.h: questions about tasks that a worker has reported, and whose settlement is not applied yet. */
 #pragma once
 
-#include "tasks.h"
+#include "broker/tasks/tasks.h"
 
 /* Could another task, a key or a limit be waiting for the end of this task? In doubt, the answer is yes. */
 bool tasks_end_is_needed(struct tasks *t, uint64_t task);

@@ -1,7 +1,7 @@
-/* broker/tasks/reported.c: see reported.h. */
+/* broker/tasks/results/reported.c: see reported.h. */
 #include "reported.h"
 
-#include "dedup/exclusive.h"
+#include "broker/tasks/dedup/exclusive.h"
 
 enum { QUICK_LEASES_MAX = 16 }; /* bounds the walk over a holder's tasks */
 
