@@ -20,6 +20,7 @@ import (
 const (
 	compensationSteps = 5  // a failure is forgotten after so many steps in a row have succeeded before a Cancel
 	sparedMax         = 20 // failures delay a Cancel by so many steps, plus one for each step that may need undoing
+	undoableMax       = 30 // more of those do not count, so that a long loop stops too
 )
 
 // cancellation is the part of steps that belongs to this file.
@@ -145,7 +146,7 @@ func (s *steps) mustCancel(state *stepState) bool {
 	case s.marked:
 		state.spared = state.compensation
 	default:
-		mayCompensate := s.failed && s.sparedSteps < sparedMax+s.undoable
+		mayCompensate := s.failed && s.sparedSteps < sparedMax+min(s.undoable, undoableMax)
 		followsFailure := mayCompensate && !isOpenEnded(state.kind) && !s.repeatsFailedStep(state.name)
 		followsCancellation := s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
 		state.spared = followsFailure || followsCancellation

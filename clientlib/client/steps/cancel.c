@@ -9,6 +9,7 @@ enum { UUID_CHARS_MIN = 32 };
 enum {
 	COMPENSATION_STEPS = 5, /* a failure is forgotten after so many steps in a row have succeeded before a Cancel */
 	SPARED_MAX = 20,        /* failures delay a Cancel by so many steps, plus one for each step that may need undoing */
+	UNDOABLE_MAX = 30,      /* more of those do not count, so that a long loop stops too */
 };
 
 /* The length of the number or UUID at the start of the text, or 0. */
@@ -96,7 +97,7 @@ bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j,
 	const bool is_open_ended = kind == STEP_SLEEP || kind == STEP_RECEIVE || kind == STEP_RACE;
 	const bool was_scheduled_before =
 	    step->history.state == TASK_SCHEDULED && step->history.first < j->cancelled_at;
-	const bool may_compensate = rule->got_failure && rule->spared < SPARED_MAX + rule->undoable;
+	const bool may_compensate = rule->got_failure && rule->spared < SPARED_MAX + MIN_OF(rule->undoable, (uint32_t)UNDOABLE_MAX);
 	const bool follows_failure = may_compensate && !is_open_ended && !repeats_failed_step(rule, step);
 	const bool follows_cancellation = rule->got_cancellation && !was_scheduled_before;
 	return !follows_failure && !follows_cancellation;

@@ -25,6 +25,8 @@ const IDLE_KINDS: readonly number[] = [StepKind.Sleep, StepKind.Receive, StepKin
 const COMPENSATION_STEPS = 5;
 /** Failures delay a Cancel by so many steps, plus one for each step that may need undoing. */
 const SPARED_MAX = 20;
+/** More of those do not count, so that a long loop stops too. */
+const UNDOABLE_MAX = 30;
 
 /** A name without its numbers and UUIDs. It is the same in each round of a loop. */
 function patternOf(name: string): string {
@@ -65,7 +67,7 @@ export class Cancellation {
     if (!this.history.cancelling) return false;
     if (this.marked) return !compensates;
 
-    const mayCompensate = this.#gotFailure && this.#spared < SPARED_MAX + this.#undoable;
+    const mayCompensate = this.#gotFailure && this.#spared < SPARED_MAX + Math.min(this.#undoable, UNDOABLE_MAX);
     const followsFailure = mayCompensate && !IDLE_KINDS.includes(kind) && !this.#repeatsFailedStep(name);
     const followsCancellation = this.#gotCancellation && !this.history.beganBeforeCancellation(name);
     return !followsFailure && !followsCancellation;

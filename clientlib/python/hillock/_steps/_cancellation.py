@@ -20,6 +20,7 @@ RESULT, FAILURE, CANCELLATION = range(3)  # what can be held back, in the order 
 
 # This limit stops a loop that catches failures. Steps inside an `except` block do not count.
 SPARED_MAX = 20  # failures delay a Cancel by so many steps, plus one for each step that may need undoing
+UNDOABLE_MAX = 30  # more of those do not count, so that a long loop stops too
 
 
 @dataclasses.dataclass(eq=False)
@@ -77,7 +78,7 @@ class Cancellation:
         if self.is_owed(call):
             return call.kind in OPEN_ENDED or not (self.owed.get(call.branch) or self.owed.get(call.caller))
 
-        may_compensate = bool(self.failed) and self.spared < SPARED_MAX + self.undoable
+        may_compensate = bool(self.failed) and self.spared < SPARED_MAX + min(self.undoable, UNDOABLE_MAX)
         follows_failure = may_compensate and call.kind not in OPEN_ENDED
         follows_cancellation = self.cancelled and not self.journal.began_before_cancellation(call.name)
         return not (follows_failure or follows_cancellation)
