@@ -316,9 +316,11 @@ static uint32_t list_special(const struct tasks *t, uint32_t queue, enum task_st
 		count = list_live(t, queue, state, cursor, limit, out, count, next);
 	for (uint32_t i = 0; retained_shelf(t, i); i++) {
 		const struct heap *shelf = retained_shelf(t, i);
-		for (const struct heap_item *kept = shelf->items; kept < shelf->items + shelf->count; kept++)
-			if (list_wants(out, count, limit, cursor, kept->hot->task) && is_special(t, kept->hot->task, kept->hot, queue, state))
-				list_insert(out, &count, limit, kept->hot->task);
+		for (uint32_t k = 0; k < shelf->count; k++) {
+			const struct hot *kept = shelf->items[k].hot;
+			if (list_wants(out, count, limit, cursor, kept->task) && is_special(t, kept->task, kept, queue, state))
+				list_insert(out, &count, limit, kept->task);
+		}
 	}
 	const bool wants_successes = state == TASK_UNKNOWN || state == TASK_DONE;
 	for (uint64_t at = 0; wants_successes && (task = packed_next(t, &at)) != 0;)
