@@ -567,7 +567,9 @@ static void note_result(struct io_op *op, int64_t res)
 	*(int64_t *)op->ctx = res;
 }
 
-/* The ring begins nothing before a reap: that makes a write slow, and shows one that the thread has made.
+static long sleeps_for_a_write(struct server *s, bool hurried, uint64_t ns);
+
+/* The ring begins nothing before a reap, which shows a write that the thread has made.
  * The last write goes to the thread for another reason: it follows a pause, and nobody is in a hurry for it. */
 static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_while(void **state)
 {
@@ -575,12 +577,14 @@ static void test_behind_a_slow_synced_write_a_thread_has_the_next_ones_for_a_whi
 	int file = io->v->open(io, "log", IO_CREATE | IO_DSYNC), read_only = io->v->open(io, "log", IO_READONLY | IO_DSYNC);
 	char byte = 'x';
 	io_os_confined(io);
-	for (int64_t i = 0; i < 11; i++) {
+	(void)sleeps_for_a_write(*state, true, SECOND / 2);
+	for (int64_t i = 0; i < 10; i++) {
 		int64_t res = 0;
-		bool by_thread = i != 0 && i != 9;
+		bool by_thread = i != 8;
 		struct io_op op = { .kind = IO_WRITE, .file = file, .data = &byte, .len = 1, .offset = (uint64_t)i, .done = note_result, .ctx = &res,
-				    .hurried = i < 10 };
-		(void)usleep(1000);
+				    .hurried = i < 9 };
+		for (const uint64_t until = io_now_ns(io) + (op.hurried ? SECOND / 1000 : SECOND / 2); io_now_ns(io) < until;)
+			(void)io_reap(io, until);
 		io_submit(io, &op);
 		for (int ms = 0; ms < (by_thread ? 60000 : 2) && io->v->size(io, file) == i; ms++)
 			(void)usleep(1000);
