@@ -26,7 +26,7 @@ enum { RETENTION_MAX_MS = 3600000 }; /* the results outlast the run */
 	{ "history", OPTION_DURATION, 0, "D", "0", 0, 0, "Keep the tasks in the history for this long, to measure what that costs" }
 #define OPTION_RETENTION                                                                                     \
 	{ "retention", OPTION_DURATION, 0, "D", "0", 0, RETENTION_MAX_MS,                                    \
-	  "Store each result for this long. The libraries for Python, TypeScript and Go use 10m" }
+	  "Store each result for this long, at most 1h. The libraries for Python, TypeScript and Go use 10m" }
 #define OPTIONS_LOAD                                                                                         \
 	OPTION_PAYLOAD,                                                                                      \
 	{ "window", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_PRODUCER_WINDOW, "Number of unconfirmed tasks per producer" }, \

@@ -633,7 +633,7 @@ const struct command task_erase_command = {
 	"Select the tasks by their ids, or with --queue, --state and the filters. The command erases the payload, result, yields, error "
 	"texts, headers and keys, and removes the blobs that only these tasks use. A task that has not finished is cancelled. If it is "
 	"running, its worker loses the lease.\n"
-	"The bytes stay in the broker's files until those are deleted. Run hillock compact to delete them now. Backups are not changed.",
+	"The bytes stay in the broker's files for a while. To delete them now, run hillock compact and hillock blob gc. Backups are not changed.",
 	"hillock task erase 4711 --yes\tErase one task\n"
 	"hillock task erase --header customer=17 --dry-run\tCount the tasks of one customer\n"
 	"hillock task erase --key order-17 --yes && hillock compact\tErase a task, and remove its bytes from the disk",
