@@ -12,6 +12,7 @@
  * 4. One that comes to nothing changes nothing: the next occasion takes another. */
 #include <errno.h>
 
+#include "checkpoint_interval.h"
 #include "member.h"
 #include "wire/base/crc32c.h"
 
@@ -320,7 +321,7 @@ void checkpoint_drive(struct log *log)
 		if (segments_zeroing(&log->segments, log->applied_segment))
 			return; /* their completion comes back here */
 		seal(log, log->applied_segment);
-		bool grown = log->since_checkpoint >= 2 * log->checkpoint_bytes;
+		bool grown = log->since_checkpoint >= checkpoint_interval(log->checkpoint_bytes, log->segments.free_bytes);
 		if (!log->checkpoint_busy && (log->checkpoint_forced || grown))
 			take(log);
 	}

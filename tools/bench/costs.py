@@ -18,7 +18,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from statistics import median
+from statistics import mean, median
 from typing import Any, NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
@@ -72,9 +72,11 @@ def kept(options: argparse.Namespace) -> None:
     with new_broker(options.build, "--retained-max", str(count)) as keeping, new_broker(options.build) as plain:
         rounds = [(run(keeping, KEEP), run(plain, "")) for _ in range(1 + options.rounds)][1:]
         results = keeping.ask("stats")["tasks_retained"]
-    full, empty = ([median(column) for column in zip(*runs)] for runs in zip(*rounds))
 
-    print_head("Pipelined, window 1,024", "Tasks/s", "Broker CPU per task, µs", "Resident memory, MB")
+    # Only some rounds have a large checkpoint, so a median could leave out its cost.
+    full, empty = ([mean(column) for column in zip(*runs)] for runs in zip(*rounds))
+
+    print_head("Pipelined, window 1,024 (means)", "Tasks/s", "Broker CPU per task, µs", "Resident memory, MB")
     for title, (rate, cpu, memory) in (f"{results:,} results kept", full), ("None kept", empty):
         print(f"| {title} | {rate:,.0f} | {cpu:.2f} | {memory:,.0f} |")
     print(f"| Ratio | {' | '.join(f'**{a / b:.2f}**' for a, b in zip(full, empty))} |")
