@@ -1,5 +1,5 @@
 #!/bin/bash
-# tools/bench/run_all.sh: repeats the tables of docs/reference/benchmarks.md.
+# tools/bench/run_all.sh: rates, sizes and restarts of one node.
 #
 #   tools/bench/run_all.sh BUILD_DIR DATA_DIR [PART]...    parts: disk task latency backlog restart idle; default: all
 #
