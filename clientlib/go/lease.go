@@ -338,11 +338,15 @@ func (l *leases) answered(claimed bool) {
 	}
 	l.forgot = l.forgot && !(l.claiming && claimed) // the broker has taken back what the list left out
 	l.declared, l.claiming = nil, l.claiming && !claimed
+	l.dispatchAll()
+	l.c.wake()
+	l.c.notify()
+}
+
+func (l *leases) dispatchAll() {
 	for _, r := range l.registrations {
 		r.handler.dispatch()
 	}
-	l.c.wake()
-	l.c.notify()
 }
 
 func (l *leases) onRefusedServe(correlation uint32, m *wire.Error) {
@@ -464,11 +468,11 @@ func (l *leases) onDeliver(f wire.Frame) error {
 		from.registration.held++
 		from.handler.enqueue(job)
 	}
-	if from.handler != nil {
-		from.handler.dispatch()
-	}
 	if r := from.registration; r != nil && r.handler.autoPrefetch && len(jobs) > 0 {
 		l.adaptPrefetch(r, &jobs[len(jobs)-1])
+	}
+	if from.handler != nil {
+		from.handler.dispatch()
 	}
 	return nil
 }
@@ -654,8 +658,8 @@ func (l *leases) stall(job *Job, stalled bool) {
 	if r := job.from.registration; r != nil && stalled != (job.rare != nil && job.rare.stalled) {
 		if job.more().stalled = stalled; stalled {
 			r.stalled++
-		} else {
-			r.stalled--
+		} else if r.stalled--; r.stalled == 0 {
+			l.dispatchAll() // see awaitsPrefetchEnd
 			l.c.wake()
 		}
 	}

@@ -109,3 +109,36 @@ func TestAutoPrefetchStartsByPriority(t *testing.T) {
 	}
 	same(t, order, []uint64{6, 2, 4, 0, 1, 5, 3})
 }
+
+func TestAutoPrefetchEndsBeforeAnAtMostOnceTaskStarts(t *testing.T) {
+	url, accepted := peer(t)
+	c, _ := peerClient(t, url)
+	p, w := welcome(t, accepted, 1), NewWorker(c, WorkerOptions{})
+	defer p.Close()
+	Define[Raw, Raw]("a").Handle(w, identity[Raw], HandlerOptions{Concurrency: 1, Prefetch: AutoPrefetch})
+	succeeds(t, w.start(testContext(t)))
+
+	deliver := wire.Deliver{Entry: nextOfKind[*wire.Serve](t, p).Entries[0].ID, Head: wire.Marshal(&wire.TaskHead{Type: "a"}), Once: true}
+	deliver.Items = []wire.DeliverItem{{Task: 1, Attempt: 1}, {Task: 2, Attempt: 1}, {Task: 3, Attempt: 1}}
+	got(p.Write(frame(wire.FrameKindDeliver, &deliver)))(t)
+
+	var released []uint64
+	late := []wire.DeliverItem{{Task: 4, Attempt: 1}}
+	for {
+		f := got(p.frames.Next())(t)
+		switch m := f.Message.(type) {
+		case *wire.Serve:
+			deliver.Items, late = late, nil
+			got(p.Write(wire.AppendFrame(frame(wire.FrameKindDeliver, &deliver), wire.FrameKindReply, f.Correlation, &wire.Reply{})))(t)
+		case *wire.Report:
+			for _, item := range m.Items {
+				if item.Verb == wire.ReportVerbStart {
+					same(t, released, []uint64{2, 3, 4})
+					return
+				}
+				released = append(released, item.Ref.Task)
+				got(p.Write(frame(wire.FrameKindReported, &wire.Reported{Items: []wire.ReportedItem{{Ref: item.Ref, Verb: item.Verb}}})))(t)
+			}
+		}
+	}
+}

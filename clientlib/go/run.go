@@ -97,7 +97,10 @@ func (f *fifo) push(job *Job) {
 }
 
 func (f *fifo) remove(job *Job) { f.listOf(job).remove(job) }
-func (f *fifo) ready() bool     { return f.calls.first != nil || f.tasks.first != nil }
+
+func (f *fifo) ready() bool {
+	return f.calls.first != nil || (f.tasks.first != nil && !f.tasks.first.awaitsPrefetchEnd())
+}
 
 func (f *fifo) pop() *Job {
 	job := orDefault(f.calls.first, f.tasks.first)

@@ -131,3 +131,32 @@ test("a batch handler and other words are refused", async () => {
   await assert.rejects(batch, { code: "INVALID_INPUT", message: /a batch handler cannot use prefetch "auto"/ });
   await assert.rejects(the.client.work("word", () => undefined, { prefetch: "on" as never }), { code: "INVALID_INPUT" });
 });
+
+for (const reconnects of [false, true]) {
+  test(`an at-most-once task starts only after those behind it have gone back${reconnects ? ", over a reconnect" : ""}`, async (t) => {
+    const reports: [number, bigint][] = [];
+    let serves = 0;
+    const url = await peer(t, (frame, socket) => {
+      if (frame.kind === FrameKind.Hello) socket.write(welcome());
+      for (const { ref, verb } of frame.kind === FrameKind.Report ? frame.message.items : []) {
+        reports.push([verb, ref.task]);
+        socket.write(encodeFrame(FrameKind.Reported, { items: [{ ref, verb, code: 0, state: 0, number: 0 }] }));
+      }
+      if (frame.kind !== FrameKind.Serve) return;
+
+      const deliver = (tasks: bigint[]): void => {
+        const items = tasks.map((task) => ({ task, attempt: 1, size: 1 }));
+        const message = { head: encode(TaskHead, { type: "a" }), entry: frame.message.entries[0]!.id, items, once: true };
+        socket.write(encodeFrame(FrameKind.Deliver, message, tasks.map(() => Buffer.from("0"))));
+      };
+      if (++serves === 2) deliver([4n]);
+      if (serves === 2 && reconnects) socket.end();
+      else socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
+      if (serves === 1) deliver([1n, 2n, 3n]);
+    });
+
+    script(t, `await new Client({ url: "${url}" }).work("a", () => new Promise(() => undefined), { prefetch: "auto" });`);
+    await until("each task has a report", () => reports.length >= 4);
+    assert.deepEqual(reports, [[ReportVerb.Release, 2n], [ReportVerb.Release, 3n], [ReportVerb.Release, 4n], [ReportVerb.Start, 1n]]);
+  });
+}

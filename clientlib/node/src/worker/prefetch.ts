@@ -1,14 +1,19 @@
 // The automatic prefetch. It grows while a quick handler uses up its credit, and is given back as soon as its tasks are held up.
 //
 // This file notices a handler that is slow. One that blocks the event loop is noticed by thread/prefetch_watch.ts.
+//
+// A crash loses every at-most-once task that the worker holds. So such a task ends the prefetch, and starts only when the broker has
+// taken back the surplus behind it.
 
-import { clearTimeout, setTimeout } from "../timing.js";
+import { clearTimeout, performance, setTimeout } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
 import type { Job } from "./job.js";
 import { QUICK_MS } from "./turns.js";
 
 export const PREFETCH_MAX = 512;
 const CHECK_MS = 100;
+/** After an at-most-once task, the prefetch does not grow for this long. */
+const PAUSE_MS = 10_000;
 /** A quick task adds 1 to the score, and a slow one halves it. The prefetch grows at SCORE_MAX, and ends below SCORE_TRUSTED. */
 const SCORE_MAX = 64;
 const SCORE_TRUSTED = 16;
@@ -30,6 +35,13 @@ function isPlain(job: Job): boolean {
   return ref.attempt === 1 && !delivery.startFirst && !job.lastAttempt && !job.timeLimit && delivery.payloadKind === PayloadKind.Inline;
 }
 
+/** Leaves out the tasks up to the first at-most-once task, which would lose its place if it went back with others. */
+function surplusBehindOnce(waiting: Job[], surplus: number): Job[] {
+  waiting.sort((a, b) => b.rank - a.rank || a.number - b.number);
+  const firstOnce = waiting.findIndex((job) => job.delivery.once);
+  return waiting.slice(Math.max(firstOnce + 1, waiting.length - surplus));
+}
+
 /** @internal */
 export class AutoPrefetch {
   /** From `end` until the broker has withdrawn the credit. */
@@ -41,19 +53,34 @@ export class AutoPrefetch {
   /** The tasks that have run since the last check. */
   #finished = 0;
   #timer: NodeJS.Timeout | undefined;
+  #pausedUntil = 0;
+  #endsForOnce = false;
+  /** The at-most-once tasks whose release the broker has not acknowledged. */
+  readonly #returning = new Set<Job>();
 
   constructor(private readonly host: PrefetchHost) {}
 
+  /** True while no at-most-once task may start. */
+  get holdsBackOnce(): boolean {
+    return this.isEnding || this.#returning.size > 0;
+  }
+
   /** `creditLeft` is what the broker still has. `room` is negative if the worker holds more tasks than it wants. */
   delivered(last: Job, creditLeft: number, room: number): void {
+    if (last.delivery.once) this.#pausedUntil = performance.now() + PAUSE_MS;
     if (this.isEnding) return;
 
-    if (creditLeft <= 0 && this.#score === SCORE_MAX && this.#size < PREFETCH_MAX && isPlain(last)) {
+    const mayGrow = this.#score === SCORE_MAX && this.#size < PREFETCH_MAX && isPlain(last);
+    if (creditLeft <= 0 && mayGrow && performance.now() > this.#pausedUntil) {
       const more = Math.min(Math.max(this.#size, 1), PREFETCH_MAX - this.#size);
       this.#size += more;
       this.host.addCredit(more);
     }
-    if (!this.#timer && (this.#size > 0 || room < 0)) this.#scheduleCheck();
+    if (this.#size === 0 && room >= 0) return;
+
+    if (!this.#timer) this.#scheduleCheck();
+    this.#endsForOnce = last.delivery.once;
+    if (this.#endsForOnce) this.end();
   }
 
   count(calledAt: number, endedAt: number): void {
@@ -78,12 +105,25 @@ export class AutoPrefetch {
 
   /** No more prefetched tasks can arrive. Gives back those that wait, unless all have a slot. The prefetch can grow again afterwards. */
   withdrawn(room: number): void {
+    const endsForOnce = this.#endsForOnce;
     this.stop();
-    if (room < 0) for (const job of this.host.waiting()) job.recall();
+    if (room >= 0) return;
+
+    const returning = endsForOnce ? surplusBehindOnce(this.host.waiting(), -room) : this.host.waiting();
+    for (const job of returning) {
+      if (job.delivery.once) this.#returning.add(job);
+      job.recall();
+    }
+    if (endsForOnce && returning.length < -room) this.#scheduleCheck();
+  }
+
+  /** The job's lease has ended. Returns true if at-most-once tasks have waited for that. */
+  forget(job: Job): boolean {
+    return job.delivery.once && this.#returning.delete(job);
   }
 
   stop(): void {
-    this.isEnding = false;
+    this.isEnding = this.#endsForOnce = false;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.host.watch(false);

@@ -208,6 +208,7 @@ export class LocalWorker {
 
   forget(job: Job): void {
     this.#jobs.delete(job);
+    if (this.prefetch?.forget(job)) this.pump();
     if (this.closing) this.#checkClosed();
   }
 
@@ -258,7 +259,7 @@ export class LocalWorker {
 
   readonly #fillSlots = (): void => {
     if (!this.registry.link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
-    const groups = this.#backlog.take(this.#freeSlots, this.room <= 0);
+    const groups = this.#backlog.take(this.#freeSlots, this.room <= 0, this.prefetch?.holdsBackOnce);
     const due = this.#backlog.nextDue;
     clearTimeout(this.#batchTimer);
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();

@@ -173,7 +173,7 @@ class Worker(Part):
         name_types(self.serving, values["entries"])
         self.sharing.declare(self.serving, values["entries"])
         for entry in self.serving:
-            entry.declared_leaving = entry.leaving
+            entry.declared_leaving, entry.declared_ending = entry.leaving, entry.extra_ending
         if self.claims:
             values.update(held=self.held(), complete=not self.link.forgetful)
         self.link.requests[number] = self.served
@@ -183,6 +183,8 @@ class Worker(Part):
         if not isinstance(reply, Error):
             for entry in self.serving or ():
                 entry.left = entry.declared_leaving
+                if entry.declared_ending:
+                    self.prefetch.withdrawn(entry)
                 if not entry.taken:
                     entry.taken = True
                     entry.news.put(None)
@@ -208,6 +210,8 @@ class Worker(Part):
         new = [entry for entry in entries if not entry.taken]
         for entry in entries:
             entry.left = entry.declared_leaving
+            if entry.declared_ending:
+                self.prefetch.withdrawn(entry)
         if error.name == "BLOCKED":
             self.claimed()
         if error.name == "BLOCKED" or (error.name in PASSING and not new):
@@ -310,6 +314,8 @@ class Worker(Part):
             elif error and was_kept and not void and verb == COMPLETE:
                 log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
                 self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
+        if self.prefetch.held_back:
+            self.prefetch.resume()
 
     def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
         self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
@@ -355,7 +361,7 @@ class Worker(Part):
         if self.intakes and (intake := self.intakes.get((entry.declared["service"], entry.declared["by_queue"]))):
             if not (head := intake(m, head) or {}):
                 return
-        plain, epoch, yields = False, m["epoch"], iter(m["yields"])
+        epoch, yields = m["epoch"], iter(m["yields"])
         defers, now, jobs = not m["start_first"], self.link.loop.time(), []
         is_last = m["last_attempt"] or (head["max_attempts"] or (entry.retry and entry.retry.max_attempts)) == 1
         for (task, attempt, _), payload in zip(m["items"], m["parts"]):
@@ -368,13 +374,13 @@ class Worker(Part):
                 self.failures.mark_last(job, m["last_attempt"])
             elif defers and attempt == 1:
                 job._deferrable = True
-            job._plain = plain = job._deferrable and not (job._execution_ms or job.blob)
+            job._plain = job._deferrable and not (job._execution_ms or job.blob)
             jobs.append(job)
         if jobs:
             entry.enqueue(jobs)
         entry.received, entry.room = entry.received + len(jobs), entry.room - len(jobs)
-        if entry.automatic:
-            self.prefetch.delivered(entry, plain)
+        if entry.automatic and jobs:
+            self.prefetch.delivered(entry, jobs[-1])
         self.release_waiting(entry) if entry.halted else self.begin(entry)
 
     def release_waiting(self, entry: Entry) -> None:
@@ -413,6 +419,8 @@ class Worker(Part):
             try:
                 if (self.claims or not self.link.connection) and any(one._start_first for one in members(entry.waiting[0])):
                     return
+                if entry.waiting[0]._once and not self.prefetch.admits_once(entry):
+                    return
                 if entry.runner and not entry.runner.has_room():
                     return
                 if entry.turn and not entry.turn.admits(entry.waiting[0]):
@@ -420,6 +428,8 @@ class Worker(Part):
                 job = entry.waiting.popleft()
             except IndexError:  # a thread has taken it
                 return
+            if job._once and not self.prefetch.admits_once(entry):  # a thread has just taken the job before it
+                return entry.waiting.appendleft(job)
             if job.cancelled or (entry.leaving and not is_call(job)):
                 self.turn_away(job)
                 continue
