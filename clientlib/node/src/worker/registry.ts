@@ -294,7 +294,10 @@ export class Registry implements Part {
         if (creditor) creditor.freed++;
       }
     });
-    if (last) worker?.prefetch?.delivered(last, worker.room - worker.freed, worker.room);
+    if (!last || !worker?.prefetch) return;
+
+    worker.freed = Math.min(worker.freed, worker.room); // tasks that came on withdrawn credit must not earn new credit
+    worker.prefetch.delivered(last, worker.room - worker.freed, worker.room);
   }
 
   /**

@@ -150,6 +150,7 @@ class Prefetch:
         self.held_back: set[Entry] = set()  # their next task waits for that
 
     def delivered(self, entry: Entry, last: Context) -> None:
+        entry.freed = min(entry.freed, entry.room)  # tasks that came on withdrawn credit must not earn new credit
         if last._once:
             entry.extra_paused_until = last._arrived + EXTRA_PAUSE
         if entry.extra_ending:
