@@ -8,7 +8,7 @@
 
 #define OK(call) assert_int_equal((call), HLK_OK)
 
-enum { CASES = 256, LINES = 32, EFFECTS = 64, CHILDREN = 16, FILE_BYTES = 1 << 16 };
+enum { CASES = 256, LINES = 32, EFFECTS = 128, CHILDREN = 16, FILE_BYTES = 1 << 16 };
 
 /* C has no branches, and cannot stop a step. The mock cannot rerun a task. */
 static const char *const impossible[] = { " all (", " pair (", " hang ", "then correct " };
