@@ -22,6 +22,7 @@ python3 - "$T/tree" <<-'END'
 END
 launcher=()
 command -v ccache >/dev/null && launcher=(-DCMAKE_C_COMPILER_LAUNCHER=ccache -DCMAKE_CXX_COMPILER_LAUNCHER=ccache)
+export CCACHE_BASEDIR=$T # so that the next run finds these objects, although it has another folder
 # Initializers that name no fields lack one now.
 cmake -S "$T/tree" -B "$T/build" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS='-O1 -w' -DCMAKE_CXX_FLAGS='-O1 -w' \
 	-DHILLOCK_TLS=OFF -DHILLOCK_CLIENT_TLS=OFF "${launcher[@]}" >"$T/log"
