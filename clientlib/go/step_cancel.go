@@ -131,11 +131,14 @@ func (s *steps) noteOutcome(state *stepState) {
 
 // hasMovedOn reports whether the outcome of this step shows that the handler does not compensate for its failure.
 func (s *steps) hasMovedOn(state *stepState) bool {
+	if s.parallel { // the handler may await this step before it compensates for the failure of another branch
+		return false
+	}
 	if isOpenEnded(state.kind) {
-		return s.active == 1
+		return true
 	}
 	isLoop := s.successesSinceFailure >= compensationSteps || s.repeatsFailedStep(state.name)
-	return state.outcome.State == wire.TaskStateDone && !s.parallel && isLoop
+	return state.outcome.State == wire.TaskStateDone && isLoop
 }
 
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
@@ -210,6 +213,7 @@ func (s *steps) holdBackFailure(ctx context.Context, name string) error {
 }
 
 func (s *steps) noteFailure(name string) {
+	s.parallel = s.parallel || s.active > 0 // the failed step is no longer active, so another branch has begun one since
 	s.successesSinceFailure, s.undoable = 0, s.successes
 	if !s.failed {
 		s.failed, s.failedPattern = true, patternOf(name)

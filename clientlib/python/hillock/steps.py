@@ -394,7 +394,7 @@ class Steps:
             with replay.waiting.taking_step(call):
                 result = await work(call)
                 if kind:
-                    replay.cancellation.note_success(call, len(replay.waiting.active) == 1)
+                    replay.cancellation.note_success(call, replay.waiting.branches.are_several)
                 return result
         if loop:
             return step()

@@ -153,6 +153,10 @@ func (d *delivery) parallel(ctx context.Context, branches []words, limit int, ca
 	}
 
 	group.Wait()
+	if errors.Is(errors.Join(errs...), hillock.ErrSuspended) { // that branch has not ended, so the errors of the others must wait
+		return hillock.ErrSuspended
+	}
+
 	for _, err := range errs {
 		if err != nil {
 			return err

@@ -119,7 +119,9 @@ export class Cancellation {
 
     if (!this.history.steps.get(name)?.afterCancel) this.#successesSinceFailure++;
     const isLoop = this.#successesSinceFailure >= COMPENSATION_STEPS || this.#repeatsFailedStep(name);
-    const hasMovedOn = IDLE_KINDS.includes(kind) ? this.#inProgress === 0 : !this.#hadParallelSteps && isLoop;
+
+    // With branches, this step may be one that the program awaits before it compensates for the failure of another.
+    const hasMovedOn = !this.#hadParallelSteps && (IDLE_KINDS.includes(kind) || isLoop);
     if (hasMovedOn) this.#gotFailure = false;
   }
 

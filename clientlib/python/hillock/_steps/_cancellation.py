@@ -128,13 +128,13 @@ class Cancellation:
             self.failed.add(branch)
             self.undoable = self.successes
 
-    def note_success(self, call: Call, is_alone: bool) -> None:
-        """Call it in the step's branch. `is_alone`: no other step is in progress."""
+    def note_success(self, call: Call, has_branches: bool) -> None:
+        """Call it in the step's branch. With branches, a wait may end before the handler compensates for the failure of another."""
         self.note_outcome(call)
         if not self.failed:
             return
 
-        if call.kind in OPEN_ENDED and is_alone:
+        if call.kind in OPEN_ENDED and not has_branches:
             self.failed.clear()
         elif not call.in_except and (step := self.journal.steps.get(call.name)) and not step.after_cancel:
             self.failed.discard(running_branch())
