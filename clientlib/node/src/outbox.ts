@@ -119,7 +119,7 @@ function checkDatabase(what: string, database: Database): void {
 /** All statements here return one row, and only text, so that the application's type parsers cannot change an id. */
 async function queryRow<Row>(database: Database, text: string, values: unknown[]): Promise<Row> {
   const result = await database.query(text, values);
-  const row = (Array.isArray(result) ? (result as unknown[]) : result?.rows)?.[0]; // TypeORM returns the rows themselves
+  const row = (result?.rows ?? (Array.isArray(result) ? (result as unknown[]) : []))[0]; // TypeORM returns the rows themselves
   if (!row) throw invalid("the query method of the database must return an object with rows, as that of node-postgres does");
   return row as Row;
 }
@@ -131,21 +131,21 @@ interface TypeOrmObject {
   queryRunner?: { isTransactionActive: boolean };
 }
 
-/** Refuses what is known to run outside the caller's transaction. Returns true if it is known to run inside. */
+/** Refuses a `Pool`, and a wrapper that says it holds one. Returns true if `db` is known to run inside a transaction. */
 function checkTransaction(db: DatabaseClient & TypeOrmObject): boolean {
   if (db.totalCount !== undefined) {
     throw invalid("submitIn: a Pool would run outside your transaction; pass the client from pool.connect() on which you ran BEGIN");
   }
 
-  const hasManager = "@instanceof" in db || db.manager?.queryRunner === (db as object); // a user's wrapper may have such a field too
-  const manager = (hasManager && db.manager) || db;
-  const isTypeOrm = manager["@instanceof"] === Symbol.for("EntityManager");
-  const isOutside = isTypeOrm ? !manager.queryRunner?.isTransactionActive : db.isPool === true;
-  if (isOutside) {
+  if (db.isPool === true) {
     throw invalid("submitIn: the first argument is not in a transaction, so a rollback would not discard the task; " +
       "pass the object that your library gives you for the transaction");
   }
-  return isTypeOrm || db.isPool === false;
+
+  const hasManager = "@instanceof" in db || db.manager?.queryRunner === (db as object); // a user's wrapper may have such a field too
+  const manager = (hasManager && db.manager) || db;
+  const isTypeOrm = manager["@instanceof"] === Symbol.for("EntityManager");
+  return isTypeOrm ? manager.queryRunner?.isTransactionActive === true : db.isPool === false;
 }
 
 interface Written {
@@ -277,7 +277,7 @@ class OutboxHandle<Output, Yield> implements OutboxTask<Output, Yield> {
  * await db.query("COMMIT");
  * ```
  *
- * Without `BEGIN`, the row is committed at once, and a wrapper causes one warning. An object that is known to be a pool is refused.
+ * Without `BEGIN`, the row is committed at once, and TypeORM or a wrapper causes one warning. A `Pool` or `isPool: true` is refused.
  * The errors of your driver are passed on unchanged, and abort the transaction like those of any other statement.
  */
 export async function submitIn<Input, Output, Yield>(

@@ -1,5 +1,6 @@
 // submitIn with knex, Drizzle, TypeORM and Prisma. long_outbox_libraries.py provides PostgreSQL, and copies wrappers.ts from the guide.
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { after, beforeEach, test } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
 import { drizzle } from "drizzle-orm/node-postgres";
@@ -63,12 +64,9 @@ for (const [name, transaction] of Object.entries(transactions)) {
   });
 }
 
-test("an object outside a transaction is refused, and writes no row", async (t) => {
-  const runner = dataSource.createQueryRunner();
-  t.after(() => runner.release());
+test("a pool, or knex, Drizzle or Prisma outside a transaction, is refused and writes no row", async () => {
   const outside: Record<string, unknown> = {
-    "a DataSource": dataSource, "its manager": dataSource.manager, "a QueryRunner": runner, "a pool": pool,
-    knex, Drizzle: db, Prisma: prisma,
+    "a pool": pool, knex, Drizzle: db, Prisma: prisma,
     "wrapped knex": fromKnex(knex), "wrapped Drizzle": fromDrizzle(db), "wrapped Prisma": fromPrisma(prisma),
   };
 
@@ -85,6 +83,42 @@ test("a wrapper that hides its pool gets a warning", async (t) => {
 
   await submitIn({ query: (text, values) => pool.query(text, values) }, confirm, "autocommit");
   assert.deepEqual(await inputs(), ["own transaction", "autocommit"]);
+});
+
+test("TypeORM outside a transaction commits the row, also through a wrapper that has its fields", async (t) => {
+  const runner = dataSource.createQueryRunner();
+  t.after(() => runner.release());
+  const query: Database["query"] = async (text, values) => ({ rows: await dataSource.query(text, values) });
+  const outside: Record<string, Database> = {
+    "a copy of a DataSource": { ...dataSource, query }, "a copy of its manager": { ...dataSource.manager, query },
+    "a proxy": new Proxy(dataSource, { get: (source, key) => (key === "query" ? query : Reflect.get(source, key)) }),
+    "a DataSource": dataSource, "its manager": dataSource.manager, "a QueryRunner": runner,
+  };
+
+  for (const [name, object] of Object.entries(outside)) await submitIn(object, confirm, name);
+  assert.deepEqual(await inputs(), Object.keys(outside));
+});
+
+test("a DataSource gets one warning", () => {
+  // A process warns only once, so this needs its own.
+  const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "--eval", `
+    import { submitIn } from "hillock";
+    import { DataSource } from "typeorm";
+    const source = await new DataSource({ type: "postgres", url: process.env.DATABASE }).initialize();
+    for (const input of ["first", "second"]) await submitIn(source, "shop.confirm", input);
+    await source.destroy();
+  `], { encoding: "utf8" });
+
+  assert.equal(status, 0, stderr);
+  assert.equal(stderr.match(/a rollback would not discard the task/g)?.length, 1);
+});
+
+test("a result's rows are used even if the result is an array", async () => {
+  await dataSource.transaction((manager) => {
+    const query: Database["query"] = async (text, values) => Object.assign([], { rows: await manager.query(text, values) });
+    return submitIn({ query }, confirm, "kept");
+  });
+  assert.deepEqual(await inputs(), ["kept"]);
 });
 
 test("a client of node-postgres can still submit without a transaction", async (t) => {
