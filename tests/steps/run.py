@@ -213,6 +213,7 @@ def run_kind(name: str, cases: list[Case], scratch: pathlib.Path) -> bool:
     effects_file = scratch / f"{name}.effects"
     effects_file.touch()
 
+    KINDS[name].command(scratch)  # build before connecting, because the clients answer no heartbeats meanwhile
     broker = Broker(scratch / f"{name}.data", heartbeat="30s", session_grace="30s", segment_size="16MiB")
     children = Children(broker.port)
     plays = submit(possible, broker.port, children)
