@@ -1,10 +1,12 @@
 /* broker/cluster/dispatch.c: see dispatch.h. */
+#include "broker/session/memory.h"
 #include "node_impl.h"
 
 enum {
 	QUEUED_BYTES = 4 << 20,  /* of entries in one link, plus one entry */
 	BACKLOG_MIN = 1 << 20,   /* of uncommitted bytes: always allowed */
 	BACKLOG_WINDOWS = 8,     /* a window is at least an eighth of an election timeout of traffic */
+	BACKLOG_CAP_SHARE = 64,  /* the backlog is at most memory_cap divided by this */
 	SMALL_FRAME = 16 << 10,
 	TINY_FRAME = 1 << 10,    /* a submission of this size never waits if its connection has no other under way */
 };
@@ -102,7 +104,10 @@ static uint64_t backlog_limit(const struct node *n)
 		else if (l)
 			carries[i] = BACKLOG_WINDOWS * l->pace.window;
 	}
-	return MAX_OF(members_quorum(members, carries), (uint64_t)BACKLOG_MIN);
+
+	/* The log holds the backlog once, and the link to each follower holds it several times more. */
+	const uint64_t limit = memory_bound(n->shard, members_quorum(members, carries), BACKLOG_CAP_SHARE);
+	return MAX_OF(limit, (uint64_t)BACKLOG_MIN);
 }
 
 /* Small frames pass large ones, but cannot fill the backlog alone: it is at most the next batch and two uncommitted ones. */
