@@ -323,9 +323,26 @@ static void in_give(struct conn *c)
 	buf_free(&tr->in);
 }
 
+/* Like buf_reserve, but leaves at most a sixteenth unused. */
+static void reserve_tightly(struct buf *b, size_t more)
+{
+	const size_t need = size_add(b->len, more);
+	if (need <= b->cap)
+		return;
+
+	b->cap = size_add(need, need / 16);
+	b->data = realloc(b->data, b->cap);
+	ENSURE(b->data != NULL);
+}
+
 static void keep(struct conn *c, struct span bytes)
 {
 	in_take(c, bytes.len);
+
+	/* Half a megabyte can still arrive after a pause. If that were doubled, a few waiting producers would fill a small buffers_max. */
+	if (c->paused && c->s->config.memory_cap > 0)
+		reserve_tightly(&traffic_of(c)->in, bytes.len);
+
 	buf_append(&traffic_of(c)->in, bytes.data, bytes.len);
 	conn_account(c);
 }

@@ -2,7 +2,7 @@
  *
  * 1. Few connections may each be out_buffer_soft behind. A crowd may not: what is for it waits where it is, once for all of it.
  * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
- * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
+ * 3. Except under a memory_cap: there tasks and events wait while all output together takes a third of memory_max, so that a crowd of
  *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
 #include "audit.h"
 #include "conn_tls.h"
@@ -146,10 +146,16 @@ size_t conn_queued(const struct conn *c)
 	return conn_waiting(c) + c->traffic->sending.len;
 }
 
+/* Under a cap, output leaves the larger part to input, which goes on arriving for a moment after its connection is paused. */
+static uint64_t output_share(const struct shard *s)
+{
+	return s->config.memory_cap > 0 ? s->config.memory_max / 3 : s->config.memory_max / 2;
+}
+
 bool conn_is_crowded(const struct conn *c)
 {
 	uint64_t max = c->s->config.memory_max;
-	return c->s->conns.buffer_bytes > max / 2 || (c->tenant && c->tenant->held[STOCK_BUFFER_BYTES] > max / 16);
+	return c->s->conns.buffer_bytes > output_share(c->s) || (c->tenant && c->tenant->held[STOCK_BUFFER_BYTES] > max / 16);
 }
 
 size_t conn_soft(struct conn *c)
@@ -192,7 +198,7 @@ void conn_shed(struct shard *s)
 static uint64_t output_excess(const struct shard *s)
 {
 	uint64_t output = s->conns.buffer_bytes - s->conns.input_bytes;
-	return output - MIN_OF(output, s->config.memory_max / 2);
+	return output - MIN_OF(output, output_share(s));
 }
 
 bool conns_are_pressed(struct shard *s)

@@ -260,6 +260,47 @@ static void a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected(void **
 	world_close(&w);
 }
 
+static void what_arrives_after_a_pause_does_not_get_a_producer_refused(void **state)
+{
+	enum { FRAMES = 12, PIECE_BYTES = 16 << 10 };
+	static const uint8_t zeros[50000];
+	struct world w;
+	struct client c;
+	(void)state;
+	world_init(&w);
+	w.config.memory_cap = 64 << 20;
+	w.config.memory_max = 1 << 20;
+	w.config.producer_window = 1;
+	world_open(&w);
+	client_open(&c, &w, 1);
+
+	struct buf head = { NULL, 0, 0 }, frames = { NULL, 0, 0 };
+	const struct span payload = span_of(zeros, sizeof zeros);
+	const uint32_t size = sizeof zeros;
+	task_head_encode(&head, &(struct task_head){ .type = span_str("work"), .priority = 4 });
+	for (uint64_t seq = 1; seq <= FRAMES; seq++) {
+		struct msg m = { .kind = FRAME_SUBMIT };
+		m.submit = (struct msg_submit){ .producer = 5, .first_seq = seq, .resolved_below = 1, .head = buf_span(&head),
+						.sizes = { .at = &size, .count = 1 }, .confirm = CONFIRM_DURABLE };
+		msg_encode(&frames, &m, 0, &payload, 1);
+	}
+
+	/* The simulated network stops at a pause. A real one delivers what it has already received. */
+	struct conn *conn = w.shard->conns.first;
+	for (size_t at = 0; at < frames.len; at += PIECE_BYTES)
+		conn_plain(conn, span_sub(buf_span(&frames), at, MIN_OF(frames.len - at, (size_t)PIECE_BYTES)));
+	assert_true(conn->paused);
+	shard_work(w.shard);
+
+	for (uint32_t i = 0; i < FRAMES; i++)
+		assert_int_equal(client_expect(&c, FRAME_CONFIRMS)->confirms.runs[0].code, ERR_OK);
+
+	buf_free(&head);
+	buf_free(&frames);
+	client_free(&c);
+	world_close(&w);
+}
+
 static uint64_t measured_bytes, free_heap_bytes;
 
 static uint64_t measure(void *ctx, bool trim)
@@ -485,6 +526,7 @@ int main(void)
 		cmocka_unit_test(a_failing_worker_is_slowed_and_a_repaired_one_drains_the_backlog),
 		cmocka_unit_test(a_worker_cannot_prefetch_more_than_fits),
 		cmocka_unit_test(a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected),
+		cmocka_unit_test(what_arrives_after_a_pause_does_not_get_a_producer_refused),
 		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
 		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
 		cmocka_unit_test(a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn),
