@@ -47,7 +47,7 @@ def check_prefetch_returns(site: Site) -> None:
 
 def check_order(site: Site) -> None:
     """No task has run or failed, and another worker gets them in their order."""
-    rows = site.broker.ask("task", "ls", "--state", "ready")
+    rows = site.broker.ask("task", "ls", "--type", "note", "--state", "ready")  # a killed task is ready too once its retry is due
     equal([show(site, row["id"])["failed"] for row in rows], [0] * 4 * len(POOLS), "failed attempts of the prefetched tasks")
     start(site, "next", "--pool", "solo", "--queues", ",".join(POOLS))
     eventually(lambda: all(site.runs(f"{pool}-{number}") for pool in POOLS for number in range(4)), "the returned tasks")
