@@ -9,6 +9,7 @@ package hillock
 import (
 	"context"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"time"
@@ -43,7 +44,8 @@ type cancellation struct {
 	parallel       bool   // steps have overlapped, or one has followed that failure in another goroutine
 	cancelCameLate bool   // that failure was not held back, because the Cancel was read after it
 
-	held map[*heldCall]struct{}
+	held     map[*heldCall]struct{}
+	expected []*stepState // see missesFinishedStep; nil until it is first called
 }
 
 // turn is the order in which held calls go on.
@@ -250,6 +252,10 @@ func (s *steps) holdBack(ctx context.Context, name string, turn turn, position i
 
 // releaseNextTurn lets the held calls go on whose turn comes first.
 func (s *steps) releaseNextTurn() {
+	if s.cancelling && s.missesFinishedStep(s.firstHeld()) {
+		s.expected = s.expected[:0] // the handler may no longer have that step, so later errors do not wait for it again
+	}
+
 	next := turnOfContinue
 	for call := range s.held {
 		next = min(next, call.turn)
@@ -274,18 +280,41 @@ func (s *steps) errorPatience() time.Duration {
 	return 0
 }
 
-// missesBranch reports whether a step is open that began before the held errors. It cannot compensate for them, so its branch is late.
-func (s *steps) missesBranch() bool {
-	positions := make([]int, 0, len(s.held))
+// firstHeld returns the position of the earliest entry that has caused a held error.
+func (s *steps) firstHeld() int {
+	first := math.MaxInt
 	for call := range s.held {
-		positions = append(positions, call.position)
+		first = min(first, call.position)
 	}
+	return first
+}
 
-	first := slices.Min(positions)
+// missesBranch reports whether this delivery has not reached a step that began before the held errors. Such a step cannot compensate for
+// them, so its branch is late.
+func (s *steps) missesBranch() bool {
+	first := s.firstHeld()
 	for state := range s.unreached {
 		if state.wasScheduledBefore(first) {
 			return true
 		}
 	}
-	return false
+	return s.missesFinishedStep(first)
+}
+
+// missesFinishedStep keeps the finished steps in the order in which they began, so that many errors cost only one pass over the journal.
+func (s *steps) missesFinishedStep(before int) bool {
+	if s.expected == nil {
+		s.expected = []*stepState{}
+		for _, state := range s.states {
+			if state.outcome != nil && !state.used {
+				s.expected = append(s.expected, state)
+			}
+		}
+		slices.SortFunc(s.expected, func(a, b *stepState) int { return a.began - b.began })
+	}
+
+	for len(s.expected) > 0 && s.expected[0].used {
+		s.expected = s.expected[1:]
+	}
+	return len(s.expected) > 0 && s.expected[0].began < before
 }

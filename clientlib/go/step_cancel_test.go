@@ -109,6 +109,28 @@ func TestStepsInAGroupAreCancelled(t *testing.T) {
 		})
 	}
 
+	t.Run("a_branch_that_is_late_for_a_finished_step_is_cancelled_too", func(t *testing.T) {
+		var ran effects
+		task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
+			if job.Attempt() == 1 {
+				_, _ = ran.step(ctx, job, "pack")
+				return none{}, waitingBranch(job, "approval")(ctx)
+			}
+
+			return none{}, inParallel(ctx, waitingBranch(job, "approval"), func(context.Context) error {
+				time.Sleep(50 * time.Millisecond)
+				_, _ = ran.step(ctx, job, "pack")
+				return ran.branch(job, "ship")(ctx)
+			})
+		})
+
+		waitForState(t, task, StateScheduled)
+		succeeds(t, task.Cancel(ctx, ""))
+
+		failsWith(t, errorOf(t, task), ErrCancelled)
+		same(t, ran.String(), "pack")
+	})
+
 	t.Run("a_failure_outlasts_the_wait_of_a_late_branch", func(t *testing.T) {
 		var ran effects
 		running, gate := make(chan *Job, 1), make(chan struct{})
