@@ -132,7 +132,7 @@ def move_is_offered_where_the_broker_accepts_it(scratch: pathlib.Path) -> None:
 
 
 def retry_pause_and_cancel_are_offered_where_they_work(scratch: pathlib.Path) -> None:
-    with Console(scratch) as c:
+    with Console(scratch, cancel_grace="1h") as c:
         expired = c.submit("late", "--expires", "1ms", "--retention", "1h")
         wait_until(lambda: c.task(expired)["state"] == "expired", "the expiry")
         equal(offers(c, f"tasks/{expired}"), {"Run again", "Erase"}, "an expired task")

@@ -17,10 +17,10 @@ ORDER = {"type": "object", "required": ["item"], "$defs": {"Place": {"properties
 
 
 class Console(Browser):
-    def __init__(self, scratch: pathlib.Path, new_gateway: type[Gateway] = Gateway) -> None:
+    def __init__(self, scratch: pathlib.Path, new_gateway: type[Gateway] = Gateway, **settings: str) -> None:
         super().__init__(scratch)
         self.scratch, self.new_gateway = scratch, new_gateway
-        self.broker = Broker(scratch / "data", heartbeat="30s")
+        self.broker = Broker(scratch / "data", heartbeat="30s", **settings)
         self.gateway = new_gateway(self.broker.url)
 
     def go(self, place: str) -> None:
