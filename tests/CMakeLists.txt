@@ -314,8 +314,12 @@ add_test(NAME ledger_moving COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOUR
 add_test(NAME ledger_renewal COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/renewal.py ${PROJECT_BINARY_DIR})
 set_tests_properties(ledger ledger_maintenance ledger_moving ledger_renewal PROPERTIES LABELS e2e TIMEOUT 600 PROCESSORS 2)
 set_tests_properties(ledger_renewal PROPERTIES SKIP_RETURN_CODE 77)
-add_test(NAME long_ledger CONFIGURATIONS Long COMMAND ${ledger} --seeds 40..87)
-set_tests_properties(long_ledger PROPERTIES LABELS long TIMEOUT 3600 PROCESSORS 2)
+# Six seeds for each test, so that a resumed run repeats only a few minutes. Two of them at once would starve each other's nodes.
+foreach(first RANGE 40 87 6)
+  math(EXPR last "${first} + 5")
+  add_test(NAME long_ledger_${first} CONFIGURATIONS Long COMMAND ${ledger} --seeds ${first}..${last})
+  set_tests_properties(long_ledger_${first} PROPERTIES LABELS long TIMEOUT 1200 RUN_SERIAL ON)
+endforeach()
 # The operator's ledger. These two seeds have every procedure, and leave clients refused by a move and by a full disk.
 add_test(NAME long_operations CONFIGURATIONS Long
          COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/operations.py ${PROJECT_BINARY_DIR} --seeds 13..14)

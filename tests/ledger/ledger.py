@@ -188,10 +188,19 @@ class Round:
                     self.replace(queue, worker)
             return any(task.settled for task in queue.tasks[first:] if task.payload.endswith(f" {ms}"))
 
+        def wait_for_attempt(first: int) -> None:
+            """Each attempt has a deadline of its own, because it waits for a new worker and for the tasks ahead of it."""
+            crashes = len(queue.former)
+            wait_until(lambda: is_over(first) or len(queue.former) > crashes,
+                       f"the end of the fatal task of {queue.name} after {crashes} crashes", pause_s=0.05)
+
         def has_crashed() -> bool:
             first = len(queue.tasks)
             self.burst(queue, ms)
-            wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
+            for _ in range(abs(ms) + 1):
+                wait_for_attempt(first)
+            assert is_over(first), f"the fatal task of {queue.name} is open after {len(queue.former)} crashes"
+
             if not queue.former:
                 queue.burst_size = max(queue.burst_size // 2, 5)
                 queue.open_max = max(queue.open_max // 2, 1)
@@ -254,6 +263,11 @@ class Round:
                 if later.begun < earlier.until:
                     yield "began before the previous run of its ordering key was over", task
 
+    def cluster_events(self) -> list[str]:
+        """They show an election that no operation has asked for, which has the effects of a leader's crash."""
+        return sorted(f"{line} (node {name})" for name in self.nodes.names for line in self.nodes.said(name).splitlines()
+                      if " cluster " in line)
+
     def check(self) -> list[str]:
         found = collections.defaultdict(list)
         for queue in self.queues:
@@ -270,7 +284,7 @@ def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> ob
             with contextlib.closing(played.nodes):
                 asyncio.run(played.play())
             if faults := played.check():
-                raise AssertionError("\n  ".join([f"after {', '.join(played.operations)}:", *faults]))
+                raise AssertionError("\n  ".join([f"after {', '.join(played.operations)}:", *faults, *played.cluster_events()]))
         except Exception:
             print(f"repeat with: {shlex.join(program)} --seeds {seed}..{seed}", flush=True)
             raise
