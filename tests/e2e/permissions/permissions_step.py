@@ -27,6 +27,7 @@ class Actor:
         self.web = http.client.HTTPConnection("127.0.0.1", world.gateway.port, timeout=WAIT_S)
         self.client = self.connect()
         self.shown: set[Any] = set()  # rows of lists that have passed their `show` under the present rules
+        self.redriven: set[str] = set()  # the queues in which it has started a redrive, and which it could see then
 
     def connect(self, **hello: Any) -> Client:
         return connect(self.world.broker.port, self.tape, **{"token": self.token, "vnet": VNET, "client": "open.actor", **hello})

@@ -45,9 +45,13 @@ def request(verb: str, arguments: Arguments) -> Callable[[Step], str]:
         if verb in EDITS and code(reply) == "OK":  # the outcome is in the row of the one task
             return s.outcome({"code": reply["tasks"][0]["code"], "text": reply["tasks"][0]["reason"]})
         for row in shows(verb, reply) if code(reply) == "OK" else []:
-            if row not in s.actor.shown and code(s.c.ask(row[0], **{row[1]: row[2]})) != "OK":
+            may_be_removed = verb == "RedriveList" and row[2] in s.actor.redriven  # a redrive stays listed after its queue is gone
+            accepted = ("OK", "NOT_FOUND") if may_be_removed else ("OK",)
+            if row not in s.actor.shown and code(s.c.ask(row[0], **{row[1]: row[2]})) not in accepted:
                 assert row not in shows(verb, s.c.ask(verb, limit=1000, **values)), f"{verb} lists what {row[0]} refuses: {row[2]}"
             s.actor.shown.add(row)
+        if verb == "RedriveStart" and code(reply) == "OK" and code(s.c.ask("QueueShow", name=inner["queue"])) == "OK":
+            s.actor.redriven.add(inner["queue"])
         if verb == "AccessToken" and code(reply) == "OK":
             made = decode(SCHEMA, "AccessInfo", reply["specs"][0]["bytes"])
             s.derived(made["secret"], made["expires_ms"])
