@@ -174,6 +174,8 @@ void userinfo_cache_finish(struct userinfo_cache *c, struct userinfo_lookup *loo
 
 void userinfo_cache_clear(struct userinfo_cache *c)
 {
-	while (c->oldest)
-		forget(c, c->oldest);
+	for (struct userinfo_lookup *lookup = c->oldest, *newer; lookup; lookup = newer) {
+		newer = lookup->newer;
+		forget(c, lookup);
+	}
 }
