@@ -133,14 +133,11 @@ func (s *steps) noteOutcome(state *stepState) {
 
 // hasMovedOn reports whether the outcome of this step shows that the handler does not compensate for its failure.
 func (s *steps) hasMovedOn(state *stepState) bool {
-	if s.parallel { // the handler may await this step before it compensates for the failure of another branch
-		return false
-	}
 	if isOpenEnded(state.kind) {
-		return true
+		return s.active == 1
 	}
 	isLoop := s.successesSinceFailure >= compensationSteps || s.repeatsFailedStep(state.name)
-	return state.outcome.State == wire.TaskStateDone && isLoop
+	return state.outcome.State == wire.TaskStateDone && !s.parallel && isLoop
 }
 
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
@@ -215,7 +212,6 @@ func (s *steps) holdBackFailure(ctx context.Context, name string) error {
 }
 
 func (s *steps) noteFailure(name string) {
-	s.parallel = s.parallel || s.active > 0 // the failed step is no longer active, so another branch has begun one since
 	s.successesSinceFailure, s.undoable = 0, s.successes
 	if !s.failed {
 		s.failed, s.failedPattern = true, patternOf(name)
@@ -252,8 +248,8 @@ func (s *steps) holdBack(ctx context.Context, name string, turn turn, position i
 
 // releaseNextTurn lets the held calls go on whose turn comes first.
 func (s *steps) releaseNextTurn() {
-	if s.cancelling && s.missesFinishedStep(s.firstHeld()) {
-		s.expected = s.expected[:0] // the handler may no longer have that step, so later errors do not wait for it again
+	for first := s.firstHeld(); s.cancelling && s.missesFinishedStep(first); {
+		s.expected = s.expected[1:] // the handler may no longer have that step, so later errors do not wait for it again
 	}
 
 	next := turnOfContinue

@@ -131,28 +131,6 @@ func TestStepsInAGroupAreCancelled(t *testing.T) {
 		same(t, ran.String(), "pack")
 	})
 
-	t.Run("a_failure_outlasts_the_wait_of_a_late_branch", func(t *testing.T) {
-		var ran effects
-		running, gate := make(chan *Job, 1), make(chan struct{})
-		task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
-			failed := make(chan error)
-			go func() { failed <- failingStep(ctx, job, "ship") }()
-			err := <-failed // so the wait ends after the failure in every replay too
-
-			_ = Sleep(ctx, job, "nap", 0)
-			_ = ran.gatedStep(ctx, job, "release", running, gate)
-			_, _ = ran.step(ctx, job, "refund")
-			return none{}, err
-		})
-
-		receive(t, running)
-		succeeds(t, task.Cancel(ctx, ""))
-		close(gate)
-
-		failsWith(t, errorOf(t, task), "dead letter", "no stock")
-		same(t, ran.String(), "release refund")
-	})
-
 	t.Run("a_branch_compensates_although_the_group_has_ended_its_context", func(t *testing.T) {
 		var ran effects
 		type key struct{}

@@ -394,7 +394,7 @@ class Steps:
             with replay.waiting.taking_step(call):
                 result = await work(call)
                 if kind:
-                    replay.cancellation.note_success(call, replay.waiting.branches.are_several)
+                    replay.cancellation.note_success(call, len(replay.waiting.active) == 1)
                 return result
         if loop:
             return step()

@@ -39,6 +39,8 @@ export class Cancellation {
   /** The errors that this delivery has returned to the program. Without a mark, they are the only sign of a compensation. */
   #gotFailure = false;
   #gotCancellation = false;
+  /** This is never forgotten, because the wait that ends `#gotFailure` may be that of another branch. */
+  #hadFailure = false;
   /** The pattern of the step that returned the first failure. Later failures may belong to a compensation, which can loop too. */
   #failedPattern = "";
   #successesSinceFailure = 0;
@@ -55,7 +57,7 @@ export class Cancellation {
 
   /** True if only a replay can tell a branch that compensates for a failure from the branches that do forward work. */
   get needsReplay(): boolean {
-    return !this.marked && this.#gotFailure && !this.#gotCancellation && this.#hadParallelSteps;
+    return !this.marked && this.#hadFailure && !this.#gotCancellation && this.#hadParallelSteps;
   }
 
   /** For a step that has no outcome and no running attempt. The first answer under a Cancel is final. */
@@ -119,14 +121,13 @@ export class Cancellation {
 
     if (!this.history.steps.get(name)?.afterCancel) this.#successesSinceFailure++;
     const isLoop = this.#successesSinceFailure >= COMPENSATION_STEPS || this.#repeatsFailedStep(name);
-
-    // With branches, this step may be one that the program awaits before it compensates for the failure of another.
-    const hasMovedOn = !this.#hadParallelSteps && (IDLE_KINDS.includes(kind) || isLoop);
+    const hasMovedOn = IDLE_KINDS.includes(kind) ? this.#inProgress === 0 : !this.#hadParallelSteps && isLoop;
     if (hasMovedOn) this.#gotFailure = false;
   }
 
   /** The program gets an error from this step. */
   noteError(isCancellation: boolean, name = ""): void {
+    this.#hadFailure ||= !isCancellation;
     if (!isCancellation) [this.#successesSinceFailure, this.#undoable] = [0, this.#successes];
 
     if (isCancellation) this.#gotCancellation = true;

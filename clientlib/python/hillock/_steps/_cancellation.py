@@ -47,6 +47,7 @@ class Cancellation:
         self.has_ended_attempt = False
         self.cancelled = False  # the handler has got a Cancelled outcome
         self.failed: set[object] = set()  # the branches with a failure that is not forgotten
+        self.had_failure = False  # never forgotten, because the wait that clears `failed` may be that of another branch
         self.spared = 0  # the steps that have ended after both a failure and the Cancel in force
         self.successes = self.undoable = 0  # of the other steps; those among them that precede the latest failure
         self.had_error: set[object] = set()  # the branches that have got a failure or a cancellation
@@ -126,15 +127,16 @@ class Cancellation:
             self.cancelled = True
         else:
             self.failed.add(branch)
+            self.had_failure = True
             self.undoable = self.successes
 
-    def note_success(self, call: Call, has_branches: bool) -> None:
-        """Call it in the step's branch. With branches, a wait may end before the handler compensates for the failure of another."""
+    def note_success(self, call: Call, is_alone: bool) -> None:
+        """Call it in the step's branch. `is_alone`: no other step is in progress."""
         self.note_outcome(call)
         if not self.failed:
             return
 
-        if call.kind in OPEN_ENDED and not has_branches:
+        if call.kind in OPEN_ENDED and is_alone:
             self.failed.clear()
         elif not call.in_except and (step := self.journal.steps.get(call.name)) and not step.after_cancel:
             self.failed.discard(running_branch())

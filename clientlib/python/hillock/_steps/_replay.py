@@ -47,7 +47,7 @@ class Replay:
         if self.journal.cancelling and not self.has_read_cancel:
             self.has_read_cancel = True
             # The failure of one branch would spare the forward steps of the others. A replay holds it back until they are cancelled.
-            is_ambiguous = bool(self.cancellation.failed) and self.waiting.branches.are_several
+            is_ambiguous = self.cancellation.had_failure and self.waiting.branches.are_several
             self.waiting.restarting = is_ambiguous and self.job._once != ONCE_BY_WORKER
         self.waiting.wake_all()
 
