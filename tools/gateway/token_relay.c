@@ -141,6 +141,8 @@ static void start_next(struct gateway *g)
 	while (!x->current && x->waiting.first) {
 		struct grant *grant = CONTAINER_OF(x->waiting.first, struct grant, node);
 		chain_leave(&grant->node);
+		ENSURE(x->waiting.first != &grant->node); /* the static analyzer cannot see which chain it has left */
+
 		if (!x->document || g->now_ms - x->discovered_ms > DISCOVERY_MS) {
 			json_decref(x->document);
 			x->document = NULL;
