@@ -34,6 +34,12 @@ with tempfile.TemporaryDirectory(prefix="hillock_musl_") as others:  # the heade
     for pattern in LIBRARIES.split():
         for header in list(pathlib.Path("/usr/include").glob(pattern)) or pathlib.Path("/usr/include", TRIPLE).glob(pattern):
             pathlib.Path(others, header.name).symlink_to(header)
+
+    pathlib.Path(others, "openssl").mkdir()  # Debian splits these headers between two folders
+    for folder in "/usr/include", f"/usr/include/{TRIPLE}":
+        for header in pathlib.Path(folder).glob("openssl/*.h"):
+            pathlib.Path(others, "openssl", header.name).symlink_to(header)
+
     builtin = subprocess.check_output(["gcc", "-print-file-name=include"], text=True).strip()
     command = ["gcc", "-fsyntax-only", "-nostdinc", "-isystem", str(MUSL), "-isystem", others, "-isystem", builtin,
                "-include", f"{SOURCE}/wire/base/banned.h", "-Werror"]
