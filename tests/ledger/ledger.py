@@ -188,19 +188,10 @@ class Round:
                     self.replace(queue, worker)
             return any(task.settled for task in queue.tasks[first:] if task.payload.endswith(f" {ms}"))
 
-        def wait_for_attempt(first: int) -> None:
-            """Each attempt has a deadline of its own, because it waits for a new worker and for the tasks ahead of it."""
-            crashes = len(queue.former)
-            wait_until(lambda: is_over(first) or len(queue.former) > crashes,
-                       f"the end of the fatal task of {queue.name} after {crashes} crashes", pause_s=0.05)
-
         def has_crashed() -> bool:
             first = len(queue.tasks)
             self.burst(queue, ms)
-            for _ in range(abs(ms) + 1):
-                wait_for_attempt(first)
-            assert is_over(first), f"the fatal task of {queue.name} is open after {len(queue.former)} crashes"
-
+            wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
             if not queue.former:
                 queue.burst_size = max(queue.burst_size // 2, 5)
                 queue.open_max = max(queue.open_max // 2, 1)
