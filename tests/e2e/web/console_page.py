@@ -19,7 +19,7 @@ ORDER = {"type": "object", "required": ["item"], "$defs": {"Place": {"properties
 class Console(Browser):
     def __init__(self, scratch: pathlib.Path, new_gateway: type[Gateway] = Gateway, **settings: str) -> None:
         super().__init__(scratch)
-        self.scratch, self.new_gateway = scratch, new_gateway
+        self.scratch, self.new_gateway, self.settings = scratch, new_gateway, settings
         self.broker = Broker(scratch / "data", heartbeat="30s", **settings)
         self.gateway = new_gateway(self.broker.url)
 
@@ -31,7 +31,7 @@ class Console(Browser):
         self.gateway.stop()
         self.broker.end(signal.SIGTERM)
         meanwhile(self.broker.data)
-        self.broker = Broker(self.broker.data, heartbeat="30s")
+        self.broker = Broker(self.broker.data, heartbeat="30s", **self.settings)
         self.gateway = self.new_gateway(self.broker.url)
 
     def submit(self, kind: str, *options: object) -> int:
