@@ -104,6 +104,7 @@ struct lane *lane_move_to_front(struct tasks *t, struct queue *q, struct hot *h)
 	if (h->place == PLACE_RETURNED)
 		hot_unlink(returned_list(lane, h), h);
 	h->place = PLACE_RETURNED;
+	h->returned_to = RETURNED_TO_FRONT;
 	hot_push_front(&lane->returned, h);
 	return lane;
 }

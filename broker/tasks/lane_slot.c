@@ -93,6 +93,7 @@ void lane_return(struct tasks *t, struct queue *q, struct hot *h, bool front)
 	if (q->flow)
 		lane = flow_lane_of(t, q, lane, slot, class_priority(h->class), h->task);
 	h->place = PLACE_RETURNED;
+	h->returned_to = front ? RETURNED_TO_FRONT : RETURNED_TO_BACK;
 	(front ? hot_push_front : hot_push_back)(&lane->returned, h);
 	if (q->flow && h->suspended)
 		flow_woken(t, q, h);

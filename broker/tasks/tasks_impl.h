@@ -118,6 +118,7 @@ struct hot {
 		uint64_t since_ms;      /* while it is open: when it became ready; 0 = its number tells (age.c) */
 	};
 	uint32_t lease_mark;            /* while it is leased: see flow/hooks.h. 0 for a plain task in a queue without flow control */
+	uint8_t returned_to;            /* enum returned_to, while it is in a returned list */
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
 
@@ -132,6 +133,9 @@ static inline uint64_t task_expiry(const struct hot *h) { return h->failed > 0 |
 
 /* EARLIER: so it stood in a checkpoint that did not tell the others apart. RECALLED: called back after its whole group was cancelled. */
 enum counted { COUNTED_NOT, COUNTED_EARLIER, COUNTED, COUNTED_RECALLED };
+
+/* The three parts of a lane's returned list: FRONT, then SORTED, then BACK. See lane_returns.c. */
+enum returned_to { RETURNED_TO_BACK, RETURNED_TO_FRONT, RETURNED_TO_SORTED };
 
 struct hot_list {
 	struct hot *first, *last;
@@ -673,6 +677,8 @@ uint64_t *lane_row(const struct queue *q, uint32_t priority);
 bool fresh_front(struct tasks *t, struct fifo *f, uint64_t *first, uint32_t *count);
 void lane_push(struct tasks *t, struct queue *q, uint32_t slot, uint8_t priority, uint64_t first, uint32_t count);
 void lane_return(struct tasks *t, struct queue *q, struct hot *h, bool front); /* into its lane's list of returned ones */
+void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, uint32_t count); /* after their record is applied */
+bool is_logged_return(const struct rec_settle_item *item); /* it gives a task back, without a failure or a delay */
 struct lane *lane_side(struct tasks *t, struct lane *lane, uint64_t bin); /* found or made */
 void lane_sides_tidy(struct tasks *t, struct lane *lane);                 /* frees the empty ones */
 void lanes_forget(struct tasks *t, struct queue *q); /* all fresh ranges */

@@ -296,7 +296,7 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 	if (t->begun && h->unsure)
 		lease_note_unsure(t, h, s->time_ms);
 	if (t->begun)
-		view_enter(t, h, s->time_ms, false);
+		view_enter(t, h, s->time_ms, is_logged_return(&s->item));
 	else if (t->begin.prepares)
 		task_prepare(t, h, s->time_ms);
 	if (s->live && s->item.verb == REPORT_FAIL)
@@ -388,6 +388,7 @@ void apply_settle(struct tasks *t, const struct log_entry *entry, const struct l
 	if (s.origin == APPLIED_REPORT)
 		reported_reserve(t, v.fixed.count);
 	size_t at = 0;
+	bool requeues = false;
 	s.record = &v;
 	for (uint32_t i = 0; i < v.fixed.count; i++) {
 		s.item = v.items[i];
@@ -399,10 +400,13 @@ void apply_settle(struct tasks *t, const struct log_entry *entry, const struct l
 			s.keep_ms = RETENTION_LOST_MS;
 		enum err code = apply_item(t, &s);
 		out->affected += code == ERR_OK;
+		requeues |= s.item.state == TASK_READY;
 		if (s.origin == APPLIED_REPORT)
 			t->reported[i] = (struct reported_item){
 				{ s.item.task, s.item.attempt, s.item.epoch }, (uint16_t)code, s.item.verb, s.item.state, 0 };
 	}
+	if (requeues && t->begun)
+		lanes_sort_returns(t, v.items, v.fixed.count);
 	if (s.origin == APPLIED_REPORT) {
 		out->reported = t->reported;
 		out->reported_count = v.fixed.count;

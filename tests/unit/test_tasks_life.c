@@ -216,6 +216,80 @@ static void test_one_that_never_left_is_given_back(void **state)
 	world_free(w);
 }
 
+enum return_way { BY_RELEASE, BY_RELEASE_WITH_DELAY_0, BY_ONE_COMMIT_EACH, BY_LOST_HOLDER, RETURN_WAYS };
+
+/* Returns the tasks `first`, `first` + 2 and `first` + 4 as the libraries do. Bit N of `once` makes task N an at-most-once task. */
+static void return_three(struct world *w, struct holder *h, uint64_t first, uint32_t once, enum return_way way)
+{
+	for (uint64_t task = first + 4; way != BY_LOST_HOLDER && task >= first; task -= 2)
+		if (!(once >> task & 1))
+			assert_int_equal(world_say(w, h, world_item(w, task, REPORT_RELEASE), NULL), ERR_OK);
+
+	for (uint64_t task = first; way != BY_LOST_HOLDER && task <= first + 4; task += 2) {
+		struct report_item release = world_item(w, task, REPORT_RELEASE);
+		release.flags = way == BY_RELEASE_WITH_DELAY_0 ? REPORT_FLAG_DELAY : 0;
+		if (once >> task & 1)
+			assert_int_equal(world_say(w, h, release, NULL), ERR_OK);
+		if (way == BY_ONE_COMMIT_EACH)
+			world_flush(w);
+	}
+	tasks_holder_lost(w->t, LOG(w), h, w->now_ms);
+}
+
+/* Task 1 is retried, 2 is redriven, two workers return 3 to 8, and 9 is fresh. */
+static void check_order_of_returns(uint32_t once, enum return_way way)
+{
+	struct world *w = world_new();
+	struct order o = order_of("q");
+	o.count = 9;
+	assert_int_equal(world_submit(w, &o), 1);
+
+	struct holder *workers[] = { tasks_holder_new(w->t, w), tasks_holder_new(w->t, w) }, *next = tasks_holder_new(w->t, w);
+	tasks_holder_known(workers[0], 1, 1, span_str("even"));
+	tasks_holder_known(workers[1], 2, 2, span_str("odd"));
+	uint64_t got[9] = { 0 };
+	for (uint64_t task = 1; task <= 8; task++) {
+		assert_int_equal(world_lease(w, "q", workers[task % 2], 1, got), 1);
+		if (once >> task & 1)
+			tasks_commit_leases(w->t, LOG(w), task, 1);
+	}
+	world_flush(w);
+
+	char text[256];
+	uint32_t records;
+	struct report_item failure = world_item(w, 1, REPORT_FAIL);
+	failure.class_code = ERR_TRANSIENT;
+	failure.flags = REPORT_FLAG_DELAY;
+	assert_int_equal(world_say(w, workers[1], failure, NULL), ERR_OK);
+	world_report(w, workers[0], 2, REPORT_REJECT, ERR_PERMANENT);
+	assert_int_equal(tasks_propose_retry(w->t, LOG(w), 2, &records, text), ERR_OK);
+	world_flush(w);
+
+	return_three(w, workers[1], 3, once, way);
+	return_three(w, workers[0], 4, once, way);
+	world_flush(w);
+
+	uint64_t latest[2] = { 2, 2 };
+	assert_int_equal(world_lease(w, "q", next, 9, got), 9);
+	for (uint32_t i = 0; i < 6; i++) {
+		assert_in_range(got[i], latest[got[i] % 2] + 1, 8);
+		latest[got[i] % 2] = got[i];
+	}
+	assert_int_equal(got[6], 1);
+	assert_int_equal(got[7], 2);
+	assert_int_equal(got[8], 9);
+	tasks_holder_lost(w->t, LOG(w), next, w->now_ms);
+	world_free(w);
+}
+
+static void test_returned_tasks_come_first_and_in_order_whether_or_not_they_are_logged(void **state)
+{
+	(void)state;
+	for (enum return_way way = 0; way < RETURN_WAYS; way++)
+		for (uint32_t once = 0; once < 64; once++)
+			check_order_of_returns(once << 3, way);
+}
+
 static void test_over_a_restart_only_the_same_session_goes_on_with_it(void **state)
 {
 	(void)state;
@@ -363,6 +437,7 @@ int main(void)
 		cmocka_unit_test(test_a_task_that_is_handed_out_once_is_lost_with_its_holder_and_never_runs_again),
 		cmocka_unit_test(test_an_operator_can_have_a_lost_one_run_again_after_a_weekend),
 		cmocka_unit_test(test_one_that_never_left_is_given_back),
+		cmocka_unit_test(test_returned_tasks_come_first_and_in_order_whether_or_not_they_are_logged),
 		cmocka_unit_test(test_over_a_restart_only_the_same_session_goes_on_with_it),
 		cmocka_unit_test(test_a_holder_that_does_not_come_back_leaves_it_lost),
 		cmocka_unit_test(test_a_purge_leaves_alone_what_waits_for_its_holder_after_a_restart),

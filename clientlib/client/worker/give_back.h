@@ -1,8 +1,8 @@
 /* clientlib/client/worker/give_back.h: returns tasks that have not started to their queues, in their order. Private; the command uses it.
  *
  * 1. A Release without a delay puts its task at the front of its priority. So the task that was delivered last must be released first.
- * 2. A Release that the broker must log puts its task behind the other returned ones. That is so with any delay, and for an at-most-once
- *    task. So those are released in the order of their delivery, with a delay of 0. */
+ * 2. The Release of an at-most-once task is logged. The broker sorts such tasks in, but one of version 0.4.0 or older appends them. So they
+ *    are released in the order of their delivery, with a delay of 0. */
 #pragma once
 
 #include <stdbool.h>

@@ -11,7 +11,7 @@ export function leaseKey({ task, attempt, epoch }: wire.TaskRef): string {
 
 /**
  * Sorts releases so that the tasks keep their order. The broker puts a released task in front of its queue, so the last to arrive goes
- * first. It logs the release of an at-most-once task, and then puts that task behind the others that have come back.
+ * first. It logs the release of an at-most-once task, and then sorts that task in. Version 0.4.0 appended it.
  */
 export function releaseOrder(arrival: number, once: boolean): number {
   return once ? arrival : -arrival;

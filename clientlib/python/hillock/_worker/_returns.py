@@ -12,7 +12,7 @@ Report = tuple[tuple[int, ...], bytes]
 def release_order(arrival: int, once: bool) -> int:
     """The broker puts a released task in front of its queue, so the last to arrive must go first.
 
-    It logs the release of an at-most-once task, and then puts that task behind the others that have come back."""
+    It logs the release of an at-most-once task, and then sorts that task in. Version 0.4.0 appended it."""
     return arrival if once else -arrival
 
 
