@@ -134,7 +134,7 @@ static inline uint64_t task_expiry(const struct hot *h) { return h->failed > 0 |
 /* EARLIER: so it stood in a checkpoint that did not tell the others apart. RECALLED: called back after its whole group was cancelled. */
 enum counted { COUNTED_NOT, COUNTED_EARLIER, COUNTED, COUNTED_RECALLED };
 
-/* The three parts of a lane's returned list: FRONT, then SORTED, then BACK. See lane_returns.c. */
+/* How a task got its place in a returned list. See start/returns.c. */
 enum returned_to { RETURNED_TO_BACK, RETURNED_TO_FRONT, RETURNED_TO_SORTED };
 
 struct hot_list {

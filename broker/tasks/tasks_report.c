@@ -192,10 +192,6 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 
 static enum decision release(struct tasks *t, struct hot *h, bool pauses_key, uint64_t delay, uint64_t now_ms, struct rec_settle_item *item)
 {
-	const bool at_most_once = h->life && h->life->never;
-	if (at_most_once && delay == 0 && !pauses_key) /* that is how the libraries give it back */
-		delay = NEVER;
-
 	bool paused = pauses_key && delay != NEVER && flow_pause(t, h, delay, now_ms), delayed = delay != NEVER && !paused;
 	bool ends_expiry = h->state == TASK_STARTED && task_expiry(h);
 	if (h->cancelling) {
@@ -203,7 +199,7 @@ static enum decision release(struct tasks *t, struct hot *h, bool pauses_key, ui
 		item->code = ERR_CANCELLED;
 		return SETTLES;
 	}
-	if (delay == NEVER && !ends_expiry && !at_most_once) { /* nothing that the log has to know */
+	if (delay == NEVER && !ends_expiry && !(h->life && h->life->never)) { /* nothing that the log has to know */
 		lease_give_back(t, h, now_ms);
 		return ANSWERED;
 	}
@@ -293,6 +289,11 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 			h->state = TASK_LEASED;
 			h->warned = false;
 			view_timer(t, h);
+		}
+		if (delay == 0 && i->class_code == ERR_CANCELLED && !h->cancelling) { /* the worker asks for the task's old place */
+			item->state = TASK_READY;
+			item->code = release_code(h);
+			return SETTLES;
 		}
 		return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
 	case REPORT_CANCELLED:

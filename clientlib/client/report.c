@@ -7,6 +7,7 @@
  * 3. A full broker (a retryable refusal) refuses nothing for good: the frame is sent again a little later. */
 #include "blob_impl.h"
 #include "clientlib/client/admin/key_pause.h"
+#include "clientlib/client/worker/give_back.h"
 #include "wire/msg/failure_text.h"
 #include "steps/hooks.h"
 #include "wire/msg/late_ack.h"
@@ -429,12 +430,22 @@ int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, const cha
 	return code != HLK_OK ? code : settle_with_text(task, &item, text);
 }
 
-int hlk_release(struct hlk_task *task, int64_t delay_ms)
+static int release(struct hlk_task *task, int64_t delay_ms, uint16_t class_code)
 {
 	bool unrun = task->start_answer != START_NOT_ASKED && (task->start_answer != START_ANSWERED || !task->known);
-	const struct report_item item = { .verb = REPORT_RELEASE, .delay_ms = bounded_ms(delay_ms),
+	const struct report_item item = { .verb = REPORT_RELEASE, .delay_ms = bounded_ms(delay_ms), .class_code = class_code,
 					  .flags = (delay_ms < 0 ? 0 : REPORT_FLAG_DELAY) | (unrun ? REPORT_FLAG_AWAIT : 0) };
 	return settle(task, &item, (struct span){ NULL, 0 });
+}
+
+int hlk_release(struct hlk_task *task, int64_t delay_ms)
+{
+	return release(task, delay_ms, HLK_OK);
+}
+
+void give_back_sorted(struct hlk_task *task)
+{
+	(void)release(task, 0, HLK_CANCELLED);
 }
 
 void report_suspend(struct hlk_task *task, struct span waits)

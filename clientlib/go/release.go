@@ -1,7 +1,7 @@
 // Giving tasks back to their queue in their old order.
 //
 //  1. The broker puts each released task at the front of its queue, so the task that arrived last is released first. The exception
-//     is a task whose release it has to log. That goes to the back, so those tasks are released in the order of their arrival.
+//     is a task whose release it has to log. That is sorted in, but 0.4.0 appended it, so those go in the order of their arrival.
 //  2. A worker that is leaving releases nothing until the broker has withdrawn its credit. Until then, later tasks can still arrive.
 
 package hillock

@@ -216,7 +216,7 @@ static void test_one_that_never_left_is_given_back(void **state)
 	world_free(w);
 }
 
-enum return_way { BY_RELEASE, BY_RELEASE_WITH_DELAY_0, BY_ONE_COMMIT_EACH, BY_LOST_HOLDER, RETURN_WAYS };
+enum return_way { BY_RELEASE, BY_SORTED_RELEASE, BY_ONE_COMMIT_EACH, BY_LOST_HOLDER, RETURN_WAYS };
 
 /* Returns the tasks `first`, `first` + 2 and `first` + 4 as the libraries do. Bit N of `once` makes task N an at-most-once task. */
 static void return_three(struct world *w, struct holder *h, uint64_t first, uint32_t once, enum return_way way)
@@ -227,7 +227,8 @@ static void return_three(struct world *w, struct holder *h, uint64_t first, uint
 
 	for (uint64_t task = first; way != BY_LOST_HOLDER && task <= first + 4; task += 2) {
 		struct report_item release = world_item(w, task, REPORT_RELEASE);
-		release.flags = way == BY_RELEASE_WITH_DELAY_0 ? REPORT_FLAG_DELAY : 0;
+		release.flags = way == BY_SORTED_RELEASE ? REPORT_FLAG_DELAY : 0;
+		release.class_code = way == BY_SORTED_RELEASE ? ERR_CANCELLED : ERR_OK;
 		if (once >> task & 1)
 			assert_int_equal(world_say(w, h, release, NULL), ERR_OK);
 		if (way == BY_ONE_COMMIT_EACH)

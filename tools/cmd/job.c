@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "clientlib/client/worker/give_back.h"
 #include "wire/base/limits.h"
 #include "tools/cmd/work/crew.h"
 #include "progress.h"
@@ -338,8 +339,15 @@ static bool pauses_key(const struct job *job, int status)
 	return job->pause_key_ms > 0 && job->stop == JOB_RUNS && status != 0;
 }
 
-bool job_requeues(const struct job *job, int status)
+static bool interrupts_only_run(const struct job *job, const struct hlk_task *task)
 {
+	return job->stop == JOB_ABANDONED && hlk_task_info(task)->never_again;
+}
+
+bool job_requeues(const struct job *job, const struct hlk_task *task, int status)
+{
+	if (interrupts_only_run(job, task))
+		return false;
 	return job->stop == JOB_LEASE_LOST || job->stop == JOB_ABANDONED || pauses_key(job, status);
 }
 
@@ -372,9 +380,13 @@ int job_settle_task(struct job *job, struct hlk_task *task, int status, struct s
 	int code = class_of(status);
 	uint32_t app_code = app_code_of(status);
 	bool cancelled = (job->stop == JOB_CANCELLED || job->stop == JOB_RUNS) && hlk_task_cancelled(task); /* a batch runs on for the others */
-	if (job->stop == JOB_LEASE_LOST || job->stop == JOB_ABANDONED) {
+	if (interrupts_only_run(job, task) && !hlk_task_cancelled(task)) {
+		code = HLK_PERMANENT;
+		(void)snprintf(text, size, JOB_STOPPED_TEXT);
+		(void)hlk_fail(task, code, app_code, text, -1);
+	} else if (job->stop == JOB_LEASE_LOST || job->stop == JOB_ABANDONED) {
 		code = job->stop == JOB_ABANDONED ? HLK_CANCELLED : HLK_STALE_LEASE;
-		(void)hlk_release(task, 0);
+		give_back_sorted(task);
 	} else if (cancelled && (code != HLK_OK || job->reports.discarding)) {
 		code = HLK_CANCELLED;
 		(void)hlk_confirm_cancel(task);

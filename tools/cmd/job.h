@@ -20,6 +20,8 @@
 enum { JOB_PIPES = GUARD_FDS, JOB_READ_BYTES = 4096, JOB_RESULT_BYTES = 64 << 20, JOB_TAIL = 1024, JOB_KILL_AFTER_MS = 5000 };
 enum { JOB_ANSWER_LINE = 32 }; /* the longest "STATUS SIZE" line of a kept program */
 
+#define JOB_STOPPED_TEXT "its worker stopped, and an at-most-once task is not delivered again"
+
 /* Why the command was told to end, when it was not its own decision. */
 enum job_stop { JOB_RUNS, JOB_CANCELLED, JOB_LEASE_LOST, JOB_OVERTIME, JOB_TOO_BIG, JOB_ABANDONED, JOB_GARBLED, JOB_UNDELIVERED };
 
@@ -103,7 +105,7 @@ int job_settle(struct job *job, char *text, size_t size);
 void job_finish(struct job *job, char *text, size_t size);
 int job_settle_task(struct job *job, struct hlk_task *task, int status, struct span result, char *text, size_t size);
 /* Whether a task that ends with this status goes back to its queue without losing an attempt. */
-bool job_requeues(const struct job *job, int status);
+bool job_requeues(const struct job *job, const struct hlk_task *task, int status);
 /* Prints why an attempt did not succeed, unless the crew is quiet. `text` is NULL if the task was requeued. */
 void job_say_outcome(const struct job *job, uint64_t id, uint32_t attempt, int code, const char *text);
 /* The JSON object that describes a task to a program. */

@@ -119,7 +119,7 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	struct work *work = ctx;
 	(void)c;
 	if (work->stopping || work_left(work) == 0 || work->waiting_count == work->waiting_room) {
-		(void)hlk_release(task, 0);
+		give_back_sorted(task);
 		return;
 	}
 	hlk_task_set_ctx(task, NULL);
@@ -181,6 +181,8 @@ static void slot_release(struct work *work, struct job *job, int64_t delay_ms)
 		struct hlk_task *task = i == 0 ? first : tasks[i];
 		if (delay_ms < 0)
 			give_back_task(task);
+		else if (delay_ms == 0)
+			give_back_sorted(task);
 		else
 			(void)hlk_release(task, delay_ms);
 	}
@@ -368,7 +370,7 @@ static void waiting_release_paused(struct work *work, const char *queue, const c
 	for (uint32_t i = 0; i < work->waiting_count; i++) {
 		struct hlk_task *task = work->waiting[(work->waiting_first + i) % work->waiting_room];
 		if (key_pause_covers(queue, flow_key, hlk_task_info(task)))
-			(void)hlk_release(task, 0);
+			give_back_sorted(task);
 		else
 			work->waiting[(work->waiting_first + kept++) % work->waiting_room] = task;
 	}
@@ -381,7 +383,7 @@ static void job_done(struct work *work, struct job *job)
 	unsigned attempt = hlk_task_info(job->task)->attempt;
 	char text[JOB_TAIL + 1];
 	char queue[LIMIT_NAME_BYTES + 1] = "", flow_key[LIMIT_KEY_BYTES + 1] = "";
-	bool counted = !job_requeues(job, job->status);
+	bool counted = !job_requeues(job, job->task, job->status);
 	if (!counted) { /* settling frees them */
 		(void)snprintf(queue, sizeof queue, "%s", hlk_task_info(job->task)->queue);
 		(void)snprintf(flow_key, sizeof flow_key, "%s", hlk_task_info(job->task)->flow_key);
@@ -460,7 +462,7 @@ static void stop_begin(struct work *work)
 		struct hlk_task *task = work->waiting[work->waiting_first];
 		work->waiting_first = (work->waiting_first + 1) % work->waiting_room;
 		work->waiting_count--;
-		(void)hlk_release(task, 0);
+		give_back_sorted(task);
 	}
 }
 
@@ -472,6 +474,8 @@ static void abandon_all(struct work *work, uint64_t kill_after_ms)
 		struct hlk_task *task = job->task;
 		if (task && job_running(job))
 			job_end(job, JOB_ABANDONED, clock_ns(), kill_after_ms);
+		else if (task && job_prepared(job) && hlk_task_info(task)->never_again) /* it has run, and only its upload is left */
+			result_lost(work, job, HLK_CANCELLED, JOB_STOPPED_TEXT);
 		else if (task)
 			slot_release(work, job, -1);
 	}
@@ -669,8 +673,8 @@ const struct command work_command = {
 	"If three new processes in a row exit before they read anything, tasks fail with that error until a process starts.\n"
 	"After SIGINT, SIGTERM or SIGHUP, the worker starts no new tasks and lets running ones finish. When --grace has passed, or at a "
 	"second signal, programs get SIGTERM, and SIGKILL two seconds later. Their tasks are requeued without losing an attempt. The "
-	"same applies to a program that was ended by the same signal as the worker. To let long tasks finish, pass --grace 1d, and allow "
-	"as much time in systemd (TimeoutStopSec=, KillMode=mixed) or Docker (stop -t).\n"
+	"same applies to a program that was ended by the same signal as the worker. An at-most-once task fails instead. "
+	"To let long tasks finish, pass --grace 1d, and allow as much time in systemd (TimeoutStopSec=, KillMode=mixed) or Docker (stop -t).\n"
 	"No program outlives its task. If the task is cancelled, the program gets SIGTERM, and SIGKILL five seconds later. If the task "
 	"is interrupted or its lease is lost, the program gets SIGKILL immediately. If the task is paused, the program gets SIGSTOP "
 	"until the task is resumed.\n"

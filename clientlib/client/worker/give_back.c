@@ -22,17 +22,27 @@ static void move_before_other_releases(struct worker *w, uint64_t task)
 	w->items[at] = release;
 }
 
+static void release_unstarted(struct hlk_task *task)
+{
+	if (task->info.never_again)
+		give_back_sorted(task);
+	else
+		(void)hlk_release(task, -1);
+}
+
 void give_back_task(struct hlk_task *task)
 {
 	struct worker *w = &task->client->worker;
 	const uint64_t id = task->info.id;
-	(void)hlk_release(task, task->info.never_again ? 0 : -1);
+	release_unstarted(task);
 	move_before_other_releases(w, id);
 }
 
 void give_back_delivery(struct hlk *c, const struct task_ref *ref, bool at_most_once)
 {
-	report_put(c, ref, &(struct report_item){ .verb = REPORT_RELEASE, .flags = at_most_once ? REPORT_FLAG_DELAY : 0 }, span_of(NULL, 0));
+	const struct report_item plain = { .verb = REPORT_RELEASE };
+	const struct report_item sorted = { .verb = REPORT_RELEASE, .flags = REPORT_FLAG_DELAY, .class_code = HLK_CANCELLED };
+	report_put(c, ref, at_most_once ? &sorted : &plain, span_of(NULL, 0));
 	move_before_other_releases(&c->worker, ref->task);
 }
 
@@ -42,7 +52,7 @@ static void release_if_waiting(struct hlk_task *task, const struct entry *e, boo
 		return;
 
 	blob_forget(task->client, task->fetch);
-	(void)hlk_release(task, at_most_once ? 0 : -1);
+	release_unstarted(task);
 }
 
 void worker_give_back(struct hlk *c, const struct entry *e)

@@ -147,6 +147,35 @@ def prefetched_tasks_start_by_priority(scratch: pathlib.Path) -> None:
     equal((scratch / "order").read_text(), "first:13204", "the order")
 
 
+def interrupted_tasks_return_to_the_front_in_order(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    kinds = [(), ("--expires", "1h"), (), ("--never-again",), ()]
+    tasks = [broker.ask("submit", "t.A", "-p", number, *options)["id"] for number, options in enumerate(kinds)]
+    worker = broker.worker("t.A", "exec sleep 600", "--concurrency", 3, "--prefetch", 2, "--grace", "100ms")
+    held = ["started"] * 3 + ["leased"] * 2
+    wait_until(lambda: [broker.ask("task", "show", task)["state"] for task in tasks] == held, "the worker has all tasks")
+
+    delayed = broker.ask("submit", "t.A", "-p", "D", "--delay", "100ms")["id"]
+    wait_until(lambda: broker.ask("task", "show", delayed)["state"] == "ready", "the delay is over")
+    equal(worker.end(signal.SIGTERM), 0, "exit")
+
+    broker.run("work", "t.A", "--count", 6, "--exec", f"cat >>{scratch}/order")
+    equal((scratch / "order").read_text(), "01234D", "the order")
+
+
+def an_interrupted_at_most_once_task_fails(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    for name, flags in {"plain": [], "kept": ["--keep"], "batch": ["--batch", 2]}.items():
+        task = broker.ask("submit", name, "-p", "x", "--never-again")["id"]
+        worker = broker.worker(name, f"read -r line; touch {scratch / name}; exec sleep 600", "--grace", "100ms", *flags)
+        wait_until((scratch / name).exists, "the program has its task")
+
+        equal(worker.end(signal.SIGTERM), 0, "exit")
+        shown = broker.ask("task", "show", task)
+        equal(shown["state"], "dead", f"the state with a {name} program")
+        contains(str(shown), "its worker stopped")
+
+
 def prefetched_tasks_keep_their_order_over_a_stop(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     for options in ((), ("--never-again",)):
@@ -170,5 +199,7 @@ main([
     only_workers_need_a_usable_address,
     a_program_learns_of_its_last_attempt,
     prefetched_tasks_start_by_priority,
+    interrupted_tasks_return_to_the_front_in_order,
+    an_interrupted_at_most_once_task_fails,
     prefetched_tasks_keep_their_order_over_a_stop,
 ])

@@ -193,6 +193,20 @@ TEST(a_changed_rate_keeps_what_was_spent_up_to_the_new_burst)
 	assert_int_equal(take_all(), 1);
 }
 
+TEST(a_key_has_the_rank_of_its_oldest_returned_task)
+{
+	submit("a", 1);
+	submit("b", 1);
+	submit("a", 1);
+	assert_int_equal(take_all(), 3);
+
+	for (uint64_t task = 1; task <= 3; task++)
+		release_and_pause(task, SECOND);
+	pass(MINUTE);
+	for (uint64_t task = 1; task <= 3; task++)
+		assert_int_equal(take(), task);
+}
+
 TEST(a_worker_pauses_a_key_or_the_queue_without_using_an_attempt)
 {
 	struct task_view view;
@@ -702,6 +716,7 @@ int main(void)
 		CASE(cheap_tasks_do_not_starve_an_expensive_one),
 		CASE(a_restart_neither_refills_a_daily_quota_nor_empties_it),
 		CASE(a_changed_rate_keeps_what_was_spent_up_to_the_new_burst),
+		CASE(a_key_has_the_rank_of_its_oldest_returned_task),
 		CASE(a_worker_pauses_a_key_or_the_queue_without_using_an_attempt),
 		CASE(the_task_that_paused_its_key_is_listed_after_a_crash_and_starts_on_resume),
 		CASE(a_paused_key_without_tasks_is_listed_after_a_crash_and_a_checkpoint),

@@ -148,7 +148,7 @@ static void settle_one(struct job *job, struct hlk_task *task, int status, struc
 {
 	unsigned long long id = hlk_task_info(task)->id;
 	unsigned attempt = hlk_task_info(task)->attempt;
-	bool counted = !job_requeues(job, status);
+	bool counted = !job_requeues(job, task, status);
 	int code = job_settle_task(job, task, status, result, text, JOB_TAIL + 1);
 	counts->settled += counted;
 	counts->failed += counted && code != HLK_OK;
@@ -182,7 +182,7 @@ static void settle_failure(struct job *job, char text[JOB_TAIL + 1], struct job_
 			       job->crew->lines ? "one line" : "STATUS SIZE, a line end and SIZE bytes", batch->count);
 	for (uint32_t i = 0; i < batch->count; i++) {
 		struct hlk_task *task = batch->tasks[i];
-		if (batch->count == 1 || hlk_task_cancelled(task) || job_requeues(job, status) || hlk_task_info(task)->never_again) {
+		if (batch->count == 1 || hlk_task_cancelled(task) || job_requeues(job, task, status) || hlk_task_info(task)->never_again) {
 			settle_one(job, task, status, span_of(NULL, 0), text, counts);
 		} else {
 			(void)hlk_release(task, -1);

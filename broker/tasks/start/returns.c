@@ -1,11 +1,11 @@
-/* broker/tasks/lane_returns.c: keeps tasks in their order when some of them are given back through the log.
+/* broker/tasks/start/returns.c: keeps tasks in their order when some of them are given back through the log.
  *
  * A task that is given back goes to the front of its lane's returned list, and a retried or delayed one to the back. Most tasks are given
  * back at once, the last one first. But an at-most-once task, for example, arrives only when its record is committed, and would then be
  * ahead of older tasks of the same worker. So such a record sorts the given-back tasks of its lanes by number.
  *
  * Sorted tasks are marked, so the next record only has to merge what has come since. */
-#include "flow/hooks.h"
+#include "broker/tasks/flow/hooks.h"
 
 bool is_logged_return(const struct rec_settle_item *item)
 {
@@ -23,6 +23,18 @@ static bool is_sorted_before(const struct hot *h, uint64_t task)
 	return h && h->returned_to == RETURNED_TO_SORTED && h->task < task;
 }
 
+/* The last sorted task with a lower number, or NULL. Workers return the oldest or the newest first, so it is usually near one end. */
+static struct hot *sorted_before(const struct hot_list *list, uint64_t task)
+{
+	struct hot *found = NULL;
+	for (struct hot *front = list->first, *back = list->last; back && is_sorted_before(front, task); front = front->next, back = back->prev) {
+		if (is_sorted_before(back, task))
+			return back;
+		found = front;
+	}
+	return found;
+}
+
 static void sort_front(struct tasks *t, struct hot_list *list)
 {
 	struct buf taken = { NULL, 0, 0 };
@@ -35,8 +47,7 @@ static void sort_front(struct tasks *t, struct hot_list *list)
 	const size_t count = taken.len / sizeof *tasks;
 	qsort(tasks, count, sizeof *tasks, by_number);
 
-	/* A worker that returns its tasks one by one, oldest first, usually needs no walk. */
-	struct hot *before = is_sorted_before(list->last, tasks[0]) ? list->last : NULL;
+	struct hot *before = sorted_before(list, tasks[0]);
 	for (size_t i = 0; i < count; i++) {
 		for (struct hot *next = before ? before->next : list->first; is_sorted_before(next, tasks[i]); next = next->next)
 			before = next;
@@ -55,7 +66,13 @@ void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, ui
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = is_logged_return(&items[i]) ? hot_find(t, items[i].task) : NULL;
 		const bool is_unsorted = h && h->place == PLACE_RETURNED && h->returned_to == RETURNED_TO_FRONT;
-		if (is_unsorted)
-			sort_front(t, &lane_move_to_front(t, queue_at(t, class_queue(h->class)), h)->returned);
+		if (!is_unsorted)
+			continue;
+
+		struct queue *q = queue_at(t, class_queue(h->class));
+		struct lane *lane = lane_move_to_front(t, q, h);
+		sort_front(t, &lane->returned);
+		if (q->flow) /* it remembers the rank and the cost of a key's first task */
+			flow_entered(t, q, lane, h->task, 0);
 	}
 }
