@@ -393,7 +393,7 @@ def the_first_signal_finishes_the_second_gives_back(scratch):
     worker = Worker("r.v1.Stop", "--exec", f"touch {scratch}/two; sleep 1000")
     wait_until((scratch / "two").exists, "the child runs")
     worker.process.send_signal(signal.SIGTERM)
-    while "send the signal again to requeue them" not in worker.process.stderr.readline():
+    while "send the signal again to stop them" not in worker.process.stderr.readline():
         equal(worker.process.poll(), None, "it waits for its child")
     worker.process.send_signal(signal.SIGTERM)
     equal(worker.wait(), OK)

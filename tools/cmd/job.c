@@ -341,7 +341,8 @@ static bool pauses_key(const struct job *job, int status)
 
 static bool interrupts_only_run(const struct job *job, const struct hlk_task *task)
 {
-	return job->stop == JOB_ABANDONED && hlk_task_info(task)->never_again;
+	const bool may_have_run = !job->crew->keeps || job->taken;
+	return job->stop == JOB_ABANDONED && may_have_run && hlk_task_info(task)->never_again;
 }
 
 bool job_requeues(const struct job *job, const struct hlk_task *task, int status)
@@ -381,9 +382,10 @@ int job_settle_task(struct job *job, struct hlk_task *task, int status, struct s
 	uint32_t app_code = app_code_of(status);
 	bool cancelled = (job->stop == JOB_CANCELLED || job->stop == JOB_RUNS) && hlk_task_cancelled(task); /* a batch runs on for the others */
 	if (interrupts_only_run(job, task) && !hlk_task_cancelled(task)) {
+		char cause[sizeof JOB_STOPPED_TEXT ": " + JOB_TAIL];
+		(void)snprintf(cause, sizeof cause, JOB_STOPPED_TEXT ": %.*s", JOB_TAIL, text);
 		code = HLK_PERMANENT;
-		(void)snprintf(text, size, JOB_STOPPED_TEXT);
-		(void)hlk_fail(task, code, app_code, text, -1);
+		(void)hlk_fail(task, code, app_code, cause, -1);
 	} else if (job->stop == JOB_LEASE_LOST || job->stop == JOB_ABANDONED) {
 		code = job->stop == JOB_ABANDONED ? HLK_CANCELLED : HLK_STALE_LEASE;
 		give_back_sorted(task);

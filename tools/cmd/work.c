@@ -488,7 +488,7 @@ static void work_loop(struct work *work)
 	for (bool told = false;;) {
 		bool enough = work->count && work->settled >= work->count;
 		if (crew->stop_ns && !told && !work->quiet && work->running > 0)
-			crew_say(crew, "finishing %u running %s, for %llu s at most; send the signal again to requeue them now", work->running,
+			crew_say(crew, "finishing %u running %s, for %llu s at most; send the signal again to stop them now", work->running,
 				crew->batch ? "batches" : "tasks", (unsigned long long)(crew->grace_ms + 999) / 1000);
 		told = crew->stop_ns;
 		if (!work->stopping && (enough || crew->stop_ns || hlk_stop_asked(work->client)))

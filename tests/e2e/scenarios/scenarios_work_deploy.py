@@ -167,13 +167,20 @@ def an_interrupted_at_most_once_task_fails(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     for name, flags in {"plain": [], "kept": ["--keep"], "batch": ["--batch", 2]}.items():
         task = broker.ask("submit", name, "-p", "x", "--never-again")["id"]
-        worker = broker.worker(name, f"read -r line; touch {scratch / name}; exec sleep 600", "--grace", "100ms", *flags)
+        program = f"read -r line; echo half done >&2; touch {scratch / name}; exec sleep 600"
+        worker = broker.worker(name, program, "--grace", "100ms", *flags)
         wait_until((scratch / name).exists, "the program has its task")
 
         equal(worker.end(signal.SIGTERM), 0, "exit")
         shown = broker.ask("task", "show", task)
         equal(shown["state"], "dead", f"the state with a {name} program")
-        contains(str(shown), "its worker stopped")
+        contains(str(shown), "is not delivered again: half done")
+
+    unread = broker.ask("submit", "unread", "--never-again")["id"]
+    worker = broker.worker("unread", "exec sleep 600", "--grace", "100ms", "--keep")
+    wait_until(lambda: broker.ask("task", "show", unread)["state"] == "started", "the start")
+    equal(worker.end(signal.SIGTERM), 0, "exit")
+    equal(broker.ask("task", "show", unread)["state"], "ready", "the state of a task that a kept program has not read")
 
 
 def prefetched_tasks_keep_their_order_over_a_stop(scratch: pathlib.Path) -> None:
