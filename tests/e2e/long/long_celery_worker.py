@@ -264,6 +264,17 @@ def a_task_knows_its_last_attempt(scratch: Path) -> None:
         equal(tasks.is_last_late.delay().get(WAIT_S), True, "in a queue that delivers at most once")
 
 
+def a_cold_shutdown_fails_a_running_at_most_once_task(scratch: Path) -> None:
+    with Site(scratch) as site:
+        site.broker.run("queue", "create", "celery", "--redelivery", "never")
+        running, prefetched = (task_of(site, tasks.hold.delay(name)) for name in ("running", "prefetched"))
+        worker = start(site, "w")
+        eventually(lambda: site.runs("running") and show(site, prefetched)["acquired"], "the start")
+
+        worker.end(signal.SIGQUIT)
+        equal([site.broker.ask("task", "show", task)["state"] for task in (running, prefetched)], ["dead", "ready"], "their states")
+
+
 def probe(port: int, path: str) -> tuple[int, str]:
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
         try:
@@ -305,5 +316,5 @@ def the_main_process_answers_health_probes(scratch: Path) -> None:
 main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_of_a_forgotten_lease_outlasts_its_worker,
       an_operator_can_retry_a_task_that_the_broker_has_ended, a_drained_worker_stays_drained, worker_stop_is_a_warm_shutdown,
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
-      a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once,
+      a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once, a_cold_shutdown_fails_a_running_at_most_once_task,
       queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes])

@@ -431,6 +431,13 @@ class Leases(Part):
         else:
             self.remember(outcome)
 
+    def abandon(self, lease: Lease) -> None:
+        """Ends a lease whose consumer has gone without a verdict."""
+        if lease.once and lease.started and not lease.cancelled:
+            self.settle(lease, "Reject", b"its worker stopped, and an at-most-once task is not delivered again")
+        else:
+            self.settle(lease, "Release")
+
     def remember(self, outcome: Outcome) -> None:
         """Keeps an outcome that came too late for its lease, for the next delivery of the task."""
         lease = outcome.lease
@@ -600,7 +607,7 @@ class Leases(Part):
         for number in list(self.registrations):
             self.cancel(number)
         for lease in list(self.leases.values()):
-            self.conclude(lease) if lease.acknowledged else self.settle(lease, "Release")
+            self.conclude(lease) if lease.acknowledged else self.abandon(lease)
         until = self.link.loop.time() + timeout
         while (self.unanswered or self.lost.unpublished) and not self.link.over and self.link.loop.time() < until:
             await asyncio.sleep(0.005)

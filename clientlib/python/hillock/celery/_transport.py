@@ -328,6 +328,10 @@ class Channel(virtual.Channel):
         for channel, tag in list(self.transport.consumers):
             if channel is self:
                 self.basic_cancel(tag)
+
+        for _, _, lease in list(self.unacknowledged.values()):
+            if lease and lease.once and (session := self.transport.live_session()):
+                session.tell(session.leases.abandon, lease)
         self.basic_recover()
         super().close()
 
