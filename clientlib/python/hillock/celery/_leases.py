@@ -32,6 +32,7 @@ from .._worker._returns import release_order
 from ..client import Client
 from ..errors import Error, InvalidInput, Permanent, Transient
 from ._lost_leases import DONE, FAILED, LOST, RETRIED, LostLeases, Run
+from ._prefork import is_unwritten
 
 VERBS = {**_wire.ENUMS["ReportVerb"], "FailFinally": _wire.ENUMS["ReportVerb"]["Fail"],
          "AwaitedStart": _wire.ENUMS["ReportVerb"]["Start"], "ReleaseUnrun": _wire.ENUMS["ReportVerb"]["Release"]}
@@ -77,6 +78,7 @@ class Lease:
     once: bool = False  # it is delivered at most once
     last_attempt: bool = False
     started: bool = False
+    pool_job: object = None  # the pool's job for an at-most-once task
     in_doubt: bool = False  # another worker has started it. It does not count against the prefetch limit
     fate: dict[str, str] = dataclasses.field(default_factory=dict)
     cancelled: bool = False
@@ -433,7 +435,8 @@ class Leases(Part):
 
     def abandon(self, lease: Lease) -> None:
         """Ends a lease whose consumer has gone without a verdict."""
-        if lease.once and lease.started and not lease.cancelled:
+        may_have_run = lease.started and not is_unwritten(lease.pool_job)
+        if lease.once and may_have_run and not lease.cancelled:
             self.settle(lease, "Reject", b"its worker stopped, and an at-most-once task is not delivered again")
         else:
             self.settle(lease, "Release")

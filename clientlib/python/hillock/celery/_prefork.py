@@ -8,6 +8,11 @@ from __future__ import annotations
 from typing import Any
 
 
+def is_unwritten(job: Any) -> bool:
+    """True for a job of the prefork pool that has reached no process."""
+    return hasattr(job, "_write_to") and not (job._write_to or job._accepted)
+
+
 def keep_written_jobs(pool: Any) -> None:
     flush: Any = getattr(pool, "flush", None)
     jobs: Any = getattr(getattr(pool, "_pool", None), "_cache", None)

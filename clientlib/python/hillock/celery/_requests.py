@@ -65,7 +65,10 @@ def _with_lease(base: Any, consumer: Any) -> type:
                 obstacle = self._begin()
 
             if not obstacle:
-                return super().execute_using_pool(pool, **options)
+                job = super().execute_using_pool(pool, **options)
+                if self.hillock_lease.once:
+                    self.hillock_lease.pool_job = job
+                return job
             if semaphore := consumer.controller.semaphore:
                 consumer.call_soon(semaphore.release)  # releasing it now would recurse once for each prefetched task
             self._give_up(*obstacle)
