@@ -4,6 +4,8 @@ Usage: run.py long_py_flow BUILD_DIR [TEST...]"""
 
 import datetime
 import os
+import pathlib
+import signal
 
 from broker import WAIT_S, Broker, contains, equal, main, wait_until
 from flow_cases import CASES, NEVER, on, results
@@ -22,7 +24,7 @@ def batches_run_in_child_processes(_):
     for odd, code, size in (b"", "PERMANENT", 4), (b"crash", "INTERNAL", 1), (b"hold", "", 4):
         tasks = [lengths.submit(item) for item in (b"a", odd, b"bc", b"def")]
         if not code:
-            wait_until(lambda: tasks[1].state == "started", "the start")
+            wait_until(lambda: os.path.exists("holding"), "the call of the handler")
             tasks[1].cancel()
         equal(results([tasks[0], *tasks[2:]]), [[1, size], [2, size], [3, size]], f"the neighbours of {odd}")
         if code:
@@ -30,6 +32,25 @@ def batches_run_in_child_processes(_):
                 tasks[1].result(WAIT_S)
     items = [os.urandom(1_200_000), b"a"]
     equal(doubled.map(items) == [2 * item for item in items], True, "a batch with a blob")
+
+
+@with_broker(cancel_grace="1h")
+def a_member_is_cancelled_before_a_child_has_taken_its_batch(_):
+    supervisor = command("flow_app", "--processes", 1)
+    supervisor.wait_for("flow serves ")
+    threads = pathlib.Path(f"/proc/{supervisor.process.pid}/task").iterdir()
+    children = [int(pid) for thread in threads for pid in (thread / "children").read_text().split()]
+    lengths = hillock.find("flow", "lengths")
+
+    for child in children:
+        os.kill(child, signal.SIGSTOP)
+    tasks = [lengths.submit(item) for item in (b"a", b"hold", b"bc", b"def")]
+    wait_until(lambda: tasks[1].state == "started", "the start")
+    tasks[1].cancel()
+    for child in children:
+        os.kill(child, signal.SIGCONT)
+
+    equal([length for length, _ in results([tasks[0], *tasks[2:]])], [1, 2, 3], "its neighbours")
 
 
 @with_broker()
@@ -144,4 +165,5 @@ if __name__ == "__main__":
                  the_history_is_searched_newest_first, tasks_are_rerun_moved_dropped_and_erased,
                  a_step_of_a_chain_is_rerun_with_a_corrected_argument)
     main([*(on(lambda scratch: Broker(scratch / "data", heartbeat="10s", cancel_grace="1m").url, case) for case in on_broker),
+          a_member_is_cancelled_before_a_child_has_taken_its_batch,
           a_cancelled_parent_in_a_child_process_stops_waiting, batches_run_in_child_processes, parents_in_child_processes_do_not_deadlock])

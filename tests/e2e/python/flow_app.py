@@ -14,6 +14,8 @@ def lengths(items: list[bytes], tasks: list[hillock.Context]) -> list[tuple[int,
     if b"crash" in items:
         os._exit(1)
     tasks[0].progress(0.5)
+    if b"hold" in items:
+        open("holding", "w").close()
     while b"hold" in items and not tasks[items.index(b"hold")].cancelled:
         time.sleep(0.005)
     return [(len(item), len(items)) if item else hillock.Permanent("empty") for item in items]

@@ -220,12 +220,16 @@ class Child:
 
     # ---- stopping
 
-    def stop(self, job: Context) -> None:
-        """Tells the job to stop, if this child has it, and kills the process if it does not."""
+    def claimed_ticket(self, job: Context) -> int:
+        """0 if the child does not have the job. One that is only offered is taken back, as the child would ignore a message about it."""
         ticket = next((ticket for ticket, one in self.jobs.items() if one is job), 0)
         if ticket > self.last_ticket - self.offered:
             self.settle()
-        if ticket in self.jobs:
+        return ticket if ticket in self.jobs else 0
+
+    def stop(self, job: Context) -> None:
+        """Tells the job to stop, if this child has it, and kills the process if it does not."""
+        if ticket := self.claimed_ticket(job):
             self.control.send("cancel", ticket, job._overdue)
             if job._lost and job.task:
                 self.kill_after(LOST_GRACE, ticket, f"{_name(job)} is still running past its time limit or the end of its lease")
@@ -233,7 +237,7 @@ class Child:
                 self.kill_after(self.pool.options["cancel_grace"], ticket, f"{_name(job)} is still running after it was cancelled")
 
     def stop_member(self, member: Context, batch: Context) -> None:
-        for ticket in [ticket for ticket, job in self.jobs.items() if job is batch]:
+        if ticket := self.claimed_ticket(batch):
             self.control.send("cancel_member", ticket, batch.batch.index(member))
 
     def give_up(self, entry: Entry) -> None:
