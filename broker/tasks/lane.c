@@ -17,6 +17,7 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
+#include "start/returns.h"
 #include "start/start.h"
 
 void view_ready_hook(struct tasks *t, uint32_t queue, uint32_t slot)
@@ -350,13 +351,16 @@ bool lane_may_pass(struct peek_filter *filter)
 static bool pass_returned(struct tasks *t, struct peek_filter *filter, struct lane *lane, uint32_t slot)
 {
 	uint64_t bin = 0;
-	for (struct hot *h; (h = lane->returned.first) != NULL && !filter_takes(filter, slot, h->task, &bin);) {
-		if (!lane_may_pass(filter))
-			return false;
-		hot_unlink(&lane->returned, h);
-		hot_push_back(&lane_side(t, lane, bin)->returned, h);
+	bool has_budget = true;
+	while (has_budget && lane->returned.first && !filter_takes(filter, slot, lane->returned.first->task, &bin)) {
+		has_budget = lane_may_pass(filter);
+		if (has_budget)
+			returns_move_first(&lane->returned, &lane_side(t, lane, bin)->returned);
 	}
-	return true;
+
+	for (struct lane *side = lane->passed; side; side = side->passed)
+		returns_sort(t, &side->returned);
+	return has_budget;
 }
 
 /* The same for fresh tasks, a record at a time. */
@@ -375,16 +379,28 @@ static bool pass_fresh(struct tasks *t, struct peek_filter *filter, struct lane 
 	return true;
 }
 
-/* Of the chain of lanes from `from` on: the one whose first returned (or fresh) task is the oldest that the filter takes. */
-static struct lane *oldest_taken(struct tasks *t, struct peek_filter *filter, struct lane *from, uint32_t slot, bool returned)
+/* Of a lane and its side lanes: the one with the next returned task that the filter takes. */
+static struct lane *next_returned(const struct peek_filter *filter, struct lane *lane, uint32_t slot)
+{
+	struct lane *next = NULL;
+	uint64_t bin;
+	for (; lane; lane = lane->passed) {
+		const struct hot *h = lane->returned.first;
+		if (h && (!next || returns_before(h, next->returned.first)) && filter_takes(filter, slot, h->task, &bin))
+			next = lane;
+	}
+	return next;
+}
+
+/* The side lane with the oldest fresh task that the filter takes. */
+static struct lane *oldest_fresh_side(struct tasks *t, const struct peek_filter *filter, const struct lane *lane, uint32_t slot)
 {
 	struct lane *oldest = NULL;
-	uint64_t lowest = NEVER, bin;
-	for (struct lane *lane = from; lane; lane = lane->passed) {
-		uint64_t first = returned && lane->returned.first ? lane->returned.first->task : NEVER;
-		uint32_t count;
-		if ((returned || fresh_front(t, &lane->fresh, &first, &count)) && first < lowest && filter_takes(filter, slot, first, &bin)) {
-			oldest = lane;
+	uint64_t lowest = NEVER, first, bin;
+	uint32_t count;
+	for (struct lane *side = lane->passed; side; side = side->passed) {
+		if (fresh_front(t, &side->fresh, &first, &count) && first < lowest && filter_takes(filter, slot, first, &bin)) {
+			oldest = side;
 			lowest = first;
 		}
 	}
@@ -397,9 +413,9 @@ static bool peek_with_sides(struct tasks *t, struct peek_filter *filter, struct 
 	lane_sides_tidy(t, lane);
 	if (!pass_returned(t, filter, lane, slot))
 		return false;
-	struct lane *from = oldest_taken(t, filter, lane, slot, true);
+	struct lane *from = next_returned(filter, lane, slot);
 	if (!from)
-		from = oldest_taken(t, filter, lane->passed, slot, false);
+		from = oldest_fresh_side(t, filter, lane, slot);
 	if (!from && !pass_fresh(t, filter, lane, slot))
 		return false;
 	return peek_lane(t, from ? from : lane, most, out);

@@ -4,8 +4,9 @@
  * Invariants
  *  1. Slot 0 is that of plain tasks. A slot whose class has gone is empty and used again by the next new class.
  *  2. A lane that holds something has its bit in `filled` and its priority in `lane_mask`; a bit may outlive what it stood for.
- *  3. A side lane holds tasks that were at the front of its lane, in that order. The lane's bit in `filled` stands for them too. */
+ *  3. A side lane holds tasks that were at the front of its lane. The lane's bit in `filled` stands for them too. */
 #include "flow/hooks.h"
+#include "start/returns.h"
 
 uint64_t *lane_row(const struct queue *q, uint32_t priority)
 {
@@ -152,26 +153,10 @@ static void rejoin_fresh(struct tasks *t, struct lane *lane)
 	fifo_prepend(&lane->fresh, merged);
 }
 
-static void rejoin_returned(struct lane *lane)
-{
-	for (struct hot *last = NULL;;) {
-		struct lane *oldest = NULL;
-		for (struct lane *side = lane->passed; side; side = side->passed)
-			if (side->returned.first && (!oldest || side->returned.first->task < oldest->returned.first->task))
-				oldest = side;
-		if (!oldest)
-			return;
-		struct hot *h = oldest->returned.first;
-		hot_unlink(&oldest->returned, h);
-		hot_insert_after(&lane->returned, last, h);
-		last = h;
-	}
-}
-
 void lane_rejoin(struct tasks *t, struct lane *lane)
 {
 	rejoin_fresh(t, lane);
-	rejoin_returned(lane);
+	returns_rejoin(t, lane);
 	lane_sides_tidy(t, lane);
 }
 

@@ -237,8 +237,30 @@ static void return_three(struct world *w, struct holder *h, uint64_t first, uint
 	tasks_holder_lost(w->t, LOG(w), h, w->now_ms);
 }
 
+enum passing { NOT_PASSED, ALL_PASSED, SOME_PASSED, SOME_PASSED_AND_REJOINED, PASSINGS };
+
+static bool takes_none(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
+{
+	(void)ctx;
+	(void)slot;
+	*bin = task % 3;
+	return false;
+}
+
+/* Moves every waiting task to one of three side lanes, over several peeks. */
+static void pass_over_all(struct world *w)
+{
+	struct peek_filter filter;
+	struct ready_run run;
+	world_flush(w);
+	do {
+		filter = (struct peek_filter){ .takes = takes_none, .passes_left = 2 };
+		assert_false(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, 1, &(struct peek_terms){ .filter = &filter }, &run));
+	} while (filter.unfinished);
+}
+
 /* Task 1 is retried, 2 is redriven, two workers return 3 to 8, and 9 is fresh. */
-static void check_order_of_returns(uint32_t once, enum return_way way)
+static void check_order_of_returns(uint32_t once, enum return_way way, enum passing passing)
 {
 	struct world *w = world_new();
 	struct order o = order_of("q");
@@ -266,9 +288,17 @@ static void check_order_of_returns(uint32_t once, enum return_way way)
 	assert_int_equal(tasks_propose_retry(w->t, LOG(w), 2, &records, text), ERR_OK);
 	world_flush(w);
 
-	return_three(w, workers[1], 3, once, way);
-	return_three(w, workers[0], 4, once, way);
+	for (uint64_t first = 3; first <= 4; first++) {
+		if (passing != NOT_PASSED)
+			pass_over_all(w);
+		return_three(w, workers[first % 2], first, once, way);
+	}
 	world_flush(w);
+
+	if (passing == ALL_PASSED)
+		pass_over_all(w);
+	if (passing == SOME_PASSED_AND_REJOINED)
+		tasks_rejoin_passed(w->t, world_queue(w, "q"));
 
 	uint64_t latest[2] = { 2, 2 };
 	assert_int_equal(world_lease(w, "q", next, 9, got), 9);
@@ -288,7 +318,16 @@ static void test_returned_tasks_come_first_and_in_order_whether_or_not_they_are_
 	(void)state;
 	for (enum return_way way = 0; way < RETURN_WAYS; way++)
 		for (uint32_t once = 0; once < 64; once++)
-			check_order_of_returns(once << 3, way);
+			check_order_of_returns(once << 3, way, NOT_PASSED);
+}
+
+static void test_returned_tasks_stay_first_when_a_filter_passes_over_them(void **state)
+{
+	(void)state;
+	for (enum passing passing = ALL_PASSED; passing < PASSINGS; passing++)
+		for (enum return_way way = 0; way < RETURN_WAYS; way++)
+			for (uint32_t once = 0; once < 64; once += 7)
+				check_order_of_returns(once << 3, way, passing);
 }
 
 static void test_over_a_restart_only_the_same_session_goes_on_with_it(void **state)
@@ -439,6 +478,7 @@ int main(void)
 		cmocka_unit_test(test_an_operator_can_have_a_lost_one_run_again_after_a_weekend),
 		cmocka_unit_test(test_one_that_never_left_is_given_back),
 		cmocka_unit_test(test_returned_tasks_come_first_and_in_order_whether_or_not_they_are_logged),
+		cmocka_unit_test(test_returned_tasks_stay_first_when_a_filter_passes_over_them),
 		cmocka_unit_test(test_over_a_restart_only_the_same_session_goes_on_with_it),
 		cmocka_unit_test(test_a_holder_that_does_not_come_back_leaves_it_lost),
 		cmocka_unit_test(test_a_purge_leaves_alone_what_waits_for_its_holder_after_a_restart),

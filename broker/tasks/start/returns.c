@@ -4,7 +4,9 @@
  * back at once, the last one first. But an at-most-once task, for example, arrives only when its record is committed, and would then be
  * ahead of older tasks of the same worker. So such a record sorts the given-back tasks of its lanes by number.
  *
- * Sorted tasks are marked, so the next record only has to merge what has come since. */
+ * They are also sorted when they move to a side lane or back. Sorted tasks are marked, so the next sort only merges what has come since. */
+#include "returns.h"
+
 #include "broker/tasks/flow/hooks.h"
 
 bool is_logged_return(const struct rec_settle_item *item)
@@ -35,13 +37,15 @@ static struct hot *sorted_before(const struct hot_list *list, uint64_t task)
 	return found;
 }
 
-static void sort_front(struct tasks *t, struct hot_list *list)
+void returns_sort(struct tasks *t, struct hot_list *list)
 {
 	struct buf taken = { NULL, 0, 0 };
-	do {
+	while (list->first && list->first->returned_to == RETURNED_TO_FRONT) {
 		buf_append(&taken, &list->first->task, sizeof list->first->task);
 		hot_unlink(list, list->first);
-	} while (list->first && list->first->returned_to == RETURNED_TO_FRONT);
+	}
+	if (!taken.data)
+		return;
 
 	uint64_t *tasks = (void *)taken.data;
 	const size_t count = taken.len / sizeof *tasks;
@@ -61,6 +65,48 @@ static void sort_front(struct tasks *t, struct hot_list *list)
 	buf_free(&taken);
 }
 
+void returns_move_first(struct hot_list *from, struct hot_list *to)
+{
+	struct hot *h = from->first;
+	hot_unlink(from, h);
+
+	if (is_given_back(h)) {
+		h->returned_to = RETURNED_TO_FRONT;
+		hot_push_front(to, h);
+	} else {
+		hot_push_back(to, h);
+	}
+}
+
+static struct lane *next_side(const struct lane *lane)
+{
+	struct lane *next = NULL;
+	for (struct lane *side = lane->passed; side; side = side->passed)
+		if (side->returned.first && (!next || returns_before(side->returned.first, next->returned.first)))
+			next = side;
+	return next;
+}
+
+void returns_rejoin(struct tasks *t, struct lane *lane)
+{
+	struct lane *side = next_side(lane);
+	if (!side)
+		return;
+
+	for (; side && is_given_back(side->returned.first); side = next_side(lane))
+		returns_move_first(&side->returned, &lane->returned);
+	returns_sort(t, &lane->returned);
+
+	/* The others were once at the front of the lane, so they go before its own retried tasks. */
+	struct hot *before = sorted_before(&lane->returned, NEVER);
+	for (; side; side = next_side(lane)) {
+		struct hot *h = side->returned.first;
+		hot_unlink(&side->returned, h);
+		hot_insert_after(&lane->returned, before, h);
+		before = h;
+	}
+}
+
 void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, uint32_t count)
 {
 	for (uint32_t i = 0; i < count; i++) {
@@ -71,7 +117,7 @@ void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, ui
 
 		struct queue *q = queue_at(t, class_queue(h->class));
 		struct lane *lane = lane_move_to_front(t, q, h);
-		sort_front(t, &lane->returned);
+		returns_sort(t, &lane->returned);
 		if (q->flow) /* it remembers the rank and the cost of a key's first task */
 			flow_entered(t, q, lane, h->task, 0);
 	}
