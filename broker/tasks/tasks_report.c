@@ -190,9 +190,13 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 		view_timer(t, h);
 }
 
-static enum decision release(struct tasks *t, struct hot *h, bool pauses_key, uint64_t delay, uint64_t now_ms, struct rec_settle_item *item)
+/* `report` is read only if there is a delay. */
+static enum decision release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t delay, uint64_t now_ms,
+			     struct rec_settle_item *item)
 {
-	bool paused = pauses_key && delay != NEVER && flow_pause(t, h, delay, now_ms), delayed = delay != NEVER && !paused;
+	const bool wants_old_place = delay == 0 && report->class_code == ERR_CANCELLED;
+	const bool has_delay = delay != NEVER && !wants_old_place;
+	bool paused = has_delay && report->flags & REPORT_FLAG_PAUSE_KEY && flow_pause(t, h, delay, now_ms), delayed = has_delay && !paused;
 	bool ends_expiry = h->state == TASK_STARTED && task_expiry(h);
 	if (h->cancelling) {
 		item->state = TASK_CANCELLED;
@@ -213,7 +217,7 @@ static enum decision release(struct tasks *t, struct hot *h, bool pauses_key, ui
 static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
 {
 	if (h->state != TASK_STARTED)
-		return release(t, h, false, NEVER, now_ms, item);
+		return release(t, h, NULL, NEVER, now_ms, item);
 	outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
 	item->verb = REPORT_CANCELLED; /* the acknowledgement repeats it */
 	h->unsure = true;
@@ -290,12 +294,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 			h->warned = false;
 			view_timer(t, h);
 		}
-		if (delay == 0 && i->class_code == ERR_CANCELLED && !h->cancelling) { /* the worker asks for the task's old place */
-			item->state = TASK_READY;
-			item->code = release_code(h);
-			return SETTLES;
-		}
-		return release(t, h, i->flags & REPORT_FLAG_PAUSE_KEY, delay, now_ms, item);
+		return release(t, h, i, delay, now_ms, item);
 	case REPORT_CANCELLED:
 		if (!h->cancelling && !h->compensates && h->life && h->life->recalled_ms)
 			return recall_confirmed(t, h, now_ms, item);
