@@ -171,21 +171,19 @@ static void slot_drop(struct work *work, struct job *job)
 	work->running--;
 }
 
-/* Frees a slot whose program has not started, and requeues its tasks. With delay_ms -1 they go before the prefetched ones. */
-static void slot_release(struct work *work, struct job *job, int64_t delay_ms)
+static void give_back_later(struct hlk_task *task)
+{
+	(void)hlk_release(task, 1000);
+}
+
+/* Frees a slot whose program has not started, and requeues its tasks. */
+static void slot_release(struct work *work, struct job *job, void (*requeue)(struct hlk_task *))
 {
 	uint32_t count;
 	struct hlk_task *const *tasks = job_tasks(job, &count), *first = tasks[0];
 	slot_drop(work, job);
-	for (uint32_t i = 0; i < count; i++) {
-		struct hlk_task *task = i == 0 ? first : tasks[i];
-		if (delay_ms < 0)
-			give_back_task(task);
-		else if (delay_ms == 0)
-			give_back_sorted(task);
-		else
-			(void)hlk_release(task, delay_ms);
-	}
+	for (uint32_t i = 0; i < count; i++)
+		requeue(i == 0 ? first : tasks[i]);
 }
 
 /* Is it for the program to show that it is alive? One that has never written anything cannot know. */
@@ -226,7 +224,7 @@ static void task_signal(struct hlk *c, struct hlk_task *task, const char *signal
 	if ((!cancel && !lost) || (shared && !interrupt && !job_batch_unwanted(job)))
 		return;
 	if (shared && !job_running(job)) {
-		slot_release(work, job, 0); /* the broker cancels the tasks that were to be cancelled */
+		slot_release(work, job, give_back_sorted); /* the broker cancels the tasks that were to be cancelled */
 		return;
 	}
 	if (job && !job_running(job)) {
@@ -255,7 +253,7 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 		barred = barred || start_is_barred(tasks[i]);
 	}
 	if (barred) {
-		slot_release(work, job, -1);
+		slot_release(work, job, give_back_task);
 		return;
 	}
 	for (uint32_t i = 0; i < count; i++)
@@ -276,7 +274,7 @@ static void job_begin(struct work *work, struct job *job, struct hlk_task *task)
 		return;
 	}
 	crew_say(&work->crew, "cannot start a process for task %llu: %m; the task is requeued", (unsigned long long)hlk_task_info(task)->id);
-	slot_release(work, job, 1000);
+	slot_release(work, job, give_back_later);
 }
 
 /* A payload that is lost fails the attempt. One that the blob store cannot deliver at present does not: the broker counts this Fail as a
@@ -336,7 +334,7 @@ static void jobs_restart(struct work *work)
 		if (!task || !(work->crew.keeps || work->crew.batch || job->awaits_start) || job_prepared(job) || job->files.transfer)
 			continue;
 		if (work->stopping && !(job->awaits_start && !start_ask(task))) /* once its Start is answered, it counts as running */
-			slot_release(work, job, -1);
+			slot_release(work, job, give_back_task);
 		else
 			job_begin(work, job, task);
 	}
@@ -477,7 +475,7 @@ static void abandon_all(struct work *work, uint64_t kill_after_ms)
 		else if (task && job_prepared(job) && hlk_task_info(task)->never_again) /* it has run, and only its upload is left */
 			result_lost(work, job, HLK_CANCELLED, JOB_STOPPED_TEXT);
 		else if (task)
-			slot_release(work, job, -1);
+			slot_release(work, job, give_back_task);
 	}
 }
 
