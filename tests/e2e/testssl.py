@@ -14,6 +14,16 @@ from broker import HILLOCKD, FAST, Process, Skip, equal, main
 DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs/operate/tls.md"
 HARMLESS = {"OK", "INFO", "LOW", "DEBUG"}
 
+# The scanner gives s_client no input, so s_client can leave before a TLS 1.3 ticket arrives. This keeps the input open until then.
+PATIENT_OPENSSL = """#!/bin/sh
+for word; do
+    [ "$previous" = -sess_out ] && session=$word
+    previous=$word
+done
+[ -n "$session" ] || exec openssl "$@"
+for _ in $(seq 100); do [ -s "$session" ] || sleep 0.1; done | openssl "$@"
+"""
+
 
 def make_by_the_recipe(folder):
     """What the documentation says, word for word; those who issue for somebody else, too."""
@@ -32,9 +42,12 @@ def testssl_finds_nothing_above_low(scratch):
     config.write_text("".join(f"{key} = {value}\n" for key, value in values.items()))
     broker = Process([HILLOCKD, "--data", scratch / "data", "--config", config])
     port = broker.wait_for(r"ready: listening on tls://127\.0\.0\.1:(\d+)\n").group(1)
+    openssl = scratch / "patient-openssl"
+    openssl.write_text(PATIENT_OPENSSL)
+    openssl.chmod(0o755)
     done = subprocess.run([testssl, "--quiet", "--color", "0", "--warnings", "batch", "--nodns", "none", "--ip", "127.0.0.1", "--add-ca",
-                           scratch / "ca.pem", "--jsonfile", found, f"broker.example:{port}"], stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, timeout=600, check=False)
+                           scratch / "ca.pem", "--jsonfile", found, "--openssl", openssl, f"broker.example:{port}"],
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=600, check=False)
     findings = json.loads(found.read_text())
     seen = {finding["id"].split()[0]: finding["severity"] for finding in findings}
     for looked_at in ("TLS1_3", "TLS1_2", "cert_trust", "cert_chain_of_trust", "heartbleed", "CCS", "ticketbleed"):
