@@ -260,6 +260,62 @@ static void a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected(void **
 	world_close(&w);
 }
 
+/* Connects workers that take one large task each and do not read it, until all output is above `bytes`. Returns the new count. */
+static uint8_t add_stalled_workers(struct world *w, struct client *producer, struct client *workers, uint8_t count, uint64_t bytes)
+{
+	for (; w->shard->conns.buffer_bytes - w->shard->conns.input_bytes <= bytes; count++) {
+		assert_in_range(count, 0, 31);
+		client_open(&workers[count], w, (uint8_t)(3 + count));
+		client_serve(&workers[count], "large", 1);
+		sim_peer_pause(workers[count].peer, true);
+		client_submit(producer, (struct submit_args){ .type = "large", .producer = 5, .first_seq = 1u + count, .count = 1, .size = 500000 });
+		(void)client_expect(producer, FRAME_CONFIRMS);
+		world_run(w, 10 * SIM_MS);
+	}
+	return count;
+}
+
+static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **state)
+{
+	static struct client stalled[32];
+	struct world w;
+	struct client producer, worker;
+	struct submit_args small = { .type = "small", .producer = 6, .first_seq = 1, .count = 1 };
+	(void)state;
+	world_init(&w);
+	w.config.memory_cap = 256 << 20;
+	w.config.memory_max = 10 << 20;
+	w.config.heartbeat_ms = 600000;
+	world_open(&w);
+	client_open(&producer, &w, 1);
+	client_open(&worker, &w, 2);
+	client_serve(&worker, "small", 10);
+
+	uint8_t count = add_stalled_workers(&w, &producer, stalled, 0, w.config.memory_max / 3);
+	for (; small.first_seq <= 2; small.first_seq++) {
+		client_submit(&producer, small);
+		(void)client_expect(&producer, FRAME_CONFIRMS);
+		world_run(&w, (small.first_seq == 1 ? 500 : 10) * SIM_MS); /* only the first task waits */
+		assert_int_equal(w.shard->counters.delivered_total, count + small.first_seq);
+		world_run(&w, 5 * SIM_S);
+		assert_int_equal(w.shard->counters.conns_slow_total, 0);
+	}
+
+	count = add_stalled_workers(&w, &producer, stalled, count, w.config.memory_max / 2);
+	client_submit(&producer, small);
+	world_run(&w, 1800 * SIM_MS);
+	assert_int_equal(w.shard->counters.conns_slow_total, 0);
+	world_run(&w, 2 * SIM_S);
+	assert_int_equal(w.shard->counters.conns_slow_total, 1);
+	assert_int_equal(w.shard->counters.delivered_total, count + small.first_seq);
+
+	while (count > 0)
+		client_free(&stalled[--count]);
+	client_free(&worker);
+	client_free(&producer);
+	world_close(&w);
+}
+
 static void what_arrives_after_a_pause_does_not_get_a_producer_refused(void **state)
 {
 	enum { FRAMES = 12, PIECE_BYTES = 16 << 10 };
@@ -526,6 +582,7 @@ int main(void)
 		cmocka_unit_test(a_failing_worker_is_slowed_and_a_repaired_one_drains_the_backlog),
 		cmocka_unit_test(a_worker_cannot_prefetch_more_than_fits),
 		cmocka_unit_test(a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected),
+		cmocka_unit_test(stalled_readers_are_closed_only_above_half_of_the_buffers),
 		cmocka_unit_test(what_arrives_after_a_pause_does_not_get_a_producer_refused),
 		cmocka_unit_test(what_the_system_measures_counts_but_free_heap_pages_do_not),
 		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
