@@ -275,6 +275,21 @@ def a_cold_shutdown_fails_a_running_at_most_once_task(scratch: Path) -> None:
         equal([site.broker.ask("task", "show", task)["state"] for task in (running, prefetched)], ["dead", "ready"], "their states")
 
 
+def an_at_most_once_task_is_requeued_only_if_it_asks_for_that(scratch: Path) -> None:
+    with Site(scratch) as site:
+        site.broker.run("queue", "create", "celery", "--redelivery", "never")
+        lost_result = tasks.exit_once.delay("lost")
+        lost = task_of(site, lost_result)
+        others = [tasks.requeued.delay("asks"), tasks.exit_once.apply_async(["plain"], queue="plain")]
+        start(site, "w", "--queues", "celery,plain")
+
+        for result in others:
+            result.get(WAIT_S)
+        eventually(lambda: site.broker.ask("task", "show", lost)["state"] == "dead" or site.runs("lost") > 1, "the dead letter")
+        equal([site.runs(name) for name in ("lost", "asks", "plain")], [1, 2, 2], "their runs")
+        equal(type(lost_result.get(WAIT_S, propagate=False)).__name__, "WorkerLostError", "the result of the lost one")
+
+
 def probe(port: int, path: str) -> tuple[int, str]:
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
         try:
@@ -317,4 +332,5 @@ main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_o
       an_operator_can_retry_a_task_that_the_broker_has_ended, a_drained_worker_stays_drained, worker_stop_is_a_warm_shutdown,
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
       a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once, a_cold_shutdown_fails_a_running_at_most_once_task,
+      an_at_most_once_task_is_requeued_only_if_it_asks_for_that,
       queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes])

@@ -56,6 +56,12 @@ def fail():
     raise KeyError("no such order")
 
 
+@shared_task(name="exit_once", acks_late=True, reject_on_worker_lost=True)
+def exit_once(name):
+    if record(name) == 1:
+        os._exit(1)
+
+
 @shared_task(name="leave")
 def leave():
     raise SystemExit(1)

@@ -37,11 +37,14 @@ def on_task_received(sender: Any, request: Any, **_: object) -> None:
         request._on_ack = request.message.ack_log_error
 
 
+def _exception(info: Any) -> Any:
+    error = info.exception
+    return error.exc if type(error).__name__ == "ExceptionWithTraceback" else error  # older versions of billiard do not have this wrapper
+
+
 def _describe(info: Any) -> bytes:
     """The error text for Celery's ExceptionInfo. It is empty if the exception only controls the task."""
-    error = info.exception
-    if type(error).__name__ == "ExceptionWithTraceback":  # older versions of billiard do not have this wrapper
-        error = error.exc
+    error = _exception(info)
     if isinstance(error, NOT_FAILURES):
         return b""
     traceback = info.traceback[-TRACEBACK_MAX:].encode(errors="replace").decode().replace("\0", "")
@@ -92,7 +95,14 @@ def _with_lease(base: Any, consumer: Any) -> type:
 
         def on_failure(self, exc_info: Any, *args: Any, **options: Any) -> Any:
             self._end(_describe(exc_info))
-            return super().on_failure(exc_info, *args, **options)
+            result = super().on_failure(exc_info, *args, **options)
+
+            # Celery stores no result for a task that it requeues, but the transport does not requeue an at-most-once task.
+            error = _exception(exc_info)
+            celery_requeues = isinstance(error, exceptions.WorkerLostError) and self.task.acks_late and self.task.reject_on_worker_lost
+            if celery_requeues and self.hillock_lease.once:
+                self.task.backend.mark_as_failure(self.id, error, request=self._context, store_result=self.store_errors)
+            return result
 
         def on_timeout(self, soft: bool, timeout: float) -> Any:
             if not soft:

@@ -318,7 +318,13 @@ class Channel(virtual.Channel):
             if requeue and not lease and (session := self.transport.live_session()):
                 feed.appendleft((data, None))
                 session.tell(session.wake)
-            self._settle(lease, *(("Release",) if requeue else ("Reject", "the Celery worker rejected the message")))
+
+            if not requeue:
+                self._settle(lease, "Reject", "the Celery worker rejected the message")
+            elif lease and lease.once and lease.failure:
+                self._settle(lease, "Reject", "its attempt failed, and an at-most-once task is not delivered again")
+            else:
+                self._settle(lease, "Release")
 
     def basic_recover(self, requeue: bool = False) -> None:
         for tag in reversed(list(self.unacknowledged)):  # each goes to the front
