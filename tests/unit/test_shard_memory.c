@@ -295,7 +295,7 @@ static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **sta
 	for (; small.first_seq <= 2; small.first_seq++) {
 		client_submit(&producer, small);
 		(void)client_expect(&producer, FRAME_CONFIRMS);
-		world_run(&w, (small.first_seq == 1 ? 500 : 10) * SIM_MS); /* only the first task waits */
+		world_run(&w, (small.first_seq == 1 ? 320 : 10) * SIM_MS); /* only the first task waits */
 		assert_int_equal(w.shard->counters.delivered_total, count + small.first_seq);
 		world_run(&w, 5 * SIM_S);
 		assert_int_equal(w.shard->counters.conns_slow_total, 0);
