@@ -288,6 +288,7 @@ def an_at_most_once_task_is_requeued_only_if_it_asks_for_that(scratch: Path) -> 
         eventually(lambda: site.broker.ask("task", "show", lost)["state"] == "dead" or site.runs("lost") > 1, "the dead letter")
         equal([site.runs(name) for name in ("lost", "asks", "plain")], [1, 2, 2], "their runs")
         equal(type(lost_result.get(WAIT_S, propagate=False)).__name__, "WorkerLostError", "the result of the lost one")
+        contains(str(site.broker.ask("task", "show", lost)), "WorkerLostError")
 
 
 def probe(port: int, path: str) -> tuple[int, str]:

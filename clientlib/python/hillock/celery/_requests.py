@@ -12,7 +12,7 @@ import functools
 import time
 from typing import Any
 
-from celery import exceptions
+from celery import exceptions, signals
 from celery.utils.log import get_logger
 from celery.utils.saferepr import saferepr
 from celery.worker import state
@@ -97,11 +97,11 @@ def _with_lease(base: Any, consumer: Any) -> type:
             self._end(_describe(exc_info))
             result = super().on_failure(exc_info, *args, **options)
 
-            # Celery stores no result for a task that it requeues, but the transport does not requeue an at-most-once task.
+            # Celery announces no failure for a task that it requeues, but the transport does not requeue an at-most-once task.
             error = _exception(exc_info)
             celery_requeues = isinstance(error, exceptions.WorkerLostError) and self.task.acks_late and self.task.reject_on_worker_lost
             if celery_requeues and self.hillock_lease.once:
-                self.task.backend.mark_as_failure(self.id, error, request=self._context, store_result=self.store_errors)
+                self._announce_failure(error, exc_info)
             return result
 
         def on_timeout(self, soft: bool, timeout: float) -> Any:
@@ -129,6 +129,12 @@ def _with_lease(base: Any, consumer: Any) -> type:
             state.task_ready(self)
             self.hillock_session.tell(self.hillock_session.leases.settle, self.hillock_lease, verb, reason.encode())
             self.hillock_session.tell(self.hillock_session.wake)
+
+        def _announce_failure(self, error: Exception, info: Any) -> None:
+            self.task.backend.mark_as_failure(self.id, error, request=self._context, store_result=self.store_errors)
+            signals.task_failure.send(self.task, task_id=self.id, exception=error, args=self.args, kwargs=self.kwargs,
+                                      traceback=info.traceback, einfo=info)
+            self.send_event("task-failed", exception=saferepr(error), traceback=info.traceback)
 
         def _end(self, failure: bytes) -> None:
             lease = self.hillock_lease

@@ -321,8 +321,8 @@ class Channel(virtual.Channel):
 
             if not requeue:
                 self._settle(lease, "Reject", "the Celery worker rejected the message")
-            elif lease and lease.once and lease.failure:
-                self._settle(lease, "Reject", "its attempt failed, and an at-most-once task is not delivered again")
+            elif lease and lease.once and lease.failure and (session := self.transport.live_session()):
+                session.tell(session.leases.settle, lease, "Reject", lease.failure)  # a failed at-most-once task must not run again
             else:
                 self._settle(lease, "Release")
 
