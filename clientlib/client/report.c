@@ -448,6 +448,13 @@ void give_back_sorted(struct hlk_task *task)
 	(void)release(task, 0, HLK_CANCELLED);
 }
 
+int give_back_interrupted(struct hlk_task *task)
+{
+	if (task->info.never_again)
+		return hlk_fail(task, HLK_PERMANENT, 0, "its worker stopped, and an at-most-once task is not delivered again", -1);
+	return settle(task, &(struct report_item){ .verb = REPORT_RELEASE }, (struct span){ NULL, 0 });
+}
+
 void report_suspend(struct hlk_task *task, struct span waits)
 {
 	(void)settle(task, &(struct report_item){ .verb = REPORT_RELEASE, .flags = REPORT_FLAG_SUSPEND }, waits);
@@ -478,7 +485,10 @@ int hlk_reject(struct hlk_task *task, const char *text)
 
 int hlk_confirm_cancel(struct hlk_task *task)
 {
-	const struct report_item item = { .verb = task->aborted && !task->cancelled ? REPORT_RELEASE : REPORT_CANCELLED };
+	if (task->aborted && !task->cancelled)
+		return give_back_interrupted(task);
+
+	const struct report_item item = { .verb = REPORT_CANCELLED };
 	return settle(task, &item, (struct span){ NULL, 0 });
 }
 

@@ -1,6 +1,7 @@
 /* clientlib/client/steps/replay.c: see replay.h. */
 #include "replay.h"
 
+#include "clientlib/client/worker/give_back.h"
 #include "hooks.h"
 
 enum { LOG_LEVEL_WARNING = 3 };
@@ -129,7 +130,7 @@ static void settle(struct replay *r)
 	else if (code == HLK_CANCELLED)
 		(void)hlk_confirm_cancel(task);
 	else if (code == HLK_SUSPENDED || code == HLK_INTERRUPTED || code == HLK_AGAIN)
-		(void)hlk_release(task, -1);
+		(void)give_back_interrupted(task);
 	else if (code == HLK_OK)
 		(void)hlk_fail(task, HLK_PERMANENT, 0,
 			       "the handler used steps, and returned without settling its task",

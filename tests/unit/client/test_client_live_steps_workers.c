@@ -143,23 +143,67 @@ HANDLER(waits_for_a_frozen_broker)
 	ENSURE(hlk_fail(task, HLK_PERMANENT, 0, "overruled", -1) == HLK_OK);
 }
 
-static void an_interrupt_ends_every_step_and_returns_the_task(void **state)
+static void submit_with(bool at_most_once)
 {
-	(void)state;
+	const struct hlk_submit_options options = { .type = w.type, .never_again = at_most_once };
+	OK(hlk_submit_wait(w.c, &options, "", 0, PATIENCE_MS, &w.id, NULL));
+}
+
+static void interrupt_every_step(bool at_most_once, const char *expected)
+{
 	for (int i = 0; i < 18; i++) {
 		const struct hlk_serve_options options = { .type = w.type,
 							   .task = waits_for_a_frozen_broker };
-		(void)snprintf(w.type, sizeof w.type, "frozen%d", i);
+		(void)snprintf(w.type, sizeof w.type, "frozen%d_%d", at_most_once, i);
 		w.variant = i / 2;
 		w.log.text[0] = 0;
-		submit(NULL);
+		submit_with(at_most_once);
 		assert_int_equal(i % 2 ? hlk_worker_run_pool(w.c, &options, 1, 1)
 				       : hlk_worker_run(w.c, &options, 1),
 				 HLK_INTERRUPTED);
 		assert_string_equal(w.log.text, "INTERRUPTED ");
 		UNTIL(w.c, w.c->worker.undone == 0 && w.c->producer.unresolved == 0);
-		task_is("ready 0");
+		task_is(expected);
 	}
+}
+
+static void an_interrupt_ends_every_step_and_returns_the_task(void **state)
+{
+	(void)state;
+	interrupt_every_step(false, "ready 0");
+}
+
+static void an_interrupted_step_fails_an_at_most_once_task(void **state)
+{
+	(void)state;
+	interrupt_every_step(true, "dead 1 its worker stopped");
+}
+
+HANDLER(is_stopped_twice)
+{
+	struct hlk_step step;
+	while (!hlk_task_cancelled(task)) {
+		hlk_stop(w.c);
+		(void)poll(NULL, 0, 1);
+	}
+
+	noted(w.variant ? hlk_step_get(task, "a", &step) : hlk_confirm_cancel(task));
+}
+
+static void a_second_stop_fails_an_at_most_once_task_with_or_without_steps(void **state)
+{
+	(void)state;
+	for (w.variant = 0; w.variant < 2; w.variant++) {
+		const struct hlk_serve_options options = { .type = w.type,
+							   .task = is_stopped_twice };
+		submit_with(true);
+		OK(hlk_worker_run_pool(w.c, &options, 1, 0));
+		hlk_close(w.c, PATIENCE_MS);
+
+		w.c = live_client(w.url);
+		task_is("dead 1 its worker stopped");
+	}
+	assert_string_equal(w.log.text, "OK INTERRUPTED ");
 }
 
 /* ---- kinds of workers ---- */
@@ -308,6 +352,9 @@ int main(void)
 		STEPS_TEST(requests_are_repeated_after_a_reconnect_and_a_message_arrives_once,
 			   real.url),
 		STEPS_TEST(an_interrupt_ends_every_step_and_returns_the_task, real.url),
+		STEPS_TEST(an_interrupted_step_fails_an_at_most_once_task, real.url),
+		STEPS_TEST(a_second_stop_fails_an_at_most_once_task_with_or_without_steps,
+			   real.url),
 		STEPS_TEST(a_pool_runs_many_parents_and_their_children, real.url),
 		STEPS_TEST(a_pool_runs_many_parents_and_their_children, mock),
 		STEPS_TEST(steps_are_refused_where_they_cannot_work, real.url),
