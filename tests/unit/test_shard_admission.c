@@ -149,6 +149,64 @@ static void guess(struct crowd *crowd, struct world *w, const char *host)
 	door_login_failed(newest(w));
 }
 
+/* With four or more flooders, the share of a source is between one and two handshakes. */
+static void test_a_single_handshake_outlasts_those_of_sources_with_more(void **state)
+{
+	enum { LIMIT = 8 };
+	static const char *const hosts[] = { "192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5", "192.0.2.6", "192.0.2.7" };
+	(void)state;
+
+	for (size_t flooders = 1; flooders <= COUNT_OF(hosts); flooders++) {
+		struct world w;
+		struct crowd crowd = { .count = 0 };
+		world_init(&w);
+		w.config.handshakes_max = LIMIT;
+		world_open(&w);
+
+		for (size_t i = 0; i < 20; i++)
+			dial_from(&crowd, &w, hosts[i % flooders]);
+		struct client *single = &crowd.at[crowd.count];
+		dial_from(&crowd, &w, "198.51.100.7");
+
+		for (size_t i = 0; i < 40; i++)
+			dial_from(&crowd, &w, hosts[i % flooders]);
+
+		assert_int_equal(open_of(&crowd), LIMIT);
+		client_hello(single, 1);
+		(void)client_expect(single, FRAME_WELCOME);
+
+		crowd_free(&crowd);
+		world_close(&w);
+	}
+}
+
+static void test_new_clients_behind_one_address_replace_old_handshakes_and_not_each_other(void **state)
+{
+	struct world w;
+	static struct crowd stalled[2], fleet; /* too large for the stack */
+	char hosts[2 * CLIENTS][16];
+	(void)state;
+	world_init(&w);
+	w.config.handshakes_max = 2 * CLIENTS;
+	w.config.conns_max = 4 * CLIENTS;
+	world_open(&w);
+
+	for (int i = 0; i < 2 * CLIENTS; i++) {
+		(void)snprintf(hosts[i], sizeof hosts[i], "192.0.2.%d", i + 1);
+		dial_from(&stalled[i / CLIENTS], &w, hosts[i]);
+	}
+	for (int i = 0; i < 10; i++)
+		dial_from(&fleet, &w, "198.51.100.7");
+
+	assert_int_equal(open_of(&fleet), 10);
+	assert_int_equal(open_of(&stalled[0]), CLIENTS - 10);
+
+	crowd_free(&fleet);
+	crowd_free(&stalled[0]);
+	crowd_free(&stalled[1]);
+	world_close(&w);
+}
+
 static void test_who_guesses_waits_longer_and_longer_and_is_told_how_long(void **state)
 {
 	struct world w;
@@ -244,6 +302,8 @@ int main(void)
 		cmocka_unit_test(test_a_network_of_ipv6_addresses_is_one_source),
 		cmocka_unit_test(test_a_source_that_dials_too_fast_waits_and_then_may_dial_again),
 		cmocka_unit_test(test_stalled_handshakes_keep_nobody_out_and_sessions_are_not_touched),
+		cmocka_unit_test(test_a_single_handshake_outlasts_those_of_sources_with_more),
+		cmocka_unit_test(test_new_clients_behind_one_address_replace_old_handshakes_and_not_each_other),
 		cmocka_unit_test(test_who_guesses_waits_longer_and_longer_and_is_told_how_long),
 		cmocka_unit_test(test_more_sources_than_the_table_has_share_one_and_its_connections_are_counted),
 	};

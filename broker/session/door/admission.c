@@ -155,16 +155,28 @@ static void waiting_leave(struct conn *c)
 	d->busy -= --source_of(c)->handshakes == 0;
 }
 
-/* The oldest one of a source that has its share or more. */
+/* The oldest one of a source that has its share or more. The share is rounded down, so a source that has more goes first if its handshake
+ * is nearly as old. A longer search would slow every accept, and make new clients behind one address replace each other. */
 static struct conn *victim(const struct door *d, const struct conn *newcomer)
 {
+	enum { SPARED_MAX = 64 };
 	uint32_t share = d->busy ? d->handshakes / d->busy : 0;
-	for (struct chain_node *n = d->waiting.first; n; n = n->next) {
+	uint32_t spared = 0;
+	struct conn *oldest_at_share = NULL;
+
+	for (struct chain_node *n = d->waiting.first; n && spared < SPARED_MAX; n = n->next) {
 		struct conn *c = CONTAINER_OF(n, struct traffic, at_door)->conn;
-		if (c != newcomer && source_of(c)->handshakes >= share)
+		if (c == newcomer)
+			continue;
+		if (source_of(c)->handshakes > share)
 			return c;
+
+		if (!oldest_at_share && source_of(c)->handshakes == share)
+			oldest_at_share = c;
+		if (oldest_at_share)
+			spared++;
 	}
-	return NULL;
+	return oldest_at_share;
 }
 
 void door_enter(struct shard *s, struct conn *c)
