@@ -17,6 +17,8 @@ ADD_ONE = "math.v1.AddOne"
 ADD = "read n; echo $((n + 1))"
 SCHEMAS = BUILD / "tests" / "schemas"
 NOT_FOUND, REFUSED = 2, 5
+# A Connection answers pings only while the test reads from it, and not while the test waits for a command.
+PATIENT = {"heartbeat": "1m"}
 
 
 def bridge(source, target, *more):
@@ -60,7 +62,7 @@ def vlm_v06_add_one_found_over_two_brokers_on_one_machine(scratch):
 
 
 def vlm_v08_who_is_behind_a_gateway_reaches_the_agent_and_back(scratch):
-    one, two, three = (Broker(scratch / name, session_grace="200ms") for name in ("r1", "r2", "r3"))
+    one, two, three = (Broker(scratch / name, session_grace="200ms", **PATIENT) for name in ("r1", "r2", "r3"))
     crossings = [bridge(*ends) for ends in ((one, two), (two, three), (three, one), (two, one), (three, two))]
     with Connection(one.port) as agent, Connection(three.port) as caller:
         agent.declare({"id": 1, "service": ADD_ONE, "capacity": 8, "params": "precision=64", "cost": 3, "hot": ["one"]})
@@ -114,7 +116,7 @@ def vlm_v08_who_is_behind_a_gateway_reaches_the_agent_and_back(scratch):
 
 
 def vlm_v08_entries_go_with_either_link_and_come_back(scratch):
-    one, two = Broker(scratch / "r1"), Broker(scratch / "r2", session_grace="100ms")
+    one, two = Broker(scratch / "r1", **PATIENT), Broker(scratch / "r2", session_grace="100ms", **PATIENT)
     process = bridge(one, two)
     with Connection(two.port) as caller:
         for round_number in range(2):
@@ -153,7 +155,7 @@ def vlm_v08_entries_go_with_either_link_and_come_back(scratch):
 
 
 def a_bridge_passes_events_on_and_each_arrives_once(scratch):
-    one, two = (Broker(scratch / name, heartbeat="1m") for name in ("r1", "r2"))  # subscribers only listen
+    one, two = (Broker(scratch / name, **PATIENT) for name in ("r1", "r2"))
     bridge(one, two, "--events", "room.*")
     bridge(two, one, "--events", "room.*")
     subscribers = [Connection(b.port, client="subscriber") for b in (one, two)]
@@ -178,7 +180,7 @@ def a_bridge_passes_events_on_and_each_arrives_once(scratch):
 
 
 def what_cannot_be_a_bridge_says_why(scratch):
-    one, two = Broker(scratch / "r1"), Broker(scratch / "r2", node='"two"')
+    one, two = Broker(scratch / "r1", **PATIENT), Broker(scratch / "r2", node='"two"')
     for args, words in (((), "a bridge needs both --from URL and --to URL"), (("--from", one.url, "--to", "what://is"), "what://is"),
                         (("--from", one.url, "--to", two.url, "--events", "hillock.sys.*"), "are not forwarded")):
         contains(one.run("bridge", *args, status=1).stderr, words)
@@ -286,7 +288,7 @@ def opened(key, number, raw):
 
 
 def vlm_v27_what_is_encrypted_end_to_end_passes_unread_and_unchanged(scratch):
-    broker, far = Broker(scratch / "data"), Broker(scratch / "far")
+    broker, far = Broker(scratch / "data", **PATIENT), Broker(scratch / "far", **PATIENT)
     good = (BUILD / "tests" / "schemas" / "job_base.bin").read_bytes()
     for name, policy in (("sealed.v1.Open", "open"), ("sealed.v1.Checked", "verify")):
         broker.run("type", "register", name, "--schema", SCHEMAS / "job_base.bfbs", "--policy", policy)

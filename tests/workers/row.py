@@ -102,3 +102,8 @@ class ProxyProcess(Process):
 
     def silence(self) -> None:
         self.request(signal.SIGUSR2)
+
+    def freeze(self) -> None:
+        """Silences new connections too, so a worker that notices the silence cannot reconnect."""
+        self.silence()
+        self.process.send_signal(signal.SIGSTOP)

@@ -270,7 +270,7 @@ def hung_handler(cell: Cell) -> None:
 @situation(UNDISTURBED, grace_s=20)
 def expired_prefetch(cell: Cell) -> None:
     """A prefetched task that expires during an outage does not start when a slot comes free."""
-    cell.variables = {"TABLE_PREFETCH": "2"}
+    cell.variables = {"TABLE_PREFETCH": "2", "TABLE_NEVER_STUCK": "1"}  # the jobs run until the slowest worker of the row has started
     cell.start_jobs()
     cell.row.once(lambda: None)  # so that all cells submit at the same time
     late = cell.submit_quick("late", expires=4)
@@ -290,12 +290,12 @@ def unheard_start(cell: Cell) -> None:
     cell.start_jobs()
     late = cell.submit_quick("late", max_attempts=1)
     cell.wait_for_prefetch(late)
-    proxy.silence()
+    proxy.freeze()
     cell.finish_jobs()
     cell.wait(lambda: all(job.runs() == ("finished",) for job in cell.jobs), "the jobs have finished")
     time.sleep(1.5)  # longer than a batch waits
     cell.workers[0].kill_group()
-    proxy.cut()
+    proxy.kill_group()
     cell.url = url
     cell.start_worker()
     cell.wait(lambda: late.state() in ("done", "dead"), "the task has ended")

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client, defineTask, text } from "../../clientlib/node/build/src/index.mjs";
 
 const [style, queue] = process.argv.slice(2);
-const { TABLE_TLS_CA, TABLE_SHARED_QUEUE, TABLE_PREFETCH = 0, TABLE_DEFAULT_GRACE, TABLE_NO_SIGTERM } = process.env;
+const { TABLE_TLS_CA, TABLE_SHARED_QUEUE, TABLE_PREFETCH = 0, TABLE_DEFAULT_GRACE, TABLE_NO_SIGTERM, TABLE_NEVER_STUCK } = process.env;
 const never = new Int32Array(new SharedArrayBuffer(4));
 
 async function job(payload, context) {
@@ -32,7 +32,11 @@ async function job(payload, context) {
   return String(context.attempt);
 }
 
-const client = new Client({ name: queue, tls: TABLE_TLS_CA && { ca: readFileSync(TABLE_TLS_CA, "utf8") } });
+const client = new Client({
+  name: queue,
+  tls: TABLE_TLS_CA && { ca: readFileSync(TABLE_TLS_CA, "utf8") },
+  stuckTimeout: TABLE_NEVER_STUCK && Infinity,
+});
 // A drained worker waits for its SIGTERM, because Node dies of a signal that arrives while it exits.
 const alive = TABLE_NO_SIGTERM ? undefined : setInterval(() => undefined, 1e6);
 process.on("SIGTERM", () => void client.close(TABLE_DEFAULT_GRACE ? {} : { grace: Infinity }).then(() => clearInterval(alive)));
