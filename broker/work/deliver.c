@@ -6,7 +6,8 @@
  *
  * 1. An entry is in a bucket of its group exactly when it is bound, has credit, and its connection has room for output. The entry of a
  *    restricted principal also waits while the types of its queue's tasks are being read.
- * 2. A queue is on the runnable list, or parked until a record is read, or has no tasks or no entry that could take one.
+ * 2. A queue is on the runnable list, or parked until a record is read or an at-most-once task has left, or has no tasks or no entry
+ *    that could take one.
  * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection.
  * 4. The work of a turn is bounded; what is left goes on in the next.
  * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns. */
@@ -270,6 +271,7 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	x->awaits_start = e->awaits_start;
 	x->sent = MAX_OF(old ? old->sent : 0, e->next ? e->next - 1 : 0);
 	x->sent_at = old ? old->sent_at : 0;
+	x->once_end = old ? old->once_end : 0;
 	x->able = !session->draining && session->holder && tasks_holder_leases(session->holder) > 0;
 	*on_the_way = e->next ? x->sent - (e->next - 1) : 0;
 	return x;
@@ -638,6 +640,12 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	uint32_t count = measure(s, &r, &run, MIN_OF(run.count, x->credit), &bytes);
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	const struct terms terms = terms_of(s, o);
+	const bool would_overtake = !terms.never && x->once_end > s->work->committed_left;
+	if (would_overtake) {
+		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
+		return false;
+	}
+
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
 	struct msg_deliver m = {
 		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,

@@ -7,14 +7,15 @@
  * 1. A task leaves only when its lease is applied and still held by the session that it was leased to.
  * 2. A task that cannot be sent, because its connection is gone, the broker has said GOODBYE or a new rule denies it, returns to its
  *    queue at once.
- * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task. */
+ * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task.
+ * 4. No other task leaves for the same entry before it. The queue of such a task is parked until the ring has moved. */
 #include "work.h"
 
 #include "broker/lookup/task_lookup.h"
 
 struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
-void once_hold(struct shard *s, const struct consumer *x, const struct deliver_item *items, uint32_t count)
+void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count)
 {
 	while (s->work->committed_count + count > s->work->committed_cap) {
 		uint32_t cap = s->work->committed_cap ? s->work->committed_cap * 2 : 64;
@@ -29,6 +30,7 @@ void once_hold(struct shard *s, const struct consumer *x, const struct deliver_i
 	for (uint32_t i = 0; i < count; i++)
 		s->work->committed[(s->work->committed_head + s->work->committed_count++) & (s->work->committed_cap - 1)] =
 			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref, x->session->conn->io };
+	x->once_end = s->work->committed_left + s->work->committed_count;
 }
 
 void once_committed(struct shard *s, uint32_t count)
@@ -84,16 +86,22 @@ static enum err leave(struct shard *s, const struct committed *x)
 
 bool once_run(struct shard *s)
 {
+	const uint64_t left_before = s->work->committed_left;
 	while (s->work->committed_ready > 0) {
 		const struct committed x = s->work->committed[s->work->committed_head];
 		enum err e = leave(s, &x);
 		if (e == ERR_AGAIN)
-			return false; /* the end of the read makes another turn */
+			break; /* the end of the read makes another turn */
 		if (e != ERR_OK && session_get(s, x.session))
 			deliver_refund(session_get(s, x.session), x.entry);
 		s->work->committed_head = (s->work->committed_head + 1) & (s->work->committed_cap - 1);
 		s->work->committed_count--;
 		s->work->committed_ready--;
+		s->work->committed_left++;
 	}
-	return false;
+
+	const bool may_unpark = s->work->parked && s->work->committed_left != left_before;
+	if (may_unpark)
+		deliver_fetched(s, 0);
+	return may_unpark;
 }

@@ -20,6 +20,7 @@ struct consumer {
 	struct chain_node named;       /* in work.by_name */
 	struct consumer *sibling;      /* a ring of those that have one credit: each has a copy of it */
 	uint64_t sent, sent_at;        /* how many tasks, in this connection; and which frame of all was the last */
+	uint64_t once_end;             /* its at-most-once tasks have left when work.committed_left reaches this */
 	struct entry_kind *group; /* those like it in its outlet; NULL while unbound */
 	uint64_t stamp;      /* when it got into its bucket */
 	struct dir_line *line; /* what was declared; a reference */
@@ -41,7 +42,7 @@ struct work {
 	struct throttles throttles;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */
-	struct outlet *parked;       /* wait for a read */
+	struct outlet *parked;       /* wait for a read, or for an at-most-once task to leave */
 	struct outlet *asking;       /* have pairs of group and slot that were not asked for yet */
 	uint32_t asks_left;
 	struct chain by_name[NAME_BUCKETS]; /* all entries, by the name of their queue, be it there or not */
@@ -66,6 +67,7 @@ struct work {
 	struct session *streaming, **streaming_tail;
 	struct committed *committed; /* leases on their way to the log, in order: a ring */
 	uint32_t committed_head, committed_count, committed_ready, committed_cap;
+	uint64_t committed_left;     /* how many have ever left the ring */
 	struct push *push_room;      /* streams.c: one frame in the making */
 
 	uint64_t producers_over[PRODUCERS_OVER_MAX]; /* to be forgotten */
@@ -130,7 +132,7 @@ void deliver_unblock(struct conn *c);           /* its output has room again */
 bool deliver_run(struct shard *s);              /* true = there is more */
 void deliver_retry(struct shard *s);            /* tries held queues again now and then: a failed read may have been a passing fault */
 /* Tasks that are handed out once (once.c): their leases are in the log before they leave. */
-void once_hold(struct shard *s, const struct consumer *x, const struct deliver_item *items, uint32_t count);
+void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count);
 void once_committed(struct shard *s, uint32_t count);
 bool once_run(struct shard *s); /* true = there is more */
 void deliver_free(struct shard *s);

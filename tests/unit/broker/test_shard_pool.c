@@ -126,6 +126,71 @@ static void a_higher_priority_goes_first_although_it_must_be_read(void **state)
 	expect_order("bbaa");
 }
 
+static void submit_at_most_once(const char *type, uint8_t priority)
+{
+	struct buf head = { NULL, 0, 0 };
+	const uint32_t size = 0;
+	const uint64_t seq = ++s->seq;
+	struct msg m = { .kind = FRAME_SUBMIT };
+	task_head_encode(&head, &(struct task_head){ .type = span_str(type), .priority = priority, .redelivery = REDELIVERY_NEVER });
+	m.submit = (struct msg_submit){ .producer = 1, .first_seq = seq, .resolved_below = seq, .head = buf_span(&head),
+					.sizes = { &size, 1 } };
+
+	client_send(&s->producer, &m, 0, span_of(NULL, 0));
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
+	buf_free(&head);
+}
+
+static void no_task_overtakes_one_whose_lease_is_being_logged(void **state)
+{
+	enum { TASKS = 12 };
+	(void)state;
+	for (int i = 0; i < TASKS; i++) {
+		const uint8_t priority = (uint8_t)(9 - i / 5);
+		if (i % 3 == 2)
+			submit("a", 1, priority, NULL);
+		else
+			submit_at_most_once("a", priority);
+	}
+	serve(&s->worker, "a", TASKS);
+
+	uint64_t previous = 0;
+	for (int i = 0; i < TASKS; i++) {
+		const uint64_t task = client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task;
+		assert_true(task > previous);
+		previous = task;
+	}
+}
+
+static void a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 9);
+	submit("a", 1, 9, NULL);
+	submit("b", 2, 1, NULL);
+	serve(&s->worker, "ab", 2);
+	expect_order("aabb");
+}
+
+/* The worker goes at each moment of the time in which the lease is logged. */
+static void a_task_behind_an_at_most_once_task_outlives_its_worker(void **state)
+{
+	for (uint64_t ns = 0; ns < 3 * SIM_MS; ns += 200 * SIM_US) {
+		submit_at_most_once("a", 4);
+		submit("a", 1, 4, NULL);
+		client_serve(&s->worker, "a", 2);
+		world_run(&s->w, ns);
+		client_send(&s->worker, &(struct msg){ .kind = FRAME_GOODBYE }, 0, span_of(NULL, 0));
+
+		serve(&s->other, "a", 2);
+		if (client_expect(&s->other, FRAME_DELIVER)->deliver.once)
+			assert_false(client_expect(&s->other, FRAME_DELIVER)->deliver.once);
+
+		(void)close_scene(state);
+		(void)open_scene(state);
+	}
+}
+
 static void call(const char *service)
 {
 	struct buf head = { NULL, 0, 0 };
@@ -175,6 +240,9 @@ int main(void)
 		TEST(queues_of_equal_priority_take_turns),
 		TEST(urgent_tasks_that_the_pool_cannot_take_hold_up_nothing),
 		TEST(a_higher_priority_goes_first_although_it_must_be_read),
+		TEST(no_task_overtakes_one_whose_lease_is_being_logged),
+		TEST(a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit),
+		TEST(a_task_behind_an_at_most_once_task_outlives_its_worker),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
