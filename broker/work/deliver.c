@@ -381,6 +381,8 @@ void deliver_ready(struct shard *s, uint32_t queue, uint32_t slot)
 	if (!o)
 		return;
 	outlet_fresh(o, slot);
+	if (o->parked) /* the new task may be more urgent than the one that it waits with */
+		o->yielded = (uint8_t)tasks_top_priority(s->tasks, queue);
 	if (o->filled)
 		make_runnable(s, o);
 }

@@ -172,6 +172,26 @@ static void a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit(voi
 	expect_order("aabb");
 }
 
+/* At some of these moments, the new tasks are confirmed while "a" waits with its task of priority 1. */
+static void an_urgent_task_counts_although_its_queue_waits(void **state)
+{
+	for (uint64_t ns = 0; ns < 3 * SIM_MS; ns += 200 * SIM_US) {
+		submit("b", 1, 1, "gpu == 1"); /* creates the queue */
+		submit_at_most_once("a", 1);
+		submit("a", 1, 1, NULL);
+		for (int i = 0; i < 3; i++)
+			client_submit(&s->producer, (struct submit_args){ .type = i < 2 ? "a" : "b", .producer = 1, .first_seq = ++s->seq,
+									  .count = 1, .priority = (uint8_t)(9 - i) });
+		world_run(&s->w, ns);
+
+		serve(&s->worker, "ab", 2);
+		expect_order("aa");
+
+		(void)close_scene(state);
+		(void)open_scene(state);
+	}
+}
+
 /* The worker goes at each moment of the time in which the lease is logged. */
 static void a_task_behind_an_at_most_once_task_outlives_its_worker(void **state)
 {
@@ -243,6 +263,7 @@ int main(void)
 		TEST(no_task_overtakes_one_whose_lease_is_being_logged),
 		TEST(a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit),
 		TEST(a_task_behind_an_at_most_once_task_outlives_its_worker),
+		TEST(an_urgent_task_counts_although_its_queue_waits),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
