@@ -2,17 +2,13 @@
  *
  * 1. Few connections may each be out_buffer_soft behind. A crowd may not: what is for it waits where it is, once for all of it.
  * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
- * 3. Except under a memory_cap: there tasks and events wait while all output together takes a third of memory_max, so that a crowd of
- *    good readers is not disconnected. If that lasts for STALLED_MS, the readers have stalled, and output may take half until it is
- *    below a third again. If it stays above half for PRESSED_MS, the connections that hold most are closed. */
+ * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
+ *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
 #include "audit.h"
 #include "conn_tls.h"
 #include "wire/base/prefetch.h"
 
-enum { CROWDED_BYTES = 16 << 10, STALLED_MS = 250, PRESSED_MS = 2000 };
-
-/* conns.pressed_ms while readers have stalled and nothing waits. The times in that field are odd. */
-enum { STALLED_WITH_ROOM = 2 };
+enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };
 
 const struct traffic traffic_none;
 
@@ -199,52 +195,29 @@ void conn_shed(struct shard *s)
 }
 
 /* Input is left out, so that producers cannot keep workers from draining. */
-static uint64_t output_above(const struct shard *s, uint64_t limit)
-{
-	uint64_t output = s->conns.buffer_bytes - s->conns.input_bytes;
-	return output - MIN_OF(output, limit);
-}
-
-static bool readers_have_stalled(const struct shard *s)
-{
-	const uint64_t since_ms = s->conns.pressed_ms;
-	return since_ms == STALLED_WITH_ROOM || (since_ms > 0 && s->clock.now_ms >= since_ms + STALLED_MS);
-}
-
 static uint64_t output_excess(const struct shard *s)
 {
-	return output_above(s, readers_have_stalled(s) ? s->config.memory_max / 2 : output_share(s));
+	uint64_t output = s->conns.buffer_bytes - s->conns.input_bytes;
+	return output - MIN_OF(output, s->config.memory_max / 2);
 }
 
 bool conns_are_pressed(struct shard *s)
 {
 	if (s->config.memory_cap == 0 || output_excess(s) == 0)
 		return false;
-
 	if (s->conns.pressed_ms == 0)
 		s->conns.pressed_ms = s->clock.now_ms | 1;
-	else if (s->conns.pressed_ms == STALLED_WITH_ROOM) /* this wait begins where the first one ended */
-		s->conns.pressed_ms = (s->clock.now_ms - STALLED_MS - 1) | 1;
 	return true;
 }
 
 void conns_relieve(struct shard *s)
 {
-	const uint64_t since_ms = s->conns.pressed_ms;
-	if (since_ms == 0)
+	if (s->conns.pressed_ms == 0 || (output_excess(s) > 0 && s->clock.now_ms < s->conns.pressed_ms + PRESSED_MS))
 		return;
-
-	const bool is_above_share = output_above(s, output_share(s)) > 0;
-	if (since_ms == STALLED_WITH_ROOM && is_above_share)
-		return;
-
 	uint64_t left = output_excess(s); /* what a closed connection is sending is freed only later */
-	if (left > 0 && s->clock.now_ms < since_ms + STALLED_MS + PRESSED_MS)
-		return;
 	for (struct conn *c; left > 0 && (c = heaviest(s)) != NULL; shed(c))
 		left -= MIN_OF(left, (uint64_t)c->traffic->accounted);
-
-	s->conns.pressed_ms = is_above_share ? STALLED_WITH_ROOM : 0;
+	s->conns.pressed_ms = 0;
 	for (struct conn *c = s->conns.first; c; c = c->next)
 		if (c->starved && !c->closing && conn_waiting(c) <= conn_soft(c))
 			conn_unblock(c);

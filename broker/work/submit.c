@@ -55,6 +55,14 @@ static bool exceeds_payload_max(const struct shard *s, const struct msg_submit *
 	return false;
 }
 
+/* The input of a few paused producers can fill the small buffers of a capped broker. Accepting it frees them, and memory_gate still
+ * protects the cap. */
+static bool relieves_buffers(const struct conn *c)
+{
+	enum { BACKLOG_BYTES = 16 << 10 };
+	return c->s->config.memory_cap > 0 && c->traffic->accounted_in > BACKLOG_BYTES;
+}
+
 /* What makes the broker as a whole unable to take tasks now. */
 static enum err submit_refusal(struct conn *c, const struct msg_submit *m, const char **text)
 {
@@ -77,7 +85,8 @@ static enum err submit_refusal(struct conn *c, const struct msg_submit *m, const
 		limit_reached(s, SHARD_LIMIT_DISK, "disk", *text);
 		return ERR_DISK_FULL;
 	}
-	if (s->conns.buffer_bytes > s->config.memory_max && c->tenant->held[STOCK_BUFFER_BYTES] > s->config.memory_max / 8) {
+	if (s->conns.buffer_bytes > s->config.memory_max && c->tenant->held[STOCK_BUFFER_BYTES] > s->config.memory_max / 8 &&
+	    !relieves_buffers(c)) {
 		*text = "the broker's connection buffers are full (buffers_max); try again later";
 		limit_reached(s, SHARD_LIMIT_BUFFERS, "memory", *text);
 		return ERR_RESOURCE_EXHAUSTED;

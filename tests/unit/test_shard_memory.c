@@ -295,7 +295,7 @@ static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **sta
 	for (; small.first_seq <= 2; small.first_seq++) {
 		client_submit(&producer, small);
 		(void)client_expect(&producer, FRAME_CONFIRMS);
-		world_run(&w, (small.first_seq == 1 ? 320 : 10) * SIM_MS); /* only the first task waits */
+		world_run(&w, 10 * SIM_MS);
 		assert_int_equal(w.shard->counters.delivered_total, count + small.first_seq);
 		world_run(&w, 5 * SIM_S);
 		assert_int_equal(w.shard->counters.conns_slow_total, 0);
@@ -346,6 +346,8 @@ static void what_arrives_after_a_pause_does_not_get_a_producer_refused(void **st
 	for (size_t at = 0; at < frames.len; at += PIECE_BYTES)
 		conn_plain(conn, span_sub(buf_span(&frames), at, MIN_OF(frames.len - at, (size_t)PIECE_BYTES)));
 	assert_true(conn->paused);
+	assert_true(w.shard->conns.buffer_bytes < w.config.memory_max);
+	w.shard->config.memory_max = w.shard->conns.buffer_bytes / 16 * 15; /* as if output had taken the rest, and a little more */
 	shard_work(w.shard);
 
 	for (uint32_t i = 0; i < FRAMES; i++)
