@@ -260,6 +260,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     # ---- the way in
 
     def do(self):
+        self.objects = self.store.objects  # an upload that outlasts a reset must not land in the next test's bucket
         self.body_read = int(self.headers.get("Content-Length") or 0) == 0
         self.raw_path, _, self.raw_query = self.path.partition("?")
         if self.raw_path.startswith("/-/"):
@@ -361,8 +362,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def keep(self, key, paths, size, etag, meta):
         with self.store.lock:
-            old = self.store.objects.get(key)
-            self.store.objects[key] = {"paths": paths, "size": size, "etag": etag, "meta": meta}
+            old = self.objects.get(key)
+            self.objects[key] = {"paths": paths, "size": size, "etag": etag, "meta": meta}
         for path in old["paths"] if old else ():
             path.unlink()
 
