@@ -1,6 +1,8 @@
 /* tests/unit/broker/test_shard_pool.c: registrations that share one credit get tasks by priority and in turns, and calls by their load. */
 #include "tests/unit/shard_world.h"
 
+#include "broker/session/session.h"
+
 enum { POOL = 7, ORDER_MAX = 32, FILLER_BYTES = 512 << 10 };
 
 static struct scene {
@@ -15,6 +17,7 @@ static int open_scene(void **state)
 	memset(s, 0, sizeof *s);
 	world_init(&s->w);
 	world_open(&s->w);
+	sim_disk_speed(s->w.sim, 0, (struct sim_disk_speed){ .write = { SIM_MS / 2, SIM_MS / 2 }, .sync = { SIM_MS / 2, SIM_MS / 2 } });
 	client_open(&s->producer, &s->w, 1);
 	client_open(&s->worker, &s->w, 2);
 	client_open(&s->other, &s->w, 3);
@@ -211,6 +214,84 @@ static void a_task_behind_an_at_most_once_task_outlives_its_worker(void **state)
 	}
 }
 
+static void tasks_of_both_kinds_share_one_sync(void **state)
+{
+	enum { PAIRS = 200 };
+	(void)state;
+	for (int i = 0; i < PAIRS; i++) {
+		submit_at_most_once("a", 4);
+		submit("a", 1, 4, NULL);
+	}
+
+	serve(&s->worker, "a", 2 * PAIRS); /* takes the time of a few syncs */
+	assert_int_equal(s->w.shard->counters.delivered_total, 2 * PAIRS);
+	for (int i = 0; i < 2 * PAIRS; i++)
+		assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.once, i % 2 == 0);
+}
+
+static void tasks_that_are_too_large_to_be_held_keep_their_order(void **state)
+{
+	enum { TASKS = 12 };
+	(void)state;
+	s->w.shard->config.out_buffer_soft = 64 << 10;
+	submit_at_most_once("a", 4);
+	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = TASKS, .size = 40000 });
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
+
+	client_serve(&s->worker, "a", 1 + TASKS);
+	while (s->w.shard->counters.delivered_total == 0)
+		world_run(&s->w, SIM_US);
+	assert_in_range(s->w.shard->counters.delivered_total, 1, 2);
+
+	const uint64_t first = client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task;
+	for (uint32_t count = 1; count <= TASKS;) {
+		const struct msg_deliver *m = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
+		assert_int_equal(m->items[0].task, first + count);
+		count += m->count;
+	}
+}
+
+/* The request is about a held task, and is applied together with the lease before it. Returns the task. */
+static uint64_t ask_about_held_task(struct msg_request request)
+{
+	submit_at_most_once("a", 4);
+	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = 2 });
+	const uint64_t task = client_expect(&s->producer, FRAME_CONFIRMS)->confirms.runs[0].first_task;
+
+	for (uint64_t seq = 1; seq <= 4; seq++) { /* keeps the disk busy */
+		client_submit(&s->other, (struct submit_args){ .type = "b", .producer = 3, .first_seq = seq, .count = 1 });
+		world_run(&s->w, 50 * SIM_US);
+	}
+	client_serve(&s->worker, "a", 2);
+	world_run(&s->w, 100 * SIM_US);
+
+	request.tasks.at = &task;
+	request.tasks.count = 1;
+	assert_int_equal(client_ask(&s->producer, request)->code, ERR_OK);
+	return task;
+}
+
+static void a_cancellation_does_not_overtake_a_held_task(void **state)
+{
+	(void)state;
+	const uint64_t task = ask_about_held_task((struct msg_request){ .verb = VERB_TASK_CANCEL });
+	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task);
+}
+
+static void an_erased_task_is_not_sent_and_returns_its_credit(void **state)
+{
+	(void)state;
+	const uint64_t task = ask_about_held_task((struct msg_request){ .verb = VERB_TASK_ERASE });
+	for (int delivered = 0; delivered < 2;) {
+		client_next(&s->worker);
+		if (s->worker.msg.kind == FRAME_SIGNALS)
+			continue;
+
+		assert_int_equal(s->worker.msg.kind, FRAME_DELIVER);
+		assert_int_equal(s->worker.msg.deliver.items[0].task, delivered++ == 0 ? task - 1 : task + 1);
+	}
+}
+
 static void call(const char *service)
 {
 	struct buf head = { NULL, 0, 0 };
@@ -264,6 +345,10 @@ int main(void)
 		TEST(a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit),
 		TEST(a_task_behind_an_at_most_once_task_outlives_its_worker),
 		TEST(an_urgent_task_counts_although_its_queue_waits),
+		TEST(tasks_of_both_kinds_share_one_sync),
+		TEST(tasks_that_are_too_large_to_be_held_keep_their_order),
+		TEST(a_cancellation_does_not_overtake_a_held_task),
+		TEST(an_erased_task_is_not_sent_and_returns_its_credit),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
