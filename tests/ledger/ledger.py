@@ -33,7 +33,7 @@ arguments = parser.parse_args()
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
 import peers  # noqa: E402
-from broker import BUILD, WAIT_S, at_the_same_time, main  # noqa: E402
+from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
 from celery_support import celery_message  # noqa: E402
 from deployment import Deployment  # noqa: E402
 from package import hillock  # noqa: E402
@@ -87,11 +87,6 @@ class Queue:
         type = self.name + ".other" * (self.library in peers.APP_WORKERS and task.number % 3 == 0)
         return type, celery_message(type, self.name, task.payload) if self.library == "celery" else task.payload
 
-    def is_approaching(self, task: Task) -> bool:
-        """Whether the workers finish more than one task a second ahead of it. How long a backlog takes depends on the machine."""
-        recently = time.monotonic_ns() - WAIT_S * 10**9
-        return sum(ahead.state == "done" and ahead.settled > recently for ahead in self.tasks[:task.number]) > WAIT_S
-
     def result(self, task: Task) -> bytes:
         return b"" if self.library == "celery" else task.payload.encode()
 
@@ -129,9 +124,6 @@ class Round:
             result = await self.client.result(task.id, 2 * WAIT_S)
             return "done" if result == queue.result(task) else f"done with the result {result!r}"
         except hillock.Error as error:
-            is_open = isinstance(error, hillock.Timeout) and not error.state and not task.settled
-            if is_open and queue.is_approaching(task):
-                return await self.outcome(queue, task)
             return error.state or repr(error)
 
     async def follow(self, queue: Queue, task: Task) -> None:
@@ -190,30 +182,21 @@ class Round:
         """On a busy machine the fatal task can expire before it runs. It is then submitted again, with fewer tasks ahead of it."""
         ms = -2 if queue.attempts == 2 else -1
 
-        def fatal_tasks(first: int) -> list[Task]:
-            return [task for task in queue.tasks[first:] if task.payload.endswith(f" {ms}")]
-
         def is_over(first: int) -> bool:
             for worker in queue.workers:
                 if worker.process.poll() == -signal.SIGKILL:
                     self.replace(queue, worker)
-            return any(task.settled for task in fatal_tasks(first))
+            return any(task.settled for task in queue.tasks[first:] if task.payload.endswith(f" {ms}"))
 
         def has_crashed() -> bool:
             first = len(queue.tasks)
             self.burst(queue, ms)
-            deadline = time.monotonic() + WAIT_S
-            while not is_over(first):
-                may_still_end = time.monotonic() < deadline or any(map(queue.is_approaching, fatal_tasks(first)))
-                assert may_still_end, f"the fatal task of {queue.name} has not ended"
-                time.sleep(0.05)
-
+            wait_until(lambda: is_over(first), f"the end of the fatal task of {queue.name}", pause_s=0.05)
             if not queue.former:
                 queue.burst_size = max(queue.burst_size // 2, 5)
                 queue.open_max = max(queue.open_max // 2, 1)
             return bool(queue.former)
-
-        assert any(has_crashed() for _ in range(20)), f"no fatal task has crashed a worker of {queue.name}"
+        wait_until(has_crashed, f"a crash in {queue.name}")
 
     def perform(self, operation: str) -> None:
         nodes, (whom, _, what) = self.nodes, operation.partition("_")
