@@ -159,6 +159,10 @@ def cluster_recovers(scratch, small):
     with contextlib.ExitStack() as disks:
         for name in small:
             disks.enter_context(small_disk(scratch, name))
+
+        # The nodes' files differ by a few pages. If another disk filled up first, the refusals could leave c just short of full.
+        (scratch / "c" / "ballast").write_bytes(bytes(32 << 10))
+
         # The history of the purged tasks would not fit on a small disk either.
         cluster = Cluster(scratch, **{**SETTINGS, "heartbeat": "5s", "cluster_keep": "1MiB", "failure_history": "0s"}).start()
         cluster.whole()
@@ -170,10 +174,20 @@ def cluster_recovers(scratch, small):
             return done.returncode == 0
 
         # A single full follower refuses nothing, so the backlog ends at one and a half times its disk.
-        for _ in range(48):
-            if not (submit("t.Kept", 5) and submit("t.Runaway", 20)):
-                break
-        wait_until(lambda: cluster.rows("a")["c"]["state"] == "full", "c is full")
+        rounds_left = 48
+
+        def fill_until_refused() -> None:
+            nonlocal rounds_left
+            while rounds_left > 0 and submit("t.Kept", 5) and submit("t.Runaway", 20):
+                rounds_left -= 1
+
+        def top_up_c() -> bool:
+            """Returns whether c is full. A refusal can be temporary, for example until an old checkpoint is deleted."""
+            fill_until_refused()
+            return cluster.rows("a")["c"]["state"] == "full"
+
+        fill_until_refused()
+        wait_until(top_up_c, "c is full")
         kept = cluster.ready("t.Kept")
 
         cluster.run("queue", "purge", "t.Runaway", "--yes")
