@@ -277,6 +277,23 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	return x;
 }
 
+/* The index of the entry whose credit counts for entry `i`. */
+static uint32_t first_of_pool(const struct msg_serve *m, uint32_t i)
+{
+	uint32_t first = m->entries[i].pool ? 0 : i;
+	while (m->entries[first].pool != m->entries[i].pool)
+		first++;
+	return first;
+}
+
+static bool gives_credit(const struct msg_serve *m, uint32_t entry)
+{
+	for (uint32_t i = 0; i < m->count; i++)
+		if (m->entries[i].id == entry)
+			return m->entries[first_of_pool(m, i)].credit > 0;
+	return false;
+}
+
 void deliver_serve(struct session *session, const struct msg_serve *m)
 {
 	struct shard *s = session->conn->s;
@@ -285,15 +302,19 @@ void deliver_serve(struct session *session, const struct msg_serve *m)
 	const struct dir_entry *declared = session->entries; /* in the same order */
 	for (uint32_t i = 0; i < m->count; i++, declared = declared->session_next) {
 		uint64_t on_the_way;
-		uint32_t first = m->entries[i].pool ? 0 : i;
-		while (m->entries[first].pool != m->entries[i].pool)
-			first++;
+		const uint32_t first = first_of_pool(m, i);
 		made[i] = consumer_new(session, &m->entries[i], declared->line, &on_the_way);
 		made[i]->sibling = made[first]->sibling;
 		made[first]->sibling = made[i];
 		made[first]->credit -= (uint32_t)MIN_OF(made[first]->credit, on_the_way);
 		leads[i] = first == i;
 	}
+
+	/* A worker that withdraws returns its tasks when it has the reply, so they must arrive before that. */
+	for (const struct consumer *old = session->consumers; old; old = old->session_next)
+		if (old->once_end > s->work->committed_left && !gives_credit(m, old->entry))
+			once_send_followers(s, old);
+
 	deliver_withdraw(s, session);
 	for (uint32_t i = 0; i < m->count; i++) {
 		if (leads[i])

@@ -9,7 +9,8 @@
  *    queue at once.
  * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task.
  * 4. Ordinary tasks for the same entry are leased and encoded as usual, but their frames are held until it has left. For the rest of
- *    the broker they are in transit, and like any output they are dropped with their connection. */
+ *    the broker they are in transit, and like any output they are dropped with their connection. One leaves early if a signal is
+ *    about it, or if its worker withdraws the entry. */
 #include "work.h"
 
 #include "broker/lookup/task_lookup.h"
@@ -99,16 +100,32 @@ static void send_held(struct conn *c, struct held_frame *held)
 	conn_touch(c);
 }
 
-void once_signalled(struct shard *s, const struct signal_item *item)
+void once_signalled(struct shard *s, const struct holder *holder, const struct signal_item *item)
 {
 	struct held_frame *held = ids_get(&s->work->held_frames, item->ref.task);
-	if (!held || held->attempt != item->ref.attempt || held->bytes.len == 0)
+	if (!held || held->attempt != item->ref.attempt || item->ref.epoch != s->epoch || held->bytes.len == 0)
+		return;
+
+	struct conn *c = conn_of(s, ring_at(s->work, held->position));
+	if (!c || c->session->holder != holder)
 		return;
 
 	if (item->signal == SIGNAL_LEASE_LOST)
 		held->is_withdrawn = true;
 	else /* a worker would ignore a cancellation that arrives before its task */
-		send_held(conn_of(s, ring_at(s->work, held->position)), held);
+		send_held(c, held);
+}
+
+void once_send_followers(struct shard *s, const struct consumer *x)
+{
+	for (uint64_t at = s->work->committed_left; at < x->once_end; at++) {
+		const struct committed *lease = ring_at(s->work, at);
+		if (!lease->first_held || lease->entry != x->entry || conn_of(s, lease) != x->session->conn)
+			continue;
+
+		for (struct held_frame *held = lease->first_held; held; held = held->next)
+			send_held(x->session->conn, held);
+	}
 }
 
 /* Sends the frames behind the first lease to `c`, unless that is NULL, and takes the lease out of the ring. */

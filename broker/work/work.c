@@ -61,7 +61,7 @@ static void on_settled(void *ctx, uint64_t task)
 
 static void on_signal(void *ctx, struct holder *holder, const struct signal_item *item)
 {
-	once_signalled(ctx, item);
+	once_signalled(ctx, holder, item);
 	task_signal_send(ctx, holder, item);
 }
 

@@ -137,7 +137,8 @@ void deliver_retry(struct shard *s);            /* tries held queues again now a
 void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count);
 /* Holds the frame of one ordinary task until the entry's at-most-once tasks have left. */
 void once_follow(struct shard *s, const struct consumer *x, const struct msg_deliver *m, struct span payload);
-void once_signalled(struct shard *s, const struct signal_item *item); /* before the signal is queued */
+void once_send_followers(struct shard *s, const struct consumer *x); /* without waiting any longer */
+void once_signalled(struct shard *s, const struct holder *holder, const struct signal_item *item); /* before the signal is queued */
 void once_free(struct shard *s);
 void once_committed(struct shard *s, uint32_t count);
 bool once_run(struct shard *s); /* true = there is more */

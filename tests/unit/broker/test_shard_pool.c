@@ -292,6 +292,36 @@ static void an_erased_task_is_not_sent_and_returns_its_credit(void **state)
 	}
 }
 
+static void no_held_task_follows_the_reply_to_a_withdrawal(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	submit("a", 1, 4, NULL);
+	client_serve(&s->worker, "a", 2);
+	world_run(&s->w, 200 * SIM_US);
+
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_SERVE }, 1, span_of(NULL, 0));
+	assert_false(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+}
+
+static void a_stale_claim_of_another_worker_does_not_drop_a_held_task(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = 1 });
+	const uint64_t task = client_expect(&s->producer, FRAME_CONFIRMS)->confirms.runs[0].first_task;
+	client_serve(&s->worker, "a", 2);
+	world_run(&s->w, 200 * SIM_US);
+
+	const struct task_ref claim = { .task = task, .attempt = 1, .epoch = s->w.shard->epoch };
+	const struct msg m = { .kind = FRAME_SERVE, .serve = { .held = &claim, .held_count = 1, .has_held = true } };
+	client_send(&s->other, &m, 0, span_of(NULL, 0));
+	assert_int_equal(client_expect(&s->other, FRAME_SIGNALS)->signals.items[0].signal, SIGNAL_LEASE_LOST);
+
+	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task);
+}
+
 static void call(const char *service)
 {
 	struct buf head = { NULL, 0, 0 };
@@ -349,6 +379,8 @@ int main(void)
 		TEST(tasks_that_are_too_large_to_be_held_keep_their_order),
 		TEST(a_cancellation_does_not_overtake_a_held_task),
 		TEST(an_erased_task_is_not_sent_and_returns_its_credit),
+		TEST(no_held_task_follows_the_reply_to_a_withdrawal),
+		TEST(a_stale_claim_of_another_worker_does_not_drop_a_held_task),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
