@@ -322,6 +322,43 @@ static void a_stale_claim_of_another_worker_does_not_drop_a_held_task(void **sta
 	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task);
 }
 
+static void held_tasks_keep_their_order_across_a_planned_stop(void **state)
+{
+	enum { PAIRS = 3 };
+	(void)state;
+	for (int i = 0; i < PAIRS; i++) {
+		submit_at_most_once("a", 4);
+		submit("a", 1, 4, NULL);
+	}
+	struct client worker;
+	client_dial(&worker, &s->w);
+	worker.features = FEATURE_KEEPS;
+	client_hello(&worker, 4);
+	(void)client_expect(&worker, FRAME_WELCOME);
+	client_serve(&worker, "a", 2 * PAIRS);
+	world_run(&s->w, 200 * SIM_US);
+
+	shard_stop(s->w.shard);
+	while (!shard_stopped(s->w.shard))
+		world_run(&s->w, SIM_MS);
+	(void)client_expect(&worker, FRAME_GOODBYE);
+	client_free(&worker);
+	shard_close(s->w.shard);
+	s->w.io->v->free(s->w.io);
+	s->w.io = sim_restart(s->w.sim, 0);
+	world_open(&s->w);
+
+	client_open(&worker, &s->w, 4);
+	client_serve(&worker, "a", 2 * PAIRS);
+	uint64_t previous = 0;
+	for (int i = 0; i < 2 * PAIRS; i++) {
+		const uint64_t task = client_expect(&worker, FRAME_DELIVER)->deliver.items[0].task;
+		assert_true(task > previous);
+		previous = task;
+	}
+	client_free(&worker);
+}
+
 static void call(const char *service)
 {
 	struct buf head = { NULL, 0, 0 };
@@ -381,6 +418,7 @@ int main(void)
 		TEST(an_erased_task_is_not_sent_and_returns_its_credit),
 		TEST(no_held_task_follows_the_reply_to_a_withdrawal),
 		TEST(a_stale_claim_of_another_worker_does_not_drop_a_held_task),
+		TEST(held_tasks_keep_their_order_across_a_planned_stop),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
