@@ -23,7 +23,6 @@
 #include "feature.h"
 #include "memory.h"
 #include "sysevent.h"
-#include "task_signal.h"
 #include "part.h"
 #include "permit.h"
 #include "audit.h"
@@ -189,7 +188,7 @@ static void on_log_note(void *ctx, const char *line)
 
 /* ---- callbacks of the task machine ---- */
 
-void task_signal_send(void *ctx, struct holder *holder, const struct signal_item *item)
+static void on_signal(void *ctx, struct holder *holder, const struct signal_item *item)
 {
 	struct session *session = tasks_holder_ctx(holder);
 	struct conn *c = session ? session->conn : NULL;
@@ -323,7 +322,7 @@ static void open_tasks(struct shard *s)
 {
 	struct tasks_config config = s->config.tasks;
 	s->io->v->random(s->io, &config.seed, sizeof config.seed);
-	config.hooks = (struct tasks_hooks){ .ctx = s, .signal = task_signal_send, .may_write = may_write };
+	config.hooks = (struct tasks_hooks){ .ctx = s, .signal = on_signal, .may_write = may_write };
 	FEATURES_CALL(s, hooks, &config.hooks);
 	config.limbo_ms = s->config.grace_ms;
 	state_open(&s->state, &config);

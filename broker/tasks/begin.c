@@ -12,7 +12,6 @@
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
-#include "start/returns.h"
 
 enum { STEP_LOOKS = 4096, MARKS_A_WORD = 32 };
 enum mark { MARK_NONE, MARK_DELAYED, MARK_FRESH }; /* two bits for each task */
@@ -169,7 +168,6 @@ static bool begin_hot(struct tasks *t, struct hot *h, uint64_t now_ms)
 	}
 	h->place = PLACE_NONE;
 	view_enter(t, h, now_ms, false);
-	returns_restore(h);
 	h->since_ms = h->ready_ms;
 	return false;
 }

@@ -19,7 +19,6 @@
 #include "edit/freeze.h"
 #include "flow/hooks.h"
 #include "life.h"
-#include "start/returns.h"
 #include "start/start.h"
 
 /* SEEN_MS: short work has been done by then.
@@ -582,10 +581,6 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 		h->overrun_ms = now_ms;
 		view_timer(t, h);
 	}
-
-	/* Its unsent at-most-once tasks were returned before the stop, and belong between these. */
-	for (; low < high; low++)
-		returns_sort_lane_of(t, all[low].task);
 }
 
 bool tasks_wait_for_holders(const struct tasks *t)

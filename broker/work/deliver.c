@@ -8,7 +8,7 @@
  *    restricted principal also waits while the types of its queue's tasks are being read.
  * 2. A queue is on the runnable list, or parked until a record is read or an at-most-once task has left, or has no tasks or no entry
  *    that could take one.
- * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection, or held by once.c.
+ * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection.
  * 4. The work of a turn is bounded; what is left goes on in the next.
  * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns. */
 #include "batch.h"
@@ -277,23 +277,6 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	return x;
 }
 
-/* The index of the entry whose credit counts for entry `i`. */
-static uint32_t first_of_pool(const struct msg_serve *m, uint32_t i)
-{
-	uint32_t first = m->entries[i].pool ? 0 : i;
-	while (m->entries[first].pool != m->entries[i].pool)
-		first++;
-	return first;
-}
-
-static bool gives_credit(const struct msg_serve *m, uint32_t entry)
-{
-	for (uint32_t i = 0; i < m->count; i++)
-		if (m->entries[i].id == entry)
-			return m->entries[first_of_pool(m, i)].credit > 0;
-	return false;
-}
-
 void deliver_serve(struct session *session, const struct msg_serve *m)
 {
 	struct shard *s = session->conn->s;
@@ -302,19 +285,15 @@ void deliver_serve(struct session *session, const struct msg_serve *m)
 	const struct dir_entry *declared = session->entries; /* in the same order */
 	for (uint32_t i = 0; i < m->count; i++, declared = declared->session_next) {
 		uint64_t on_the_way;
-		const uint32_t first = first_of_pool(m, i);
+		uint32_t first = m->entries[i].pool ? 0 : i;
+		while (m->entries[first].pool != m->entries[i].pool)
+			first++;
 		made[i] = consumer_new(session, &m->entries[i], declared->line, &on_the_way);
 		made[i]->sibling = made[first]->sibling;
 		made[first]->sibling = made[i];
 		made[first]->credit -= (uint32_t)MIN_OF(made[first]->credit, on_the_way);
 		leads[i] = first == i;
 	}
-
-	/* A worker that withdraws returns its tasks when it has the reply, so they must arrive before that. */
-	for (const struct consumer *old = session->consumers; old; old = old->session_next)
-		if (old->once_end > s->work->committed_left && !gives_credit(m, old->entry))
-			once_send_followers(s, old);
-
 	deliver_withdraw(s, session);
 	for (uint32_t i = 0; i < m->count; i++) {
 		if (leads[i])
@@ -659,17 +638,16 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	}
 	if (x->sibling != x && yields_to_pool(s, o, x))
 		return false;
-
+	uint64_t bytes;
+	uint32_t count = measure(s, &r, &run, MIN_OF(run.count, x->credit), &bytes);
+	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	const struct terms terms = terms_of(s, o);
 	const bool would_overtake = !terms.never && x->once_end > s->work->committed_left;
-	if (would_overtake && s->work->held_bytes >= s->config.out_buffer_soft) {
+	if (would_overtake) {
 		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
 		return false;
 	}
 
-	uint64_t bytes;
-	uint32_t count = measure(s, &r, &run, would_overtake ? 1 : MIN_OF(run.count, x->credit), &bytes);
-	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
 	struct msg_deliver m = {
 		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,
@@ -696,9 +674,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		m.await_start = start.awaited;
 		m.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r.head));
 		m.expires_ms = start.expires_ms;
-		if (would_overtake)
-			once_follow(s, x, &m, payload);
-		else if (run.flow && x->session->features & FEATURE_KEYS)
+		if (run.flow && x->session->features & FEATURE_KEYS)
 			join_deliver(s, c, &m, payload);
 		else
 			msg_encode_deliver(conn_out(c), &m, &payload, 1);

@@ -8,157 +8,30 @@
  * 2. A task that cannot be sent, because its connection is gone, the broker has said GOODBYE or a new rule denies it, returns to its
  *    queue at once.
  * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task.
- * 4. Ordinary tasks for the same entry are leased and encoded as usual, but their frames are held until it has left. For the rest of
- *    the broker they are in transit, and like any output they are dropped with their connection. One leaves early if a signal is
- *    about it, or if its worker withdraws the entry. */
+ * 4. No other task leaves for the same entry before it. The queue of such a task is parked until the ring has moved. */
 #include "work.h"
 
 #include "broker/lookup/task_lookup.h"
 
-struct held_frame {
-	struct held_frame *next;
-	uint64_t task;
-	uint32_t attempt;
-	bool is_withdrawn; /* its lease has ended, so it is never sent */
-	uint64_t position; /* of the lease that it follows */
-	struct buf bytes;  /* empty once it is sent */
-};
-
-struct committed {
-	uint64_t task;
-	uint32_t attempt, entry;
-	struct session_ref session;
-	struct io_conn conn;
-	struct held_frame *first_held, *last_held;
-};
-
-/* Positions count all leases that were ever in the ring. */
-static struct committed *ring_at(const struct work *w, uint64_t position)
-{
-	return &w->committed[position & (w->committed_cap - 1)];
-}
-
-/* NULL if no task may be sent on the lease's connection any more. */
-static struct conn *conn_of(struct shard *s, const struct committed *x)
-{
-	const struct session *session = session_get(s, x->session);
-	struct conn *c = session ? session->conn : NULL;
-	const bool is_open = c && !c->closing && memcmp(&c->io, &x->conn, sizeof x->conn) == 0;
-	return is_open && s->stop.stage == STOP_NOT ? c : NULL;
-}
+struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
 void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count)
 {
-	struct work *w = s->work;
-	while (w->committed_count + count > w->committed_cap) {
-		uint32_t cap = w->committed_cap ? w->committed_cap * 2 : 64;
+	while (s->work->committed_count + count > s->work->committed_cap) {
+		uint32_t cap = s->work->committed_cap ? s->work->committed_cap * 2 : 64;
 		struct committed *ring = zalloc(size_mul(cap, sizeof *ring));
-		for (uint64_t at = w->committed_left; at < w->committed_left + w->committed_count; at++)
-			ring[at & (cap - 1)] = *ring_at(w, at);
-		free(w->committed);
-		w->committed = ring;
-		w->committed_cap = cap;
+		for (uint32_t i = 0; i < s->work->committed_count; i++)
+			ring[i] = s->work->committed[(s->work->committed_head + i) & (s->work->committed_cap - 1)];
+		free(s->work->committed);
+		s->work->committed = ring;
+		s->work->committed_cap = cap;
+		s->work->committed_head = 0;
 	}
-
 	for (uint32_t i = 0; i < count; i++)
-		*ring_at(w, w->committed_left + w->committed_count++) = (struct committed){
-			.task = items[i].task, .attempt = items[i].attempt, .entry = x->entry,
-			.session = x->session->ref, .conn = x->session->conn->io,
-		};
-	x->once_end = w->committed_left + w->committed_count;
+		s->work->committed[(s->work->committed_head + s->work->committed_count++) & (s->work->committed_cap - 1)] =
+			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref, x->session->conn->io };
+	x->once_end = s->work->committed_left + s->work->committed_count;
 }
-
-/* ---- ordinary tasks that follow ---- */
-
-void once_follow(struct shard *s, const struct consumer *x, const struct msg_deliver *m, struct span payload)
-{
-	ENSURE(m->count == 1 && x->once_end > s->work->committed_left);
-	struct held_frame *held = zalloc(sizeof *held);
-	held->task = m->items[0].task;
-	held->attempt = m->items[0].attempt;
-	held->position = x->once_end - 1;
-	msg_encode_deliver(&held->bytes, m, &payload, 1);
-	s->work->held_bytes += sizeof *held + held->bytes.cap;
-	ids_put(&s->work->held_frames, held->task, held);
-
-	struct committed *lease = ring_at(s->work, held->position);
-	if (lease->last_held)
-		lease->last_held->next = held;
-	else
-		lease->first_held = held;
-	lease->last_held = held;
-}
-
-static void send_held(struct conn *c, struct held_frame *held)
-{
-	if (!c || held->bytes.len == 0 || held->is_withdrawn)
-		return;
-
-	buf_append(conn_out(c), held->bytes.data, held->bytes.len);
-	held->bytes.len = 0;
-	conn_account(c);
-	conn_touch(c);
-}
-
-void once_signalled(struct shard *s, const struct holder *holder, const struct signal_item *item)
-{
-	struct held_frame *held = ids_get(&s->work->held_frames, item->ref.task);
-	if (!held || held->attempt != item->ref.attempt || item->ref.epoch != s->epoch || held->bytes.len == 0)
-		return;
-
-	struct conn *c = conn_of(s, ring_at(s->work, held->position));
-	if (!c || c->session->holder != holder)
-		return;
-
-	if (item->signal == SIGNAL_LEASE_LOST)
-		held->is_withdrawn = true;
-	else /* a worker would ignore a cancellation that arrives before its task */
-		send_held(c, held);
-}
-
-void once_send_followers(struct shard *s, const struct consumer *x)
-{
-	for (uint64_t at = s->work->committed_left; at < x->once_end; at++) {
-		const struct committed *lease = ring_at(s->work, at);
-		if (!lease->first_held || lease->entry != x->entry || conn_of(s, lease) != x->session->conn)
-			continue;
-
-		for (struct held_frame *held = lease->first_held; held; held = held->next)
-			send_held(x->session->conn, held);
-	}
-}
-
-/* Sends the frames behind the first lease to `c`, unless that is NULL, and takes the lease out of the ring. */
-static void ring_pop(struct work *w, struct conn *c)
-{
-	const struct committed *lease = ring_at(w, w->committed_left);
-	for (struct held_frame *held = lease->first_held, *next; held; held = next) {
-		next = held->next;
-		send_held(c, held);
-		if (c && held->is_withdrawn)
-			deliver_refund(c->session, lease->entry);
-
-		struct map64_slot *slot = map64_find(&w->held_frames, held->task);
-		if (slot && slot->value == (uintptr_t)held) /* the task may have returned, and be held for another worker */
-			map64_remove(&w->held_frames, slot);
-		w->held_bytes -= sizeof *held + held->bytes.cap;
-		buf_free(&held->bytes);
-		free(held);
-	}
-
-	w->committed_count--;
-	w->committed_left++;
-}
-
-void once_free(struct shard *s)
-{
-	while (s->work->committed_count > 0)
-		ring_pop(s->work, NULL);
-	map64_free(&s->work->held_frames, NULL);
-	free(s->work->committed);
-}
-
-/* ---- leaving ---- */
 
 void once_committed(struct shard *s, uint32_t count)
 {
@@ -170,7 +43,7 @@ void once_committed(struct shard *s, uint32_t count)
 static enum err leave(struct shard *s, const struct committed *x)
 {
 	struct session *session = session_get(s, x->session);
-	struct conn *c = conn_of(s, x);
+	struct conn *c = session ? session->conn : NULL;
 	struct task_view view;
 	struct log_record record;
 	struct submit_record r;
@@ -178,7 +51,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
 		return ERR_NOT_DELIVERED;
 	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !session_may(session, ACCESS_SERVE, x->task);
-	if (!c || denied) {
+	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied) {
 		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
 		return ERR_NOT_DELIVERED;
 	}
@@ -215,14 +88,16 @@ bool once_run(struct shard *s)
 {
 	const uint64_t left_before = s->work->committed_left;
 	while (s->work->committed_ready > 0) {
-		const struct committed x = *ring_at(s->work, s->work->committed_left);
+		const struct committed x = s->work->committed[s->work->committed_head];
 		enum err e = leave(s, &x);
 		if (e == ERR_AGAIN)
 			break; /* the end of the read makes another turn */
 		if (e != ERR_OK && session_get(s, x.session))
 			deliver_refund(session_get(s, x.session), x.entry);
-		ring_pop(s->work, conn_of(s, &x));
+		s->work->committed_head = (s->work->committed_head + 1) & (s->work->committed_cap - 1);
+		s->work->committed_count--;
 		s->work->committed_ready--;
+		s->work->committed_left++;
 	}
 
 	const bool may_unpark = s->work->parked && s->work->committed_left != left_before;

@@ -5,7 +5,6 @@
 #include "block.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
-#include "broker/session/task_signal.h"
 #include "broker/records/tasks_record.h"
 #include "broker/typeindex/type_index.h"
 #include "restricted.h"
@@ -59,12 +58,6 @@ static void on_settled(void *ctx, uint64_t task)
 	deliver_settled(ctx, task);
 }
 
-static void on_signal(void *ctx, struct holder *holder, const struct signal_item *item)
-{
-	once_signalled(ctx, holder, item);
-	task_signal_send(ctx, holder, item);
-}
-
 static void work_hooks(struct tasks_hooks *h)
 {
 	h->ready = on_ready;
@@ -73,7 +66,6 @@ static void work_hooks(struct tasks_hooks *h)
 	h->update = on_update;
 	h->yielded = on_yielded;
 	h->committed = on_committed;
-	h->signal = on_signal;
 }
 
 static void work_applied(struct shard *s, const struct log_record *record, const struct applied *x)
@@ -138,7 +130,7 @@ static void work_close(struct shard *s)
 	streams_free(s);
 	archived_abandon(s, NULL);
 	deliver_free(s);
-	once_free(s);
+	free(s->work->committed);
 	free(s->work->watches);
 	free(s->work);
 	s->work = NULL;
@@ -183,7 +175,7 @@ static bool work_run(struct shard *s)
 static uint64_t work_memory(const struct shard *s)
 {
 	const struct work *w = s->work;
-	return w->stream_memory + w->held_bytes + s->tenants.used[STOCK_UPDATE_BYTES] + (uint64_t)w->watch_cap * sizeof(struct watch);
+	return w->stream_memory + s->tenants.used[STOCK_UPDATE_BYTES] + (uint64_t)w->watch_cap * sizeof(struct watch);
 }
 
 static void work_count(const struct shard *s, struct shard_counters *out)

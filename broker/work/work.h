@@ -66,10 +66,8 @@ struct work {
 	uint64_t stream_memory;
 	struct session *streaming, **streaming_tail;
 	struct committed *committed; /* leases on their way to the log, in order: a ring */
-	uint32_t committed_count, committed_ready, committed_cap;
+	uint32_t committed_head, committed_count, committed_ready, committed_cap;
 	uint64_t committed_left;     /* how many have ever left the ring */
-	struct map64 held_frames;    /* once.c: ordinary tasks that wait behind one in the ring, by task */
-	uint64_t held_bytes;         /* of those */
 	struct push *push_room;      /* streams.c: one frame in the making */
 
 	uint64_t producers_over[PRODUCERS_OVER_MAX]; /* to be forgotten */
@@ -135,11 +133,6 @@ bool deliver_run(struct shard *s);              /* true = there is more */
 void deliver_retry(struct shard *s);            /* tries held queues again now and then: a failed read may have been a passing fault */
 /* Tasks that are handed out once (once.c): their leases are in the log before they leave. */
 void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count);
-/* Holds the frame of one ordinary task until the entry's at-most-once tasks have left. */
-void once_follow(struct shard *s, const struct consumer *x, const struct msg_deliver *m, struct span payload);
-void once_send_followers(struct shard *s, const struct consumer *x); /* without waiting any longer */
-void once_signalled(struct shard *s, const struct holder *holder, const struct signal_item *item); /* before the signal is queued */
-void once_free(struct shard *s);
 void once_committed(struct shard *s, uint32_t count);
 bool once_run(struct shard *s); /* true = there is more */
 void deliver_free(struct shard *s);

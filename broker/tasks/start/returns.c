@@ -107,30 +107,18 @@ void returns_rejoin(struct tasks *t, struct lane *lane)
 	}
 }
 
-void returns_restore(struct hot *h)
-{
-	const bool was_given_back = h->place == PLACE_RETURNED && h->acquired > 0 && h->failed == 0;
-	if (was_given_back && (!h->prev || is_sorted_before(h->prev, h->task)))
-		h->returned_to = RETURNED_TO_SORTED;
-}
-
-void returns_sort_lane_of(struct tasks *t, uint64_t task)
-{
-	struct hot *h = hot_find(t, task);
-	const bool is_unsorted = h && h->place == PLACE_RETURNED && h->returned_to == RETURNED_TO_FRONT;
-	if (!is_unsorted)
-		return;
-
-	struct queue *q = queue_at(t, class_queue(h->class));
-	struct lane *lane = lane_move_to_front(t, q, h);
-	returns_sort(t, &lane->returned);
-	if (q->flow) /* it remembers the rank and the cost of a key's first task */
-		flow_entered(t, q, lane, h->task, 0);
-}
-
 void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, uint32_t count)
 {
-	for (uint32_t i = 0; i < count; i++)
-		if (is_logged_return(&items[i]))
-			returns_sort_lane_of(t, items[i].task);
+	for (uint32_t i = 0; i < count; i++) {
+		struct hot *h = is_logged_return(&items[i]) ? hot_find(t, items[i].task) : NULL;
+		const bool is_unsorted = h && h->place == PLACE_RETURNED && h->returned_to == RETURNED_TO_FRONT;
+		if (!is_unsorted)
+			continue;
+
+		struct queue *q = queue_at(t, class_queue(h->class));
+		struct lane *lane = lane_move_to_front(t, q, h);
+		returns_sort(t, &lane->returned);
+		if (q->flow) /* it remembers the rank and the cost of a key's first task */
+			flow_entered(t, q, lane, h->task, 0);
+	}
 }

@@ -14,6 +14,4 @@ static inline bool returns_before(const struct hot *a, const struct hot *b)
 
 void returns_move_first(struct hot_list *from, struct hot_list *to); /* returns_sort must follow, once for many moves */
 void returns_sort(struct tasks *t, struct hot_list *list);
-void returns_sort_lane_of(struct tasks *t, uint64_t task); /* if that task was given back since the last sort */
-void returns_restore(struct hot *h); /* after a restart, for a task that has just entered its lane at the back */
 void returns_rejoin(struct tasks *t, struct lane *lane); /* empties the returned lists of its side lanes into its own */

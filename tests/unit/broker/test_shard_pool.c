@@ -214,115 +214,22 @@ static void a_task_behind_an_at_most_once_task_outlives_its_worker(void **state)
 	}
 }
 
-static void tasks_of_both_kinds_share_one_sync(void **state)
-{
-	enum { PAIRS = 200 };
-	(void)state;
-	for (int i = 0; i < PAIRS; i++) {
-		submit_at_most_once("a", 4);
-		submit("a", 1, 4, NULL);
-	}
-
-	serve(&s->worker, "a", 2 * PAIRS); /* takes the time of a few syncs */
-	assert_int_equal(s->w.shard->counters.delivered_total, 2 * PAIRS);
-	for (int i = 0; i < 2 * PAIRS; i++)
-		assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.once, i % 2 == 0);
-}
-
-static void tasks_that_are_too_large_to_be_held_keep_their_order(void **state)
-{
-	enum { TASKS = 12 };
-	(void)state;
-	s->w.shard->config.out_buffer_soft = 64 << 10;
-	submit_at_most_once("a", 4);
-	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = TASKS, .size = 40000 });
-	(void)client_expect(&s->producer, FRAME_CONFIRMS);
-
-	client_serve(&s->worker, "a", 1 + TASKS);
-	while (s->w.shard->counters.delivered_total == 0)
-		world_run(&s->w, SIM_US);
-	assert_in_range(s->w.shard->counters.delivered_total, 1, 2);
-
-	const uint64_t first = client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task;
-	for (uint32_t count = 1; count <= TASKS;) {
-		const struct msg_deliver *m = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
-		assert_int_equal(m->items[0].task, first + count);
-		count += m->count;
-	}
-}
-
-/* The request is about a held task, and is applied together with the lease before it. Returns the task. */
-static uint64_t ask_about_held_task(struct msg_request request)
-{
-	submit_at_most_once("a", 4);
-	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = 2 });
-	const uint64_t task = client_expect(&s->producer, FRAME_CONFIRMS)->confirms.runs[0].first_task;
-
-	for (uint64_t seq = 1; seq <= 4; seq++) { /* keeps the disk busy */
-		client_submit(&s->other, (struct submit_args){ .type = "b", .producer = 3, .first_seq = seq, .count = 1 });
-		world_run(&s->w, 50 * SIM_US);
-	}
-	client_serve(&s->worker, "a", 2);
-	world_run(&s->w, 100 * SIM_US);
-
-	request.tasks.at = &task;
-	request.tasks.count = 1;
-	assert_int_equal(client_ask(&s->producer, request)->code, ERR_OK);
-	return task;
-}
-
-static void a_cancellation_does_not_overtake_a_held_task(void **state)
-{
-	(void)state;
-	const uint64_t task = ask_about_held_task((struct msg_request){ .verb = VERB_TASK_CANCEL });
-	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task);
-}
-
-static void an_erased_task_is_not_sent_and_returns_its_credit(void **state)
-{
-	(void)state;
-	const uint64_t task = ask_about_held_task((struct msg_request){ .verb = VERB_TASK_ERASE });
-	for (int delivered = 0; delivered < 2;) {
-		client_next(&s->worker);
-		if (s->worker.msg.kind == FRAME_SIGNALS)
-			continue;
-
-		assert_int_equal(s->worker.msg.kind, FRAME_DELIVER);
-		assert_int_equal(s->worker.msg.deliver.items[0].task, delivered++ == 0 ? task - 1 : task + 1);
-	}
-}
-
-static void no_held_task_follows_the_reply_to_a_withdrawal(void **state)
+static void a_withdrawal_lets_no_task_overtake_an_at_most_once_task(void **state)
 {
 	(void)state;
 	submit_at_most_once("a", 4);
 	submit("a", 1, 4, NULL);
 	client_serve(&s->worker, "a", 2);
-	world_run(&s->w, 200 * SIM_US);
+	world_run(&s->w, 200 * SIM_US); /* the first lease is not yet on disk */
 
-	client_send(&s->worker, &(struct msg){ .kind = FRAME_SERVE }, 1, span_of(NULL, 0));
-	assert_false(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
-}
-
-static void a_stale_claim_of_another_worker_does_not_drop_a_held_task(void **state)
-{
-	(void)state;
-	submit_at_most_once("a", 4);
-	client_submit(&s->producer, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = 1 });
-	const uint64_t task = client_expect(&s->producer, FRAME_CONFIRMS)->confirms.runs[0].first_task;
-	client_serve(&s->worker, "a", 2);
-	world_run(&s->w, 200 * SIM_US);
-
-	const struct task_ref claim = { .task = task, .attempt = 1, .epoch = s->w.shard->epoch };
-	const struct msg m = { .kind = FRAME_SERVE, .serve = { .held = &claim, .held_count = 1, .has_held = true } };
-	client_send(&s->other, &m, 0, span_of(NULL, 0));
-	assert_int_equal(client_expect(&s->other, FRAME_SIGNALS)->signals.items[0].signal, SIGNAL_LEASE_LOST);
-
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_SERVE }, 0, span_of(NULL, 0));
 	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
-	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task);
+
+	serve(&s->other, "a", 1);
+	assert_false(client_expect(&s->other, FRAME_DELIVER)->deliver.once);
 }
 
-static void held_tasks_keep_their_order_across_a_planned_stop(void **state)
+static void mixed_tasks_keep_their_order_across_a_planned_stop(void **state)
 {
 	enum { PAIRS = 3 };
 	(void)state;
@@ -412,13 +319,8 @@ int main(void)
 		TEST(a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit),
 		TEST(a_task_behind_an_at_most_once_task_outlives_its_worker),
 		TEST(an_urgent_task_counts_although_its_queue_waits),
-		TEST(tasks_of_both_kinds_share_one_sync),
-		TEST(tasks_that_are_too_large_to_be_held_keep_their_order),
-		TEST(a_cancellation_does_not_overtake_a_held_task),
-		TEST(an_erased_task_is_not_sent_and_returns_its_credit),
-		TEST(no_held_task_follows_the_reply_to_a_withdrawal),
-		TEST(a_stale_claim_of_another_worker_does_not_drop_a_held_task),
-		TEST(held_tasks_keep_their_order_across_a_planned_stop),
+		TEST(a_withdrawal_lets_no_task_overtake_an_at_most_once_task),
+		TEST(mixed_tasks_keep_their_order_across_a_planned_stop),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
