@@ -147,7 +147,7 @@ size_t conn_queued(const struct conn *c)
 }
 
 /* Under a cap, output leaves the larger part to input, which goes on arriving for a moment after its connection is paused. */
-static uint64_t output_share(const struct shard *s)
+static uint64_t crowded_threshold(const struct shard *s)
 {
 	return s->config.memory_cap > 0 ? s->config.memory_max / 3 : s->config.memory_max / 2;
 }
@@ -155,7 +155,7 @@ static uint64_t output_share(const struct shard *s)
 bool conn_is_crowded(const struct conn *c)
 {
 	uint64_t max = c->s->config.memory_max;
-	return c->s->conns.buffer_bytes > output_share(c->s) || (c->tenant && c->tenant->held[STOCK_BUFFER_BYTES] > max / 16);
+	return c->s->conns.buffer_bytes > crowded_threshold(c->s) || (c->tenant && c->tenant->held[STOCK_BUFFER_BYTES] > max / 16);
 }
 
 size_t conn_soft(struct conn *c)
