@@ -600,6 +600,20 @@ static bool yields_to_pool(struct shard *s, struct outlet *o, const struct consu
 	return false;
 }
 
+/* How many of the `count` ordinary tasks at the front may leave for `x` now. They wait for the at-most-once tasks that were leased when
+ * their turn came, but not for more urgent ones that arrive later. A stream of those would hold them back while the worker has slots. */
+static uint32_t free_to_leave(const struct shard *s, struct outlet *o, const struct consumer *x, uint32_t count)
+{
+	const uint64_t left = s->work->committed_left;
+	if (x->once_end <= left)
+		return count;
+
+	const uint32_t priority = tasks_peeked_priority(s->tasks);
+	if (o->waiting.count == 0 || o->waiting.priority != priority)
+		o->waiting = (struct lease_wait){ .end = left + s->work->committed_count, .count = count, .priority = priority };
+	return o->waiting.end > left ? 0 : MIN_OF(count, o->waiting.count);
+}
+
 /* One frame. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
@@ -638,16 +652,22 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	}
 	if (x->sibling != x && yields_to_pool(s, o, x))
 		return false;
-	uint64_t bytes;
-	uint32_t count = measure(s, &r, &run, MIN_OF(run.count, x->credit), &bytes);
-	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
+
 	const struct terms terms = terms_of(s, o);
-	const bool would_overtake = !terms.never && x->once_end > s->work->committed_left;
-	if (would_overtake) {
+	const uint32_t credited = MIN_OF(run.count, x->credit);
+	const uint32_t allowed = terms.never ? credited : free_to_leave(s, o, x, credited);
+	if (allowed == 0) {
 		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
 		return false;
 	}
 
+	const bool ends_wait = o->waiting.count > 0 && tasks_peeked_priority(s->tasks) <= o->waiting.priority;
+	if (ends_wait)
+		o->waiting.count = 0; /* these are the waiting tasks, or returned ones that they must follow */
+
+	uint64_t bytes;
+	uint32_t count = measure(s, &r, &run, allowed, &bytes);
+	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
 	struct msg_deliver m = {
 		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,
@@ -745,6 +765,8 @@ bool deliver_run(struct shard *s)
 		o->listed = false;
 		if (more || o->yields)
 			make_runnable(s, o);
+		else if (!o->parked)
+			o->waiting.count = 0; /* their slots are gone, and so is their turn */
 		if (s->work->log_full) {
 			s->work->log_full = false;
 			make_runnable(s, o);

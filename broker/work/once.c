@@ -8,7 +8,7 @@
  * 2. A task that cannot be sent, because its connection is gone, the broker has said GOODBYE or a new rule denies it, returns to its
  *    queue at once.
  * 3. It never leaves on a later connection, where it could cross the SERVE in which the worker says that it has not got the task.
- * 4. No other task leaves for the same entry before it. The queue of such a task is parked until the ring has moved. */
+ * 4. No task whose turn came later leaves for the same entry before it. The queue of such a task is parked until the ring has moved. */
 #include "work.h"
 
 #include "broker/lookup/task_lookup.h"

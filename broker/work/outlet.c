@@ -324,6 +324,7 @@ void outlet_leave(struct shard *s, struct outlet *o, struct consumer *x)
 	outlet_unlink(o, x);
 	x->group = NULL;
 	o->consumers--;
+	o->waiting.count = 0; /* they may have waited for this entry */
 	o->batchers -= x->batch > 0;
 	g->able -= x->able;
 	if (--g->entries > 0)

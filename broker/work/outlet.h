@@ -41,6 +41,13 @@ struct entry_kind {
 	uint8_t steps;          /* enum steps_level: what its workers can do */
 };
 
+/* Ordinary tasks whose turn has come, behind at-most-once tasks whose leases are not yet durable. */
+struct lease_wait {
+	uint64_t end;   /* the value of committed_left at which those have left */
+	uint32_t count; /* 0 = no task waits */
+	uint32_t priority;
+};
+
 struct outlet {
 	uint32_t queue, consumers; /* bound ones, with credit or without */
 	uint32_t batchers;         /* bound ones that take batches */
@@ -78,6 +85,7 @@ struct outlet {
 	uint64_t told_addr;   /* the last record of which the operator has heard that it cannot be read */
 	uint64_t broken_task; /* a read of it has failed: the queue is held until it can, or it is settled by hand; 0 = none */
 	uint64_t parked_addr;
+	struct lease_wait waiting;
 	uint64_t last_addr, last_offset; /* where the walk through a record has come to, and what its head says */
 	uint32_t last_item;
 	uint64_t execution_ms, heartbeat_ms, hot, sticky; /* hot, sticky: hashes, 0 = none */

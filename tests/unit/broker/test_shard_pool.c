@@ -129,19 +129,24 @@ static void a_higher_priority_goes_first_although_it_must_be_read(void **state)
 	expect_order("bbaa");
 }
 
-static void submit_at_most_once(const char *type, uint8_t priority)
+static void send_at_most_once(const char *type, uint8_t priority)
 {
 	struct buf head = { NULL, 0, 0 };
 	const uint32_t size = 0;
 	const uint64_t seq = ++s->seq;
 	struct msg m = { .kind = FRAME_SUBMIT };
 	task_head_encode(&head, &(struct task_head){ .type = span_str(type), .priority = priority, .redelivery = REDELIVERY_NEVER });
-	m.submit = (struct msg_submit){ .producer = 1, .first_seq = seq, .resolved_below = seq, .head = buf_span(&head),
+	m.submit = (struct msg_submit){ .producer = 1, .first_seq = seq, .resolved_below = 1, .head = buf_span(&head),
 					.sizes = { &size, 1 } };
 
 	client_send(&s->producer, &m, 0, span_of(NULL, 0));
-	(void)client_expect(&s->producer, FRAME_CONFIRMS);
 	buf_free(&head);
+}
+
+static void submit_at_most_once(const char *type, uint8_t priority)
+{
+	send_at_most_once(type, priority);
+	(void)client_expect(&s->producer, FRAME_CONFIRMS);
 }
 
 static void no_task_overtakes_one_whose_lease_is_being_logged(void **state)
@@ -214,13 +219,105 @@ static void a_task_behind_an_at_most_once_task_outlives_its_worker(void **state)
 	}
 }
 
+/* Runs until an at-most-once task is leased, but not yet sent. */
+static void stop_within_first_sync(void)
+{
+	world_run(&s->w, 200 * SIM_US);
+	assert_int_equal(s->w.shard->counters.deliver_frames_total, 1);
+	assert_int_equal(s->w.shard->counters.delivered_total, 0);
+}
+
+static void a_stream_of_urgent_at_most_once_tasks_leaves_free_slots_to_others(void **state)
+{
+	enum { STREAM = 400 };
+	(void)state;
+	submit("a", 1, 1, NULL);
+	for (int i = 0; i < STREAM; i++) {
+		if (i == STREAM / 4)
+			client_serve(&s->worker, "a", 2 * STREAM);
+		send_at_most_once("a", 6);
+		world_run(&s->w, 100 * SIM_US);
+	}
+
+	uint32_t ahead = 0;
+	while (client_expect(&s->worker, FRAME_DELIVER)->deliver.once)
+		ahead++;
+	assert_in_range(ahead, STREAM / 8, STREAM / 2);
+}
+
+static void a_task_waits_again_for_an_at_most_once_task_that_was_returned(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	submit_at_most_once("a", 4);
+	submit("a", 1, 4, NULL);
+	serve(&s->worker, "a", 1);
+	const uint64_t first = client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task;
+
+	client_report(&s->worker, (struct task_ref){ .task = first, .attempt = 1, .epoch = s->w.shard->epoch }, REPORT_RELEASE, "");
+	serve(&s->other, "a", 3); /* takes the second task while the return is being logged */
+	assert_int_equal(client_expect(&s->other, FRAME_DELIVER)->deliver.items[0].task, first + 1);
+	assert_int_equal(client_expect(&s->other, FRAME_DELIVER)->deliver.items[0].task, first);
+	assert_int_equal(client_expect(&s->other, FRAME_DELIVER)->deliver.items[0].task, first + 2);
+}
+
+static void a_task_that_lost_its_slot_waits_for_later_urgent_tasks(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	submit("a", 1, 4, NULL);
+	send_at_most_once("a", 6); /* is confirmed during the first sync, and takes the second slot */
+	world_run(&s->w, 200 * SIM_US);
+	client_serve(&s->worker, "a", 2);
+	world_run(&s->w, 10 * SIM_MS);
+
+	send_at_most_once("a", 6);
+	world_run(&s->w, 10 * SIM_MS);
+	client_credit(&s->worker, 2);
+	for (int i = 0; i < 3; i++)
+		assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+}
+
+static void a_task_that_lost_its_worker_waits_for_later_urgent_tasks(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	submit("a", 1, 4, NULL);
+	send_at_most_once("a", 6);
+	world_run(&s->w, 200 * SIM_US);
+	client_serve(&s->worker, "a", 2);
+	stop_within_first_sync();
+
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_SERVE }, 0, span_of(NULL, 0));
+	serve(&s->other, "a", 2);
+	assert_true(client_expect(&s->other, FRAME_DELIVER)->deliver.once);
+}
+
+static void only_tasks_that_had_a_slot_go_before_a_later_urgent_task(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	submit("a", 10, 4, NULL);
+	send_at_most_once("a", 6);
+	world_run(&s->w, 200 * SIM_US);
+	client_serve(&s->worker, "a", 2);
+	stop_within_first_sync();
+
+	client_credit(&s->worker, 10);
+	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+	const struct msg_deliver *waiting = &client_expect(&s->worker, FRAME_DELIVER)->deliver;
+	assert_false(waiting->once);
+	assert_int_equal(waiting->count, 1);
+	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+}
+
 static void a_withdrawal_lets_no_task_overtake_an_at_most_once_task(void **state)
 {
 	(void)state;
 	submit_at_most_once("a", 4);
 	submit("a", 1, 4, NULL);
 	client_serve(&s->worker, "a", 2);
-	world_run(&s->w, 200 * SIM_US); /* the first lease is not yet on disk */
+	stop_within_first_sync();
 
 	client_send(&s->worker, &(struct msg){ .kind = FRAME_SERVE }, 0, span_of(NULL, 0));
 	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
@@ -243,7 +340,7 @@ static void mixed_tasks_keep_their_order_across_a_planned_stop(void **state)
 	client_hello(&worker, 4);
 	(void)client_expect(&worker, FRAME_WELCOME);
 	client_serve(&worker, "a", 2 * PAIRS);
-	world_run(&s->w, 200 * SIM_US);
+	stop_within_first_sync();
 
 	shard_stop(s->w.shard);
 	while (!shard_stopped(s->w.shard))
@@ -319,6 +416,11 @@ int main(void)
 		TEST(a_task_behind_an_at_most_once_task_keeps_its_claim_to_the_credit),
 		TEST(a_task_behind_an_at_most_once_task_outlives_its_worker),
 		TEST(an_urgent_task_counts_although_its_queue_waits),
+		TEST(a_stream_of_urgent_at_most_once_tasks_leaves_free_slots_to_others),
+		TEST(a_task_waits_again_for_an_at_most_once_task_that_was_returned),
+		TEST(a_task_that_lost_its_slot_waits_for_later_urgent_tasks),
+		TEST(a_task_that_lost_its_worker_waits_for_later_urgent_tasks),
+		TEST(only_tasks_that_had_a_slot_go_before_a_later_urgent_task),
 		TEST(a_withdrawal_lets_no_task_overtake_an_at_most_once_task),
 		TEST(mixed_tasks_keep_their_order_across_a_planned_stop),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
