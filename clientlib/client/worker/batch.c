@@ -14,6 +14,7 @@ struct batch {
 	struct chain tasks;     /* while it waits */
 	struct chain_node node; /* in batcher.open or batcher.full; in neither once the handler has it */
 	uint64_t hash, bytes;
+	uint64_t number;        /* in the order of creation: many batches can begin in one millisecond */
 	int64_t due_ms, wanted_ms;
 	uint32_t count;
 };
@@ -24,7 +25,7 @@ struct batcher {
 	hlk_batch_fn *handler;
 	uint32_t size, wait_ms, concurrency;
 	uint32_t in_work, waiting; /* batches that the handler has; tasks in the others */
-	uint64_t max_bytes;
+	uint64_t max_bytes, next_number;
 	struct chain open, full; /* oldest first */
 	struct batch *starting;  /* a full one whose Starts have been asked for: it runs next */
 	struct map64 by_hash;    /* the open ones */
@@ -137,7 +138,7 @@ void batch_add(struct hlk_task *task)
 	if (!batch) {
 		batch = malloc(sizeof *batch);
 		ENSURE(batch != NULL);
-		*batch = (struct batch){ .batcher = b, .hash = hash, .due_ms = client_clock_ms() + b->wait_ms };
+		*batch = (struct batch){ .batcher = b, .hash = hash, .number = b->next_number++, .due_ms = client_clock_ms() + b->wait_ms };
 		chain_append(alone ? &b->full : &b->open, &batch->node);
 		if (!alone)
 			ids_put(&b->by_hash, hash, batch);
@@ -202,7 +203,7 @@ int64_t batch_due_ms(const struct entry *e)
 static struct batch *next_batch(const struct batcher *b)
 {
 	struct batch *open = first_batch(&b->open), *full = first_batch(&b->full);
-	return !full || (open && open->due_ms <= full->due_ms && open->due_ms <= client_clock_ms()) ? open : full;
+	return !full || (open && open->number < full->number && open->due_ms <= client_clock_ms()) ? open : full;
 }
 
 /* Decodes the payloads that have a shape. Returns how many tasks are left in `tasks`; the others have failed. */

@@ -57,6 +57,19 @@ def lines_are_payloads_and_results(scratch):
         broker.run("work", "t.X", "--exec", "cat", *wrong, status=1)
 
 
+def a_short_batch_does_not_overtake_full_ones_that_arrived_with_it(scratch):
+    broker = Broker(scratch / "data")
+    for payload in "abcdefg":
+        submit(broker, "t.X", payload)
+
+    options = ("--batch", 2, "--batch-wait", "1ms", "--prefetch", 10, "--lines")
+    seen = scratch / "seen"
+    seen.touch()
+    broker.worker("t.X", f"tee -a {seen}; sleep 0.01", *options)
+    wait_until(lambda: len(seen.read_text().split()) == 7, "all tasks have run")
+    equal(seen.read_text().split(), list("abcdefg"), "the order")
+
+
 def a_batch_waits_for_a_payload_that_is_being_downloaded(scratch):
     broker = Broker(scratch / "data")
     (scratch / "large").write_text("x" * 3_000_000)
@@ -146,4 +159,4 @@ main([each_task_of_a_batch_gets_its_own_answer, a_batch_that_fails_is_retried_ta
       a_batch_waits_for_a_payload_that_is_being_downloaded, a_program_is_stopped_only_when_no_task_of_its_batch_is_wanted,
       a_program_pauses_its_flow_key_without_losing_an_attempt, children_of_a_program_inherit_from_its_task,
       only_a_named_parent_stops_its_children, a_program_waits_for_a_group_or_a_duplicate_at_a_full_limit,
-      prefetched_tasks_go_back_when_their_key_is_paused])
+      prefetched_tasks_go_back_when_their_key_is_paused, a_short_batch_does_not_overtake_full_ones_that_arrived_with_it])
