@@ -602,15 +602,15 @@ static bool yields_to_pool(struct shard *s, struct outlet *o, const struct consu
 
 /* How many of the `count` ordinary tasks at the front may leave for `x` now. They wait for the at-most-once tasks that were leased when
  * their turn came, but not for more urgent ones that arrive later. A stream of those would hold them back while the worker has slots. */
-static uint32_t free_to_leave(const struct shard *s, struct outlet *o, const struct consumer *x, uint32_t count)
+static uint32_t free_to_leave(const struct shard *s, struct outlet *o, const struct consumer *x, uint64_t first_task, uint32_t count)
 {
 	const uint64_t left = s->work->committed_left;
 	if (x->once_end <= left)
 		return count;
 
-	const uint32_t priority = tasks_peeked_priority(s->tasks);
-	if (o->waiting.count == 0 || o->waiting.priority != priority)
-		o->waiting = (struct lease_wait){ .end = left + s->work->committed_count, .count = count, .priority = priority };
+	if (o->waiting.count == 0 || o->waiting.first_task != first_task)
+		o->waiting = (struct lease_wait){ .end = left + s->work->committed_count, .first_task = first_task, .count = count,
+						  .priority = tasks_peeked_priority(s->tasks) };
 	return o->waiting.end > left ? 0 : MIN_OF(count, o->waiting.count);
 }
 
@@ -655,7 +655,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 
 	const struct terms terms = terms_of(s, o);
 	const uint32_t credited = MIN_OF(run.count, x->credit);
-	const uint32_t allowed = terms.never ? credited : free_to_leave(s, o, x, credited);
+	const uint32_t allowed = terms.never ? credited : free_to_leave(s, o, x, run.first_task, credited);
 	if (allowed == 0) {
 		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
 		return false;

@@ -324,7 +324,8 @@ void outlet_leave(struct shard *s, struct outlet *o, struct consumer *x)
 	outlet_unlink(o, x);
 	x->group = NULL;
 	o->consumers--;
-	o->waiting.count = 0; /* they may have waited for this entry */
+	if (x->once_end > s->work->committed_left)
+		o->waiting.count = 0; /* they may have waited for this entry */
 	o->batchers -= x->batch > 0;
 	g->able -= x->able;
 	if (--g->entries > 0)

@@ -44,6 +44,7 @@ struct entry_kind {
 /* Ordinary tasks whose turn has come, behind at-most-once tasks whose leases are not yet durable. */
 struct lease_wait {
 	uint64_t end;   /* the value of committed_left at which those have left */
+	uint64_t first_task;
 	uint32_t count; /* 0 = no task waits */
 	uint32_t priority;
 };

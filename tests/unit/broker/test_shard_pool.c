@@ -311,6 +311,29 @@ static void only_tasks_that_had_a_slot_go_before_a_later_urgent_task(void **stat
 	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
 }
 
+static void no_task_inherits_the_turn_of_a_cancelled_one(void **state)
+{
+	(void)state;
+	submit_at_most_once("a", 4);
+	client_submit(&s->other, (struct submit_args){ .type = "a", .producer = 2, .first_seq = 1, .count = 2, .priority = 4 });
+	const uint64_t task = client_expect(&s->other, FRAME_CONFIRMS)->confirms.runs[0].first_task;
+
+	for (uint64_t seq = 1; seq <= 4; seq++) { /* keeps the disk busy, so that all that follows shares one sync */
+		client_submit(&s->producer, (struct submit_args){ .type = "b", .producer = 3, .first_seq = seq, .count = 1 });
+		world_run(&s->w, 50 * SIM_US);
+	}
+	send_at_most_once("a", 6);
+	client_serve(&s->worker, "a", 2);
+	stop_within_first_sync();
+
+	client_credit(&s->worker, 1);
+	const struct msg_request cancel = { .verb = VERB_TASK_CANCEL, .tasks = { .at = &task, .count = 1 } };
+	assert_int_equal(client_ask(&s->other, cancel)->code, ERR_OK);
+	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+	assert_true(client_expect(&s->worker, FRAME_DELIVER)->deliver.once);
+	assert_int_equal(client_expect(&s->worker, FRAME_DELIVER)->deliver.items[0].task, task + 1);
+}
+
 static void a_withdrawal_lets_no_task_overtake_an_at_most_once_task(void **state)
 {
 	(void)state;
@@ -421,6 +444,7 @@ int main(void)
 		TEST(a_task_that_lost_its_slot_waits_for_later_urgent_tasks),
 		TEST(a_task_that_lost_its_worker_waits_for_later_urgent_tasks),
 		TEST(only_tasks_that_had_a_slot_go_before_a_later_urgent_task),
+		TEST(no_task_inherits_the_turn_of_a_cancelled_one),
 		TEST(a_withdrawal_lets_no_task_overtake_an_at_most_once_task),
 		TEST(mixed_tasks_keep_their_order_across_a_planned_stop),
 		TEST(a_call_passes_a_pool_that_is_full_of_other_work),
