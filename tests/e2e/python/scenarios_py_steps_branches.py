@@ -5,13 +5,15 @@ Usage: run.py scenarios_py_steps_branches BUILD_DIR [TEST...]"""
 import asyncio
 import concurrent.futures
 import importlib.util
+import pathlib
+import subprocess
 import sys
 import threading
 import time
 import weakref
 from unittest import mock
 
-from broker import Skip, equal, main, wait_until
+from broker import WAIT_S, Skip, equal, main, wait_until
 from package import hillock
 from step_support import DAY, journal, on_broker, suspended_in
 
@@ -221,7 +223,46 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
         assert search.call_count < count, search.call_count
 
 
+SEARCHES_AMID_GARBAGE = """
+import gc, threading, time
+from hillock._steps._branches import _search
+
+class Cycle:
+    def __init__(self):
+        self.itself = self
+
+    def __del__(self):
+        time.sleep(0.0005)
+
+def start_threads():
+    while searching:
+        thread = threading.Thread()
+        thread.start()
+        thread.join()
+
+searching = True
+for _ in range(8):
+    threading.Thread(target=start_threads).start()
+for number in range(200):
+    gc.collect(0)
+    gc.set_threshold(1 + number % 25)
+    Cycle()
+    _search([])
+searching = False
+assert gc.isenabled()
+
+gc.disable()
+_search([])
+assert not gc.isenabled()
+"""
+
+
+def a_garbage_collection_during_the_search_does_not_hang_the_process(_):
+    library = pathlib.Path(hillock.__file__).parents[1]
+    subprocess.run([sys.executable, "-B", "-c", SEARCHES_AMID_GARBAGE], cwd=library, check=True, timeout=WAIT_S)
+
+
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
-      tasks_that_suspend_together_share_the_search_for_branches])
+      tasks_that_suspend_together_share_the_search_for_branches, a_garbage_collection_during_the_search_does_not_hang_the_process])

@@ -21,6 +21,7 @@ from types import CellType, FrameType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._loop import Loop, resolve
+from .._loops._frames import current_frames
 from .._waits import RUNNING
 
 if TYPE_CHECKING:
@@ -244,7 +245,7 @@ def _search(questions: list[Question]) -> None:
         job = (context := _context(task)).get(RUNNING)
         if (question := by_id.get(id(job))) and context.get(INSIDE) is None and question.branches.owns(task):
             question.tasks.add(task)
-    frames = sys._current_frames()
+    frames = current_frames()
     frames.pop(threading.get_ident(), None)
     in_steps = {branch: question for question in questions for branch in question.in_steps}
     for thread in threading.enumerate():

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-import sys
 import threading
 import time
 import traceback
@@ -22,6 +21,7 @@ from .._failure import Failed, failure_of
 from .._job import Context, Handler
 from .._loop import block, tell
 from .._loops._alarm import Alarm
+from .._loops._frames import current_frames
 from .._loops._green import for_functions, patched
 from .._net._link import log
 from .._waits import RUNNING, interrupt_waits
@@ -170,7 +170,7 @@ class Threads:
     def abandon(self, job: Context) -> None:
         if job._done or self.closed:
             return
-        frames = sys._current_frames()
+        frames = current_frames()
         stack = "".join(line for thread, (held, _) in self.running.copy().items() if held is job and thread in frames
                         for line in traceback.format_stack(frames[thread])).rstrip()
         what = f"{job.type}: " + (f"task {job.task}" if job.task else "a call") + " is past its time limit or has lost its lease"
