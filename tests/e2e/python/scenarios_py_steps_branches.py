@@ -224,31 +224,41 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
 
 
 SEARCHES_AMID_GARBAGE = """
-import gc, threading, time
+import gc, queue, threading, time
 from hillock._steps._branches import _search
 
-class Cycle:
+class EndsTheThreads:
     def __init__(self):
-        self.itself = self
+        self.cycle = self
 
     def __del__(self):
-        time.sleep(0.0005)
+        end.release()
+        time.sleep(0.03)  # until their stacks are freed
 
-def start_threads():
-    while searching:
-        thread = threading.Thread()
+def descend(depth):
+    if depth:
+        return descend(depth - 1)
+    ready.put(None)
+    with end:
+        pass
+
+gc.freeze()
+for allocations in range(1, 100, 3):  # the collection begins at a later point of the search each time
+    ready, end = queue.SimpleQueue(), threading.Lock()
+    end.acquire()
+    threads = [threading.Thread(target=descend, args=(50,), daemon=True) for _ in range(8)]
+    for thread in threads:
         thread.start()
-        thread.join()
+        ready.get()
 
-searching = True
-for _ in range(8):
-    threading.Thread(target=start_threads).start()
-for number in range(200):
-    gc.collect(0)
-    gc.set_threshold(1 + number % 25)
-    Cycle()
+    gc.collect()
+    EndsTheThreads()
+    gc.set_threshold(allocations)
     _search([])
-searching = False
+    gc.set_threshold(700)
+    gc.collect()
+    for thread in threads:
+        thread.join()
 assert gc.isenabled()
 
 gc.disable()
@@ -257,7 +267,7 @@ assert not gc.isenabled()
 """
 
 
-def a_garbage_collection_during_the_search_does_not_hang_the_process(_):
+def a_garbage_collection_during_the_search_does_no_harm(_):
     library = pathlib.Path(hillock.__file__).parents[1]
     subprocess.run([sys.executable, "-B", "-c", SEARCHES_AMID_GARBAGE], cwd=library, check=True, timeout=WAIT_S)
 
@@ -265,4 +275,4 @@ def a_garbage_collection_during_the_search_does_not_hang_the_process(_):
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
-      tasks_that_suspend_together_share_the_search_for_branches, a_garbage_collection_during_the_search_does_not_hang_the_process])
+      tasks_that_suspend_together_share_the_search_for_branches, a_garbage_collection_during_the_search_does_no_harm])

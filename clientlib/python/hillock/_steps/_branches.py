@@ -21,7 +21,7 @@ from types import CellType, FrameType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._loop import Loop, resolve
-from .._loops._frames import current_frames
+from .._loops._frames import collector_paused
 from .._waits import RUNNING
 
 if TYPE_CHECKING:
@@ -199,6 +199,7 @@ class Question(NamedTuple):
     tasks: set[asyncio.Task[Any]]
     stacks: dict[threading.Thread, list[FrameType]]
 
+    @collector_paused()
     def busiest(self) -> Finding:
         futures = [getattr(frame.f_locals.get("self"), "future", None) for stack in self.stacks.values() for frame in stack
                    if _module(frame) == EXECUTOR]
@@ -237,6 +238,7 @@ class Question(NamedTuple):
 _questions: weakref.WeakKeyDictionary[Loop, list[Question]] = weakref.WeakKeyDictionary()  # by the loop that has a search scheduled
 
 
+@collector_paused()
 def _search(questions: list[Question]) -> None:
     """Fills in their tasks and stacks. A task that the function of a step has started is no branch, and nor is a thread with a loop."""
     by_id = {id(one): question for question in questions for one in question.branches.handles()}
@@ -245,7 +247,7 @@ def _search(questions: list[Question]) -> None:
         job = (context := _context(task)).get(RUNNING)
         if (question := by_id.get(id(job))) and context.get(INSIDE) is None and question.branches.owns(task):
             question.tasks.add(task)
-    frames = current_frames()
+    frames = sys._current_frames()
     frames.pop(threading.get_ident(), None)
     in_steps = {branch: question for question in questions for branch in question.in_steps}
     for thread in threading.enumerate():

@@ -22,7 +22,7 @@ from typing import Any
 
 from .._job import Context
 from .._loops._clock import monotonic
-from .._loops._frames import current_frames
+from .._loops._frames import collector_paused
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
 
@@ -34,9 +34,10 @@ class _Interrupt(BaseException):
     pass
 
 
+@collector_paused()
 def _variables(threads: Iterable[int | None]) -> list[Any]:
     """The local variables on the stacks of these threads, and the items of those that are collections."""
-    frames = current_frames()
+    frames = sys._current_frames()
     values = [value for thread in threads if thread in frames for frame, _ in traceback.walk_stack(frames[thread or 0])
               for value in list(frame.f_locals.values())]
     return values + [item for value in values if type(value) in (list, set, tuple, dict) for item in list(value)]
