@@ -225,6 +225,7 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
 
 SEARCHES_AMID_GARBAGE = """
 import gc, queue, threading, time
+from hillock._loops._frames import NEEDS_PAUSE, collector_paused
 from hillock._steps._branches import _search
 
 class EndsTheThreads:
@@ -264,6 +265,19 @@ assert gc.isenabled()
 gc.disable()
 _search([])
 assert not gc.isenabled()
+assert gc.get_threshold()[0] == 700
+
+# What the program changes during a search stays, and enabling the collector does not end the pause.
+with collector_paused():
+    gc.enable()
+    collections = gc.get_stats()
+    objects = [[] for _ in range(5000)]
+    assert gc.get_stats() == collections or not NEEDS_PAUSE
+with collector_paused():
+    gc.disable()
+    gc.set_threshold(900)
+assert not gc.isenabled()
+assert gc.get_threshold()[0] == 900
 """
 
 

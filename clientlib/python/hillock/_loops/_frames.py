@@ -13,8 +13,9 @@ import sys
 from collections.abc import Iterator
 
 NEEDS_PAUSE = sys.version_info < (3, 12)
+PAUSE_ALLOCATIONS = 10_000_000
 
-# One reader must not turn the collector on under another, and a forked child must not inherit it turned off. gevent leaves this lock alone.
+# One reader must not end the pause of another, and a forked child must not inherit a pause. gevent leaves this lock alone.
 _pausing = importlib.import_module("_thread").RLock()
 if NEEDS_PAUSE and hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_pausing.acquire, after_in_parent=_pausing.release, after_in_child=_pausing._at_fork_reinit)
@@ -26,11 +27,14 @@ def collector_paused() -> Iterator[None]:
         yield
         return
 
+    # gc.disable() would collide with other threads that turn the collector off and on, as timeit does.
     with _pausing:
-        was_enabled = gc.isenabled()
+        threshold = gc.get_threshold()[0]
+        out_of_reach = gc.get_count()[0] + PAUSE_ALLOCATIONS
         try:
-            gc.disable()
+            gc.set_threshold(out_of_reach)
             yield
         finally:
-            if was_enabled:
-                gc.enable()
+            changed_by_program = gc.get_threshold()[0] != out_of_reach
+            if not changed_by_program:
+                gc.set_threshold(threshold)
