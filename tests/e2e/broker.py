@@ -114,6 +114,11 @@ class Process:
 
     def kill_group(self):
         """It and its children, with no chance to say anything."""
+        # The kernel reuses a pid only when its group is empty. The new owner may be another test.
+        pid_was_reused = self.process.returncode is not None and os.path.exists(f"/proc/{self.process.pid}")
+        if pid_was_reused:
+            return
+
         try:
             os.killpg(self.process.pid, signal.SIGKILL)
         except ProcessLookupError:
