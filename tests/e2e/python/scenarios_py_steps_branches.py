@@ -278,6 +278,15 @@ with collector_paused():
     gc.set_threshold(900)
 assert not gc.isenabled()
 assert gc.get_threshold()[0] == 900
+
+# A program that saves the threshold during a search, and restores it later, still has its garbage collected.
+gc.enable()
+with collector_paused():
+    saved = gc.get_threshold()
+gc.set_threshold(*saved)
+collections = gc.get_stats()
+objects = [[] for _ in range(100_000)]
+assert gc.get_stats() != collections
 """
 
 
