@@ -99,7 +99,7 @@ static size_t reply_items_read(struct msg_reply *m, struct reply_items *to)
 		msg_reply_task(m, i, t);
 		bytes += 256 + t->type.len + t->queue.len + t->reason.len + t->worker.len + t->result.len +
 			 t->payload.len + t->key.len + t->progress_text.len + t->process.host.len + t->log.len +
-			 t->running_steps.len + t->failing_step.len;
+			 t->running_steps.len + t->failing_step.len + t->hold_reason.len + t->hold_text.len + t->unreached_step.len;
 		for (uint32_t k = 0; k < t->attempt_count; k++)
 			bytes += 96 + t->attempts[k].worker.len + t->attempts[k].text.len + t->attempts[k].process.host.len;
 	}

@@ -68,7 +68,8 @@ static inline bool task_info_equal(const struct task_info *a, const struct task_
 	       a->waits_for == b->waits_for && span_eq(a->group, b->group) && span_eq(a->after_group, b->after_group) &&
 	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind && process_equal(a->process, b->process) &&
 	       span_eq(a->log, b->log) && span_eq(a->vnet, b->vnet) && span_eq(a->running_steps, b->running_steps) &&
-	       span_eq(a->failing_step, b->failing_step);
+	       span_eq(a->failing_step, b->failing_step) && a->compensation == b->compensation && span_eq(a->hold_reason, b->hold_reason) &&
+	       span_eq(a->hold_text, b->hold_text) && span_eq(a->unreached_step, b->unreached_step);
 }
 
 static inline bool queue_info_equal(const struct queue_info *a, const struct queue_info *b)
@@ -240,7 +241,8 @@ static inline bool request_equal(const struct msg_request *a, const struct msg_r
 	       a->partial == b->partial && a->attempt == b->attempt && a->epoch == b->epoch && a->last_attempt == b->last_attempt &&
 	       a->payload_kind == b->payload_kind && span_eq(a->message_key, b->message_key) && span_eq(a->submitter, b->submitter) &&
 	       a->for_display == b->for_display && a->asks_for_steps == b->asks_for_steps &&
-	       span_eq(a->running, b->running) && span_eq(a->from_step, b->from_step);
+	       span_eq(a->running, b->running) && span_eq(a->from_step, b->from_step) && span_eq(a->unreached, b->unreached) &&
+	       a->force == b->force && a->held == b->held && span_eq(a->unique_key, b->unique_key);
 }
 
 /* The crc of a message is computed by the encoder, so it is left out. */

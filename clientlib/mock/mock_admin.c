@@ -1,5 +1,6 @@
 /* clientlib/mock/mock_admin.c: requests to the broker in memory. See mock_impl.h. */
 #include "mock_impl.h"
+#include "mock_journal.h"
 
 /* What a reply is built in; rows point into the mock. */
 struct answer { struct msg msg; struct task_info *tasks; struct queue_info *queues; char why[256]; };
@@ -224,6 +225,8 @@ static enum err task_verb(struct mock *m, struct answer *a, const struct msg_req
 	}
 	if (r->state == TASK_SCHEDULED && t->state != TASK_SCHEDULED)
 		return refuse(a, ERR_WRONG_STATE, "the task is not delayed");
+	if (mock_steps_begun(t) && mock_final(t->state))
+		t->journal->redrive_flags = r->force ? STEP_FLAG_FORCED : 0;
 	if (r->from_step.len > 0)
 		return retry_from_step(m, a, t, r->from_step);
 	if (mock_leased(t->state) || t->state == TASK_DONE)

@@ -171,7 +171,9 @@ void mock_steps_redriven(struct mock *m, struct mock_task *t)
 
 	if (mock_steps_begun(t)) {
 		t->journal->cancelled = false;
-		mock_journal_append(m, t->journal, (struct step){ .e.kind = STEP_REDRIVE });
+		mock_journal_append(m, t->journal,
+				    (struct step){ .e.kind = STEP_REDRIVE, .flags = t->journal->redrive_flags });
+		t->journal->redrive_flags = 0;
 	}
 }
 

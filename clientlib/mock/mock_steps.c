@@ -171,7 +171,9 @@ static enum err entry_record(const struct mock *m, struct steps_answer *a, struc
 	const bool is_done = s.e.state == TASK_DONE, closes = is_done && s.e.kind == STEP_CLOSE;
 	if (closes && j->arrivals > s.e.ref)
 		return steps_refuse(a, ERR_WRONG_STATE, "the journal has new arrivals");
-	if (mock_journal_charge(a, &j->written, &s, "entries in its journal") != ERR_OK)
+
+	const bool is_free = s.flags & STEP_FLAG_COMPENSATION && step_is_listing(&s.e);
+	if (!is_free && mock_journal_charge(a, &j->written, &s, "entries in its journal") != ERR_OK)
 		return ERR_TOO_BIG;
 
 	mock_journal_append(m, j, s);
@@ -210,6 +212,8 @@ static enum err worker_request(struct mock *m, struct steps_answer *a, struct mo
 	if (!t || !mock_leased(t->state) || t->attempt != r->attempt || m->epoch != r->epoch)
 		return steps_refuse(a, ERR_STALE_LEASE, "the lease of the task has ended");
 
+	if (r->unreached.len > 0 && r->spec.len == 0) /* the library has logged it */
+		return ERR_OK;
 	if (r->running.len > 0 && r->spec.len == 0) { /* it is no heartbeat */
 		struct buf *running = &mock_journal_of(t)->running;
 		running->len = 0;

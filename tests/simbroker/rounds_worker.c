@@ -105,7 +105,7 @@ static void record(struct rounds_worker *w, enum step_kind kind, uint64_t ref, s
 {
 	w->action = RECORDS;
 	const struct step_entry entry = { .ref = ref, .kind = (uint8_t)kind, .state = TASK_DONE };
-	step_append(&w->bytes, (struct step){ entry, span_str(step_kind_name(kind)), value });
+	step_append(&w->bytes, (struct step){ entry, span_str(step_kind_name(kind)), value, 0 });
 }
 
 static void report(struct rounds_worker *w, enum report_verb verb, const void *bytes, size_t size)

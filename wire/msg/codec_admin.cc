@@ -46,6 +46,10 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->running = text_of(m->running());
 	out->from_step = text_of(m->from_step());
 	out->token = text_of(m->token());
+	out->unreached = text_of(m->unreached());
+	out->force = m->force();
+	out->held = m->held();
+	out->unique_key = text_of(m->unique_key());
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -156,6 +160,10 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->cause = { text_of(t->error_reason()), text_of(t->error_subject()) };
 	out->has_steps = t->has_steps();
 	out->unread = t->unread();
+	out->compensation = static_cast<uint8_t>(t->compensation());
+	out->hold_reason = text_of(t->hold_reason());
+	out->hold_text = text_of(t->hold_text());
+	out->unreached_step = text_of(t->unreached_step());
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
@@ -294,12 +302,15 @@ static void write(builder &b, const struct msg_request *m)
 	auto running = put_text(b, m->running);
 	auto from_step = put_text(b, m->from_step);
 	auto token = put_text(b, m->token);
+	auto unreached = put_text(b, m->unreached);
+	auto unique_key = put_text(b, m->unique_key);
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
 				   m->attempt, m->epoch, m->partial, m->last_attempt, static_cast<hw::PayloadKind>(m->payload_kind),
-				   message_key, submitter, m->for_display, m->asks_for_steps, running, from_step, token));
+				   message_key, submitter, m->for_display, m->asks_for_steps, running, from_step, token,
+				   unreached, m->force, m->held, unique_key));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
@@ -332,6 +343,9 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 	auto failing_step = put_text(b, t->failing_step);
 	auto error_reason = put_text(b, t->cause.reason);
 	auto error_subject = put_text(b, t->cause.subject);
+	auto hold_reason = put_text(b, t->hold_reason);
+	auto hold_text = put_text(b, t->hold_text);
+	auto unreached_step = put_text(b, t->unreached_step);
 	return hw::CreateTaskInfo(b, t->task, static_cast<hw::TaskState>(t->state), type, queue, t->priority,
 				  t->submitted_ms, t->ready_ms, t->expires_ms, t->settled_ms, t->acquired, t->failed,
 				  t->max_attempts, t->size, t->code, t->app_code, reason, worker, result, payload,
@@ -340,7 +354,8 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  static_cast<hw::PayloadKind>(t->payload_kind), static_cast<hw::PayloadKind>(t->result_kind),
 				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms, head,
 				  t->replaced_by, t->erased, t->archived, vnet, host, t->process.pid, lines, running_steps, failing_step,
-				  error_reason, error_subject, t->has_steps, t->unread);
+				  error_reason, error_subject, t->has_steps, t->unread, static_cast<hw::Compensation>(t->compensation),
+				  hold_reason, hold_text, unreached_step);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)

@@ -198,7 +198,10 @@ struct msg_request {
 	uint8_t payload_kind; struct span message_key, submitter; bool for_display, asks_for_steps;
 	struct span running, from_step, token;
 	uint32_t attempt, epoch;
+	struct span unreached, unique_key; bool force, held;
 };
+enum compensation { COMPENSATION_NONE, COMPENSATION_UNFINISHED, COMPENSATION_DONE, COMPENSATION_FAILED };
+const char *compensation_name(uint32_t compensation); /* "done" ...; "" for none and unknown values. Static strings. */
 struct attempt_info { uint64_t time_ms; uint32_t attempt, app_code; uint16_t code; struct span worker, text; struct process_info process; };
 struct task_info {
 	uint64_t task; uint8_t state, priority; struct span type, queue, reason, worker, result, payload, key;
@@ -215,6 +218,7 @@ struct task_info {
 	struct process_info process; struct span log;
 	struct span running_steps, failing_step;
 	struct cause cause; bool has_steps; uint32_t unread;
+	uint8_t compensation; struct span hold_reason, hold_text, unreached_step;
 };
 /* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
 bool task_info_fits(const struct task_info *task, const struct msg_request *filter);

@@ -374,6 +374,7 @@ static enum err request_check(const struct msg_request *m, char text[128])
 	CHECK(check_length("REQUEST.submitter", m->submitter, LIMIT_NAME_BYTES, text));
 	CHECK(check_length("REQUEST.token", m->token, TOKEN_MAX, text));
 	CHECK(check_length("flow key", m->flow_key, LIMIT_KEY_BYTES, text));
+	CHECK(check_length("unique key", m->unique_key, LIMIT_KEY_BYTES, text));
 	CHECK(check_length("target queue", m->target, LIMIT_NAME_BYTES, text));
 	CHECK(check_count("REQUEST.tasks", m->tasks.count, text));
 #define SETTING_VALUE(name, ...) m->settings.name,

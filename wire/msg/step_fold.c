@@ -128,9 +128,9 @@ static void add_step(struct step_fold *f, const struct step *entry)
 	struct step_summary *s = step_named(f, entry);
 	if (s->state != TASK_SCHEDULED)
 		return;
-	if ((e->kind == STEP_RUN || e->kind == STEP_CHILD) && e->state == TASK_SCHEDULED &&
-	    e->attempt == 0 && e->code == 0)
-		return; /* it only says that the step is in progress */
+	s->is_compensation = s->is_compensation || entry->flags & STEP_FLAG_COMPENSATION;
+	if (step_is_listing(e))
+		return;
 	s->started_ms = MIN_OF(s->started_ms, e->time_ms - MIN_OF(e->time_ms, e->duration_ms));
 	const bool is_new =
 	    s->first == f->entries || (e->kind == STEP_RUN && e->attempt > s->attempts);
@@ -285,8 +285,10 @@ static void put_step(const struct step_fold *f, const struct step_summary *s, st
 				.code = s->code,
 				.kind = s->kind,
 				.state = TASK_SCHEDULED };
+	const uint8_t flags = s->is_compensation ? STEP_FLAG_COMPENSATION : 0;
 	if (s->state == TASK_SCHEDULED || was_retried || took_ms > UINT32_MAX)
-		step_append(out, (struct step){ e, name, s->kind == STEP_RUN ? error : topic });
+		step_append(out,
+			    (struct step){ e, name, s->kind == STEP_RUN ? error : topic, flags });
 	e.time_ms = s->ended_ms;
 	e.duration_ms = (uint32_t)MIN_OF(took_ms, (uint64_t)UINT32_MAX);
 	e.ref = s->ref;
@@ -295,7 +297,8 @@ static void put_step(const struct step_fold *f, const struct step_summary *s, st
 		step_append(out, (struct step){ e, name,
 						s->state == TASK_FAILED && s->kind != STEP_RECEIVE
 						    ? error
-						    : topic });
+						    : topic,
+						flags });
 	if (s->child_state != TASK_UNKNOWN)
 		step_append(out, (struct step){ .e = { .ref = s->ref,
 						       .code = s->code,
@@ -321,7 +324,8 @@ void step_fold_put(const struct step_fold *f, size_t bytes_max, struct buf *out)
 	step_append(out, (struct step){ .e = { .ref = first,
 					       .duration_ms = generation,
 					       .attempt = (uint16_t)step_count(&f->unread),
-					       .code = f->code } });
+					       .code = f->code,
+					       .state = f->compensation } });
 	if (f->cancelled_ms)
 		step_append(out, (struct step){ .e = { .time_ms = f->cancelled_ms,
 						       .kind = STEP_CANCEL,
@@ -334,6 +338,12 @@ uint32_t step_fold_unread_in(struct span entries)
 {
 	struct step summary;
 	return step_next(&entries, &summary) ? summary.e.attempt : 0;
+}
+
+enum compensation step_fold_compensation_in(struct span entries)
+{
+	struct step summary;
+	return step_next(&entries, &summary) ? (enum compensation)summary.e.state : COMPENSATION_NONE;
 }
 
 void step_fold_free(struct step_fold *f)

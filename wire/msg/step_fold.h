@@ -32,6 +32,7 @@ struct step_summary {
 	uint16_t attempts, code;
 	uint8_t kind, state, payload;
 	uint8_t child_state; /* TASK_UNKNOWN until the child has ended, and while it is retried */
+	bool is_compensation; /* the program has marked it */
 	bool is_cut;         /* `value` is only the beginning */
 	bool is_gone; /* a step that a Redrive or Reset has removed, or a message that a step has
 			 taken */
@@ -47,6 +48,7 @@ struct step_fold {
 	uint64_t steps_omitted;   /* and lack so many of the first steps, */
 	uint32_t unread_omitted;  /* and so many unread messages */
 	uint16_t code;            /* why the entries are incomplete, or ERR_OK */
+	uint8_t compensation;     /* the task's, for step_fold_put. The fold does not work it out */
 
 	struct buf
 	    child_ends; /* one for each ChildEnd, and a TASK_UNKNOWN one for each ChildRetry */
@@ -93,4 +95,5 @@ void step_fold_put(const struct step_fold *f, size_t bytes_max, struct buf *out)
 /* The first entry of what step_fold_put has appended is a summary. Returns the number of unread
  * messages from it. */
 uint32_t step_fold_unread_in(struct span entries);
+enum compensation step_fold_compensation_in(struct span entries); /* from the same summary */
 void step_fold_free(struct step_fold *f); /* and sets it to zeros */

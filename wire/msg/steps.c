@@ -7,6 +7,8 @@ bool step_next(struct span *rest, struct step *out)
 	read_into(&r, &out->e, sizeof out->e);
 	if (r.failed)
 		return false;
+	out->flags = out->e.payload & STEP_FLAGS;
+	out->e.payload ^= out->flags;
 	out->name = read_bytes(&r, out->e.name_size);
 	out->value = read_bytes(&r, out->e.size);
 	if (!r.failed)
@@ -18,6 +20,7 @@ void step_append(struct buf *out, struct step s)
 {
 	s.e.name_size = (uint8_t)s.name.len;
 	s.e.size = (uint32_t)s.value.len;
+	s.e.payload |= s.flags;
 	buf_append(out, &s.e, sizeof s.e);
 	buf_append(out, s.name.data, s.name.len);
 	buf_append(out, s.value.data, s.value.len);
@@ -40,4 +43,12 @@ const char *step_kind_name(uint32_t kind)
 		[STEP_CHILD_RETRY] = "child_retry", [STEP_RESET] = "reset",
 	};
 	return kind < COUNT_OF(names) && names[kind] ? names[kind] : "unknown";
+}
+
+const char *compensation_name(uint32_t compensation)
+{
+	static const char *const names[] = {
+		[COMPENSATION_NONE] = "", [COMPENSATION_UNFINISHED] = "unfinished", [COMPENSATION_DONE] = "done", [COMPENSATION_FAILED] = "failed",
+	};
+	return compensation < COUNT_OF(names) ? names[compensation] : "";
 }

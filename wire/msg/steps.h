@@ -21,6 +21,13 @@ enum {
 	LIMIT_STEP_WAITS_BYTES = 1024,     /* the lines of a suspension */
 };
 
+/* On the wire and in the log, they are the high bits of step_entry.payload. */
+enum {
+	STEP_FLAG_FORCED = 64,        /* of a Redrive: the operator has accepted that it may go forward past a compensation */
+	STEP_FLAG_COMPENSATION = 128, /* of a worker's entry: the program has marked the step */
+	STEP_FLAGS = STEP_FLAG_FORCED | STEP_FLAG_COMPENSATION,
+};
+
 #define STEP_NO_DEADLINE UINT64_MAX
 
 struct step_entry {
@@ -39,7 +46,15 @@ struct step_suspend { /* lines follow: the kind of a waiting step as one digit, 
 };
 _Static_assert(sizeof(struct step_entry) == 32 && sizeof(struct step_suspend) == 16, "wire layout");
 
-struct step { struct step_entry e; struct span name, value; };
+struct step { struct step_entry e; struct span name, value; uint8_t flags; }; /* e.payload is without the flags */
+
+/* Only these kinds act on the world outside of the task. */
+static inline bool step_kind_has_effect(uint32_t kind) { return kind == STEP_RUN || kind == STEP_CHILD; }
+/* Does the entry only say that its step is in progress? */
+static inline bool step_is_listing(const struct step_entry *e)
+{
+	return step_kind_has_effect(e->kind) && e->state == TASK_SCHEDULED && e->attempt == 0 && e->code == ERR_OK;
+}
 
 static inline size_t step_size(const struct step *s) { return sizeof s->e + s->name.len + s->value.len; }
 /* Takes the next entry off `rest`, and borrows from it. False at the end, or if `rest` does not begin with a whole entry. */

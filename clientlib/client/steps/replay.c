@@ -252,7 +252,7 @@ static int record(struct replay *r, struct step entry, struct span unread, uint6
 int replay_offer(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value, int refusal)
 {
-	const struct step whole = { entry, span_str(step->name), value };
+	const struct step whole = { entry, span_str(step->name), value, 0 };
 	const uint64_t start_ms = wait_start_ms(r, &whole);
 	uint64_t arrivals = 0;
 	const int code = record(r, whole, span_of(NULL, 0), &arrivals);

@@ -248,6 +248,13 @@ var namesOfStepKind = map[StepKind]string{
 
 func (v StepKind) String() string { return enumName(namesOfStepKind, v) }
 
+var namesOfStepFlag = map[StepFlag]string{
+	StepFlagForced:       "FORCED",
+	StepFlagCompensation: "COMPENSATION",
+}
+
+func (v StepFlag) String() string { return enumName(namesOfStepFlag, v) }
+
 var namesOfOverflow = map[Overflow]string{
 	OverflowBlock:      "BLOCK",
 	OverflowDropOldest: "DROP_OLDEST",
@@ -383,6 +390,15 @@ var namesOfVerb = map[Verb]string{
 }
 
 func (v Verb) String() string { return enumName(namesOfVerb, v) }
+
+var namesOfCompensation = map[Compensation]string{
+	CompensationNone:       "NONE",
+	CompensationUnfinished: "UNFINISHED",
+	CompensationDone:       "DONE",
+	CompensationFailed:     "FAILED",
+}
+
+func (v Compensation) String() string { return enumName(namesOfCompensation, v) }
 
 var namesOfTopicKind = map[TopicKind]string{
 	TopicKindNone:   "NONE",

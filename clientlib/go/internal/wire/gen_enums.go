@@ -134,6 +134,8 @@ const (
 	FeatureRenew       = 262144
 	FeatureFacts       = 524288
 	FeatureScratch     = 1048576
+	FeatureSteps3      = 16777216
+	FeatureRepairs     = 33554432
 )
 
 type MoveStage uint8
@@ -279,6 +281,13 @@ const (
 	StepKindReset      StepKind = 21
 )
 
+type StepFlag uint8
+
+const (
+	StepFlagForced       StepFlag = 64
+	StepFlagCompensation StepFlag = 128
+)
+
 type Overflow uint8
 
 const (
@@ -413,6 +422,15 @@ const (
 	VerbFence              Verb = 167
 	VerbVnetMoves          Verb = 170
 	VerbVnetMove           Verb = 171
+)
+
+type Compensation uint8
+
+const (
+	CompensationNone       Compensation = 0
+	CompensationUnfinished Compensation = 1
+	CompensationDone       Compensation = 2
+	CompensationFailed     Compensation = 3
 )
 
 type TopicKind uint8

@@ -411,6 +411,10 @@ type Request struct {
 	Running      string
 	FromStep     string
 	Token        string
+	Unreached    string
+	Force        bool
+	Held         bool
+	UniqueKey    string
 }
 
 func NewRequest() (m Request) {
@@ -445,6 +449,8 @@ func (m *Request) visit(c *codec) {
 	text(c, 35, &m.Running, optional)
 	text(c, 36, &m.FromStep, optional)
 	text(c, 37, &m.Token, optional)
+	text(c, 38, &m.Unreached, optional)
+	text(c, 41, &m.UniqueKey, optional)
 	integer(c, 0, &m.Verb, 2, 0)
 	integer(c, 10, &m.Code, 2, 0)
 	integer(c, 3, &m.State, 1, 0)
@@ -457,6 +463,8 @@ func (m *Request) visit(c *codec) {
 	integer(c, 30, &m.PayloadKind, 1, 0)
 	boolean(c, 33, &m.ForDisplay)
 	boolean(c, 34, &m.AsksForSteps)
+	boolean(c, 39, &m.Force)
+	boolean(c, 40, &m.Held)
 }
 
 type QueueInfo struct {
@@ -500,58 +508,62 @@ func (m *QueueInfo) visit(c *codec) {
 }
 
 type TaskInfo struct {
-	Task         uint64
-	State        TaskState
-	Type         string
-	Queue        string
-	Priority     uint8
-	SubmittedMs  uint64
-	ReadyMs      uint64
-	ExpiresMs    uint64
-	SettledMs    uint64
-	Acquired     uint32
-	Failed       uint32
-	MaxAttempts  uint32
-	Size         uint32
-	Code         ErrorCode
-	AppCode      uint32
-	Reason       string
-	Worker       string
-	Result       []byte
-	Payload      []byte
-	Key          string
-	Parent       uint64
-	Root         uint64
-	Phase        Phase
-	Progress     uint32
-	ProgressText string
-	Yields       uint32
-	Attempts     []AttemptInfo
-	Waits        uint32
-	WaitsFor     uint64
-	Group        string
-	AfterGroup   string
-	PayloadKind  PayloadKind
-	ResultKind   PayloadKind
-	ResultSize   uint32
-	Gone         bool
-	Principal    string
-	LeasedMs     uint64
-	StartedMs    uint64
-	Head         []byte
-	ReplacedBy   uint64
-	Erased       bool
-	Archived     bool
-	Vnet         string
-	Host         string
-	Pid          uint32
-	Log          string
-	RunningSteps string
-	FailingStep  string
-	ErrorReason  string
-	ErrorSubject string
-	HasSteps     bool
-	Unread       uint32
+	Task          uint64
+	State         TaskState
+	Type          string
+	Queue         string
+	Priority      uint8
+	SubmittedMs   uint64
+	ReadyMs       uint64
+	ExpiresMs     uint64
+	SettledMs     uint64
+	Acquired      uint32
+	Failed        uint32
+	MaxAttempts   uint32
+	Size          uint32
+	Code          ErrorCode
+	AppCode       uint32
+	Reason        string
+	Worker        string
+	Result        []byte
+	Payload       []byte
+	Key           string
+	Parent        uint64
+	Root          uint64
+	Phase         Phase
+	Progress      uint32
+	ProgressText  string
+	Yields        uint32
+	Attempts      []AttemptInfo
+	Waits         uint32
+	WaitsFor      uint64
+	Group         string
+	AfterGroup    string
+	PayloadKind   PayloadKind
+	ResultKind    PayloadKind
+	ResultSize    uint32
+	Gone          bool
+	Principal     string
+	LeasedMs      uint64
+	StartedMs     uint64
+	Head          []byte
+	ReplacedBy    uint64
+	Erased        bool
+	Archived      bool
+	Vnet          string
+	Host          string
+	Pid           uint32
+	Log           string
+	RunningSteps  string
+	FailingStep   string
+	ErrorReason   string
+	ErrorSubject  string
+	HasSteps      bool
+	Unread        uint32
+	Compensation  Compensation
+	HoldReason    string
+	HoldText      string
+	UnreachedStep string
 }
 
 func (m *TaskInfo) visit(c *codec) {
@@ -597,6 +609,9 @@ func (m *TaskInfo) visit(c *codec) {
 	text(c, 48, &m.ErrorReason, optional)
 	text(c, 49, &m.ErrorSubject, optional)
 	integer(c, 51, &m.Unread, 4, 0)
+	text(c, 53, &m.HoldReason, optional)
+	text(c, 54, &m.HoldText, optional)
+	text(c, 55, &m.UnreachedStep, optional)
 	integer(c, 13, &m.Code, 2, 0)
 	integer(c, 1, &m.State, 1, 0)
 	integer(c, 4, &m.Priority, 1, 0)
@@ -607,6 +622,7 @@ func (m *TaskInfo) visit(c *codec) {
 	boolean(c, 40, &m.Erased)
 	boolean(c, 41, &m.Archived)
 	boolean(c, 50, &m.HasSteps)
+	integer(c, 52, &m.Compensation, 1, 0)
 }
 
 type ScheduleInfo struct {

@@ -296,7 +296,7 @@ class Session(asyncio.Protocol):
 
     def on_hello(self, m: Table) -> None:
         self.client = m["client"]
-        features = ENUMS["Feature"]["Flow"] | ENUMS["Feature"]["Steps"] | ENUMS["Feature"]["Steps2"] | KEYS
+        features = sum(ENUMS["Feature"][name] for name in ("Flow", "Steps", "Steps2", "Steps3")) | KEYS
         self.send("Welcome", version=1, features=features, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:

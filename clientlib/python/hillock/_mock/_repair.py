@@ -46,7 +46,7 @@ def retry(broker: Broker, m: Table) -> Table:
             raise error_of("WrongState", f"task {number} has no steps")
 
         task.outcome, task.failed, task.cancelling = None, 0, False
-        broker.journals.redrive(task, m["from_step"])
+        broker.journals.redrive(task, m["from_step"], m["force"])
         broker.journals.child_retried(task)
         broker.times.add(task)
         broker.dedup.add(task)

@@ -7,7 +7,7 @@ import struct
 import time
 from typing import TYPE_CHECKING
 
-from .._net._wire import NAMES, Table
+from .._net._wire import ENUMS, NAMES, Table
 from .._steps._entries import KINDS, NO_DEADLINE, SUSPEND, Entry, unpack
 from ..errors import error_of
 
@@ -92,6 +92,8 @@ class Journals:
         return journal.first_reader != task.attempt and not task.is_last_attempt
 
     def without_entries(self, task: Task, m: Table) -> Table:
+        if m["unreached"]:  # the library has logged it
+            return {"count": self.of(task).arrivals}
         if m["running"]:
             task.running_steps = m["running"]
             return {"count": self.of(task).arrivals}
@@ -196,7 +198,7 @@ class Journals:
             self.of(task).cancelled = True
             self.arrive(task, Entry("Cancel", ""))
 
-    def redrive(self, task: Task, from_step: str) -> None:
+    def redrive(self, task: Task, from_step: str, is_forced: bool) -> None:
         if not self.has_steps(task):
             return
 
@@ -205,7 +207,7 @@ class Journals:
         if from_step:
             journal.generation, journal.closed = journal.generation + 1, False
             self.arrive(task, Entry("Reset", from_step, ref=journal.generation))
-        self.arrive(task, Entry("Redrive", ""))
+        self.arrive(task, Entry("Redrive", "", payload=ENUMS["StepFlag"]["Forced"] if is_forced else 0))
 
     def child_retried(self, child: Task) -> None:
         if child.parent and child.known_as and self.has_steps(child.parent):

@@ -17,7 +17,7 @@ enum ErrorCode : ushort { Ok = 0, Again = 1, Malformed = 10, TooBig = 11, Unknow
 enum ReportFlag : ubyte { Delay = 1, Blob = 2, Reference = 4, PauseKey = 8, LateAck = 16, Await = 32, Suspend = 64 }
 enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, ThisNode = 16, Peer = 32, Flow = 512,
   StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536,
-  Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576 }
+  Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576, Steps3 = 16777216, Repairs = 33554432 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint;
   principal:string; }
@@ -91,6 +91,7 @@ struct SignalItem { ref:TaskRef; signal:Signal; code:ushort; left_ms:uint; }
 table Signals { items:[SignalItem]; text:string; }
 enum StepKind : ubyte { None = 0, Run, Sleep, Receive, Child, Wait, Race, Close, Continue, Message = 16, ChildEnd,
   Cancel, Redrive, ChildRetry, Reset }
+enum StepFlag : ubyte { Forced = 64, Compensation = 128 }
 struct StepEntry { time_ms:ulong; ref:ulong; size:uint; duration_ms:uint; attempt:ushort; code:ushort;
   kind:StepKind; state:TaskState; payload:PayloadKind; name_size:ubyte; }
 struct StepSuspend { delay_ms:ulong; arrivals:uint; children:uint; }
@@ -140,7 +141,9 @@ table Request { verb:Verb; name:string; tasks:[ulong]; state:TaskState; cursor:u
   session:ulong; key:string; group:string; from_ms:ulong; to_ms:ulong; newest_first:bool; header:string;
   worker:string; flow_key:string; target:string; payload:[ubyte]; has_payload:bool; unmatchable:bool;
   attempt:uint; epoch:uint; partial:bool; last_attempt:bool; payload_kind:PayloadKind; message_key:string;
-  submitter:string; for_display:bool; asks_for_steps:bool; running:string; from_step:string; token:string; }
+  submitter:string; for_display:bool; asks_for_steps:bool; running:string; from_step:string; token:string;
+  unreached:string; force:bool; held:bool; unique_key:string; }
+enum Compensation : ubyte { None = 0, Unfinished, Done, Failed }
 table AttemptInfo { attempt:uint; time_ms:ulong; code:ushort; app_code:uint; worker:string; text:string;
   host:string; pid:uint; }
 table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priority:ubyte; submitted_ms:ulong;
@@ -151,7 +154,8 @@ table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priorit
   payload_kind:PayloadKind; result_kind:PayloadKind; result_size:uint; gone:bool; principal:string;
   leased_ms:ulong; started_ms:ulong; head:[ubyte]; replaced_by:ulong; erased:bool; archived:bool; vnet:string;
   host:string; pid:uint; log:string; running_steps:string; failing_step:string; error_reason:string;
-  error_subject:string; has_steps:bool; unread:uint; }
+  error_subject:string; has_steps:bool; unread:uint; compensation:Compensation; hold_reason:string;
+  hold_text:string; unreached_step:string; }
 table QueueInfo { name:string; paused:bool; settings:QueueSettings; ready:ulong; leased:ulong;
   scheduled:ulong; dead:ulong; submitted_total:ulong; done_total:ulong; failed_total:ulong;
   expired_total:ulong; cancelled_total:ulong; dead_total:ulong; workers:uint; blocked:ulong; weights:string;

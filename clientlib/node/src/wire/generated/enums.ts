@@ -131,6 +131,8 @@ export const Feature = {
   Renew: 262144n,
   Facts: 524288n,
   Scratch: 1048576n,
+  Steps3: 16777216n,
+  Repairs: 33554432n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 
@@ -265,6 +267,12 @@ export const StepKind = {
 } as const;
 export type StepKind = (typeof StepKind)[keyof typeof StepKind];
 
+export const StepFlag = {
+  Forced: 64,
+  Compensation: 128,
+} as const;
+export type StepFlag = (typeof StepFlag)[keyof typeof StepFlag];
+
 export const Overflow = {
   Block: 0,
   DropOldest: 1,
@@ -397,6 +405,14 @@ export const Verb = {
   VnetMove: 171,
 } as const;
 export type Verb = (typeof Verb)[keyof typeof Verb];
+
+export const Compensation = {
+  None: 0,
+  Unfinished: 1,
+  Done: 2,
+  Failed: 3,
+} as const;
+export type Compensation = (typeof Compensation)[keyof typeof Compensation];
 
 export const TopicKind = {
   None: 0,

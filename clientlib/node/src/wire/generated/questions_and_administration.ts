@@ -368,6 +368,10 @@ export interface Request {
   running: string;
   fromStep: string;
   token: string;
+  unreached: string;
+  force: boolean;
+  held: boolean;
+  uniqueKey: string;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -411,6 +415,10 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.optional("running", fb.text),
   fb.optional("fromStep", fb.text),
   fb.optional("token", fb.text),
+  fb.optional("unreached", fb.text),
+  fb.scalar("force", fb.bool, false),
+  fb.scalar("held", fb.bool, false),
+  fb.optional("uniqueKey", fb.text),
 ]);
 
 export interface QueueInfo {
@@ -508,6 +516,10 @@ export interface TaskInfo {
   errorSubject: string;
   hasSteps: boolean;
   unread: number;
+  compensation: number;
+  holdReason: string;
+  holdText: string;
+  unreachedStep: string;
 }
 export type TaskInfoInit = fb.Init<TaskInfo, never, {
   attempts: AttemptInfoInit[];
@@ -565,6 +577,10 @@ export const TaskInfo = new fb.Table<TaskInfo, TaskInfoInit>("TaskInfo", [
   fb.optional("errorSubject", fb.text),
   fb.scalar("hasSteps", fb.bool, false),
   fb.scalar("unread", fb.u32, 0),
+  fb.scalar("compensation", fb.u8, 0),
+  fb.optional("holdReason", fb.text),
+  fb.optional("holdText", fb.text),
+  fb.optional("unreachedStep", fb.text),
 ]);
 
 export interface ScheduleInfo {
