@@ -73,7 +73,7 @@ extern "C" void official_encode(struct buf *out, const struct msg *msg, uint32_t
 			yields = b.CreateVector(m->yields, m->yield_count);
 		auto flow_keys = m->flow_keys.len > 0 ? b.CreateVector(m->flow_keys.data, m->flow_keys.len) : 0;
 		b.Finish(hw::CreateDeliver(b, m->entry, m->epoch, m->lease_ms, head, queue, items, crc, yields, m->once, put_text(b, m->principal),
-					   m->start_first, m->expires_ms, m->await_start, flow_keys, m->last_attempt));
+					   m->start_first, m->expires_ms, m->await_start, flow_keys, m->last_attempt, m->start_alone));
 	} else if (msg->kind == FRAME_REPORT) {
 		auto items = put_structs<hw::ReportItem>(b, msg->report.items, msg->report.count);
 		b.Finish(hw::CreateReport(b, items, crc));
@@ -217,6 +217,7 @@ static void make_deliver(struct values *v, struct reader *r, uint32_t count)
 	m->start_first = m->items[0].attempt % 5 < 2;
 	m->await_start = m->items[0].attempt % 10 < 3;
 	m->last_attempt = m->items[0].attempt % 7 == 3;
+	m->start_alone = m->items[0].attempt % 11 < 3;
 	m->expires_ms = m->items[0].attempt % 5 == 0 ? m->lease_ms : 0;
 	m->principal = read_text(r, PRINCIPAL_BYTES);
 }

@@ -165,7 +165,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 {
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
 	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch && a->leaving == b->leaving &&
-	       a->stuck == b->stuck && a->awaits_start == b->awaits_start &&
+	       a->stuck == b->stuck && a->awaits_start == b->awaits_start && a->automatic_prefetch == b->automatic_prefetch &&
 	       span_eq(a->service, b->service) && span_eq(a->params, b->params) && span_eq(a->types, b->types) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
@@ -259,7 +259,7 @@ static inline bool deliver_equal(const struct msg_deliver *a, const struct msg_d
 	return a->entry == b->entry && a->epoch == b->epoch && a->lease_ms == b->lease_ms && a->once == b->once &&
 	       a->start_first == b->start_first && a->await_start == b->await_start && a->expires_ms == b->expires_ms &&
 	       span_eq(a->head, b->head) && span_eq(a->queue, b->queue) && span_eq(a->principal, b->principal) &&
-	       span_eq(a->flow_keys, b->flow_keys) && a->last_attempt == b->last_attempt &&
+	       span_eq(a->flow_keys, b->flow_keys) && a->last_attempt == b->last_attempt && a->start_alone == b->start_alone &&
 	       bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
 	       bytes_equal(a->yields, a->yield_count, b->yields, b->yield_count, sizeof *a->yields);
 }

@@ -160,7 +160,7 @@ static void script_serve(struct buf *out, const struct guest *g)
 	*e = (struct wire_entry){ .id = 1, .service = span_str("a.x"), .credit = 16 };
 	CHANGE_FIELDS(FIELD(e->service), FIELD(e->by_queue), FIELD(e->credit), FIELD(e->capacity), FIELD(e->params), FIELD(e->batch),
 		      FIELD(e->leaving), FIELD(e->stuck), FIELD(e->awaits_start), FIELD(e->types), FIELD(held), FIELD(serve->has_held),
-		      FIELD(serve->complete));
+		      FIELD(serve->complete), FIELD(e->automatic_prefetch));
 
 	serve->held = g->refs;
 	serve->held_count = serve->has_held ? held % (KEPT + 1) : 0;

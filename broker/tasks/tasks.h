@@ -397,7 +397,7 @@ bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms);
 
 /* Right behind tasks_lease: what DELIVER says about the start of these tasks. `features` are those of the holder's client, and
  * `can_await` is Entry.awaits_start. */
-struct start_terms { bool first, awaited, last /* attempt */, is_last_retry; uint32_t expires_ms; };
+struct start_terms { bool first, awaited, alone, last /* attempt */, is_last_retry; uint32_t expires_ms; };
 struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
 				     uint64_t now_ms);
 /* Before a retry: whether the task's sender has called it the last. Only start_terms shows that, and a restart forgets it. */

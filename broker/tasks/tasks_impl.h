@@ -92,6 +92,7 @@ struct hot {
 	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
 	bool awaits_start : 1;          /* (v) it does not run before its Start is answered */
 	bool unsure : 1;                /* (v) a possible run has used an attempt without a failure; a lease note restores it */
+	bool lost_worker : 1;           /* an attempt has failed because its worker was lost: start.h */
 	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */

@@ -25,9 +25,11 @@ struct consumer {
 	uint64_t stamp;      /* when it got into its bucket */
 	struct dir_line *line; /* what was declared; a reference */
 	uint32_t entry, queue, credit;
+	uint32_t automatic_prefetch; /* Entry.automatic_prefetch; siblings have the same */
 	uint16_t batch;      /* Entry.batch; 0: it takes single tasks */
 	uint8_t bucket;
 	bool awaits_start : 1; /* Entry.awaits_start */
+	bool needs_slot : 1; /* an at-most-once task has found it with only that credit left, so it gets nothing until it has more */
 	bool able : 1;       /* it is for tasks, and not on its way out: had credit since it was declared, or work from before */
 };
 

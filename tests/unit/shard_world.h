@@ -264,7 +264,7 @@ static inline void client_submit(struct client *c, struct submit_args a)
 
 struct serve_args {
 	const char *service, *params, *hot, *types;
-	uint32_t credit, cost;
+	uint32_t credit, cost, automatic_prefetch;
 	bool awaits_start;
 };
 
@@ -277,7 +277,7 @@ static inline void client_serve_as(struct client *c, struct serve_args a)
 	m->serve.entries[0] = (struct wire_entry){ .id = 5, .service = span_str(a.service), .credit = a.credit,
 						   .params = span_str(a.params), .cost = a.cost, .hot = &hot,
 						   .hot_count = hot.len > 0, .by_queue = a.types != NULL, .types = span_str(a.types),
-						   .awaits_start = a.awaits_start };
+						   .awaits_start = a.awaits_start, .automatic_prefetch = a.automatic_prefetch };
 	m->serve.count = 1;
 	client_send(c, m, 0, (struct span){ NULL, 0 });
 	free(m);

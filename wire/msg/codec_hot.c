@@ -51,7 +51,7 @@ struct deliver_start_meta { /* the same, with terms for the start or with flow k
 	uint16_t vtable[2 + 18];
 	int32_t table; /* 16 bytes further on, so vectors are aligned in the same way */
 	uint32_t same[10], expires_ms;
-	uint8_t start_first, await_start, last_attempt, end;
+	uint8_t start_first, await_start, last_attempt, start_alone;
 	uint32_t flow_keys;
 };
 struct checked_meta { /* UPDATES, REPORT */
@@ -318,6 +318,11 @@ static struct hot begin_deliver_start(struct buf *out, const struct msg_deliver 
 	};
 	memcpy(&t.vtable[2], &plain->vtable[2], sizeof plain->vtable - 4);
 	memcpy(t.same, (const uint8_t *)plain + offsetof(struct deliver_meta, entry), sizeof t.same);
+	if (m->start_alone) { /* otherwise the frame is as before there was this field */
+		t.vtable[0] += 2;
+		t.vtable[17] = FIELD(deliver_start_meta, start_alone);
+		t.start_alone = true;
+	}
 	if (m->flow_keys.len == 0) {
 		t.vtable[1] = FIELD(deliver_start_meta, flow_keys);
 		t.vtable[15] = 0; /* absent */
@@ -361,7 +366,8 @@ void msg_encode_deliver(struct buf *out, const struct msg_deliver *m, const stru
 	}
 	size_t more = m->head.len + m->queue.len + m->principal.len + sizeof(struct deliver_item) * m->count +
 		      sizeof *m->yields * m->yield_count + bytes;
-	const bool has_later_fields = (m->start_first | m->await_start | m->last_attempt | m->expires_ms | m->flow_keys.len) != 0;
+	const bool has_later_fields =
+		(m->start_first | m->await_start | m->start_alone | m->last_attempt | m->expires_ms | m->flow_keys.len) != 0;
 	struct hot h = has_later_fields ? begin_deliver_start(out, m, &t, more)
 		: hot_begin(out, FRAME_DELIVER, &t, TABLE(deliver_meta) + t.vtable[1], more);
 	put_vector(&h, offsetof(struct deliver_meta, head), m->head.data, m->head.len, 1, 0);

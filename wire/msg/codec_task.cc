@@ -159,6 +159,7 @@ static enum err read(const hw::Deliver *m, struct msg_deliver *out, char text[12
 	out->start_first = m->start_first();
 	out->await_start = m->await_start();
 	out->last_attempt = m->last_attempt();
+	out->start_alone = m->start_alone();
 	out->flow_keys = bytes_of(m->flow_keys());
 	out->expires_ms = m->expires_ms();
 	out->principal = text_of(m->principal());

@@ -156,7 +156,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch; bool leaving, stuck, awaits_start;
+	uint64_t pool, next; uint32_t batch, automatic_prefetch; bool leaving, stuck, awaits_start;
 	struct span types;
 };
 struct msg_serve {
@@ -180,7 +180,7 @@ struct msg_deliver {
 	const struct deliver_item *items; uint32_t count; uint32_t crc; bool crc_known; /* to encode: not summed up again */
 	const uint32_t *yields; uint32_t yield_count; /* none, or one for each item */
 	bool once; /* they are never handed out again */
-	bool start_first, await_start, last_attempt; uint32_t expires_ms;
+	bool start_first, await_start, last_attempt, start_alone; uint32_t expires_ms;
 	struct span principal;
 	struct span flow_keys; /* empty, or one for each item: see submit_keys.h */
 };

@@ -13,6 +13,7 @@ struct hlk_task;
 /* Of the tasks in one DELIVER. */
 struct start_rules {
 	bool first, awaited; /* DELIVER.start_first and await_start */
+	bool alone;          /* they have lost a worker, or may have: see start_turn.h */
 	bool single_attempt; /* they have max_attempts 1, for which an older broker does not set start_first */
 	int64_t arrived_ms;  /* 0 unless they are awaited */
 	int64_t by_ms;       /* when they expire; 0: never */

@@ -3,8 +3,8 @@
  * A crash counts as a failure of every task whose Start the broker has answered, even if its handler was not called yet.
  *
  * 1. While one task or batch waits for the answer to its Start, no other is started or given to a handler.
- * 2. That allows one task in each round trip. So first attempts that have waited START_TOGETHER_MS share one, if their handler returns
- *    before its tasks end. A redelivered task may be the one that crashes, so it never does.
+ * 2. That allows one task in each round trip. So tasks that have waited START_TOGETHER_MS share one, if their handler returns
+ *    before its tasks end. A task that has lost a worker may be the one that crashes, so it never does.
  * 3. Single tasks and batches take turns. */
 #pragma once
 

@@ -134,6 +134,7 @@ const (
 	FeatureRenew       = 262144
 	FeatureFacts       = 524288
 	FeatureScratch     = 1048576
+	FeatureIsolation   = 4194304
 	FeatureSteps3      = 16777216
 	FeatureRepairs     = 33554432
 )

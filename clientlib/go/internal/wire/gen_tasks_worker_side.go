@@ -33,22 +33,23 @@ func (m *ItemCause) visit(c *codec) {
 }
 
 type Entry struct {
-	ID          uint32
-	Service     string
-	ByQueue     bool
-	Credit      uint32
-	Params      string
-	Vnets       []string
-	Capacity    uint32
-	Cost        uint32
-	Hot         []string
-	Pool        uint64
-	Next        uint64
-	Batch       uint32
-	Leaving     bool
-	Types       string
-	Stuck       bool
-	AwaitsStart bool
+	ID                uint32
+	Service           string
+	ByQueue           bool
+	Credit            uint32
+	Params            string
+	Vnets             []string
+	Capacity          uint32
+	Cost              uint32
+	Hot               []string
+	Pool              uint64
+	Next              uint64
+	Batch             uint32
+	Leaving           bool
+	Types             string
+	Stuck             bool
+	AwaitsStart       bool
+	AutomaticPrefetch uint32
 }
 
 func (m *Entry) visit(c *codec) {
@@ -64,6 +65,7 @@ func (m *Entry) visit(c *codec) {
 	texts(c, 8, &m.Hot, optional)
 	integer(c, 11, &m.Batch, 4, 0)
 	text(c, 13, &m.Types, optional)
+	integer(c, 16, &m.AutomaticPrefetch, 4, 0)
 	boolean(c, 2, &m.ByQueue)
 	boolean(c, 12, &m.Leaving)
 	boolean(c, 14, &m.Stuck)
@@ -214,6 +216,7 @@ type Deliver struct {
 	AwaitStart  bool
 	FlowKeys    []byte
 	LastAttempt bool
+	StartAlone  bool
 }
 
 func (m *Deliver) visit(c *codec) {
@@ -232,6 +235,7 @@ func (m *Deliver) visit(c *codec) {
 	boolean(c, 10, &m.StartFirst)
 	boolean(c, 12, &m.AwaitStart)
 	boolean(c, 14, &m.LastAttempt)
+	boolean(c, 15, &m.StartAlone)
 }
 
 func (m *Deliver) payloadPart() (size uint64, crc *uint32) {

@@ -17,7 +17,8 @@ enum ErrorCode : ushort { Ok = 0, Again = 1, Malformed = 10, TooBig = 11, Unknow
 enum ReportFlag : ubyte { Delay = 1, Blob = 2, Reference = 4, PauseKey = 8, LateAck = 16, Await = 32, Suspend = 64 }
 enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, ThisNode = 16, Peer = 32, Flow = 512,
   StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536,
-  Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576, Steps3 = 16777216, Repairs = 33554432 }
+  Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576, Isolation = 4194304, Steps3 = 16777216,
+  Repairs = 33554432 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint;
   principal:string; }
@@ -69,7 +70,7 @@ table Updates { items:[UpdateItem]; crc:uint; }
 table ItemCause { item:uint; reason:string; subject:string; }
 table Entry { id:uint; service:string; by_queue:bool; credit:uint; params:string; vnets:[string];
   capacity:uint; cost:uint; hot:[string]; pool:ulong; next:ulong; batch:uint; leaving:bool; types:string;
-  stuck:bool; awaits_start:bool; }
+  stuck:bool; awaits_start:bool; automatic_prefetch:uint; }
 table Serve { entries:[Entry]; held:[TaskRef]; complete:bool; }
 struct CreditItem { entry:uint; credit:uint; }
 table Credit { items:[CreditItem]; }
@@ -77,7 +78,7 @@ struct TaskRef { task:ulong; attempt:uint; epoch:uint; }
 struct DeliverItem { task:ulong; attempt:uint; size:uint; }
 table Deliver { entry:uint; epoch:uint; lease_ms:uint; head:[ubyte]; queue:string; items:[DeliverItem];
   crc:uint; yields:[uint]; once:bool; principal:string; start_first:bool; expires_ms:uint; await_start:bool;
-  flow_keys:[ubyte]; last_attempt:bool; }
+  flow_keys:[ubyte]; last_attempt:bool; start_alone:bool; }
 enum ReportVerb : ubyte { None = 0, Start, Complete, Fail, Release, Reject, Extend, Cancelled, Progress, Log,
   Yield, Paused, Resumed }
 struct ReportItem { ref:TaskRef; size:uint; app_code:uint; delay_ms:uint; verb:ReportVerb; flags:ubyte;

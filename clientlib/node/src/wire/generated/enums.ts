@@ -131,6 +131,7 @@ export const Feature = {
   Renew: 262144n,
   Facts: 524288n,
   Scratch: 1048576n,
+  Isolation: 4194304n,
   Steps3: 16777216n,
   Repairs: 33554432n,
 } as const;

@@ -49,6 +49,7 @@ export interface Entry {
   types: string;
   stuck: boolean;
   awaitsStart: boolean;
+  automaticPrefetch: number;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -68,6 +69,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.optional("types", fb.text),
   fb.scalar("stuck", fb.bool, false),
   fb.scalar("awaitsStart", fb.bool, false),
+  fb.scalar("automaticPrefetch", fb.u32, 0),
 ]);
 
 export interface CreditItem {
@@ -221,6 +223,7 @@ export interface Deliver {
   awaitStart: boolean;
   flowKeys: Uint8Array;
   lastAttempt: boolean;
+  startAlone: boolean;
 }
 export type DeliverInit = fb.Init<Deliver, "head" | "items">;
 export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
@@ -239,6 +242,7 @@ export const Deliver = new fb.Table<Deliver, DeliverInit>("Deliver", [
   fb.scalar("awaitStart", fb.bool, false),
   fb.optional("flowKeys", fb.bytes),
   fb.scalar("lastAttempt", fb.bool, false),
+  fb.scalar("startAlone", fb.bool, false),
 ]);
 
 export interface Report {
