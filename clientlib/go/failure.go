@@ -145,7 +145,9 @@ func (f *failure) text() []byte {
 	if f.class == "" {
 		return []byte(clip(message, textMax))
 	}
-	return []byte(clip(clip(message, 1024)+detailsMark+clip(f.class, 200)+"\n"+f.stack, textMax))
+
+	details := detailsMark + clip(f.class, 200) + "\n" + f.stack
+	return []byte(clip(clip(message, max(textMax-len(details), 1024))+details, textMax))
 }
 
 func (j *Job) logAttributes(more ...any) []any {

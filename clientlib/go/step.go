@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -23,6 +24,13 @@ type StepError struct {
 	Code     Code   // the class of the last error, such as ErrPermanent; ErrInternal for an error without a class
 	Message  string // the text of the last error
 	Attempts int
+
+	// ExceptionClass is the type of the last error as %T prints it, such as "*bank.DeclinedError", or "panic". The wrappers of fmt,
+	// errors and this package are skipped, so it is empty for a value of errors.New. Other languages store the class of their exception.
+	ExceptionClass string
+
+	// Traceback is the stack trace of a panic, or of another language's exception.
+	Traceback string
 }
 
 // Error returns the name of the step and the text of its last error.
@@ -98,7 +106,8 @@ func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Con
 	}
 	if outcome.State != wire.TaskStateDone {
 		last := remoteError(Code(outcome.Code), outcome.Value, 0)
-		return none, s.failure(ctx, name, &StepError{Step: name, Code: last.Code, Message: last.Message, Attempts: int(outcome.Attempt)})
+		return none, s.failure(ctx, name, &StepError{Step: name, Code: last.Code, Message: last.Message, Attempts: int(outcome.Attempt),
+			ExceptionClass: last.ExceptionClass, Traceback: last.Traceback})
 	}
 
 	value, err := decodeStep[T](s, name, "its value", outcome)
@@ -172,6 +181,9 @@ func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOpt
 			f.delay = o.backoff(attempt)
 		}
 		entry.State, entry.Ref = wire.TaskStateScheduled, toMilliseconds(f.delay)
+	} else if f.class == "" {
+		f.class = errorClass(err)
+		entry.Value = f.text()
 	}
 	if s.client != nil && ctx.Err() == nil {
 		attributes := s.job.logAttributes("step", name, "step_attempt", attempt, "error", f.message, "code", f.code.Error())
@@ -181,6 +193,33 @@ func (s *steps) attempt(ctx context.Context, name string, attempt int, o stepOpt
 		s.client.log.WarnContext(ctx, "hillock: step failed", attributes...)
 	}
 	return entry
+}
+
+// errorClass returns the first type in the tree of err that says more than a text does, or "".
+func errorClass(err error) string {
+	kind := reflect.TypeOf(err)
+	if kind == nil {
+		return ""
+	}
+	if kind.Kind() == reflect.Pointer {
+		kind = kind.Elem()
+	}
+
+	isPlain := kind.PkgPath() == "errors" || kind.PkgPath() == "fmt" || kind == reflect.TypeOf(Error{}) || kind == reflect.TypeOf(ErrInternal)
+	if !isPlain {
+		return fmt.Sprintf("%T", err)
+	}
+
+	causes := []error{errors.Unwrap(err)}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		causes = joined.Unwrap()
+	}
+	for _, cause := range causes {
+		if class := errorClass(cause); class != "" {
+			return class
+		}
+	}
+	return ""
 }
 
 func callWithTimeout(ctx context.Context, timeout time.Duration, fn func(context.Context) (any, error)) (payload, error) {

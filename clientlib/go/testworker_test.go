@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -102,4 +103,33 @@ func TestTestWorker(t *testing.T) {
 		_, err := task.Result(ctx)
 		failsWith(t, err, ErrTooBig, `step "10000"`)
 	})
+}
+
+type declinedError struct{}
+
+func (*declinedError) Error() string { return "no funds" }
+
+func TestAStepErrorNamesTheTypeOfItsCauseInEveryReplay(t *testing.T) {
+	const declined = "*hillock.declinedError"
+	long := strings.Repeat("x", 3000)
+	for cause, class := range map[error]string{
+		&declinedError{}: declined,
+		Permanent(fmt.Errorf("%s: %w", long, &declinedError{})): declined,
+		errors.Join(errors.New("first"), &declinedError{}):      declined,
+		Permanent(errors.New("only a text")):                    "",
+	} {
+		var seen []string
+		w, pay := NewTestWorker(), typeOf[none, none](t)
+		pay.HandleTest(w, func(ctx context.Context, job *Job, _ none) (none, error) {
+			_, err := Step(ctx, job, "charge", func(context.Context) (int, error) { return 0, cause }, StepMaxAttempts(1))
+			if failed := (*StepError)(nil); errors.As(err, &failed) {
+				seen = append(seen, failed.ExceptionClass)
+				same(t, strings.Contains(failed.Message, long), strings.Contains(cause.Error(), long))
+			}
+			return none{}, Sleep(ctx, job, "rest", day)
+		})
+
+		got(got(pay.SubmitTest(w, none{}))(t).Result(testContext(t)))(t)
+		same(t, seen, []string{class, class})
+	}
 }

@@ -182,17 +182,22 @@ export function messageOf(error: unknown): string {
 
 const ENDINGS: Record<string, string> = { dead: "is a dead letter", cancelled: "was cancelled", expired: "expired", lost: "was lost" };
 
+/** Takes apart the stored text of a failure. */
+export function failureOf(data: Uint8Array): { message: string; details?: Pick<HillockError, "exceptionClass" | "remoteStack"> } {
+  const [message = "", ...rest] = new TextDecoder().decode(data).split(DETAILS);
+  if (rest.length === 0) return { message };
+
+  const [exceptionClass = "", ...stack] = rest.join(DETAILS).split("\n");
+  return { message, details: { exceptionClass, remoteStack: stack.join("\n") } };
+}
+
 /** The error that a call or a task has ended with. */
 export function remoteError(code: number, data: Uint8Array, appCode: number, task?: { id: string; state: string }): HillockError {
-  const [message = "", ...details] = new TextDecoder().decode(data).split(DETAILS);
+  const { message, details } = failureOf(data);
   const text = task ? `task ${task.id} ${ENDINGS[task.state] ?? "failed"}${message && ": "}${message}` : message;
   const error = errorOf(code, text, 0, appCode);
   if (task) Object.assign(error, { taskId: task.id, state: task.state });
-  if (details.length > 0) {
-    const [exceptionClass, ...stack] = details.join(DETAILS).split("\n");
-    Object.assign(error, { exceptionClass, remoteStack: stack.join("\n") });
-  }
-  return error;
+  return Object.assign(error, details);
 }
 
 /** A copy that also states whether the request can have had an effect. Several requests may share the original. */

@@ -3,7 +3,10 @@
 import { shareClass, sharedByCopies } from "../copies.js";
 import { because, HillockError, type Cause, type ErrorName } from "../errors.js";
 
-/** A step has failed for good. `code` and `text` are those of its last error. If you do not catch it, the task becomes a dead letter. */
+/**
+ * A step has failed for good. If you do not catch it, the task becomes a dead letter. `code`, `text`, `exceptionClass` and `remoteStack`
+ * describe its last error. The error itself is not kept, because a replay could not throw it again.
+ */
 export class StepFailed extends HillockError {
   constructor(readonly step: string, code: ErrorName, text: string, readonly attempts: number) {
     super(code, text);

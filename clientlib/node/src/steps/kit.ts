@@ -8,7 +8,7 @@ import { errorOf, invalid, isError } from "../errors.js";
 import { checkOptions, milliseconds, taskHead, type SubmitOptions, type TaskOptions } from "../options.js";
 import { encodeHead } from "../submitter.js";
 import { Dedup, ErrorCode, PayloadKind, Redelivery, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
-import { classify, clip } from "../worker/failure.js";
+import { classify, withDetails } from "../worker/failure.js";
 import { isGenerator } from "../worker/run.js";
 import type { Handler } from "../worker/types.js";
 import { stepsOf } from "./api.js";
@@ -228,7 +228,8 @@ class MemoryTask implements TestTask {
     if (outcome.cancelled) return this.#tellParent(ChildEnd, { state: TaskState.Cancelled, code: ErrorCode.Cancelled });
 
     const { code, text } = classify(outcome.error, false);
-    this.#tellParent(ChildEnd, { state: code === ErrorCode.InvalidInput ? TaskState.Failed : TaskState.Dead, code, value: clip(text) });
+    const state = code === ErrorCode.InvalidInput ? TaskState.Failed : TaskState.Dead;
+    this.#tellParent(ChildEnd, { state, code, value: withDetails(text, outcome.error) });
   }
 
   #tellParent(kind: number, fields?: Partial<Entry>): void {

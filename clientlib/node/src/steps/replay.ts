@@ -9,7 +9,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { BlobRef } from "../blobs.js";
 import type { Codec } from "../codec.js";
 import { converted, type Payload } from "../definition.js";
-import { codeNumber, errorOf, HillockError, invalid, messageOf, type ErrorName } from "../errors.js";
+import { codeNumber, errorOf, failureOf, HillockError, invalid, messageOf, type ErrorName } from "../errors.js";
 import { enumName, ErrorCode, PayloadKind, StepKind, TaskState } from "../wire/index.js";
 import { Cancellation, type Step } from "./cancellation.js";
 import { checkName, entryOf, type Entry } from "./entries.js";
@@ -215,7 +215,9 @@ export class Replay {
     this.cancellation.noteOutcome(step);
     if (entry.state === Cancelled) throw cancellationAt(`step "${name}"`);
     if (entry.state !== Failed) return entry;
-    throw new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, Buffer.from(entry.value).toString(), entry.attempt);
+
+    const { message, details } = failureOf(entry.value);
+    throw Object.assign(new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, message, entry.attempt), details);
   }
 
   #owesAttempt({ name, mayBeCutOff = false }: Step): boolean {

@@ -7,7 +7,7 @@ import { HillockError, invalid, messageOf, RetryLater } from "../errors.js";
 import { checkOptions, integer } from "../options.js";
 import { onAbort, performance, startTimer } from "../timing.js";
 import { ErrorCode, StepKind, TaskState } from "../wire/index.js";
-import { classify, clip, RETRIED } from "../worker/failure.js";
+import { classify, clip, RETRIED, withDetails } from "../worker/failure.js";
 import { codecOf, entryOf, timeLeft, timeoutLeft, type Entry } from "./entries.js";
 import type { Replay, Work } from "./replay.js";
 import type { RunOptions } from "./types.js";
@@ -82,7 +82,7 @@ function failedAttempt(replay: Replay, { name, options }: Run, attempt: number, 
     const retried = !final && RETRIED.includes(code) && attempt < maxAttempts &&
       (code === ErrorCode.Transient || !retryIf || retryIf(error));
     replay.host.attemptFailed(`step "${name}" failed at attempt ${attempt}${retried ? "" : " and will not be retried"}: ${text}`, error);
-    if (!retried) return { ...entry, state: Failed };
+    if (!retried) return { ...entry, state: Failed, value: withDetails(text, error) };
 
     const delay = retryAfter || (backoff ? backoff(attempt, error) : Math.min(BACKOFF_MIN * 2 ** (attempt - 1), BACKOFF_MAX));
     return { ...entry, ref: BigInt(timeLeft("backoff", delay)) };

@@ -69,7 +69,7 @@ export function classify(error: unknown, isCall: boolean): Failure {
 }
 
 /** The message, followed by the class and the stack traces of the error and its causes. */
-function withDetails(text: string, error: unknown): Buffer {
+export function withDetails(text: string, error: unknown): Buffer {
   const stacks: string[] = [];
   type Thrown = { stack?: unknown; cause?: unknown } | null | undefined;
   for (let one = error as Thrown; one && stacks.length < CAUSES_MAX; one = one.cause as Thrown) {

@@ -1,7 +1,7 @@
 // StepTester, and the rules of replay that need exact times.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { currentContext, defineTask, PermanentError, type Context } from "../../src/index.js";
+import { currentContext, defineTask, PermanentError, type Context, type StepFailed } from "../../src/index.js";
 import { entryOf, type Suspension } from "../../src/steps/entries.js";
 import { History } from "../../src/steps/history.js";
 import { Scheduler } from "../../src/steps/scheduler.js";
@@ -58,6 +58,22 @@ test("a step is retried after 1 s, doubling up to 5 min", async () => {
   assert.equal(tester.elapsed, 15_000);
   await assert.rejects(tester.submit("a", 12).result(), { attempts: 12 });
   assert.equal(tester.elapsed, 15_000 + 511_000 + 600_000);
+});
+
+test("the class and the stack of a step's error are the same in a replay", async () => {
+  class CardDeclined extends PermanentError {}
+  const seen: unknown[] = [];
+  const tester = new StepTester().work("pay", async (_, { step }) => {
+    for (const thrown of [new CardDeclined("no funds"), new RangeError("too much")]) {
+      const error = await step.run(thrown.name, () => Promise.reject(thrown), { maxAttempts: 1 }).catch((failed: StepFailed) => failed);
+      seen.push([error.exceptionClass, error.text, error.remoteStack?.includes("kit.js")]);
+    }
+    await step.sleep("rest", DAY);
+  });
+
+  await tester.submit("pay", 1).result();
+  const once = [["CardDeclined", "no funds", true], ["RangeError", "RangeError: too much", true]];
+  assert.deepEqual(seen, [...once, ...once]);
 });
 
 test("the tester explains why a task cannot end", async () => {
