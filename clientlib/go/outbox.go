@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -19,7 +20,7 @@ import (
 )
 
 // Tx is a transaction of database/sql: a *sql.Tx, or a type that embeds one. A *sql.DB does not fit, because it would run the
-// statement outside your transaction.
+// statement outside your transaction. A type that replaces the placeholders $1, $2 and $3 does not work, so for Bun, pass tx.Tx.
 type Tx interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 	Commit() error // never called
@@ -157,10 +158,29 @@ func (t *TaskType[In, Out]) submitRow(
 
 	task := OutboxTask[Out]{name: t.name, schema: schema}
 	task.ID, task.transaction, err = write(ctx, query, schema+".submit($1::text, $2::bytea, $3::text::jsonb)::text", args)
+	if sqlState(err) == undefinedParameter {
+		err = fmt.Errorf("%w; the transaction has dropped the arguments, so pass the *sql.Tx inside it, such as tx.Tx of Bun", err)
+	}
 	if err != nil {
 		return OutboxTask[Out]{}, fmt.Errorf("cannot write %s to the outbox: %w", t.name, err)
 	}
 	return task, nil
+}
+
+const undefinedParameter = "42P02"
+
+// sqlState returns PostgreSQL's code from an error of pgx, lib/pq or Bun's pgdriver, and otherwise "".
+func sqlState(err error) string {
+	var withState interface{ SQLState() string }
+	if errors.As(err, &withState) {
+		return withState.SQLState()
+	}
+
+	var withFields interface{ Field(byte) string }
+	if errors.As(err, &withFields) {
+		return withFields.Field('C')
+	}
+	return ""
 }
 
 // outboxRow returns the quoted schema, and the arguments of its function submit.

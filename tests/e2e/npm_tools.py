@@ -28,7 +28,8 @@ def installed(name: str, *packages: str) -> pathlib.Path:
 
 def database_libraries() -> pathlib.Path:
     """The folder whose node_modules has the libraries with which applications reach PostgreSQL."""
-    return installed("database", "pg@8.23.1", "@types/pg@8.23.1", "knex@3.3.0", "drizzle-orm@0.45.4", "typeorm@1.1.4")
+    return installed("database", "pg@8.23.1", "@types/pg@8.23.1", "knex@3.3.0", "drizzle-orm@0.45.4", "typeorm@1.1.4",
+                     "postgres@4.4.0")
 
 
 def prisma() -> pathlib.Path:

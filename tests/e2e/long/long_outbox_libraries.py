@@ -41,7 +41,7 @@ def each_library_submits_only_in_its_transaction(scratch: pathlib.Path) -> None:
 
     libraries, prisma = npm_tools.database_libraries() / "node_modules", npm_tools.prisma() / "node_modules"
     toolchains.make_node_project(scratch)
-    for package in *(libraries / name for name in ("pg", "knex", "drizzle-orm", "typeorm")), prisma / "@prisma":
+    for package in *(libraries / name for name in ("pg", "postgres", "knex", "drizzle-orm", "typeorm")), prisma / "@prisma":
         (scratch / "node_modules" / package.name).symlink_to(package)
 
     (scratch / "schema.prisma").write_text(PRISMA_SCHEMA)

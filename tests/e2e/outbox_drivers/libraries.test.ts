@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { after, beforeEach, test } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
 import { drizzle } from "drizzle-orm/node-postgres";
+import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
 import { defineTask, submitIn, type Database } from "hillock";
 import knexOf from "knex";
 import pg from "pg";
@@ -18,11 +19,12 @@ const confirm = defineTask<string>("shop.confirm");
 const pool = new pg.Pool({ connectionString: url });
 const knex = knexOf({ client: "pg", connection: url });
 const db = drizzle(pool);
+const postgresJs = drizzleOnPostgresJs(url);
 const dataSource = await new DataSource({ type: "postgres", url }).initialize();
 const prisma = new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) });
 const patient = { maxWait: 120_000, timeout: 120_000 };
 
-after(() => Promise.all([pool.end(), knex.destroy(), dataSource.destroy(), prisma.$disconnect()]));
+after(() => Promise.all([pool.end(), postgresJs.$client.end(), knex.destroy(), dataSource.destroy(), prisma.$disconnect()]));
 beforeEach(() => pool.query("TRUNCATE hillock.outbox, orders"));
 
 async function inputs(): Promise<string[]> {
@@ -35,6 +37,7 @@ const transactions: Record<string, (body: Body) => Promise<void>> = {
   "the connection of knex": (body) => knex.transaction(async (trx) => body(await trx.client.acquireConnection())),
   Drizzle: (body) => db.transaction((tx) => body(fromDrizzle(tx))),
   "a savepoint of Drizzle": (body) => db.transaction((outer) => outer.transaction((tx) => body(fromDrizzle(tx)))),
+  "Drizzle on postgres.js": (body) => postgresJs.transaction((tx) => body(fromDrizzle(tx))),
   TypeORM: (body) => dataSource.transaction((manager) => body(manager)),
   Prisma: (body) => prisma.$transaction((tx) => body(fromPrisma(tx)), patient),
 };
@@ -68,6 +71,7 @@ test("a pool, or knex, Drizzle or Prisma outside a transaction, is refused and w
   const outside: Record<string, unknown> = {
     "a pool": pool, knex, Drizzle: db, Prisma: prisma,
     "wrapped knex": fromKnex(knex), "wrapped Drizzle": fromDrizzle(db), "wrapped Prisma": fromPrisma(prisma),
+    "wrapped Drizzle on postgres.js": fromDrizzle(postgresJs),
   };
 
   for (const [name, object] of Object.entries(outside)) {
@@ -135,7 +139,7 @@ test("a wait can poll through each library", async () => {
     SELECT seq, lane, created_at, id, 'failed', 'the reason', type, options, payload FROM moved`);
 
   const noBroker = { task: () => assert.fail("the row has no task") };
-  for (const source of [dataSource, fromKnex(knex), fromDrizzle(db), fromPrisma(prisma)]) {
+  for (const source of [dataSource, fromKnex(knex), fromDrizzle(db), fromDrizzle(postgresJs), fromPrisma(prisma)]) {
     await assert.rejects(row.task(noBroker, source), { code: "PERMANENT", message: /the reason/ });
   }
 });

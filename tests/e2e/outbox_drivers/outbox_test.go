@@ -98,6 +98,22 @@ func TestAMistakeThatOnlyTheSQLFunctionFindsIsAnErrorOfTheDriverAndAbortsTheTran
 	}
 }
 
+// formattingTx puts arguments only in the place of question marks, as the transaction of Bun does.
+type formattingTx struct{ *sql.Tx }
+
+func (tx formattingTx) QueryRowContext(ctx context.Context, query string, _ ...any) *sql.Row {
+	return tx.Tx.QueryRowContext(ctx, query)
+}
+
+func TestATransactionThatDropsTheArgumentsGetsAdvice(t *testing.T) {
+	tx := must(db.Begin())
+	defer tx.Rollback()
+	_, err := next.SubmitTx(ctx, formattingTx{tx}, 1)
+	if cause := new(pq.Error); !errors.As(err, &cause) || !strings.Contains(err.Error(), "pass the *sql.Tx inside it") {
+		t.Fatal(err)
+	}
+}
+
 // countingTx has the methods of a pgx.Tx.
 type countingTx struct {
 	tx      *sql.Tx
