@@ -293,6 +293,7 @@ int replay_continue(struct replay *r, struct span value)
 		{ .kind = STEP_CONTINUE, .state = TASK_DONE, .ref = r->journal.generation },
 		span_str("continue"),
 		value,
+		0,
 	};
 	uint64_t arrivals;
 	const int code = record(r, entry, buf_span(&unread), &arrivals);
