@@ -92,7 +92,6 @@ struct hot {
 	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
 	bool awaits_start : 1;          /* (v) it does not run before its Start is answered */
 	bool unsure : 1;                /* (v) a possible run has used an attempt without a failure; a lease note restores it */
-	bool lost_worker : 1;           /* an attempt has failed because its worker was lost: start.h */
 	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */
@@ -120,6 +119,7 @@ struct hot {
 	};
 	uint32_t lease_mark;            /* while it is leased: see flow/hooks.h. 0 for a plain task in a queue without flow control */
 	uint8_t returned_to;            /* enum returned_to, while it is in a returned list */
+	bool lost_worker : 1;           /* durable: an attempt has failed because its worker was lost: start.h */
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
 
