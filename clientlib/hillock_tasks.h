@@ -33,6 +33,7 @@ struct hlk_task_filter {
 	char *unreached;
 	const char *cause; /* of a hlk_dead_row: selects the dead letters that it counts. It needs the state "dead" */
 	uint64_t by_cause; /* not 0: hlk_dlq_count makes a row for each cause, and not for each error text. Other functions ignore it */
+	uint64_t skips_scratch; /* not 0: hlk_task_find without a queue leaves out the finished tasks of scratch queues */
 };
 /* As hlk_task_list, with a filter. The broker examines at most 1000 tasks for a page, so a page may be short or empty. The list ends only
  * when *cursor is 0. */

@@ -426,7 +426,7 @@ static enum err list_state(struct ask *a, enum task_state state, bool bodies, bo
 		return ERR_OK;
 	uint32_t limit = a->m->verb == VERB_TASK_FIND && a->m->limit > 0 ? LIST_MAX : MIN_OF(a->m->limit, (uint32_t)LIST_MAX);
 	const struct task_listing listing = { .queue = queue, .state = state, .descending = a->m->newest_first, .cursor = a->m->cursor,
-					      .limit = limit, .skips_scratch = task_list_skips_scratch(a->c->session, a->m) };
+					      .limit = limit, .skips_scratch = a->m->skips_scratch };
 	uint32_t count = tasks_listing(a->s->tasks, &listing, tasks, &next);
 	shard_looks(a->s, count);
 	return reply_known(a, tasks, count, true, bodies, next);

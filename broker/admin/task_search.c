@@ -60,15 +60,10 @@ void task_set_queue(const struct session *session, struct span queue, struct tas
 	info->vnet = needs_no_vnet ? span_of(NULL, 0) : vnet_of(queue);
 }
 
-bool task_list_skips_scratch(const struct session *session, const struct msg_request *m)
-{
-	return (session->features & FEATURE_SCRATCH) != 0 && task_list_is_plain(m);
-}
-
 bool task_is_left_out(const struct session *session, const struct msg_request *m, const struct task_info *info)
 {
 	const bool has_finished = info->state >= TASK_DONE && info->state != TASK_DEAD;
-	if (!has_finished || !task_list_skips_scratch(session, m))
+	if (!has_finished || !m->skips_scratch || m->name.len > 0)
 		return false;
 
 	const struct shard *s = session->shard;
@@ -316,7 +311,7 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 		.state = (enum task_state)m->state,
 		.descending = m->newest_first,
 		.by_head = filters_by_head(m),
-		.skips_scratch = task_list_skips_scratch(x->conn->session, m),
+		.skips_scratch = m->skips_scratch && m->name.len == 0,
 		.archived_from = history_complete_from_task(s->history),
 		.cursor = m->cursor,
 		.limit = m->verb == VERB_TASK_FIND ? TASK_PAGE_MAX : limit,
@@ -427,7 +422,7 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 	struct msg_request filter = *m;
 	if (m->verb != VERB_TASK_FIND) /* TaskList has no filters but these */
 		filter = (struct msg_request){ .verb = m->verb, .name = m->name, .state = m->state, .cursor = m->cursor,
-					       .limit = m->limit, .newest_first = m->newest_first };
+					       .limit = m->limit, .newest_first = m->newest_first, .skips_scratch = m->skips_scratch };
 
 	if (x && !x->rows.search)
 		page_begin(x, &filter, queue);

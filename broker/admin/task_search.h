@@ -43,8 +43,5 @@ enum err task_search_unmatchable(struct conn *c, const struct msg_request *m, ui
 				 struct task_page *page) MUST_CHECK;
 /* Sets the queue and the namespace of a row from the queue's full name. */
 void task_set_queue(const struct session *session, struct span queue, struct task_info *info);
-/* A plain list leaves out the finished tasks of scratch queues, but only for a client that knows the setting. An older one selects the
- * tasks for an erasure with such a list. */
-bool task_list_skips_scratch(const struct session *session, const struct msg_request *m);
-/* Finds those of them that memory knows. The history skips its own. */
+/* Does REQUEST.skips_scratch leave out this task, which memory knows? The history skips its own. */
 bool task_is_left_out(const struct session *session, const struct msg_request *m, const struct task_info *info);

@@ -254,7 +254,10 @@ static bool is_special(const struct tasks *t, uint64_t task, const struct hot *h
 	if (h)
 		return is_of(class_queue(h->class), queue) &&
 		       (state == TASK_UNKNOWN || (h->final != TASK_UNKNOWN ? h->final : h->state) == state);
-	return state >= TASK_DONE && state < TASK_DEAD && r->task == task && r->state == state && recent_is_listed(t, r, queue, skips_scratch);
+
+	const bool wants_outcomes = state >= TASK_DONE && state < TASK_DEAD;
+	const bool has_wanted_outcome = r->task == task && r->state == state;
+	return wants_outcomes && has_wanted_outcome && recent_is_listed(t, r, queue, skips_scratch);
 }
 
 /* A search looks at no more than this for one page: a large backlog must not block the loop. */

@@ -467,24 +467,8 @@ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	r.limit = limit ? limit : 100;
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
+	r.skips_scratch = filter->skips_scratch != 0;
 	struct task_rows rows = { each, ctx, cursor, filter->history_from_ms, filter->unreached };
-	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
-}
-
-int erase_find(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
-{
-	enum { PAGE_TASKS = 1000 };
-	const bool has_queue = filter->queue && filter->queue[0];
-	const bool has_cause = filter->cause && filter->cause[0]; /* only dead letters have one */
-	if (has_queue || has_cause || !(c->session.features & FEATURE_SCRATCH))
-		return hlk_task_find(c, filter, PAGE_TASKS, cursor, each, ctx);
-
-	struct msg_request r;
-	int code = filter_request(c, filter, &r);
-	r.verb = VERB_TASK_FIND; /* unlike TaskList, it leaves nothing out */
-	r.limit = PAGE_TASKS;
-	r.cursor = *cursor;
-	struct task_rows rows = { each, ctx, cursor, NULL, filter->unreached };
 	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
 }
 

@@ -31,7 +31,8 @@ static bool has_outcome_only_in_memory(struct hlk *client)
 	struct search search = { 0 };
 
 	for (size_t i = 0; i < COUNT_OF(states) && !search.found; i++) {
-		struct hlk_task_filter filter = { .state = states[i], .newest_first = true, .history_from_ms = &search.history_from_ms };
+		struct hlk_task_filter filter = { .state = states[i], .newest_first = true, .history_from_ms = &search.history_from_ms,
+						  .skips_scratch = 1 };
 		uint64_t cursor = 0;
 		for (int page = 0; page < PAGES_MAX && !search.found; page++) {
 			int code = hlk_task_find(client, &filter, PAGE_ROWS, &cursor, find_unarchived, &search);

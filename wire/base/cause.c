@@ -38,7 +38,9 @@ bool cause_is_valid(struct cause cause)
 
 	for (size_t i = 0; i < cause.reason.len; i++) {
 		const uint8_t byte = cause.reason.data[i];
-		if ((byte < 'a' || byte > 'z') && (byte < '0' || byte > '9') && byte != '_')
+		const bool is_letter = byte >= 'a' && byte <= 'z';
+		const bool is_digit = byte >= '0' && byte <= '9';
+		if (!is_letter && !is_digit && byte != '_')
 			return false;
 	}
 

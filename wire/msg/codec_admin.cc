@@ -50,6 +50,7 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->force = m->force();
 	out->held = m->held();
 	out->unique_key = text_of(m->unique_key());
+	out->skips_scratch = m->skips_scratch();
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -310,7 +311,7 @@ static void write(builder &b, const struct msg_request *m)
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
 				   m->attempt, m->epoch, m->partial, m->last_attempt, static_cast<hw::PayloadKind>(m->payload_kind),
 				   message_key, submitter, m->for_display, m->asks_for_steps, running, from_step, token,
-				   unreached, m->force, m->held, unique_key));
+				   unreached, m->force, m->held, unique_key, m->skips_scratch));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)

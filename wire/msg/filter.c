@@ -42,8 +42,3 @@ bool task_info_fits(const struct task_info *task, const struct msg_request *filt
 	       task->submitted_ms >= filter->from_ms && (filter->to_ms == 0 || (task->submitted_ms > 0 && task->submitted_ms < filter->to_ms)) &&
 	       worker_fits(task, filter->worker) && head_fits(task->head, filter);
 }
-
-bool task_list_is_plain(const struct msg_request *m)
-{
-	return m->verb == VERB_TASK_LIST && m->name.len == 0 && !m->unmatchable;
-}

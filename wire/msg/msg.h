@@ -197,6 +197,7 @@ struct msg_request {
 	struct span header, worker, flow_key, target, payload; bool newest_first, has_payload, unmatchable, partial, last_attempt;
 	uint8_t payload_kind; struct span message_key, submitter; bool for_display, asks_for_steps;
 	struct span running, from_step, token;
+	bool skips_scratch;
 	uint32_t attempt, epoch;
 	struct span unreached, unique_key; bool force, held;
 };
@@ -222,8 +223,6 @@ struct task_info {
 };
 /* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
 bool task_info_fits(const struct task_info *task, const struct msg_request *filter);
-/* Is it a list of tasks with no filter but a state? That leaves out the finished tasks of scratch queues. */
-bool task_list_is_plain(const struct msg_request *m);
 struct queue_info {
 	struct span name; bool paused; struct queue_settings settings;
 	uint64_t ready, leased, scheduled, dead;

@@ -8,8 +8,6 @@
 bool erase_has_rest(const struct hlk *c);
 /* Has each node erase those of these tasks that match. Their number is not known. */
 int erase_rest(struct hlk *c, const struct hlk_task_filter *filter) MUST_CHECK;
-/* One page as of hlk_task_find, but always with the finished tasks of scratch queues. */
-int erase_find(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx) MUST_CHECK;
 /* One page of the finished tasks whose results a search can miss: matches, and those without a submission, which have no type. */
 int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each,
 			   void *ctx) MUST_CHECK;

@@ -9,8 +9,8 @@ from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 
 DEFAULTS = {"history": "0", "queue_retention": "0"}  # of hillockd, instead of those of the tests
 WARNING = "can push finished tasks out"
-LISTS = [["--state", "done"], ["--state", "done", "--newest"], ["--state", "cancelled"], ["--state", "cancelled", "--newest"],
-         ["--newest"], [], ["--queue", "mail", "--state", "done"]]
+LISTS = [["--state", "done"], ["--state", "done", "--newest"], ["--state", "done", "--from", "1h"], ["--state", "cancelled"],
+         ["--state", "cancelled", "--newest"], ["--newest"], [], ["--queue", "mail", "--state", "done"]]
 
 
 def finish_a_task(broker: Broker) -> int:
@@ -53,7 +53,7 @@ def a_filter_finds_its_tasks_and_a_named_queue_stays_ordinary(scratch: pathlib.P
         return len(broker.ask("task", "ls", "--state", "done", *options))
 
     bench(broker, "task", "--history", "1h", "-n", 5)
-    equal((done(), done("--from", "1h")), (1, 6), "the tasks without and with a filter")
+    equal((done(), done("--type", "bench.*")), (1, 5), "the tasks without and with a filter")
 
     bench(broker, "task", "-q", "mail", "--yes", "-n", 5)
     equal(done(), 6, "the tasks after a run in a user's queue")
@@ -73,6 +73,12 @@ def a_run_that_is_cut_short_leaves_nothing_in_the_lists(scratch: pathlib.Path) -
         run.end(number)
         wait_until(lambda: not open_tasks() and len(broker.ask("queue", "ls")) == 1, "the cleanup")
         equal(lists(broker), before, f"the lists after {words}")
+
+    # A user's queue is no scratch queue, so the tasks that the cleanup cancels there are listed.
+    run = Process([HILLOCK, "--server", broker.url, "bench", "submit", "-q", "mail", "--yes", "-n", "100M", "--rate", 500])
+    wait_until(open_tasks, "the run")
+    run.end(signal.SIGTERM)
+    equal((open_tasks(), lists(broker)[0]), (0, before[0]), "what a run in a user's queue leaves open, and the done tasks")
 
 
 def the_history_keeps_an_outcome_over_a_large_benchmark(scratch: pathlib.Path) -> None:

@@ -50,7 +50,7 @@ def any_filter_finds_the_tasks_of_a_scratch_queue(scratch: pathlib.Path) -> None
     equal(listed(broker, "--state", "done"), [ordinary], "a list of one state")
     for search in ["--queue", "trial"], ["--type", "try.*"], ["--header", "user=7"]:
         equal(listed(broker, "--state", "done", *search), trials, f"a search with {search}")
-    equal(listed(broker, "--state", "done", "--from", "1h"), [ordinary, *trials], "a search by time")
+    equal(listed(broker, "--state", "done", "--from", "1h"), [ordinary], "a list of one period")
 
     equal(broker.ask("task", "erase", "--header", "user=7", "--yes")["erased"], 2, "erased tasks")
     equal(listed(broker, "--header", "user=7"), [], "what the erasure has left")
@@ -58,7 +58,8 @@ def any_filter_finds_the_tasks_of_a_scratch_queue(scratch: pathlib.Path) -> None
 
 def an_erasure_misses_no_task_of_a_scratch_queue(scratch: pathlib.Path) -> None:
     """Without a history or a retention, the broker has only the outcome and the submission."""
-    for number, (history, selection) in enumerate(itertools.product(["1d", "0"], [["--state", "done"], ["--header", "user=7"]])):
+    selections = ["--state", "done"], ["--from", "1h"], ["--header", "user=7"]
+    for number, (history, selection) in enumerate(itertools.product(["1d", "0"], selections)):
         broker = Broker(scratch / f"data{number}", history=history)
         broker.run("queue", "create", "trial", "--scratch", "on")
         trials = [finish(broker, "try.v1.It", "trial", "--header", "user=7", *options) for options in ([], ["--retention", "1h"])]

@@ -1,6 +1,7 @@
 """What operators see of a task with steps, and how they send it messages. Usage: BUILD_DIR [TEST...]"""
 
 import json
+import math
 import pathlib
 import select
 import signal
@@ -19,6 +20,7 @@ from terminal import run_on_terminal, screen_width
 from wire import CODES
 
 HOUR_MS = 3_600_000
+ROUNDING_MS = 2  # the broker rounds up its clock, and the time that its turn has taken
 TRANSIENT, PERMANENT = CODES["TRANSIENT"], CODES["PERMANENT"]
 KEEP = {"history": "1h", "failure_history": "1h"}
 
@@ -58,6 +60,7 @@ def order(w: World) -> tuple[Client, dict[str, Any], int]:
 def each_step_is_shown_once(scratch: pathlib.Path) -> None:
     w = World(scratch, {})
     worker, ref, child = order(w)
+    recorded_ms = math.ceil(time.time() * 1000)
     suspend(worker, ref, ("Sleep", "rest"), ("Receive", "approval"), delay_ms=HOUR_MS, arrivals=3)
     task, shown = ref["task"], w.broker.ask("task", "show", ref["task"])
     equal(steps_of(shown, "name", "kind", "state", "attempts", "code", "value"), [
@@ -70,7 +73,7 @@ def each_step_is_shown_once(scratch: pathlib.Path) -> None:
     equal((ship["child"], ship["child_state"], ship["error"]), (child, "dead", "out of stock"), "the child")
     equal((render["ended_ms"] - render["started_ms"], render["value_truncated"]), (5000, True), "a long step with a long value")
     equal((rest["ended_ms"], "due_ms" in approval), (0, False), "the open waits")
-    assert 0 < rest["due_ms"] - rest["started_ms"] - HOUR_MS < 1000, rest  # a sleep counts from the end of its millisecond
+    assert rest["started_ms"] < rest["due_ms"] - HOUR_MS <= recorded_ms + ROUNDING_MS, rest
     assert abs(rest["started_ms"] - time.time() * 1000) < HOUR_MS, rest
     equal([(m["topic"], m["value"]) for m in shown["unread_messages"]], [("other\u202e", "never read")], "the inbox")
 

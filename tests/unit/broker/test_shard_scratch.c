@@ -22,30 +22,17 @@ static void remove_queue(struct realm *r)
 	ask(r, VERB_QUEUE_REMOVE, -1);
 }
 
-/* Asks as a client that knows the setting, which r->c does not. */
-static uint32_t find_knowing(struct realm *r, struct msg_request m)
-{
-	struct client c;
-	client_dial(&c, &r->w);
-	c.features = FEATURE_SCRATCH;
-	client_hello(&c, ++r->sessions);
-	(void)client_expect(&c, FRAME_WELCOME);
-
-	const uint32_t count = find_as(r, &c, m);
-	client_free(&c);
-	return count;
-}
-
-#define LIST(r, ...) find_knowing(r, (struct msg_request){ .verb = VERB_TASK_LIST, __VA_ARGS__ })
+#define LIST(r, ...) FIND(r, .verb = VERB_TASK_LIST, .skips_scratch = true, __VA_ARGS__)
 
 static void assert_lists(struct realm *r, uint32_t plain, uint32_t all)
 {
 	assert_int_equal(LIST(r, .newest_first = true), plain);
 	assert_int_equal(LIST(r, .state = TASK_DONE), plain);
 	assert_int_equal(LIST(r, .state = TASK_DONE, .newest_first = true, .limit = 2), plain);
+	assert_int_equal(FIND(r, .verb = VERB_TASK_FIND, .state = TASK_DONE, .from_ms = 1, .skips_scratch = true), plain);
 
-	/* An erasure selects with these two: the first in this version, the second in the releases. */
-	assert_int_equal(find_knowing(r, (struct msg_request){ .verb = VERB_TASK_FIND, .state = TASK_DONE }), all);
+	/* An erasure selects with these. */
+	assert_int_equal(FIND(r, .verb = VERB_TASK_FIND, .state = TASK_DONE, .from_ms = 1), all);
 	assert_int_equal(FIND(r, .verb = VERB_TASK_LIST, .state = TASK_DONE), all);
 
 	assert_int_equal(FIND(r, .name = span_str(QUEUE)), all);
@@ -89,7 +76,7 @@ static void outcomes_that_only_memory_has_are_left_out_too(void **state)
 	assert_int_equal(LIST(r, .state = TASK_DONE), 0);
 	assert_int_equal(LIST(r, .state = TASK_DONE, .name = span_str(QUEUE)), 3);
 	assert_int_equal(FIND(r, .verb = VERB_TASK_LIST, .state = TASK_DONE), 3);
-	assert_int_equal(find_knowing(r, (struct msg_request){ .state = TASK_DONE, .type = span_str(QUEUE) }), 3);
+	assert_int_equal(FIND(r, .state = TASK_DONE, .type = span_str(QUEUE)), 3);
 
 	ask(r, VERB_QUEUE_SET, 0);
 	assert_int_equal(LIST(r, .state = TASK_DONE), 3);

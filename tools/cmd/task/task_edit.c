@@ -174,13 +174,14 @@ static int check_namespaces(const struct edit *x)
 /* Adds the matches that the client finds. A task that changes its state meanwhile is found if it moves to a later one. */
 static int search(struct edit *x)
 {
+	enum { PAGE_TASKS = 1000 };
 	struct hlk_task_filter filter = x->filter;
 	int code = HLK_OK;
 	for (const char *const *state = x->states; *state && code == HLK_OK; state++) {
 		uint64_t cursor = 0;
 		filter.state = *state;
 		do
-			code = erase_find(x->cli->client, &filter, &cursor, select_row, x);
+			code = hlk_task_find(x->cli->client, &filter, PAGE_TASKS, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
 	}
 

@@ -59,6 +59,17 @@ static int find_failing(struct cli *cli, const struct hlk_task_filter *filter, u
 	return code;
 }
 
+/* A state or a time does not say which tasks someone is after, but any other filter does. */
+static bool looks_for_something(const struct hlk_task_filter *filter)
+{
+	const char *const texts[] = { filter->type,   filter->key,    filter->group,   filter->text,
+				      filter->header, filter->worker, filter->flow_key };
+	for (size_t i = 0; i < COUNT_OF(texts); i++)
+		if (texts[i] && texts[i][0])
+			return true;
+	return filter->code != 0;
+}
+
 static int list_tasks(struct cli *cli, const char *queue, const char *state, const char *cause, bool newest_first, bool only_failing)
 {
 	uint64_t page_from_ms = 0, from_ms = 0;
@@ -68,6 +79,8 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, con
 	int code = filter_read(cli, &filter);
 	if (code != CLI_OK)
 		return code;
+	filter.skips_scratch = !looks_for_something(&filter);
+
 	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
 	do {
 		code = only_failing ? find_failing(cli, &filter, &cursor)

@@ -415,6 +415,7 @@ type Request struct {
 	Force        bool
 	Held         bool
 	UniqueKey    string
+	SkipsScratch bool
 }
 
 func NewRequest() (m Request) {
@@ -465,6 +466,7 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 34, &m.AsksForSteps)
 	boolean(c, 39, &m.Force)
 	boolean(c, 40, &m.Held)
+	boolean(c, 42, &m.SkipsScratch)
 }
 
 type QueueInfo struct {

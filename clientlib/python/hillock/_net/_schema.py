@@ -143,7 +143,7 @@ table Request { verb:Verb; name:string; tasks:[ulong]; state:TaskState; cursor:u
   worker:string; flow_key:string; target:string; payload:[ubyte]; has_payload:bool; unmatchable:bool;
   attempt:uint; epoch:uint; partial:bool; last_attempt:bool; payload_kind:PayloadKind; message_key:string;
   submitter:string; for_display:bool; asks_for_steps:bool; running:string; from_step:string; token:string;
-  unreached:string; force:bool; held:bool; unique_key:string; }
+  unreached:string; force:bool; held:bool; unique_key:string; skips_scratch:bool; }
 enum Compensation : ubyte { None = 0, Unfinished, Done, Failed }
 table AttemptInfo { attempt:uint; time_ms:ulong; code:ushort; app_code:uint; worker:string; text:string;
   host:string; pid:uint; }

@@ -372,6 +372,7 @@ export interface Request {
   force: boolean;
   held: boolean;
   uniqueKey: string;
+  skipsScratch: boolean;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -419,6 +420,7 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.scalar("force", fb.bool, false),
   fb.scalar("held", fb.bool, false),
   fb.optional("uniqueKey", fb.text),
+  fb.scalar("skipsScratch", fb.bool, false),
 ]);
 
 export interface QueueInfo {
