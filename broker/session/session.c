@@ -16,6 +16,7 @@
 #include <stdarg.h>
 
 #include "broker/ownership/cells.h"
+#include "broker/tasks/flow/flow.h"
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 
@@ -188,6 +189,9 @@ void session_detach(struct conn *c)
 	struct shard *s = c->s;
 	ENSURE(session->conn == c);
 	session_lost(session, "connection closed");
+	if (session->holder)
+		flow_holder_away(s->tasks, session->holder, s->clock.wall_ms - (s->clock.now_ms - c->in_ms));
+
 	FEATURES_CALL(s, detached, session);
 	session->conn = NULL;
 	c->session = NULL;

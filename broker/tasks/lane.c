@@ -136,6 +136,8 @@ void view_take(struct tasks *t, struct hot *h)
 	case PLACE_DEAD: hot_unlink(&q->dead_letters, h); break;
 	case PLACE_HELD:
 		ENSURE(h->holder && h->holder->leases > 0);
+		if (h->unattended)
+			flow_lease_abandoned(t, h);
 		hot_unlink(&h->holder->held, h);
 		h->holder->leases--;
 		h->holder = NULL;
@@ -154,6 +156,7 @@ static void lease_unmark(struct tasks *t, struct hot *h)
 	if (q->flow)
 		flow_lease_ended(t, q, h);
 	h->lease_mark = 0;
+	h->unattended = false;
 }
 
 void view_leave(struct tasks *t, struct hot *h)

@@ -120,6 +120,7 @@ struct hot {
 	uint32_t lease_mark;            /* while it is leased: see flow/hooks.h. 0 for a plain task in a queue without flow control */
 	uint8_t returned_to;            /* enum returned_to, while it is in a returned list */
 	bool lost_worker : 1;           /* durable: an attempt has failed because its worker was lost: start.h */
+	bool unattended;                /* (v) a lease whose worker is not connected: flow/leases.c */
 };
 _Static_assert(offsetof(struct hot, ready_ms) == 64 && sizeof(struct hot) == 192, "the first cache line is what it says");
 
@@ -285,6 +286,7 @@ struct holder {
 	bool has_reported;              /* until then, no library defers a start */
 	uint8_t heard;                  /* enum holder_heard */
 	uint64_t asked_ms;              /* when the latest PING that it has answered was sent */
+	uint64_t away_ms;               /* when it was last heard on a connection that has ended */
 	struct holder *before, *behind; /* of those: see struct leases */
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
 	struct process_info process;    /* borrowed: where its client runs */

@@ -41,6 +41,8 @@ static void hold(struct conn *c, const struct msg_serve *m)
 		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
 	if (m->has_held)
 		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
+	flow_holder_back(s->tasks, holder);
+
 	bool awaits = m->held_count > 0 && m->count > 0;
 	for (uint32_t i = 0; awaits && i < m->count; i++)
 		awaits = m->entries[i].awaits_start;

@@ -88,3 +88,7 @@ enum err flow_exceptions_get(struct tasks *t, struct span section, char text[256
 bool flow_has_levels(const struct tasks *t);
 void flow_levels_put(const struct tasks *t, struct buf *out);
 enum err flow_levels_get(struct tasks *t, struct span section, char text[256]) MUST_CHECK;
+
+/* The holder's connection has ended, and was last heard at `heard_ms`. A fair queue does not charge the wait for its return as work. */
+void flow_holder_away(struct tasks *t, struct holder *holder, uint64_t heard_ms);
+void flow_holder_back(struct tasks *t, struct holder *holder); /* after it has said which leases it still has */

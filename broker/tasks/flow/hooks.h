@@ -11,6 +11,7 @@ enum { MARK_SLOT = 0xffff, MARK_COUNTED = 1 << 16, MARK_LENDS = 1 << 17 };
 enum { MARK_WORKING = 1 << 18, MARK_REPORTED = 1 << 19, MARK_TIME_SHIFT = 20, REPORT_TIME_MS = 1 << (32 - MARK_TIME_SHIFT) };
 static inline void flow_lease_reported(struct hot *h, uint64_t now_ms)
 {
+	h->unattended = false;
 	if (h->lease_mark & MARK_COUNTED)
 		h->lease_mark = (h->lease_mark & (MARK_REPORTED - 1)) | MARK_REPORTED | (uint32_t)(now_ms % REPORT_TIME_MS) << MARK_TIME_SHIFT;
 }
@@ -84,6 +85,7 @@ bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t
 void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_ms); /* the first `count` of t->peeked */
 void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms);
 void flow_lease_started(struct tasks *t, struct hot *h); /* does nothing unless it is counted, has started and goes on */
+void flow_lease_abandoned(struct tasks *t, const struct hot *h); /* an unattended one, while it still has its holder */
 void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h);
 
 /* ---- demand.c ---- */

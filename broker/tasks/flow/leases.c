@@ -1,5 +1,8 @@
 /* broker/tasks/flow/leases.c: counts leases, spends tokens, and charges worker time. Every lease begins in tasks_lease or limbo_enter and
- * ends in view_leave, and these are the only callers. */
+ * ends in view_leave, and these are the only callers.
+ *
+ * A lease is `unattended` while its worker has no connection. Nobody knows yet whether it runs, so its time does not count. If the worker
+ * returns with it, it has run all along. Otherwise it is charged up to the moment at which the worker was last heard. */
 #include "state.h"
 
 enum { KEEP_FROM_MS = 100, KEEP_MAX_MS = 10000 }; /* see key_lane.keep_ms */
@@ -135,6 +138,8 @@ struct key_lane *lane_of_lease(struct tasks *t, struct flow_queue *fq, const str
 	return noted && noted->task == h->task ? noted->lane : key_lane_get(t, fq, h->lease_mark & MARK_SLOT, class_priority(h->class), h->task);
 }
 
+static struct flow_queue *flow_of(const struct tasks *t, const struct hot *h) { return t->queues[class_queue(h->class) - 1]->flow; }
+
 static uint64_t working_since(const struct tasks *t, const struct hot *h)
 {
 	return h->leased_ms ? h->leased_ms + h->started_after - 1 : t->flow->restored_ms;
@@ -154,7 +159,7 @@ static void count_working(struct tasks *t, struct flow_queue *fq, struct hot *h)
 void flow_lease_started(struct tasks *t, struct hot *h)
 {
 	if (h->state == TASK_STARTED && h->started_after && !h->settling && (h->lease_mark & (MARK_COUNTED | MARK_WORKING)) == MARK_COUNTED)
-		count_working(t, t->queues[class_queue(h->class) - 1]->flow, h);
+		count_working(t, flow_of(t, h), h);
 }
 
 void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms)
@@ -169,15 +174,68 @@ void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64
 		     meter_of(q->flow, t->flow->restored_ms));
 	if (kl)
 		note_leases(t, kl, h->task, 1);
-	count_working(t, q->flow, h);
+
+	h->unattended = h->place == PLACE_LIMBO;
+	if (!h->unattended)
+		count_working(t, q->flow, h);
 	if (kl)
 		key_update(t, kl->key);
+}
+
+static void uncount_working(struct tasks *t, struct flow_queue *fq, struct hot *h)
+{
+	const uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
+	struct key_lane *kl = lane_of_lease(t, fq, h);
+	struct flow_lane *lane = flow_lane_get(t, fq, slot, priority);
+
+	h->lease_mark &= ~(uint32_t)MARK_WORKING;
+	usage_rest(&flow_account_get(t, fq, slot, priority)->usage, working_since(t, h));
+	usage_rest(&lane->usage, working_since(t, h));
+	usage_rest(kl ? &kl->usage : &lane->keyless, working_since(t, h));
+	if (kl)
+		key_update(t, kl->key);
+}
+
+void flow_holder_away(struct tasks *t, struct holder *holder, uint64_t heard_ms)
+{
+	holder->away_ms = heard_ms;
+	for (struct hot *h = holder->held.first; t->flow && h; h = h->next) {
+		if (h->settling || !(h->lease_mark & MARK_WORKING))
+			continue;
+
+		h->unattended = true;
+		uncount_working(t, flow_of(t, h), h);
+	}
+}
+
+void flow_holder_back(struct tasks *t, struct holder *holder)
+{
+	for (struct hot *h = holder->held.first; t->flow && h; h = h->next) {
+		const bool has_run = h->unattended && h->state == TASK_STARTED;
+		h->unattended = false;
+		if (has_run && !(h->lease_mark & MARK_WORKING))
+			count_working(t, flow_of(t, h), h);
+	}
+}
+
+void flow_lease_abandoned(struct tasks *t, const struct hot *h)
+{
+	struct flow_queue *fq = flow_of(t, h);
+	const uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
+	struct key_lane *kl = lane_of_lease(t, fq, h);
+	struct flow_lane *lane = flow_lane_get(t, fq, slot, priority);
+
+	const uint64_t worked = ms_between(working_since(t, h), h->holder->away_ms);
+	const struct meter m = meter_of(fq, t->flow->now_ms);
+	usage_charge(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), worked, m);
+	usage_charge(&lane->usage, 1, worked, m);
+	usage_charge(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, worked, m);
 }
 
 /* Waiting in a worker's prefetch buffer is not work, and neither is waiting for the commit of the result. */
 static uint64_t worked_ms(const struct tasks *t, const struct hot *h, uint64_t leased_ms)
 {
-	if (h->leased_ms && !h->started_after)
+	if (h->unattended || (h->leased_ms && !h->started_after))
 		return 0;
 	uint64_t start_ms = leased_ms + h->started_after - (h->started_after > 0);
 	uint64_t end_ms = h->settling ? t->time_ms : t->flow->now_ms;

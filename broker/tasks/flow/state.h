@@ -68,6 +68,8 @@ struct starts { uint32_t count; uint64_t tokens; bool in_turn /* it had the lowe
 /* *floor is the virtual time of all that compete with `u`. Time that `u` did not use before it is not saved up. */
 void usage_start(struct usage *u, double weight, double *floor, struct starts starts, struct meter m);
 void usage_work(struct usage *u, uint64_t started_ms); /* one of the running tasks has started */
+void usage_rest(struct usage *u, uint64_t started_ms); /* takes that back */
+void usage_charge(struct usage *u, double weight, uint64_t worked_ms, struct meter m);
 /* started_ms is what usage_work got, or NEVER if it was not called. worked_ms 0: the task never started. */
 void usage_end(struct usage *u, double weight, uint64_t started_ms, uint64_t worked_ms, struct meter m);
 

@@ -44,17 +44,27 @@ void usage_work(struct usage *u, uint64_t started_ms)
 	u->started_sum += started_ms;
 }
 
+void usage_rest(struct usage *u, uint64_t started_ms)
+{
+	u->working--;
+	u->started_sum -= started_ms;
+}
+
+void usage_charge(struct usage *u, double weight, uint64_t worked_ms, struct meter m)
+{
+	u->used += m.token_ms > 0 ? 0 : (double)worked_ms / weight;
+}
+
 void usage_end(struct usage *u, double weight, uint64_t started_ms, uint64_t worked_ms, struct meter m)
 {
 	ENSURE(u->running > 0);
 	u->running--;
-	if (started_ms != NEVER) {
-		u->working--;
-		u->started_sum -= started_ms;
-	}
+	if (started_ms != NEVER)
+		usage_rest(u, started_ms);
 	if (worked_ms == 0)
 		return;
-	u->used += m.token_ms > 0 ? 0 : (double)worked_ms / weight;
+
+	usage_charge(u, weight, worked_ms, m);
 	u->typical_ms += ((float)worked_ms - u->typical_ms) / (u->typical_ms > 0 ? 4.0F : 1.0F);
 }
 

@@ -66,6 +66,94 @@ TEST(a_result_that_waits_for_the_disk_is_not_charged_as_work)
 	assert_int_equal(take(), b + 1);
 }
 
+/* Runs `count` tasks of 10 ms, one at a time, and returns how many of them were before the task `end`. */
+static uint32_t turns_before(uint64_t end, uint32_t count)
+{
+	uint32_t turns = 0;
+	for (uint32_t i = 0; i < count; i++) {
+		const uint64_t task = take();
+		world_report(w, worker, task, REPORT_START, 0);
+		pass(10);
+		finish(task);
+		turns += task < end;
+	}
+	verify();
+	return turns;
+}
+
+/* Another worker starts the first task of key "a", and runs it for `ms`. *b is the first task of key "b". */
+static struct holder *start_elsewhere(uint64_t ms, uint64_t *b)
+{
+	struct holder *other = tasks_holder_new(w->t, NULL);
+	uint64_t task = 0;
+	SET(s.fair = FAIR_KEY, s.backoff_min_ms = 10, s.backoff_max_ms = 10);
+	(void)submit("a", BACKLOG);
+	assert_int_equal(world_lease(w, "q", other, 1, &task), 1);
+	world_report(w, other, task, REPORT_START, 0);
+	pass(ms);
+	*b = submit("b", BACKLOG);
+	return other;
+}
+
+static void lose(struct holder *holder)
+{
+	tasks_holder_lost(w->t, LOG(w), holder, w->now_ms);
+	world_flush(w);
+}
+
+TEST(the_wait_for_a_lost_worker_is_not_charged)
+{
+	uint64_t b;
+	struct holder *other = start_elsewhere(10, &b);
+	flow_holder_away(w->t, other, w->now_ms);
+	assert_in_range(turns_before(b, 300), 145, 155);
+
+	lose(other);
+	assert_in_range(turns_before(b, 100), 45, 55);
+}
+
+TEST(a_lost_worker_is_charged_until_it_was_last_heard)
+{
+	uint64_t b;
+	struct holder *other = start_elsewhere(15 * SECOND, &b);
+	flow_holder_away(w->t, other, w->now_ms - 14 * SECOND);
+	lose(other);
+
+	assert_in_range(turns_before(b, 95), 0, 2);
+	assert_in_range(turns_before(b, 100), 40, 55);
+}
+
+TEST(a_worker_that_returns_with_its_task_is_charged_for_all_of_it)
+{
+	uint64_t b, task;
+	struct holder *other = start_elsewhere(10, &b);
+	flow_holder_away(w->t, other, w->now_ms);
+	pass(SECOND);
+	flow_holder_back(w->t, other);
+	verify();
+
+	assert_int_equal(tasks_holder_list(other, &task, 1), 1);
+	world_report(w, other, task, REPORT_COMPLETE, 0);
+	lose(other);
+	assert_in_range(turns_before(b, 95), 0, 2);
+	assert_in_range(turns_before(b, 100), 40, 55);
+}
+
+TEST(the_wait_for_a_worker_after_a_restart_is_not_charged)
+{
+	SET(s.fair = FAIR_KEY);
+	(void)submit("a", BACKLOG);
+	world_report(w, worker, take(), REPORT_START, 0);
+	const uint64_t b = submit("b", BACKLOG);
+	for (int i = 0; i < 8; i++) /* until the log has its lease */
+		pass(SECOND / 4);
+
+	crash();
+	assert_true(tasks_wait_for_holders(w->t));
+	assert_in_range(turns_before(b, 400), 195, 205);
+	assert_in_range(turns_before(b, 400), 195, 205);
+}
+
 TEST(keys_with_equal_tasks_are_served_in_the_order_of_the_log_despite_prefetch)
 {
 	enum { KEYS = 10, TASKS = 600, PREFETCH = 25 };
@@ -160,6 +248,10 @@ int main(void)
 #define CASE(name) cmocka_unit_test_setup_teardown(test_##name, open_world, close_world)
 	const struct CMUnitTest tests[] = {
 		CASE(a_result_that_waits_for_the_disk_is_not_charged_as_work),
+		CASE(the_wait_for_a_lost_worker_is_not_charged),
+		CASE(a_lost_worker_is_charged_until_it_was_last_heard),
+		CASE(a_worker_that_returns_with_its_task_is_charged_for_all_of_it),
+		CASE(the_wait_for_a_worker_after_a_restart_is_not_charged),
 		CASE(keys_with_equal_tasks_are_served_in_the_order_of_the_log_despite_prefetch),
 		CASE(slow_and_fast_tenants_get_the_same_worker_time),
 		CASE(that_also_holds_for_one_worker_and_tasks_without_a_key),
