@@ -14,11 +14,12 @@ HLK_API void hlk_set_timeout(struct hlk *c, int timeout_ms);
 
 /* How a queue chooses among the matching workers that have free credit. Ties go to the most free credit, then round robin. */
 enum hlk_selection {
-	HLK_SELECT_CREDIT,      /* the worker with the most free credit; in a large fleet, one that has just run a quick task */
+	HLK_SELECT_CREDIT,      /* the worker with the most free credit */
 	HLK_SELECT_ROUND_ROBIN, /* the worker that has waited longest */
 	HLK_SELECT_CHEAPEST,    /* the worker with the lowest cost */
 	HLK_SELECT_HOT,         /* a worker whose hot set has the task's `hot` name */
 	HLK_SELECT_STICKY,      /* tasks with the same sticky key go to the same worker while it is free */
+	HLK_SELECT_RECENT,      /* as HLK_SELECT_CREDIT, but first a worker that has just completed a quick task */
 };
 
 /* The order within one priority: oldest first, or the submitting principals take turns by weight (see hlk_queue_weigh). With

@@ -52,8 +52,8 @@ static enum err tasks_get(struct state *x, struct span section, char text[256])
 {
 	enum err e = tasks_restore(x->tasks, section, text);
 	type_index_restored(x->type_index);
-	if (e == ERR_OK && tasks_has_scratch_queue(x->tasks))
-		x->format = MAX_OF(x->format, (uint32_t)FORMAT_SCRATCH);
+	if (e == ERR_OK && tasks_queues_need_format_6(x->tasks))
+		x->format = MAX_OF(x->format, (uint32_t)FORMAT_QUEUES);
 	return e;
 }
 

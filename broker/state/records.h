@@ -73,7 +73,7 @@ enum {
 	FORMAT_CLAIMS_2 = 5,     /* claims with a domain or several parts, and access tokens that name a person */
 	FORMAT_RETIRE = 5,       /* a group that is forgotten early */
 	FORMAT_STEPS_2 = 5,      /* what FEATURE_STEPS_2 adds */
-	FORMAT_SCRATCH = 6,      /* the queue setting */
+	FORMAT_QUEUES = 6,       /* the queue setting `scratch`, and the selection `recent` */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

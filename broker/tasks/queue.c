@@ -351,11 +351,14 @@ bool tasks_queue_is_scratch(const struct tasks *t, uint32_t queue)
 	return q->former_size > 0 ? q->was_scratch : q->settings.scratch != 0;
 }
 
-bool tasks_has_scratch_queue(const struct tasks *t)
+bool tasks_queues_need_format_6(const struct tasks *t)
 {
-	for (uint32_t queue = 1; queue <= t->queue_count; queue++)
-		if (tasks_queue_is_scratch(t, queue))
+	for (uint32_t queue = 1; queue <= t->queue_count; queue++) {
+		const struct queue *q = t->queues[queue - 1];
+		const bool is_removed = q->former_size > 0;
+		if (is_removed ? q->was_scratch : queue_settings_need_format_6(&q->settings))
 			return true;
+	}
 	return false;
 }
 

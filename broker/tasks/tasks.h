@@ -505,7 +505,7 @@ uint32_t tasks_list(struct tasks *t, uint32_t queue, enum task_state state, uint
 uint64_t tasks_oldest_ready_ms(struct tasks *t, uint32_t queue, uint64_t now_ms);
 /* The setting `scratch` of the queue with this number, which may be 0. A removed queue keeps it until another one gets its number. */
 bool tasks_queue_is_scratch(const struct tasks *t, uint32_t queue);
-bool tasks_has_scratch_queue(const struct tasks *t);
+bool tasks_queues_need_format_6(const struct tasks *t);
 /* Calls `each` for the first ready task of every lane, until it returns false. The tasks behind it have the same requirements. */
 void tasks_each_front(struct tasks *t, uint32_t queue, bool (*each)(void *ctx, uint32_t slot, uint64_t task), void *ctx);
 /* The last outcomes of a queue, at most 64. Volatile. A failed attempt and an expired task are failures; cancellations do not count. */

@@ -31,8 +31,9 @@ enum err tasks_propose_queue(struct tasks *t, struct log *log, struct span name,
 	struct queue_settings s = queue_settings_over(base, rates_completed(*settings));
 	if (!queue_settings_ok(&s, text) || !rates_ok(&s, text))
 		return ERR_INVALID_INPUT;
-	if (queue_settings_need_format_6(&s) && !tasks_may_write(t, FORMAT_SCRATCH)) {
-		(void)snprintf(text, 256, "a scratch queue needs version 0.6.0 on every node of the cluster; finish the upgrade first");
+	if (queue_settings_need_format_6(&s) && !tasks_may_write(t, FORMAT_QUEUES)) {
+		(void)snprintf(text, 256, "%s needs version 0.6.0 on every node of the cluster; finish the upgrade first",
+			       s.scratch ? "a scratch queue" : "the selection recent");
 		return ERR_UNSUPPORTED;
 	}
 	if (queue_settings_need_format_3(&s) && !tasks_may_write(t, FORMAT_FLOW)) {

@@ -23,7 +23,6 @@
 #include "wire/msg/head_again.h"
 
 enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000, NO_ROOM_RETRY_MS = 10 };
-enum { FREE_WORKERS_IN_TURN = 32 }; /* up to so many, free workers always take turns */
 
 /* ---- lists ---- */
 
@@ -45,12 +44,11 @@ static void make_runnable(struct shard *s, struct outlet *o)
 
 static bool needs_types(const struct consumer *x) { return x->group->sieve || x->group->types.text.len > 0; }
 
-/* In a large fleet, a worker's turn would come so seldom that its acknowledgements travel alone and its state has left the caches. So
- * quick tasks stay with the workers that have just run one (docs/adr/0070). */
+/* In a large fleet, a worker's turn comes so seldom that its acknowledgements travel alone and its state has left the caches. So a queue
+ * can ask that quick tasks stay with the workers that have just run one (docs/adr/0070). */
 static bool goes_first(const struct shard *s, const struct consumer *x)
 {
-	return x->session->warm && s->work->outlets[x->queue]->linked >= FREE_WORKERS_IN_TURN &&
-	       tasks_queue_selection(s->tasks, x->queue) == SELECT_CREDIT;
+	return x->session->warm && tasks_queue_selection(s->tasks, x->queue) == SELECT_RECENT;
 }
 
 /* Puts a bound entry into the bucket of its credit, where it may be in one. */

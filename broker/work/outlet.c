@@ -562,6 +562,7 @@ static uint64_t wanted(const struct outlet *o, const struct consumer *x, enum qu
 	case SELECT_STICKY: return draw(x, o->sticky);
 	case SELECT_ROUND_ROBIN: return UINT64_MAX - x->stamp;
 	case SELECT_CREDIT:
+	case SELECT_RECENT:
 	case SELECTIONS: break;
 	}
 	return 0;
@@ -594,7 +595,7 @@ static struct consumer *choose_wanted(struct outlet *o, const uint64_t *fits, en
 struct consumer *outlet_choose_among(struct shard *s, struct outlet *o, const uint64_t *fits)
 {
 	enum queue_selection selection = tasks_queue_selection(s->tasks, o->queue);
-	bool plain = selection == SELECT_CREDIT || (selection == SELECT_HOT && o->hot == 0) ||
+	bool plain = selection == SELECT_CREDIT || selection == SELECT_RECENT || (selection == SELECT_HOT && o->hot == 0) ||
 		     (selection == SELECT_STICKY && o->sticky == 0);
 	struct consumer *x = plain ? choose_credit(o, fits) : choose_wanted(o, fits, selection);
 	ENSURE(x != NULL);

@@ -36,6 +36,7 @@ const (
 	SelectCheapest                    // The worker with the lowest HandlerOptions.Cost.
 	SelectHot                         // A worker that has the value of WithHot in HandlerOptions.Hot.
 	SelectSticky                      // The same worker for equal values of WithSticky.
+	SelectRecent                      // As SelectMostCredit, but first a worker that has just completed a quick task.
 )
 
 // HistoryPayload selects which tasks keep their payload in the history.

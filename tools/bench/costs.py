@@ -102,7 +102,8 @@ def workers(options: argparse.Namespace) -> None:
 
     def run(broker: Broker, size: int, tasks: int) -> tuple[float, float, float]:
         before = counters.segments_sent()
-        result = broker.bench(f"fleet -P 100 -W {size} -n {tasks} {KEEP}")
+        broker.ask(f"queue create fleet-{size} --selection recent {KEEP}")
+        result = broker.ask(f"bench fleet -P 100 -W {size} -n {tasks} --queue fleet-{size} --yes")
         counters.wait_until_idle(broker.pid)
         return result["tasks_per_s"], result["broker_cpu_s_per_million"], counters.segments_sent() - before
 

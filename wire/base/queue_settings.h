@@ -37,7 +37,7 @@
 	  "A task expires if it has not started within this time") \
 	X(retention_ms, 0, DURATION, long, 0, INT64_MAX, "retention", "retention", "retention", "only for a submitter that waits", \
 	  "How long a result is stored, unless the task sets its own retention") \
-	X(selection, 0, CHOICE, int, 0, SELECTIONS - 1, "selection", "selection", "selection", "credit|round-robin|cheapest|hot|sticky", \
+	X(selection, 0, CHOICE, int, 0, SELECTIONS - 1, "selection", "selection", "selection", "credit|round-robin|cheapest|hot|sticky|recent", \
 	  "Which of the matching workers gets a task") \
 	X(fair, 0, CHOICE, int, 0, FAIR_KINDS - 1, "fair", "fair", "fair", "off|principal|key", \
 	  "Which task is next: the oldest (off), or the submitting principals take turns, or also their flow keys (key)") \
@@ -83,6 +83,7 @@ enum queue_selection {
 	SELECT_CHEAPEST,    /* lowest cost */
 	SELECT_HOT,         /* has in its hot set what the task names */
 	SELECT_STICKY,      /* equal sticky keys go to the same one while it is free */
+	SELECT_RECENT,      /* as SELECT_CREDIT, but first who has just completed its tasks quickly */
 	SELECTIONS
 };
 
@@ -147,7 +148,7 @@ static inline bool queue_settings_need_format_3(const struct queue_settings *s)
 /* The same for version 0.5.0 and format 6. */
 static inline bool queue_settings_need_format_6(const struct queue_settings *s)
 {
-	return queue_settings_differ_after(s, QUEUE_SETTINGS_FORMAT_3);
+	return s->selection == SELECT_RECENT || queue_settings_differ_after(s, QUEUE_SETTINGS_FORMAT_3);
 }
 
 /* How many rows the log and the checkpoint have: those of the oldest release that honors these settings, which writes the same bytes. */

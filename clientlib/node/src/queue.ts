@@ -17,7 +17,7 @@ export interface RateLimit {
 
 // The position of a word is its number in the protocol.
 const CHOICES = {
-  selection: ["credit", "round-robin", "cheapest", "hot", "sticky"],
+  selection: ["credit", "round-robin", "cheapest", "hot", "sticky", "recent"],
   fair: ["off", "principal", "key"],
   redelivery: ["safe", "never"],
   renew: ["session", "task"],

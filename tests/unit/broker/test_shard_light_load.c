@@ -5,7 +5,7 @@
 #include "broker/session/session.h"
 #include "wire/msg/late_ack.h"
 
-enum { FLEET = 60, SMALL_FLEET = 20 };
+enum { FLEET = 60 };
 
 #define STEP_NS (1 * SIM_MS) /* enough for a frame, a write and the answer */
 
@@ -49,6 +49,9 @@ static void add_workers(struct scene *s, uint32_t count, uint32_t credit)
 		struct client *worker = &s->workers[s->worker_count++];
 		client_open(worker, &s->w, (uint8_t)(1 + s->worker_count));
 		client_serve(worker, "job", credit);
+
+		/* A whole fleet takes three heartbeats of virtual time to connect. */
+		client_send(&s->producer, &(struct msg){ .kind = FRAME_PONG }, 0, span_of(NULL, 0));
 	}
 }
 
@@ -288,9 +291,18 @@ static int workers_used(struct scene *s, struct habits habits)
 	return __builtin_popcountll(used);
 }
 
-static void only_quick_successes_keep_tasks_with_one_worker_of_a_large_fleet(void **state)
+static void select_recent(struct scene *s)
+{
+	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
+	settings.selection = SELECT_RECENT;
+	create_queue(s, settings);
+	assert_int_equal(s->w.shard->state.format, FORMAT_QUEUES); /* version 0.5.0 does not know this value */
+}
+
+static void only_quick_successes_keep_tasks_with_a_recent_worker(void **state)
 {
 	struct scene *s = *state;
+	select_recent(s);
 	add_workers(s, FLEET, 1);
 	assert_int_equal(workers_used(s, (struct habits){ 0 }), 1);
 	assert_int_equal(workers_used(s, (struct habits){ .sends_credit_first = true }), 1);
@@ -298,10 +310,10 @@ static void only_quick_successes_keep_tasks_with_one_worker_of_a_large_fleet(voi
 	assert_int_equal(workers_used(s, (struct habits){ .fails = true }), FLEET);
 }
 
-static void a_small_fleet_takes_turns(void **state)
+static void by_default_a_large_fleet_takes_turns(void **state)
 {
-	add_workers(*state, SMALL_FLEET, 1);
-	assert_int_equal(workers_used(*state, (struct habits){ 0 }), SMALL_FLEET);
+	add_workers(*state, FLEET, 1);
+	assert_int_equal(workers_used(*state, (struct habits){ 0 }), FLEET);
 }
 
 static void round_robin_takes_turns_in_any_fleet(void **state)
@@ -316,6 +328,7 @@ static void round_robin_takes_turns_in_any_fleet(void **state)
 static void a_worker_that_still_has_a_task_is_not_preferred(void **state)
 {
 	struct scene *s = *state;
+	select_recent(s);
 	add_workers(s, 1, 15); /* a few tasks leave it in the same power of two */
 	const struct delivery unfinished = deliver(s);
 	add_workers(s, FLEET - 1, 15);
@@ -346,8 +359,8 @@ int main(void)
 		TEST(a_place_under_a_concurrency_limit_is_freed_at_once),
 		TEST(the_wait_ends_when_a_client_asks),
 		TEST(a_stopping_broker_stores_what_it_has_deferred),
-		TEST(only_quick_successes_keep_tasks_with_one_worker_of_a_large_fleet),
-		TEST(a_small_fleet_takes_turns),
+		TEST(only_quick_successes_keep_tasks_with_a_recent_worker),
+		TEST(by_default_a_large_fleet_takes_turns),
 		TEST(round_robin_takes_turns_in_any_fleet),
 		TEST(a_worker_that_still_has_a_task_is_not_preferred),
 	};

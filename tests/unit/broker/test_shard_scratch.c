@@ -62,7 +62,7 @@ static void no_crash_brings_them_into_a_plain_list(void **state)
 		assert_lists(r, 0, TASKS);
 
 		/* A node that gets this state as a snapshot must raise the format of its store. */
-		assert_int_equal(r->w.shard->state.format, FORMAT_SCRATCH);
+		assert_int_equal(r->w.shard->state.format, FORMAT_QUEUES);
 		realm_free(r);
 	}
 }

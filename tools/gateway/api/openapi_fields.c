@@ -385,7 +385,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "expires_ms", "integer", "A task expires if it has not started within this time. In milliseconds. 0: never." },
 	{ "retention_ms", "integer",
 	  "How long a result is stored, unless the task sets its own retention. In milliseconds. 0: only for a submitter that waits." },
-	{ "selection", "=credit,round-robin,cheapest,hot,sticky,unknown", "Which of the matching workers gets a task." },
+	{ "selection", "=credit,round-robin,cheapest,hot,sticky,recent,unknown", "Which of the matching workers gets a task." },
 	{ "fair", "=off,principal,key,unknown",
 	  "Which task is next: the oldest (off), or the submitting principals take turns, or also their flow keys (key)." },
 	{ "redelivery", "=safe,never,unknown", "Whether a task is delivered again (safe) after its worker is lost." },

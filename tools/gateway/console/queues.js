@@ -21,7 +21,7 @@ const SETTINGS = Object.entries({
   backoff_max_ms: ['Backoff max'],
   expires_ms: ['Expires', 'never'],
   retention_ms: ['Retention', 'only for a submitter that waits'],
-  selection: ['Selection', ['credit', 'round-robin', 'cheapest', 'hot', 'sticky']],
+  selection: ['Selection', ['credit', 'round-robin', 'cheapest', 'hot', 'sticky', 'recent']],
   fair: ['Fair', ['off', 'principal', 'key']],
   redelivery: ['Redelivery', ['safe', 'never']],
   heartbeat_ms: ['Heartbeat', 'no limit'],
