@@ -92,6 +92,7 @@ class Run:
         self.chosen = chosen
         self.memory = Memory(LOGS / "passed")
         self.tree, self.tree_name = self.tree_digest(), tree.describe()
+        self.new_files = tree.NewFiles()
 
         self.outcomes: dict[str, Outcome] = {}
         self.remembered: set[str] = set()    # the outcomes that are from earlier runs
@@ -191,7 +192,7 @@ class Run:
                 show_failure(name, job, outcome)
 
             # If a file has changed meanwhile, nobody knows which version has passed or failed.
-            if self.memory.inputs_of(job) != inputs[job.name]:
+            if self.new_files.have_appeared() or self.memory.inputs_of(job) != inputs[job.name]:
                 del failure_logs[job.name]
             elif outcome.verdict == "passed":
                 self.memory.remember(job, inputs[job.name], outcome)

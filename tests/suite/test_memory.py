@@ -1,6 +1,7 @@
 """A pass is remembered until something changes that the test uses. Usage: test_memory.py, after build/release is configured."""
 
 import contextlib
+import dataclasses
 import io
 import os
 import pathlib
@@ -10,6 +11,7 @@ from unittest import mock
 
 import run
 import selection
+import tree
 from builds import RELEASE, SCRIPT_PROGRAMS, SETTINGS, registered
 from jobs import Job
 from memory import files_in
@@ -22,6 +24,12 @@ class Passes(unittest.TestCase):
         self.output = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
         self.enterContext(mock.patch.multiple(run, LOGS=self.folder, ROOT=self.folder))
         self.enterContext(mock.patch.object(run.Run, "tree_digest", return_value=""))
+
+        def checkout():
+            return [f"corpus/{name}" for name in os.listdir(self.folder / "corpus")]
+
+        self.enterContext(mock.patch.multiple(tree, ROOT=self.folder, files=lambda: [*checkout(), "corpus/old"], list_files=checkout,
+                                              describe=str))
 
         (self.folder / "corpus").mkdir()
         self.write("input", "first")
@@ -87,6 +95,13 @@ class Passes(unittest.TestCase):
             self.write("input", "first")
             self.assertEqual(self.check([self.job(script)]), ["job"], script)
             self.write("input", "first")
+
+    def test_a_pass_does_not_count_if_the_checkout_gets_a_new_file_during_the_run(self):
+        job = dataclasses.replace(self.job("touch corpus/new"), inputs=list)
+        self.check([job])
+
+        (self.folder / "corpus/new").unlink()
+        self.assertEqual(self.check([job]), ["job"])
 
     def test_the_failure_of_another_case_is_not_called_flaky(self):
         self.check([self.job("false")])

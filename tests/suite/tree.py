@@ -27,6 +27,24 @@ def files(*patterns: str) -> list[str]:
     return [name for name in list_files(*patterns) if (ROOT / name).is_file()]
 
 
+class NewFiles:
+    """Notices files that are created during a run. `files` does not list them, so they are nobody's input."""
+
+    def __init__(self) -> None:
+        self.known = set(files())
+        self.folders = sorted({ROOT / folder for name in self.known for folder in pathlib.PurePath(name).parents})
+        self.times: list[int] = []
+        self.seen = False
+
+    def have_appeared(self) -> bool:
+        # Asking git after each test would cost more than most tests do.
+        times = [folder.stat().st_ctime_ns for folder in self.folders if folder.exists()]
+        if times != self.times and not self.seen:
+            self.times = times
+            self.seen = any((ROOT / name).is_file() for name in set(list_files()) - self.known)
+        return self.seen
+
+
 def whole_checkout() -> list[pathlib.Path]:
     return [ROOT / file for file in files()]
 
