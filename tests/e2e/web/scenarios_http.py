@@ -131,7 +131,8 @@ def each_line_is_a_task(scratch: pathlib.Path) -> None:
         equal([json.loads(row)["id"] for row in got.body.splitlines()], [4, 5], "ids")
         broker.run("queue", "create", "t.Full", "--length-max", 2)
         got = gateway.ask("POST", "/v1/submit/t.Full?key=k", b"1\n2\n3\n4\n", 429, headers=LINES)
-        equal((got.json["confirmed"], got.json["refusals"]), (2, [{"from": 3, "to": 4, "code": "QUEUE_FULL"}]), "a part")
+        refused = {"from": 3, "to": 4, "code": "QUEUE_FULL", "reason": "limit", "subject": "queue_length_max"}
+        equal((got.json["confirmed"], got.json["refusals"]), (2, [refused]), "a part")
         equal(gateway.ask("POST", "/v1/submit/t.Full", status=429).headers["Retry-After"], "1", "one more")
         broker.run("queue", "set", "t.Full", "--length-max", 9)
         equal(gateway.ask("POST", "/v1/submit/t.Full?key=k", b"1\n2\n3\n4\n", 202, headers=LINES).json["duplicates"], 2, "repeated")

@@ -7,6 +7,7 @@
 
 #include "tools/gateway/desk.h"
 #include "tools/gateway/lines_type.h"
+#include "tools/cmd/failure.h"
 #include "tools/cmd/lines.h"
 #include "wire/base/limits.h"
 
@@ -97,21 +98,35 @@ static void stop(struct batch *b, int code, const char *text)
 	b->stopped = true;
 }
 
+static bool has_same_cause(const json_t *a, const json_t *b)
+{
+	static const char *const fields[] = { "code", "reason", "subject" };
+	for (size_t i = 0; i < COUNT_OF(fields); i++) {
+		const json_t *first = json_object_get(a, fields[i]), *second = json_object_get(b, fields[i]);
+		if ((first || second) && !json_equal(first, second))
+			return false;
+	}
+	return true;
+}
+
 static void refusal_add(struct batch *b, uint64_t line, const struct hlk_confirmed *why)
 {
 	json_t *run = json_array_get(b->refusals, json_array_size(b->refusals) - 1), *to = json_object_get(run, "to");
-	const char *code = hlk_error_name(why->code);
 	b->refused++;
 	b->in_doubt = b->in_doubt || why->outcome_unknown;
 	if (!b->code) {
 		blame(b, line, why->code, why->text);
 		request_because(b->v.r, cause_named(why->reason, why->subject));
 	}
-	if (run && (uint64_t)json_integer_value(to) + 1 == line && strcmp(json_string_value(json_object_get(run, "code")), code) == 0)
+
+	json_t *refusal = json_pack("{sososs}", "from", cli_integer(line), "to", cli_integer(line), "code", hlk_error_name(why->code));
+	error_set_cause(refusal, cause_named(why->reason, why->subject));
+	if (run && (uint64_t)json_integer_value(to) + 1 == line && has_same_cause(run, refusal)) {
 		(void)json_integer_set(to, (json_int_t)line);
-	else
-		ENSURE(json_array_append_new(b->refusals, json_pack("{sososs}", "from", cli_integer(line), "to", cli_integer(line),
-								    "code", code)) == 0);
+		json_decref(refusal);
+	} else {
+		ENSURE(json_array_append_new(b->refusals, refusal) == 0);
+	}
 	b->stopped = b->stopped || json_array_size(b->refusals) >= REFUSALS_MAX;
 }
 

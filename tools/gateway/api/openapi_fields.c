@@ -42,10 +42,11 @@ const struct openapi_field openapi_fields[] = {
 	{ "lines?", "integer", "Lines read." },
 	{ "refusals?", "[]RefusedLines", "The lines that were refused." },
 
-	{ "RefusedLines", NULL, "Consecutive lines that were refused with one code." },
+	{ "RefusedLines", NULL, "Consecutive lines that were refused for the same cause." },
 	{ "from", "integer", "The first line, counted from 1." },
 	{ "to", "integer", "The last line." },
 	{ "code", "code", "Why they were refused." },
+	CAUSE(""),
 
 	{ "BlobReference", NULL, "Bytes that are stored as a blob." },
 	{ "blob", "string", "The digest. Download the bytes from /v1/blobs/{digest}/get." },
