@@ -79,6 +79,13 @@ def an_erasure_by_type_finds_a_task_of_which_only_the_outcome_is_remembered(scra
     assert "private" not in broker.run("task", "show", task)
 
 
+def an_erasure_finds_the_tasks_of_a_removed_queue(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="1d")
+    queue = broker.ask("bench", "task", "-n", 2, "--history", "1h")["queue"]
+    equal(broker.ask("task", "erase", "--queue", queue, "--from", "1h", "--yes")["erased"], 2, "erased tasks")
+    broker.run("task", "erase", "--queue", "never", "--yes", status=2)
+
+
 def export_apply_and_python_set_it(scratch: pathlib.Path) -> None:
     source, target = Broker(scratch / "source"), Broker(scratch / "target")
     source.run("queue", "create", "trial", "--scratch", "on")
@@ -110,4 +117,4 @@ def a_benchmark_uses_a_scratch_queue_unless_it_is_told_not_to(scratch: pathlib.P
 main([a_name_like_that_of_a_benchmark_means_nothing, any_filter_finds_the_tasks_of_a_scratch_queue,
       an_erasure_misses_no_task_of_a_scratch_queue, export_apply_and_python_set_it,
       an_erasure_by_type_finds_a_task_of_which_only_the_outcome_is_remembered,
-      a_benchmark_uses_a_scratch_queue_unless_it_is_told_not_to])
+      an_erasure_finds_the_tasks_of_a_removed_queue, a_benchmark_uses_a_scratch_queue_unless_it_is_told_not_to])

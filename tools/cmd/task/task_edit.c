@@ -177,12 +177,19 @@ static int search(struct edit *x)
 	enum { PAGE_TASKS = 1000 };
 	struct hlk_task_filter filter = x->filter;
 	int code = HLK_OK;
+	bool knows_queue = false;
 	for (const char *const *state = x->states; *state && code == HLK_OK; state++) {
 		uint64_t cursor = 0;
 		filter.state = *state;
 		do
 			code = hlk_task_find(x->cli->client, &filter, PAGE_TASKS, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
+
+		/* A removed queue is found only in the states in which the history still has its tasks. */
+		knows_queue = knows_queue || code == HLK_OK;
+		const bool may_come_later = state[1] != NULL;
+		if (code == HLK_NOT_FOUND && (knows_queue || may_come_later))
+			code = HLK_OK;
 	}
 
 	if (x->deed == HLK_DEED_ERASE && needs_submission(&filter)) {
@@ -635,7 +642,7 @@ const struct command task_erase_command = {
 	"task", "erase", "[ID...|-]", 0, ARGS_PLAIN, "Erase the data of tasks, so that no API returns it",
 	"Select the tasks by their ids, or with --queue, --state and the filters. The command erases the payload, result, yields, error "
 	"texts, headers and keys, and removes the blobs that only these tasks use. A task that has not finished is cancelled. If it is "
-	"running, its worker loses the lease.\n"
+	"running, its worker loses the lease. Unlike task ls, every selection includes the tasks of scratch queues.\n"
 	"The bytes stay in the broker's files for a while. To delete them now, run hillock compact and hillock blob gc. Backups are not changed.",
 	"hillock task erase 4711 --yes\tErase one task\n"
 	"hillock task erase --header customer=17 --dry-run\tCount the tasks of one customer\n"

@@ -119,7 +119,8 @@ static int task_ls(struct cli *cli)
 const struct command task_ls_command = {
 	"task", "ls", "", 0, 0, "List or search tasks, including finished ones",
 	"Without options, or with --queue alone, the command lists tasks that are waiting, running, dead, or kept with their result. With "
-	"--newest, a filter or a finished state, it also searches the history. The oldest tasks come first unless you give --newest.",
+	"--newest, a filter or a finished state, it also searches the history. The oldest tasks come first unless you give --newest. "
+	"The finished tasks of scratch queues are listed only with --queue, or a filter other than the state and the time.",
 	"hillock task ls --key order-17\tFind a task by its idempotency key\n"
 	"hillock task ls --newest --header customer=acme -n 20\tList the last 20 tasks with this header\n"
 	"hillock task ls --queue mail --state ready\tList the waiting tasks of one queue\n"
