@@ -68,6 +68,12 @@ static void check_follower(struct node *n, uint64_t id)
 		a->behind = a->late || !log_keeps_up(n->log, id);
 }
 
+uint64_t health_acked_index(const struct node *n, uint64_t id)
+{
+	const int slot = id != 0 ? slot_of(n, id) : -1;
+	return slot >= 0 && n->health.acks[slot].term == n->standing.term ? n->health.acks[slot].index : 0;
+}
+
 enum follower_health health_of(const struct node *n, uint64_t id)
 {
 	int slot = slot_of(n, id);

@@ -80,6 +80,7 @@ enum follower_health { FOLLOWER_UP, FOLLOWER_BEHIND, FOLLOWER_STALLED, FOLLOWER_
 void health_acked(struct node *n, const struct node_raft *m);
 void health_tick(struct node *n);
 enum follower_health health_of(const struct node *n, uint64_t id); /* on a leader only */
+uint64_t health_acked_index(const struct node *n, uint64_t id);    /* on a leader only: the member's last durable entry */
 uint32_t health_flags(const struct node *n, uint32_t flags);       /* adds this node's own condition to the flags of its state */
 bool health_disk_hangs(const struct node *n);                      /* a write has taken an election timeout so far */
 void health_close(struct node *n);

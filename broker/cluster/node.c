@@ -275,6 +275,7 @@ static void tick(struct node *n)
 	snapshot_tick(n);
 	repair_tick(n);
 	health_tick(n);
+	slow_disk_tick(n);
 	spread_tick(n);
 	if (n->standing.leads && !lineage_is_stale(n))
 		roster_tick(n);

@@ -183,6 +183,8 @@ struct node {
 	} moves;
 	/* The one connection whose request to add or remove a member is in progress, and its deadline. 0: there is none. */
 	struct { struct io_conn conn; uint64_t until_ms; } change;
+	/* On a leader: for how long its disk has been behind since its last quick write, and when that was last updated. */
+	struct { uint64_t behind_ms, looked_ms; } slow_disk;
 	uint64_t serves_since_ms;      /* When this node last started to serve as the leader. */
 	uint64_t logged_term;          /* The latest term whose leader was logged. It never decreases. */
 	uint64_t snapshots_total, pulled_bytes_total; /* Metrics. */
@@ -250,6 +252,8 @@ enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t co
  * Returns true while that holds, and the caller then makes new work wait. `sample_now` asks the file system instead of using the log's
  * sample, which can be a second old. */
 bool full_disk_transfers(struct node *n, bool sample_now);
+
+void slow_disk_tick(struct node *n); /* slow_disk.c */
 
 /* front.c */
 enum err front_admit(const struct request *r);

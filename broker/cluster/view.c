@@ -347,6 +347,7 @@ void view_metrics(struct shard *s, struct figures *out)
 	figure(out, "cluster_voters_up", voters_up(&report));
 	figure(out, "cluster_may_lose", report.may_lose);
 	figure(out, "cluster_lag_max", (double)lag);
+	figure(out, "cluster_disk_lag_seconds", (double)n->standing.disk_lag_ms / 1e3);
 	figure(out, "cluster_incomplete_lists", report.short_lists);
 	figure(out, "cluster_blobs_waiting", n->copies.by_number.count);
 	figure(out, "cluster_snapshots_total", (double)n->snapshots_total);

@@ -253,8 +253,17 @@ static int manifest_prepare(struct history *h)
 	return MIN_OF(fd, 0);
 }
 
+/* A leader applies entries before its own disk has them. If the manifest covered those, a crash would add their rows a second time. */
+static bool commit_awaits_log(const struct history *h)
+{
+	return h->commit.stage != COMMIT_NONE && log_durable(h->log) < MIN_OF(h->commit.through, log_applied(h->log));
+}
+
 static void commit_step(struct history *h)
 {
+	if (commit_awaits_log(h))
+		return;
+
 	int res = h->exists && h->commit.stage == COMMIT_ROWS ? manifest_prepare(h) : 0;
 	if (!h->exists || res < 0) {
 		commit_end(h, res);
@@ -497,7 +506,7 @@ bool history_run(struct history *h, uint64_t now_ms, uint64_t time_ms)
 	bool more = false;
 	h->now_ms = now_ms;
 	h->time_ms = time_ms;
-	if (h->transfer.busy || now_ms < h->erasure.retry_ms ||
+	if (h->transfer.busy || now_ms < h->erasure.retry_ms || commit_awaits_log(h) ||
 	    (h->resting && h->added == h->taken && h->awaited <= visible && h->wanted <= h->covered && now_ms < history_next_ms(h)))
 		return false;
 	if (advance(h)) {
@@ -514,7 +523,7 @@ bool history_run(struct history *h, uint64_t now_ms, uint64_t time_ms)
 
 uint64_t history_next_ms(const struct history *h)
 {
-	if (h->transfer.busy)
+	if (h->transfer.busy || commit_awaits_log(h))
 		return UINT64_MAX;
 	if (h->erasure.retry_ms != 0)
 		return h->erasure.retry_ms;

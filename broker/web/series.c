@@ -243,6 +243,7 @@ const struct series series_table[] = {
 	STAT(STORE, "cluster_voters", "Members that vote."),
 	STAT(STORE, "cluster_voters_up", "Voters that count towards a majority now."),
 	STAT(STORE, "cluster_has_leader", "1 while this node knows of a leader that serves clients."),
+	STAT(STORE, "cluster_disk_lag_seconds", "On the leader: how long after the commit its own last write was synced."),
 	STAT(STORE, "cluster_incomplete_lists", "Nodes that could create a second store because their setting cluster omits a member."),
 	STAT(STORE, "cluster_may_lose", "How many more voters may fail."),
 	STAT(STORE, "cluster_lag_max", "Entries by which the slowest member is behind."),

@@ -295,7 +295,8 @@ static void consider_forced(struct log *log)
 		log_submit_barrier(log);
 }
 
-/* Until an entry behind a segment is committed, another leader may go on in it. A barrier there asks all members for a checkpoint. */
+/* Until an entry behind a segment is committed, another leader may go on in it. Until that entry is durable here, the
+ * segment may lack batches that a leader has applied. A barrier there asks all members for a checkpoint. */
 static bool is_left(struct log *log)
 {
 	const struct batch_head *next = log->apply_next < log->write_next ? &cache_at(log, log->apply_next)->head : NULL;

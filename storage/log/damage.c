@@ -73,7 +73,7 @@ uint64_t damage_applied_bytes(struct log *log, const struct segment *segment)
 {
 	const struct batch_head *next = log->apply_next < log->cache.next ? &cache_at(log, log->apply_next)->head : NULL;
 	if (next && segment->number >= next->segment)
-		return segment->number == next->segment ? next->offset : 0;
+		return segment->number == next->segment ? MIN_OF(next->offset, segment->bytes) : 0; /* a leader's disk can be behind */
 	return segment->bytes;
 }
 

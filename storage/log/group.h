@@ -33,6 +33,11 @@ struct log_standing {
 	bool over, lost_tail;
 	bool stuck;         /* the disk has no room for the next entry */
 	bool changing;      /* the latest members are not committed yet */
+
+	/* Of a leader. */
+	bool outrun;          /* the others have committed an entry that its own disk is still writing */
+	bool held_up;         /* it could not go on without its disk, and has begun a leadership transfer by itself */
+	uint64_t disk_lag_ms; /* how long after the commit its last write has ended, or the one in flight is by now if that is later */
 };
 struct log_standing log_standing(const struct log *log);
 const struct raft_members *log_members(const struct log *log);

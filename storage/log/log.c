@@ -3,8 +3,9 @@
  *   log_append -> pending batch -> log_flush: Raft entry, checksums, one write -> log_drive: durable -> Raft: committed -> apply
  *
  * 1. One write is in flight at most; meanwhile the next batch fills. So a batch on disk proves that all before it
- *    were durable (synced_end). Only a member that is behind writes several at once, all of them committed.
- * 2. A record is applied only when its batch is durable here and Raft calls it committed.
+ *    were durable (synced_end). Only a member whose disk is behind writes several at once, all of them committed.
+ * 2. A record is applied only when Raft calls its batch committed, and that is durable here. A leader does not wait for its own disk
+ *    within a segment (docs/adr/0093). So no index and no checkpoint covers an entry that is not durable here.
  * 3. A failed write or sync is final (log_fail). A short write is continued.
  * 4. Completion callbacks only note the result; log_drive acts on it.
  * 5. Batches are applied in order; where the segment changes, checkpoint_drive runs between the two batches. */
@@ -285,6 +286,11 @@ bool log_format_said(struct log *log)
 	return false;
 }
 
+static bool may_flush(const struct log *log)
+{
+	return log->member ? member_may_flush(log) : !log->flying;
+}
+
 void log_flush(struct log *log, uint64_t now_ms, bool hurried)
 {
 	struct open_batch *pending = &log->pending;
@@ -293,17 +299,18 @@ void log_flush(struct log *log, uint64_t now_ms, bool hurried)
 		segments_sample(&log->segments, now_ms, true);
 		log->segments_due = true;
 	}
-	if (log->flying || (log->member && !member_may_submit(log)))
+	if (!may_flush(log))
 		return;
 	log->hurried = hurried && !log->member && pending->records > 0;
 	if (pending->records == 0) {
-		if (log->unmarked && now_ms - log->flushed_ms >= LOG_MARK_MS)
+		if (log->unmarked && !log->flying && now_ms - log->flushed_ms >= LOG_MARK_MS)
 			write_mark(log);
 		return;
 	}
 	if (!log_format_said(log))
 		return;
-	if (!segments_may_write(&log->segments, pending->segment, pending->offset, batch_disk_bytes(pending->body_len))) {
+	/* A member's entry goes to the others at once, and only its own write waits for the zeros. */
+	if (!log->member && !segments_may_write(&log->segments, pending->segment, pending->offset, batch_disk_bytes(pending->body_len))) {
 		segments_batch_waits(&log->segments);
 		return;
 	}
@@ -438,12 +445,14 @@ static void apply_committed(struct log *log)
 		struct batch_head head = cached->head; /* apply may append and so move the table */
 		struct span body = { cached->data + BATCH_HEADER, head.body_len };
 
-		if (head.index > raft_node_commit(log->raft) || log->apply_next == log->write_next)
+		if (head.index > raft_node_commit(log->raft))
+			return;
+		if (log->apply_next >= log->write_next && !(log->member && log->member->led))
 			return;
 		if (head.segment != log->applied_segment)
 			checkpoint_drive(log);
 		if (head.segment != log->applied_segment)
-			return; /* zeros are on their way to the one before */
+			return; /* zeros or batches are on their way to the one before */
 		log_apply_batch(log, &head, body, !log->member || head.term == log->member->led);
 		log->apply_next++;
 	}
@@ -554,7 +563,7 @@ void log_drive(struct log *log)
 
 bool log_waiting(const struct log *log)
 {
-	return log->pending.records > 0 && !log->flying && (!log->member || member_may_submit(log));
+	return log->pending.records > 0 && may_flush(log);
 }
 
 uint32_t log_pending_records(const struct log *log)
@@ -569,7 +578,7 @@ uint64_t log_write_ns(const struct log *log)
 
 bool log_has_unapplied(const struct log *log)
 {
-	return log->pending.records > 0 || log->flying || log->apply_next < log->cache.next;
+	return log->pending.records > 0 || log->apply_next < log->cache.next;
 }
 
 bool log_busy(const struct log *log)
@@ -638,7 +647,15 @@ struct log_copy_budget log_copy_budget(const struct log *log)
 	return (struct log_copy_budget){ surplus < size ? MIN_OF(surplus / 2, CALM_SEGMENTS * segment) : 0, false };
 }
 
+struct raft_position log_kept(const struct log *log)
+{
+	if (log->apply_next <= log->write_next)
+		return (struct raft_position){ log->applied_index, log->applied_term };
+	return log->member->synced;
+}
+
 uint64_t log_applied(const struct log *log) { return log->applied_index; }
+uint64_t log_durable(const struct log *log) { return log_kept(log).index; }
 uint64_t log_time_ms(const struct log *log) { return log->time_ms; }
 uint64_t log_applying(const struct log *log) { return log->applying_index; }
 

@@ -4,7 +4,8 @@
  *
  * The broker appends records during a turn; log_flush makes them one batch: aligned, checksummed, chained to the
  * batch before, written and synced by one write. When it is durable and Raft calls it committed, log_drive hands it
- * to config.apply in order. Recovery is the same apply over the same bytes.
+ * to config.apply in order. Recovery is the same apply over the same bytes. For the leader of a cluster it is enough that
+ * the batch is durable on a majority, which need not include the leader.
  *
  * Addresses. A record is named by log_addr = segment << 32 | offset / 8. It stays valid until the segment is deleted.
  *
@@ -141,20 +142,20 @@ uint32_t log_tail_crc(const struct log_record *record, uint32_t tail);
 /* Bytes that log_append is sure to take in this batch. */
 size_t log_append_room(struct log *log);
 
-/* Starts the write of the pending batch if there is one and no write is in flight. `now_ms` stamps the entry. `hurried`: see struct io_op;
- * a member has others to wait for, and takes no notice. */
+/* Starts the write of the pending batch if there is one and no write is in flight, or if other members have committed what is. `now_ms`
+ * stamps the entry. `hurried`: see struct io_op; a member has others to wait for, and takes no notice. */
 void log_flush(struct log *log, uint64_t now_ms, bool hurried);
 /* Runs what completed: Raft steps, apply of what is committed, `fetched`, segment preparation, deletion, checkpoints.
  * Cheap when there is nothing to do. Call once a turn after io_reap. */
 void log_drive(struct log *log);
 /* When log_drive has something to do by itself (monotonic ms); UINT64_MAX: never. */
 uint64_t log_next_ms(const struct log *log);
-/* A batch is pending and no write is in flight: a log_flush starts one. */
+/* A batch is pending, and a log_flush would take it. */
 bool log_waiting(const struct log *log);
 uint32_t log_pending_records(const struct log *log); /* in the batch that is being filled */
 /* How long a write has taken lately, until its completion was seen. */
 uint64_t log_write_ns(const struct log *log);
-/* True while a batch is pending or in flight: nothing confirmed may be assumed durable beyond what was applied. */
+/* True while a batch is pending or not applied yet: nothing confirmed may be assumed durable beyond what was applied. */
 bool log_has_unapplied(const struct log *log);
 bool log_busy(const struct log *log); /* the same, or a requested checkpoint is not durable yet */
 
@@ -183,6 +184,8 @@ struct log_copy_budget log_copy_budget(const struct log *log);
 /* The index of the last entry that was applied whole; and, from inside `apply`, of the entry that is being applied. */
 uint64_t log_applied(const struct log *log);
 uint64_t log_applying(const struct log *log);
+/* The last applied entry that is durable on this disk. Only on the leader of a cluster can it be below log_applied. */
+uint64_t log_durable(const struct log *log);
 uint64_t log_time_ms(const struct log *log); /* of the newest entry */
 
 /* The number of the store, as in its identity file: drawn once, never 0. */
@@ -217,7 +220,7 @@ void log_get_stats(const struct log *log, struct log_stats *out);
 
 /* Seals the active segment and writes a checkpoint at the next opportunity; log_busy stays true until it is durable. */
 void log_checkpoint_now(struct log *log);
-/* No write may be in flight (log_has_unapplied false) unless the process is about to die anyway. Abandons an unfinished checkpoint. */
+/* log_has_unapplied must be false, unless this is a member or the process is about to die anyway. Abandons an unfinished checkpoint. */
 void log_close(struct log *log);
 
 /* ---- offline (storage/log/fsck.c): reads everything, changes nothing ---- */

@@ -9,7 +9,7 @@
  * Who goes on where a chunk ended, as a backlog that is worked off does, gets a chunk of twice the size, up to CHUNKS_AHEAD times the
  * first and a quarter of what chunks may take; once it looks into such a one, the next is read.
  *
- * 1. A slab is dropped only when all its batches are applied and log_fetch has not lent from it in this turn.
+ * 1. A slab is dropped only when all its batches are durable and applied, and log_fetch has not lent from it in this turn.
  * 2. A chunk with a read in flight is neither moved nor freed.
  * 3. Bytes from disk are handed out only after their checksum, which includes their address, was verified. */
 #include <errno.h>
@@ -85,7 +85,7 @@ static bool oldest_is_unused(const struct log *log)
 {
 	const struct cache *c = &log->cache;
 
-	return c->oldest->pinned != log->turn && c->first + c->oldest->batches <= log->apply_next;
+	return c->oldest->pinned != log->turn && c->first + c->oldest->batches <= MIN_OF(log->apply_next, log->write_next);
 }
 
 static bool slab_droppable(const struct log *log)

@@ -214,6 +214,7 @@ void log_note(struct log *log, const char *format, ...) PRINTF_LIKE(2, 3);
 void log_apply_batch(struct log *log, const struct batch_head *head, struct span body, bool live);
 /* This batch, in memory from cache_reserve, is the next of the log. */
 void log_enqueue(struct log *log, const struct batch_head *head, uint8_t *data);
+struct raft_position log_kept(const struct log *log); /* the last entry that is both applied and durable here */
 void log_submit_pending(struct log *log, uint64_t now_ms);
 /* Does the format in the identity file cover the pending batch? If not, the file is rewritten in the background: ask again. */
 bool log_format_said(struct log *log);

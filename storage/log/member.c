@@ -3,12 +3,14 @@
  * 1. An entry is looked at, and has its room on the disk, before Raft hears of it.
  * 2. Nothing is cut while the log runs: `vote` says where, and the next start does it.
  * 3. A log that is over writes, applies and acknowledges nothing more.
- * 4. An entry that Raft takes and that does not continue the hash chain stops the node. */
+ * 4. An entry that Raft takes and that does not continue the hash chain stops the node.
+ * 5. A leader whose disk is behind flushes a batch only when all earlier ones are committed. What its disk lacks stays in the cache, and
+ *    takes at most half of that, plus one batch. */
 #include "member.h"
 
 #include <errno.h>
 
-enum { STUCK_MS = 1000, SHY_ELECTIONS = 4 };
+enum { STUCK_MS = 1000, SHY_ELECTIONS = 4, UNSYNCED_CACHE_SHARE = 2 };
 
 static bool is_leader(const struct log *log) { return raft_node_leader(log->raft) == log->identity.member; }
 static bool is_over(const struct log *log) { return log->member->over || (log->member->led && !is_leader(log)); }
@@ -64,7 +66,9 @@ bool member_new(struct log *log, const struct vote *vote)
 	log->raft = raft_node_new(&node);
 	log->member = malloc(sizeof *log->member);
 	ENSURE(log->member != NULL);
-	*log->member = (struct member){ .vote = *vote, .base = log->index, .checkpoint = log->index, .replayed_from = log->applied_segment };
+	*log->member = (struct member){
+		.vote = *vote, .synced = node.base, .base = log->index, .checkpoint = log->index, .replayed_from = log->applied_segment,
+	};
 	buf_append(&log->member->places, &(struct entry_place){ 0, 0 }, sizeof(struct entry_place));
 	return true;
 }
@@ -112,6 +116,7 @@ bool member_recall(struct log *log, const struct batch_head *head, const uint8_t
 	log->turn++;
 	(void)cache_push(log, head, copy_of(log, head, batch));
 	log->write_next = log->cache.next;
+	log->member->synced = (struct raft_position){ head->index, head->term };
 	member_place(log, head);
 	return true;
 }
@@ -237,6 +242,12 @@ bool log_receive(struct log *log, const struct raft_message *message)
 
 void member_stored(struct log *log, uint64_t entries)
 {
+	struct member *m = log->member;
+	const struct batch_head *last = &cache_at(log, log->write_next - 1)->head;
+	m->synced = (struct raft_position){ last->index, last->term };
+	m->lag_ms = m->outrun_ms ? log_now_ms(log) - m->outrun_ms : 0;
+	m->outrun_ms = 0;
+
 	for (; entries > 0 && !is_over(log); entries--) {
 		log->member->mute = entries > 1; /* the last answer says it all */
 		raft_node_stored(log->raft);
@@ -257,10 +268,19 @@ uint64_t member_next_ms(const struct log *log)
 	return log->landed || is_over(log) ? 0 : MIN_OF(tick, log->member->tidy_ms);
 }
 
-/* The others have long had what this disk is still writing. */
+static bool may_run_ahead(const struct log *log)
+{
+	return member_unsynced_bytes(log) < log->config.cache_bytes / UNSYNCED_CACHE_SHARE;
+}
+
+/* The others have long had what this disk is still writing, and the leader cannot go on without it: it has run ahead as far as it may,
+ * or has to seal a segment first. */
 static bool holds_up(struct log *log, uint64_t now_ms)
 {
-	return log->flying && now_ms > log->flying_ns / 1000000 + log->config.group->election_ms && raft_node_commit(log->raft) == log->index;
+	const bool hangs = log->flying && now_ms > log->flying_ns / 1000000 + log->config.group->election_ms;
+	if (!hangs || raft_node_commit(log->raft) != log->index)
+		return false;
+	return !may_run_ahead(log) || log->applied_segment < log->segments.active;
 }
 
 bool member_drive(struct log *log)
@@ -268,8 +288,15 @@ bool member_drive(struct log *log)
 	uint64_t now_ms = log_now_ms(log);
 	if (is_over(log))
 		return false;
-	if (holds_up(log, now_ms) && log_transfer(log, 0) == ERR_OK)
+
+	struct member *m = log->member;
+	if (m->led && m->outrun_ms == 0 && raft_node_commit(log->raft) > m->synced.index)
+		m->outrun_ms = now_ms;
+	if (holds_up(log, now_ms) && log_transfer(log, 0) == ERR_OK) {
+		m->held_up = true;
 		log_note(log, "this disk is slower than the others: transferring leadership to another member");
+	}
+
 	member_past_drive(log, now_ms);
 	if (now_ms >= tick_ms(log))
 		raft_node_tick(log->raft, now_ms);
@@ -281,6 +308,13 @@ bool member_drive(struct log *log)
 bool member_may_submit(const struct log *log)
 {
 	return !is_over(log) && raft_node_accepts_entries(log->raft) && log->index - log->applied_index < MEMBER_UNCOMMITTED;
+}
+
+bool member_may_flush(const struct log *log)
+{
+	if (!member_may_submit(log))
+		return false;
+	return log->write_next == log->cache.next || (raft_node_commit(log->raft) == log->index && may_run_ahead(log));
 }
 
 enum err log_change(struct log *log, uint64_t now_ms, enum raft_change what, uint64_t id, const char *label)
@@ -312,6 +346,7 @@ struct log_standing log_standing(const struct log *log)
 		.index = log->applied_index, .index_term = log->applied_term, .lag = m->heard_commit - MIN_OF(m->heard_commit, log->applied_index),
 		.hurt = m->hurt, .leads = !is_over(log) && log->applied_term == m->led, .over = is_over(log), .lost_tail = m->vote.doubt.index > 0,
 		.stuck = m->stuck_ms && log_now_ms(log) < m->stuck_ms, .changing = m->members_index > log->applied_index,
-		.checkpoint = m->checkpoint, .sum = m->sum,
+		.checkpoint = m->checkpoint, .sum = m->sum, .held_up = m->held_up,
+		.disk_lag_ms = MAX_OF(m->lag_ms, m->outrun_ms ? log_now_ms(log) - m->outrun_ms : 0), .outrun = m->outrun_ms != 0,
 	};
 }

@@ -29,7 +29,11 @@ struct member {
 	struct log_advice advice;
 	uint64_t led;              /* the term in which it has; 0: it has not */
 	uint64_t heard_commit, members_index;
+	struct raft_position synced; /* the last entry that is durable here */
+	uint64_t outrun_ms;        /* of a leader: since when its write in flight is of entries that others have committed; 0: it is not */
+	uint64_t lag_ms;           /* for how long that was so of its last write */
 	bool over, mute;
+	bool held_up;              /* it has begun a leadership transfer because everything waits for its disk */
 	uint64_t stuck_ms;         /* no entries until then */
 	struct batch_head head;    /* of the entry that is being received */
 	const uint8_t *batch;
@@ -53,12 +57,14 @@ void member_free(struct log *log);
 bool member_follows(struct log *log, uint64_t index); /* Raft writes: true where the entry is another's, and taken care of */
 void member_stored(struct log *log, uint64_t entries);
 bool member_may_submit(const struct log *log);
+bool member_may_flush(const struct log *log); /* it may submit, and need not wait for its own disk */
 void member_end(struct log *log, int res); /* it is over because of this -errno, and sends nothing more */
 bool member_drive(struct log *log);                   /* false: it is over */
 uint64_t member_next_ms(const struct log *log);
 
 /* member_past.c */
 void member_place(struct log *log, const struct batch_head *head);
+uint64_t member_unsynced_bytes(const struct log *log);
 bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out);
 void member_checkpointed(struct log *log, uint64_t index, uint32_t sum);
 void member_past_drive(struct log *log, uint64_t now_ms);

@@ -38,6 +38,11 @@ bool log_keeps_up(const struct log *log, uint64_t id)
 	return raft_node_keeps_up(log->raft, id) && (has >= commit || bytes_between(log->member, has, commit) <= 4 * (uint64_t)LIMIT_BATCH_BYTES);
 }
 
+uint64_t member_unsynced_bytes(const struct log *log)
+{
+	return bytes_between(log->member, log->member->synced.index, log->index);
+}
+
 struct log_backlog log_backlog(const struct log *log)
 {
 	uint64_t commit = MIN_OF(raft_node_commit(log->raft), log->index);
@@ -117,7 +122,7 @@ static void cursor_begin(struct log *log, struct cursor *c, uint64_t id, uint64_
 {
 	const struct member *m = log->member;
 	uint64_t last = index;
-	while (last < log->applied_index && segment_of(m, last + 1) == segment_of(m, index) && bytes_between(m, index, last + 1) < CURSOR_BYTES)
+	while (last < log_durable(log) && segment_of(m, last + 1) == segment_of(m, index) && bytes_between(m, index, last + 1) < CURSOR_BYTES)
 		last++;
 	cursor_end(c);
 	*c = (struct cursor){ .id = id, .first = index, .end = last + 1, .addr = place_of(m, index)->addr,

@@ -1,7 +1,7 @@
 /* storage/log/reach.c: the file "reach" says how far the log has been durable. A segment that was cut short, or whose end became zeros,
  * has lost its own proof of that with its end.
  *
- * Data flow: a batch is applied -> REACH, beside the loop and without a sync;  start: REACH -> judge (log_replay.c).
+ * Data flow: a batch is durable and applied -> REACH, beside the loop and without a sync;  start: REACH -> judge (log_replay.c).
  *
  * 1. It never says more than was durable. So one that is old, torn or missing only proves less, and no confirm waits for it. */
 #include <errno.h>
@@ -40,7 +40,7 @@ static void written(struct io_op *op, int64_t res)
 
 static uint64_t reach_next_ms(const struct log *log)
 {
-	return log->reach.busy || log->reach.note.index == log->applied_index ? UINT64_MAX : log->reach.next_ms;
+	return log->reach.busy || log->reach.note.index == log_durable(log) ? UINT64_MAX : log->reach.next_ms;
 }
 
 uint64_t log_next_ms(const struct log *log)
@@ -72,7 +72,8 @@ void reach_drive(struct log *log)
 	if (log->opening || reach_next_ms(log) == UINT64_MAX || log_now_ms(log) < x->next_ms)
 		return;
 	x->next_ms = log_now_ms(log) + REACH_MS;
-	x->note = (struct reach_note){ .store = log->store, .index = log->applied_index, .term = log->applied_term,
+	const struct raft_position kept = log_kept(log);
+	x->note = (struct reach_note){ .store = log->store, .index = kept.index, .term = kept.term,
 				       .numbered = log->config.numbered ? log->config.numbered(log->config.ctx) : 0 };
 	x->note.crc = sum_of(&x->note);
 	if (x->file < 0)

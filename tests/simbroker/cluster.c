@@ -52,12 +52,15 @@ static void ended(struct machine *m)
 	sim_after(sc->world, SIM_MS * (1 + sim_rand_below(sc->world, scene_one_in(sc, 3) ? 1000 : 50)), start, m);
 }
 
+uint64_t cluster_unsynced(const struct machine *m) { return m->shard ? m->checked - m->kept : 0; }
+
 void cluster_crash(struct cluster *x, int node, enum sim_crash_pattern pattern)
 {
 	struct machine *m = &x->machines[node];
 	if (!m->io)
 		return;
 	on_note(m, SHARD_INFO, "sim", "crash", sim_crash_name(pattern));
+	x->scene->marks[MARK_CRASH_AHEAD] += cluster_unsynced(m) > 0;
 	sim_crash(x->scene->world, node, pattern);
 	ended(m);
 }

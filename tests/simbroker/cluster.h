@@ -1,6 +1,6 @@
 /* tests/simbroker/cluster.h: three or five brokers in the place of one. The clients and their checkers are the same.
  *
- * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 and K11.
+ * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 to K12.
  * cluster_members.c lets the cluster grow and shrink, and checks K8 and K9. */
 #pragma once
 
@@ -30,6 +30,7 @@ struct machine {
 	/* cluster_check.c */
 	uint32_t turns_without_lease; /* in a row, at whose end it still served */
 	uint64_t id, term, voted_for, checked;
+	uint64_t kept;          /* the last entry that was both applied and durable */
 	uint32_t unsealed;
 };
 
@@ -62,6 +63,7 @@ struct cluster {
 
 void cluster_open(struct cluster *x); /* scene, count, settings and ctx are set */
 void cluster_crash(struct cluster *x, int node, enum sim_crash_pattern pattern);
+uint64_t cluster_unsynced(const struct machine *m); /* entries that it has applied, and that are not durable on it */
 int cluster_any(struct cluster *x);   /* half the time the leader */
 const char *cluster_label(int node);
 

@@ -102,9 +102,18 @@ static void disk_speed(const struct cluster *x, int node, uint64_t most_ns)
 	sim_disk_speed(x->scene->world, node, (struct sim_disk_speed){ quick, slow, quick });
 }
 
+/* The new leader must have what the old one has confirmed, and the old one must come back without it. */
+static void crash_if_ahead(void *machine)
+{
+	const struct machine *m = machine;
+	if (!m->cluster->healed && cluster_unsynced(m) > 0)
+		cluster_crash(m->cluster, m->number, a_pattern(m->cluster));
+}
+
 static void slow_down(struct cluster *x)
 {
 	int node = cluster_any(x);
+	sim_after(x->scene->world, SIM_MS * below(x, 2 * (uint64_t)ELECTION_MS), crash_if_ahead, &x->machines[node]);
 	for (int i = 0; i < x->count; i++)
 		disk_speed(x, i, i != node ? 60 * SIM_US : below(x, 4) == 0 ? 2 * SIM_MS * ELECTION_MS : 10 * SIM_MS);
 }

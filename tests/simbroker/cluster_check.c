@@ -3,7 +3,9 @@
  * K1 an entry is the same wherever it is applied   K2 one leader a term; terms and votes never go back   K3 equal index, equal state
  * K4 what a leader applies is durable on a majority, and every blob stays so
  * K6 in the end all have all   K7 no two nodes hand out tasks   K10 a follower holds little for a relayed client
- * K11 the file "identity" has the format that the state needs */
+ * K11 the file "identity" has the format that the state needs
+ * K12 what a leader's own disk lacks takes little memory, and no file on that disk covers it */
+#include "broker/history/history_impl.h"
 #include "broker/state/blob_index.h"
 #include "cluster_damage.h"
 #include "storage/log/member.h"
@@ -117,6 +119,33 @@ static void check_majority(struct machine *m, const struct log *log)
 			scene_violate(x->scene, "K4: blob %llx is stored, and no majority of the voters has it", (unsigned long long)blobs[i]->number);
 }
 
+static uint64_t synced_index(const struct log *log) { return log->index - (log->cache.next - log->write_next); }
+
+static void check_unsynced(struct machine *m, struct log *log)
+{
+	struct scene *sc = m->cluster->scene;
+	const uint64_t synced = synced_index(log);
+	m->kept = MIN_OF(log->applied_index, synced);
+	if (log->write_next < log->cache.first) {
+		scene_violate(sc, "K12: %s has dropped a batch from memory that it has yet to write", m->name);
+		return;
+	}
+	if (!log->member->led)
+		return;
+
+	/* A barrier or a change of members does not wait, and the cache may have shrunk since. */
+	uint64_t bytes = 0;
+	for (uint64_t i = log->write_next; i < log->cache.next; i++)
+		bytes += batch_disk_bytes(cache_at(log, i)->head.body_len);
+	if (bytes > MAX_OF(log->config.cache_bytes, m->shard->config.cache_bytes) / 2 + 3 * log->batch_max)
+		scene_violate(sc, "K12: %s holds %llu bytes that its disk lacks", m->name, (unsigned long long)bytes);
+
+	const struct history *history = m->shard->history;
+	const bool history_is_ahead = history && history->exists && history->m.through > synced;
+	if (log->reach.note.index > synced || log->taken_index > synced || history_is_ahead)
+		scene_violate(sc, "K12: a file of %s covers entries after %llu, which it has not synced", m->name, (unsigned long long)synced);
+}
+
 /* Remembers, by member id, the disk and the last entry that has been durable on it. */
 static void note_disk(struct machine *m, const struct log *log)
 {
@@ -126,7 +155,7 @@ static void note_disk(struct machine *m, const struct log *log)
 		map64_add(&x->synced, m->id, 0, NULL);
 	}
 	struct map64_slot *synced = map64_find(&x->synced, m->id);
-	synced->value = MAX_OF(synced->value, log->index - (log->cache.next - log->write_next));
+	synced->value = MAX_OF(synced->value, synced_index(log));
 	x->applied = MAX_OF(x->applied, log->applied_index);
 }
 
@@ -137,8 +166,8 @@ void check_start(struct machine *m)
 	struct buf bytes = { NULL, 0, 0 };
 	struct batch_head head;
 	char name[SEGMENT_NAME_MAX];
-	if (m->id == log->identity.member && MAX_OF(log->index, log->member->vote.doubt.index) < m->checked)
-		scene_violate(sc, "K4: %s has lost entry %llu, and has no doubt", m->name, (unsigned long long)m->checked);
+	if (m->id == log->identity.member && MAX_OF(log->index, log->member->vote.doubt.index) < m->kept)
+		scene_violate(sc, "K4: %s has lost entry %llu, and has no doubt", m->name, (unsigned long long)m->kept);
 	segment_name(name, log->segments.active, "log");
 	if (sim_peek_platter(sc->world, m->number, name, &bytes) == 0 && bytes.len > log->segments.end &&
 	    batch_decode(span_sub(buf_span(&bytes), log->segments.end, bytes.len - log->segments.end), &head) && !sc->disk_fails &&
@@ -174,6 +203,7 @@ void check_turn(struct machine *m)
 	check_promises(m, log);
 	check_seal(m, log);
 	check_relayed(m);
+	check_unsynced(m, log);
 	note_disk(m, log);
 	if (log->identity.format < m->shard->state.format)
 		scene_violate(m->cluster->scene, "K11: %s has a state of format %u in a store of format %u", m->name, m->shard->state.format,

@@ -106,6 +106,7 @@
 	M(RELAYED, "sends to relayed clients")                                               \
 	M(RELAY_REPEATED, "bytes of events from a follower's cache")                         \
 	M(PARTITION, "partitions")                                                           \
+	M(CRASH_AHEAD, "crashes of a leader that had applied entries and not synced them")   \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
 	M(TRUNCATED, "logs that were cut back")                                              \
 	M(SNAPSHOT, "snapshots")                                                             \
