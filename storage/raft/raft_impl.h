@@ -19,6 +19,7 @@ struct raft_peer {
 	uint64_t match_index;   /* The member's log matches and is durable up to here. It decreases only if the member has lost entries. */
 	uint64_t round;         /* Counts how often next_index was set back. A rejection from an earlier round is stale, and is ignored. */
 	uint64_t acked_sent_ms; /* When the leader sent the latest message that the member has answered. It never decreases. */
+	uint32_t election_ms;   /* The member's election timeout as of that answer. 0: the leader's. */
 	bool probing;           /* The match index is unknown. The member gets only heartbeats until it accepts one of this round. */
 	/* A connection has ended since its last reply. A member of version 0.2.0 may then vote at once, so the lease does not count it. */
 	bool disconnected;
@@ -26,7 +27,7 @@ struct raft_peer {
 };
 
 struct raft_node {
-	struct raft_node_config config;    /* Constant after raft_node_new. */
+	struct raft_node_config config;    /* Constant after raft_node_new, except for heartbeat_ms. */
 	struct raft_hard_state hard_state; /* After raft_node_start, its term is at least last.term. */
 	enum raft_role role;               /* Only raft_set_role changes it. */
 	uint64_t now_ms;                   /* The time of the event that is being handled. */

@@ -78,24 +78,39 @@ void lead_commit(struct raft_node *n)
 		n->commit_index = MAX_OF(n->commit_index, index);
 }
 
-/* Returns the latest send time that a majority has acknowledged. For the `lease`, only connected members count. */
-static uint64_t quorum_acked_ms(const struct raft_node *n, uint64_t now_ms, bool lease)
+/* Returns the latest send time that a majority has acknowledged. */
+static uint64_t quorum_acked_ms(const struct raft_node *n)
 {
 	uint64_t acked[RAFT_MEMBERS_MAX] = { 0 };
 	for (uint32_t i = 0; i < n->members.count; i++)
-		acked[i] = is_self(n, i) ? now_ms : lease && n->peers[i].disconnected ? 0 : n->peers[i].acked_sent_ms;
+		acked[i] = is_self(n, i) ? n->now_ms : n->peers[i].acked_sent_ms;
 	return members_quorum(&n->members, acked);
+}
+
+/* Until when the lease can count on a member, which votes for no other node during its own election timeout. 0: not at all. */
+static uint64_t promised_until_ms(const struct raft_node *n, const struct raft_peer *p)
+{
+	if (p->disconnected || p->acked_sent_ms == 0)
+		return 0;
+
+	const uint32_t election_ms = p->election_ms ? MIN_OF(p->election_ms, n->config.election_ms) : n->config.election_ms;
+	return p->acked_sent_ms + election_ms * 4 / 5;
 }
 
 bool raft_node_has_lease(const struct raft_node *n, uint64_t now_ms)
 {
-	uint64_t since_ms = n->role == ROLE_LEADER && n->commit_index >= n->lead.barrier_index ? quorum_acked_ms(n, now_ms, true) : 0;
-	return since_ms > 0 && now_ms < since_ms + n->config.election_ms * 4 / 5;
+	if (n->role != ROLE_LEADER || n->commit_index < n->lead.barrier_index)
+		return false;
+
+	uint64_t until_ms[RAFT_MEMBERS_MAX] = { 0 };
+	for (uint32_t i = 0; i < n->members.count; i++)
+		until_ms[i] = is_self(n, i) ? UINT64_MAX : promised_until_ms(n, &n->peers[i]);
+	return now_ms < members_quorum(&n->members, until_ms);
 }
 
 void lead_heartbeat(struct raft_node *n)
 {
-	if (n->now_ms >= MAX_OF(quorum_acked_ms(n, n->now_ms, false), n->lead.since_ms) + n->config.election_ms) {
+	if (n->now_ms >= MAX_OF(quorum_acked_ms(n), n->lead.since_ms) + n->config.election_ms) {
 		raft_set_role(n, ROLE_FOLLOWER); /* CheckQuorum: no majority has replied for an election timeout. */
 		return;
 	}
@@ -128,7 +143,10 @@ void lead_on_append_reply(struct raft_node *n, const struct raft_message *m)
 	uint32_t slot = (uint32_t)found;
 	struct raft_peer *p = &n->peers[slot];
 	p->disconnected = false;
-	p->acked_sent_ms = MAX_OF(p->acked_sent_ms, m->sent_ms);
+	if (m->sent_ms >= p->acked_sent_ms) {
+		p->acked_sent_ms = m->sent_ms;
+		p->election_ms = m->election_ms;
+	}
 	if (!m->yes) {
 		if (m->round == p->round)
 			on_rejected(n, slot, m->position.index);

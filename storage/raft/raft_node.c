@@ -54,7 +54,7 @@ void raft_node_start(struct raft_node *n, uint64_t now_ms, const struct raft_har
 	n->hard_state = *hard_state;
 	if (n->hard_state.term < n->last.term) /* A snapshot may be from a term that this node has not seen. */
 		n->hard_state = (struct raft_hard_state){ .term = n->last.term, .lost_up_to = hard_state->lost_up_to };
-	n->no_vote_until_ms = now_ms + n->config.election_ms;
+	n->no_vote_until_ms = MAX_OF(now_ms + n->config.election_ms, n->config.no_vote_until_ms);
 	raft_reset_election_timer(n);
 	clear_lost_tail(n);
 	for (uint32_t i = 0; i < n->members.count; i++)
@@ -103,7 +103,7 @@ static bool on_append(struct raft_node *n, const struct raft_message *m)
 	if (n->leader != m->from)
 		raft_set_role(n, ROLE_FOLLOWER);
 	n->leader = m->from;
-	n->no_vote_until_ms = n->now_ms + n->config.election_ms;
+	n->no_vote_until_ms = MAX_OF(n->now_ms + n->config.election_ms, n->config.no_vote_until_ms);
 	raft_reset_election_timer(n);
 	if (raft_node_lacks(n, m->position)) {
 		reject(n, m);
@@ -205,6 +205,13 @@ void raft_node_disconnected(struct raft_node *n, uint64_t now_ms, uint64_t id)
 	for (uint32_t i = 0; i < n->members.count; i++)
 		if (n->members.at[i].votes && n->members.at[i].id < n->config.id && n->members.at[i].id != id)
 			n->election_due_ms += n->config.heartbeat_ms * 3 / 2;
+}
+
+void raft_node_set_heartbeat(struct raft_node *n, uint32_t heartbeat_ms)
+{
+	ENSURE(heartbeat_ms > 0 && heartbeat_ms < n->config.election_ms);
+	n->config.heartbeat_ms = heartbeat_ms;
+	n->heartbeat_due_ms = MIN_OF(n->heartbeat_due_ms, n->now_ms + heartbeat_ms);
 }
 
 /* ---- queries ---- */

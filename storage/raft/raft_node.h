@@ -58,6 +58,7 @@ struct raft_message {
 	uint64_t commit;               /* APPEND: the leader's commit index. */
 	uint64_t round, sent_ms;       /* APPEND: the leader's probe round and clock. APPEND_REPLY echoes them. */
 	struct raft_entry entry;       /* APPEND: at most one entry. */
+	uint32_t election_ms;          /* The sender's election timeout, which the receiver's owner fills in. 0: the receiver's. */
 };
 
 struct raft_node_hooks {
@@ -81,13 +82,14 @@ struct raft_node_hooks {
 
 struct raft_node_config {
 	uint64_t id;                 /* Not 0, and never the id of an earlier member. */
-	uint32_t election_ms;        /* The minimum election timeout. Equal on all members. */
-	uint32_t heartbeat_ms;       /* The heartbeat interval. Above 0, below election_ms, and equal on all members. */
+	uint32_t election_ms;        /* The minimum election timeout. Members may differ. */
+	uint32_t heartbeat_ms;       /* The heartbeat interval. Above 0, and below the election_ms of every member. */
 	uint32_t window;             /* The most unacknowledged entries in flight to one member. Above 0. */
 	uint32_t seed;               /* Seeds the randomized election timeout. */
 	struct raft_position base;   /* The snapshot's last included entry, which is committed. Zeros without a snapshot. */
 	struct raft_members members; /* The configuration as of `base`. */
 	struct raft_node_hooks hooks;
+	uint64_t no_vote_until_ms;   /* If election_ms was longer before this start: when a lease that counts on that has ended. */
 };
 
 /* To start a node, call raft_node_new, raft_node_restore for each durable entry after the base, and raft_node_start. The only voter of
@@ -105,6 +107,7 @@ void raft_node_tick(struct raft_node *n, uint64_t now_ms); /* Call it at any tim
 /* A connection to this member has ended. That does not prove that the member is dead, so it never shortens a lease. If the member leads,
  * this node campaigns as soon as the lease has expired. If this node leads, its lease does not count the member until it replies again. */
 void raft_node_disconnected(struct raft_node *n, uint64_t now_ms, uint64_t id);
+void raft_node_set_heartbeat(struct raft_node *n, uint32_t heartbeat_ms); /* For a member with a shorter election timeout. */
 void raft_node_forget(struct raft_node *n, uint64_t index); /* Log compaction: entries up to this committed one can no longer be read. */
 
 /* These are for the leader. They return ERR_UNAVAILABLE if this node is not the leader, or is transferring the leadership. */

@@ -110,7 +110,8 @@ uint64_t raft_random(struct raft_node *n, uint32_t below)
 void raft_reset_election_timer(struct raft_node *n)
 {
 	uint64_t timeouts = members_is_voter(&n->members, n->config.id) ? 1 : 3;
-	n->election_due_ms = n->now_ms + timeouts * n->config.election_ms + raft_random(n, n->config.election_ms);
+	uint64_t earliest_ms = MAX_OF(n->now_ms + timeouts * n->config.election_ms, n->config.no_vote_until_ms);
+	n->election_due_ms = earliest_ms + raft_random(n, n->config.election_ms);
 }
 
 void raft_set_role(struct raft_node *n, enum raft_role role)

@@ -17,6 +17,7 @@ enum { NODES = 12, ENTRIES = 4096, TERMS = 1024, WRITES = 256, LATE_MAX = 512, E
 
 struct item { enum raft_type type; uint32_t term, value; }; /* value: its bytes in `values` */
 struct node {
+	uint32_t election_ms, longest_ms; /* of its next start, and of all earlier ones */
 	uint64_t id;
 	struct raft_node *raft;        /* NULL: down */
 	struct raft_hard_state hard_state;
@@ -131,8 +132,10 @@ static void on_send(void *ctx, const struct raft_message *m)
 	w.entries_sent += m->entry.type != RAFT_NO_ENTRY;
 	if (w.cut[m->from][m->to] || dice(100) < w.loss)
 		return;
+	struct raft_message sent = *m;
+	sent.election_ms = x->election_ms;
 	do
-		post(m, dice(100) < w.late ? 1 + dice(dice(4) ? 10 : LATE_MAX - 1) : 1);
+		post(&sent, dice(100) < w.late ? 1 + dice(dice(4) ? 10 : LATE_MAX - 1) : 1);
 	while (dice(100) < w.doubles);
 }
 
@@ -185,8 +188,11 @@ static void check(struct node *x)
 
 static void start(struct node *x)
 {
+	const uint64_t no_vote_until_ms = x->longest_ms > x->election_ms ? clock_of(x) + x->longest_ms : 0;
+	x->longest_ms = MAX_OF(x->longest_ms, x->election_ms);
 	x->raft = raft_node_new(&(struct raft_node_config){
-		.id = x->id, .election_ms = ELECTION, .heartbeat_ms = BEAT, .window = w.window, .seed = dice(1u << 30),
+		.id = x->id, .election_ms = x->election_ms, .no_vote_until_ms = no_vote_until_ms, .heartbeat_ms = BEAT,
+		.window = w.window, .seed = dice(1u << 30),
 		.base = { x->base, x->disk[x->base].term }, .members = members_at(x->disk, x->base),
 		.hooks = { x, on_hard_state, on_write, on_read, on_send, on_snapshot_needed } });
 	x->applied = x->base;
@@ -247,6 +253,7 @@ static struct node *node_add(void)
 	struct node *x = &w.nodes[++w.count];
 	x->id = w.count;
 	x->speed = 100;
+	x->election_ms = ELECTION;
 	x->disk_ms = 1;
 	return x;
 }

@@ -48,6 +48,53 @@ static void an_entry_takes_one_round_trip_and_is_sent_once_also_after_lost_heart
 	assert_int_equal(w.entries_sent, 200);
 }
 
+static void restart_with(struct node *x, uint32_t election_ms)
+{
+	crash(x);
+	x->election_ms = election_ms;
+	start(x);
+}
+
+/* Of three nodes with ten times the usual timeout. */
+static void patient_group(void)
+{
+	group(1, 3);
+	for (uint32_t id = 1; id <= 3; id++)
+		restart_with(&w.nodes[id], 10 * ELECTION);
+	a = leader_within(100 * ELECTION);
+	assert_non_null(a);
+	b = &w.nodes[1 + a->id % 3];
+	c = &w.nodes[1 + b->id % 3];
+	run(2 * BEAT);
+}
+
+/* In this test and the next, the world checks that the old leader has no lease when the new one is elected (K7). */
+static void a_lease_is_as_short_as_the_timeout_of_the_followers(void **state)
+{
+	(void)state;
+	patient_group();
+	restart_with(b, ELECTION);
+	restart_with(c, ELECTION);
+	run(12 * ELECTION);
+	assert_true(raft_node_has_lease(a->raft, clock_of(a)));
+	isolate(a, true);
+	run(5 * ELECTION);
+	assert_true(leads(a) && (leads(b) || leads(c)));
+}
+
+static void a_restart_with_a_shorter_timeout_does_not_cut_a_lease_short(void **state)
+{
+	(void)state;
+	patient_group();
+	isolate(a, true);
+	restart_with(b, ELECTION);
+	restart_with(c, ELECTION);
+	run(7 * ELECTION);
+	assert_true(raft_node_has_lease(a->raft, clock_of(a)));
+	run(8 * ELECTION);
+	assert_true(leads(b) || leads(c));
+}
+
 static void the_longest_log_is_elected_although_it_has_missed_terms(void **state)
 {
 	(void)state;
@@ -292,6 +339,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_only_voter_leads_at_once_in_a_new_term),
 		cmocka_unit_test(an_entry_takes_one_round_trip_and_is_sent_once_also_after_lost_heartbeats),
+		cmocka_unit_test(a_lease_is_as_short_as_the_timeout_of_the_followers),
+		cmocka_unit_test(a_restart_with_a_shorter_timeout_does_not_cut_a_lease_short),
 		cmocka_unit_test(the_longest_log_is_elected_although_it_has_missed_terms),
 		cmocka_unit_test(a_standby_that_has_not_heard_of_its_promotion_votes),
 		cmocka_unit_test(a_standby_with_the_longest_log_passes_it_to_a_voter),
