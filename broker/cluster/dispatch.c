@@ -53,7 +53,7 @@ void dispatch_resume(struct node *n)
 static struct node_msg message_of(const struct raft_message *m)
 {
 	return (struct node_msg){ NODE_RAFT, m->entry.bytes, .raft = { (uint8_t)m->kind, m->yes, m->from, m->to, m->term,
-								       m->position.index, m->position.term, m->commit, m->round, m->sent_ms } };
+								       m->position.index, m->position.term, m->commit, m->round, m->sent_ms, 0 } };
 }
 
 /* Raft's own heartbeat names the last entry sent, and a follower would refuse it if it arrived before that entry. This one names the start
@@ -70,9 +70,12 @@ static void send_overtaking_heartbeat(struct node_link *control, const struct ra
 
 void dispatch_send(void *ctx, const struct raft_message *m)
 {
-	const struct node *n = ctx;
+	struct node *n = ctx;
 	struct node_link *control = link_to(n, m->to), *l = entry_link(n, control);
-	const struct node_msg msg = message_of(m);
+	struct node_msg msg = message_of(m);
+	if (m->kind == RAFT_TIMEOUT_NOW)
+		msg.raft.cause = elections_hand_over(n, m->term);
+
 	bool append = m->kind == RAFT_APPEND, heartbeat = append && m->entry.bytes.len == 0, paced = l && l->paced;
 	if (paced && (l->raft.term != m->term || (append && l->raft.round != m->round))) { /* Raft has given up on what is queued */
 		pace_drop(&l->pace, LANE_ENTRIES);
@@ -83,7 +86,7 @@ void dispatch_send(void *ctx, const struct raft_message *m)
 		ENSURE(l->bulk);
 		link_queue(l, LANE_ENTRIES, &msg);
 		l->pace.lanes[LANE_ENTRIES].confirm |= heartbeat;
-		if (heartbeat || m->sent_ms > control->raft.beat_ms + 2 * n->config.election_ms / LOG_BEATS)
+		if (heartbeat || m->sent_ms > control->raft.beat_ms + 2 * n->shortest_ms / LOG_BEATS)
 			send_overtaking_heartbeat(control, m);
 	} else if (control) {
 		control->raft.beat_ms = append ? m->sent_ms : control->raft.beat_ms;

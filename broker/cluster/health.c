@@ -1,7 +1,8 @@
 /* broker/cluster/health.c: the evidence for a node's state: what followers acknowledge to the leader, and whether this node's disk works.
  *
  * 1. A follower is up only if it answers the leader, and stores and applies within LATE_ELECTIONS what the leader has applied.
- * 2. An idle cluster writes no entries, so each node also makes a small synchronous write to the file "probe" at intervals. */
+ * 2. An idle cluster writes no entries, so each node also makes a small synchronous write to the file "probe" at intervals. What it
+ *    writes is for backups (currency.h). */
 #include <errno.h>
 
 #include "node_impl.h"
@@ -99,15 +100,17 @@ static void probe(struct node *n)
 	struct health *x = &n->health;
 	bool stands_still = n->standing.lag > 0 && n->standing.index == x->probe.index;
 	x->probe.index = n->standing.index;
-	if (x->probe.busy || !is_older(n, x->probe.sent_ms, stands_still ? 1 : PROBE_ELECTIONS))
+	const bool backup_waits = n->currency.backs_up && n->now_ms >= x->probe.sent_ms + CURRENCY_BACKUP_MS;
+	if (x->probe.busy || !(backup_waits || is_older(n, x->probe.sent_ms, stands_still ? 1 : PROBE_ELECTIONS)))
 		return;
 	if (!x->probe.open)
-		x->probe.file = n->io->v->open(n->io, "probe", IO_DSYNC);
+		x->probe.file = n->io->v->open(n->io, CURRENCY_FILE, IO_DSYNC);
 	if (x->probe.file == -ENOENT)
-		x->probe.file = n->io->v->open(n->io, "probe", IO_DSYNC | IO_CREATE);
+		x->probe.file = n->io->v->open(n->io, CURRENCY_FILE, IO_DSYNC | IO_CREATE);
 	x->probe.open = x->probe.busy = x->probe.file >= 0;
-	x->probe.bytes = x->probe.sent_ms = n->now_ms;
-	x->probe.op = (struct io_op){ .kind = IO_WRITE, .file = x->probe.file, .data = &x->probe.bytes, .len = sizeof x->probe.bytes,
+	x->probe.sent_ms = n->now_ms;
+	x->probe.note = currency_note_of(n);
+	x->probe.op = (struct io_op){ .kind = IO_WRITE, .file = x->probe.file, .data = &x->probe.note, .len = sizeof x->probe.note,
 				      .done = probed, .ctx = n };
 	if (x->probe.open)
 		io_submit(n->io, &x->probe.op);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "broker/links/link.h"
+#include "wire/base/currency.h"
 
 struct node;
 
@@ -73,7 +74,7 @@ struct acks {
 struct health {
 	struct acks acks[RAFT_MEMBERS_MAX];
 	bool needs_leader; /* without the leader, this node hears from no majority (NODE_NEEDS_LEADER) */
-	struct { struct io_op op; uint64_t sent_ms, bytes, index; int file; bool open, busy, failed; } probe;
+	struct { struct io_op op; struct currency_note note; uint64_t sent_ms, index; int file; bool open, busy, failed; } probe;
 };
 
 enum follower_health { FOLLOWER_UP, FOLLOWER_BEHIND, FOLLOWER_STALLED, FOLLOWER_SILENT };

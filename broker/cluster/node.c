@@ -77,6 +77,7 @@ static enum err open_store(struct node *n, bool create, char text[256])
 	if (n->shard)
 		takeover_opened(n->shard);
 	refresh(n);
+	timeout_save(n);
 
 	struct log_origin origin = { n->log ? log_store(n->log) : 0, n->standing.incarnation, n->standing.id };
 	if (!n->log && log_origin(n->io, &origin, text) != ERR_OK)
@@ -260,7 +261,13 @@ bool node_stopped(const struct node *n) { return n->stopped; }
 static void tick(struct node *n)
 {
 	char text[256];
-	n->tick_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
+	currency_tick(n);
+	n->shortest_ms = links_shortest_election_ms(&n->links);
+	n->tick_ms = n->now_ms + n->shortest_ms / LOG_BEATS;
+	if (n->currency.backs_up) {
+		n->tick_ms = MIN_OF(n->tick_ms, n->now_ms + CURRENCY_BACKUP_MS);
+		n->state_ms = MIN_OF(n->state_ms, n->now_ms + CURRENCY_BACKUP_MS);
+	}
 
 	peers_tick(n);
 	if (n->shard)
@@ -268,6 +275,7 @@ static void tick(struct node *n)
 
 	founding_tick(n);
 	names_tick(n);
+	timeout_save(n);
 	lineage_tick(n);
 	if (n->state.store == 0 && n->upkeep.retry_ms == 0 && founding_allowed(n))
 		must(n, open_store(n, true, text), text);
@@ -311,6 +319,7 @@ void node_turn_until(struct node *n, uint64_t until_ns)
 	}
 
 	refresh(n);
+	elections_run(n);
 	const bool elected = n->standing.leads && !n->shard->leads;
 	if (elected && !n->stopping && roster_may_serve(n))
 		take_over(n);
@@ -430,6 +439,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 		copies_followed, config->local_blobs ? spread_done : NULL, copies_here, copies_damaged,
 		takeover_date, &n->relay.port, peers_format, nodes_unpurged, move_alone, release_buffers,
 	};
+	n->shortest_ms = config->election_ms;
 	n->time.fresh_ms = 4 * config->election_ms;
 	n->state.format = LOG_FORMAT_NEWEST;
 	(void)snprintf(n->state.release, sizeof n->state.release, "%s", config->release);
@@ -438,10 +448,13 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	relay_open(&n->relay, &n->links);
 	read_nodes(n);
 	pulls_open(n);
+	elections_open(n);
+	timeout_load(n);
 
 	e = open_store(n, false, text);
 	if (e == ERR_OK) {
 		names_load(n);
+		currency_load(n);
 		e = listen_all(n, text);
 	}
 

@@ -25,7 +25,7 @@ struct node_config {
 	const char *advertise;        /* Comma-separated URLs for clients. "": those in `listen`. "none": no URL. */
 	struct span key;              /* The content of the cluster_key file (keys.h). */
 	char settings[NODE_SETTINGS]; /* The settings that must be equal on all nodes (conflict.h). */
-	uint32_t election_ms;         /* The election timeout. Most other timers are multiples of it. */
+	uint32_t election_ms;         /* The election timeout. Most other timers are multiples of it. Nodes may differ. */
 	uint64_t keep_bytes;          /* How much log is kept only for members that lag behind. */
 	bool plain;                   /* Links to other machines may run without TLS. */
 	bool local_blobs;             /* Blobs are files that each node copies, rather than objects in S3. */

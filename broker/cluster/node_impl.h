@@ -8,7 +8,9 @@
 #include "broker/session/feature.h"
 #include "certificate.h"
 #include "conflict.h"
+#include "status/currency.h"
 #include "dispatch.h"
+#include "leadership/elections.h"
 #include "broker/links/probe.h"
 #include "broker/relay/relay.h"
 #include "members.h"
@@ -175,8 +177,11 @@ struct node {
 	uint64_t drain_until_ms;       /* A follower that is stopping waits until then for its relayed clients; 0 if it had none. */
 	bool clock_off;                /* This wall clock disagrees with most others, so the node campaigns only as a last resort. */
 	bool removed;                  /* The last leader that it heard from does not list it as a member. */
-	/* The leadership transfer: its stage, the transfer target (0: any voter), and the deadline of that stage. */
-	struct { enum transfer_stage stage; uint64_t target, until_ms; } transfer;
+	/* The leadership transfer: its stage, the transfer target (0: any voter), and the deadline of that stage. `cause` is an
+	 * enum election_cause if the node has decided on the transfer itself, and otherwise 0. */
+	struct { enum transfer_stage stage; uint64_t target, until_ms; uint8_t cause; } transfer;
+	uint32_t shortest_ms;          /* The shortest election timeout of the connected nodes. It sets the pace of ticks and states. */
+	struct { uint32_t stored_ms; uint64_t save_ms; } timeout; /* What the file "election" has, and the earliest time to rewrite it. */
 	struct {
 		uint64_t look_ms;          /* when the moving clients are looked at next; 0 if there are none */
 		uint64_t subscriptions, subscriptions_until_ms; /* that the last leader has sent away; for how long that is news */
@@ -212,6 +217,8 @@ struct node {
 	struct lineage lineage;
 	struct known_names names;
 	struct health health;
+	struct elections elections;
+	struct currency currency;
 	struct upkeep upkeep;
 	struct announced announced;
 	struct buf urls;               /* Holds the result of front_nodes until its next call. */
@@ -254,6 +261,10 @@ enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t co
 bool full_disk_transfers(struct node *n, bool sample_now);
 
 void slow_disk_tick(struct node *n); /* slow_disk.c */
+
+/* timeout.c */
+void timeout_load(struct node *n); /* Before the store is opened. */
+void timeout_save(struct node *n); /* Before the log answers a leader, and at each tick. */
 
 /* front.c */
 enum err front_admit(const struct request *r);

@@ -122,12 +122,14 @@ static void on_raft(struct node *n, struct node_link *l, const struct node_raft 
 	const struct raft_message message = {
 		.kind = (enum raft_kind)m->kind, .yes = m->yes, .from = m->from, .to = m->to, .term = m->term,
 		.position = { m->place_index, m->place_term }, .commit = m->commit,
-		.round = m->round, .sent_ms = m->sent_ms, .entry = { .bytes = batch },
+		.round = m->round, .sent_ms = m->sent_ms, .entry = { .bytes = batch }, .election_ms = l->election_ms,
 	};
 
 	ENSURE(l->state.id != 0 && !l->conflicts && !is_foreign(n, &l->state));
 	if (lineage_is_stale(n))
 		return;
+
+	elections_hear_raft(n, m);
 
 	/* A new term or vote is written in the loop, which would then stop relaying. */
 	const bool may_write_hard_state = m->kind != RAFT_APPEND || m->term > n->standing.term;
@@ -146,7 +148,7 @@ static void on_raft(struct node *n, struct node_link *l, const struct node_raft 
 static uint32_t own_flags(const struct node *n)
 {
 	const struct log_standing *standing = &n->standing;
-	uint32_t flags = n->snapshot.active ? NODE_PULLS : 0;
+	uint32_t flags = (n->snapshot.active ? NODE_PULLS : 0) | (n->currency.backs_up ? NODE_BACKS_UP : 0);
 	if (!n->log)
 		return flags | (n->upkeep.retry_ms != 0 ? NODE_STUCK : 0);
 
@@ -172,6 +174,8 @@ static void send_state(struct node_link *l)
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
 	takeover_fill_state(n, &m.state);
+	elections_fill_state(n, &m.state);
+	currency_fill_state(n, l, &m.state);
 
 	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY;
 	if (!n->config.redirects)
@@ -200,7 +204,7 @@ void peers_send_state(struct node *n)
 
 	if (n->log)
 		log_get_stats(n->log, &stats);
-	n->state_ms = n->now_ms + n->config.election_ms / 2;
+	n->state_ms = n->now_ms + n->shortest_ms / 2;
 	n->state.flags = flags;
 	n->state.term = n->standing.term;
 	n->state.index = n->standing.index;
@@ -256,6 +260,8 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 	else if (l->dialled)
 		p->trouble = p->pause_ms = 0;
 
+	elections_hear_state(n, state);
+	currency_hear(n, state);
 	moves_expect(n, state->subscriptions);
 	if (state->flags & NODE_PULLS)
 		n->pulled_ms = n->now_ms + (uint64_t)PULL_LINGERS * n->config.election_ms;
@@ -322,6 +328,8 @@ static void on_ended(struct node_link *l)
 	const bool known_node = l->state.id != 0 && !is_foreign(n, &l->state);
 	if (n->log && !l->bulk && known_node)
 		log_disconnected(n->log, l->state.id);
+	if (!l->bulk && known_node)
+		elections_link_ended(n, l->state.id);
 	if (!l->dialled && l->why[0])
 		node_note(n, SHARD_DEBUG, "refused", "%s: %s", l->peer.url, l->why);
 	if (!p)
@@ -410,7 +418,7 @@ static void advise(struct node *n)
 	if (n->now_ms < n->pulled_ms && all_have_checkpoint(n, members))
 		n->pulled_ms = 0;
 
-	struct log_advice advice = { .pulled = n->now_ms < n->pulled_ms };
+	struct log_advice advice = { .pulled = n->now_ms < n->pulled_ms, .election_ms = n->shortest_ms };
 	uint64_t has_space[RAFT_MEMBERS_MAX] = { 0 };
 	uint32_t clocks = 0;
 	uint32_t clocks_apart = 0;

@@ -11,7 +11,7 @@
 
 enum {
 	KEPT_BYTES = 256 << 10, SHRINK_MS = 1000, /* a larger buffer that is mostly empty shrinks within this time */
-	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100,
+	SILENT_ELECTIONS = 4, STRANGER_BYTES = 64 << 10, LAST_WORDS_MS = 100, ELECTION_MIN_MS = 100,
 	MESSAGE_BYTES = LIMIT_BATCH_BYTES + (64 << 10), QUEUED_BYTES = 8 * MESSAGE_BYTES,
 };
 
@@ -75,7 +75,7 @@ void link_refuse(struct node_link *l, const char *format, ...)
 static void say_hello(struct node_link *l)
 {
 	struct node_msg m = { .kind = NODE_HELLO, .greeting = { NODE_VERSION, NODE_VERSION, .bulk = l->bulk,
-			.election_ms = l->all->election_ms, .features = NODE_PACES | NODE_PROVES_ALL } };
+			.election_ms = l->all->election_ms, .features = NODE_PACES | NODE_PROVES_ALL | NODE_OWN_TIMEOUT } };
 	l->all->io->v->random(l->all->io, m.greeting.secret, sizeof m.greeting.secret);
 	(void)snprintf(m.greeting.text, sizeof m.greeting.text, "%s", l->all->name);
 	link_say(l, &m);
@@ -146,6 +146,7 @@ static void on_hello(struct node_link *l, const struct node_greeting *m, struct 
 	l->stage = LINK_PROVING;
 	l->paced = m->features & NODE_PACES;
 	l->proves_all = m->features & NODE_PROVES_ALL;
+	l->election_ms = m->election_ms;
 	l->greeted_us = now_us(all);
 	if (m->version_min > NODE_VERSION || m->version_max < NODE_VERSION) {
 		link_refuse(l, "%s uses node protocol %d, but %.63s supports %u to %u; upgrade the older node", all->name, NODE_VERSION, m->text,
@@ -154,9 +155,11 @@ static void on_hello(struct node_link *l, const struct node_greeting *m, struct 
 		link_refuse(l, "expected node %s, but %.63s answered; check the addresses in \"cluster\"", l->peer.name, m->text);
 	} else if (strcmp(m->text, all->name) == 0) {
 		link_refuse(l, "both nodes are named %s; give each its own \"node\" setting", all->name);
-	} else if (m->election_ms != all->election_ms) {
-		link_refuse(l, "cluster_election is %u ms on %s, %u ms on %.63s; make them equal", all->election_ms, all->name, m->election_ms,
-			    m->text);
+	} else if (m->election_ms != all->election_ms && !(m->features & NODE_OWN_TIMEOUT)) {
+		link_refuse(l, "cluster_election is %u ms on %s, %u ms on %.63s; make them equal until all nodes run 0.6.0 or later",
+			    all->election_ms, all->name, m->election_ms, m->text);
+	} else if (m->election_ms < ELECTION_MIN_MS) {
+		link_refuse(l, "protocol error: cluster_election is %u ms on %.63s", m->election_ms, m->text);
 	} else if (l->dialled) {
 		say_proof(l, keys_of(all).at[0]);
 	} else {
@@ -182,7 +185,7 @@ static void on_proof(struct node_link *l, const struct node_greeting *m)
 	}
 	if (!l->dialled)
 		say_proof(l, *proven);
-	pace_begin(&l->pace, l->all->election_ms, now_us(l->all), now_us(l->all) - l->greeted_us);
+	pace_begin(&l->pace, MIN_OF(l->all->election_ms, l->election_ms), now_us(l->all), now_us(l->all) - l->greeted_us);
 	l->stage = LINK_OPEN;
 	l->was_open = true;
 	prove_all(l, &keys);
@@ -514,6 +517,15 @@ void links_write(struct links *all)
 	for (struct node_link *l = all->first; l; l = l->next)
 		if (l->connected && !l->busy && !l->closing && !l->gone)
 			write_link(l);
+}
+
+uint32_t links_shortest_election_ms(const struct links *all)
+{
+	uint32_t shortest = all->election_ms;
+	for (const struct node_link *l = all->first; l; l = l->next)
+		if (l->stage == LINK_OPEN)
+			shortest = MIN_OF(shortest, l->election_ms);
+	return shortest;
 }
 
 void links_dial(struct links *all, const struct node_address *to, bool bulk)

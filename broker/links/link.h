@@ -25,6 +25,7 @@ struct node_link {
 	enum link_stage stage;
 	bool dialled, bulk, was_open;
 	bool paced;               /* the peer has announced NODE_PACES */
+	uint32_t election_ms;     /* the peer's election timeout */
 	struct pace pace;
 	int res;                  /* how the io has ended it */
 	uint64_t client_store;    /* of the peer's refusal: the store whose clients this port is for; 0 = it has not said that */
@@ -77,6 +78,9 @@ uint64_t links_release_buffers(struct links *all);
 void links_close(struct links *all); /* reaps until they are gone; what is queued gets a moment */
 
 uint32_t links_set_key(struct links *all, struct span key); /* ends the links whose peer has proved none of its keys, and counts them */
+
+/* Of this node and those that are connected. A node waits by its own timeout, so what keeps the others from timing out follows this. */
+uint32_t links_shortest_election_ms(const struct links *all);
 
 void links_dial(struct links *all, const struct node_address *to, bool bulk);
 void link_say(struct node_link *l, const struct node_msg *m);   /* DATA goes into LANE_FILES */

@@ -1,5 +1,6 @@
 /* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree.
  * What each means is in broker/web/series.c. */
+#include "broker/ownership/cells.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/steps/steps.h"
 #include "feature.h"
@@ -158,6 +159,7 @@ static void put_log(struct shard *s, struct figures *o)
 	log_get_stats(s->log, &l);
 	PUT("log_", l, index);
 	PUT("log_", l, term);
+	figure(o, "log_origin", (uint32_t)(log_store(s->log) ^ s->state.cells->copy));
 	figure(o, "log_batches_total", (double)l.batches);
 	figure(o, "log_records_total", (double)l.records);
 	figure(o, "log_bytes_appended_total", (double)l.bytes_appended);

@@ -69,7 +69,7 @@ static void encryption_settings(const struct config *c, char out[NODE_SETTINGS])
 	conflict_setting(out, NODE_SETTINGS, CONFLICT_ADVISORY "blob_s3_kms_key", key);
 }
 
-/* Those that say where the data is. cluster_election is compared in HELLO. Of all others the leader's value applies, or each node's own. */
+/* Those that say where the data is. Of all others the leader's value applies, or each node's own. */
 static void shared_settings(const struct config *c, char out[NODE_SETTINGS])
 {
 	char endpoint[LIMIT_TEXT_BYTES + 1];
@@ -103,5 +103,10 @@ struct node_config node_config_of(const struct config *c)
 		.local_blobs = c->blob_backend == CONFIG_BLOBS_LOCAL,
 	};
 	shared_settings(c, k.settings);
+
+	/* It comes last, because version 0.5.0 reads only 511 bytes. */
+	char election[sizeof "4294967295ms"];
+	(void)snprintf(election, sizeof election, "%ums", k.election_ms);
+	conflict_setting(k.settings, NODE_SETTINGS, CONFLICT_ADVISORY "cluster_election", election);
 	return k;
 }

@@ -182,6 +182,19 @@ tests:
             exp_annotations: {summary: "The cluster that a leads stops if one more node fails. See hillock cluster show."}
   - interval: 1m
     input_series:
+      - {series: 'hillock_cluster_elections_unplanned_last_hour{job="hillock", cell="main", instance="a"}', values: 0 1 2 2 5x10 0x10}
+      - {series: 'hillock_cluster_elections_unplanned_last_hour{job="hillock", cell="main", instance="b"}', values: 0 1 2 2 4x10 0x10}
+      - {series: 'hillock_cluster_elections_unplanned_last_hour{job="hillock", cell="calm", instance="c"}', values: 2x25}
+    alert_rule_test:
+      - {alertname: HillockLeaderKeepsChanging, eval_time: 3m}
+      - alertname: HillockLeaderKeepsChanging
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hillock, cell: main}
+            exp_annotations: {summary: "The cluster has had 5 unplanned elections in the last hour. See hillock cluster show."}
+      - {alertname: HillockLeaderKeepsChanging, eval_time: 20m}
+  - interval: 1m
+    input_series:
       - {series: 'hillock_blob_s3_reads_failing_since_seconds{instance="a"}', values: 0x60}
       - {series: 'hillock_blob_s3_writes_failing_since_seconds{instance="a"}', values: 0 60x60}
       - {series: 'hillock_blob_s3_listings_failing_since_seconds{instance="a"}', values: 0x60}

@@ -21,6 +21,7 @@ struct log_group {
 	bool (*takes)(void *ctx, uint64_t to);                 /* entries, now; log_resume when it does again */
 	void (*send)(void *ctx, const struct raft_message *m); /* entry.bytes: a batch as on disk, without its padding */
 	void (*snapshot_needed)(void *ctx, uint64_t from);     /* only a snapshot helps: install.h */
+	uint64_t no_vote_until_ms;                             /* see struct raft_node_config */
 };
 
 struct log_standing {
@@ -54,6 +55,7 @@ struct log_advice {
 	bool short_of_room;                 /* the disks of a majority are filling up */
 	bool one_is_short;                  /* the disk of at least one is */
 	bool shy;                           /* it stands for election only where nobody else wins */
+	uint32_t election_ms;               /* the shortest election timeout of all nodes; 0: its own */
 };
 void log_advise(struct log *log, const struct log_advice *advice);
 

@@ -57,7 +57,7 @@ bool member_new(struct log *log, const struct vote *vote)
 {
 	struct raft_node_config node = {
 		.id = log->identity.member, .election_ms = log->config.group->election_ms, .heartbeat_ms = log->config.group->election_ms / LOG_BEATS,
-		.window = MEMBER_FLIGHT_ENTRIES, .base = { log->index, log->term },
+		.window = MEMBER_FLIGHT_ENTRIES, .base = { log->index, log->term }, .no_vote_until_ms = log->config.group->no_vote_until_ms,
 		.hooks = { log, on_hard_state, log_raft_hooks(log).write, member_read, on_send, on_snapshot_needed },
 	};
 	if (!members_decode(buf_span(&log->members), &node.members))
@@ -292,6 +292,7 @@ bool member_drive(struct log *log)
 	struct member *m = log->member;
 	if (m->led && m->outrun_ms == 0 && raft_node_commit(log->raft) > m->synced.index)
 		m->outrun_ms = now_ms;
+	m->held_up = m->held_up && !raft_node_accepts_entries(log->raft); /* the transfer was abandoned */
 	if (holds_up(log, now_ms) && log_transfer(log, 0) == ERR_OK) {
 		m->held_up = true;
 		log_note(log, "this disk is slower than the others: transferring leadership to another member");
@@ -331,10 +332,16 @@ enum err log_change(struct log *log, uint64_t now_ms, enum raft_change what, uin
 	return raft_node_change(log->raft, log_now_ms(log), what, id, label);
 }
 
+void log_advise(struct log *log, const struct log_advice *advice)
+{
+	log->member->advice = *advice;
+	if (advice->election_ms != 0)
+		raft_node_set_heartbeat(log->raft, advice->election_ms / LOG_BEATS);
+}
+
 enum err log_transfer(struct log *log, uint64_t id) { return raft_node_transfer(log->raft, log_now_ms(log), id); }
 void log_resume(struct log *log, uint64_t id) { raft_node_resume(log->raft, log_now_ms(log), id); }
 void log_disconnected(struct log *log, uint64_t id) { raft_node_disconnected(log->raft, log_now_ms(log), id); }
-void log_advise(struct log *log, const struct log_advice *advice) { log->member->advice = *advice; }
 bool log_sure(const struct log *log) { return !log->member->over && raft_node_has_lease(log->raft, log_now_ms(log)); }
 const struct raft_members *log_members(const struct log *log) { return raft_node_members(log->raft); }
 

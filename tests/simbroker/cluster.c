@@ -129,6 +129,12 @@ static void watch_relay(struct machine *m)
 	io->v = &m->relay_calls;
 }
 
+/* In a fifth of the seeds, a node can come back with another timeout. */
+static uint32_t draw_election_ms(struct cluster *x)
+{
+	return x->seed % 5 == 3 && scene_one_in(x->scene, 2) ? ELECTION_MS / 2 : ELECTION_MS;
+}
+
 static void process(void *ctx)
 {
 	static const char *const urls[] = { "tcp://127.0.0.1:4333" };
@@ -136,7 +142,7 @@ static void process(void *ctx)
 	const struct node_config config = {
 		.io = m->io, .name = m->name, .release = "sim", .nodes = labels, .node_count = (uint32_t)m->listed, .link_listen = "",
 		.listen = urls, .listen_count = 1, .ports_out = &m->port, .advertise = "", .key = span_str("sixteen bytes of key"),
-		.election_ms = ELECTION_MS, .keep_bytes = m->cluster->keep_bytes, .local_blobs = true,
+		.election_ms = draw_election_ms(m->cluster), .keep_bytes = m->cluster->keep_bytes, .local_blobs = true,
 		.ctx = m, .open = open_shard, .close = close_shard, .note = on_note, .fatal = on_fatal,
 	};
 	char text[256];

@@ -1,6 +1,6 @@
 /* tests/simbroker/cluster.h: three or five brokers in the place of one. The clients and their checkers are the same.
  *
- * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 to K12.
+ * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 to K13.
  * cluster_members.c lets the cluster grow and shrink, and checks K8 and K9. */
 #pragma once
 
@@ -31,6 +31,7 @@ struct machine {
 	uint32_t turns_without_lease; /* in a row, at whose end it still served */
 	uint64_t id, term, voted_for, checked;
 	uint64_t kept;          /* the last entry that was both applied and durable */
+	struct { uint64_t ms, index; } owed; /* at that time, a leader had applied this entry; ms 0: none is watched */
 	uint32_t unsealed;
 };
 
@@ -59,6 +60,7 @@ struct cluster {
 	struct map64 hashes, states, leaders, synced;
 	struct map64 disks;     /* member id -> its struct sim_disk, also after that was replaced */
 	uint64_t applied;       /* the highest index on any node */
+	uint64_t confirmed;     /* the same of the nodes that served */
 };
 
 void cluster_open(struct cluster *x); /* scene, count, settings and ctx are set */

@@ -4,7 +4,8 @@
  * K4 what a leader applies is durable on a majority, and every blob stays so
  * K6 in the end all have all   K7 no two nodes hand out tasks   K10 a follower holds little for a relayed client
  * K11 the file "identity" has the format that the state needs
- * K12 what a leader's own disk lacks takes little memory, and no file on that disk covers it */
+ * K12 what a leader's own disk lacks takes little memory, and no file on that disk covers it
+ * K13 a node that calls itself current as of some time has synced every entry that a serving leader had applied by then */
 #include "broker/history/history_impl.h"
 #include "broker/state/blob_index.h"
 #include "cluster_damage.h"
@@ -146,6 +147,27 @@ static void check_unsynced(struct machine *m, struct log *log)
 		scene_violate(sc, "K12: a file of %s covers entries after %llu, which it has not synced", m->name, (unsigned long long)synced);
 }
 
+static void check_currency(struct machine *m, const struct log *log)
+{
+	struct cluster *x = m->cluster;
+	if (!m->node)
+		return;
+
+	/* One moment at a time is watched: one at which this node lacked an entry that a leader had applied, and so may have confirmed. */
+	const uint64_t now_ms = io_now_ns(m->io) / 1000000;
+	if (m->owed.ms != 0 && m->node->currency.current_ms > m->owed.ms) {
+		if (synced_index(log) < m->owed.index)
+			scene_violate(x->scene, "K13: %s calls itself current, and lacks entry %llu", m->name, (unsigned long long)m->owed.index);
+		m->owed.ms = 0;
+	}
+	if (m->serves)
+		x->confirmed = MAX_OF(x->confirmed, log->applied_index);
+	if (m->owed.ms == 0 && x->confirmed > synced_index(log)) {
+		m->owed.ms = now_ms;
+		m->owed.index = x->confirmed;
+	}
+}
+
 /* Remembers, by member id, the disk and the last entry that has been durable on it. */
 static void note_disk(struct machine *m, const struct log *log)
 {
@@ -175,6 +197,7 @@ void check_start(struct machine *m)
 		scene_violate(sc, "K1: %s has dropped entry %llu, and the next start would find it", m->name, (unsigned long long)head.index);
 	buf_free(&bytes);
 	m->unsealed = log->applied_segment;
+	m->owed.ms = 0;
 }
 
 static void check_seal(struct machine *m, struct log *log)
@@ -204,6 +227,7 @@ void check_turn(struct machine *m)
 	check_seal(m, log);
 	check_relayed(m);
 	check_unsynced(m, log);
+	check_currency(m, log);
 	note_disk(m, log);
 	if (log->identity.format < m->shard->state.format)
 		scene_violate(m->cluster->scene, "K11: %s has a state of format %u in a store of format %u", m->name, m->shard->state.format,

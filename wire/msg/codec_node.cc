@@ -49,6 +49,15 @@ static void read_report(const hw::NodeState *m, struct node_report *out)
 	}
 }
 
+static void read_elections(const hw::NodeState *m, struct node_state *out)
+{
+	out->election_count = m->elections() ? MIN_OF(m->elections()->size(), uint32_t{ NODE_ELECTIONS }) : 0;
+	for (uint32_t i = 0; i < out->election_count; i++) {
+		const hw::NodeElection *e = m->elections()->Get(i);
+		out->elections[i] = { e->term(), e->age_ms(), e->winner(), e->previous(), e->cause() };
+	}
+}
+
 static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 {
 	out->id = m->id();
@@ -74,7 +83,11 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->format = m->format();
 	out->blobs_index = m->blobs_index();
 	out->certificate = { m->certificate_expires_ms(), m->certificate_expired() };
+	out->sent_ms = m->sent_ms();
+	out->echo_ms = m->echo_ms();
+	out->confirmed_index = m->confirmed_index();
 	read_report(m, &out->report);
+	read_elections(m, out);
 	copy_text(m->release(), out->release);
 	copy_text(m->urls(), out->urls);
 	copy_text(m->settings(), out->settings);
@@ -83,7 +96,8 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 
 static enum err read(const hw::NodeRaft *m, struct node_raft *out, char *)
 {
-	*out = { m->kind(), m->yes(), m->from(), m->to(), m->term(), m->place_index(), m->place_term(), m->commit(), m->round(), m->sent_ms() };
+	*out = { m->kind(), m->yes(), m->from(), m->to(), m->term(), m->place_index(), m->place_term(), m->commit(), m->round(), m->sent_ms(),
+		 m->cause() };
 	return ERR_OK;
 }
 
@@ -150,16 +164,25 @@ static void write(builder &b, const struct node_state *m)
 	}
 	auto report = b.CreateVector(rows, m->report.count);
 	auto names = b.CreateVector(m->names, sizeof m->names);
+
+	fb::Offset<hw::NodeElection> each[NODE_ELECTIONS];
+	for (uint32_t i = 0; i < m->election_count; i++) {
+		const struct node_election *e = &m->elections[i];
+		each[i] = hw::CreateNodeElection(b, e->term, e->age_ms, e->winner, e->previous, e->cause);
+	}
+	auto elections = b.CreateVector(each, m->election_count);
+
 	b.Finish(hw::CreateNodeState(b, m->id, m->store, m->incarnation, m->term, m->index, m->lag, m->disk_free, m->wall_ms, m->blobs_decided,
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
 				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term,
 				     m->certificate.expires_ms, m->certificate.expired, m->subscriptions, m->history_gap_ms,
-				     m->purged_below, m->copy, names));
+				     m->purged_below, m->copy, names, elections, m->sent_ms, m->echo_ms, m->confirmed_index));
 }
 
 static void write(builder &b, const struct node_raft *m)
 {
-	b.Finish(hw::CreateNodeRaft(b, m->kind, m->yes, m->from, m->to, m->term, m->place_index, m->place_term, m->commit, m->round, m->sent_ms));
+	b.Finish(hw::CreateNodeRaft(b, m->kind, m->yes, m->from, m->to, m->term, m->place_index, m->place_term, m->commit, m->round, m->sent_ms,
+				    m->cause));
 }
 
 static void write(builder &b, const struct node_file *m)

@@ -6,7 +6,7 @@
 #include "frame.h"
 #include "wire/base/sha256.h"
 
-enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200, NODE_SETTINGS = 512, NODE_NAMES_BYTES = 128 };
+enum { NODE_VERSION = 1, NODE_URLS = 1024, NODE_RELEASE = 64, NODE_TEXT = 200, NODE_SETTINGS = 576, NODE_NAMES_BYTES = 128 };
 enum node_frame {
 	NODE_HELLO = 160, NODE_PROOF, NODE_REFUSAL, NODE_STATE, NODE_RAFT, NODE_GET, NODE_DATA, NODE_TAKE, NODE_TAKEN, NODE_PIECE, NODE_ACK,
 	NODE_RELAY, NODE_ACTIVITY,
@@ -16,6 +16,7 @@ enum node_frame {
 enum node_feature {
 	NODE_PACES = 1,      /* it understands PIECE and ACK */
 	NODE_PROVES_ALL = 2, /* it takes PROOF on an open link */
+	NODE_OWN_TIMEOUT = 4, /* it works with a peer that has another election timeout */
 };
 
 enum node_flag {
@@ -42,6 +43,7 @@ enum node_flag {
 	NODE_LACKS_HISTORY = 1 << 21,  /* it is copying the history from another node, or is about to */
 	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
 	NODE_DISOWNS_YOU = 1 << 23,      /* it has or had a member with the receiver's name, and no voter has that name now */
+	NODE_BACKS_UP = 1 << 24,         /* a backup of it is running, so the leader answers each of its states at once */
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */
@@ -66,6 +68,14 @@ struct node_row {
 };
 struct node_report { uint32_t count /* 0: there is none */, voters, may_lose, short_lists; struct node_row rows[NODE_ROWS]; };
 
+/* Why a leader was elected. The values are sent between nodes, and a later version may have more. */
+enum election_cause {
+	ELECTION_UNKNOWN, ELECTION_START, ELECTION_TRANSFER, ELECTION_DISK_FULL, ELECTION_DISK_SLOW, ELECTION_SILENT, ELECTION_DISCONNECTED,
+	ELECTION_NO_MAJORITY,
+};
+enum { NODE_ELECTIONS = 32 /* are remembered */, NODE_ELECTIONS_ALARMING = 3 /* unplanned ones in an hour */ };
+struct node_election { uint64_t term, age_ms, winner, previous; uint8_t cause; };
+
 struct node_state {
 	uint64_t id, store, incarnation, term, index, lag, disk_free, wall_ms, blobs_decided, checkpoint, time_ms, time_term, history_gap_ms;
 	uint32_t flags, format, sum, subscriptions, purged_below;
@@ -74,8 +84,11 @@ struct node_state {
 	uint8_t names[NODE_NAMES_BYTES];
 	struct node_certificate certificate;
 	struct node_report report;
+	uint64_t sent_ms, echo_ms, confirmed_index;
+	uint32_t election_count;
+	struct node_election elections[NODE_ELECTIONS];
 };
-struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; };
+struct node_raft { uint8_t kind; bool yes; uint64_t from, to, term, place_index, place_term, commit, round, sent_ms; uint8_t cause; };
 struct node_file { uint64_t ticket, number, offset, size; uint8_t kind, digest[SHA256_BYTES]; uint16_t code; };
 struct node_piece { uint8_t lane; bool restart; uint64_t total, flight, sent_us; };
 

@@ -24,11 +24,11 @@ def refusal(cluster: Cluster, name: str, status: int, /, **settings: str) -> str
     return str(node.text)
 
 
-def greeted(cluster: Cluster, oldest: int, newest: int) -> str:
+def greeted(cluster: Cluster, oldest: int, newest: int, election_ms: int = 500) -> str:
     """What a says to the HELLO of a node with these versions."""
     schema = wire.Schema(pathlib.Path(__file__).parents[3] / "wire/schema/node.fbs")
     meta = wire.padded(wire.encode(schema, "NodeGreeting", {"version_min": oldest, "version_max": newest, "text": "later",
-                                                            "secret": bytes(32), "election_ms": 500}))
+                                                            "secret": bytes(32), "election_ms": election_ms}))
     with socket.create_connection((HOST, cluster.port + 10), WAIT_S) as link:
         link.sendall(struct.pack("<IHHII", len(meta), 160, 0, len(meta), 0) + meta)
         answer = link.makefile("rb")
@@ -223,10 +223,10 @@ def wrong_settings_and_strangers_are_refused_in_words(scratch: pathlib.Path) -> 
                               ("needs cluster_key", "cluster_key", '""'), ("at least 16", "cluster_key", f"{scratch}/short"),
                               ("the port must be a number", "cluster_advertise", "tcp://h:0")):
         contains(refusal(cluster, "a", 1, **{key: value}), words)
-    cluster.start("a").start("b", cluster_key=f"{scratch}/other").start("c", cluster_election="1s")
+    cluster.start("a").start("b", cluster_key=f"{scratch}/other")
     cluster.says("a", "do not have the same cluster_key")
-    cluster.says("c", "cluster_election is 500 ms on a")
-    cluster.end("bc")
+    cluster.end("b")
+    contains(greeted(cluster, 1, 1, election_ms=1000), "make them equal until all nodes run 0.6.0")
     contains(greeted(cluster, 2, 3), "uses node protocol 1, but later supports 2 to 3")
     equal(greeted(cluster, 1, 2), "a", "the answer to a later release that speaks this version, too")
     strangers = [socket.create_connection((HOST, cluster.port + 10)) for _ in range(100)]

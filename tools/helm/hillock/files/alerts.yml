@@ -179,6 +179,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cluster that {{ $labels.instance }} leads stops if one more node fails. See hillock cluster show."
+      - alert: HillockLeaderKeepsChanging
+        expr: max without (instance, pod) (hillock_cluster_elections_unplanned_last_hour) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has had {{ $value }} unplanned elections in the last hour. See hillock cluster show."
       - alert: HillockOutboxDown
         expr: >-
           count by (job, namespace, outbox) (max_over_time(up{job="hillock-outbox"}[1d]))

@@ -1,8 +1,8 @@
-/* broker/cluster/slow_disk.c: a leader whose disk stays far behind those of its followers transfers the leadership.
+/* broker/cluster/leadership/slow_disk.c: a leader whose disk stays far behind those of its followers transfers the leadership.
  *
  * Confirms do not wait for that disk. But blob uploads, the history and each new segment do, so another node is the better leader. This
  * transfer is prepared as an operator's is. The log has an abrupt one for when it cannot go on at all (storage/log/member.c). */
-#include "node_impl.h"
+#include "broker/cluster/node_impl.h"
 
 enum {
 	SLOW_PARTS = 5,      /* a write is slow if it ends more than this part of an election timeout after the commit */
@@ -47,6 +47,7 @@ void slow_disk_tick(struct node *n)
 	if (!follower || roster_begin_transfer(n, follower) != ERR_OK)
 		return;
 
+	n->transfer.cause = ELECTION_DISK_SLOW;
 	node_note(n, SHARD_WARN, "slow_disk",
 		  "this node's disk is %llu ms behind those of its followers, so it is transferring the leadership to %s; check the disk",
 		  (unsigned long long)n->standing.disk_lag_ms, follower);

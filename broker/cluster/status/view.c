@@ -1,10 +1,10 @@
-/* broker/cluster/view.c: the cluster's status for operators: the rows of `cluster show`, metrics, log lines and events.
+/* broker/cluster/status/view.c: the cluster's status for operators: the rows of `cluster show`, metrics, log lines and events.
  *
  * 1. The leader assesses every member (health.c) and sends that report in its state. Followers forward it one hop, so every node that is
  *    connected to the leader or to one of its followers gives the same answer.
  * 2. Without a report, a node shows what the others report about themselves. Without a leader, no node may stop. */
 #include "broker/session/sysevent.h"
-#include "node_impl.h"
+#include "broker/cluster/node_impl.h"
 
 static const struct peer *peer_of(const struct node *n, const char *name)
 {
@@ -258,6 +258,10 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 		return "it has the only complete history; the other nodes copy it if they have the space";
 	}
 
+	_Static_assert((int)ELECTIONS_TEXT <= (int)CONFLICT_TEXT, "this text fits too");
+	if (strcmp(r->role, "leader") == 0 && elections_warning(n, text))
+		return text;
+
 	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;
 	return copies_history ? "it serves clients, and is still copying the history; its log has any errors" : "";
 }
@@ -352,6 +356,8 @@ void view_metrics(struct shard *s, struct figures *out)
 	figure(out, "cluster_blobs_waiting", n->copies.by_number.count);
 	figure(out, "cluster_snapshots_total", (double)n->snapshots_total);
 	figure(out, "cluster_pulled_bytes_total", (double)n->pulled_bytes_total);
+	figure(out, "cluster_incarnation", (uint32_t)(n->state.incarnation ^ n->state.incarnation >> 32));
+	elections_figures(n, out);
 	relay_figures(&n->relay, out);
 }
 
@@ -428,8 +434,8 @@ void view_tick(struct node *n)
 		return;
 
 	if (n->shard->fresh_ms != 0) /* subscribers are back by now */
-		sys_event(n->shard, "leader.changed", "\"node\":\"%s\",\"term\":%llu", n->self.name,
-			  (unsigned long long)term);
+		sys_event(n->shard, "leader.changed", "\"node\":\"%s\",\"term\":%llu,\"cause\":\"%s\"", n->self.name,
+			  (unsigned long long)term, elections_cause_name(n, term));
 	n->shard->fresh_ms = 0;
 	log_member_changes(n, &report);
 }

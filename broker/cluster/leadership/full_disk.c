@@ -1,5 +1,5 @@
-/* broker/cluster/full_disk.c: a leader whose disk fills up transfers the leadership to a node with more space before it refuses work. */
-#include "node_impl.h"
+/* broker/cluster/leadership/full_disk.c: a leader whose disk fills up hands over to a node with more space before it refuses work. */
+#include "broker/cluster/node_impl.h"
 
 enum { SEGMENTS_MORE = 4 }; /* If all disks fill up together, a transfer does not help. */
 
@@ -27,6 +27,7 @@ bool full_disk_transfers(struct node *n, bool sample_now)
 		return false;
 	if (roster_begin_transfer(n, "") == ERR_OK) {
 		n->transfer.stage = TRANSFER_MOVED; /* connections that wait for space could not answer MOVE */
+		n->transfer.cause = ELECTION_DISK_FULL;
 		node_note(n, SHARD_WARN, "disk", "this node's disk is filling up, so it is transferring the leadership; free some space");
 	}
 	return true;
