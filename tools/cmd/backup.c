@@ -4,7 +4,8 @@
  *
  * Of a broker that runs the copy is the store at some instant of the copying, with all that was confirmed before it began. Nothing but the
  * order makes it so, and that nothing is removed meanwhile:
- *  1. The pin, a lock, is held from before the first file is looked at; it ends with this process, however that ends.
+ *  1. The pin, a lock, is held from before the first file is looked at; it ends with this process, however that ends. A cluster
+ *     node then has to confirm that it has all that its cluster has confirmed (currency.h).
  *  2. What says how far the log goes (vote, checkpoint and the like) is copied before the log, so it never says too much.
  *  3. Indexes are listed before segments: for each of them the next segment is there, too. A segment without one may still be written to.
  *  4. Segments go from the newest to the oldest: whatever is in one, all before it is read later.
@@ -23,8 +24,10 @@
 #include <unistd.h>
 
 #include "tools/cmd/backup/copy_check.h"
+#include "tools/cmd/backup/currency.h"
 #include "tools/cmd/backup/space.h"
 #include "tools/cmd/backup/stream.h"
+#include "tools/cmd/moment.h"
 #include "wire/base/pin.h"
 
 enum { DEPTH_MAX = 8, LATE_BLOB_LOOKS = 100, LOOK_US = 50000 };
@@ -178,15 +181,12 @@ static bool backup_dirs(struct copying *c, const char *in, int depth)
 static bool mark_member(struct copying *c)
 {
 	static const char of_nothing[] = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-	char path[PATH_MAX], identity[1024] = "";
-	FILE *file = copy_join(path, c->from, "identity") ? fopen(path, "re") : NULL;
-	bool read = file && fread(identity, 1, sizeof identity - 1, file) > 0;
-	if (file)
-		(void)fclose(file);
-	if (read && !strstr(identity, "\nmember "))
+	char path[PATH_MAX];
+	FILE *file;
+	if (!currency_is_of_member(c->from))
 		return true;
 	struct stat st;
-	bool made = c->streams ? stat(path, &st) == 0 && stream_empty_file(BACKUP_MARK, &st)
+	bool made = c->streams ? copy_join(path, c->from, "identity") && stat(path, &st) == 0 && stream_empty_file(BACKUP_MARK, &st)
 			       : copy_join(path, c->to, BACKUP_MARK) && (file = fopen(path, "wxe")) != NULL && fclose(file) == 0;
 	c->files++;
 	return (made && fprintf(c->manifest, "%s 0 %s\n", of_nothing, BACKUP_MARK) > 0) || copy_failed(path, "write");
@@ -291,6 +291,19 @@ static int lock_dir(const char *dir, bool *live, int *code)
 	return -1;
 }
 
+static void put_result(struct cli *cli, const struct copying *c, const struct backup_currency *currency)
+{
+	static const struct column fields[] = {
+		{ "files", "files", COLUMN_NUMBER }, { "bytes", "bytes", COLUMN_NUMBER }, { "complete_up_to_ms", "complete up to", COLUMN_TIME },
+	};
+	json_t *object = json_object();
+	cli_set(object, "files", cli_integer(c->files));
+	cli_set(object, "bytes", cli_integer(c->bytes));
+	cli_set(object, "current", json_boolean(currency->current));
+	cli_set(object, "complete_up_to_ms", currency->date_ms ? cli_integer(currency->date_ms) : json_null());
+	output_one(&cli->out, fields, COUNT_OF(fields), object);
+}
+
 static int backup_to_stream(struct cli *cli)
 {
 	struct copying c = { .from = cli->args.plain[0], .streams = true };
@@ -302,6 +315,11 @@ static int backup_to_stream(struct cli *cli)
 	int lock = lock_dir(c.from, &c.live, &code);
 	if (lock < 0)
 		return code;
+	struct backup_currency currency;
+	if (!currency_find(cli, &c, &currency)) {
+		(void)close(lock);
+		return CLI_PARTIAL;
+	}
 	c.manifest = open_memstream(&manifest, &size);
 	ENSURE(c.manifest != NULL);
 	copy_begin(&c);
@@ -310,8 +328,11 @@ static int backup_to_stream(struct cli *cli)
 	(void)fclose(c.manifest);
 	free(manifest);
 	(void)close(lock);
+	char moment[MOMENT_TEXT];
+	(void)moment_format(moment, (int64_t)currency.date_ms, NULL);
 	if (good)
-		cli_say("wrote %llu files with %llu bytes; hillock restore checks them", (unsigned long long)c.files, (unsigned long long)c.bytes);
+		cli_say("wrote %llu files with %llu bytes%s%s; hillock restore checks them", (unsigned long long)c.files, (unsigned long long)c.bytes,
+			currency.current ? ", complete up to " : "", currency.current ? moment : "");
 	return good ? CLI_OK : CLI_PARTIAL;
 }
 
@@ -332,6 +353,11 @@ static int backup_run(struct cli *cli)
 	int lock = lock_dir(dir, &c.live, &code);
 	if (lock < 0)
 		return code;
+	struct backup_currency currency;
+	if (!currency_find(cli, &c, &currency)) {
+		(void)close(lock);
+		return CLI_PARTIAL;
+	}
 	(void)sigaction(SIGINT, &stop, NULL);
 	(void)sigaction(SIGTERM, &stop, NULL);
 	copy_begin(&c);
@@ -358,15 +384,23 @@ static int backup_run(struct cli *cli)
 		cli_say("%s is not a good backup: back up another node, or this one again when it is ready", target);
 		return CLI_PARTIAL;
 	}
-	copy_result(cli, &c);
+	put_result(cli, &c, &currency);
 	return CLI_OK;
 }
+
+static const struct option backup_options[] = {
+	{ "accept-behind", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Back up a running cluster node even if it cannot confirm that it is current" },
+	{ 0 },
+};
 
 const struct command backup_command = {
 	"backup", NULL, "DATA-DIR TARGET", 2, 2, "Back up a broker's data directory, with its blobs, even while it runs",
 	"TARGET must be a new or empty directory. It receives the files, synced to disk, and a manifest with the digest of each file. A "
 	"directory without the manifest is not a valid backup. The backup contains everything that was confirmed before the command "
 	"started. If the disk lacks the space for it, or the command fails, nothing is left in TARGET and the exit code is 3.\n"
+	"A running cluster node first has to confirm that it has everything that its cluster has confirmed. If it does not within 10 s, "
+	"or within --timeout, no backup is made and the exit code is 3. A stopped cluster node is backed up with a warning. The output "
+	"has the time up to which the backup is complete (complete_up_to_ms in JSON), and in JSON whether it is current.\n"
 	"With the TARGET -, the backup goes to standard output as a tar archive, and is checked only when you restore it.\n"
 	"A running broker keeps working, but deletes no files until the command ends or is killed.\n"
 	"The copy is checked with hillockd fsck. If it lacks blobs or its log is damaged, it is kept and the exit code is 3. Blobs in an "
@@ -374,5 +408,5 @@ const struct command backup_command = {
 	"hillock backup /var/lib/hillock /backup/$(date +%F)\tMake a nightly backup\n"
 	"hillock backup /var/lib/hillock - | gzip > backup.tar.gz\tMake a backup without a copy on this disk\n"
 	"hillock backup /var/lib/hillock - | hillockd upload s3://my-backups/monday.tar\tMake a backup in S3\n"
-	"hillock fsck /backup/2026-11-28/data\tInspect a backup", NULL, backup_run,
+	"hillock fsck /backup/2026-11-28/data\tInspect a backup", backup_options, backup_run,
 };

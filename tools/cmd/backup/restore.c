@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "copy_check.h"
+#include "tools/cmd/backup/currency.h"
 #include "stream.h"
 #include "wire/base/name.h"
 
@@ -169,6 +170,8 @@ static int restore_run(struct cli *cli)
 	if (!good)
 		return CLI_REFUSED;
 	copy_result(cli, &c);
+	if (!c.only)
+		currency_say_restored(dir);
 	return restore_check(dir);
 }
 
