@@ -31,6 +31,7 @@
 #include "storage/io/io_os_beacon.h"
 #include "storage/log/group.h"
 #include "storage/log/rewind.h"
+#include "wire/base/pin.h"
 #include "storage/log/watch.h"
 #include "storage/io/io_os.h"
 #include "wire/base/file_watch.h"
@@ -694,11 +695,26 @@ static enum err notice_copy(struct process *p, char text[256])
 	return e;
 }
 
+/* At the first start after a recovery or a restore. Without its port for nodes, this broker cannot make the old ones stop. */
+static void notice_left_cluster(struct process *p)
+{
+	struct log_origin origin;
+	char ignored[256];
+	if (p->args->config.cluster_count > 0 || p->io->v->size_of(p->io, BACKUP_MARK) < 0)
+		return;
+
+	if (log_origin(p->io, &origin, ignored) == ERR_OK && origin.incarnation != 0)
+		NOTE(&p->note, NOTE_WARN, "main", "left_cluster", NOTE_STR("text", "this store comes from a cluster, and now starts without the "
+		     "setting cluster. If that cluster's nodes run or return with their data, they serve beside this broker. Move their data "
+		     "directories aside, or run hillockd recover and start this node with cluster"));
+}
+
 static enum err open_all(struct process *p, char text[256])
 {
 	const uint64_t until_ns = io_now_ns(p->io) + LOCK_WAIT_MS * 1000000ull;
 	p->web = web_new(p->io);
 	enum err e = notice_copy(p, text);
+	notice_left_cluster(p);
 	e = e != ERR_OK ? e : open_once(p, text);
 	if (e == ERR_LOCKED)
 		NOTE(&p->note, NOTE_WARN, "main", "waiting", NOTE_STR("text", text), NOTE_U64("wait_ms", LOCK_WAIT_MS));

@@ -124,6 +124,10 @@ static enum err make_alone(const struct copy_plan *plan, const struct log_check 
 		      is_copy ? "this directory is now the first node of a new cell. Start it, and start the cell's other nodes empty" :
 		      "this directory is now a single-node cluster: data that only other nodes had is lost. Move their directories aside, "
 		      "and start them empty");
+	if (e == ERR_OK && !is_copy && check->members > 1)
+		(void)fputs("warning: if the other nodes start with their old directories, they can serve beside this node, and both sides confirm "
+			    "tasks. They stop only if they reach this node at its cluster address. So keep the settings cluster and cluster_key "
+			    "here, even to run a single node, until those directories are gone\n", out);
 	if (e == ERR_OK && check->would_lose_confirmed)
 		(void)fputs("it is damaged: its first start needs --accept-loss. Check first whether another node's directory is intact\n", out);
 	return e;

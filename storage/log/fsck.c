@@ -52,6 +52,9 @@ static enum err check(const struct log_config *machine, bool shows_sealed, struc
 		.damaged_batches = r.damages, .missing_files = r.missing, .would_lose_confirmed = r.lost || e == ERR_DAMAGED,
 		.torn_bytes = r.torn_later + r.tail_end - MIN_OF(r.tail_end, log->segments.end), .replayed = e == ERR_OK,
 	};
+	struct raft_members members;
+	if (members_decode(buf_span(&log->members), &members))
+		out->members = members.count;
 	if (out->torn_bytes > 0)
 		log_note(log, "%llu bytes of a torn write, never confirmed, at the end of the log", (unsigned long long)out->torn_bytes);
 	recovery_end(&r);

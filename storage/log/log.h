@@ -228,6 +228,7 @@ struct log_check {
 	uint64_t segments, batches, records, bytes;
 	struct log_entry last;
 	uint64_t damaged_batches, torn_bytes, missing_files;
+	uint32_t members; /* of its cluster; at most 1 for a store that is alone */
 	bool would_lose_confirmed;
 	bool replayed; /* to the end: the state machine is as a start would have it */
 };

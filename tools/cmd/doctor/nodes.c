@@ -6,6 +6,7 @@
 #include <math.h>
 
 #include "tools/cmd/cluster.h"
+#include "wire/msg/node.h"
 
 enum { LAG_ENTRIES = 5000, NODES_MAX = 16, NODE_WAIT_MS = 1500 };
 
@@ -68,8 +69,7 @@ const char closed_at_once[] =
 	"the connection was closed at once, as a broker does at conns_max, tls_memory_max, address_conns_max, address_rate or its limit on "
 	"open files, or before it has a store. The broker's log has the cause: a limit is in the line \"limit refused\"";
 
-/* A session with whichever node of `url` answers first. It needs no leader. Returns NULL, with *error, if none answers soon. */
-static struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error)
+struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error)
 {
 	struct hlk_options options = cli->connect;
 	struct hlk *client = NULL;
@@ -97,6 +97,8 @@ struct nodes_seen {
 	char split[256];
 	char absent[400];    /* all nodes that are not up, each after a comma */
 	char setting[256];   /* the first advisory setting that differs between nodes */
+	bool counts_elections;
+	double elections;    /* unplanned ones in the last hour: the most that a node reports */
 	uint32_t follower_count;
 	struct follower { char name[64], url[256]; } followers[NODES_MAX]; /* that run */
 };
@@ -191,8 +193,31 @@ static const char *ask_follower(const struct cli *cli, const char *url, struct d
 	return figure(node, "history_gap_seconds") ? NULL : "its version does not report them";
 }
 
+/* A leader before 0.6.0 does not count elections, but its followers may. */
+static void take_elections(struct nodes_seen *seen, const struct doctor *node)
+{
+	const double *count = figure(node, "cluster_elections_unplanned_last_hour");
+	if (!count)
+		return;
+
+	seen->counts_elections = true;
+	seen->elections = fmax(seen->elections, *count);
+}
+
+static void put_elections(struct doctor *d, const struct nodes_seen *seen)
+{
+	if (!seen->counts_elections)
+		row(d, "elections", "skip", "not checked: the nodes that were asked do not count elections; that needs version 0.6.0");
+	else if (seen->elections >= NODE_ELECTIONS_ALARMING)
+		row(d, "elections", "warn", "the leader keeps changing: %s%.0f unplanned elections in the last hour. The nodes log each with its "
+		    "cause, as \"cluster election\". If leaders are silent, give them more CPU or raise cluster_election",
+		    seen->elections >= NODE_ELECTIONS ? "at least " : "", seen->elections);
+	else
+		row(d, "elections", "ok", "%.0f unplanned in the last hour", seen->elections);
+}
+
 /* Returns true, without a row, if all is well with it. */
-static bool look_follower(struct doctor *d, const struct follower *f)
+static bool look_follower(struct doctor *d, struct nodes_seen *seen, const struct follower *f)
 {
 	struct doctor *node = calloc(1, sizeof *node);
 	struct hlk_error error = { .code = HLK_OK };
@@ -201,6 +226,7 @@ static bool look_follower(struct doctor *d, const struct follower *f)
 
 	const char *obstacle = ask_follower(d->cli, f->url, node, &error);
 	const bool refuses = describe_refusals(node, refusals, sizeof refusals), has_gap = describe_gap(node, gap, sizeof gap);
+	take_elections(seen, node);
 	free(node);
 
 	if (obstacle == closed_at_once)
@@ -215,11 +241,11 @@ static bool look_follower(struct doctor *d, const struct follower *f)
 }
 
 /* All other rows are about the leader, but each node has its own connections and history. */
-static void look_followers(struct doctor *d, const struct nodes_seen *seen)
+static void look_followers(struct doctor *d, struct nodes_seen *seen)
 {
 	uint32_t well = 0;
 	for (uint32_t i = 0; i < seen->follower_count; i++)
-		well += look_follower(d, &seen->followers[i]);
+		well += look_follower(d, seen, &seen->followers[i]);
 
 	if (well > 0 && well == seen->follower_count)
 		row(d, "nodes", "ok", "no running follower refuses clients or has a gap in its history");
@@ -246,6 +272,12 @@ void look_without_leader(struct doctor *d)
 
 	if (hlk_cluster_show(client, &may_lose, take_node, &seen) == HLK_OK)
 		put_majority(d, &seen, may_lose);
+
+	/* A cluster that keeps electing is often found between two leaders. */
+	if (hlk_stats(client, take_figure, d) == HLK_OK)
+		take_elections(&seen, d);
+	if (seen.counts_elections)
+		put_elections(d, &seen);
 	if (seen.advice)
 		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
 	hlk_close(client, 0);
@@ -267,10 +299,12 @@ void look_cluster(struct doctor *d)
 		return;
 	}
 	put_majority(d, &seen, may_lose);
+	take_elections(&seen, d);
 	look_followers(d, &seen);
+	put_elections(d, &seen);
 	look_certificates(d, &seen);
 	if (seen.setting[0])
-		row(d, "settings", "warn", "%s; the leader's value applies to new blobs, so make them equal", seen.setting);
+		row(d, "settings", "warn", "%s; make them equal, because the cluster behaves differently with each leader", seen.setting);
 	if (seen.advice)
 		row(d, "recovery", "fail", "%s: %s", seen.split, seen.advice);
 	const double *incomplete = figure(d, "cluster_incomplete_lists");

@@ -10,5 +10,9 @@ bool was_closed_at_once(const struct hlk_error *error);
 bool describe_refusals(const struct doctor *d, char *text, size_t size);
 bool describe_gap(const struct doctor *d, char *text, size_t size);
 
+/* A session with whichever node of `url` answers first. It needs no leader. Returns NULL, with *error, if none answers soon. */
+struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error);
+
+void look_sides(struct doctor *d); /* sides.c */
 void look_cluster(struct doctor *d);
 void look_without_leader(struct doctor *d);
