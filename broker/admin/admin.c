@@ -24,7 +24,9 @@
 #include "admin_health.h"
 #include "admin_edit.h"
 #include "admin_permit.h"
+#include "admin_repair.h"
 #include "admin_steps.h"
+#include "broker/tasks/steps/repairs.h"
 #include "broker/tasks/finished/finished.h"
 #include "task_search.h"
 #include "broker/records/stored_cause.h"
@@ -44,6 +46,7 @@ struct ask {
 	struct task_search *search; /* what the history knows of the tasks; may be NULL */
 	uint64_t history_from_ms;
 	uint32_t offset; /* of a TaskPeek: where in the payload to begin */
+	struct kept_cause cause; /* of the refusal in `text`, if that is about a repair */
 	char text[256];
 };
 
@@ -171,6 +174,28 @@ static bool shows_attempts(const struct ask *a)
 	return a->m->tasks.count > 0 && a->m->tasks.count <= 64;
 }
 
+static enum err fill_steps(struct ask *a, struct task_info *out)
+{
+	struct tasks *t = a->s->tasks;
+	if (!session_may_see_steps(a->c->session))
+		return ERR_OK;
+
+	const struct steps_view steps = steps_show(t, out->task);
+	const bool has_ended_badly = out->state > TASK_DONE;
+	out->has_steps = steps.entries > 0 || steps_begun(t, out->task);
+	out->unread = steps.unread;
+	out->compensation = has_ended_badly ? (uint8_t)steps_compensation(t, out->task) : COMPENSATION_NONE;
+	out->unreached_step = steps_unreached(t, out->task);
+
+	struct repair_hold hold;
+	const enum err e = repair_hold_read(t, a->s->log, out->task, &hold);
+	if (hold.strength != HOLD_NONE) {
+		out->hold_reason = span_str(reason_name(hold.reason));
+		out->hold_text = span_str(hold.text);
+	}
+	return fetch_again(a, e);
+}
+
 static enum err fill_from_memory(struct ask *a, const struct found_task *found, bool bodies, struct task_info *out)
 {
 	const uint64_t task = found->id;
@@ -194,11 +219,6 @@ static enum err fill_from_memory(struct ask *a, const struct found_task *found, 
 	out->progress_text = v.progress_text;
 	out->running_steps = steps_running(a->s->tasks, task);
 	out->failing_step = steps_failing(a->s->tasks, task);
-	if (session_may_see_steps(a->c->session)) {
-		const struct steps_view steps = steps_show(a->s->tasks, task);
-		out->has_steps = steps.entries > 0 || steps_begun(a->s->tasks, task);
-		out->unread = steps.unread;
-	}
 	out->yields = v.yields;
 	out->parent = v.parent;
 	out->root = v.root;
@@ -228,6 +248,8 @@ static enum err fill_from_memory(struct ask *a, const struct found_task *found, 
 		out->attempts[i].time_ms = shard_date(a->s, out->attempts[i].time_ms);
 		out->attempts[i].text = failure_message(out->attempts[i].text);
 	}
+	if (e == ERR_OK)
+		e = fill_steps(a, out);
 	return e == ERR_OK ? fill_result(a, &v, bodies, out) : e;
 }
 
@@ -255,10 +277,10 @@ static enum err refusal_of(struct ask *a, uint64_t task)
 
 static size_t info_bytes(const struct task_info *i)
 {
-	return 336 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
+	return 384 + i->head.len + i->type.len + i->queue.len + i->reason.len + i->worker.len + i->result.len + i->payload.len + i->key.len +
 	       i->principal.len + i->vnet.len + i->progress_text.len + i->group.len + i->after_group.len +
 	       i->process.host.len + i->log.len + i->running_steps.len + i->failing_step.len + i->cause.reason.len + i->cause.subject.len +
-	       i->attempt_count * sizeof(struct attempt_info) * 4;
+	       i->hold_reason.len + i->hold_text.len + i->unreached_step.len + i->attempt_count * sizeof(struct attempt_info) * 4;
 }
 
 /* Only a principal's search without a queue or a namespace reaches into other namespaces. */
@@ -448,9 +470,52 @@ static enum err ask_queue_peek(struct ask *a)
 	return list_state(a, a->m->state == TASK_UNKNOWN ? TASK_READY : (enum task_state)a->m->state, true, false);
 }
 
+/* ERR_AGAIN holds the connection, so a disk that does not answer becomes an error. */
+static enum err wait_for_holds(struct ask *a)
+{
+	enum { RETRIES = 4096 }; /* each reads at least one error, and that answer is kept */
+	if (a->c->traffic->retries < RETRIES)
+		return ERR_AGAIN;
+	return fail(a, ERR_UNAVAILABLE, "the errors of the dead letters cannot be read from the disk now; try again");
+}
+
+/* Most dead letters have no hold, and nothing is read of those that have no steps. So one page can examine many. */
+static enum err list_held(struct ask *a)
+{
+	enum { EXAMINED_MAX = 16 * LIST_MAX };
+	const uint32_t queue = a->m->name.len > 0 ? queue_named(a) : 0;
+	if (a->m->name.len > 0 && queue == 0)
+		return ERR_OK;
+
+	const uint32_t limit = a->m->limit ? MIN_OF(a->m->limit, (uint32_t)LIST_MAX) : LIST_MAX;
+	struct task_listing listing = { .queue = queue, .state = TASK_DEAD, .cursor = a->m->cursor, .limit = LIST_MAX };
+	uint64_t page[LIST_MAX], held[LIST_MAX], next = 0;
+	uint32_t count = 0;
+	bool is_reading = false;
+	for (uint32_t examined = 0; examined < EXAMINED_MAX && count < limit && !is_reading; examined += LIST_MAX) {
+		const uint32_t listed = tasks_listing(a->s->tasks, &listing, page, &next);
+		shard_looks(a->s, listed);
+		for (uint32_t i = 0; i < listed; i++) {
+			if (count == limit) {
+				next = page[i];
+				break;
+			}
+			struct repair_hold hold;
+			is_reading |= repair_hold_read(a->s->tasks, a->s->log, page[i], &hold) == ERR_AGAIN;
+			if (hold.strength != HOLD_NONE)
+				held[count++] = page[i];
+		}
+
+		listing.cursor = next;
+		if (next == 0)
+			break;
+	}
+	return is_reading ? wait_for_holds(a) : reply_known(a, held, count, true, false, next);
+}
+
 static enum err ask_dlq_list(struct ask *a)
 {
-	return list_state(a, TASK_DEAD, false, true);
+	return a->m->held ? list_held(a) : list_state(a, TASK_DEAD, false, true);
 }
 
 /* One verb of one task: at once, or by a record (*records = 1). */
@@ -465,14 +530,8 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 	switch (a->m->verb) {
 	case VERB_TASK_RETRY:
 		if (a->m->state == TASK_SCHEDULED)
-			return tasks_propose_run_now(s->tasks, s->log, task, records, a->text);
-		if (a->m->from_step.len > 0) {
-			e = steps_propose_reset(s->tasks, s->log, task, a->m->from_step, s->clock.wall_ms, a->text);
-			*records = e == ERR_OK;
-			return e;
-		}
-		tasks_note_last_retry(s->tasks, task, a->m->last_attempt);
-		return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
+			return tasks_propose_run_now(s->tasks, s->log, task, a->m->force, records, a->text);
+		return repair_retry(&(struct repair){ a->c, a->m, task, &a->cause, a->text }, records);
 	case VERB_DLQ_REDRIVE: return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
 	case VERB_TASK_PAUSE: return tasks_control(s->tasks, task, SIGNAL_PAUSE, a->text);
 	case VERB_TASK_RESUME: return tasks_control(s->tasks, task, SIGNAL_RESUME, a->text);
@@ -491,6 +550,11 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 	for (uint32_t i = 0; i < count; i++) {
 		uint32_t more = 0;
 		enum err e = task_verb(a, tasks[i], &more);
+		if (e == ERR_AGAIN && count == 1)
+			return e;
+		if (e != ERR_OK && count == 1 && a->cause.reason[0])
+			return fail_because(a, e, cause_kept(&a->cause), a->text);
+
 		asked += e == ERR_OK && tasks_is_asked(s->tasks, tasks[i]);
 		if (e != ERR_OK && first == ERR_OK) {
 			first = e;
@@ -616,12 +680,34 @@ static enum err ask_dlq_redrive_queue(struct ask *a)
 	enum err e = tasks_propose_redrive_except(a->s->tasks, a->s->log, a->m->name, a->m->code, a->m->limit, task_sieve_spared(sieve),
 						  &records, a->text);
 	task_sieve_free(sieve);
-	return wait_for(a, e, records);
+	return e == ERR_AGAIN ? wait_for_holds(a) : wait_for(a, e, records);
+}
+
+/* A task with a hold is left out without an error, as in the redrive of a queue. One that the caller may not control gets its refusal. */
+static enum err ask_dlq_redrive_tasks(struct ask *a)
+{
+	struct repair_batch batch = { .has_keys = false };
+	uint64_t *tasks = zalloc(size_mul(a->m->tasks.count, sizeof *tasks));
+	uint32_t count = 0;
+	bool is_reading = false;
+	for (uint32_t i = 0; i < a->m->tasks.count; i++) {
+		const uint64_t task = a->m->tasks.at[i];
+		const bool may_control = session_may(a->c->session, ACCESS_CONTROL, task);
+		const enum err e = may_control ? repair_batch_add(a->s->tasks, a->s->log, &batch, task) : ERR_OK;
+		is_reading |= e == ERR_AGAIN;
+		if (e == ERR_OK)
+			tasks[count++] = task;
+	}
+	map64_free(&batch.keys, NULL);
+
+	const enum err e = is_reading ? wait_for_holds(a) : all_tasks(a, tasks, count);
+	free(tasks);
+	return e;
 }
 
 static enum err ask_dlq_redrive(struct ask *a)
 {
-	return a->m->tasks.count > 0 ? each_task(a) : ask_dlq_redrive_queue(a);
+	return a->m->tasks.count > 0 ? ask_dlq_redrive_tasks(a) : ask_dlq_redrive_queue(a);
 }
 
 /* ---- the broker ---- */

@@ -9,6 +9,7 @@
 #include "admin_edit.h"
 
 #include "admin.h"
+#include "admin_repair.h"
 #include "broker/blobs/blob_check.h"
 #include "broker/permit/blob.h"
 #include "broker/refusals/refuse.h"
@@ -17,6 +18,7 @@
 #include "broker/state/blob_index.h"
 #include "broker/tasks/edit/edit.h"
 #include "broker/tasks/finished/finished.h"
+#include "broker/tasks/steps/repairs.h"
 #include "task_search.h"
 #include "wire/base/name.h"
 
@@ -31,6 +33,7 @@ struct outcome {
 	bool decided;
 	char text[256];
 	struct cause cause; /* has only static texts */
+	struct kept_cause repair_cause; /* in its place, if a rerun needs force */
 };
 
 struct edit {
@@ -301,13 +304,12 @@ static struct span rerun_head(struct span bytes, uint8_t kind, bool is_corrected
 	return buf_span(room);
 }
 
-static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
+/* `reserved` bytes of the batch must stay free. */
+static enum err submit_again(struct edit *x, struct outcome *o, struct source *src, size_t reserved)
 {
 	struct blob_ref ref;
-	enum err e = source_for_copy(x, o, src, vnet_short(src->queue));
+	enum err e = ERR_OK;
 	src->head.principal = span_str(x->c->session->scope != 0 ? x->c->session->who.name : "");
-	if (e != ERR_OK)
-		return e;
 
 	if (x->m->has_payload)
 		e = correct(x, o, src, &ref);
@@ -318,7 +320,7 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	if (e != ERR_OK)
 		return e;
 
-	if (!log_has_room(x->s, RECORD_EXTRA_BYTES + src->head_bytes.len + src->payload.len))
+	if (!log_has_room(x->s, RECORD_EXTRA_BYTES + src->head_bytes.len + src->payload.len + reserved))
 		return ERR_AGAIN;
 	e = check_schema(x, o, src);
 	if (e != ERR_OK)
@@ -342,6 +344,29 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 	else
 		e = propose_copy(x, o, &copy);
 	buf_free(&head);
+	return e;
+}
+
+static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
+{
+	struct found_task task;
+	enum err e = source_for_copy(x, o, src, vnet_short(src->queue));
+	if (e == ERR_OK)
+		e = look_up(x, o->task, ACCESS_SEE, &task, o->text);
+	if (e != ERR_OK)
+		return e;
+
+	const struct repair repair = { x->c, x->m, o->task, &o->repair_cause, o->text };
+	const struct rerun_source source = { &src->head, src->view.state, task.in_history ? task.row.steps : span_of(NULL, 0) };
+	struct buf ids = { NULL, 0, 0 };
+	e = repair_check_rerun(&repair, source, &ids);
+	if (e == ERR_OK)
+		e = submit_again(x, o, src, ids.len);
+
+	const struct u64s children = { (const uint64_t *)(const void *)ids.data, (uint32_t)(ids.len / sizeof(uint64_t)) };
+	if (e == ERR_OK) /* its room is reserved, and the rerun is on its way in any case */
+		(void)!steps_propose_disown(x->s->tasks, x->s->log, o->task, children, o->text);
+	buf_free(&ids);
 	return e;
 }
 
@@ -499,10 +524,11 @@ static void reply(struct conn *c, uint32_t correlation, const struct outcome *al
 	struct audit_reply audited = { ERR_OK, "", 0, 0 };
 	for (uint32_t i = 0; i < count; i++) {
 		const struct outcome *o = &all[i];
-		const bool has_own_cause = o->code != ERR_OK && o->cause.reason.len > 0;
+		const struct cause cause = o->repair_cause.reason[0] ? cause_kept(&o->repair_cause) : o->cause;
+		const bool has_own_cause = o->code != ERR_OK && cause.reason.len > 0;
 		const char *principal = c->session ? c->session->who.name : NULL;
 		rows[i] = (struct task_info){ .task = o->task, .code = o->code,
-					      .cause = has_own_cause ? o->cause : cause_of_code((enum err)o->code, principal),
+					      .cause = has_own_cause ? cause : cause_of_code((enum err)o->code, principal),
 					      .reason = span_str(o->code ? o->text : ""),
 					      .replaced_by = o->code ? 0 : o->copy };
 		audited.count += o->code == ERR_OK;

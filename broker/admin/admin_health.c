@@ -11,7 +11,7 @@
 #include "broker/work/outlet.h"
 #include "wire/base/predicate.h"
 
-enum { ROWS_MAX = 200, FACTS_PER_ROW = 10, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
+enum { ROWS_MAX = 200, FACTS_PER_ROW = 12, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
 
 struct page {
 	struct queue_info rows[ROWS_MAX];
@@ -106,7 +106,8 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 {
 	struct shard *s = caller->shard;
 	const struct queue_outcomes outcomes = tasks_queue_outcomes(s->tasks, id);
-	if (q->ready + q->leased + q->scheduled + q->dead == 0 && outcomes.failed == 0)
+	const struct unreached_steps unreached = tasks_queue_unreached_steps(s->tasks, id);
+	if (q->ready + q->leased + q->scheduled + q->dead == 0 && outcomes.failed == 0 && unreached.count == 0)
 		return;
 	q->oldest_ready_ms = tasks_oldest_ready_ms(s->tasks, id, s->clock.wall_ms);
 	q->workers = deliver_workers(s, id);
@@ -120,6 +121,10 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 	}
 	if (tasks_queue_failing_steps(s->tasks, id) > 0)
 		fact(p, "failing_steps", tasks_queue_failing_steps(s->tasks, id));
+	if (unreached.count > 0) {
+		fact(p, "unreached_steps", unreached.count);
+		fact(p, "unreached_age_ms", s->clock.wall_ms - MIN_OF(unreached.last_ms, s->clock.wall_ms));
+	}
 	if (q->ready > 0 && !q->paused) {
 		add_held(p, s, id);
 		add_delivery(p, caller, id);

@@ -6,11 +6,12 @@
 #include "broker/session/permit.h"
 #include "broker/session/quota.h"
 #include "broker/state/types.h"
+#include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/steps/steps.h"
 #include "task_search.h"
 #include "wire/msg/step_fold.h"
 
-enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256, RECORD_OVERHEAD = 4096 };
+enum { PAGE_BYTES = LIMIT_STEP_REQUEST, READ_RETRIES = 256, RECORD_OVERHEAD = 4096, UNREACHED_LOG_MS = 10000 };
 
 struct steps_request {
 	struct conn *c;
@@ -19,6 +20,7 @@ struct steps_request {
 	uint32_t correlation;
 	uint64_t task;
 	bool cut_off; /* for the reply to a worker */
+	uint32_t due_below; /* as in struct steps_view */
 	char text[256];
 };
 
@@ -132,6 +134,35 @@ static enum err note_running(struct steps_request *r)
 	return e;
 }
 
+/* It is no heartbeat either, and nothing is written. */
+static enum err note_unreached(struct steps_request *r)
+{
+	const struct span names = r->m->unreached;
+	const uint8_t *end = memchr(names.data, '\n', names.len);
+	const struct span finished = span_sub(names, 0, end ? (size_t)(end - names.data) : 0);
+	const struct span started = span_sub(names, finished.len + 1, names.len - finished.len - 1);
+	if (!step_name_ok(finished) || !step_name_ok(started))
+		return refuse_with(r->text, ERR_INVALID_INPUT, "REQUEST.unreached must be the names of two steps, with a newline between them");
+
+	const enum err e = check_holder(r);
+	if (e != ERR_OK)
+		return e;
+	if (!steps_begun(r->s->tasks, r->task))
+		return refuse_with(r->text, ERR_WRONG_STATE, "the task has not begun its steps");
+
+	/* One deploy can affect every suspended task, so the log gets a sample. */
+	struct task_view view;
+	const bool is_known = tasks_show(r->s->tasks, r->task, &view);
+	const uint64_t now_ms = r->s->clock.wall_ms, last_ms = is_known ? tasks_queue_unreached_steps(r->s->tasks, view.queue).last_ms : 0;
+	if (steps_note_unreached(r->s->tasks, r->task, finished, now_ms) && now_ms / UNREACHED_LOG_MS != last_ms / UNREACHED_LOG_MS)
+		shard_note(r->s, SHARD_WARN, "steps", "unreached", "task %llu starts the new step \"%.*s\", and has not reached its finished step "
+			   "\"%.*s\"; if that was renamed, its effect happens twice", (unsigned long long)r->task,
+			   (int)MIN_OF(started.len, 100u), (const char *)started.data, (int)MIN_OF(finished.len, 100u),
+			   (const char *)finished.data);
+	reply_arrivals(r);
+	return ERR_OK;
+}
+
 static enum err next_round(struct steps_request *r, struct step entry)
 {
 	const struct next_round round = { entry, r->m->cursor, r->m->payload };
@@ -145,6 +176,8 @@ static enum err next_round(struct steps_request *r, struct step entry)
 static enum err record(struct steps_request *r)
 {
 	struct span rest = r->m->spec;
+	if (r->m->unreached.len > 0 && rest.len == 0)
+		return note_unreached(r);
 	if (r->m->running.len > 0 && rest.len == 0)
 		return note_running(r);
 
@@ -171,18 +204,35 @@ static enum err record(struct steps_request *r)
 	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, worker, r->s->clock.wall_ms, r->text));
 }
 
+/* An older client would take the flags for a kind of payload. */
+static uint8_t flags_for(const struct steps_request *r, const struct step *s)
+{
+	const uint64_t features = r->c->session->features;
+	const bool is_displayed = r->m->attempt == 0 && r->m->for_display;
+	return features & FEATURE_STEPS_3 || (is_displayed && features & FEATURE_REPAIRS) ? s->flags : 0;
+}
+
+/* The deadline of a Scheduled entry as a log time. The backoff of a step ends early if an operator has said so. */
+static uint64_t deadline_of(const struct steps_request *r, const struct step_entry *e, uint64_t number)
+{
+	const bool is_due = e->kind == STEP_RUN && number < r->due_below;
+	return is_due ? MIN_OF(e->ref, r->s->clock.wall_ms) : e->ref;
+}
+
 /* Times become dates, and deadlines the time that is left. */
 static void prepare_for_client(const struct steps_request *r, struct buf *entries)
 {
 	const uint64_t now_ms = r->s->clock.wall_ms;
 	struct span rest = buf_span(entries);
 	uint8_t *at = entries->data;
-	for (struct step s; step_next(&rest, &s); at += step_size(&s)) {
+	uint64_t number = r->m->cursor;
+	for (struct step s; step_next(&rest, &s); at += step_size(&s), number++) {
+		blob_grant_payload(r->c->session, s.e.payload, s.value);
 		s.e.time_ms = shard_date(r->s, s.e.time_ms);
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
-			s.e.ref -= MIN_OF(s.e.ref, now_ms);
+			s.e.ref = MAX_OF(deadline_of(r, &s.e, number), now_ms) - now_ms;
+		s.e.payload |= flags_for(r, &s);
 		memcpy(at, &s.e, sizeof s.e);
-		blob_grant_payload(r->c->session, s.e.payload, s.value);
 	}
 }
 
@@ -191,10 +241,12 @@ static void prepare_for_operator(const struct steps_request *r, struct buf *entr
 {
 	struct buf shown = { NULL, 0, 0 };
 	struct span rest = buf_span(entries);
-	for (struct step s; step_next(&rest, &s);) {
+	uint64_t number = r->m->cursor;
+	for (struct step s; step_next(&rest, &s); number++) {
 		s.e.time_ms = shard_date(r->s, s.e.time_ms);
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
-			s.e.ref = shard_date(r->s, s.e.ref);
+			s.e.ref = shard_date(r->s, deadline_of(r, &s.e, number));
+		s.flags = flags_for(r, &s);
 		s.value.len = MIN_OF(s.value.len, (size_t)STEP_SHOWN_BYTES);
 		blob_grant_payload(r->c->session, s.e.payload, s.value);
 		step_append(&shown, s);
@@ -230,7 +282,14 @@ static enum err archived_journal(struct steps_request *r)
 	if (e != ERR_OK)
 		return e;
 
-	reply_page(r, task.in_history ? task.row.steps : span_of(NULL, 0), 0, 0);
+	struct buf entries = { NULL, 0, 0 };
+	struct span rest = task.in_history ? task.row.steps : span_of(NULL, 0);
+	for (struct step s; step_next(&rest, &s);) {
+		s.flags = flags_for(r, &s);
+		step_append(&entries, s);
+	}
+	reply_page(r, buf_span(&entries), 0, 0);
+	buf_free(&entries);
 	return ERR_OK;
 }
 
@@ -256,6 +315,7 @@ static enum err journal(struct steps_request *r)
 	struct buf entries = { NULL, 0, 0 };
 	const struct steps_view view = steps_show(s->tasks, r->task);
 	uint32_t next = (uint32_t)MIN_OF(r->m->cursor, (uint64_t)view.entries);
+	r->due_below = view.due_below;
 	e = steps_read(s->tasks, s->log, r->task, &next, PAGE_BYTES, &entries);
 	if (e == ERR_OK) {
 		(by_operator ? prepare_for_operator : prepare_for_client)(r, &entries);
@@ -274,10 +334,22 @@ static enum err find_by_key(struct steps_request *r)
 	const struct span own = span_str(session->who.name), submitter = r->m->submitter.len > 0 ? r->m->submitter : own;
 	const struct span vnet = span_str(session->vnet);
 	const uint8_t kind = span_eq(submitter, span_str("local")) ? WHO_LOCAL : WHO_PRINCIPAL;
-	if (r->m->type.len == 0 || r->m->key.len == 0)
-		return refuse_with(r->text, ERR_INVALID_INPUT, "a message needs one task id, or the type and the idempotency key of a task");
+	if (r->m->type.len == 0 || (r->m->key.len == 0) == (r->m->unique_key.len == 0))
+		return refuse_with(r->text, ERR_INVALID_INPUT,
+				   "a message needs one task id, or the type of a task and either its idempotency key or its unique key");
+
 	const uint64_t scope = span_eq(submitter, own) ? session->scope : permit_scope(kind, submitter, session->vnet);
-	r->task = steps_find(r->s->tasks, scope, type, r->m->key, steps_key(r->s->tasks, vnet, submitter, type, r->m->key), r->s->clock.wall_ms);
+	if (r->m->key.len > 0) {
+		const uint64_t index_key = steps_key(r->s->tasks, vnet, submitter, type, r->m->key);
+		r->task = steps_find(r->s->tasks, scope, type, r->m->key, index_key, r->s->clock.wall_ms);
+		return ERR_OK;
+	}
+
+	struct vnet_name room;
+	const struct span queue = vnet_full(session, r->m->target.len > 0 ? r->m->target : type, &room);
+	const struct task_head head = { .type = type, .dedup = DEDUP_UNIQUE, .dedup_key = r->m->unique_key, .scope = scope,
+					.principal = scope ? submitter : span_of(NULL, 0) };
+	r->task = tasks_unique_holder(r->s->tasks, &head, queue);
 	return ERR_OK;
 }
 
@@ -292,6 +364,9 @@ static enum err permit_send(struct steps_request *r)
 	const enum access_verb verb = session_may_unconfined(r->c->session, ACCESS_SUBMIT, r->task) ? ACCESS_SUBMIT : ACCESS_CONTROL;
 
 	const enum err e = task_lookup(r->c->session, NULL, r->task, verb, &task, r->text);
+	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0 && r->m->unique_key.len > 0)
+		return refuse_with(r->text, e, "no open task of this type has this unique key; keys belong to one queue, and to the "
+					       "principal that submits");
 	if (e == ERR_NOT_FOUND && r->m->tasks.count == 0)
 		return refuse_with(r->text, e,
 				   "no task of this type was submitted with this idempotency key; keys belong to the principal that submits");

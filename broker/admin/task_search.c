@@ -84,6 +84,7 @@ static struct task_info shown(const struct session *session, const struct histor
 	if (session_may_see_steps(session)) {
 		info.has_steps = row->steps.len > 0;
 		info.unread = step_fold_unread_in(row->steps);
+		info.compensation = info.state == TASK_DONE ? COMPENSATION_NONE : (uint8_t)step_fold_compensation_in(row->steps);
 	}
 
 	info.gone = info.state == TASK_DONE && !has_result && !info.erased;
@@ -121,7 +122,11 @@ void task_info_add_row(const struct session *session, const struct found_task *t
 		if (info->has_steps) {
 			stored.has_steps = true;
 			stored.unread = info->unread;
+			stored.compensation = info->compensation;
+			stored.unreached_step = info->unreached_step;
 		}
+		stored.hold_reason = info->hold_reason;
+		stored.hold_text = info->hold_text;
 		if (info->attempt_count > stored.attempt_count) {
 			stored.attempt_count = info->attempt_count;
 			memcpy(stored.attempts, info->attempts, sizeof stored.attempts);

@@ -1,6 +1,7 @@
 /* broker/admin/upkeep.c: administration as a feature: requests, and what goes on by itself: schedules, redrives, purges, and the end of
  * retentions where nothing else happens. */
 #include "admin.h"
+#include "admin_repair.h"
 #include "broker/capacity/limit_figures.h"
 #include "broker/capacity/rates.h"
 #include "broker/history/history.h"
@@ -139,6 +140,7 @@ static void upkeep_close(struct shard *s)
 	purges_free(s);
 	admin_compact_free(s);
 	trees_free(s);
+	repair_free(s);
 	buf_free(&s->upkeep->family);
 	free(s->upkeep->rates);
 	free(s->upkeep);

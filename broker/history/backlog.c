@@ -70,6 +70,7 @@ static void on_finished(void *ctx, struct finished *f)
 	if (f->journal.len > 0) {
 		buf_append(&h->backlog, f->journal.data, f->journal.len);
 		w.journal_bytes = (uint32_t)f->journal.len;
+		w.compensation = f->compensation;
 	}
 	memcpy(h->backlog.data + start, &w, sizeof w);
 	h->added++;
@@ -276,6 +277,7 @@ static bool fold_journal(struct history *h, const struct waiting *w)
 		return false;
 	step_fold_end(&h->steps.fold);
 	h->steps.fold.code = e == ERR_OK ? ERR_OK : ERR_DAMAGED;
+	h->steps.fold.compensation = w->compensation;
 	h->stats.damaged_total += e != ERR_OK;
 	h->stuck_ms = 0;
 	return h->steps.done = true;

@@ -30,6 +30,7 @@ static void task_args(struct shard *s, const struct msg_request *m)
 		audit_numbers(s, "tasks", m->tasks.at, m->tasks.count);
 	flag_if_set(s, "tree", m->tree);
 	flag_if_set(s, "run_now", m->verb == VERB_TASK_RETRY && m->state == TASK_SCHEDULED);
+	flag_if_set(s, "force", m->force && m->state != TASK_SCHEDULED);
 	flag_if_set(s, "corrected", m->has_payload);
 	audit_text(s, "target", m->target);
 	flag_if_set(s, "by_filter", m->verb == VERB_TASK_ERASE && m->tasks.count == 0);

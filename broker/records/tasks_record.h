@@ -249,6 +249,7 @@ struct rec_yield_item {
 	uint32_t attempt, epoch;
 };
 
+enum { REC_REDRIVE_KEYS = 2 }; /* the version that leaves out a task if another one has its unique key */
 struct rec_redrive {
 	uint8_t version, pad[3];
 	uint32_t count;

@@ -11,9 +11,11 @@
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
 #include "broker/tasks/loss.h"
+#include "broker/tasks/steps/repairs.h"
 #include "storage/log/rewind.h"
 
 enum { REC_REDRIVES_VERSION = 1, REC_REDRIVES_OWNED = 2, SECTION_VERSION = 1 };
+enum { REC_REDRIVES_KEYS = 3 }; /* a STEP that leaves out a letter if another task has its unique key */
 enum { SUSPENDED_RETRY_MS = 200 };
 enum redrive_op { REDRIVE_START = 1, REDRIVE_STEP, REDRIVE_STOP, REDRIVE_OP_DONE };
 #define NEVER UINT64_MAX
@@ -88,7 +90,8 @@ static uint32_t running(const struct redrives *r)
 static bool append(struct log *log, struct rec_redrives rec, struct span more, struct span behind, const struct object_owner *owner)
 {
 	uint64_t addr;
-	rec.version = owner ? REC_REDRIVES_OWNED : REC_REDRIVES_VERSION;
+	if (rec.version == 0)
+		rec.version = owner ? REC_REDRIVES_OWNED : REC_REDRIVES_VERSION;
 	uint8_t *body = log_append(log, REC_REDRIVES, sizeof rec + more.len + behind.len + (owner ? sizeof *owner : 0), &addr);
 	if (!body)
 		return false;
@@ -204,7 +207,7 @@ static enum err wanted(const struct redrive *x, struct tasks *t, struct log *log
 
 /* The next letters of it, as many as are allowed. *over: there are no more. */
 static uint32_t collect(const struct redrives *r, struct redrive *x, struct tasks *t, struct log *log, uint32_t most, uint32_t *looks,
-			uint64_t *out, bool *over)
+			uint64_t *out, struct repair_batch *batch, bool *over)
 {
 	uint32_t count = 0;
 	uint64_t at = x->passed;
@@ -221,7 +224,12 @@ static uint32_t collect(const struct redrives *r, struct redrive *x, struct task
 		*over = e == ERR_NOT_FOUND;
 		if (e != ERR_OK)
 			break;
-		if (take && (!is_guarded(r, x) || r->guard.may_take(r->guard.ctx, &x->owner, task)))
+
+		take = take && (!is_guarded(r, x) || r->guard.may_take(r->guard.ctx, &x->owner, task));
+		e = take ? repair_batch_add(t, log, batch, task) : ERR_OK;
+		if (e == ERR_AGAIN)
+			break;
+		if (take && e == ERR_OK)
 			out[count++] = task;
 		else if (count == 0)
 			x->passed = task;
@@ -245,13 +253,17 @@ static void step(const struct redrives *r, struct redrive *x, struct tasks *t, s
 	}
 	uint32_t most = over ? 0 : allowed(x, now_ms), count = 0;
 	x->next_ms = now_ms + MAX_OF(100, (1000 - MIN_OF(x->tokens, 999u) + x->f.rate - 1) / x->f.rate);
+	struct repair_batch batch = { .has_keys = false };
 	if (most > 0)
-		count = collect(r, x, t, log, most, looks, tasks, &over);
+		count = collect(r, x, t, log, most, looks, tasks, &batch, &over);
+	map64_free(&batch.keys, NULL);
 	if (count == 0 && !over) {
 		x->next_ms = most > 0 ? now_ms + 10 : x->next_ms; /* more to look at, or to read */
 		return;
 	}
-	const struct rec_redrives rec = { .op = count ? REDRIVE_STEP : REDRIVE_OP_DONE, .count = count, .number = x->f.number };
+	const bool checks_keys = batch.has_keys && tasks_may_write(t, FORMAT_KEPT_KEYS);
+	const struct rec_redrives rec = { .version = checks_keys ? REC_REDRIVES_KEYS : REC_REDRIVES_VERSION,
+					  .op = count ? REDRIVE_STEP : REDRIVE_OP_DONE, .count = count, .number = x->f.number };
 	if (append(log, rec, span_of(tasks, count * sizeof tasks[0]), span_of(NULL, 0), NULL)) {
 		x->proposed = true;
 		x->tokens -= MIN_OF(x->tokens, count * 1000ull);
@@ -324,7 +336,7 @@ void redrives_apply(struct redrives *r, struct tasks *t, const struct log_entry 
 	struct reader bytes = { .rest = record->body };
 	struct rec_redrives rec;
 	read_into(&bytes, &rec, sizeof rec);
-	ENSURE(!bytes.failed && rec.version > 0 && rec.version <= REC_REDRIVES_OWNED && rec.op >= REDRIVE_START && rec.op <= REDRIVE_OP_DONE);
+	ENSURE(!bytes.failed && rec.version > 0 && rec.version <= REC_REDRIVES_KEYS && rec.op >= REDRIVE_START && rec.op <= REDRIVE_OP_DONE);
 	out->origin = rec.op == REDRIVE_START || rec.op == REDRIVE_STOP ? APPLIED_ADMIN : APPLIED_INTERNAL;
 	if (rec.op == REDRIVE_START) {
 		apply_start(r, entry, &bytes, rec.version == REC_REDRIVES_OWNED, out);
@@ -337,7 +349,8 @@ void redrives_apply(struct redrives *r, struct tasks *t, const struct log_entry 
 	for (uint32_t i = 0; rec.op == REDRIVE_STEP && i < rec.count; i++) {
 		uint64_t task = read_u64(&bytes);
 		ENSURE(!bytes.failed);
-		if (x->f.state == REDRIVE_RUNNING)
+		const bool has_lost_key = rec.version == REC_REDRIVES_KEYS && tasks_unique_rival(t, task);
+		if (x->f.state == REDRIVE_RUNNING && !has_lost_key)
 			x->f.done += tasks_redrive_dead(t, task, x->f.queue, x->f.before_ms, entry->time_ms);
 	}
 	if (rec.op == REDRIVE_STOP)

@@ -2,7 +2,7 @@
  * as it takes. In the flow: verb -> REDRIVE start -> log; timer -> REDRIVE step -> log ... -> apply -> lanes.
  *
  * A redrive is durable: it goes on after a restart, and whoever asked for it may be gone. It takes the letters that were there when it
- * began, the oldest first; one that dies again meanwhile is not taken again.
+ * began, the oldest first; one that dies again meanwhile is not taken again. It leaves out those with a hold (steps/repairs.h).
  *
  * Durable: changed only by redrives_apply. */
 #pragma once

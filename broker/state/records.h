@@ -18,7 +18,7 @@
 		 FLAGS_AT(2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER), \
 		 apply_submit(t, entry, record, live, out)) \
 	OF_TASKS(SETTLE, 3, "settle", FORMATS(1, 1, 1, 2), NO_OPERATION, apply_settle(t, entry, record, live, out)) \
-	OF_TASKS(REDRIVE, 4, "redrive", FORMATS(1), NO_OPERATION, apply_redrive(t, entry, record, out)) \
+	OF_TASKS(REDRIVE, 4, "redrive", FORMATS(1, 6), NO_OPERATION, apply_redrive(t, entry, record, out)) \
 	OF_TASKS(PURGE, 5, "purge", FORMATS(1, 1), NO_OPERATION, apply_purge(t, entry, record, live, out)) \
 	OF_TASKS(MOVE, 6, "move", FORMATS(1), NO_OPERATION, apply_move(t, record)) \
 	OF_STATE(TYPE, 7, "type", FORMATS(1, 2), OPERATION_AT(1, 2), types_apply(x->types, entry, record, out)) \
@@ -33,7 +33,8 @@
 	OF_TASKS(SECRET, 24, "secret", FORMATS(1), NO_OPERATION, apply_secret(t, record)) \
 	OF_STATE(ACCESS, 25, "access", FORMATS(1, 2, 4, 5), OPERATION_AT(1, ACCESS_OP_KEY), \
 		 access_apply(x->access, entry, record, out)) \
-	OF_STATE(REDRIVES, 30, "redrives", FORMATS(1, 3), OPERATION_AT(1, 4), redrives_apply(x->redrives, x->tasks, entry, record, out)) \
+	OF_STATE(REDRIVES, 30, "redrives", FORMATS(1, 3, 6), OPERATION_AT(1, 4), \
+		 redrives_apply(x->redrives, x->tasks, entry, record, out)) \
 	OF_STATE(BLOCK, 40, "block", FORMATS(1, 4), OPERATION_AT(1, 3), blocks_apply(x->blocks, record, out)) \
 	OF_TASKS(BLOB, 50, "blob", FORMATS(1), OPERATION_AT(1, BLOB_OP_TIME), blobs_apply(t->blobs, entry, record, out)) \
 	OF_TASKS(SETTINGS, 60, "settings", FORMATS(2, 4), NO_OPERATION, apply_rules(t, record)) \
@@ -47,7 +48,7 @@
 	OF_TASKS(FLOW_LEVELS, 72, "flow levels", FORMATS(3), NO_OPERATION, apply_flow_levels(t, record, live)) \
 	OF_TASKS(KEYS, 73, "keys", FORMATS(3, 4), NO_OPERATION, apply_keys(t, record, out)) \
 	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
-	OF_TASKS(STEP, 78, "step", FORMATS(4, 5), OPERATION_AT(1, 6), apply_step(t, record, live, out)) \
+	OF_TASKS(STEP, 78, "step", FORMATS(4, 5, 6), OPERATION_AT(1, 9), apply_step(t, record, live, out)) \
 	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out))
 
 #define RECORD_NUMBER(name, number, ...) REC_##name = (number),
@@ -74,6 +75,8 @@ enum {
 	FORMAT_RETIRE = 5,       /* a group that is forgotten early */
 	FORMAT_STEPS_2 = 5,      /* what FEATURE_STEPS_2 adds */
 	FORMAT_QUEUES = 6,       /* the queue setting `scratch`, and the selection `recent` */
+	FORMAT_STEPS_3 = 6,      /* flags of entries, and what follows from them */
+	FORMAT_KEPT_KEYS = 6,    /* a redrive whose apply leaves out a task if another one has its unique key */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

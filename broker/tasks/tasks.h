@@ -255,15 +255,20 @@ enum err tasks_propose_purge(struct tasks *t, struct log *log, struct purge_work
 /* One task back to ready with no failures counted (`acquired` goes on: it is in the fencing token): a dead letter, a failed or
  * cancelled one that is still retained (at least 10 minutes), a delayed one now. */
 enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256]) MUST_CHECK;
-/* The same, but only for a task that is delayed or waits for its next attempt. */
-enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256]) MUST_CHECK;
-/* The oldest `limit` dead letters of a queue back to ready; with `code` only those that ended by this class. */
+/* The same, but only for a task that is delayed or waits for its next attempt. Workers also wake a task in this way, and then the
+ * backoff of its steps must go on. */
+enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, bool ends_step_backoff, uint32_t *records,
+			       char text[256]) MUST_CHECK;
+/* The oldest `limit` dead letters of a queue back to ready; with `code` only those that ended by this class. It leaves out those with
+ * a hold (steps/repairs.h). ERR_AGAIN: the error of one of them is being read. */
 enum err tasks_propose_redrive(struct tasks *t, struct log *log, struct span name, uint16_t code, uint32_t limit,
 			       uint32_t *records, char text[256]) MUST_CHECK;
 enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct span name, uint16_t code, uint32_t limit,
 				      struct spared spared, uint32_t *records, char text[256]) MUST_CHECK;
 /* The dead letter of the queue behind this one in the order of their deaths; the first, where that is none of it (any more). 0: none. */
 uint64_t tasks_dead_next(const struct tasks *t, uint32_t queue, uint64_t task);
+/* The open task that has the unique key of this finished one, or 0. */
+uint64_t tasks_unique_rival(const struct tasks *t, uint64_t task);
 /* In apply: back to ready, if it is a dead letter of this queue that died by `before_ms`. */
 bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms);
 /* Waiting: settles as CANCELLED. Leased: the holder gets SIGNAL_CANCEL at once and has cancel_grace_ms to confirm; the record keeps the

@@ -128,9 +128,10 @@ enum err tasks_propose_remove(struct tasks *t, struct log *log, struct span name
 
 /* ---- redrive, retry, cancel ---- */
 
-static bool redrive_append(struct log *log, const uint64_t *tasks, uint32_t count)
+static bool redrive_append(const struct tasks *t, struct log *log, const uint64_t *tasks, uint32_t count, bool has_unique_keys)
 {
-	struct rec_redrive rec = { .version = REC_VERSION, .count = count };
+	const bool checks_keys = has_unique_keys && tasks_may_write(t, FORMAT_KEPT_KEYS);
+	struct rec_redrive rec = { .version = checks_keys ? REC_REDRIVE_KEYS : REC_VERSION, .count = count };
 	uint64_t addr;
 	uint8_t *body = log_append(log, REC_REDRIVE, sizeof rec + count * sizeof *tasks, &addr);
 	if (!body)
@@ -160,7 +161,7 @@ static enum err settled_reason(struct tasks *t, uint64_t task, char text[256])
 	return ERR_WRONG_STATE;
 }
 
-enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
+static enum err propose_retry(struct tasks *t, struct log *log, uint64_t task, bool ends_step_backoff, uint32_t *records, char text[256])
 {
 	const struct hot *h = hot_find(t, task);
 	uint32_t class;
@@ -181,18 +182,30 @@ enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, ui
 		(void)snprintf(text, 256, "the payload or the queue of task %llu no longer exists", (unsigned long long)task);
 		return ERR_WRONG_STATE;
 	}
-	if (!redrive_append(log, &task, 1))
+	if (delayed && ends_step_backoff && steps_waits_for_attempt(t, h) && tasks_may_write(t, FORMAT_STEPS_3)) {
+		const enum err e = steps_propose_run_now(t, log, task, text);
+		*records = e == ERR_OK;
+		return e;
+	}
+	if (!redrive_append(t, log, &task, 1, kept && exclusive_parked_hash(t, task)))
 		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
 }
 
-enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
+enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
+{
+	return propose_retry(t, log, task, true, records, text);
+}
+
+enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, bool ends_step_backoff, uint32_t *records, char text[256])
 {
 	uint32_t class;
 	struct hot *h;
 	*records = 0;
-	return task_open(t, task, &class, &h) ? tasks_propose_retry(t, log, task, records, text) : settled_reason(t, task, text);
+	if (!task_open(t, task, &class, &h))
+		return settled_reason(t, task, text);
+	return propose_retry(t, log, task, ends_step_backoff, records, text);
 }
 
 bool task_can_redrive(struct tasks *t, uint64_t task)
@@ -269,12 +282,15 @@ void apply_redrive(struct tasks *t, const struct log_entry *entry, const struct 
 	struct reader r = { .rest = record->body };
 	struct rec_redrive rec;
 	read_into(&r, &rec, sizeof rec);
-	ENSURE(!r.failed && rec.version == REC_VERSION);
+	ENSURE(!r.failed && rec.version >= REC_VERSION && rec.version <= REC_REDRIVE_KEYS);
 	out->origin = APPLIED_ADMIN;
 	for (uint32_t i = 0; i < rec.count; i++) {
 		uint64_t task = read_u64(&r);
 		ENSURE(!r.failed);
-		out->affected += redrive_task(t, task, entry->time_ms);
+		if (rec.version == REC_REDRIVE_KEYS && tasks_unique_rival(t, task))
+			out->code = rec.count == 1 ? ERR_WRONG_STATE : ERR_OK;
+		else
+			out->affected += redrive_task(t, task, entry->time_ms);
 	}
 }
 
@@ -428,21 +444,32 @@ enum err tasks_propose_redrive(struct tasks *t, struct log *log, struct span nam
 enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct span name, uint16_t code, uint32_t limit,
 				      struct spared spared, uint32_t *records, char text[256])
 {
+	enum { READS_MAX = 64 }; /* that one call starts */
 	const struct queue *q = queue_at(t, queue_lookup(t, name));
 	*records = 0;
 	if (!q)
 		return no_queue(name, text);
 	t->scratch_items.len = 0;
-	uint32_t count = 0;
-	for (const struct hot *h = q->dead_letters.first; h && count < MIN_OF(limit, LIMIT_FRAME_ITEMS); h = h->next) {
+	struct repair_batch batch = { .has_keys = false };
+	uint32_t count = 0, reading = 0;
+	for (const struct hot *h = q->dead_letters.first; h && count < MIN_OF(limit, LIMIT_FRAME_ITEMS) && reading < READS_MAX; h = h->next) {
 		if ((code != 0 && h->code != code) || (spared.spares && spared.spares(spared.ctx, h->task)))
+			continue;
+
+		const enum err e = repair_batch_add(t, log, &batch, h->task);
+		reading += e == ERR_AGAIN;
+		if (e != ERR_OK)
 			continue;
 		buf_append(&t->scratch_items, &h->task, sizeof h->task);
 		count++;
 	}
+	map64_free(&batch.keys, NULL);
+
+	if (reading > 0)
+		return ERR_AGAIN;
 	if (count == 0)
 		return ERR_OK;
-	if (!redrive_append(log, (const void *)t->scratch_items.data, count))
+	if (!redrive_append(t, log, (const void *)t->scratch_items.data, count, batch.has_keys))
 		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;

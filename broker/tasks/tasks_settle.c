@@ -227,6 +227,8 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 	uint8_t state = s->item.state;
 	uint64_t order = task_order(t, task, class), owner = owner_of(t, task);
 	bool counted = t->groups.count > 0 && h && h->counted; /* a plain task is not looked at further than need be */
+	if (h && h->has_journal)
+		steps_ended(t, h, s);
 	if (state != TASK_DONE || may_archive_success(t, class))
 		archive_finished(t, task, h, class, s);
 	leave(t, task, h, class);
@@ -240,11 +242,8 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 		q->alive--;
 	recent_note(t, class, h ? h->failed : 0, s->time_ms, &s->item);
 	uint64_t retention_ms = h ? h->retention_ms : t->options[class_options(class)].retention_ms;
-	if (h && (h->has_journal || (h->life && h->life->yields > 0))) {
+	if (h && (h->has_journal || (h->life && h->life->yields > 0)))
 		retention_ms = MAX_OF(retention_ms, RETENTION_DEFAULT_MS);
-		if (h->has_journal)
-			watch_failing(t, h, journal_of(t, task), false);
-	}
 	if (h && h->life) {
 		if (h->life->awaited || h->life->adopter_count > 0)
 			flow_child_finished(t, h->life);

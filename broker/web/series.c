@@ -299,6 +299,7 @@ const struct series series_table[] = {
 	OF_QUEUE(STEPS_DONE, "step_attempts_total", "Attempts of run steps that have ended.", LABEL(outcome, done)),
 	OF_QUEUE(STEPS_FAILED, "step_attempts_total", NULL, LABEL(outcome, failed)),
 	OF_QUEUE(FAILING_STEPS, "failing_steps", "Suspended tasks with a step that has failed and waits for its next attempt."),
+	OF_QUEUE(UNREACHED_STEPS, "unreached_steps_total", "Finished steps that changed code has left out before it started a new step."),
 	OF_QUEUE(HELD + GATE_CONCURRENCY, "held_seconds_total", "Time during which this limit held at least one ready task.", .thousandths = true,
 		 LABEL(gate, concurrency)),
 	OF_QUEUE(HELD + GATE_RATE, "held_seconds_total", NULL, .thousandths = true, LABEL(gate, rate)),

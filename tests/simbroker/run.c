@@ -17,7 +17,7 @@ enum { REMEMBERED_MS = 2000000000 }; /* longer than any jump of the clock: what 
 
 static const struct workload *const workloads[] = {
 	&workload_life, &workload_directory, &workload_events, &workload_refusals, &workload_timed, &workload_blobs, &workload_removals,
-	&workload_backlog, &workload_flow, &workload_steps, &workload_pauses, &workload_rounds,
+	&workload_backlog, &workload_flow, &workload_steps, &workload_pauses, &workload_rounds, &workload_sagas,
 };
 
 struct dice {                   /* what the seed meant */
@@ -415,6 +415,7 @@ static void roll(struct run *r, uint64_t seed)
 			    : workloads[i] == &workload_flow ? seed % 7 == 2 || seed % 7 == 5
 			    : workloads[i] == &workload_steps ? seed % 5 == 2
 			    : workloads[i] == &workload_rounds ? seed % 5 == 1
+			    : workloads[i] == &workload_sagas ? seed % 10 == 4
 			    : workloads[i] == &workload_pauses ? seed % 9 == 5 && !d->closed
 							       : chance(r, 50);
 	int len = snprintf(r->result->options, sizeof r->result->options,

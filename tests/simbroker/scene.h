@@ -172,7 +172,7 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses, workload_rounds;
+	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses, workload_rounds, workload_sagas;
 
 struct shard;
 /* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted

@@ -123,7 +123,7 @@ static void record(const struct replay *r, struct action *a, uint8_t state, uint
 	    &a->bytes,
 	    (struct step){ { .ref = ref, .kind = r->run->plan[a->step].kind, .state = state },
 			   span_of(&name, 1),
-			   value });
+			   value, 0 });
 }
 
 static void report(struct action *a, uint8_t verb, const void *bytes, size_t size)

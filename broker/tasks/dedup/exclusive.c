@@ -34,6 +34,28 @@ struct exclusive *exclusive_find(const struct tasks *t, struct key_name name)
 	return k;
 }
 
+static const struct exclusive *parked_unique_key(const struct tasks *t, uint64_t task)
+{
+	const struct exclusive *k = t->dedup && task ? ids_get(&t->dedup->by_task, task) : NULL;
+	return k && k->unique && k->parked ? k : NULL;
+}
+
+uint64_t exclusive_parked_hash(const struct tasks *t, uint64_t task)
+{
+	const struct exclusive *k = parked_unique_key(t, task);
+	return k ? hash_of(t, k->name) : 0;
+}
+
+uint64_t tasks_unique_rival(const struct tasks *t, uint64_t task)
+{
+	const struct exclusive *parked = parked_unique_key(t, task);
+	const struct exclusive *current = parked ? exclusive_find(t, parked->name) : NULL;
+	const struct hot *h = current ? hot_find(t, task) : NULL;
+
+	/* An open task has a parked key too, while its next run waits for it. */
+	return h && h->final != TASK_UNKNOWN ? current->first : 0;
+}
+
 static void name_link(struct tasks *t, struct exclusive *k)
 {
 	struct map64_slot *slot = map64_find(&t->dedup->by_name, hash_of(t, k->name));

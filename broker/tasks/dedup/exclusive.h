@@ -53,6 +53,9 @@ void dedup_free(struct tasks *t);
 void exclusive_add(struct tasks *t, const struct exclusive *key);
 struct exclusive *exclusive_find(const struct tasks *t, struct key_name name);
 
+/* Of the parked unique key of a task, or 0 if it has none. Equal keys have equal hashes, within this process. Works without t->dedup. */
+uint64_t exclusive_parked_hash(const struct tasks *t, uint64_t task);
+
 /* Proposals. */
 bool exclusive_is_waiting(const struct tasks *t, const struct exclusive *k); /* no worker has its first task, and it is not ending */
 /* Adds the key to the record. `type`: with aliases resolved. */

@@ -13,9 +13,10 @@
 /* Why an open task cannot be replaced by a copy, or NULL. */
 static const char *tie_of(const struct tasks *t, uint64_t task, const struct hot *h)
 {
-	if (h && h->has_journal)
+	const struct journal *j = h && h->has_journal ? journal_of(t, task) : NULL;
+	if (j && (h->has_steps || j->n.entries > 0))
 		return "has steps or messages";
-	if (steps_parent(t, h))
+	if (j || steps_parent(t, h)) /* an empty journal only notes that the parent has disowned it */
 		return "is the child of a task with steps";
 	if (h && h->blocked)
 		return "waits for other tasks";

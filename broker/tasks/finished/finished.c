@@ -1,5 +1,6 @@
 /* broker/tasks/finished/finished.c: decides which finished tasks the history keeps, and describes them. See finished.h. */
 #include "broker/state/hash.h"
+#include "broker/tasks/steps/repairs.h"
 #include "broker/tasks/steps/steps.h"
 #include "details.h"
 
@@ -135,8 +136,10 @@ static void hand_over_view(struct tasks *t, uint64_t task, const struct task_vie
 		.addr = v->addr, .item = v->item, .result_addr = v->result_addr,
 	};
 
-	if (t->steps.journals.count > 0)
+	if (t->steps.journals.count > 0) {
 		f.journal = steps_places(t, task);
+		f.compensation = (uint8_t)steps_compensation(t, task);
+	}
 	if (s) {
 		f.info.worker = settlement_worker(s);
 		f.info.process = settlement_process(s);

@@ -32,6 +32,7 @@ struct finished {
 	uint64_t result_until_ms;   /* and the result of a success until then; 0 = not at all */
 	struct span journal;        /* steps_places */
 	uint32_t item;              /* its place in the record at `addr` */
+	uint8_t compensation;       /* enum compensation */
 	bool keeps_payload;
 	bool discarded;             /* it was replaced or purged, which is no failure of its own */
 	bool scratch;               /* its queue's setting */

@@ -1,12 +1,14 @@
 /* broker/tasks/steps/checkpoint.c: the journals as part 30 of a checkpoint. docs/diskformat.md has the layout. */
 #include "journal.h"
 
-enum { SECTION_VERSION = 1, SECTION_REVISED = 2 };
-enum { FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4, FLAG_REVISED = 8, FLAG_NEEDS_STEPS_2 = 16, FLAG_CLOSED = 32 };
+enum { SECTION_VERSION = 1, SECTION_REVISED = 2, SECTION_MARKS = 3 };
+enum { FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4, FLAG_REVISED = 8, FLAG_NEEDS_STEPS_2 = 16, FLAG_CLOSED = 32,
+       FLAG_MARKS = 64 };
 
 struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, child_key_count; struct journal_counts n; };
 
 struct stored_revision { uint32_t generation, child_count; }; /* follows with FLAG_REVISED */
+struct stored_marks { uint32_t due_below; uint8_t compensation, failure_stays, disowned, zero; }; /* and then with FLAG_MARKS */
 
 static bool has_journal(const struct hot *h) { return h->has_journal; }
 
@@ -18,6 +20,7 @@ static uint32_t flags_of(const struct hot *h, const struct journal *j)
 	flags |= j->revised ? FLAG_REVISED : 0;
 	flags |= j->needs_steps_2 ? FLAG_NEEDS_STEPS_2 : 0;
 	flags |= j->closed ? FLAG_CLOSED : 0;
+	flags |= j->has_marks ? FLAG_MARKS : 0;
 	return flags;
 }
 
@@ -35,8 +38,13 @@ void steps_put(const struct tasks *t, struct buf *out)
 		const struct stored_journal stored = { h->task, flags_of(h, j), j->charge_count, j->child_key_count, j->n };
 		buf_append(out, &stored, sizeof stored);
 		if (j->revised) {
-			version = SECTION_REVISED;
+			version = MAX_OF(version, (uint64_t)SECTION_REVISED);
 			buf_append(out, &(struct stored_revision){ j->generation, j->child_count }, sizeof(struct stored_revision));
+		}
+		if (j->has_marks) {
+			const struct stored_marks marks = { j->due_below, j->compensation, j->failure_stays, j->disowned, 0 };
+			version = SECTION_MARKS;
+			buf_append(out, &marks, sizeof marks);
 		}
 		buf_append(out, j->parts, journal_offset(j, LIST_END));
 	}
@@ -73,6 +81,21 @@ static bool charges_are_valid(const struct journal *j, struct span lists)
 	return true;
 }
 
+static bool get_marks(struct reader *r, struct journal *j)
+{
+	struct stored_marks marks;
+	read_into(r, &marks, sizeof marks);
+	if (r->failed || marks.compensation > COMPENSATION_FAILED || marks.disowned > DISOWNED_REPLACED || marks.due_below > j->n.entries)
+		return false;
+
+	j->has_marks = true;
+	j->due_below = marks.due_below;
+	j->compensation = marks.compensation & 3u;
+	j->failure_stays = marks.failure_stays;
+	j->disowned = marks.disowned & 3u;
+	return true;
+}
+
 static bool get_journal(struct tasks *t, struct reader *r)
 {
 	struct stored_journal stored;
@@ -83,9 +106,11 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	struct hot *h = r->failed || stored.task == 0 ? NULL : task_unpack(t, stored.task);
 	if (!h || h->has_journal || revision.child_count > UINT16_MAX)
 		return false;
-	const struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,
-					.generation = revision.generation, .child_count = (uint16_t)revision.child_count,
-					.cancelled = stored.flags & FLAG_CANCELLED, .closed = stored.flags & FLAG_CLOSED };
+	struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,
+				  .generation = revision.generation, .child_count = (uint16_t)revision.child_count,
+				  .cancelled = stored.flags & FLAG_CANCELLED, .closed = stored.flags & FLAG_CLOSED };
+	if (stored.flags & FLAG_MARKS && !get_marks(r, &loaded))
+		return false;
 	const struct span lists = read_bytes(r, journal_offset(&loaded, LIST_END));
 	if (r->failed || (stored.n.waits_size > 0 && lists.data[lists.len - 1] != '\n') || (stored.n.entries > 0) != (stored.n.part_count > 0) ||
 	    !charges_are_valid(&loaded, lists))
@@ -119,14 +144,17 @@ static bool get_journal(struct tasks *t, struct reader *r)
 uint32_t steps_format(struct span section)
 {
 	struct reader r = { .rest = section };
-	return read_u64(&r) == SECTION_REVISED ? FORMAT_STEPS_2 : FORMAT_STEPS;
+	const uint64_t version = read_u64(&r);
+	if (version == SECTION_MARKS)
+		return FORMAT_STEPS_3;
+	return version == SECTION_REVISED ? FORMAT_STEPS_2 : FORMAT_STEPS;
 }
 
 enum err steps_get(struct tasks *t, struct span section, char text[256])
 {
 	struct reader r = { .rest = section };
 	const uint64_t version = read_u64(&r);
-	bool valid = version == SECTION_VERSION || version == SECTION_REVISED;
+	bool valid = version >= SECTION_VERSION && version <= SECTION_MARKS;
 	while (valid && r.rest.len > 0)
 		valid = get_journal(t, &r);
 	if (valid)

@@ -1,10 +1,11 @@
 /* broker/tasks/steps/children.c: children that are retried, rerun, or part of a compensation.
  *
  * LIST_CHILDREN has a pair for each task that stands in for a child, or is a compensation. Its key is the task, and its value is the child
- * that the journal knows it as, with the bit COMPENSATION. Tasks come in the order of their ids, so the list is ascending. */
+ * that the journal knows it as, with the bits below. Tasks come in the order of their ids, so the list is ascending. */
 #include "journal.h"
 
 #define COMPENSATION (1ull << 63)
+#define SUCCEEDED (1ull << 62) /* of a compensation, or of a task that stood in for it. Only in a journal with has_marks */
 
 static int by_task(const void *task, const void *pair)
 {
@@ -12,23 +13,79 @@ static int by_task(const void *task, const void *pair)
 	return (a > b) - (a < b);
 }
 
-static uint64_t note_of(const struct journal *j, uint64_t task)
+static struct journal_pair *find_note(const struct journal *j, uint64_t task)
 {
 	if (!j || j->child_count == 0)
-		return task;
+		return NULL;
+	return bsearch(&task, journal_list(j, LIST_CHILDREN), j->child_count, sizeof(struct journal_pair), by_task);
+}
 
-	const struct journal_pair *found = bsearch(&task, journal_list(j, LIST_CHILDREN), j->child_count, sizeof *found, by_task);
+static uint64_t note_of(const struct journal *j, uint64_t task)
+{
+	const struct journal_pair *found = find_note(j, task);
 	return found ? found->value : task;
 }
 
 uint64_t journal_child_of(const struct journal *j, uint64_t task)
 {
-	return note_of(j, task) & ~COMPENSATION;
+	return note_of(j, task) & ~(COMPENSATION | SUCCEEDED);
 }
 
 bool steps_is_compensation(const struct tasks *t, uint64_t parent, uint64_t child)
 {
 	return note_of(journal_of(t, parent), child) & COMPENSATION;
+}
+
+static uint64_t stand_in_of(const struct journal *j, uint64_t child)
+{
+	const struct journal_pair *notes = j ? journal_list(j, LIST_CHILDREN) : NULL;
+	for (uint32_t i = j ? j->child_count : 0; i > 0 && notes[i - 1].key > child; i--)
+		if ((notes[i - 1].value & ~(COMPENSATION | SUCCEEDED)) == child)
+			return notes[i - 1].key;
+	return child;
+}
+
+uint64_t steps_stand_in(const struct tasks *t, uint64_t parent, uint64_t child)
+{
+	return stand_in_of(journal_of(t, parent), child);
+}
+
+void journal_child_succeeded(struct journal *j, uint64_t child)
+{
+	struct journal_pair *note = find_note(j, child);
+	if (note && note->value & COMPENSATION)
+		note->value |= SUCCEEDED;
+}
+
+enum compensation journal_children_compensation(const struct tasks *t, const struct journal *j)
+{
+	const struct journal_pair *notes = journal_list(j, LIST_CHILDREN);
+	enum compensation state = COMPENSATION_DONE;
+	for (uint32_t i = 0; i < j->child_count; i++) {
+		const bool has_yet_to_succeed = notes[i].value == (notes[i].key | COMPENSATION);
+		if (!has_yet_to_succeed)
+			continue;
+
+		const struct hot *h = hot_find(t, notes[i].key);
+		if (!h || h->final != TASK_UNKNOWN)
+			h = hot_find(t, stand_in_of(j, notes[i].key));
+		if (!h || (h->final != TASK_UNKNOWN && h->final != TASK_DONE))
+			return COMPENSATION_FAILED;
+		if (h->final == TASK_UNKNOWN)
+			state = COMPENSATION_UNFINISHED;
+	}
+	return state;
+}
+
+void journal_each_forward_child(struct tasks *t, const struct journal *j, void (*each)(struct tasks *, uint64_t child))
+{
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS), *notes = journal_list(j, LIST_CHILDREN);
+	for (uint32_t i = 0; i < j->child_key_count; i++)
+		if (keys[i].value != 0 && !(note_of(j, keys[i].value) & COMPENSATION))
+			each(t, keys[i].value);
+	for (uint32_t i = 0; i < j->child_count; i++)
+		if (notes[i].key != 0 && !(notes[i].value & COMPENSATION))
+			each(t, notes[i].key);
 }
 
 /* The parent is not woken. If it counts on the child's earlier end, it wakes up too early and suspends again. */

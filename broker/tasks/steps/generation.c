@@ -1,5 +1,4 @@
-/* broker/tasks/steps/generation.c: the two changes that start a new generation of a journal. A worker continues in a new round, and an
- * operator resets a task to one of its steps.
+/* broker/tasks/steps/generation.c: a worker continues in a new round, which starts a new generation of the journal.
  *
  * A Continue copies no message. The new journal points at the unread ones where they are, so the record stays small for any inbox. */
 #include "journal.h"
@@ -100,6 +99,7 @@ enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task,
 		.blob_count = knows_blobs ? (uint32_t)(blobs.len / BLOB_REF_BYTES) : 0,
 	};
 
+	round.entry.flags = 0;
 	round.entry.e.time_ms = now_ms;
 	round.entry.e.ref = j->generation + 1ull;
 	struct buf *body = &t->steps.scratch;
@@ -193,6 +193,8 @@ static struct journal end_round(struct tasks *t, struct journal *j)
 		memcpy(old.parts, j->parts, part_bytes);
 
 	journal_forget_children(t, j);
+	compensation_new_round(j);
+	j->due_below = 0;
 
 	/* The newest keys stay, because a sender may be repeating its request. */
 	const uint16_t id_count = (uint16_t)MIN_OF(j->n.id_count, MESSAGE_KEYS_KEPT);
@@ -279,40 +281,4 @@ enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span
 	j->generation++;
 	steps_progress(t, h);
 	return ERR_OK;
-}
-
-/* ---- resets ---- */
-
-enum err steps_propose_reset(struct tasks *t, struct log *log, uint64_t task, struct span step, uint64_t now_ms, char text[256])
-{
-	if (!step_name_ok(step))
-		return refuse_with(text, ERR_INVALID_INPUT, "the name of a step must have 1 to 255 bytes and no control character");
-	if (!task_can_redrive(t, task))
-		return refuse_with(text, ERR_WRONG_STATE, "task %llu cannot be retried from a step: it must be dead, failed or cancelled, and "
-							  "still be stored", (unsigned long long)task);
-	if (!steps_begun(t, task))
-		return refuse_with(text, ERR_WRONG_STATE, "task %llu has no steps", (unsigned long long)task);
-
-	const uint32_t generation = journal_of(t, task)->generation;
-	const struct step entry = { .e = { .time_ms = now_ms, .ref = generation + 1ull, .kind = STEP_RESET, .state = TASK_DONE }, .name = step };
-	t->steps.scratch.len = 0;
-	step_append(&t->steps.scratch, entry);
-
-	const struct rec_step rec = {
-		.version = REC_STEP_2, .op = STEP_OP_RESET, .needs_steps_2 = true, .count = 1, .task = task, .generation = generation,
-	};
-	return step_propose(t, log, rec, buf_span(&t->steps.scratch), text);
-}
-
-enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span entry, uint64_t addr)
-{
-	struct journal *j = journal_of(t, rec->task);
-	if (!steps_begun(t, rec->task) || rec->generation != j->generation || !task_can_redrive(t, rec->task))
-		return ERR_WRONG_STATE;
-
-	journal_arrive(t, j, (struct journal_part){ .addr = addr, .bytes = entry.len & 0xfffff });
-	journal_revise(t, j, true);
-	j->generation++;
-	j->closed = false;
-	return redrive_task(t, rec->task, t->time_ms) ? ERR_OK : ERR_WRONG_STATE;
 }

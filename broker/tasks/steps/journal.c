@@ -68,6 +68,12 @@ void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2)
 	}
 }
 
+void journal_mark(struct tasks *t, struct journal *j)
+{
+	journal_revise(t, j, false);
+	j->has_marks = true;
+}
+
 uint32_t journal_position(const struct journal *j, uint32_t entry)
 {
 	uint32_t low = 0;
@@ -88,6 +94,7 @@ void journal_free(struct tasks *t, struct hot *h)
 		map64_remove(&t->steps.by_key, slot);
 	t->steps.need_steps_2 -= j->needs_steps_2;
 	watch_failing(t, h, j, false);
+	watch_drop_unreached(t, h->task);
 	journal_unpin(t, j, 0, j->n.part_count);
 	journal_count_charges(t, j, -1);
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
@@ -104,6 +111,7 @@ void steps_free(struct tasks *t)
 			journal_free(t, h);
 	map64_free(&t->steps.journals, &t->memory);
 	map64_free(&t->steps.by_key, &t->memory);
+	map64_free(&t->steps.unreached, &t->memory);
 	buf_free(&t->steps.scratch);
 }
 
@@ -244,6 +252,15 @@ void steps_redriven(struct tasks *t, struct hot *h)
 	struct journal *j = journal_of(t, h->task);
 	j->cancelled = h->compensates = h->suspended = false;
 	journal_arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_REDRIVE });
+	compensation_redriven(j, false);
+}
+
+void steps_ended(struct tasks *t, struct hot *h, const struct settlement *s)
+{
+	struct journal *j = journal_of(t, h->task);
+	watch_failing(t, h, j, false);
+	compensation_ended(j, s);
+	j->stop = STOP_UNREAD;
 }
 
 struct hot *steps_parent(const struct tasks *t, const struct hot *child)
@@ -286,6 +303,8 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 		part.code = ERR_TOO_BIG;
 	}
 	journal_arrive(t, j, part);
+	if (s->item.state == TASK_DONE && j->has_marks)
+		journal_child_succeeded(j, part.ref);
 	if (h->suspended && j->n.children > 0 && --j->n.children == 0)
 		wake(t, h);
 }
@@ -330,6 +349,13 @@ static bool closes_too_late(const struct journal *j, struct span entries)
 	return step_next(&entries, &s) && closes_inbox(&s) && !j->closed && s.e.ref != j->n.arrivals;
 }
 
+/* A marked step is listed before it runs. That must not halve the number of steps that fit, so it has a limit of its own. */
+static bool is_free_listing(const struct journal *j, const struct step *s)
+{
+	const uint32_t uncounted = j->n.entries - j->n.arrivals - j->n.written;
+	return s->flags & STEP_FLAG_COMPENSATION && step_is_listing(&s->e) && uncounted <= LIMIT_STEP_ENTRIES;
+}
+
 static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step *s, bool live)
 {
 	if (s->e.payload == PAYLOAD_BLOB)
@@ -340,7 +366,8 @@ static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const
 	}
 
 	j->n.bytes += (uint32_t)step_size(s);
-	j->n.written++;
+	if (!is_free_listing(j, s))
+		j->n.written++;
 	watch_entry(t, h, j, &s->e, live);
 
 	const bool takes_message = s->e.kind == STEP_RECEIVE || (s->e.kind == STEP_RACE && s->value.len > 0);
@@ -369,15 +396,19 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 		return ERR_OK;
 	if (!task_open(t, rec->task, &class, &h) || (!message && !(h && h->has_steps)))
 		return message ? ERR_WRONG_STATE : ERR_STALE_LEASE;
-	if (rec->version == REC_STEP_2 && j && closes_too_late(j, entries))
+	if (rec->version >= REC_STEP_2 && j && closes_too_late(j, entries))
 		return ERR_WRONG_STATE;
 	enum err e = blobs_exist(t, class, entries) ? journal_room(j, message, rec->count, entries.len, text) : ERR_NOT_FOUND;
 	if (e != ERR_OK)
 		return e;
 	h = task_object(t, rec->task);
 	j = journal_make(t, h);
-	if (rec->version == REC_STEP_2)
+	if (rec->version >= REC_STEP_2)
 		journal_revise(t, j, rec->needs_steps_2);
+	if (rec->version >= REC_STEP_3)
+		journal_mark(t, j);
+	if (j->has_marks && !message)
+		compensation_count(t, j, entries);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
 	journal_charge(t, j, rec->owner, entries.len);
 	if (message && rec->extra) {
@@ -435,9 +466,14 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 		apply_merge(t, &rec, r.rest, record->addr);
 		return;
 	}
+	if (rec.op == STEP_OP_DISOWN) {
+		apply_disown(t, r.rest);
+		return;
+	}
+
 	out->origin = APPLIED_ADMIN;
-	if (rec.op == STEP_OP_RESET) {
-		out->code = (uint16_t)apply_reset(t, &rec, r.rest, record->addr);
+	if (rec.op >= STEP_OP_RESET) {
+		out->code = (uint16_t)apply_repair(t, &rec, r.rest, record->addr);
 		out->affected = out->code == ERR_OK;
 		return;
 	}

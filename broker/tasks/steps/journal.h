@@ -4,18 +4,24 @@
 #pragma once
 
 #include "broker/tasks/life.h"
+#include "repairs.h"
 #include "steps.h"
 
 #define NEEDS_STEPS_2 "this use of steps needs version 0.5.0 on every node of the cluster; finish the upgrade first"
 
 enum { REC_STEP_2 = 2 }; /* the version that format 5 adds. It makes the journal `revised` */
-enum rec_step_op { STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET };
-struct rec_step { /* `count` entries follow */
+enum { REC_STEP_3 = 3 }; /* the version that format 6 adds. Its entries may have flags, and it has the operations after RESET */
+enum rec_step_op {
+	STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET,
+	STEP_OP_FORCE, STEP_OP_RUN_NOW, STEP_OP_DISOWN,
+};
+struct rec_step { /* `count` entries follow, or the ids (u64) of a DISOWN */
 	uint8_t version, op, compacts;
 	uint8_t needs_steps_2; /* a worker without FEATURE_STEPS_2 would misread the journal from here on */
 	uint32_t count;
 	uint64_t task;
-	uint64_t extra; /* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry */
+	/* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry. RESET: 1 if it is forced */
+	uint64_t extra;
 	union {
 		uint64_t owner;      /* PUT and MESSAGE: whose stored bytes the entries count as; 0 = nobody's */
 		uint64_t generation; /* MERGE, CONTINUE and RESET: that of the journal at the proposal. In another one they do nothing */
@@ -37,7 +43,7 @@ struct journal_part {
 	uint64_t ref;   /* the child's id, or the time of a cancellation, a redrive or a submitted message */
 	uint32_t first; /* number of its first entry */
 	uint32_t bytes : 20, what : 4; /* the bytes of a slice are an estimate */
-	uint8_t code;
+	uint8_t code;   /* of a child's end; the flags of a redrive */
 };
 
 static inline bool part_is_child_end(const struct journal_part *p) { return p->what >= TASK_DONE && p->what <= TASK_DEAD; }
@@ -63,6 +69,16 @@ enum journal_list {
 };
 struct journal_pair { uint64_t key, value; };
 
+/* Why the parent of a task no longer counts on it. A later value overrides an earlier one. */
+enum disowned {
+	DISOWNED_NOT,
+	DISOWNED_FAILURE_SEEN, /* a wait has ended since it failed. That holds it only while the parent is open, and so may compensate */
+	DISOWNED_COMPENSATED,
+	DISOWNED_REPLACED,
+};
+/* The reason in the error of a dead letter, as far as a redrive needs it. */
+enum journal_stop { STOP_UNREAD, STOP_OTHER, STOP_CANCELLED_AFTER_FAILURE, STOP_COMPENSATION_UNREACHED };
+
 struct journal {
 	struct journal_counts n;
 	struct journal_part *parts; /* the first of the lists */
@@ -75,6 +91,12 @@ struct journal {
 	bool closed : 1;        /* its inbox takes no more messages */
 	bool failing : 1;       /* (v) see watch.c */
 	bool rests : 1;         /* (v) this leader has seen it begin or suspend, when no step was in progress */
+	bool has_marks : 1;     /* it has state of format 6: entries with flags, or any of the next four fields */
+	bool failure_stays : 1; /* another step has begun since its compensation failed, so a Redrive does not remove that failure */
+	uint8_t compensation : 2; /* enum compensation, without regard to how its marked children have ended */
+	uint8_t disowned : 2;   /* enum disowned */
+	uint8_t stop : 2;       /* (v) enum journal_stop */
+	uint32_t due_below;     /* an operator has ended the backoff of the Run entries below this number */
 	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
 	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
@@ -103,6 +125,7 @@ void journal_arrive(struct tasks *t, struct journal *j, struct journal_part part
 void journal_unpin(struct tasks *t, const struct journal *j, uint32_t from, uint32_t end);          /* these parts */
 void steps_progress(struct tasks *t, struct hot *h); /* the task has all its attempts again */
 void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2);
+void journal_mark(struct tasks *t, struct journal *j); /* sets has_marks */
 void journal_count_message(struct tasks *t, struct hot *h, struct journal *j, const struct step *message);
 uint32_t journal_position(const struct journal *j, uint32_t entry); /* of the part that has it */
 /* Why these entries do not fit, or the inbox is closed; else ERR_OK. `j` may be NULL. */
@@ -115,6 +138,7 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 void steps_again(struct tasks *t, struct hot *h, const struct settlement *s); /* an attempt has ended, and the task stays open */
 void steps_cancel(struct tasks *t, struct hot *h);
 void steps_redriven(struct tasks *t, struct hot *h);
+void steps_ended(struct tasks *t, struct hot *h, const struct settlement *s); /* needs hot.has_journal */
 /* The task whose journal gets the end of this one, or NULL. */
 struct hot *steps_parent(const struct tasks *t, const struct hot *child);
 void steps_child_ended(struct tasks *t, const struct hot *child, const struct settlement *s);
@@ -126,12 +150,31 @@ void steps_child_submitted(struct tasks *t, const struct submit_view *v, uint64_
 void steps_child_retried(struct tasks *t, const struct hot *child);
 uint64_t journal_child_of(const struct journal *j, uint64_t task); /* the child that the journal knows this task as */
 void journal_forget_children(struct tasks *t, struct journal *j);  /* at the end of a round */
+void journal_child_succeeded(struct journal *j, uint64_t child);
+/* How far the children have got that are a compensation. COMPENSATION_DONE if there are none. */
+enum compensation journal_children_compensation(const struct tasks *t, const struct journal *j);
+/* Calls `each` for the other children of this round, and for the tasks that stand in for them. */
+void journal_each_forward_child(struct tasks *t, const struct journal *j, void (*each)(struct tasks *, uint64_t child));
+
+/* ---- compensation.c ---- */
+
+void compensation_count(struct tasks *t, struct journal *j, struct span entries); /* of a worker; needs has_marks */
+void compensation_redriven(struct journal *j, bool is_reset);
+void compensation_new_round(struct journal *j);
+void compensation_ended(struct journal *j, const struct settlement *s);
+void compensation_disown(struct tasks *t, uint64_t child, enum disowned why); /* does nothing unless it is open or can be retried */
 
 /* ---- generation.c ---- */
 
-/* They return the code for the reply. `body` and `entry` are what follows the rec_step in the record at `addr`. */
+/* Returns the code for the reply. `body` is what follows the rec_step in the record at `addr`. */
 enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span body, uint64_t addr, bool live);
-enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span entry, uint64_t addr);
+
+/* ---- repairs.c ---- */
+
+bool steps_waits_for_attempt(const struct tasks *t, const struct hot *h); /* it is suspended, and one of its steps is in a backoff */
+enum err steps_propose_run_now(struct tasks *t, struct log *log, uint64_t task, char text[256]); /* needs FORMAT_STEPS_3 */
+enum err apply_repair(struct tasks *t, const struct rec_step *rec, struct span body, uint64_t addr); /* RESET, FORCE and RUN_NOW */
+void apply_disown(struct tasks *t, struct span children);
 
 /* ---- submitted.c: the message of a submission ---- */
 
@@ -145,6 +188,7 @@ void submitted_send(struct tasks *t, const struct submit_view *v, uint64_t addr,
 
 void watch_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step_entry *e, bool live);
 void watch_failing(struct tasks *t, const struct hot *h, struct journal *j, bool failing);
+void watch_drop_unreached(struct tasks *t, uint64_t task); /* its journal is freed */
 /* Finds the next line of that kind among those that the suspended task waits for. Start with *at = 0. */
 bool journal_next_wait(const struct journal *j, enum step_kind kind, size_t *at, struct span *name);
 struct span journal_wait(const struct journal *j, enum step_kind kind); /* the name in its first line of that kind. data = NULL: none */

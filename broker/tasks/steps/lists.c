@@ -68,21 +68,30 @@ void journal_count_charges(struct tasks *t, const struct journal *j, int64_t sig
 
 /* ---- the keys of children ---- */
 
-bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key)
+static bool is_child_key(uint64_t parent, struct span key, bool has_generations)
 {
 	enum { STORE_DIGITS = 16 };
 	char id[24];
 	if (parent == 0)
 		return false;
 
-	const struct journal *j = journal_of(t, parent);
-	const bool has_generations = j && j->generation > 0;
 	const size_t size = (size_t)snprintf(id, sizeof id, "-%llu", (unsigned long long)parent);
 	if (key.len <= STORE_DIGITS + size + 1 || memcmp(key.data + STORE_DIGITS, id, size) != 0)
 		return false;
 
 	const uint8_t next = key.data[STORE_DIGITS + size];
 	return next == '-' || (next == '.' && has_generations);
+}
+
+bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key)
+{
+	const struct journal *j = journal_of(t, parent);
+	return is_child_key(parent, key, j && j->generation > 0);
+}
+
+bool steps_has_key_of_child(const struct task_head *head)
+{
+	return is_child_key(head->parent, head->key, true);
 }
 
 /* Where this key is in the list, or belongs. */

@@ -102,6 +102,8 @@ static enum err check_entry(const struct tasks *t, const struct hot *h, const st
 {
 	if (s->e.kind == STEP_NONE || s->e.kind > STEP_CLOSE || !is_step_state(s->e.state))
 		return refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write");
+	if (s->flags & ~STEP_FLAG_COMPENSATION)
+		return refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a flag that a worker cannot set");
 	if (s->e.kind == STEP_CLOSE && s->e.state == TASK_DONE && !is_alone)
 		return refuse_with(text, ERR_INVALID_INPUT, "an entry that closes the inbox must be the only one of its request");
 	return step_check_value(t, h->class, s, text);
@@ -116,7 +118,7 @@ static void choose_version(const struct tasks *t, const struct journal *j, const
 	const bool has_children = !j->revised && (s->e.kind == STEP_CHILD || s->e.kind == STEP_WAIT);
 
 	if (is_unknown || ((may_compensate || has_children) && tasks_may_write(t, FORMAT_STEPS_2))) {
-		rec->version = REC_STEP_2;
+		rec->version = MAX_OF(rec->version, (uint8_t)REC_STEP_2);
 		rec->needs_steps_2 |= is_unknown || may_compensate;
 	}
 }
@@ -137,6 +139,10 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 		e = check_entry(t, h, &s, rec.count == 0 && entries.len == 0, text);
 		if (worker == STEPS_2 || s.e.kind > STEP_WAIT)
 			choose_version(t, j, &s, &rec);
+		if (s.flags && tasks_may_write(t, FORMAT_STEPS_3))
+			rec.version = REC_STEP_3;
+		else /* during an upgrade, a refund without its mark is better than none */
+			s.flags = 0;
 		s.e.time_ms = now_ms;
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
 			s.e.ref = delay_end_ms(t, now_ms, s.e.ref);

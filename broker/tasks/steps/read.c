@@ -36,7 +36,8 @@ struct steps_view steps_show(const struct tasks *t, uint64_t task)
 	const struct hot *h = hot_find(t, task);
 	const bool suspended = h->suspended && h->final == TASK_UNKNOWN && h->state == TASK_SCHEDULED;
 	const struct span waits = span_of(journal_list(j, LIST_WAITS), j->n.waits_size);
-	return (struct steps_view){ j->n.entries, j->n.arrivals, j->n.unread, j->n.children, suspended, waits };
+	return (struct steps_view){ j->n.entries, j->n.arrivals, j->n.unread, j->n.children, suspended, waits,
+				    j->n.written, j->due_below, j->generation };
 }
 
 static size_t part_size(const struct journal_part *p)
@@ -78,7 +79,9 @@ static enum err stand_in_read(const struct log_record *record, const struct jour
 static enum err arrival_read(const struct log_record *record, const struct journal_part *p, struct buf *out)
 {
 	struct step s = { .e = { .time_ms = p->ref, .kind = p->what == PART_CANCEL ? STEP_CANCEL : STEP_REDRIVE, .state = TASK_DONE } };
-	if (p->what == PART_CHILD_RETRY) {
+	if (p->what == PART_REDRIVE) {
+		s.flags = p->code & STEP_FLAG_FORCED;
+	} else if (p->what == PART_CHILD_RETRY) {
 		s.e = (struct step_entry){ .ref = p->ref, .kind = STEP_CHILD_RETRY, .state = TASK_READY };
 	} else if (p->what == PART_SUBMITTED) {
 		struct submit_view v;
@@ -175,6 +178,13 @@ enum err steps_read_places(struct log *log, struct span *places, size_t bytes_ma
 
 /* ---- merging ---- */
 
+static uint8_t version_of(const struct journal *j)
+{
+	if (j->has_marks)
+		return REC_STEP_3;
+	return j->revised ? REC_STEP_2 : REC_VERSION;
+}
+
 /* Proposes one record for the parts from *at on, as many as are in memory and fit, and advances *at. */
 static enum err merge(struct tasks *t, struct log *log, uint64_t task, uint32_t *at, uint32_t end, bool compacts)
 {
@@ -185,7 +195,7 @@ static enum err merge(struct tasks *t, struct log *log, uint64_t task, uint32_t 
 	enum err e = parts_read(log, j, at, end, 0, most, &t->steps.scratch);
 	if (e != ERR_OK)
 		return e;
-	const struct rec_step rec = { .version = j->revised ? REC_STEP_2 : REC_VERSION, .op = STEP_OP_MERGE, .compacts = compacts,
+	const struct rec_step rec = { .version = version_of(j), .op = STEP_OP_MERGE, .compacts = compacts,
 				      .count = part_end(j, *at - 1) - first, .task = task, .extra = first, .generation = j->generation };
 	return step_record_append(log, rec, buf_span(&t->steps.scratch)) ? ERR_OK : ERR_RESOURCE_EXHAUSTED;
 }

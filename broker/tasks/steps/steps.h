@@ -43,8 +43,6 @@ struct next_round {
 /* ERR_EXISTS: the round has begun already. */
 enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task, struct next_round round, uint64_t now_ms,
 				char text[256]) MUST_CHECK;
-/* Retries a finished task from this step. The record's `affected` is 1 if it has done so. */
-enum err steps_propose_reset(struct tasks *t, struct log *log, uint64_t task, struct span step, uint64_t now_ms, char text[256]) MUST_CHECK;
 /* ERR_EXISTS: the task has a message with this idempotency key already. */
 enum err steps_propose_send(struct tasks *t, struct log *log, const struct submitter *from, uint64_t task, struct step message,
 			    struct span key, uint64_t now_ms, char text[256]) MUST_CHECK;
@@ -53,6 +51,7 @@ enum err steps_propose_send(struct tasks *t, struct log *log, const struct submi
 
 /* Is this the key of one of the parent's steps? Such a key belongs to the parent, whose next worker may be another principal. */
 bool steps_is_child_key(const struct tasks *t, uint64_t parent, struct span key);
+bool steps_has_key_of_child(const struct task_head *head); /* the same for a stored task, whose parent may be gone */
 /* The parent keeps such a key beyond its window, until its journal has the child. Returns the child, or 0. */
 uint64_t steps_find_child(const struct tasks *t, uint64_t parent, struct key_name name);
 void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t child); /* for any task that has a parent and a key */
@@ -66,6 +65,11 @@ struct span steps_failing(const struct tasks *t, uint64_t task);           /* th
 uint64_t tasks_queue_step_failures(const struct tasks *t, uint32_t queue); /* failed attempts of steps since this node started */
 uint64_t tasks_queue_steps_done(const struct tasks *t, uint32_t queue);    /* the same for those that succeeded */
 uint32_t tasks_queue_failing_steps(const struct tasks *t, uint32_t queue); /* tasks with a step that waits for its next attempt */
+/* A replay of this task, which has steps, has left out a finished step. Returns false if that step was the last one noted for it. */
+bool steps_note_unreached(struct tasks *t, uint64_t task, struct span step, uint64_t now_ms);
+struct span steps_unreached(const struct tasks *t, uint64_t task); /* that step, or empty. Borrowed */
+struct unreached_steps { uint64_t count, last_ms; };               /* how many were noted since this node started, and when the last was */
+struct unreached_steps tasks_queue_unreached_steps(const struct tasks *t, uint32_t queue);
 
 /* ---- reading ---- */
 
@@ -84,6 +88,9 @@ struct steps_view {
 	uint32_t children; /* of a suspended task: as in struct step_suspend */
 	bool suspended;
 	struct span waits; /* its lines; borrowed until the next change */
+	uint32_t written;   /* entries of its workers */
+	uint32_t due_below; /* the Run entries below this number wait for no backoff */
+	uint32_t generation;
 };
 struct steps_view steps_show(const struct tasks *t, uint64_t task);
 /* Describes a limit of the journal, or of the inbox, that is 80 % used. Returns false if there is none. */

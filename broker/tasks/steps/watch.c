@@ -1,4 +1,5 @@
-/* broker/tasks/steps/watch.c: what operators see of steps: which are running, and which keep failing. None of it is durable.
+/* broker/tasks/steps/watch.c: what operators see of steps: which are running, which keep failing, and which changed code has left out.
+ * None of it is durable.
  *
  * A journal is `failing` from a suspension in which a step waits for its next attempt, until a step ends or the task does. */
 #include "journal.h"
@@ -92,4 +93,45 @@ uint64_t tasks_queue_steps_done(const struct tasks *t, uint32_t queue)
 uint32_t tasks_queue_failing_steps(const struct tasks *t, uint32_t queue)
 {
 	return t->queues[queue - 1]->steps.failing;
+}
+
+/* ---- changed code ---- */
+
+struct span steps_unreached(const struct tasks *t, uint64_t task)
+{
+	return span_str(task ? ids_get(&t->steps.unreached, task) : NULL);
+}
+
+void watch_drop_unreached(struct tasks *t, uint64_t task)
+{
+	struct map64_slot *slot = map64_find(&t->steps.unreached, task);
+	if (!slot)
+		return;
+
+	char *name = (char *)(uintptr_t)slot->value;
+	map64_remove(&t->steps.unreached, slot);
+	(void)mem_resize(t, name, strlen(name) + 1, 0);
+}
+
+bool steps_note_unreached(struct tasks *t, uint64_t task, struct span step, uint64_t now_ms)
+{
+	if (span_eq(steps_unreached(t, task), step))
+		return false;
+
+	char *name = mem_resize(t, NULL, 0, step.len + 1);
+	memcpy(name, step.data, step.len);
+	name[step.len] = '\0';
+	watch_drop_unreached(t, task);
+	map64_add(&t->steps.unreached, task, (uintptr_t)name, &t->memory);
+
+	struct queue *q = t->queues[class_queue(hot_find(t, task)->class) - 1];
+	q->steps.unreached++;
+	q->steps.unreached_ms = now_ms;
+	return true;
+}
+
+struct unreached_steps tasks_queue_unreached_steps(const struct tasks *t, uint32_t queue)
+{
+	const struct queue *q = t->queues[queue - 1];
+	return (struct unreached_steps){ q->steps.unreached, q->steps.unreached_ms };
 }

@@ -9,8 +9,8 @@ from rules import Client, Table, World, code, pick, rule, same, spec, specs
 from rules_admin import VERBS, Realm
 from rules_live import CONTENT, DIGEST, upload
 from step_entries import NO_DEADLINE, step_entry
-from step_requests import (DEDUP, SEND, STEPS, STEPS2, ask_with_payload, begin, continue_round, journal, lease, record, send, suspend,
-                           unread)
+from step_requests import (COMPENSATION, DEDUP, SEND, STEPS, STEPS2, STEPS3, ask_with_payload, begin, continue_round, journal, lease,
+                           record, send, suspend, unread)
 from wire import SCHEMA
 
 ORDER = {"dedup": DEDUP["Unique"], "dedup_key": "order-17"}
@@ -642,3 +642,17 @@ def a_message_for_a_cancelled_run_starts_the_next_one(w: World, c: Client) -> No
     c = restart_twice(w, ref["task"], second)
     c.do("TaskCancel", tasks=[second])
     same(c.state(send_or_start(c, b"again")["first_task"]), "Scheduled")
+
+
+@rule("18.7 18.8")
+def a_marked_step_holds_its_task_until_a_retry_is_forced(w: World, c: Client) -> None:
+    worker, ref = running(w, c)
+    task, new = ref["task"], w.client(features=STEPS3)
+    same(code(record(worker, ref, step_entry("Run", "refund", payload=64))), "INVALID_INPUT")
+    store(worker, ref, step_entry("Run", "refund", payload=COMPENSATION))
+    worker.settle("Reject", ref)
+
+    same(pick(new.ask("TaskRetry", tasks=[task]), "code reason"), ("WRONG_STATE", "compensated"))
+    same((c.do("DlqRedrive", "t")["count"], len(c.do("DlqList", held=True)["tasks"])), (0, 1))
+    new.do("TaskRetry", tasks=[task], force=True)
+    same([[entry.payload for entry in journal(reader, task)] for reader in (new, c)], [[COMPENSATION, 64], [0, 0]])

@@ -84,7 +84,9 @@ static void test_a_dead_letter_frees_its_key_and_takes_it_again_when_retried(voi
 	assert_int_equal(tasks_propose_retry(w->t, LOG(w), second, &records, text), ERR_OK);
 	world_flush(w);
 	assert_int_equal(submit(w, keyed(DEDUP_UNIQUE, "k", 0)).first_task, dead);
-	assert_int_equal(world_purge(w, "q", false), 2);
+	assert_int_equal(tasks_unique_rival(w->t, second), dead); /* apply has left it dead */
+	assert_int_equal(world_purge(w, "q", false), 1);
+	assert_int_equal(world_purge(w, "q", true), 1);
 	assert_false(tasks_has_dedup(w->t));
 	world_free(w);
 }

@@ -1,0 +1,254 @@
+/* broker/tasks/steps/repairs.c: see repairs.h. */
+#include "journal.h"
+
+#include "broker/records/stored_cause.h"
+#include "broker/refusals/refuse.h"
+#include "broker/tasks/dedup/exclusive.h"
+
+static const struct repair_hold no_hold = { .strength = HOLD_NONE };
+
+/* ---- holds ---- */
+
+static bool is_open(const struct tasks *t, uint64_t parent)
+{
+	const struct hot *h = parent ? hot_find(t, parent) : NULL;
+	return h && h->final == TASK_UNKNOWN;
+}
+
+struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
+{
+	const struct journal *j = journal_of(t, task);
+	const uint64_t rival = tasks_unique_rival(t, task);
+	if ((!j && !rival) || !task_can_redrive(t, task))
+		return no_hold;
+
+	if (rival)
+		return (struct repair_hold){ HOLD_ALWAYS, REASON_UNIQUE_KEY_TAKEN, rival, "another open task has its unique key" };
+
+	const struct life *l = hot_find(t, task)->life;
+	const uint64_t parent = l ? l->parent : 0;
+	if (j->disowned == DISOWNED_REPLACED)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_CHILD_REPLACED, parent,
+					     "its parent has started over, and submits another child in its place" };
+	if (j->disowned == DISOWNED_COMPENSATED)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
+					     "its parent has run a compensation step, such as a refund, since it submitted this child" };
+	if (j->disowned == DISOWNED_FAILURE_SEEN && is_open(t, parent))
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
+					     "its parent has already seen it fail, and may be about to compensate" };
+	if (steps_compensation(t, task) == COMPENSATION_DONE)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_COMPENSATED, 0,
+					     "its compensation, such as a refund, is done, and the task could go forward past it" };
+	return no_hold;
+}
+
+/* The answer is kept, so that a pass over many dead letters ends even if their records do not fit into the cache together. */
+static enum err read_stop(struct log *log, const struct hot *h, struct journal *j)
+{
+	struct log_record record;
+	const enum err e = h->result_addr ? log_fetch(log, h->result_addr, &record) : ERR_NOT_FOUND;
+	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
+		return ERR_AGAIN;
+
+	const struct cause cause = e == ERR_OK ? stored_cause(settle_record_detail(&record, h->task).log) : no_cause();
+	if (cause_is(cause, REASON_CANCELLED_AFTER_FAILURE))
+		j->stop = STOP_CANCELLED_AFTER_FAILURE;
+	else if (cause_is(cause, REASON_COMPENSATION_UNREACHED))
+		j->stop = STOP_COMPENSATION_UNREACHED;
+	else if (e == ERR_OK || h->result_addr == 0)
+		j->stop = STOP_OTHER;
+	return ERR_OK;
+}
+
+enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out)
+{
+	*out = repair_hold_of(t, task);
+	if (out->strength != HOLD_NONE || !steps_begun(t, task) || hot_find(t, task)->final != TASK_DEAD)
+		return ERR_OK;
+
+	struct journal *j = journal_of(t, task);
+	if (j->stop == STOP_UNREAD && read_stop(log, hot_find(t, task), j) == ERR_AGAIN)
+		return ERR_AGAIN;
+
+	if (j->stop == STOP_CANCELLED_AFTER_FAILURE)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_CANCELLED_AFTER_FAILURE, 0,
+					     "it was cancelled after a failure, and a retry runs all its remaining steps" };
+	else if (j->stop == STOP_COMPENSATION_UNREACHED)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_COMPENSATION_UNREACHED, 0,
+					     "its code no longer reaches a stored compensation step, so a retry would stop again" };
+	else if (j->stop == STOP_UNREAD)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_ERROR_UNREADABLE, 0,
+					     "its error cannot be read from the disk, so it is unknown whether a retry is safe" };
+	return ERR_OK;
+}
+
+enum err repair_batch_add(struct tasks *t, struct log *log, struct repair_batch *batch, uint64_t task)
+{
+	struct repair_hold hold;
+	if (repair_hold_read(t, log, task, &hold) == ERR_AGAIN)
+		return ERR_AGAIN;
+
+	const uint64_t key = exclusive_parked_hash(t, task);
+	if (hold.strength != HOLD_NONE || (key && map64_find(&batch->keys, key)))
+		return ERR_WRONG_STATE;
+	if (key) {
+		map64_add(&batch->keys, key, task, NULL);
+		batch->has_keys = true;
+	}
+	return ERR_OK;
+}
+
+bool steps_can_reset(struct tasks *t, uint64_t task)
+{
+	return steps_begun(t, task) && task_can_redrive(t, task);
+}
+
+bool steps_is_child_of(const struct tasks *t, uint64_t parent, uint64_t task)
+{
+	const struct hot *h = hot_find(t, task);
+	return h && h->life && h->life->parent == parent && !h->life->inherited;
+}
+
+/* ---- proposals ---- */
+
+enum err steps_propose_forced_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
+{
+	if (!steps_begun(t, task) || !journal_of(t, task)->has_marks || !task_can_redrive(t, task))
+		return tasks_propose_retry(t, log, task, records, text);
+
+	const struct rec_step rec = { .version = REC_STEP_3, .op = STEP_OP_FORCE, .task = task };
+	const enum err e = step_propose(t, log, rec, span_of(NULL, 0), text);
+	*records = e == ERR_OK;
+	return e;
+}
+
+bool steps_waits_for_attempt(const struct tasks *t, const struct hot *h)
+{
+	return h->has_steps && h->suspended && journal_wait(journal_of(t, h->task), STEP_RUN).data;
+}
+
+enum err steps_propose_run_now(struct tasks *t, struct log *log, uint64_t task, char text[256])
+{
+	return step_propose(t, log, (struct rec_step){ .version = REC_STEP_3, .op = STEP_OP_RUN_NOW, .task = task }, span_of(NULL, 0), text);
+}
+
+/* During an upgrade the children stay as they are. The repair is worth more than this note. */
+enum err steps_propose_disown(struct tasks *t, struct log *log, uint64_t parent, struct u64s children, char text[256])
+{
+	if (children.count == 0 || !tasks_may_write(t, FORMAT_STEPS_3))
+		return ERR_OK;
+
+	const struct rec_step rec = { .version = REC_STEP_3, .op = STEP_OP_DISOWN, .count = children.count, .task = parent };
+	return step_propose(t, log, rec, span_of(children.at, children.count * sizeof *children.at), text);
+}
+
+static enum err cancel_open(struct tasks *t, struct log *log, struct u64s children, uint64_t now_ms, char text[256])
+{
+	const struct span reason = span_str("its parent was retried from an earlier step");
+	for (uint32_t i = 0; i < children.count; i++) {
+		uint32_t records;
+		const enum err e = task_cancel(t, log, children.at[i], reason, now_ms, APPLIED_INTERNAL, &records, text);
+		const bool has_ended = e == ERR_WRONG_STATE || e == ERR_NOT_FOUND;
+		if (e != ERR_OK && !has_ended)
+			return e;
+	}
+	return ERR_OK;
+}
+
+/* The reset is the last record. So if the batch runs out of room, the same request can be repeated. */
+enum err steps_propose_reset(struct tasks *t, struct log *log, uint64_t task, struct reset reset, uint64_t now_ms, char text[256])
+{
+	if (!step_name_ok(reset.step))
+		return refuse_with(text, ERR_INVALID_INPUT, "the name of a step must have 1 to 255 bytes and no control character");
+	if (!task_can_redrive(t, task))
+		return refuse_with(text, ERR_WRONG_STATE, "task %llu cannot be retried from a step: it must be dead, failed or cancelled, and "
+							  "still be stored", (unsigned long long)task);
+	if (!steps_begun(t, task))
+		return refuse_with(text, ERR_WRONG_STATE, "task %llu has no steps", (unsigned long long)task);
+	if (!tasks_may_write(t, FORMAT_STEPS_2))
+		return refuse_with(text, ERR_UNSUPPORTED, NEEDS_STEPS_2);
+
+	enum err e = steps_propose_disown(t, log, task, reset.children, text);
+	if (e == ERR_OK && reset.is_forced)
+		e = cancel_open(t, log, reset.children, now_ms, text);
+	if (e != ERR_OK)
+		return e;
+
+	const struct journal *j = journal_of(t, task);
+	const struct step entry = {
+		.e = { .time_ms = now_ms, .ref = j->generation + 1ull, .kind = STEP_RESET, .state = TASK_DONE }, .name = reset.step,
+	};
+	t->steps.scratch.len = 0;
+	step_append(&t->steps.scratch, entry);
+
+	const bool checks_key = exclusive_parked_hash(t, task) && tasks_may_write(t, FORMAT_STEPS_3);
+	const struct rec_step rec = {
+		.version = j->has_marks || checks_key ? REC_STEP_3 : REC_STEP_2, .op = STEP_OP_RESET, .needs_steps_2 = true, .count = 1,
+		.task = task, .extra = j->has_marks && reset.is_forced, .generation = j->generation,
+	};
+	return step_propose(t, log, rec, buf_span(&t->steps.scratch), text);
+}
+
+/* ---- apply ---- */
+
+static enum err redrive(struct tasks *t, uint64_t task, bool is_forced)
+{
+	if (!redrive_task(t, task, t->time_ms))
+		return ERR_WRONG_STATE;
+
+	struct journal *j = journal_of(t, task);
+	if (is_forced) {
+		journal_mark(t, j);
+		j->parts[j->n.part_count - 1].code = STEP_FLAG_FORCED; /* the Redrive that has just been added */
+	}
+	return ERR_OK;
+}
+
+static enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct span entry, uint64_t addr)
+{
+	struct journal *j = journal_of(t, rec->task);
+	if (rec->generation != j->generation)
+		return ERR_WRONG_STATE;
+
+	journal_arrive(t, j, (struct journal_part){ .addr = addr, .bytes = entry.len & 0xfffff });
+	journal_revise(t, j, true);
+	j->generation++;
+	j->closed = false;
+	compensation_redriven(j, true);
+	return redrive(t, rec->task, rec->version == REC_STEP_3 && rec->extra);
+}
+
+/* The task may have woken up by itself since the proposal. Its steps are due all the same. */
+static enum err apply_run_now(struct tasks *t, uint64_t task)
+{
+	if (hot_find(t, task)->final != TASK_UNKNOWN)
+		return ERR_WRONG_STATE;
+
+	struct journal *j = journal_of(t, task);
+	journal_mark(t, j);
+	j->due_below = j->n.entries;
+	(void)redrive_task(t, task, t->time_ms);
+	return ERR_OK;
+}
+
+enum err apply_repair(struct tasks *t, const struct rec_step *rec, struct span body, uint64_t addr)
+{
+	if (!steps_begun(t, rec->task))
+		return ERR_WRONG_STATE;
+	if (rec->op == STEP_OP_RUN_NOW)
+		return apply_run_now(t, rec->task);
+
+	const bool has_lost_key = rec->version == REC_STEP_3 && tasks_unique_rival(t, rec->task);
+	if (!task_can_redrive(t, rec->task) || has_lost_key)
+		return ERR_WRONG_STATE;
+	return rec->op == STEP_OP_RESET ? apply_reset(t, rec, body, addr) : redrive(t, rec->task, true);
+}
+
+void apply_disown(struct tasks *t, struct span children)
+{
+	for (struct reader r = { .rest = children }; r.rest.len >= sizeof(uint64_t);) {
+		const uint64_t child = read_u64(&r);
+		if (child != 0)
+			compensation_disown(t, child, DISOWNED_REPLACED);
+	}
+}
