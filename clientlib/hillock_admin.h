@@ -77,6 +77,9 @@ struct hlk_task_row {
 	const char *error_reason, *error_subject; /* of the error whose text is in `reason`, as in hlk_error */
 	int64_t has_steps;         /* 1: it has steps or messages; 0: it has not; -1: not reported (a broker before 0.6.0) */
 	uint64_t unread;           /* messages that no step has received; 0 if has_steps is not 1 */
+	const char *compensation;  /* it has not succeeded, and its marked compensation is "done", "failed" or "unfinished"; "" = none */
+	const char *hold_reason, *hold_text; /* why a redrive of its queue leaves it alone, as a reason and for people; "" = it does not */
+	const char *unreached_step; /* a finished step that a replay has left out, because the code has changed; "" = none */
 };
 struct hlk_worker_row {
 	const char *name, *address;

@@ -61,6 +61,8 @@ HLK_API int hlk_dlq_count_sized(struct hlk *c, const struct hlk_task_filter *fil
 		uint64_t *cursor, hlk_dead_fn *each, void *ctx);
 HLK_API int hlk_task_rerun_sized(struct hlk *c, uint64_t task, const struct hlk_payload *payload, size_t payload_size,
 		uint64_t *task_out);
+HLK_API int hlk_task_force_rerun_sized(struct hlk *c, uint64_t task, const struct hlk_payload *payload,
+		size_t payload_size, uint64_t *task_out);
 HLK_API int hlk_redrive_start_sized(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		size_t options_size, uint64_t *number_out);
 HLK_API int hlk_principal_add_sized(struct hlk *c, const char *name, const struct hlk_principal_spec *spec,
@@ -247,6 +249,11 @@ static __inline__ int hlk_task_rerun(struct hlk *c, uint64_t task, const struct 
 		uint64_t *task_out)
 {
 	return hlk_task_rerun_sized(c, task, payload, sizeof *payload, task_out);
+}
+static __inline__ int hlk_task_force_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload,
+		uint64_t *task_out)
+{
+	return hlk_task_force_rerun_sized(c, task, payload, sizeof *payload, task_out);
 }
 static __inline__ int hlk_redrive_start(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		uint64_t *number_out)

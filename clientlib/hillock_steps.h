@@ -127,6 +127,8 @@ struct hlk_message {
 	const void *data;            /* a large message becomes a blob */
 	size_t size;
 	const char *key;             /* the task drops a second message with the same key; NULL = a random key */
+	const char *unique;          /* in place of task_key: the unique key of an open task. It needs a broker of version 0.6.0 */
+	const char *queue;           /* with unique: the task's queue; NULL = the one that is named like its type */
 };
 /* Stores a message for an unfinished task, and gives the task's id to *task_out (may be NULL). It waits for the client's timeout at most,
  * and repeats the request after a reconnect. Unlike other blocking calls, it also works in the handlers of hlk_worker_run and

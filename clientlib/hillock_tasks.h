@@ -65,6 +65,8 @@ enum hlk_deed {
 	HLK_DEED_RERUN,   /* as hlk_task_rerun with the same payload */
 	HLK_DEED_ERASE,   /* erases its payload, result, yields, error texts, headers and keys, and cancels it if it has not ended */
 	HLK_DEED_DLQ_REMOVE, /* deletes a dead letter */
+	/* As HLK_DEED_RETRY and HLK_DEED_RERUN, even if the task could go forward past a refund, or repeat the effect of a step. */
+	HLK_DEED_FORCE_RETRY, HLK_DEED_FORCE_RERUN,
 };
 struct hlk_deed_row {
 	uint64_t task;
@@ -92,6 +94,13 @@ HLK_FIT int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payloa
  * the permission `see`, the name is not checked and `each` is not called. It needs a broker of version 0.5.0. */
 typedef void hlk_step_name_fn(const char *name, void *ctx);
 HLK_API int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx);
+/* The two functions above return HLK_WRONG_STATE if the task could go forward past a refund, or repeat the effect of a step or a child.
+ * These do it anyway. A forced retry from a step also cancels the open children of the steps that run again. */
+HLK_FIT int hlk_task_force_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out);
+HLK_API int hlk_task_force_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx);
+/* As hlk_dlq_list, but only the dead letters that a redrive of their queue leaves alone. A page may be short or empty. The list ends only
+ * when *cursor is 0. A broker before version 0.6.0 leaves none alone. */
+HLK_API int hlk_dlq_held(struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx);
 /* Counts the messages of a task that no step has received, also after the task has ended and in the history. */
 HLK_API int hlk_task_unread(struct hlk *c, uint64_t task, uint64_t *count_out);
 /* Rewrites the broker's log, so that the bytes of erased tasks leave its disk. That can take minutes: see hlk_set_timeout. */

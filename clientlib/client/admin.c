@@ -243,6 +243,8 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.log = text_of(t.log), .running_steps = text_of(t.running_steps), .failing_step = text_of(t.failing_step),
 			.error_reason = text_of(t.cause.reason), .error_subject = text_of(t.cause.subject),
 			.has_steps = c->session.features & FEATURE_FACTS ? t.has_steps : -1, .unread = t.unread,
+			.compensation = compensation_name(t.compensation), .hold_reason = text_of(t.hold_reason),
+			.hold_text = text_of(t.hold_text), .unreached_step = text_of(t.unreached_step),
 		};
 		rows->each(&row, rows->ctx);
 	}
@@ -572,6 +574,20 @@ int hlk_dlq_list(struct hlk *c, const char *queue, uint32_t limit, uint64_t *cur
 {
 	const struct task_query q = { .verb = VERB_DLQ_LIST, .queue = queue, .limit = limit, .what = "dlq list" };
 	return ask_tasks(c, &q, cursor, each, ctx);
+}
+
+int hlk_dlq_held(struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	const struct msg_request r = { .verb = VERB_DLQ_LIST, .name = span_str(queue), .held = true, .limit = limit, .cursor = *cursor,
+				       .settings = QUEUE_SETTINGS_UNSET };
+	const int ready = c->session.known ? HLK_OK : hlk_ready_wait(c, c->timeout_ms);
+	if (ready != HLK_OK)
+		return ready;
+
+	*cursor = 0;
+	if (!(c->session.features & FEATURE_REPAIRS)) /* it would ignore the filter */
+		return HLK_OK;
+	return admin_ask(c, &r, true, "dlq list", task_rows, &(struct task_rows){ each, ctx, cursor, NULL, NULL });
 }
 
 int hlk_dlq_redrive(struct hlk *c, const char *queue, uint32_t limit, uint64_t *count)

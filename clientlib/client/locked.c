@@ -192,6 +192,10 @@ LOCKED(int, hlk_tasks_move, (struct hlk *c, const uint64_t *tasks, size_t count,
 		void *ctx), (c, tasks, count, queue, each, ctx), c, returned)
 LOCKED(int, hlk_task_retry_from, (struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx),
 		(c, task, step, each, ctx), c, returned)
+LOCKED(int, hlk_task_force_retry_from, (struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each,
+		void *ctx), (c, task, step, each, ctx), c, returned)
+LOCKED(int, hlk_dlq_held, (struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+		void *ctx), (c, queue, limit, cursor, each, ctx), c, returned)
 LOCKED(int, hlk_task_unread, (struct hlk *c, uint64_t task, uint64_t *count_out), (c, task, count_out), c, returned)
 LOCKED(int, hlk_compact, (struct hlk *c), (c), c, returned)
 LOCKED(int, hlk_group_cancel_asked, (struct hlk *c, const char *name, uint64_t *count, uint64_t *asked), (c, name,

@@ -296,6 +296,16 @@ int hlk_task_rerun_sized(struct hlk *c, uint64_t task, const struct hlk_payload 
 	return returned;
 }
 
+int hlk_task_force_rerun_sized(struct hlk *c, uint64_t task, const struct hlk_payload *payload, size_t payload_size,
+		uint64_t *task_out)
+{
+	struct hlk_payload payload_whole;
+	struct hlk *locked = shared_enter(c);
+	int returned = hlk_task_force_rerun(c, task, WHOLE(payload), task_out);
+	shared_leave(locked, returned);
+	return returned;
+}
+
 int hlk_redrive_start_sized(struct hlk *c, const char *queue, const struct hlk_redrive_options *options,
 		size_t options_size, uint64_t *number_out)
 {

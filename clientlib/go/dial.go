@@ -19,7 +19,7 @@ import (
 const (
 	featureRepeatedWelcome = 1 << 6
 	featureFailureDetails  = 1 << 8
-	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit |
+	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit | wire.FeatureRepairs |
 		wire.FeatureFlow | wire.FeatureStartFirst | wire.FeatureMoves | wire.FeatureSteps | wire.FeatureKeys | featureRepeatedWelcome |
 		featureFailureDetails | wire.FeatureReasons | wire.FeatureSteps2 | wire.FeatureRenew | wire.FeatureFacts | wire.FeatureScratch
 

@@ -38,6 +38,15 @@ type TaskInfo struct {
 	// Both are nil if the broker is older than 0.6.0, and does not report them.
 	HasSteps    *bool // whether it has steps or messages
 	UnreadCount *int  // the number of its messages that no step has received
+
+	// "done", "failed" or "unfinished" if it has not succeeded and its last steps are marked as compensation, and else empty.
+	Compensation string
+	// Why a redrive of its queue leaves it alone, as the Reason of an [Error]. Empty if it does not.
+	HoldReason string
+}
+
+var compensations = map[wire.Compensation]string{
+	wire.CompensationUnfinished: "unfinished", wire.CompensationDone: "done", wire.CompensationFailed: "failed",
 }
 
 // FailedAttempt is one failed attempt of a task.
@@ -64,7 +73,8 @@ func (c *Client) ShowTask(ctx context.Context, id uint64) (TaskInfo, error) {
 		FlowKey: head.FlowKey, Headers: headerMap(head.Headers), Parent: m.Parent, Principal: m.Principal, Worker: m.Worker,
 		SubmittedAt: moment(m.SubmittedMs), StartedAt: moment(m.StartedMs), EndedAt: moment(m.SettledMs),
 		Progress: float64(m.Progress) / 1e6, ProgressText: m.ProgressText, Deliveries: int(m.Acquired),
-		ReplacedBy: m.ReplacedBy, Erased: m.Erased, Archived: m.Archived}
+		ReplacedBy: m.ReplacedBy, Erased: m.Erased, Archived: m.Archived,
+		Compensation: compensations[m.Compensation], HoldReason: m.HoldReason}
 	if c.reportsFacts() {
 		hasSteps, unread := m.HasSteps, int(m.Unread)
 		info.HasSteps, info.UnreadCount = &hasSteps, &unread

@@ -84,9 +84,9 @@ static int set_payload(struct hlk *c, const struct hlk_payload *payload, struct 
 	return HLK_OK;
 }
 
-int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out)
+static int task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, bool force, uint64_t *task_out)
 {
-	struct msg_request request = { .verb = VERB_TASK_RERUN };
+	struct msg_request request = { .verb = VERB_TASK_RERUN, .force = force };
 	struct rerun rerun = { .code = HLK_OK };
 	struct buf spec = { NULL, 0, 0 };
 	int code = payload ? set_payload(c, payload, &request, &spec) : HLK_OK;
@@ -100,6 +100,16 @@ int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *paylo
 
 	(void)error_set(c, rerun.code, "%s", rerun.text);
 	return error_because(c, cause_kept(&rerun.cause));
+}
+
+int hlk_task_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out)
+{
+	return task_rerun(c, task, payload, false, task_out);
+}
+
+int hlk_task_force_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out)
+{
+	return task_rerun(c, task, payload, true, task_out);
 }
 
 bool erase_knows_namespaces(const struct hlk *c)

@@ -110,15 +110,17 @@ int hlk_tasks_do(struct hlk *c, enum hlk_deed deed, const uint64_t *tasks, size_
 		[HLK_DEED_PAUSE] = VERB_TASK_PAUSE, [HLK_DEED_RESUME] = VERB_TASK_RESUME, [HLK_DEED_STEP] = VERB_TASK_STEP,
 		[HLK_DEED_RETRY] = VERB_TASK_RETRY, [HLK_DEED_RUN_NOW] = VERB_TASK_RETRY, [HLK_DEED_RERUN] = VERB_TASK_RERUN,
 		[HLK_DEED_ERASE] = VERB_TASK_ERASE, [HLK_DEED_DLQ_REMOVE] = VERB_DLQ_REMOVE,
+		[HLK_DEED_FORCE_RETRY] = VERB_TASK_RETRY, [HLK_DEED_FORCE_RERUN] = VERB_TASK_RERUN,
 	};
+	const bool force = deed == HLK_DEED_FORCE_RETRY || deed == HLK_DEED_FORCE_RERUN || deed == HLK_DEED_RUN_NOW;
 	struct span text = span_str(reason);
 	int code = client_may_block(c);
 	if (code != HLK_OK)
 		return code;
 	if ((unsigned)deed >= COUNT_OF(verbs) || text.len > LIMIT_TEXT_BYTES)
 		return error_set(c, HLK_INVALID_INPUT, "unknown task action, or a reason longer than %d bytes", LIMIT_TEXT_BYTES);
-	if (deed == HLK_DEED_RERUN || deed == HLK_DEED_ERASE || deed == HLK_DEED_DLQ_REMOVE)
-		return edit_tasks(c, (struct msg_request){ .verb = verbs[deed] }, tasks, count, each, ctx);
+	if (verbs[deed] == VERB_TASK_RERUN || deed == HLK_DEED_ERASE || deed == HLK_DEED_DLQ_REMOVE)
+		return edit_tasks(c, (struct msg_request){ .verb = verbs[deed], .force = force }, tasks, count, each, ctx);
 	if (deed == HLK_DEED_RUN_NOW && hlk_ready_wait(c, c->timeout_ms) != HLK_OK)
 		return outcome_error(c, NULL);
 	if (deed == HLK_DEED_RUN_NOW && c->session.lacks_flow) /* it would also requeue finished tasks */
@@ -129,7 +131,7 @@ int hlk_tasks_do(struct hlk *c, enum hlk_deed deed, const uint64_t *tasks, size_
 		uint32_t window = (uint32_t)MIN_OF(count - done, (size_t)MANY_WINDOW);
 		for (uint32_t i = 0; i < window; i++)
 			requests[i] = (struct msg_request){ .verb = verbs[deed], .tasks = { &tasks[done + i], 1 }, .text = text, .limit = 100,
-							    .tree = deed == HLK_DEED_CANCEL_TREE, .settings = QUEUE_SETTINGS_UNSET,
+							    .tree = deed == HLK_DEED_CANCEL_TREE, .settings = QUEUE_SETTINGS_UNSET, .force = force,
 							    .state = deed == HLK_DEED_RUN_NOW ? TASK_SCHEDULED : TASK_UNKNOWN };
 		code = many_ask(c, requests, window, deed_row, &(struct deeds){ tasks + done, each, ctx });
 	}

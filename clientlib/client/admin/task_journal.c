@@ -137,12 +137,13 @@ static void name_removed(const struct step_fold *fold, const struct step_summary
 	}
 }
 
-int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each,
-			void *ctx)
+static int retry_from(struct hlk *c, uint64_t task, const char *step, bool force,
+		      hlk_step_name_fn *each, void *ctx)
 {
 	const struct msg_request request = { .verb = VERB_TASK_RETRY,
 					     .tasks = { &task, 1 },
-					     .from_step = span_str(step) };
+					     .from_step = span_str(step),
+					     .force = force };
 	if (!step_name_ok(request.from_step))
 		return error_set(c, HLK_INVALID_INPUT,
 				 "a step's name must have 1 to %d bytes, and no control character",
@@ -164,4 +165,16 @@ int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step
 		name_removed(&fold, from, each, ctx);
 	step_fold_free(&fold);
 	return code;
+}
+
+int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each,
+			void *ctx)
+{
+	return retry_from(c, task, step, false, each, ctx);
+}
+
+int hlk_task_force_retry_from(struct hlk *c, uint64_t task, const char *step,
+			      hlk_step_name_fn *each, void *ctx)
+{
+	return retry_from(c, task, step, true, each, ctx);
 }

@@ -13,23 +13,37 @@ static int message_check(struct hlk *c, const struct hlk_message *m)
 {
 	const size_t type = span_str(m->type).len, task_key = span_str(m->task_key).len,
 		     submitter = span_str(m->submitter).len;
-	if (m->task ? type + task_key + submitter > 0 : type == 0 || task_key == 0)
-		return error_set(
-		    c, HLK_INVALID_INPUT,
-		    "a message needs either a task's id, or its type and its idempotency key");
+	const size_t unique = span_str(m->unique).len, queue = span_str(m->queue).len;
+	const bool names_one_key = type > 0 && (task_key > 0) != (unique > 0);
+	if (m->task ? type + task_key + unique + submitter > 0 : !names_one_key)
+		return error_set(c, HLK_INVALID_INPUT,
+				 "a message needs either a task's id, or its type and its "
+				 "idempotency key or its unique key");
+	if (queue > 0 && unique == 0)
+		return error_set(c, HLK_INVALID_INPUT, "only a unique key belongs to a queue");
 	if (!step_name_ok(span_str(m->topic)))
 		return error_set(c, HLK_INVALID_INPUT,
 				 "a topic must have 1 to %d bytes and no control character",
 				 LIMIT_NAME_BYTES);
-	if (MAX_OF(type, submitter) > LIMIT_NAME_BYTES)
+	if (MAX_OF(MAX_OF(type, queue), submitter) > LIMIT_NAME_BYTES)
 		return error_set(c, HLK_TOO_BIG,
-				 "the type or the submitter is longer than %d bytes",
+				 "the type, the queue or the submitter is longer than %d bytes",
 				 LIMIT_NAME_BYTES);
-	if (MAX_OF(task_key, span_str(m->key).len) > LIMIT_KEY_BYTES)
+	if (MAX_OF(task_key + unique, span_str(m->key).len) > LIMIT_KEY_BYTES)
 		return error_set(c, HLK_TOO_BIG,
 				 "the key of the task or of the message is longer than %d bytes",
 				 LIMIT_KEY_BYTES);
 	return exchange_allowed(c);
+}
+
+static int unique_key_supported(struct hlk *c)
+{
+	const int code = c->session.known ? HLK_OK : hlk_ready_wait(c, c->timeout_ms);
+	if (code != HLK_OK || c->session.features & FEATURE_REPAIRS)
+		return code;
+	return error_set(c, HLK_UNSUPPORTED,
+			 "a message for a unique key needs a broker of version 0.6.0 or later, "
+			 "and does not work with mock://");
 }
 
 int message_send(struct hlk *c, const struct hlk_message *message, const struct hlk_blob *blob,
@@ -45,6 +59,8 @@ int message_send(struct hlk *c, const struct hlk_message *message, const struct 
 	if (code == HLK_OK && !random_fill(random, sizeof random))
 		code = error_set(c, HLK_RESOURCE_EXHAUSTED,
 				 "cannot get random bytes for the key of the message");
+	if (code == HLK_OK && span_str(message->unique).len > 0)
+		code = unique_key_supported(c);
 	if (blob)
 		entry = (struct step){ .e.payload = PAYLOAD_BLOB, .value = spill_ref(blob, &ref) };
 	else if (code == HLK_OK)
@@ -57,6 +73,8 @@ int message_send(struct hlk *c, const struct hlk_message *message, const struct 
 		.tasks = { &message->task, message->task != 0 },
 		.type = span_str(message->type),
 		.key = span_str(message->task_key),
+		.unique_key = span_str(message->unique),
+		.target = span_str(message->queue),
 		.submitter = span_str(message->submitter),
 		.name = span_str(message->topic),
 		.message_key = span_str(message->key && *message->key ? message->key : random_key),

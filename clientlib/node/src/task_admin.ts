@@ -74,7 +74,15 @@ export interface TaskRecord {
   hasSteps?: boolean;
   /** The number of its messages that no step has received. Absent if `hasSteps` is. */
   unreadCount?: number;
+  /** Present if it has not succeeded, and its last steps are marked as compensation. */
+  compensation?: "done" | "failed" | "unfinished";
+  /** Present if a redrive of its queue leaves it alone: why, as the `reason` of an error. */
+  holdReason?: string;
 }
+
+const COMPENSATIONS: Record<number, NonNullable<TaskRecord["compensation"]>> = {
+  [wire.Compensation.Unfinished]: "unfinished", [wire.Compensation.Done]: "done", [wire.Compensation.Failed]: "failed",
+};
 
 /** One reason why a task is where it is. */
 export interface Reason {
@@ -169,6 +177,8 @@ function recordOf(link: Link, info: wire.TaskInfo, withData = false): TaskRecord
     payload, result, truncated: isCut(payload, info.size) || isCut(result, info.resultSize),
     replacedBy: idOf(info.replacedBy), erased: info.erased, archived: info.archived,
     ...(link.hasFacts ? { hasSteps: info.hasSteps, unreadCount: info.unread } : {}),
+    ...(COMPENSATIONS[info.compensation] ? { compensation: COMPENSATIONS[info.compensation] } : {}),
+    ...(info.holdReason ? { holdReason: info.holdReason } : {}),
   };
 }
 
@@ -217,8 +227,13 @@ export class TaskAdmin {
     }
   }
 
-  /** Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. */
-  async rerun(task: TaskIdLike, { payload, ...options }: WaitOptions & { payload?: Uint8Array | BlobRef } = {}): Promise<string> {
+  /**
+   * Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. Without `force`, it is refused
+   * if one of the task's steps or children may have had its effect, or if its parent has compensated.
+   */
+  async rerun(
+    task: TaskIdLike, { payload, force = false, ...options }: WaitOptions & { payload?: Uint8Array | BlobRef; force?: boolean } = {},
+  ): Promise<string> {
     let corrected: RequestFields<"TaskRerun"> = {};
     if (payload !== undefined) {
       if (!(payload instanceof Uint8Array || payload instanceof BlobRef)) throw invalid("payload must be a Uint8Array or a BlobRef");
@@ -227,14 +242,14 @@ export class TaskAdmin {
         ? { hasPayload: true, spec: { digest: bytes.subarray(0, 32), size: BigInt(BlobRef.fromBytes(bytes).size) } }
         : { hasPayload: true, payload: bytes };
     }
-    const row = only((await request(this.#link, "TaskRerun", { ...corrected, tasks: [task] }, options)).tasks);
+    const row = only((await request(this.#link, "TaskRerun", { ...corrected, tasks: [task], force }, options)).tasks);
     if (row.code) throw because(errorOf(row.code, row.reason), causeOf(row));
     return String(row.replacedBy || row.task);
   }
 
-  /** Makes a task ready that is delayed, or that waits for its next attempt. */
+  /** Makes a task ready that is delayed, or that waits for its next attempt or for that of a step. */
   async runNow(task: TaskIdLike, options: WaitOptions = {}): Promise<void> {
-    await request(this.#link, "TaskRetry", { tasks: [task], state: wire.TaskState.Scheduled }, options);
+    await request(this.#link, "TaskRetry", { tasks: [task], state: wire.TaskState.Scheduled, force: true }, options);
   }
 
   /** Moves waiting tasks or dead letters to another queue. Each gets a new id. */

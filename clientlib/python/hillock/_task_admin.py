@@ -118,27 +118,29 @@ class TaskAdmin(QueueAdmin):
             at += len(rows)
         return changes
 
-    async def rerun(self, task: TaskId | TaskRecord, payload: Payload | None = None) -> int:
+    async def rerun(self, task: TaskId | TaskRecord, payload: Payload | None = None, *, force: bool = False) -> int:
         """Submits a task that has ended again, with its options, and returns the id of the new task.
 
         task: a task or its id.
-        payload: a corrected payload (default: the original one, which must still be kept)."""
+        payload: a corrected payload (default: the original one, which must still be kept).
+        force: rerun it even if one of its steps or children may have had its effect, or its parent has compensated. Otherwise that
+            raises WrongState."""
         corrected: Table = {}
         if payload is not None:
             with before_sending():
                 kind, data = await self._blobs.pack(payload, self._link.timeout)
             blob = {"digest": data[:32], "size": int.from_bytes(data[32:], "little")} if kind else None
             corrected = {"has_payload": True, "spec": blob, "payload": b"" if blob else data}
-        changes = await self._change("task rerun", task, **corrected)
+        changes = await self._change("task rerun", task, force=force, **corrected)
         if changes.refused:
             raise changes.refused[task_id(task)]
         return changes.done[task_id(task)]
 
     async def run_now(self, task: TaskId | TaskRecord) -> None:
-        """Makes a task ready that is delayed, or that waits for its next attempt.
+        """Makes a task ready that is delayed, or that waits for its next attempt or for that of a step.
 
         task: a task or its id."""
-        await self._new_request("run_now", "task retry", tasks=[task], state=STATES["scheduled"])
+        await self._new_request("run_now", "task retry", tasks=[task], state=STATES["scheduled"], force=True)
 
     async def move(self, tasks: Tasks, queue: str) -> Changes:
         """Moves waiting tasks or dead letters to another queue. Each gets a new id.

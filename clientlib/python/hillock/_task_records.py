@@ -84,7 +84,9 @@ class TaskRecord:
     archived: True if this record comes from the history.
     error_reason, error_subject: as `reason` and `subject` of an Error.
     has_steps: True if it has steps or messages. None if the broker is older than 0.6.0, and does not report it.
-    unread_count: the number of its messages that no step has received. None if `has_steps` is None."""
+    unread_count: the number of its messages that no step has received. None if `has_steps` is None.
+    compensation: "done", "failed" or "unfinished" if it has not succeeded and its last steps are marked as compensation, and else "".
+    hold_reason: why a redrive of its queue leaves it alone, as the `reason` of an Error. Empty if it does not."""
     id: int
     state: str
     type: str
@@ -112,6 +114,8 @@ class TaskRecord:
     error_subject: str = ""
     has_steps: bool | None = None
     unread_count: int | None = None
+    compensation: str = ""
+    hold_reason: str = ""
 
 
 def task_record(info: Table, welcome: Table, data: bool = False) -> TaskRecord:
@@ -128,7 +132,8 @@ def task_record(info: Table, welcome: Table, data: bool = False) -> TaskRecord:
         moment(info["submitted_ms"]), moment(info["started_ms"]), moment(info["settled_ms"]), info["acquired"], failures,
         _code(info["code"]), info["reason"].partition(DETAILS)[0], options_of(decode("TaskHead", info["head"])) if info["head"] else None,
         payload, result, truncated, info["replaced_by"], info["erased"], info["archived"], info["error_reason"], info["error_subject"],
-        info["has_steps"] if has_facts else None, info["unread"] if has_facts else None)
+        info["has_steps"] if has_facts else None, info["unread"] if has_facts else None,
+        NAMES["Compensation"].get(info["compensation"], "").lower() if info["compensation"] else "", info["hold_reason"])
 
 
 @dataclasses.dataclass(frozen=True)

@@ -213,7 +213,9 @@ class Task(Generic[R]):
         """Runs a task that has ended again, as a new task with the same options. Keys that were derived from its arguments stay the same.
 
         args, named: all its arguments, to correct them (default: the original ones, which must still be kept).
-            For a step of a chain, include the first argument, which was the result of the step before it."""
+            For a step of a chain, include the first argument, which was the result of the step before it.
+
+        If one of its durable steps may have had its effect, this raises WrongState. Use `Client.rerun` with `force` to repeat that."""
         payload = with_trailer(self.function._payload(args, named)) if args or named else None
         return Task(self.function, self.function._shared.wait(lambda c: c.rerun(self.id, payload)))
 

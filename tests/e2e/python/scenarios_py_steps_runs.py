@@ -49,7 +49,9 @@ def a_submission_with_a_message_reaches_the_one_open_run(app: "hillock.App") -> 
         equal(second.show().deliveries, 0, "its deliveries while the first is open")
         may_ship.set()
         equal([first.result(WAIT_S), second.result(WAIT_S)], [[day, None], [1, 2]], "the messages")
-        suspended_in(first.rerun(), "paid-0")
+        with raises("WRONG_STATE", "would be submitted again"):
+            first.rerun()
+        suspended_in(order.task(order._shared.wait(lambda client: client.rerun(first.id, force=True))), "paid-0")
 
 
 @on_both
@@ -289,7 +291,7 @@ def a_key_is_never_that_of_an_earlier_round_or_of_a_step_that_was_reset(app: "hi
     with app:
         for task in (first := plain.submit()), (second := awaited.submit(False)):
             wait_until(lambda task=task: task.state == "dead", "the dead letter")
-            request(plain, "task retry", tasks=[task], from_step="charge")
+            request(plain, "task retry", tasks=[task], from_step="charge", force=True)
             wait_until(lambda task=task: task.state == "dead", "the dead letter")
         equal(keys, [f"{first.id}", f"{first.id}.1", f"{first.id}.2"], "the keys")
         for task in second, awaited.submit(True):

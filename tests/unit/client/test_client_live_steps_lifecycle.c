@@ -186,10 +186,10 @@ static void an_early_key_is_refused_only_if_a_reset_has_changed_it(void **state)
 	(void)state;
 	submit(NULL);
 	assert_string_equal(work(takes_a_key_first), "charge pack ship ");
-	OK(hlk_task_retry_from(w.c, w.id, "pack", NULL, NULL));
+	OK(hlk_task_force_retry_from(w.c, w.id, "pack", NULL, NULL));
 	assert_string_equal(work(takes_a_key_first), "pack ship ");
 
-	OK(hlk_task_retry_from(w.c, w.id, "charge", NULL, NULL));
+	OK(hlk_task_force_retry_from(w.c, w.id, "charge", NULL, NULL));
 	assert_string_equal(work(takes_a_key_first), "INVALID_INPUT ");
 	task_is("dead 1 step \"charge\": hlk_step_key was called before");
 }
@@ -670,7 +670,7 @@ static void a_reset_of_the_compensation_keeps_the_failure_before_it(void **state
 	(void)state;
 	submit(NULL);
 	assert_string_equal(work(compensates_twice), "charge ship refund ");
-	OK(hlk_task_retry_from(w.c, w.id, "refund", NULL, NULL));
+	OK(hlk_task_force_retry_from(w.c, w.id, "refund", NULL, NULL));
 	assert_string_equal(work(compensates_twice), "refund ");
 }
 

@@ -66,7 +66,7 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
       const task = await the.client.submit(type, undefined, options);
       return {
         id: task.id, result: () => task.result(), send: (topic, value) => task.send(topic, value), cancel: () => task.cancel(),
-        retry: (fromStep) => the.client.request("TaskRetry", { tasks: [task], fromStep }),
+        retry: (fromStep) => the.client.request("TaskRetry", { tasks: [task], fromStep, force: fromStep !== undefined }),
         waits: () => until("the task is suspended", async () => (await task.state()) === "scheduled"),
         async repairChild() {
           const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
