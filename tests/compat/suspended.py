@@ -133,10 +133,10 @@ def act(task: Row, action: str) -> None:
     elif verb == "retry":  # the replay is under test, and without --force the command refuses a task that has compensated
         hillock("task", verb, number, "--force")
     elif verb == "retry-from":
-        hillock("task", "retry", number, "--from", words[0])
+        hillock("task", "retry", number, "--from", words[0], "--force")
     elif verb == "rerun":  # the new task stands in for the child
         corrected = json.dumps({"order": task["order"], "verdict": "yes"})
-        task["child"] = store.ask("task", "rerun", number, "--payload", corrected, vnet=NAMESPACE)["id"]
+        task["child"] = store.ask("task", "rerun", number, "--payload", corrected, "--force", vnet=NAMESPACE)["id"]
     else:
         hillock("task", verb, number)
 

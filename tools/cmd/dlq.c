@@ -1,5 +1,6 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
+#include "dlq_skipped.h"
 #include "tools/cmd/task/filter.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
@@ -11,6 +12,7 @@ static const struct option ls_options[] = {
 	CAUSE_OPTION,
 	{ "counts", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Count the dead letters by queue, type, error code and text, the most frequent first" },
 	{ "causes", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Count them by cause instead, which ignores the ids and numbers in the text" },
+	{ "held", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List only those that a redrive leaves alone, and say why" },
 	ROWS_OPTIONS,
 	{ 0 },
 };
@@ -67,6 +69,24 @@ static int dlq_counts(struct cli *cli, const char *queue, const char *cause, boo
 	return CLI_OK;
 }
 
+static int dlq_held(struct cli *cli, const char *queue)
+{
+	static const struct column columns[] = {
+		{ "id", "ID", COLUMN_NUMBER }, { "type", "TYPE", COLUMN_TEXT }, { "queue", "QUEUE", COLUMN_TEXT | COLUMN_SECONDARY },
+		{ "hold_reason", "HOLD", COLUMN_ID }, { "hold_text", "WHY", COLUMN_LONG },
+	};
+	uint64_t cursor = rows_begin(cli, columns, COUNT_OF(columns));
+	int code;
+	do
+		code = hlk_dlq_held(cli->client, queue, rows_more(cli), &cursor, cli_task_row, cli);
+	while (code == HLK_OK && rows_go_on(cli, cursor));
+
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "dlq ls");
+	rows_end(cli);
+	return CLI_OK;
+}
+
 static int dlq_ls(struct cli *cli)
 {
 	const char *queue = cli->args.plain_count > 0 ? cli->args.plain[0] : NULL;
@@ -75,12 +95,18 @@ static int dlq_ls(struct cli *cli)
 	if (by_text && by_cause)
 		return cli_usage(cli, "--counts cannot be combined with --causes");
 
+	const bool only_held = args_number(&cli->args, "held");
+	if (only_held && (by_text || by_cause || args_given(&cli->args, "cause") || task_filter_given(cli)))
+		return cli_usage(cli, "--held cannot be combined with a filter, --counts or --causes");
+
 	const char *cause;
 	int code = filter_read_cause(cli, &cause);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
+	if (only_held)
+		return dlq_held(cli, queue);
 	return by_text || by_cause ? dlq_counts(cli, queue, cause, by_cause) : cli_dead_list(cli, queue, cause);
 }
 
@@ -90,6 +116,7 @@ const struct command dlq_ls_command = {
 	"numbers, addresses and times. --causes shows those parts as *. Status codes, as in HTTP 404, make a difference. Give the id of a "
 	"cause to --cause, to list, redrive or purge exactly its dead letters.",
 	"hillock dlq ls mail\tList the dead letters of one queue\n"
+	"hillock dlq ls --held\tList those that need a decision\n"
 	"hillock dlq ls --causes\tCount them by cause",
 	ls_options, dlq_ls,
 };
@@ -158,32 +185,33 @@ static void dead_count(const struct hlk_queue_row *row, void *ctx)
 	*(uint64_t *)ctx = row->dead;
 }
 
-/* Counts the dead letters of the queue on the command line; *go_on is false where there is nothing more to do. */
-static int dead_look(struct cli *cli, const char *verb, uint64_t limit, uint64_t *count_out, bool *go_on)
+/* Counts the dead letters of the queue on the command line. */
+static int dead_look(struct cli *cli, uint64_t *count_out)
 {
 	const char *queue = cli->args.plain[0];
-	*go_on = false;
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
 	code = hlk_queue_show(cli->client, queue, dead_count, count_out);
-	if (code != HLK_OK)
-		return cli_failed(cli, code, "queue %s", queue);
-	*go_on = !args_number(&cli->args, "dry-run");
-	if (!*go_on) {
-		uint64_t count = limit ? MIN_OF(limit, *count_out) : *count_out;
-		cli_say("would %s %llu dead letters of queue %s", verb, (unsigned long long)count, queue);
-		served_would(count);
-	}
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "queue %s", queue);
+}
+
+static int dlq_would(struct cli *cli, const char *verb, uint64_t count, struct skipped *skipped)
+{
+	cli_say("would %s %llu dead letters of queue %s", verb, (unsigned long long)count, cli->args.plain[0]);
+	served_would(count);
+	skipped_report(skipped, cli->args.plain[0], served ? served->document : NULL);
 	return CLI_OK;
 }
 
-static int dlq_done(struct cli *cli, const char *key, uint64_t count)
+int dlq_done(struct cli *cli, const char *key, uint64_t count, struct skipped *skipped)
 {
-	const struct column field = { key, key, COLUMN_NUMBER };
+	const struct column fields[] = { { key, key, COLUMN_NUMBER }, { "skipped", "skipped", COLUMN_NUMBER } };
+	const uint32_t field_count = skipped->count > 0 ? 2 : 1;
 	json_t *object = json_object();
 	cli_set(object, key, cli_integer(count));
-	output_one(&cli->out, &field, 1, object);
+	skipped_report(skipped, cli->args.plain[0], object);
+	output_one(&cli->out, fields, field_count, object);
 	return CLI_OK;
 }
 
@@ -193,6 +221,7 @@ struct chosen {
 	const char *type;
 	uint64_t *tasks, limit, *wanted; /* wanted: ascending; only these, if any */
 	size_t count, wanted_count;
+	struct skipped skipped;
 };
 
 static int by_number(const void *a, const void *b)
@@ -224,7 +253,7 @@ static void choose(const struct hlk_task_row *row, void *ctx)
 	bool listed = args->list_count == 0 ||
 		      bsearch(&row->task, chosen->wanted, chosen->wanted_count, sizeof row->task, by_number) != NULL;
 	if (!listed || (type && strcmp(type, row->type) != 0) || (code && strcmp(code, hlk_error_name(row->code)) != 0) ||
-	    chosen->count >= chosen->limit)
+	    chosen->count >= chosen->limit || skipped_take(&chosen->skipped, row))
 		return;
 	if (chosen->count % 1024 == 0) {
 		chosen->tasks = realloc(chosen->tasks, (chosen->count + 1024) * sizeof *chosen->tasks);
@@ -262,12 +291,9 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 		code = hlk_task_find(cli->client, &filter, 500, &cursor, choose, &chosen);
 	} while (code == HLK_OK && cursor != 0 && cursor <= last && chosen.count < chosen.limit);
 	bool dry = args_number(&cli->args, "dry-run");
-	if (code == HLK_OK && chosen.count < MIN_OF(chosen.wanted_count, chosen.limit))
-		cli_say("of the %zu IDs, %zu are matching dead letters of queue %s", chosen.wanted_count, chosen.count, queue);
-	if (code == HLK_OK && dry) {
-		cli_say("would redrive %zu dead letters of queue %s", chosen.count, queue);
-		served_would(chosen.count);
-	}
+	const size_t matching = chosen.count + chosen.skipped.count;
+	if (code == HLK_OK && matching < MIN_OF(chosen.wanted_count, chosen.limit))
+		cli_say("of the %zu IDs, %zu are matching dead letters of queue %s", chosen.wanted_count, matching, queue);
 	const size_t piece = 1000;
 	for (size_t at = 0; code == HLK_OK && !dry && at < chosen.count; at += piece) {
 		uint64_t count = 0;
@@ -276,9 +302,16 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	}
 	free(chosen.tasks);
 	free(chosen.wanted);
-	if (code != HLK_OK)
+	if (code != HLK_OK) {
+		json_decref(chosen.skipped.first);
 		return cli_failed(cli, code, "redrive of queue %s", queue);
-	return dry ? CLI_OK : dlq_done(cli, "redriven", done);
+	}
+	if (dry)
+		return dlq_would(cli, "redrive", chosen.count, &chosen.skipped);
+
+	/* Of several dead letters with one unique key, the broker takes only the first. */
+	chosen.skipped.count += chosen.count - MIN_OF(done, (uint64_t)chosen.count);
+	return dlq_done(cli, "redriven", done, &chosen.skipped);
 }
 
 static int dlq_redrive(struct cli *cli)
@@ -297,16 +330,28 @@ static int dlq_redrive(struct cli *cli)
 		return cli_usage(cli, "--detach needs --rate");
 	if (narrow || args->list_count > 0 || ((!rate || dry) && (args_text(args, "type") || args_text(args, "code"))))
 		return redrive_chosen(cli, args_number(args, "limit"));
-	uint64_t count = 0, limit = args_number(&cli->args, "limit");
-	bool go_on;
-	int code = dead_look(cli, "redrive", limit, &count, &go_on);
-	if (code != CLI_OK || !go_on)
+
+	const char *queue = args->plain[0];
+	const uint64_t limit = args_number(args, "limit") ? args_number(args, "limit") : UINT32_MAX;
+	struct skipped skipped = { .count = 0 };
+	uint64_t dead = 0, done = 0;
+	int code = dead_look(cli, &dead);
+	if (code != CLI_OK)
 		return code;
+
+	if (dry) {
+		skipped_find(cli, &skipped, queue, NULL, 0);
+		return dlq_would(cli, "redrive", MIN_OF(limit, dead - MIN_OF(dead, skipped.count)), &skipped);
+	}
 	if (rate)
-		return redrive_in_broker(cli, count);
-	code = hlk_dlq_redrive(cli->client, cli->args.plain[0], limit ? (uint32_t)limit : UINT32_MAX, &count);
-	return code == HLK_OK ? dlq_done(cli, "redriven", count) :
-				cli_failed(cli, code, "redrive of queue %s", cli->args.plain[0]);
+		return redrive_in_broker(cli, dead);
+
+	code = hlk_dlq_redrive(cli->client, queue, (uint32_t)limit, &done);
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "redrive of queue %s", queue);
+	if (done < dead)
+		skipped_find(cli, &skipped, queue, NULL, 0);
+	return dlq_done(cli, "redriven", done, &skipped);
 }
 
 static int dlq_purge(struct cli *cli)
@@ -317,21 +362,25 @@ static int dlq_purge(struct cli *cli)
 	if (cause || task_filter_given(cli))
 		return dlq_purge_matching(cli, cli->args.plain[0], cause);
 	uint64_t count = 0;
-	bool go_on;
-	int code = dead_look(cli, "drop", 0, &count, &go_on);
-	if (code != CLI_OK || !go_on)
+	struct skipped none = { .count = 0 };
+	int code = dead_look(cli, &count);
+	if (code != CLI_OK)
 		return code;
+	if (args_number(&cli->args, "dry-run"))
+		return dlq_would(cli, "drop", count, &none);
 	code = cli_sure(cli, "Deleting %llu dead letters of queue %s", (unsigned long long)count, cli->args.plain[0]);
 	if (code != CLI_OK)
 		return code;
 	code = hlk_dlq_purge(cli->client, cli->args.plain[0], &count);
-	return code == HLK_OK ? dlq_done(cli, "purged", count) :
+	return code == HLK_OK ? dlq_done(cli, "purged", count, &none) :
 				cli_failed(cli, code, "purge of the dead letters of queue %s", cli->args.plain[0]);
 }
 
 const struct command dlq_redrive_command = {
 	"dlq", "redrive", "QUEUE", 1, 1, "Move dead letters back to their queue, and reset their attempts",
 	"To redrive a single task, you can also use hillock task retry ID.\n"
+	"The command leaves a dead letter alone and lists it if a retry could do harm: if the task or its parent has compensated, if it was "
+	"cancelled after a failure, or if another open task has its unique key. Decide on each of those with hillock task retry.\n"
 	"With --rate, the broker runs the redrive as a job, for the dead letters that exist now. The job continues if you interrupt this "
 	"command or restart the broker. See it with hillock dlq jobs, and end it with hillock dlq stop.\n"
 	"If you lack the control permission for a type, its dead letters stay, although --dry-run may count them.",

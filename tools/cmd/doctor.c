@@ -545,7 +545,7 @@ static void look_queues(struct doctor *d)
 	static const struct { const char *check, *fine, *unknown; enum queue_problem first, last; } checks[] = {
 		{ "workers", "every ready task has a worker that can take it", "whether the workers can take the ready tasks", PROBLEM_NO_WORKER,
 		  PROBLEM_UNREADABLE },
-		{ "failures", "no queue has a large share of failures", "the share of tasks that fail", PROBLEM_FAILING, PROBLEM_FAILING_STEPS },
+		{ "failures", "no queue has a large share of failures", "the share of tasks that fail", PROBLEM_FAILING, PROBLEM_CHANGED_CODE },
 		{ "dead letters", "none", NULL, PROBLEM_DEAD, PROBLEM_DEAD },
 		{ "backlog", "no queue is late, or paused with ready tasks", NULL, PROBLEM_PAUSED, PROBLEM_LATE },
 	};

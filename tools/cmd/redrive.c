@@ -1,5 +1,6 @@
 /* tools/cmd/redrive.c: redrives that run inside the broker: `hillock dlq redrive --rate`, `dlq jobs`, `dlq stop`. */
 #include "commands.h"
+#include "dlq_skipped.h"
 #include "tools/cmd/task/filter.h"
 #include "progress.h"
 #include "served.h"
@@ -38,6 +39,7 @@ struct job_wanted {
 	uint64_t number, done;
 	bool shown, running, seen_before;
 	char suspended[256];
+	struct skipped skipped;
 };
 
 static void job_look(const struct hlk_redrive_row *row, void *ctx)
@@ -60,7 +62,9 @@ static void job_show(const struct hlk_redrive_row *row, void *ctx)
 	if (row->number != wanted->number)
 		return;
 	suspended_warn_if_unowned(wanted->cli, "redrive", row->owner);
-	output_one(&wanted->cli->out, columns, COUNT_OF(columns), job_json(row));
+	json_t *object = job_json(row);
+	skipped_report(&wanted->skipped, row->queue, object);
+	output_one(&wanted->cli->out, columns, COUNT_OF(columns), object);
 }
 
 /* Looks on until it is over; whoever is interrupted here leaves it running. */
@@ -90,11 +94,7 @@ static int follow(struct cli *cli, struct job_wanted *wanted, uint64_t total)
 		cli_say("redrive %llu is suspended: %s (PERMISSION)", (unsigned long long)wanted->number, wanted->suspended);
 		return CLI_REFUSED;
 	}
-	const struct column field = { "redriven", "redriven", COLUMN_NUMBER };
-	json_t *object = json_object();
-	cli_set(object, "redriven", cli_integer(wanted->done));
-	output_one(&cli->out, &field, 1, object);
-	return CLI_OK;
+	return dlq_done(cli, "redriven", wanted->done, &wanted->skipped);
 }
 
 int redrive_in_broker(struct cli *cli, uint64_t dead)
@@ -109,10 +109,17 @@ int redrive_in_broker(struct cli *cli, uint64_t dead)
 	int code = hlk_redrive_start(cli->client, args->plain[0], &o, &wanted.number);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "redrive of queue %s", args->plain[0]);
-	if (!served && !args_number(args, "detach"))
-		return follow(cli, &wanted, o.limit ? MIN_OF(o.limit, dead) : o.type || o.code ? 0 : dead);
-	code = hlk_redrive_list(cli->client, job_show, &wanted);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "dlq jobs");
+
+	skipped_find(cli, &wanted.skipped, args->plain[0], o.type, o.code);
+	dead -= MIN_OF(dead, wanted.skipped.count);
+	if (!served && !args_number(args, "detach")) {
+		code = follow(cli, &wanted, o.limit ? MIN_OF(o.limit, dead) : o.type || o.code ? 0 : dead);
+	} else {
+		code = hlk_redrive_list(cli->client, job_show, &wanted);
+		code = code == HLK_OK ? CLI_OK : cli_failed(cli, code, "dlq jobs");
+	}
+	json_decref(wanted.skipped.first);
+	return code;
 }
 
 static void job_row(const struct hlk_redrive_row *row, void *ctx)

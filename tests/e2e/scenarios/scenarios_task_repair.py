@@ -151,7 +151,9 @@ def a_reset_names_the_steps_that_run_again(scratch: pathlib.Path) -> None:
     contains(refusal(w, task, "--from", "chrage"), 'no step "chrage"; its steps are "check", "charge", "go", "ship", "refund"')
     contains(refusal(w, task, "--from", "charge", "--payload", "1", status=1), "choose one")
 
-    equal(w.broker.ask("task", "retry", task, "--from", "charge")["steps"], ["charge", "go", "ship", "refund"], "the steps")
+    contains(refusal(w, task, "--from", "charge"), 'step "charge" has had its effect')
+
+    equal(w.broker.ask("task", "retry", task, "--from", "charge", "--force")["steps"], ["charge", "go", "ship", "refund"], "the steps")
     shown = run.show()
     equal((run.steps("name"), shown["generation"], "unread_count" in shown), ([("check",)], 1, False), "after the reset")
     run.ref = begin(run.worker)
@@ -160,12 +162,13 @@ def a_reset_names_the_steps_that_run_again(scratch: pathlib.Path) -> None:
     run.dies(b"a bug")
     gateway = Gateway(w.broker.url)
     gateway.ask("POST", f"/v1/tasks/{task}/retry?from=refund", status=400)
-    equal(gateway.ask("POST", f"/v1/tasks/{task}/retry?from=charge").json, {"retried": 1, "refused": 0, "steps": ["charge"]}, "over HTTP")
+    answer = gateway.ask("POST", f"/v1/tasks/{task}/retry?from=charge&force").json
+    equal(answer, {"retried": 1, "refused": 0, "steps": ["charge"]}, "over HTTP")
     gateway.stop()
 
     long = Run(w, *(step_entry("Run", f"step {n}") for n in range(5000))).dies(b"a bug")
     contains(refusal(w, long, "--from", "none"), " more")
-    contains(w.broker.run("task", "retry", long, "--from", "step 4998"), "step 4999")
+    contains(w.broker.run("task", "retry", long, "--from", "step 4998", "--force"), "step 4999")
 
 
 def a_caller_who_may_not_see_the_steps_may_retry(scratch: pathlib.Path) -> None:
@@ -180,7 +183,8 @@ def a_caller_who_may_not_see_the_steps_may_retry(scratch: pathlib.Path) -> None:
 
     w.broker.run("task", "retry", first, "--token-file", scratch / "ann", status=5)
     is_retried(w, first, "--token-file", str(scratch / "eve"))
-    contains(w.broker.run("task", "retry", second, "--from", "charge", "--token-file", scratch / "eve", status=None).stderr, "not checked")
+    reset = w.broker.run("task", "retry", second, "--from", "charge", "--force", "--token-file", scratch / "eve", status=None)
+    contains(reset.stderr, "not checked")
     equal([entry.kind for entry in journal(realm.ops, second)][-2:], ["Reset", "Redrive"], "the reset")
 
 

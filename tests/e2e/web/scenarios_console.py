@@ -10,11 +10,12 @@ from gateway import Gateway
 from rules import Client
 from rules_steps import STEPS, begin, record, suspend
 from step_entries import step_entry
+from step_requests import COMPENSATION, STEPS3
 
 
 def a_step_is_repaired(c: Console) -> None:
     task = c.submit("order")
-    worker = Client(c.broker.port, features=STEPS | 131072).work("order")
+    worker = Client(c.broker.port, features=STEPS3).work("order")
     ref = begin(worker)
     record(worker, ref, step_entry("Run", "charge", duration_ms=4000), step_entry("Run", "ship", b"no", "Scheduled", 3_600_000, code=60))
     suspend(worker, ref, ("Run", "ship"), delay_ms=3_600_000)
@@ -37,8 +38,21 @@ def a_step_is_repaired(c: Console) -> None:
     c.press("Retry from step…")
     c.value("document.querySelector('[name=from]').value = 'charge'")
     c.press("Retry from step")
+    c.sees('step "charge" has had its effect', "dialog")
+    c.press("Retry anyway")
     c.sees("These steps run again: charge, ship, refund.")
     equal(c.task(task)["generation"], 1, "the reset")
+
+    ref = begin(worker)
+    record(worker, ref, step_entry("Run", "refund", payload=COMPENSATION))
+    worker.settle("Reject", ref, b"not approved")
+    c.go("dead")
+    c.sees("compensated", "tbody")
+    c.sees("the task could go forward past it", "tbody")
+    c.go(f"tasks/{task}")
+    c.press("Retry")
+    c.sees("its compensation, such as a refund, is done", "dialog")
+    c.press("Close")
 
 
 def in_a_browser(scratch: pathlib.Path) -> None:

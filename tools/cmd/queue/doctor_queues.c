@@ -12,12 +12,14 @@ enum {
 	NO_TAKER_MS = 2000, /* a worker has no credit for a moment between two tasks */
 	LATE_MS = 5 * 60 * 1000,
 	FAILURES_MIN = 3, FAILING_PERCENT = 25, FAILURE_MS = 3600 * 1000,
+	CHANGED_CODE_MS = 24 * 3600 * 1000,
 	HELD_SOME = 1, HELD_ALL = 2,
 };
 
 struct queue_facts {
 	struct queue_info q;
 	uint64_t outcomes, failures, done_since, failure_age_ms, no_taker, unfit, fit_unknown, unreadable, failing_steps;
+	uint64_t unreached_steps, unreached_age_ms;
 	uint64_t held; /* HELD_SOME or HELD_ALL if a limit holds ready tasks */
 };
 
@@ -39,8 +41,8 @@ static void set_names(json_t *finding, struct span name, bool old_broker)
 PRINTF_LIKE(5, 6)
 static void found(struct queue_findings *f, enum queue_problem problem, const struct queue_info *q, uint64_t tasks, const char *format, ...)
 {
-	static const char *const names[PROBLEMS] = { "no_worker", "no_taker", "unfit", "unreadable", "failing", "failing_steps", "dead",
-						     "paused", "late", "full" };
+	static const char *const names[PROBLEMS] = { "no_worker", "no_taker", "unfit", "unreadable", "failing", "failing_steps",
+						     "changed_code", "dead", "paused", "late", "full" };
 	json_t *worst = f->worst[problem];
 	size_t place = json_array_size(worst);
 	f->counts[problem]++;
@@ -102,6 +104,9 @@ static void judge(struct queue_findings *f, const struct queue_facts *x)
 	if (x->failing_steps > 0)
 		found(f, PROBLEM_FAILING_STEPS, q, x->failing_steps, "a step is failing in %" PRIu64 " %s (see task ls --failing)", x->failing_steps,
 		      x->failing_steps == 1 ? "task" : "tasks");
+	if (x->unreached_steps > 0 && x->unreached_age_ms < CHANGED_CODE_MS)
+		found(f, PROBLEM_CHANGED_CODE, q, x->unreached_steps, "changed code has left out %" PRIu64 " finished %s and started new ones, "
+		      "so effects may have happened twice (see the workers' logs)", x->unreached_steps, x->unreached_steps == 1 ? "step" : "steps");
 	if (q->dead > 0)
 		found(f, PROBLEM_DEAD, q, q->dead, "%" PRIu64 " failed permanently", q->dead);
 	if (q->settings.length_max > 0 && length > 0 && length * 100 / NEAR_PERCENT >= (uint64_t)q->settings.length_max)
@@ -114,7 +119,7 @@ static void take_fact(struct queue_facts *x, const struct stat_item *item)
 		{ "outcomes", &x->outcomes }, { "failures", &x->failures }, { "done_since", &x->done_since },
 		{ "failure_age_ms", &x->failure_age_ms }, { "no_taker", &x->no_taker }, { "unfit", &x->unfit },
 		{ "fit_unknown", &x->fit_unknown }, { "unreadable", &x->unreadable }, { "held", &x->held },
-		{ "failing_steps", &x->failing_steps },
+		{ "failing_steps", &x->failing_steps }, { "unreached_steps", &x->unreached_steps }, { "unreached_age_ms", &x->unreached_age_ms },
 	};
 	for (size_t i = 0; i < COUNT_OF(known); i++)
 		if (span_eq(item->name, span_str(known[i].name)))

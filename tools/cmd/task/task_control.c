@@ -36,7 +36,8 @@ static void deed_row(const struct hlk_deed_row *row, void *ctx)
 		deed->failed = cli_exit_of(row->code);
 		char task[32];
 		(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)row->task);
-		cli_report_because(task, row->text, row->code, cause_named(row->reason, row->subject));
+		char text[REPAIR_TEXT_BYTES];
+		cli_report_because(task, repair_text(row->text, row->reason, text), row->code, cause_named(row->reason, row->subject));
 		return;
 	}
 	deed->asked += row->asked;
@@ -121,7 +122,6 @@ DEED(step, STEP, "asked")
 
 static const struct option retry_options[] = {
 	{ "from", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "For a task with steps, run this step and all later ones again" },
-	{ "force", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Retry a task with steps even if its stored outcomes would end it again" },
 	RERUN_OPTIONS,
 	{ 0 },
 };
@@ -130,8 +130,8 @@ static int task_retry(struct cli *cli)
 {
 	const struct args *args = &cli->args;
 	const bool reruns = args_given(args, "payload") || args_given(args, "file"), resets = args_given(args, "from");
-	if (reruns + resets + (args_number(args, "force") != 0) > 1)
-		return cli_usage(cli, "--from, --force and a new payload are different ways to retry; choose one");
+	if (reruns && resets)
+		return cli_usage(cli, "--from and a new payload are different ways to retry; choose one");
 	if (reruns)
 		return task_rerun(cli);
 
@@ -151,8 +151,8 @@ static int task_run_now(struct cli *cli)
 const struct command task_run_now_command = {
 	"task", "run-now", "ID...|-", 1, ARGS_PLAIN, "Run delayed tasks now, or tasks that wait for their next attempt",
 	"The task becomes ready and keeps its id and its count of failed attempts. Its priority, its ordering key and the limits of its queue "
-	"still apply. A task that waits for other tasks is refused. The command does not shorten a wait in a step: "
-	"the task wakes up and waits again.",
+	"still apply. A task that waits for other tasks is refused. A step that waits for its next attempt runs at once. "
+	"A sleep, or a wait for a message or a child, is not shortened: the task wakes up and waits again.",
 	"hillock task run-now 4711\tEnd its delay or backoff\n"
 	"hillock task ls -q mail --state scheduled -o jsonl | hillock task run-now -\tDo that for a whole queue", NULL, task_run_now,
 };
@@ -202,9 +202,12 @@ const struct command task_retry_command = {
 	"A task with steps goes on at the step that has failed. If another step has started since, or a child has not been retried, the task "
 	"would only end in the same way, so the command refuses it. --from then runs a step and all later ones again, and lists them. "
 	"Those that had succeeded get new keys, so their effects happen again.\n"
+	"A retry that could go forward past a refund, or repeat the effect of a step or a child, is refused with the reason. Add --force to "
+	"do it anyway. With --from, that also cancels the open children of the steps that run again. A task is never retried while another "
+	"open task has its unique key.\n"
 	"With --payload or --file, this is hillock task rerun: a new task with a new id takes the place of a dead letter. Use that command "
 	"also for a task that is done, or is only in the history.",
 	"hillock task retry 4711\tRequeue a task, and reset its attempts\n"
-	"hillock task retry 4711 --from charge\tRun the step charge and all later steps again\n"
+	"hillock task retry 4711 --from charge --force\tCharge a refunded order again, and run all later steps\n"
 	"hillock task ls --state failed -o jsonl | hillock task retry -\tRequeue all failed tasks", retry_options, task_retry,
 };

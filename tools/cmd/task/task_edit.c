@@ -10,6 +10,7 @@
 #include "tools/cmd/commands.h"
 #include "filter.h"
 #include "task_payload.h"
+#include "task_retry.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/served.h"
 
@@ -40,7 +41,7 @@ struct edit {
 	char unreached[256];    /* the namespaces that the search had to leave out */
 	uint64_t done, refused, new_task;
 	int code;               /* of the first refusal */
-	char text[256];
+	char text[400];
 	struct kept_cause refusal;
 };
 
@@ -325,15 +326,17 @@ static void edit_row(const struct hlk_deed_row *row, void *ctx)
 	if (row->code == HLK_OK)
 		return;
 
+	char room[REPAIR_TEXT_BYTES];
+	const char *text = repair_text(row->text, row->reason, room);
 	if (x->refused++ == 0) {
 		x->code = row->code;
 		cause_keep(&x->refusal, cause_named(row->reason, row->subject));
-		(void)snprintf(x->text, sizeof x->text, "%s", row->text);
+		(void)snprintf(x->text, sizeof x->text, "%.*s", (int)sizeof x->text - 1, text);
 	}
 
 	(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)row->task);
 	if (x->refused <= REFUSALS_SHOWN && !served)
-		cli_report_because(row->task ? task : "", row->text, row->code, cause_named(row->reason, row->subject));
+		cli_report_because(row->task ? task : "", text, row->code, cause_named(row->reason, row->subject));
 }
 
 static int print_counts(const struct edit *x)
@@ -530,6 +533,18 @@ const struct command task_move_command = {
 
 static const struct option rerun_options[] = { RERUN_OPTIONS, { 0 } };
 
+static int rerun_failed(struct cli *cli, int code, uint64_t task)
+{
+	const struct hlk_error *error = hlk_last_error(cli->client);
+	char room[REPAIR_TEXT_BYTES];
+	if (repair_text(error->text, error->reason, room) != room)
+		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
+
+	served_fails(code);
+	cli_report_because("", room, code, cause_named(error->reason, error->subject));
+	return cli_exit_of(code);
+}
+
 static int rerun_corrected(struct edit *x, const char *text, const char *file)
 {
 	struct cli *cli = x->cli;
@@ -561,12 +576,10 @@ static int rerun_corrected(struct edit *x, const char *text, const char *file)
 	if (code == CLI_OK && !body)
 		code = input_send(cli, &in);
 	if (code == CLI_OK) {
-		code = hlk_task_rerun(cli->client, ids_of(x)[0], &in.payload, &x->new_task);
+		code = x->deed == HLK_DEED_FORCE_RERUN ? hlk_task_force_rerun(cli->client, ids_of(x)[0], &in.payload, &x->new_task)
+						       : hlk_task_rerun(cli->client, ids_of(x)[0], &in.payload, &x->new_task);
 		x->done = 1;
-		if (code == HLK_OK)
-			code = print_counts(x);
-		else
-			code = cli_failed(cli, code, "task %llu", (unsigned long long)ids_of(x)[0]);
+		code = code == HLK_OK ? print_counts(x) : rerun_failed(cli, code, ids_of(x)[0]);
 	}
 
 	input_free(&in);
@@ -575,7 +588,8 @@ static int rerun_corrected(struct edit *x, const char *text, const char *file)
 
 int task_rerun(struct cli *cli)
 {
-	struct edit x = { .cli = cli, .verb = "rerun", .key = "rerun", .deed = HLK_DEED_RERUN };
+	const enum hlk_deed deed = args_number(&cli->args, "force") ? HLK_DEED_FORCE_RERUN : HLK_DEED_RERUN;
+	struct edit x = { .cli = cli, .verb = "rerun", .key = "rerun", .deed = deed };
 	const char *text = args_text(&cli->args, "payload");
 	const char *file = args_text(&cli->args, "file");
 	const bool has_body = served && served->body.len > 0;
@@ -595,6 +609,8 @@ const struct command task_rerun_command = {
 	"does not make it a duplicate. The payload is validated against the current schema of its type.\n"
 	"The new task replaces a dead letter in one step, so a later redrive cannot run the old payload. With a corrected payload it also "
 	"replaces a waiting task, and keeps its remaining delay.\n"
+	"The steps of the new task get new keys. So the command needs --force if a step or a child may have had its effect, or if the task is "
+	"the child of a parent that has compensated.\n"
 	"To correct a payload, save it with hillock task payload. Other commands show only its first 64 KiB, and a copy of that part is "
 	"refused.",
 	"hillock task rerun 4711\tRun it again, and print the new id\n"

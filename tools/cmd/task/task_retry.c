@@ -8,11 +8,26 @@
 #include "wire/msg/failure_text.h"
 #include "wire/msg/step_retry.h"
 
-enum { TEXT_BYTES = 500, CAUSE_BYTES = 224, NAME_SHOWN_BYTES = 60 };
+enum { TEXT_BYTES = 600, CAUSE_BYTES = 224, NAME_SHOWN_BYTES = 60 };
 
 static bool broker_is_gone(int code)
 {
 	return code == HLK_NETWORK || code == HLK_TIMEOUT || code == HLK_INTERRUPTED;
+}
+
+const char *repair_text(const char *text, const char *reason, char room[REPAIR_TEXT_BYTES])
+{
+	static const enum reason overridable[] = { REASON_COMPENSATED, REASON_PARENT_COMPENSATED,
+						   REASON_CHILD_REPLACED, REASON_REPEATS_STEP,
+						   REASON_REPEATS_CHILD };
+	for (size_t i = 0; i < COUNT_OF(overridable); i++) {
+		if (!cause_is(cause_named(reason, NULL), overridable[i]))
+			continue;
+		(void)snprintf(room, REPAIR_TEXT_BYTES, "%s; if you intend that, add %s", text,
+			       served ? "force=true" : "--force");
+		return room;
+	}
+	return text;
 }
 
 /* ---- from a step ---- */
@@ -42,7 +57,9 @@ static int retry_from(struct cli *cli, const uint64_t *tasks, size_t count, json
 	const char *step = args_text(&cli->args, "from");
 	int code = HLK_OK;
 	for (size_t i = 0; i < count && !broker_is_gone(code); i++) {
-		code = hlk_task_retry_from(cli->client, tasks[i], step, add_name, &names);
+		code = args_number(&cli->args, "force")
+			   ? hlk_task_force_retry_from(cli->client, tasks[i], step, add_name, &names)
+			   : hlk_task_retry_from(cli->client, tasks[i], step, add_name, &names);
 		const struct hlk_error error =
 		    code == HLK_OK ? (struct hlk_error){ .text = "" } : *hlk_last_error(cli->client);
 		const struct hlk_deed_row row = { .task = tasks[i],
@@ -98,8 +115,10 @@ static void describe_cause(const struct step_fold *fold, struct retry_obstacle o
 			       outcome, later);
 }
 
-static void describe(struct verdict *v, uint64_t task, struct retry_obstacle obstacle)
+static void describe(struct verdict *v, const struct hlk_task_row *row,
+		     struct retry_obstacle obstacle)
 {
+	const bool is_compensated = cause_is(cause_named(row->hold_reason, NULL), REASON_COMPENSATED);
 	char cause[CAUSE_BYTES], child_first[48] = "";
 	describe_cause(&v->fold, obstacle, cause);
 	cause_keep(&v->cause, (struct cause){ span_str(reason_name(REASON_RETRY_CANNOT_HELP)),
@@ -111,9 +130,10 @@ static void describe(struct verdict *v, uint64_t task, struct retry_obstacle obs
 	(void)snprintf(
 	    v->text, sizeof v->text,
 	    "task %llu would end in the same way: %s; %sgive the first step that must run "
-	    "again with %s, start over with %s, or use %s if new code handles this",
-	    (unsigned long long)task, cause, child_first, served ? "from=STEP" : "--from STEP",
-	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force");
+	    "again with %s, start over with %s, or use %s if new code handles this%s",
+	    (unsigned long long)row->task, cause, child_first, served ? "from=STEP" : "--from STEP",
+	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force",
+	    is_compensated ? "; each of these goes forward past its compensation, which is done" : "");
 }
 
 static void judge_row(const struct hlk_task_row *row, void *ctx)
@@ -125,8 +145,14 @@ static void judge_row(const struct hlk_task_row *row, void *ctx)
 		ending.state++;
 
 	const struct retry_obstacle obstacle = step_retry_obstacle(&v->fold, ending);
-	if (obstacle.step && !row->replaced_by)
-		describe(v, row->task, obstacle);
+
+	/* For these the broker has a refusal of its own, which --force would override unseen. */
+	const struct cause hold = cause_named(row->hold_reason, NULL);
+	const bool is_held = cause_is(hold, REASON_UNIQUE_KEY_TAKEN) ||
+			     cause_is(hold, REASON_PARENT_COMPENSATED) ||
+			     cause_is(hold, REASON_CHILD_REPLACED);
+	if (obstacle.step && !row->replaced_by && !is_held)
+		describe(v, row, obstacle);
 }
 
 /* Whatever cannot be read, for lack of a permission or otherwise, is no reason to refuse. */
@@ -235,8 +261,10 @@ int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, json_t *steps, h
 	if (args_given(&cli->args, "from"))
 		return retry_from(cli, tasks, count, steps, each, ctx);
 
-	const bool checks = !args_number(&cli->args, "force") && broker_has_steps(c);
-	const int code = checks ? refuse_hopeless(c, tasks, &count, each, ctx) : HLK_OK;
+	if (args_number(&cli->args, "force"))
+		return hlk_tasks_do(c, HLK_DEED_FORCE_RETRY, tasks, count, NULL, each, ctx);
+
+	const int code = broker_has_steps(c) ? refuse_hopeless(c, tasks, &count, each, ctx) : HLK_OK;
 	return code == HLK_OK ? hlk_tasks_do(c, HLK_DEED_RETRY, tasks, count, NULL, each, ctx)
 			      : code;
 }

@@ -1,4 +1,4 @@
-/* tools/cmd/task/task_retry.h: what `hillock task retry` does for tasks with steps. */
+/* tools/cmd/task/task_retry.h: what `hillock task retry` and `task rerun` do for tasks with steps. */
 #pragma once
 
 #include "tools/cmd/cli.h"
@@ -7,3 +7,7 @@
  * With --from, it appends the names of the steps that will run again to the array `steps`. */
 int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, json_t *steps, hlk_deed_fn *each,
 		void *ctx) MUST_CHECK;
+
+enum { REPAIR_TEXT_BYTES = 640 };
+/* Returns the text of a refusal, and adds how to override it if its reason allows that. The result may be in `room`. */
+const char *repair_text(const char *text, const char *reason, char room[REPAIR_TEXT_BYTES]);

@@ -216,6 +216,9 @@ const struct column cli_task_fields[] = {
 	{ "phase", "phase", COLUMN_STATE },
 	{ "running_steps", "running steps", COLUMN_LONG },
 	{ "failing_step", "failing step", COLUMN_TEXT },
+	{ "unreached_step", "step left out by new code", COLUMN_TEXT },
+	{ "compensation", "compensation", COLUMN_STATE },
+	{ "hold_text", "not redriven because", COLUMN_TEXT },
 	{ "progress", "progress", COLUMN_DECIMAL },
 	{ "progress_text", "progress text", COLUMN_TEXT },
 	{ "yields", "yields", COLUMN_NUMBER },
@@ -239,15 +242,27 @@ const struct column cli_task_fields[] = {
 };
 const uint32_t cli_task_field_count = COUNT_OF(cli_task_fields);
 
+/* A table has no column for steps, so its reason says what matters of them. */
+static void note_steps(json_t *object, const struct hlk_task_row *row)
+{
+	if (row->compensation[0])
+		cli_set(object, "reason", json_sprintf("compensation %s%s%s", row->compensation, row->reason[0] ? "; " : "",
+						       cli_text(object, "reason")));
+	else if (row->failing_step[0] && !row->reason[0])
+		cli_set(object, "reason",
+			json_sprintf("step \"%s\" has failed, and waits for its next attempt", cli_text(object, "failing_step")));
+	else if (row->unreached_step[0] && !row->reason[0])
+		cli_set(object, "reason", json_sprintf("new code has left out step \"%s\"", cli_text(object, "unreached_step")));
+}
+
 void cli_task_row(const struct hlk_task_row *row, void *ctx)
 {
 	struct cli *cli = ctx;
 	if (!rows_take(cli))
 		return;
 	json_t *object = cli_task_json(cli, row);
-	if (!served && cli->out.format == OUTPUT_TABLE && row->failing_step[0] && !row->reason[0])
-		cli_set(object, "reason",
-			json_sprintf("step \"%s\" has failed, and waits for its next attempt", cli_text(object, "failing_step")));
+	if (!served && cli->out.format == OUTPUT_TABLE)
+		note_steps(object, row);
 	output_row(&cli->out, object);
 	if (!served && (cli->out.format != OUTPUT_TABLE || cli->out.table.room == 0)) /* on a terminal the cell ends with an ellipsis */
 		say_cuts(row);

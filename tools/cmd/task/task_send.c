@@ -12,6 +12,8 @@ int task_send(struct hlk *c, struct task_message *m)
 	const struct hlk_message message = { .task = m->task,
 					     .type = m->type,
 					     .task_key = m->key,
+					     .unique = m->unique,
+					     .queue = m->queue,
 					     .submitter = m->principal,
 					     .topic = m->topic,
 					     .data = m->payload.data,
@@ -38,15 +40,20 @@ static int read_arguments(struct cli *cli, struct task_message *m, const char **
 	const struct args *args = &cli->args;
 	*m = (struct task_message){ .type = args_text(args, "type"),
 				    .key = args_text(args, "key"),
+				    .unique = args_text(args, "unique"),
+				    .queue = args_text(args, "queue"),
 				    .principal = args_text(args, "principal"),
 				    .message_key = args_text(args, "message-key") };
-	const bool by_key = m->type || m->key || m->principal;
+	const bool by_key = m->type || m->key || m->unique || m->queue || m->principal;
 	const uint32_t count = by_key ? 1 : 2;
 	const bool has_dash =
 	    args->plain_count > count && strcmp(args->plain[args->plain_count - 1], "-") == 0;
-	if (by_key && (!m->type || !m->key || args->plain_count - has_dash > count))
+	if (by_key && (!m->type || !m->key == !m->unique || args->plain_count - has_dash > count))
 		return cli_usage(cli, "name the task either by its ID, or with both --type and "
-				      "--key; the key of the message is --message-key");
+				      "--key, or with both --type and --unique; the key of the "
+				      "message is --message-key");
+	if (m->queue && !m->unique)
+		return cli_usage(cli, "--queue needs --unique");
 	if (args->plain_count < count)
 		return cli_usage(cli, "give the ID of the task and the topic of the message");
 	if (args->plain_count - has_dash > count)
@@ -117,7 +124,8 @@ const struct command task_send_command = {
 	"before that step is kept. The command "
 	"returns when the message is safe on disk, and it repeats the request if the connection is "
 	"lost. A task that has finished is refused.\n"
-	"Name the task by its ID, or with --type and --key. With -, the payload is read from "
+	"Name the task by its ID, or with --type and either --key or --unique. Unlike hillock "
+	"submit --unique --topic, this never starts a task. With -, the payload is read from "
 	"standard input. A payload of more than 512 KiB "
 	"is stored as a blob. You need the submit or the control permission on the task.\n"
 	"Only handlers that use a library can read messages. For a task of hillock work, of an "
@@ -126,6 +134,8 @@ const struct command task_send_command = {
 	"hillock task send 4711 approval --payload '\"yes\"'\tSend a JSON string\n"
 	"hillock task send --type shop.Order --key order-17 paid --file receipt.json\tFind the "
 	"task by its idempotency key\n"
+	"hillock task send --type bank.Account --unique ann deposit -p 100\tFind the open task "
+	"with a unique key\n"
 	"hillock task send 4711 paid --message-key payment-9\tMake the command safe to run twice",
 	options,
 	send_run,

@@ -6,17 +6,20 @@
 
 #define SEND_BY_KEY_OPTIONS                                                                        \
 	{ "type", OPTION_TEXT, 0, "TYPE",                                                          \
-	  NULL,   0,           0, "The type of the task, if you name it by its idempotency key" }, \
+	  NULL,   0,           0, "The type of the task, if you name it by a key" },               \
 	    { "key", OPTION_TEXT, 'k', "KEY",                                                      \
 	      NULL,  0,           0,   "The idempotency key with which the task was submitted" },  \
+	    { "unique", OPTION_TEXT, 0, "KEY", NULL, 0, 0, "The unique key of the open task" },    \
+	    { "queue", OPTION_TEXT, 'q', "QUEUE",                                                  \
+	      NULL,    0,           0,   "The queue of that unique key. Default: the type" },      \
 	{                                                                                          \
 		"principal", OPTION_TEXT, 0, "NAME", NULL, 0, 0,                                   \
 		    "The principal that submitted it with that key. Default: you"                  \
 	}
 
 struct task_message {
-	uint64_t task; /* 0: the next three name it. Set by task_send */
-	const char *type, *key, *principal;
+	uint64_t task; /* 0: the next five name it. Set by task_send */
+	const char *type, *key, *unique, *queue, *principal;
 	const char *topic;
 	const char *message_key;    /* NULL: a random one */
 	struct hlk_payload payload; /* inline or a blob */

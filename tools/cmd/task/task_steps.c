@@ -65,6 +65,16 @@ void task_steps_set_current(json_t *task, const struct hlk_task_row *row)
 		output_set_bytes(task, "failing_step", row->failing_step,
 				 strlen(row->failing_step));
 
+	if (row->unreached_step[0])
+		output_set_bytes(task, "unreached_step", row->unreached_step,
+				 strlen(row->unreached_step));
+	if (row->compensation[0])
+		cli_set(task, "compensation", json_string(row->compensation));
+	if (row->hold_reason[0]) {
+		cli_set(task, "hold_reason", json_string(row->hold_reason));
+		cli_set(task, "hold_text", json_string(row->hold_text));
+	}
+
 	if (row->has_steps >= 0)
 		cli_set(task, "has_steps", json_boolean(row->has_steps));
 	if (row->unread > 0)
@@ -146,6 +156,8 @@ static json_t *step_json(const struct showing *x, const struct step_summary *s)
 	cli_set(object, "ended_ms", cli_integer(s->ended_ms));
 	set_number(object, "due_ms", due_ms);
 	set_number(object, "attempts", s->kind == STEP_RUN ? s->attempts : 0);
+	if (s->is_compensation)
+		cli_set(object, "is_compensation", json_true());
 	set_topics(x, object, s);
 	set_number(object, "child", has_child ? s->ref : 0);
 	if (s->child_state != TASK_UNKNOWN)
@@ -234,6 +246,8 @@ static void set_detail(json_t *row)
 	const bool is_run = strcmp(cli_text(row, "kind"), "run") == 0;
 	struct buf detail = { NULL, 0, 0 };
 	char time[MOMENT_TEXT];
+	if (json_object_get(row, "is_compensation"))
+		add_detail(&detail, "marked as compensation");
 	add_topics(&detail, row);
 	if (strcmp(cli_text(row, "kind"), "close") == 0 &&
 	    strcmp(cli_text(row, "state"), "expired") == 0)

@@ -67,7 +67,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
 	{ AS(POST, "tasks/{id}/retry", task_retry), .takes = "from|force" },
 	{ AS(POST, "tasks/{id}/run-now", task_run_now) },
-	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload|allow-truncated", .body = BYTES },
+	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload|allow-truncated|force", .body = BYTES },
 	{ AS(POST, "tasks/{id}/move", task_move), .takes = "target" },
 	{ AS(POST, "tasks/{id}/erase", task_erase), .takes = "yes" },
 	{ AS(POST, "tasks/move", task_move), .takes = "target|queue|state|yes|dry-run|" FILTER_NAMES },
@@ -86,7 +86,8 @@ const struct route admin_routes[] = {
 	{ AS(GET, "directory", directory_ls), .takes = "params", OWN(SORTED, MAY("service", "NAME", "only registrations of this service")) },
 	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
 
-	{ AS(GET, "dlq", dlq_ls), .takes = "counts|causes|cause|" FILTER_NAMES, OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
+	{ AS(GET, "dlq", dlq_ls), .takes = "counts|causes|cause|held|" FILTER_NAMES,
+	  OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
 	{ AS(GET, "dlq/{id}", dlq_show), .takes = "steps" },
 	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|cause|" FILTER_NAMES },
 	{ AS(POST, "dlq/{queue}/purge", dlq_purge), .takes = "yes|dry-run|cause|" FILTER_NAMES },

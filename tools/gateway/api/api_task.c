@@ -489,7 +489,7 @@ const struct route task_routes[] = {
 	  &task_show_command, "steps", .options = wait_options },
 	{ "POST", "/v1/tasks/{id}/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends the body as a message to a task with steps",
 	  .options = (const struct option[]){ OPTION_TOPIC, OPTION_BLOB, { 0 } }, .body = TYPE_BYTES },
-	{ "POST", "/v1/tasks/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends a message to the task with this type and idempotency key",
+	{ "POST", "/v1/tasks/send", message_post, ROUTE_CLIENT | ROUTE_PIECES, "sends a message to the task with this type and key",
 	  .options = (const struct option[]){ OPTION_TOPIC, SEND_BY_KEY_OPTIONS, OPTION_BLOB, { 0 } }, .body = TYPE_BYTES },
 	{ "GET", "/v1/tasks/{id}/result", result, ROUTE_CLIENT, "returns the bytes of a task's result",
 	  .options = wait_options, .answers = TYPE_BYTES },

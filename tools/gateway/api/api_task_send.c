@@ -56,16 +56,18 @@ void message_post(struct request *r)
 	if (by_key) {
 		m->type = args_text(args, "type");
 		m->key = args_text(args, "key");
+		m->unique = args_text(args, "unique");
+		m->queue = args_text(args, "queue");
 		m->principal = args_text(args, "principal");
 	}
 	if (!by_key && !task_id_read(r->names[0], &m->task))
 		request_refuse(r, 0, HLK_INVALID_INPUT,
 			       "invalid task id \"%.60s\": expected a number", r->names[0]);
-	else if (!m->topic || (by_key && (!m->type || !m->key)))
+	else if (!m->topic || (by_key && (!m->type || (!m->key && !m->unique))))
 		request_refuse(r, 0, HLK_INVALID_INPUT, "missing query parameter %s",
 			       !m->topic  ? "topic=TOPIC"
 			       : !m->type ? "type=TYPE"
-					  : "key=KEY");
+					  : "key=KEY or unique=KEY");
 	s->v.inline_max = LIMIT_STEP_VALUE;
 	payload_receive(&s->v, send_payload);
 }

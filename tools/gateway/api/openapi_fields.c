@@ -67,6 +67,7 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "DryRun", NULL, "What the request would do without dry-run." },
 	{ "would", "integer", "How many objects it would affect." },
+	{ "+", "Skipped", NULL },
 	{ "note?", "string", "The same, for people." },
 
 	{ "Ownership", NULL, "The principal for which something acts later." },
@@ -327,12 +328,14 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "Redriven", NULL, "The effect of a redrive." },
 	{ "redriven", "integer", "Dead letters that were requeued." },
+	{ "+", "Skipped", NULL },
 
 	{ "Redrive", NULL, "A redrive that runs in the broker." },
 	{ "number", "integer", "Its number." },
 	{ "queue", "string", "The queue of the dead letters." },
 	{ "state", "=running,done,stopped", "Its state." },
 	{ "redriven", "integer", "Dead letters requeued so far." },
+	{ "+", "Skipped", NULL },
 	{ "rate", "integer", "Tasks per second, or 0 for no limit." },
 	{ "limit", "integer", "The most tasks to requeue, or 0 for all." },
 	{ "type", "string", "Only tasks of this type. Empty for all." },
@@ -692,7 +695,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "count?", "integer", "For a check of queues: the number of problems, including those that `findings` leaves out." },
 
 	{ "QueueFinding", NULL, "A problem of one queue." },
-	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,failing_steps,dead,paused,late,full", "The kind of problem." },
+	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,failing_steps,changed_code,dead,paused,late,full", "The kind of problem." },
 	{ "queue", "text", "The queue." },
 	{ "vnet?", "text", "Its namespace. Absent if the broker is older than 0.3.0." },
 	{ "tasks", "integer", "How many tasks the problem affects." },

@@ -2,14 +2,14 @@
 import { ask, live, request } from './api.js';
 import { h, hereWith } from './dom.js';
 import {
-  PAGE, action, asks, badge, byCursor, card, dialog, empty, field, filter, filters, head, jump, link, loaded, numbers, ownership, paged,
-  table, tell, time,
+  PAGE, action, asks, badge, byCursor, card, dialog, dim, empty, field, filter, filters, head, jump, link, loaded, numbers, ownership,
+  paged, table, tell, time,
 } from './parts.js';
 import { may } from './rights.js';
-import { classFilter, taskTable } from './tasks.js';
+import { classFilter, taskLink, taskTable } from './tasks.js';
 import { count, number, sum } from './words.js';
 
-const BATCH_MAX = 100, ownJobs = [];
+const BATCH_MAX = 100, HELD_SHOWN = 20, ownJobs = [];
 
 // The broker's jobs choose by whole type and class alone. For a finer filter this tab keeps the pace.
 async function pace(queue, chosen, limit, rate) {
@@ -55,6 +55,7 @@ async function redrive(causes, chosen) {
   dialog({
     title: `Redrive ${count(sum(causes, cause => cause.count), 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has started.',
     text: [`They go back into ${queues.size === 1 ? causes[0].queue : count(queues.size, 'queue')}, with their attempt counts reset.`,
+      ' Those that a retry could harm stay, and are listed on this page.',
       inTab ? ' With this filter, the tab must stay open until that is done.' : ' The redrive continues if you close the tab.'],
     fields: field('Tasks per second, for each queue', 'rate', { type: 'number', min: 1, value: 100, required: true }),
     run: async ({ rate }) => {
@@ -92,6 +93,13 @@ const jobTable = (title, jobs) => jobs.length > 0 && card(title, table(title, jo
   ['Actions', job => !job.ended_ms && may('control', job.queue) && action('Stop', () => halt(job), 'Stopped.'), 'actions'],
 ]));
 
+function heldCard(queue) {
+  const held = live('dlq', { queue, held: true, limit: HELD_SHOWN, fields: 'id,type,hold_text' }, 'held');
+  return held.body?.length > 0 && card('Left alone by a redrive', table('Left alone by a redrive', held.body, t => t.id, [
+    ['Task', t => taskLink(t.id), 'short'], ['Type', t => t.type], ['Why', t => t.hold_text],
+  ]), h('div.foot', dim('Open each task to decide on it.', held.next && ' These are the first; hillock dlq ls --held lists all.')));
+}
+
 // The link to one cause. That of another namespace is opened there, where its actions work.
 function only({ queue, cause, namespace }) {
   const place = hereWith({ queue, cause, cursor: '', page: '' });
@@ -113,6 +121,7 @@ export function deadLetters({ query: { queue, type, code, text, cause, cursor } 
         [action('Redrive what is shown…', () => redrive(mine, chosen)), action('Drop what is shown…', () => dropShown(mine, chosen))]),
     counts.next && h('p.note.warn', 'There are too many to count at once. These are the causes of the oldest; name a queue to see more.'),
     counts.body?.some(c => c.namespace) && h('p.note.busy', 'To redrive or drop a cause of another namespace, open it first.'),
+    some && heldCard(queue),
     jobTable('Redrives', jobs.filter(job => !job.ended_ms)),
     card('', [filters(filter('Queue', 'queue'), filter('Type', 'type'), classFilter(), filter('Error message', 'text'),
       cause && filter('Cause', 'cause')),

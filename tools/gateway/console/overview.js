@@ -45,6 +45,7 @@ const PROBLEMS = {
   unreadable: ['urgent', name => `${name} is blocked`, 'Open the queue'],
   failing: ['urgent', name => `Tasks in ${name} are failing`, 'Open the queue'],
   failing_steps: ['warning', name => `Steps in ${name} are failing`, 'See the tasks'],
+  changed_code: ['warning', name => `New code in ${name} leaves out finished steps`, 'Open the queue'],
   dead: ['warning', name => `${name} has dead letters`, 'See why'],
   paused: ['warning', name => `${name} is paused`, 'Open the queue'],
   late: ['warning', name => `${name} is falling behind`, 'Add workers'],

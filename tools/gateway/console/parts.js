@@ -5,11 +5,11 @@ import { ago, date, number } from './words.js';
 
 export const PAGE = 50;
 const TONES = {
-  good: ['done', 'serving', 'served', 'up', 'allow', 'allowed', 'fits', 'active', 'live'],
+  good: ['done', 'serving', 'served', 'up', 'allow', 'allowed', 'fits', 'active', 'live', 'compensated'],
   busy: ['started', 'leased', 'running', 'leader'],
-  warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked'],
+  warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked', 'compensation unfinished', 'code changed'],
   bad: ['failed', 'dead', 'lost', 'down', 'stalled', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails',
-    'suspended', 'failing'],
+    'suspended', 'failing', 'compensation failed'],
 };
 
 export const tone = word => Object.keys(TONES).find(name => TONES[name].includes(word)) ?? 'plain';
@@ -142,7 +142,7 @@ function dialogView(what, banner) {
   const run = async values => {
     const answer = await what.run(values);
     if (asking === what) closeDialog();
-    tell(typeof what.done === 'function' ? what.done(answer, values) : what.done);
+    if (what.done) tell(typeof what.done === 'function' ? what.done(answer, values) : what.done);
   };
   return h('dialog', { 'aria-labelledby': 'asking', oncancel: closeDialog }, banner, h('h2', { id: 'asking' }, what.title),
     form(what, run, [what.text && h('p', what.text), what.fields && h(what.wide ? 'div.stack' : 'div.fields', what.fields)],

@@ -4,12 +4,13 @@ import { h, redraw, url } from './dom.js';
 import { graphOf, liveGraph } from './graph.js';
 import { canCopy, canMove, canRetry, isStopping } from './obstacles.js';
 import {
-  PAGE, action, asks, badge, button, card, copyable, dialog, dim, empty, facts, field, head, jump, link, loaded, tell, time, tone,
+  PAGE, action, asks, badge, button, card, closeDialog, copyable, dialog, dim, empty, facts, field, head, jump, link, loaded, tell, time,
+  tone,
 } from './parts.js';
 import { contentOf, download, sendLine, viewer } from './payload.js';
 import { may } from './rights.js';
 import { stepAxis, stepTone } from './steps.js';
-import { FINAL, taskLink, taskTable } from './tasks.js';
+import { FINAL, stepBadges, taskLink, taskTable } from './tasks.js';
 import { count, date, duration, processOf, span, textOf } from './words.js';
 
 const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500, STEPS = 100;
@@ -52,6 +53,7 @@ function sentence(why, t) {
 }
 
 const waitsInStep = t => t.steps?.some(s => s.due_ms || s.state === 'waiting');
+const canRunNow = t => t.state === 'scheduled' && !t.waits && !t.after_group && (t.failing_step || !waitsInStep(t));
 const valueOf = ({ value, value_base64: binary, value_truncated: cut }) =>
   value && (binary || value.size >= 0 ? '(not text)' : cut ? `${value}…` : value);
 
@@ -160,14 +162,30 @@ const optionsOf = t => ({ queue: t.queue === t.type ? '' : t.queue, priority: t.
   'flow-key': t.flow_key });
 const openNew = ({ id }) => { location.hash = `#/${url(['tasks', id])}`; };
 
+const NEEDS_FORCE = ['retry_cannot_help', 'compensated', 'parent_compensated', 'child_replaced', 'repeats_step', 'repeats_child'];
+
+// Calls send({}). If only force would allow the repair, a second dialog gives the reason and offers that.
+async function repair(t, verb, send, done) {
+  try {
+    const answer = await send({});
+    closeDialog();
+    tell(done(answer));
+  } catch (error) {
+    if (!NEEDS_FORCE.includes(error.reason)) throw error;
+    dialog({ title: `${verb} task ${t.id} anyway?`, text: error.message, verb: `${verb} anyway`, danger: true, done,
+      run: () => send({ force: true }) });
+  }
+}
+
 function runAgain(t) {
   const bytes = contentOf(t, 'payload'), whole = bytes.length === t.size, text = whole ? textOf(bytes) : undefined;
   const run = ({ payload = '', file }) => {
     const edited = payload !== (text ?? '').replace(/\r\n?/g, '\n'); // a text area has only \n
     if (edited && !payload && !file.name) throw new Error('The corrected payload is empty.');
-    return ask('POST', ['tasks', t.id, 'rerun'], {}, file.name ? file : edited ? new Blob([payload]) : undefined).then(openNew);
+    const body = file.name ? file : edited ? new Blob([payload]) : undefined;
+    return repair(t, 'Run', options => ask('POST', ['tasks', t.id, 'rerun'], options, body).then(openNew), () => 'This is the new task.');
   };
-  return asks('Run again', { title: `Run task ${t.id} again?`, run, done: 'This is the new task.', wide: true,
+  return asks('Run again', { title: `Run task ${t.id} again?`, run, wide: true,
     text: ['This submits a new task with the same options and headers. ', t.state === 'dead' && 'It replaces the dead letter. ',
       text === undefined ? 'It has the same payload, if that was kept, unless you enter another.' : 'You can correct its payload.',
       t.payload_truncated && ' To correct it, download it first.'],
@@ -181,23 +199,19 @@ const sendMessage = t => asks('Send message', { title: `Send a message to task $
     field('Payload', 'payload', { rows: 4, hint: 'Most handlers expect JSON, such as "yes".' })],
   run: ({ topic, payload }) => ask('POST', ['tasks', t.id, 'send'], { topic }, new Blob([payload])) });
 
-const RETRIED = 'It is back in its queue.';
-
-// The gateway refuses a retry that would only replay the same error.
 function retry(t) {
   const send = options => ask('POST', ['tasks', t.id, 'retry'], options);
-  const refused = error => error.reason !== 'retry_cannot_help' ? tell(error.message, true)
-    : dialog({ title: `Retry task ${t.id} anyway?`, text: error.message, verb: 'Retry anyway', run: () => send({ force: true }),
-      done: RETRIED });
-  return button('Retry', event => event.detail > 1 || send().then(() => tell(RETRIED), refused));
+  return button('Retry', event => event.detail > 1 ||
+    repair(t, 'Retry', send, () => 'It is back in its queue.').catch(error => tell(error.message, true)));
 }
+
+const repeated = ({ steps = [] }) => `These steps run again: ${steps.slice(0, 10).join(', ')}${steps.length > 10 ? ', …' : '.'}`;
 
 const retryFromStep = t => asks('Retry from step', { title: `Retry task ${t.id} from a step?`,
   text: 'This step and all later ones run again. Those that have succeeded get new keys, so their effects happen again.',
   fields: field('Step', 'from', { required: true, placeholder: 'choose one',
     choices: t.steps_omitted ? undefined : ['', ...t.steps.map(s => s.name)] }),
-  run: values => ask('POST', ['tasks', t.id, 'retry'], values),
-  done: ({ steps = [] }) => `These steps run again: ${steps.slice(0, 10).join(', ')}${steps.length > 10 ? ', …' : '.'}` });
+  run: values => repair(t, 'Retry', options => ask('POST', ['tasks', t.id, 'retry'], { ...values, ...options }), repeated) });
 
 function actions(t) {
   const post = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
@@ -210,8 +224,7 @@ function actions(t) {
     t.state === 'started' && !isStopping(t) && (t.phase?.startsWith('paus')
       ? action('Resume', () => post('resume'), 'Its worker is asked to resume.')
       : action('Pause', () => post('pause'), 'Its worker is asked to pause.')),
-    t.state === 'scheduled' && !t.waits && !t.after_group && !waitsInStep(t) &&
-      action('Run now', () => post('run-now'), 'It is ready.'),
+    canRunNow(t) && action('Run now', () => post('run-now'), 'It is ready.'),
     canRetry(t) && [retry(t), t.steps && retryFromStep(t)],
     final && canCopy(t) && may('submit', t.queue) && runAgain(t),
     template,
@@ -230,11 +243,15 @@ function actions(t) {
 export function task({ name, state }) {
   const one = live(['tasks', name], { steps: STEPS }), t = one.body;
   const below = live(['tasks', name, 'tree'], { limit: PAGE + 1 }).body?.slice(1) ?? [];
-  return [head([`Task ${name} `, t && [badge(t.state), ' ', t.phase && badge(t.phase)]], link('All tasks', 'tasks'), t && actions(t)),
+  return [head([`Task ${name} `, t && [badge(t.state), ' ', t.phase && badge(t.phase), stepBadges(t)]], link('All tasks', 'tasks'),
+    t && actions(t)),
     loaded(one, () => {
       const payload = contentOf(t, 'payload');
       return [
         t.replaced_by > 0 && h('p.note.busy', 'Task ', taskLink(t.replaced_by), ' has replaced this task.'),
+        t.hold_text && h('p.note.warn', `A redrive leaves this task alone: ${t.hold_text}.`),
+        t.unreached_step && h('p.note.warn', 'Changed code has left out the finished step ', h('code', t.unreached_step),
+          ' and started a new one. If the step was renamed, its effect has happened twice.'),
         t.erased ? h('p.note.warn', 'The data of this task was erased.') : [
           h('div.halves', h('div.stack', activity(t, state), card('Sent with', sentWith(t)),
             viewer('Payload', payload, state, t.size, download('tasks', t.id, 'payload'))),

@@ -28,8 +28,12 @@ function runTime(t) {
   return t.settled_ms && t.started_ms ? span(t.settled_ms - t.started_ms) : dim('–');
 }
 
+const COMPENSATION = { done: 'compensated', failed: 'compensation failed', unfinished: 'compensation unfinished' };
+export const stepBadges = t =>
+  [COMPENSATION[t.compensation], t.unreached_step && 'code changed'].filter(Boolean).map(word => [' ', badge(word)]);
+
 export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id, [
-  ['Task', t => taskLink(t.id), 'short'], ['State', t => [badge(t.state), t.failing_step && badge('failing')], 'short'],
+  ['Task', t => taskLink(t.id), 'short'], ['State', t => [badge(t.state), t.failing_step && badge('failing'), stepBadges(t)], 'short'],
   ['Type', t => [t.type, t.queue !== t.type && h('small', `in ${t.queue}`)]], ['Note', t => note(t) && h('span.clamp.dim', note(t))],
   ['Failures', t => t.failed ? `${t.failed} of ${t.max_attempts}` : dim(0), 'number'], ['Run time', runTime, 'number'],
   ['Submitted', submitted, 'number'], ...more,

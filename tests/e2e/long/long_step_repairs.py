@@ -1,0 +1,430 @@
+"""Repairs that could pay twice: what the broker refuses without force, what a redrive leaves alone, and what outlasts a restart.
+
+Usage: run.py long_step_repairs BUILD_DIR [TEST...]. The tests play the worker themselves."""
+
+import json
+import pathlib
+import signal
+import types
+import unittest.mock
+import urllib.parse
+
+from broker import contains, equal, main, wait_until
+from gateway import Gateway
+from long_upgrade import Mixed, release
+from package import hillock, raises
+from prometheus import HTTP, scrape
+from rules import Client, World, code
+from rules_admin import VERBS, Realm
+from step_entries import step_entry
+from step_requests import COMPENSATION, DEDUP, STEPS2, STEPS3, begin, journal, lease, record, suspend
+from wire import CODES, SCHEMA, crc32c
+
+HOUR_MS = 3_600_000
+PERMANENT, TRANSIENT = CODES["PERMANENT"], CODES["TRANSIENT"]
+CHARGE = step_entry("Run", "charge", b"1")
+SHIP_FAILS = step_entry("Run", "ship", b"no stock", "Failed", code=PERMANENT)
+CHARGE_TIMES_OUT = step_entry("Run", "charge", b"no answer", "Failed", code=CODES["TIMEOUT"])
+
+
+def marked(name, state="Done", kind="Run", **values):
+    listing = step_entry(kind, name, state="Scheduled", attempt=0, payload=COMPENSATION)
+    return listing + step_entry(kind, name, state=state, payload=COMPENSATION, **values)
+
+
+REFUND, REFUND_FAILS = marked("refund"), marked("refund", "Failed", code=TRANSIENT)
+
+
+class Order:
+    """A task whose worker the test plays. The worker takes only this delivery."""
+
+    def __init__(self, w, *entries, queue="order", task=0, **head):
+        self.w, self.queue = w, queue
+        self.id = task or w.client().put(queue, **head)
+        self.take(*entries)
+
+    def take(self, *entries):
+        self.worker = self.w.client(features=STEPS3).work(self.queue, credit=1)
+        self.ref = begin(self.worker)
+        equal(self.ref["task"], self.id, "the delivered task")
+        return self.store(*entries) if entries else self
+
+    def store(self, *entries):
+        equal(code(record(self.worker, self.ref, *entries)), "OK", "storing entries")
+        return self
+
+    def submit(self, step, queue="ship", compensation=False):
+        child = self.worker.put(queue, parent=self.id, key=f"{0:016}-{self.id}-{step}", compensation=compensation, retention_ms=HOUR_MS)
+        self.store(marked(step, kind="Child", ref=child) if compensation else step_entry("Child", step, ref=child))
+        return child
+
+    def dies(self, reason=""):
+        causes = [{"item": 0, "reason": reason, "subject": "refund"}] if reason else []
+        item = {"ref": self.ref, "verb": SCHEMA.enums["ReportVerb"][1]["Reject"], "size": 2, "class": PERMANENT}
+        self.worker.send("REPORT", b"no", items=[item], crc=crc32c(b"no"), causes=causes)
+        equal(code(self.worker.expect("REPORTED")["items"][0]), "OK", "the report")
+        return self.id
+
+
+def ends(w, queue, verb="Reject"):
+    worker = w.client().work(queue, credit=1)
+    ref = worker.ref()
+    equal(worker.settle(verb, ref)[0], "OK", "the report")
+    return ref["task"]
+
+
+def fact(w, task, name):
+    return w.broker.ask("task", "show", task).get(name)
+
+
+def refused(w, *words):
+    """Returns the error of the command, which must have changed nothing."""
+    before = fact(w, words[1], "state")
+    error = json.loads(w.broker.run("task", *words, "-o", "json", status=5).stderr.splitlines()[-1])["error"]
+    equal(fact(w, words[1], "state"), before, "the state of a refused task")
+    return error
+
+
+def skipped(answer):
+    return {row["id"]: row["hold_reason"] for row in answer.get("skipped_tasks", [])}
+
+
+def restarts(w):
+    """Each must leave the same facts: as it is, replayed from the log, and from a checkpoint of rewritten records."""
+    yield "live"
+    w.restart(signal.SIGKILL)
+    yield "from the log"
+    w.broker.run("compact")
+    w.restart(signal.SIGTERM)
+    yield "from the checkpoint"
+
+
+def a_refunded_task_is_retried_only_with_force(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    first, second = (Order(w, CHARGE, REFUND).dies() for _ in range(2))
+    for how in restarts(w):
+        error = refused(w, "retry", first)
+        equal((error["reason"], "--force" in error["text"]), ("compensated", True), how)
+
+    gateway = Gateway(w.broker.url)
+    error = gateway.ask("POST", f"/v1/tasks/{first}/retry", status=409).json["error"]
+    equal((error["reason"], "force=true" in error["text"]), ("compensated", True), "over HTTP")
+    gateway.ask("POST", f"/v1/tasks/{first}/retry?force=true")
+    gateway.stop()
+
+    with hillock.blocking.Client(w.broker.url) as client:
+        equal((client.show(second).compensation, client.show(second).hold_reason), ("done", "compensated"), "a library's record")
+        with raises("WRONG_STATE", "compensation"):
+            client.request("task retry", tasks=[second])
+
+    # The command of 0.5.0 cannot say force, and so it does not open the way past the refund either.
+    with unittest.mock.patch("broker.HILLOCK", release("0.5.0") / "bin/hillock"):
+        w.broker.run("task", "retry", second, "--force")
+    for how in restarts(w):
+        equal([journal(w.client(features=STEPS3), task)[-1].payload for task in (first, second)], [64, 0], f"the Redrives, {how}")
+
+
+def the_state_of_a_compensation_is_shown(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"history": "1h", "failure_history": "1h"})
+    lock = step_entry("Run", "lock")
+    want = {Order(w, CHARGE, SHIP_FAILS, REFUND).dies(): "done",
+            Order(w, CHARGE, SHIP_FAILS, REFUND_FAILS).dies(): "failed",
+            Order(w, CHARGE, SHIP_FAILS, REFUND_FAILS, marked("letter")).dies(): "failed",
+            Order(w, lock, marked("unlock"), SHIP_FAILS).dies(): None,
+            Order(w, CHARGE, step_entry("Wait", "shipped", payload=COMPENSATION)).dies(): None}
+
+    interrupted = Order(w, CHARGE, step_entry("Run", "refund", state="Scheduled", attempt=0, payload=COMPENSATION), marked("letter"))
+    suspend(interrupted.worker, interrupted.ref, ("Run", "refund"))
+    w.broker.run("task", "interrupt", interrupted.id)
+    want[interrupted.id] = "unfinished"
+
+    by_child = Order(w, CHARGE)
+    child = by_child.submit("refund", "refund", compensation=True)
+    equal(fact(w, by_child.dies(), "compensation"), "unfinished", "while the child is open")
+    ends(w, "refund")
+    equal((fact(w, by_child.id, "compensation"), fact(w, child, "hold_reason")), ("failed", None), "after the child's failure")
+    w.broker.run("task", "rerun", child)
+    ends(w, "refund", "Complete")
+    want[by_child.id] = "done"
+
+    for how in restarts(w):
+        equal({row["id"]: row.get("compensation") for row in w.broker.ask("task", "ls", "--queue", "order")}, want, how)
+    for part in "compensation done", "compensation failed":
+        contains(w.broker.run("dlq", "ls"), part)
+
+    w.broker.run("dlq", "purge", "order", "--yes")
+    equal({task: fact(w, task, "compensation") for task in want}, want, "in the history")
+    equal([step.get("is_compensation") for step in fact(w, min(want), "steps")], [None, None, True], "the marks in the history")
+    equal({entry.payload for entry in journal(w.client(features=STEPS2), min(want), for_display=True)}, {0}, "for an older client")
+
+
+def a_redrive_leaves_alone_what_a_retry_could_harm(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    held = {Order(w, CHARGE, REFUND).dies(): "compensated",
+            Order(w, CHARGE).dies("cancelled_after_failure"): "cancelled_after_failure",
+            Order(w, CHARGE, REFUND_FAILS).dies("compensation_unreached"): "compensation_unreached"}
+    free = [Order(w, CHARGE, SHIP_FAILS, REFUND_FAILS).dies(), Order(w, CHARGE).dies("step_unreached")]
+
+    for how in restarts(w):
+        for options in [], ["--rate", 100], ["--code", "PERMANENT"], [f"--id={task}" for task in (*held, *free)]:
+            answer = w.broker.ask("dlq", "redrive", "order", *options)
+            equal((answer["redriven"], answer["skipped"], skipped(answer)), (2, 3, held), f"a redrive with {options}, {how}")
+
+            for task, reason in zip(free, ("", "step_unreached")):
+                Order(w, task=task).dies(reason)
+
+    equal({row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", "--held")}, held, "the list")
+    contains(w.broker.run("dlq", "redrive", "order", "--dry-run", status=None).stderr, f"task {min(held)} stays a dead letter")
+    gateway = Gateway(w.broker.url)
+    would = gateway.ask("POST", "/v1/dlq/order/redrive?dry-run").json
+    equal((would["would"], skipped(would)), (2, held), "a dry run over HTTP")
+    page = gateway.ask("GET", "/v1/dlq?held&limit=2")
+    rest = gateway.ask("GET", f"/v1/dlq?held&limit=2&cursor={page.headers['X-Next-Cursor']}")
+    equal([row["id"] for row in page.json + rest.json], list(held), "two pages")
+    gateway.stop()
+
+    equal(w.client().do("DlqRedrive", tasks=list(held))["count"], 0, "a redrive by an older client")
+    equal(w.broker.ask("task", "retry", *list(held)[1:])["retried"], 2, "retries of those that only a redrive skips")
+
+
+def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w, CHARGE)
+    failed_before, failed_after = order.submit("first"), order.submit("second")
+    ends(w, "ship")
+    order.store(step_entry("Wait", "shipped", payload=COMPENSATION))
+    contains(refused(w, "retry", failed_before)["text"], "may be about to compensate")
+    order.store(REFUND).dies()
+    ends(w, "ship")
+    w.broker.run("dlq", "rm", order.id, "--yes")
+
+    # This parent has only released a lock, and then waits for its child.
+    locker = Order(w)
+    awaited = locker.submit("ship")
+    locker.store(marked("unlock")).store(step_entry("Wait", "shipped", state="Scheduled"))
+    equal((ends(w, "ship"), fact(w, awaited, "hold_reason")), (awaited, None), "a child that its parent counts on")
+    locker.store(step_entry("Wait", "shipped")).dies()
+    equal(fact(w, awaited, "hold_reason"), None, "a child whose parent has failed without a refund")
+    w.broker.run("dlq", "rm", awaited, "--yes")
+
+    for how in restarts(w):
+        for verb in "retry", "rerun":
+            error = refused(w, verb, failed_before)
+            equal((error["reason"], error["subject"]), ("parent_compensated", str(order.id)), f"{verb}, {how}")
+        equal(skipped(w.broker.ask("dlq", "redrive", "ship")), dict.fromkeys((failed_before, failed_after), "parent_compensated"), how)
+
+    contains(w.broker.run("task", "move", failed_after, "--target", "other", status=5).stderr, "child of a task with steps")
+    w.broker.run("task", "retry", failed_before, "--force")
+    w.broker.run("task", "rerun", failed_after, "--force", "--payload", "1")
+
+
+def a_retry_from_a_step_repeats_no_effect_unasked(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    marker = step_entry("Run", "patched:faster", b"true")
+    paid = Order(w, CHARGE, marker, SHIP_FAILS).dies()
+    voided = Order(w, CHARGE_TIMES_OUT, REFUND).dies()
+    removed = Order(w, CHARGE_TIMES_OUT, REFUND_FAILS)
+    w.broker.run("task", "retry", removed.dies())
+    removed.take().dies()
+    long = Order(w, CHARGE)
+    for n in range(300):
+        long.store(step_entry("Sleep", f"rest {n}", b"x" * 2000))
+    long.dies()
+
+    for how in restarts(w):
+        errors = [refused(w, "retry", task, "--from", "charge") for task in (paid, voided, removed.id, long.id)]
+        equal([error["reason"] for error in errors], ["repeats_step", "compensated", "compensated", "repeats_step"], how)
+        equal(errors[0]["subject"], "charge", "the step")
+
+    equal(w.broker.ask("task", "retry", paid, "--from", "patched:faster")["steps"], ["patched:faster", "ship"], "without an effect")
+    equal(w.broker.ask("task", "retry", voided, "--from", "charge", "--force")["steps"], ["charge", "refund"], "with force")
+
+
+def a_retry_from_a_step_does_not_pay_through_an_old_child(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+
+    def settlement(queue):
+        order = Order(w, queue=f"settle.{queue}")
+        child = order.submit("payout", queue)
+        return order.store(SHIP_FAILS).dies(), child
+
+    parent, child = settlement("open")
+    error = refused(w, "retry", parent, "--from", "payout")
+    equal((error["reason"], error["subject"], "still open" in error["text"]), ("repeats_child", str(child), True), "an open child")
+    w.broker.run("task", "retry", parent, "--from", "payout", "--force")
+    equal((fact(w, child, "state"), refused(w, "retry", child)["reason"]), ("cancelled", "child_replaced"), "after the forced retry")
+
+    parent, child = settlement("done")
+    ends(w, "done", "Complete")
+    contains(refused(w, "retry", parent, "--from", "payout")["text"], "is done")
+    equal(refused(w, "rerun", child)["reason"], "repeats_child", "the rerun of a child that is done")
+
+    parent, child = settlement("wired")
+    worker = w.client(features=STEPS3).work("wired")
+    ref = begin(worker)
+    record(worker, ref, step_entry("Run", "wire"))
+    worker.settle("Reject", ref, **{"class": PERMANENT})
+    contains(refused(w, "retry", parent, "--from", "payout")["text"], "has taken steps")
+
+    # A child that was refused outright has had no effect. But it must not run beside its replacement.
+    for words in ["retry", "--from", "payout"], ["rerun"]:
+        parent, child = settlement(words[0])
+        worker = w.client().work(words[0])
+        worker.settle("Reject", worker.ref(), **{"class": PERMANENT})
+        w.broker.run("task", words[0], parent, *words[1:])
+        for how in restarts(w):
+            equal(skipped(w.broker.ask("dlq", "redrive", words[0])), {child: "child_replaced"}, f"after a {words[0]}, {how}")
+
+
+def a_rerun_repeats_no_effect_unasked(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"history": "1h", "failure_history": "1h"})
+    paid, maybe, declined = (Order(w, entry).dies() for entry in (CHARGE, CHARGE_TIMES_OUT, SHIP_FAILS))
+    contains(refused(w, "rerun", paid)["text"], 'step "charge" has had its effect')
+    contains(refused(w, "rerun", maybe, "--payload", "1")["text"], "may have had its effect, and would run again under a new key; if you")
+    w.broker.run("task", "rerun", declined)
+
+    w.broker.run("dlq", "rm", paid, "--yes")
+    equal(refused(w, "rerun", paid)["reason"], "repeats_step", "from the history")
+    gateway = Gateway(w.broker.url)
+    contains(gateway.ask("POST", f"/v1/tasks/{paid}/rerun", status=409).json["error"]["text"], "force=true")
+    gateway.ask("POST", f"/v1/tasks/{paid}/rerun?force=true")
+    gateway.stop()
+
+    with hillock.blocking.Client(w.broker.url) as client:
+        with raises("WRONG_STATE", "new key"):
+            client.rerun(maybe)
+        client.rerun(maybe, force=True)
+
+
+def a_unique_key_has_one_open_run(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    unique = {"dedup": DEDUP["Unique"], "dedup_key": "ann"}
+    first, second = (Order(w, CHARGE, **unique).dies() for _ in range(2))
+    third = w.client().put("order", **unique)
+    for words in ["retry", first], ["retry", first, "--force"], ["retry", first, "--from", "charge", "--force"], ["rerun", first, "--force"]:
+        error = refused(w, *words)
+        equal((error["reason"], error["subject"]), ("unique_key_taken", str(third)), " ".join(map(str, words)))
+
+    # Of three dead letters with a free key, only one comes back.
+    Order(w, task=third).dies()
+    for options in [], ["--rate", 100], ["--code", "PERMANENT"]:
+        equal(w.broker.ask("dlq", "redrive", "order", *options)["redriven"], 1, f"a redrive with {options}")
+        (ready,) = w.broker.ask("task", "ls", "--state", "ready")
+        Order(w, task=ready["id"]).dies()
+
+    # The submission is not applied yet when the retry is proposed.
+    c = w.client()
+    w.broker.process.send_signal(signal.SIGSTOP)
+    c.submit(c.producer, 1, [b"x"], type="order", **unique)
+    c.send("REQUEST", correlation=5, verb=4, tasks=[second])
+    w.broker.process.send_signal(signal.SIGCONT)
+    equal(code(c.expect("REPLY")), "WRONG_STATE", "a retry that a submission has overtaken")
+    for how in restarts(w):
+        equal(len(w.broker.ask("task", "ls", "--state", "ready")), 1, f"the open runs, {how}")
+
+
+def a_message_finds_its_task_by_a_unique_key(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    plain = w.broker.ask("submit", "account", "--unique", "ann")["id"]
+    elsewhere = w.broker.ask("submit", "account", "--unique", "ann", "--queue", "eu")["id"]
+    send = "task", "send", "--type", "account", "deposit", "-p", "1"
+    equal([w.broker.ask(*send, "--unique", "ann", *more)["id"] for more in ([], ["--queue", "eu"])], [plain, elsewhere], "the receivers")
+    contains(w.broker.run(*send, "--unique", "bob", status=2).stderr, "no open task")
+    for more in ["--unique", "ann", "--key", "k"], ["--key", "k", "--queue", "eu"]:
+        w.broker.run(*send, *more, status=1)
+
+    gateway = Gateway(w.broker.url)
+    equal(gateway.ask("POST", "/v1/tasks/send?topic=deposit&type=account&unique=ann", b"1").json["id"], plain, "over HTTP")
+    gateway.stop()
+
+    realm = Realm(w, w.client())
+    anns = w.client(token=realm.tokens["ann"]).put("account", dedup=DEDUP["Unique"], dedup_key="ann")
+    equal(code(realm.ops.ask("TaskSend", type="account", unique_key="ann", name="t")), "NOT_FOUND", "the key of another principal")
+    equal(realm.ops.do("TaskSend", "t", type="account", unique_key="ann", submitter="ann")["count"], anns, "with its name")
+
+
+def a_caller_who_may_not_see_the_steps_learns_no_name(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    task = Order(w, CHARGE).dies()
+    realm = Realm(w, w.client())
+    realm.rule("eve", "*", VERBS["see"])
+    reply = w.client(features=STEPS3, token=realm.tokens["eve"]).ask("TaskRetry", tasks=[task], from_step="charge")
+    equal((code(reply), reply["reason"], reply["subject"] or "", "charge" in reply["text"]), ("WRONG_STATE", "repeats_step", "", False), "eve")
+
+
+def run_now_ends_the_backoff_of_a_step(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w, step_entry("Sleep", "rest", state="Scheduled", ref=HOUR_MS),
+                  step_entry("Run", "charge", b"down", "Scheduled", HOUR_MS, code=TRANSIENT))
+
+    def are_due():
+        return [entry.ref == 0 for entry in journal(w.client(), order.id)]
+
+    # A worker that wakes its task does not say force.
+    suspend(order.worker, order.ref, ("Run", "charge"), delay_ms=HOUR_MS)
+    w.client(features=STEPS3).do("TaskRetry", tasks=[order.id], state=1)
+    equal(are_due(), [False, False], "after a mere wake-up")
+
+    suspend(order.take().worker, order.ref, ("Run", "charge"), delay_ms=HOUR_MS)
+    w.broker.run("task", "run-now", order.id)
+    for how in restarts(w):
+        equal(are_due(), [False, True], how)
+    order.take(step_entry("Run", "charge", b"down", "Scheduled", HOUR_MS, attempt=2, code=TRANSIENT))
+    equal(are_due(), [False, True, False], "the next backoff")
+
+
+def changed_code_reaches_operators(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"flags": HTTP})
+    order = Order(w, CHARGE)
+    for names, want in ("charge", "INVALID_INPUT"), ("\ncard", "INVALID_INPUT"), ("charge\ncard", "OK"), ("charge\ncard", "OK"):
+        equal(code(order.worker.ask("TaskRecord", unreached=names, **lease(order.ref))), want, repr(names))
+    order.worker.settle("Complete", order.ref)
+
+    equal(fact(w, order.id, "unreached_step"), "charge", "the task")
+    equal(scrape(w.broker)['hillock_queue_unreached_steps_total{vnet="default",queue="order"}'], 1, "the metric")
+    contains(w.broker.run("doctor", "--queues", status=None).stdout, "changed code has left out 1 finished step")
+    w.broker.wait_for("has not reached its finished step")
+
+
+def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path) -> None:
+    cluster = Mixed(scratch, release("0.5.0"))
+    cluster.old = {"c"}
+    cluster.start()
+
+    def lead(name):
+        wait_until(lambda: cluster.whole() == name or not cluster.lead(name), f"{name} leads")
+        url = urllib.parse.urlsplit(cluster.url(name))
+        return types.SimpleNamespace(client=lambda **hello: Client(url.port, host=url.hostname, **hello))
+
+    def holds():
+        return {row["id"]: row["hold_reason"] for row in cluster.ask("dlq", "ls", "--held")}
+
+    w = lead("a")
+    Order(w, CHARGE, REFUND).dies()
+    cut = Order(w, CHARGE).dies("cancelled_after_failure")
+    equal(holds(), {cut: "cancelled_after_failure"}, "during the upgrade")
+    lead("c")
+    equal(len(cluster.ask("dlq", "ls")), 2, "the dead letters at the old node")
+
+    cluster.end("c", signal.SIGTERM)
+    cluster.old.clear()
+    cluster.start("c")
+    order = Order(lead("a"), CHARGE)
+    child = order.submit("ship")
+    order.store(REFUND).dies()
+    ends(order.w, "ship")
+
+    cluster.run("checkpoint")
+    cluster.end("b")
+    cluster.wipe("b")
+    cluster.start("b")
+    for name in "bc":
+        lead(name)
+        equal(holds(), {cut: "cancelled_after_failure", order.id: "compensated", child: "parent_compensated"}, f"at {name}")
+
+
+main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
+      the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
+      a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
+      a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
+      changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])
