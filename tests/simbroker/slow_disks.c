@@ -196,7 +196,7 @@ void slow_disks_run(const struct sim_options *options, struct sim_result *result
 
 	/* At the end of a segment, and at its limit of memory, the leader does wait for its disk. */
 	const bool has_limits = fault >= FAULT_FLOOD;
-	x->segment_bytes = has_limits && scene_one_in(&x->scene, 2) ? 256 * KIB : 16384ull * KIB;
+	x->segment_bytes = has_limits && scene_one_in(&x->scene, 2) ? 256ull * KIB : 16384ull * KIB;
 	x->task_bytes = fault == FAULT_FLOOD ? FLOOD_BYTES : 20;
 	x->pause_us = fault == FAULT_FLOOD ? 100 : has_limits ? 3000 : 10000;
 	(void)snprintf(result->options, sizeof result->options, "with --slow-disks: %s, segments of %llu KiB", names[fault],

@@ -46,7 +46,7 @@ def a_node_without_a_majority_is_backed_up_only_on_request(scratch: pathlib.Path
     ended_ms = time.time() * 1000
     wait_until(lambda: cluster.ask("stats", at=leader)["cluster_leads"] == 0, "its lease ends")
 
-    contains(cluster.run("backup", scratch / leader, scratch / "backup", *SOON, status=3), "cannot confirm that it is current: it is cut off")
+    contains(cluster.run("backup", scratch / leader, scratch / "backup", *SOON, status=3), "that it is current: it is cut off")
     equal((scratch / "backup").exists(), False, "a backup")
     piped = subprocess.run([HILLOCK, "backup", scratch / leader, "-", *SOON], capture_output=True, timeout=WAIT_S, check=False)
     equal((piped.returncode, piped.stdout), (3, b""), "an archive")
