@@ -24,7 +24,7 @@
 #include "admin_health.h"
 #include "admin_edit.h"
 #include "admin_permit.h"
-#include "admin_repair.h"
+#include "repair/repair.h"
 #include "admin_steps.h"
 #include "broker/tasks/steps/repairs.h"
 #include "broker/tasks/finished/finished.h"

@@ -35,7 +35,7 @@ struct upkeep {
 		bool running;
 	} sweep;
 	uint32_t edits;           /* requests of admin_edit.c that wait for the log */
-	struct folding *folding;  /* admin_repair.c: the journal that is being read for a repair; NULL = none */
+	struct folding *folding;  /* repair/repair.c: the journal that is being read for a repair; NULL = none */
 	struct rates *rates;      /* broker/capacity/rates.h; NULL until it leads */
 	struct compact_job *compact; /* admin_compact.c; NULL: none is running */
 };

@@ -9,7 +9,7 @@
 #include "admin_edit.h"
 
 #include "admin.h"
-#include "admin_repair.h"
+#include "repair/repair.h"
 #include "broker/blobs/blob_check.h"
 #include "broker/permit/blob.h"
 #include "broker/refusals/refuse.h"

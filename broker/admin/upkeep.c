@@ -1,7 +1,7 @@
 /* broker/admin/upkeep.c: administration as a feature: requests, and what goes on by itself: schedules, redrives, purges, and the end of
  * retentions where nothing else happens. */
 #include "admin.h"
-#include "admin_repair.h"
+#include "repair/repair.h"
 #include "broker/capacity/limit_figures.h"
 #include "broker/capacity/rates.h"
 #include "broker/history/history.h"

@@ -301,9 +301,9 @@ def a_unique_key_has_one_open_run(scratch: pathlib.Path) -> None:
     unique = {"dedup": DEDUP["Unique"], "dedup_key": "ann"}
     first, second = (Order(w, CHARGE, **unique).dies() for _ in range(2))
     third = w.client().put("order", **unique)
-    for words in ["retry", first], ["retry", first, "--force"], ["retry", first, "--from", "charge", "--force"], ["rerun", first, "--force"]:
-        error = refused(w, *words)
-        equal((error["reason"], error["subject"]), ("unique_key_taken", str(third)), " ".join(map(str, words)))
+    for verb, *options in ["retry"], ["retry", "--force"], ["retry", "--from", "charge", "--force"], ["rerun", "--force"]:
+        error = refused(w, verb, first, *options)
+        equal((error["reason"], error["subject"]), ("unique_key_taken", str(third)), f"{verb} {options}")
 
     # Of three dead letters with a free key, only one comes back.
     Order(w, task=third).dies()
@@ -349,7 +349,8 @@ def a_caller_who_may_not_see_the_steps_learns_no_name(scratch: pathlib.Path) -> 
     realm = Realm(w, w.client())
     realm.rule("eve", "*", VERBS["see"])
     reply = w.client(features=STEPS3, token=realm.tokens["eve"]).ask("TaskRetry", tasks=[task], from_step="charge")
-    equal((code(reply), reply["reason"], reply["subject"] or "", "charge" in reply["text"]), ("WRONG_STATE", "repeats_step", "", False), "eve")
+    equal((code(reply), reply["reason"]), ("WRONG_STATE", "repeats_step"), "the refusal")
+    equal((reply["subject"] or "", "charge" in reply["text"]), ("", False), "the name of the step")
 
 
 def run_now_ends_the_backoff_of_a_step(scratch: pathlib.Path) -> None:

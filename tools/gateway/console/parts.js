@@ -7,7 +7,8 @@ export const PAGE = 50;
 const TONES = {
   good: ['done', 'serving', 'served', 'up', 'allow', 'allowed', 'fits', 'active', 'live', 'compensated'],
   busy: ['started', 'leased', 'running', 'leader'],
-  warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked', 'compensation unfinished', 'code changed'],
+  warn: ['paused', 'draining', 'stopping', 'away', 'stuck', 'expired', 'late', 'warning', 'not checked', 'compensation unfinished',
+    'code changed'],
   bad: ['failed', 'dead', 'lost', 'down', 'stalled', 'deny', 'denied', 'no worker', 'blocked', 'disabled', 'urgent', 'offline', 'fails',
     'suspended', 'failing', 'compensation failed'],
 };

@@ -1,9 +1,9 @@
-/* broker/admin/admin_repair.c: see admin_repair.h.
+/* broker/admin/repair/repair.c: see repair.h.
  *
  * A plain retry repeats nothing, so the holds in memory decide it. A reset and a rerun give steps new keys, and need the journal. */
-#include "admin_repair.h"
+#include "repair.h"
 
-#include "admin.h"
+#include "broker/admin/admin.h"
 #include "broker/refusals/refuse.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/steps/repairs.h"

@@ -1,4 +1,4 @@
-/* broker/admin/admin_repair.h: decides whether a retry or a rerun may go ahead without `force`. ADR 95 has the rules.
+/* broker/admin/repair/repair.h: decides whether a retry or a rerun may go ahead without `force`. ADR 95 has the rules.
  *
  * A client without FEATURE_REPAIRS cannot say `force`, so it is refused only what force would not allow either.
  * The caller has checked that the session may control the task. */
