@@ -2,10 +2,12 @@
 
 import dataclasses
 import pathlib
+import re
 
 CASES = pathlib.Path(__file__).resolve().with_name("cases.txt")
 REPEATED = ("before", "journal", "then")
-EXPECTATIONS = ("ran", "end", "result", "unread", "children")
+EXPECTATIONS = ("ran", "end", "result", "reason", "warned", "unread", "children")
+SIGNALS = ("!", "deployed")  # effects that `ran` leaves out
 
 
 @dataclasses.dataclass
@@ -15,7 +17,7 @@ class Case:
     before: list[list[str]] = dataclasses.field(default_factory=list)
     journal: list[list[str]] = dataclasses.field(default_factory=list)
     then: list[list[str]] = dataclasses.field(default_factory=list)
-    expected: dict[str, str] = dataclasses.field(default_factory=lambda: {"ran": "", "end": "done"})
+    expected: dict[str, str] = dataclasses.field(default_factory=lambda: {"ran": "", "end": "done", "warned": ""})
 
 
 def read_cases() -> list[Case]:
@@ -36,3 +38,17 @@ def read_cases() -> list[Case]:
         else:
             raise ValueError(f"{CASES}:{number}: unexpected line: {line}")
     return cases
+
+
+def ran(effects: list[str]) -> str:
+    return " ".join(sorted(effect for effect in effects if effect not in SIGNALS))
+
+
+def warned(log: str, task: int) -> str:
+    """The steps that a worker's log reports as not reached."""
+    return " ".join(sorted(set(re.findall(rf'task {task} \(.*the finished step "(.*?)" was not reached', log))))
+
+
+def deploy(effects_file: pathlib.Path, task: int) -> None:
+    with effects_file.open("a") as file:
+        file.write(f"{task} deployed\n")

@@ -19,7 +19,7 @@ arguments = parser.parse_intermixed_args()
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
 from broker import WAIT_S, Broker, Process, scratch_directory, started  # noqa: E402
-from case_file import Case, read_cases  # noqa: E402
+from case_file import Case, deploy, ran, read_cases, warned  # noqa: E402
 from rules import Client, Table, code, same  # noqa: E402
 from step_entries import NO_DEADLINE, describe, step_entry  # noqa: E402
 from step_requests import OPEN_STATES, STEPS, STEPS2, ask_with_payload, begin, journal, record, send, unread  # noqa: E402
@@ -74,8 +74,9 @@ class Children:
 class Play:
     """One case as one task."""
 
-    def __init__(self, case: Case, client: Client, children: Children) -> None:
+    def __init__(self, case: Case, client: Client, children: Children, effects_file: pathlib.Path) -> None:
         self.case, self.client, self.children = case, client, children
+        self.effects_file = effects_file
         self.task = client.put("spec.Run", payload=encoded(case.program))
         self.stage = "the first delivery"
         self.sent_topics: set[str] = set()
@@ -103,6 +104,8 @@ class Play:
             self.client.do("TaskRetry", tasks=[self.task], from_step=name or None)
         elif action in ("finish", "break"):
             self.children.end(self.children.find(self.task, name), "Complete" if action == "finish" else "Reject", name)
+        elif action == "deploy":
+            deploy(self.effects_file, self.task)
         elif action == "revive":
             self.client.do("TaskRetry", tasks=[self.children.find(self.task, name)])
         elif action == "correct":
@@ -158,11 +161,14 @@ class Play:
         except AssertionError as error:
             self.problems.append(f"{self.stage}: {error}")
 
-    def judge(self, effects: list[str]) -> None:
+    def judge(self, effects: list[str], log: str) -> None:
+        row = self.client.show(self.task)
         end = self.client.state(self.task).lower()
         result = self.client.outcome(self.task)[2] if end == "done" else b""
-        got = {"ran": " ".join(sorted(effect for effect in effects if effect != "!")),
+        got = {"ran": ran(effects),
                "end": end,
+               "reason": f"{row['error_reason']} {row['error_subject']}",
+               "warned": warned(log, self.task),
                "result": json.loads(result) if result.startswith(b'"') else result,
                "unread": str(len(unread(journal(self.client, self.task)))),
                "children": str(list(self.children.submitted.values()).count(self.task))}
@@ -177,10 +183,10 @@ class Play:
         return "".join(f"\n    {line}" for line in lines)
 
 
-def submit(cases: list[Case], port: int, children: Children) -> list[Play]:
+def submit(cases: list[Case], port: int, children: Children, effects_file: pathlib.Path) -> list[Play]:
     """A session with the features of version 0.4.0 writes the journals, before any other task is there for it to take."""
     client = Client(port, features=STEPS2)
-    plays = [Play(case, client, children) for case in cases if case.journal]
+    plays = [Play(case, client, children, effects_file) for case in cases if case.journal]
     with Client(port, features=STEPS).work("spec.Run") as old_worker:
         refs = {ref["task"]: ref for ref in (begin(old_worker) for _ in plays)}
         same(code(old_worker.entries()), "OK")  # it takes no more tasks
@@ -188,7 +194,7 @@ def submit(cases: list[Case], port: int, children: Children) -> list[Play]:
             play.write_journal(old_worker, refs[play.task])
             same(old_worker.settle("Release", refs[play.task])[0], "OK")  # no suspension, so a step may have been cut off
 
-    plays += [Play(case, client, children) for case in cases if not case.journal]
+    plays += [Play(case, client, children, effects_file) for case in cases if not case.journal]
     for play in plays:
         for words in play.case.before:
             play.act(*words)
@@ -216,7 +222,7 @@ def run_kind(name: str, cases: list[Case], scratch: pathlib.Path) -> bool:
     KINDS[name].command(scratch)  # build before connecting, because the clients answer no heartbeats meanwhile
     broker = Broker(scratch / f"{name}.data", heartbeat="30s", session_grace="30s", segment_size="16MiB")
     children = Children(broker.port)
-    plays = submit(possible, broker.port, children)
+    plays = submit(possible, broker.port, children, effects_file)
     worker = KINDS[name].start(scratch, broker.url, effects_file)
 
     waiting = [play.play() for play in plays]
@@ -225,9 +231,10 @@ def run_kind(name: str, cases: list[Case], scratch: pathlib.Path) -> bool:
         waiting = [steps for steps in waiting if next(steps, "ended") is None]
 
     effects = read_effects(effects_file)
+    log = worker.output()
     for play in plays if not waiting else []:
         try:
-            play.judge(effects[play.task])
+            play.judge(effects[play.task], log)
             report = play.report(effects[play.task]) if play.problems else ""
         except AssertionError as error:  # the broker refuses to show the task, which must not hide the other cases
             play.problems.append(str(error))
