@@ -102,6 +102,8 @@ class Play:
             self.client.do("TaskCancel", tasks=[self.task], tree=action == "cancel-tree")
         elif action in ("retry", "reset"):
             self.client.do("TaskRetry", tasks=[self.task], from_step=name or None)
+        elif action == "force":
+            self.client.do("TaskRetry", tasks=[self.task], force=True)
         elif action in ("finish", "break"):
             self.children.end(self.children.find(self.task, name), "Complete" if action == "finish" else "Reject", name)
         elif action == "deploy":
