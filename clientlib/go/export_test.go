@@ -58,6 +58,18 @@ func (t TestTask[Out]) Retry(fromStep string) {
 	}
 }
 
+// Force is a plain Retry with the option force.
+func (t TestTask[Out]) Force() {
+	t.Retry("")
+	t.task.entries[len(t.task.entries)-1].Flags = wire.StepFlagForced
+}
+
+// CauseOf returns the reason and the subject that a worker would report for the error.
+func CauseOf(err error) string {
+	cause := causeOf(err)
+	return cause.Reason + " " + cause.Subject
+}
+
 // Rerun is Retry with another input. If the task has succeeded, it adds a task with a new id instead, for which no step waits.
 func (t TestTask[Out]) Rerun(input Raw, fromStep string) {
 	if old, w := t.task, t.task.worker; old.end.State == wire.TaskStateDone {

@@ -83,7 +83,8 @@ func defaultStepBackoff(failures int) time.Duration {
 //
 // Every kind of step can also return ErrSuspended, or an error that matches ErrCancelled. After the task has been cancelled, running
 // attempts finish, and the next step of each goroutine returns the latter. Use Job.Compensation for the steps that undo the work.
-// Without it, the steps that follow a cancellation run as usual. So do those that follow a failure, except for Sleep, Receive and Race.
+// Without it, the steps that follow a cancellation run as usual. If the cancelled step had followed a failure, it may have been a refund.
+// The task then becomes a dead letter, so that you can finish it with a retry.
 func Step[T any](ctx context.Context, job *Job, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
 	o := stepOptions{maxAttempts: 5}
 	for _, option := range options {
@@ -138,6 +139,9 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 			if err := s.wait(ctx, &stepWait{state: state}); err != nil || state.outcome != nil {
 				return err
 			}
+		}
+		if err := s.awaitUnreached(ctx, state); err != nil || state.outcome != nil {
+			return err
 		}
 		if err := s.admitAttempt(ctx, state); err != nil || state.outcome != nil {
 			return err
@@ -374,7 +378,12 @@ func decodeStep[T any](s *steps, name, what string, entry *wire.Step) (value T, 
 	if bad := (undecodable{}); errors.As(err, &bad) {
 		unfit := misfit("step %q: cannot decode %s: %v", name, what, bad.error)
 		if entry.Kind == wire.StepKindMessage {
-			unfit = unfit.blame("message_undecodable", name)
+			return *new(T), unfit.blame("message_undecodable", name)
+		}
+		if s.isDryRun {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.refuse(unfit)
 		}
 		return *new(T), unfit
 	} else if err != nil {

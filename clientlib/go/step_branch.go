@@ -65,7 +65,8 @@ func (l *lateTasks) take(task uint64) (by time.Duration, found bool) {
 // Hold keeps the task in the worker until you call release, even if all its steps wait. Call it before you start a goroutine that does slow
 // work outside of steps, and release it before that goroutine's next step. Without it, such a branch costs a replay.
 //
-// After a cancellation, it keeps errors from the other goroutines for up to 8 s. It does not keep the task in a worker that is stopping.
+// After a cancellation, it keeps errors from the other goroutines for up to 8 s. In a replay, it gives the goroutine up to 5 minutes to
+// reach its stored steps before the task is stopped for missing them. It does not keep the task in a worker that is stopping.
 func (j *Job) Hold() (release func()) {
 	s, err := j.openSteps("")
 	if err != nil { // this job is never suspended
@@ -117,6 +118,8 @@ func (s *steps) growth() time.Duration { return 1 << min(s.job.Attempt()-1, 20) 
 // patience returns how long all steps must have been at rest before endRest.
 func (s *steps) patience() time.Duration {
 	switch {
+	case s.nextTurn().awaitsUnreached():
+		return s.patienceForUnreached()
 	case len(s.held) > 0 && s.cancelling:
 		return s.errorPatience()
 	case len(s.held) > 0 || s.handingOver || (!s.wasLate && !s.isOverdue()):

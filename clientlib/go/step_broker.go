@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -150,6 +151,23 @@ func (b *brokerJournal) hasSteps2() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hasSteps2()
+}
+
+func (b *brokerJournal) storesMarks() bool {
+	c := b.job.client()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.welcome.Features&wire.FeatureSteps3 != 0
+}
+
+func (b *brokerJournal) warnOfUnreached(finished, starting string) {
+	job, c := b.job, b.job.client()
+	c.log.Warn(fmt.Sprintf("hillock: task %d (%s): %s", job.ID(), job.Type(), unreachedWarning(finished, starting)), job.logAttributes()...)
+
+	if b.storesMarks() {
+		m := job.underLease(wire.Request{Verb: wire.VerbTaskRecord, Unreached: finished + "\n" + starting})
+		_, _ = c.askSteps(job.Context(), m) // the broker's copy of the warning is not worth a failure
+	}
 }
 
 func (b *brokerJournal) hasYielded() bool {

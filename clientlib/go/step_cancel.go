@@ -1,6 +1,6 @@
 // Which steps a cancellation ends, and when the handler gets their errors (rule 4 of "How a library replays" in the protocol).
 //
-//  1. Unless the handler marks its compensation, the errors that it has got show whether it is compensating.
+//  1. Unless the handler marks its compensation, the steps that follow the first cancelled one run as usual.
 //  2. So errors are held back while the task is being cancelled, until every branch has come to its next step. Otherwise the error of one
 //     branch would let the others go on.
 
@@ -8,67 +8,64 @@ package hillock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
 )
 
-// Without a mark, a loop that catches failures looks like a compensation. These limits make sure that it stops.
-const (
-	compensationSteps = 5  // a failure is forgotten after so many steps in a row have succeeded before a Cancel
-	sparedMax         = 20 // failures delay a Cancel by so many steps, plus one for each step that may need undoing
-	undoableMax       = 30 // more of those do not count, so that a long loop stops too
-)
-
 // cancellation is the part of steps that belongs to this file.
 type cancellation struct {
 	marked bool // the handler has called Job.Compensation
 
-	failed       bool // the handler has got a failure, which is not forgotten yet
+	gotFailure   bool // the handler has got the error of a step, of a child or of a message
 	gotCancelled bool // the handler has got a cancellation
 	firstCancel  int  // with gotCancelled: the position of the first Cancelled entry
 
-	// With failed: the pattern of the step that returned the first failure. Later ones may belong to a compensation, which can loop too.
-	failedPattern string
-
-	successesSinceFailure int
-	sparedSteps           int // those that have ended after both a failure and the Cancel in force
-	successes             int // of all other steps
-	undoable              int // those successes that precede the latest failure
-
-	failedIn       string // the goroutine that has got the first failure, or ""
-	parallel       bool   // steps have overlapped, or one has followed that failure in another goroutine
-	cancelCameLate bool   // that failure was not held back, because the Cancel was read after it
+	// The first step that was cancelled after a failure. Without a mark, nothing tells whether it was a compensation.
+	inDoubt *stepState
 
 	held     map[*heldCall]struct{}
 	expected []*stepState // see missesFinishedStep; nil until it is first called
 }
 
-// turn is the order in which held calls go on.
+// turn is the order in which held calls go on. Failures and markers precede cancellations, so that the steps behind them are cancelled
+// too. A task is warned about or stopped late, because each of the earlier turns can lead a branch to the step that is missed.
 type turn uint8
 
 const (
 	turnOfOwedAttempts turn = iota
 	turnOfFailures
+	turnOfMarkers
 	turnOfCancellations
+	turnOfWarning
+	turnOfStop
 	turnOfContinue
 )
+
+func (t turn) awaitsUnreached() bool {
+	return t == turnOfMarkers || t == turnOfWarning || t == turnOfStop
+}
 
 // heldCall waits until all other steps are at rest.
 type heldCall struct {
 	turn     turn
 	position int // of the entry that has caused its error
 	released wakeup
+	isDue    bool // it was released because its turn has come
+
+	stopping <-chan struct{} // ends the wait too; it can be nil
 }
 
 // Compensation returns a context for the steps that undo the task's work, such as a refund. Call it at the top of the handler.
 //
 // From this call on, a cancellation of the task ends every step that has another context, and never one that has this context or one
 // derived from it. `hillock task cancel --tree` leaves out the children that you submit with it.
+//
+// Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
 //
 // The context has the values of ctx, but ends only with the job. So the first error of an errgroup does not end it.
 func (j *Job) Compensation(ctx context.Context) context.Context {
@@ -98,48 +95,6 @@ func (c *compensationContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// isOpenEnded reports whether a step of this kind can wait for any length of time with no work going on.
-func isOpenEnded(kind wire.StepKind) bool {
-	return kind == wire.StepKindSleep || kind == wire.StepKindReceive || kind == wire.StepKindRace
-}
-
-var numberOrUUID = regexp.MustCompile(`[0-9a-fA-F-]{32,}|[0-9]+`)
-
-// patternOf returns a name without its numbers and UUIDs. It is the same in each round of a loop.
-func patternOf(name string) string { return numberOrUUID.ReplaceAllLiteralString(name, "0") }
-
-// repeatsFailedStep reports whether a step is the next round of a loop that has caught the failure.
-func (s *steps) repeatsFailedStep(name string) bool {
-	return s.failed && patternOf(name) == s.failedPattern
-}
-
-// noteOutcome is called before the handler gets an outcome other than Cancelled.
-func (s *steps) noteOutcome(state *stepState) {
-	isDone := state.outcome.State == wire.TaskStateDone
-	underThisCancel := state.afterCancel && state.ended > s.redrivenAt
-	if s.failed && underThisCancel {
-		s.sparedSteps++
-	} else if isDone {
-		s.successes++
-	}
-
-	if isDone && !state.afterCancel {
-		s.successesSinceFailure++
-	}
-	if s.hasMovedOn(state) {
-		s.failed = false
-	}
-}
-
-// hasMovedOn reports whether the outcome of this step shows that the handler does not compensate for its failure.
-func (s *steps) hasMovedOn(state *stepState) bool {
-	if isOpenEnded(state.kind) {
-		return s.active == 1
-	}
-	isLoop := s.successesSinceFailure >= compensationSteps || s.repeatsFailedStep(state.name)
-	return state.outcome.State == wire.TaskStateDone && !s.parallel && isLoop
-}
-
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
 func (s *steps) mustCancel(state *stepState) bool {
 	switch {
@@ -148,10 +103,7 @@ func (s *steps) mustCancel(state *stepState) bool {
 	case s.marked:
 		state.spared = state.compensation
 	default:
-		mayCompensate := s.failed && s.sparedSteps < sparedMax+min(s.undoable, undoableMax)
-		followsFailure := mayCompensate && !isOpenEnded(state.kind) && !s.repeatsFailedStep(state.name)
-		followsCancellation := s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
-		state.spared = followsFailure || followsCancellation
+		state.spared = s.gotCancelled && !state.wasScheduledBefore(s.firstCancel)
 	}
 	return !state.spared && !state.owed
 }
@@ -165,20 +117,17 @@ func (s *steps) mayBeCancelled(state *stepState) bool {
 	return s.cancelling && (s.cancelledAt == 0 || state.wasScheduledBefore(s.cancelledAt))
 }
 
-// noteParallelCall looks for signs of a second branch when a step is called. Naming a goroutine is slow, so it needs a failure first.
-func (s *steps) noteParallelCall() {
-	s.parallel = s.parallel || s.active > 1 || (s.failedIn != "" && s.failedIn != goroutineName())
-}
-
-// needsReplay reports whether it is unknown which branches are compensating. A replay finds that out, because it holds the failure back.
-func (s *steps) needsReplay() bool { return s.cancelCameLate && s.parallel }
-
-// cancelled returns the error for a Cancelled outcome at this position.
-func (s *steps) cancelled(ctx context.Context, name string, position int) error {
+// cancelled returns the error for a Cancelled outcome.
+func (s *steps) cancelled(ctx context.Context, state *stepState, followsFailure bool) error {
+	name, position := state.name, state.ended
 	if s.cancelling {
 		if err := s.holdBack(ctx, name, turnOfCancellations, position); err != nil {
 			return err
 		}
+	}
+
+	if followsFailure && !s.marked {
+		s.inDoubt = orDefault(s.inDoubt, state)
 	}
 
 	s.gotCancelled = true
@@ -190,6 +139,25 @@ func (s *steps) cancelled(ctx context.Context, name string, position int) error 
 	return &Error{Code: ErrCancelled, Message: fmt.Sprintf("the task was cancelled at step %q", name), origin: fromJournal}
 }
 
+// doubt returns the error that asks an operator to look at the step in doubt, if the handler has only passed on a stored error.
+func (s *steps) doubt(err error) *Error {
+	if s.inDoubt == nil || !isFromJournal(err) {
+		return nil
+	}
+
+	remedy := "a retry from this step runs it and all later steps"
+	if slices.Contains(s.redrivable, s.inDoubt) {
+		remedy = "a retry runs all remaining steps"
+	}
+	return stopAt(s.inDoubt.name, "cancelled_after_failure", "the task was cancelled here after the function had caught a failure, "+
+		"so this step may be a compensation that has not run; %s", remedy)
+}
+
+// isFromJournal reports whether err is a cancellation or a failure that every replay would return again, or wraps one.
+func isFromJournal(err error) bool {
+	return errors.Is(err, ErrCancelled) || causeOf(err).Reason != ""
+}
+
 // failure returns the error of a finished step once the handler may get it. It is called without s.mu.
 func (s *steps) failure(ctx context.Context, name string, err error) error {
 	s.mu.Lock()
@@ -197,7 +165,7 @@ func (s *steps) failure(ctx context.Context, name string, err error) error {
 	if refused := s.holdBackFailure(ctx, name); refused != nil {
 		return refused
 	}
-	s.noteFailure(name)
+	s.gotFailure = true
 	return err
 }
 
@@ -211,18 +179,12 @@ func (s *steps) holdBackFailure(ctx context.Context, name string) error {
 	return s.holdBack(ctx, name, turnOfFailures, s.states[name].ended)
 }
 
-func (s *steps) noteFailure(name string) {
-	s.successesSinceFailure, s.undoable = 0, s.successes
-	if !s.failed {
-		s.failed, s.failedPattern = true, patternOf(name)
-	}
-	if s.failedIn == "" {
-		s.failedIn = goroutineName()
-	}
-}
-
 // holdBack releases s.mu until it is the caller's turn, or ctx has ended. It fails only if all steps are refused.
 func (s *steps) holdBack(ctx context.Context, name string, turn turn, position int) error {
+	return s.hold(ctx, name, &heldCall{turn: turn, position: position})
+}
+
+func (s *steps) hold(ctx context.Context, name string, call *heldCall) error {
 	if err := s.refusal(); err != nil {
 		return err
 	}
@@ -230,13 +192,14 @@ func (s *steps) holdBack(ctx context.Context, name string, turn turn, position i
 		s.held = map[*heldCall]struct{}{}
 	}
 
-	call := &heldCall{turn, position, newWakeup()}
+	call.released = newWakeup()
 	s.held[call] = struct{}{}
 	s.waiting++
 	s.rest(name)
 	s.unlocked(func() {
 		select {
 		case <-call.released:
+		case <-call.stopping:
 		case <-ctx.Done():
 		case <-s.job.Context().Done():
 		}
@@ -246,18 +209,24 @@ func (s *steps) holdBack(ctx context.Context, name string, turn turn, position i
 	return s.refusal()
 }
 
-// releaseNextTurn lets the held calls go on whose turn comes first.
-func (s *steps) releaseNextTurn() {
-	for first := s.firstHeld(); s.cancelling && s.missesFinishedStep(first); {
-		s.expected = s.expected[1:] // the handler may no longer have that step, so later errors do not wait for it again
-	}
-
+func (s *steps) nextTurn() turn {
 	next := turnOfContinue
 	for call := range s.held {
 		next = min(next, call.turn)
 	}
+	return next
+}
+
+// releaseNextTurn lets the held calls go on whose turn comes first.
+func (s *steps) releaseNextTurn() {
+	next := s.nextTurn()
+	for first := s.firstHeld(); s.cancelling && !next.awaitsUnreached() && s.missesFinishedStep(first); {
+		s.expected = s.expected[1:] // the handler may no longer have that step, so later errors do not wait for it again
+	}
+
 	for call := range s.held {
 		if call.turn == next {
+			call.isDue = true
 			call.released.fire()
 			delete(s.held, call)
 		}

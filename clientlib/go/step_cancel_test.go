@@ -89,7 +89,7 @@ func TestStepsInAGroupAreCancelled(t *testing.T) {
 			same(t, ran.String(), "charge refund")
 		})
 
-		t.Run(fmt.Sprint("the_refund_after_a_failure_goes_on_marked_", marks), func(t *testing.T) {
+		t.Run(fmt.Sprint("the_refund_after_a_failure_goes_on_or_is_reported_marked_", marks), func(t *testing.T) {
 			var ran effects
 			running, gate := make(chan *Job, 1), make(chan struct{})
 			task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
@@ -104,8 +104,13 @@ func TestStepsInAGroupAreCancelled(t *testing.T) {
 			succeeds(t, task.Cancel(ctx, ""))
 			close(gate)
 
-			failsWith(t, errorOf(t, task), "dead letter", "no stock")
-			same(t, ran.String(), "release refund")
+			if marks {
+				failsWith(t, errorOf(t, task), "dead letter", "no stock")
+				same(t, ran.String(), "release refund")
+			} else {
+				failsWith(t, errorOf(t, task), "dead letter", `step "refund"`, "a retry runs all remaining steps")
+				same(t, ran.String(), "release")
+			}
 		})
 	}
 
@@ -178,10 +183,10 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 	ctx := testContext(t)
 
 	// The sibling is cancelled after the refund's first entry, and gets that error before the refund is called again.
-	t.Run("a_refund_that_is_being_retried_outlasts_the_cancellation_of_an_abandoned_wait", func(t *testing.T) {
+	t.Run("a_marked_refund_that_is_being_retried_outlasts_the_cancellation_of_an_abandoned_wait", func(t *testing.T) {
 		refunds := 0
 		w, task := startTestRun(t, func(ctx context.Context, job *Job) (none, error) {
-			sibling := make(chan struct{})
+			undo, sibling := job.Compensation(ctx), make(chan struct{})
 			err := inParallel(ctx, func(ctx context.Context) error {
 				defer close(sibling)
 				_ = waitingBranch(job, "approval")(ctx)
@@ -193,7 +198,7 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 				}
 				return err
 			})
-			_, refundErr := Step(ctx, job, "refund", func(context.Context) (none, error) {
+			_, refundErr := Step(undo, job, "refund", func(context.Context) (none, error) {
 				if refunds++; refunds == 1 {
 					return none{}, RetryAfter(errors.New("busy"), day)
 				}
@@ -226,7 +231,7 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 		},
 	} {
 		fail := fail
-		t.Run("a_refund_follows_the_error_of_a_"+name, func(t *testing.T) {
+		t.Run("a_cancelled_refund_is_reported_after_the_error_of_a_"+name, func(t *testing.T) {
 			var ran effects
 			var task TestTask[none]
 			broken := Define[none, int]("broken")
@@ -241,7 +246,7 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 			succeeds(t, task.Send("text", "no number"))
 
 			_, err := task.Result(ctx)
-			same(t, []any{err != nil, errors.Is(err, ErrCancelled), ran.String()}, []any{true, false, "refund"})
+			same(t, []string{CauseOf(err), ran.String()}, []string{"cancelled_after_failure refund", ""})
 		})
 	}
 
@@ -263,9 +268,9 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 		same(t, ran.String(), "check")
 	})
 
-	for name, compensates := range map[string]bool{"marked": false, "unmarked": false, "after_a_failure": true} {
-		name, compensates := name, compensates
-		t.Run("a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it_"+name, func(t *testing.T) {
+	for _, name := range []string{"marked", "unmarked", "after_a_failure"} {
+		name := name
+		t.Run("a_child_that_was_cut_off_is_no_compensation_"+name, func(t *testing.T) {
 			kind := Define[none, none]("child")
 			w, task := startTestRun(t, func(ctx context.Context, job *Job) (none, error) {
 				if _, _ = Carried(job, 0); name == "marked" {
@@ -285,7 +290,7 @@ func TestStepsOfACancelledTaskInATestWorker(t *testing.T) {
 			succeeds(t, task.Cancel())
 			got(task.Result(ctx))(t)
 			children, _ := task.Children()
-			same(t, children[0].IsCompensation(), compensates)
+			same(t, children[0].IsCompensation(), false)
 		})
 	}
 

@@ -36,7 +36,7 @@ func readSharedCases(t *testing.T) (cases []sharedCase) {
 			continue
 		case "case":
 			cases = append(cases, sharedCase{})
-		case "program", "before", "journal", "then", "ran", "end", "result", "unread", "children":
+		case "program", "before", "journal", "then", "ran", "end", "result", "reason", "warned", "unread", "children":
 		default:
 			t.Fatalf("unknown line %q", line)
 		}
@@ -120,6 +120,10 @@ func (r *caseRun) act(action string) {
 		}
 	case "retry":
 		r.task.Retry("")
+	case "force":
+		r.task.Force()
+	case "deploy":
+		r.must(r.Record(r.task.ID, interpreter.DeployEffect))
 	case "reset":
 		r.task.Retry(words[1])
 	case "finish", "break":
@@ -163,7 +167,9 @@ func (r *caseRun) run(c sharedCase) {
 }
 
 func (r *caseRun) check(ctx context.Context, c sharedCase) {
-	ran := slices.DeleteFunc(r.effects, func(effect string) bool { return effect == interpreter.CancelEffect })
+	ran := slices.DeleteFunc(r.effects, func(effect string) bool {
+		return effect == interpreter.CancelEffect || effect == interpreter.DeployEffect
+	})
 	expected := strings.Fields(c.text("ran"))
 	slices.Sort(ran)
 	slices.Sort(expected)
@@ -174,9 +180,17 @@ func (r *caseRun) check(ctx context.Context, c sharedCase) {
 	}
 	r.expect("end", r.task.EndState(), c.text("end"))
 
-	result, _ := r.task.Result(ctx)
+	var warned []string
+	for _, warning := range r.task.Warnings() {
+		warned = append(warned, strings.Split(warning, `"`)[3])
+	}
+	slices.Sort(warned)
+	r.expect("warned", strings.Join(slices.Compact(warned), " "), c.text("warned"))
+
+	result, err := r.task.Result(ctx)
 	children, _ := r.task.Children()
-	for key, actual := range map[string]any{"result": result, "unread": r.task.Unread(), "children": len(children)} {
+	observed := map[string]any{"result": result, "reason": hillock.CauseOf(err), "unread": r.task.Unread(), "children": len(children)}
+	for key, actual := range observed {
 		if c[key] != nil {
 			r.expect(key, actual, c.text(key))
 		}

@@ -109,7 +109,7 @@ func (c Child[Out]) Result() (output Out, err error) {
 	if output, err = c.resultOf(end); err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.noteFailure(s.children[c.ID].returnedBy) // returnChild has held it back
+		s.gotFailure = true // returnChild has held it back
 	}
 	return output, err
 }
@@ -259,14 +259,14 @@ func (s *steps) returnChildren(name string, outcome *wire.Step, ids []uint64) ([
 		if ends[i] = s.countedEnd(outcome, id); ends[i] == nil {
 			return nil, s.otherChildren(name)
 		}
-		s.children[id].returned, s.children[id].returnedBy = ends[i], name
+		s.children[id].returned = ends[i]
 	}
 	return ends, nil
 }
 
 // returnChild keeps the end of a child that has won for Child.Result. That method cannot wait, so a failure is held back here.
 func (s *steps) returnChild(ctx context.Context, name string, end *childEnd) error {
-	s.children[end.Ref].returned, s.children[end.Ref].returnedBy = end, name
+	s.children[end.Ref].returned = end
 	if end.succeeded() {
 		return nil
 	}
@@ -274,5 +274,5 @@ func (s *steps) returnChild(ctx context.Context, name string, end *childEnd) err
 }
 
 func (s *steps) otherChildren(name string) error {
-	return s.misuse(name, "it has waited for other children before; give the new step another name")
+	return s.misuse(name, "it has waited for other children before; %s", guardAdvice)
 }

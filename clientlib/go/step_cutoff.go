@@ -5,11 +5,7 @@
 
 package hillock
 
-import (
-	"context"
-
-	"hillock.invalid/hillock/internal/wire"
-)
+import "context"
 
 // cutOff is the part of steps that belongs to this file.
 type cutOff struct {
@@ -19,8 +15,7 @@ type cutOff struct {
 
 // awaitOwedAttempt decides whether a step that has just been called is owed an attempt.
 func (s *steps) awaitOwedAttempt(ctx context.Context, state *stepState) error {
-	hasAttempts := state.kind == wire.StepKindRun || state.kind == wire.StepKindChild
-	if !s.mayBeCutOff || !hasAttempts || state.deadline.After(s.now()) {
+	if !s.mayBeCutOff || !state.hasAttempts() || state.deadline.After(s.now()) {
 		return nil
 	}
 

@@ -35,7 +35,7 @@ func (s *steps) workerIsStopping() bool {
 
 // mustPause reports whether a step that has no outcome must wait for the end of the delivery.
 func (s *steps) mustPause(state *stepState) bool {
-	if !s.handingOver && (s.workerIsStopping() || s.needsReplay()) {
+	if !s.handingOver && s.workerIsStopping() {
 		s.handingOver = true
 		s.wakeAll()
 	}

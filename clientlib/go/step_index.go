@@ -4,6 +4,7 @@
 package hillock
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,8 @@ type stepState struct {
 	scheduled int        // the position of its first Scheduled entry, or 0
 	ended     int        // the position of its outcome, or 0
 
-	afterCancel bool // a Cancel was in force when it ended
+	isMarked bool // one of its entries is marked as compensation
+	excused  bool // it is a compensation that an operator has let the task go past, so no replay has to reach it
 
 	deadline time.Time // of its wait; zero for none
 	failures int       // of a Run
@@ -31,9 +33,14 @@ type stepState struct {
 
 	// These describe the call of the step in this delivery.
 	used         bool
+	isNew        bool // no earlier delivery has left an entry for it
 	compensation bool // its context comes from Job.Compensation
 	owed         bool // it may have been cut off, and has had no attempt since
 	spared       bool // the cancellation has been found not to end it
+}
+
+func (state *stepState) hasAttempts() bool {
+	return state.kind == wire.StepKindRun || state.kind == wire.StepKindChild
 }
 
 // mayWaitForChildren is all that the journal says about the children of a step.
@@ -56,10 +63,9 @@ func (e *childEnd) succeeded() bool {
 
 // childHistory exists once a child has ended for the first time.
 type childHistory struct {
-	ends       []*childEnd
-	reopened   bool      // a ChildRetry follows the last end
-	returned   *childEnd // what a wait of this delivery has returned, for Child.Result
-	returnedBy string    // the name of that wait
+	ends     []*childEnd
+	reopened bool      // a ChildRetry follows the last end
+	returned *childEnd // what a wait of this delivery has returned, for Child.Result
 }
 
 func (h *childHistory) latest() *childEnd { return h.ends[len(h.ends)-1] }
@@ -74,13 +80,17 @@ type journalIndex struct {
 
 	continued  *wire.Step        // the Continue with which the journal starts, or nil
 	generation uint64            // of the task
-	resetIn    map[string]uint64 // the generation of the latest Reset that has removed the step when it was Done
+	keys       map[string]uint64 // the generation in the key of each step that does not have that of otherKeys
+	otherKeys  uint64
+
+	// The marked steps that a replay must reach before it goes forward, and where each began. One that a Redrive has removed is still
+	// here, because a refund that has failed may have had its effect.
+	compensations map[string]int
 
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
 	cancelledAt int          // the position of the first Cancelled entry after that Cancel, or 0
-	redrivenAt  int          // the position at the last Redrive
 	redrivable  []*stepState // they have failed or were cancelled, and no other step has begun since
 	received    []*stepState // the same for those that have taken a message
 	waitedAt    uint64       // the arrivals before the last outcome of a Wait, or of a Race that a child has won
@@ -89,7 +99,7 @@ type journalIndex struct {
 
 func newJournalIndex() journalIndex {
 	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
-		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, resetIn: map[string]uint64{}}
+		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, keys: map[string]uint64{}, compensations: map[string]int{}}
 }
 
 func stepEntry(state wire.TaskState, ref uint64) wire.Step {
@@ -116,10 +126,20 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 	case wire.StepKindCancel:
 		x.cancelling, x.hadCancel = true, true
 	case wire.StepKindRedrive:
+		if entry.Flags&wire.StepFlagForced != 0 {
+			x.excuseCompensations()
+		}
 		x.redrive()
 	case wire.StepKindReset:
 		x.reset(entry.Name, entry.Ref)
 	}
+}
+
+func (x *journalIndex) excuseCompensations() {
+	for _, state := range x.states {
+		state.excused = state.isMarked
+	}
+	clear(x.compensations)
 }
 
 func (x *journalIndex) redrive() {
@@ -137,33 +157,56 @@ func (x *journalIndex) redrive() {
 		}
 	}
 	x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
-	x.redrivenAt = x.position
 }
 
 func (x *journalIndex) reset(name string, generation uint64) {
 	x.generation = generation
 	from := x.states[name]
+
+	first := orDefault(x.compensations[name], orZero(from).began)
+	maps.DeleteFunc(x.compensations, func(_ string, began int) bool { return first > 0 && began >= first })
+
+	removesRefund := false
 	for _, state := range x.states {
 		isLater := from != nil && state.began >= from.began
 		if !isLater && state.kind != wire.StepKindClose {
 			continue
 		}
-		if state.outcome != nil && state.outcome.State == wire.TaskStateDone {
-			x.resetIn[state.name] = generation
+
+		if orZero(state.outcome).State == wire.TaskStateDone {
+			x.keys[state.name] = generation
+			removesRefund = removesRefund || (state.isMarked && state.hasAttempts())
 		}
 		delete(x.states, state.name)
+		delete(x.compensations, state.name)
 	}
+
+	if removesRefund {
+		x.renewKeys()
+	}
+}
+
+// renewKeys leaves only the stored steps their keys. A refund may have voided that of a step which has failed, or was cut off.
+func (x *journalIndex) renewKeys() {
+	kept := map[string]uint64{}
+	for name := range x.states {
+		kept[name] = x.keyGeneration(name)
+	}
+	x.keys, x.otherKeys = kept, x.generation
 }
 
 // keyGeneration returns the generation in the key of a step, or 0 if the key has none.
 func (x *journalIndex) keyGeneration(name string) uint64 {
-	return max(orZero(x.continued).Ref, x.resetIn[name])
+	if generation, found := x.keys[name]; found {
+		return generation
+	}
+	return x.otherKeys
 }
 
 // addEarlier adds an entry that an earlier delivery has stored.
 func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
 	if entry.Kind == wire.StepKindContinue {
-		x.continued, x.generation = entry, entry.Ref
+		x.continued, x.generation, x.otherKeys = entry, entry.Ref, entry.Ref
 		return
 	}
 
@@ -171,10 +214,17 @@ func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
 	if state == nil {
 		state = &stepState{name: entry.Name, kind: entry.Kind}
 		x.states[entry.Name] = state
-	} else if state.outcome != nil || (state.kind == wire.StepKindRun && isListing(entry)) {
-		return
 	}
-	x.add(state, entry, now)
+
+	addsNothing := state.outcome != nil || (state.began > 0 && state.kind == wire.StepKindRun && isListing(entry))
+	if !addsNothing {
+		x.add(state, entry, now)
+	}
+
+	if entry.Flags&wire.StepFlagCompensation != 0 {
+		state.isMarked, state.excused = true, false
+		x.compensations[state.name] = orDefault(x.compensations[state.name], state.began)
+	}
 }
 
 // isListing reports whether the entry of a Run only says that the step is in progress.
@@ -208,7 +258,7 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 		x.redrivable = append(x.redrivable, state)
 	}
 
-	state.outcome, state.ended, state.afterCancel = entry, x.position, x.cancelling
+	state.outcome, state.ended = entry, x.position
 	childHasWon := state.kind == wire.StepKindRace && entry.State == wire.TaskStateDone && !takesMessage(entry)
 	if state.kind == wire.StepKindWait || childHasWon {
 		x.waitedAt = x.arrivals

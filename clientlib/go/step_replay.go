@@ -42,6 +42,10 @@ type journal interface {
 	showRunning(names string)
 	// hasSteps2 reports whether the broker has that feature. It may be called with steps.mu.
 	hasSteps2() bool
+	// storesMarks reports whether the broker stores which steps are compensation. It may be called with steps.mu.
+	storesMarks() bool
+	// warnOfUnreached tells operators that a new step starts although a finished one was not reached.
+	warnOfUnreached(finished, starting string)
 	// hasYielded reports whether any delivery of the task has yielded an item. It may be called with steps.mu.
 	hasYielded() bool
 	// stop ends the job's context.
@@ -61,8 +65,11 @@ type steps struct {
 	journal journal
 	now     func() time.Time
 
+	isDryRun bool // the delivery only checks the handler against a saved journal, so no step may do its work
+
 	reading sync.Mutex // held during a read, and taken before mu
 	listing sync.Mutex // the same for listOthers
+	marking sync.Mutex // the same for the write of a version marker
 
 	mu sync.Mutex
 	journalIndex
@@ -82,6 +89,7 @@ type steps struct {
 	branches
 	cancellation
 	cutOff
+	changedCode
 	handOver
 	runningSteps
 
@@ -135,31 +143,49 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 	}
 	defer s.leave()
 
+	followsFailure := s.gotFailure
 	state, err := s.claim(ctx, kind, name, nameMax)
-	if err == nil && state.outcome == nil {
-		err = s.awaitOwedAttempt(ctx, state)
-	}
-	if err == nil && state.outcome == nil {
-		err = s.admit(ctx, state)
-	}
-	switch {
-	case err != nil || state.outcome != nil:
-	case ctx.Err() != nil:
-		err = s.interrupted(ctx, state)
-	default:
-		err = perform(s, state)
-	}
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := s.advance(ctx, state, perform); err != nil {
 		return nil, nil, err
 	}
 
 	if state.outcome.State == wire.TaskStateCancelled {
-		return nil, nil, s.cancelled(ctx, name, state.ended)
+		return nil, nil, s.cancelled(ctx, state, followsFailure)
 	}
-	s.noteOutcome(state)
 	outcome := *state.outcome
 	state.outcome.Value = nil // it can be large, and this delivery cannot ask for it again
 	return s, &outcome, nil
+}
+
+// advance returns nil only if the step has an outcome.
+func (s *steps) advance(ctx context.Context, state *stepState, perform func(*steps, *stepState) error) error {
+	if state.outcome != nil {
+		return nil
+	}
+	if s.isDryRun {
+		return s.endDryRun(state.name)
+	}
+
+	if err := s.awaitOwedAttempt(ctx, state); err != nil {
+		return err
+	}
+	if err := s.admit(ctx, state); err != nil || state.outcome != nil {
+		return err
+	}
+
+	// A step that only resumes its wait does not start. A Run starts later, when its backoff is over.
+	if state.isNew || state.kind == wire.StepKindChild {
+		if err := s.awaitUnreached(ctx, state); err != nil || state.outcome != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return s.interrupted(ctx, state)
+	}
+	return perform(s, state)
 }
 
 // enter counts a call as active, unless it fails. leave must follow.
@@ -169,7 +195,6 @@ func (s *steps) enter(name string) error {
 		return err
 	}
 	s.active++
-	s.noteParallelCall()
 	return nil
 }
 
@@ -217,15 +242,16 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, name
 	state := s.states[name]
 	switch {
 	case state == nil:
-		state = &stepState{name: name, kind: kind}
+		state = &stepState{name: name, kind: kind, isNew: true}
 		s.states[name] = state
 	case state.used:
 		return nil, s.misuse(name, "the name is used twice; in a loop, add the index to it")
 	case state.kind != kind:
-		return nil, s.misuse(name, "it is stored with the kind %s, and now has the kind %s; give the new step another name",
-			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()))
+		return nil, s.misuse(name, "it is stored with the kind %s, and now has the kind %s; %s",
+			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()), guardAdvice)
 	}
 	delete(s.unreached, state)
+	s.reach(name)
 	state.used, state.compensation = true, s.marked && ctx.Value(compensationKey{}) == s
 	return state, s.refusal()
 }
@@ -277,13 +303,13 @@ func (s *steps) read(name string, needed func() bool) error {
 	for more, empty := needed(), 0; more; {
 		var page journalPage
 		var err error
-		cursor, before, wasCancelling := s.cursor, s.arrivals, s.cancelling
+		cursor, before := s.cursor, s.arrivals
 		if s.unlocked(func() { page, err = s.journal.read(cursor) }); err != nil {
 			return s.abort(name, err)
 		}
 		s.repliedAt = s.now()
 		if page.cutOff && !s.loaded {
-			s.mayBeCutOff = true
+			s.mayBeCutOff, s.wasCutOff = true, true
 		}
 		for i := range page.entries {
 			if entry := &page.entries[i]; isArrival(entry) {
@@ -292,9 +318,6 @@ func (s *steps) read(name string, needed func() bool) error {
 				s.addEarlier(entry, s.now())
 			}
 			s.cursor++
-		}
-		if s.cancelling && !wasCancelling && s.failedIn != "" {
-			s.cancelCameLate = true
 		}
 		if s.arrivals != before {
 			s.wakeAll()
@@ -308,6 +331,7 @@ func (s *steps) read(name string, needed func() bool) error {
 	}
 	if !s.loaded {
 		s.loaded = true
+		s.listUnreached()
 		s.lateBefore, s.wasLate = s.late.take(s.job.ID())
 		for _, state := range s.states {
 			if state.outcome == nil {
@@ -320,9 +344,22 @@ func (s *steps) read(name string, needed func() bool) error {
 	return nil
 }
 
+// label makes an entry one of this step.
+func (s *steps) label(entry *wire.Step, state *stepState) {
+	entry.Kind, entry.Name = state.kind, state.name
+	if s.storesMark(state) {
+		entry.Flags = wire.StepFlagCompensation
+	}
+	s.hasStoredStep = s.hasStoredStep || !isMarker(state.name)
+}
+
+func (s *steps) storesMark(state *stepState) bool {
+	return state.compensation && s.journal.storesMarks()
+}
+
 // store adds an entry of a step, and returns once it is durable. The index has it at once, so that no other step takes its message.
 func (s *steps) store(state *stepState, entry wire.Step) (err error) {
-	entry.Kind, entry.Name = state.kind, state.name
+	s.label(&entry, state)
 	s.add(state, &entry, s.now())
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		err = s.listOthers(state)
@@ -339,7 +376,7 @@ func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 
 // storeUnless is store for an outcome that takes no message, and that the broker may refuse with this code.
 func (s *steps) storeUnless(code Code, state *stepState, entry wire.Step) (refused bool, err error) {
-	entry.Kind, entry.Name = state.kind, state.name
+	s.label(&entry, state)
 	var arrivals uint64
 	if s.unlocked(func() { arrivals, err = s.journal.record(entry) }); errors.Is(err, code) && s.refusal() == nil {
 		return true, nil
@@ -358,13 +395,14 @@ func (s *steps) noteStored(state *stepState, arrivals uint64) error {
 	return s.read(state.name, func() bool { return s.arrivals < arrivals })
 }
 
-// start precedes the work of a Run or a Child. After a failure it may be a compensation, which a redrive must see even if it is cut short.
+// start precedes the work of a Run or a Child. A compensation must be in the journal even if its first attempt is cut short.
+// Without a mark, any step after a failure may be one.
 func (s *steps) start(state *stepState) error {
 	if state.scheduled > 0 {
 		return nil
 	}
 	state.unlisted, s.runs = true, append(s.runs, state)
-	if len(s.redrivable) == 0 {
+	if len(s.redrivable) == 0 && !s.storesMark(state) {
 		return nil
 	}
 	return s.store(state, stepEntry(wire.TaskStateScheduled, 0))
@@ -382,7 +420,8 @@ func (s *steps) listOthers(failed *stepState) error {
 	errs := make(chan error, len(runs))
 	for _, state := range runs {
 		entry := stepEntry(wire.TaskStateScheduled, 0)
-		entry.Kind, entry.Name, state.listed = state.kind, state.name, true
+		s.label(&entry, state)
+		state.listed = true
 		go func() {
 			_, err := s.journal.record(entry)
 			errs <- err
@@ -426,6 +465,12 @@ func (s *steps) refuse(reason error) error {
 // misuse ends all steps, and makes the task a dead letter.
 func (s *steps) misuse(name, format string, args ...any) error {
 	return s.refuse(misfit("step %q: %s", name, fmt.Sprintf(format, args...)))
+}
+
+// stopAt returns the error with which the library makes a task a dead letter, because an operator has to look at this step.
+func stopAt(name, reason, format string, args ...any) *Error {
+	err := &Error{Code: ErrPermanent, Message: fmt.Sprintf("step %q: %s", name, fmt.Sprintf(format, args...)), origin: fromCodec}
+	return err.blame(reason, name)
 }
 
 // abort ends all steps because the journal or a blob cannot be used. The task is retried unless it has reached a limit,
@@ -472,7 +517,15 @@ func (s *steps) end(err error) error {
 		s.reported = true
 		return s.refused
 	}
-	if s.refuse(errJobEnded); cancelled && s.hadCancel {
+
+	s.refuse(errJobEnded)
+	if err == nil && len(s.missing.compensations) > 0 { // a task that was refunded must not count as done
+		return s.missedCompensation("returns")
+	}
+	if doubt := s.doubt(err); doubt != nil {
+		return doubt
+	}
+	if cancelled && s.hadCancel {
 		s.journal.stop(errJobCancelled)
 	}
 	return err

@@ -89,6 +89,7 @@ func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	}
 	defer s.leave()
 
+	followsFailure := s.gotFailure
 	if err := s.prepareCall(ctx, continueName); err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func ContinueAsNew(ctx context.Context, job *Job, value any) error {
 	if err != nil {
 		return err
 	}
-	return s.cancelled(ctx, refusal.name, refusal.ended)
+	return s.cancelled(ctx, refusal, followsFailure)
 }
 
 // claimRefusedRound is claim for the step that stands for a refused Continue. A delivery may call it more than once.
@@ -119,6 +120,7 @@ func (s *steps) claimRefusedRound() (*stepState, error) {
 	}
 
 	s.hasCalledContinue, state.used = true, true
+	s.reach(refusedRoundName)
 	return state, s.refusal()
 }
 
@@ -129,6 +131,10 @@ func (s *steps) continueOrRefuse(ctx context.Context, refusal *stepState, carrie
 	}
 	if s.journal.hasYielded() {
 		return s.misuse(continueName, "ContinueAsNew cannot follow a Yield, because the items of the next round would be skipped as repeats")
+	}
+
+	if s.isDryRun {
+		return s.endDryRun(continueName)
 	}
 
 	if err := s.endRound(ctx, carried); err != nil {
@@ -142,9 +148,17 @@ func (s *steps) continueOrRefuse(ctx context.Context, refusal *stepState, carrie
 
 // endRound returns nil only if the task is being cancelled.
 func (s *steps) endRound(ctx context.Context, carried payload) error {
-	call := &stepState{name: continueName, kind: wire.StepKindContinue}
-	if err := s.pause(ctx, call); err != nil || s.cancelling {
-		return err
+	call := &stepState{name: continueName, kind: wire.StepKindContinue, isNew: true}
+	for {
+		if err := s.pause(ctx, call); err != nil || s.cancelling {
+			return err
+		}
+		if !s.isBlocked(call) {
+			break
+		}
+		if err := s.awaitUnreachedOnce(ctx, call); err != nil {
+			return err
+		}
 	}
 
 	s.continuing = true

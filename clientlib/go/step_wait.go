@@ -55,8 +55,9 @@ func newWaits() waits {
 	return waits{parked: map[*stepWait]context.Context{}, news: make(chan struct{}), idle: newWakeup()}
 }
 
-// wakeAll makes the parked steps check their conditions.
+// wakeAll makes the parked steps check their conditions, and also those that wait for unreached steps.
 func (s *steps) wakeAll() {
+	s.wakeBlocked()
 	if len(s.parked) > 0 {
 		clear(s.parked)
 		close(s.news)

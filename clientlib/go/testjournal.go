@@ -76,6 +76,14 @@ func (j *testJournal) showRunning(string) {}
 
 func (j *testJournal) hasSteps2() bool { return true }
 
+func (j *testJournal) storesMarks() bool { return true }
+
+func (j *testJournal) warnOfUnreached(finished, starting string) {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	j.warnings = append(j.warnings, unreachedWarning(finished, starting))
+}
+
 func (j *testJournal) hasYielded() bool { return j.yielded.Load() }
 
 func (j *testJournal) stop(cause *Error) { j.job.stop(cause) }

@@ -46,6 +46,7 @@ type testTask struct {
 	wakeAt     time.Duration
 	suspended  bool
 	waitsFor   string
+	warnings   []string
 	yielded    atomic.Bool // it needs no lock
 
 	entries   []wire.Step // a Scheduled one has its deadline by the worker's clock
@@ -211,6 +212,13 @@ func (t TestTask[Out]) Steps() (names []string) {
 		}
 	}
 	return names
+}
+
+// Warnings returns what a worker would have logged about finished steps that a replay has not reached.
+func (t TestTask[Out]) Warnings() []string {
+	t.task.worker.mu.Lock()
+	defer t.task.worker.mu.Unlock()
+	return slices.Clone(t.task.warnings)
 }
 
 // notify is arrive for callers without TestWorker.mu.

@@ -7,7 +7,7 @@ const HOUR = 3_600_000;
 const SIGN_MS = 200;
 const PAUSE_MS = 1100;
 /** The number of words that follow each word, where that is not 1. A group in parentheses counts as one word. */
-const ARGUMENTS = { wait: 2, any: 2, race: 4, try: 3, rounds: 2, mark: 0, throw: 0 };
+const ARGUMENTS = { wait: 2, any: 2, race: 4, try: 3, rounds: 2, patched: 2, mark: 0, strict: 0, bug: 0, throw: 0 };
 
 /**
  * @typedef {import("hillock").Steps} Steps
@@ -214,6 +214,34 @@ class Delivery {
   undo(scope, [body]) {
     return this.execute({ ...scope, step: scope.step.compensation() }, body);
   }
+
+  // Changed code
+
+  strict({ step }) {
+    step.strict();
+  }
+
+  bug() {
+    this.#decline();
+  }
+
+  get #isDeployed() {
+    return this.#world.effects(this.#task).includes("deployed");
+  }
+
+  async old(scope, [body]) {
+    if (!this.#isDeployed) await this.execute(scope, body);
+  }
+
+  async new(scope, [body]) {
+    if (this.#isDeployed) await this.execute(scope, body);
+  }
+
+  async patched(scope, name, [ifNew, ifOld]) {
+    await this.execute(scope, (await scope.step.patched(name)) ? ifNew : ifOld);
+  }
+
+  // Rounds
 
   async rounds(scope, count, [body]) {
     const round = await scope.step.carried(1);

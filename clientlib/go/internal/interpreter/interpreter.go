@@ -26,6 +26,9 @@ const (
 	// CancelEffect is recorded once a step has cancelled its own task.
 	CancelEffect = "!"
 
+	// DeployEffect is recorded when the task's code changes.
+	DeployEffect = "deployed"
+
 	signPause     = 200 * time.Millisecond
 	overOneSecond = 1100 * time.Millisecond // a wait of this length suspends the task
 )
@@ -126,6 +129,14 @@ func (d *delivery) block(ctx context.Context, program words, caught error) (err 
 			d.job.Compensation(ctx)
 		case "undo":
 			err = d.block(d.job.Compensation(ctx), program.body(), caught)
+		case "strict":
+			d.job.StrictSteps()
+		case "bug":
+			err = hillock.Permanent(errors.New("the code has a bug"))
+		case "old", "new":
+			err = d.release(ctx, word == "new", program.body(), caught)
+		case "patched":
+			err = d.patched(ctx, program.next(), program.branches(), caught)
 		case "rounds":
 			err = d.rounds(ctx, program.next(), program.body(), caught)
 		default:
@@ -163,6 +174,26 @@ func (d *delivery) parallel(ctx context.Context, branches []words, limit int, ca
 		}
 	}
 	return nil
+}
+
+// release runs a body that only the old code has, or only the new.
+func (d *delivery) release(ctx context.Context, isNew bool, body words, caught error) error {
+	effects, err := d.world.Effects(d.job.ID())
+	if err != nil || slices.Contains(effects, DeployEffect) != isNew {
+		return err
+	}
+	return d.block(ctx, body, caught)
+}
+
+func (d *delivery) patched(ctx context.Context, name string, sides []words, caught error) error {
+	isNew, err := hillock.Patched(ctx, d.job, name)
+	switch {
+	case err != nil:
+		return err
+	case isNew:
+		return d.block(ctx, sides[0], caught)
+	}
+	return d.block(ctx, sides[1], caught)
 }
 
 func (d *delivery) rounds(ctx context.Context, count string, body words, caught error) error {

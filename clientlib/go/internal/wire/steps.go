@@ -8,6 +8,7 @@ const NoDeadline = ^uint64(0)
 const (
 	stepEntrySize   = 32
 	stepSuspendSize = 16
+	stepFlags       = StepFlagCompensation | StepFlagForced
 )
 
 // Step is an entry of a journal with its name and its value.
@@ -15,12 +16,14 @@ type Step struct {
 	StepEntry
 	Name  string
 	Value []byte
+	Flags StepFlag // on the wire, they share a byte with Payload
 }
 
 // MarshalStep encodes an entry, and sets its sizes. The name has at most 255 bytes.
 func MarshalStep(s Step) []byte {
 	b := make([]byte, stepEntrySize, stepEntrySize+len(s.Name)+len(s.Value))
 	s.NameSize, s.Size = uint8(len(s.Name)), uint32(len(s.Value))
+	s.Payload |= PayloadKind(s.Flags)
 	s.put(b)
 	return append(append(b, s.Name...), s.Value...)
 }
@@ -38,6 +41,7 @@ func UnmarshalSteps(b []byte) (steps []Step, err error) {
 			return nil, &ProtocolError{ErrorCodeMalformed, "a journal entry is truncated"}
 		}
 		s.Name, s.Value = string(b[stepEntrySize:value]), b[value:end:end]
+		s.Flags, s.Payload = StepFlag(s.Payload)&stepFlags, s.Payload&^PayloadKind(stepFlags)
 		steps, b = append(steps, s), b[end:]
 	}
 	return steps, nil

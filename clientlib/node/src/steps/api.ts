@@ -5,6 +5,7 @@ import type { TaskOptions } from "../options.js";
 import { StepKind } from "../wire/index.js";
 import { Children } from "./children.js";
 import { closeInbox, race, receive } from "./inbox.js";
+import { Markers } from "./markers.js";
 import type { Replay, Work } from "./replay.js";
 import { carried, continueAsNew, keyOf } from "./rounds.js";
 import { run } from "./runs.js";
@@ -14,6 +15,7 @@ import { sleep } from "./waits.js";
 /** @internal */
 export function stepsOf(replay: Replay): Steps {
   const children = new Children(replay);
+  const markers = new Markers(replay);
   let marked: Steps | undefined;
 
   const compensation = (): Steps => {
@@ -23,7 +25,7 @@ export function stepsOf(replay: Replay): Steps {
 
   const methods = (compensates: boolean): Steps => {
     const step = (name: string, kind: number, prepare: () => Work): Promise<unknown> => replay.step({ name, kind, compensates }, prepare);
-    return {
+    const steps = {
       run: (name: string, fn: () => unknown, options: RunOptions = {}) => step(name, StepKind.Run, () => run(replay, fn, options)),
       key: (name: string) => keyOf(replay, name),
       hold: (work: PromiseLike<unknown>) => replay.scheduler.hold(work),
@@ -37,8 +39,14 @@ export function stepsOf(replay: Replay): Steps {
       closeInbox: (name: string) => step(name, StepKind.Close, () => closeInbox(replay)),
       carried: (initial?: unknown, options: CarryOptions = {}) => carried(replay, initial, options),
       continueAsNew: (value?: unknown, options: CarryOptions = {}) => continueAsNew(replay, value, options),
+      patched: (change: string) => markers.patched(change),
       compensation,
+      strict(): Steps {
+        replay.unreached.strict = true;
+        return steps;
+      },
     } as Steps;
+    return steps;
   };
 
   return methods(false);

@@ -13,6 +13,7 @@ import { blamed, replayed } from "./errors.js";
 import type { Replay, Work } from "./replay.js";
 import { keyOf } from "./rounds.js";
 import type { Child } from "./types.js";
+import { GUARD_ADVICE } from "./unreached.js";
 import { waitFor, type Waiting } from "./waits.js";
 
 const { Done } = TaskState;
@@ -124,7 +125,7 @@ export class Children {
   /** Returns the child whose end has decided a step. From now on, its result can be read. */
   winner({ name }: Step, byId: Map<bigint, Child>, end: ChildEnd | undefined): Child {
     const child = end && byId.get(end.entry.ref);
-    if (!child) throw this.replay.misuse(`step "${name}" has stored a child that is not in its list now; rename the step`);
+    if (!child) throw this.replay.misuse(`step "${name}" has stored a child that is not in its list now; ${GUARD_ADVICE}`);
 
     this.#handles.get(child)!.awaited = { end, step: name };
     return child;
@@ -149,12 +150,16 @@ export class Children {
     if (ends.every((end) => end === childEnds.first(end.entry.ref))) return replay.write(entryOf(kind, name, Done, { ref }));
 
     const entry = entryOf(kind, name, Done, { ref, value: encodeNumbers([arrivals]) });
-    if (!(await replay.orAbort(replay.journal.offer(entry, "UNSUPPORTED")))) this.#valueRefused = true;
+    if (!(await replay.offer(entry, "UNSUPPORTED"))) this.#valueRefused = true;
   }
 
   async #resultOf({ id, definition, awaited }: Submitted): Promise<unknown> {
     const end = awaited?.end?.replacement ?? awaited?.end?.entry;
-    if (!end) throw this.replay.misuse(`no step has waited for child ${id}; pass it to wait or waitAny, under a new name`);
+    if (!end) {
+      const remedy = awaited ? `step "${awaited.step}" has waited for other children; ${GUARD_ADVICE}` : "pass it to wait or waitAny";
+      throw this.replay.misuse(`no step has waited for child ${id}; ${remedy}`);
+    }
+
     const failed = (error: HillockError): HillockError => replayed(blamed(error, "child_failed", String(id)));
     if (end.state !== Done) throw failed(remoteError(end.code, end.value, 0, { id: String(id), state: stateName(end.state) }));
     if (end.code) throw failed(errorOf(end.code, `child ${id} is done, but its result does not fit into the journal of its parent`));

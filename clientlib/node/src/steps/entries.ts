@@ -6,7 +6,8 @@ import { milliseconds } from "../options.js";
 import { Reader, Writer } from "../wire/buffers.js";
 import * as wire from "../wire/index.js";
 
-const { StepEntry, StepKind, StepSuspend } = wire;
+const { StepEntry, StepFlag, StepKind, StepSuspend } = wire;
+const FLAGS = StepFlag.Compensation | StepFlag.Forced;
 export const NO_DEADLINE = 2n ** 64n - 1n;
 /** A larger value or message must be a blob. */
 export const VALUE_MAX = 512 << 10;
@@ -17,6 +18,8 @@ const NO_VALUE = new Uint8Array();
 export interface Entry extends Omit<wire.StepEntry, "size" | "nameSize"> {
   name: string;
   value: Uint8Array;
+  /** Its `StepFlag`s. On the wire, they share a byte with `payload`. */
+  flags: number;
 }
 
 /** What a suspended task waits for. */
@@ -54,7 +57,7 @@ export function codecOf(options: { codec?: Codec }): Codec {
 }
 
 export function entryOf(kind: number, name: string, state: number, fields?: Partial<Entry>): Entry {
-  return { kind, name, state, timeMs: 0, ref: 0n, durationMs: 0, attempt: 0, code: 0, payload: 0, value: NO_VALUE, ...fields };
+  return { kind, name, state, timeMs: 0, ref: 0n, durationMs: 0, attempt: 0, code: 0, payload: 0, flags: 0, value: NO_VALUE, ...fields };
 }
 
 /** The value of the entry with which a step begins to wait. */
@@ -84,7 +87,8 @@ const writer = new Writer();
 export function encodeEntries(entries: Entry[]): Buffer {
   const bytes = Buffer.allocUnsafe(entries.reduce((size, entry) => size + sizeOf(entry), 0));
   let at = 0;
-  for (const { timeMs, ref, durationMs, attempt, code, kind, state, payload, name, value } of entries) {
+  for (const { timeMs, ref, durationMs, attempt, code, kind, state, payload: valueKind, flags, name, value } of entries) {
+    const payload = valueKind | flags;
     const nameSize = bytes.write(name, at + StepEntry.size);
     StepEntry.write(writer, 0, { timeMs, ref, size: value.length, durationMs, attempt, code, kind, state, payload, nameSize });
     at += writer.bytes.copy(bytes, at, 0, StepEntry.size) + nameSize;
@@ -101,7 +105,11 @@ export function decodeEntries(bytes: Uint8Array): Entry[] {
     const head = StepEntry.read(reader, reader.check(at, StepEntry.size));
     const name = reader.check(at + StepEntry.size, head.nameSize + head.size);
     const value = name + head.nameSize;
-    entries.push({ ...head, name: reader.bytes.toString("utf8", name, value), value: bytes.subarray(value, (at = value + head.size)) });
+    at = value + head.size;
+    entries.push({
+      ...head, payload: head.payload & ~FLAGS, flags: head.payload & FLAGS,
+      name: reader.bytes.toString("utf8", name, value), value: bytes.subarray(value, at),
+    });
   }
   return entries;
 }

@@ -1,7 +1,8 @@
 // The errors that steps raise from a journal. Every replay raises them again, so a retry of the task cannot help.
 
 import { shareClass, sharedByCopies } from "../copies.js";
-import { because, HillockError, type Cause, type ErrorName } from "../errors.js";
+import { because, errorOf, HillockError, type Cause, type ErrorName } from "../errors.js";
+import { ErrorCode } from "../wire/index.js";
 
 /**
  * A step has failed for good. If you do not catch it, the task becomes a dead letter. `code`, `text`, `exceptionClass` and `remoteStack`
@@ -31,6 +32,11 @@ const CAUSES_FOLLOWED = 8;
 export function blamed(error: HillockError, reason: string, subject: string): HillockError {
   blamedErrors.add(error);
   return because(error, { reason, subject });
+}
+
+/** The error with which the library makes a task a dead letter, because an operator has to look at this step. */
+export function stopAt(step: string, reason: string, text: string): HillockError {
+  return replayed(blamed(errorOf(ErrorCode.Permanent, `step "${step}": ${text}`), reason, step));
 }
 
 /** The step or child whose error this is, or whose error is among its causes. */

@@ -1,7 +1,7 @@
 // What the entries of a journal mean: the state of each step, the unread messages, the generation, and whether a Cancel is in force.
 // These are rules 2, 3, 5 and 7 of "How a library replays" in the protocol.
 
-import { StepKind, TaskState } from "../wire/index.js";
+import { StepFlag, StepKind, TaskState } from "../wire/index.js";
 import { ChildEnds } from "./child_ends.js";
 import { NO_DEADLINE, topicsOf, type Entry } from "./entries.js";
 
@@ -11,8 +11,10 @@ export interface StepState {
   readonly began: number;
   ended?: number;
   outcome?: Entry;
-  /** A Cancel was in force at its last entry. */
-  afterCancel?: boolean;
+  /** One of its entries is marked as compensation. */
+  compensates?: boolean;
+  /** It is a compensation that an operator has let the task go past, so no replay has to reach it. */
+  excused?: boolean;
   /** The end of its wait or of the delay before its next attempt, by the clock that `add` gets. */
   deadline: number;
   /** The failed attempts of a Run. */
@@ -28,6 +30,11 @@ export class History {
   readonly steps = new Map<string, StepState>();
   /** By their place in the journal. */
   readonly messages = new Map<number, Entry>();
+  /**
+   * The marked steps that a replay must reach before it goes forward, and where each began. One that a Redrive has removed is still here,
+   * because a refund that has failed may have had its effect.
+   */
+  readonly compensations = new Map<string, number>();
   readonly childEnds = new ChildEnds();
   arrivals = 0;
   /** The task was cancelled. Even after a redrive, a replay can then meet a cancelled step. */
@@ -39,13 +46,13 @@ export class History {
   /** The Continue with which this round began. */
   carried: Entry | undefined;
   #position = 0;
-  #redrivenAt = 0;
   /** The position of the first Cancelled outcome that still counts. */
   #firstCancelled: number | undefined;
   readonly #topics = new Map<string, { numbers: number[]; next: number }>();
   readonly #taken = new Set<number>();
-  /** For each step that a Reset has removed when it was Done, the generation of that Reset. */
-  readonly #resets = new Map<string, number>();
+  /** The generation in the key of each step that does not have that of `#otherKeys`. */
+  readonly #keys = new Map<string, number>();
+  #otherKeys = 0;
   /** The Failed and Cancelled steps after whose outcome no step has begun. */
   #redrivable: string[] = [];
   /** The same for those that have taken a message. */
@@ -61,7 +68,7 @@ export class History {
       this.#addArrival(entry, number);
     } else if (entry.kind === StepKind.Continue) {
       this.carried = entry;
-      this.generation = Number(entry.ref);
+      this.generation = this.#otherKeys = Number(entry.ref);
     } else {
       this.#addToStep(entry, now);
     }
@@ -81,15 +88,14 @@ export class History {
     return this.#firstCancelled !== undefined && (this.steps.get(name)?.began ?? Infinity) < this.#firstCancelled;
   }
 
-  /** False if a Redrive has lifted the Cancel under which the step ended. */
-  endedUnderThisCancel(name: string): boolean {
-    const { afterCancel = false, ended = 0 } = this.steps.get(name) ?? {};
-    return afterCancel && ended > this.#redrivenAt;
+  /** True if a Redrive would now remove the outcome of this step. */
+  isRedrivable(name: string): boolean {
+    return this.#redrivable.includes(name);
   }
 
   /** The generation in the step's key, or 0. */
   generationOf(name: string): number {
-    return this.#resets.get(name) ?? Number(this.carried?.ref ?? 0);
+    return this.#keys.get(name) ?? this.#otherKeys;
   }
 
   /** The place of the topic's oldest message that no step has taken. */
@@ -129,7 +135,7 @@ export class History {
         this.#reset(entry);
         break;
       case StepKind.Redrive:
-        this.#redrive();
+        this.#redrive(entry);
         break;
     }
   }
@@ -142,7 +148,7 @@ export class History {
       this.#received = [];
       this.#acted = this.#waited;
     }
-    if (!step.outcome) step.afterCancel = this.cancelling;
+    if (entry.flags & StepFlag.Compensation) this.#mark(entry.name, step);
 
     const isListing = entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code;
     if (step.outcome || isListing) return;
@@ -151,6 +157,12 @@ export class History {
     step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
     step.failures = Math.max(step.failures, entry.attempt);
     step.topics = topicsOf(entry);
+  }
+
+  #mark(name: string, step: StepState): void {
+    step.compensates = true;
+    step.excused = false;
+    if (!this.compensations.has(name)) this.compensations.set(name, step.began);
   }
 
   #addOutcome(step: StepState, entry: Entry): void {
@@ -176,16 +188,38 @@ export class History {
     this.generation = Number(ref);
     this.inboxClosed = false;
 
-    for (const [name, { kind, began, outcome }] of this.steps) {
+    const firstCompensation = Math.min(first, this.compensations.get(from) ?? Infinity);
+    for (const [name, began] of this.compensations) if (began >= firstCompensation) this.compensations.delete(name);
+
+    let removesRefund = false;
+    for (const [name, { kind, began, outcome, compensates = false }] of this.steps) {
       if (began < first && kind !== StepKind.Close) continue;
-      if (outcome?.state === TaskState.Done) this.#resets.set(name, this.generation);
+
+      const isDone = outcome?.state === TaskState.Done;
+      if (isDone) this.#keys.set(name, this.generation);
+      removesRefund ||= isDone && compensates && (kind === StepKind.Run || kind === StepKind.Child);
       this.steps.delete(name);
+      this.compensations.delete(name);
     }
+
+    if (removesRefund) this.#renewKeys();
   }
 
-  #redrive(): void {
+  /** A refund may have voided the key of a step that has failed, or that was cut off without an entry. */
+  #renewKeys(): void {
+    const kept = [...this.steps.keys()].map((name) => [name, this.generationOf(name)] as const);
+    this.#keys.clear();
+    for (const [name, generation] of kept) this.#keys.set(name, generation);
+    this.#otherKeys = this.generation;
+  }
+
+  #redrive({ flags }: Entry): void {
+    if (flags & StepFlag.Forced) {
+      for (const step of this.steps.values()) step.excused = step.compensates ?? false;
+      this.compensations.clear();
+    }
+
     this.cancelling = false;
-    this.#redrivenAt = this.#position;
     for (const name of this.#redrivable.splice(0)) this.steps.delete(name);
     for (const step of this.#received) step.redriven = true;
     this.childEnds.redrive(this.#acted);

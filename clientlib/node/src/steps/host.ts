@@ -10,6 +10,10 @@ import type { SchedulerHost } from "./scheduler.js";
 export interface StepHost extends JournalStore, SchedulerHost {
   /** The broker knows what version 0.5.0 has added to steps. */
   readonly hasSteps2: boolean;
+  /** The broker stores which steps are compensation, as version 0.6.0 does. */
+  readonly storesMarks: boolean;
+  /** The delivery only checks the handler against a saved journal, so no step may do its work. */
+  readonly isDryRun?: boolean;
   /** The handler is a generator, and has yielded an item in this delivery or an earlier one. */
   hasYielded(): boolean;
   /** Aborts when the handler should stop. */
@@ -23,6 +27,13 @@ export interface StepHost extends JournalStore, SchedulerHost {
   /** Tells operators which steps have a function that is running. */
   readonly running?: { add(name: string): void; delete(name: string): void };
   attemptFailed(text: string, error: unknown): void;
+  /** Tells operators that a new step starts although a finished one was not reached. */
+  warnOfUnreached(finished: string, starting: string): void;
   /** Ends the delivery with this error. */
   abort(error: unknown): void;
+}
+
+export function unreachedWarning(finished: string, starting: string): string {
+  return `step "${starting}" starts although the finished step "${finished}" was not reached; if it was renamed, its work is done twice. ` +
+    "Guard such a change with step.patched";
 }

@@ -105,7 +105,7 @@ export function race(replay: Replay, children: Children, options: RaceOptions): 
 
 /** @internal */
 export function closeInbox(replay: Replay): Work<boolean> {
-  const { history, journal } = replay;
+  const { history } = replay;
 
   return async (step) => {
     const { name, kind } = step;
@@ -121,7 +121,7 @@ export function closeInbox(replay: Replay): Work<boolean> {
 
       const refusal = decidedAt === history.arrivals ? undefined : "WRONG_STATE"; // without new arrivals, another try cannot help
       decidedAt = history.arrivals;
-      return replay.orAbort(journal.offer(entryOf(kind, name, Done, { ref: BigInt(decidedAt) }), refusal));
+      return replay.offer(entryOf(kind, name, Done, { ref: BigInt(decidedAt) }), refusal);
     });
     return state === Done;
   };

@@ -10,6 +10,7 @@ import { performance } from "../timing.js";
 import { StepKind } from "../wire/index.js";
 import { sizeOf, type Entry } from "./entries.js";
 import { History } from "./history.js";
+import { MARKER_PREFIX } from "./unreached.js";
 
 const REQUEST_MAX = 768 << 10;
 const REPLY_AGE_MAX_MS = 1000;
@@ -48,6 +49,8 @@ export class Journal {
   loaded = false;
   /** As in the first page. */
   cutOff: boolean | undefined;
+  /** This delivery has added an entry other than a version marker. */
+  hasWrittenStep = false;
   #cursor = 0;
   /** When the store last told the number of arrivals. */
   #repliedAt = -Infinity;
@@ -123,6 +126,7 @@ export class Journal {
   }
 
   #enqueue(write: Write): void {
+    this.hasWrittenStep ||= !write.entry.name.startsWith(MARKER_PREFIX);
     this.#writes.push(write);
     this.#writing ??= this.#writeAll();
   }

@@ -7,16 +7,17 @@ import type { AnyDefinition, Target, TaskDefinition } from "../definition.js";
 import { errorOf, invalid, isError } from "../errors.js";
 import { checkOptions, milliseconds, taskHead, type SubmitOptions, type TaskOptions } from "../options.js";
 import { encodeHead } from "../submitter.js";
-import { Dedup, ErrorCode, PayloadKind, Redelivery, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
+import { Dedup, ErrorCode, PayloadKind, Redelivery, StepFlag, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
 import { classify, withDetails } from "../worker/failure.js";
 import { isGenerator } from "../worker/run.js";
 import type { Handler } from "../worker/types.js";
 import { stepsOf } from "./api.js";
 import { checkName, entryOf, type Entry, type Suspension } from "./entries.js";
-import type { StepHost } from "./host.js";
+import { unreachedWarning, type StepHost } from "./host.js";
 import { MemoryJournal } from "./memory_journal.js";
 import { addMessage, encodeMessage } from "./messages.js";
 import { Replay } from "./replay.js";
+import { checkAllReached, readSavedJournal } from "./saved_journal.js";
 import type { LateBranch } from "./scheduler.js";
 import type { SendOptions } from "./types.js";
 
@@ -35,12 +36,17 @@ export interface TestTask<Output = unknown> {
   readonly children: readonly TestTask[];
   /** The number of its messages that no step has taken. */
   readonly unread: number;
+  /** What a worker would have logged about finished steps that a replay has not reached. */
+  readonly warnings: readonly string[];
   /** Gives the task a message, which is kept until a step takes it. */
   send(topic: string, value?: unknown, options?: Pick<SendOptions, "key" | "codec">): void;
   /** Cancels the task, and with `tree` its descendants. To cancel it at a certain step, call `advance` first. */
   cancel(options?: { tree?: boolean }): void;
-  /** Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again. */
-  retry(options?: { fromStep?: string }): void;
+  /**
+   * Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again.
+   * With `force`, the task may go on without reaching its compensation. Unlike a broker, the tester refuses no repair for lack of it.
+   */
+  retry(options?: { fromStep?: string; force?: boolean }): void;
   /**
    * Does what `hillock task rerun` does to a task that has ended, with this input.
    * Unless the task has succeeded, its parent counts the new task as the same child.
@@ -85,6 +91,7 @@ class MemoryTask implements TestTask {
   /** The task that has taken its unique key, and starts when this one has ended. */
   #successor: { task: MemoryTask; due: number } | undefined;
   readonly children: MemoryTask[] = [];
+  readonly warnings: string[] = [];
   readonly journal = new MemoryJournal(() => this.world.now());
   #hasYielded = false;
   #cancelled = false;
@@ -142,8 +149,8 @@ class MemoryTask implements TestTask {
     if (options.tree) for (const child of this.children) if (!child.head.compensation) child.cancel(options);
   }
 
-  retry(options: { fromStep?: string } = {}): void {
-    checkOptions("retry", options, ["fromStep"]);
+  retry(options: { fromStep?: string; force?: boolean } = {}): void {
+    checkOptions("retry", options, ["fromStep", "force"]);
     if (!this.outcome || "result" in this.outcome) {
       throw errorOf(ErrorCode.WrongState, `task ${this.id} cannot be retried: it must be dead, failed or cancelled`);
     }
@@ -153,7 +160,7 @@ class MemoryTask implements TestTask {
       if (!this.journal.begun) throw errorOf(ErrorCode.WrongState, `task ${this.id} has no steps`);
       this.journal.reset(options.fromStep);
     }
-    this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done));
+    this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done, { flags: options.force ? StepFlag.Forced : 0 }));
 
     [this.outcome, this.#cancelled, this.due] = [undefined, false, this.world.now()];
     this.world.reopen(this);
@@ -184,25 +191,56 @@ class MemoryTask implements TestTask {
     const outcome = await new Promise<Outcome | undefined>((resolve) => {
       const replay = new Replay(this.#host(resolve, stop.signal));
       const run = async (): Promise<Uint8Array> => {
-        const input = await decodeInput(worker, await this.input);
-        const context = this.#context(replay, stop.signal, worker);
-        const result = await running.run(context, async () => {
-          const returned = handler(input, context);
-          if (!isGenerator(returned)) return returned;
-          for (let item; ; this.#hasYielded = true) if ((item = await returned.next()).done) return item.value as unknown;
-        });
-        if (isError(result)) throw result;
+        const result = await this.#call(handler, await decodeInput(worker, await this.input), this.#context(replay, stop.signal, worker));
+        replay.unreached.checkReturn();
         replay.halt();
         return inline(encodeOutput(worker, result));
       };
-      run().then((result) => resolve({ result }), async (error: unknown) => {
+      run().then((result) => resolve({ result }), async (thrown: unknown) => {
         await replay.handlerEnded();
+        const error = replay.errorOfTask(thrown);
         resolve({ error, cancelled: replay.isCancellation(error) });
       });
     });
     if (!outcome) return;
     stop.abort(errorOf(ErrorCode.Closed, "the task has ended"));
     this.#end(outcome);
+  }
+
+  /** Runs the handler as far as the journal goes, and rejects if it does not fit. */
+  async dryRun(handler: AnyHandler, worker: AnyDefinition): Promise<void> {
+    this.deliveries++;
+    const input = await decodeInput(worker, await this.input);
+    const stop = new AbortController();
+    let replay: Replay;
+    let thrown: { error: unknown } | undefined;
+
+    const aborted = await new Promise<Outcome | undefined>((resolve) => {
+      replay = new Replay({ ...this.#host(resolve, stop.signal), isDryRun: true });
+      const run = async (): Promise<void> => {
+        await this.#call(handler, input, this.#context(replay, stop.signal, worker)).catch((error: unknown) => (thrown = { error }));
+        await replay.load(); // the handler may have called no step
+
+        // `Promise.all` throws a stored failure before the other branches have reached their steps.
+        while (!replay.scheduler.closed) await replay.scheduler.track(() => replay.endDryRun());
+      };
+      run().catch((error: unknown) => resolve({ error }));
+    });
+
+    stop.abort(errorOf(ErrorCode.Closed, "the replay has ended"));
+    if (aborted && "error" in aborted) throw aborted.error;
+    checkAllReached(replay!, thrown);
+  }
+
+  async #call(handler: AnyHandler, input: unknown, context: Running): Promise<unknown> {
+    const result = await running.run(context, async () => {
+      const returned = handler(input, context);
+      if (!isGenerator(returned)) return returned;
+      for (let item; ; this.#hasYielded = true) if ((item = await returned.next()).done) return item.value as unknown;
+    });
+
+    if (isError(result)) throw result;
+    return result;
   }
 
   #arrive(entry: Entry): void {
@@ -244,6 +282,7 @@ class MemoryTask implements TestTask {
     return {
       signal,
       hasSteps2: true,
+      storesMarks: true,
       stopping: false,
       hasYielded: () => this.#hasYielded,
       shortWait: 0,
@@ -266,6 +305,7 @@ class MemoryTask implements TestTask {
         return BigInt(child.id);
       },
       attemptFailed: () => undefined,
+      warnOfUnreached: (finished, starting) => void this.warnings.push(unreachedWarning(finished, starting)),
       abort: (error) => end({ error }),
       suspend: (suspension) => {
         this.suspension = suspension;
@@ -361,6 +401,25 @@ export class StepTester {
     return task as TestTask<Output>;
   }
 
+  /**
+   * Checks that the handler of this type can continue a task whose journal `hillock task journal ID > FILE` has saved. The handler runs
+   * as far as the journal goes, and no step does its work. It rejects if the handler misses a stored step, or cannot use one.
+   */
+  async replay(target: { readonly name: string } | string, journal: Uint8Array): Promise<void> {
+    const [handler, definition] = this.#workerOf(typeof target === "string" ? target : target?.name);
+    const { id, input, headers, entries } = readSavedJournal(journal, definition.name);
+
+    const task = new MemoryTask(this.#world, id, definition, { type: definition.name, headers }, Promise.resolve(input), undefined);
+    task.journal.restore(entries);
+    await task.dryRun(handler, definition);
+  }
+
+  #workerOf(type: string): [AnyHandler, AnyDefinition] {
+    const worker = this.#workers.get(type);
+    if (!worker) throw invalid(`StepTester has no handler for ${type}; pass one to work`);
+    return worker;
+  }
+
   /** Moves the clock by this many milliseconds, and runs all tasks until they wait for a later time. */
   advance(time = 0): Promise<void> {
     return this.#inTurn(async () => {
@@ -393,8 +452,7 @@ export class StepTester {
       else if (task.due < (next?.due ?? Infinity)) next = task;
     }
     if (!next || next.due > end) return false;
-    const worker = this.#workers.get(next.definition.name);
-    if (!worker) throw invalid(`StepTester has no handler for ${next.definition.name}; pass one to work`);
+    const worker = this.#workerOf(next.definition.name);
     this.#now = Math.max(this.#now, next.due);
     await next.deliver(...worker);
     return true;

@@ -36,6 +36,12 @@ export class MemoryJournal implements JournalStore {
     this.arrivals++;
   }
 
+  /** Starts from the entries of another journal. */
+  restore(entries: Entry[]): void {
+    this.#entries = entries.map((entry) => ({ ...entry, timeMs: this.now() }));
+    this.arrivals = entries.filter(isArrival).length;
+  }
+
   reset(step: string): void {
     this.inboxClosed = false;
     this.arrive(entryOf(StepKind.Reset, step, TaskState.Done, { ref: BigInt(++this.#generation) }));

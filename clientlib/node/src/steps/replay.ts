@@ -1,5 +1,5 @@
 // What all steps of one delivery share. Each returns its stored outcome if it has one, and otherwise does its work and stores the outcome.
-// The kinds of steps are in runs.ts, waits.ts, children.ts and rounds.ts.
+// The kinds of steps are in runs.ts, waits.ts, inbox.ts, children.ts, rounds.ts and markers.ts.
 //
 // 1. A handler can catch only what every replay would raise again, and a refusal to begin the steps. Misuse and a journal that cannot be
 //    read or written end the delivery directly.
@@ -10,14 +10,15 @@ import { BlobRef } from "../blobs.js";
 import type { Codec } from "../codec.js";
 import { converted, type Payload } from "../definition.js";
 import { codeNumber, errorOf, failureOf, HillockError, invalid, messageOf, type ErrorName } from "../errors.js";
-import { enumName, ErrorCode, PayloadKind, StepKind, TaskState } from "../wire/index.js";
+import { enumName, ErrorCode, PayloadKind, StepFlag, StepKind, TaskState } from "../wire/index.js";
 import { Cancellation, type Step } from "./cancellation.js";
 import { checkName, entryOf, type Entry } from "./entries.js";
-import { replayed, StepFailed } from "./errors.js";
+import { replayed, replayedErrors, StepFailed } from "./errors.js";
 import type { History } from "./history.js";
 import type { StepHost } from "./host.js";
 import { Journal } from "./journal.js";
 import { Scheduler, Turn, type Unreached } from "./scheduler.js";
+import { GUARD_ADVICE, UnreachedSteps, type Consequence } from "./unreached.js";
 
 const { Cancelled, Failed, Scheduled } = TaskState;
 
@@ -25,13 +26,15 @@ const { Cancelled, Failed, Scheduled } = TaskState;
 export type Work<T = unknown> = (step: Step) => Promise<T>;
 
 const insideStep = new AsyncLocalStorage<Replay>();
-/** The errors that stand for the task's own cancellation. That of a cancelled child has the same code, but is a failure. */
-const cancellations = new WeakSet<object>();
+/** The errors that stand for the task's own cancellation, and their steps. That of a cancelled child is a failure instead. */
+const cancellations = new WeakMap<object, Step>();
 const kindName = (kind: number): string => (kind === StepKind.Child ? "submit" : enumName(StepKind, kind).toLowerCase());
 
-function cancellationAt(where: string): HillockError {
-  const error = replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at ${where}`));
-  cancellations.add(error);
+const hasAttempts = (kind: number): boolean => kind === StepKind.Run || kind === StepKind.Child;
+
+function cancellationAt(step: Step): HillockError {
+  const error = replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at step "${step.name}"`));
+  cancellations.set(error, step);
   return error;
 }
 
@@ -41,6 +44,7 @@ export class Replay {
   readonly history: History;
   readonly scheduler: Scheduler;
   readonly cancellation: Cancellation;
+  readonly unreached = new UnreachedSteps();
   /** The steps that this delivery has reached. */
   readonly names = new Set<string>();
   /** The steps whose keys were returned before the journal was read, and so have no generation. */
@@ -54,22 +58,22 @@ export class Replay {
   readonly #attempts = new Set<Promise<void>>();
   /** A call of `alone` is in progress. */
   #isAlone = false;
-  /** The task is being handed over, because only a replay can give each branch its cancellation. */
-  #restarts = false;
-  #knowsCancel = false;
+  /** The steps whose entries get the mark of a compensation. */
+  readonly #marked = new Set<string>();
   #loading: Promise<void> | undefined;
   /** The steps of earlier deliveries that this one may not have reached yet, the oldest last. */
   #expected: { name: string; began: number }[] | undefined;
 
   constructor(readonly host: StepHost) {
-    this.journal = new Journal(host, () => this.#arrived());
+    this.journal = new Journal(host, () => this.scheduler.wakeAll());
     this.history = this.journal.history;
     this.cancellation = new Cancellation(this.history);
     this.scheduler = new Scheduler(host, {
       arrivals: () => this.history.arrivals,
       readOn: () => void this.readOn().catch(() => undefined),
-      unreached: () => this.#unreached(),
+      unreached: () => this.#unreachedWaits(),
       missesBranch: (before) => this.#missesBranch(before),
+      missesStep: () => this.unreached.first !== undefined,
     });
   }
 
@@ -86,6 +90,12 @@ export class Replay {
     return this.history.cancelled && error instanceof HillockError && error.code === "CANCELLED";
   }
 
+  /** Returns the error with which the task ends, if its handler has thrown this one. */
+  errorOfTask(error: unknown): unknown {
+    const isFromJournal = error instanceof StepFailed || replayedErrors.has(error as Error) || this.isCancellation(error);
+    return (isFromJournal && this.cancellation.doubt()) || error;
+  }
+
   /** The delivery is over, so nothing is run, stored or settled from now on. */
   halt(): void {
     this.halted = true;
@@ -99,16 +109,8 @@ export class Replay {
 
   // What the scheduler needs to know
 
-  #arrived(): void {
-    const isNewCancel = this.history.cancelling && !this.#knowsCancel;
-    this.#knowsCancel = this.history.cancelling;
-    if (isNewCancel && this.cancellation.needsReplay) this.#restarts = true;
-
-    this.scheduler.wakeAll();
-  }
-
   /** The journal does not say which children a Wait or Race needs, so the end of any child counts. */
-  #unreached(): Unreached {
+  #unreachedWaits(): Unreached {
     const found: Unreached = { waits: [], overdue: false };
     for (const [name, step] of this.history.steps) {
       if (step.outcome || this.names.has(name)) continue;
@@ -150,21 +152,16 @@ export class Replay {
     this.scheduler.noteStep(name, () => this.#mayGoOn(step));
     return this.scheduler.track(async () => {
       const work = this.#begin(step, prepare);
-      let succeeded = false;
-      this.cancellation.stepBegins();
+      step.followsFailure = this.cancellation.gotFailure;
       try {
         await this.load();
         const stored = this.history.steps.get(name)?.kind ?? kind;
-        if (stored !== kind) throw this.misuse(`step "${name}" was a ${kindName(stored)} and is now a ${kindName(kind)}; rename it`);
+        if (stored !== kind) throw this.misuse(`step "${name}" was a ${kindName(stored)} and is now a ${kindName(kind)}; ${GUARD_ADVICE}`);
 
         step.mayBeCutOff = this.cancellation.mayBeCutOff(step);
-        const value = await work(step);
-        succeeded = true;
-        return value;
+        return await work(step);
       } catch (error) {
         return await this.raise(error, name);
-      } finally {
-        this.cancellation.stepEnds(step, succeeded);
       }
     });
   }
@@ -179,15 +176,20 @@ export class Replay {
     if (this.names.has(name)) throw this.misuse(`step "${name}" is used twice; in a loop, add the index to the name`);
 
     this.names.add(name);
-    if (kind === StepKind.Run || kind === StepKind.Child) this.#called.push(step);
+    this.#noteMark(step);
+    if (hasAttempts(kind)) this.#called.push(step);
     return this.checked(`step "${name}"`, prepare);
+  }
+
+  #noteMark({ name, compensates }: Step): void {
+    if (compensates && this.host.storesMarks) this.#marked.add(name);
   }
 
   /** Reads the entries of earlier deliveries, if that has not happened yet. */
   async load(): Promise<void> {
     this.checkOpen();
     await (this.#loading ??= this.journal.load().then(() => {
-      this.#knowsCancel = this.history.cancelling;
+      this.unreached.load(this.history);
       if (this.journal.cutOff) this.cancellation.noteCutOff();
 
       const stale = [...this.earlyKeys].find((name) => this.history.generationOf(name) > 0);
@@ -203,21 +205,52 @@ export class Replay {
   /** Calls `advance` until the step has an outcome. Returns the outcome, or throws it if it is a failure or a cancellation. */
   async outcome(step: Step, advance: () => Promise<unknown>): Promise<Entry> {
     const { name, kind } = step;
+    this.#noteMark(step); // a further round of a Receive has not passed `#begin`
+    if (this.unreached.reach(name)) this.scheduler.noteReached();
+
     let entry;
     while (!(entry = this.history.steps.get(name)?.outcome)) {
       this.checkOpen();
-      const owesAttempt = this.#owesAttempt(step);
-      if (this.#isAlone || (this.#restarts && !owesAttempt)) await this.scheduler.defer();
-      else if (kind === StepKind.Close || owesAttempt || !this.cancellation.ends(step)) await advance();
-      else await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
+      const isCancelled = (): boolean => kind !== StepKind.Close && !this.#owesAttempt(step) && this.cancellation.ends(step);
+      const consequence = this.#wouldStart(step) ? this.unreached.consequenceFor(step) : undefined;
+
+      if (this.host.isDryRun) await this.endDryRun();
+      else if (this.#isAlone) await this.scheduler.defer();
+      else if (isCancelled()) await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
+      else if (consequence) await this.#awaitUnreached(step, consequence);
+      else await advance();
     }
 
-    this.cancellation.noteOutcome(step);
-    if (entry.state === Cancelled) throw cancellationAt(`step "${name}"`);
+    if (entry.state === Cancelled) throw cancellationAt(step);
     if (entry.state !== Failed) return entry;
 
     const { message, details } = failureOf(entry.value);
     throw Object.assign(new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, message, entry.attempt), details);
+  }
+
+  /** False for a step that only goes on waiting. */
+  #wouldStart({ name, kind }: Step): boolean {
+    const stored = this.history.steps.get(name);
+    return !stored || (hasAttempts(kind) && stored.deadline <= this.host.now());
+  }
+
+  /** Gives the other branches the time to reach the stored steps that must precede this one. */
+  async #awaitUnreached(step: Step, consequence: Consequence): Promise<void> {
+    const { host, scheduler, unreached } = this;
+    const owesAttempt = step.mayBeCutOff;
+    if (host.stopping && !owesAttempt) return scheduler.defer();
+
+    const isMyTurn = await scheduler.holdBack({ turn: consequence === "stop" ? Turn.Stop : Turn.Warning, position: Infinity, owesAttempt });
+    if (!isMyTurn || unreached.consequenceFor(step) !== consequence) return;
+
+    if (consequence === "stop") throw this.abort(unreached.stopBefore(step));
+    host.warnOfUnreached(unreached.takeWarning(), step.name);
+  }
+
+  /** A branch has come to the end of a saved journal. The delivery ends once the others have had the time to reach their steps. */
+  async endDryRun(): Promise<void> {
+    const isMyTurn = await this.scheduler.holdBack({ turn: Turn.Stop, position: Infinity });
+    if (isMyTurn && !this.scheduler.closed) this.scheduler.handOver();
   }
 
   #owesAttempt({ name, mayBeCutOff = false }: Step): boolean {
@@ -228,29 +261,33 @@ export class Replay {
   async raise(error: unknown, name?: string): Promise<never> {
     if (this.isInsideStep) throw error; // it belongs to that step's attempt, which the errors of other steps may be waiting for
 
-    const isCancellation = cancellations.has(error as object);
+    const cancelled = cancellations.get(error as object);
     while (this.isFrozen && !this.scheduler.closed) await this.scheduler.defer();
     if (this.history.cancelling && !this.scheduler.closed) {
-      const turn = isCancellation ? Turn.Cancellation : Turn.Failure;
+      const turn = cancelled ? Turn.Cancellation : Turn.Failure;
       await this.scheduler.holdBack({ turn, position: this.history.steps.get(name ?? "")?.ended ?? 0 });
     }
 
-    this.cancellation.noteError(isCancellation, name);
+    if (cancelled) this.cancellation.noteCancellation(cancelled);
+    else this.cancellation.gotFailure = true;
     throw error;
   }
 
   /** Starts the next attempt of a Run or Child, or does what must come before it. */
-  attempt(step: Step, start: () => Promise<void>): Promise<void> {
+  attempt(step: Step, start: () => Promise<void>): Promise<unknown> {
     const { name, kind } = step;
     // After a hand-over, the broker would no longer report the cut-off.
     if (this.host.stopping && !step.mayBeCutOff) return this.scheduler.defer();
-    if (this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
+
+    // A compensation must be in the journal even if the worker dies during its first attempt.
+    const isNewCompensation = this.#marked.has(name) && !this.history.steps.has(name);
+    if (isNewCompensation || this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
     if (this.journal.isStale) return this.readOn();
 
     // Once this attempt has ended, the Cancel would end the step that was cut off in a slower branch.
     if (step.mayBeCutOff && this.history.cancelling && !step.hasLetOthersCatchUp) {
       step.hasLetOthersCatchUp = true;
-      return this.scheduler.holdBack({ turn: Turn.CutOffAttempt, position: Infinity });
+      return this.scheduler.holdBack({ turn: Turn.CutOffAttempt, position: Infinity, owesAttempt: true });
     }
 
     step.mayBeCutOff = false;
@@ -273,9 +310,9 @@ export class Replay {
     return insideStep.getStore() === this;
   }
 
-  /** True while no error is returned, and no step gets a new entry except from an attempt that is running or owed. */
+  /** True while no error is returned, and no step gets a new entry except from an attempt that is running. */
   get isFrozen(): boolean {
-    return this.#isAlone || this.#restarts;
+    return this.#isAlone;
   }
 
   /** Stops all other steps. Once their running attempts are stored, it calls `action`, and then lets them go on. */
@@ -296,14 +333,27 @@ export class Replay {
   write(entry: Entry, began?: number): Promise<void> {
     if (this.halted) this.checkOpen();
     if (entry.state === Failed || entry.state === Cancelled) this.#listOthers(entry.name);
-    return this.orAbort(this.journal.write(entry, began));
+    return this.orAbort(this.journal.write(this.#withMark(entry), began));
+  }
+
+  /** Like `write`, but it resolves to false if the broker refuses the entry with the code `refusal`. */
+  offer(entry: Entry, refusal: ErrorName | undefined): Promise<boolean> {
+    return this.orAbort(this.journal.offer(this.#withMark(entry), refusal));
+  }
+
+  #withMark(entry: Entry): Entry {
+    return this.#marked.has(entry.name) ? { ...entry, flags: StepFlag.Compensation } : entry;
   }
 
   /** Gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation. */
   #listOthers(failed: string): void {
-    for (const { name, kind } of this.#called.splice(0)) {
+    for (const step of this.#called.splice(0)) {
+      const { name, kind } = step;
       if (name === failed || this.history.steps.has(name)) continue;
-      this.orAbort(this.journal.write(entryOf(kind, name, Scheduled))).catch(() => undefined);
+
+      const isHeld = this.unreached.consequenceFor(step) !== undefined; // with an entry, the next replay would not take it for new
+      if (isHeld) this.#called.push(step);
+      else this.orAbort(this.journal.write(this.#withMark(entryOf(kind, name, Scheduled)))).catch(() => undefined);
     }
   }
 
@@ -318,11 +368,13 @@ export class Replay {
     });
   }
 
-  async decode({ payload: kind, value: bytes }: Entry, codec: Codec, decode: (data: Uint8Array) => unknown): Promise<unknown> {
+  async decode(entry: Entry, codec: Codec, decode: (data: Uint8Array) => unknown): Promise<unknown> {
+    const { payload: kind, value: bytes } = entry;
     const content = kind === PayloadKind.Inline ? bytes : await this.orAbort(this.host.fetch({ kind, bytes }, codec));
     try {
       return content instanceof BlobRef ? content : await decode(content);
     } catch (error) {
+      if (this.host.isDryRun && entry.kind !== StepKind.Message) throw this.abort(error); // a bad message was bad for the old code too
       throw error instanceof HillockError ? replayed(error) : error;
     }
   }

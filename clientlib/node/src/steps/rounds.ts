@@ -72,6 +72,7 @@ export function continueAsNew(replay: Replay, value: unknown, options: CarryOpti
 
   const { scheduler } = replay;
   scheduler.noteStep("continue", () => true);
+  const followsFailure = replay.cancellation.gotFailure;
   return scheduler.track(async () => {
     const content = replay.checked("step.continueAsNew", () => {
       checkOptions("the second argument", options, ["codec"]);
@@ -82,7 +83,7 @@ export function continueAsNew(replay: Replay, value: unknown, options: CarryOpti
     if (!claimRefusal(replay)) checkRoundCanEnd(replay);
 
     // The only outcome that this step can get is Cancelled, so `outcome` always throws.
-    const step = { name: REFUSED_ROUND, kind: StepKind.Sleep, compensates: false, endsAsCancelled: true };
+    const step = { name: REFUSED_ROUND, kind: StepKind.Sleep, compensates: false, followsFailure, endsAsCancelled: true };
     const endRound = async (): Promise<void> => startRound(replay, await replay.pack("the value for the next round", content));
     const error = await replay.outcome(step, () => replay.alone(endRound)).catch((thrown: unknown) => thrown);
     return replay.raise(error, REFUSED_ROUND);

@@ -1,5 +1,5 @@
 // Tracks which steps of one delivery are busy and which wait, and acts when none is busy: it suspends the task, hands it over, or
-// returns the errors that it has held back during a cancellation.
+// lets the calls go on that it has held back. Those are errors during a cancellation, and steps that wait for unreached ones.
 //
 // Once it is closed, no promise of a step settles. Nothing refers to those promises, so the handler is collected as garbage.
 //
@@ -19,6 +19,8 @@ const QUIET_TURNS = 4;
 /** The time in which a branch can reach a step that could go on. */
 const PATIENCE_MS = 250;
 const PATIENCE_MAX_MS = 8000;
+/** How long `hold` can keep a task from being stopped for its unreached steps. */
+const HOLD_BEFORE_STOP_MS = 300_000;
 const RECHECK_MAX_MS = 86_400_000;
 const LATE_TASKS_MAX = 10_000;
 
@@ -72,16 +74,25 @@ export interface JournalView {
   unreached(): Unreached;
   /** True if this delivery has not reached a step that began before this position in the history. */
   missesBranch(before: number): boolean;
+  /** True if this delivery has not reached every stored step. */
+  missesStep(): boolean;
 }
 
-/** The order in which held calls go on. Failures precede cancellations, so that every delivery judges their compensation alike. */
-export const Turn = { CutOffAttempt: 0, Failure: 1, Cancellation: 2 } as const;
+/**
+ * The order in which held calls go on. Failures and markers precede cancellations, so that the steps behind them are cancelled too.
+ * A task is warned about or stopped last, because each of the others can lead a branch to the step that is missed.
+ */
+export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, Warning: 4, Stop: 5 } as const;
 
-/** An error or an attempt that waits until the other branches are at rest. */
+const awaitsUnreached = (turn: number): boolean => turn === Turn.Marker || turn >= Turn.Warning;
+
+/** A call that waits until the other branches are at rest. */
 export interface HeldCall {
   turn: number;
   /** The position in the history of the outcome that has caused the error, or Infinity. */
   position: number;
+  /** It is a step that may have been cut off, which the broker would forget at a hand-over. */
+  owesAttempt?: boolean | undefined;
 }
 
 /** The lines of a suspension for this wait. A Receive has only the line of its topic. */
@@ -98,7 +109,7 @@ export class Scheduler {
   #hasParked = false;
   /** Each wait has a function that ends it, and one that cancels its timer. */
   readonly #waits = new Map<Wait, { resolve: () => void; cancelTimer: () => void }>();
-  #held: (HeldCall & { resolve: () => void })[] = [];
+  #held: (HeldCall & { resolve: (isItsTurn: boolean) => void })[] = [];
   /** The steps that are left for the next delivery. */
   readonly #deferred: (() => void)[] = [];
   /** Since when errors are held or steps deferred, while no step has begun or ended. Arrivals must not prolong that wait. */
@@ -171,8 +182,8 @@ export class Scheduler {
     });
   }
 
-  /** Resolves when it is this call's turn. Call it like `wait`. */
-  holdBack(call: HeldCall): Promise<void> {
+  /** Resolves to true at this call's turn. One that waits for unreached steps gets false when it should look again. Call it like `wait`. */
+  holdBack(call: HeldCall): Promise<boolean> {
     return new Promise((resolve) => {
       this.#held.push({ ...call, resolve });
       this.#leave();
@@ -190,6 +201,17 @@ export class Scheduler {
   wakeAll(): void {
     for (const wait of this.#waits.keys()) this.#wake(wait);
     for (const resolve of this.#deferred.splice(0)) this.#resume(resolve);
+    this.#release(awaitsUnreached, false);
+  }
+
+  /** The steps that others wait for have been reached. The pause lets their branches act on the outcomes first. */
+  noteReached(turns = QUIET_TURNS): void {
+    if (!this.#held.some(({ turn }) => awaitsUnreached(turn))) return;
+
+    if (turns > 0) return void setImmediate(() => this.noteReached(turns - 1));
+
+    this.#stalledSince = undefined;
+    this.#release(awaitsUnreached, false);
   }
 
   /** Suspends the task with no delay. */
@@ -227,6 +249,12 @@ export class Scheduler {
   #resume(resolve: () => void): void {
     this.busy++;
     resolve();
+  }
+
+  #release(isDue: (turn: number) => boolean, isItsTurn: boolean): void {
+    const due = this.#held.filter(({ turn }) => isDue(turn));
+    this.#held = this.#held.filter(({ turn }) => !isDue(turn));
+    for (const { resolve } of due) this.#resume(() => resolve(isItsTurn));
   }
 
   get #isStalled(): boolean {
@@ -283,20 +311,34 @@ export class Scheduler {
     return Math.max(forExpected, forLate);
   }
 
+  /** How long the branches get to reach the steps that a call of this turn waits for. A dead letter must not come from a slow machine. */
+  #patienceForUnreached(turn: number): number {
+    const isKit = this.host.shortWait === 0;
+    if (!this.journal.missesStep()) return 0;
+    if (this.#holds > 0) return turn === Turn.Stop ? HOLD_BEFORE_STOP_MS : PATIENCE_MAX_MS;
+
+    return turn === Turn.Stop && !isKit ? PATIENCE_MAX_MS : PATIENCE_MS;
+  }
+
   /** A hand-over drops the held errors, because the next delivery raises them again. It would not repeat a cut-off attempt. */
   #endStall(since: number): void {
     const next = this.#held.reduce((least, { turn }) => Math.min(least, turn), Infinity);
-    const handsOver = this.#deferred.length > 0 && next !== Turn.CutOffAttempt;
+    const handsOver = this.#deferred.length > 0 && !this.#held.some(({ owesAttempt }) => owesAttempt);
+    if (awaitsUnreached(next) && !handsOver) {
+      if (this.#staysPatient(Math.min(this.#patienceForUnreached(next), this.host.timeLimit / 2), since)) return;
+
+      this.#stalledSince = undefined;
+      return this.#release((turn) => turn === next, true);
+    }
+
     const earliest = this.#held.reduce((least, { position }) => Math.min(least, position), Infinity);
     const forBranch = handsOver || this.#gaveUpOnBranch ? 0 : this.#patienceFor(this.journal.missesBranch(earliest), since);
     const patience = Math.min(this.#holds > 0 ? Infinity : forBranch, PATIENCE_MAX_MS, this.host.timeLimit / 2);
     if (this.#staysPatient(patience, since)) return;
     if (handsOver) return this.handOver();
 
-    const due = this.#held.filter(({ turn }) => turn === next);
-    this.#held = this.#held.filter(({ turn }) => turn !== next);
     this.#gaveUpOnBranch ||= forBranch > 0;
-    for (const { resolve } of due) this.#resume(resolve);
+    this.#release((turn) => turn === next, true);
   }
 
   #suspend(quietSince: number): void {

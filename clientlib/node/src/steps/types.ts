@@ -5,6 +5,7 @@ import type { Codec } from "../codec.js";
 import type { Target } from "../definition.js";
 import type { WaitOptions } from "../link.js";
 import type { TaskOptions } from "../options.js";
+import type { Stored } from "./stored.js";
 
 export interface RunOptions {
   /** Failed attempts after which the step rejects with `StepFailed`. Default 5. */
@@ -89,7 +90,10 @@ export interface Child<Output = unknown> {
  * `finally` runs. If the task is cancelled, the waiting or next step of each branch rejects with `CANCELLED`. See `compensation`.
  */
 export interface Steps {
-  /** Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too, so a `Date` is a string. */
+  /**
+   * Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too, so a `Date` is a string,
+   * although its type says otherwise. The steps that `strict` returns have the exact type.
+   */
   run<T>(name: string, fn: (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>), options?: RunOptions): Promise<T>;
   /**
    * A key that is the same at each attempt of this step, and unique otherwise. Pass it to other services as an idempotency key.
@@ -138,7 +142,32 @@ export interface Steps {
   continueAsNew(value?: unknown, options?: CarryOptions): Promise<never>;
   /**
    * Returns the same methods for steps that undo earlier ones. Call it at the top of the handler. From then on, a cancellation ends
-   * every other step and none of these. Without this call, the steps that follow an error count as compensation.
+   * every other step and none of these. Without this call, it ends the next step of each branch, even if that is a refund.
+   *
+   * Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
    */
   compensation(): Steps;
+  /**
+   * Turns strict mode on, and returns the same methods with exact types. Call it at the top of the handler. If a replay would start a new
+   * step although it has not reached a finished one, as after a rename, the task then becomes a dead letter. By default the worker warns.
+   */
+  strict(): StrictSteps;
+  /**
+   * A version marker for a change in the handler. It is false in a run that the old code has taken past this point, and true otherwise.
+   * The answer is stored, so it is the same in every call and every replay of this round.
+   */
+  patched(change: string): Promise<boolean>;
+}
+
+type StepFunction<T> = (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>);
+
+/** The steps in strict mode. Their types say what the json codec makes of a value, such as a string of a `Date`. */
+export interface StrictSteps extends Steps {
+  /** Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too. */
+  run<T>(name: string, fn: StepFunction<T>, options?: RunOptions & { codec?: undefined }): Promise<Stored<T>>;
+  run<T>(name: string, fn: StepFunction<T>, options: RunOptions): Promise<T>;
+  /** Returns the value that the previous round has passed to `continueAsNew`, or `initial` in the first round. It is no step. */
+  carried<T = undefined>(initial?: T, options?: { codec?: undefined }): Promise<T | Stored<T>>;
+  carried<T = undefined>(initial: T, options: CarryOptions): Promise<T>;
+  compensation(): StrictSteps;
 }

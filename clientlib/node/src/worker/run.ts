@@ -179,6 +179,7 @@ async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Pr
     });
     if (job.settled) return;
     if (isError(result)) throw result;
+    job.replay?.unreached.checkReturn();
     void job.replay?.handlerEnded();
     const payload = pack(job, result);
     job.complete(payload instanceof Promise ? await payload : payload);
@@ -188,7 +189,7 @@ async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Pr
     }
   } catch (error) {
     if (job.replay) await job.replay.handlerEnded(); // parallel steps store their values, so that a retry does not repeat them
-    await fail(job, error);
+    await fail(job, job.replay ? job.replay.errorOfTask(error) : error);
   }
 }
 

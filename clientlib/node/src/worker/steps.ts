@@ -6,11 +6,12 @@ import { unpack, type AnyDefinition, type Payload } from "../definition.js";
 import { codeNumber, errorOf, HillockError, messageOf } from "../errors.js";
 import type { TaskOptions } from "../options.js";
 import { decodeEntries, encodeEntries, encodeNumbers, encodeSuspension, type Entry, type Suspension } from "../steps/entries.js";
-import type { StepHost } from "../steps/host.js";
+import { blameOf } from "../steps/errors.js";
+import { unreachedWarning, type StepHost } from "../steps/host.js";
 import type { Page } from "../steps/journal.js";
 import { fitsInline, hasSteps, persist, requireSteps } from "../steps/requests.js";
 import type { LateBranch } from "../steps/scheduler.js";
-import type { Steps } from "../steps/types.js";
+import type { StrictSteps } from "../steps/types.js";
 import { performance, sleep } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { clip, Mismatch } from "./failure.js";
@@ -44,16 +45,16 @@ export async function hasJournal(job: Job): Promise<boolean> {
  * The steps of a call or a batch, which all fail. It is undefined for a job that can have steps.
  * @internal
  */
-export function refusedSteps({ isCall, worker, delivery: { type } }: Job): Steps | undefined {
+export function refusedSteps({ isCall, worker, delivery: { type } }: Job): StrictSteps | undefined {
   if (!isCall && !worker.runsBatches) return undefined;
   const why = isCall ? "a call cannot use steps; submit it as a task" : "a batch handler cannot use steps; use work instead of workBatch";
   const key = (): never => {
     throw new Mismatch(`${type}: ${why}`);
   };
   const step = (): Promise<never> => new Promise(key);
-  const steps: Steps = {
+  const steps: StrictSteps = {
     key, hold: (work) => Promise.resolve(work), compensation: () => steps, run: step, sleep: step, receive: step, submit: step, wait: step,
-    waitAny: step, race: step, closeInbox: step, carried: step, continueAsNew: step,
+    waitAny: step, race: step, closeInbox: step, carried: step, continueAsNew: step, patched: step, strict: () => steps,
   };
   return steps;
 }
@@ -76,6 +77,10 @@ export class BrokerHost implements StepHost {
 
   get hasSteps2(): boolean {
     return this.job.leases.link.hasSteps2;
+  }
+
+  get storesMarks(): boolean {
+    return ((this.job.leases.link.welcome?.features ?? 0n) & wire.Feature.Steps3) !== 0n;
   }
 
   get signal(): AbortSignal {
@@ -154,6 +159,16 @@ export class BrokerHost implements StepHost {
     this.job.leases.link.log.warn(`${this.job.description} ${text.slice(0, 1000)}`.replace(/\p{Cc}/gu, " "), error);
   }
 
+  /** The broker's copy of the warning is not worth a failure, so errors are ignored. */
+  warnOfUnreached(finished: string, starting: string): void {
+    const { job } = this;
+    const { link } = job.leases;
+    link.log.warn(`task ${job.ref.task} (${job.delivery.type}): ${unreachedWarning(finished, starting)}`);
+
+    const unreached = `${finished}\n${starting}`;
+    if (this.storesMarks) link.request({ verb: Verb.TaskRecord, unreached, ...leaseOf(job) }).catch(() => undefined);
+  }
+
   suspend(suspension: Suspension): void {
     this.job.suspend(encodeSuspension(suspension));
   }
@@ -178,9 +193,10 @@ export class BrokerHost implements StepHost {
     const { job } = this;
     const code = error instanceof HillockError ? codeNumber(error) : ErrorCode.Internal;
     const text = messageOf(error);
-    const final = code === ErrorCode.InvalidInput || code === ErrorCode.TooBig;
+    const cause = blameOf(error);
+    const final = code === ErrorCode.InvalidInput || code === ErrorCode.TooBig || cause !== undefined;
     job.leases.link.log.error(`${job.description} failed${final ? " and will not be retried" : ""}: ${text}`);
-    if (final) job.fail(ReportVerb.Reject, code === ErrorCode.TooBig ? ErrorCode.Permanent : code, clip(text));
+    if (final) job.fail(ReportVerb.Reject, code === ErrorCode.TooBig ? ErrorCode.Permanent : code, clip(text), 0, 0, cause);
     else job.fail(ReportVerb.Fail, ErrorCode.Internal, clip(text));
     job.abandon(errorOf(code, text));
   }

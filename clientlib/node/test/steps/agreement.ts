@@ -382,12 +382,13 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
   });
 });
 
-test("a refund that is being retried outlasts the cancellation of an abandoned wait", async () => {
+test("a marked refund that is being retried outlasts the cancellation of an abandoned wait", async () => {
   let refunds = 0;
   const tester = new StepTester().work("order", async (_, { step, attempt }) => {
+    const undo = step.compensation();
     const approval = step.receive("approval").catch(codeOf);
     await step.run("ship", decline).catch(() => (attempt > 1 ? approval : undefined));
-    await step.run("refund", () => assert.ok(++refunds > 1), { backoff: () => DAY });
+    await undo.run("refund", () => assert.ok(++refunds > 1), { backoff: () => DAY });
   });
   const task = tester.submit("order", undefined);
 

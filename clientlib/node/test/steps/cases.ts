@@ -61,6 +61,8 @@ class Play {
       "cancel": () => task.cancel(),
       "cancel-tree": () => task.cancel({ tree: true }),
       "retry": () => task.retry(),
+      "force": () => task.retry({ force: true }),
+      "deploy": () => this.effects.push("deployed"),
       "reset": () => task.retry({ fromStep: name }),
       "finish": () => child().send("verdict", true),
       "break": () => child().send("verdict", false),
@@ -74,15 +76,16 @@ class Play {
   async outcome(): Promise<Record<string, unknown>> {
     const { task, tester } = this;
     const { elapsed } = tester;
-    const [end, result] = await task.result().then((value) => ["done", value], (error: hillock.HillockError) => {
+    const [end, result, reason] = await task.result().then((value) => ["done", value], (error: hillock.HillockError) => {
       assert.doesNotMatch(error.message, /^no task can go on/);
       assert.ok(error instanceof hillock.HillockError, error);
-      return [error.code === "CANCELLED" ? "cancelled" : "dead"];
+      return [error.code === "CANCELLED" ? "cancelled" : "dead", undefined, `${error.reason} ${error.subject}`];
     });
     assert.equal(tester.elapsed, elapsed, "the task was still waiting");
 
-    const ran = this.effects.filter((effect) => effect !== "!").sort().join(" ");
-    return { ran, end, result, unread: String(task.unread), children: String(task.children.length - this.#reruns) };
+    const ran = this.effects.filter((effect) => effect !== "!" && effect !== "deployed").sort().join(" ");
+    const warned = [...new Set(task.warnings.map((text) => /the finished step "(.*?)"/.exec(text)![1]))].sort().join(" ");
+    return { ran, end, result, reason, warned, unread: String(task.unread), children: String(task.children.length - this.#reruns) };
   }
 }
 
@@ -104,7 +107,7 @@ describe("the shared cases in the test kit", { concurrency: true }, () => {
       const got = await play.outcome();
       const given = Object.fromEntries(lines.filter(([word]) => word in got));
       const ran = (given.ran ?? "").split(" ").sort().join(" ");
-      assert.deepEqual(got, { ...got, end: "done", ...given, ran });
+      assert.deepEqual(got, { ...got, end: "done", warned: "", ...given, ran });
     });
   }
 });

@@ -24,18 +24,18 @@ async function cutOff(before: (step: Steps) => unknown, after: (step: Steps) => 
 }
 
 describe("a step that was cut off", () => {
-  for (const [name, before, compensates] of [
-    ["marked", (step: Steps) => step.compensation(), false],
-    ["unmarked", ignore, false],
-    ["after a failure", (step: Steps) => step.run("ship", decline).catch(ignore), true],
+  for (const [name, before] of [
+    ["marked", (step: Steps) => step.compensation()],
+    ["unmarked", ignore],
+    ["after a failure", (step: Steps) => step.run("ship", decline).catch(ignore)],
   ] as const) {
-    test(`submits its child as compensation only if the cancellation spares it, ${name}`, async () => {
+    test(`does not submit its child as compensation, ${name}`, async () => {
       const task = await cutOff(before, (step) => step.submit("child", "child", 1).then(ignore));
       task.cancel();
       await task.result();
 
       task.cancel({ tree: true });
-      assert.equal(await task.children[0]!.result().then(() => true, () => false), compensates);
+      await assert.rejects(task.children[0]!.result(), { code: "CANCELLED" });
     });
   }
 
@@ -51,7 +51,7 @@ describe("a step that was cut off", () => {
     assert.deepEqual(ran, ["book", "charge"]);
   });
 
-  test("gets its attempt before a late cancellation hands the task over", async () => {
+  test("gets its attempt although the cancellation is read after a failure", async () => {
     const ran: string[] = [];
     const failBeside = (step: Steps): unknown => Promise.allSettled([step.run("ship", decline), step.run("book", () => 1)]);
     const task: TestTask = await cutOff(failBeside, (step) => {
@@ -61,6 +61,6 @@ describe("a step that was cut off", () => {
     });
 
     await task.result();
-    assert.deepEqual([ran, task.deliveries], [["charge in delivery 2"], 3]);
+    assert.deepEqual([ran, task.deliveries], [["charge in delivery 2"], 2]);
   });
 });

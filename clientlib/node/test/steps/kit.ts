@@ -90,7 +90,10 @@ test("the patience for a late branch ends before the time limit, once that branc
   const lateTasks = new Map([["task", { step: "go", took: 3_600_000 }]]);
   const host = { shortWait: 0, keyPrefix: "task", attempt: 2, timeLimit: 1, lateTasks, now: () => 0, wake: () => {}, parked: () => {} };
   const { waits } = await new Promise<Suspension>((suspend) => {
-    const journal = { arrivals: () => 0, readOn: () => {}, unreached: () => ({ waits: [], overdue: false }), missesBranch: () => false };
+    const journal = {
+      arrivals: () => 0, readOn: () => {}, unreached: () => ({ waits: [], overdue: false }),
+      missesBranch: () => false, missesStep: () => false,
+    };
     const scheduler = new Scheduler({ ...host, stopping: false, suspend }, journal);
     scheduler.noteStep("go", () => true);
     void scheduler.track(() => scheduler.wait({ kind: StepKind.Receive, name: "go", topics: ["go"], deadline: Infinity, children: 0 }));

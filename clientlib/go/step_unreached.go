@@ -1,0 +1,181 @@
+// The stored steps that this delivery has not called yet. If a new step starts before they are reached, the handler has taken another way
+// than in an earlier delivery. It would then ship an order that was refunded, or repeat a step that was renamed.
+
+package hillock
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+)
+
+const (
+	guardAdvice    = "restore the old code, or guard the change with hillock.Patched"
+	holdBeforeStop = 5 * time.Minute // how long Job.Hold can keep a task from being stopped for its unreached steps
+)
+
+// stepSet has the position at which each of its steps began.
+type stepSet map[string]int
+
+// first returns the step that began first, or "".
+func (set stepSet) first() (first string) {
+	earliest := math.MaxInt
+	for name, began := range set {
+		if began < earliest {
+			first, earliest = name, began
+		}
+	}
+	return first
+}
+
+// changedCode is the part of steps that belongs to this file and to version markers.
+type changedCode struct {
+	missing   struct{ all, finished, compensations stepSet } // the unreached steps
+	strict    bool
+	hasWarned bool
+
+	wasCutOff     bool // an earlier delivery may have ended in the middle of a step
+	hasStoredStep bool // this one has added an entry other than a version marker
+}
+
+// StrictSteps turns strict mode on. Call it at the top of the handler. If a replay would start a new step although it has not reached a
+// finished one, as after a rename, the task then becomes a dead letter. By default the worker logs a warning, and goes on.
+func (j *Job) StrictSteps() {
+	s, err := j.openSteps("")
+	if err != nil { // each step of this job returns that error
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.strict = true
+}
+
+// listUnreached follows the first read of the journal.
+func (s *steps) listUnreached() {
+	m := &s.missing
+	m.all, m.finished, m.compensations = stepSet{}, stepSet{}, stepSet{}
+	for name, state := range s.states {
+		if state.excused || isMarker(name) {
+			continue
+		}
+
+		m.all[name] = state.began
+		if state.outcome != nil {
+			m.finished[name] = state.began
+		}
+	}
+
+	for name, began := range s.compensations {
+		m.all[name], m.compensations[name] = began, began
+	}
+}
+
+// reach notes the call of a step.
+func (s *steps) reach(name string) {
+	wasLast := false
+	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {
+		if _, found := set[name]; found {
+			delete(set, name)
+			wasLast = wasLast || len(set) == 0
+		}
+	}
+
+	if wasLast && len(s.held) > 0 {
+		// The pause lets this branch act on its outcome first, such as by ending the context of its group.
+		time.AfterFunc(quietTicks*quietTick, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.wakeBlocked()
+		})
+	}
+}
+
+// wakeBlocked makes the calls that wait for unreached steps look again.
+func (s *steps) wakeBlocked() {
+	for call := range s.held {
+		if call.turn.awaitsUnreached() {
+			call.released.fire()
+			delete(s.held, call)
+		}
+	}
+}
+
+func (s *steps) passesCompensation(state *stepState) bool {
+	return !state.compensation && len(s.missing.compensations) > 0
+}
+
+// isBlocked reports whether a step must not start yet.
+func (s *steps) isBlocked(state *stepState) bool {
+	passesFinishedStep := state.isNew && len(s.missing.finished) > 0 && !s.hasWarned
+	return passesFinishedStep || s.passesCompensation(state)
+}
+
+// awaitUnreached returns nil when a step may start, or has got the outcome Cancelled.
+func (s *steps) awaitUnreached(ctx context.Context, state *stepState) error {
+	for state.outcome == nil && s.isBlocked(state) {
+		if err := s.awaitUnreachedOnce(ctx, state); err != nil {
+			return err
+		}
+		if err := s.admit(ctx, state); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitUnreachedOnce gives the other branches the time to reach their stored steps. If they do not, it warns or stops the task.
+func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error {
+	if ctx.Err() != nil {
+		return s.interrupted(ctx, state)
+	}
+
+	call := &heldCall{turn: turnOfWarning, position: math.MaxInt}
+	if s.strict || s.passesCompensation(state) {
+		call.turn = turnOfStop
+	}
+	if !state.owed { // the broker would forget the cut-off at a hand-over
+		call.stopping = s.stopping
+	}
+	if err := s.hold(ctx, state.name, call); err != nil || !call.isDue || !s.isBlocked(state) {
+		return err
+	}
+
+	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.first()
+	switch {
+	case s.passesCompensation(state):
+		return s.refuse(s.missedCompensation(instead))
+	case s.strict:
+		return s.refuse(stopAt(finished, "step_unreached", "it has finished, but the function now %s without reaching it; "+
+			"restore the old code or guard the change with hillock.Patched, and then retry the task", instead))
+	}
+
+	s.hasWarned = true
+	s.unlocked(func() { s.journal.warnOfUnreached(finished, state.name) })
+	return nil
+}
+
+func (s *steps) missedCompensation(instead string) *Error {
+	return stopAt(s.missing.compensations.first(), "compensation_unreached", "this compensation has begun, but the function now %s "+
+		"without reaching it; check its effect, and then retry the task from an earlier step or delete it", instead)
+}
+
+func unreachedWarning(finished, starting string) string {
+	return fmt.Sprintf("step %q starts although the finished step %q was not reached; if it was renamed, its work is done twice. "+
+		"Guard such a change with hillock.Patched", starting, finished)
+}
+
+// patienceForUnreached returns how long the branches get to reach their stored steps. A dead letter must not come from a slow machine.
+func (s *steps) patienceForUnreached() time.Duration {
+	stops := s.nextTurn() == turnOfStop
+	switch {
+	case len(s.missing.all) == 0:
+		return 0
+	case s.holds > 0 && stops:
+		return s.patienceLimit(holdBeforeStop)
+	case s.holds > 0, stops && s.client != nil:
+		return s.patienceLimit(patienceMax)
+	}
+	return s.patienceLimit(patienceMin)
+}

@@ -1,0 +1,61 @@
+// `step.patched`: a version marker, which tells a run that has passed a change in the code from one that has not.
+
+import { StepKind, TaskState } from "../wire/index.js";
+import { checkName, entryOf } from "./entries.js";
+import type { Replay } from "./replay.js";
+import { Turn } from "./scheduler.js";
+import { GUARD_ADVICE, MARKER_PREFIX } from "./unreached.js";
+
+/** A run is old if it has steps behind this point. Those of other branches are reached by themselves, if they get the time. */
+async function isNewRun({ journal, scheduler, unreached }: Replay): Promise<boolean> {
+  // The old code may have been in the middle of the old step, which leaves no entry.
+  if (journal.cutOff && !journal.hasWrittenStep) return false;
+
+  while (unreached.first !== undefined && !scheduler.closed) {
+    const isMyTurn = await scheduler.holdBack({ turn: Turn.Marker, position: Infinity });
+    if (isMyTurn) break;
+  }
+  return unreached.first === undefined;
+}
+
+async function answer(replay: Replay, name: string): Promise<boolean> {
+  await replay.load();
+  const stored = replay.history.steps.get(name);
+  if (stored) {
+    const value = stored.kind === StepKind.Run && Buffer.from(stored.outcome?.value ?? []).toString();
+    if (value !== "true" && value !== "false") throw replay.misuse(`step "${name}" is stored, but is no version marker; ${GUARD_ADVICE}`);
+    return value === "true";
+  }
+
+  const isNew = await isNewRun(replay);
+  while (replay.isFrozen && !replay.scheduler.closed) await replay.scheduler.defer();
+  replay.checkOpen();
+
+  await replay.write(entryOf(StepKind.Run, name, TaskState.Done, { attempt: 1, value: Buffer.from(String(isNew)) }));
+  return isNew;
+}
+
+/** @internal */
+export class Markers {
+  readonly #answers = new Map<string, Promise<boolean>>();
+
+  constructor(private readonly replay: Replay) {}
+
+  patched(change: string): Promise<boolean> {
+    const { replay } = this;
+    if (replay.isInsideStep) return replay.refuseNested("step.patched");
+
+    const known = this.#answers.get(change);
+    if (known) return known;
+
+    const name = `${MARKER_PREFIX}${String(change)}`;
+    replay.scheduler.noteStep(name, () => true);
+    const pending = replay.scheduler.track(async () => {
+      replay.checked("step.patched", () => checkName("the name of a change", change));
+      return await answer(replay, name);
+    });
+
+    this.#answers.set(change, pending);
+    return pending;
+  }
+}
