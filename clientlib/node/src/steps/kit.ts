@@ -42,11 +42,10 @@ export interface TestTask<Output = unknown> {
   send(topic: string, value?: unknown, options?: Pick<SendOptions, "key" | "codec">): void;
   /** Cancels the task, and with `tree` its descendants. To cancel it at a certain step, call `advance` first. */
   cancel(options?: { tree?: boolean }): void;
-  /**
-   * Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again.
-   * With `force`, the task may go on without reaching its compensation. Unlike a broker, the tester refuses no repair for lack of it.
-   */
-  retry(options?: { fromStep?: string; force?: boolean }): void;
+  /** Like `hillock task retry`, for a task that has failed or was cancelled. With `fromStep`, the steps from that one on run again. */
+  retry(options?: { fromStep?: string }): void;
+  /** With `force`, the task may go on without reaching its compensation. Unlike a broker, the tester refuses no repair for lack of it. */
+  retry(options: { fromStep?: string; force?: boolean }): void;
   /**
    * Does what `hillock task rerun` does to a task that has ended, with this input.
    * Unless the task has succeeded, its parent counts the new task as the same child.
