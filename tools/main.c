@@ -54,6 +54,7 @@ const struct option cli_global_options[] = {
 
 const struct command *cli_commands[] = {
 	&up_command, &submit_command, &work_command, &task_ls_command, &task_show_command, &task_payload_command, &task_wait_command,
+	&task_journal_command,
 	&task_send_command, &task_cancel_command, &task_retry_command, &task_run_now_command, &task_why_command, &task_watch_command,
 	&task_rerun_command, &task_move_command, &task_erase_command,
 	&task_interrupt_command, &task_pause_command, &task_resume_command, &task_step_command,

@@ -13,6 +13,7 @@ extern const struct command task_ls_command, task_tree_command;                 
 extern const struct command task_show_command;                                           /* task_show.c */
 extern const struct command task_wait_command;                                           /* task_wait.c */
 extern const struct command task_payload_command;                                        /* task_payload.c */
+extern const struct command task_journal_command;                                        /* task_save_journal.c */
 extern const struct command task_send_command;                                           /* task_send.c */
 extern const struct command task_why_command;                                            /* why.c */
 extern const struct command task_cancel_command, task_retry_command, task_interrupt_command; /* task_control.c */

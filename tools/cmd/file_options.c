@@ -7,7 +7,8 @@
 
 static bool writes_its_file(const struct command *command)
 {
-	return command == &task_wait_command || command == &task_payload_command || command == &blob_get_command;
+	return command == &task_wait_command || command == &task_payload_command || command == &task_journal_command ||
+	       command == &blob_get_command;
 }
 
 /* With the words and the exit code of a login that the broker has refused for the same cause. */
