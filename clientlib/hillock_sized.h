@@ -120,6 +120,8 @@ HLK_API int hlk_step_put_sized(struct hlk_task *task, struct hlk_step *step, siz
 		size_t size);
 HLK_API int hlk_step_fail_sized(struct hlk_task *task, struct hlk_step *step, size_t step_size,
 		const struct hlk_step_failure *failure, size_t failure_size);
+HLK_API int hlk_step_replay_sized(const void *journal, size_t size, hlk_task_fn *handler, void *ctx,
+		struct hlk_error *error, size_t error_size);
 HLK_API int hlk_step_receive_sized(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
 		struct hlk_step *message, size_t message_size);
 HLK_API int hlk_step_submit_sized(struct hlk_task *task, const char *name, const struct hlk_submit_options *options,
@@ -405,6 +407,11 @@ static __inline__ int hlk_step_fail(struct hlk_task *task, struct hlk_step *step
 		const struct hlk_step_failure *failure)
 {
 	return hlk_step_fail_sized(task, step, sizeof *step, failure, sizeof *failure);
+}
+static __inline__ int hlk_step_replay(const void *journal, size_t size, hlk_task_fn *handler, void *ctx,
+		struct hlk_error *error)
+{
+	return hlk_step_replay_sized(journal, size, handler, ctx, error, sizeof *error);
 }
 static __inline__ int hlk_step_receive(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
 		struct hlk_step *message)

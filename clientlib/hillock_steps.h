@@ -71,9 +71,23 @@ HLK_FIT int hlk_step_fail(struct hlk_task *task, struct hlk_step *step, const st
 HLK_API int hlk_step_key(const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]);
 
 /* Marks the steps that begin from now on as compensation, or with `on` false as ordinary work again. Call it with false at the top of the
- * handler. After any call, a cancellation ends every ordinary step, and never a compensation. Without a call, the library infers which
- * steps compensate from the errors that it has returned. It does not wait. */
+ * handler. After any call, a cancellation ends every ordinary step, and never a compensation. Without a call, it ends the next step, and
+ * later steps run. If that step follows a failure, it may be a refund, so the task becomes a dead letter instead of cancelled.
+ *
+ * Once a compensation has begun, every replay must reach it before it starts an ordinary step or completes the task. Otherwise the task
+ * becomes a dead letter. It does not wait. */
 HLK_API int hlk_step_compensate(struct hlk_task *task, bool on);
+/* Turns strict mode on. Call it at the top of the handler. If a replay is about to start a new step while it has not reached a finished
+ * one, as after a renaming, that step returns HLK_PERMANENT and the task becomes a dead letter. Without strict mode, the library only
+ * warns. It does not wait. */
+HLK_API int hlk_step_strict(struct hlk_task *task);
+/* Sets *patched_out to false if this run has passed this point with older code, and otherwise to true. Keep the old steps for false. `name`
+ * names the change. The answer is stored, and is the same wherever the handler asks for it again. */
+HLK_API int hlk_step_patched(struct hlk_task *task, const char *name, bool *patched_out);
+/* For a test before a deploy. Runs the handler once on the content of a file from `hillock task journal`, without a broker. No step runs:
+ * the first without an outcome returns HLK_SUSPENDED. Returns HLK_OK if the handler has reached every stored step. Otherwise *error (may be
+ * NULL) names the step. */
+HLK_FIT int hlk_step_replay(const void *journal, size_t size, hlk_task_fn *handler, void *ctx, struct hlk_error *error);
 
 /* Returns HLK_OK once duration_ms have passed since the step began. With a second or more left it returns HLK_SUSPENDED. */
 HLK_API int hlk_step_sleep(struct hlk_task *task, const char *name, int64_t duration_ms);

@@ -288,6 +288,9 @@ LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, 
 LOCKED(int, hlk_step_key, (const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]), (task, name,
 		key), task->client, returned)
 LOCKED(int, hlk_step_compensate, (struct hlk_task *task, bool on), (task, on), task->client, returned)
+LOCKED(int, hlk_step_strict, (struct hlk_task *task), (task), task->client, returned)
+LOCKED(int, hlk_step_patched, (struct hlk_task *task, const char *name, bool *patched_out), (task, name, patched_out),
+		task->client, returned)
 LOCKED(int, hlk_step_sleep, (struct hlk_task *task, const char *name, int64_t duration_ms), (task, name, duration_ms),
 		task->client, returned)
 LOCKED(int, hlk_step_close_inbox, (struct hlk_task *task, const char *name, bool *closed_out), (task, name, closed_out),

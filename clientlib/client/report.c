@@ -189,7 +189,7 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 	if (client_inherited(c))
 		return fork_error(c);
 	if (task->steps)
-		steps_overrule(task);
+		steps_overrule(task, (enum report_verb)item->verb);
 	if (task->ended)
 		return HLK_OK; /* by its handler or its signal callback, while the other was running */
 	if (task->lost)
@@ -358,7 +358,7 @@ static int complete(struct hlk_task *task, uint8_t flags, struct span data)
 	struct hlk *c = task->client;
 	ENSURE(c != NULL); /* settled twice */
 	if (task->steps)
-		steps_overrule(task);
+		steps_overrule(task, REPORT_COMPLETE);
 	uint32_t yields = MAX_OF(task->next_yield, task->info.yielded);
 	const struct report_item item = { .verb = REPORT_COMPLETE, .flags = (uint8_t)(flags | (yields ? REPORT_FLAG_DELAY : 0)),
 					  .delay_ms = yields };

@@ -2,6 +2,7 @@
 #include <sys/stat.h>
 
 #include "client.h"
+#include "warning.h"
 
 enum { LOOK_MIN_MS = 100, LOOK_MAX_MS = 30000, LOOK_AFTER_END_MS = 1000, RETRY_MIN_MS = 1000 };
 
@@ -77,12 +78,6 @@ void session_renewal_timers(struct hlk *c)
 		send_token(c);
 }
 
-static void call_warn(struct hlk *c, const void *args, struct span text)
-{
-	(void)args;
-	c->warn((const char *)text.data, c->state_ctx);
-}
-
 static void warn_of_refusal(struct hlk *c, const struct msg_reply *m)
 {
 	struct session_renewal *r = &c->renewal;
@@ -94,13 +89,7 @@ static void warn_of_refusal(struct hlk *c, const struct msg_reply *m)
 	(void)snprintf(text, sizeof text, "the new token in %.150s was refused, so the session keeps its old one: %.*s (%s)", c->token_file,
 		       (int)MIN_OF(cause.len, 255u), (const char *)cause.data, err_name(m->code));
 	r->warned_token = r->sent_token;
-
-	if (!c->warn)
-		(void)fprintf(stderr, "libhillock: warning: %s\n", text);
-	else if (callback_postponed(c)) /* the program's callbacks run only on its own thread */
-		notice_add(&c->handlers.notices, call_warn, NULL, 0, span_str(text));
-	else
-		c->warn(text, c->state_ctx);
+	client_warn(c, text);
 }
 
 bool session_renewal_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)

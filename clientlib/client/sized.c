@@ -632,6 +632,15 @@ int hlk_step_fail_sized(struct hlk_task *task, struct hlk_step *step, size_t ste
 	return returned;
 }
 
+int hlk_step_replay_sized(const void *journal, size_t size, hlk_task_fn *handler, void *ctx, struct hlk_error *error,
+		size_t error_size)
+{
+	struct hlk_error error_whole;
+	int returned = hlk_step_replay(journal, size, handler, ctx, WHOLE(error));
+	BACK(error);
+	return returned;
+}
+
 int hlk_step_receive_sized(struct hlk_task *task, const char *name, const char *topic, int64_t timeout_ms,
 		struct hlk_step *message, size_t message_size)
 {

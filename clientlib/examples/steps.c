@@ -38,6 +38,9 @@ static void fulfil(struct hlk *client, struct hlk_task *task, void *ctx)
 	(void)client;
 	(void)ctx;
 
+	/* A deploy that renames a step stops the task, and does not repeat that step. */
+	(void)hlk_step_strict(task);
+
 	/* From here on, a cancellation ends every step that is not marked as compensation. */
 	(void)hlk_step_compensate(task, false);
 	if (bank_step(task, "charge") != HLK_OK)

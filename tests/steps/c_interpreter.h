@@ -20,6 +20,7 @@ enum {
 	SPEC_LIST = 8,
 	SPEC_PAUSE_MS = 1100,
 	SPEC_HOUR_MS = 3600000,
+	SPEC_BUG = -1, /* in place of a code */
 };
 
 /* The program that includes this file defines these. */
@@ -321,7 +322,7 @@ static const char *keep_failure(struct spec_run *run)
 static int do_try(struct spec_run *run, char **words)
 {
 	int code = run_block(run, words + 2);
-	if (code != HLK_STEP_FAILED && code != HLK_CANCELLED)
+	if (code != HLK_STEP_FAILED && code != HLK_CANCELLED && code != SPEC_BUG)
 		return code;
 
 	const int outer = run->caught;
@@ -358,6 +359,37 @@ static int do_undo(struct spec_run *run, char **words)
 	return code;
 }
 
+static int do_strict(struct spec_run *run, char **words)
+{
+	(void)words;
+	return hlk_step_strict(run->task);
+}
+
+static int do_bug(struct spec_run *run, char **words)
+{
+	(void)run, (void)words;
+	return SPEC_BUG;
+}
+
+static int do_release(struct spec_run *run, char **words)
+{
+	const bool is_deployed = spec_has_effect(hlk_task_info(run->task)->id, "deployed");
+	return is_deployed == is_word(words[0], "new") ? run_block(run, words + 2) : HLK_OK;
+}
+
+static int do_patched(struct spec_run *run, char **words)
+{
+	bool is_patched;
+	const int code = hlk_step_patched(run->task, words[1], &is_patched);
+	char **block = words + 3;
+	if (code != HLK_OK || is_patched)
+		return code == HLK_OK ? run_block(run, block) : code;
+
+	while (!is_word(*block, "|"))
+		block = is_word(*block, "(") ? after_group(block) : block + 1;
+	return run_block(run, block + 1);
+}
+
 static int do_rounds(struct spec_run *run, char **words)
 {
 	struct hlk_step carried;
@@ -385,7 +417,8 @@ static const struct spec_statement {
 	{ "receive", do_receive, 1, 0 }, { "submit", do_submit, 1, 0 }, { "wait", do_wait, 2, 0 },
 	{ "any", do_any, 2, 0 },         { "race", do_race, 4, 0 },     { "try", do_try, 0, 2 },
 	{ "throw", do_throw, 0, 0 },     { "mark", do_mark, 0, 0 },     { "undo", do_undo, 0, 1 },
-	{ "rounds", do_rounds, 1, 1 },
+	{ "rounds", do_rounds, 1, 1 },   { "bug", do_bug, 0, 0 },       { "old", do_release, 0, 1 },
+	{ "strict", do_strict, 0, 0 },   { "new", do_release, 0, 1 },   { "patched", do_patched, 1, 1 },
 };
 
 static const struct spec_statement *statement_of(const char *verb)
@@ -398,11 +431,11 @@ static const struct spec_statement *statement_of(const char *verb)
 	abort();
 }
 
-/* Runs statements up to the ")" of their group, or the end of the program. */
+/* Runs statements up to the ")" or "|" of their group, or the end of the program. */
 static int run_block(struct spec_run *run, char **words)
 {
 	int code = HLK_OK;
-	while (code == HLK_OK && words < run->words + run->word_count && !is_word(*words, ")")) {
+	while (code == HLK_OK && words < run->words + run->word_count && !is_word(*words, ")") && !is_word(*words, "|")) {
 		const struct spec_statement *statement = statement_of(*words);
 		code = statement->run(run, words);
 
@@ -431,4 +464,6 @@ static void spec_handle(struct hlk *client, struct hlk_task *task, void *ctx)
 		(void)hlk_confirm_cancel(task);
 	else if (code == HLK_STEP_FAILED)
 		(void)hlk_fail(task, HLK_PERMANENT, 0, keep_failure(&run), -1);
+	else if (code == SPEC_BUG)
+		(void)hlk_fail(task, HLK_PERMANENT, 0, "a bug", -1);
 }

@@ -43,7 +43,9 @@ void blame_report(struct replay *r, const char *text)
 
 	for (size_t i = r->given_errors.len / sizeof *all; i-- > 0;) {
 		if (all[i].stored_hash == hash || strstr(text, all[i].error.text)) {
-			report_cause_add(task->client, ref, error_cause(&all[i].error));
+			replay_check_doubt(r);
+			if (!r->stopped)
+				report_cause_add(task->client, ref, error_cause(&all[i].error));
 			return;
 		}
 	}

@@ -65,15 +65,19 @@ int call_claim(struct step_call *call, struct hlk_task *task, const char *name)
 		return call_misuse(call, "the name is used twice; in a loop, add a number to it");
 	if (stored != STEP_NONE && stored != call->kind) {
 		(void)error_set(call->client, HLK_INVALID_INPUT,
-				"its kind has changed from %s to %s; give it a new name",
+				"its kind has changed from %s to %s; restore the old code, or guard the change with hlk_step_patched",
 				step_kind_name(stored), step_kind_name(call->kind));
 		return call_stop(call);
 	}
 
 	struct replay *r = call->replay;
 	const enum step_kind kind = (enum step_kind)call->kind;
-	step->used = true;
-	cancel_note_call(&r->cancel, step, r->open.first != NULL);
+	unreached_reach(r, step);
+	if (r->is_dry_run && !step_has_outcome(step))
+		return replay_hand_over(r, "the saved journal ends here");
+
+	step->compensates = r->cancel.compensating;
+	step->follows_failure = r->cancel.got_failure;
 	step->is_cancellable = cancel_ends_step(&r->cancel, &r->journal, step, kind);
 	step->may_be_cut_off =
 	    (kind == STEP_RUN || kind == STEP_CHILD) &&
@@ -106,21 +110,33 @@ int call_store(const struct step_call *call, enum task_state state, uint64_t ref
 	return replay_store(call->replay, call->step, entry, value);
 }
 
+static int start(const struct step_call *call)
+{
+	if (call->step->has_started)
+		return HLK_OK;
+	call->step->has_started = true;
+	return unreached_check_start(call->replay, call->step);
+}
+
 bool call_is_pending(const struct step_call *call, int *code)
 {
 	if (call_needs_outcome(call, *code) && call->replay->journal.has_cancel &&
 	    call->step->is_cancellable && !call->step->may_be_cut_off)
 		*code = call_store(call, TASK_CANCELLED, 0,
 				   call->kind == STEP_RECEIVE ? call->topics : span_of(NULL, 0));
+
+	const bool is_new_wait = call_needs_outcome(call, *code) && !step_kind_has_effect(call->kind) && !call_is_scheduled(call);
+	if (is_new_wait)
+		*code = start(call);
 	return call_needs_outcome(call, *code);
 }
 
-/* Such a step may be a compensation, which a redrive must see even if it is cut short. */
-static bool follows_failure(const struct step_call *call)
+/* A compensation may have its effect without ever getting an outcome. So may the step after a failure, which can be one. */
+static bool must_be_listed(const struct step_call *call)
 {
 	const struct journal *j = &call->replay->journal;
-	return call->step->history.kind == STEP_NONE && j->failed_at > 0 &&
-	       j->failed_at >= j->began_at;
+	const bool follows_failure = j->failed_at > 0 && j->failed_at >= j->began_at;
+	return call->step->history.kind == STEP_NONE && (follows_failure || replay_marks(call->replay, call->step));
 }
 
 bool call_may_start(const struct step_call *call, int *code)
@@ -130,7 +146,11 @@ bool call_may_start(const struct step_call *call, int *code)
 		*code = replay_hand_over(call->replay, "the worker is stopping");
 		return false;
 	}
-	if (follows_failure(call)) {
+
+	*code = start(call);
+	if (*code != HLK_OK)
+		return false;
+	if (must_be_listed(call)) {
 		*code = call_store(call, TASK_SCHEDULED, 0, span_of(NULL, 0));
 		return false;
 	}
@@ -172,9 +192,9 @@ int call_unsuccessful(const struct step_call *call)
 		call->replay->error = call->client->error;
 
 	if (code == HLK_CANCELLED)
-		call->replay->cancel.got_cancellation = true;
+		cancel_note_cancellation(&call->replay->cancel, call->step);
 	else if (code != HLK_TIMEOUT)
-		cancel_note_failure(&call->replay->cancel, call->step ? call->step : call->awaited_by);
+		call->replay->cancel.got_failure = true;
 	return code;
 }
 
@@ -202,7 +222,6 @@ int call_outcome(const struct step_call *call, int code, struct hlk_step *out)
 			.name = name, .data = "", .code = h->code, .attempt = h->attempt
 		};
 
-	cancel_note_outcome(&call->replay->cancel, &call->replay->journal, call->step);
 	if (h->state == TASK_DONE)
 		return call->kind == STEP_RUN ? call_give_value(call, &h->value, out) : HLK_OK;
 

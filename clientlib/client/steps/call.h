@@ -12,7 +12,6 @@ struct step_call {
 	struct hlk *client;
 	struct replay *replay;
 	struct journal_step *step; /* NULL: the call is no step */
-	const struct journal_step *awaited_by; /* without a step: the wait whose child is read */
 	uint8_t kind;
 	struct span topics; /* of a Receive or a Race: the value of its Scheduled entry */
 	uint32_t children;  /* that must end before it can go on */
@@ -30,12 +29,13 @@ int call_misuse(const struct step_call *call, const char *why);
 /* Returns HLK_OK if the broker has FEATURE_STEPS_2, and otherwise stops the delivery. */
 int call_require_steps_2(const struct step_call *call, const char *what);
 
-/* True while the step needs an outcome. It ends the step if a cancellation has reached it. */
+/* True while the step needs an outcome. It ends the step if a cancellation has reached it. A step that starts no work
+ * is checked against the unreached ones before its first entry. */
 bool call_is_pending(const struct step_call *call, int *code);
 int call_store(const struct step_call *call, enum task_state state, uint64_t ref,
 	       struct span value);
 /* Does what must come before an attempt or a submission: it hands the task over if the worker is
- * stopping, lists the step, or looks for a Cancel if the last reply is old. Returns true if it did
+ * stopping, checks for unreached steps, lists the step, or looks for a Cancel if the last reply is old. Returns true if it did
  * none of these, and the work can start. */
 bool call_may_start(const struct step_call *call, int *code);
 /* Lets a scheduled step come closer to its deadline. The caller then checks it again. */

@@ -12,27 +12,31 @@ struct cancel_rule {
 	bool compensating; /* with `on` */
 	bool cut_off;      /* the first read said so, and no attempt has ended since */
 
-	bool had_parallel_steps;
-
 	/* What the delivery has returned to the handler so far. */
-	bool got_failure;                  /* of a step or a child, and not forgotten since */
-	const struct journal_step *failed; /* the step that returned the first of them, or NULL */
+	bool got_failure; /* of a step or a child */
 	bool got_cancellation;
-	uint32_t successes_since_failure;
-	uint32_t spared;    /* the steps that began after a failure, and ended under the Cancel in force */
-	uint32_t successes; /* of all other steps */
-	uint32_t undoable;  /* those successes that precede the latest failure */
+	const struct journal_step *in_doubt; /* the first cancelled step that may be an unmarked compensation, or NULL */
 };
 
-/* The handler begins a step. `others_are_open`: an attempt of another step is running. */
-void cancel_note_call(struct cancel_rule *rule, struct journal_step *step, bool others_are_open);
-/* The step has ended. If its success shows that the handler is in a loop, the failure is forgotten. */
-void cancel_note_outcome(struct cancel_rule *rule, const struct journal *j, const struct journal_step *step);
-/* `step` is NULL for a child that no step has waited for. */
-void cancel_note_failure(struct cancel_rule *rule, const struct journal_step *step);
-void cancel_forget_failure(struct cancel_rule *rule);
-bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j,
-		      const struct journal_step *step, enum step_kind kind);
+static inline bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j, const struct journal_step *step,
+				    enum step_kind kind)
+{
+	if (kind == STEP_CLOSE)
+		return false;
+	if (rule->is_marked)
+		return !rule->compensating;
+
+	const bool was_scheduled_before = step->history.state == TASK_SCHEDULED && step->history.first < j->cancelled_at;
+	return !rule->got_cancellation || was_scheduled_before;
+}
+
+/* The handler gets the Cancelled outcome of this step. */
+static inline void cancel_note_cancellation(struct cancel_rule *rule, const struct journal_step *step)
+{
+	rule->got_cancellation = true;
+	if (step->follows_failure && !rule->is_marked && !rule->in_doubt)
+		rule->in_doubt = step;
+}
 
 /* May an earlier delivery have been in the middle of this step? Its effect would then need an
  * outcome, so that the handler can compensate for it. */

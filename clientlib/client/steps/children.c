@@ -189,7 +189,6 @@ static struct journal_end *count_end(const struct step_call *call, uint64_t id)
 	}
 
 	child->awaited = end_after_redrives(end);
-	child->awaited_by = call->step;
 	return child->awaited;
 }
 
@@ -272,9 +271,7 @@ int hlk_step_result(struct hlk_task *task, uint64_t child, struct hlk_step *resu
 
 	const struct journal_child *known = journal_child(&call.replay->journal, child);
 	struct journal_end *end = NULL;
-	if (known) {
+	if (known)
 		end = known->awaited ? known->awaited : end_after_redrives(known->first);
-		call.awaited_by = known->awaited_by;
-	}
 	return child_outcome(&call, child, end, result);
 }

@@ -1,6 +1,6 @@
 /* clientlib/client/steps/hooks.h: what the rest of the client calls for durable steps. Private.
  *
- *   attempts.c, waits.c, children.c, rounds.c (the public functions) -> call.c (one call) ->
+ *   attempts.c, waits.c, children.c, rounds.c, versions.c (the public functions) -> call.c (one call) ->
  *   replay.c (one delivery) -> journal.c (the entries, by name)
  *   send.c, replay.c -> exchange.c (requests and blobs that a handler waits for) */
 #pragma once
@@ -8,9 +8,8 @@
 #include "clientlib/client/client.h"
 
 /* ---- replay.c, for a task whose `steps` is not NULL ---- */
-/* The handler is about to settle the task. If a step has ended the delivery, this settles it first.
- */
-void steps_overrule(struct hlk_task *task);
+/* The handler is about to settle the task with this verb. If the steps do not allow that, this settles it first. */
+void steps_overrule(struct hlk_task *task, enum report_verb verb);
 /* The handler has returned. Settles the task if that is still open, and frees its steps. */
 void steps_finish(struct hlk_task *task);
 

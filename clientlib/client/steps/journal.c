@@ -51,9 +51,8 @@ struct journal_step *journal_step(struct journal *j, struct span name)
 
 uint64_t journal_key_generation(const struct journal *j, struct span name)
 {
-	const struct journal_step *step =
-	    j->generation > j->round ? ids_get(&j->names, client_hash(name)) : NULL;
-	return step ? MAX_OF(step->generation, j->round) : j->round;
+	const struct journal_step *step = ids_get(&j->names, client_hash(name));
+	return step && step->has_generation ? step->generation : j->other_keys;
 }
 
 struct journal_message *journal_message(const struct journal *j, uint64_t number)
@@ -106,7 +105,6 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 	if (e->kind == STEP_WAIT || (takes_arrival && !message))
 		j->waited = j->arrivals;
 
-	h->after_cancel = j->has_cancel;
 	if (e->state == TASK_FAILED || e->state == TASK_CANCELLED)
 		j->failed_at = j->written;
 	if (e->state == TASK_CANCELLED && j->cancelled_at == 0)
@@ -117,7 +115,7 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 {
 	const struct step_entry *e = &entry->e;
 	if (e->kind == STEP_CONTINUE) {
-		j->generation = j->round = e->ref;
+		j->generation = j->other_keys = e->ref;
 		value_set(&j->carried, entry);
 		return;
 	}
@@ -137,6 +135,11 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		j->acted = j->waited;
 	}
 
+	if (entry->flags & STEP_FLAG_COMPENSATION) {
+		step->marked_at = h->first;
+		step->is_excused = false;
+	}
+
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
 	h->last = j->written;
@@ -148,10 +151,11 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 
 /* ---- repairs ---- */
 
-static void history_remove(struct step_history *h)
+static void history_remove(struct journal_step *step)
 {
-	buf_free(&h->value.bytes);
-	*h = (struct step_history){ .kind = STEP_NONE };
+	buf_free(&step->history.value.bytes);
+	step->history = (struct step_history){ .kind = STEP_NONE };
+	step->is_excused = false;
 }
 
 static void replace_failed_ends(struct journal *j)
@@ -163,18 +167,23 @@ static void replace_failed_ends(struct journal *j)
 	}
 }
 
-static void redrive(struct journal *j)
+static void redrive(struct journal *j, bool is_forced)
 {
 	j->has_cancel = false;
-	j->redriven_at = j->written;
 	j->cancelled_at = j->failed_at = 0;
 	replace_failed_ends(j);
 
 	for (uint32_t i = 0; i < j->step_count; i++) {
-		struct step_history *h = &j->steps[i]->history;
+		struct journal_step *step = j->steps[i];
+		if (is_forced && step->marked_at > 0) {
+			step->is_excused = true;
+			step->marked_at = 0;
+		}
+
+		const struct step_history *h = &step->history;
 		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
 		    h->last >= j->began_at)
-			history_remove(h);
+			history_remove(step);
 
 		if (h->state == TASK_CANCELLED &&
 		    (j->cancelled_at == 0 || h->last < j->cancelled_at))
@@ -182,23 +191,52 @@ static void redrive(struct journal *j)
 	}
 }
 
+static bool has_compensated_since(const struct journal *j, uint32_t from)
+{
+	for (uint32_t i = 0; i < j->step_count; i++) {
+		const struct journal_step *step = j->steps[i];
+		const bool has_had_effect = step->history.state == TASK_DONE && step_kind_has_effect(step->history.kind);
+		if (has_had_effect && step->history.first >= from && (step->marked_at > 0 || step->is_excused))
+			return true;
+	}
+	return false;
+}
+
+static void generation_set(struct journal_step *step, uint64_t generation)
+{
+	step->generation = generation;
+	step->has_generation = true;
+}
+
 /* The steps that it removes still count as having begun. So the Redrive that follows keeps an
  * earlier failure for which they have compensated. */
 static void reset(struct journal *j, const struct step *entry)
 {
-	const uint32_t from = journal_step(j, entry->name)->history.first;
+	const uint32_t first = journal_step(j, entry->name)->history.first;
+	const uint32_t from = first > 0 ? first : UINT32_MAX;
 	j->generation = entry->e.ref;
+
+	/* A compensation may have voided the key of a step that has failed, or that has left no entry. */
+	const bool renews_all_keys = has_compensated_since(j, from);
 
 	for (uint32_t i = 0; i < j->step_count; i++) {
 		struct journal_step *step = j->steps[i];
-		const bool is_reached = from > 0 && step->history.first >= from;
-		if (!is_reached && step->history.kind != STEP_CLOSE)
-			continue;
+		const bool is_removed = step->history.first >= from || step->history.kind == STEP_CLOSE;
+		const bool stays = !is_removed && step->history.kind != STEP_NONE;
+		if (step->marked_at >= from)
+			step->marked_at = 0;
 
-		if (step->history.state == TASK_DONE)
-			step->generation = j->generation;
-		history_remove(&step->history);
+		if (stays && !step->has_generation && renews_all_keys)
+			generation_set(step, j->other_keys);
+		else if (!stays && (renews_all_keys || step->history.state == TASK_DONE))
+			generation_set(step, j->generation);
+
+		if (is_removed)
+			history_remove(step);
 	}
+
+	if (renews_all_keys)
+		j->other_keys = j->generation;
 }
 
 /* ---- arrivals ---- */
@@ -250,7 +288,7 @@ void journal_arrive(struct journal *j, const struct step *entry, uint32_t number
 	else if (entry->e.kind == STEP_RESET)
 		reset(j, entry);
 	else if (entry->e.kind == STEP_REDRIVE)
-		redrive(j);
+		redrive(j, entry->flags & STEP_FLAG_FORCED);
 }
 
 /* ---- freeing ---- */

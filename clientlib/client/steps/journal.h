@@ -23,18 +23,23 @@ struct step_history {
 	uint64_t ref;         /* while it is scheduled: the deadline on the caller's clock, or
 				 STEP_NO_DEADLINE */
 	uint32_t first, last; /* the values of journal.written at its first and its last entry */
-	bool after_cancel;    /* a Cancel was in force when it ended */
 	struct journal_value value;
 };
 
 struct journal_step {
 	struct step_history history;
-	uint64_t generation; /* of the last Reset that removed it when it was Done; 0: none */
+	uint64_t generation; /* in its key, if has_generation */
+	bool has_generation; /* otherwise its key has journal.other_keys */
+	uint32_t marked_at;  /* history.first of a compensation that a replay must reach, even if a Redrive has removed it; 0: it is none */
+	bool is_excused;     /* it is marked, but a forced Redrive lets the task go past it */
 
 	/* The rest belongs to this delivery. */
 	bool used;
+	uint32_t call_number;   /* it is the handler's nth step */
 	bool has_early_key;     /* the handler took its key before the journal was read */
-	bool follows_failure;   /* it began after a failure that was not forgotten */
+	bool compensates;       /* the handler has called it as a compensation */
+	bool follows_failure;   /* the handler had got a failure by then */
+	bool has_started;       /* it has passed unreached_check_start */
 	bool is_cancellable;    /* a Cancel ends it: see cancel.h */
 	bool may_be_cut_off;    /* so it gets one attempt in spite of a Cancel */
 	struct chain_node open; /* in replay.open while an attempt is running */
@@ -70,7 +75,6 @@ struct journal_child {
 	/* The rest belongs to this delivery. */
 	bool is_counted;             /* a wait is counting the children of its list */
 	struct journal_end *awaited; /* the end that the last wait for it has counted */
-	const struct journal_step *awaited_by; /* that wait */
 };
 
 struct journal {
@@ -86,9 +90,8 @@ struct journal {
 				   for the last one that a step has followed */
 	bool has_cancel;        /* a Cancel is in force: no Redrive has followed it */
 	uint32_t cancelled_at;  /* `written` at the first Cancelled outcome; 0: none */
-	uint32_t redriven_at;   /* `written` at the last Redrive */
 	uint64_t generation;    /* of the task */
-	uint64_t round;         /* the generation of the Continue; 0: there is none */
+	uint64_t other_keys;    /* the generation in the keys of steps that have none of their own */
 	struct journal_value carried; /* the value of the Continue */
 };
 

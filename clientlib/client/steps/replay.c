@@ -2,6 +2,7 @@
 #include "replay.h"
 
 #include "clientlib/client/worker/give_back.h"
+#include "clientlib/client/worker/report_cause.h"
 #include "hooks.h"
 #include "blame.h"
 
@@ -42,6 +43,27 @@ int replay_stop(struct replay *r, const char *name)
 			    &(struct task_ref){ task->info.id, task->info.attempt, task->epoch });
 	task->cancelled = task->cancelled || r->error.code == HLK_CANCELLED;
 	return stop_error(r);
+}
+
+int replay_stop_because(struct replay *r, enum reason reason, const struct journal_step *step)
+{
+	if (!r->stopped)
+		r->verdict = cause_of(reason, step->name);
+	return replay_stop(r, step->name);
+}
+
+void replay_check_doubt(struct replay *r)
+{
+	const struct journal_step *step = r->cancel.in_doubt;
+	if (!step || r->stopped || r->is_dry_run)
+		return;
+
+	const bool is_removed_by_retry = step->history.last >= r->journal.began_at;
+	(void)error_set(r->task->client, HLK_PERMANENT,
+			"the task was cancelled here after the function had caught a failure, so this step may be a compensation that has not "
+			"run; %s",
+			is_removed_by_retry ? "a retry runs all remaining steps" : "a retry from this step runs it and all later steps");
+	(void)replay_stop_because(r, REASON_CANCELLED_AFTER_FAILURE, step);
 }
 
 /* The arrivals are those that the first waiting step has seen. If a later request reads more, the
@@ -131,8 +153,13 @@ static void suspend(struct replay *r)
 static void settle(struct replay *r)
 {
 	struct hlk_task *task = r->task;
+	if (r->error.code == HLK_CANCELLED)
+		replay_check_doubt(r);
+	blame_report(r, r->error.code == HLK_OK ? NULL : r->error.text);
+	if (r->verdict.reason.len > 0)
+		report_cause_add(task->client, (struct task_ref){ task->info.id, task->info.attempt, task->epoch }, r->verdict);
+
 	const int code = r->error.code;
-	blame_report(r, code == HLK_OK ? NULL : r->error.text);
 	task->steps = NULL; /* or these calls would be overruled in turn */
 	if (code == HLK_SUSPENDED && !r->releases)
 		suspend(r);
@@ -151,10 +178,19 @@ static void settle(struct replay *r)
 	task->steps = r;
 }
 
-void steps_overrule(struct hlk_task *task)
+void steps_overrule(struct hlk_task *task, enum report_verb verb)
 {
-	if (task->steps->stopped && !task->ended)
-		settle(task->steps);
+	struct replay *r = task->steps;
+	replay_end_dry_run(r);
+	if (task->ended)
+		return;
+
+	if (verb == REPORT_CANCELLED)
+		replay_check_doubt(r);
+	else if (verb == REPORT_COMPLETE && !r->stopped && !r->is_dry_run)
+		unreached_check_return(r);
+	if (r->stopped)
+		settle(r);
 }
 
 void steps_finish(struct hlk_task *task)
@@ -219,10 +255,41 @@ int replay_read(struct replay *r, const char *name)
 					 "the broker sent an incomplete journal");
 	}
 	buf_free(&reply.page);
-	if (!r->loaded)
+	if (!r->loaded) {
 		r->cancel.cut_off = reply.cut_off;
+		unreached_load(r);
+	}
 	r->loaded = true;
 	return code == HLK_OK ? code : replay_stop(r, name);
+}
+
+struct replay *replay_begin_dry_run(struct hlk_task *task, uint64_t id, struct span entries)
+{
+	struct replay *r = replay_of(task);
+	ENSURE(page_add(r, entries));
+	unreached_load(r);
+	r->is_dry_run = r->loaded = r->entered = true;
+
+	r->own_id = task->info.id;
+	task->info.id = id;
+	return r;
+}
+
+void replay_end_dry_run(struct replay *r)
+{
+	if (r->own_id != 0)
+		r->task->info.id = r->own_id;
+	r->own_id = 0;
+}
+
+void replay_report_unreached(struct replay *r, struct span names)
+{
+	struct exchange x = replay_exchange(r);
+	struct exchange_reply reply = { .count = 0 };
+	struct msg_request m = replay_request(r, VERB_TASK_RECORD);
+	m.unreached = names;
+	(void)exchange_request(&x, &m, &reply);
+	buf_free(&reply.page);
 }
 
 /* Sends one entry. `unread` is for a Continue. *arrivals is the count of the reply. */
@@ -252,7 +319,7 @@ static int record(struct replay *r, struct step entry, struct span unread, uint6
 int replay_offer(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value, int refusal)
 {
-	const struct step whole = { entry, span_str(step->name), value, 0 };
+	const struct step whole = { entry, span_str(step->name), value, replay_marks(r, step) ? STEP_FLAG_COMPENSATION : 0 };
 	const uint64_t start_ms = wait_start_ms(r, &whole);
 	uint64_t arrivals = 0;
 	const int code = record(r, whole, span_of(NULL, 0), &arrivals);
@@ -260,21 +327,22 @@ int replay_offer(struct replay *r, const struct journal_step *step, struct step_
 		return code == refusal ? code : replay_stop(r, step->name);
 
 	journal_add(&r->journal, &whole, start_ms);
+	r->has_stored_step = r->has_stored_step || !step_is_marker(step);
 	running_forgotten(r);
 	return arrivals > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
 }
 
 /* Each open step gets an entry before a failure, so that a redrive does not take it for a
- * compensation. */
+ * compensation. In strict mode, so does each that was opened before this one. A replay comes to it first, and would take it for new. */
 int replay_store(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value)
 {
 	const struct step_entry running = { .kind = STEP_RUN, .state = TASK_SCHEDULED };
 	const bool fails = entry.state == TASK_FAILED || entry.state == TASK_CANCELLED;
 	int code = HLK_OK;
-	for (struct chain_node *n = r->open.first; fails && code == HLK_OK && n; n = n->next) {
+	for (struct chain_node *n = r->open.first; (fails || r->unreached.is_strict) && code == HLK_OK && n; n = n->next) {
 		const struct journal_step *other = CONTAINER_OF(n, struct journal_step, open);
-		if (other->history.kind == STEP_NONE)
+		if (other->history.kind == STEP_NONE && (fails || other->call_number < step->call_number))
 			code = replay_offer(r, other, running, span_of(NULL, 0), HLK_OK);
 	}
 	return code == HLK_OK ? replay_offer(r, step, entry, value, HLK_OK) : code;
@@ -290,10 +358,9 @@ int replay_continue(struct replay *r, struct span value)
 	}
 
 	const struct step entry = {
-		{ .kind = STEP_CONTINUE, .state = TASK_DONE, .ref = r->journal.generation },
-		span_str("continue"),
-		value,
-		0,
+		.e = { .kind = STEP_CONTINUE, .state = TASK_DONE, .ref = r->journal.generation },
+		.name = span_str("continue"),
+		.value = value,
 	};
 	uint64_t arrivals;
 	const int code = record(r, entry, buf_span(&unread), &arrivals);

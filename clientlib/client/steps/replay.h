@@ -13,6 +13,7 @@
 #include "cancel.h"
 #include "exchange.h"
 #include "journal.h"
+#include "unreached.h"
 
 #define EARLY_KEY                                                                                  \
 	"hlk_step_key was called before the journal was read, so its key can be that of an "       \
@@ -27,7 +28,12 @@ struct replay {
 	    warned;   /* the journal has been read once; the broker's warning has been logged */
 	bool entered; /* the handler has called a function that reads the journal */
 	bool has_early_key; /* as in struct journal_step, for any step */
+	bool has_stored_step; /* other than a version marker */
+	bool is_dry_run;      /* a test replays a saved journal, so nothing may run or be stored */
+	uint64_t own_id;      /* of the task, while a dry run shows the handler the saved one; otherwise 0 */
 	struct cancel_rule cancel;
+	struct unreached unreached;
+	struct cause verdict; /* why the library has stopped the delivery, if that has a reason */
 	struct chain open;   /* the steps with a running attempt, the oldest first */
 	int64_t reported_ms; /* when the broker was last told of them; 0: it knows of none */
 	bool stopped;
@@ -51,6 +57,16 @@ int replay_enter(struct hlk_task *task, const char *name, bool closes, struct re
 /* Stops the delivery with the client's last error, in front of which it puts the step's name (NULL:
  * none). Returns the code. */
 int replay_stop(struct replay *r, const char *name);
+/* As replay_stop. The dead letter gets this reason, with the step as its subject. */
+int replay_stop_because(struct replay *r, enum reason reason, const struct journal_step *step);
+/* The handler ends with a cancellation, or passes a stored failure on. Stops the delivery if a step is in doubt. */
+void replay_check_doubt(struct replay *r);
+/* Gives the delivery saved entries in place of its own, and the task that `id`. The caller has checked that the entries are whole. */
+struct replay *replay_begin_dry_run(struct hlk_task *task, uint64_t id, struct span entries);
+/* Gives the task its own id back. It may be called twice. */
+void replay_end_dry_run(struct replay *r);
+/* Tells the broker of a finished step that was not reached. Errors are ignored. */
+void replay_report_unreached(struct replay *r, struct span names);
 /* Reads the entries that have arrived since the last read. Like the next four, it stops the
  * delivery if it fails. */
 int replay_read(struct replay *r, const char *name);
@@ -79,6 +95,12 @@ uint64_t replay_now_ms(const struct replay *r);
 /* ---- running.c ---- */
 void running_schedule(struct replay *r);  /* a step has been opened */
 void running_forgotten(struct replay *r); /* an entry has been stored */
+
+/* Do the entries of this step get the mark of a compensation? */
+static inline bool replay_marks(const struct replay *r, const struct journal_step *step)
+{
+	return step->compensates && r->task->client->session.features & FEATURE_STEPS_3;
+}
 
 /* A request under the task's lease. */
 static inline struct msg_request replay_request(const struct replay *r, enum verb verb)

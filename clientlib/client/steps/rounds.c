@@ -78,7 +78,9 @@ static int round_end(const struct step_call *call, struct span value)
 		code = replay_read(call->replay, NULL);
 	if (code != HLK_OK || call->replay->journal.has_cancel)
 		return code;
-	return replay_continue(call->replay, value);
+
+	code = unreached_check_start(call->replay, NULL);
+	return code == HLK_OK ? replay_continue(call->replay, value) : code;
 }
 
 int hlk_step_continue_as_new(struct hlk_task *task, const void *data, size_t size)
@@ -92,10 +94,15 @@ int hlk_step_continue_as_new(struct hlk_task *task, const void *data, size_t siz
 	refusal.kind = STEP_SLEEP;
 	refusal.step = journal_step(&call.replay->journal, span_str(REFUSED_ROUND));
 	const struct step_history *stored = &refusal.step->history;
+	unreached_reach(call.replay, refusal.step);
+	refusal.step->follows_failure = call.replay->cancel.got_failure;
 	if (stored->kind == STEP_SLEEP && stored->state == TASK_CANCELLED)
 		return call_outcome(&refusal, HLK_OK, NULL);
 	if (stored->kind != STEP_NONE)
 		return call_misuse(&refusal, "a new round needs this name; rename the step");
+
+	if (call.replay->is_dry_run)
+		return replay_hand_over(call.replay, "the saved journal ends here");
 
 	code = round_end(&call, span_of(data, size));
 	if (code == HLK_OK)

@@ -4,15 +4,6 @@
 
 #define NO_ARRIVAL UINT32_MAX
 
-/* Returns the outcome of a Sleep, a Receive or a Race. */
-static int wait_outcome(const struct step_call *call, int code, struct hlk_step *out)
-{
-	code = call_outcome(call, code, out);
-	if ((code == HLK_OK || code == HLK_TIMEOUT) && !call->replay->open.first)
-		cancel_forget_failure(&call->replay->cancel); /* it is no longer compensating */
-	return code;
-}
-
 int hlk_step_sleep(struct hlk_task *task, const char *name, int64_t duration_ms)
 {
 	struct step_call call = { .kind = STEP_SLEEP };
@@ -26,7 +17,7 @@ int hlk_step_sleep(struct hlk_task *task, const char *name, int64_t duration_ms)
 			code = call_store(&call, TASK_SCHEDULED, (uint64_t)duration_ms,
 					  span_of(NULL, 0));
 	}
-	return wait_outcome(&call, code, NULL);
+	return call_outcome(&call, code, NULL);
 }
 
 /* ---- messages and races ---- */
@@ -98,7 +89,7 @@ static int await_arrival(const struct step_call *call, const struct hlk_race *ra
 
 static int arrival_outcome(const struct step_call *call, int code, struct hlk_step *out)
 {
-	code = wait_outcome(call, code, out);
+	code = call_outcome(call, code, out);
 	if (code != HLK_OK)
 		return code;
 
@@ -116,7 +107,6 @@ static int arrival_outcome(const struct step_call *call, int code, struct hlk_st
 
 	struct journal_child *child = journal_child(j, end->child);
 	child->awaited = end_after_redrives(end);
-	child->awaited_by = call->step;
 	if (out)
 		out->child = end->child;
 	return HLK_OK;
@@ -203,7 +193,7 @@ int hlk_step_close_inbox(struct hlk_task *task, const char *name, bool *closed_o
 	int code = call_claim(&call, task, name);
 	if (call_needs_outcome(&call, code))
 		code = call_require_steps_2(&call, "closing the inbox");
-	if (call_needs_outcome(&call, code))
+	if (call_is_pending(&call, &code))
 		code = decide_close(&call);
 
 	if (closed_out)

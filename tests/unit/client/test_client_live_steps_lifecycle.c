@@ -443,14 +443,17 @@ HANDLER(is_cancelled_later)
 	(void)run(task, "next");
 }
 
-static void only_a_failure_that_is_not_forgotten_spares_the_next_step(void **state)
+static void only_a_cancellation_after_a_failure_makes_a_dead_letter(void **state)
 {
 	(void)state;
 	submit(NULL);
 	assert_string_equal(work(is_cancelled_later), "CANCELLED ");
+	task_is("cancelled");
+
 	w.variant = 1;
 	submit(NULL);
-	assert_string_equal(work(is_cancelled_later), "ship next ");
+	assert_string_equal(work(is_cancelled_later), "ship CANCELLED ");
+	task_is("dead 1 step \"next\": the task was cancelled here after the function had caught a failure");
 }
 
 /* Variant 0 fails in the middle of the charge, and the worker of variant 1 is stopping. */
@@ -492,7 +495,7 @@ static bool crashes_at_first(struct hlk_task *task)
 	return true;
 }
 
-/* Variant 0 marks its compensation, variant 1 does not, and variant 2 compensates for a failure. */
+/* Variant 0 marks its compensation, variant 1 does not, and variant 2 has caught a failure. */
 HANDLER(is_cut_off_at_a_child)
 {
 	if (w.variant == 0)
@@ -506,7 +509,7 @@ HANDLER(is_cut_off_at_a_child)
 	OK(hlk_release(task, DAY_MS));
 }
 
-static void a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it(void **state)
+static void an_unmarked_child_that_was_cut_off_is_no_compensation(void **state)
 {
 	(void)state;
 	for (w.variant = 0; w.variant < 3; w.variant++) {
@@ -517,7 +520,7 @@ static void a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_i
 
 		OK(hlk_task_cancel_tree(w.c, w.id, "", NULL));
 		w.id = w.fragile_id;
-		task_is(w.variant == 2 ? "ready" : "cancelled");
+		task_is("cancelled");
 	}
 }
 
@@ -535,41 +538,6 @@ static void a_step_that_follows_a_cancellation_was_not_cut_off(void **state)
 	(void)work(goes_on_after_a_refused_round);
 	OK(hlk_task_cancel(w.c, w.id, ""));
 	assert_string_equal(work(goes_on_after_a_refused_round), "CANCELLED ");
-}
-
-/* Variant 1 leaves the refund to a replay. */
-HANDLER(fails_beside_many_attempts)
-{
-	struct hlk_step open[21], ship;
-	const bool runs = hlk_step_get(task, "ship", &ship) == HLK_STEP_RUN;
-	for (size_t i = 0; i < COUNT_OF(open); i++) {
-		const char name[] = { (char)('a' + i), 0 };
-		assert_int_equal(hlk_step_get(task, name, &open[i]), runs ? HLK_STEP_RUN : HLK_OK);
-	}
-
-	if (runs) {
-		struct hlk *other = live_client(w.url);
-		OK(hlk_task_cancel(other, w.id, ""));
-		hlk_close(other, 0);
-
-		(void)hlk_step_fail(task, &ship, &(struct hlk_step_failure){ .code = HLK_PERMANENT });
-		for (size_t i = 0; i < COUNT_OF(open); i++)
-			OK(hlk_step_put(task, &open[i], "", 0));
-		if (w.variant == 1)
-			hlk_stop(w.c);
-	}
-	(void)run(task, "refund");
-}
-
-static void attempts_that_were_open_at_a_failure_do_not_cost_the_refund(void **state)
-{
-	(void)state;
-	for (w.variant = 0; w.variant < 2; w.variant++) {
-		submit(NULL);
-		if (w.variant == 1)
-			assert_string_equal(work(fails_beside_many_attempts), "SUSPENDED ");
-		assert_string_equal(work(fails_beside_many_attempts), "refund ");
-	}
 }
 
 HANDLER(is_refused_two_rounds)
@@ -617,28 +585,6 @@ static void only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation(v
 		assert_string_equal(work(pauses_between_steps),
 				    w.variant == 0 ? "first second " : "first CANCELLED ");
 	}
-}
-
-/* Variant 1 meets a wait, which a branch in another language would have begun. */
-HANDLER(retries_its_refund)
-{
-	const struct hlk_step_failure busy = { .code = HLK_TRANSIENT, .retry_after_ms = DAY_MS };
-	struct hlk_step step;
-	assert_int_equal(fail_for_good(task, "ship"), HLK_STEP_FAILED);
-	if (w.variant == 1)
-		noted(hlk_step_receive(task, "approval", NULL, HLK_FOREVER, NULL));
-	if (noted(hlk_step_get(task, "refund", &step)) == HLK_STEP_RUN)
-		(void)hlk_step_fail(task, &step, &busy);
-}
-
-static void a_refund_that_is_being_retried_outlasts_the_cancellation_of_a_wait(void **state)
-{
-	(void)state;
-	submit(NULL);
-	(void)work(retries_its_refund);
-	OK(hlk_task_cancel(w.c, w.id, ""));
-	w.variant = 1;
-	assert_string_equal(work(retries_its_refund), "CANCELLED SUSPENDED ");
 }
 
 /* The other libraries can put a step off without counting the attempt. */
@@ -857,15 +803,12 @@ int main(void)
 		STEPS_TEST(every_confirmed_message_is_received_before_the_inbox_closes, real.url),
 		ON_BOTH(a_race_wakes_for_a_topic_that_did_not_fit_into_the_suspension),
 		ON_BOTH(a_redrive_takes_the_repaired_winner_unless_the_parent_has_acted),
-		STEPS_TEST(only_a_failure_that_is_not_forgotten_spares_the_next_step, real.url),
+		STEPS_TEST(only_a_cancellation_after_a_failure_makes_a_dead_letter, real.url),
 		ON_BOTH(a_step_that_was_cut_off_runs_despite_a_cancellation_and_a_hand_over),
-		ON_BOTH(a_child_that_was_cut_off_is_compensation_only_if_the_cancel_spares_it),
+		ON_BOTH(an_unmarked_child_that_was_cut_off_is_no_compensation),
 		ON_BOTH(a_step_that_follows_a_cancellation_was_not_cut_off),
-		STEPS_TEST(attempts_that_were_open_at_a_failure_do_not_cost_the_refund, real.url),
 		ON_BOTH(a_refused_round_is_refused_again),
 		STEPS_TEST(only_a_handler_that_was_slow_between_steps_asks_for_a_cancellation,
-			   real.url),
-		STEPS_TEST(a_refund_that_is_being_retried_outlasts_the_cancellation_of_a_wait,
 			   real.url),
 		cmocka_unit_test(a_delay_counts_although_the_attempt_does_not),
 		ON_BOTH(a_reset_of_the_compensation_keeps_the_failure_before_it),

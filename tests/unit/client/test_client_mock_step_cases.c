@@ -2,6 +2,7 @@
 #define HLK_PUBLIC_NAMES /* the functions that take the lock */
 #include "clientlib/hillock.h"
 
+#include "clientlib/client/admin/ask.h"
 #include "clientlib/client/steps/replay.h" /* to write the journal of an earlier worker */
 #include "tests/steps/c_interpreter.h"
 #include "tests/unit/client_world.h"
@@ -30,7 +31,8 @@ static struct {
 	struct hlk *c;
 	uint64_t id;
 	uint32_t deliveries;
-	bool has_journal;
+	bool has_journal, is_deployed;
+	char warned[SPEC_TEXT_BYTES];
 	char *effects[EFFECTS];
 	size_t effect_count;
 	struct child children[CHILDREN];
@@ -77,6 +79,8 @@ static void spec_record(uint64_t task, const char *effect)
 static bool spec_has_effect(uint64_t task, const char *effect)
 {
 	(void)task;
+	if (is_word(effect, "deployed"))
+		return play.is_deployed;
 	for (size_t i = 0; i < play.effect_count; i++)
 		if (is_word(play.effects[i], effect))
 			return true;
@@ -219,6 +223,21 @@ static int send_json(const char *topic, const char *text)
 	return hlk_task_send(play.c, &message, NULL);
 }
 
+static void retry(bool is_forced, const char *from)
+{
+	const struct msg_request request = { .verb = VERB_TASK_RETRY, .tasks = { &play.id, 1 }, .force = is_forced,
+					     .from_step = span_str(from) };
+	OK(admin_ask(play.c, &request, false, "task retry", NULL, NULL));
+}
+
+static void on_warning(const char *text, void *ctx)
+{
+	const char *finished = strstr(text, "the finished step \"");
+	(void)ctx;
+	assert_non_null(finished);
+	assert_int_equal(sscanf(finished, "the finished step \"%63[^\"]", play.warned), 1);
+}
+
 static void act(char **words, void *ctx)
 {
 	const char *action = words[0];
@@ -231,10 +250,12 @@ static void act(char **words, void *ctx)
 		OK(hlk_task_cancel(play.c, play.id, ""));
 	else if (is_word(action, "cancel-tree"))
 		OK(hlk_task_cancel_tree(play.c, play.id, "", NULL));
-	else if (is_word(action, "retry"))
-		OK(hlk_task_retry(play.c, play.id));
 	else if (is_word(action, "reset"))
-		OK(hlk_task_retry_from(play.c, play.id, words[1], NULL, NULL));
+		retry(true, words[1]);
+	else if (is_word(action, "force") || is_word(action, "retry"))
+		retry(is_word(action, "force"), NULL);
+	else if (is_word(action, "deploy"))
+		play.is_deployed = true;
 	else if (is_word(action, "finish") || is_word(action, "break"))
 		child_end(child_named(words[1]), is_word(action, "finish"));
 	else if (is_word(action, "revive"))
@@ -268,6 +289,7 @@ static void judge(void)
 	assert_string_equal(ran, expected);
 
 	assert_string_equal(shown.state, given("end", "done"));
+	assert_string_equal(play.warned, given("warned", ""));
 	if (given("result", NULL))
 		assert_string_equal(shown.result, given("result", NULL));
 	if (given("children", NULL))
@@ -288,6 +310,7 @@ static void play_case(void **state)
 						    .credit = CHILDREN };
 	char program[SPEC_TEXT_BYTES];
 	play = (__typeof__(play)){ .is = *state, .c = open_client("mock://") };
+	play.c->warn = on_warning;
 	(void)snprintf(program, sizeof program, "\"%s\"", given("program", ""));
 	OK(hlk_submit_wait(play.c, &((struct hlk_submit_options){ .type = "spec.Run" }), program,
 			   strlen(program), PATIENCE_MS, &play.id, NULL));

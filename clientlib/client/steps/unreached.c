@@ -1,0 +1,111 @@
+/* clientlib/client/steps/unreached.c: see unreached.h. */
+#include "replay.h"
+
+#include "clientlib/client/warning.h"
+
+#define CHECK_ITS_EFFECT "without reaching it; check its effect, and then retry the task from an earlier step or delete it"
+
+/* ---- counting ---- */
+
+static bool is_unreached(const struct journal_step *step, enum unreached_sort sort)
+{
+	if (step->used || step->is_excused || step_is_marker(step))
+		return false;
+
+	if (sort == UNREACHED_MARKED)
+		return step->marked_at > 0;
+	if (sort == UNREACHED_FINISHED)
+		return step_has_outcome(step);
+	return step->history.kind != STEP_NONE || step->marked_at > 0;
+}
+
+void unreached_load(struct replay *r)
+{
+	for (uint32_t i = 0; i < r->journal.step_count; i++)
+		for (enum unreached_sort sort = UNREACHED_ANY; sort < UNREACHED_SORTS; sort++)
+			r->unreached.count[sort] += is_unreached(r->journal.steps[i], sort);
+}
+
+void unreached_reach(struct replay *r, struct journal_step *step)
+{
+	for (enum unreached_sort sort = UNREACHED_ANY; sort < UNREACHED_SORTS; sort++)
+		r->unreached.count[sort] -= is_unreached(step, sort);
+	step->used = true;
+	step->call_number = ++r->unreached.calls;
+}
+
+static uint32_t began_at(const struct journal_step *step)
+{
+	return step->marked_at > 0 ? step->marked_at : step->history.first;
+}
+
+const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort)
+{
+	const struct journal_step *first = NULL;
+	for (uint32_t i = 0; r->unreached.count[sort] > 0 && i < r->journal.step_count; i++) {
+		const struct journal_step *step = r->journal.steps[i];
+		if (is_unreached(step, sort) && (!first || began_at(step) < began_at(first)))
+			first = step;
+	}
+	return first;
+}
+
+/* ---- judging ---- */
+
+static void warn(struct replay *r, const char *finished, const char *starting)
+{
+	struct hlk *c = r->task->client;
+	char text[3 * (LIMIT_NAME_BYTES + 1) + 256];
+	r->unreached.has_warned = true;
+
+	(void)snprintf(text, sizeof text,
+		       "task %llu (%s): step \"%s\" starts although the finished step \"%s\" was not reached; if it was renamed, its work "
+		       "is done twice. Guard such a change with hlk_step_patched",
+		       (unsigned long long)r->task->info.id, r->task->info.type, starting, finished);
+	client_warn(c, text);
+
+	if (c->session.features & FEATURE_STEPS_3) {
+		(void)snprintf(text, sizeof text, "%s\n%s", finished, starting);
+		replay_report_unreached(r, span_str(text));
+	}
+}
+
+int unreached_check_start(struct replay *r, const struct journal_step *step)
+{
+	struct hlk *c = r->task->client;
+	const char *starting = step ? step->name : "continue";
+	const bool compensates = step ? step->compensates : r->cancel.compensating;
+
+	const struct journal_step *marked = compensates ? NULL : unreached_first(r, UNREACHED_MARKED);
+	if (marked) {
+		(void)error_set(c, HLK_PERMANENT, "this compensation has begun, but the function now goes on to step \"%.100s\" " CHECK_ITS_EFFECT,
+				starting);
+		return replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
+	}
+
+	const bool is_new = !step || step->history.kind == STEP_NONE;
+	const bool matters = is_new && (r->unreached.is_strict || !r->unreached.has_warned);
+	const struct journal_step *finished = matters ? unreached_first(r, UNREACHED_FINISHED) : NULL;
+	if (!finished)
+		return HLK_OK;
+
+	if (!r->unreached.is_strict) {
+		warn(r, finished->name, starting);
+		return HLK_OK;
+	}
+	(void)error_set(c, HLK_PERMANENT,
+			"it has finished, but the function now goes on to step \"%.100s\" without reaching it; restore the old code or guard "
+			"the change with hlk_step_patched, and then retry the task",
+			starting);
+	return replay_stop_because(r, REASON_STEP_UNREACHED, finished);
+}
+
+void unreached_check_return(struct replay *r)
+{
+	const struct journal_step *marked = unreached_first(r, UNREACHED_MARKED);
+	if (!marked)
+		return;
+
+	(void)error_set(r->task->client, HLK_PERMANENT, "this compensation has begun, but the function now returns " CHECK_ITS_EFFECT);
+	(void)replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
+}

@@ -1,0 +1,6 @@
+/* clientlib/client/warning.h: gives a warning to the program's callback, or else to standard error. Private. */
+#pragma once
+
+struct hlk;
+
+void client_warn(struct hlk *c, const char *text);
