@@ -4,6 +4,7 @@ Each word is written once, as a coroutine. In the style "threads" no await ever 
 
 import asyncio
 import concurrent.futures
+import contextvars
 import dataclasses
 import inspect
 import os
@@ -15,10 +16,11 @@ from typing import Any
 
 import hillock
 
-ARGUMENTS = {"wait": 2, "any": 2, "race": 4, "rounds": 1, **dict.fromkeys(("try", "catch", "all", "pair", "undo", "mark", "throw"), 0)}
-WITH_BLOCK = ("try", "catch", "all", "pair", "undo", "rounds")
+WITH_BLOCK = ("try", "catch", "all", "pair", "undo", "rounds", "old", "new", "patched")
+ARGUMENTS = {**dict.fromkeys((*WITH_BLOCK, "mark", "strict", "throw", "bug"), 0), "wait": 2, "any": 2, "race": 4, "rounds": 1, "patched": 1}
 RUNS = ("run", "fail", "once", "flaky", "hang", "note")
 SIGN_S, RETRY_S = 0.2, 1.1
+CAUGHT: contextvars.ContextVar[hillock.Error] = contextvars.ContextVar("caught")  # what `throw` raises
 
 
 @dataclasses.dataclass
@@ -117,7 +119,11 @@ class Interpreter:
             if word.verb in WITH_BLOCK:
                 await self.compound(step, word)
             elif word.verb == "throw":
-                raise  # noqa: PLE0704 (the caller is in an except block)
+                raise CAUGHT.get()
+            elif word.verb == "bug":
+                raise hillock.Permanent("a bug")
+            elif word.verb == "strict":
+                step.strict()
             elif word.verb == "mark":
                 step.compensation()
             elif (observation := await self.simple(step, word.verb, *word.arguments)) is not None:
@@ -158,11 +164,12 @@ class Interpreter:
 
     async def compound(self, step: hillock.Steps, word: Word) -> None:
         if word.verb == "try":
-            try:
+            await self.attempt(step, *word.branches)
+        elif word.verb in ("old", "new"):
+            if ("deployed" in self.effects()) == (word.verb == "new"):
                 await self.block(step, word.branches[0])
-            except hillock.Error:
-                self.seen.append("caught")
-                await self.block(step, word.branches[1])
+        elif word.verb == "patched":
+            await self.block(step, word.branches[0 if await settled(step.patched(word.arguments[0])) else 1])
         elif word.verb == "undo":
             await self.block(step.compensation(), word.branches[0])
         elif word.verb == "rounds":
@@ -175,6 +182,19 @@ class Interpreter:
             for end in await (self.threads if self.in_threads else self.tasks)(step, word.branches, places):
                 if end is not None:
                     raise end
+
+    async def attempt(self, step: hillock.Steps, body: list[Word], handling: list[Word]) -> None:
+        """The second block runs outside of `except`, where Python would spare its steps and differ from the other libraries."""
+        try:
+            return await self.block(step, body)
+        except hillock.Error as error:
+            outer = CAUGHT.set(error)
+
+        self.seen.append("caught")
+        try:
+            await self.block(step, handling)
+        finally:
+            CAUGHT.reset(outer)
 
     async def tasks(self, step: hillock.Steps, branches: list[list[Word]], places: int) -> list[BaseException | None]:
         semaphore = asyncio.Semaphore(places)

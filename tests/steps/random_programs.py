@@ -1,7 +1,7 @@
 """Draws programs in the notation of README.md. Each has one or more orders: a charge, and then a shipment or else a refund.
 
-The steps of order 3 are named charge3, ship3 and refund3. A program that does not mark its compensation keeps to the patterns that are
-safe without marks: it raises every error again, its compensation only runs functions, and no branch waits behind a semaphore.
+The steps of order 3 are named charge3, ship3 and refund3. A program that does not mark its compensation keeps to the patterns that lose
+no refund silently: it raises every error again, its compensation only runs functions, and no branch waits behind a semaphore.
 There is no `until`, because each interpreter stores the time in its own format."""
 
 import dataclasses

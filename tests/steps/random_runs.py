@@ -241,6 +241,7 @@ class Run:
         for task, history in self.tasks.items():
             row, entries = self.client.show(task), journal(self.client, task)
             history.state = STATE_NAMES[row["state"]]
+            history.reason = row["error_reason"] or ""
             history.note_journal(entries)
             history.shown_unread = len(self.broker.ask("task", "show", task).get("unread_messages", ()))
             verdict = Verdict(history)

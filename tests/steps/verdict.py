@@ -13,6 +13,7 @@ from step_entries import Entry
 from step_requests import unread
 
 KILL = "kill"  # the runner adds this effect to every task after each kill
+IN_DOUBT = "cancelled_after_failure"  # such a dead letter says that a refund may be missing
 Key = tuple[str, int]  # the name of a step and its generation
 
 
@@ -20,6 +21,7 @@ Key = tuple[str, int]  # the name of a step and its generation
 class History:
     program: Program
     state: str = ""
+    reason: str = ""  # of a dead letter
     effects: list[str] = dataclasses.field(default_factory=list)
     journals: dict[int, list[Entry]] = dataclasses.field(default_factory=dict)  # the last that was seen of each generation
     confirmed: set[str] = dataclasses.field(default_factory=set)  # the texts of messages
@@ -57,6 +59,8 @@ class Verdict:
         self.counts[self.history.state.lower()] += 1
         if self.history.state not in ("Done", "Cancelled") and not (self.history.state == "Dead" and self.program.may_fail):
             yield f"the task has ended as {self.history.state}"
+        if self.history.reason.endswith("_unreached") or (self.history.reason == IN_DOUBT and self.program.is_marked):
+            yield f"the task has stopped with the reason {self.history.reason}, which its program does not justify"
 
     # ---- every charge ends in one shipment or one refund
 
@@ -89,7 +93,9 @@ class Verdict:
             charges, shipments, refunds = (int(self.is_done((stem + number, generation))) for stem in ("charge", "ship", "refund"))
             refunds += len(self.history.refund_children.get(f"refund{number}", ()))
             self.counts.update(shipments=shipments, refunds=refunds)
-            if charges != shipments + refunds:
+            if charges > shipments + refunds and self.history.reason == IN_DOUBT:
+                self.counts["refunds left to the operator"] += 1
+            elif charges != shipments + refunds:
                 yield f"money: order {number} of round {generation} has {charges} charges, {shipments} shipments and {refunds} refunds"
 
     # ---- no forward step of a marked program starts after it has seen the cancellation

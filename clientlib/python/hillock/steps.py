@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import dataclasses
 import functools
@@ -21,7 +22,7 @@ from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._producer._flow import DEDUP
-from ._steps._branches import INSIDE, is_handlers_own, running_branch
+from ._steps._branches import INSIDE, running_branch
 from ._steps._cancellation import FAILURE, Call
 from ._steps._entries import NO_DEADLINE, Entry, is_name
 from ._steps._lease import Over
@@ -29,6 +30,7 @@ from ._steps._replay import Replay
 from ._steps._requests import check_topic
 from ._steps._stored import OWN, RECEIVED, advice, convert, value_of
 from ._steps._timeouts import CANNOT_STOP, may_be_stoppable, within
+from ._steps._unreached import MARKER, Verdict
 from ._units import Seconds, When, milliseconds, seconds
 from ._values._decode import ClassChanged
 from ._values._notes import with_header, with_trailer
@@ -39,6 +41,7 @@ from .task import Task
 from .values import JSON, Codec, encoded
 
 NAME_MAX = 200  # bytes
+HANDLED_MAX = 100  # exceptions that are followed from the one that is being handled
 
 
 class Suspended(BaseException):
@@ -63,7 +66,7 @@ class Child(Generic[R]):
         if not self._outcome:
             raise final(Permanent(f"task {self.id}: the result of a child is known only after step.wait, step.wait_any or step.race"))
         if error := self._outcome[1]:
-            self._replay.cancellation.note_error(running_branch(), False)
+            self._replay.cancellation.note_failure(error)
             raise error
         return cast(R, self._outcome[0])
 
@@ -90,9 +93,13 @@ def _timeout_ms(timeout: Seconds | None) -> int:
     return NO_DEADLINE if timeout is None else _time_left("timeout", timeout)
 
 
-def _is_in_except_block() -> bool:
-    error = sys.exc_info()[1]
-    return error is not None and not any(isinstance(one, Suspended) for one in _leaves(error)) and is_handlers_own(error)
+def _handled() -> list[BaseException]:
+    """The exception that the caller is handling, the members of such a group, and the exceptions that have led to those."""
+    found = _leaves(sys.exc_info()[1])
+    for error in found:
+        if len(found) < HANDLED_MAX:
+            found += _leaves(error.__cause__ or error.__context__)
+    return found
 
 
 def _leaves(error: BaseException | None) -> list[BaseException]:
@@ -113,7 +120,7 @@ def _step_failed(outcome: Entry) -> StepFailed:
 
 
 class Steps:
-    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `key` and `compensation`.
+    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `compensation`, `strict`, `hold` and `key`.
 
     After a failure or a wait the handler runs again from the top, and each step that has ended returns its stored outcome.
     A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, its steps raise Cancelled."""
@@ -123,18 +130,40 @@ class Steps:
             raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
         self._job, self._replay = job, Replay(job, job._client())
         self._attempts: set[asyncio.Task[Any]] = set()  # the coroutines that are inside the function of a step
+        self._suspended: set[object] = set()  # the branches that have got Suspended
         self._compensation: Steps | None = None
+        self._on_end: Callable[[BaseException | None], None] | None = None  # of a dry run, which judges the end by itself
 
     def compensation(self) -> Steps:
         """Returns an object with the same methods, whose steps are compensation. Call it at the top of the function.
 
         From this call on, a cancellation ends every other step that has not started, and never one of these. Both objects share their
-        names and their children."""
+        names and their children. Once such a step has begun, a replay that does not reach it makes the task a dead letter."""
         if not self._compensation:
             marked = copy.copy(self)
             self._compensation = marked._compensation = marked
             self._replay.cancellation.marked = True
         return self._compensation
+
+    def strict(self) -> Steps:
+        """Turns strict mode on, and returns this object. Call it at the top of the function.
+
+        If a replay is about to start a new step while it has not reached a finished one, as after a renaming, the task becomes a dead
+        letter. Without strict mode, the worker only warns."""
+        self._replay.unreached.strict = True
+        return self
+
+    def patched(self, name: str) -> Any:
+        """Returns False if this run has passed this point with older code, and otherwise True. Keep the old steps for False.
+        The answer is stored, and is the same wherever the function asks for it again.
+
+        name: the name of the change."""
+        return self._step("Marker", name, lambda call: self._on_link(self._replay.patched(call)))
+
+    def hold(self) -> contextlib.AbstractContextManager[None]:
+        """Use it as `with step.hold():` around slow work that a thread does outside of steps. The task does not suspend meanwhile, so that
+        the thread can reach its next step. Take no step that waits inside the block."""
+        return self._replay.waiting.branches.hold()
 
     def key(self, name: str) -> str:
         """Returns an idempotency key for another service. It is the same in every attempt, and differs for each task, round and name.
@@ -387,22 +416,31 @@ class Steps:
         self._check_name(name)
         if kind and (outer := INSIDE.get()) and outer[0] is replay:
             raise self._misuse(name, f'it is inside the function of step "{outer[1]}", which a replay does not run; move it out')
-        call = Call(kind, name, compensates=self._compensation is self, in_except=_is_in_except_block(),
-                    caller=running_branch() if loop or replay.cancellation.owed else None,  # that is slow in a thread
-                    is_early=not replay.cancellation.has_ended_attempt)
+        if kind == "Marker":
+            name = MARKER + name
+
+        cancellation = replay.cancellation
+        handled = _handled()
+        call = Call(kind, name, compensates=self._compensation is self, follows_failure=cancellation.failed,
+                    handles_failure=cancellation.has_failure_among(handled),
+                    caller=running_branch() if loop else None, is_early=not cancellation.has_ended_attempt)
+        if replay.waiting.suspension and kind and self._is_late(loop, handled):
+            tell(replay.loop, replay.waiting.note_late, name)
 
         async def step() -> Any:
             with replay.waiting.taking_step(call):
-                result = await work(call)
-                if kind:
-                    replay.cancellation.note_success(call, len(replay.waiting.active) == 1)
-                return result
+                return await work(call)
         if loop:
             return step()
         try:
             step().send(None)
         except StopIteration as end:
             return end.value
+
+    def _is_late(self, loop: asyncio.AbstractEventLoop | None, handled: list[BaseException]) -> bool:
+        """For a step after the suspension. The tasks of a known loop were examined, and other steps only react to the suspension."""
+        has_been_told = running_branch() in self._suspended or any(isinstance(error, Suspended) for error in handled)
+        return not has_been_told and loop not in self._replay.waiting.branches.loops()
 
     async def _on_link(self, work: Coroutine[Any, Any, T]) -> T:
         awaited = asyncio._get_running_loop()
@@ -411,15 +449,17 @@ class Steps:
         except Over:
             if awaited and not self._replay.waiting.suspension:  # the handler has left this coroutine behind
                 raise asyncio.CancelledError from None
+            self._suspended.add(running_branch())
             raise Suspended from None
 
     async def _passed(self, call: Call, error: Error, is_cancellation: bool = False) -> Error:
         """Returns the step's error when the handler may get it."""
-        await self._on_link(self._replay.waiting.pass_error(call, is_cancellation, running_branch()))
+        await self._on_link(self._replay.waiting.pass_error(call, error, is_cancellation))
         return error
 
     async def _outcome_of(self, call: Call, work: Coroutine[Any, Any, Entry]) -> Entry:
         if (outcome := await self._on_link(work)).state == "Cancelled":
+            call.name = outcome.name  # a refused Continue is stored under another name
             raise await self._passed(call, final(Cancelled(f'the task was cancelled at step "{outcome.name}"')), True)
         if outcome.state == "Failed":
             raise await self._passed(call, _step_failed(outcome))
@@ -531,16 +571,34 @@ class Steps:
         """"suspended" or "cancelled" if that is what the end of the handler means. Neither is a failure."""
         if self._replay.waiting.suspension and not self._replay.lease.error:
             return "suspended"
-        return "cancelled" if self._replay.journal.had_cancel and any(isinstance(one, Cancelled) for one in _leaves(error)) else ""
+        return "cancelled" if self._is_cancellation(error) and not self._replay.cancellation.in_doubt else ""
+
+    def _is_cancellation(self, error: BaseException | None) -> bool:
+        return self._replay.journal.had_cancel and any(isinstance(one, Cancelled) for one in _leaves(error))
+
+    def _verdict(self, error: BaseException | None) -> Verdict | None:
+        """Why the task must become a dead letter instead of ending as the handler has."""
+        if error is None:
+            return self._replay.unreached.verdict_at_return()
+
+        cancellation = self._replay.cancellation
+        if cancellation.in_doubt and (self._is_cancellation(error) or cancellation.has_failure_among(_leaves(error))):
+            return Verdict("cancelled_after_failure", cancellation.in_doubt, cancellation.doubt())
+        return None
 
     def _end(self, error: BaseException | None) -> BaseException | None:
         """The handler has ended. Stops the steps that it has left behind, and returns the error to report instead of its own."""
         self._replay.close()
         for task in () if self._job.cancelled else self._attempts.copy():  # a cancelled handler may be cleaning up
             tell(task.get_loop(), task.cancel)
+        if self._on_end:
+            self._on_end(error)
+            return None
         if pause := self._pause(error):
-            suspension = self._replay.waiting.suspension
+            suspension = self._replay.waiting.take_suspension()
             return Failed(Failure(Cancelled.code, "", put_back=True, suspension=suspension, compensated=pause == "cancelled"))
+        if verdict := self._verdict(error):
+            self._replay.lease.stop(verdict)
         if self._replay.lease.error:
             return self._replay.lease.error
         return next((one for one in _leaves(error) if isinstance(one, Error) and one._final), error)

@@ -1,15 +1,21 @@
-"""Controls for tests that run against mock://."""
+"""Controls for tests that run without a broker."""
 
 from __future__ import annotations
 
 import contextlib
+import os
+import pathlib
 from collections.abc import Iterator
 from typing import Any
 
+from ._loop import background, block
+from ._loops._own_loop import COROUTINES
 from ._mock._broker import BROKERS
 from ._mock._outbox import MockOutbox
+from ._steps import _saved
 from .client import Client
 from .errors import InvalidInput, NotFound
+from .function import Function
 from .outbox import Outbox
 from .task import Task
 
@@ -28,6 +34,16 @@ def time_out(task: Task[Any], step: str) -> None:
             raise NotFound(f"task {task.id} not found")
         broker.journals.time_out(broker.tasks[task.id], step)
     task.function._shared.wait(skip)
+
+
+def replay(function: Function[..., Any, Any], journal: str | os.PathLike[str] | bytes) -> None:
+    """Runs the function once on a saved journal, without a broker. No step runs, but the code between the steps does.
+    Raises Permanent, which names the step, if the function does not reach every stored step or cannot use its outcome.
+
+    function: a registered function with steps. The app's hooks do not run.
+    journal: the path or the content of a file from `hillock task journal`."""
+    data = journal if isinstance(journal, bytes) else pathlib.Path(journal).read_bytes()
+    block(background(COROUTINES), _saved.replay(function, data))
 
 
 @contextlib.contextmanager

@@ -16,6 +16,7 @@ from unittest import mock
 from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from package import hillock, python_with, refused
 from pooled import notes, with_broker
+from step_support import logged
 
 VARIABLE = "HILLOCK_HEALTH_LISTEN"
 JOBS = """
@@ -159,10 +160,11 @@ def a_bad_address_is_refused_at_the_start(_: pathlib.Path) -> None:
 def a_call_that_outlasts_its_caller_is_healthy(broker: Broker) -> None:
     app, release = hillock.App("shop"), threading.Event()
     slow = app.register(lambda: release.wait(WAIT_S), name="slow")
-    with listening() as port, app:
+    with listening() as port, logged() as log, app:
         with contextlib.suppress(hillock.Timeout):
             slow.options(timeout=0.5).call()
         wait_until(lambda: any("stuck" in str(row.values()) for row in broker.ask("worker", "ls")), "the thread is abandoned")
+        contains("".join(log), "release.wait(WAIT_S)")  # the log shows where it is stuck
         equal(probe(port, "/healthz"), "200 ok", "the liveness")
         release.set()
 

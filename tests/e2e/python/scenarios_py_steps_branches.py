@@ -5,9 +5,6 @@ Usage: run.py scenarios_py_steps_branches BUILD_DIR [TEST...]"""
 import asyncio
 import concurrent.futures
 import importlib.util
-import pathlib
-import subprocess
-import sys
 import threading
 import time
 import weakref
@@ -211,91 +208,76 @@ def other_threads_are_neither_disturbed_nor_awaited(app, _):
 
 @on_broker
 def tasks_that_suspend_together_share_the_search_for_branches(app, _):
-    together = threading.Barrier(count := 100)
+    count, arrived = 100, []
 
     @app.register(concurrency=count)
-    def plain(ctx: Context):
-        ctx.step.run("meet", together.wait)
-        ctx.step.receive("go")
-    with app, mock.patch("sys._current_frames", wraps=sys._current_frames) as search:
+    async def plain(ctx: Context):
+        arrived.append(ctx.task)
+        while len(arrived) < count:
+            await asyncio.sleep(0.01)
+        await ctx.step.receive("go")
+    with app, mock.patch("asyncio.all_tasks", wraps=asyncio.all_tasks) as search:
         for task in [plain.submit() for _ in range(count)]:
             suspended_in(task, "go")
-        assert search.call_count < count, search.call_count
+        assert 0 < search.call_count < count, search.call_count
 
 
-SEARCHES_AMID_GARBAGE = """
-import gc, queue, threading, time
-from hillock._loops._frames import NEEDS_PAUSE, collector_paused
-from hillock._steps._branches import _search
+@on_broker
+def a_thread_that_is_slower_than_any_patience_is_replayed_for(app, _):
+    """Programs of 0.5.0 have no `hold`, and must still end."""
+    def late(ctx):
+        time.sleep(5 * SLOW)
+        ctx.step.run("ask", lambda: joined.task(ctx.task).send("answer", 42))
 
-class EndsTheThreads:
-    def __init__(self):
-        self.cycle = self
+    @app.register
+    def joined(ctx: Context):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.submit(late, ctx)
+            return ctx.step.receive("answer")
 
-    def __del__(self):
-        end.release()
-        time.sleep(0.03)  # until their stacks are freed
-
-def descend(depth):
-    if depth:
-        return descend(depth - 1)
-    ready.put(None)
-    with end:
-        pass
-
-gc.freeze()
-for allocations in range(1, 100, 3):  # the collection begins at a later point of the search each time
-    ready, end = queue.SimpleQueue(), threading.Lock()
-    end.acquire()
-    threads = [threading.Thread(target=descend, args=(50,), daemon=True) for _ in range(8)]
-    for thread in threads:
-        thread.start()
-        ready.get()
-
-    gc.collect()
-    EndsTheThreads()
-    gc.set_threshold(allocations)
-    _search([])
-    gc.set_threshold(700)
-    gc.collect()
-    for thread in threads:
-        thread.join()
-assert gc.isenabled()
-
-gc.disable()
-_search([])
-assert not gc.isenabled()
-assert gc.get_threshold()[0] == 700
-
-# What the program changes during a search stays, and enabling the collector does not end the pause.
-with collector_paused():
-    gc.enable()
-    collections = gc.get_stats()
-    objects = [[] for _ in range(5000)]
-    assert gc.get_stats() == collections or not NEEDS_PAUSE
-with collector_paused():
-    gc.disable()
-    gc.set_threshold(900)
-assert not gc.isenabled()
-assert gc.get_threshold()[0] == 900
-
-# A program that saves the threshold during a search, and restores it later, still has its garbage collected.
-gc.enable()
-with collector_paused():
-    saved = gc.get_threshold()
-gc.set_threshold(*saved)
-collections = gc.get_stats()
-objects = [[] for _ in range(100_000)]
-assert gc.get_stats() != collections
-"""
+    @app.register
+    def left_behind(ctx: Context):
+        concurrent.futures.ThreadPoolExecutor().submit(late, ctx)
+        return ctx.step.receive("answer")
+    with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", SLOW):
+        for task in [joined.submit(), left_behind.submit()]:
+            equal((task.result(WAIT_S), task.show().deliveries < 5), (42, True), task.function.service)
 
 
-def a_garbage_collection_during_the_search_does_no_harm(_):
-    library = pathlib.Path(hillock.__file__).parents[1]
-    subprocess.run([sys.executable, "-B", "-c", SEARCHES_AMID_GARBAGE], cwd=library, check=True, timeout=WAIT_S)
+@on_broker
+def work_behind_waiting_threads_is_not_replayed_for_without_end(app, _):
+    @app.register
+    def queued(ctx: Context):
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            return [future.result() for future in [pool.submit(ctx.step.receive, name) for name in "ab"]]
+
+    @app.register
+    def cleans_up(ctx: Context):
+        try:
+            ctx.step.receive("a")
+        finally:
+            ctx.step.run("clean", int)
+    with app:
+        tasks = [queued.submit(), cleans_up.submit()]
+        time.sleep(3)
+        assert tasks[0].show().deliveries < 7 and tasks[1].show().deliveries == 1, [task.show() for task in tasks]
+        tasks[0].send("b", 2)
+        tasks[0].send("a", 1)
+        equal(tasks[0].result(WAIT_S), [1, 2], "the result")
+
+
+@on_broker
+def a_suspension_reads_no_other_thread_and_leaves_the_collector_alone(app, _):
+    @app.register
+    async def mixed(ctx: Context):
+        await asyncio.gather(ctx.step.receive("a"), asyncio.to_thread(ctx.step.receive, "b"))
+    with app, mock.patch("sys._current_frames") as frames, mock.patch("gc.set_threshold") as threshold:
+        suspended_in(mixed.submit(), "b")
+    equal((frames.call_count, threshold.call_count), (0, 0), "the calls")
 
 
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
-      tasks_that_suspend_together_share_the_search_for_branches, a_garbage_collection_during_the_search_does_no_harm])
+      tasks_that_suspend_together_share_the_search_for_branches, a_thread_that_is_slower_than_any_patience_is_replayed_for,
+      work_behind_waiting_threads_is_not_replayed_for_without_end, a_suspension_reads_no_other_thread_and_leaves_the_collector_alone])

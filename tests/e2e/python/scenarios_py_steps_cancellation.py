@@ -8,6 +8,7 @@ import contextlib
 import importlib
 import pathlib
 import threading
+import time
 from collections.abc import Callable
 from unittest import mock
 
@@ -27,15 +28,21 @@ def cancel_own(function: "hillock.Function", ctx: Context) -> Callable[[], None]
 
 
 @on_both
-def steps_in_an_except_block_are_not_cancelled(app: "hillock.App") -> None:
+def steps_that_handle_a_failure_are_not_cancelled(app: "hillock.App") -> None:
     ran = []
     child = app.register(lambda: ran.append("child"), name="child")
 
     @app.register
+    def refuse() -> None:
+        raise hillock.Permanent("not approved")
+
+    @app.register
     def plain(ctx: Context) -> None:
         try:
-            ctx.step.run("check", cancel_own(plain, ctx))
-            raise hillock.Permanent("not approved")
+            try:
+                ctx.step.run("check", lambda: (cancel_own(plain, ctx)(), fail()))
+            except hillock.StepFailed as error:
+                raise hillock.Permanent("not approved") from error
         except hillock.Error:
             ctx.step.run("refund", lambda: ran.append("refund"))
             ctx.step.wait("told", [ctx.step.submit("tell", child)])
@@ -44,18 +51,35 @@ def steps_in_an_except_block_are_not_cancelled(app: "hillock.App") -> None:
     @app.register
     async def awaited(ctx: Context) -> None:
         try:
-            await ctx.step.run("check", awaited.task(ctx.task).acancel)
-            raise hillock.Permanent("not approved")
+            broken = await ctx.step.submit("check", refuse)
+            await ctx.step.wait("checked", [broken])
         except hillock.Error:
+            await ctx.step.run("cancel", awaited.task(ctx.task).acancel)
             _, told = await asyncio.gather(ctx.step.run("refund", lambda: ran.append("refund")), ctx.step.submit("tell", child))
             await ctx.step.wait("told", [told])
             raise
     with app:
-        for function in (plain, awaited):
-            with raises("PERMANENT", "not approved"):
+        for function, code in ((plain, "PERMANENT"), (awaited, "DEPENDENCY")):
+            with raises(code, "not approved"):
                 function.submit().result(WAIT_S)
             equal(sorted(ran), ["child", "refund"], function.service)
             ran.clear()
+
+
+@on_both
+def an_except_block_for_another_error_protects_no_step(app: "hillock.App") -> None:
+    ran = []
+
+    @app.register
+    def pay(ctx: Context) -> None:
+        ctx.step.run("cancel", cancel_own(pay, ctx))
+        try:
+            raise KeyError("not in the cache")
+        except KeyError:
+            ctx.step.run("pay", lambda: ran.append("pay"))
+    with app, raises("CANCELLED"):
+        pay.submit().result(WAIT_S)
+    equal(ran, [], "the steps after the cancellation")
 
 
 def an_except_block_around_the_worker_protects_no_step(_: pathlib.Path) -> None:
@@ -91,44 +115,44 @@ def a_loop_that_tolerates_failures_can_be_cancelled(app: "hillock.App") -> None:
                 ctx.step.run(name, work)
     with app:
         for replays in (False, True):
-            with raises("CANCELLED"):
+            with raises("PERMANENT", "a retry runs all remaining steps"):
                 items.submit(replays).result(WAIT_S)
     equal(ran, [], "the steps after the cancellation")
 
 
 @on_both
-def a_failure_is_not_forgotten_after_the_cancel_or_by_another_branch(app: "hillock.App") -> None:
-    ran = []
-
+def the_dead_letter_says_when_a_plain_retry_would_not_run_the_step(app: "hillock.App") -> None:
     @app.register
     def flagged(ctx: Context) -> None:
         with contextlib.suppress(hillock.StepFailed):
             ctx.step.run("ship", fail)
         ctx.step.run("release", cancel_own(flagged, ctx))
-        ctx.step.run("mail", int)
-        if ctx.attempt == 1:
-            raise hillock.Retry(0)
-        ctx.step.run("may have been cut off", int)
-        ctx.step.run("refund", lambda: ran.append("flagged"))
+        try:
+            ctx.step.run("refund", int)
+        except hillock.Cancelled:
+            ctx.step.run("mail", int)
+            raise
+    with app, raises("PERMANENT", "may be a compensation that has not run; a retry from this step runs it"):
+        flagged.submit().result(WAIT_S)
+
+
+@on_both
+def a_thread_that_is_between_two_steps_gets_the_cancellation(app: "hillock.App") -> None:
+    ran = []
 
     @app.register
-    async def gathered(ctx: Context) -> None:
-        await asyncio.gather(ctx.step.run("ship", fail), return_exceptions=True)
-        await ctx.step.run("mail", int)
-        await ctx.step.run("release", gathered.task(ctx.task).acancel)
-        await ctx.step.run("refund", lambda: ran.append("gathered"))
+    def book(ctx: Context) -> None:
+        both = threading.Barrier(2)
 
-    @app.register
-    def pooled(ctx: Context) -> None:
-        with concurrent.futures.ThreadPoolExecutor(1) as pool:
-            pool.submit(ctx.step.run, "ship", fail)
-            pool.submit(ctx.step.run, "mail", int)
-        ctx.step.run("release", cancel_own(pooled, ctx))
-        ctx.step.run("refund", lambda: ran.append("pooled"))
-    with app:
-        for function in (flagged, gathered, pooled):
-            function.submit().result(WAIT_S)
-    equal(ran, ["flagged", "gathered", "pooled"], "the refunds")
+        def branch(name: str, pause: float) -> None:
+            ctx.step.run(f"book-{name}", lambda: (both.wait(), cancel_own(book, ctx)()))
+            time.sleep(pause)
+            ctx.step.run(f"pay-{name}", lambda: ran.append(name))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(branch, ("quick", "slow"), (0, 1)))
+    with app, raises("CANCELLED"):
+        book.submit().result(WAIT_S)
+    equal(ran, [], "the steps after the cancellation")
 
 
 @on_both
@@ -203,58 +227,6 @@ def work_that_is_queued_in_a_thread_pool_gets_the_cancellation(app: "hillock.App
     with app, raises("CANCELLED"):
         book.submit().result(WAIT_S)
     equal(ran, ["undo"] * 3, "the steps after the cancellation")
-
-
-@on_both
-def refunds_behind_a_semaphore_are_not_owed_a_cancellation_that_follows_the_failure(app: "hillock.App") -> None:
-    ran = []
-
-    @app.register
-    async def book(ctx: Context) -> None:
-        places = asyncio.Semaphore(1)
-
-        async def undo(number: int) -> None:
-            async with places:
-                await ctx.step.run(f"refund-{number}", lambda: ran.append(number))
-                await ctx.step.receive(f"receipt-{number}")
-        try:
-            await ctx.step.run("ship", fail)
-        except hillock.StepFailed:
-            await asyncio.gather(*map(undo, range(3)), return_exceptions=True)
-    with app:
-        suspended_in(task := book.submit(), "receipt-0")
-        task.cancel()
-        task.result(WAIT_S)
-    equal(ran, [0, 1, 2], "the refunds")
-
-
-@on_both
-def a_refund_that_is_being_retried_survives_the_cancellation_of_another_branch(app: "hillock.App") -> None:
-    attempts = []
-
-    @app.register
-    async def book(ctx: Context) -> str:
-        def refund() -> str:
-            attempts.append(ctx.attempt)
-            if len(attempts) == 1:
-                raise hillock.Retry(1.1)
-            return "refunded"
-
-        async def ship() -> str:
-            with contextlib.suppress(hillock.StepFailed):
-                await ctx.step.run("ship", fail)
-            if attempts:
-                await asyncio.wait([nap])
-            return await ctx.step.run("refund", refund)
-
-        async def cancel() -> None:
-            while ("refund", "Scheduled") not in await asyncio.to_thread(journal, book.task(ctx.task)) or not attempts:
-                await asyncio.sleep(0.001)
-            await book.task(ctx.task).acancel()
-        nap = asyncio.create_task(ctx.step.sleep("nap", DAY))
-        return (await asyncio.gather(ship(), ctx.step.run("cancel", cancel), nap, return_exceptions=True))[0]
-    with app:
-        equal(book.submit().result(WAIT_S), "refunded", "the result")
 
 
 @on_both
@@ -339,7 +311,7 @@ def stored_failures_behind_a_semaphore_are_not_held_one_by_one(_: pathlib.Path) 
                     await ctx.step.run(f"item-{number}", fail)
             await asyncio.gather(*map(item, range(20)), return_exceptions=True)
             await ctx.step.receive("go")
-        with app, raises("CANCELLED"):
+        with app, raises("PERMANENT", 'step "go": the task was cancelled here'):
             suspended_in(task := items.submit(), "go")
             task.cancel()
             task.result(WAIT_S)
@@ -375,13 +347,12 @@ def a_fault_in_the_wait_fails_the_attempt(_: pathlib.Path) -> None:
             suspended_in(waits.submit(), "go")
 
 
-main([steps_in_an_except_block_are_not_cancelled, an_except_block_around_the_worker_protects_no_step,
-      a_loop_that_tolerates_failures_can_be_cancelled, a_failure_is_not_forgotten_after_the_cancel_or_by_another_branch,
+main([steps_that_handle_a_failure_are_not_cancelled, an_except_block_around_the_worker_protects_no_step,
+      a_loop_that_tolerates_failures_can_be_cancelled, the_dead_letter_says_when_a_plain_retry_would_not_run_the_step,
       branches_behind_a_semaphore_or_lock_get_the_cancellation, a_branch_that_is_always_busy_delays_the_errors_only_once,
       a_slow_branch_still_finishes_its_step_that_may_have_been_cut_off, a_fault_in_the_wait_fails_the_attempt,
       work_that_is_queued_in_a_thread_pool_gets_the_cancellation,
-      refunds_behind_a_semaphore_are_not_owed_a_cancellation_that_follows_the_failure,
-      a_refund_that_is_being_retried_survives_the_cancellation_of_another_branch,
+      an_except_block_for_another_error_protects_no_step, a_thread_that_is_between_two_steps_gets_the_cancellation,
       a_new_step_cannot_have_been_cut_off_if_it_follows_a_cancellation,
       a_forward_child_that_may_have_been_cut_off_is_cancelled_with_the_tree,
       the_result_of_a_step_that_may_have_been_cut_off_does_not_wait_for_other_attempts,

@@ -11,9 +11,10 @@ from unittest import mock
 
 from broker import WAIT_S, equal, main, wait_until
 from package import ROOT, hillock, raises
+from step_support import logged
 
 sys.path.append(str(ROOT / "tests/steps"))
-from case_file import Case, read_cases  # noqa: E402
+from case_file import Case, deploy, ran, read_cases, warned  # noqa: E402
 from python_interpreter import TEXT, register  # noqa: E402
 
 BROKERS = importlib.import_module("hillock._mock._broker").BROKERS
@@ -75,8 +76,10 @@ class Play:
                 self.task.send(name, text)
         elif action in ("cancel", "cancel-tree"):
             self.client.request("task cancel", tasks=[self.task], tree=action == "cancel-tree")
-        elif action in ("retry", "reset"):
-            self.client.request("task retry", tasks=[self.task], from_step=name)
+        elif action in ("retry", "force", "reset"):
+            self.client.request("task retry", tasks=[self.task], from_step=name, force=action != "retry")
+        elif action == "deploy":
+            deploy(pathlib.Path(os.environ["SPEC_EFFECTS"]), self.task.id)
         elif action in ("finish", "break"):
             self.children.end(self.child(name), action)
         elif action == "revive":
@@ -96,9 +99,9 @@ class Play:
             if words:
                 self.act(*words)
 
-    def outcome(self, effects: pathlib.Path) -> dict[str, str]:
-        ran = [effect for task, effect in map(str.split, effects.read_text().splitlines()) if task == str(self.task.id) and effect != "!"]
-        return {"ran": " ".join(sorted(ran)), "end": self.task.state, "unread": str(self.journal.unread),
+    def outcome(self, effects: pathlib.Path, log: list[str]) -> dict[str, str]:
+        own = [effect for task, effect in map(str.split, effects.read_text().splitlines()) if task == str(self.task.id)]
+        return {"ran": ran(own), "end": self.task.state, "unread": str(self.journal.unread), "warned": warned("\n".join(log), self.task.id),
                 "result": self.task.result(WAIT_S) if self.task.state == "done" else "",
                 "children": str(sum(child.known_as == child.id for child in self.stored.children))}
 
@@ -111,11 +114,12 @@ def run_cases(scratch: pathlib.Path, style: str, impossible: set[str]) -> None:
         with mock.patch.dict(os.environ, SPEC_EFFECTS=str(effects)), hillock.blocking.Client(URL) as client:
             cases = [case for case in read_cases() if impossible.isdisjoint(case.program.split())]
             plays = [Play(case, run.submit(case.program), client, children) for case in cases]
-            with app:
+            with logged() as log, app:
                 for play in plays:
                     play.play()
-                    got = play.outcome(effects)
-                    equal({key: got[key] for key in play.case.expected}, play.case.expected, play.case.text)
+                    got = play.outcome(effects, log)
+                    expected = {key: want for key, want in play.case.expected.items() if key != "reason"}  # mock:// keeps no causes
+                    equal({key: got[key] for key in expected}, expected, play.case.text)
     finally:
         hillock.close()
 

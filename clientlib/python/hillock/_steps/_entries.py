@@ -10,6 +10,8 @@ from .._net._wire import ENUMS, NAMES, STRUCTS
 
 ENTRY, SUSPEND = STRUCTS["StepEntry"], STRUCTS["StepSuspend"]
 KINDS, STATES = ENUMS["StepKind"], ENUMS["TaskState"]
+COMPENSATION, FORCED = ENUMS["StepFlag"]["Compensation"], ENUMS["StepFlag"]["Forced"]
+FLAGS = COMPENSATION | FORCED  # they share a byte with the PayloadKind
 NO_DEADLINE = 2**64 - 1
 LINES_MAX = 1024  # bytes
 
@@ -26,6 +28,7 @@ class Entry(NamedTuple):
     attempt: int = 0
     duration_ms: int = 0
     time_ms: int = 0
+    flags: int = 0
 
     @property
     def is_arrival(self) -> bool:
@@ -40,7 +43,7 @@ class Entry(NamedTuple):
     def pack(self) -> bytes:
         name = self.name.encode()
         return ENTRY.pack(self.time_ms, self.ref, len(self.value), self.duration_ms, self.attempt, self.code, KINDS[self.kind],
-                          STATES[self.state], self.payload, len(name)) + name + self.value
+                          STATES[self.state], self.payload | self.flags, len(name)) + name + self.value
 
 
 def unpack(data: bytes) -> Iterator[Entry]:
@@ -50,7 +53,7 @@ def unpack(data: bytes) -> Iterator[Entry]:
         name_at, value_at = at + ENTRY.size, at + ENTRY.size + name_size
         at = value_at + size
         yield Entry(NAMES["StepKind"].get(kind, ""), data[name_at:value_at].decode(errors="replace"), NAMES["TaskState"].get(state, ""),
-                    ref, data[value_at:at], payload, code, attempt, duration_ms, time_ms)
+                    ref, data[value_at:at], payload & ~FLAGS, code, attempt, duration_ms, time_ms, payload & FLAGS)
 
 
 def is_name(name: object, most_bytes: int) -> bool:
@@ -64,3 +67,9 @@ def suspension(delay_ms: int, arrivals: int, children: int, waits: Iterable[tupl
         text = (b"%d\n" % KINDS["Receive"] if "Receive" in lines.values() else b"") + text
         text = text[:text.rindex(b"\n", 0, LINES_MAX) + 1]
     return SUSPEND.pack(delay_ms, arrivals, children) + text
+
+
+def at_once(data: bytes) -> bytes:
+    """The same suspension with no delay."""
+    _, arrivals, children = SUSPEND.unpack_from(data)
+    return SUSPEND.pack(0, arrivals, children) + data[SUSPEND.size:]

@@ -8,7 +8,7 @@ import dataclasses
 import math
 from collections.abc import Iterable
 
-from ._entries import NO_DEADLINE, Entry
+from ._entries import COMPENSATION, FORCED, NO_DEADLINE, Entry
 
 CLOCK_STEP = 0.001  # seconds; uvloop cuts the time of its loop to milliseconds
 
@@ -30,7 +30,7 @@ class Step:
     failures: int = 0  # of a Run
     topics: tuple[str, ...] = ()  # of a Receive or a Race that waits
     redriven: bool = False  # a Redrive has followed its outcome before another step began
-    after_cancel: bool = False  # a Cancel was in force when it ended
+    is_excused: bool = False  # it is marked, but a forced Redrive lets the task go past it
 
 
 @dataclasses.dataclass
@@ -87,12 +87,13 @@ class Journal:
         self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
-        self.redriven_at = 0  # the last place before the last Redrive
+        self.marked: dict[str, int] = {}  # the places of the compensations that a replay must reach, even if a Redrive has removed them
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
         self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
         self.carried: Entry | None = None  # the Continue
         self.generation = 0
-        self.reset_in: dict[str, int] = {}  # by step: the generation of the last Reset that has removed it when it was Done
+        self.key_generations: dict[str, int] = {}  # of the steps whose key does not have `other_keys`
+        self.other_keys = 0
 
     def arrive(self, number: int, entry: Entry) -> None:
         self.arrivals += 1
@@ -107,18 +108,23 @@ class Journal:
         elif entry.kind == "Cancel":
             self.cancelling = self.had_cancel = True
         elif entry.kind == "Redrive":
-            self.redrive()
+            self.redrive(bool(entry.flags & FORCED))
         elif entry.kind == "Reset":
             self.reset(entry.name, entry.ref)
 
     def add(self, entry: Entry, now: float) -> None:
         """For an entry of a worker."""
         if entry.kind == "Continue":
-            self.carried, self.generation = entry, entry.ref
+            self.carried = entry
+            self.generation = self.other_keys = entry.ref
             return
 
         self.added += 1
         step = self.steps.setdefault(entry.name, Step(entry.kind, self.added))
+        if entry.flags & COMPENSATION:
+            self.marked[entry.name] = step.place
+            step.is_excused = False
+
         if step.place == self.added:
             self.began_at, self.acted = self.added, self.waited
         elif step.outcome or (entry.state, entry.attempt, entry.code, entry.kind) == ("Scheduled", 0, 0, "Run"):
@@ -134,7 +140,7 @@ class Journal:
 
     def end(self, step: Step, outcome: Entry) -> None:
         self.scheduled.discard(outcome.name)
-        step.outcome, step.outcome_place, step.after_cancel = outcome, self.added, self.cancelling
+        step.outcome, step.outcome_place = outcome, self.added
         if outcome.state in ("Failed", "Cancelled"):
             self.failed_at = self.added
         if outcome.state == "Cancelled":
@@ -153,9 +159,13 @@ class Journal:
         cancelled = (step for step in self.steps.values() if step.outcome and step.outcome.state == "Cancelled")
         self.cancelled_at = min((step.outcome_place for step in cancelled), default=0)
 
-    def redrive(self) -> None:
-        self.cancelling, self.failed_at, self.redriven_at = False, 0, self.added
+    def redrive(self, is_forced: bool) -> None:
+        self.cancelling, self.failed_at = False, 0
         self.children.redrive(self.acted)
+        if is_forced:
+            for name in self.marked.keys() & self.steps.keys():
+                self.steps[name].is_excused = True
+            self.marked.clear()
 
         last = [step.outcome for step in self.steps.values() if step.outcome and step.outcome_place >= self.began_at]
         for outcome in last:
@@ -165,16 +175,29 @@ class Journal:
     def reset(self, first: str, generation: int) -> None:
         start = self.steps[first].place if first in self.steps else math.inf
         removed = {name: step.outcome for name, step in self.steps.items() if step.place >= start or step.kind == "Close"}
-        self.reset_in.update({name: generation for name, outcome in removed.items() if outcome and outcome.state == "Done"})
+        done = [name for name, outcome in removed.items() if outcome and outcome.state == "Done"]
+        has_compensated = any(self.is_marked_work(name) for name in done)
         self.generation = generation
+        self.marked = {name: place for name, place in self.marked.items() if place < start}
         self.remove(removed)
+
+        # A compensation may have voided the key of a step that has failed, or that has left no entry.
+        if has_compensated:
+            self.key_generations = {name: self.key_generation(name) for name in self.steps}
+            self.other_keys = generation
+        else:
+            self.key_generations.update(dict.fromkeys(done, generation))
+
+    def is_marked_work(self, name: str) -> bool:
+        step = self.steps[name]
+        return step.kind in ("Run", "Child") and (name in self.marked or step.is_excused)
 
     def outcome(self, name: str) -> Entry | None:
         return step.outcome if (step := self.steps.get(name)) else None
 
     def key_generation(self, name: str) -> int:
         """The generation in the key of a step, or 0 if the key has none."""
-        return self.reset_in.get(name, self.carried.ref if self.carried else 0)
+        return self.key_generations.get(name, self.other_keys)
 
     def follows_failure(self, name: str) -> bool:
         """True if this would be the first step to begin since a failure that a redrive can still remove."""

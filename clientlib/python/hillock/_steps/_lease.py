@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING
 
 from .._loop import T
 from .._net._link import log
-from .._net._wire import Table
+from .._net._wire import ENUMS, Table
 from .._producer._flow import has_steps2
 from .._waits import RUNNING
-from ..errors import Cancelled, Error, Permanent, error_of, final
+from ..errors import Cancelled, Error, Permanent, blamed, error_of, final
 from ._cancellation import Cancellation
-from ._entries import Entry, unpack
+from ._entries import COMPENSATION, Entry, unpack
 from ._journal import Journal
 from ._requests import TEMPORARY, pack_value, require_steps
+from ._unreached import MARKER, Unreached, Verdict
 
 if TYPE_CHECKING:
     from .._job import Context
@@ -47,6 +48,9 @@ class Lease:
         self.job, self.client, self.link, self.on_arrivals = job, client, client._link, on_arrivals
         self.journal = Journal()
         self.cancellation = Cancellation(self.journal)
+        self.unreached = Unreached()
+        self.compensations: set[str] = set()  # the steps whose entries get the mark
+        self.has_stored_step = False  # other than a version marker
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.replied_at = 0.0  # the loop time of the last reply that has counted them
         self.loaded = self.warned = self.over = False
@@ -73,6 +77,10 @@ class Lease:
         error = error_of(code, f'step "{name}": {why}')
         self.error = self.error or (final(error) if code == Permanent.code else error)
         return self.error
+
+    def stop(self, verdict: Verdict) -> Error:
+        """As `fail`, with a reason."""
+        return self.error or blamed(self.fail(verdict.step, verdict.why), verdict.reason, verdict.step)
 
     async def repeat(self, work: Callable[[], Awaitable[T]]) -> T:
         """Repeats it after temporary errors, for as long as the lease lasts."""
@@ -101,6 +109,9 @@ class Lease:
 
     def has_steps2(self) -> bool:
         return has_steps2(self.link.welcome)
+
+    def has_steps3(self) -> bool:
+        return bool(self.link.welcome.get("features", 0) & ENUMS["Feature"]["Steps3"])
 
     def counts_latest_ends(self) -> bool:
         """False if the broker cannot store a Wait that a later end of a child has decided."""
@@ -142,7 +153,9 @@ class Lease:
                         self.cancellation.cut_off |= reply["cut_off"]
                         self.cancellation.first_read = self.journal.added
                     ask = bool(reply["next"])
-                    self.loaded = self.loaded or not ask
+                    if not self.loaded and not ask:
+                        self.unreached.load(self.journal)
+                        self.loaded = True
                 if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:
                     raise self.fail(stale[0], EARLY_KEY)
         self.check()
@@ -158,16 +171,38 @@ class Lease:
         if self.journal.arrivals > arrivals:
             self.on_arrivals()
 
+    async def take_saved(self, entries: bytes) -> None:
+        """In place of the first read, for a dry run."""
+        self.take_page(entries)
+        self.unreached.load(self.journal)
+        self.loaded = True
+
     async def packed(self, entry: Entry) -> Entry:
         """The entry with a blob in place of its value, if that is large."""
         kind, data = await self.essential(entry.name, lambda: pack_value(self.client._blobs, entry.value, self.link.timeout))
         return entry._replace(payload=kind, value=data)
 
+    def is_marked(self, name: str) -> bool:
+        return name in self.compensations and self.has_steps3()
+
+    def with_mark(self, entry: Entry) -> Entry:
+        return entry._replace(flags=COMPENSATION) if self.is_marked(entry.name) and entry.kind != "Continue" else entry
+
     async def record(self, entries: list[Entry], expected: str = "", **fields: object) -> None:
         last = entries[-1]
         if last.kind in NEED_STEPS2 and not self.has_steps2():
             raise self.fail(last.name, f"step.{NEED_STEPS2[last.kind]} needs a broker of version 0.5.0 or later")
-        await self.request(last.name, "TaskRecord", expected, spec=b"".join(one.pack() for one in entries), **fields)
+        self.has_stored_step |= not last.name.startswith(MARKER)
+        await self.request(last.name, "TaskRecord", expected, spec=b"".join(self.with_mark(one).pack() for one in entries), **fields)
+
+    def warn_of(self, finished: str, starting: str) -> None:
+        """Tells the worker's log and the broker's operators. Nothing waits for the reply."""
+        self.unreached.has_warned = True
+        log.warning('task %d (%s): step "%s" starts although the finished step "%s" was not reached; if it was renamed, its work is done '
+                    "twice. Guard such a change with step.patched", self.job.task, self.job.type, starting, finished)
+        if self.has_steps3():
+            self.link.send("Request", {"verb": ENUMS["Verb"]["TaskRecord"], **self.fields(), "unreached": f"{finished}\n{starting}"},
+                           correlation=next(self.link.numbers))
 
     async def store(self, entry: Entry) -> Entry:
         """Returns the entry when it is durable."""
@@ -197,7 +232,6 @@ class Lease:
         self.on_stored()
         if self.is_behind():  # a Cancel that came before the entry must be known before the handler gets the outcome
             await self.read(entry.name)
-            self.journal.steps[entry.name].after_cancel = self.journal.cancelling
         if self.job.last_attempt and not self.has_reset_failures and (entry.kind, entry.state) != ("Run", "Scheduled"):
             self.has_reset_failures = True
             await self.review_last_attempt()

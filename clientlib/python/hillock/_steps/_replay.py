@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from .._loop import tell
 from .._net._wire import Table
-from .._worker._retry import ONCE_BY_WORKER
 from ._attempts import Attempts
 from ._cancellation import RESULT, Call
 from ._entries import NO_DEADLINE, Entry
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
 
 REPLY_AGE_MAX = 1.0  # seconds; no signal announces a Cancel, so after that time the broker is asked before an attempt
 REFUSED_ROUND = "continue_as_new"  # the name of the Sleep whose Cancelled outcome stands for a refused Continue
+CHANGED = "restore the old code, or guard the change with step.patched"
 
 
 class Replay:
@@ -33,7 +33,8 @@ class Replay:
         self.attempts = Attempts(self.lease)
         self.waiting = Waiting(self.lease, self.attempts.began)
         self.lease.on_stored = self.attempts.show_again
-        self.has_read_cancel = False
+        self.unreached = self.lease.unreached
+        self.markers: dict[str, asyncio.Lock] = {}  # parallel calls of one marker must store one answer
         self.continuing = False  # a Continue waits for the other steps, or is being stored
         self.has_called_continue = False
 
@@ -44,16 +45,7 @@ class Replay:
             tell(self.loop, self.attempts.close)
 
     def on_arrivals(self) -> None:
-        if self.journal.cancelling and not self.has_read_cancel:
-            self.has_read_cancel = True
-            # The failure of one branch would spare the forward steps of the others. A replay holds it back until they are cancelled.
-            is_ambiguous = self.cancellation.had_failure and self.waiting.branches.are_several
-            self.waiting.restarting = is_ambiguous and self.job._once != ONCE_BY_WORKER
         self.waiting.wake_all()
-
-    def is_frozen(self) -> bool:
-        """True if no step may store anything but the end of a running attempt."""
-        return self.continuing or self.waiting.restarting
 
     def may_start_work(self, resumes: bool) -> bool:
         """`resumes`: the step may have been cut off. After a hand-over, the next delivery would no longer know that."""
@@ -68,14 +60,40 @@ class Replay:
     async def begin(self, call: Call) -> Entry | None:
         """Returns the step's outcome if it has one."""
         kind, name = call.kind, call.name
+        if call.compensates:
+            self.lease.compensations.add(name)
+
         await self.lease.read(name)
         if name in self.waiting.used:
             raise self.lease.fail(name, "the name is used twice in this task; in a loop, put a counter into the name")
-        self.waiting.used.add(name)
+        self.reach(name)
         if (step := self.journal.steps.get(name)) and step.kind != kind:
             raise self.lease.fail(name, f"the journal has it as a {step.kind.lower()} step, but the code now has a {kind.lower()} step; "
-                                        "give the new step another name")
-        return step.outcome if step else None
+                                        f"{CHANGED}")
+        if not self.journal.outcome(name):
+            await self.waiting.end_dry_run(name)
+        return self.journal.outcome(name)
+
+    def reach(self, name: str) -> None:
+        self.waiting.used.add(name)
+        if self.unreached.reach(name) and self.waiting.starting:
+            self.loop.call_later(QUIET, self.waiting.wake_all)  # the handler may be about to end, and to leave the held steps behind
+
+    def is_held_up(self, call: Call) -> bool:
+        """True if this step must not start before other branches have reached their stored steps."""
+        call.has_started = call.has_started or not self.unreached.holds_up(call)
+        return not call.has_started
+
+    async def hold_up(self, call: Call) -> None:
+        """A failure of another step must not list this one meanwhile, or a later delivery would not take it for new."""
+        kind = self.lease.called.pop(call.name, None)
+        await self.waiting.hold_start(call)
+        if kind:
+            self.lease.called[call.name] = kind
+
+    def must_list(self, name: str) -> bool:
+        """A compensation is listed, because it may have its effect without ever getting an outcome."""
+        return self.journal.follows_failure(name) or (self.lease.is_marked(name) and name not in self.journal.steps)
 
     async def cancel(self, entry: Entry) -> Entry:
         return await self.lease.store(entry._replace(state="Cancelled", ref=0))
@@ -102,7 +120,9 @@ class Replay:
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Run", name))
-            elif self.journal.follows_failure(name):
+            elif is_due and self.is_held_up(call):
+                await self.hold_up(call)
+            elif self.must_list(name):
                 await self.lease.store(Entry("Run", name, "Scheduled"))
             elif step and not is_due:
                 call.is_early = False  # no attempt of it was running
@@ -125,7 +145,9 @@ class Replay:
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Child", name))
-            elif self.journal.follows_failure(name):
+            elif self.is_held_up(call):
+                await self.hold_up(call)
+            elif self.must_list(name):
                 await self.lease.store(Entry("Child", name, "Scheduled"))
             else:
                 is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
@@ -133,6 +155,33 @@ class Replay:
                 outcome = await self.lease.store(Entry("Child", name, ref=child))
                 await self.end_attempt(call)
                 return outcome
+
+    async def patched(self, call: Call) -> bool:
+        name = call.name
+        await self.lease.read(name)
+        self.waiting.used.add(name)
+        if name not in self.markers:
+            self.markers[name] = asyncio.Lock()
+
+        # This wait is outside of the lock. A second call that waited for the lock would seem busy, so the branches would never rest.
+        while not self.journal.outcome(name) and not self.is_old_run(name) and self.unreached.steps:
+            await self.waiting.hold_start(call)
+        while self.continuing:
+            await self.waiting.park(name)
+
+        async with self.markers[name]:
+            if not (outcome := self.journal.outcome(name)):
+                outcome = Entry("Run", name, value=b"false" if self.is_old_run(name) else b"true", attempt=1)
+                if self.waiting.is_dry_run:
+                    self.journal.add(outcome, 0)
+                else:
+                    await self.lease.store(outcome)
+        self.lease.check()
+        return outcome.value == b"true"
+
+    def is_old_run(self, marker: str) -> bool:
+        """Old code may also have been in the middle of the step that the marker replaces, which has left no entry."""
+        return marker in self.waiting.passed_markers or (self.cancellation.cut_off and not self.lease.has_stored_step)
 
     # ---- waits
 
@@ -186,7 +235,7 @@ class Replay:
         return [await self.lease.value(outcome.name, end.entry) for end in ends]
 
     def other_children(self, name: str) -> Exception:
-        return self.lease.fail(name, "the journal has it as a wait for other children; give the new step another name")
+        return self.lease.fail(name, f"the journal has it as a wait for other children; {CHANGED}")
 
     async def wait(self, call: Call, scheduled: Entry, decided: Callable[[], Entry | None], missing: Callable[[], int] = int) -> Entry:
         """`decided` returns the Done entry once the arrivals allow one, and `missing` counts the children until then."""
@@ -198,10 +247,13 @@ class Replay:
         while True:
             step = self.journal.steps.get(name)
             is_due = step.deadline <= self.loop.time() if step else scheduled.ref == 0
-            if self.is_frozen():
+            if self.continuing:
                 await self.waiting.park(name)
             elif self.cancellation.ends(call):
                 return await self.cancel(ended)
+            elif not step and self.is_held_up(call):
+                await self.hold_up(call)
+                is_due = False  # nothing has been asked yet
             elif (done := decided()) and kind == "Wait" and done.value:
                 if await self.lease.try_store(done, "UNSUPPORTED"):
                     return done
@@ -226,6 +278,8 @@ class Replay:
             arrivals = self.journal.arrivals
             if self.continuing:
                 await self.waiting.park(call.name)
+            elif self.is_held_up(call):
+                await self.hold_up(call)
             elif self.journal.unread:
                 return await self.lease.store(Entry("Close", call.name, "Expired"))
             elif await self.lease.try_store(closed := Entry("Close", call.name, ref=arrivals), "WRONG_STATE"):
@@ -245,10 +299,13 @@ class Replay:
         if refusal := self.begin_continue():
             return refusal
 
+        await self.waiting.end_dry_run(call.name)
         self.lease.require_late_keys(call.name)
         self.waiting.require_redelivery(call.name)
         entry = await self.lease.packed(Entry("Continue", call.name, ref=self.journal.generation, value=value))
-        while self.is_frozen():
+        while not self.journal.cancelling and self.is_held_up(call):
+            await self.hold_up(call)
+        while self.continuing:
             await self.waiting.park(call.name)
 
         self.continuing = True
@@ -263,8 +320,6 @@ class Replay:
             self.continuing = False
             self.waiting.wake_all()
 
-        while self.waiting.restarting:
-            await self.waiting.park(call.name)
         self.lease.check()
         return self.journal.outcome(REFUSED_ROUND) or await self.cancel(Entry("Sleep", REFUSED_ROUND))
 
@@ -277,7 +332,7 @@ class Replay:
             raise self.lease.fail(REFUSED_ROUND, "step.continue_as_new needs this name; give the step another name")
 
         self.has_called_continue = True
-        self.waiting.used.add(REFUSED_ROUND)
+        self.reach(REFUSED_ROUND)
         return outcome
 
     async def start_next_round(self, entry: Entry) -> None:

@@ -1,15 +1,17 @@
-"""The steps of one delivery that wait, and what happens when all of them do: errors are released, or the task suspends.
+"""The steps of one delivery that wait, and what happens when all of them do: errors are released, unreached steps are judged, or
+the task suspends.
 
 1. Everything but `taking_step` and `close` runs on the link's loop.
 2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`.
 3. A suspension also has the open waits of the journal that this delivery has not reached.
-4. The task never suspends while errors are held."""
+4. The task never suspends while errors are held, or steps are held up by unreached ones."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import math
+import threading
 from collections.abc import Iterator, Sized
 from typing import NamedTuple
 
@@ -17,9 +19,10 @@ from .._loop import hop, resolve, tell
 from .._net._link import log
 from .._worker._retry import ONCE_BY_WORKER
 from ..errors import Error, Internal
-from ._branches import BUSY, IDLE, UNSURE, Branches, Finding
+from . import _late
+from ._branches import BUSY, IDLE, UNSEEN, UNSURE, Branches, Finding
 from ._cancellation import CANCELLATION, FAILURE, Call
-from ._entries import NO_DEADLINE, suspension
+from ._entries import NO_DEADLINE, at_once, suspension
 from ._journal import CLOCK_STEP
 from ._lease import Lease, Over
 
@@ -27,6 +30,7 @@ STAY = 1.0 + CLOCK_STEP  # seconds; a wait with less time left stays in the work
 POLL = 0.5  # seconds between two reads while steps wait in the worker
 QUIET = 0.01  # seconds in which no step must have begun or ended before a suspension
 PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to a step; it doubles with each delivery
+BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a step whose absence would stop the task
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
 DAY = 86400.0
 
@@ -50,14 +54,21 @@ class Waiting:
         self.lease, self.job, self.journal, self.loop = lease, lease.job, lease.journal, lease.link.loop
         self.cancellation, self.branches = lease.cancellation, Branches(lease.job)
         self.used: set[str] = set()  # the names of the steps that this delivery has reached
-        self.active: dict[Call, object] = {}  # the task or thread of each
+        self.active: dict[Call, object] = {}  # the branch of each
         self.activity = 0  # it changes whenever a step begins, waits or ends
         self.waits: dict[asyncio.Future[None], Wait] = {}
         self.is_mock = lease.link.url.startswith("mock://")  # it skips the time for which a task is suspended
         self.watcher: asyncio.Task[None] | None = None
         self.stirred: asyncio.Future[None] | None = None
         self.suspension = b""
-        self.restarting = False  # the task is handed over, because only a replay can give every branch its cancellation
+        self.suspended_at = self.waited = 0.0  # in loop time; the seconds for which the handler had been quiet by then
+        self.is_reported = False  # the worker has taken the suspension
+        self.reporting = threading.Lock()
+        self.waker: asyncio.Task[None] | None = None
+        self.late: _late.Late | None = None  # the steps that have come after it
+        self.starting: dict[Call, None] = {}  # the steps and markers that unreached steps hold up
+        self.passed_markers: set[str] = set()  # those that old code has passed
+        self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
         self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
         self.warned = False
 
@@ -79,6 +90,11 @@ class Waiting:
         self.lease.over = True
         if self.active:
             tell(self.loop, self.wake_all)
+
+    def take_suspension(self) -> bytes:
+        with self.reporting:
+            self.is_reported = True
+            return self.suspension
 
     # ---- one step
 
@@ -105,7 +121,7 @@ class Waiting:
 
     async def hold(self, call: Call, kind: int) -> None:
         """Returns when the handler may get the step's outcome."""
-        if not self.cancellation.must_hold(call, kind):
+        if not self.cancellation.must_hold(call, kind) and not self.is_dry_run:  # there, an error must not cut other branches short
             return
         self.cancellation.held[call] = kind
         try:
@@ -114,11 +130,53 @@ class Waiting:
         finally:
             self.cancellation.held.pop(call, None)
 
-    async def pass_error(self, call: Call, is_cancellation: bool, branch: object) -> None:
+    async def pass_error(self, call: Call, error: Error, is_cancellation: bool) -> None:
         """As `hold`, for an error that the branch is about to get."""
-        self.cancellation.note_outcome(call)
         await self.hold(call, CANCELLATION if is_cancellation else FAILURE)
-        self.cancellation.note_error(branch, is_cancellation, call.caller)
+        self.cancellation.note_turn(call)
+        if is_cancellation:
+            self.cancellation.note_cancellation(call)
+        else:
+            self.cancellation.note_failure(error)
+
+    async def hold_start(self, call: Call) -> None:
+        """As `park`, for a step that unreached ones hold up. The caller then looks again."""
+        self.starting[call] = None
+        try:
+            await self.park(call.name)
+        finally:
+            del self.starting[call]
+
+    async def end_dry_run(self, name: str) -> None:
+        """A branch of a dry run gets no further than its stored outcomes."""
+        while self.is_dry_run:
+            await self.park(name)
+
+    def note_late(self, name: str) -> None:
+        """A thread has called this step after the suspension."""
+        if not self.suspended_at or name in self.journal.scheduled or name in self.used:
+            return
+
+        earlier = _late.earlier(self.lease) or _late.Late()
+        is_first = self.late is None
+        if self.late is None:
+            is_repeat = name in earlier.steps  # the suspension has allowed for that
+            self.late = _late.Late(seconds=earlier.seconds, repeats=earlier.repeats + 1 if is_repeat else 0)
+            _late.remember(self.lease, self.late)
+
+        # A step that comes right after the suspension was released by it, so a longer wait would not have helped.
+        lateness = self.loop.time() - self.suspended_at
+        self.late.seconds = max(self.late.seconds, lateness + self.waited * (lateness > PATIENCE))
+        self.late.steps.add(name)
+        if is_first and not self.late.repeats:
+            self.replay_now(name)
+
+    def replay_now(self, name: str) -> None:
+        with self.reporting:
+            if not self.is_reported:
+                self.suspension = at_once(self.suspension)
+                return
+        self.waker = self.loop.create_task(_late.wake(self.lease, name))
 
     def stir(self) -> None:
         self.activity += 1
@@ -137,19 +195,23 @@ class Waiting:
     # ---- all steps
 
     def is_handing_over(self) -> bool:
-        return self.restarting or (self.job._is_leaving() and not self.job._once)
+        return self.job._is_leaving() and not self.job._once
+
+    def must_stay(self) -> bool:
+        """After a hand-over, the next delivery would no longer know that a step may have been cut off."""
+        return bool(self.cancellation.held) or any(map(self.cancellation.may_be_cut_off, self.starting))
 
     def all_wait(self) -> bool:
         return 0 < len(self.waits) == len(self.active)
 
     def has_work(self) -> bool:
-        """True if there are errors to release or a task to suspend, once the branches are at rest."""
+        """True if there are errors to release, steps to judge or a task to suspend, once the branches are at rest."""
         if self.cancellation.holds_results():  # they wait only until the other steps have begun, whose attempts may depend on them
             return len(self.waits) + len(self.attempts) == len(self.active)
         if not self.all_wait():
             return False
         time_left = min(wait.deadline for wait in self.waits.values()) - self.loop.time()
-        return bool(self.cancellation.held) or time_left >= (0 if self.is_mock else STAY)
+        return bool(self.cancellation.held or self.starting) or time_left >= (0 if self.is_mock else STAY)
 
     def within_time_limit(self, seconds: float) -> float:
         return min(seconds, self.job._execution_ms / 2000 or math.inf)
@@ -201,7 +263,7 @@ class Waiting:
         while self.waits:
             self.lease.check()
             pause = min(max(quiet / 4, QUIET), POLL)
-            if self.is_handing_over() and self.all_wait() and not self.cancellation.held:
+            if self.is_handing_over() and self.all_wait() and not self.must_stay():
                 self.suspend([*self.waits.values(), *self.unreached()[0]], 0)
             elif not self.has_work():
                 quiet = 0
@@ -211,7 +273,7 @@ class Waiting:
                 finding = await self.branches.examine(set(self.active.copy().values()))
                 quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.has_work() else 0
                 if quiet:
-                    (self.release_if_idle if self.cancellation.held else self.suspend_if_idle)(quiet, finding)
+                    self.act_if_idle(quiet, finding)
                 quiet *= self.activity == before
             else:
                 quiet = 0
@@ -219,6 +281,49 @@ class Waiting:
             if self.waits and self.loop.time() >= next_read:
                 await self.lease.read(next(iter(self.waits.values())).name, ask=True)
                 next_read = self.loop.time() + POLL
+
+    def act_if_idle(self, quiet: float, finding: Finding) -> None:
+        if self.branches.has_threads and quiet < self.within_time_limit(PATIENCE):  # there may be more of them, before their first step
+            return
+
+        # The branch of a marker must get to its next step before the others get their cancellation.
+        has_marker = any(call.kind == "Marker" for call in self.starting)
+        if any(kind != CANCELLATION or not has_marker for kind in self.cancellation.held.values()):
+            self.release_if_idle(quiet, finding)
+        elif self.starting:
+            self.judge_if_idle(quiet, finding)
+        else:
+            self.suspend_if_idle(quiet, finding)
+
+    def judge_if_idle(self, quiet: float, finding: Finding) -> None:
+        """Markers come first, because their answer leads the branch on to its stored steps."""
+        unreached = self.lease.unreached
+        markers = [call.name for call in self.starting if call.kind == "Marker" and unreached.steps]
+        steps = [call for call in self.starting if call.kind != "Marker" and unreached.holds_up(call)]
+        if len(markers) + len(steps) < len(self.starting):  # some can go on, and may reach more
+            return self.wake_all()
+
+        verdict = None if markers else next(filter(None, map(unreached.verdict, steps)), None)
+        if quiet < self.within_time_limit(self.patience_for_unreached(finding, stops=verdict is not None)):
+            return
+
+        if markers:
+            self.passed_markers.update(markers)
+        elif verdict:
+            self.lease.stop(verdict)
+        elif steps:
+            self.lease.warn_of(next(iter(unreached.finished)), steps[0].name)
+        self.wake_all()
+
+    def patience_for_unreached(self, finding: Finding, stops: bool) -> float:
+        """A wrong warning costs little. Before the task stops, a thread that has taken no step yet gets more time."""
+        if finding.state == BUSY:
+            return BUSY_BEFORE_STOP if stops else PATIENCE_MAX
+        if finding.state == UNSEEN:
+            return PATIENCE_MAX
+
+        sees_all_branches = finding.state == IDLE and self.job._running is not None and not self.branches.has_threads
+        return PATIENCE_MAX if stops and not (sees_all_branches or self.is_mock) else PATIENCE
 
     def release_if_idle(self, quiet: float, finding: Finding) -> None:
         """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors."""
@@ -240,11 +345,20 @@ class Waiting:
 
         unreached, overdue = self.unreached()
         growth, again = 2.0 ** min(self.job.attempt - 1, 20), math.inf
-        if overdue or finding.state == UNSURE:
+        if overdue or finding.state != IDLE or (self.is_dry_run and self.lease.unreached.steps):
             if quiet < self.within_time_limit(min(PATIENCE * growth, PATIENCE_MAX)):
                 return
             if not self.is_mock or PATIENCE * growth < PATIENCE_MAX:
                 again = min(growth / 2, DAY)
+
+        late = _late.earlier(self.lease)
+        if late and not late.steps <= self.used:
+            if quiet < min(2 * late.seconds + PATIENCE, 0.75 * self.job._execution_ms / 1000 or math.inf):
+                return
+            if not self.is_mock or 2 ** late.repeats < PATIENCE_MAX:  # the mock would skip the pauses for ever
+                again = min(again, 2.0 ** min(late.repeats, 20) / 2, DAY)
+
+        self.suspended_at, self.waited = self.loop.time(), quiet
         self.suspend([*self.waits.values(), *unreached], again)
 
     def require_redelivery(self, name: str) -> None:

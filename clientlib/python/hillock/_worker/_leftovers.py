@@ -2,7 +2,8 @@
 
 At exit the interpreter joins the threads of every concurrent.futures pool, daemons too, and then all other threads that are no daemons.
 1. Nothing happens before the main thread has reached its end, or while a thread does work that may be the program's own.
-2. After that, a signal interrupts the join, as Ctrl-C would. So atexit handlers and finalizers run, and the exit status is kept."""
+2. After that, a signal interrupts the join, as Ctrl-C would. So atexit handlers and finalizers run, and the exit status is kept.
+3. Work of a pool is not the program's own if a thread waits for it. The program's threads that do so are waited for themselves."""
 
 from __future__ import annotations
 
@@ -10,19 +11,20 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import gc
 import os
+import pathlib
 import queue
 import signal
 import sys
 import threading
 import traceback
 import types
-from collections.abc import Iterable
+from collections.abc import Collection
 from typing import Any
 
 from .._job import Context
 from .._loops._clock import monotonic
-from .._loops._frames import collector_paused
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
 
@@ -34,13 +36,26 @@ class _Interrupt(BaseException):
     pass
 
 
-@collector_paused()
-def _variables(threads: Iterable[int | None]) -> list[Any]:
-    """The local variables on the stacks of these threads, and the items of those that are collections."""
-    frames = sys._current_frames()
-    values = [value for thread in threads if thread in frames for frame, _ in traceback.walk_stack(frames[thread or 0])
-              for value in list(frame.f_locals.values())]
-    return values + [item for value in values if type(value) in (list, set, tuple, dict) for item in list(value)]
+def _is_awaited(future: Any) -> bool:
+    """True if a thread is in `result`, `wait` or `as_completed` for it."""
+    return bool(future._waiters or future._condition._waiters)
+
+
+def _unawaited_pool_work() -> int:
+    """How many threads of all pools do work for which no thread waits."""
+    kind = getattr(sys.modules["concurrent.futures.thread"], "_WorkItem")
+    futures = [getattr(item, "future", None) for item in gc.get_referrers(kind) if type(item) is kind]
+    return sum(1 for future in futures if future and future.running() and not _is_awaited(future))
+
+
+def _child_processes(threads: Collection[int]) -> set[int]:
+    """The ids of those that these threads have started. Only Linux tells."""
+    children: set[int] = set()
+    for thread in threading.enumerate():
+        if thread.ident in threads:
+            with contextlib.suppress(OSError):
+                children.update(map(int, pathlib.Path(f"/proc/self/task/{thread.native_id}/children").read_text().split()))
+    return children
 
 
 def _pool_threads(kind: str, table: str) -> list[Any]:
@@ -64,13 +79,18 @@ class Leftovers:
         """A thread inherits `daemon` from the thread that makes it, so those of a plain function are daemons."""
         if self.everything:
             return []
-        awaited = {value for value in _variables(self.running()) if type(value) is concurrent.futures.Future}
-        work = {one: {item.future for item in _variables([one.ident]) if type(item).__name__ == "_WorkItem"}
-                for one in _pool_threads("thread", "_threads_queues")}
-        work.update({one: {item.future for item in list(one.pending_work_items.values())}
-                     for one in _pool_threads("process", "_threads_wakeups")})
-        return [one for one in threading.enumerate() if not one.daemon and one is not threading.main_thread() and one not in self.helpers
-                and (one not in work or (work[one] and not work[one] & awaited))]
+        others = {one for one in threading.enumerate() if not one.daemon and one is not threading.main_thread()} - self.helpers
+
+        # Nothing says which thread has which work. That of the helpers is never awaited.
+        pooled = others.intersection(_pool_threads("thread", "_threads_queues"))
+        if pooled and _unawaited_pool_work() <= sum(one.is_alive() for one in self.helpers):
+            others -= pooled
+
+        for manager in _pool_threads("process", "_threads_wakeups"):
+            futures = [item.future for item in list(manager.pending_work_items.values())]
+            if not futures or any(map(_is_awaited, futures)):
+                others.discard(manager)
+        return list(others)
 
     def expect(self) -> None:
         self.until = monotonic() + LINGER
@@ -117,9 +137,9 @@ class Leftovers:
         signal.signal(signal.SIGURG, handler or signal.SIG_DFL)
         if multiprocessing := sys.modules.get("multiprocessing.process"):
             pooled = [process for one in _pool_threads("process", "_threads_wakeups") for process in list(one.processes.values())]
-            theirs = _variables(self.running()) + pooled
+            theirs = _child_processes(self.running()) | {process.pid for process in pooled}
             for process in multiprocessing.active_children():
-                if any(process is one for one in theirs) or (self.everything and not process.daemon):
+                if process.pid in theirs or (self.everything and not process.daemon):
                     process.kill()
 
 

@@ -10,10 +10,8 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-import sys
 import threading
 import time
-import traceback
 import types
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -22,12 +20,12 @@ from .._failure import Failed, failure_of
 from .._job import Context, Handler
 from .._loop import block, tell
 from .._loops._alarm import Alarm
-from .._loops._frames import collector_paused
 from .._loops._green import for_functions, patched
 from .._net._link import log
 from .._waits import RUNNING, interrupt_waits
 from ..errors import Timeout
 from ._leftovers import abandon_thread
+from ._stacks import stack_of
 
 if TYPE_CHECKING:
     from ._entry import Entry
@@ -171,10 +169,7 @@ class Threads:
     def abandon(self, job: Context) -> None:
         if job._done or self.closed:
             return
-        with collector_paused():
-            frames = sys._current_frames()
-            stack = "".join(line for thread, (held, _) in self.running.copy().items() if held is job and thread in frames
-                            for line in traceback.format_stack(frames[thread])).rstrip()
+        stack = "".join(stack_of(thread) for thread, (held, _) in self.running.copy().items() if held is job)
         what = f"{job.type}: " + (f"task {job.task}" if job.task else "a call") + " is past its time limit or has lost its lease"
         if len(self.abandoned) < max(ABANDONED_MAX, self.entry.concurrency):
             log.warning("%s, but its thread is still running. A new thread takes its slot. It is stuck here:\n%s", what, stack)
