@@ -87,7 +87,7 @@ func TestChangedCodeOnABroker(t *testing.T) {
 		waitForState(t, task, StateScheduled)
 		succeeds(t, task.Send(ctx, "first", "", nil))
 		waitForEntry(t, task, "never:scheduled")
-		shown := strings.ReplaceAll(string(command(t, "task", "show", fmt.Sprint(task.ID), "--json")), " ", "")
+		shown := strings.ReplaceAll(string(command(t, "task", "show", fmt.Sprint(task.ID), "-o", "json")), " ", "")
 		same(t, strings.Contains(shown, `"unreached_step":"charge-1"`), true)
 	})
 

@@ -79,7 +79,7 @@ describe("changed code on a broker", { concurrency: true }, () => {
 
     await suspended(task);
     await task.send("first");
-    const shown = async (): Promise<string> => String(await hillock("task", "show", task.id, "--json"));
+    const shown = async (): Promise<string> => String(await hillock("task", "show", task.id, "-o", "json"));
     await until("task show has the step", async () => /"unreached_step": ?"charge"/.test(await shown()));
   });
 
