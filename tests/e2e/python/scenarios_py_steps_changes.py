@@ -29,8 +29,12 @@ def a_timeout_that_does_not_recur_does_not_ship_the_refunded_order(app):
     @app.register
     async def fulfil(ctx: Context):
         undo = ctx.step.compensation()
+        shipping = asyncio.create_task(ctx.step.run("ship", ship))
+        while not ran:
+            await asyncio.sleep(0.01)
+
         try:
-            await asyncio.wait_for(ctx.step.run("ship", ship), 0.2 if ctx.attempt == 1 else WAIT_S)
+            await asyncio.wait_for(shipping, 0.01 if ctx.attempt == 1 else WAIT_S)
         except asyncio.TimeoutError:
             await undo.run("refund", lambda: ran.append("refund"))
             raise hillock.Retry(0) from None
