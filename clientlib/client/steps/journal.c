@@ -131,6 +131,7 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 	    h->state == TASK_SCHEDULED && e->attempt <= h->attempt && e->code == ERR_OK;
 	if (h->kind == STEP_NONE) {
 		*h = (struct step_history){ .kind = e->kind, .first = j->written };
+		step->had_entry = true;
 		j->began_at = j->written;
 		j->acted = j->waited;
 	}

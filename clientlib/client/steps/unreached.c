@@ -83,7 +83,8 @@ int unreached_check_start(struct replay *r, const struct journal_step *step)
 		return replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
 	}
 
-	const bool is_new = !step || step->history.kind == STEP_NONE;
+	/* A step that a repair runs again may have been open beside finished ones, which the handler calls after it. */
+	const bool is_new = !step || !step->had_entry;
 	const bool matters = is_new && (r->unreached.is_strict || !r->unreached.has_warned);
 	const struct journal_step *finished = matters ? unreached_first(r, UNREACHED_FINISHED) : NULL;
 	if (!finished)

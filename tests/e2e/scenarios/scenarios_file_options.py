@@ -13,7 +13,7 @@ from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Broker, contains, equal, ma
 
 SETTINGS = pathlib.Path(__file__).resolve().parents[3] / "broker/settings/settings.def"
 # These write their file.
-OUTPUTS = {"task wait --file", "task payload --file", "blob get --file"}
+OUTPUTS = {"task wait --file", "task payload --file", "task journal --file", "blob get --file"}
 # An empty payload is a payload.
 PAYLOADS = {"submit --file", "call --file", "publish --file", "task send --file", "task rerun --file", "task retry --file",
             "type check FILE", "blob put FILE"}

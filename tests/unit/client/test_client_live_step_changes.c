@@ -3,7 +3,7 @@
 
 #include "wire/msg/steps.h"
 
-/* The first delivery opens two steps, and ends after it has put only the second. */
+/* The first delivery opens two steps, and puts only the second. In variant 1, the first then fails for good. */
 HANDLER(puts_the_second_first)
 {
 	struct hlk_step first, second;
@@ -17,16 +17,24 @@ HANDLER(puts_the_second_first)
 	assert_int_equal(hlk_step_get(task, "first", &first), HLK_STEP_RUN);
 	assert_int_equal(hlk_step_get(task, "second", &second), HLK_STEP_RUN);
 	OK(hlk_step_put(task, &second, "second", strlen("second")));
-	OK(hlk_release(task, 0));
+	if (w.variant == 0)
+		OK(hlk_release(task, 0));
+	else
+		(void)hlk_step_fail(task, &first, &(struct hlk_step_failure){ .code = HLK_PERMANENT });
 }
 
 static void a_step_that_was_open_beside_a_finished_one_is_not_new(void **state)
 {
 	(void)state;
-	submit(NULL);
-	(void)work(puts_the_second_first);
-	assert_string_equal(work(puts_the_second_first), "first ");
-	task_is("done");
+	for (w.variant = 0; w.variant < 2; w.variant++) {
+		submit(NULL);
+		(void)work(puts_the_second_first);
+		if (w.variant == 1)
+			OK(hlk_task_retry(w.c, w.id));
+
+		assert_string_equal(work(puts_the_second_first), "first ");
+		task_is("done");
+	}
 }
 
 /* The first delivery ends in the middle of its refund. */
