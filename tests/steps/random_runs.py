@@ -120,7 +120,8 @@ class Run:
         task = self.draw.choice(list(self.tasks)[-30:])
         if self.client.state(task) in ("Dead", "Cancelled"):
             self.tasks[task].note_journal(journal(self.client, task))  # a later round replaces it
-            self.client.do("TaskRetry", tasks=[task])
+            reply = self.client.ask("TaskRetry", tasks=[task])
+            assert code(reply) == "OK" or reply["reason"] == "unique_key_taken", reply["text"]
 
     # ---- children
 

@@ -593,7 +593,7 @@ class Steps:
             tell(task.get_loop(), task.cancel)
         if self._on_end:
             self._on_end(error)
-            return None
+            return Failed(Failure(Cancelled.code, "", put_back=True))  # it logs nothing
         if pause := self._pause(error):
             suspension = self._replay.waiting.take_suspension()
             return Failed(Failure(Cancelled.code, "", put_back=True, suspension=suspension, compensated=pause == "cancelled"))
