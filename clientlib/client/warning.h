@@ -3,4 +3,5 @@
 
 struct hlk;
 
+/* `text` is one line, and is borrowed. */
 void client_warn(struct hlk *c, const char *text);

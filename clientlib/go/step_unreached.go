@@ -157,7 +157,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 }
 
 func (s *steps) missedCompensation(instead string) *Error {
-	return stopAt(s.missing.compensations.first(), "compensation_unreached", "this compensation has begun, but the function now %s "+
+	return stopAt(s.missing.compensations.first(), "compensation_unreached", "this compensation has started, but the function now %s "+
 		"without reaching it; check its effect, and then retry the task from an earlier step or delete it", instead)
 }
 

@@ -78,7 +78,7 @@ int unreached_check_start(struct replay *r, const struct journal_step *step)
 
 	const struct journal_step *marked = compensates ? NULL : unreached_first(r, UNREACHED_MARKED);
 	if (marked) {
-		(void)error_set(c, HLK_PERMANENT, "this compensation has begun, but the function now goes on to step \"%.100s\" " CHECK_ITS_EFFECT,
+		(void)error_set(c, HLK_PERMANENT, "this compensation has started, but the function now goes on to step \"%.100s\" " CHECK_ITS_EFFECT,
 				starting);
 		return replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
 	}
@@ -107,6 +107,6 @@ void unreached_check_return(struct replay *r)
 	if (!marked)
 		return;
 
-	(void)error_set(r->task->client, HLK_PERMANENT, "this compensation has begun, but the function now returns " CHECK_ITS_EFFECT);
+	(void)error_set(r->task->client, HLK_PERMANENT, "this compensation has started, but the function now returns " CHECK_ITS_EFFECT);
 	(void)replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
 }

@@ -38,7 +38,7 @@ def a_timeout_that_does_not_recur_does_not_ship_the_refunded_order(app):
         except asyncio.TimeoutError:
             await undo.run("refund", lambda: ran.append("refund"))
             raise hillock.Retry(0) from None
-    with app, raises("PERMANENT", 'step "refund": this compensation has begun, but the function now goes on to step "ship"'):
+    with app, raises("PERMANENT", 'step "refund": this compensation has started, but the function now goes on to step "ship"'):
         fulfil.submit().result(WAIT_S)
     equal(ran, ["ship", "refund"], "the steps")
 
@@ -58,7 +58,7 @@ def a_refund_that_has_left_no_outcome_still_counts(app):
             await asyncio.gather(undo.run("refund", refund), return_exceptions=True)
             raise hillock.Retry(0)
         await ctx.step.run("ship", lambda: ran.append("ship"))
-    with app, raises("PERMANENT", 'step "refund": this compensation has begun'):
+    with app, raises("PERMANENT", 'step "refund": this compensation has started'):
         fulfil.submit().result(WAIT_S)
     equal(ran, ["refund"], "the steps")
 

@@ -55,7 +55,7 @@ static void a_refund_that_has_left_no_outcome_still_counts(void **state)
 	submit(NULL);
 	(void)work(loses_its_refund);
 	assert_string_equal(work(loses_its_refund), "PERMANENT ");
-	task_is("dead 1 step \"refund\": this compensation has begun");
+	task_is("dead 1 step \"refund\": this compensation has started");
 }
 
 /* ---- saved journals ---- */

@@ -83,7 +83,7 @@ export class UnreachedSteps {
   }
 
   #missedCompensation(instead: string): HillockError {
-    return stopAt(firstOf(this.#compensations), "compensation_unreached", `this compensation has begun, but the function now ${instead} ` +
-      "without reaching it; check its effect, and then retry the task from an earlier step or delete it");
+    return stopAt(firstOf(this.#compensations), "compensation_unreached", `this compensation has started, but the function now ` +
+      `${instead} without reaching it; check its effect, and then retry the task from an earlier step or delete it`);
   }
 }

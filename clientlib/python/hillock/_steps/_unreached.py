@@ -19,7 +19,7 @@ class Verdict(NamedTuple):
 
 
 def missed_compensation(step: str, instead: str) -> Verdict:
-    return Verdict("compensation_unreached", step, f"this compensation has begun, but the function now {instead} without reaching it; "
+    return Verdict("compensation_unreached", step, f"this compensation has started, but the function now {instead} without reaching it; "
                                                    "check its effect, and then retry the task from an earlier step or delete it")
 
 
