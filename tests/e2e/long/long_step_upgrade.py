@@ -302,7 +302,7 @@ def a_cluster_refuses_new_steps_until_its_last_node_is_upgraded(scratch: pathlib
     equal(shop.result_with_a_retried_child(), "parcel", "the order whose child counts with its latest end")
     protected, _ = shop.cancel_tree_during_refund()
     shop.finish_refund(protected)
-    check_nodes(cluster, shop, [*tasks, protected], want_format=5)
+    check_nodes(cluster, shop, [*tasks, protected], want_format=6)
 
 
 # ---- going back
@@ -418,7 +418,7 @@ def open_tasks_survive_a_backup_and_a_restore(scratch: pathlib.Path) -> None:
         run("mock://", "restore", scratch / f"{source}.backup", cell.data)
 
         dump = offline("dump", cell.data)
-        equal((dump.returncode, dump.stderr, store_format(cell.data)), (0, "", 5), f"the dump and the format of the {source}")
+        equal((dump.returncode, dump.stderr, store_format(cell.data)), (0, "", 6), f"the dump and the format of the {source}")
         contains(dump.stdout, "kind=step")
         tasks.check_at(cell.start().url)
     tasks.finish()
