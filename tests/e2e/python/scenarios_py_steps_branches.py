@@ -12,7 +12,7 @@ from unittest import mock
 
 from broker import WAIT_S, Skip, equal, main, wait_until
 from package import hillock
-from step_support import DAY, journal, on_broker, suspended_in
+from step_support import DAY, journal, on_both, on_broker, suspended_in
 
 Context = hillock.Context
 SLOW = 0.4  # seconds; much longer than a suspension takes
@@ -222,8 +222,8 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
         assert 0 < search.call_count < count, search.call_count
 
 
-@on_broker
-def a_thread_that_is_slower_than_any_patience_is_replayed_for(app, _):
+@on_both
+def a_thread_that_is_slower_than_any_patience_is_replayed_for(app):
     """Programs of 0.5.0 have no `hold`, and must still end."""
     def late(ctx):
         time.sleep(5 * SLOW)

@@ -38,6 +38,12 @@ def cancel(broker: Broker, m: Table) -> Table:
 def retry(broker: Broker, m: Table) -> Table:
     for number in m["tasks"]:
         task = _task(broker, number)
+        if m["state"] and not task.outcome and broker.journals.has_steps(task):  # a worker wakes it for a late thread
+            if broker.journals.of(task).lines is None:
+                raise error_of("WrongState", f"task {number} is not suspended")
+            broker.journals.wake(task)
+            continue
+
         if not task.outcome or m["state"]:
             raise error_of("Unsupported", "mock:// does not support a retry of a task that has not ended; test that against hillockd")
         if task.outcome[2] not in RETRIABLE or task.replaced_by:
