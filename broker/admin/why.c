@@ -96,7 +96,7 @@ static void say_entry(struct why *w, const struct consumer *x, struct span requi
 		reason.text = span_str(text);
 	} else if (!x->session->conn || x->session->conn->starved)
 		reason.kind = WHY_AWAY;
-	else if (x->credit == 0)
+	else if (x->credit == 0 || x->needs_slot)
 		reason.kind = WHY_NO_CREDIT;
 	else
 		reason.kind = WHY_IN_LINE;

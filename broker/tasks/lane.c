@@ -306,7 +306,8 @@ static uint32_t returned_run(struct tasks *t, const struct hot *h, uint32_t most
 	for (const struct hot *next = h->next; next && count < most && !h->has_steps && !next->has_steps; next = next->next, count++) {
 		uint64_t addr;
 		uint32_t item;
-		const bool has_same_attempts = next->acquired == h->acquired && next->failed == h->failed && next->unsure == h->unsure;
+		const bool has_same_attempts = next->acquired == h->acquired && next->failed == h->failed && next->unsure == h->unsure &&
+					       next->lost_worker == h->lost_worker;
 		if (next->task != h->task + count || !has_same_attempts ||
 		    !task_locate(t, next->task, &addr, &item) || addr != out->addr || item != out->item + count)
 			break;

@@ -258,6 +258,7 @@ bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	h->app_code = 0;
 	if (!h->fixed)
 		h->retention_ms = t->options[class_options(h->class)].retention_ms;
+	h->lost_worker = h->lost_worker && h->final == TASK_DEAD; /* it may kill the next one too. Only a dead letter stores the mark */
 	h->final = TASK_UNKNOWN;
 	h->counted = (uint8_t)group_recalled(t, task, (enum counted)h->counted);
 	h->failed = 0;

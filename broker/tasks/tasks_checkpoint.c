@@ -37,7 +37,11 @@ struct checkpoint_queue {
 	uint8_t unmixed; /* 1: all its tasks have its name as their type; 2: not all; 0: not known. Version 0.2.0 ignores it and writes 0 */
 };
 struct checkpoint_hot {
-	uint64_t task, ready_ms, expires_ms, retention_ms, settled_ms, result_addr, retained_until_ms;
+	uint64_t task, ready_ms, expires_ms, retention_ms, settled_ms, result_addr;
+	union {
+		uint64_t retained_until_ms;
+		uint64_t lost_worker; /* of an open task or a dead letter. Versions up to 0.5.0 ignore it, and write 0 */
+	};
 	uint32_t result_size, app_code, failed, attempts, max_attempts, class;
 	uint16_t code;
 	uint8_t final, cancel_noted, fixed, blocked, counted;
@@ -96,8 +100,10 @@ static void put_hot(const struct tasks *t, struct buf *out, struct buf *owners, 
 		.class = h->class, .code = h->code, .final = h->final, .cancel_noted = h->cancel_noted, .fixed = h->fixed,
 		.blocked = h->blocked, .counted = h->counted,
 	};
-	if (h->final != TASK_UNKNOWN && h->final != TASK_DEAD)
+	if (hot_is_kept(h))
 		c.retained_until_ms = retained_until(h);
+	else
+		c.lost_worker = h->lost_worker;
 	c.input = retained_is_input(t, h);
 	if (c.input) {
 		c.expires_ms = h->spared_blob;
@@ -370,6 +376,7 @@ static bool get_hot(struct tasks *t, struct reader *r)
 	h->cancel_noted = h->cancelling = c.cancel_noted;
 	h->fixed = c.fixed;
 	h->blocked = c.blocked && open;
+	h->lost_worker = !hot_is_kept(h) && c.lost_worker;
 	h->counted = c.counted;
 	if (terminal && h->result_addr)
 		pin_add(t, h->result_addr, PIN_BYTES + h->result_size);

@@ -320,6 +320,12 @@ static void count_run(struct tasks *t, struct hot *h, const struct settlement *s
 	histogram_add(&t->times.run[outcome], &histogram_long_ms, run_ms);
 }
 
+/* See orphans_propose. A handler's error can have that class too, but then its worker reports it. */
+static bool is_loss_of_worker(const struct settlement *s)
+{
+	return s->item.verb == REPORT_FAIL && s->item.code == ERR_INTERNAL && s->origin == APPLIED_INTERNAL;
+}
+
 static enum err apply_item(struct tasks *t, const struct settlement *s)
 {
 	uint32_t class;
@@ -350,6 +356,10 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 		count_run(t, h, s);
 	if (t->begun && h && s->origin != APPLIED_REPORT)
 		task_signal(t, h, SIGNAL_LEASE_LOST, s->item.code);
+	if (is_loss_of_worker(s)) {
+		h = h ? h : hot_new(t, s->item.task, class);
+		h->lost_worker = true;
+	}
 	if (s->item.state == TASK_READY || s->item.state == TASK_SCHEDULED) {
 		again(t, h, class, s);
 		return ERR_OK;

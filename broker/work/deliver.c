@@ -5,12 +5,13 @@
  * An outlet (outlet.h) is a queue as delivery sees it: it knows what can be handed out to whom.
  *
  * 1. An entry is in a bucket of its group exactly when it is bound, has credit, and its connection has room for output. The entry of a
- *    restricted principal also waits while the types of its queue's tasks are being read.
+ *    restricted principal also waits while the types of its queue's tasks are being read, and any entry while it `needs_slot`.
  * 2. A queue is on the runnable list, or parked until a record is read or an at-most-once task has left, or has no tasks or no entry
  *    that could take one.
  * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection.
  * 4. The work of a turn is bounded; what is left goes on in the next.
- * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns. */
+ * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns.
+ * 6. No at-most-once task is leased against the credit of an automatic prefetch, because a crash would lose all that it holds. */
 #include "batch.h"
 #include "broker/directory/directory.h"
 #include "broker/permit/task_sieve.h"
@@ -57,7 +58,7 @@ static void link_consumer(struct shard *s, struct consumer *x)
 	ENSURE(x->queue > 0);
 	unlink_consumer(s, x);
 	struct conn *c = x->session->conn;
-	if (x->credit == 0 || !c || x->session->draining)
+	if (x->credit == 0 || x->needs_slot || !c || x->session->draining)
 		return;
 	if (needs_types(x) && tasks_mixed_from(s->tasks, x->queue) != UINT64_MAX && permit_types_pending(x->session))
 		return;
@@ -151,6 +152,8 @@ static void credit_set(struct shard *s, struct consumer *x, uint32_t credit)
 	do {
 		x = x->sibling;
 		x->credit = credit;
+		if (credit > x->automatic_prefetch)
+			x->needs_slot = false;
 		if (credit > 0 && !x->able && !x->session->draining)
 			outlet_able(x, true);
 
@@ -287,6 +290,7 @@ void deliver_serve(struct session *session, const struct msg_serve *m)
 		while (m->entries[first].pool != m->entries[i].pool)
 			first++;
 		made[i] = consumer_new(session, &m->entries[i], declared->line, &on_the_way);
+		made[i]->automatic_prefetch = m->entries[first].automatic_prefetch;
 		made[i]->sibling = made[first]->sibling;
 		made[first]->sibling = made[i];
 		made[first]->credit -= (uint32_t)MIN_OF(made[first]->credit, on_the_way);
@@ -612,6 +616,19 @@ static uint32_t free_to_leave(const struct shard *s, struct outlet *o, const str
 	return o->waiting.end > left ? 0 : MIN_OF(count, o->waiting.count);
 }
 
+/* Takes the entry out of the choice, so that the task goes to another one, or waits. Its whole pool pauses: tasks of another queue would
+ * otherwise keep the prefetch full, and the entry would never have a free slot. */
+static void wait_for_slot(struct shard *s, struct consumer *x)
+{
+	struct consumer *y = x;
+	do {
+		y->needs_slot = true;
+		unlink_consumer(s, y);
+		shard_looks(s, 1);
+		y = y->sibling;
+	} while (y != x);
+}
+
 /* One frame. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
@@ -652,7 +669,13 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		return false;
 
 	const struct terms terms = terms_of(s, o);
-	const uint32_t credited = MIN_OF(run.count, x->credit);
+	const uint32_t barred_credit = terms.never ? x->automatic_prefetch : 0;
+	if (x->credit <= barred_credit) {
+		wait_for_slot(s, x);
+		return true;
+	}
+
+	const uint32_t credited = MIN_OF(run.count, x->credit - barred_credit);
 	const uint32_t allowed = terms.never ? credited : free_to_leave(s, o, x, run.first_task, credited);
 	if (allowed == 0) {
 		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
@@ -690,6 +713,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 			tasks_start_terms(s->tasks, run.first_task, count, x->session->features, x->awaits_start, s->clock.wall_ms);
 		m.start_first = start.first;
 		m.await_start = start.awaited;
+		m.start_alone = start.alone;
 		m.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r.head));
 		m.expires_ms = start.expires_ms;
 		if (run.flow && x->session->features & FEATURE_KEYS)

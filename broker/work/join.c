@@ -44,7 +44,7 @@ static bool can_follow(struct joined *j, const struct conn *c, const struct msg_
 	const struct msg_deliver *first = &j->m;
 	const bool has_same_terms = m->lease_ms == first->lease_ms && m->start_first == first->start_first &&
 				    m->await_start == first->await_start && m->last_attempt == first->last_attempt &&
-				    m->expires_ms == first->expires_ms;
+				    m->start_alone == first->start_alone && m->expires_ms == first->expires_ms;
 	return j->conn == c && m->entry == first->entry && has_same_terms && first->count + m->count <= DELIVER_TASKS_MAX &&
 	       j->payload.len + bytes <= JOINED_BYTES_MAX && span_eq(m->principal, buf_span(&j->principal)) && key_at == j->key_at &&
 	       memcmp(m->head.data, j->head.data, key_at) == 0 && (j->several || has_keyed_form(j, m->head));
@@ -54,7 +54,8 @@ static void begin(struct joined *j, struct conn *c, const struct msg_deliver *m,
 {
 	j->conn = c;
 	j->m = (struct msg_deliver){ .entry = m->entry, .epoch = m->epoch, .lease_ms = m->lease_ms, .start_first = m->start_first,
-				     .await_start = m->await_start, .last_attempt = m->last_attempt, .expires_ms = m->expires_ms };
+				     .await_start = m->await_start, .start_alone = m->start_alone, .last_attempt = m->last_attempt,
+				     .expires_ms = m->expires_ms };
 	j->key_at = key_at;
 	j->head.len = j->queue.len = j->principal.len = j->items.len = j->flow_keys.len = j->payload.len = 0;
 	buf_append(&j->head, m->head.data, m->head.len);

@@ -77,7 +77,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
 	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, false, s->clock.wall_ms);
 	const struct msg_deliver m = {
-		.start_first = start.first, .expires_ms = start.expires_ms, .last_attempt = true,
+		.start_first = start.first, .start_alone = start.alone, .expires_ms = start.expires_ms, .last_attempt = true,
 		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms,
 		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,

@@ -35,27 +35,33 @@ bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms)
 
 static bool is_ordered(struct tasks *t, const struct hot *h) { return class_extra(h->class) && hot_order(t, h) != 0; }
 
+/* A worker was lost while it ran the task, or may have run it. So the task may be what kills workers. */
+static bool has_lost_worker(const struct hot *h) { return h->lost_worker || h->unsure; }
+
 /* Is a wrong guess about the start too costly? With few attempts, a task cannot spare one for a crash that it had no part in. */
 static bool start_must_be_known(const struct tasks *t, const struct hot *h)
 {
-	uint64_t max = attempts_max(t, h);
-	const struct life *l = h->life;
-	return (max > 0 && max < QUEUE_DEFAULT_max_attempts) || h->acquired > 1 || task_expiry(h) || (l && (l->heartbeat_ms || l->silence_ms));
+	const uint64_t max = attempts_max(t, h);
+	const bool has_few_attempts = (max > 0 && max < QUEUE_DEFAULT_max_attempts) || is_last_attempt(t, h);
+	const bool has_deadline = task_expiry(h) || (h->life && (h->life->heartbeat_ms || h->life->silence_ms));
+	return has_few_attempts || has_deadline || has_lost_worker(h);
 }
 
 struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
 				     uint64_t now_ms)
 {
-	const struct hot *first = hot_find(t, first_task); /* the tasks of a run have one head, attempt and count of failures */
-	bool known = start_must_be_known(t, first);
-	if (!known && !is_ordered(t, first))
+	const struct hot *first = hot_find(t, first_task); /* the tasks of a run have one head, and have used the same attempts */
+	const bool known = start_must_be_known(t, first), obeys = features & FEATURE_START_FIRST;
+
+	/* The libraries of version 0.3.0 report first for a redelivery, and for a task whose own limit is one attempt. */
+	const bool starts_first = obeys ? known : first->acquired > 1 || first->max_attempts == 1;
+	if (!known && !starts_first && !is_ordered(t, first))
 		return (struct start_terms){ 0 };
-	bool obeys = features & FEATURE_START_FIRST;
+
 	struct start_terms terms = {
-		.first = true, .awaited = obeys && can_await && known, .last = is_last_attempt(t, first), .is_last_retry = first->is_last_retry,
+		.first = true, .awaited = obeys && can_await && known, .alone = has_lost_worker(first),
+		.last = is_last_attempt(t, first), .is_last_retry = first->is_last_retry,
 	};
-	/* The libraries of version 0.3.0 do it unasked for a redelivery, and for a task whose own limit is one attempt. */
-	const bool starts_first = (obeys && known) || first->acquired > 1 || first->max_attempts == 1;
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
 		h->awaits_start = terms.awaited;

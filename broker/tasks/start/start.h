@@ -5,7 +5,8 @@
  * 1. Where they depend on the start, DELIVER tells the worker to report it first, and to wait for the answer (tasks_start_terms).
  * 2. Where they depend on it, a task is taken from a worker only after the worker was asked to give it back (recall_waits).
  * 3. If a lost worker may have started a task, that run uses one of the task's attempts, and the task cannot end as EXPIRED
- *    (give_back_unsure). The task's lease note keeps that over a restart (lease.c). */
+ *    (give_back_unsure). The task's lease note keeps that over a restart (lease.c).
+ * 4. A task that has lost a worker starts alone, until it stores a step. Any other redelivery starts like a first attempt. */
 #pragma once
 
 #include "broker/tasks/tasks_impl.h"

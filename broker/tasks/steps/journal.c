@@ -334,7 +334,7 @@ void steps_progress(struct tasks *t, struct hot *h)
 	h->failed = 0;
 	if (h->unsure && t->begun)
 		lease_changed(t, h, t->time_ms); /* its note still has the mark */
-	h->unsure = false;
+	h->unsure = h->lost_worker = false;
 }
 
 static bool closes_inbox(const struct step *s)

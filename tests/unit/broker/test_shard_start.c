@@ -316,6 +316,110 @@ static void a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_
 	assert_int_equal(state_of(ref), TASK_READY);
 }
 
+static void serve_awaiting(void)
+{
+	client_serve_as(&s->worker, (struct serve_args){ .service = "job", .credit = 100, .awaits_start = true });
+}
+
+static void fail_as(struct task_ref ref, enum err class)
+{
+	const struct report_item item = { .ref = ref, .verb = REPORT_FAIL, .class_code = (uint16_t)class };
+	client_send(&s->worker, &(struct msg){ .kind = FRAME_REPORT, .report = { .items = &item, .count = 1 } }, 0, span_of(NULL, 0));
+	(void)client_expect(&s->worker, FRAME_REPORTED);
+}
+
+static void a_retry_starts_like_a_first_attempt_unless_it_is_the_last(void **state)
+{
+	static const enum err classes[] = { ERR_INTERNAL, ERR_TIMEOUT, ERR_TRANSIENT, ERR_TRANSIENT };
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	serve_awaiting();
+
+	struct task_ref ref = submit(NULL);
+	for (size_t i = 0; i < COUNT_OF(classes); i++) {
+		assert_false(s->worker.msg.deliver.start_first || s->worker.msg.deliver.await_start || s->worker.msg.deliver.start_alone);
+		fail_as(ref, classes[i]);
+		ref = delivered();
+	}
+	assert_true(s->worker.msg.deliver.last_attempt && s->worker.msg.deliver.await_start);
+	assert_false(s->worker.msg.deliver.start_alone);
+}
+
+static void a_prefetched_retry_is_charged_for_one_crash_at_most(void **state)
+{
+	(void)state;
+	open_scene((struct queue_settings){ .max_attempts = 5 }, CURRENT);
+	fail_as(submit(NULL), ERR_TRANSIENT);
+	struct task_ref ref = delivered();
+
+	for (uint8_t worker = 3; worker < 8; worker++) {
+		client_serve(&s->worker, "job", 0);
+		replace_worker(worker, CURRENT);
+		ref = delivered();
+		assert_true(s->worker.msg.deliver.start_alone && s->worker.msg.deliver.start_first);
+		client_report(&s->worker, (struct task_ref){ 999, 1, ref.epoch }, REPORT_START, ""); /* so it is a worker that reports */
+	}
+	assert_false(s->worker.msg.deliver.last_attempt);
+}
+
+/* Both tasks have one record and one failure, so only the mark keeps them in separate frames. */
+static void lose_a_worker_with_one_of_two_tasks(uint16_t max_attempts)
+{
+	open_scene((struct queue_settings){ .max_attempts = max_attempts }, CURRENT);
+	client_submit(&s->producer, (struct submit_args){ .type = "job", .producer = 1, .first_seq = 1, .count = 2 });
+	const struct task_ref first = delivered();
+	client_serve(&s->worker, "job", 0);
+	client_report(&s->worker, first, REPORT_START, "");
+	fail_as((struct task_ref){ 2, 1, first.epoch }, ERR_INTERNAL);
+
+	sim_peer_shutdown(s->worker.peer);
+	world_run(&s->w, 2 * SIM_MS * GRACE_MS);
+}
+
+static void expect_only_the_first_task_alone(void)
+{
+	client_free(&s->worker);
+	connect_worker(3, CURRENT, false);
+	serve_awaiting();
+
+	for (int frame = 0; frame < 2; frame++) {
+		const bool has_lost_worker = delivered().task == 1;
+		assert_int_equal(s->worker.msg.deliver.count, 1);
+		assert_int_equal(s->worker.msg.deliver.start_alone, has_lost_worker);
+	}
+}
+
+static void only_a_task_that_has_lost_a_worker_starts_alone(void **state)
+{
+	(void)state;
+	lose_a_worker_with_one_of_two_tasks(5);
+	expect_only_the_first_task_alone();
+}
+
+static void the_log_and_the_checkpoint_remember_a_lost_worker(void **state)
+{
+	lose_a_worker_with_one_of_two_tasks(5);
+	restart_broker(true);
+	expect_only_the_first_task_alone();
+	(void)close_scene(state);
+
+	lose_a_worker_with_one_of_two_tasks(5);
+	restart_broker(false);
+	expect_only_the_first_task_alone();
+}
+
+/* A bridge makes each further attempt in this way. */
+static void a_dead_letter_that_has_lost_a_worker_is_retried_alone(void **state)
+{
+	static const uint64_t both[] = { 1, 2 };
+	(void)state;
+	lose_a_worker_with_one_of_two_tasks(1);
+	restart_broker(false);
+	const struct msg_request retry = { .verb = VERB_TASK_RETRY, .tasks = { both, 2 } };
+	assert_int_equal(client_ask(&s->producer, retry)->code, ERR_OK);
+	expect_only_the_first_task_alone();
+}
+
 static void the_last_attempt_is_marked_whatever_its_number(void **state)
 {
 	(void)state;
@@ -513,6 +617,11 @@ int main(void)
 		TEST(a_worker_that_was_away_gets_the_stop_that_it_has_missed),
 		TEST(a_restart_of_the_broker_gives_no_further_attempt),
 		TEST(a_worker_that_ends_during_a_restart_loses_no_attempt_of_a_task_that_awaits_its_start),
+		TEST(a_retry_starts_like_a_first_attempt_unless_it_is_the_last),
+		TEST(a_prefetched_retry_is_charged_for_one_crash_at_most),
+		TEST(only_a_task_that_has_lost_a_worker_starts_alone),
+		TEST(the_log_and_the_checkpoint_remember_a_lost_worker),
+		TEST(a_dead_letter_that_has_lost_a_worker_is_retried_alone),
 		TEST(the_last_attempt_is_marked_whatever_its_number),
 		TEST(a_task_that_may_have_run_is_not_called_expired),
 		TEST(expiry_ends_at_the_first_start),
