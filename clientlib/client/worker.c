@@ -162,6 +162,18 @@ static const char *text_of(struct span s)
 	return s.data ? (const char *)s.data : "";
 }
 
+static bool starts_alone(const struct hlk *c, const struct msg_deliver *m)
+{
+	if (c->session.features & FEATURE_ISOLATION)
+		return m->start_alone;
+
+	/* An older broker does not say which tasks have lost a worker, so any redelivery may have. */
+	for (uint32_t i = 0; i < m->count; i++)
+		if (m->items[i].attempt > 1)
+			return true;
+	return false;
+}
+
 static struct hlk_task_info info_of(const struct msg_deliver *m, const struct task_head *head, struct delivery *d)
 {
 	for (uint32_t i = 0; i < head->header_count; i++)
@@ -408,6 +420,7 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 		struct entry *entry = worker_entry(c, m->deliver.entry);
 		task_head_reread(m->deliver.head, &head); /* msg_decode has verified it */
 		d->info = info_of(&m->deliver, &head, d);
+		d->start.alone = starts_alone(c, &m->deliver);
 		if (m->deliver.flow_keys.len > 0)
 			d->flow_keys = flow_key_texts(m->deliver.flow_keys);
 		deliver_items(c, entry, &m->deliver, frame.payload, d);

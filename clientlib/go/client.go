@@ -217,6 +217,9 @@ func (c *Client) hasKeys() bool { return c.welcome.Features&wire.FeatureKeys != 
 
 func (c *Client) hasSteps2() bool { return c.welcome.Features&wire.FeatureSteps2 != 0 }
 
+// hasIsolation is false if the broker is too old to say which tasks have lost a worker, and to keep at-most-once tasks out of a prefetch.
+func (c *Client) hasIsolation() bool { return c.welcome.Features&wire.FeatureIsolation != 0 }
+
 func (c *Client) nextNumber() uint32 {
 	c.number = max(c.number+1, 1)
 	return c.number

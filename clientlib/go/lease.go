@@ -278,6 +278,8 @@ func (l *leases) sendServe() {
 	}
 	m := wire.Serve{Entries: []wire.Entry{}}
 	for _, r := range l.registrations {
+		r.auto.resize(c.hasIsolation())
+		r.entry.AutomaticPrefetch = uint32(r.auto.extra)
 		r.granted, r.entry.Leaving = r.room(), r.handler.w.leaving
 		r.entry.Credit, r.entry.Next, r.entry.Capacity = uint32(r.granted), r.received+1, uint32(min(r.handler.window+r.lent, creditMax))
 		r.entry.Types, r.entry.Stuck, r.entry.AwaitsStart = l.typesOf(r), r.handler.hung > 0, true
@@ -430,6 +432,9 @@ func (l *leases) onDeliver(f wire.Frame) error {
 	m := f.Message.(*wire.Deliver)
 	from := &delivery{leases: l, queue: m.Queue, principal: m.Principal, once: m.Once, startFirst: m.StartFirst, awaitStart: m.AwaitStart}
 	from.last = m.LastAttempt
+	if !l.c.hasIsolation() && slices.ContainsFunc(m.Items, func(item wire.DeliverItem) bool { return item.Attempt > 1 }) {
+		from.startFirst = true // it may have lost a worker
+	}
 	if m.ExpiresMs > 0 {
 		from.startBy = time.Now().Add(fromMilliseconds(uint64(m.ExpiresMs)))
 	}
@@ -686,7 +691,6 @@ func (l *leases) stall(job *Job, stalled bool) {
 		if job.more().stalled = stalled; stalled {
 			r.stalled++
 		} else if r.stalled--; r.stalled == 0 {
-			l.dispatchAll() // see awaitsPrefetchEnd
 			l.c.wake()
 		}
 	}

@@ -1,14 +1,11 @@
 // The automatic prefetch. It grows while a quick handler uses up its credit, and is given back as soon as its tasks are held up.
 //
-// A crash loses every at-most-once task that the worker holds. So such a task ends the prefetch, and starts only when the broker has
-// taken back the surplus behind it.
+// It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it.
 
 package hillock
 
 import (
-	"cmp"
 	"math"
-	"slices"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -18,63 +15,57 @@ import (
 // less than 1 ms for each task. If a slow task holds up the prefetched tasks, they return to their queue in about 0.2 s. That is no
 // failure, but Job.Attempt counts deliveries and goes up by one. Prefetched tasks start by priority, and then in the order of arrival.
 //
-// It grows only on first deliveries of inline tasks that have no time limit and can be retried. A batch handler cannot use it.
-// An at-most-once task turns it off for 10 s, and the tasks that were prefetched behind that task go back before it starts.
+// It grows only on inline tasks that have no time limit and can be retried, and only with a broker of version 0.6.0 or later. It never
+// holds an at-most-once task. A batch handler cannot use it.
 const AutoPrefetch = math.MinInt32
 
 const (
-	autoPrefetchMax   = 512
-	autoPrefetchCheck = 100 * time.Millisecond
-	autoPrefetchPause = 10 * time.Second // without growth, after an at-most-once task
+	autoPrefetchMax    = 512
+	autoPrefetchGrowth = 8 // the factor of each step. A step costs a SERVE, which is long in a worker with many handlers
+	autoPrefetchCheck  = 100 * time.Millisecond
 )
 
 // autoPrefetch is the state of one registration.
 type autoPrefetch struct {
 	extra    int  // the present size
+	grows    bool // with the next SERVE
 	finished int  // tasks that have run since the last check
 	checking bool // the next check has a timer
 
 	ending      bool // from the end of the prefetch until the broker has withdrawn its credit
 	withdrawing bool // the unanswered SERVE does that
-	endsForOnce bool // an at-most-once task has ended it
+}
 
-	pausedUntil time.Time
+// resize comes right before a SERVE, which after a reconnect may go to an older broker.
+func (a *autoPrefetch) resize(brokerKnowsIt bool) {
+	if !brokerKnowsIt {
+		a.extra = 0
+	} else if a.grows {
+		a.extra = min(max(autoPrefetchGrowth*a.extra, 1), autoPrefetchMax)
+	}
+	a.grows = false
 }
 
 // adaptPrefetch follows each delivery for a handler with AutoPrefetch. last is the delivery's last task.
 func (l *leases) adaptPrefetch(r *registration, last *Job) {
-	if last.from.once {
-		r.auto.pausedUntil = time.Now().Add(autoPrefetchPause)
-	}
 	if r.auto.ending {
-		return
-	}
-	if last.from.once && (r.auto.extra > 0 || r.hasSurplus()) {
-		r.auto.endsForOnce = true
-		l.endPrefetch(r)
 		return
 	}
 
 	h, from := r.handler, last.from
 	isPlain := from.handler == h && h.isOrdinary(last) && !from.last && from.head.Payload == wire.PayloadKindInline
-	if isPlain && h.score == scoreMax && r.granted == 0 && r.auto.extra < autoPrefetchMax && time.Now().After(r.auto.pausedUntil) {
-		r.auto.extra = min(max(2*r.auto.extra, 1), autoPrefetchMax)
-		l.c.wake()
+	if isPlain && h.score == scoreMax && r.granted == 0 && r.auto.extra < autoPrefetchMax && l.c.hasIsolation() {
+		r.auto.grows = true
+		l.declare()
 	}
 
-	if !r.auto.checking && (r.auto.extra > 0 || r.hasSurplus()) {
+	if !r.auto.checking && (r.auto.extra > 0 || r.auto.grows || r.hasSurplus()) {
 		l.schedulePrefetchCheck(r)
 	}
 }
 
 // hasSurplus reports whether the registration holds more tasks than it would without a prefetch.
 func (r *registration) hasSurplus() bool { return r.held > r.handler.window+r.lent }
-
-// awaitsPrefetchEnd reports whether the task is an at-most-once task that must not start yet.
-func (j *Job) awaitsPrefetchEnd() bool {
-	r := j.from.registration
-	return j.from.once && r.handler.autoPrefetch && (r.auto.ending || r.stalled > 0)
-}
 
 func (l *leases) waitingAt(r *registration) (waiting []*Job) {
 	for _, job := range l.tasks.all() {
@@ -109,40 +100,19 @@ func (l *leases) checkPrefetch(r *registration) {
 }
 
 func (l *leases) endPrefetch(r *registration) {
-	r.auto.extra, r.auto.ending = 0, true
+	r.auto.extra, r.auto.grows, r.auto.ending = 0, false, true
 	l.declare() // only a SERVE takes credit back
 }
 
 // returnPrefetched follows the answer to that SERVE. Until then more tasks can arrive, and they keep their order only if all go back
 // together.
 func (l *leases) returnPrefetched(r *registration) {
-	endsForOnce := r.auto.endsForOnce
-	r.auto.ending, r.auto.withdrawing, r.auto.endsForOnce = false, false, false
+	r.auto.ending, r.auto.withdrawing = false, false
 	if !r.hasSurplus() {
 		return
 	}
 
-	returning := l.waitingAt(r)
-	if endsForOnce {
-		returning = r.surplusBehindOnce(returning)
-	}
-	for _, job := range returning {
+	for _, job := range l.waitingAt(r) {
 		l.giveBack(job)
-		l.stall(job, job.from.once) // until the broker has logged this release, later tasks would overtake it
 	}
-
-	if endsForOnce && r.hasSurplus() && !r.auto.checking {
-		l.schedulePrefetchCheck(r)
-	}
-}
-
-// surplusBehindOnce leaves out the tasks up to the first at-most-once task, which would lose its place if it went back with others.
-func (r *registration) surplusBehindOnce(waiting []*Job) []*Job {
-	slices.SortFunc(waiting, func(a, b *Job) int {
-		return orDefault(cmp.Compare(b.from.head.Priority, a.from.head.Priority), cmp.Compare(a.arrival, b.arrival))
-	})
-
-	firstOnce := slices.IndexFunc(waiting, func(job *Job) bool { return job.from.once })
-	surplus := r.held - r.handler.window - r.lent
-	return waiting[max(firstOnce+1, len(waiting)-surplus):]
 }

@@ -58,6 +58,26 @@ func TestAutoPrefetch(t *testing.T) {
 		same(t, got(Results(ctx, got(kind.SubmitMany(ctx, c, sequence(100), WithMaxAttempts(1)))(t)))(t), make([]int, 100))
 	})
 
+	t.Run("it_holds_no_at_most_once_task", func(t *testing.T) {
+		kind := typeOf[int, [2]int](t)
+		sizeAndHeld := func(_ context.Context, job *Job, _ int) ([2]int, error) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return [2]int{job.from.registration.auto.extra, job.from.registration.held}, nil
+		}
+		serveWith(t, c, kind, HandlerOptions{Concurrency: 1, Prefetch: AutoPrefetch}, sizeAndHeld)
+
+		// On a busy machine, the prefetch may have ended before they arrive.
+		eventually(t, "at-most-once tasks have met a prefetch", func() bool {
+			got(kind.SubmitMany(ctx, c, sequence(300)))(t)
+			seen := got(Results(ctx, got(kind.SubmitMany(ctx, c, sequence(5), WithAtMostOnce()))(t)))(t)
+			for _, one := range seen {
+				same(t, one[1], 1)
+			}
+			return seen[0][0] > 1
+		})
+	})
+
 	t.Run("a_batch_handler_is_refused", func(t *testing.T) {
 		w, options := NewWorker(c, WorkerOptions{}), BatchOptions{Size: 2, HandlerOptions: HandlerOptions{Prefetch: AutoPrefetch}}
 		typeOf[int, int](t).HandleBatch(w, func(context.Context, []BatchItem[int, int]) error { return nil }, options)
@@ -110,35 +130,12 @@ func TestAutoPrefetchStartsByPriority(t *testing.T) {
 	same(t, order, []uint64{6, 2, 4, 0, 1, 5, 3})
 }
 
-func TestAutoPrefetchEndsBeforeAnAtMostOnceTaskStarts(t *testing.T) {
-	url, accepted := peer(t)
-	c, _ := peerClient(t, url)
-	p, w := welcome(t, accepted, 1), NewWorker(c, WorkerOptions{})
-	defer p.Close()
-	Define[Raw, Raw]("a").Handle(w, identity[Raw], HandlerOptions{Concurrency: 1, Prefetch: AutoPrefetch})
-	succeeds(t, w.start(testContext(t)))
+func TestAutoPrefetchEndsOnAnOlderBroker(t *testing.T) {
+	auto := autoPrefetch{extra: 8, grows: true}
+	auto.resize(true)
+	same(t, auto.extra, 64)
 
-	deliver := wire.Deliver{Entry: nextOfKind[*wire.Serve](t, p).Entries[0].ID, Head: wire.Marshal(&wire.TaskHead{Type: "a"}), Once: true}
-	deliver.Items = []wire.DeliverItem{{Task: 1, Attempt: 1}, {Task: 2, Attempt: 1}, {Task: 3, Attempt: 1}}
-	got(p.Write(frame(wire.FrameKindDeliver, &deliver)))(t)
-
-	var released []uint64
-	late := []wire.DeliverItem{{Task: 4, Attempt: 1}}
-	for {
-		f := got(p.frames.Next())(t)
-		switch m := f.Message.(type) {
-		case *wire.Serve:
-			deliver.Items, late = late, nil
-			got(p.Write(wire.AppendFrame(frame(wire.FrameKindDeliver, &deliver), wire.FrameKindReply, f.Correlation, &wire.Reply{})))(t)
-		case *wire.Report:
-			for _, item := range m.Items {
-				if item.Verb == wire.ReportVerbStart {
-					same(t, released, []uint64{2, 3, 4})
-					return
-				}
-				released = append(released, item.Ref.Task)
-				got(p.Write(frame(wire.FrameKindReported, &wire.Reported{Items: []wire.ReportedItem{{Ref: item.Ref, Verb: item.Verb}}})))(t)
-			}
-		}
-	}
+	auto.grows = true
+	auto.resize(false)
+	same(t, auto.extra, 0)
 }

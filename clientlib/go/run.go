@@ -2,9 +2,9 @@
 //
 //  1. A goroutine runs one job after another, and exits when none is ready. It starts the next goroutine only if more jobs are ready,
 //     so a backlog of quick jobs needs no goroutine for each.
-//  2. The Start of a task is written before its handler runs, so that a crash counts as an attempt. The exception is the first delivery
-//     of an ordinary task to a handler that has been quick: its Start is sent only if it runs for a few milliseconds. The broker says
-//     which tasks are not ordinary.
+//  2. The Start of a task is written before its handler runs, so that a crash counts as an attempt. The exception is an ordinary task
+//     of a handler that has been quick: its Start is sent only if it runs for a few milliseconds. The broker says which tasks are not
+//     ordinary.
 
 package hillock
 
@@ -98,9 +98,7 @@ func (f *fifo) push(job *Job) {
 
 func (f *fifo) remove(job *Job) { f.listOf(job).remove(job) }
 
-func (f *fifo) ready() bool {
-	return f.calls.first != nil || (f.tasks.first != nil && !f.tasks.first.awaitsPrefetchEnd())
-}
+func (f *fifo) ready() bool { return f.calls.first != nil || f.tasks.first != nil }
 
 func (f *fifo) pop() *Job {
 	job := orDefault(f.calls.first, f.tasks.first)
@@ -220,11 +218,11 @@ func (h *handler) work() {
 	exit()
 }
 
-// isOrdinary reports whether the job is the first delivery of a single task that has no time limit and can be retried.
+// isOrdinary reports whether the job is a single task that has no time limit, can be retried, and has lost no worker.
 func (h *handler) isOrdinary(job *Job) bool {
 	head := job.from.head
-	return job.ref.Attempt == 1 && job.from.members == nil && !job.from.once && head.ExecutionMs == 0 && h.timeLimit == 0 &&
-		head.MaxAttempts != 1 && h.maxAttempts != 1 && !job.from.startFirst
+	mayBeLast := head.MaxAttempts == 1 || (h.maxAttempts > 0 && int64(job.ref.Attempt) >= int64(h.maxAttempts))
+	return !job.from.startFirst && !mayBeLast && job.from.members == nil && !job.from.once && head.ExecutionMs == 0 && h.timeLimit == 0
 }
 
 // begin reports the Start of a job, or leaves that for later. It may release Client.mu.

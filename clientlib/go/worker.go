@@ -306,7 +306,7 @@ type registration struct {
 	calls    int    // calls that wait or run here
 	lentMost int    // the highest value that lent has had
 	lent     int    // extra credit for handlers that have lent their slot
-	stalled  int    // outcomes that the broker cannot store now, or must store first; no credit is granted while there are any
+	stalled  int    // outcomes that the broker cannot store now; no credit is granted while there are any
 	auto     autoPrefetch
 
 	lastHead []byte // of the last DELIVER, which the next one usually repeats

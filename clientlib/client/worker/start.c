@@ -4,7 +4,7 @@
 bool start_is_urgent(const struct hlk_task *task, bool bounded)
 {
 	const struct start_rules *start = &task->delivery->start;
-	return task->info.attempt > 1 || start->first || start->single_attempt || (task->info.execution_ms > 0 && !bounded);
+	return start->alone || start->first || start->single_attempt || (task->info.execution_ms > 0 && !bounded);
 }
 
 bool start_is_barred(const struct hlk_task *task)

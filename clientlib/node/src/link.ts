@@ -119,6 +119,11 @@ export class Link {
     this.#port.unref();
   }
 
+  /** False if the broker is too old to say which tasks have lost a worker, and to keep at-most-once tasks out of a prefetch. */
+  get hasIsolation(): boolean {
+    return this.welcome !== undefined && (this.welcome.features & wire.Feature.Isolation) !== 0n;
+  }
+
   get hasFlow(): boolean {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Flow) !== 0n;
   }

@@ -9,6 +9,9 @@ import { peer, welcome } from "./peer.js";
 import { script, until } from "./support.js";
 
 const the = shared();
+const ignore = (): void => undefined;
+const idleHost = { addCredit: ignore, declare: ignore, brokerKnowsIt: () => true, waiting: () => [], watch: ignore };
+const plainJob = { delivery: { payloadKind: PayloadKind.Inline } } as never;
 
 async function runAll(type: string, count: number, options?: SubmitOptions): Promise<void> {
   await Promise.all((await the.client.submitMany(type, range(count), options)).map((task) => task.result()));
@@ -42,16 +45,15 @@ async function assertOthersCanRun(t: Parameters<typeof clientFor>[0], type: stri
 
 test("one pause that delays many tasks counts as one slow task", () => {
   const growsAfter = (slowStarts: number[]): boolean => {
-    let credit = 0;
-    const ignore = (): void => undefined;
-    const prefetch = new AutoPrefetch({ addCredit: (more) => (credit += more), withdrawCredit: ignore, waiting: () => [], watch: ignore });
+    const prefetch = new AutoPrefetch(idleHost);
     for (const at of range(64)) prefetch.count(at, at);
     for (const at of slowStarts) prefetch.count(at, at + 5);
     for (const at of range(32)) prefetch.count(200 + at, 200 + at);
 
-    prefetch.delivered({ ref: { attempt: 1 }, delivery: { payloadKind: PayloadKind.Inline } } as never, 0, 0);
+    prefetch.delivered(plainJob, 0, 0);
+    const size = prefetch.resize();
     prefetch.stop();
-    return credit > 0;
+    return size > 0;
   };
   assert.deepEqual([growsAfter([100, 100, 100]), growsAfter([100, 110, 120])], [true, false]);
 });
@@ -132,31 +134,38 @@ test("a batch handler and other words are refused", async () => {
   await assert.rejects(the.client.work("word", () => undefined, { prefetch: "on" as never }), { code: "INVALID_INPUT" });
 });
 
-for (const reconnects of [false, true]) {
-  test(`an at-most-once task starts only after those behind it have gone back${reconnects ? ", over a reconnect" : ""}`, async (t) => {
-    const reports: [number, bigint][] = [];
-    let serves = 0;
-    const url = await peer(t, (frame, socket) => {
-      if (frame.kind === FrameKind.Hello) socket.write(welcome());
-      for (const { ref, verb } of frame.kind === FrameKind.Report ? frame.message.items : []) {
-        reports.push([verb, ref.task]);
-        socket.write(encodeFrame(FrameKind.Reported, { items: [{ ref, verb, code: 0, state: 0, number: 0 }] }));
-      }
-      if (frame.kind !== FrameKind.Serve) return;
+test("it holds no at-most-once task", async (t) => {
+  const resize = t.mock.method(AutoPrefetch.prototype, "resize");
+  let behind: Task[] = [];
+  const handle = (input: unknown): unknown => input === "first" && Promise.all(behind.map((task) => task.state()));
+  await clientFor(t, { url: the.broker.url }).work("once", handle, { prefetch: "auto" });
 
-      const deliver = (tasks: bigint[]): void => {
-        const items = tasks.map((task) => ({ task, attempt: 1, size: 1 }));
-        const message = { head: encode(TaskHead, { type: "a" }), entry: frame.message.entries[0]!.id, items, once: true };
-        socket.write(encodeFrame(FrameKind.Deliver, message, tasks.map(() => Buffer.from("0"))));
-      };
-      if (++serves === 2) deliver([4n]);
-      if (serves === 2 && reconnects) socket.end();
-      else socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
-      if (serves === 1) deliver([1n, 2n, 3n]);
-    });
+  // On a busy machine, the quick tasks may be too slow at first.
+  await until("at-most-once tasks have followed a prefetch", async () => {
+    await the.client.admin("QueuePause", { name: "once" });
+    await the.client.submitMany("once", range(300));
+    const [first, ...others] = await the.client.submitMany("once", ["first", 1, 2, 3], { atMostOnce: true });
+    behind = others;
+    await the.client.admin("QueueResume", { name: "once" });
 
-    script(t, `await new Client({ url: "${url}" }).work("a", () => new Promise(() => undefined), { prefetch: "auto" });`);
-    await until("each task has a report", () => reports.length >= 4);
-    assert.deepEqual(reports, [[ReportVerb.Release, 2n], [ReportVerb.Release, 3n], [ReportVerb.Release, 4n], [ReportVerb.Start, 1n]]);
+    assert.deepEqual(await first!.result(), ["ready", "ready", "ready"]);
+    for (const task of behind) assert.deepEqual([await task.result(), (await the.client.show(task)).acquired], [false, 1]);
+    return resize.mock.calls.some(({ result }) => result! > 1);
   });
-}
+});
+
+test("it ends on a broker that could put at-most-once tasks into it", () => {
+  let credit = 0;
+  let isCurrent = true;
+  const prefetch = new AutoPrefetch({ ...idleHost, addCredit: (more) => (credit += more), brokerKnowsIt: () => isCurrent });
+  const sizeAfterDelivery = (): number[] => {
+    prefetch.delivered(plainJob, 0, 0);
+    return [prefetch.resize(), credit];
+  };
+  for (const at of range(64)) prefetch.count(at, at);
+
+  assert.deepEqual([sizeAfterDelivery(), sizeAfterDelivery()], [[1, 1], [8, 8]]);
+  isCurrent = false;
+  assert.deepEqual([sizeAfterDelivery(), sizeAfterDelivery()], [[0, 0], [0, 0]]);
+  prefetch.stop();
+});

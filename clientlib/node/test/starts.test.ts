@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { SubmitOptions, Task } from "../src/index.js";
+import { encode, encodeFrame, Feature, FrameKind, ReportVerb, TaskHead } from "../src/wire/index.js";
 import { range, shared } from "./clients.js";
+import { peer, welcome } from "./peer.js";
 import { script, until, type Script } from "./support.js";
 
 const the = shared({ settings: { session_grace: "200ms", queue_backoff_min: "1ms", queue_backoff_max: "1ms" } });
@@ -142,3 +144,34 @@ test("the time limit also ends a task whose hook hangs", async (t) => {
   const task = await the.client.submit("hooked", 1, { attemptTimeout: 100, maxAttempts: 1 });
   await assert.rejects(task.result({ timeout: 20_000 }), { code: "TIMEOUT", state: "dead" });
 });
+
+const retries: [string, bigint, boolean, number][] = [
+  ["retries ask for their Starts together", Feature.Isolation, false, 3],
+  ["unless they have lost a worker", Feature.Isolation, true, 1],
+  ["or the broker is too old to tell", 0n, false, 1],
+];
+for (const [name, feature, startAlone, expected] of retries) {
+  test(`on a slow line, ${name}`, async (t) => {
+    const asked: number[] = [];
+    const url = await peer(t, (frame, socket) => {
+      if (frame.kind === FrameKind.Hello) socket.write(welcome({ features: 15n | feature }));
+      if (frame.kind === FrameKind.Serve) {
+        const items = [1n, 2n, 3n, 4n].map((task) => ({ task, attempt: 2, size: 1 }));
+        const head = encode(TaskHead, { type: "a" });
+        const message = { head, entry: frame.message.entries[0]!.id, items, startFirst: true, awaitStart: true, startAlone };
+        socket.write(encodeFrame(FrameKind.Reply, {}, [], frame.correlation));
+        socket.write(encodeFrame(FrameKind.Deliver, message, items.map(() => Buffer.from("0"))));
+      }
+
+      const starts = frame.kind === FrameKind.Report ? frame.message.items.filter(({ verb }) => verb === ReportVerb.Start) : [];
+      if (starts.length === 0) return;
+      asked.push(starts.length);
+      const items = starts.map(({ ref, verb }) => ({ ref, verb, code: 0, state: 0, number: 0 }));
+      setTimeout(() => socket.write(encodeFrame(FrameKind.Reported, { items })), 300);
+    });
+
+    script(t, `await new Client({ url: "${url}" }).work("a", () => undefined, { concurrency: 4 });`);
+    await until("it has asked twice", () => asked.length >= 2);
+    assert.deepEqual(asked.slice(0, 2), [1, expected]);
+  });
+}

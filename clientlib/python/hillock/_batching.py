@@ -56,6 +56,7 @@ class BatchContext(Context):
         self.batch, self.kind, self.payload, self.trace, self.headers = members, 0, b"", "", {}
         self._raw, self._after, self._stream, self._delayed, self._max_attempts, self._execution_ms = b"", None, False, False, 0, 0
         self._once = max(member._once for member in members)
+        self._alone = any(member._alone for member in members)
         runs_again = len(members) > 1 and any(one.task and not one._once for one in members)  # after a failure, each task runs alone
         self.last_attempt = first.last_attempt and not runs_again
         for member in members:

@@ -76,6 +76,7 @@ class Context:
     _arrived = 0.0  # in loop time
     _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
     _awaits_start = False  # it runs only after the broker has answered its Start, which is yet to happen
+    _alone = False  # it has lost a worker, so it never starts together with others: see _turn.py
     _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
     _done = _pinned = _chained = False  # its handler has returned; its slot must come back to the loop; its slot went on to the next job
     _ended = False  # its handler has ended. Unlike _done, it stays false while a cancelled handler cleans up

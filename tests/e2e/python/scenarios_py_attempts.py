@@ -123,15 +123,15 @@ def a_task_behind_a_handler_that_blocks_counts_no_failure(broker: Broker) -> Non
         check_waiting_tasks(broker, how, max_attempts=2)  # the broker asks for an awaited Start
 
 
-def only_first_attempts_start_together_on_a_slow_link(_: pathlib.Path) -> None:
+def a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link(_: pathlib.Path) -> None:
     """No Start is ever answered here, so no handler is called."""
     turns = importlib.import_module("hillock._worker._turn")
 
-    async def admitted(*attempts: int) -> int:
+    async def admitted(*marks: bool) -> int:
         loop = asyncio.get_running_loop()
         turn, worker = turns.Turn(loop, loop.call_soon), mock.Mock()
-        waiting = [mock.Mock(task=1, attempt=attempt, _deferrable=False, _arrived=loop.time(), _priority=4, _arrival=place,
-                             _entry="entry", _worker=worker, last_attempt=False) for place, attempt in enumerate(attempts)]
+        waiting = [mock.Mock(task=1, attempt=2, _alone=alone, _deferrable=False, _arrived=loop.time(), _priority=4, _arrival=place,
+                             _entry="entry", _worker=worker, last_attempt=False) for place, alone in enumerate(marks)]
 
         def start_waiting(_entry: str) -> None:
             while waiting and turn.admits(waiting[0]):
@@ -144,8 +144,9 @@ def only_first_attempts_start_together_on_a_slow_link(_: pathlib.Path) -> None:
             turn.answered()
         return len(turn.starting)
 
-    equal([asyncio.run(admitted(*attempts)) for attempts in ((1, 1, 1), (1, 1, 2), (2, 1, 1), (2, 2))], [3, 2, 1, 1], "the started tasks")
+    lines = (False, False, False), (False, False, True), (True, False, False), (True, True)
+    equal([asyncio.run(admitted(*marks)) for marks in lines], [3, 2, 1, 1], "the started tasks")
 
 
 main([handlers_and_hooks_know_the_last_attempt, child_processes_and_batches_know_the_last_attempt,
-      a_task_behind_a_handler_that_blocks_counts_no_failure, only_first_attempts_start_together_on_a_slow_link])
+      a_task_behind_a_handler_that_blocks_counts_no_failure, a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link])

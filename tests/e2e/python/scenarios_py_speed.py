@@ -173,7 +173,7 @@ def an_automatic_prefetch_goes_back_behind_a_slow_task(scratch: pathlib.Path) ->
 
 
 @mock.patch.object(entries, "EXTRA_CHECK", WAIT_S)
-def an_automatic_prefetch_ends_before_an_at_most_once_task_starts(scratch: pathlib.Path) -> None:
+def an_automatic_prefetch_holds_no_at_most_once_task(scratch: pathlib.Path) -> None:
     broker, ran, states = Broker(scratch / "data"), [], []
     with app_on(broker.url) as app:
         @app.register
@@ -188,6 +188,7 @@ def an_automatic_prefetch_ends_before_an_at_most_once_task_starts(scratch: pathl
             once[-1].result(WAIT_S)
         equal(states, ["ready"] * 9, "the tasks behind the first at-most-once task, while it runs")
         equal(ran, list(range(610)), "the order")
+        equal({row(broker, task)["acquired"] for task in once}, {1}, "their deliveries")
 
 
 def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.Path) -> None:
@@ -402,5 +403,5 @@ main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_
       coroutines_in_a_backlog_do_not_lose_their_last_attempt_to_a_neighbour,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot, a_worker_whose_threads_are_all_stuck_gives_up,
-      a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun, an_automatic_prefetch_ends_before_an_at_most_once_task_starts,
+      a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun, an_automatic_prefetch_holds_no_at_most_once_task,
       a_slot_is_lent_for_another_worker_only_after_a_stall, map_takes_blobs_and_withdraws_what_is_not_confirmed])

@@ -1,5 +1,6 @@
 /* The order in which a worker asks for Starts and returns tasks, as a broker sees it. */
 #include "tests/unit/client_world.h"
+#include "wire/msg/later.h"
 
 enum { TOGETHER_MS = 50 };
 
@@ -7,6 +8,7 @@ struct world {
 	struct broker *broker;
 	struct hlk *client;
 	struct log log;
+	bool start_alone; /* of the next DELIVER */
 };
 
 static void on_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count, void *ctx)
@@ -15,15 +17,19 @@ static void on_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count,
 		on_task(c, tasks[i], ctx);
 }
 
-static int setup(void **state)
+static int setup_with(void **state, uint64_t features)
 {
 	struct world *w = *state = calloc(1, sizeof *w);
 	assert_non_null(w);
 	w->broker = broker_unix();
 	w->client = open_client(w->broker->url);
-	welcome(w->broker, w->client, false, 60000);
+	welcome_with(w->broker, w->client, false, 60000, features);
 	return 0;
 }
+
+static int setup(void **state) { return setup_with(state, 0); }
+
+static int setup_isolating(void **state) { return setup_with(state, FEATURE_ISOLATION); }
 
 static int teardown(void **state)
 {
@@ -56,7 +62,8 @@ static void deliver_run(const struct world *w, uint32_t entry, uint64_t first, u
 
 	task_head_encode(&head, &(struct task_head){ .type = span_str("t.X") });
 	const struct msg msg = { .kind = FRAME_DELIVER, .deliver = { .entry = entry, .epoch = 1, .head = buf_span(&head), .items = items,
-								     .count = count, .start_first = awaited, .await_start = awaited } };
+								     .count = count, .start_first = awaited, .await_start = awaited,
+								     .start_alone = w->start_alone } };
 	say(w->broker, &msg, 0, NULL);
 	buf_free(&head);
 }
@@ -89,9 +96,8 @@ static void let_tasks_wait(const struct world *w)
 	UNTIL(w->client, now_ms() > until_ms);
 }
 
-static void redelivered_tasks_start_one_by_one(void **state)
+static void check_starts_one_by_one(struct world *w)
 {
-	struct world *w = *state;
 	deliver_run(w, add_entry(w, 8, 0), 1, 4, 2, true);
 	expect_reports(w, REPORT_START, "1 ");
 	let_tasks_wait(w);
@@ -102,6 +108,15 @@ static void redelivered_tasks_start_one_by_one(void **state)
 		expect_reports(w, REPORT_START, next[task - 1]);
 		assert_int_equal(w->log.tasks, task);
 	}
+}
+
+static void on_an_older_broker_redelivered_tasks_start_one_by_one(void **state) { check_starts_one_by_one(*state); }
+
+static void tasks_that_have_lost_a_worker_start_one_by_one(void **state)
+{
+	struct world *w = *state;
+	w->start_alone = true;
+	check_starts_one_by_one(w);
 }
 
 static void tasks_and_batches_take_turns_to_start(void **state)
@@ -152,11 +167,11 @@ static void a_waiting_batch_goes_back_last_first(void **state)
 }
 
 /* A handler that the machine delays counts as slow, and then the next task starts alone. So this takes as many turns as it needs. */
-static void first_attempts_that_have_waited_start_together(void **state)
+static void check_starts_together(struct world *w, uint32_t attempt)
 {
-	struct world *w = *state;
 	const uint32_t entry = add_entry(w, 16, 0);
-	deliver_run(w, entry, 1, 7, 1, true);
+	deliver_run(w, entry, 1, 7, attempt, true);
+	w->start_alone = true;
 	deliver_run(w, entry, 8, 9, 2, true);
 	expect_reports(w, REPORT_START, "1 ");
 	let_tasks_wait(w);
@@ -164,20 +179,26 @@ static void first_attempts_that_have_waited_start_together(void **state)
 	uint32_t count = 1;
 	uint64_t task = 1;
 	for (; count == 1 && task < 6; task++) {
-		answer_start(w, task, 1);
+		answer_start(w, task, attempt);
 		hear(w->broker, w->client, FRAME_REPORT);
 		count = w->broker->msg.report.count;
 	}
 	assert_int_equal(task + count - 1, 7);
 }
 
+static void first_attempts_that_have_waited_start_together(void **state) { check_starts_together(*state, 1); }
+
+static void so_do_retries_that_have_lost_no_worker(void **state) { check_starts_together(*state, 2); }
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		TEST(redelivered_tasks_start_one_by_one),
+		TEST(on_an_older_broker_redelivered_tasks_start_one_by_one),
+		cmocka_unit_test_setup_teardown(tasks_that_have_lost_a_worker_start_one_by_one, setup_isolating, teardown),
 		TEST(first_attempts_that_have_waited_start_together),
+		cmocka_unit_test_setup_teardown(so_do_retries_that_have_lost_no_worker, setup_isolating, teardown),
 		TEST(tasks_and_batches_take_turns_to_start),
 		TEST(tasks_beyond_the_credit_go_back_last_first),
 		TEST(tasks_of_a_removed_registration_go_back_last_first),

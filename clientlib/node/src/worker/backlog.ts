@@ -70,7 +70,7 @@ export class Backlog {
   }
 
   /** Removes up to `most` groups that can start. With `full`, no more tasks can arrive, so the oldest batch waits no longer. */
-  take(most: number, full: boolean, stopAtOnceTask = false): Job[][] {
+  take(most: number, full: boolean): Job[][] {
     for (const group of this.#filling.values()) {
       if (group.due > performance.now() && !(full && this.#readyCount === 0)) break;
       this.#seal(group);
@@ -82,7 +82,6 @@ export class Backlog {
       for (const group of line) {
         if (taken.length >= most) return taken;
         const jobs = [...group.jobs];
-        if (stopAtOnceTask && jobs[0]!.delivery.once) return taken;
         line.delete(group);
         this.#readyCount--;
         for (const job of jobs) job.group = undefined;

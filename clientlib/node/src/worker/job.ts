@@ -51,6 +51,8 @@ export interface Delivery {
   startFirst: boolean;
   /** The broker must have answered the Start before the handler runs. */
   awaitStart: boolean;
+  /** The task has lost a worker, or may have. So it never starts together with others. */
+  startAlone: boolean;
   /** When the task expires, by `performance.now()`. */
   startBy: number;
 }
@@ -63,6 +65,8 @@ export class Job {
   group: Group | undefined;
   /** Its Start is reported. */
   started = false;
+  /** Its preparation has begun, after its Start. */
+  isPreparing = false;
   /** Its handler has been called. */
   called = false;
   /** When that was, by `performance.now()`. It is set only in a worker with an automatic prefetch. */

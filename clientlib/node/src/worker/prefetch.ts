@@ -2,8 +2,7 @@
 //
 // This file notices a handler that is slow. One that blocks the event loop is noticed by thread/prefetch_watch.ts.
 //
-// A crash loses every at-most-once task that the worker holds. So such a task ends the prefetch, and starts only when the broker has
-// taken back the surplus behind it.
+// It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it.
 
 import { clearTimeout, performance, setTimeout } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
@@ -12,8 +11,8 @@ import { QUICK_MS } from "./turns.js";
 
 export const PREFETCH_MAX = 512;
 const CHECK_MS = 100;
-/** After an at-most-once task, the prefetch does not grow for this long. */
-const PAUSE_MS = 10_000;
+/** The factor of each step. A step costs a SERVE, which is long in a client with many workers. */
+const GROWTH = 8;
 /** A quick task adds 1 to the score, and a slow one halves it. The prefetch grows at SCORE_MAX, and ends below SCORE_TRUSTED. */
 const SCORE_MAX = 64;
 const SCORE_TRUSTED = 16;
@@ -21,25 +20,19 @@ const SCORE_TRUSTED = 16;
 /** @internal */
 export interface PrefetchHost {
   addCredit(credit: number): void;
-  /** Takes that credit back from the broker. When the broker has answered, the host calls `withdrawn`. */
-  withdrawCredit(credit: number): void;
+  /** Asks for a SERVE. The host calls `resize` before it, and `withdrawn` at its answer if the prefetch is ending. */
+  declare(): void;
+  brokerKnowsIt(): boolean;
   /** The tasks that wait for a slot. */
   waiting(): Job[];
   /** Called with true before each wait for a check, and with false after the last check. */
   watch(active: boolean): void;
 }
 
-/** True for the first delivery of an inline task that has no time limit and can be retried. */
+/** True for an inline task that has no time limit, can be retried, and has lost no worker. */
 function isPlain(job: Job): boolean {
-  const { ref, delivery } = job;
-  return ref.attempt === 1 && !delivery.startFirst && !job.lastAttempt && !job.timeLimit && delivery.payloadKind === PayloadKind.Inline;
-}
-
-/** Leaves out the tasks up to the first at-most-once task, which would lose its place if it went back with others. */
-function surplusBehindOnce(waiting: Job[], surplus: number): Job[] {
-  waiting.sort((a, b) => b.rank - a.rank || a.number - b.number);
-  const firstOnce = waiting.findIndex((job) => job.delivery.once);
-  return waiting.slice(Math.max(firstOnce + 1, waiting.length - surplus));
+  const { startAlone, startFirst, payloadKind } = job.delivery;
+  return !startAlone && !startFirst && !job.lastAttempt && !job.timeLimit && payloadKind === PayloadKind.Inline;
 }
 
 /** @internal */
@@ -48,39 +41,34 @@ export class AutoPrefetch {
   isEnding = false;
 
   #size = 0;
+  /** With the next SERVE. */
+  #grows = false;
   #score = 0;
   #halvedAt = 0;
   /** The tasks that have run since the last check. */
   #finished = 0;
   #timer: NodeJS.Timeout | undefined;
-  #pausedUntil = 0;
-  #endsForOnce = false;
-  /** The at-most-once tasks whose release the broker has not acknowledged. */
-  readonly #returning = new Set<Job>();
 
   constructor(private readonly host: PrefetchHost) {}
 
-  /** True while no at-most-once task may start. */
-  get holdsBackOnce(): boolean {
-    return this.isEnding || this.#returning.size > 0;
-  }
-
   /** `creditLeft` is what the broker still has. `room` is negative if the worker holds more tasks than it wants. */
   delivered(last: Job, creditLeft: number, room: number): void {
-    if (last.delivery.once) this.#pausedUntil = performance.now() + PAUSE_MS;
     if (this.isEnding) return;
 
     const mayGrow = this.#score === SCORE_MAX && this.#size < PREFETCH_MAX && isPlain(last);
-    if (creditLeft <= 0 && mayGrow && performance.now() > this.#pausedUntil) {
-      const more = Math.min(Math.max(this.#size, 1), PREFETCH_MAX - this.#size);
-      this.#size += more;
-      this.host.addCredit(more);
+    if (creditLeft <= 0 && mayGrow && this.host.brokerKnowsIt()) {
+      this.#grows = true;
+      this.host.declare();
     }
-    if (this.#size === 0 && room >= 0) return;
+    if (!this.#timer && (this.#size > 0 || this.#grows || room < 0)) this.#scheduleCheck();
+  }
 
-    if (!this.#timer) this.#scheduleCheck();
-    this.#endsForOnce = last.delivery.once;
-    if (this.#endsForOnce) this.end();
+  /** Returns the size for a SERVE, which after a reconnect may go to an older broker. */
+  resize(): number {
+    if (!this.host.brokerKnowsIt()) this.#setSize(0);
+    else if (this.#grows) this.#setSize(Math.min(Math.max(GROWTH * this.#size, 1), PREFETCH_MAX));
+    this.#grows = false;
+    return this.#size;
   }
 
   count(calledAt: number, endedAt: number): void {
@@ -99,34 +87,29 @@ export class AutoPrefetch {
     if (!this.#timer || this.isEnding) return;
 
     this.isEnding = true;
-    this.host.withdrawCredit(this.#size);
-    this.#size = 0;
+    this.#grows = false;
+    this.#setSize(0);
+    this.host.declare();
   }
 
   /** No more prefetched tasks can arrive. Gives back those that wait, unless all have a slot. The prefetch can grow again afterwards. */
   withdrawn(room: number): void {
-    const endsForOnce = this.#endsForOnce;
     this.stop();
     if (room >= 0) return;
 
-    const returning = endsForOnce ? surplusBehindOnce(this.host.waiting(), -room) : this.host.waiting();
-    for (const job of returning) {
-      if (job.delivery.once) this.#returning.add(job);
-      job.recall();
-    }
-    if (endsForOnce && returning.length < -room) this.#scheduleCheck();
-  }
-
-  /** The job's lease has ended. Returns true if at-most-once tasks have waited for that. */
-  forget(job: Job): boolean {
-    return job.delivery.once && this.#returning.delete(job);
+    for (const job of this.host.waiting()) job.recall();
   }
 
   stop(): void {
-    this.isEnding = this.#endsForOnce = false;
+    this.isEnding = this.#grows = false;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.host.watch(false);
+  }
+
+  #setSize(size: number): void {
+    if (size !== this.#size) this.host.addCredit(size - this.#size);
+    this.#size = size;
   }
 
   #scheduleCheck(): void {

@@ -46,7 +46,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: headersOf(head), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
-    lastAttempt: false, heartbeat: 0, startFirst: false, awaitStart: false, startBy: Infinity,
+    lastAttempt: false, heartbeat: 0, startFirst: false, awaitStart: false, startAlone: false, startBy: Infinity,
   };
 }
 
@@ -205,12 +205,13 @@ export class Registry implements Part {
     const sent = [...this.#registrations.values()];
     const types = typesOf(sent);
     const entries = sent.map(({ entry, worker, received }, index) => {
+      const automaticPrefetch = worker.prefetch?.resize() ?? 0;
       worker.freed = Math.min(worker.room, 0);
       const credit = worker.closing || this.#stuck ? 0 : Math.min(Math.max(worker.room, 0), CREDIT_MAX);
       const capacity = entry.capacity + worker.lentByCalls;
       const pool = worker.registrations.length > 1 ? BigInt(worker.registrations[0]!.entry.id) : undefined;
       const next = BigInt(received + 1);
-      return { ...entry, capacity, credit, pool, next, leaving: worker.closing, types: types[index], awaitsStart: true };
+      return { ...entry, capacity, credit, pool, next, leaving: worker.closing, types: types[index], awaitsStart: true, automaticPrefetch };
     });
     const leaving = sent.filter(({ worker }) => worker.closing);
     const endingPrefetch = new Set(sent.map(({ worker }) => worker).filter(({ prefetch }) => prefetch?.isEnding));
@@ -263,6 +264,7 @@ export class Registry implements Part {
       priority: head.priority, once: message.once || head.redelivery === wire.Redelivery.Never,
       repeatable: head.redelivery === wire.Redelivery.Safe, maxAttempts: head.maxAttempts, attemptTimeout: head.executionMs,
       heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart,
+      startAlone: this.link.hasIsolation ? message.startAlone : message.items.some(({ attempt }) => attempt > 1),
       lastAttempt: message.lastAttempt || (head.maxAttempts === 1 && !head.senderRetries), // an older broker does not set the flag
       startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
     };

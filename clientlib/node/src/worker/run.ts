@@ -166,10 +166,11 @@ function invoke(jobs: Job[], body: () => unknown): unknown {
 async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Promise<void> {
   try {
     if (needsHistory(job)) await checkHistory(job);
-    if (job.ref.attempt > 1) await startFirst([job]);
+    if (job.ref.attempt > 1 && !job.started) await startFirst([job]);
     else if (!job.started && !job.settled) job.beginPreparation();
     if (job.settled) return;
 
+    job.isPreparing = job.started;
     let input = inputOf(job);
     if (input instanceof Promise) input = await input;
     if (job.settled || job.stopReason) return job.reportCancelled();
@@ -249,9 +250,10 @@ async function runBatch(all: Job[], handler: BatchHandler<unknown, unknown>): Pr
   await Promise.all(jobs.map((job, at) => conclude(job, isError(results[at]) ? { error: results[at] } : { result: results[at] })));
 }
 
-/** True if nothing can come between the Start and the handler. */
-function needsNoPreparation({ ref, delivery, worker }: Job): boolean {
-  return ref.attempt <= 1 && delivery.payloadKind === PayloadKind.Inline && !worker.preparesInUserCode;
+/** True if nothing has to be done before the Start. */
+function startsAtOnce(job: Job): boolean {
+  const { ref, delivery, worker } = job;
+  return ref.attempt > 1 ? !needsHistory(job) : delivery.payloadKind === PayloadKind.Inline && !worker.preparesInUserCode;
 }
 
 /**
@@ -262,7 +264,7 @@ export function run(jobs: Job[], handlers: Handlers, done: () => void): void {
   const job = jobs[0]!;
   if ("batch" in handlers) {
     void runBatch(jobs, handlers.batch).catch((error: unknown) => Promise.all(jobs.map((one) => fail(one, error)))).then(done);
-  } else if (needsNoPreparation(job)) {
+  } else if (startsAtOnce(job)) {
     turns.take(jobs, () => void runOne(job, handlers.single).then(done)); // cheaper than a wait inside runOne
   } else {
     void runOne(job, handlers.single).then(done);

@@ -4,7 +4,7 @@
 // 2. The Start reaches the connection thread before the handler runs, so that a blocking handler cannot hold it back. Quick handlers with
 //    default settings follow each other without that step. If one of them blocks, the thread reports its Start (see thread/starts.ts).
 // 3. While a Start waits for the broker's answer, no other handler is called. A slow link would make that too costly, so after
-//    PATIENCE_MS, tasks that need no answer go ahead, and first attempts that need one ask together. Redeliveries always ask alone.
+//    PATIENCE_MS, tasks that need no answer go ahead, and those that need one ask together. A task that has lost a worker asks alone.
 
 import { AsyncResource } from "node:async_hooks";
 import type { Link } from "../link.js";
@@ -16,7 +16,7 @@ export const QUICK_MS = 1;
 const FOLLOWERS_MAX = 256;
 const PATIENCE_MS = 50;
 const TICK_MS = 25;
-/** After its Start, a redelivery keeps the turn this long for its download, its schema and its hook. */
+/** After its Start, a task that starts alone keeps the turn this long for its download, its schema and its hook. */
 const PREPARATION_MS = 500;
 
 /** One call of a handler that waits for its turn. */
@@ -45,9 +45,9 @@ interface Starting {
 }
 
 /** True if the Start must have left the process before the handler runs. */
-function needsWrittenStart({ delivery, ref, isCall, worker }: Job): boolean {
+function needsWrittenStart({ delivery, isCall, worker }: Job): boolean {
   // The broker assumes that a worker which has reported nothing has started nothing.
-  return !isCall && (delivery.startFirst || ref.attempt > 1 || delivery.maxAttempts === 1 || !worker.hasStarted);
+  return !isCall && (delivery.startFirst || delivery.startAlone || delivery.maxAttempts === 1 || !worker.hasStarted);
 }
 
 /** True if a neighbour that holds back this task's reports could make it time out or lose its only attempt. */
@@ -67,7 +67,9 @@ function dropFinished(line: Turn[]): void {
 }
 
 const isSettled = (job: Job): boolean => job.settled;
-const isPastStart = (job: Job): boolean => job.called || job.settled;
+/** A preparation after the Start counts as a part of the handler, unless the task may crash, or cannot spare an attempt. */
+const preparesInCompany = (job: Job): boolean => job.isPreparing && !job.delivery.startAlone && !job.lastAttempt;
+const isPastStart = (job: Job): boolean => job.called || job.settled || preparesInCompany(job);
 const awaitsAnswer = (job: Job): boolean => job.delivery.awaitStart;
 
 class Turns {
@@ -233,7 +235,7 @@ class Turns {
   #companyOf(first: Turn): Turn[] {
     // A crash can end a last attempt that starts in company. If handlers overlap anyway, starting it alone would not save it.
     const handlersOverlap = this.#previous?.called === true && !this.#previous.settled;
-    const canShare = (job: Job): boolean => job.ref.attempt === 1 && (handlersOverlap || !job.lastAttempt);
+    const canShare = (job: Job): boolean => !job.delivery.startAlone && (handlersOverlap || !job.lastAttempt);
     const waitingSince = performance.nodeTiming.idleTime - PATIENCE_MS;
     if (first.idleAt > waitingSince || !first.jobs.every(canShare)) return [first];
 

@@ -30,6 +30,7 @@ export interface WorkOptions extends WaitOptions {
   /**
    * How many more tasks wait in this worker, which speeds up short tasks. Default 0.
    * With "auto", it grows up to 512 while tasks take less than 1 ms, and tasks that a slow one holds up return to their queue.
+   * That needs a broker of version 0.6.0 or later, and never prefetches an at-most-once task.
    */
   prefetch?: number | "auto";
   /** Describes this worker to the `require` option of tasks and calls. */

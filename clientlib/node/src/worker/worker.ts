@@ -146,10 +146,8 @@ export class LocalWorker {
   #newPrefetch(): AutoPrefetch {
     return new AutoPrefetch({
       addCredit: (credit) => this.#addCredit(credit),
-      withdrawCredit: (credit) => {
-        this.#addCredit(-credit);
-        this.registry.declare(); // only a SERVE takes credit back
-      },
+      declare: () => this.registry.declare(),
+      brokerKnowsIt: () => this.registry.link.hasIsolation,
       // If the worker enforces `atMostOnce` itself, it would refuse the next delivery of a task that it has given back.
       waiting: () => [...this.#jobs].filter((job) => job.group && !job.isCall && (job.delivery.once || !this.isOnce(job))),
       watch: (active) => this.registry.watchPrefetch(this, active),
@@ -208,7 +206,6 @@ export class LocalWorker {
 
   forget(job: Job): void {
     this.#jobs.delete(job);
-    if (this.prefetch?.forget(job)) this.pump();
     if (this.closing) this.#checkClosed();
   }
 
@@ -259,7 +256,7 @@ export class LocalWorker {
 
   readonly #fillSlots = (): void => {
     if (!this.registry.link.connected || this.registry.claiming || this.#freeSlots <= 0) return; // the leases may be gone
-    const groups = this.#backlog.take(this.#freeSlots, this.room <= 0, this.prefetch?.holdsBackOnce);
+    const groups = this.#backlog.take(this.#freeSlots, this.room <= 0);
     const due = this.#backlog.nextDue;
     clearTimeout(this.#batchTimer);
     if (due !== undefined) this.#batchTimer = setTimeout(() => this.pump(), Math.min(Math.max(due - performance.now(), 1), 60_000)).unref();

@@ -27,7 +27,7 @@ log = logging.getLogger("hillock")
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew",
-                                                        "Facts", "Scratch", "Repairs", "Steps3"))
+                                                        "Facts", "Scratch", "Repairs", "Steps3", "Isolation"))
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts
 READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and once a read has filled that

@@ -15,7 +15,7 @@ import functools
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from .._job import Context, Handler, Ref, is_async, rank
+from .._job import Context, Handler, is_async, rank
 from .._loop import Inbox, Loop, resolve, runs_on
 from .._net._link import log
 from .._net._wire import Table
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 QUICK = 0.001  # seconds in the function up to which a job counts as quick
 TRUSTED, SCORE_MAX = 16, 64  # a quick job adds 1 to the score of its entry, a slow one halves it
 EXTRA_MAX, EXTRA_CHECK = 512, 0.1  # the automatic prefetch: its largest size, and the seconds between checks that it is still of use
-EXTRA_PAUSE = 10.0  # seconds after an at-most-once task in which the automatic prefetch does not grow
+EXTRA_GROWTH = 8  # the factor of each step. A step costs a SERVE, which is long in a worker with many functions
 STALL = 10.0  # seconds after which a job that waits for tasks lends its slot although no cycle of waits is known
 STALL_UNLIMITED = 1.0  # the same for any wait, where the concurrency is no limit that the application relies on
 RESUME_MAX = 30.0  # seconds that a job waits to get a slot back
@@ -99,10 +99,8 @@ class Entry:
         self.score = self.finished = 0
         self.automatic, self.extra = False, 0  # whether the prefetch adapts to the function, and its present size
         self.extra_check: asyncio.TimerHandle | None = None
-        self.extra_paused_until = 0.0
-        self.has_grown = False  # since the last at-most-once task. Those are logged first, so they can arrive after their credit has ended
+        self.extra_grows = False  # with the next SERVE
         self.extra_ending = self.declared_ending = False  # the broker may still have that credit; the last SERVE takes it back
-        self.returned: list[Ref] = []  # the surplus that went back after that SERVE
         self.uses: set[str] = set()  # the types and queues that its jobs have submitted to or called
         self.blocked: dict[Context, None] = {}  # jobs that wait for another task and still hold their slot
         self.lent = self.lent_by_calls = 0
@@ -142,32 +140,31 @@ class Entry:
 class Prefetch:
     """The automatic prefetch. It grows while a quick function uses up its credit, and is given back as soon as the function is slow.
 
-    A crash loses every at-most-once task that the worker holds. So such a task ends the prefetch, and starts only when the broker has
-    taken back the surplus behind it."""
+    It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it."""
 
     def __init__(self, worker: Worker) -> None:
         self.worker, self.loop = worker, worker.link.loop
-        self.held_back: set[Entry] = set()  # their next task waits for that
 
     def delivered(self, entry: Entry, last: Context) -> None:
         entry.freed = min(entry.freed, entry.room)  # tasks that came on withdrawn credit must not earn new credit
-        if last._once:
-            entry.extra_paused_until = last._arrived + EXTRA_PAUSE
         if entry.extra_ending:
             return
-        if last._once and (entry.has_grown or entry.room < 0):
-            entry.has_grown = False
-            return self.end(entry)
 
-        may_grow = last._plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and last._arrived >= entry.extra_paused_until
+        may_grow = last._plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.worker.broker_isolates()
         if may_grow and self.is_spent(entry):
-            more = min(max(entry.extra, 1), EXTRA_MAX - entry.extra)
-            entry.extra += more
-            entry.has_grown = True
-            entry.add_credit(more)
-            self.worker.link.touch()
-        if not entry.extra_check and (entry.extra or entry.room < 0):
+            entry.extra_grows = True
+            self.worker.declare()
+        if not entry.extra_check and (entry.extra or entry.extra_grows or entry.room < 0):
             entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
+
+    def resize(self, entry: Entry) -> None:
+        """Right before a SERVE, which after a reconnect may go to an older broker."""
+        size = min(max(EXTRA_GROWTH * entry.extra, 1), EXTRA_MAX) if entry.extra_grows else entry.extra
+        if not self.worker.broker_isolates():
+            size = 0
+
+        entry.add_credit(size - entry.extra)
+        entry.extra, entry.extra_grows = size, False
 
     def is_spent(self, entry: Entry) -> bool:
         return self.worker.sharing.is_spent(entry) if entry.shares else entry.room <= entry.freed
@@ -185,7 +182,8 @@ class Prefetch:
         if entry.extra_check:
             entry.extra_check.cancel()
         entry.add_credit(-entry.extra)
-        entry.extra, entry.extra_check, entry.extra_ending = 0, None, True
+        entry.extra, entry.extra_check = 0, None
+        entry.extra_grows, entry.extra_ending = False, True
         self.worker.declare()
 
     def give_back(self, jobs: list[Context]) -> None:
@@ -194,31 +192,13 @@ class Prefetch:
                 self.worker.release(job)
 
     def withdrawn(self, entry: Entry) -> None:
-        """No more prefetched tasks can arrive. The first at-most-once task stays, as it would lose its place among returned tasks."""
+        """No more prefetched tasks can arrive, so those that have come meanwhile go back too."""
         entry.extra_ending = entry.declared_ending = False
         waiting = list(entry.waiting)
-        first_once = next((place for place, job in enumerate(waiting) if job._once), len(waiting))
-        surplus = waiting[max(first_once + 1, len(waiting) + entry.room):]
-        entry.returned = [job._ref for job in surplus]
-        self.give_back(surplus)
+        self.give_back(waiting[max(len(waiting) + entry.room, 0):])
 
         if entry.room < 0 and entry.waiting:
             entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
-        self.resume()
-
-    def admits_once(self, entry: Entry) -> bool:
-        """True if an at-most-once task may start. If not, `resume` tries again."""
-        while entry.returned and entry.returned[-1] not in self.worker.returns.order:
-            entry.returned.pop()
-        if entry.extra_ending or entry.returned:
-            self.held_back.add(entry)
-            return False
-        return True
-
-    def resume(self) -> None:
-        entries, self.held_back = self.held_back, set()
-        for entry in entries:
-            self.worker.begin(entry)
 
 
 class Lending:

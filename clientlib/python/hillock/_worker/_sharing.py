@@ -161,8 +161,10 @@ class Sharing:
             self.worker.link.send("Credit", {"items": items})
 
     def is_worth_a_frame(self, pool: int, change: int) -> bool:
-        """Below an eighth, the broker has plenty. A batch needs all of its credit to fill."""
-        return 7 * change >= self.granted[pool] or "batch" in self.worker.entries[self.speakers[pool]].declared
+        """Below an eighth, the broker has plenty. But a batch needs all credit to fill, and an at-most-once task to find a free slot."""
+        speaker = self.worker.entries[self.speakers[pool]]
+        shows_free_slot = speaker.function.room > speaker.function.extra > 0
+        return 7 * change >= self.granted[pool] or "batch" in speaker.declared or shows_free_slot
 
     def watch_excess(self, has_excess: bool) -> None:
         if has_excess and not self.excess:

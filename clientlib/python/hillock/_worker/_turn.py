@@ -4,9 +4,9 @@ A crash or a time limit counts against every task with a Start. So a task must n
 
 1. If the broker allows it, the Start follows the call of the handler, unless the thread has no other job.
 2. Any other task waits for its turn: the previous handler has been called, and the thread has just answered a probe.
-3. On a slow link that would allow one task in each round trip. So first attempts go together once they have waited for TOGETHER seconds
-   in which the thread was responsive. Redeliveries never do, so a task that crashes the process takes no other task with it twice.
-   Nor does a last attempt, unless its handler would overlap with others anyway."""
+3. On a slow link that would allow one task in each round trip. So tasks go together once they have waited for TOGETHER seconds
+   in which the thread was responsive. A task that has lost a worker never does, so if it crashes the process, it takes no other task
+   with it twice. Nor does a last attempt, unless its handler would overlap with others anyway."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Turn:
         handlers_overlap = len(self.jobs) > len(self.starting)  # then a crash would end a last attempt that started alone, too
 
         def can_share(one: Context) -> bool:
-            return one.attempt == 1 and (handlers_overlap or not one.last_attempt or bool(one._once))
+            return not one._alone and (handlers_overlap or not one.last_attempt or bool(one._once))
         return has_waited and can_share(job) and can_share(next(iter(self.starting)))
 
     def enter(self, job: Context) -> bool:

@@ -4,8 +4,8 @@
 2. A report that settles or yields is kept until it is answered. The broker may delay its answer to a Complete. Only `withdraw` waits for
    that answer, so while it does, a PING follows the reports.
 3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
-   function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only on its first
-   delivery, and only if the broker does not ask for its Start first. Handlers that share a thread follow _turn.py."""
+   function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only if the broker
+   does not ask for its Start first. Handlers that share a thread follow _turn.py."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
 FAILURES = (VERBS["Fail"], VERBS["Reject"])
 FRAME_CAUSES = 1024  # a frame has a limited number of tables
 EXPIRED = _wire.ENUMS["ErrorCode"]["Expired"]
+ISOLATION = _wire.ENUMS["Feature"]["Isolation"]
 IDLE_STOP = 3.5  # seconds for which an idle worker that stops waits for the broker
 head_of = functools.lru_cache(256)(_wire.decode)
 
@@ -151,6 +152,10 @@ class Worker(Part):
     def stands(self) -> bool:
         return bool(self.entries)
 
+    def broker_isolates(self) -> bool:
+        """False if the broker is too old to say which tasks have lost a worker, and to keep at-most-once tasks out of a prefetch."""
+        return bool(self.link.welcome.get("features", 0) & ISOLATION)
+
     def held(self) -> list[Ref]:
         return list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
 
@@ -170,9 +175,13 @@ class Worker(Part):
 
     def serve(self) -> None:
         self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
+        for entry in self.serving:
+            if entry.extra or entry.extra_grows:
+                self.prefetch.resize(entry)
+
         values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving or e.halted else max(e.room, 0), "next": e.received + 1,
                                       "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving, "stuck": e.stuck,
-                                      "awaits_start": True}
+                                      "awaits_start": True, "automatic_prefetch": e.function.extra}
                                      for e in self.serving]}
         name_types(self.serving, values["entries"])
         self.sharing.declare(self.serving, values["entries"])
@@ -248,7 +257,8 @@ class Worker(Part):
     def send_credit(self) -> None:
         items = []
         for entry in self.entries.values():
-            is_due = entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared)  # otherwise the broker has plenty
+            # Otherwise the broker has plenty. An at-most-once task may be waiting for a free slot, which only the whole credit shows.
+            is_due = entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared or entry.room > entry.extra > 0)
             if is_due and not (entry.leaving or entry.halted or entry.shares):
                 items.append((entry.declared["id"], entry.freed))
                 entry.freed = 0
@@ -328,8 +338,6 @@ class Worker(Part):
             elif error and was_kept and not void and verb == COMPLETE:
                 log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
                 self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
-        if self.prefetch.held_back:
-            self.prefetch.resume()
 
     def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
         self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
@@ -378,15 +386,18 @@ class Worker(Part):
         epoch, yields = m["epoch"], iter(m["yields"])
         defers, now, jobs = not m["start_first"], self.link.loop.time(), []
         is_last = m["last_attempt"] or (head["max_attempts"] or (entry.retry and entry.retry.max_attempts)) == 1
+        isolates = self.broker_isolates()
         for (task, attempt, _), payload in zip(m["items"], m["parts"]):
             ref = task, attempt, epoch
             job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
             job._arrived = now
             if yielded := next(yields, 0):
                 job._yielded_before = yielded
+            if m["start_alone"] if isolates else attempt > 1:
+                job._alone = True
             if is_last or job._once:
                 self.failures.mark_last(job, m["last_attempt"])
-            elif defers and attempt == 1:
+            elif defers and not job._alone and not (entry.retry and self.failures.must_admit(job)):
                 job._deferrable = True
             job._plain = job._deferrable and not (job._execution_ms or job.blob)
             jobs.append(job)
@@ -433,8 +444,6 @@ class Worker(Part):
             try:
                 if (self.claims or not self.link.connection) and any(one._start_first for one in members(entry.waiting[0])):
                     return
-                if entry.waiting[0]._once and not self.prefetch.admits_once(entry):
-                    return
                 if entry.runner and not entry.runner.has_room():
                     return
                 if entry.turn and not entry.turn.admits(entry.waiting[0]):
@@ -442,8 +451,6 @@ class Worker(Part):
                 job = entry.waiting.popleft()
             except IndexError:  # a thread has taken it
                 return
-            if job._once and not self.prefetch.admits_once(entry):  # a thread has just taken the job before it
-                return entry.waiting.appendleft(job)
             if job.cancelled or (entry.leaving and not is_call(job)):
                 self.turn_away(job)
                 continue
