@@ -78,8 +78,8 @@ class Cell:
 
     # ---- steps
 
-    def use_proxy(self) -> ProxyProcess:
-        proxy = ProxyProcess(self.url)
+    def use_proxy(self, round_trip_s: float = 0) -> ProxyProcess:
+        proxy = ProxyProcess(self.url, round_trip_s)
         self.url = proxy.url
         return proxy
 

@@ -1,7 +1,7 @@
 """Carries TCP connections to a broker, and breaks them on request. Tests import Proxy, or run it as a program.
 
-Usage: proxy.py HOST PORT. SIGUSR1 calls `cut`, and SIGUSR2 calls `silence`. The worker table needs the program, because heartbeats must
-not wait for the interpreter lock of a busy test."""
+Usage: proxy.py HOST PORT [DELAY]. SIGUSR1 calls `cut`, SIGUSR2 calls `silence`, SIGHUP calls `hold`, and SIGALRM calls `restore`.
+The worker table needs the program, because heartbeats must not wait for the interpreter lock of a busy test."""
 
 import contextlib
 import ctypes
@@ -22,8 +22,9 @@ def reset(end: socket.socket) -> None:
 class DelayLine:
     """Sends data after a delay. It ignores errors, so that data in the other direction still arrives after the sink has closed."""
 
-    def __init__(self, sink: socket.socket, delay: float) -> None:
-        self.sink, self.delay = sink, delay
+    def __init__(self, sink: socket.socket, delay: float, gate: threading.Event | None = None) -> None:
+        """Data that is due also waits until the gate is set."""
+        self.sink, self.delay, self.gate = sink, delay, gate
         self.waiting: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
         self.sender = threading.Thread(target=self.send_when_due, daemon=True)
         self.sender.start()
@@ -39,6 +40,8 @@ class DelayLine:
         while True:
             due, data = self.waiting.get()
             time.sleep(max(0, due - time.monotonic()))
+            if self.gate:
+                self.gate.wait()
             if not data:
                 return
             with contextlib.suppress(OSError):
@@ -58,6 +61,8 @@ class Proxy:
     def __init__(self, port: int, host: str = "127.0.0.1", mute: bytes = b"", cut_after: int = sys.maxsize, delay: float = 0) -> None:
         self.to, self.down, self.mute, self.cut_after, self.delay = (host, port), False, mute, cut_after, delay
         self.passes_resets = False
+        self.way_to_broker = threading.Event()
+        self.way_to_broker.set()
         self.connections = self.closed = self.refused = 0
         self.sockets: list[socket.socket] = []
         self.silent: set[socket.socket] = set()
@@ -87,7 +92,7 @@ class Proxy:
                 threading.Thread(target=self.carry, args=(source, sink, muted, sink is broker), daemon=True).start()
 
     def carry(self, source: socket.socket, sink: socket.socket, muted: threading.Event, to_broker: bool) -> None:
-        left, line = self.cut_after, DelayLine(sink, self.delay) if self.delay else None
+        left, line = self.cut_after, DelayLine(sink, self.delay, self.way_to_broker if to_broker else None) if self.delay else None
         was_reset = False
         try:
             while left > 0 and (data := source.recv(min(left, 65536))):
@@ -116,6 +121,10 @@ class Proxy:
         """Drops all bytes of the connections that exist, and tells neither side when the other one closes."""
         self.silent.update(self.sockets)
 
+    def hold(self) -> None:
+        """Stretches the round trip until `restore`: the clients' data waits, also what is on its way. It needs a delay."""
+        self.way_to_broker.clear()
+
     def close(self) -> None:
         self.cut(self.listener)
         self.acceptor.join()
@@ -125,12 +134,13 @@ class Proxy:
 
     def restore(self) -> None:
         self.down, self.mute = False, b""
+        self.way_to_broker.set()
 
 
 def main() -> None:
-    actions = {signal.SIGUSR1: Proxy.cut, signal.SIGUSR2: Proxy.silence}
+    actions = {signal.SIGUSR1: Proxy.cut, signal.SIGUSR2: Proxy.silence, signal.SIGHUP: Proxy.hold, signal.SIGALRM: Proxy.restore}
     signal.pthread_sigmask(signal.SIG_BLOCK, actions)
-    proxy = Proxy(int(sys.argv[2]), sys.argv[1])
+    proxy = Proxy(int(sys.argv[2]), sys.argv[1], delay=float(sys.argv[3]) if sys.argv[3:] else 0)
     print(f"listening on {proxy.url}", file=sys.stderr, flush=True)
     for count in itertools.count(1):
         actions[signal.sigwait(actions)](proxy)

@@ -88,8 +88,9 @@ class Row:
 class ProxyProcess(Process):
     """Runs proxy.py in front of a broker."""
 
-    def __init__(self, url: str) -> None:
-        super().__init__([sys.executable, "-IS", pathlib.Path(__file__).with_name("proxy.py"), *url.removeprefix("tcp://").split(":")])
+    def __init__(self, url: str, round_trip_s: float = 0) -> None:
+        address = url.removeprefix("tcp://").split(":")
+        super().__init__([sys.executable, "-IS", pathlib.Path(__file__).with_name("proxy.py"), *address, round_trip_s / 2])
         self.url, self.requests = self.wait_for(r"listening on (\S+)\n")[1], 0
 
     def request(self, number: int) -> None:
@@ -102,6 +103,12 @@ class ProxyProcess(Process):
 
     def silence(self) -> None:
         self.request(signal.SIGUSR2)
+
+    def hold(self) -> None:
+        self.request(signal.SIGHUP)
+
+    def restore(self) -> None:
+        self.request(signal.SIGALRM)
 
     def freeze(self) -> None:
         """Silences new connections too, so a worker that notices the silence cannot reconnect."""

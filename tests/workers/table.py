@@ -24,6 +24,7 @@ arguments = parser.parse_intermixed_args()
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
 import deployments  # noqa: E402, F401 (it adds its situations)
+import round_trips  # noqa: E402, F401 (so does this one)
 from broker import HILLOCK, HILLOCKD, started  # noqa: E402
 from cell import Cell  # noqa: E402
 from columns import Column, columns  # noqa: E402
@@ -32,7 +33,7 @@ from row import Row  # noqa: E402
 from situations import SITUATIONS, Situation  # noqa: E402
 
 # These cells are left to the full suite, to save processor time.
-REST = ["order_at_stop*", "last_attempt/*", "fatal_job/*", "health/*", "early_crash/c_*", "early_crash/[!c]*",
+REST = ["order_at_stop*", "last_attempt/*", "fatal_job/*", "health/*", "distant_*", "early_crash/c_*", "early_crash/[!c]*",
         "token_*/py_command", "token_*/celery", "cut_connection/py_command", "cut_connection/celery"]
 
 
