@@ -15,6 +15,11 @@ set_target_properties(hillock PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECT
 add_executable(hillock_fleet EXCLUDE_FROM_ALL bench/hillock_fleet.c bench/peer_fleet.c $<TARGET_OBJECTS:hillock_wire>)
 set_target_properties(hillock_fleet PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+# The C worker of bench/retries.py.
+add_executable(retries_worker EXCLUDE_FROM_ALL bench/retries/empty.c ${client_objects})
+target_link_libraries(retries_worker PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})
+set_target_properties(retries_worker PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+
 if(CMAKE_CROSSCOMPILING)
   message(STATUS "without the man page and the shell completion of hillock, because a cross build cannot run it: "
     "`hillock manual` and `hillock completion SHELL` print them on the target machine")
