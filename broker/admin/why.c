@@ -5,6 +5,7 @@
  *    on. */
 #include "admin_flow.h"
 #include "broker/permit/objects.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/work/outlet.h"
@@ -222,6 +223,11 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 	tasks_queue_info(w->s->tasks, v->queue, &queue);
 	if (queue.paused)
 		say(w, &(struct why_reason){ .kind = WHY_PAUSED, .text = queue.name });
+	if (tasks_waits_for_claims(w->s->tasks, task)) {
+		say(w, &(struct why_reason){ .kind = WHY_WITHHELD, .text = span_str("the broker has restarted or failed over, and waits for workers "
+										    "that may be running tasks of this queue, for at most claim_wait") });
+		w->limited = true;
+	}
 	struct blocked_info blocked;
 	if (tasks_blocked(w->s->tasks, task, &blocked))
 		say_blocked(w, &blocked);

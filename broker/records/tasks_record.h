@@ -239,6 +239,18 @@ struct rec_lease_note {
 	uint32_t stopped_epoch;            /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
 };
 
+struct rec_roster { /* its items follow */
+	uint8_t version, pad[3];
+	uint32_t epoch;
+};
+enum roster_op { ROSTER_JOIN, ROSTER_LEAVE, ROSTER_CLEAR };
+struct rec_roster_item {
+	uint64_t key; /* as in rec_lease_note */
+	uint16_t queue;
+	uint8_t op, pad[5];
+};
+_Static_assert(sizeof(struct rec_roster) == 8 && sizeof(struct rec_roster_item) == 16, "on disk");
+
 struct rec_yield {
 	uint8_t version, pad[3];
 	uint32_t count;

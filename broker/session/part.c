@@ -12,6 +12,7 @@
 #include "broker/state/blocks.h"
 #include "broker/ownership/cells.h"
 #include "broker/state/types.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/flow/flow.h"
@@ -109,6 +110,15 @@ static enum err taken_get(struct state *x, struct span section, char text[256]) 
 static bool leases_there(const struct state *x) { return tasks_has_leases(x->tasks); }
 static void leases_put(const struct state *x, struct buf *out) { leases_checkpoint(x->tasks, out); }
 static enum err leases_get(struct state *x, struct span section, char text[256]) { return leases_restore(x->tasks, section, text); }
+
+static bool roster_there(const struct state *x) { return tasks_has_roster(x->tasks); }
+static void roster_put(const struct state *x, struct buf *out) { roster_checkpoint(x->tasks, out); }
+static uint64_t roster_bytes(const struct state *x) { return roster_checkpoint_size(x->tasks); }
+static enum err roster_get(struct state *x, struct span section, char text[256])
+{
+	x->format = MAX_OF(x->format, (uint32_t)FORMAT_ROSTER);
+	return roster_restore(x->tasks, section, text);
+}
 
 static bool exceptions_there(const struct state *x) { return flow_has_exceptions(x->tasks); }
 static void exceptions_put(const struct state *x, struct buf *out) { flow_exceptions_put(x->tasks, out); }
@@ -225,6 +235,7 @@ static const struct part parts[] = {
 	PART(PART_TASKS, REQUIRED, "tasks", ALWAYS, tasks_put, tasks_get, IN_TASKS, BY(GROUPS) | BY(WAITING) | BY(OBJECTS) | BY(QUEUES)),
 	PART(PART_ONCE, REQUIRED, "once", ALWAYS, once_put, once_get, IN_TASKS, BY(KEYS)),
 	PART(20, REQUIRED, "leases", leases_there, leases_put, leases_get, IN_TASKS, BY(OBJECTS)),
+	PART(31, REQUIRED, "roster", roster_there, roster_put, roster_get, roster_bytes, EXPIRES),
 	PART(25, REQUIRED, "flow key exceptions", exceptions_there, exceptions_put, exceptions_get, IN_TASKS, BY(QUEUES)),
 	PART(26, REQUIRED, "rate limit levels", levels_there, levels_put, levels_get, IN_TASKS, BY(QUEUES)),
 	PART(27, REQUIRED, "unique and replaced tasks", dedup_there, dedup_put, dedup_get, IN_TASKS, BY(WAITING) | BY(OBJECTS)),

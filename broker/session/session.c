@@ -201,18 +201,24 @@ void session_detach(struct conn *c)
 	timer_set(s, &er->grace, er->grace_at_ms);
 }
 
+uint64_t session_lease_key(const struct session *session)
+{
+	struct hash_key id;
+	char whose[512];
+	memcpy(&id, session->id, sizeof session->id);
+	int size = snprintf(whose, sizeof whose, "%d %s %s", session->who.kind, session->vnet, session->who.name);
+	return bytes_hash_keyed(span_of(whose, MIN_OF((size_t)size, sizeof whose - 1)), &id, SESSION_LEASES);
+}
+
 struct holder *session_holder(struct shard *s, struct session *session)
 {
 	if (!session->holder) {
 		struct hash_key id;
-		char whose[512];
 		session->works = true;
 		session->holder = tasks_holder_new(s->tasks, session);
 		memcpy(&id, session->id, sizeof session->id);
-		int size = snprintf(whose, sizeof whose, "%d %s %s", session->who.kind, session->vnet, session->who.name);
-		uint64_t key = bytes_hash_keyed(span_of(whose, MIN_OF((size_t)size, sizeof whose - 1)), &id, SESSION_LEASES);
 		uint64_t old_key = (id.half[0] ^ id.half[0] >> 31) * 0x9e3779b97f4a7c15u ^ id.half[1]; /* half of a secret's bits: no way back */
-		tasks_holder_known(session->holder, key, old_key ^ old_key >> 29, span_str(session->client));
+		tasks_holder_known(session->holder, session_lease_key(session), old_key ^ old_key >> 29, span_str(session->client));
 		tasks_holder_runs_in(session->holder, session_process(session));
 		if (session->features & FEATURE_KEEPS)
 			tasks_holder_keeps(session->holder);

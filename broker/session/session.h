@@ -264,7 +264,9 @@ struct session {
 	bool evicted : 1;  /* it has been disconnected for that reason, and cannot resume until the namespace is served */
 	bool repeats : 1;  /* it has reconnected, and may repeat reports whose records are not applied yet */
 	bool warm : 1;     /* it has completed all its tasks quickly, and has had none since */
+	bool enrolling : 1, in_review : 1; /* it is in those lists of work/claim.c */
 	bool goodbye : 1;  /* it ends because its client said so */
+	bool enrolled : 1; /* it is on the roster of workers, or that is proposed */
 };
 
 struct errands *errands_of(struct session *session);
@@ -280,6 +282,7 @@ void session_detach(struct conn *c);
 void session_end(struct shard *s, struct session *session);
 /* Why it will be lost, for the attempts of its tasks; the first word about a connection counts. */
 void session_lost(struct session *session, const char *format, ...) PRINTF_LIKE(2, 3);
+uint64_t session_lease_key(const struct session *session); /* only this session of this principal has it, also after a restart */
 struct holder *session_holder(struct shard *s, struct session *session);
 void sessions_init(struct shard *s);
 void sessions_free(struct shard *s);

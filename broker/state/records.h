@@ -49,7 +49,8 @@
 	OF_TASKS(KEYS, 73, "keys", FORMATS(3, 4), NO_OPERATION, apply_keys(t, record, out)) \
 	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
 	OF_TASKS(STEP, 78, "step", FORMATS(4, 5, 6), OPERATION_AT(1, 9), apply_step(t, record, live, out)) \
-	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out))
+	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out)) \
+	OF_TASKS(ROSTER, 86, "roster", FORMATS(6), NO_OPERATION, apply_roster(t, record))
 
 #define RECORD_NUMBER(name, number, ...) REC_##name = (number),
 enum record_kind { RECORD_KINDS(RECORD_NUMBER, RECORD_NUMBER) };
@@ -77,6 +78,7 @@ enum {
 	FORMAT_QUEUES = 6,       /* the queue setting `scratch`, and the selection `recent` */
 	FORMAT_STEPS_3 = 6,      /* flags of entries, and what follows from them */
 	FORMAT_KEPT_KEYS = 6,    /* a redrive whose apply leaves out a task if another one has its unique key */
+	FORMAT_ROSTER = 6,       /* the workers that a new leader waits for */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

@@ -10,6 +10,7 @@
 
 #include "after.h"
 #include "broker/state/sort.h"
+#include "claims/roster.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
@@ -279,6 +280,7 @@ void tasks_begin(struct tasks *t, uint64_t now_ms)
 	t->begin = (struct beginning){ .done = true };
 	t->cancelled_total = t->dead_total = 0;
 	leases_begin(t);
+	withhold_begin(t, now_ms);
 	groups_begin(t);
 	for (uint32_t i = 0; i < t->queue_count; i++) {
 		const struct queue *q = t->queues[i];

@@ -14,6 +14,7 @@
  *  4. Only tasks without a settling record under way have a timer, and at most one: the next thing that can happen.
  *  5. A filter passes over a task once: it then waits in a side lane, of which a peek looks only at the front. */
 #include "after.h"
+#include "claims/roster.h"
 #include "flow/hooks.h"
 #include "lease.h"
 #include "life.h"
@@ -519,12 +520,19 @@ static bool peek_priority(struct tasks *t, struct peek_filter *filter, struct qu
 bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, const struct peek_terms *terms,
 		struct ready_run *out)
 {
-	struct peek_filter *filter = terms ? terms->filter : NULL;
+	struct withheld_filter room __attribute__((uninitialized));
 	struct queue *q = queue_at(t, queue);
 	ENSURE(t->begun);
 	t->peeked.count = 0;
 	if (!q || q->paused || q->freeze)
 		return false;
+	if (q->awaited > 0) {
+		terms = withhold_terms(t, q, terms, &room);
+		if (!terms)
+			return false;
+	}
+
+	struct peek_filter *filter = terms ? terms->filter : NULL;
 	if (q->flow)
 		return out->flow = flow_peek(t, q, slots, words, most, terms ? *terms : (struct peek_terms){ NULL, 0 }, out);
 	for (uint32_t mask = q->lane_mask; mask != 0 && !(filter && filter->unfinished);) {

@@ -1,21 +1,21 @@
 /* broker/tasks/lease.c: leases that outlive the broker. See lease.h for the flow.
  *
  * A lease is volatile (ADR 4). Two kinds are noted in the log all the same: those of tasks that are handed out once, before they leave; and
- * soft ones, of what was begun over a second ago by a client that comes back with what it holds. What is done sooner costs nothing.
+ * soft ones, of what was begun over a second ago by a client that comes back with what it holds. Workers claim the others (claims/).
  *
  * Invariants
  *  1. A note is of one attempt and one session. It goes with the record that ends the attempt; where a task goes back without one, a note
  *     of that end follows within LOOK_MS.
  *  2. At a start a noted task is in limbo, and only who held it gets it, under the same token. Else a soft one goes back to the front of
  *     its lane as one that may have run (start.h), one that is handed out once is LOST.
- *     A planned stop notes every lease. If the very next epoch finds that the worker returns without such a task, the task never reached
- *     it, and goes back even if it is delivered at most once. A later epoch cannot know that: the one between may have revoked it.
+ *     If the worker returns without an at-most-once task, that goes back only if it cannot have reached the worker: see never_arrived.
  *     A lease without a Start is noted too, unless its worker awaits the answer to a Start: the worker may have died in that task.
  *  3. Among the tasks of a holder those whose note is right come first: who looks for the others begins at the end.
  *  4. A run that has used an attempt without a failure (hot.unsure) stands in the task's note. Between leases, that is a note without a
  *     session. It follows within LOOK_MS, and a restart does not wait for its worker. */
 #include "lease.h"
 
+#include "claims/roster.h"
 #include "edit/freeze.h"
 #include "flow/hooks.h"
 #include "life.h"
@@ -132,6 +132,23 @@ void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 		lease_note_unsure(t, h, now_ms);
 	view_leave(t, h);
 	view_enter(t, h, now_ms, true);
+}
+
+void lease_take_back(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	if (!roster_is_used(t)) {
+		lease_give_back(t, h, now_ms);
+		return;
+	}
+	life_of(t, h)->taken_back = true;
+	orphan_add(t, h);
+}
+
+/* Orphans are proposed in the reverse order, so the record of the first one is applied last. */
+void lease_note_loss(struct holder *holder, const struct hot *h)
+{
+	if (h->life && h->life->never && h->life->left && !holder->first_loss)
+		holder->first_loss = h->task;
 }
 
 static bool hands_over(const struct tasks *t, const struct hot *h)
@@ -259,9 +276,13 @@ void tasks_hand_over(struct tasks *t, struct log *log, uint64_t now_ms)
 	t->leases.hands_over = true;
 	if (t->flow)
 		(void)flow_propose_levels(t, log);
+	bool has_noted_all;
 	do
-		leases_look(t, log, now_ms, UINT32_MAX);
+		has_noted_all = tasks_note_frozen(t, log, now_ms);
 	while (t->scratch_items.len == NOTES_MAX * sizeof(struct rec_lease_note));
+
+	if (has_noted_all)
+		roster_close(t, log);
 }
 
 bool tasks_note_frozen(struct tasks *t, struct log *log, uint64_t now_ms)
@@ -290,7 +311,8 @@ void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, 
 		l->never = true;
 		l->left = false;
 		l->noted = NOTE_OLD; /* when it begins is not known yet */
-		const struct rec_lease_note note = note_of(h, LEASE_ONCE);
+		struct rec_lease_note note = note_of(h, LEASE_ONCE);
+		note.unstarted = h->holder->keeps; /* such a client repeats its Start after a restart */
 		buf_append(&t->scratch_items, &note, sizeof note);
 	}
 	bool appended = notes_append(log, (const void *)t->scratch_items.data, count, LEASE_LEAVES);
@@ -474,8 +496,10 @@ static void limbo_give_back(struct tasks *t, struct hot *h, bool session_is_back
 	h->state = started ? TASK_STARTED : TASK_LEASED;
 	if (started && (task_expiry(h) || is_last_attempt(t, h)))
 		orphan_add(t, h);
-	else if (session_is_back || note->awaits_start)
+	else if (session_is_back)
 		lease_give_back(t, h, now_ms);
+	else if (note->awaits_start)
+		lease_take_back(t, h, now_ms);
 	else
 		give_back_unsure(t, h, now_ms);
 }
@@ -553,8 +577,24 @@ static bool is_of(const struct hot *h, const struct holder *holder)
 	return note->key == (note->kind == LEASE_FIRST ? holder->old_key : holder->key);
 }
 
+void lease_adopt(struct tasks *t, struct holder *holder, const struct task_ref *ref, uint64_t now_ms)
+{
+	struct hot *h = in_limbo(t, ref->task);
+	if (h && h->acquired == ref->attempt && h->epoch == ref->epoch && is_of(h, holder))
+		adopt(t, holder, h, now_ms);
+}
+
+/* Of an at-most-once task whose worker has returned without it. The worker must not have forgotten the task, and no leader may have told
+ * it of an end that the log lacks. A planned stop vouches for the next epoch. With a roster, all leaders do (tasks_end_is_pending). */
+static bool never_arrived(const struct tasks *t, const struct rec_lease_note *note, bool complete)
+{
+	const bool follows_stop = note->stopped_epoch != 0 && note->stopped_epoch + 1 >= t->config.epoch;
+	const bool ends_are_logged = tasks_has_roster(t) && note->epoch >= t->leases.roster->first_epoch;
+	return follows_stop || (complete && ends_are_logged && note->unstarted);
+}
+
 /* It is back, and nobody works on what it does not name: that waits no longer. */
-static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t key, uint64_t now_ms)
+static void limbo_release(struct tasks *t, struct holder *holder, uint64_t key, bool complete, uint64_t now_ms)
 {
 	const struct waiting *all = (const void *)t->leases.limbo.data;
 	size_t count = t->leases.limbo.len / sizeof *all, low = 0, high = count;
@@ -569,17 +609,16 @@ static void limbo_release(struct tasks *t, const struct holder *holder, uint64_t
 		struct hot *h = in_limbo(t, all[low - 1].task);
 		if (!h || !is_of(h, holder))
 			continue;
-		if (!h->life->never) {
+		if (!h->life->never && complete) { /* it was released, and may be running elsewhere by now */
+			lease_give_back(t, h, now_ms);
+		} else if (!h->life->never) {
 			limbo_give_back(t, h, true, now_ms);
-			continue;
-		}
-		uint32_t stopped = h->life->lease->note.stopped_epoch;
-		if (stopped != 0 && stopped + 1 >= t->config.epoch) {
+		} else if (never_arrived(t, &h->life->lease->note, complete)) {
 			return_unsent(t, h);
-			continue;
+		} else {
+			orphan_add(t, h);
+			lease_note_loss(holder, h);
 		}
-		h->overrun_ms = now_ms;
-		view_timer(t, h);
 	}
 }
 
@@ -588,21 +627,18 @@ bool tasks_wait_for_holders(const struct tasks *t)
 	return t->leases.limbo.len > 0;
 }
 
-void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms)
+void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, bool complete,
+			uint64_t now_ms)
 {
-	if (t->leases.limbo.len == 0)
-		return;
 	t->peeked.count = 0;
-	for (uint32_t i = 0; i < count; i++) {
-		struct hot *h = in_limbo(t, held[i].task);
-		if (h && h->acquired == held[i].attempt && h->epoch == held[i].epoch && is_of(h, holder))
-			adopt(t, holder, h, now_ms);
+	for (uint32_t i = 0; t->leases.limbo.len > 0 && i < count; i++)
+		lease_adopt(t, holder, &held[i], now_ms);
+
+	if (!t->leases.limbo_ends) {
+		limbo_release(t, holder, holder->key, complete, now_ms);
+		if (holder->old_key != holder->key)
+			limbo_release(t, holder, holder->old_key, complete, now_ms);
 	}
-	if (t->leases.limbo_ends)
-		return;
-	limbo_release(t, holder, holder->key, now_ms);
-	if (holder->old_key != holder->key)
-		limbo_release(t, holder, holder->old_key, now_ms);
 }
 
 void leases_tick(struct tasks *t, struct log *log, uint64_t now_ms)
@@ -610,7 +646,7 @@ void leases_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 	struct leases *x = &t->leases;
 	if (now_ms < x->due_ms)
 		return;
-	x->due_ms = NEVER;
+	x->due_ms = withhold_tick(t, now_ms);
 	if (x->limbo.len > 0 && now_ms >= x->limbo_ms)
 		limbo_over(t, now_ms);
 	if (x->limbo.len > 0)
@@ -623,6 +659,7 @@ void leases_free(struct tasks *t)
 	ENSURE(t->leases.count == 0 && t->leases.first == NULL);
 	buf_free(&t->leases.limbo);
 	buf_free(&t->leases.over);
+	roster_free(t);
 }
 
 /* ---- checkpoint ---- */

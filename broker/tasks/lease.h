@@ -21,6 +21,11 @@ void lease_set(struct tasks *t, struct hot *h, const struct rec_lease_note *note
 void lease_drop(struct tasks *t, struct life *l); /* the log says that it is over */
 /* Back in front of its lane, and no record says so; where the log knows of the lease, one soon will. */
 void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms);
+/* The same without its worker's consent. That worker could claim the task from the next leader, so a record ends the lease first. */
+void lease_take_back(struct tasks *t, struct hot *h, uint64_t now_ms);
+void lease_adopt(struct tasks *t, struct holder *holder, const struct task_ref *ref, uint64_t now_ms); /* if it is in limbo, and its own */
+/* Call it for an orphan that the list of a returning worker has left out. */
+void lease_note_loss(struct holder *holder, const struct hot *h);
 void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms); /* its attempt has ended, and hot.unsure must last */
 void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms); /* another deadline: the log is to hear of it, if it knows the lease */
 void lease_given(struct tasks *t, uint64_t now_ms); /* to a holder that keeps its work */

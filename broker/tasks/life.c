@@ -7,6 +7,7 @@
  *  2. yields <= yields_next; they are equal when no record is under way. What lies between is not acknowledged to anybody.
  *  3. Every run pins its record until the task is forgotten; a task that has yields is kept after its end. */
 #include "life.h"
+#include "claims/claims.h"
 #include "wire/msg/failure_text.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
@@ -53,7 +54,7 @@ void life_attempt_over(struct tasks *t, struct hot *h)
 	l->phase = PHASE_NONE;
 	if (!h->has_steps) /* its next delivery goes on from there */
 		l->progress = l->progress_size = 0;
-	l->never = l->left = false;
+	l->never = l->left = l->taken_back = false;
 	l->noted = NOTE_NONE;
 	l->heartbeat_ms = l->beat_ms = l->silence_ms = l->silent_ms = l->recalled_ms = 0;
 }
@@ -158,12 +159,15 @@ uint64_t tasks_child(const struct tasks *t, uint64_t parent, uint64_t after)
 enum err tasks_parent(struct tasks *t, uint64_t parent, const struct holder *holder, uint64_t *root, char text[256])
 {
 	const struct hot *h = hot_find(t, parent);
-	if (h && h->holder && h->holder == holder && h->final == TASK_UNKNOWN && !h->settling) {
-		*root = h->life && h->life->root ? h->life->root : parent;
+	const bool is_held = h && h->holder && h->holder == holder && h->final == TASK_UNKNOWN && !h->settling;
+
+	/* After a restart, a repeated submission can overtake the list of its session's leases. */
+	if (is_held || (holder && tasks_may_be_held_by(t, parent, holder->key))) {
+		*root = h && h->life && h->life->root ? h->life->root : parent;
 		return ERR_OK;
 	}
 	(void)snprintf(text, 256, "parent task %llu is not leased to this session", (unsigned long long)parent);
-	if (h && h->has_steps && h->place == PLACE_LIMBO) /* after a restart, a repeated submission can overtake the claim of the lease */
+	if (h && h->has_steps && (h->place == PLACE_LIMBO || tasks_is_withheld(t, parent)))
 		return ERR_UNAVAILABLE;
 	return h && h->final == TASK_UNKNOWN ? ERR_PERMISSION : ERR_WRONG_STATE;
 }
@@ -623,7 +627,7 @@ static bool silence_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct
 		return true;
 	}
 	task_signal(t, h, SIGNAL_LEASE_LOST, ERR_TIMEOUT);
-	lease_give_back(t, h, now_ms);
+	lease_take_back(t, h, now_ms);
 	return false;
 }
 

@@ -54,6 +54,7 @@ struct life {
 	uint64_t whose;           /* portion_vnet, once it has yields */
 	uint32_t yields_next;     /* accepted or in a record under way */
 	bool never, left;         /* the lease is, or is to be, durable; the task may be at its holder */
+	bool taken_back;          /* an orphan that goes back to its lane without a failure: see lease_take_back */
 	bool awaited, borrows;    /* of a child: see flow/parents.c */
 	uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */
 	uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */

@@ -8,6 +8,7 @@
  *  4. None of this is in a record: the checkpoint of the start that accepts the loss has it. */
 #include "after.h"
 #include "broker/state/vnet.h"
+#include "claims/roster.h"
 #include "dedup/exclusive.h"
 #include "storage/log/rewind.h"
 #include "broker/records/topics_record.h"
@@ -64,6 +65,7 @@ static void skip_to(struct tasks *t, uint32_t segment, uint64_t number)
 
 void tasks_rewound(struct tasks *t, uint64_t position)
 {
+	roster_forget(t);
 	ENSURE(!t->begun);
 	t->next_task = rewind_skip(t->next_task, LIMIT_IDS, position);
 }
@@ -342,6 +344,7 @@ struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx,
 
 	for (uint32_t i = 0; i < t->queue_count; i++)
 		t->queues[i]->known = true; /* those of a gap, too */
+	roster_forget(t);
 	t->salvage = (struct salvage){ 0 };
 	t->losses = (struct losses){
 		.entries = t->losses.entries + cost.entries,

@@ -73,6 +73,21 @@ void order_hold(struct tasks *t, struct hot *h)
 		(void)order_new(t, order, h->task);
 }
 
+void order_seize(struct tasks *t, const struct hot *h, uint64_t now_ms)
+{
+	const uint64_t order = hot_order(t, h);
+	struct order *o = order ? order_find(t, order) : NULL;
+	if (order && !o)
+		o = order_new(t, order, h->task);
+	if (!o || o->current == h->task)
+		return;
+
+	struct hot *displaced = task_object(t, o->current);
+	view_leave(t, displaced);
+	o->current = h->task;
+	view_enter(t, displaced, now_ms, true);
+}
+
 void order_unlink(struct tasks *t, struct hot *h)
 {
 	struct order *o = order_find(t, hot_order(t, h));

@@ -8,6 +8,7 @@
 #include "edit/edit.h"
 #include "after.h"
 #include "broker/state/blob_index.h"
+#include "claims/roster.h"
 #include "dedup/exclusive.h"
 #include "dedup/keys.h"
 #include "edit/edit_apply.h"

@@ -6,8 +6,8 @@
  *  - durable state, changed only by tasks_apply (pure: no I/O, no clock, no randomness; time is in the entry). Replay,
  *    recovery and later replication run it over the same records;
  *  - this leader's volatile view: ready lanes, leases, timers. It is derived from the durable state by tasks_begin
- *    after recovery and kept up by apply. Leases are volatile on purpose: a restart gives unsettled tasks out again under a
- *    new epoch, and tokens of the old epoch are refused; but for those leases that are noted in the log (lease.h).
+ *    after recovery and kept up by apply. Leases are volatile on purpose. After a restart, their workers claim them
+ *    (claims/claims.h), or the log has a note of them (lease.h). All other tokens of the old epoch are refused.
  *
  * Memory. A task that merely waits costs an offset (4 bytes), a live bit and a share of a range in its lane; only leased, delayed,
  * expiring, retried, dead or retained tasks have an object. Tasks are numbered densely in commit order, so a number finds
@@ -59,6 +59,7 @@ struct tasks_config {
 	} automatic;
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
 	uint64_t limbo_ms;         /* after a restart: how long the holders of noted leases are waited for */
+	uint64_t claim_wait_ms;    /* and those of all other leases, if that is shorter: claims/claims.h. 0 = there is no roster */
 	uint64_t memory_budget;    /* lowers the fixed limits on groups, yields and last values to fit so many bytes; 0 = it does not */
 	bool auto_create;          /* a submit to an unknown queue makes it */
 	struct queue_settings defaults;
@@ -249,7 +250,7 @@ struct purge_work {
 	uint64_t last_spared; /* the next piece of dead letters starts after this one */
 };
 enum err tasks_purge_begin(const struct tasks *t, struct span name, bool dead, struct purge_work *out, char text[256]) MUST_CHECK;
-/* *records 0 and not over: there was nothing in this stretch; go on. RESOURCE_EXHAUSTED: no room now. */
+/* *records 0 and not over: there was nothing in this stretch; go on. RESOURCE_EXHAUSTED: try again in a later turn. */
 enum err tasks_propose_purge(struct tasks *t, struct log *log, struct purge_work *work, uint32_t *records,
 			     char text[256]) MUST_CHECK;
 /* One task back to ready with no failures counted (`acquired` goes on: it is in the fencing token): a dead letter, a failed or
@@ -338,8 +339,9 @@ void tasks_holder_resumes(struct holder *holder);
 void tasks_holder_answered(struct holder *holder, uint64_t asked_ms);
 bool tasks_wait_for_holders(const struct tasks *t); /* after a restart: somebody may have something to adopt */
 /* The session is back, and says what it holds. After a restart it takes over those leases that it had and that the log knows; what else
- * waited for it goes back to its queue, or is lost where it is handed out once. */
-void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms);
+ * waited for it goes back to its queue. An at-most-once task is lost instead, unless the list is `complete` (protocol, 7.1). */
+void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, bool complete,
+			uint64_t now_ms);
 /* The session is gone for good: tasks not started go back to ready (same priority, in front, nothing counted); started ones
  * are proposed as failed attempts (class INTERNAL). Frees the holder. If the log has no room, the rest is done by later ticks. */
 void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, uint64_t now_ms);

@@ -6,6 +6,7 @@
 #include "after.h"
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
+#include "claims/claims.h"
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"
@@ -336,9 +337,10 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struc
 	if (h && h->cancelling && (held || h->cancel_noted)) /* otherwise it is only superseded, which can still be undone */
 		return ERR_OK;
 	struct rec_settle_item item = { .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED };
-	if (held) {
+	const bool may_be_held = tasks_is_withheld(t, task);
+	if (held || may_be_held) {
 		item.state = TASK_LEASED;
-		item.attempt = h->acquired;
+		item.attempt = h ? h->acquired : 0;
 		item.ready_ms = now_ms + t->config.cancel_grace_ms;
 	}
 	item.size = (uint32_t)reason.len;
@@ -352,6 +354,13 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struc
 		view_timer(t, h);
 		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, t->config.cancel_grace_ms);
 		phase_say(t, h, PHASE_CANCELLING, ERR_OK, reason);
+		return ERR_OK;
+	}
+	if (may_be_held) { /* the worker that claims it gets the signal; without one, its timer ends it */
+		h = task_object(t, task);
+		view_take(t, h);
+		h->cancelling = true;
+		view_timer(t, h);
 		return ERR_OK;
 	}
 	task_withhold(t, h ? h : hot_new(t, task, class));

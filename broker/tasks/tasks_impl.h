@@ -253,6 +253,8 @@ struct queue {
 	uint64_t *filled;               /* bit [priority][slot]: that lane may */
 	uint32_t turn[LIMIT_PRIORITY + 1]; /* the slot whose turn it is among lanes of a priority */
 	struct hot_list dead_letters;   /* oldest first */
+	uint32_t awaited;               /* its workers that are not back since the takeover: claims/withhold.c */
+	struct fifo overdue;            /* withheld tasks whose timers have come due */
 };
 
 /* ---- producers, keys, the recent ---- */
@@ -287,6 +289,7 @@ struct holder {
 	uint8_t heard;                  /* enum holder_heard */
 	uint64_t asked_ms;              /* when the latest PING that it has answered was sent */
 	uint64_t away_ms;               /* when it was last heard on a connection that has ended */
+	uint64_t first_loss;            /* see tasks_losses_are_pending; 0 = none */
 	struct holder *before, *behind; /* of those: see struct leases */
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
 	struct process_info process;    /* borrowed: where its client runs */
@@ -300,6 +303,7 @@ struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms
 struct leases {                         /* lease.h */
 	struct lease *all;              /* that the log knows */
 	uint32_t count;
+	struct roster *roster;          /* claims/roster.h; NULL until it is used */
 	/* (v) */
 	struct holder *first, *last;    /* who keeps its work; the next one to be looked at comes first */
 	uint32_t holders;
@@ -668,6 +672,8 @@ void order_arrive(struct tasks *t, uint64_t order, uint32_t class, uint32_t slot
 /* Is it this object's turn (always, without a key)? Otherwise it waits in the list of its key (place REJOINED). */
 bool order_claim(struct tasks *t, struct hot *h);
 void order_hold(struct tasks *t, struct hot *h); /* at the start, before all others: it may be in somebody's hands */
+/* The task has left its place, and gets the turn of its key. The task that had the turn must be a waiting one. */
+void order_seize(struct tasks *t, const struct hot *h, uint64_t now_ms);
 void order_unlink(struct tasks *t, struct hot *h); /* out of that list */
 void order_done(struct tasks *t, uint64_t order, uint64_t task); /* settled: the next one's turn */
 uint64_t order_current(const struct tasks *t, uint64_t order);

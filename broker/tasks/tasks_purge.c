@@ -145,6 +145,8 @@ enum err tasks_propose_purge(struct tasks *t, struct log *log, struct purge_work
 	uint32_t live = 0;
 	bool more_letters = false;
 	*records = 0;
+	if (!work->dead && t->queues[work->queue - 1]->awaited > 0) /* until its workers are back, any of its tasks may be running */
+		return ERR_RESOURCE_EXHAUSTED;
 	t->scratch_items.len = 0;
 	if (work->dead)
 		more_letters = letters(t, work, &last_spared);

@@ -224,6 +224,13 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 	return SETTLES;
 }
 
+/* May an earlier leader have answered this task's Start? A worker that resends a whole frame asks again for a task that has run. */
+static bool may_repeat_start(const struct tasks *t, const struct hot *h)
+{
+	const bool was_unanswered = h->life && h->life->lease && h->life->lease->note.awaits_start;
+	return h->epoch != t->config.epoch && !was_unanswered;
+}
+
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
@@ -231,7 +238,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 	const bool asks_to_start = i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED;
 	if (asks_to_start && !lease_may_start(t))
 		return AT_ONCE; /* the worker asks again, or gives the task back, when its connection ends */
-	if (asks_to_start && task_expired(h, now_ms)) {
+	if (asks_to_start && task_expired(h, now_ms) && !may_repeat_start(t, h)) {
 		lease_give_back(t, h, now_ms); /* it has not run, and now it will not */
 		*code = ERR_STALE_LEASE;
 		return REFUSED;
@@ -551,6 +558,9 @@ void orphans_propose(struct tasks *t, struct log *log, const struct holder *hold
 		if (!h->cancelling && l && l->never) {
 			item.state = l->left ? TASK_LOST : TASK_READY; /* it never left: nobody can have begun */
 			item.code = l->left ? ERR_LOST : release_code(h);
+		} else if (!h->cancelling && l && l->taken_back) {
+			item.state = TASK_READY;
+			item.code = release_code(h);
 		} else if (!h->cancelling)
 			outcome_of_failure(t, h, ERR_INTERNAL, NEVER, now_ms, &item);
 		if (item.verb == REPORT_FAIL || item.state == TASK_LOST)
@@ -589,12 +599,16 @@ void orphan_add(struct tasks *t, struct hot *h)
 /* Takes a lease from its holder without being asked. `gone`: the holder cannot say what has become of it. */
 static void holder_drop(struct tasks *t, struct hot *h, bool gone, uint64_t now_ms)
 {
+	struct holder *holder = h->holder;
 	if (h->settling) {
 		view_take(t, h);
 	} else if (h->state == TASK_STARTED || h->cancelling || (h->life && h->life->never)) {
 		orphan_add(t, h);
+		lease_note_loss(holder, h);
 	} else if (gone && may_have_started(h)) {
 		give_back_unsure(t, h, now_ms);
+	} else if (gone && holder->heard != HEARD_ALL) {
+		lease_take_back(t, h, now_ms);
 	} else {
 		lease_give_back(t, h, now_ms);
 	}

@@ -8,6 +8,7 @@
  *  2. At most TICK_ITEMS_MAX tasks per call; tasks_next_ms says whether more are due.
  *  3. What a call proposed is applied before the next proposes more: else all that is due would become one entry, however many. */
 #include "after.h"
+#include "claims/roster.h"
 #include "edit/freeze.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
@@ -85,6 +86,8 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 				view_ripe(t, h, now_ms);
 			continue;
 		}
+		if (item.code != ERR_TIMEOUT && withhold_timer(t, h)) /* the total timeout also ends a running task */
+			continue;
 		const bool follows_failure = h->blocked && item.code == ERR_DEPENDENCY;
 		uint8_t cause[STORED_CAUSE_BYTES_MAX] __attribute__((uninitialized));
 		struct attempt_detail detail = detail_of(h->holder, h, &item);

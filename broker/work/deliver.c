@@ -18,6 +18,7 @@
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/loss.h"
 #include "broker/typeindex/type_index.h"
+#include "claim.h"
 #include "join.h"
 #include "restricted.h"
 #include "wire/base/prefetch.h"
@@ -58,6 +59,8 @@ static void link_consumer(struct shard *s, struct consumer *x)
 	ENSURE(x->queue > 0);
 	unlink_consumer(s, x);
 	struct conn *c = x->session->conn;
+	if (!x->enrolled && x->able && !claim_enrol(x))
+		return;
 	if (x->credit == 0 || x->needs_slot || !c || x->session->draining)
 		return;
 	if (needs_types(x) && tasks_mixed_from(s->tasks, x->queue) != UINT64_MAX && permit_types_pending(x->session))
@@ -101,6 +104,7 @@ static void unbind_consumer(struct shard *s, struct consumer *x)
 	if (x->group)
 		outlet_leave(s, s->work->outlets[x->queue], x);
 	x->queue = 0;
+	x->enrolled = x->enrolling = false;
 }
 
 /* Who serves an alias serves the queue of its type. */

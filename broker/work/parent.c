@@ -4,6 +4,7 @@
  * its task, or may be submitting to another broker, and never asked for a parent. */
 #include "parent.h"
 
+#include "broker/tasks/claims/claims.h"
 #include "wire/base/parent_proof.h"
 
 static const struct holder *proven_holder(const struct session *session, uint64_t parent, uint64_t proof)
@@ -14,6 +15,20 @@ static const struct holder *proven_holder(const struct session *session, uint64_
 	const struct session *worker = tasks_holder_ctx(view.holder);
 	bool same_user = worker && strcmp(worker->vnet, session->vnet) == 0 && strcmp(worker->who.name, session->who.name) == 0;
 	return same_user && parent_proof(worker->id, parent) == proof ? view.holder : NULL;
+}
+
+enum err parent_await(struct session *session, const struct task_head *head)
+{
+	struct shard *s = session->shard;
+	if (!tasks_wait_for_holders(s->tasks) && tasks_takeover_count(s->tasks).awaited == 0)
+		return ERR_OK;
+
+	/* The worker's own submission cannot wait, because the list of its leases comes behind it. */
+	if (tasks_may_be_held_by(s->tasks, head_parent(head), session_lease_key(session))) {
+		(void)session_holder(s, session);
+		return ERR_OK;
+	}
+	return head->parent_proof != 0 && tasks_is_withheld(s->tasks, head_parent(head)) ? ERR_AGAIN : ERR_OK;
 }
 
 const struct holder *parent_resolve(const struct session *session, struct span head, struct buf *out)

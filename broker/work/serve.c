@@ -2,9 +2,11 @@
  * log. */
 #include "broker/history/history.h"
 #include "block.h"
+#include "claim.h"
 #include "broker/directory/directory.h"
 #include "broker/permit/blob.h"
 #include "broker/session/permit.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/outage.h"
 #include "broker/tasks/results/reported.h"
@@ -26,29 +28,6 @@ static uint32_t forbidden(const struct session *session, const struct msg_serve 
 				return i + 1;
 	}
 	return 0;
-}
-
-/* Of a lease that is lost it hears before it gets the task again. */
-static void hold(struct conn *c, const struct msg_serve *m)
-{
-	struct shard *s = c->s;
-	c->session->works = true;
-	if (!c->session->holder && m->held_count == 0 && !tasks_wait_for_holders(s->tasks))
-		return;
-	struct holder *holder = session_holder(s, c->session);
-	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, s->clock.wall_ms);
-	if (m->has_held && m->complete)
-		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
-	if (m->has_held)
-		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
-	flow_holder_back(s->tasks, holder);
-
-	bool awaits = m->held_count > 0 && m->count > 0;
-	for (uint32_t i = 0; awaits && i < m->count; i++)
-		awaits = m->entries[i].awaits_start;
-	if (awaits)
-		tasks_holder_awaits_starts(holder);
-	confirm_encode(c);
 }
 
 static enum err declare(struct session *session, const struct msg_serve *m, uint32_t *item, struct cause *cause, char text[256])
@@ -76,13 +55,15 @@ enum err on_serve(const struct request *r)
 		return e;
 	uint64_t entries = m->count + session->entry_count; /* a large set cannot be taken in pieces, so it must be rare */
 	shard_looks(r->c->s, (32 + entries / 4) * entries + r->frame->meta.len / 4);
-	hold(r->c, m); /* whatever becomes of its entries */
+	if (claim_leases(r->c, m) == ERR_AGAIN) /* whatever becomes of its entries */
+		return ERR_AGAIN;
 	session->stuck = false;
 	for (uint32_t i = 0; i < m->count; i++)
 		session->stuck = session->stuck || m->entries[i].stuck;
 	struct cause cause = no_cause();
 	if (e == ERR_OK)
 		e = declare(session, m, &item, &cause, why);
+	claim_review(session);
 	if (e != ERR_OK)
 		conn_refuse(r->c, &(struct msg_error){ .code = (uint16_t)e, .text = span_str(why), .kind = FRAME_SERVE, .item = item,
 						       .cause = cause },
@@ -226,6 +207,8 @@ enum err on_report(const struct request *r)
 		return ERR_AGAIN;
 	uint32_t refused = 0;
 	struct holder *holder = session_holder(s, c->session);
+	if (!tasks_admit_report(holder, m, s->clock.wall_ms))
+		return ERR_AGAIN;
 	tasks_excuse_failures(holder, s->log, m, s->clock.wall_ms);
 	struct buf copy = { NULL, 0, 0 }, items = { NULL, 0, 0 };
 	struct msg_report allowed = *m;

@@ -427,6 +427,11 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (history_is_behind(s->history) || !log_has_room(s, need) || c->traffic->unanswered >= s->config.producer_window)
 		return ERR_AGAIN;
 	const struct task_head *head = head_of(c, m->head);
+	if (head_parent(head) && m == &r->msg->submit) {
+		if (parent_await(c->session, head) == ERR_AGAIN)
+			return ERR_AGAIN;
+		holder = c->session->holder;
+	}
 	if ((head->parent_proof | head->inherited_parent) && m == &r->msg->submit)
 		return submit_child(r);
 	bool names_others = head->after.len + head->after_group.len + head->key.len + m->keys.len > 0 || head->subject_task;

@@ -3,6 +3,8 @@
  * 1. In a turn: queues find their workers, then tasks go out, then what is known of them. */
 #include "archived.h"
 #include "block.h"
+#include "claim.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
 #include "broker/records/tasks_record.h"
@@ -71,6 +73,8 @@ static void work_hooks(struct tasks_hooks *h)
 static void work_applied(struct shard *s, const struct log_record *record, const struct applied *x)
 {
 	s->work->types_changed = s->work->types_changed || record->kind == REC_TYPE;
+	if (record->kind == REC_ROSTER)
+		claim_roster_applied(s);
 	if (record->kind == REC_IDENTITY)
 		identity_applied(s, x);
 	if ((record->kind == REC_TOPIC && !access_is_open(s->state.access)) || (record->kind == REC_TYPE && type_rules_exist(s->state.type_index)))
@@ -127,6 +131,7 @@ static enum err work_begin(struct shard *s, char text[256])
 static void work_close(struct shard *s)
 {
 	timer_clear(s, &s->work->idle);
+	claim_close(s);
 	streams_free(s);
 	archived_abandon(s, NULL);
 	deliver_free(s);
@@ -140,6 +145,8 @@ static uint64_t work_next_ms(const struct shard *s)
 {
 	bool learns = type_index_pending(s->state.type_index) ? !s->work->types_reading : s->work->types_pending;
 	if ((s->work->runnable || learns) && s->stop.stage == STOP_NOT)
+		return 0;
+	if (tasks_roster_has_changes(s->tasks))
 		return 0;
 	uint64_t throttled_ms = s->work->throttles.held.first ? s->clock.now_ms + THROTTLE_RETRY_MS : UINT64_MAX;
 	return MIN_OF(throttled_ms, s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX);
@@ -163,6 +170,7 @@ static bool work_run(struct shard *s)
 	deliver_retry(s);
 	bool more = deliver_run(s);
 	more = once_run(s) || more;
+	claim_run(s);
 	if (archived_busy(w))
 		archived_begin_turn(s);
 	more = streams_run(s) || more;
@@ -188,6 +196,7 @@ static void work_count(const struct shard *s, struct shard_counters *out)
 static bool work_judged(struct session *session)
 {
 	deliver_judged(session);
+	claim_review(session);
 	streams_judged(session);
 	return identity_judged(session);
 }
@@ -216,6 +225,7 @@ static void work_sent(struct conn *c)
 static void work_detached(struct session *session)
 {
 	deliver_withdraw(session->shard, session);
+	claim_review(session);
 }
 
 static void work_ended(struct session *session)
@@ -227,6 +237,7 @@ static void work_ended(struct session *session)
 	results_end(session, s);
 	streams_end(s, session);
 	producers_ended(session);
+	claim_unenrol(session);
 }
 
 static void work_room(struct conn *c)
@@ -238,6 +249,7 @@ static void work_room(struct conn *c)
 static void work_entry_withdrawn(struct session *session, uint32_t entry)
 {
 	deliver_withdraw_one(session->shard, session, entry);
+	claim_review(session);
 }
 
 static const struct frame_row frames[] = {

@@ -30,10 +30,18 @@ struct consumer {
 	uint8_t bucket;
 	bool awaits_start : 1; /* Entry.awaits_start */
 	bool needs_slot : 1; /* an at-most-once task has found it with only that credit left, so it gets nothing until it has more */
+	bool enrolled : 1, enrolling : 1; /* its session is on the roster for its queue; that is proposed. See claim.h */
 	bool able : 1;       /* it is for tasks, and not on its way out: had credit since it was declared, or work from before */
 };
 
 struct watch { uint64_t task; struct session_ref session; };
+
+struct claiming { /* claim.c */
+	struct buf enrolling, in_review; /* struct session_ref */
+	struct timer review;
+	bool is_waiting; /* for the workers from before the takeover, */
+	uint64_t since_ms;
+};
 
 /* What a shard has of all that. */
 struct work {
@@ -42,6 +50,7 @@ struct work {
 	uint64_t broken_retry_ms;    /* when the held queues are tried again */
 	struct outlet *runnable, **runnable_tail;
 	struct throttles throttles;
+	struct claiming claiming;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */
 	struct outlet *parked;       /* wait for a read, or for an at-most-once task to leave */

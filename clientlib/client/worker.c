@@ -471,7 +471,7 @@ void worker_up(struct hlk *c, bool resumed, bool keeps)
 	w->returning = true;
 	if (!resumed && !(keeps && held_count(w) <= LIMIT_SERVE_HELD))
 		lose_all(c, false); /* but for tasks that are handed out once: every broker keeps those */
-	w->held_due = (resumed && w->last_entry > 0) || held_count(w) > 0;
+	w->held_due = ((resumed || keeps) && w->last_entry > 0) || held_count(w) > 0;
 	w->unclaimed = !resumed && w->live && c->session.features & FEATURE_SERVED;
 	entries_up(c, resumed);
 	w->returning = false;

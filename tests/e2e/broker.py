@@ -190,6 +190,11 @@ def offline(*args):
                           stdin=subprocess.DEVNULL, check=False)
 
 
+def keep_store_format():
+    """No worker raises a store to format 6 from now on. The releases ignore the variable, whereas they would refuse the setting."""
+    os.environ["HILLOCKD_CLAIM_WAIT"] = "0"
+
+
 def refused_start(data, **settings):
     """Starts a broker that must not come up; (exit status, what it said)."""
     config = pathlib.Path(str(data) + ".conf")

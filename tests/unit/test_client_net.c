@@ -119,7 +119,10 @@ static void test_where_the_broker_keeps_leases_only_those_are_lost_that_it_names
 	serve(c, 4, false, &log);
 	welcome_with(b, c, false, 60000, FEATURE_KEEPS);
 	hear(b, c, FRAME_SERVE);
-	assert_false(b->msg.serve.has_held);
+	broker_cut(b);
+	welcome_with(b, c, false, 60000, FEATURE_KEEPS); /* an empty list shows that an at-most-once task has not arrived */
+	hear(b, c, FRAME_SERVE);
+	assert_true(b->msg.serve.has_held && b->msg.serve.complete && b->msg.serve.held_count == 0);
 	for (uint64_t task = 11; task <= 13; task++)
 		deliver(b, 1, task, "a");
 	UNTIL(c, log.tasks == 3);

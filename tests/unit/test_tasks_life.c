@@ -351,9 +351,9 @@ static void test_over_a_restart_only_the_same_session_goes_on_with_it(void **sta
 	struct holder *thief = tasks_holder_new(w->t, w), *same = tasks_holder_new(w->t, w);
 	tasks_holder_known(thief, 2, 2, span_str("thief"));
 	tasks_holder_known(same, 1, 1, span_str("worker"));
-	tasks_holder_adopt(w->t, thief, &ref, 1, w->now_ms);
+	tasks_holder_adopt(w->t, thief, &ref, 1, false, w->now_ms);
 	assert_int_equal(tasks_holder_leases(thief), 0);
-	tasks_holder_adopt(w->t, same, &ref, 1, w->now_ms);
+	tasks_holder_adopt(w->t, same, &ref, 1, false, w->now_ms);
 	assert_int_equal(tasks_holder_leases(same), 1);
 	struct report_item done = { .ref = ref, .verb = REPORT_COMPLETE };
 	assert_int_equal(world_say(w, thief, done, NULL), ERR_STALE_LEASE);

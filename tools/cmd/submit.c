@@ -225,7 +225,7 @@ struct chances { bool entry, able; };
 static void chance_look(const struct hlk_why_row *row, void *ctx)
 {
 	static const char *const able[] = { "no_credit", "in_line", "leased", "settled", "concurrency", "rate", "worker_pause",
-					    "key_concurrency", "key_rate", "key_pause" };
+					    "key_concurrency", "key_rate", "key_pause", "withheld" };
 	struct chances *chances = ctx;
 	chances->entry = chances->entry || *row->worker;
 	for (size_t i = 0; i < COUNT_OF(able); i++)

@@ -38,7 +38,7 @@ extern "C" const char *why_kind_name(uint32_t kind)
 	static const char *const names[] = { "unknown", "settled", "leased", "paused", "delayed", "order", "unreadable",
 					     "no_entry", "requirement", "no_credit", "away", "in_line", "expires",
 					     "after", "group", "share", "denied", "concurrency", "rate", "worker_pause",
-					     "key_concurrency", "key_rate", "key_pause", "key_turn", "step" };
+					     "key_concurrency", "key_rate", "key_pause", "key_turn", "step", "withheld" };
 	static_assert(sizeof names / sizeof *names == WHY_KINDS, "every kind has a name");
 	return names[kind < WHY_KINDS ? kind : 0];
 }

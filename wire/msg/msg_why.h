@@ -27,6 +27,7 @@ enum why_kind {
 	WHY_KEY_CONCURRENCY, WHY_KEY_RATE, WHY_KEY_PAUSE,   /* the same for its flow key */
 	WHY_KEY_TURN,    /* the queue is fair by key, and other tasks go first */
 	WHY_STEP,        /* text is a sentence: what a step waits for, or that a worker is too old for steps. value: the step or topic */
+	WHY_WITHHELD,    /* text is a sentence: after a takeover, its queue waits for workers that may hold it */
 	WHY_KINDS
 };
 

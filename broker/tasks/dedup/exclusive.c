@@ -2,6 +2,7 @@
 #include "exclusive.h"
 
 #include "broker/tasks/steps/journal.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/flow/hooks.h"
 #include "broker/tasks/lease.h"
 #include "keys.h"
@@ -204,8 +205,11 @@ static uint64_t debounce_max_ms(const struct task_head *head)
 	return MAX_OF(MIN_OF(head->delay_ms, NEVER / 16) * DEBOUNCE_MAX_FACTOR, (uint64_t)DEBOUNCE_MAX_LEAST_MS);
 }
 
-bool exclusive_is_waiting(const struct tasks *t, const struct exclusive *k)
+bool exclusive_is_waiting(struct tasks *t, const struct exclusive *k)
 {
+	if (tasks_is_withheld(t, k->first))
+		return false;
+
 	const struct hot *h = hot_find(t, k->first);
 	return !h || (!is_running(h) && !h->settling && !h->cancelling);
 }

@@ -57,7 +57,7 @@ struct exclusive *exclusive_find(const struct tasks *t, struct key_name name);
 uint64_t exclusive_parked_hash(const struct tasks *t, uint64_t task);
 
 /* Proposals. */
-bool exclusive_is_waiting(const struct tasks *t, const struct exclusive *k); /* no worker has its first task, and it is not ending */
+bool exclusive_is_waiting(struct tasks *t, const struct exclusive *k); /* no worker has its first task, and it is not ending */
 /* Adds the key to the record. `type`: with aliases resolved. */
 void exclusive_prepare(struct tasks *t, const struct task_head *head, struct span type, struct span payload, struct submit_view *v);
 /* The open task that has the record's unique key, or NULL. */

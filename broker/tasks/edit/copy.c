@@ -6,6 +6,7 @@
  *  3. Dependencies and groups know tasks by id. A task that is part of one is never replaced while it is open. */
 #include "edit_apply.h"
 
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/exclusive.h"
 #include "broker/tasks/flow/hooks.h"
 #include "broker/tasks/steps/journal.h"
@@ -32,8 +33,10 @@ static const char *tie_of(const struct tasks *t, uint64_t task, const struct hot
 }
 
 /* The same for a proposal, which also knows the leases. */
-static const char *obstacle_of(const struct tasks *t, uint64_t task, const struct hot *h)
+static const char *obstacle_of(struct tasks *t, uint64_t task, const struct hot *h)
 {
+	if (tasks_is_withheld(t, task))
+		return "may be running in a worker that has not reconnected yet";
 	if (h) {
 		if (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO)
 			return "is running";

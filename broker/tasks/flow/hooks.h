@@ -83,6 +83,7 @@ void flow_woken(struct tasks *t, struct queue *q, const struct hot *h); /* a tas
 bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
 	       struct ready_run *out);
 void flow_leased(struct tasks *t, struct queue *q, uint32_t count, uint64_t now_ms); /* the first `count` of t->peeked */
+void flow_lease_claimed(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms);
 void flow_lease_restored(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms);
 void flow_lease_started(struct tasks *t, struct hot *h); /* does nothing unless it is counted, has started and goes on */
 void flow_lease_abandoned(struct tasks *t, const struct hot *h); /* an unattended one, while it still has its holder */

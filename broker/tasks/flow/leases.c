@@ -1,5 +1,5 @@
-/* broker/tasks/flow/leases.c: counts leases, spends tokens, and charges worker time. Every lease begins in tasks_lease or limbo_enter and
- * ends in view_leave, and these are the only callers.
+/* broker/tasks/flow/leases.c: counts leases, spends tokens, and charges worker time. Every lease begins in tasks_lease, tasks_claim or
+ * limbo_enter and ends in view_leave, and these are the only callers.
  *
  * A lease is `unattended` while its worker has no connection. Nobody knows yet whether it runs, so its time does not count. If the worker
  * returns with it, it has run all along. Otherwise it is charged up to the moment at which the worker was last heard. */
@@ -230,6 +230,23 @@ void flow_lease_abandoned(struct tasks *t, const struct hot *h)
 	usage_charge(&flow_account_get(t, fq, slot, priority)->usage, flow_account_weight(fq, slot), worked, m);
 	usage_charge(&lane->usage, 1, worked, m);
 	usage_charge(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, worked, m);
+}
+
+/* Its tokens were spent at its delivery, and its work counts from the Start that its worker repeats. */
+void flow_lease_claimed(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms)
+{
+	const uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
+	(void)flow_clock(t, now_ms);
+	struct key_lane *kl = key_lane_get(t, q->flow, slot, priority, h->task);
+	h->lease_mark |= MARK_COUNTED;
+	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, (struct starts){ 1, 0, true }, meter_of(q->flow, now_ms));
+
+	if (kl) {
+		note_leases(t, kl, h->task, 1);
+		key_update(t, kl->key);
+	}
+	key_update(t, q->flow->all);
+	parent_review(t, h->task);
 }
 
 /* Waiting in a worker's prefetch buffer is not work, and neither is waiting for the commit of the result. */

@@ -12,6 +12,7 @@
  * Parents and adopters are durable, and the rest is volatile. After a restart, clients await their tasks again. */
 #include "state.h"
 
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 
 enum { DEPTH_MAX = 32 };
@@ -25,6 +26,12 @@ static struct hot *open_task(const struct tasks *t, uint64_t task)
 {
 	struct hot *h = task ? hot_find(t, task) : NULL;
 	return h && h->final == TASK_UNKNOWN ? h : NULL;
+}
+
+/* A running task has an object, unless its worker has yet to claim it. It then gets one, so that its children can borrow from it. */
+static struct hot *open_parent(struct tasks *t, uint64_t task)
+{
+	return tasks_is_withheld(t, task) ? task_object(t, task) : open_task(t, task);
 }
 
 static uint64_t parent_of(const struct hot *h)
@@ -272,7 +279,7 @@ static void adopted_awaited(struct tasks *t, struct life *l)
 {
 	bool any = false;
 	for (struct adopter *a = l->adopters; a < l->adopters + l->adopter_count; a++) {
-		if (a->waits || !open_task(t, a->task))
+		if (a->waits || !open_parent(t, a->task))
 			continue;
 		a->waits = true;
 		any = true;
@@ -309,7 +316,7 @@ void flow_awaited(struct tasks *t, uint64_t first_task, uint32_t count)
 	for (uint32_t i = 0; has_children_or_adopted(t) && t->begun && i < count; i++) {
 		/* A wait follows a replacement. */
 		const struct hot *h = open_task(t, tasks_result_source(t, first_task + i));
-		if (parent_of(h) && !h->life->awaited && open_task(t, h->life->parent))
+		if (parent_of(h) && !h->life->awaited && open_parent(t, h->life->parent))
 			child_awaited(t, h->life);
 		if (h && h->life && h->life->adopter_count > 0)
 			adopted_awaited(t, h->life);

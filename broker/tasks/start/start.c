@@ -109,7 +109,7 @@ void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms)
 		return;
 	}
 	h->unsure = true;
-	lease_give_back(t, h, now_ms);
+	lease_take_back(t, h, now_ms);
 }
 
 /* ---- a holder that is still there ---- */

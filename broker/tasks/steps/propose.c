@@ -3,6 +3,7 @@
 
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/keys.h"
 #include "broker/tasks/start/start.h"
 
@@ -41,7 +42,10 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 {
 	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
 	const bool current = h && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
-	if (current && h->place == PLACE_LIMBO)
+	const bool may_be_claimed = ref->epoch < t->config.epoch && tasks_is_withheld(t, ref->task);
+	if (tasks_end_is_pending(t, ref))
+		return refuse_with(text, ERR_UNAVAILABLE, "the lease of the task is ending; try again");
+	if (may_be_claimed || (current && h->place == PLACE_LIMBO))
 		return refuse_with(text, ERR_UNAVAILABLE, "the worker has not claimed its lease since the broker restarted; try again");
 	if (!current || !h->holder)
 		return refuse_with(text, ERR_STALE_LEASE, "the lease of the task has ended");

@@ -51,7 +51,7 @@ def work_names_who_asked_for_it(w: World, first: Client) -> None:
     same([lab("ops").work(name).expect("DELIVER")["principal"] for name in ("t", "once", "kept", "changed")], ["ann", "ann", "ann", "ops"])
 
 
-@rule("15.9")
+@rule("15.9", claim_wait="100ms")
 def a_guest_has_one_function_and_its_own_tasks(w: World, first: Client) -> None:
     lab = Lab(w, first)
     lab.rule("bob", "*", verbs=255)
@@ -80,7 +80,7 @@ def a_guest_has_one_function_and_its_own_tasks(w: World, first: Client) -> None:
             answers = [bob.offer(after=[task]), *(bob.ask(verb, tasks=[task]) for verb in ("TaskShow", "TaskPeek", "TaskCancel"))]
             same({bob.outcome(task)[1], *map(code, answers)}, {"NOT_FOUND"})
     bob.do("TaskCancel", tasks=[waiting])
-    same(bob.state(waiting), "Cancelled")
+    same(bob.outcome(waiting)[0], "Cancelled")  # once the broker has given up the worker from before its crash
     lab.rule("eve", "*", verbs=255, deny=True)
     lab.refuses("eve")
 

@@ -9,7 +9,7 @@ import signal
 import subprocess
 from typing import Any
 
-from broker import HILLOCK, HILLOCKD, WAIT_S, equal, main, wait_until
+from broker import HILLOCK, HILLOCKD, WAIT_S, equal, keep_store_format, main, wait_until
 from cluster import Cluster
 from gateway import Gateway
 from long_upgrade import Mixed, release
@@ -185,5 +185,6 @@ def every_client_shows_the_owner_and_the_reason(scratch: pathlib.Path) -> None:
 
 
 if __name__ == "__main__":
+    keep_store_format()
     main([owners_wait_until_every_member_reads_format_3, a_snapshot_brings_the_format_and_the_release_cannot_join,
           a_backup_keeps_the_owners, every_client_shows_the_owner_and_the_reason])

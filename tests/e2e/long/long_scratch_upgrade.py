@@ -6,7 +6,7 @@ import pathlib
 import signal
 import unittest.mock
 
-from broker import Broker, contains, equal, main, refused_start, wait_until
+from broker import Broker, contains, equal, keep_store_format, main, refused_start, wait_until
 from long_upgrade import COMMITS, Mixed, release
 from package import hillock, raises
 
@@ -116,6 +116,7 @@ def a_cluster_refuses_the_setting_until_its_last_node_is_upgraded(scratch: pathl
         equal((cluster.ask("task", "ls"), store_format(scratch / name)), ([], 6), f"the plain list and the format at {name}")
 
 
+keep_store_format()
 main([each_released_benchmark_runs_and_cleans_up, the_previous_broker_runs_the_benchmark_and_refuses_the_setting,
       tasks_that_the_previous_broker_hid_for_their_names_are_listed, a_cluster_refuses_the_setting_until_its_last_node_is_upgraded,
       a_released_command_erases_the_tasks_of_a_scratch_queue])

@@ -8,7 +8,7 @@ import signal
 import unittest.mock
 from typing import Any
 
-from broker import contains, equal, main, offline, refused_start, wait_until
+from broker import contains, equal, keep_store_format, main, offline, refused_start, wait_until
 from cells import Cell, run
 from long_upgrade import Mixed, release
 from package import program
@@ -436,6 +436,7 @@ def open_tasks_survive_the_move_of_their_namespace(scratch: pathlib.Path) -> Non
         tasks.finish()
 
 
+keep_store_format()
 main([a_cluster_refuses_new_steps_until_its_last_node_is_upgraded, the_release_continues_a_store_with_only_run_sleep_and_receive,
       the_release_refuses_a_store_with_a_round_and_changes_nothing, open_tasks_survive_a_backup_and_a_restore,
       open_tasks_survive_the_move_of_their_namespace])

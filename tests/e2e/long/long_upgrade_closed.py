@@ -7,7 +7,7 @@ import pathlib
 import signal
 import subprocess
 
-from broker import WAIT_S, equal, main, wait_until
+from broker import WAIT_S, equal, keep_store_format, main, wait_until
 from long_upgrade import Mixed, release
 
 NOT_FOUND, REFUSED = 2, 5
@@ -138,5 +138,6 @@ def a_result_that_the_release_kept_without_its_type_stays_readable(scratch: path
 
 
 if __name__ == "__main__":
+    keep_store_format()
     main([a_new_leader_judges_by_type_what_either_version_stored, a_restricted_principal_redrives_at_a_rate_while_a_node_runs_the_release,
           a_result_that_the_release_kept_without_its_type_stays_readable])

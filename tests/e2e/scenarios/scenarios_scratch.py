@@ -6,7 +6,7 @@ import itertools
 import pathlib
 import signal
 
-from broker import Broker, contains, equal, main, wait_until
+from broker import Broker, contains, equal, keep_store_format, main, wait_until
 from package import hillock
 
 
@@ -114,6 +114,7 @@ def a_benchmark_uses_a_scratch_queue_unless_it_is_told_not_to(scratch: pathlib.P
     equal([row["name"] for row in broker.ask("queue", "ls")], ["bench"], "the queues")
 
 
+keep_store_format()
 main([a_name_like_that_of_a_benchmark_means_nothing, any_filter_finds_the_tasks_of_a_scratch_queue,
       an_erasure_misses_no_task_of_a_scratch_queue, export_apply_and_python_set_it,
       an_erasure_by_type_finds_a_task_of_which_only_the_outcome_is_remembered,

@@ -516,7 +516,7 @@ static void restart(struct run *r)
 	history_restart(h);
 	for (uint32_t i = 0; i < HOLDERS; i++) {
 		new_holder(r, i);
-		tasks_holder_adopt(tasks_of(r), r->holders[i], held[i], counts[i], now(r));
+		tasks_holder_adopt(tasks_of(r), r->holders[i], held[i], counts[i], false, now(r));
 	}
 }
 

@@ -60,7 +60,7 @@ static struct holder *back(struct world *w, uint64_t key, const struct task_ref 
 {
 	struct holder *h = holder_of(w, key);
 	w->signal_count = 0;
-	tasks_holder_adopt(w->t, h, refs, count, w->now_ms);
+	tasks_holder_adopt(w->t, h, refs, count, false, w->now_ms);
 	tasks_holder_keep(w->t, LOG(w), h, refs, count, w->now_ms);
 	return h;
 }
@@ -233,7 +233,7 @@ static void test_who_comes_back_with_less_gives_the_rest_back_at_once(void **sta
 	assert_int_equal(world_state(w, others[0].task), TASK_STARTED); /* theirs is still waited for */
 	assert_int_equal(next_ready(w), mine[0].task);
 	struct holder *none = holder_of(w, 2);
-	tasks_holder_adopt(w->t, none, NULL, 0, w->now_ms);
+	tasks_holder_adopt(w->t, none, NULL, 0, false, w->now_ms);
 	assert_int_equal(world_state(w, others[1].task), TASK_READY);
 	leave(w, h[0]);
 	leave(w, none);

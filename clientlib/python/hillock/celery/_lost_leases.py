@@ -1,6 +1,6 @@
 """Finds the outcome of a task that must not run twice, and that was delivered again. Everything here runs on the client's loop.
 
-A redelivery does not prove that the first worker has died: a crash of the broker forgets young leases. Only the new lease can end the task,
+A redelivery does not prove that the first worker has died: it may only have been cut off for too long. Only the new lease can end the task,
 so the first worker publishes what it knows, and the worker with the new lease waits for that.
 
 1. While the task runs, the first worker publishes its run's name every BEAT_S.

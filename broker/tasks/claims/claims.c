@@ -1,0 +1,150 @@
+/* broker/tasks/claims/claims.c: gives a withheld task back to the worker that lists it. See claims.h. */
+#include "roster.h"
+
+#include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/lease.h"
+
+enum { ATTEMPT_MAX = INT32_MAX }; /* leaves room for the attempts that follow */
+
+static bool is_leased(const struct hot *h) { return h && (h->state == TASK_LEASED || h->state == TASK_STARTED); }
+static bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
+
+static bool has_token(const struct hot *h, const struct task_ref *ref)
+{
+	return h->acquired == ref->attempt && h->epoch == ref->epoch;
+}
+
+static bool is_newer(const struct task_ref *ref, const struct hot *h)
+{
+	const bool has_ended = ref->attempt <= h->attempts; /* a record says so */
+	return !has_ended && (ref->epoch != h->epoch ? ref->epoch > h->epoch : ref->attempt > h->acquired);
+}
+
+static const struct member *awaited_member(const struct tasks *t, uint64_t key, uint32_t queue)
+{
+	const struct member *m = roster_member(t, key);
+	return m && m->awaited && member_serves(m, queue) ? m : NULL;
+}
+
+bool tasks_may_be_held_by(struct tasks *t, uint64_t task, uint64_t key)
+{
+	uint32_t class;
+	struct hot *h;
+	if (task == 0 || !task_open(t, task, &class, &h))
+		return false;
+	if (h && h->place == PLACE_LIMBO && !h->settling && h->life->lease->note.key == key)
+		return true;
+	return awaited_member(t, key, class_queue(class)) && tasks_is_withheld(t, task);
+}
+
+/* The task whose turn it is among those with the same ordering key is normally the claimed one. But a redriven task waits behind a running
+ * one with a higher number, and a new leader starts with the lowest. */
+static bool may_have_turn(struct tasks *t, uint64_t task)
+{
+	const uint64_t first = tasks_waits_for(t, task);
+	return first == 0 || tasks_is_withheld(t, first);
+}
+
+bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
+{
+	struct tasks *t = holder->tasks;
+	uint32_t class;
+	struct hot *h;
+	if (tasks_takeover_count(t).awaited == 0 || ref->task == 0 || ref->task >= t->leases.roster->first_new_task)
+		return false;
+	if (ref->attempt == 0 || ref->attempt > ATTEMPT_MAX || !task_open(t, ref->task, &class, &h))
+		return false;
+
+	const struct member *m = awaited_member(t, holder->key, class_queue(class));
+	if (!m || ref->epoch < m->since_epoch || ref->epoch >= t->config.epoch || (h && !is_newer(ref, h)))
+		return false;
+
+	/* Its earlier worker had released it, and does not know that the release has arrived. Or the log does not know that. */
+	if (is_leased(h))
+		return (h->place == PLACE_HELD || h->place == PLACE_LIMBO) && !h->settling && !is_at_most_once(h);
+	return tasks_is_withheld(t, ref->task) && may_have_turn(t, ref->task);
+}
+
+/* A running task that a newer one supersedes is not cancelled for that. */
+static void resume_cancellation(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	h->cancelling = h->cancel_noted || (h->cancelling && !h->superseded);
+	h->cancel_ms = now_ms + t->config.cancel_grace_ms;
+	if (h->cancelling)
+		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, t->config.cancel_grace_ms);
+}
+
+void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms)
+{
+	struct tasks *t = holder->tasks;
+	struct hot *h = task_object(t, ref->task);
+	struct queue *q = queue_at(t, class_queue(h->class));
+	t->peeked.count = 0;
+
+	if (is_leased(h)) {
+		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_STALE_LEASE);
+		lease_give_back(t, h, now_ms);
+	}
+	view_leave(t, h);
+	order_seize(t, h, now_ms);
+
+	h->state = TASK_LEASED;
+	h->place = PLACE_HELD;
+	h->holder = holder;
+	h->acquired = ref->attempt;
+	h->epoch = ref->epoch;
+	h->execution_ms = terms.execution_ms;
+	h->leased_ms = now_ms;
+	if (!h->since_ms)
+		h->since_ms = age_since(t, q, h->task);
+	holder->leases++;
+	hot_push_back(&holder->held, h);
+
+	q->leased++;
+	h->lease_mark = hot_slot(t, h);
+	if (h->lease_mark)
+		q->slots[h->lease_mark].running++;
+	if (q->flow)
+		flow_lease_claimed(t, q, h, now_ms);
+
+	resume_cancellation(t, h, now_ms);
+	if (terms.heartbeat_ms)
+		tasks_heartbeat(t, h->task, 1, terms.heartbeat_ms);
+	if (terms.silence_ms)
+		tasks_renewed_by_task(t, h->task, 1, terms.silence_ms, now_ms);
+	view_timer(t, h);
+	lease_given(t, now_ms);
+	t->leases.roster->count.claimed++;
+}
+
+/* ---- at-most-once tasks ---- */
+
+static bool is_ending(const struct hot *h)
+{
+	return is_at_most_once(h) && h->final == TASK_UNKNOWN && (h->settling || h->place == PLACE_ORPHAN);
+}
+
+bool tasks_end_is_pending(const struct tasks *t, const struct task_ref *ref)
+{
+	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
+	return is_ending(h) && has_token(h, ref);
+}
+
+bool tasks_losses_are_pending(struct holder *holder)
+{
+	if (holder->first_loss && !is_ending(hot_find(holder->tasks, holder->first_loss)))
+		holder->first_loss = 0;
+	return holder->first_loss != 0;
+}
+
+bool tasks_admit_report(struct holder *holder, const struct msg_report *m, uint64_t now_ms)
+{
+	struct tasks *t = holder->tasks;
+	for (uint32_t i = 0; t->leases.count > 0 && i < m->count; i++) {
+		if (tasks_end_is_pending(t, &m->items[i].ref))
+			return false;
+		if (t->leases.limbo.len > 0)
+			lease_adopt(t, holder, &m->items[i].ref, now_ms);
+	}
+	return true;
+}

@@ -1,0 +1,57 @@
+/* broker/tasks/claims/roster.h: the roster and the withheld tasks, as the task machine sees them. See claims.h.
+ *
+ * Fields marked (v) are volatile, as in tasks_impl.h. */
+#pragma once
+
+#include "broker/tasks/tasks_impl.h"
+#include "claims.h"
+
+struct member {
+	uint32_t since_epoch; /* a token from before this epoch is one that the session has lost, or that the log has */
+	uint32_t queue_count;
+	uint16_t *queues;     /* ascending */
+	bool awaited;         /* (v) it was on the roster at the takeover, and has not listed its leases since */
+};
+
+struct roster {
+	struct map64 members; /* the key of a session -> struct member */
+	size_t entries;       /* the sum of their queue counts */
+	uint32_t first_epoch; /* of the first record; 0 = none. Every leader since then obeys tasks_end_is_pending */
+
+	/* (v) */
+	struct buf changes;   /* struct rec_roster_item, not proposed yet */
+	struct map64 leaving; /* key -> how many ROSTER_LEAVE of it are not applied yet */
+	bool closed;          /* a planned stop has proposed to clear it */
+	uint64_t first_new_task, takeover_ms;
+	uint64_t wait_until_ms; /* 0 = no worker is waited for any more */
+	struct takeover_count count;
+};
+
+/* ---- roster.c ---- */
+
+struct member *roster_member(const struct tasks *t, uint64_t key); /* NULL if there is none, or if it is leaving */
+bool member_serves(const struct member *m, uint32_t queue);
+static inline bool roster_is_used(const struct tasks *t) { return t->config.claim_wait_ms > 0 && tasks_has_roster(t); }
+void roster_close(struct tasks *t, struct log *log); /* a planned stop has proposed every lease, so the next leader need not wait */
+void apply_roster(struct tasks *t, const struct log_record *record);
+/* Before tasks_begin, if the log has lost its end: what the workers hold no longer fits it. */
+void roster_forget(struct tasks *t);
+void roster_free(struct tasks *t);
+
+/* ---- withhold.c ---- */
+
+void withhold_begin(struct tasks *t, uint64_t now_ms); /* at the end of tasks_begin */
+void withhold_member_done(struct tasks *t, struct member *m); /* it is back, or off the roster */
+uint64_t withhold_tick(struct tasks *t, uint64_t now_ms); /* returns when it is due again, or NEVER */
+/* For a task whose timer is due. Returns true if the timer is off until its queue's workers are back. */
+bool withhold_timer(struct tasks *t, struct hot *h);
+
+struct withheld_filter {
+	struct peek_terms terms;
+	struct peek_filter filter;
+	const struct peek_filter *inner;
+	uint64_t first_new_task;
+};
+/* For a queue with awaited workers: the terms of a peek that finds only new tasks. NULL if none may be delivered. */
+const struct peek_terms *withhold_terms(struct tasks *t, const struct queue *q, const struct peek_terms *terms,
+					struct withheld_filter *room);

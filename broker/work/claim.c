@@ -1,0 +1,237 @@
+/* broker/work/claim.c: see claim.h. */
+#include "claim.h"
+
+#include "broker/lookup/task_lookup.h"
+#include "broker/session/feature.h"
+#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/flow/flow.h"
+#include "wire/msg/head_again.h"
+
+enum { REVIEW_MS = 1000 }; /* a client that registers for one task at a time stays on the roster in between */
+
+/* ---- the roster ---- */
+
+/* Takes the sessions of the list out of it, and calls `visit` for those that still exist. That may add them again. */
+static void visit_sessions(struct shard *s, struct buf *list, void (*visit)(struct session *session))
+{
+	struct buf taken = *list;
+	*list = (struct buf){ 0 };
+
+	const struct session_ref *refs = (const void *)taken.data;
+	for (size_t i = 0; i < taken.len / sizeof *refs; i++) {
+		struct session *session = session_get(s, refs[i]);
+		if (session)
+			visit(session);
+	}
+	buf_free(&taken);
+}
+
+bool claim_enrol(struct consumer *x)
+{
+	struct session *session = x->session;
+	struct shard *s = session->shard;
+	if (s->config.tasks.claim_wait_ms == 0 || !(session->features & FEATURE_KEEPS)) {
+		x->enrolled = true;
+		return true;
+	}
+
+	if (!shard_may_write(s, FORMAT_ROSTER)) /* it is asked again with each change of its credit */
+		return true;
+
+	const uint64_t key = session_lease_key(session);
+	x->enrolled = tasks_is_enrolled(s->tasks, key, x->queue);
+	session->enrolled = true;
+	if (x->enrolled)
+		return true;
+
+	if (!x->enrolling)
+		tasks_enrol(s->tasks, key, x->queue);
+	if (!session->enrolling)
+		buf_append(&s->work->claiming.enrolling, &session->ref, sizeof session->ref);
+	x->enrolling = session->enrolling = true;
+	return false;
+}
+
+static void link_again(struct session *session)
+{
+	session->enrolling = false;
+	if (session->conn)
+		deliver_unblock(session->conn);
+}
+
+void claim_roster_applied(struct shard *s)
+{
+	visit_sessions(s, &s->work->claiming.enrolling, link_again);
+}
+
+void claim_unenrol(struct session *session)
+{
+	if (session->enrolled)
+		tasks_unenrol(session->shard->tasks, session_lease_key(session));
+	session->enrolled = false;
+}
+
+static void review(struct session *session)
+{
+	session->in_review = false;
+	if (session->consumers)
+		return;
+
+	if (!session->holder || tasks_holder_is_logged(session->holder))
+		claim_unenrol(session);
+	else
+		claim_review(session);
+}
+
+static void review_all(struct shard *s, struct timer *t)
+{
+	(void)t;
+	visit_sessions(s, &s->work->claiming.in_review, review);
+}
+
+void claim_review(struct session *session)
+{
+	struct shard *s = session->shard;
+	struct claiming *all = &s->work->claiming;
+	if (session->consumers || !session->enrolled || session->in_review)
+		return;
+
+	if (all->in_review.len == 0) {
+		all->review.fire = review_all;
+		timer_set(s, &all->review, s->clock.now_ms + REVIEW_MS);
+	}
+	session->in_review = true;
+	buf_append(&all->in_review, &session->ref, sizeof session->ref);
+}
+
+/* ---- a worker that returns ---- */
+
+/* ERR_AGAIN: the task's record is being read. If it cannot be read, the worker still has the task, and only the queue's terms apply. */
+static enum err read_terms(struct shard *s, const struct task_view *view, struct claim_terms *out)
+{
+	struct log_record record;
+	struct submit_record r;
+	const enum err e = log_fetch(s->log, view->addr, &record);
+	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
+		return ERR_AGAIN;
+
+	const bool is_readable = e == ERR_OK && submit_record_open(&record, &r) == ERR_OK;
+	const struct head_terms head = is_readable ? task_head_terms(r.head) : (struct head_terms){ 0 };
+	const struct queue_settings *q = tasks_queue_settings(s->tasks, view->queue);
+	const uint64_t lease_ms = q->lease_ms > 0 ? (uint64_t)MIN_OF(q->lease_ms, (int64_t)UINT32_MAX) : s->config.lease_ms;
+	*out = (struct claim_terms){
+		.execution_ms = head.execution_ms,
+		.heartbeat_ms = head.heartbeat_ms ? head.heartbeat_ms : (uint64_t)q->heartbeat_ms,
+		.silence_ms = q->renew == RENEW_TASK ? lease_ms : 0,
+	};
+	return ERR_OK;
+}
+
+/* Claims the listed leases that the log does not have. Returns false if some need a read first. All of those reads start at once. */
+static bool claim_unlogged(struct session *session, const struct msg_serve *m)
+{
+	struct shard *s = session->shard;
+	bool is_done = true;
+	for (uint32_t i = 0; i < m->held_count; i++) {
+		if (!tasks_may_claim(session->holder, &m->held[i]))
+			continue;
+
+		struct found_task found;
+		struct claim_terms terms;
+		enum err e = task_lookup(session, NULL, m->held[i].task, ACCESS_SERVE, &found, NULL);
+		if (e == ERR_OK)
+			e = read_terms(s, &found.view, &terms);
+		if (e == ERR_OK)
+			tasks_claim(session->holder, &m->held[i], terms, s->clock.wall_ms);
+		is_done = is_done && e != ERR_AGAIN;
+	}
+	return is_done;
+}
+
+static bool awaits_records(struct session *session, const struct msg_serve *m)
+{
+	for (uint32_t i = 0; i < m->held_count; i++)
+		if (tasks_end_is_pending(session->shard->tasks, &m->held[i]))
+			return true;
+	return tasks_losses_are_pending(session->holder);
+}
+
+static bool awaits_every_start(const struct msg_serve *m)
+{
+	for (uint32_t i = 0; i < m->count; i++)
+		if (!m->entries[i].awaits_start)
+			return false;
+	return m->count > 0;
+}
+
+static enum err compare_leases(struct conn *c, const struct msg_serve *m)
+{
+	struct shard *s = c->s;
+	struct session *session = c->session;
+	struct holder *holder = session_holder(s, session);
+	if (awaits_records(session, m) || !claim_unlogged(session, m))
+		return ERR_AGAIN;
+
+	const bool is_complete = m->has_held && m->complete;
+	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, is_complete, s->clock.wall_ms);
+	if (is_complete)
+		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
+	if (m->has_held)
+		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
+	flow_holder_back(s->tasks, holder);
+	if (m->held_count > 0 && awaits_every_start(m))
+		tasks_holder_awaits_starts(holder);
+
+	confirm_encode(c); /* it hears of a lost lease before it gets the task again */
+	return tasks_losses_are_pending(holder) ? ERR_AGAIN : ERR_OK;
+}
+
+enum err claim_leases(struct conn *c, const struct msg_serve *m)
+{
+	struct tasks *tasks = c->s->tasks;
+	struct session *session = c->session;
+	session->works = true;
+
+	const bool may_have_leases = session->holder || m->held_count > 0 || tasks_wait_for_holders(tasks);
+	if (may_have_leases && compare_leases(c, m) == ERR_AGAIN)
+		return ERR_AGAIN;
+
+	if (tasks_takeover_count(tasks).awaited > 0 && tasks_worker_is_back(tasks, session_lease_key(session)))
+		session->enrolled = true;
+	return ERR_OK;
+}
+
+/* ---- the turn ---- */
+
+static void log_takeover(struct shard *s)
+{
+	struct claiming *all = &s->work->claiming;
+	const struct takeover_count count = tasks_takeover_count(s->tasks);
+	if ((count.awaited > 0) == all->is_waiting)
+		return;
+
+	all->is_waiting = count.awaited > 0;
+	if (all->is_waiting) {
+		all->since_ms = s->clock.now_ms;
+		shard_note(s, SHARD_INFO, "deliver", "withheld", "workers=%u: tasks that these may hold wait for them, for at most claim_wait",
+			   count.awaited);
+		return;
+	}
+	shard_note(s, count.missed > 0 ? SHARD_WARN : SHARD_INFO, "deliver", "claimed", "leases=%llu missing_workers=%u ms=%llu%s",
+		   (unsigned long long)count.claimed, count.missed, (unsigned long long)(s->clock.now_ms - all->since_ms),
+		   count.missed > 0 ? ": the tasks that the missing workers held may run again" : "");
+}
+
+void claim_run(struct shard *s)
+{
+	tasks_propose_roster(s->tasks, s->log);
+	log_takeover(s);
+}
+
+void claim_close(struct shard *s)
+{
+	struct claiming *all = &s->work->claiming;
+	timer_clear(s, &all->review);
+	buf_free(&all->enrolling);
+	buf_free(&all->in_review);
+}

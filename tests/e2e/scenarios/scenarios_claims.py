@@ -1,0 +1,159 @@
+"""A worker keeps its young tasks over a crash of the broker: the rules of the claim on the wire, and what the operator sees.
+
+Usage: run.py scenarios_claims BUILD_DIR [TEST...]"""
+
+import pathlib
+import signal
+import time
+
+from broker import contains, equal, main, wait_until
+from rules import Client, World, code, spec, specs
+from wire import SIGNALS
+
+PATIENT = {"claim_wait": "30s"}
+SERVE = 2  # the bit of that verb
+
+
+def come_back(w: World, old: Client, held: list[dict], service: str = "t", **hello: object) -> Client:
+    client = w.client(session=old.session, resume=True, **hello)
+    client.entries({"service": service, "credit": 0}, held=held, complete=True)
+    return client
+
+
+def store_format(w: World) -> str:
+    return next(line for line in (w.data / "identity").read_text().splitlines() if line.startswith("format"))
+
+
+def add_principals(w: World, **vnets: str) -> dict[str, str]:
+    """Returns their tokens, and that of the administrator ops."""
+    tokens: dict[str, str] = {}
+    for name, vnet in {"ops": "*", **vnets}.items():
+        made = spec("AccessInfo", vnets=[vnet], with_token=True, admin=name == "ops")
+        tokens[name] = specs(w.client(token=tokens.get("ops", "")).do("PrincipalAdd", name, spec=made), "AccessInfo")[0]["secret"]
+    return tokens
+
+
+def a_young_task_stays_with_its_worker_also_after_a_checkpoint(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=1)
+    w.client().put(count=2, max_attempts=1)
+    ref = worker.ref()
+    w.broker.run("queue", "create", "elsewhere")
+    w.broker.run("checkpoint")
+    w.restart()
+
+    other = w.client().work()
+    other.no_task()
+    contains(w.broker.run("task", "why", ref["task"]), "waits for workers that may be running tasks of this queue")
+    contains(w.broker.run("task", "move", ref["task"], "--target", "elsewhere", status=5).stderr, "may be running")
+
+    worker = come_back(w, worker, [ref])
+    equal(other.ref()["task"], ref["task"] + 1, "the task that the other worker gets")
+    equal(worker.settle("Complete", ref), ("OK", "Done"), "the result")
+    w.broker.wait_for("leases=1 missing_workers=0")
+
+
+def a_claimed_task_keeps_its_attempt_timeout(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=1)
+    w.client().put(execution_ms=200, max_attempts=1)
+    ref = worker.ref()
+    w.restart()
+
+    worker = come_back(w, worker, [ref])
+    worker.report("Start", ref)
+    equal(w.client().outcome(ref["task"])[:2], ("Dead", "TIMEOUT"), "its end")
+
+
+def a_missing_worker_holds_back_only_the_old_tasks_of_its_queue(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"claim_wait": "2s"})
+    producer, missing = w.client(), w.client().work(credit=1)
+    old, unrelated = producer.put(), producer.put("u")
+    ref = missing.ref()
+    began = time.monotonic()
+    w.restart()
+
+    worker, young = w.client(), w.client().put()
+    equal((worker.work().ref()["task"], w.client().work("u").ref()["task"]), (young, unrelated), "the tasks that do not wait")
+    equal(worker.ref()["task"], old, "the withheld task")
+    equal(time.monotonic() - began >= 2, True, "it has waited for claim_wait")
+    w.broker.wait_for("missing_workers=1")
+    equal(come_back(w, missing, [ref]).signal(), SIGNALS["LeaseLost"], "what the late worker gets")
+
+
+def nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    w.client().put()
+    for leave in "goodbye", "withdraw", "stop":
+        worker = w.client().work(credit=1)
+        equal(worker.settle("Release", worker.ref())[0], "OK", "the release")
+        if leave == "goodbye":
+            worker.send("GOODBYE")
+            worker.ends()
+        elif leave == "withdraw":
+            worker.entries()
+            time.sleep(1.5)  # the broker looks after a second
+        w.client().put("synced")
+        w.restart(signal.SIGTERM if leave == "stop" else signal.SIGKILL)
+        equal("waits for workers" in w.broker.run("task", "why", 1), False, f"a wait after the worker's {leave}")
+
+
+def nobody_claims_a_task_that_it_may_not_serve(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    tokens = add_principals(w, ann="lab", bob="far")
+    ann, bob, ops = ({"token": tokens[name], "vnet": vnet} for name, vnet in (("ann", "lab"), ("bob", "far"), ("ops", "lab")))
+    w.client(**bob).put()
+    neighbour = w.client(**bob).work(credit=1)
+    neighbour.ref()
+
+    w.client(**ops).put("secret", queue="t")
+    worker = w.client(**ann).work(credit=1)
+    ref = worker.ref()
+    w.restart()
+
+    equal(come_back(w, neighbour, [ref], **bob).signal(), SIGNALS["LeaseLost"], "the claim of another namespace")
+    (stranger := w.client(**ann)).entries({"credit": 0}, held=[ref])
+    equal(stranger.signal(), SIGNALS["LeaseLost"], "the claim of a session that has not served it")
+    w.client(**ops).do("RuleAdd", "ann", spec=spec("AccessInfo", target="secret", vnet="lab", verbs=SERVE, deny=True))
+    equal(come_back(w, worker, [ref], **ann).signal(), SIGNALS["LeaseLost"], "the claim after a rule has denied the type")
+
+
+def a_child_is_accepted_before_its_parent_is_listed(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=1)
+    parent = w.client().put()
+    worker.ref()
+    w.restart()
+
+    equal(code(w.client().offer("child", parent=parent)), "WRONG_STATE", "the child of another session")
+    child = w.client(session=worker.session, resume=True).put("child", parent=parent)
+    equal(w.client().show(child)["parent"], parent, "its parent")
+
+
+def an_at_most_once_task_that_never_arrived_is_delivered(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=1)
+    task = w.client().put(redelivery=1)
+    worker.ref()  # as if the crash had swallowed it
+    w.restart()
+
+    equal(come_back(w, worker, []).work().ref()["task"], task, "the task that comes")
+
+
+def without_a_wait_the_format_stays(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"claim_wait": "0"})
+    task = w.client().put()
+    w.client().work().ref()
+    w.restart()
+    equal((w.client().work().ref()["task"], store_format(w) != "format 6"), (task, True), "the task comes again, in the old format")
+
+    w.settings |= PATIENT
+    w.restart()
+    w.client().work()
+    wait_until(lambda: store_format(w) == "format 6", "the first worker raises the format")
+
+
+main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
+      a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
+      nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
+      an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays])

@@ -1,0 +1,504 @@
+/* tests/unit/broker/test_tasks_claims.c: after a crash, workers claim the leases that the log does not have. */
+#include "tests/unit/tasks_world.h"
+
+#include "broker/tasks/check/hot_check.h"
+#include "broker/tasks/claims/claims.h"
+
+enum { WAIT_MS = 600, LIMBO_MS = 3000, SESSIONS = 4 };
+
+struct fixture {
+	struct world *w;
+	struct holder *holders[SESSIONS]; /* by key */
+	uint64_t seq;
+};
+
+static int set_up(void **state)
+{
+	struct fixture *f = calloc(1, sizeof *f);
+	struct tasks_config config = world_config(NULL);
+	config.claim_wait_ms = WAIT_MS;
+	config.limbo_ms = LIMBO_MS;
+	f->w = world_new_with(&config);
+	f->seq = 1;
+	*state = f;
+	return 0;
+}
+
+static void check(struct fixture *f)
+{
+	char text[256];
+	uint64_t cursor = 0;
+	if (!tasks_check_objects(f->w->t, &cursor, UINT32_MAX, text) || tasks_verify(f->w->t, 0, text) != ERR_OK)
+		fail_msg("%s", text);
+}
+
+static void commit(struct fixture *f)
+{
+	tasks_propose_roster(f->w->t, LOG(f->w));
+	world_flush(f->w);
+	check(f);
+}
+
+static void lose(struct fixture *f, uint64_t key)
+{
+	if (f->holders[key])
+		tasks_holder_lost(f->w->t, LOG(f->w), f->holders[key], f->w->now_ms);
+	f->holders[key] = NULL;
+}
+
+static int tear_down(void **state)
+{
+	struct fixture *f = *state;
+	check(f);
+	for (uint64_t key = 1; key < SESSIONS; key++)
+		lose(f, key);
+	world_free(f->w);
+	free(f);
+	return 0;
+}
+
+/* What the machine proposes for its lost holders never reaches the log. */
+static void crash(struct fixture *f)
+{
+	check(f);
+	for (uint64_t key = 1; key < SESSIONS; key++)
+		lose(f, key);
+	world_restart(f->w);
+	f->w->signal_count = 0;
+}
+
+static void pass(struct fixture *f, uint64_t ms)
+{
+	for (const uint64_t end = f->w->now_ms + ms; f->w->now_ms < end; commit(f))
+		world_tick(f->w, MIN_OF(f->w->now_ms + 50, end));
+}
+
+static struct holder *session(struct fixture *f, uint64_t key)
+{
+	if (!f->holders[key]) {
+		f->holders[key] = tasks_holder_new(f->w->t, f);
+		tasks_holder_known(f->holders[key], key, key + 1000, span_str("worker"));
+		tasks_holder_keeps(f->holders[key]);
+	}
+	return f->holders[key];
+}
+
+static void enrol(struct fixture *f, uint64_t key, const char *queue)
+{
+	tasks_enrol(f->w->t, key, world_queue(f->w, queue));
+	commit(f);
+	assert_true(tasks_is_enrolled(f->w->t, key, world_queue(f->w, queue)));
+}
+
+static uint64_t submit_to(struct fixture *f, const char *queue, struct task_head head)
+{
+	const struct order order = { .queue = queue, .seq = f->seq, .resolved_below = f->seq, .count = 1, .head = head };
+	f->seq++;
+	return world_submit(f->w, &order);
+}
+
+static uint64_t submit(struct fixture *f) { return submit_to(f, "q", (struct task_head){ 0 }); }
+
+static struct task_ref deliver(struct fixture *f, uint64_t key)
+{
+	uint64_t task = 0;
+	enrol(f, key, "q");
+	assert_int_equal(world_lease(f->w, "q", session(f, key), 1, &task), 1);
+	return world_item(f->w, task, REPORT_START).ref;
+}
+
+static struct task_ref deliver_at_most_once(struct fixture *f, uint64_t key)
+{
+	const struct task_ref ref = deliver(f, key);
+	tasks_commit_leases(f->w->t, LOG(f->w), ref.task, 1);
+	commit(f);
+	assert_true(tasks_commit_leave(f->w->t, ref.task, ref.attempt, session(f, key)));
+	return ref;
+}
+
+/* The session lists one lease or none, as broker/work/claim.c has it. Returns whether it has that lease now. */
+static bool come_back_with(struct fixture *f, uint64_t key, const struct task_ref *ref, bool complete)
+{
+	struct holder *holder = session(f, key);
+	if (ref && tasks_may_claim(holder, ref))
+		tasks_claim(holder, ref, (struct claim_terms){ 0 }, f->w->now_ms);
+	tasks_holder_adopt(f->w->t, holder, ref, ref != NULL, complete, f->w->now_ms);
+	tasks_holder_keep(f->w->t, LOG(f->w), holder, ref, ref != NULL, f->w->now_ms);
+	(void)tasks_worker_is_back(f->w->t, key);
+	check(f);
+	return tasks_holder_leases(holder) == 1;
+}
+
+static bool come_back(struct fixture *f, uint64_t key, const struct task_ref *ref) { return come_back_with(f, key, ref, true); }
+
+static enum err report(struct fixture *f, uint64_t key, struct task_ref ref, uint8_t verb)
+{
+	const enum err e = world_say(f->w, session(f, key), (struct report_item){ .ref = ref, .verb = verb }, NULL);
+	commit(f);
+	return e;
+}
+
+static uint64_t next_in(struct fixture *f, const char *queue)
+{
+	struct ready_run run;
+	return tasks_peek(f->w->t, world_queue(f->w, queue), NULL, 0, UINT32_MAX, NULL, &run) ? run.first_task : 0;
+}
+
+static uint64_t next(struct fixture *f) { return next_in(f, "q"); }
+
+static void a_young_lease_survives_two_crashes(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const uint64_t waiting = submit(f);
+	const struct task_ref ref = deliver(f, 1);
+
+	for (int i = 0; i < 2; i++) {
+		crash(f);
+		assert_int_equal(next(f), 0);
+		assert_true(come_back(f, 1, &ref));
+		assert_int_equal(next(f), waiting);
+	}
+	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+	assert_int_equal(world_info(f->w, "q").done_total, 1);
+}
+
+static void only_old_tasks_of_the_missing_workers_queues_wait(void **state)
+{
+	struct fixture *f = *state;
+	const uint64_t old = submit(f), other = submit_to(f, "other", (struct task_head){ 0 });
+	(void)deliver(f, 1);
+	enrol(f, 2, "other");
+	crash(f);
+
+	(void)come_back(f, 2, NULL);
+	assert_int_equal(next_in(f, "other"), other);
+	const uint64_t young = submit(f);
+	assert_int_equal(next(f), young);
+
+	pass(f, WAIT_MS - 1);
+	assert_int_equal(next(f), young);
+	pass(f, 1);
+	assert_int_equal(next(f), old);
+	assert_int_equal(tasks_takeover_count(f->w->t).missed, 1);
+}
+
+static void a_late_worker_claims_nothing_from_a_later_leader(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const struct task_ref late = deliver(f, 1);
+	crash(f);
+	pass(f, WAIT_MS);
+	const struct task_ref current = deliver(f, 2);
+	enrol(f, 1, "q");
+
+	crash(f);
+	assert_false(come_back(f, 1, &late));
+	assert_true(come_back(f, 2, &current));
+}
+
+static void a_lease_that_was_taken_away_stays_lost(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const struct task_ref lost = deliver(f, 1);
+	lose(f, 1);
+	tasks_unenrol(f->w->t, 1);
+	assert_int_equal(next(f), 0); /* until the record is applied */
+	commit(f);
+	const struct task_ref current = deliver(f, 2);
+	enrol(f, 1, "q");
+
+	crash(f);
+	assert_false(come_back(f, 1, &lost));
+	assert_true(come_back(f, 2, &current));
+}
+
+static void the_newest_token_wins_in_either_order(void **state)
+{
+	struct fixture *f = *state;
+	for (int newest_first = 0; newest_first < 2; newest_first++) {
+		submit(f);
+		const struct task_ref older = deliver(f, 1);
+		assert_int_equal(report(f, 1, older, REPORT_RELEASE), ERR_OK);
+		const struct task_ref newer = deliver(f, 2);
+
+		crash(f);
+		if (!newest_first)
+			assert_true(come_back(f, 1, &older));
+		assert_true(come_back(f, 2, &newer));
+		assert_false(come_back(f, 1, &older));
+		assert_int_equal(f->w->signals[0].signal, SIGNAL_LEASE_LOST);
+		assert_int_equal(report(f, 1, older, REPORT_COMPLETE), ERR_STALE_LEASE);
+		assert_int_equal(report(f, 2, newer, REPORT_COMPLETE), ERR_OK);
+	}
+}
+
+static void a_session_claims_only_in_the_queues_that_it_has_served(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	submit_to(f, "other", (struct task_head){ 0 });
+	const struct task_ref ref = deliver(f, 1);
+	enrol(f, 2, "other");
+	crash(f);
+
+	assert_false(come_back(f, 2, &ref));
+	assert_false(come_back(f, 3, &ref));
+	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ ref.task, 1, f->w->config.epoch }));
+	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ ref.task, UINT32_MAX, ref.epoch }));
+	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ submit(f), 1, ref.epoch }));
+	assert_true(come_back(f, 1, &ref));
+}
+
+static void expiry_waits_for_the_workers(void **state)
+{
+	struct fixture *f = *state;
+	submit_to(f, "q", (struct task_head){ .expires_ms = 100 });
+	const uint64_t unstarted = submit_to(f, "q", (struct task_head){ .expires_ms = 100 });
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+	pass(f, 300);
+	assert_int_equal(world_info(f->w, "q").expired_total, 0);
+
+	assert_true(come_back(f, 1, &ref));
+	assert_true(tasks_is_overdue(f->w->t, unstarted, f->w->now_ms));
+
+	/* The old leader has answered this Start, but the worker resends the frame that it was in. */
+	const struct report_item start = { .ref = ref, .verb = REPORT_START, .flags = REPORT_FLAG_AWAIT };
+	assert_int_equal(world_say(f->w, session(f, 1), start, NULL), ERR_OK);
+	pass(f, 2000);
+	assert_int_equal(world_state(f->w, unstarted), TASK_EXPIRED);
+	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+}
+
+static void a_limited_queue_waits_as_a_whole_and_counts_the_claims(void **state)
+{
+	struct fixture *f = *state;
+	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
+	uint32_t records;
+	char text[256];
+	settings.concurrency = 1;
+	assert_int_equal(tasks_propose_queue(f->w->t, LOG(f->w), span_str("q"), &settings, true, &records, text), ERR_OK);
+	commit(f);
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+
+	crash(f);
+	const uint64_t young = submit(f);
+	assert_int_equal(next(f), 0);
+	assert_true(come_back(f, 1, &ref));
+	assert_int_equal(next(f), 0);
+	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+	assert_int_equal(next(f), young);
+}
+
+static void a_claim_keeps_its_turn_before_a_redriven_task(void **state)
+{
+	struct fixture *f = *state;
+	const struct task_head ordered = { .order_key = span_str("k") };
+	uint32_t records;
+	char text[256];
+	const uint64_t first = submit_to(f, "q", ordered);
+	submit_to(f, "q", ordered);
+	assert_int_equal(report(f, 1, deliver(f, 1), REPORT_REJECT), ERR_OK);
+	const struct task_ref second = deliver(f, 1);
+	assert_int_equal(tasks_propose_retry(f->w->t, LOG(f->w), first, &records, text), ERR_OK);
+	commit(f);
+
+	crash(f);
+	assert_true(come_back(f, 1, &second));
+	assert_int_equal(next(f), 0);
+	assert_int_equal(report(f, 1, second, REPORT_COMPLETE), ERR_OK);
+	assert_int_equal(next(f), first);
+}
+
+static void a_cancellation_reaches_the_worker_or_ends_the_task(void **state)
+{
+	struct fixture *f = *state;
+	uint32_t records;
+	char text[256];
+	submit(f);
+	const uint64_t waiting = submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	for (uint64_t task = ref.task; task <= waiting; task++)
+		assert_int_equal(tasks_propose_cancel(f->w->t, LOG(f->w), task, span_str("no"), f->w->now_ms, &records, text), ERR_OK);
+	pass(f, 100);
+	assert_int_equal(world_info(f->w, "q").cancelled_total, 0);
+
+	assert_true(come_back(f, 1, &ref));
+	assert_int_equal(f->w->signals[0].signal, SIGNAL_CANCEL);
+	pass(f, 100);
+	assert_int_equal(world_state(f->w, waiting), TASK_CANCELLED);
+	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+}
+
+static void a_running_latest_wins_task_is_not_replaced(void **state)
+{
+	struct fixture *f = *state;
+	const struct task_head latest = { .dedup = DEDUP_LATEST, .dedup_key = span_str("k") };
+	submit_to(f, "q", latest);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	const uint64_t newer = submit_to(f, "q", latest);
+	pass(f, 100);
+	assert_true(come_back(f, 1, &ref));
+	assert_int_equal(f->w->signal_count, 0);
+	assert_int_equal(next(f), 0);
+	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+	assert_int_equal(next(f), newer);
+}
+
+static void a_purge_waits_and_spares_the_claimed_task(void **state)
+{
+	struct fixture *f = *state;
+	struct purge_work work;
+	uint32_t records;
+	char text[256];
+	submit(f);
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	assert_int_equal(tasks_purge_begin(f->w->t, span_str("q"), false, &work, text), ERR_OK);
+	assert_int_equal(tasks_propose_purge(f->w->t, LOG(f->w), &work, &records, text), ERR_RESOURCE_EXHAUSTED);
+	assert_true(come_back(f, 1, &ref));
+	assert_int_equal(world_purge(f->w, "q", false), 1);
+}
+
+static void a_child_may_come_before_its_parent_is_listed(void **state)
+{
+	struct fixture *f = *state;
+	uint64_t root;
+	char text[256];
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	assert_int_equal(tasks_parent(f->w->t, ref.task, session(f, 1), &root, text), ERR_OK);
+	assert_int_not_equal(tasks_parent(f->w->t, ref.task, session(f, 2), &root, text), ERR_OK);
+}
+
+static void an_unlisted_at_most_once_task_returns_only_after_a_complete_list(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	submit(f);
+	const struct task_ref never_arrived = deliver_at_most_once(f, 1), forgotten = deliver_at_most_once(f, 2);
+	crash(f);
+
+	(void)come_back_with(f, 1, NULL, true);
+	assert_false(tasks_losses_are_pending(session(f, 1)));
+	(void)come_back_with(f, 2, NULL, false);
+	assert_true(tasks_losses_are_pending(session(f, 2)));
+	assert_true(tasks_end_is_pending(f->w->t, &forgotten));
+
+	commit(f);
+	assert_false(tasks_losses_are_pending(session(f, 2)));
+	assert_int_equal(world_state(f->w, forgotten.task), TASK_LOST);
+	assert_int_equal(next(f), never_arrived.task);
+}
+
+static void a_report_waits_while_its_at_most_once_lease_is_ending(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const struct report_item item = { .ref = deliver_at_most_once(f, 1), .verb = REPORT_COMPLETE };
+	const struct msg_report m = { .items = &item, .count = 1 };
+	crash(f);
+
+	assert_true(tasks_admit_report(session(f, 1), &m, f->w->now_ms)); /* it comes before the list */
+	assert_int_equal(world_say(f->w, session(f, 1), item, NULL), ERR_OK);
+	assert_false(tasks_admit_report(session(f, 1), &m, f->w->now_ms));
+	commit(f);
+	assert_true(tasks_admit_report(session(f, 1), &m, f->w->now_ms));
+}
+
+static void no_leader_waits_after_a_planned_stop_or_for_a_worker_that_has_left(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const uint64_t waiting = submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	tasks_hand_over(f->w->t, LOG(f->w), f->w->now_ms);
+	commit(f);
+	crash(f);
+	assert_int_equal(next(f), waiting);
+	assert_true(come_back(f, 1, &ref));
+
+	const struct task_ref young = deliver(f, 2);
+	assert_false(tasks_holder_is_logged(session(f, 2)));
+	assert_int_equal(report(f, 2, young, REPORT_RELEASE), ERR_OK);
+	assert_true(tasks_holder_is_logged(session(f, 2)));
+	tasks_unenrol(f->w->t, 2);
+	commit(f);
+	crash(f);
+	assert_int_equal(next(f), waiting);
+}
+
+static void a_planned_stop_keeps_the_workers_that_are_still_awaited(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+	tasks_hand_over(f->w->t, LOG(f->w), f->w->now_ms);
+	commit(f);
+	crash(f);
+	assert_true(come_back(f, 1, &ref));
+}
+
+static void the_checkpoint_has_the_roster_and_refuses_a_cut_one(void **state)
+{
+	struct fixture *f = *state;
+	struct buf stored = { 0 }, again = { 0 };
+	char text[256];
+	submit(f);
+	submit_to(f, "other", (struct task_head){ 0 });
+	enrol(f, 2, "other");
+	enrol(f, 2, "q");
+	enrol(f, 1, "q");
+	roster_checkpoint(f->w->t, &stored);
+
+	struct tasks *restored = tasks_new(&f->w->config);
+	assert_int_equal(roster_restore(restored, buf_span(&stored), text), ERR_OK);
+	roster_checkpoint(restored, &again);
+	assert_int_equal(stored.len, 8 + 3 * 16);
+	assert_true(span_eq(buf_span(&stored), buf_span(&again)));
+	assert_int_equal(roster_restore(restored, span_of(stored.data, stored.len - 1), text), ERR_DAMAGED);
+
+	tasks_free(restored);
+	buf_free(&stored);
+	buf_free(&again);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		CASE(a_young_lease_survives_two_crashes),
+		CASE(only_old_tasks_of_the_missing_workers_queues_wait),
+		CASE(a_late_worker_claims_nothing_from_a_later_leader),
+		CASE(a_lease_that_was_taken_away_stays_lost),
+		CASE(the_newest_token_wins_in_either_order),
+		CASE(a_session_claims_only_in_the_queues_that_it_has_served),
+		CASE(expiry_waits_for_the_workers),
+		CASE(a_limited_queue_waits_as_a_whole_and_counts_the_claims),
+		CASE(a_claim_keeps_its_turn_before_a_redriven_task),
+		CASE(a_cancellation_reaches_the_worker_or_ends_the_task),
+		CASE(a_running_latest_wins_task_is_not_replaced),
+		CASE(a_purge_waits_and_spares_the_claimed_task),
+		CASE(a_child_may_come_before_its_parent_is_listed),
+		CASE(an_unlisted_at_most_once_task_returns_only_after_a_complete_list),
+		CASE(a_report_waits_while_its_at_most_once_lease_is_ending),
+		CASE(no_leader_waits_after_a_planned_stop_or_for_a_worker_that_has_left),
+		CASE(a_planned_stop_keeps_the_workers_that_are_still_awaited),
+		CASE(the_checkpoint_has_the_roster_and_refuses_a_cut_one),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
