@@ -22,12 +22,13 @@ struct seen {
 	bool may_be_done;  /* a settling report was sent; its answer may have been lost */
 	enum task_state final;
 	uint64_t floor;           /* the highest id that was confirmed when it was submitted */
+	uint32_t epoch;           /* the ledger's, when it was submitted */
 	uint64_t original;        /* of those with this id, the one whose confirm did not say duplicate */
 	struct task_ref last;     /* newest token seen */
 	struct task_ref settled;  /* the token whose settling report was accepted */
 };
 
-struct order { uint32_t worker, epoch; uint8_t priority, lane, principal; uint64_t last; };
+struct order { uint32_t worker, epoch; uint8_t priority, lane, principal; uint64_t last; bool released; };
 
 struct ledger {
 	uint64_t seed;
@@ -37,6 +38,8 @@ struct ledger {
 	struct order *orders;
 	uint32_t order_count, order_cap;
 	struct { uint64_t serial, highest; } current[LEDGER_ORDERS + 1]; /* of an ordering key, handed out last */
+	bool withholds;
+	uint32_t epoch;          /* the highest of any delivery */
 	bool opened;             /* the closed lane is served */
 	uint32_t fair_bound;     /* 0 = not checked */
 	/* of each priority: plain tasks confirmed and not handed out; and what one got in a row while the other's waited */
@@ -71,6 +74,11 @@ void ledger_fair(struct ledger *l, uint32_t bound)
 	l->fair_bound = bound;
 }
 
+void ledger_withholds(struct ledger *l)
+{
+	l->withholds = true;
+}
+
 void ledger_free(struct ledger *l)
 {
 	free(l->tasks);
@@ -102,7 +110,7 @@ uint64_t ledger_submit(struct ledger *l, const struct ledger_task *task, uint8_t
 		ENSURE(l->tasks);
 	}
 	uint64_t serial = l->count++;
-	l->tasks[serial] = (struct seen){ .floor = l->highest,
+	l->tasks[serial] = (struct seen){ .floor = l->highest, .epoch = l->epoch,
 		 .size = task->size, .key = task->key, .priority = task->priority,
 					  .delayed = task->delayed, .order = task->order, .lane = task->lane,
 					  .after = task->after, .group = task->group, .callback_of = task->callback_of,
@@ -203,9 +211,11 @@ static void check_order(struct ledger *l, uint32_t worker, struct task_ref ref, 
 			ENSURE(l->orders);
 		}
 		o = &l->orders[l->order_count++];
-		*o = (struct order){ worker, ref.epoch, s->priority, s->lane, s->principal, 0 };
+		*o = (struct order){ worker, ref.epoch, s->priority, s->lane, s->principal, 0, false };
 	}
-	if (ref.task <= o->last)
+	if (ref.task <= o->last && l->withholds && s->epoch < ref.epoch && !o->released)
+		o->released = true;
+	else if (ref.task <= o->last)
 		violate(l, "C5: worker %u got task %llu after %llu", worker, (unsigned long long)ref.task,
 			(unsigned long long)o->last);
 	o->last = ref.task;
@@ -392,6 +402,7 @@ uint64_t ledger_delivered(struct ledger *l, uint32_t worker, uint32_t lanes, str
 	check_after(l, ref, s);
 	check_share(l, ref, s);
 	s->last = ref;
+	l->epoch = MAX_OF(l->epoch, ref.epoch);
 	l->counts.delivered++;
 	return serial;
 }

@@ -30,6 +30,8 @@ struct ledger *ledger_new(uint64_t seed);
 void ledger_free(struct ledger *l);
 /* The queue is fair, and nothing is lost on its way: C13 is checked, with this bound. */
 void ledger_fair(struct ledger *l, uint32_t bound);
+/* A new leader withholds the older tasks for a while, so once in each epoch C5 lets them come after newer ones. */
+void ledger_withholds(struct ledger *l);
 
 /* key, order: 0 = none. lane: 0 = anybody's; LEDGER_LANE_CLOSED is not served before the end. after: a serial; group, callback_of:
  * numbers of groups; 0 = none. run_anyway: a bad end does not cancel it. */

@@ -12,12 +12,14 @@
 #include "storage/log/scrub.h"
 #include "tenant.h"
 
-enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LIFE = 0, TIMED = 4, BLOBS = 5 /* their places among the workloads */, LONG_MS = 2500 };
+enum { PRODUCERS_MAX = 3, WORKERS_MAX = 5, LONG_MS = 2500 };
+enum { LIFE = 0, TIMED = 4, BLOBS = 5, CLAIMS = 13 }; /* their places among the workloads */
 enum { REMEMBERED_MS = 2000000000 }; /* longer than any jump of the clock: what is sent again over one counts as sent again */
 
 static const struct workload *const workloads[] = {
 	&workload_life, &workload_directory, &workload_events, &workload_refusals, &workload_timed, &workload_blobs, &workload_removals,
 	&workload_backlog, &workload_flow, &workload_steps, &workload_pauses, &workload_rounds, &workload_sagas,
+	&workload_claims,
 };
 
 struct dice {                   /* what the seed meant */
@@ -27,6 +29,7 @@ struct dice {                   /* what the seed meant */
 	uint64_t segment_bytes;
 	uint32_t batch_bytes;
 	bool kill_only, slow_disk, jumpy_clock, split, tenants, fair, closed;
+	bool has_roster;
 	bool retunes, loses_files, fills_disk; /* what its operator does */
 };
 
@@ -96,6 +99,7 @@ static struct shard_config settings(void *ctx, struct io *io)
 		.image_above = r->scene.restarts % 2, /* every second process makes all checkpoints of pictures */
 		.tasks = { .queues_max = 100, .producers_max = 1000, .keys_max = 10000, .recent_max = r->io ? 100000 : 30000,
 			   .producer_idle_ms = REMEMBERED_MS, .key_window_ms = REMEMBERED_MS, .cancel_grace_ms = 500, .auto_create = true,
+			   .claim_wait_ms = r->dice.has_roster ? 1500 : 0,
 			   .defaults = { .length_max = 0, .max_attempts = 4, .lease_ms = 30000, .backoff_min_ms = 5,
 					 .backoff_max_ms = 200, .expires_ms = 0, .retention_ms = 60000,
 					 .fair = r->dice.fair ? FAIR_PRINCIPAL : FAIR_OFF } },
@@ -400,6 +404,10 @@ static void roll(struct run *r, uint64_t seed)
 	r->scene.priorities = chance(r, 30) ? 3 : 1;
 	d->closed = d->tenants && seed % 3 == 1; /* as fair below; with it all would be one principal */
 	d->fair = seed % 3 == 0; /* by the seed alone: what the others of it mean stays what it was */
+	d->has_roster = seed % 10 != 0;
+	r->scene.workers_keep = seed % 4 >= 2;
+	if (d->has_roster && r->scene.workers_keep)
+		ledger_withholds(r->scene.ledger);
 	d->retunes = seed % 5 < 2;
 	d->loses_files = seed % 7 < 2;
 	d->fills_disk = seed % 11 < 2 && seed % 6 != 0;
@@ -416,6 +424,7 @@ static void roll(struct run *r, uint64_t seed)
 			    : workloads[i] == &workload_steps ? seed % 5 == 2
 			    : workloads[i] == &workload_rounds ? seed % 5 == 1
 			    : workloads[i] == &workload_sagas ? seed % 10 == 4
+			    : workloads[i] == &workload_claims ? seed % 2 == 1
 			    : workloads[i] == &workload_pauses ? seed % 9 == 5 && !d->closed
 							       : chance(r, 50);
 	int len = snprintf(r->result->options, sizeof r->result->options,
@@ -580,7 +589,7 @@ static void kill_once_more(struct run *r)
 static void settle_down(struct run *r)
 {
 	heal(r);
-	if (r->states[LIFE] || r->scene.takeover_scale)
+	if (r->states[LIFE] || r->states[CLAIMS] || r->scene.takeover_scale)
 		kill_once_more(r);
 	uint64_t backlog = r->states[TIMED] ? r->scene.jumped_ms / 20000 : 0; /* of schedules that make up for the hours of a jump */
 	for (uint64_t step = 0; step < 600 + backlog && !clients_idle(r) && !r->result->violation[0]; step++)

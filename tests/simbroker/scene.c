@@ -2,6 +2,7 @@
 #include "scene.h"
 
 #include "broker/session/session.h"
+#include "broker/tasks/check/hot_check.h"
 
 #include <stdarg.h>
 
@@ -32,11 +33,22 @@ static uint64_t charge(struct scene *sc, int node, uint64_t looks, bool served)
 	return ns - sc->owed_ns[node];
 }
 
+/* A few objects in each turn, round and round: all of them would take most of the simulator's time. */
+static void check_objects(struct scene *sc, int node, struct shard *shard)
+{
+	enum { OBJECTS_PER_TURN = 48 };
+	char text[256];
+	if (!tasks_check_objects(shard_tasks(shard), &sc->checked[node], OBJECTS_PER_TURN, text))
+		scene_violate(sc, "H1: %s", text);
+}
+
 uint64_t scene_turned(struct scene *sc, int node, struct shard *shard, bool served)
 {
 	struct log_stats stats = { .segments_reused = 0 };
-	if (shard)
+	if (shard) {
 		log_get_stats(shard_log(shard), &stats);
+		check_objects(sc, node, shard);
+	}
 	sc->marks[MARK_FILE_REUSED] += stats.segments_reused > sc->reused[node];
 	sc->reused[node] = stats.segments_reused;
 	return charge(sc, node, shard ? shard->counters.looks_total : 0, served);

@@ -27,6 +27,8 @@
 	M(ONCE_LOST, "tasks handed out once that were lost")                                 \
 	M(ONCE_KEPT, "tasks handed out once that their worker kept over a restart")          \
 	M(LONG_KEPT, "long tasks that their worker went on with over a restart")               \
+	M(CLAIMED, "young tasks that their worker kept over a restart")                      \
+	M(EXPIRING_CLAIMED, "young tasks with an expiry that their worker kept")             \
 	M(TIMEOUT_EXPIRES, "tasks that nobody started in time")                              \
 	M(TIMEOUT_CLOSE, "tasks that were not final in time")                                \
 	M(TIMEOUT_EXECUTION, "attempts that overran")                                        \
@@ -144,6 +146,7 @@ struct scene {
 	uint32_t priorities;        /* how many different ones are used */
 	uint8_t owners[65536];      /* of tasks with such numbers: the first letter of the colour of who got it confirmed */
 	char crossed[160];          /* what went from one vnet into another, the first time; "" = nothing */
+	bool workers_keep;          /* those of the ledger list their leases after a restart, too */
 	bool checks_state;          /* the inspector is at work */
 	bool disk_fails;            /* calls of the broker fail now and then, in this seed */
 	uint64_t healed_ns;         /* 0 = not yet */
@@ -152,6 +155,7 @@ struct scene {
 	uint64_t jumped_ms;         /* jumps of the wall clock, either way, that starts may have taken for time that passed; nobody else does */
 	uint64_t marks[MARK_COUNT];
 	uint64_t reused[8], looks[8]; /* by node, as last seen */
+	uint64_t checked[8];        /* by node: the cursor of tasks_check_objects */
 	uint64_t owed_ns[8];        /* by node: time for its work that has not passed yet */
 	uint64_t takeover_scale;    /* work of a node that does not serve takes so many times longer; 0: it does not */
 	char violation[400];        /* the first one */
@@ -172,7 +176,8 @@ struct workload {
 	const char *(*waits)(void *state); /* for what, in words */
 };
 extern const struct workload workload_life, workload_directory, workload_events, workload_refusals, workload_timed, workload_blobs,
-	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses, workload_rounds, workload_sagas;
+	workload_removals, workload_backlog, workload_flow, workload_steps, workload_pauses, workload_rounds, workload_sagas,
+	workload_claims;
 
 struct shard;
 /* After each turn: marks what the broker does by itself. Returns how long the node must now stand still for the work that it has counted

@@ -2,6 +2,7 @@
  * middle, answer twice, answer long after, and try an old token. What it reported it sends again until it is answered. */
 #include "link.h"
 #include "wire/msg/late_ack.h"
+#include "wire/msg/later.h"
 
 enum { HELD_MAX = 512, OWED_MAX = 2048 };
 
@@ -85,7 +86,8 @@ static void finish(void *ctx)
 		struct report_item stale = { .ref = w->old, .verb = REPORT_COMPLETE };
 		owe(w, stale);
 	}
-	if (sim_rand_below(sc->world, 8) == 0)
+	/* The log lacks a plain Release, so a worker that listed such a token again would get the lease back. */
+	if (sim_rand_below(sc->world, 8) == 0 && !(sc->workers_keep && item.verb == REPORT_RELEASE))
 		w->old = h->ref;
 	drop(w, h);
 	free(h);
@@ -190,7 +192,8 @@ static struct span declare_lanes(struct worker *w)
 static void up(void *owner, bool resumed)
 {
 	struct worker *w = owner;
-	if (!resumed)
+	const bool lists = resumed || w->link.scene->workers_keep;
+	if (!lists)
 		while (w->held_count > 0)
 			drop(w, w->held[0]);
 	struct task_ref refs[HELD_MAX + OWED_MAX];
@@ -200,7 +203,7 @@ static void up(void *owner, bool resumed)
 	for (uint32_t i = 0; i < w->owed_count; i++)
 		refs[count++] = w->owed[i].ref;
 	struct msg m = { .kind = FRAME_SERVE };
-	if (resumed) {
+	if (lists) {
 		m.serve.held = refs;
 		m.serve.held_count = count;
 		m.serve.has_held = true;
@@ -225,6 +228,7 @@ struct worker *worker_new(struct scene *scene, uint32_t number, uint32_t credit)
 	(void)snprintf(w->name, sizeof w->name, "worker-%u", number);
 	w->number = number;
 	w->credit = credit;
+	w->link.features = scene->workers_keep ? FEATURE_KEEPS : 0;
 	w->link.up = up;
 	w->link.down = down;
 	w->link.frame = frame;
