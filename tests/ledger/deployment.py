@@ -9,8 +9,8 @@ from broker import FAST
 from cluster import Cluster
 from proxy import Proxy
 
-SETTINGS = {"cluster_advertise": '"none"', "cluster_election": "2s", "session_grace": "20s", "stop_timeout": "10s", "spin": "0ms",
-            **{name: FAST[name] for name in ("queue_backoff_min", "queue_backoff_max")}}
+SETTINGS = {"cluster_advertise": '"none"', "cluster_election": "2s", "session_grace": "20s", "claim_wait": "20s", "stop_timeout": "10s",
+            "spin": "0ms", **{name: FAST[name] for name in ("queue_backoff_min", "queue_backoff_max")}}
 
 
 class Deployment(Cluster):

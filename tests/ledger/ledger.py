@@ -25,14 +25,13 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory; it must be the first argument")
 # Among the default draws is a rare one: an ordering key and an expiry, for a slow task that blocks a Python worker.
 parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: %(default)s")
-parser.add_argument("--released", nargs=2, type=pathlib.Path, metavar=("CHECKOUT", "BUILD"),
-                    help="run the workers of another version: its sources, and a folder with its hillock and with tests/ledger_peer "
-                         "linked to its C library. They may lose at-most-once tasks, use all attempts, and leave dead letters "
-                         "that never ran. Celery is left out")
+parser.add_argument("--stalls", action="store_true", help="every round pauses and kills the leader, stalls its disk and loses packets")
+parser.add_argument("--released", metavar="VERSION", help="run the workers of that release, with the faults that the upgrade page lists for it")
 arguments = parser.parse_args()
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]
 import peers  # noqa: E402
+import stalls  # noqa: E402
 from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
 from celery_support import celery_message  # noqa: E402
 from deployment import Deployment  # noqa: E402
@@ -42,9 +41,14 @@ from package import hillock  # noqa: E402
 ROUNDS = [("node_crashes", ["follower_crash", "leader_crash"], ["at_most_once"]),
           ("planned_operations", ["worker_stop", "transfer", "follower_stop", "leader_stop", "key_rotation"], ["at_most_once"]),
           ("worker_crash", ["worker_crash"], ["one_attempt", "two_attempts"])]
+if arguments.stalls:
+    ROUNDS = [("stalls", ["leader_crash", *stalls.OPERATIONS], ["at_most_once", "one_attempt", "expiry"])]
+RELEASE = tuple(map(int, (arguments.released or "999").split(".")))
+GUESSES_STARTS = RELEASE < (0, 5)  # such workers may lose at-most-once tasks, use all attempts, and leave dead letters that never ran
 SETTINGS = ("one_attempt", "two_attempts", "expiry", "order", "order_and_expiry", "at_most_once")
 DEFAULT_ATTEMPTS, ORDER_KEYS, OPEN_MAX = 5, 64, 300
 EXPIRY_MS, SLOW_MS = 1000, 1300  # a slow task, and the session of a crashed worker, both outlast the expiry
+YOUNG_MS = 150  # such a task is often running when the leader stalls, and the log never has its lease
 
 
 @dataclasses.dataclass
@@ -68,7 +72,7 @@ class Queue:
         self.place = "task" if setting == "order" else draw.choice(["task", "queue", "broker"][:2 + has_default])
         self.relayed, self.latency_ms, self.burst_size = draw.random() < 0.7, draw.choice([0, 10, 25]), draw.randrange(100, 200)
         self.open_max = OPEN_MAX
-        if self.latency_ms and (self.expires or self.attempts < DEFAULT_ATTEMPTS) and not arguments.released:
+        if self.latency_ms and (self.expires or self.attempts < DEFAULT_ATTEMPTS) and not GUESSES_STARTS:
             self.open_max = self.burst_size = 20  # each start takes a round trip
         self.name = f"q{number}.{library}.{setting}.on_{self.place}.{'relayed' if self.relayed else 'direct'}.ms{self.latency_ms}"
         self.workers: list[peers.Peer] = []
@@ -109,10 +113,12 @@ class Round:
         self.queues = draw_queues(self.draw, peers.WORKERS, favoured, attempts)
         # There are more kinds of workers than settings, so the apps have a draw of their own.
         self.queues += draw_queues(random.Random(f"apps {seed}"), peers.APP_WORKERS, favoured, attempts, first=len(self.queues))
-        if arguments.released:  # up to 0.4.0, Celery reports tasks as failed that have expired or succeeded
+        if RELEASE < (0, 5):  # its Celery reports tasks as failed that have expired or succeeded
             self.queues = [queue for queue in self.queues if queue.library != "celery"]
-        times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"}}.get(self.kind, {})
-        self.nodes = Deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
+        times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"},
+                 "stalls": {"cluster_election": "500ms"}}.get(self.kind, {})
+        deployment = stalls.Stalling if self.kind == "stalls" else Deployment
+        self.nodes = deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
                                 **times)
         self.operating = False
         self.pending: list[asyncio.Task[None]] = []
@@ -146,6 +152,8 @@ class Round:
                 for queue in self.queues:  # a steady flow, so that at-most-once tasks are on their way at any moment
                     if queue.open < queue.open_max and (queue.once and self.operating or turn % 8 == 0):
                         self.submit(queue, [0] if queue.once else [0] * 4)
+                    if queue.open < queue.open_max and self.kind == "stalls" and turn % 24 == 0:
+                        self.submit(queue, [YOUNG_MS])
                 await asyncio.sleep(0.01)
             await asyncio.gather(operator, *self.pending)
             tasks = [(queue, task) for queue in self.queues for task in queue.tasks]
@@ -203,6 +211,8 @@ class Round:
         if whom == "worker":
             action = self.stop_worker if what == "stop" else self.crash_worker
             at_the_same_time(*(functools.partial(action, queue) for queue in self.queues))
+        elif operation in stalls.OPERATIONS:
+            stalls.OPERATIONS[operation](nodes, self.draw)
         elif whom == "key":
             nodes.rotate_key()
         elif whom == "transfer":
@@ -230,20 +240,24 @@ class Round:
     def operations_during(self, task: Task) -> list[str]:
         return [operation for operation, (began, ended) in self.spans.items() if task.settled > began and task.submitted < ended]
 
+    def may_lose(self, queue: Queue, task: Task) -> bool:
+        """May this at-most-once task end as lost without a crash of its worker? Up to 0.5.0, an idle C worker lists no leases."""
+        has_failover = self.kind == "stalls" or "leader_crash" in self.operations_during(task)
+        return GUESSES_STARTS or (RELEASE < (0, 6) and queue.library in peers.C_WORKERS and has_failover)
+
     def faults(self, queue: Queue) -> Iterator[tuple[str, Task]]:
         runs, by_key = peers.runs_of(queue.workers + queue.former), collections.defaultdict(list)
         for task in queue.tasks:
-            own, crashes = runs[task.payload], {name for name in self.operations_during(task) if name.endswith("_crash")}
-            may_die = arguments.released or crashes - {"follower_crash"}
-            allowed = {"done": True, "expired": queue.expires, "lost": queue.once and (arguments.released or crashes),
-                       "dead": may_die and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)}
+            own = runs[task.payload]
+            may_use_attempts = GUESSES_STARTS or "worker_crash" in self.operations_during(task)
+            allowed = {"done": True, "expired": queue.expires,
+                       "lost": queue.once and (may_use_attempts or (not own and self.may_lose(queue, task))),
+                       "dead": may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)}
             if not allowed.get(task.state):
                 yield f"{task.state} after {len(own)} runs", task
             if task.state == "done" and not any(run.ended for run in own):
                 yield "done, but no run has ended", task
-            if "leader_crash" in crashes and not queue.once:  # the new leader does not know of the latest starts
-                continue
-            if len(own) > (queue.attempts if (arguments.released or crashes) and not queue.once else 1):
+            if len(own) > (queue.attempts if may_use_attempts and not queue.once else 1):
                 yield f"ran {len(own)} times", task
             if task.state == "expired" and own:
                 yield "ran, but is reported as expired", task
@@ -255,9 +269,9 @@ class Round:
                     yield "began before the previous run of its ordering key was over", task
 
     def cluster_events(self) -> list[str]:
-        """They show an election that no operation has asked for, which has the effects of a leader's crash."""
+        """They show the elections, and how long each new leader has waited for the workers."""
         return sorted(f"{line} (node {name})" for name in self.nodes.names for line in self.nodes.said(name).splitlines()
-                      if " cluster " in line)
+                      if " cluster " in line or " claimed " in line)
 
     def check(self) -> list[str]:
         found = collections.defaultdict(list)
@@ -283,9 +297,13 @@ def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> ob
     return test
 
 
+if arguments.stalls:
+    stalls.isolate()
+
 with tempfile.TemporaryDirectory(prefix="hillock_ledger_") as folder:
-    sources, programs = map(pathlib.Path.resolve, arguments.released or [peers.toolchains.ROOT, BUILD])
-    built, (first, last) = peers.build(pathlib.Path(folder), programs, sources), map(int, arguments.seeds.split(".."))
+    work = pathlib.Path(folder)
+    built = peers.build_released(work, arguments.released) if arguments.released else peers.build(work, BUILD.resolve())
+    first, last = map(int, arguments.seeds.split(".."))
     del sys.argv[2:]  # main takes them for names of tests
-    again = [*sys.argv, *(["--released", str(sources), str(programs)] if arguments.released else [])]
+    again = [*sys.argv, *["--stalls"] * arguments.stalls, *(["--released", arguments.released] if arguments.released else [])]
     main([round_as_test(seed, built, again) for seed in range(first, last + 1)])

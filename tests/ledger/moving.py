@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Moves the default namespace to a new cell under the workers and producers of every library. A proxy stands in for the DNS name.
 
-Usage: moving.py BUILD_DIR. With HILLOCK_RELEASED="CHECKOUT BUILD", the peers are those of another version, as for ledger.py --released."""
+Usage: moving.py BUILD_DIR. With HILLOCK_RELEASED=VERSION, the peers are those of that release, as for ledger.py --released."""
 
 import os
 import pathlib
 import sys
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]
 import peers  # noqa: E402
 from broker import BUILD, equal, main, wait_until  # noqa: E402
 from cells import Cell, ask  # noqa: E402
@@ -17,8 +17,8 @@ LIBRARIES = "c", "python", "go", "typescript"
 
 
 def clients_of_every_library_follow_a_move(scratch: pathlib.Path) -> None:
-    released = [pathlib.Path(path) for path in os.environ.get("HILLOCK_RELEASED", "").split()]
-    commands = peers.build(scratch, *(released[::-1] or [BUILD]))
+    released = os.environ.get("HILLOCK_RELEASED")
+    commands = peers.build_released(scratch, released) if released else peers.build(scratch, BUILD)
     a, b = Cell(scratch / "a").start(), Cell(scratch / "b")
     name = Proxy(a.port)
     workers = {library: peers.Peer(commands[library], library, name.url, scratch) for library in LIBRARIES}

@@ -26,6 +26,7 @@ import pathlib
 import shlex
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 
@@ -34,6 +35,7 @@ from broker import Process, equal, wait_until
 
 HERE = pathlib.Path(__file__).resolve().parent
 WORKERS = ("c", "c_pool", "python", "go", "typescript", "keep")
+C_WORKERS = ("c", "c_pool", "keep")
 APP_WORKERS = ("py_command", "celery")
 Commands = dict[str, list[object]]
 
@@ -63,6 +65,24 @@ def build(scratch: pathlib.Path, programs: pathlib.Path, sources: pathlib.Path =
             "celery": python_module(scratch, "celery -A peer_celery worker --concurrency 2 --hostname ledger$$")}
     return {**apps, "c_pool": [c, "pool"], "keep": keep, **{name: [*peer, "work"] for name, peer in peers.items()},
             **{f"traffic_{name}": [*peer, "traffic"] for name, peer in peers.items()}}
+
+
+def build_released(scratch: pathlib.Path, version: str) -> Commands:
+    """The same commands with the libraries and the command of a release."""
+    from long_upgrade import COMMITS, release
+
+    prefix, sources, programs = release(version), scratch / "release", scratch / "programs"
+    for folder in sources, programs / "tests", programs / "include", scratch / "peers":
+        folder.mkdir(parents=True)
+    archive = subprocess.check_output(["git", "archive", COMMITS[version], "clientlib", "wire/schema"], cwd=toolchains.ROOT)
+    subprocess.run(["tar", "-x", "-C", sources], input=archive, check=True)
+
+    library = next(prefix.rglob("libhillock.so"))
+    (programs / "hillock").symlink_to(prefix / "bin/hillock")
+    (programs / "include/clientlib").symlink_to(prefix / "include")
+    subprocess.run(["cc", "-D_GNU_SOURCE", f"-I{programs}/include", HERE / "peer.c", library, f"-Wl,-rpath,{library.parent}", "-pthread",
+                    "-o", programs / "tests/ledger_peer"], check=True)
+    return build(scratch / "peers", programs, sources)
 
 
 class Peer(Process):
