@@ -47,7 +47,8 @@ static void look_after(struct operator *o, struct saga *saga)
 	const uint64_t both[] = { saga->order, saga->child };
 	const struct u64s tasks = { both, saga->child ? 2 : 1 };
 
-	request(o, (struct msg_request){ .verb = VERB_DLQ_REDRIVE, .name = span_str(scene_one_in(sc, 2) ? SAGA_ORDER : SAGA_CHILD), .limit = 100 });
+	const char *queue = scene_one_in(sc, 2) ? SAGA_ORDER : SAGA_CHILD;
+	request(o, (struct msg_request){ .verb = VERB_DLQ_REDRIVE, .name = span_str(queue), .limit = 100 });
 	if (scene_one_in(sc, 2))
 		request(o, (struct msg_request){ .verb = scene_one_in(sc, 2) ? VERB_TASK_RETRY : VERB_DLQ_REDRIVE, .tasks = tasks });
 	if (saga->is_refunded && !sc->stop_submitting && scene_one_in(sc, 8)) {
