@@ -62,7 +62,7 @@ class Backlog:
 
     async def submit(self) -> list[int]:
         async with hillock.Client(self.server.url) as client:
-            return await asyncio.gather(*(client.submit(self.type, b"{}") for _ in range(self.count)))
+            return list(await asyncio.gather(*(client.submit(self.type, b"{}") for _ in range(self.count))))
 
     async def wake(self, tasks: list[int]) -> None:
         async with hillock.Client(self.server.url) as client:

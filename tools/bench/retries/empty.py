@@ -2,21 +2,22 @@
 
 import os
 
-import hillock
+import hillock  # type: ignore  # retries.py puts the package on the path
 
 app = hillock.App("bench")
 concurrency = int(os.environ["CONCURRENCY"])
 
 
-@app.register(concurrency=concurrency, prefetch=0)
 async def plain() -> None:
     pass
 
 
-@app.register(concurrency=concurrency, prefetch=0)
 async def waits(ctx: hillock.Context) -> None:
     await ctx.step.receive("go")
 
+
+for function in plain, waits:
+    app.register(function, concurrency=concurrency, prefetch=0)
 
 if __name__ == "__main__":
     app.run()

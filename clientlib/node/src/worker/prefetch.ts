@@ -4,7 +4,7 @@
 //
 // It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it.
 
-import { clearTimeout, performance, setTimeout } from "../timing.js";
+import { clearTimeout, setTimeout } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
 import type { Job } from "./job.js";
 import { QUICK_MS } from "./turns.js";
