@@ -186,7 +186,7 @@ def fatal_job(cell: Cell) -> None:
 
 @situation(None, grace_s=20)
 def early_crash(cell: Cell) -> None:
-    """Guarantee 2: a crash of the broker forgets a young lease. If another worker then gets the task, that is not a failure."""
+    """Guarantee 2: a worker that misses claim_wait loses its young leases. If another worker then gets the task, that is no failure."""
     url, proxy = cell.url, cell.use_proxy()
     cell.start_worker()
     cell.wait(cell.connections, "the worker is connected")
@@ -195,7 +195,7 @@ def early_crash(cell: Cell) -> None:
     cell.wait(cell.jobs_have_started, "the jobs have started")
 
     proxy.process.send_signal(signal.SIGSTOP)  # the first worker returns only after the second
-    cell.row.once(lambda: restart(cell, signal.SIGKILL))
+    cell.row.once(lambda: restart(cell, signal.SIGKILL, claim_wait="1ms"))
     cell.url = url
     cell.start_worker()
     cell.wait(lambda: cell.connections() and all(job.state() != "ready" for job in cell.jobs), "the second worker has its turn")

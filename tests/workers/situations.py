@@ -54,9 +54,9 @@ def go_on_and_finish(cell: Cell) -> None:
     cell.finish_jobs()
 
 
-def restart(cell: Cell, number: int) -> None:
+def restart(cell: Cell, number: int, **settings: str) -> None:
     cell.row.brokers.end("a", number)
-    cell.row.brokers.start()
+    cell.row.brokers.start(**settings)
     cell.row.ask("worker list")  # the grace period runs from the broker's start
 
 

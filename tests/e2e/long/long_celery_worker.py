@@ -76,7 +76,7 @@ def restart(site: Site) -> None:
 
 @contextlib.contextmanager
 def forgotten_lease(scratch: Path, name: str) -> Iterator[tuple[Site, Process, Proxy, int]]:
-    """A task runs, its mark is stored, and a crash has made the broker forget its lease. Its worker cannot reconnect yet."""
+    """A task runs, its mark is stored, and its worker has missed claim_wait after a crash of the broker. It cannot reconnect yet."""
     with Site(scratch, Broker(scratch / "data", heartbeat="20s", **GRACE), task_ignore_result=True) as site, \
             contextlib.closing(Proxy(site.broker.port)) as proxy:
         first = start(site, "first", "--pool", "threads", url=proxy.url)
@@ -85,7 +85,7 @@ def forgotten_lease(scratch: Path, name: str) -> Iterator[tuple[Site, Process, P
             task = task_of(site, site.app.send_task(name, [f"gate{number}"]))
             eventually(lambda task=task: show(site, task)["yields"], "the mark")
             proxy.down = True
-            site.crash_broker(**GRACE)
+            site.crash_broker(**GRACE, claim_wait="1ms")
             if site.queue()["ready"]:
                 (scratch / "gate").symlink_to(f"gate{number}")
                 yield site, first, proxy, task
