@@ -16,9 +16,9 @@ import tempfile
 import time
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long")]
-from broker import Process, wait_until
-from long_upgrade import Mixed, release
-from package import program
+from broker import Process, wait_until  # noqa: E402
+from long_upgrade import Mixed, release  # noqa: E402
+from package import program  # noqa: E402
 
 RELEASE, WORKERS, BACKLOG, PAUSE_S = "0.5.0", 4, 20_000, 1.5
 CASES = ("leader killed", "leader and one worker killed", "leader paused")

@@ -26,7 +26,8 @@ parser.add_argument("build", type=pathlib.Path, help="the build directory; it mu
 # Among the default draws is a rare one: an ordering key and an expiry, for a slow task that blocks a Python worker.
 parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: %(default)s")
 parser.add_argument("--stalls", action="store_true", help="every round pauses and kills the leader, stalls its disk and loses packets")
-parser.add_argument("--released", metavar="VERSION", help="run the workers of that release, with the faults that the upgrade page lists for it")
+parser.add_argument("--released", metavar="VERSION",
+                    help="run the workers of that release, with the faults that the upgrade page lists for it")
 arguments = parser.parse_args()
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]

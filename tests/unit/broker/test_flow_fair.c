@@ -115,8 +115,8 @@ TEST(the_wait_for_a_lost_worker_is_not_charged)
 TEST(a_lost_worker_is_charged_until_it_was_last_heard)
 {
 	uint64_t b;
-	struct holder *other = start_elsewhere(15 * SECOND, &b);
-	flow_holder_away(w->t, other, w->now_ms - 14 * SECOND);
+	struct holder *other = start_elsewhere(15LL * SECOND, &b);
+	flow_holder_away(w->t, other, w->now_ms - 14ULL * SECOND);
 	lose(other);
 
 	assert_in_range(turns_before(b, 95), 0, 2);
