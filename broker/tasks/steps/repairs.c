@@ -15,11 +15,23 @@ static bool is_open(const struct tasks *t, uint64_t parent)
 	return h && h->final == TASK_UNKNOWN;
 }
 
+/* Its worker can read the child's failure at any moment, and refund before a retry of the child is in its journal. */
+static bool may_be_deciding(const struct tasks *t, const struct hot *child)
+{
+	const struct hot *parent = steps_parent(t, child);
+	if (!parent || parent->final != TASK_UNKNOWN || !journal_of(t, parent->task)->has_marks)
+		return false;
+
+	const bool is_asleep = parent->suspended && parent->state == TASK_SCHEDULED && parent->ready_ms != 0;
+	return !is_asleep && !steps_is_compensation(t, parent->task, child->task);
+}
+
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 {
 	const struct journal *j = journal_of(t, task);
 	const uint64_t rival = tasks_unique_rival(t, task);
-	if ((!j && !rival) || !task_can_redrive(t, task))
+	const bool parent_decides = may_be_deciding(t, hot_find(t, task));
+	if ((!j && !rival && !parent_decides) || !task_can_redrive(t, task))
 		return no_hold;
 
 	if (rival)
@@ -27,15 +39,19 @@ struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 
 	const struct life *l = hot_find(t, task)->life;
 	const uint64_t parent = l ? l->parent : 0;
-	if (j->disowned == DISOWNED_REPLACED)
+	const enum disowned disowned = j ? j->disowned : DISOWNED_NOT;
+	if (disowned == DISOWNED_REPLACED)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_CHILD_REPLACED, parent,
 					     "its parent has started over, and submits another child in its place" };
-	if (j->disowned == DISOWNED_COMPENSATED)
+	if (disowned == DISOWNED_COMPENSATED)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
 					     "its parent has run a compensation step, such as a refund, since it submitted this child" };
-	if (j->disowned == DISOWNED_FAILURE_SEEN && is_open(t, parent))
+	if (disowned == DISOWNED_FAILURE_SEEN && is_open(t, parent))
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
 					     "its parent has already seen it fail, and may be about to compensate" };
+	if (parent_decides)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
+					     "its parent is awake, and may be about to compensate; try again once it waits or has ended" };
 	if (steps_compensation(t, task) == COMPENSATION_DONE)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_COMPENSATED, 0,
 					     "its compensation, such as a refund, is done, and the task could go forward past it" };

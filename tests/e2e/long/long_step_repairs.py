@@ -202,8 +202,10 @@ def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pa
     locker = Order(w)
     awaited = locker.submit("ship")
     locker.store(marked("unlock")).store(step_entry("Wait", "shipped", state="Scheduled"))
+    suspend(locker.worker, locker.ref, ("Wait", "shipped"), children=2)
     equal((ends(w, "ship"), fact(w, awaited, "hold_reason")), (awaited, None), "a child that its parent counts on")
-    locker.store(step_entry("Wait", "shipped")).dies()
+    w.broker.run("task", "cancel", locker.id)
+    locker.take(step_entry("Wait", "shipped")).dies()
     equal(fact(w, awaited, "hold_reason"), None, "a child whose parent has failed without a refund")
     w.broker.run("dlq", "rm", awaited, "--yes")
 
@@ -216,6 +218,25 @@ def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pa
     contains(w.broker.run("task", "move", failed_after, "--target", "other", status=5).stderr, "child of a task with steps")
     w.broker.run("task", "retry", failed_before, "--force")
     w.broker.run("task", "rerun", failed_after, "--force", "--payload", "1")
+
+
+def a_failed_child_is_held_while_its_parent_may_be_deciding(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w, CHARGE)
+    child, refund = order.submit("ship"), order.submit("refund", "refund", compensation=True)
+    order.store(step_entry("Wait", "shipped", state="Scheduled", payload=COMPENSATION), step_entry("Wait", "also", state="Scheduled"))
+    suspend(order.worker, order.ref, ("Wait", "shipped"), children=1)
+    ends(w, "ship")
+    for how in restarts(w):
+        contains(refused(w, "retry", child)["text"], "its parent is awake")
+        equal(skipped(w.broker.ask("dlq", "redrive", "ship")), {child: "parent_compensated"}, how)
+
+    order.take()
+    contains(refused(w, "rerun", child)["text"], "its parent is awake")
+    equal((ends(w, "refund"), fact(w, refund, "hold_reason")), (refund, None), "a child that is a compensation")
+
+    suspend(order.worker, order.ref, ("Wait", "shipped"), children=1, arrivals=2)
+    w.broker.run("task", "retry", child)
 
 
 def a_retry_from_a_step_repeats_no_effect_unasked(scratch: pathlib.Path) -> None:
@@ -426,6 +447,7 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
+      a_failed_child_is_held_while_its_parent_may_be_deciding,
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
       a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
       changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])
