@@ -357,7 +357,13 @@ static enum err rerun(struct edit *x, struct outcome *o, struct source *src)
 		return e;
 
 	const struct repair repair = { x->c, x->m, o->task, &o->repair_cause, o->text };
-	const struct rerun_source source = { &src->head, src->view.state, task.in_history ? task.row.steps : span_of(NULL, 0) };
+	struct rerun_source source = { &src->head, src->view.state, src->view.acquired, src->view.code, { NULL, 0 } };
+	if (task.in_history) {
+		source.deliveries = task.row.info.acquired;
+		source.code = task.row.info.code;
+		source.archived_steps = task.row.steps;
+	}
+
 	struct buf ids = { NULL, 0, 0 };
 	e = repair_check_rerun(&repair, source, &ids);
 	if (e == ERR_OK)

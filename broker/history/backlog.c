@@ -64,10 +64,11 @@ static void on_finished(void *ctx, struct finished *f)
 	(void)buf_extend(&h->backlog, sizeof w);
 	w.texts_at = row_put_outcome(&h->backlog, f);
 	w.outcome_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
-	row_put_processes(&h->backlog, f, (w.result_addr && w.state != TASK_DONE) || f->journal.len > 0);
+	row_put_processes(&h->backlog, f, (w.result_addr && w.state != TASK_DONE) || f->has_steps);
 	w.extra_bytes = (uint16_t)(h->backlog.len - start - sizeof w);
 	(void)buf_extend(&h->backlog, start + entry_bytes(&w) - h->backlog.len);
-	if (f->journal.len > 0) {
+	if (f->has_steps) {
+		w.has_steps = true;
 		buf_append(&h->backlog, f->journal.data, f->journal.len);
 		w.journal_bytes = (uint32_t)f->journal.len;
 		w.compensation = f->compensation;
@@ -186,7 +187,7 @@ void backlog_pop(struct history *h, uint32_t tasks)
 		w->followers -= tasks;
 		return;
 	}
-	if (w->journal_bytes > 0) {
+	if (w->has_steps) {
 		step_fold_free(&h->steps.fold);
 		h->steps.read = 0;
 		h->steps.done = false;
@@ -317,7 +318,7 @@ bool backlog_build_row(struct history *h, struct buf *out)
 {
 	const struct waiting *w = backlog_first(h);
 	struct log_record submitted, settled;
-	if (w->journal_bytes > 0 && !h->steps.done && !fold_journal(h, w))
+	if (w->has_steps && !h->steps.done && !fold_journal(h, w))
 		return false;
 	enum err head = w->addr ? log_fetch(h->log, w->addr, &submitted) : ERR_NOT_FOUND;
 	enum err result = w->result_addr ? log_fetch(h->log, w->result_addr, &settled) : ERR_OK;
@@ -353,7 +354,7 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	buf_append(out, w + 1, w->outcome_bytes);
 	row_put_submission(out, row);
 	buf_append(out, (const uint8_t *)(w + 1) + w->outcome_bytes, w->extra_bytes - w->outcome_bytes);
-	if (w->journal_bytes > 0)
+	if (w->has_steps)
 		put_log_and_steps(h, row, out->len - start, out);
 	else
 		row_put_log(out, row);

@@ -83,6 +83,7 @@ struct waiting {
 	uint8_t texts_at;          /* where the texts of the outcome begin */
 	uint8_t state, attempt_count;
 	bool keeps_payload;
+	bool has_steps;
 	uint8_t compensation;
 	uint32_t journal_bytes;
 	uint32_t followers;        /* it also stands for so many tasks with the next ids and items */

@@ -38,16 +38,21 @@ static enum err refuse(const struct repair *r, const char *why)
 	return refuse_with(r->text, ERR_WRONG_STATE, "task %llu was not %s: %s", (unsigned long long)r->task, verb_of(r), why);
 }
 
+/* Force overrides every obstacle, so a refusal for another one must not hide this. */
+#define PASSES_COMPENSATION "; it could also go forward past its own compensation"
+
 static enum err refuse_held(const struct repair *r, struct repair_hold hold)
 {
 	/* The other task with its unique key has the same submitter, type and queue, so the session may know its id. */
+	const bool is_compensated = r->m->verb != VERB_TASK_RERUN && steps_compensation(r->c->s->tasks, r->task) != COMPENSATION_NONE;
 	char why[200];
 	keep_cause(r, hold.reason, hold.other);
 	if (hold.reason == REASON_UNIQUE_KEY_TAKEN)
 		(void)snprintf(why, sizeof why, "the open task %llu has its unique key; wait until that has ended, or cancel it",
 			       (unsigned long long)hold.other);
 	else if (hold.other != 0)
-		(void)snprintf(why, sizeof why, "%s (see task %llu)", hold.text, (unsigned long long)hold.other);
+		(void)snprintf(why, sizeof why, "%s (see task %llu)%s", hold.text, (unsigned long long)hold.other,
+			       is_compensated ? PASSES_COMPENSATION : "");
 	else
 		(void)snprintf(why, sizeof why, "%s", hold.text);
 	return refuse(r, why);
@@ -66,7 +71,7 @@ struct obstacle {
 	const char *why; /* follows the step or the child in a sentence */
 };
 
-static enum err refuse_obstacle(const struct repair *r, const struct step_fold *fold, struct obstacle o)
+static enum err refuse_obstacle(const struct repair *r, const struct step_fold *fold, struct obstacle o, bool passes_compensation)
 {
 	const struct session *session = r->c->session;
 	if (!session_may_see_steps(session) || !session_may(session, ACCESS_SEE, r->task)) {
@@ -74,11 +79,12 @@ static enum err refuse_obstacle(const struct repair *r, const struct step_fold *
 		return refuse(r, "a step or a child could have its effect twice; to see which, you need the permission \"see\"");
 	}
 
-	char name[NAME_SHOWN_BYTES + 1], why[200];
+	char name[NAME_SHOWN_BYTES + 1], why[256];
 	const struct span whole = step_text(fold, o.step->name);
 	name[text_shorten(name, NAME_SHOWN_BYTES, whole)] = '\0';
 	if (o.child != 0)
-		(void)snprintf(why, sizeof why, "its child %llu (step \"%s\") %s", (unsigned long long)o.child, name, o.why);
+		(void)snprintf(why, sizeof why, "its child %llu (step \"%s\") %s%s", (unsigned long long)o.child, name, o.why,
+			       passes_compensation ? PASSES_COMPENSATION : "");
 	else
 		(void)snprintf(why, sizeof why, "step \"%s\" %s", name, o.why);
 
@@ -246,11 +252,21 @@ static enum err refuse_unknown_steps(const struct repair *r, const char *why)
 	return refuse(r, why);
 }
 
+static bool removes_compensation(const struct step_fold *fold, const struct step_summary *from)
+{
+	for (size_t i = 0; from && i < step_count(&fold->steps); i++) {
+		const struct step_summary *s = step_at(&fold->steps, i);
+		if (s->is_compensation && step_kind_has_effect(s->kind) && step_reset_removes(from, s))
+			return true;
+	}
+	return false;
+}
+
 static enum err check_steps(const struct repair *r, const struct step_fold *fold, const struct step_summary *from, struct buf *children)
 {
 	const struct obstacle obstacle = find_obstacle(r, fold, from, children);
 	if (must_ask(r) && obstacle.step)
-		return refuse_obstacle(r, fold, obstacle);
+		return refuse_obstacle(r, fold, obstacle, removes_compensation(fold, from));
 	return ERR_OK;
 }
 
@@ -365,10 +381,27 @@ static enum err check_rerun_of_child(const struct repair *r, struct rerun_source
 	return refuse(r, "it is the child of a step, and it is no longer known whether its parent has compensated for it");
 }
 
+/* A step that is cut off gets no entry, and a retry removes a failed one. Nothing stored tells a delivery that has ended in this way from
+ * one that has suspended. So the journal is known to have every attempt only if the task's first delivery has ended it in good order. */
+static bool may_lack_attempts(const struct step_fold *fold, struct rerun_source source)
+{
+	if (source.state != TASK_DONE)
+		return source.deliveries > 0 && !was_refused_outright(source.deliveries, source.code);
+
+	/* A task that has succeeded has taken each step that was cut off again. */
+	bool has_effects = false;
+	for (size_t i = 0; i < step_count(&fold->steps); i++) {
+		const struct step_summary *s = step_at(&fold->steps, i);
+		has_effects = has_effects || (step_kind_has_effect(s->kind) && !is_version_marker(fold, s));
+	}
+	return has_effects && source.deliveries > 1;
+}
+
 static enum err check_rerun_of_steps(const struct repair *r, struct rerun_source source, struct buf *children)
 {
 	struct step_fold fold = { .entries = 0 };
-	if (steps_begun(r->c->s->tasks, r->task)) {
+	const bool has_journal = steps_begun(r->c->s->tasks, r->task);
+	if (has_journal) {
 		const enum err e = read_journal(r, &fold);
 		if (e != ERR_OK)
 			return e;
@@ -382,6 +415,11 @@ static enum err check_rerun_of_steps(const struct repair *r, struct rerun_source
 		e = check_complete(r, &fold);
 	if (e == ERR_OK && must_ask(r) && fold.generation > 0)
 		e = refuse_unknown_steps(r, "steps from before its last round or reset may have had their effect, and would run again");
+
+	const bool has_steps = has_journal || source.archived_steps.len > 0;
+	if (e == ERR_OK && must_ask(r) && has_steps && may_lack_attempts(&fold, source))
+		e = refuse_unknown_steps(r, "it was cut short or delivered more than once, so a step may have had an effect that its journal "
+					    "does not show, and would run again under a new key");
 	step_fold_free(&fold);
 	return e;
 }

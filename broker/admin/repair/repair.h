@@ -21,6 +21,8 @@ enum err repair_retry(const struct repair *r, uint32_t *records) MUST_CHECK;
 struct rerun_source {
 	const struct task_head *head;
 	enum task_state state;
+	uint32_t deliveries;
+	uint16_t code; /* with which it has ended */
 	struct span archived_steps; /* those of its row in the history; may be empty */
 };
 /* Checks a TaskRerun, and appends the ids (u64) of the children that it replaces. ERR_AGAIN: the journal is being read. */

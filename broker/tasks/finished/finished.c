@@ -138,6 +138,7 @@ static void hand_over_view(struct tasks *t, uint64_t task, const struct task_vie
 
 	if (t->steps.journals.count > 0) {
 		f.journal = steps_places(t, task);
+		f.has_steps = f.journal.len > 0 || steps_begun(t, task);
 		f.compensation = (uint8_t)steps_compensation(t, task);
 	}
 	if (s) {

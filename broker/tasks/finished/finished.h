@@ -33,6 +33,7 @@ struct finished {
 	struct span journal;        /* steps_places */
 	uint32_t item;              /* its place in the record at `addr` */
 	uint8_t compensation;       /* enum compensation */
+	bool has_steps;             /* it has a journal, which is empty if its first step was cut off */
 	bool keeps_payload;
 	bool discarded;             /* it was replaced or purged, which is no failure of its own */
 	bool scratch;               /* its queue's setting */

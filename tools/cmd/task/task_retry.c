@@ -8,7 +8,7 @@
 #include "wire/msg/failure_text.h"
 #include "wire/msg/step_retry.h"
 
-enum { TEXT_BYTES = 600, CAUSE_BYTES = 224, NAME_SHOWN_BYTES = 60 };
+enum { TEXT_BYTES = 760, CAUSE_BYTES = 224, WARNING_BYTES = 176, NAME_SHOWN_BYTES = 60 };
 
 static bool broker_is_gone(int code)
 {
@@ -115,11 +115,36 @@ static void describe_cause(const struct step_fold *fold, struct retry_obstacle o
 			       outcome, later);
 }
 
+/* A task no longer counts as compensated once an unmarked step follows, but --force passes every
+ * marked step of its journal. */
+static void warn_of_compensation(const struct step_fold *fold, const struct hlk_task_row *row,
+				 char warning[WARNING_BYTES])
+{
+	char name[NAME_SHOWN_BYTES + 1];
+	for (size_t i = 0; i < step_count(&fold->steps); i++) {
+		const struct step_summary *step = step_at(&fold->steps, i);
+		if (!step->is_compensation || !step_kind_has_effect(step->kind))
+			continue;
+
+		(void)snprintf(warning, WARNING_BYTES,
+			       "; each of these can go forward past its compensation step \"%s\", "
+			       "which %s",
+			       short_name(fold, step, name),
+			       step->state == TASK_DONE ? "is done" : "may have had its effect");
+		return;
+	}
+
+	/* The fold lacks a failed compensation that an earlier retry has removed. */
+	if (row->compensation[0])
+		(void)snprintf(warning, WARNING_BYTES,
+			       "; each of these can go forward past its compensation");
+}
+
 static void describe(struct verdict *v, const struct hlk_task_row *row,
 		     struct retry_obstacle obstacle)
 {
-	const bool is_compensated = cause_is(cause_named(row->hold_reason, NULL), REASON_COMPENSATED);
-	char cause[CAUSE_BYTES], child_first[48] = "";
+	char cause[CAUSE_BYTES], child_first[48] = "", warning[WARNING_BYTES] = "";
+	warn_of_compensation(&v->fold, row, warning);
 	describe_cause(&v->fold, obstacle, cause);
 	cause_keep(&v->cause, (struct cause){ span_str(reason_name(REASON_RETRY_CANNOT_HELP)),
 					      step_text(&v->fold, obstacle.step->name) });
@@ -132,8 +157,7 @@ static void describe(struct verdict *v, const struct hlk_task_row *row,
 	    "task %llu would end in the same way: %s; %sgive the first step that must run "
 	    "again with %s, start over with %s, or use %s if new code handles this%s",
 	    (unsigned long long)row->task, cause, child_first, served ? "from=STEP" : "--from STEP",
-	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force",
-	    is_compensated ? "; each of these goes forward past its compensation, which is done" : "");
+	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force", warning);
 }
 
 static void judge_row(const struct hlk_task_row *row, void *ctx)
