@@ -200,8 +200,8 @@ static enum err record(struct steps_request *r)
 	if (step_next(&rest, &first) && rest.len == 0 && first.e.kind == STEP_CONTINUE)
 		return next_round(r, first);
 
-	const enum steps_level worker = steps_offered(r->c->session->features);
-	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, worker, r->s->clock.wall_ms, r->text));
+	const uint64_t features = r->c->session->features;
+	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, features, r->s->clock.wall_ms, r->text));
 }
 
 /* An older client would take the flags for a kind of payload. */

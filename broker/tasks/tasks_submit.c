@@ -604,6 +604,8 @@ static void arrive(struct tasks *t, const struct arrival *a, uint32_t count)
 		}
 		if (a->v.steps)
 			steps_child_submitted(t, &a->v, first + i);
+		if (a->v.life.parent)
+			compensation_inherit(t, h);
 		if (a->dependency)
 			after_attach(t, h, a->dependency);
 		if (t->begun && (later || a->dependency)) {

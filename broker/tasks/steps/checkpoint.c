@@ -8,7 +8,12 @@ enum { FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4, FLAG_REVISED = 8,
 struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, child_key_count; struct journal_counts n; };
 
 struct stored_revision { uint32_t generation, child_count; }; /* follows with FLAG_REVISED */
-struct stored_marks { uint32_t due_below; uint8_t compensation, failure_stays, disowned, zero; }; /* and then with FLAG_MARKS */
+struct stored_marks { /* and then with FLAG_MARKS */
+	uint32_t due_below;
+	uint8_t compensation, failure_stays, disowned, has_disowned;
+	uint64_t wait_ended_ms, wait_acted_ms;
+	uint32_t newcomer_count, zero;
+};
 
 static bool has_journal(const struct hot *h) { return h->has_journal; }
 
@@ -42,7 +47,8 @@ void steps_put(const struct tasks *t, struct buf *out)
 			buf_append(out, &(struct stored_revision){ j->generation, j->child_count }, sizeof(struct stored_revision));
 		}
 		if (j->has_marks) {
-			const struct stored_marks marks = { j->due_below, j->compensation, j->failure_stays, j->disowned, 0 };
+			const struct stored_marks marks = { j->due_below, j->compensation, j->failure_stays, j->disowned, j->has_disowned,
+							    j->wait_ended_ms, j->wait_acted_ms, j->newcomer_count, 0 };
 			version = SECTION_MARKS;
 			buf_append(out, &marks, sizeof marks);
 		}
@@ -87,6 +93,11 @@ static bool get_marks(struct reader *r, struct journal *j)
 	read_into(r, &marks, sizeof marks);
 	if (r->failed || marks.compensation > COMPENSATION_FAILED || marks.disowned > DISOWNED_REPLACED || marks.due_below > j->n.entries)
 		return false;
+
+	j->has_disowned = marks.has_disowned;
+	j->newcomer_count = marks.newcomer_count;
+	j->wait_ended_ms = marks.wait_ended_ms;
+	j->wait_acted_ms = marks.wait_acted_ms;
 
 	j->has_marks = true;
 	j->due_below = marks.due_below;

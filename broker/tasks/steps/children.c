@@ -77,15 +77,56 @@ enum compensation journal_children_compensation(const struct tasks *t, const str
 	return state;
 }
 
-void journal_each_forward_child(struct tasks *t, const struct journal *j, void (*each)(struct tasks *, uint64_t child))
+void journal_note_newcomer(struct tasks *t, struct journal *j, uint64_t child)
 {
+	if (!j->has_disowned)
+		return;
+
+	journal_splice(t, j, LIST_NEWCOMERS, j->newcomer_count * sizeof child, 0, span_of(&child, sizeof child));
+	j->newcomer_count++;
+}
+
+static void forget_newcomers(struct tasks *t, struct journal *j)
+{
+	journal_splice(t, j, LIST_NEWCOMERS, 0, j->newcomer_count * sizeof(uint64_t), span_of(NULL, 0));
+	j->newcomer_count = 0;
+}
+
+static void append_if_forward(const struct journal *j, uint64_t child, struct buf *out)
+{
+	if (child != 0 && !(note_of(j, child) & COMPENSATION))
+		buf_append(out, &child, sizeof child);
+}
+
+void journal_take_forward_children(struct tasks *t, struct journal *j, struct buf *out)
+{
+	if (j->has_disowned) {
+		const uint64_t *newcomers = journal_list(j, LIST_NEWCOMERS);
+		for (uint32_t i = 0; i < j->newcomer_count; i++)
+			append_if_forward(j, newcomers[i], out);
+		forget_newcomers(t, j);
+		return;
+	}
+
 	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS), *notes = journal_list(j, LIST_CHILDREN);
 	for (uint32_t i = 0; i < j->child_key_count; i++)
-		if (keys[i].value != 0 && !(note_of(j, keys[i].value) & COMPENSATION))
-			each(t, keys[i].value);
+		append_if_forward(j, keys[i].value, out);
 	for (uint32_t i = 0; i < j->child_count; i++)
-		if (notes[i].key != 0 && !(notes[i].value & COMPENSATION))
-			each(t, notes[i].key);
+		append_if_forward(j, notes[i].key, out);
+	j->has_disowned = true;
+}
+
+/* The answer "no" is kept until a child fails, so that many waits do not each visit all children. */
+bool journal_has_failed_child(struct tasks *t, struct journal *j, uint64_t parent)
+{
+	if (j->has_no_failed_child)
+		return false;
+
+	for (uint64_t child = tasks_child(t, parent, 0); child != 0; child = tasks_child(t, parent, child))
+		if (task_can_redrive(t, child))
+			return true;
+	j->has_no_failed_child = true;
+	return false;
 }
 
 /* The parent is not woken. If it counts on the child's earlier end, it wakes up too early and suspends again. */
@@ -113,8 +154,10 @@ void steps_child_submitted(struct tasks *t, const struct submit_view *v, uint64_
 	journal_revise(t, j, false);
 	journal_splice(t, j, LIST_CHILDREN, j->child_count * sizeof note, 0, span_of(&note, sizeof note));
 	j->child_count++;
-	if (stands_in)
+	if (stands_in) {
+		journal_note_newcomer(t, j, task);
 		steps_child_retried(t, child);
+	}
 }
 
 /* A compensation that is still open stays protected. */
@@ -132,4 +175,7 @@ void journal_forget_children(struct tasks *t, struct journal *j)
 
 	journal_splice(t, j, LIST_CHILD_KEYS, 0, j->child_key_count * sizeof *notes, span_of(NULL, 0));
 	j->child_key_count = 0;
+
+	forget_newcomers(t, j);
+	j->has_disowned = false;
 }

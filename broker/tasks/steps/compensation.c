@@ -5,7 +5,8 @@
  *
  * Invariants
  *  1. All of this state is zero unless journal.has_marks is set. That takes a record of format 6, so no older node has to agree on it.
- *  2. A child's `disowned` is in its own journal, because the child can outlive its parent. */
+ *  2. A child's `disowned` is in its own journal, because the child can outlive its parent.
+ *  3. If a task is disowned, so are its descendants that are open or can be retried, except below a compensation. Nothing ends that. */
 #include "journal.h"
 
 static void set_compensation(struct journal *j, enum compensation state)
@@ -32,60 +33,72 @@ static void count_marked(struct journal *j, const struct step_entry *e)
 
 /* ---- children ---- */
 
-void compensation_disown(struct tasks *t, uint64_t child, enum disowned why)
+static enum disowned disowned_of(const struct tasks *t, uint64_t task)
 {
-	struct hot *h = hot_find(t, child);
-	if (!h || (h->final != TASK_UNKNOWN && !task_can_redrive(t, child)))
+	const struct journal *j = journal_of(t, task);
+	return j ? j->disowned : DISOWNED_NOT;
+}
+
+static void disown_task(struct tasks *t, uint64_t task, enum disowned why)
+{
+	struct hot *h = hot_find(t, task);
+	if (!h || (h->final != TASK_UNKNOWN && !task_can_redrive(t, task)))
 		return;
 
 	struct journal *j = journal_make(t, h);
 	journal_mark(t, j);
-	if (why > j->disowned)
-		j->disowned = why & 3u;
+	j->disowned = why & 3u;
 }
 
-static void disown_as_compensated(struct tasks *t, uint64_t child)
+/* `ids` is the work list. A task that has succeeded or is gone stays on the way, because it may have left a child behind. */
+void compensation_disown(struct tasks *t, struct buf *ids, enum disowned why)
 {
-	compensation_disown(t, child, DISOWNED_COMPENSATED);
+	while (ids->len >= sizeof(uint64_t)) {
+		uint64_t task;
+		ids->len -= sizeof task;
+		memcpy(&task, ids->data + ids->len, sizeof task);
+		if (task == 0 || disowned_of(t, task) >= why)
+			continue;
+
+		disown_task(t, task, why);
+		for (uint64_t child = tasks_child(t, task, 0); child != 0; child = tasks_child(t, task, child))
+			if (!steps_is_compensation(t, task, child))
+				buf_append(ids, &child, sizeof child);
+	}
+	buf_free(ids);
 }
 
-/* A child that has failed stays disowned: the marked step may have been the answer to that. */
-static void adopt_if_open(struct tasks *t, uint64_t child)
+void compensation_inherit(struct tasks *t, const struct hot *child)
 {
-	struct journal *j = journal_of(t, child);
-	if (j && j->disowned == DISOWNED_COMPENSATED && hot_find(t, child)->final == TASK_UNKNOWN)
-		j->disowned = DISOWNED_NOT;
-}
-
-/* The outcome of a wait is final. So the parent goes on to its refund even if the child is retried before that is stored. */
-static void disown_if_failed(struct tasks *t, uint64_t child)
-{
-	if (task_can_redrive(t, child))
-		compensation_disown(t, child, DISOWNED_FAILURE_SEEN);
+	const uint64_t parent = child->life->inherited ? 0 : child->life->parent;
+	const enum disowned why = disowned_of(t, parent);
+	if (why != DISOWNED_NOT && !steps_is_compensation(t, parent, child->task))
+		disown_task(t, child->task, why);
 }
 
 /* ---- apply ---- */
 
 void compensation_count(struct tasks *t, struct journal *j, struct span entries)
 {
-	bool compensates = false, waits_unmarked = false, ends_wait = false;
+	bool compensates = false;
 	for (struct step s; step_next(&entries, &s);) {
-		ends_wait |= (s.e.kind == STEP_WAIT || s.e.kind == STEP_RACE) && s.e.state == TASK_DONE;
+		j->wait_acted_ms = j->wait_ended_ms;
+		if (step_ends_wait(&s.e))
+			j->wait_ended_ms = t->time_ms;
+
 		if (s.flags & STEP_FLAG_COMPENSATION) {
 			count_marked(j, &s.e);
 			compensates |= step_kind_has_effect(s.e.kind);
 		} else if (s.e.state != TASK_CANCELLED) {
 			set_compensation(j, COMPENSATION_NONE);
-			waits_unmarked |= s.e.kind == STEP_WAIT;
 		}
 	}
 
-	if (compensates)
-		journal_each_forward_child(t, j, disown_as_compensated);
-	else if (waits_unmarked) /* it still counts on its children */
-		journal_each_forward_child(t, j, adopt_if_open);
-	if (ends_wait)
-		journal_each_forward_child(t, j, disown_if_failed);
+	if (compensates) {
+		struct buf children = { NULL, 0, 0 };
+		journal_take_forward_children(t, j, &children);
+		compensation_disown(t, &children, DISOWNED_COMPENSATED);
+	}
 }
 
 void compensation_redriven(struct journal *j, bool is_reset)
@@ -101,9 +114,6 @@ void compensation_new_round(struct journal *j)
 
 void compensation_ended(struct journal *j, const struct settlement *s)
 {
-	if (j->disowned == DISOWNED_FAILURE_SEEN) /* that was an earlier failure */
-		j->disowned = DISOWNED_NOT;
-
 	/* Only its worker knows that no other marked step was running or still to come. */
 	if (j->compensation == COMPENSATION_DONE && s->origin != APPLIED_REPORT)
 		set_compensation(j, COMPENSATION_UNFINISHED);

@@ -303,6 +303,8 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 		part.code = ERR_TOO_BIG;
 	}
 	journal_arrive(t, j, part);
+	if (s->item.state != TASK_DONE)
+		j->has_no_failed_child = false;
 	if (s->item.state == TASK_DONE && j->has_marks)
 		journal_child_succeeded(j, part.ref);
 	if (h->suspended && j->n.children > 0 && --j->n.children == 0)

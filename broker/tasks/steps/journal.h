@@ -63,19 +63,15 @@ enum journal_list {
 	LIST_CHARGES,    /* pairs: an owner, and the bytes that count against its limit */
 	LIST_CHILD_KEYS, /* pairs: a step's key, and its child; ascending by key */
 	LIST_CHILDREN,   /* pairs, ascending, of the few tasks that children.c describes */
+	LIST_NEWCOMERS,  /* ids of the children that were accepted since `has_disowned` was set last */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,
 };
 struct journal_pair { uint64_t key, value; };
 
-/* Why the parent of a task no longer counts on it. A later value overrides an earlier one. */
-enum disowned {
-	DISOWNED_NOT,
-	DISOWNED_FAILURE_SEEN, /* a wait has ended since it failed. That holds it only while the parent is open, and so may compensate */
-	DISOWNED_COMPENSATED,
-	DISOWNED_REPLACED,
-};
+/* Why an ancestor of a task no longer counts on it. A later value overrides an earlier one. */
+enum disowned { DISOWNED_NOT, DISOWNED_COMPENSATED, DISOWNED_REPLACED };
 /* The reason in the error of a dead letter, as far as a redrive needs it. */
 enum journal_stop { STOP_UNREAD, STOP_OTHER, STOP_CANCELLED_AFTER_FAILURE, STOP_COMPENSATION_UNREACHED };
 
@@ -91,17 +87,26 @@ struct journal {
 	bool closed : 1;        /* its inbox takes no more messages */
 	bool failing : 1;       /* (v) see watch.c */
 	bool rests : 1;         /* (v) this leader has seen it begin or suspend, when no step was in progress */
-	bool has_marks : 1;     /* it has state of format 6: entries with flags, or any of the next four fields */
+	bool has_marks : 1;     /* it has state of format 6: entries with flags, or any durable field from here on */
 	bool failure_stays : 1; /* another step has begun since its compensation failed, so a Redrive does not remove that failure */
+	bool has_disowned : 1;  /* a marked step has disowned the children of this round, except for LIST_NEWCOMERS */
+	bool has_no_failed_child : 1; /* (v) false: unknown */
 	uint8_t compensation : 2; /* enum compensation, without regard to how its marked children have ended */
 	uint8_t disowned : 2;   /* enum disowned */
 	uint8_t stop : 2;       /* (v) enum journal_stop */
 	uint32_t due_below;     /* an operator has ended the backoff of the Run entries below this number */
+	uint32_t newcomer_count;
+	uint64_t wait_ended_ms; /* when its last Wait or Race was Done; 0 = never */
+	uint64_t wait_acted_ms; /* the same for the last one that another entry of a worker has followed */
 	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
 	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
 
 static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
+static inline bool step_ends_wait(const struct step_entry *e)
+{
+	return (e->kind == STEP_WAIT || e->kind == STEP_RACE) && e->state == TASK_DONE;
+}
 static inline uint32_t part_end(const struct journal *j, uint32_t i)
 {
 	return i + 1 < j->n.part_count ? j->parts[i + 1].first : j->n.entries;
@@ -153,8 +158,10 @@ void journal_forget_children(struct tasks *t, struct journal *j);  /* at the end
 void journal_child_succeeded(struct journal *j, uint64_t child);
 /* How far the children have got that are a compensation. COMPENSATION_DONE if there are none. */
 enum compensation journal_children_compensation(const struct tasks *t, const struct journal *j);
-/* Calls `each` for the other children of this round, and for the tasks that stand in for them. */
-void journal_each_forward_child(struct tasks *t, const struct journal *j, void (*each)(struct tasks *, uint64_t child));
+void journal_note_newcomer(struct tasks *t, struct journal *j, uint64_t child);
+/* Appends the ids (u64) of the other children of this round, and of the tasks that stand in for them. It returns each only once. */
+void journal_take_forward_children(struct tasks *t, struct journal *j, struct buf *out);
+bool journal_has_failed_child(struct tasks *t, struct journal *j, uint64_t parent); /* one that can be retried */
 
 /* ---- compensation.c ---- */
 
@@ -162,7 +169,9 @@ void compensation_count(struct tasks *t, struct journal *j, struct span entries)
 void compensation_redriven(struct journal *j, bool is_reset);
 void compensation_new_round(struct journal *j);
 void compensation_ended(struct journal *j, const struct settlement *s);
-void compensation_disown(struct tasks *t, uint64_t child, enum disowned why); /* does nothing unless it is open or can be retried */
+/* Disowns the tasks in this list of ids (u64) and their descendants, and frees the list. */
+void compensation_disown(struct tasks *t, struct buf *ids, enum disowned why);
+void compensation_inherit(struct tasks *t, const struct hot *child); /* call it after steps_child_submitted, for any task with a parent */
 
 /* ---- generation.c ---- */
 

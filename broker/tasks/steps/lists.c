@@ -7,7 +7,9 @@ size_t journal_offset(const struct journal *j, enum journal_list list)
 					 j->charge_count * sizeof(struct journal_pair),
 					 j->child_key_count * sizeof(struct journal_pair),
 					 j->child_count * sizeof(struct journal_pair),
-					 j->n.id_count * sizeof(uint64_t), j->n.waits_size };
+					 j->newcomer_count * sizeof(uint64_t),
+					 j->n.id_count * sizeof(uint64_t),
+					 j->n.waits_size };
 	size_t offset = 0;
 	for (size_t i = 0; i < (size_t)list; i++)
 		offset += sizes[i];
@@ -132,4 +134,5 @@ void steps_child_accepted(struct tasks *t, const struct submit_view *v, uint64_t
 	journal_splice(t, j, LIST_CHILD_KEYS, child_key_position(j, pair.key) * sizeof pair, 0,
 		       span_of(&pair, sizeof pair));
 	j->child_key_count++;
+	journal_note_newcomer(t, j, child);
 }

@@ -127,7 +127,15 @@ static void choose_version(const struct tasks *t, const struct journal *j, const
 	}
 }
 
-enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, enum steps_level worker, uint64_t now_ms,
+/* The task's first marked step may be still to come. Its journal must have marks now, so that apply notes the end of the wait. */
+static bool may_lead_to_compensation(struct tasks *t, uint64_t task, const struct step *s, uint64_t features)
+{
+	struct journal *j = journal_of(t, task);
+	const bool could_mark = features & FEATURE_STEPS_3 && !j->has_marks && tasks_may_write(t, FORMAT_STEPS_3);
+	return could_mark && step_ends_wait(&s->e) && journal_has_failed_child(t, j, task);
+}
+
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t features, uint64_t now_ms,
 			   char text[256])
 {
 	const struct hot *h = hot_find(t, task);
@@ -141,12 +149,14 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	t->steps.scratch.len = 0;
 	for (struct step s; e == ERR_OK && step_next(&entries, &s); rec.count++) {
 		e = check_entry(t, h, &s, rec.count == 0 && entries.len == 0, text);
-		if (worker == STEPS_2 || s.e.kind > STEP_WAIT)
+		if (steps_offered(features) == STEPS_2 || s.e.kind > STEP_WAIT)
 			choose_version(t, j, &s, &rec);
 		if (s.flags && tasks_may_write(t, FORMAT_STEPS_3))
 			rec.version = REC_STEP_3;
 		else /* during an upgrade, a refund without its mark is better than none */
 			s.flags = 0;
+		if (rec.version != REC_STEP_3 && may_lead_to_compensation(t, task, &s, features))
+			rec.version = REC_STEP_3;
 		s.e.time_ms = now_ms;
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
 			s.e.ref = delay_end_ms(t, now_ms, s.e.ref);

@@ -9,49 +9,67 @@ static const struct repair_hold no_hold = { .strength = HOLD_NONE };
 
 /* ---- holds ---- */
 
-static bool is_open(const struct tasks *t, uint64_t parent)
+/* Why the parent may be about to compensate for this failure of its child, or NULL. Times that are equal count as "after". */
+static const char *reaction_to(struct tasks *t, const struct hot *parent, const struct hot *child)
 {
-	const struct hot *h = parent ? hot_find(t, parent) : NULL;
-	return h && h->final == TASK_UNKNOWN;
+	const struct journal *j = journal_of(t, parent->task);
+	if (!j->has_marks)
+		return NULL;
+
+	/* Once a step follows a wait, even a retry of the parent replays the failure that the wait has given it. */
+	if (parent->final != TASK_UNKNOWN) {
+		const bool has_acted = j->wait_acted_ms >= child->settled_ms && task_can_redrive(t, parent->task);
+		return has_acted ? "its parent or an ancestor has acted on the failure, and may compensate when it is retried" : NULL;
+	}
+	if (j->wait_ended_ms >= child->settled_ms)
+		return "its parent or an ancestor has already seen the failure, and may be about to compensate";
+
+	/* Its worker can read the failure at any moment, and refund before a retry of the child is in its journal. */
+	const bool is_asleep = parent->suspended && parent->state == TASK_SCHEDULED && parent->ready_ms != 0;
+	if (is_asleep)
+		return NULL;
+	return "its parent or an ancestor is awake, and may be about to compensate; try again once it waits or has ended";
 }
 
-/* Its worker can read the child's failure at any moment, and refund before a retry of the child is in its journal. */
-static bool may_be_deciding(const struct tasks *t, const struct hot *child)
+/* The same for any ancestor, since a failure travels up through those that have failed too. */
+static const char *reaction_above(struct tasks *t, const struct hot *child)
 {
-	const struct hot *parent = steps_parent(t, child);
-	if (!parent || parent->final != TASK_UNKNOWN || !journal_of(t, parent->task)->has_marks)
-		return false;
+	for (const struct hot *parent; (parent = steps_parent(t, child)) != NULL; child = parent) {
+		if (steps_is_compensation(t, parent->task, child->task))
+			break;
 
-	const bool is_asleep = parent->suspended && parent->state == TASK_SCHEDULED && parent->ready_ms != 0;
-	return !is_asleep && !steps_is_compensation(t, parent->task, child->task);
+		const char *reaction = reaction_to(t, parent, child);
+		if (reaction)
+			return reaction;
+		if (parent->final == TASK_UNKNOWN || parent->final == TASK_DONE)
+			break;
+	}
+	return NULL;
 }
 
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 {
+	const struct hot *h = task ? hot_find(t, task) : NULL;
 	const struct journal *j = journal_of(t, task);
 	const uint64_t rival = tasks_unique_rival(t, task);
-	const bool parent_decides = may_be_deciding(t, hot_find(t, task));
-	if ((!j && !rival && !parent_decides) || !task_can_redrive(t, task))
+	if ((!j && !rival && !steps_parent(t, h)) || !task_can_redrive(t, task))
 		return no_hold;
 
 	if (rival)
 		return (struct repair_hold){ HOLD_ALWAYS, REASON_UNIQUE_KEY_TAKEN, rival, "another open task has its unique key" };
 
-	const struct life *l = hot_find(t, task)->life;
-	const uint64_t parent = l ? l->parent : 0;
+	const uint64_t parent = h->life ? h->life->parent : 0;
 	const enum disowned disowned = j ? j->disowned : DISOWNED_NOT;
 	if (disowned == DISOWNED_REPLACED)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_CHILD_REPLACED, parent,
-					     "its parent has started over, and submits another child in its place" };
+					     "its parent or an ancestor has started over, and submits another child in its place" };
 	if (disowned == DISOWNED_COMPENSATED)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
-					     "its parent has run a compensation step, such as a refund, since it submitted this child" };
-	if (disowned == DISOWNED_FAILURE_SEEN && is_open(t, parent))
-		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
-					     "its parent has already seen it fail, and may be about to compensate" };
-	if (parent_decides)
-		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
-					     "its parent is awake, and may be about to compensate; try again once it waits or has ended" };
+					     "its parent or an ancestor has run a compensation step, such as a refund, and may no longer count on it" };
+
+	const char *reaction = reaction_above(t, h);
+	if (reaction)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent, reaction };
 	if (steps_compensation(t, task) == COMPENSATION_DONE)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_COMPENSATED, 0,
 					     "its compensation, such as a refund, is done, and the task could go forward past it" };
@@ -122,7 +140,19 @@ bool steps_can_reset(struct tasks *t, uint64_t task)
 bool steps_is_child_of(const struct tasks *t, uint64_t parent, uint64_t task)
 {
 	const struct hot *h = hot_find(t, task);
-	return h && h->life && h->life->parent == parent && !h->life->inherited;
+	if (h)
+		return h->life && h->life->parent == parent && !h->life->inherited;
+
+	/* A child that is gone matters only for the children that it has left behind. */
+	const struct journal *j = journal_of(t, parent);
+	if (!j || tasks_child(t, task, 0) == 0)
+		return false;
+
+	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
+	for (uint32_t i = 0; i < j->child_key_count; i++)
+		if (keys[i].value == task)
+			return true;
+	return false;
 }
 
 /* ---- proposals ---- */
@@ -262,9 +292,7 @@ enum err apply_repair(struct tasks *t, const struct rec_step *rec, struct span b
 
 void apply_disown(struct tasks *t, struct span children)
 {
-	for (struct reader r = { .rest = children }; r.rest.len >= sizeof(uint64_t);) {
-		const uint64_t child = read_u64(&r);
-		if (child != 0)
-			compensation_disown(t, child, DISOWNED_REPLACED);
-	}
+	struct buf ids = { NULL, 0, 0 };
+	buf_append(&ids, children.data, children.len - children.len % sizeof(uint64_t));
+	compensation_disown(t, &ids, DISOWNED_REPLACED);
 }

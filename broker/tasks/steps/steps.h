@@ -32,7 +32,8 @@ bool steps_unapplied(const struct tasks *t, uint64_t task);
 
 /* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal. */
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256]) MUST_CHECK;
-enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, enum steps_level worker, uint64_t now_ms,
+/* `features` are those of the worker. */
+enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t features, uint64_t now_ms,
 			   char text[256]) MUST_CHECK;
 
 struct next_round {

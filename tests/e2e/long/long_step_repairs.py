@@ -198,16 +198,12 @@ def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pa
     ends(w, "ship")
     w.broker.run("dlq", "rm", order.id, "--yes")
 
-    # This parent has only released a lock, and then waits for its child.
-    locker = Order(w)
-    awaited = locker.submit("ship")
-    locker.store(marked("unlock")).store(step_entry("Wait", "shipped", state="Scheduled"))
-    suspend(locker.worker, locker.ref, ("Wait", "shipped"), children=2)
-    equal((ends(w, "ship"), fact(w, awaited, "hold_reason")), (awaited, None), "a child that its parent counts on")
-    w.broker.run("task", "cancel", locker.id)
-    locker.take(step_entry("Wait", "shipped")).dies()
-    equal(fact(w, awaited, "hold_reason"), None, "a child whose parent has failed without a refund")
-    w.broker.run("dlq", "rm", awaited, "--yes")
+    # The broker cannot know which children a later wait is for.
+    mailer = Order(w, CHARGE)
+    forgotten = mailer.submit("ship", "slow")
+    mailer.store(REFUND).submit("mail", "mail")
+    mailer.store(step_entry("Wait", "mailed", state="Scheduled")).dies()
+    equal((ends(w, "slow"), fact(w, forgotten, "hold_reason")), (forgotten, "parent_compensated"), "after a wait for another child")
 
     for how in restarts(w):
         for verb in "retry", "rerun":
@@ -220,19 +216,131 @@ def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pa
     w.broker.run("task", "rerun", failed_after, "--force", "--payload", "1")
 
 
+def holds(w):
+    return {row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", "--held")}
+
+
+def a_hold_reaches_every_descendant(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    want = {}
+    for reason, queue in ("parent_compensated", "refunded"), ("child_replaced", "reset"):
+        order = Order(w, CHARGE, queue=queue)
+        top, gone = order.submit("top", "top"), order.submit("gone", "gone")
+
+        # One branch has three levels that all die. The other is done and erased, and has left a child behind.
+        upper = Order(w, queue="top", task=top)
+        lower = Order(w, queue="mid", task=upper.submit("mid", "mid"))
+        deep = lower.submit("ship")
+        lower.submit("refund", "refund", compensation=True)
+        done = Order(w, queue="gone", task=gone)
+        orphan = done.submit("ship")
+        done.worker.settle("Complete", done.ref)
+        w.broker.run("task", "erase", gone, "--yes")
+        lower.dies()
+
+        if reason == "parent_compensated":
+            order.store(REFUND)
+            want[order.dies()] = "compensated"
+        else:
+            w.broker.run("task", "retry", order.dies(), "--from", "top", "--force")
+
+        late = upper.submit("late")
+        upper.submit("refund", "refund", compensation=True)
+        upper.dies()
+        for queue in "ship", "ship", "ship", "refund", "refund":
+            ends(w, queue)
+        want |= dict.fromkeys((top, lower.id, deep, orphan, late), reason)
+
+    for how in restarts(w):
+        equal(holds(w), want, how)
+    equal([w.broker.ask("dlq", "redrive", queue)["redriven"] for queue in ("ship", "refund")], [0, 4], "the redrives")
+
+
+def a_child_is_held_once_its_parent_has_acted_on_its_failure(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    lookup_fails = step_entry("Run", "lookup", b"down", "Failed", code=PERMANENT)
+
+    def sees_failure(flags=0):
+        order = Order(w, CHARGE)
+        mid = Order(w, queue="mid", task=order.submit("mid", "mid"))
+        ship = mid.submit("ship")
+        ends(w, "ship")
+        mid.store(step_entry("Wait", "shipped")).dies()
+        return order.store(step_entry("Wait", "shipped", payload=flags)), dict.fromkeys((mid.id, ship), "parent_compensated")
+
+    want, parents = {}, []
+    for flags in 0, COMPENSATION:
+        order, below = sees_failure(flags)
+        want |= below
+        equal(holds(w), want, "while the parent is open")
+        parents.append(order.store(lookup_fails).dies())
+
+    # One parent has only passed the failure on, and the other has succeeded without a refund.
+    sees_failure()[0].dies()
+    order, _ = sees_failure()
+    order.store(step_entry("Run", "apology")).worker.settle("Complete", order.ref)
+
+    for how in restarts(w):
+        equal(holds(w), want, how)
+    contains(refused(w, "retry", max(want))["text"], "may compensate when it is retried")
+
+    w.broker.run("dlq", "rm", *parents, "--yes")
+    equal(holds(w), {}, "once no parent can compensate")
+
+
+def each_marked_step_holds_the_children_since_the_last(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w)
+    want = {}
+    for number, how in enumerate(restarts(w)):
+        if number > 0:
+            order.take()
+        order.store(marked(f"refund {number}"))
+        equal(holds(w), want, how)
+
+        child = order.submit(f"ship {number}")
+        order.dies()
+        ends(w, "ship")
+        equal(holds(w), want, f"with a child after the last marked step, {how}")
+        want[child] = "parent_compensated"
+        w.broker.run("task", "retry", order.id, "--force")
+
+
+def many_refunds_do_not_each_visit_all_children(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w)
+    worker, children = order.worker, 6000
+    for number in range(children):
+        worker.submit(worker.producer, worker.seq + number, [b"x"], type="ship", parent=order.id, key=f"{0:016}-{order.id}-{number}")
+    equal({code(run) for run in worker.confirms(children)}, {"OK"}, "the submissions")
+
+    def cpu_ns():
+        return int(pathlib.Path(f"/proc/{w.broker.process.pid}/schedstat").read_text().split()[0])
+
+    def cost_of(name, flags):
+        before = cpu_ns()
+        for number in range(200):
+            order.store(step_entry("Run", f"{name} {number}", payload=flags))
+        return cpu_ns() - before
+
+    order.store(REFUND)
+    plain, refunds = cost_of("note", 0), cost_of("refund", COMPENSATION)
+    assert refunds < 3 * plain, f"marked steps take {refunds} ns of the broker's time, and unmarked ones {plain} ns"
+
+
 def a_failed_child_is_held_while_its_parent_may_be_deciding(scratch: pathlib.Path) -> None:
     w = World(scratch, {})
     order = Order(w, CHARGE)
-    child, refund = order.submit("ship"), order.submit("refund", "refund", compensation=True)
-    order.store(step_entry("Wait", "shipped", state="Scheduled", payload=COMPENSATION), step_entry("Wait", "also", state="Scheduled"))
+    refund, child = order.submit("refund", "refund", compensation=True), order.submit("ship")
+    order.store(step_entry("Wait", "shipped", state="Scheduled", payload=COMPENSATION))
     suspend(order.worker, order.ref, ("Wait", "shipped"), children=1)
     ends(w, "ship")
     for how in restarts(w):
-        contains(refused(w, "retry", child)["text"], "its parent is awake")
+        contains(refused(w, "retry", child)["text"], "is awake")
         equal(skipped(w.broker.ask("dlq", "redrive", "ship")), {child: "parent_compensated"}, how)
 
     order.take()
-    contains(refused(w, "rerun", child)["text"], "its parent is awake")
+    contains(refused(w, "rerun", child)["text"], "is awake")
     equal((ends(w, "refund"), fact(w, refund, "hold_reason")), (refund, None), "a child that is a compensation")
 
     suspend(order.worker, order.ref, ("Wait", "shipped"), children=1, arrivals=2)
@@ -315,6 +423,48 @@ def a_rerun_repeats_no_effect_unasked(scratch: pathlib.Path) -> None:
         with raises("WRONG_STATE", "new key"):
             client.rerun(maybe)
         client.rerun(maybe, force=True)
+
+
+def a_rerun_repeats_no_attempt_that_the_journal_lacks(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"history": "1h", "failure_history": "1h"})
+    declined = step_entry("Run", "charge", b"declined", "Failed", code=PERMANENT)
+
+    interrupted = Order(w).id
+    w.broker.run("task", "interrupt", interrupted)
+
+    timed_out = Order(w, queue="slow", execution_ms=300, max_attempts=1).id
+    wait_until(lambda: fact(w, timed_out, "state") in ("dead", "failed"), "the time limit")
+
+    handed_back = Order(w)
+    handed_back.worker.settle("Release", handed_back.ref)
+    handed_back.take(declined).dies()
+
+    retried = Order(w, CHARGE_TIMES_OUT)
+    w.broker.run("task", "retry", retried.dies())
+    retried.take(declined).dies()
+
+    tasks = interrupted, timed_out, handed_back.id, retried.id
+    for how in restarts(w):
+        equal([refused(w, "rerun", task)["reason"] for task in tasks], ["repeats_step"] * 4, how)
+
+    for queue in "order", "slow":
+        w.broker.run("dlq", "purge", queue, "--yes")
+    for how in restarts(w):
+        equal([refused(w, "rerun", task)["reason"] for task in tasks], ["repeats_step"] * 4, f"from the history, {how}")
+    w.broker.run("task", "rerun", interrupted, "--force")
+
+
+def a_refusal_names_the_refund_that_force_would_pass(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    no_stock = step_entry("Run", "ship", b"no", "Failed", code=PERMANENT)
+    mailed = Order(w, CHARGE, no_stock, REFUND, step_entry("Run", "mail")).dies()
+    contains(refused(w, "retry", mailed)["text"], 'past its compensation step "refund", which is done')
+
+    order = Order(w)
+    child = order.submit("mid", "mid")
+    order.store(REFUND).dies()
+    contains(refused(w, "retry", order.id, "--from", "mid")["text"], "a second one would be submitted; it could also go forward past its")
+    contains(refused(w, "retry", Order(w, CHARGE, REFUND, queue="mid", task=child).dies())["text"], "past its own compensation")
 
 
 def a_unique_key_has_one_open_run(scratch: pathlib.Path) -> None:
@@ -418,13 +568,13 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
         url = urllib.parse.urlsplit(cluster.url(name))
         return types.SimpleNamespace(client=lambda **hello: Client(url.port, host=url.hostname, **hello))
 
-    def holds():
+    def held():
         return {row["id"]: row["hold_reason"] for row in cluster.ask("dlq", "ls", "--held")}
 
     w = lead("a")
     Order(w, CHARGE, REFUND).dies()
     cut = Order(w, CHARGE).dies("cancelled_after_failure")
-    equal(holds(), {cut: "cancelled_after_failure"}, "during the upgrade")
+    equal(held(), {cut: "cancelled_after_failure"}, "during the upgrade")
     lead("c")
     equal(len(cluster.ask("dlq", "ls")), 2, "the dead letters at the old node")
 
@@ -442,12 +592,15 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
     cluster.start("b")
     for name in "bc":
         lead(name)
-        equal(holds(), {cut: "cancelled_after_failure", order.id: "compensated", child: "parent_compensated"}, f"at {name}")
+        equal(held(), {cut: "cancelled_after_failure", order.id: "compensated", child: "parent_compensated"}, f"at {name}")
 
 
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
-      a_failed_child_is_held_while_its_parent_may_be_deciding,
+      a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
+      a_child_is_held_once_its_parent_has_acted_on_its_failure, each_marked_step_holds_the_children_since_the_last,
+      many_refunds_do_not_each_visit_all_children, a_rerun_repeats_no_attempt_that_the_journal_lacks,
+      a_refusal_names_the_refund_that_force_would_pass,
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
       a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
       changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])
