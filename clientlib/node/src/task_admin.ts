@@ -227,10 +227,10 @@ export class TaskAdmin {
     }
   }
 
-  /**
-   * Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. Without `force`, it is refused
-   * if one of the task's steps or children may have had its effect, or if its parent has compensated.
-   */
+  /** Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. */
+  rerun(task: TaskIdLike, options?: WaitOptions & { payload?: Uint8Array | BlobRef }): Promise<string>;
+  /** Without `force`, it is refused if one of the task's steps or children may have had its effect, or if its parent has compensated. */
+  rerun(task: TaskIdLike, options: WaitOptions & { payload?: Uint8Array | BlobRef; force?: boolean }): Promise<string>;
   async rerun(
     task: TaskIdLike, { payload, force = false, ...options }: WaitOptions & { payload?: Uint8Array | BlobRef; force?: boolean } = {},
   ): Promise<string> {
