@@ -550,9 +550,9 @@ static void adopt(struct tasks *t, struct holder *holder, struct hot *h, uint64_
 	struct life *l = h->life;
 	const struct rec_lease_note *note = &l->lease->note;
 	uint64_t end = note->overrun_ms ? note->overrun_ms : note->execution_ms ? ms_after(now_ms, note->execution_ms) : 0;
-	if (note->unstarted) { /* if it has started since, its worker reports that again */
+	if (note->unstarted) { /* if it has started since, its worker reports that again, as soon as it can */
 		h->state = TASK_LEASED;
-		end = 0;
+		end = note->execution_ms && !note->awaits_start ? ms_after(now_ms, note->execution_ms) : 0;
 	}
 	h->place = PLACE_HELD;
 	h->holder = holder;

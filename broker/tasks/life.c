@@ -562,7 +562,7 @@ void tasks_heartbeat(struct tasks *t, uint64_t first_task, uint32_t count, uint6
 void beat(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	struct life *l = h->life;
-	bool started = l && l->heartbeat_ms > 0 && h->state == TASK_STARTED;
+	bool started = l && l->heartbeat_ms > 0 && (h->state == TASK_STARTED || may_be_running(h));
 	if (!started && !(l && l->silence_ms > 0))
 		return;
 	if (started)
@@ -593,17 +593,28 @@ static void sooner(struct deadline *d, uint64_t at, uint64_t span)
 		*d = (struct deadline){ at, MIN_OF(span / 4, 5000) };
 }
 
+/* When the attempt is over if the task is running. */
+static struct deadline attempt_deadline(const struct hot *h)
+{
+	struct deadline d = { NEVER, 0 };
+	sooner(&d, h->overrun_ms, h->execution_ms);
+	if (h->life && h->place != PLACE_LIMBO) {
+		sooner(&d, h->life->beat_ms, h->life->heartbeat_ms);
+		sooner(&d, h->life->silent_ms, h->life->silence_ms);
+	}
+	return d;
+}
+
 static struct deadline deadline_of(const struct hot *h)
 {
 	struct deadline d = { NEVER, 0 };
 	const struct life *l = h->life;
-	if (h->state == TASK_STARTED)
-		sooner(&d, h->overrun_ms, h->execution_ms);
-	if (l && h->state == TASK_STARTED && h->place != PLACE_LIMBO)
-		sooner(&d, l->beat_ms, l->heartbeat_ms);
-	bool recalled = l && l->recalled_ms && h->state == TASK_LEASED;
-	if (l && h->place != PLACE_LIMBO && !recalled)
+	const bool recalled = l && l->recalled_ms && h->state == TASK_LEASED;
+	if (h->state == TASK_STARTED || (!recalled && may_be_running(h)))
+		d = attempt_deadline(h);
+	else if (l && h->place != PLACE_LIMBO && !recalled)
 		sooner(&d, l->silent_ms, l->silence_ms);
+
 	if (l)
 		sooner(&d, l->close_ms, 4000);
 	if (h->state == TASK_LEASED)
@@ -650,6 +661,20 @@ uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint
 				  worker, (unsigned long long)silent);
 }
 
+/* The worker has not answered the recall of a task that may be running. Returns true if its attempt is over. */
+static bool unanswered_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+{
+	h->awaits_start = false; /* so it counts as a possible run if the worker is lost */
+	h->life->recall_due_ms = attempt_deadline(h).at;
+	if (h->life->recall_due_ms > now_ms)
+		return false;
+
+	h->state = TASK_STARTED;
+	if (!outcome_of_outage(h, now_ms, item))
+		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
+	return true;
+}
+
 bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
 {
 	struct deadline d = deadline_of(h);
@@ -671,6 +696,8 @@ bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settl
 		item->code = ERR_LOST;
 	} else if (h->state == TASK_LEASED && recall_waits(t, h, now_ms)) {
 		return false;
+	} else if (may_be_running(h)) {
+		return unanswered_over(t, h, now_ms, item);
 	} else if (h->state == TASK_LEASED && !task_expired(h, now_ms)) {
 		return silence_over(t, h, now_ms, item);
 	} else if (h->state == TASK_LEASED) {

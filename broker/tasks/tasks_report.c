@@ -224,13 +224,6 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 	return SETTLES;
 }
 
-/* May an earlier leader have answered this task's Start? A worker that resends a whole frame asks again for a task that has run. */
-static bool may_repeat_start(const struct tasks *t, const struct hot *h)
-{
-	const bool was_unanswered = h->life && h->life->lease && h->life->lease->note.awaits_start;
-	return h->epoch != t->config.epoch && !was_unanswered;
-}
-
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
@@ -238,7 +231,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 	const bool asks_to_start = i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED;
 	if (asks_to_start && !lease_may_start(t))
 		return AT_ONCE; /* the worker asks again, or gives the task back, when its connection ends */
-	if (asks_to_start && task_expired(h, now_ms) && !may_repeat_start(t, h)) {
+	if (asks_to_start && task_expired(h, now_ms) && !may_be_running(h)) { /* a resent frame asks again for a task that has run */
 		lease_give_back(t, h, now_ms); /* it has not run, and now it will not */
 		*code = ERR_STALE_LEASE;
 		return REFUSED;

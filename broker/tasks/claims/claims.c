@@ -94,6 +94,7 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 	h->acquired = ref->attempt;
 	h->epoch = ref->epoch;
 	h->execution_ms = terms.execution_ms;
+	h->overrun_ms = terms.execution_ms ? ms_after(now_ms, terms.execution_ms) : 0; /* see may_be_running */
 	h->leased_ms = now_ms;
 	if (!h->since_ms)
 		h->since_ms = age_since(t, q, h->task);
@@ -112,6 +113,7 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 		tasks_heartbeat(t, h->task, 1, terms.heartbeat_ms);
 	if (terms.silence_ms)
 		tasks_renewed_by_task(t, h->task, 1, terms.silence_ms, now_ms);
+	beat(t, h, now_ms);
 	view_timer(t, h);
 	lease_given(t, now_ms);
 	t->leases.roster->count.claimed++;

@@ -90,7 +90,7 @@ void tasks_holder_resumes(struct holder *holder) { holder->has_reported = true; 
 void tasks_holder_awaits_starts(struct holder *holder)
 {
 	for (struct hot *h = holder->held.first; h; h = h->next)
-		if (h->epoch != holder->tasks->config.epoch)
+		if (h->epoch != holder->tasks->config.epoch && !(h->life && h->life->recalled_ms))
 			h->awaits_start = start_must_be_known(holder->tasks, h);
 }
 
@@ -114,6 +114,15 @@ void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms)
 
 /* ---- a holder that is still there ---- */
 
+bool may_be_running(const struct hot *h)
+{
+	if (h->state != TASK_LEASED || !h->holder || h->epoch == h->holder->tasks->config.epoch)
+		return false;
+
+	const bool was_unanswered = h->life && h->life->lease && h->life->lease->note.awaits_start;
+	return !was_unanswered;
+}
+
 void tasks_holder_answered(struct holder *holder, uint64_t asked_ms) { holder->asked_ms = asked_ms; }
 
 void recall(struct tasks *t, struct hot *h, uint64_t now_ms)
@@ -127,7 +136,8 @@ void recall(struct tasks *t, struct hot *h, uint64_t now_ms)
 bool recall_waits(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	struct life *l = life_of(t, h);
-	if (l->recalled_ms ? l->recall_read : !task_expiry(h) && !l->never && !is_last_attempt(t, h) && !is_ordered(t, h))
+	const bool start_matters = task_expiry(h) || l->never || is_last_attempt(t, h) || is_ordered(t, h) || may_be_running(h);
+	if (l->recalled_ms ? l->recall_read : !start_matters)
 		return false;
 	if (!l->recalled_ms)
 		recall(t, h, now_ms);

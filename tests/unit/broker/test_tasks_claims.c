@@ -10,6 +10,7 @@ struct fixture {
 	struct world *w;
 	struct holder *holders[SESSIONS]; /* by key */
 	uint64_t seq;
+	struct claim_terms terms;
 };
 
 static int set_up(void **state)
@@ -121,7 +122,7 @@ static bool come_back_with(struct fixture *f, uint64_t key, const struct task_re
 {
 	struct holder *holder = session(f, key);
 	if (ref && tasks_may_claim(holder, ref))
-		tasks_claim(holder, ref, (struct claim_terms){ 0 }, f->w->now_ms);
+		tasks_claim(holder, ref, f->terms, f->w->now_ms);
 	tasks_holder_adopt(f->w->t, holder, ref, ref != NULL, complete, f->w->now_ms);
 	tasks_holder_keep(f->w->t, LOG(f->w), holder, ref, ref != NULL, f->w->now_ms);
 	(void)tasks_worker_is_back(f->w->t, key);
@@ -476,6 +477,54 @@ static void the_checkpoint_has_the_roster_and_refuses_a_cut_one(void **state)
 	buf_free(&again);
 }
 
+/* The worker answers every PING, and reports nothing. */
+static void pass_blocked(struct fixture *f, uint64_t key, uint64_t ms)
+{
+	for (uint64_t passed = 0; passed < ms; passed += 50) {
+		tasks_holder_answered(session(f, key), f->w->now_ms);
+		pass(f, 50);
+	}
+}
+
+static void a_listed_task_does_not_expire_until_its_worker_gives_it_back(void **state)
+{
+	struct fixture *f = *state;
+	for (int variant = 0; variant < 4; variant++) {
+		const bool is_at_most_once = variant & 1, is_running = variant & 2;
+		submit_to(f, "q", (struct task_head){ .expires_ms = 100 });
+		const struct task_ref ref = is_at_most_once ? deliver_at_most_once(f, 1) : deliver(f, 1);
+		crash(f);
+
+		assert_true(come_back(f, 1, &ref));
+		pass_blocked(f, 1, 2000);
+		assert_int_equal(f->w->signals[0].code, ERR_EXPIRED); /* the recall */
+		assert_int_equal(world_state(f->w, ref.task), TASK_LEASED);
+
+		const uint64_t expired = world_info(f->w, "q").expired_total;
+		assert_int_equal(report(f, 1, ref, is_running ? REPORT_COMPLETE : REPORT_RELEASE), ERR_OK);
+		pass(f, 100);
+		assert_int_equal(world_info(f->w, "q").expired_total - expired, !is_running);
+	}
+}
+
+static void a_listed_task_times_out_without_a_repeated_start(void **state)
+{
+	struct fixture *f = *state;
+	const struct claim_terms terms[] = { { .execution_ms = 1000 }, { .heartbeat_ms = 1000 }, { .silence_ms = 1000 } };
+	for (size_t i = 0; i < COUNT_OF(terms); i++) {
+		submit_to(f, "q", (struct task_head){ .expires_ms = i == 0 ? 100 : 0, .max_attempts = 1 });
+		const struct task_ref ref = deliver(f, 1);
+		crash(f);
+
+		f->terms = terms[i];
+		assert_true(come_back(f, 1, &ref));
+		pass_blocked(f, 1, 950);
+		assert_int_equal(world_state(f->w, ref.task), TASK_LEASED);
+		pass_blocked(f, 1, 800);
+		assert_int_equal(world_state(f->w, ref.task), TASK_DEAD);
+	}
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -499,6 +548,8 @@ int main(void)
 		CASE(no_leader_waits_after_a_planned_stop_or_for_a_worker_that_has_left),
 		CASE(a_planned_stop_keeps_the_workers_that_are_still_awaited),
 		CASE(the_checkpoint_has_the_roster_and_refuses_a_cut_one),
+		CASE(a_listed_task_does_not_expire_until_its_worker_gives_it_back),
+		CASE(a_listed_task_times_out_without_a_repeated_start),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
