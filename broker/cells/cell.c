@@ -46,6 +46,14 @@ static void update(struct shard *s)
 			update_session(s, s->sessions.slots[i]);
 }
 
+static bool is_drained(const struct shard *s, const struct vnet_move *m)
+{
+	/* Also after the time for draining: the pause must log every lease, and some are not known yet. */
+	if (tasks_awaits_claims_in(s->tasks, span_str(m->vnet)))
+		return false;
+	return s->clock.wall_ms >= m->drain_until_ms || tasks_leased_in(s->tasks, span_str(m->vnet)) == 0;
+}
+
 /* One namespace is closed at a time. Returns false if none is draining. */
 static bool pause_drained(struct shard *s)
 {
@@ -54,7 +62,7 @@ static bool pause_drained(struct shard *s)
 	for (uint32_t i = 0; i < cells->count && !cells->closing[0]; i++) {
 		const struct vnet_move *m = &cells->moves[i];
 		draining = draining || m->state == VNET_DRAINING;
-		if (m->state == VNET_DRAINING && (s->clock.wall_ms >= m->drain_until_ms || tasks_leased_in(s->tasks, span_str(m->vnet)) == 0)) {
+		if (m->state == VNET_DRAINING && is_drained(s, m)) {
 			memcpy(cells->closing, m->vnet, sizeof cells->closing);
 			update(s);
 		}

@@ -51,6 +51,14 @@ uint64_t tasks_leased_in(const struct tasks *t, struct span vnet)
 	return leased;
 }
 
+bool tasks_awaits_claims_in(const struct tasks *t, struct span vnet)
+{
+	for (uint32_t i = 0; i < t->queue_count; i++)
+		if (t->queues[i]->awaited > 0 && span_eq(vnet_of(tasks_queue_name(t, i + 1)), vnet))
+			return true;
+	return false;
+}
+
 /* A cursor has the place in its table, above that the size of the table, and in its highest bit which table that is. */
 enum { SIZE_SHIFT = 56 };
 #define IN_PACKED (1ull << 63)

@@ -13,6 +13,8 @@ void tasks_freeze(struct tasks *t, uint8_t (*of)(void *ctx, struct span vnet), v
 bool tasks_is_frozen(const struct tasks *t, uint32_t queue);
 /* How many tasks of the namespace are leased. */
 uint64_t tasks_leased_in(const struct tasks *t, struct span vnet);
+/* May workers that are not back since a takeover hold tasks of the namespace? */
+bool tasks_awaits_claims_in(const struct tasks *t, struct span vnet);
 /* Logs the leases of frozen queues. Returns true once all of them have been proposed. */
 bool tasks_note_frozen(struct tasks *t, struct log *log, uint64_t now_ms);
 /* The next task that has an object, such as a result, a dead letter or a lease, in no order. Start with *at = 0. Returns 0 at the end.

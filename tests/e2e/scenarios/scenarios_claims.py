@@ -153,7 +153,20 @@ def without_a_wait_the_format_stays(scratch: pathlib.Path) -> None:
     wait_until(lambda: store_format(w) == "format 6", "the first worker raises the format")
 
 
+def a_namespace_is_paused_only_after_the_wait_for_its_workers(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"claim_wait": "2s", "cell": "a"})
+    worker = w.client(vnet="shop").work(credit=1)
+    w.client(vnet="shop").put()
+    worker.ref()
+    began = time.monotonic()
+    w.restart()
+
+    w.broker.run("namespace", "pause", "shop", "--to", "b")
+    equal(time.monotonic() - began >= 2, True, "it has waited for claim_wait")
+
+
 main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
-      an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays])
+      an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
+      a_namespace_is_paused_only_after_the_wait_for_its_workers])

@@ -3,6 +3,7 @@
 
 #include "broker/tasks/check/hot_check.h"
 #include "broker/tasks/claims/claims.h"
+#include "broker/tasks/edit/freeze.h"
 
 enum { WAIT_MS = 600, LIMBO_MS = 3000, SESSIONS = 4 };
 
@@ -525,6 +526,21 @@ static void a_listed_task_times_out_without_a_repeated_start(void **state)
 	}
 }
 
+static void a_namespace_awaits_the_claims_of_its_own_queues(void **state)
+{
+	struct fixture *f = *state;
+	const struct span own = span_str("default");
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	assert_true(tasks_awaits_claims_in(f->w->t, own));
+	assert_false(tasks_awaits_claims_in(f->w->t, span_str("other")));
+	assert_true(come_back(f, 1, &ref));
+	assert_false(tasks_awaits_claims_in(f->w->t, own));
+	assert_int_equal(tasks_leased_in(f->w->t, own), 1);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -550,6 +566,7 @@ int main(void)
 		CASE(the_checkpoint_has_the_roster_and_refuses_a_cut_one),
 		CASE(a_listed_task_does_not_expire_until_its_worker_gives_it_back),
 		CASE(a_listed_task_times_out_without_a_repeated_start),
+		CASE(a_namespace_awaits_the_claims_of_its_own_queues),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
