@@ -123,6 +123,11 @@ static void withdraw_waiting_notes(struct tasks *t, uint64_t task)
 
 void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
+	if (roster_is_used(t) && is_logged_run(h)) {
+		lease_take_back(t, h, now_ms);
+		return;
+	}
+
 	if (h->life && h->life->noted != NOTE_NONE) {
 		const struct rec_lease_note over = { .task = h->task, .attempt = h->acquired, .epoch = h->epoch, .kind = LEASE_OVER };
 		buf_append(&t->leases.over, &over, sizeof over);

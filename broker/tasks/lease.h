@@ -19,7 +19,7 @@ enum { NOTE_NONE, NOTE_OLD, NOTE_RIGHT };
 
 void lease_set(struct tasks *t, struct hot *h, const struct rec_lease_note *note);
 void lease_drop(struct tasks *t, struct life *l); /* the log says that it is over */
-/* Back in front of its lane, and no record says so; where the log knows of the lease, one soon will. */
+/* Back in front of its lane, and no record says so; where the log knows of the lease, one soon will. A logged run ends in the log first. */
 void lease_give_back(struct tasks *t, struct hot *h, uint64_t now_ms);
 /* The same without its worker's consent. That worker could claim the task from the next leader, so a record ends the lease first. */
 void lease_take_back(struct tasks *t, struct hot *h, uint64_t now_ms);

@@ -6,6 +6,7 @@
  *  1. Only the holder of the current (task, attempt, epoch) changes anything; everybody else gets a reason.
  *  2. From the append of its REC_SETTLE to the apply a task is `settling`: nobody else can settle or hand it out.
  *  3. If the log has no room, no item of the report that needs the log has changed anything. */
+#include "claims/roster.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease.h"
@@ -203,7 +204,8 @@ static enum decision release(struct tasks *t, struct hot *h, const struct report
 		item->code = ERR_CANCELLED;
 		return SETTLES;
 	}
-	if (delay == NEVER && !ends_expiry && !(h->life && h->life->never)) { /* nothing that the log has to know */
+	const bool ends_in_log = ends_expiry || (h->life && h->life->never) || (roster_is_used(t) && is_logged_run(h));
+	if (delay == NEVER && !ends_in_log) {
 		lease_give_back(t, h, now_ms);
 		return ANSWERED;
 	}

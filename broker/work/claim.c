@@ -106,7 +106,8 @@ void claim_review(struct session *session)
 
 /* ---- a worker that returns ---- */
 
-/* ERR_AGAIN: the task's record is being read. If it cannot be read, the worker still has the task, and only the queue's terms apply. */
+/* ERR_AGAIN: the task's record is being read. If it cannot be read, the worker still has the task, and only the queue's terms apply.
+ * ERR_STALE_LEASE: it is an at-most-once task, which no worker gets before its lease is logged. */
 static enum err read_terms(struct shard *s, const struct task_view *view, struct claim_terms *out)
 {
 	struct log_record record;
@@ -118,6 +119,9 @@ static enum err read_terms(struct shard *s, const struct task_view *view, struct
 	const bool is_readable = e == ERR_OK && submit_record_open(&record, &r) == ERR_OK;
 	const struct head_terms head = is_readable ? task_head_terms(r.head) : (struct head_terms){ 0 };
 	const struct queue_settings *q = tasks_queue_settings(s->tasks, view->queue);
+	if (is_delivered_once(q, head.redelivery))
+		return ERR_STALE_LEASE;
+
 	const uint64_t lease_ms = q->lease_ms > 0 ? (uint64_t)MIN_OF(q->lease_ms, (int64_t)UINT32_MAX) : s->config.lease_ms;
 	*out = (struct claim_terms){
 		.execution_ms = head.execution_ms,

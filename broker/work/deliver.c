@@ -554,7 +554,7 @@ static struct terms terms_of(const struct shard *s, const struct outlet *o)
 	const struct queue_settings *q = tasks_queue_settings(s->tasks, o->queue);
 	int64_t lease_ms = MIN_OF(q->lease_ms, (int64_t)UINT32_MAX);
 	struct terms t = { .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms };
-	t.never = o->redelivery == REDELIVERY_DEFAULT ? q->redelivery == QUEUE_NEVER_AGAIN : o->redelivery == REDELIVERY_NEVER;
+	t.never = is_delivered_once(q, o->redelivery);
 	t.heartbeat_ms = o->heartbeat_ms ? o->heartbeat_ms : (uint64_t)q->heartbeat_ms;
 	t.silence_ms = q->renew == RENEW_TASK ? t.lease_ms : 0;
 	return t;

@@ -1,10 +1,10 @@
 /* broker/tasks/claims/claims.c: gives a withheld task back to the worker that lists it. See claims.h. */
 #include "roster.h"
 
-#include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/flow/state.h"
 #include "broker/tasks/lease.h"
 
-enum { ATTEMPT_MAX = INT32_MAX }; /* leaves room for the attempts that follow */
+enum { UNLOGGED_ATTEMPTS_MAX = 1 << 16 }; /* deliveries of one task that workers have released, which no record counts */
 
 static bool is_leased(const struct hot *h) { return h && (h->state == TASK_LEASED || h->state == TASK_STARTED); }
 static bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
@@ -45,6 +45,65 @@ static bool may_have_turn(struct tasks *t, uint64_t task)
 	return first == 0 || tasks_is_withheld(t, first);
 }
 
+bool is_logged_run(const struct hot *h)
+{
+	const struct life *l = h->life;
+	return l && l->noted != NOTE_NONE && (h->started_after != 0 || (l->lease && !l->lease->note.unstarted));
+}
+
+/* ---- concurrency limits ---- */
+
+/* Such a task may run beyond a limit, in the place of a task that waits for it (flow/parents.c). */
+static bool may_borrow(const struct hot *h) { return h && h->life && (h->life->parent != 0 || h->life->adopter_count > 0); }
+
+/* The limit of a queue, or of one of its flow keys. */
+struct limit { uint32_t queue; struct span key; };
+
+static bool uses_place(struct tasks *t, const struct hot *h, struct limit limit)
+{
+	if (class_queue(h->class) != limit.queue || may_borrow(h))
+		return false;
+	return limit.key.len == 0 || span_eq(task_flow(t, h->task).key, limit.key);
+}
+
+/* Another worker's lease counts only if it is known to run. Any other may have been released before the crash, so that the claimed task
+ * got its place. */
+static bool is_full(const struct holder *claimant, struct limit limit)
+{
+	struct tasks *t = claimant->tasks;
+	const struct queue *q = queue_at(t, limit.queue);
+	const uint32_t places = limits_of(q, limit.key).concurrency;
+	if (places == 0 || q->leased < places)
+		return false;
+
+	const struct flow_key *key = limit.key.len > 0 ? key_by_hash(q->flow, key_hash(t, q->flow, limit.key)) : NULL;
+	if (limit.key.len > 0 && (!key || key->running < places))
+		return false;
+
+	uint32_t used = 0;
+	for (const struct holder *holder = t->leases.first; holder && used < places; holder = holder->behind)
+		for (const struct hot *h = holder->held.first; h && used < places; h = h->next)
+			used += (holder == claimant || h->state == TASK_STARTED) && uses_place(t, h, limit);
+
+	for (const struct lease *lease = t->leases.all; lease && used < places; lease = lease->next) {
+		const struct hot *h = hot_find(t, lease->note.task);
+		used += h->place == PLACE_LIMBO && is_logged_run(h) && uses_place(t, h, limit);
+	}
+	return used >= places;
+}
+
+static bool fits_limits(const struct holder *claimant, uint64_t task, uint32_t queue)
+{
+	struct tasks *t = claimant->tasks;
+	if (!queue_at(t, queue)->flow || may_borrow(hot_find(t, task)))
+		return true;
+
+	const struct limit of_queue = { .queue = queue }, of_key = { queue, task_flow(t, task).key };
+	return !is_full(claimant, of_queue) && (of_key.key.len == 0 || !is_full(claimant, of_key));
+}
+
+/* ---- the claim ---- */
+
 bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
 {
 	struct tasks *t = holder->tasks;
@@ -52,7 +111,9 @@ bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
 	struct hot *h;
 	if (tasks_takeover_count(t).awaited == 0 || ref->task == 0 || ref->task >= t->leases.roster->first_new_task)
 		return false;
-	if (ref->attempt == 0 || ref->attempt > ATTEMPT_MAX || !task_open(t, ref->task, &class, &h))
+	if (ref->attempt == 0 || !task_open(t, ref->task, &class, &h))
+		return false;
+	if (ref->attempt > MIN_OF((uint64_t)(h ? h->attempts : 0) + UNLOGGED_ATTEMPTS_MAX, (uint64_t)INT32_MAX))
 		return false;
 
 	const struct member *m = awaited_member(t, holder->key, class_queue(class));
@@ -61,8 +122,8 @@ bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
 
 	/* Its earlier worker had released it, and does not know that the release has arrived. Or the log does not know that. */
 	if (is_leased(h))
-		return (h->place == PLACE_HELD || h->place == PLACE_LIMBO) && !h->settling && !is_at_most_once(h);
-	return tasks_is_withheld(t, ref->task) && may_have_turn(t, ref->task);
+		return (h->place == PLACE_HELD || h->place == PLACE_LIMBO) && !h->settling && !is_at_most_once(h) && !is_logged_run(h);
+	return tasks_is_withheld(t, ref->task) && may_have_turn(t, ref->task) && fits_limits(holder, ref->task, class_queue(class));
 }
 
 /* A running task that a newer one supersedes is not cancelled for that. */

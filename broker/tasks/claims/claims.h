@@ -52,7 +52,8 @@ bool tasks_may_be_held_by(struct tasks *t, uint64_t task, uint64_t key);
 
 /* What a delivery takes from the task's head and from its queue. 0 = no limit. */
 struct claim_terms { uint64_t execution_ms, heartbeat_ms, silence_ms; };
-/* Is this the newest token of a withheld task, and can the session have got it? The caller checks the permissions. */
+/* Is this the newest token of a withheld task, and can the session have got it? The caller checks the permissions,
+ * and that the task is not an at-most-once task, whose leases are all logged. */
 bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref);
 /* The lease goes on under its token, as one that has not started. A worker with an older token loses the task. */
 void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms);

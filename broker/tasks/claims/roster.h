@@ -38,6 +38,11 @@ void apply_roster(struct tasks *t, const struct log_record *record);
 void roster_forget(struct tasks *t);
 void roster_free(struct tasks *t);
 
+/* ---- claims.c ---- */
+
+/* Does the log have this lease as a started one, or will it soon? Then it also ends in the log, so no other token can be newer. */
+bool is_logged_run(const struct hot *h);
+
 /* ---- withhold.c ---- */
 
 void withhold_begin(struct tasks *t, uint64_t now_ms); /* at the end of tasks_begin */

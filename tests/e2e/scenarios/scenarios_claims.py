@@ -165,8 +165,21 @@ def a_namespace_is_paused_only_after_the_wait_for_its_workers(scratch: pathlib.P
     equal(time.monotonic() - began >= 2, True, "it has waited for claim_wait")
 
 
+def an_at_most_once_task_without_a_logged_lease_cannot_be_claimed(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=1)
+    w.client().put(count=2, redelivery=1)
+    ref = worker.ref()
+    w.restart()
+
+    invented = {**ref, "task": ref["task"] + 1}
+    equal(come_back(w, worker, [ref, invented]).signal(), SIGNALS["LeaseLost"], "the answer to the claim")
+    equal(w.client().work().ref()["task"], invented["task"], "the task that another worker gets")
+
+
 main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
-      a_namespace_is_paused_only_after_the_wait_for_its_workers])
+      a_namespace_is_paused_only_after_the_wait_for_its_workers,
+      an_at_most_once_task_without_a_logged_lease_cannot_be_claimed])

@@ -249,7 +249,7 @@ static void a_session_claims_only_in_the_queues_that_it_has_served(void **state)
 	assert_false(come_back(f, 2, &ref));
 	assert_false(come_back(f, 3, &ref));
 	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ ref.task, 1, f->w->config.epoch }));
-	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ ref.task, UINT32_MAX, ref.epoch }));
+	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ ref.task, 100000, ref.epoch }));
 	assert_false(tasks_may_claim(session(f, 1), &(struct task_ref){ submit(f), 1, ref.epoch }));
 	assert_true(come_back(f, 1, &ref));
 }
@@ -275,15 +275,22 @@ static void expiry_waits_for_the_workers(void **state)
 	assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
 }
 
-static void a_limited_queue_waits_as_a_whole_and_counts_the_claims(void **state)
+static void limit(struct fixture *f, int64_t concurrency, int64_t key_concurrency)
 {
-	struct fixture *f = *state;
 	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
 	uint32_t records;
 	char text[256];
-	settings.concurrency = 1;
-	assert_int_equal(tasks_propose_queue(f->w->t, LOG(f->w), span_str("q"), &settings, true, &records, text), ERR_OK);
+	const bool is_new = tasks_queue_count(f->w->t) == 0;
+	settings.concurrency = concurrency;
+	settings.key_concurrency = key_concurrency;
+	assert_int_equal(tasks_propose_queue(f->w->t, LOG(f->w), span_str("q"), &settings, is_new, &records, text), ERR_OK);
 	commit(f);
+}
+
+static void a_limited_queue_waits_as_a_whole_and_counts_the_claims(void **state)
+{
+	struct fixture *f = *state;
+	limit(f, 1, 0);
 	submit(f);
 	const struct task_ref ref = deliver(f, 1);
 
@@ -541,6 +548,67 @@ static void a_namespace_awaits_the_claims_of_its_own_queues(void **state)
 	assert_int_equal(tasks_leased_in(f->w->t, own), 1);
 }
 
+static void no_token_displaces_a_logged_run(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	const struct task_ref ref = deliver(f, 1), invented = { ref.task, ref.attempt + 1, ref.epoch };
+	assert_int_equal(report(f, 1, ref, REPORT_START), ERR_OK);
+	enrol(f, 2, "q");
+	pass(f, 2000);
+	crash(f);
+
+	assert_false(tasks_may_claim(session(f, 2), &invented));
+	assert_true(come_back(f, 1, &ref));
+	assert_false(come_back(f, 2, &invented));
+}
+
+static void a_logged_run_that_is_released_can_be_claimed_by_its_next_worker(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	submit(f);
+	const struct task_ref older = deliver(f, 1);
+	assert_int_equal(report(f, 1, older, REPORT_START), ERR_OK);
+	pass(f, 2000);
+	assert_int_equal(report(f, 1, older, REPORT_RELEASE), ERR_OK);
+	const struct task_ref newer = deliver(f, 2);
+	assert_int_equal(newer.task, older.task);
+
+	crash(f);
+	assert_false(come_back(f, 1, &older));
+	assert_true(come_back(f, 2, &newer));
+}
+
+static void a_claim_beyond_a_limit_is_refused(void **state)
+{
+	struct fixture *f = *state;
+	for (int by_key = 0; by_key < 2; by_key++) {
+		const struct task_head head = { .flow_key = span_str("k") };
+		limit(f, !by_key, by_key);
+		submit_to(f, "q", head);
+		const uint64_t waiting = submit_to(f, "q", head);
+		const struct task_ref ref = deliver(f, 1), invented = { waiting, 1, ref.epoch };
+		enrol(f, 2, "q");
+		crash(f);
+
+		tasks_claim(session(f, 1), &ref, f->terms, f->w->now_ms);
+		assert_false(tasks_may_claim(session(f, 1), &invented));
+		assert_true(come_back(f, 1, &ref));
+		assert_true(tasks_may_claim(session(f, 2), &invented)); /* the first worker may be about to repeat a Release */
+		assert_int_equal(report(f, 1, ref, REPORT_START), ERR_OK);
+		assert_false(tasks_may_claim(session(f, 2), &invented));
+
+		pass(f, 2000);
+		enrol(f, 2, "q");
+		crash(f);
+		assert_false(come_back(f, 2, &(struct task_ref){ waiting, 1, f->w->config.epoch - 1 }));
+		assert_true(come_back(f, 1, &ref));
+		assert_int_equal(report(f, 1, ref, REPORT_COMPLETE), ERR_OK);
+		assert_int_equal(report(f, 1, deliver(f, 1), REPORT_COMPLETE), ERR_OK);
+	}
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -567,6 +635,9 @@ int main(void)
 		CASE(a_listed_task_does_not_expire_until_its_worker_gives_it_back),
 		CASE(a_listed_task_times_out_without_a_repeated_start),
 		CASE(a_namespace_awaits_the_claims_of_its_own_queues),
+		CASE(no_token_displaces_a_logged_run),
+		CASE(a_logged_run_that_is_released_can_be_claimed_by_its_next_worker),
+		CASE(a_claim_beyond_a_limit_is_refused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
