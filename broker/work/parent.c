@@ -4,6 +4,7 @@
  * its task, or may be submitting to another broker, and never asked for a parent. */
 #include "parent.h"
 
+#include "broker/lookup/task_lookup.h"
 #include "broker/tasks/claims/claims.h"
 #include "wire/base/parent_proof.h"
 
@@ -26,9 +27,16 @@ enum err parent_await(struct session *session, const struct task_head *head)
 	/* The worker's own submission cannot wait, because the list of its leases comes behind it. */
 	if (tasks_may_be_held_by(s->tasks, head_parent(head), session_lease_key(session))) {
 		(void)session_holder(s, session);
-		return ERR_OK;
+		return permit_waits(session) ? ERR_AGAIN : ERR_OK; /* parent_holder needs the parent's type */
 	}
 	return head->parent_proof != 0 && tasks_is_withheld(s->tasks, head_parent(head)) ? ERR_AGAIN : ERR_OK;
+}
+
+const struct holder *parent_holder(const struct session *session, uint64_t parent)
+{
+	struct tasks *tasks = session->shard->tasks;
+	const bool is_unlisted = session->holder && tasks_may_be_held_by(tasks, parent, session_lease_key(session));
+	return is_unlisted && !session_may(session, ACCESS_SERVE, parent) ? NULL : session->holder;
 }
 
 const struct holder *parent_resolve(const struct session *session, struct span head, struct buf *out)
@@ -39,7 +47,7 @@ const struct holder *parent_resolve(const struct session *session, struct span h
 	enum err e = task_head_decode(head, &fields, text);
 	ENSURE(e == ERR_OK); /* msg_decode has verified these bytes */
 	const struct holder *holder = proven_holder(session, head_parent(&fields), fields.parent_proof);
-	holder = holder ? holder : session->holder;
+	holder = holder ? holder : parent_holder(session, head_parent(&fields));
 	bool inherits = fields.parent == 0 && fields.inherited_parent != 0;
 	if (!inherits || tasks_parent(session->shard->tasks, fields.inherited_parent, holder, &root, text) != ERR_OK)
 		fields.inherited_parent = 0;

@@ -430,7 +430,7 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (head_parent(head) && m == &r->msg->submit) {
 		if (parent_await(c->session, head) == ERR_AGAIN)
 			return ERR_AGAIN;
-		holder = c->session->holder;
+		holder = parent_holder(c->session, head_parent(head));
 	}
 	if ((head->parent_proof | head->inherited_parent) && m == &r->msg->submit)
 		return submit_child(r);

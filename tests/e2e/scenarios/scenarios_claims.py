@@ -177,9 +177,25 @@ def an_at_most_once_task_without_a_logged_lease_cannot_be_claimed(scratch: pathl
     equal(w.client().work().ref()["task"], invented["task"], "the task that another worker gets")
 
 
+def a_task_that_the_session_may_not_serve_cannot_be_its_parent(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    tokens = add_principals(w, ann="lab")
+    ann, ops = ({"token": tokens[name], "vnet": "lab"} for name in ("ann", "ops"))
+    w.client(**ops).do("RuleAdd", "ann", spec=spec("AccessInfo", target="secret", vnet="lab", verbs=SERVE, deny=True))
+    secret, allowed = w.client(**ops).put("secret", queue="t"), w.client(**ops).put()
+    worker = w.client(**ann).work(credit=1)
+    equal(worker.ref()["task"], allowed, "the task that it gets")
+    w.restart()
+
+    worker = w.client(session=worker.session, resume=True, **ann)
+    equal(code(worker.offer("child", parent=secret)), "WRONG_STATE", "a child of the denied task")
+    equal(w.client(**ops).show(worker.put("child", parent=allowed))["parent"], allowed, "the parent of the other child")
+
+
 main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
       a_namespace_is_paused_only_after_the_wait_for_its_workers,
-      an_at_most_once_task_without_a_logged_lease_cannot_be_claimed])
+      an_at_most_once_task_without_a_logged_lease_cannot_be_claimed,
+      a_task_that_the_session_may_not_serve_cannot_be_its_parent])
