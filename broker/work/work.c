@@ -146,10 +146,10 @@ static uint64_t work_next_ms(const struct shard *s)
 	bool learns = type_index_pending(s->state.type_index) ? !s->work->types_reading : s->work->types_pending;
 	if ((s->work->runnable || learns) && s->stop.stage == STOP_NOT)
 		return 0;
-	if (tasks_roster_has_changes(s->tasks))
-		return 0;
+	const uint64_t roster_ms = tasks_roster_next_ms(s->tasks, s->clock.now_ms);
 	uint64_t throttled_ms = s->work->throttles.held.first ? s->clock.now_ms + THROTTLE_RETRY_MS : UINT64_MAX;
-	return MIN_OF(throttled_ms, s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX);
+	const uint64_t broken_ms = s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX;
+	return MIN_OF(roster_ms, MIN_OF(throttled_ms, broken_ms));
 }
 
 static void work_due(struct shard *s)

@@ -23,7 +23,7 @@ bool tasks_holder_is_logged(const struct holder *holder);
 
 /* Appends the changes that have collected, as far as the log has room. */
 void tasks_propose_roster(struct tasks *t, struct log *log);
-bool tasks_roster_has_changes(const struct tasks *t);
+uint64_t tasks_roster_next_ms(const struct tasks *t, uint64_t now_ms); /* when to call that again; UINT64_MAX = nothing waits */
 
 /* The part of a checkpoint. */
 bool tasks_has_roster(const struct tasks *t);

@@ -4,7 +4,7 @@
 #include "broker/tasks/lease.h"
 #include "broker/tasks/life.h"
 
-enum { CHANGES_PER_RECORD = 2048, SECTION_VERSION = 1 };
+enum { CHANGES_PER_RECORD = 2048, SECTION_VERSION = 1, RETRY_MS = 10 };
 
 static struct roster *roster_get(struct tasks *t)
 {
@@ -101,14 +101,21 @@ void roster_close(struct tasks *t, struct log *log)
 	tasks_propose_roster(t, log);
 }
 
-bool tasks_roster_has_changes(const struct tasks *t)
+static bool has_changes(const struct tasks *t)
 {
 	return t->leases.roster && t->leases.roster->changes.len > 0;
 }
 
+uint64_t tasks_roster_next_ms(const struct tasks *t, uint64_t now_ms)
+{
+	if (!has_changes(t))
+		return NEVER;
+	return t->leases.roster->lacks_room ? now_ms + RETRY_MS : 0;
+}
+
 void tasks_propose_roster(struct tasks *t, struct log *log)
 {
-	while (tasks_roster_has_changes(t)) {
+	while (has_changes(t)) {
 		struct buf *changes = &t->leases.roster->changes;
 		const size_t each = sizeof(struct rec_roster_item), room = log_append_room(log);
 		const size_t fitting = room > sizeof(struct rec_roster) ? (room - sizeof(struct rec_roster)) / each : 0;
@@ -117,6 +124,7 @@ void tasks_propose_roster(struct tasks *t, struct log *log)
 		const struct rec_roster head = { .version = REC_VERSION, .epoch = t->config.epoch };
 		uint64_t addr;
 		uint8_t *body = log_append(log, REC_ROSTER, sizeof head + count * each, &addr);
+		t->leases.roster->lacks_room = !body;
 		if (!body)
 			return;
 		memcpy(body, &head, sizeof head);

@@ -21,6 +21,7 @@ struct roster {
 	/* (v) */
 	struct buf changes;   /* struct rec_roster_item, not proposed yet */
 	struct map64 leaving; /* key -> how many ROSTER_LEAVE of it are not applied yet */
+	bool lacks_room;      /* the log has refused the last of those proposals */
 	bool closed;          /* a planned stop has proposed to clear it */
 	uint64_t first_new_task, takeover_ms;
 	uint64_t wait_until_ms; /* 0 = no worker is waited for any more */

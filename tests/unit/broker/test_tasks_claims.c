@@ -609,6 +609,23 @@ static void a_claim_beyond_a_limit_is_refused(void **state)
 	}
 }
 
+static void the_roster_rests_while_the_log_is_full(void **state)
+{
+	struct fixture *f = *state;
+	submit(f);
+	tasks_enrol(f->w->t, 1, world_queue(f->w, "q"));
+	assert_int_equal(tasks_roster_next_ms(f->w->t, 1000), 0);
+
+	f->w->full = true;
+	tasks_propose_roster(f->w->t, LOG(f->w));
+	assert_in_range(tasks_roster_next_ms(f->w->t, 1000), 1001, 1100);
+
+	f->w->full = false;
+	commit(f);
+	assert_true(tasks_is_enrolled(f->w->t, 1, world_queue(f->w, "q")));
+	assert_int_equal(tasks_roster_next_ms(f->w->t, 1000), UINT64_MAX);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -638,6 +655,7 @@ int main(void)
 		CASE(no_token_displaces_a_logged_run),
 		CASE(a_logged_run_that_is_released_can_be_claimed_by_its_next_worker),
 		CASE(a_claim_beyond_a_limit_is_refused),
+		CASE(the_roster_rests_while_the_log_is_full),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
