@@ -26,7 +26,7 @@ static void visit_sessions(struct shard *s, struct buf *list, void (*visit)(stru
 	buf_free(&taken);
 }
 
-bool claim_enrol(struct consumer *x)
+static bool enrol(struct consumer *x, bool with_queue)
 {
 	struct session *session = x->session;
 	struct shard *s = session->shard;
@@ -41,15 +41,29 @@ bool claim_enrol(struct consumer *x)
 	const uint64_t key = session_lease_key(session);
 	x->enrolled = tasks_is_enrolled(s->tasks, key, x->queue);
 	session->enrolled = true;
-	if (x->enrolled)
+	if (x->enrolled || (!with_queue && tasks_is_enrolled(s->tasks, key, ROSTER_NO_QUEUE)))
 		return true;
 
-	if (!x->enrolling)
-		tasks_enrol(s->tasks, key, x->queue);
+	const bool is_proposed = with_queue ? x->enrolling : session->enrolling;
+	if (!is_proposed)
+		tasks_enrol(s->tasks, key, with_queue ? x->queue : ROSTER_NO_QUEUE);
 	if (!session->enrolling)
 		buf_append(&s->work->claiming.enrolling, &session->ref, sizeof session->ref);
-	x->enrolling = session->enrolling = true;
+	x->enrolling = with_queue;
+	session->enrolling = true;
 	return false;
+}
+
+/* The leases of an at-most-once queue are logged, so no leader needs to withhold it, until it has delivered another kind of task. */
+bool claim_enrol(struct consumer *x)
+{
+	const struct queue_settings *q = tasks_queue_settings(x->session->shard->tasks, x->queue);
+	return enrol(x, x->enrolling || !q || !is_delivered_once(q, REDELIVERY_DEFAULT));
+}
+
+bool claim_enrol_for_unlogged(struct consumer *x)
+{
+	return enrol(x, true);
 }
 
 static void link_again(struct session *session)

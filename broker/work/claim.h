@@ -10,6 +10,7 @@ static inline bool is_delivered_once(const struct queue_settings *q, uint8_t red
 
 /* Returns whether the registration may get tasks of its queue. If not, it is linked again when its session is on the roster. */
 bool claim_enrol(struct consumer *x);
+bool claim_enrol_for_unlogged(struct consumer *x); /* the same, before a delivery whose lease is not logged */
 void claim_roster_applied(struct shard *s);
 /* The session may have lost its last registration. It then leaves the roster soon, so that no new leader waits for it. */
 void claim_review(struct session *session);

@@ -673,6 +673,11 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		return false;
 
 	const struct terms terms = terms_of(s, o);
+	if (!x->enrolled && !terms.never && !claim_enrol_for_unlogged(x)) {
+		unlink_consumer(s, x);
+		return true;
+	}
+
 	const uint32_t barred_credit = terms.never ? x->automatic_prefetch : 0;
 	if (x->credit <= barred_credit) {
 		wait_for_slot(s, x);

@@ -14,6 +14,8 @@
 
 /* ---- the roster ---- */
 
+enum { ROSTER_NO_QUEUE = 0 }; /* the entry of a session whose leases are all logged. It begins the roster, and withholds nothing */
+
 /* A session is known by its key (session_lease_key), because an idle worker has no holder. Ask tasks_may_write for FORMAT_ROSTER first. */
 bool tasks_is_enrolled(const struct tasks *t, uint64_t key, uint32_t queue);
 void tasks_enrol(struct tasks *t, uint64_t key, uint32_t queue);

@@ -192,10 +192,30 @@ def a_task_that_the_session_may_not_serve_cannot_be_its_parent(scratch: pathlib.
     equal(w.client(**ops).show(worker.put("child", parent=allowed))["parent"], allowed, "the parent of the other child")
 
 
+def an_at_most_once_queue_is_withheld_only_after_it_has_delivered_another_kind_of_task(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    w.broker.run("queue", "create", "t", "--redelivery", "never")
+    missing = w.client().work(credit=1)
+    first = w.client().put(count=2)
+    missing.ref()
+    w.restart()
+
+    worker = w.client().work(credit=2)
+    once = worker.ref()
+    equal(once["task"], first + 1, "the task that does not wait")
+    w.client().put(redelivery=2)
+    ref = worker.ref()
+    w.restart()
+
+    w.client().work().no_task()
+    equal(come_back(w, worker, [once, ref]).settle("Complete", ref), ("OK", "Done"), "the result of the young task")
+
+
 main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
       a_namespace_is_paused_only_after_the_wait_for_its_workers,
       an_at_most_once_task_without_a_logged_lease_cannot_be_claimed,
-      a_task_that_the_session_may_not_serve_cannot_be_its_parent])
+      a_task_that_the_session_may_not_serve_cannot_be_its_parent,
+      an_at_most_once_queue_is_withheld_only_after_it_has_delivered_another_kind_of_task])
