@@ -1,6 +1,7 @@
 /* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree.
  * What each means is in broker/web/series.c. */
 #include "broker/ownership/cells.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/steps/steps.h"
 #include "feature.h"
@@ -136,6 +137,8 @@ static void put_tasks(struct shard *s, struct figures *o)
 	PUT("tasks_", t, failed_total);
 	PUT("tasks_", t, duplicates_total);
 	PUT("tasks_", t, stale_total);
+	figure(o, "takeover_claimed_leases_total", (double)tasks_takeover_count(s->tasks).claimed);
+	figure(o, "takeover_missing_workers_total", tasks_takeover_count(s->tasks).missed);
 	PUT("tasks_", t, expired_total);
 	PUT("tasks_", t, cancelled_total);
 	PUT("tasks_", t, dead_total);

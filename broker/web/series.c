@@ -136,6 +136,8 @@ const struct series series_table[] = {
 	STAT(LEAD, "tasks_dead_total", "Tasks that became dead letters."),
 	STAT(LEAD, "tasks_duplicates_total", "Submissions in the log that repeated an earlier one."),
 	STAT(LEAD, "tasks_stale_total", "Reports about expired leases."),
+	STAT(LEAD, "takeover_claimed_leases_total", "Leases that were not on disk, and that workers have brought to this leader."),
+	STAT(LEAD, "takeover_missing_workers_total", "Workers that were not back within claim_wait. Their tasks may have run again."),
 	STAT(STORE, "tasks_memory_bytes", "Memory for tasks, queues, keys and producers."),
 	STAT(LEAD, "queues", "Queue numbers in use, including those of removed queues."),
 	STAT(STORE, "log_index", "Number of the last entry of the log."),

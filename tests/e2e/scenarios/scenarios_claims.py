@@ -51,6 +51,7 @@ def a_young_task_stays_with_its_worker_also_after_a_checkpoint(scratch: pathlib.
     equal(other.ref()["task"], ref["task"] + 1, "the task that the other worker gets")
     equal(worker.settle("Complete", ref), ("OK", "Done"), "the result")
     w.broker.wait_for("leases=1 missing_workers=0")
+    equal(w.broker.ask("stats")["takeover_claimed_leases_total"], 1, "the claimed leases")
 
 
 def a_claimed_task_keeps_its_attempt_timeout(scratch: pathlib.Path) -> None:
@@ -78,6 +79,7 @@ def a_missing_worker_holds_back_only_the_old_tasks_of_its_queue(scratch: pathlib
     equal(worker.ref()["task"], old, "the withheld task")
     equal(time.monotonic() - began >= 2, True, "it has waited for claim_wait")
     w.broker.wait_for("missing_workers=1")
+    equal(w.broker.ask("stats")["takeover_missing_workers_total"], 1, "the missing workers")
     equal(come_back(w, missing, [ref]).signal(), SIGNALS["LeaseLost"], "what the late worker gets")
 
 
