@@ -87,6 +87,9 @@ type journalIndex struct {
 	// here, because a refund that has failed may have had its effect.
 	compensations map[string]int
 
+	// The same for the Runs that have not succeeded, but may have had their effect.
+	uncertain map[string]int
+
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
@@ -99,7 +102,8 @@ type journalIndex struct {
 
 func newJournalIndex() journalIndex {
 	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
-		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, keys: map[string]uint64{}, compensations: map[string]int{}}
+		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, keys: map[string]uint64{}, compensations: map[string]int{},
+		uncertain: map[string]int{}}
 }
 
 func stepEntry(state wire.TaskState, ref uint64) wire.Step {
@@ -128,6 +132,7 @@ func (x *journalIndex) addArrival(entry *wire.Step, number uint64) {
 	case wire.StepKindRedrive:
 		if entry.Flags&wire.StepFlagForced != 0 {
 			x.excuseCompensations()
+			clear(x.uncertain)
 		}
 		x.redrive()
 	case wire.StepKindReset:
@@ -165,6 +170,7 @@ func (x *journalIndex) reset(name string, generation uint64) {
 
 	first := orDefault(x.compensations[name], orZero(from).began)
 	maps.DeleteFunc(x.compensations, func(_ string, began int) bool { return first > 0 && began >= first })
+	maps.DeleteFunc(x.uncertain, func(_ string, began int) bool { return from != nil && began > from.began })
 
 	removesRefund := false
 	for _, state := range x.states {
@@ -232,6 +238,12 @@ func isListing(entry *wire.Step) bool {
 	return entry.State == wire.TaskStateScheduled && entry.Attempt == 0 && entry.Code == wire.ErrorCodeOk
 }
 
+// leavesEffectOpen reports an error other than a permanent one, such as a timeout, after which the other side may have done the work.
+func leavesEffectOpen(entry *wire.Step) bool {
+	isFailure := entry.Code != wire.ErrorCodeOk && (entry.State == wire.TaskStateScheduled || entry.State == wire.TaskStateFailed)
+	return entry.Kind == wire.StepKindRun && isFailure && entry.Code != wire.ErrorCodePermanent
+}
+
 // takesMessage reports whether the entry is an outcome whose Ref is the number of a message.
 func takesMessage(entry *wire.Step) bool {
 	canTake := entry.Kind == wire.StepKindReceive || (entry.Kind == wire.StepKindRace && len(entry.Value) > 0)
@@ -244,6 +256,12 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 		x.redrivable, x.received, x.actedAt = nil, nil, x.waitedAt
 	}
 	state.began = orDefault(state.began, x.position)
+
+	if entry.State == wire.TaskStateDone {
+		delete(x.uncertain, state.name)
+	} else if leavesEffectOpen(entry) {
+		x.uncertain[state.name] = state.began
+	}
 
 	switch {
 	case entry.State == wire.TaskStateScheduled:

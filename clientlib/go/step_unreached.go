@@ -67,6 +67,9 @@ func (s *steps) listUnreached() {
 		}
 	}
 
+	for name, began := range s.uncertain {
+		m.all[name], m.finished[name] = began, began
+	}
 	for name, began := range s.compensations {
 		m.all[name], m.compensations[name] = began, began
 	}
@@ -147,7 +150,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	case s.passesCompensation(state):
 		return s.refuse(s.missedCompensation(instead))
 	case s.strict:
-		return s.refuse(stopAt(finished, "step_unreached", "it has finished, but the function now %s without reaching it; "+
+		return s.refuse(stopAt(finished, "step_unreached", "it has run, but the function now %s without reaching it; "+
 			"restore the old code or guard the change with hillock.Patched, and then retry the task", instead))
 	}
 
@@ -162,7 +165,7 @@ func (s *steps) missedCompensation(instead string) *Error {
 }
 
 func unreachedWarning(finished, starting string) string {
-	return fmt.Sprintf("step %q starts although the finished step %q was not reached; if it was renamed, its work is done twice. "+
+	return fmt.Sprintf("step %q starts although the stored step %q was not reached; if it was renamed, its work is done twice. "+
 		"Guard such a change with hillock.Patched", starting, finished)
 }
 

@@ -46,7 +46,7 @@ def ran(effects: list[str]) -> str:
 
 def warned(log: str, task: int) -> str:
     """The steps that a worker's log reports as not reached."""
-    return " ".join(sorted(set(re.findall(rf'task {task} \(.*the finished step "(.*?)" was not reached', log))))
+    return " ".join(sorted(set(re.findall(rf'task {task} \(.*the stored step "(.*?)" was not reached', log))))
 
 
 def deploy(effects_file: pathlib.Path, task: int) -> None:

@@ -111,6 +111,13 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 		j->cancelled_at = j->written;
 }
 
+/* After any error but a permanent one, such as a timeout, the other side may have done the work. */
+static bool leaves_effect_open(const struct step_entry *e)
+{
+	const bool is_failure = e->code != ERR_OK && (e->state == TASK_SCHEDULED || e->state == TASK_FAILED);
+	return e->kind == STEP_RUN && is_failure && e->code != ERR_PERMANENT;
+}
+
 void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 {
 	const struct step_entry *e = &entry->e;
@@ -140,6 +147,11 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 		step->marked_at = h->first;
 		step->is_excused = false;
 	}
+
+	if (e->state == TASK_DONE)
+		step->uncertain_at = 0;
+	else if (leaves_effect_open(e))
+		step->uncertain_at = h->first;
 
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
@@ -180,6 +192,8 @@ static void redrive(struct journal *j, bool is_forced)
 			step->is_excused = true;
 			step->marked_at = 0;
 		}
+		if (is_forced)
+			step->uncertain_at = 0;
 
 		const struct step_history *h = &step->history;
 		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
@@ -226,6 +240,8 @@ static void reset(struct journal *j, const struct step *entry)
 		const bool stays = !is_removed && step->history.kind != STEP_NONE;
 		if (step->marked_at >= from)
 			step->marked_at = 0;
+		if (step->uncertain_at > from)
+			step->uncertain_at = 0;
 
 		if (stays && !step->has_generation && renews_all_keys)
 			generation_set(step, j->other_keys);

@@ -31,6 +31,7 @@ struct journal_step {
 	uint64_t generation; /* in its key, if has_generation */
 	bool has_generation; /* otherwise its key has journal.other_keys */
 	uint32_t marked_at;  /* history.first of a compensation that a replay must reach, even if a Redrive has removed it; 0: it is none */
+	uint32_t uncertain_at; /* the same for a Run that has not succeeded, but may have had its effect */
 	bool had_entry;      /* also if a Redrive or a Reset has removed it */
 	bool is_excused;     /* it is marked, but a forced Redrive lets the task go past it */
 

@@ -15,8 +15,8 @@ static bool is_unreached(const struct journal_step *step, enum unreached_sort so
 	if (sort == UNREACHED_MARKED)
 		return step->marked_at > 0;
 	if (sort == UNREACHED_FINISHED)
-		return step_has_outcome(step);
-	return step->history.kind != STEP_NONE || step->marked_at > 0;
+		return step_has_outcome(step) || step->uncertain_at > 0;
+	return step->history.kind != STEP_NONE || step->marked_at > 0 || step->uncertain_at > 0;
 }
 
 void unreached_load(struct replay *r)
@@ -36,7 +36,9 @@ void unreached_reach(struct replay *r, struct journal_step *step)
 
 static uint32_t began_at(const struct journal_step *step)
 {
-	return step->marked_at > 0 ? step->marked_at : step->history.first;
+	if (step->marked_at > 0)
+		return step->marked_at;
+	return step->uncertain_at > 0 ? step->uncertain_at : step->history.first;
 }
 
 const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort)
@@ -59,7 +61,7 @@ static void warn(struct replay *r, const char *finished, const char *starting)
 	r->unreached.has_warned = true;
 
 	(void)snprintf(text, sizeof text,
-		       "task %llu (%s): step \"%s\" starts although the finished step \"%s\" was not reached; if it was renamed, its work "
+		       "task %llu (%s): step \"%s\" starts although the stored step \"%s\" was not reached; if it was renamed, its work "
 		       "is done twice. Guard such a change with hlk_step_patched",
 		       (unsigned long long)r->task->info.id, r->task->info.type, starting, finished);
 	client_warn(c, text);
@@ -95,7 +97,7 @@ int unreached_check_start(struct replay *r, const struct journal_step *step)
 		return HLK_OK;
 	}
 	(void)error_set(c, HLK_PERMANENT,
-			"it has finished, but the function now goes on to step \"%.100s\" without reaching it; restore the old code or guard "
+			"it has run, but the function now goes on to step \"%.100s\" without reaching it; restore the old code or guard "
 			"the change with hlk_step_patched, and then retry the task",
 			starting);
 	return replay_stop_because(r, REASON_STEP_UNREACHED, finished);

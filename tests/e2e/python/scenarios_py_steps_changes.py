@@ -115,7 +115,7 @@ def a_renamed_step_is_shown_to_the_operator(app, broker):
         task.send("go")
         suspended_in(task, "end")
     equal(len(log), 1, f"the warnings of one delivery: {log}")
-    contains(log[0], 'step "charge-card" starts although the finished step "charge" was not reached')
+    contains(log[0], 'step "charge-card" starts although the stored step "charge" was not reached')
     equal(broker.ask("task", "show", task.id)["unreached_step"], "charge", "task show")
 
 

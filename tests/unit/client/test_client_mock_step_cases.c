@@ -232,10 +232,10 @@ static void retry(bool is_forced, const char *from)
 
 static void on_warning(const char *text, void *ctx)
 {
-	const char *finished = strstr(text, "the finished step \"");
+	const char *finished = strstr(text, "the stored step \"");
 	(void)ctx;
 	assert_non_null(finished);
-	assert_int_equal(sscanf(finished, "the finished step \"%63[^\"]", play.warned), 1);
+	assert_int_equal(sscanf(finished, "the stored step \"%63[^\"]", play.warned), 1);
 }
 
 static void act(char **words, void *ctx)

@@ -1,7 +1,7 @@
 // What the entries of a journal mean: the state of each step, the unread messages, the generation, and whether a Cancel is in force.
 // These are rules 2, 3, 5 and 7 of "How a library replays" in the protocol.
 
-import { StepFlag, StepKind, TaskState } from "../wire/index.js";
+import { ErrorCode, StepFlag, StepKind, TaskState } from "../wire/index.js";
 import { ChildEnds } from "./child_ends.js";
 import { NO_DEADLINE, topicsOf, type Entry } from "./entries.js";
 
@@ -25,6 +25,12 @@ export interface StepState {
   redriven?: boolean;
 }
 
+/** After any error but a permanent one, such as a timeout, the other side may have done the work. */
+function leavesEffectOpen({ kind, state, code }: Entry): boolean {
+  const isFailure = code !== 0 && (state === TaskState.Scheduled || state === TaskState.Failed);
+  return kind === StepKind.Run && isFailure && code !== ErrorCode.Permanent;
+}
+
 export class History {
   /** In the order in which they began. */
   readonly steps = new Map<string, StepState>();
@@ -35,6 +41,8 @@ export class History {
    * because a refund that has failed may have had its effect.
    */
   readonly compensations = new Map<string, number>();
+  /** The same for the Runs that have not succeeded, but may have had their effect. */
+  readonly uncertain = new Map<string, number>();
   readonly childEnds = new ChildEnds();
   arrivals = 0;
   /** The task was cancelled. Even after a redrive, a replay can then meet a cancelled step. */
@@ -152,6 +160,9 @@ export class History {
 
     const isListing = entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code;
     if (step.outcome || isListing) return;
+
+    if (entry.state === TaskState.Done) this.uncertain.delete(entry.name);
+    else if (leavesEffectOpen(entry)) this.uncertain.set(entry.name, step.began);
     if (entry.state !== TaskState.Scheduled) return this.#addOutcome(step, entry);
 
     step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
@@ -190,6 +201,7 @@ export class History {
 
     const firstCompensation = Math.min(first, this.compensations.get(from) ?? Infinity);
     for (const [name, began] of this.compensations) if (began >= firstCompensation) this.compensations.delete(name);
+    for (const [name, began] of this.uncertain) if (began > first) this.uncertain.delete(name);
 
     let removesRefund = false;
     for (const [name, { kind, began, outcome, compensates = false }] of this.steps) {
@@ -217,6 +229,7 @@ export class History {
     if (flags & StepFlag.Forced) {
       for (const step of this.steps.values()) step.excused = step.compensates ?? false;
       this.compensations.clear();
+      this.uncertain.clear();
     }
 
     this.cancelling = false;

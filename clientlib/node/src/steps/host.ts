@@ -34,6 +34,6 @@ export interface StepHost extends JournalStore, SchedulerHost {
 }
 
 export function unreachedWarning(finished: string, starting: string): string {
-  return `step "${starting}" starts although the finished step "${finished}" was not reached; if it was renamed, its work is done twice. ` +
+  return `step "${starting}" starts although the stored step "${finished}" was not reached; if it was renamed, its work is done twice. ` +
     "Guard such a change with step.patched";
 }

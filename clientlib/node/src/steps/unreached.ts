@@ -21,17 +21,24 @@ export class UnreachedSteps {
   #stored = new Set<string>();
   /** Each set is in the order in which its steps began. */
   readonly #all = new Set<string>();
+  /** It also has the steps that may have had their effect. */
   readonly #finished = new Set<string>();
   readonly #compensations = new Set<string>();
 
   /** Call it once the journal is read. */
   load(history: History): void {
     this.#stored = new Set(history.steps.keys());
-    for (const [name, { outcome, excused }] of history.steps) {
+    const finished = new Map(history.uncertain);
+    for (const [name, { outcome, excused, began }] of history.steps) {
       if (excused || name.startsWith(MARKER_PREFIX)) continue;
 
       this.#all.add(name);
-      if (outcome) this.#finished.add(name);
+      if (outcome) finished.set(name, began);
+    }
+
+    for (const [name] of [...finished].sort(([, one], [, other]) => one - other)) {
+      this.#all.add(name);
+      this.#finished.add(name);
     }
 
     for (const name of history.compensations.keys()) {
@@ -73,7 +80,7 @@ export class UnreachedSteps {
     const instead = `goes on to step "${step.name}"`;
     if (this.#passesCompensation(step)) return this.#missedCompensation(instead);
 
-    return stopAt(firstOf(this.#finished), "step_unreached", `it has finished, but the function now ${instead} without reaching it; ` +
+    return stopAt(firstOf(this.#finished), "step_unreached", `it has run, but the function now ${instead} without reaching it; ` +
       "restore the old code or guard the change with step.patched, and then retry the task");
   }
 

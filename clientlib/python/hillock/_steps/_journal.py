@@ -8,6 +8,7 @@ import dataclasses
 import math
 from collections.abc import Iterable
 
+from ..errors import Permanent
 from ._entries import COMPENSATION, FORCED, NO_DEADLINE, Entry
 
 CLOCK_STEP = 0.001  # seconds; uvloop cuts the time of its loop to milliseconds
@@ -18,6 +19,11 @@ def deadline_of(entry: Entry, now: float) -> float:
     if entry.ref == NO_DEADLINE:
         return math.inf
     return now + CLOCK_STEP + entry.ref / 1000 if entry.ref > 0 else now
+
+
+def leaves_effect_open(entry: Entry) -> bool:
+    """After any error but a permanent one, such as a timeout, the other side may have done the work."""
+    return entry.kind == "Run" and entry.state in ("Scheduled", "Failed") and entry.code not in (0, Permanent.code)
 
 
 @dataclasses.dataclass
@@ -88,6 +94,7 @@ class Journal:
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
         self.marked: dict[str, int] = {}  # the places of the compensations that a replay must reach, even if a Redrive has removed them
+        self.uncertain: dict[str, int] = {}  # the same for the Runs that have not succeeded, but may have had their effect
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
         self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
         self.carried: Entry | None = None  # the Continue
@@ -130,6 +137,11 @@ class Journal:
         elif step.outcome or (entry.state, entry.attempt, entry.code, entry.kind) == ("Scheduled", 0, 0, "Run"):
             return
 
+        if entry.state == "Done":
+            self.uncertain.pop(entry.name, None)
+        elif leaves_effect_open(entry):
+            self.uncertain[entry.name] = step.place
+
         if entry.state == "Scheduled":
             self.scheduled.add(entry.name)
             step.deadline = deadline_of(entry, now)
@@ -166,6 +178,7 @@ class Journal:
             for name in self.marked.keys() & self.steps.keys():
                 self.steps[name].is_excused = True
             self.marked.clear()
+            self.uncertain.clear()
 
         last = [step.outcome for step in self.steps.values() if step.outcome and step.outcome_place >= self.began_at]
         for outcome in last:
@@ -179,6 +192,7 @@ class Journal:
         has_compensated = any(self.is_marked_work(name) for name in done)
         self.generation = generation
         self.marked = {name: place for name, place in self.marked.items() if place < start}
+        self.uncertain = {name: place for name, place in self.uncertain.items() if place <= start}
         self.remove(removed)
 
         # A compensation may have voided the key of a step that has failed, or that has left no entry.

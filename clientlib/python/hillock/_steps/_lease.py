@@ -198,7 +198,7 @@ class Lease:
     def warn_of(self, finished: str, starting: str) -> None:
         """Tells the worker's log and the broker's operators. Nothing waits for the reply."""
         self.unreached.has_warned = True
-        log.warning('task %d (%s): step "%s" starts although the finished step "%s" was not reached; if it was renamed, its work is done '
+        log.warning('task %d (%s): step "%s" starts although the stored step "%s" was not reached; if it was renamed, its work is done '
                     "twice. Guard such a change with step.patched", self.job.task, self.job.type, starting, finished)
         if self.has_steps3():
             self.link.send("Request", {"verb": ENUMS["Verb"]["TaskRecord"], **self.fields(), "unreached": f"{finished}\n{starting}"},

@@ -24,7 +24,7 @@ def missed_compensation(step: str, instead: str) -> Verdict:
 
 
 def missed_step(step: str, starting: str) -> Verdict:
-    return Verdict("step_unreached", step, f'it has finished, but the function now goes on to step "{starting}" without reaching it; '
+    return Verdict("step_unreached", step, f'it has run, but the function now goes on to step "{starting}" without reaching it; '
                                            "restore the old code or guard the change with step.patched, and then retry the task")
 
 
@@ -37,15 +37,16 @@ class Unreached:
         # Each has names in the order in which the steps began.
         self.steps: dict[str, None] = {}
         self.marked: dict[str, None] = {}
-        self.finished: dict[str, None] = {}
+        self.finished: dict[str, None] = {}  # also those that may have had their effect
 
     def load(self, journal: Journal) -> None:
         self.stored = frozenset(journal.steps)
         expected = {name: step for name, step in journal.steps.items() if not (name.startswith(MARKER) or step.is_excused)}
 
         self.marked = dict.fromkeys(sorted(journal.marked, key=journal.marked.__getitem__))
-        self.finished = {name: None for name, step in expected.items() if step.outcome}
-        self.steps = dict.fromkeys([*expected, *self.marked])
+        finished = journal.uncertain | {name: step.place for name, step in expected.items() if step.outcome}
+        self.finished = dict.fromkeys(sorted(finished, key=finished.__getitem__))
+        self.steps = dict.fromkeys([*expected, *self.marked, *journal.uncertain])
 
     def reach(self, name: str) -> bool:
         """Returns True if that may let a held step go on."""
