@@ -19,6 +19,13 @@ export interface Step {
   mayBeCutOff?: boolean;
   /** Before that attempt, the other branches have had the time to reach their own steps. */
   hasLetOthersCatchUp?: boolean;
+  /**
+   * It was waiting for a compensation to be reached while the handler did nothing that we can see. What reaches the compensation then may
+   * be a slow branch, or the `catch` of a timeout around this very step, as with `Promise.race`.
+   */
+  mayBeAbandoned?: boolean;
+  /** Something other than a step or a `hold`, such as a timer, has led the handler to this call. */
+  isUnannounced?: boolean;
 }
 
 export class Cancellation {

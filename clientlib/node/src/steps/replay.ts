@@ -149,6 +149,7 @@ export class Replay {
     const { name, kind } = step;
     if (this.isInsideStep) return this.refuseNested(`step "${name}"`);
 
+    step.isUnannounced = !this.scheduler.isActiveTurn;
     this.scheduler.noteStep(name, () => this.#mayGoOn(step));
     return this.scheduler.track(async () => {
       const work = this.#begin(step, prepare);
@@ -206,6 +207,9 @@ export class Replay {
   async outcome(step: Step, advance: () => Promise<unknown>): Promise<Entry> {
     const { name, kind } = step;
     this.#noteMark(step); // a further round of a Receive has not passed `#begin`
+
+    // The timeout around a held step can pass before the handler has come to rest, such as while the journal is being read.
+    if (step.isUnannounced && this.history.compensations.has(name)) this.scheduler.doubtHeldSteps();
     if (this.unreached.reach(name)) this.scheduler.noteReached();
 
     let entry;
@@ -240,8 +244,18 @@ export class Replay {
     const owesAttempt = step.mayBeCutOff;
     if (host.stopping && !owesAttempt) return scheduler.defer();
 
-    const isMyTurn = await scheduler.holdBack({ turn: consequence === "stop" ? Turn.Stop : Turn.Warning, position: Infinity, owesAttempt });
-    if (!isMyTurn || unreached.consequenceFor(step) !== consequence) return;
+    const turn = consequence === "stop" ? Turn.Stop : Turn.Warning;
+    const passing = unreached.passesCompensation(step) || step.mayBeAbandoned ? step : undefined;
+    const isMyTurn = await scheduler.holdBack({ turn, position: Infinity, owesAttempt, passing });
+    if (!isMyTurn) return;
+
+    // A handler that had given the step up would have ended by now, unless its compensation is still waiting.
+    if (step.mayBeAbandoned && !unreached.passesCompensation(step)) {
+      const waiting = [...this.history.compensations.keys()].find((name) => !this.history.steps.get(name)?.outcome);
+      if (waiting !== undefined) throw this.abort(unreached.stopBeside(step, waiting));
+      step.mayBeAbandoned = false;
+    }
+    if (unreached.consequenceFor(step) !== consequence) return;
 
     if (consequence === "stop") throw this.abort(unreached.stopBefore(step));
     host.warnOfUnreached(unreached.takeWarning(), step.name);

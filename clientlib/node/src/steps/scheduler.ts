@@ -10,6 +10,7 @@
 
 import { clearImmediate, clearTimeout, performance, setImmediate, setTimeout, startTimer } from "../timing.js";
 import { StepKind } from "../wire/index.js";
+import type { Step } from "./cancellation.js";
 import type { Suspension } from "./entries.js";
 
 /** Waiting steps look for arrivals this often while the task stays in the worker. */
@@ -93,6 +94,8 @@ export interface HeldCall {
   position: number;
   /** It is a step that may have been cut off, which the broker would forget at a hand-over. */
   owesAttempt?: boolean | undefined;
+  /** The step, if it waits for a compensation to be reached. */
+  passing?: Step | undefined;
 }
 
 /** The lines of a suspension for this wait. A Receive has only the line of its topic. */
@@ -121,6 +124,8 @@ export class Scheduler {
   #poll: NodeJS.Timeout | undefined;
   #patience: NodeJS.Timeout | undefined;
   #holds = 0;
+  /** A step has begun or ended, or a hold has ended, in this turn of the event loop. */
+  isActiveTurn = false;
   /** Since when the handler had been quiet when the task was suspended. */
   #suspendedAfter: number | undefined;
   #hasWoken = false;
@@ -141,6 +146,7 @@ export class Scheduler {
       return await work;
     } finally {
       this.#holds--;
+      this.#noteActivity();
       this.#changed();
     }
   }
@@ -162,12 +168,14 @@ export class Scheduler {
       const end = <V>(settle: (value: V) => void) => (value: V): void => {
         if (this.closed) this.#hasParked = true;
         else settle(value);
+        this.#noteActivity();
         this.#stalledSince = undefined;
         this.#leave();
       };
       this.busy++;
       this.#stalledSince = undefined;
       step().then(end(resolve), end(reject));
+      this.#noteActivity();
     });
     promise.catch(() => undefined); // a parallel step may fail before the handler awaits it, which must not end the process
     return promise;
@@ -212,6 +220,16 @@ export class Scheduler {
 
     this.#stalledSince = undefined;
     this.#release(awaitsUnreached, false);
+  }
+
+  /** See `Step.mayBeAbandoned`. */
+  doubtHeldSteps(): void {
+    for (const { passing } of this.#held) if (passing) passing.mayBeAbandoned = true;
+  }
+
+  #noteActivity(): void {
+    if (!this.isActiveTurn) setImmediate(() => (this.isActiveTurn = false));
+    this.isActiveTurn = true;
   }
 
   /** Suspends the task with no delay. */
@@ -314,7 +332,7 @@ export class Scheduler {
   /** How long the branches get to reach the steps that a call of this turn waits for. A dead letter must not come from a slow machine. */
   #patienceForUnreached(turn: number): number {
     const isKit = this.host.shortWait === 0;
-    if (!this.journal.missesStep()) return 0;
+    if (!this.journal.missesStep() && !this.#held.some(({ passing }) => passing)) return 0;
     if (this.#holds > 0) return turn === Turn.Stop ? HOLD_BEFORE_STOP_MS : PATIENCE_MAX_MS;
 
     return turn === Turn.Stop && !isKit ? PATIENCE_MAX_MS : PATIENCE_MS;
@@ -325,6 +343,7 @@ export class Scheduler {
     const next = this.#held.reduce((least, { turn }) => Math.min(least, turn), Infinity);
     const handsOver = this.#deferred.length > 0 && !this.#held.some(({ owesAttempt }) => owesAttempt);
     if (awaitsUnreached(next) && !handsOver) {
+      if (this.#holds === 0) this.doubtHeldSteps();
       if (this.#staysPatient(Math.min(this.#patienceForUnreached(next), this.host.timeLimit / 2), since)) return;
 
       this.#stalledSince = undefined;

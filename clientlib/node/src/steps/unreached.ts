@@ -60,13 +60,13 @@ export class UnreachedSteps {
 
   /** Undefined if the step can start now. */
   consequenceFor(step: Step): Consequence | undefined {
-    if (this.#passesCompensation(step)) return "stop";
+    if (this.passesCompensation(step) || step.mayBeAbandoned) return "stop";
     if (this.#finished.size === 0 || this.#stored.has(step.name) || this.#hasWarned) return undefined;
 
     return this.strict ? "stop" : "warning";
   }
 
-  #passesCompensation({ compensates }: Step): boolean {
+  passesCompensation({ compensates }: Step): boolean {
     return !compensates && this.#compensations.size > 0;
   }
 
@@ -78,10 +78,15 @@ export class UnreachedSteps {
 
   stopBefore(step: Step): HillockError {
     const instead = `goes on to step "${step.name}"`;
-    if (this.#passesCompensation(step)) return this.#missedCompensation(instead);
+    if (this.passesCompensation(step)) return this.#missedCompensation(instead);
 
     return stopAt(firstOf(this.#finished), "step_unreached", `it has run, but the function now ${instead} without reaching it; ` +
       "restore the old code or guard the change with step.patched, and then retry the task");
+  }
+
+  stopBeside(step: Step, compensation: string): HillockError {
+    return stopAt(compensation, "compensation_unreached", `this compensation is not finished, and the function has reached it only after ` +
+      `step "${step.name}"; if that is a parallel branch, announce its work with step.hold, and then retry the task`);
   }
 
   /** A task that was refunded must not count as done. */

@@ -58,6 +58,51 @@ describe("changed code on a broker", { concurrency: true }, () => {
     assert.deepEqual(shipped, []);
   });
 
+  /** The first delivery refunds. In the second, a deadline around the held step leads to the same refund, and then to `finish`. */
+  async function givesUpOnShipping(type: string, deadline: number, finish: (undo: Steps) => Promise<unknown>): Promise<[Task, number[]]> {
+    const shipped: number[] = [];
+    const task = await start(type, async (step, { attempt }) => {
+      const undo = step.compensation();
+      if (attempt > 1) await Promise.race([step.run("ship", () => shipped.push(attempt)), setTimeout(deadline)]);
+
+      await undo.run("refund", () => 1);
+      await undo.receive("receipt");
+      await finish(undo);
+      decline();
+    }, 4000);
+
+    await suspended(task);
+    await task.send("receipt");
+    return [task, shipped];
+  }
+
+  test("a held step that the handler has given up does not start behind the refund", async () => {
+    const mail = (undo: Steps): Promise<unknown> => undo.run("mail", () => setTimeout(50)).then(() => setTimeout(50));
+    for (const deadline of [1, 300]) { // the first can pass while the journal is being read
+      const [task, shipped] = await givesUpOnShipping(`abandoned-${deadline}`, deadline, mail);
+      await assert.rejects(task.result(), { state: "dead", message: /declined/ });
+      assert.deepEqual(shipped, []);
+    }
+  });
+
+  test("nor does it start while the compensation waits", async () => {
+    const [task, shipped] = await givesUpOnShipping("abandoned-wait", 300, (undo) => undo.receive("never"));
+    await assert.rejects(task.result(), { state: "dead", reason: "compensation_unreached", subject: "never", message: /step "ship"/ });
+    assert.deepEqual(shipped, []);
+  });
+
+  test("a held step goes on if a slow branch has reached the compensation", async () => {
+    const task = await start("slow-release", async (step, { attempt }) => {
+      const undo = step.compensation();
+      const slow = (attempt === 1 ? Promise.resolve() : setTimeout(300)).then(() => undo.run("release", () => "released"));
+      return Promise.all([slow, step.receive("go").then(() => step.run("ship", () => "shipped"))]);
+    }, 4000);
+
+    await suspended(task);
+    await task.send("go");
+    assert.deepEqual(await task.result(), ["released", "shipped"]);
+  });
+
   test("strict mode waits for a branch that is slow to reach its finished step", async () => {
     const task = await start("slow", async (plain, { attempt }) => {
       const step = plain.strict();
