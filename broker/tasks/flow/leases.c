@@ -232,7 +232,7 @@ void flow_lease_abandoned(struct tasks *t, const struct hot *h)
 	usage_charge(kl ? &kl->usage : &lane->keyless, kl ? kl->key->weight : 1, worked, m);
 }
 
-/* Its tokens were spent at its delivery, and its work counts from the Start that its worker repeats. */
+/* The log may lack the tokens that its delivery has spent, so it pays again. Its work counts from the Start that its worker repeats. */
 void flow_lease_claimed(struct tasks *t, struct queue *q, struct hot *h, uint64_t now_ms)
 {
 	const uint32_t slot = h->lease_mark & MARK_SLOT, priority = class_priority(h->class);
@@ -241,7 +241,10 @@ void flow_lease_claimed(struct tasks *t, struct queue *q, struct hot *h, uint64_
 	h->lease_mark |= MARK_COUNTED;
 	count_leases(t, q->flow, flow_lane_get(t, q->flow, slot, priority), kl, (struct starts){ 1, 0, true }, meter_of(q->flow, now_ms));
 
+	const uint64_t tokens = h->suspended ? 0 : task_flow(t, h->task).cost;
+	spend(t, q->flow->all, tokens);
 	if (kl) {
+		spend(t, kl->key, tokens);
 		note_leases(t, kl, h->task, 1);
 		key_update(t, kl->key);
 	}

@@ -626,6 +626,26 @@ static void the_roster_rests_while_the_log_is_full(void **state)
 	assert_int_equal(tasks_roster_next_ms(f->w->t, 1000), UINT64_MAX);
 }
 
+static void a_claim_counts_against_the_rate_limit(void **state)
+{
+	struct fixture *f = *state;
+	struct queue_settings settings = QUEUE_SETTINGS_UNSET;
+	uint32_t records;
+	char text[256];
+	settings.rate = 1;
+	assert_int_equal(tasks_propose_queue(f->w->t, LOG(f->w), span_str("q"), &settings, true, &records, text), ERR_OK);
+	commit(f);
+	submit(f);
+	const uint64_t waiting = submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+
+	assert_true(come_back(f, 1, &ref));
+	assert_int_equal(next(f), 0);
+	pass(f, 1100);
+	assert_int_equal(next(f), waiting);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -656,6 +676,7 @@ int main(void)
 		CASE(a_logged_run_that_is_released_can_be_claimed_by_its_next_worker),
 		CASE(a_claim_beyond_a_limit_is_refused),
 		CASE(the_roster_rests_while_the_log_is_full),
+		CASE(a_claim_counts_against_the_rate_limit),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
