@@ -131,6 +131,9 @@ func TestChangedCodeOnABroker(t *testing.T) {
 			failsWith(t, replay(journal, fn), text)
 		}
 
+		reachesNothing := func(context.Context, *Job) error { return nil }
+		same(t, errors.Is(replay(journal, reachesNothing), ErrPermanent), true)
+
 		failsWith(t, Define[none, none]("other").ReplayTest(ctx, NewTestWorker(), journal), "and not other")
 		failsWith(t, replay(journal[:len(journal)-1], nil), "no complete journal")
 		failsWith(t, replay(nil, nil), "no complete journal")

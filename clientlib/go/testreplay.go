@@ -99,8 +99,8 @@ func (s *steps) checkAllReached(returned error) error {
 	case first == "":
 		return nil
 	case returned == nil || errors.Is(returned, ErrSuspended):
-		return newError(ErrInvalidInput, missed, first)
+		return newError(ErrPermanent, missed, first)
 	default:
-		return newError(ErrInvalidInput, missed+"; it has returned: %w", first, returned)
+		return newError(ErrPermanent, missed+"; it has returned: %w", first, returned)
 	}
 }

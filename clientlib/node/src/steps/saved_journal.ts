@@ -1,7 +1,7 @@
 // Checks a handler against a journal that `hillock task journal` has saved. No step runs, and nothing is stored.
 
-import { invalid, messageOf } from "../errors.js";
-import { StepKind } from "../wire/index.js";
+import { errorOf, invalid, messageOf } from "../errors.js";
+import { ErrorCode, StepKind } from "../wire/index.js";
 import { decodeEntries, type Entry } from "./entries.js";
 import type { Replay } from "./replay.js";
 
@@ -41,6 +41,6 @@ export function checkAllReached({ unreached: { first } }: Replay, thrown: { erro
   if (first === undefined) return;
 
   const missed = `step "${first}": the journal has it, but the function does not reach it`;
-  if (!thrown) throw invalid(missed);
-  throw Object.assign(invalid(`${missed}; it has thrown: ${messageOf(thrown.error)}`), { cause: thrown.error });
+  if (!thrown) throw errorOf(ErrorCode.Permanent, missed);
+  throw Object.assign(errorOf(ErrorCode.Permanent, `${missed}; it has thrown: ${messageOf(thrown.error)}`), { cause: thrown.error });
 }
