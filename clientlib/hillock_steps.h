@@ -74,8 +74,8 @@ HLK_API int hlk_step_key(const struct hlk_task *task, const char *name, char key
  * handler. After any call, a cancellation ends every ordinary step, and never a compensation. Without a call, it ends the next step, and
  * later steps run. If that step follows a failure, it may be a refund, so the task becomes a dead letter instead of cancelled.
  *
- * Once a compensation has started, every replay must reach it before it starts an ordinary step or completes the task. Otherwise the task
- * becomes a dead letter. It does not wait. */
+ * Once a compensation other than a wait has started, every replay must reach it before it starts an ordinary step or completes the task.
+ * Otherwise the task becomes a dead letter. It does not wait. */
 HLK_API int hlk_step_compensate(struct hlk_task *task, bool on);
 /* Turns strict mode on. Call it at the top of the handler. If a replay is about to start a new step while it has not reached a finished
  * one, as after a renaming, that step returns HLK_PERMANENT and the task becomes a dead letter. Without strict mode, the library only

@@ -41,13 +41,14 @@ const (
 	turnOfFailures
 	turnOfMarkers
 	turnOfCancellations
+	turnOfOpenWaits
 	turnOfWarning
 	turnOfStop
 	turnOfContinue
 )
 
 func (t turn) awaitsUnreached() bool {
-	return t == turnOfMarkers || t == turnOfWarning || t == turnOfStop
+	return t == turnOfMarkers || t == turnOfOpenWaits || t == turnOfWarning || t == turnOfStop
 }
 
 // heldCall waits until all other steps are at rest.
@@ -65,7 +66,7 @@ type heldCall struct {
 // From this call on, a cancellation of the task ends every step that has another context, and never one that has this context or one
 // derived from it. `hillock task cancel --tree` leaves out the children that you submit with it.
 //
-// Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
+// Once such a Step or child has started, a replay must reach it before it goes forward. Otherwise the task becomes a dead letter.
 //
 // The context has the values of ctx, but ends only with the job. So the first error of an errgroup does not end it.
 func (j *Job) Compensation(ctx context.Context) context.Context {

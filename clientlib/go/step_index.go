@@ -29,7 +29,7 @@ type stepState struct {
 	topics   []string  // of a Receive or Race that waits
 	redriven bool      // a Receive whose outcome a Redrive has followed before another step began
 	unlisted bool      // a Run or Child in progress without a durable entry
-	listed   bool      // listOthers has given it one
+	listed   bool      // list has given it one
 
 	// These describe the call of the step in this delivery.
 	used         bool
@@ -83,12 +83,16 @@ type journalIndex struct {
 	keys       map[string]uint64 // the generation in the key of each step that does not have that of otherKeys
 	otherKeys  uint64
 
-	// The marked steps that a replay must reach before it goes forward, and where each began. One that a Redrive has removed is still
-	// here, because a refund that has failed may have had its effect.
+	// The marked Runs and Children, which a replay must reach before it goes forward, and where each began. One that a Redrive has
+	// removed is still here, because a refund that has failed may have had its effect.
 	compensations map[string]int
 
 	// The same for the Runs that have not succeeded, but may have had their effect.
 	uncertain map[string]int
+
+	// These also have the steps that a repair has removed.
+	attempted map[string]int // where each Run with a failed attempt began
+	outcomes  map[string]int // the position of each outcome but a Cancelled one, whose step may never have started
 
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
@@ -103,7 +107,7 @@ type journalIndex struct {
 func newJournalIndex() journalIndex {
 	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
 		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, keys: map[string]uint64{}, compensations: map[string]int{},
-		uncertain: map[string]int{}}
+		uncertain: map[string]int{}, attempted: map[string]int{}, outcomes: map[string]int{}}
 }
 
 func stepEntry(state wire.TaskState, ref uint64) wire.Step {
@@ -229,7 +233,9 @@ func (x *journalIndex) addEarlier(entry *wire.Step, now time.Time) {
 
 	if entry.Flags&wire.StepFlagCompensation != 0 {
 		state.isMarked, state.excused = true, false
-		x.compensations[state.name] = orDefault(x.compensations[state.name], state.began)
+		if state.hasAttempts() { // a marked wait undoes nothing
+			x.compensations[state.name] = orDefault(x.compensations[state.name], state.began)
+		}
 	}
 }
 
@@ -238,10 +244,14 @@ func isListing(entry *wire.Step) bool {
 	return entry.State == wire.TaskStateScheduled && entry.Attempt == 0 && entry.Code == wire.ErrorCodeOk
 }
 
+func isFailedAttempt(entry *wire.Step) bool {
+	isFailure := entry.Code != wire.ErrorCodeOk && (entry.State == wire.TaskStateScheduled || entry.State == wire.TaskStateFailed)
+	return entry.Kind == wire.StepKindRun && isFailure
+}
+
 // leavesEffectOpen reports an error other than a permanent one, such as a timeout, after which the other side may have done the work.
 func leavesEffectOpen(entry *wire.Step) bool {
-	isFailure := entry.Code != wire.ErrorCodeOk && (entry.State == wire.TaskStateScheduled || entry.State == wire.TaskStateFailed)
-	return entry.Kind == wire.StepKindRun && isFailure && entry.Code != wire.ErrorCodePermanent
+	return isFailedAttempt(entry) && entry.Code != wire.ErrorCodePermanent
 }
 
 // takesMessage reports whether the entry is an outcome whose Ref is the number of a message.
@@ -257,6 +267,9 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	}
 	state.began = orDefault(state.began, x.position)
 
+	if isFailedAttempt(entry) {
+		x.attempted[state.name] = state.began
+	}
 	if entry.State == wire.TaskStateDone {
 		delete(x.uncertain, state.name)
 	} else if leavesEffectOpen(entry) {
@@ -274,6 +287,10 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	}
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		x.redrivable = append(x.redrivable, state)
+	}
+
+	if entry.State != wire.TaskStateCancelled {
+		x.outcomes[state.name] = x.position
 	}
 
 	state.outcome, state.ended = entry, x.position

@@ -68,7 +68,7 @@ type steps struct {
 	isDryRun bool // the delivery only checks the handler against a saved journal, so no step may do its work
 
 	reading sync.Mutex // held during a read, and taken before mu
-	listing sync.Mutex // the same for listOthers
+	listing sync.Mutex // the same for list
 	marking sync.Mutex // the same for the write of a version marker
 
 	mu sync.Mutex
@@ -179,6 +179,10 @@ func (s *steps) advance(ctx context.Context, state *stepState, perform func(*ste
 	// A step that only resumes its wait does not start. A Run starts later, when its backoff is over.
 	if state.isNew || state.kind == wire.StepKindChild {
 		if err := s.awaitUnreached(ctx, state); err != nil || state.outcome != nil {
+			return err
+		}
+	} else if !state.hasAttempts() {
+		if err := s.giveWay(ctx, state); err != nil || state.outcome != nil {
 			return err
 		}
 	}
@@ -401,6 +405,12 @@ func (s *steps) start(state *stepState) error {
 	if state.scheduled > 0 {
 		return nil
 	}
+	if s.storesMark(state) {
+		if err := s.listRunning(); err != nil {
+			return s.abort(state.name, err)
+		}
+	}
+
 	state.unlisted, s.runs = true, append(s.runs, state)
 	if len(s.redrivable) == 0 && !s.storesMark(state) {
 		return nil
@@ -417,6 +427,31 @@ func (s *steps) listOthers(failed *stepState) error {
 	if s.runs = nil; len(runs) == 1 && runs[0] == failed {
 		return nil
 	}
+	return s.list(runs)
+}
+
+// listRunning gives each Run in progress an entry before a compensation. With a later one, it would seem to have started after it.
+func (s *steps) listRunning() error {
+	s.unlocked(s.listing.Lock)
+	defer s.listing.Unlock()
+
+	var running, others []*stepState
+	for _, state := range s.runs {
+		switch {
+		case !state.unlisted:
+		case state.kind == wire.StepKindRun && !state.compensation:
+			running = append(running, state)
+		default:
+			others = append(others, state)
+		}
+	}
+
+	s.runs = others
+	return s.list(running)
+}
+
+// list returns once each of the steps has a durable entry. It needs s.listing.
+func (s *steps) list(runs []*stepState) error {
 	errs := make(chan error, len(runs))
 	for _, state := range runs {
 		entry := stepEntry(wire.TaskStateScheduled, 0)
@@ -520,7 +555,7 @@ func (s *steps) end(err error) error {
 
 	s.refuse(errJobEnded)
 	if err == nil && len(s.missing.compensations) > 0 { // a task that was refunded must not count as done
-		return s.missedCompensation("returns")
+		return missedCompensation(s.missing.compensations.first(), "returns")
 	}
 	if doubt := s.doubt(err); doubt != nil {
 		return doubt

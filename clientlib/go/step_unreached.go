@@ -18,11 +18,22 @@ const (
 // stepSet has the position at which each of its steps began.
 type stepSet map[string]int
 
+func (set stepSet) hasAfter(position int) bool {
+	for _, began := range set {
+		if began > position {
+			return true
+		}
+	}
+	return false
+}
+
 // first returns the step that began first, or "".
-func (set stepSet) first() (first string) {
+func (set stepSet) first() string { return set.firstAfter(0) }
+
+func (set stepSet) firstAfter(position int) (first string) {
 	earliest := math.MaxInt
 	for name, began := range set {
-		if began < earliest {
+		if began > position && began < earliest {
 			first, earliest = name, began
 		}
 	}
@@ -79,13 +90,13 @@ func (s *steps) listUnreached() {
 func (s *steps) reach(name string) {
 	wasLast := false
 	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {
-		if _, found := set[name]; found {
+		if began, found := set[name]; found {
 			delete(set, name)
-			wasLast = wasLast || len(set) == 0
+			wasLast = wasLast || (len(s.held) > 0 && !set.hasAfter(began))
 		}
 	}
 
-	if wasLast && len(s.held) > 0 {
+	if wasLast {
 		// The pause lets this branch act on its outcome first, such as by ending the context of its group.
 		time.AfterFunc(quietTicks*quietTick, func() {
 			s.mu.Lock()
@@ -105,14 +116,30 @@ func (s *steps) wakeBlocked() {
 	}
 }
 
+// passesCompensation leaves out the compensations that began before a Run with a failed attempt. Its delivery had gone on from them.
 func (s *steps) passesCompensation(state *stepState) bool {
-	return !state.compensation && len(s.missing.compensations) > 0
+	return !state.compensation && s.missing.compensations.hasAfter(s.attempted[state.name])
 }
 
 // isBlocked reports whether a step must not start yet.
 func (s *steps) isBlocked(state *stepState) bool {
-	passesFinishedStep := state.isNew && len(s.missing.finished) > 0 && !s.hasWarned
+	// A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it.
+	passesFinishedStep := state.isNew && !s.hasWarned && s.missing.finished.hasAfter(s.outcomes[state.name])
 	return passesFinishedStep || s.passesCompensation(state)
+}
+
+// giveWay lets the other branches reach their compensations before an open wait ends, whose branch might take a lock that they need.
+func (s *steps) giveWay(ctx context.Context, state *stepState) error {
+	for state.outcome == nil && len(s.missing.compensations) > 0 && ctx.Err() == nil {
+		call := &heldCall{turn: turnOfOpenWaits, position: math.MaxInt, stopping: s.stopping}
+		if err := s.hold(ctx, state.name, call); err != nil {
+			return err
+		}
+		if err := s.admit(ctx, state); err != nil || call.isDue {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitUnreached returns nil when a step may start, or has got the outcome Cancelled.
@@ -145,10 +172,10 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 		return err
 	}
 
-	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.first()
+	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.firstAfter(s.outcomes[state.name])
 	switch {
 	case s.passesCompensation(state):
-		return s.refuse(s.missedCompensation(instead))
+		return s.refuse(missedCompensation(s.missing.compensations.firstAfter(s.attempted[state.name]), instead))
 	case s.strict:
 		return s.refuse(stopAt(finished, "step_unreached", "it has run, but the function now %s without reaching it; "+
 			"restore the old code or guard the change with hillock.Patched, and then retry the task", instead))
@@ -159,8 +186,8 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	return nil
 }
 
-func (s *steps) missedCompensation(instead string) *Error {
-	return stopAt(s.missing.compensations.first(), "compensation_unreached", "this compensation has started, but the function now %s "+
+func missedCompensation(name, instead string) *Error {
+	return stopAt(name, "compensation_unreached", "this compensation has started, but the function now %s "+
 		"without reaching it; check its effect, and then retry the task from an earlier step or delete it", instead)
 }
 

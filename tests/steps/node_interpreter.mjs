@@ -10,7 +10,7 @@ const PAUSE_MS = 1100;
 const ARGUMENTS = { wait: 2, any: 2, race: 4, try: 3, rounds: 2, patched: 2, mark: 0, strict: 0, bug: 0, throw: 0 };
 
 /**
- * @typedef {import("hillock").Steps} Steps
+ * @typedef {import("hillock").TaskSteps} Steps
  * @typedef {(string | Words[])[]} Words A group is the list of its branches.
  * @typedef {object} World
  * @property {(task: string) => string[]} effects
@@ -41,6 +41,8 @@ class Delivery {
   observed = [];
   /** @type {Map<string, import("hillock").Child>} */
   #children = new Map();
+  /** Resolves when the last branch that has asked for the lock has left it. */
+  #unlocked = Promise.resolve();
   #hillock;
   #world;
   #task;
@@ -205,6 +207,12 @@ class Delivery {
 
   pair(scope, branches) {
     return this.all(scope, branches, 2);
+  }
+
+  lock(scope, [body]) {
+    const done = this.#unlocked.then(() => this.execute(scope, body));
+    this.#unlocked = done.catch(() => undefined);
+    return done;
   }
 
   mark({ step }) {

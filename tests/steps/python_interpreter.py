@@ -16,7 +16,7 @@ from typing import Any
 
 import hillock
 
-WITH_BLOCK = ("try", "catch", "all", "pair", "undo", "rounds", "old", "new", "patched")
+WITH_BLOCK = ("try", "catch", "all", "pair", "lock", "undo", "rounds", "old", "new", "patched")
 ARGUMENTS = {**dict.fromkeys((*WITH_BLOCK, "mark", "strict", "throw", "bug"), 0), "wait": 2, "any": 2, "race": 4, "rounds": 1, "patched": 1}
 RUNS = ("run", "fail", "once", "flaky", "hang", "note")
 SIGN_S, RETRY_S = 0.2, 1.1
@@ -72,6 +72,7 @@ class Interpreter:
         self.child = hillock.find("spec", "Child", url=url, codec=TEXT)
         self.children: dict[str, hillock.Child[str]] = {}
         self.seen: list[str] = []
+        self.lock: Any = threading.Lock() if in_threads else asyncio.Lock()
 
     async def interpret(self, program: str) -> str:
         await self.block(self.ctx.step, parse(iter(program.split()))[0])
@@ -170,6 +171,12 @@ class Interpreter:
                 await self.block(step, word.branches[0])
         elif word.verb == "patched":
             await self.block(step, word.branches[0 if await settled(step.patched(word.arguments[0])) else 1])
+        elif word.verb == "lock":
+            await settled(self.lock.acquire())
+            try:
+                await self.block(step, word.branches[0])
+            finally:
+                self.lock.release()
         elif word.verb == "undo":
             await self.block(step.compensation(), word.branches[0])
         elif word.verb == "rounds":

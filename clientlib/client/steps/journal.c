@@ -111,11 +111,15 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 		j->cancelled_at = j->written;
 }
 
+static bool is_failed_attempt(const struct step_entry *e)
+{
+	return e->kind == STEP_RUN && e->code != ERR_OK && (e->state == TASK_SCHEDULED || e->state == TASK_FAILED);
+}
+
 /* After any error but a permanent one, such as a timeout, the other side may have done the work. */
 static bool leaves_effect_open(const struct step_entry *e)
 {
-	const bool is_failure = e->code != ERR_OK && (e->state == TASK_SCHEDULED || e->state == TASK_FAILED);
-	return e->kind == STEP_RUN && is_failure && e->code != ERR_PERMANENT;
+	return is_failed_attempt(e) && e->code != ERR_PERMANENT;
 }
 
 void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
@@ -138,16 +142,18 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 	    h->state == TASK_SCHEDULED && e->attempt <= h->attempt && e->code == ERR_OK;
 	if (h->kind == STEP_NONE) {
 		*h = (struct step_history){ .kind = e->kind, .first = j->written };
-		step->had_entry = true;
 		j->began_at = j->written;
 		j->acted = j->waited;
 	}
 
 	if (entry->flags & STEP_FLAG_COMPENSATION) {
-		step->marked_at = h->first;
+		step->is_marked = true;
 		step->is_excused = false;
+		step->marked_at = step_kind_has_effect(h->kind) ? h->first : 0;
 	}
 
+	if (is_failed_attempt(e))
+		step->attempted_at = h->first;
 	if (e->state == TASK_DONE)
 		step->uncertain_at = 0;
 	else if (leaves_effect_open(e))
@@ -156,6 +162,9 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
 	h->last = j->written;
+	if (step_has_outcome(step) && e->state != TASK_CANCELLED)
+		step->ended_at = j->written;
+
 	if (step_has_outcome(step))
 		outcome_add(j, h, entry);
 	else if (!repeated)
@@ -168,7 +177,7 @@ static void history_remove(struct journal_step *step)
 {
 	buf_free(&step->history.value.bytes);
 	step->history = (struct step_history){ .kind = STEP_NONE };
-	step->is_excused = false;
+	step->is_marked = step->is_excused = false;
 }
 
 static void replace_failed_ends(struct journal *j)
@@ -188,12 +197,10 @@ static void redrive(struct journal *j, bool is_forced)
 
 	for (uint32_t i = 0; i < j->step_count; i++) {
 		struct journal_step *step = j->steps[i];
-		if (is_forced && step->marked_at > 0) {
-			step->is_excused = true;
-			step->marked_at = 0;
+		if (is_forced) {
+			step->is_excused = step->is_marked;
+			step->marked_at = step->uncertain_at = 0;
 		}
-		if (is_forced)
-			step->uncertain_at = 0;
 
 		const struct step_history *h = &step->history;
 		if ((h->state == TASK_FAILED || h->state == TASK_CANCELLED) &&
@@ -211,7 +218,7 @@ static bool has_compensated_since(const struct journal *j, uint32_t from)
 	for (uint32_t i = 0; i < j->step_count; i++) {
 		const struct journal_step *step = j->steps[i];
 		const bool has_had_effect = step->history.state == TASK_DONE && step_kind_has_effect(step->history.kind);
-		if (has_had_effect && step->history.first >= from && (step->marked_at > 0 || step->is_excused))
+		if (has_had_effect && step->history.first >= from && step->is_marked)
 			return true;
 	}
 	return false;

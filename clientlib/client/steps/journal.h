@@ -30,9 +30,11 @@ struct journal_step {
 	struct step_history history;
 	uint64_t generation; /* in its key, if has_generation */
 	bool has_generation; /* otherwise its key has journal.other_keys */
-	uint32_t marked_at;  /* history.first of a compensation that a replay must reach, even if a Redrive has removed it; 0: it is none */
+	uint32_t marked_at;  /* history.first of a marked Run or Child that a replay must reach, even if a Redrive has removed it, or 0 */
 	uint32_t uncertain_at; /* the same for a Run that has not succeeded, but may have had its effect */
-	bool had_entry;      /* also if a Redrive or a Reset has removed it */
+	uint32_t attempted_at; /* history.first of a Run with a failed attempt, even if a Redrive or a Reset has removed it */
+	uint32_t ended_at;     /* the same for an outcome, but not a Cancelled one, whose step may never have started */
+	bool is_marked;      /* as compensation */
 	bool is_excused;     /* it is marked, but a forced Redrive lets the task go past it */
 
 	/* The rest belongs to this delivery. */

@@ -333,16 +333,19 @@ int replay_offer(struct replay *r, const struct journal_step *step, struct step_
 }
 
 /* Each open step gets an entry before a failure, so that a redrive does not take it for a
- * compensation. In strict mode, so does each that was opened before this one. A replay comes to it first, and would take it for new. */
+ * compensation. It also gets one before a marked Run or Child, or it would seem to have started after that.
+ * In strict mode, so does each that was opened before this one. A replay comes to it first, and would take it for new. */
 int replay_store(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value)
 {
 	const struct step_entry running = { .kind = STEP_RUN, .state = TASK_SCHEDULED };
 	const bool fails = entry.state == TASK_FAILED || entry.state == TASK_CANCELLED;
+	const bool begins_compensation = step->history.kind == STEP_NONE && step_kind_has_effect(entry.kind) && replay_marks(r, step);
+	const bool lists_all = fails || begins_compensation;
 	int code = HLK_OK;
-	for (struct chain_node *n = r->open.first; (fails || r->unreached.is_strict) && code == HLK_OK && n; n = n->next) {
+	for (struct chain_node *n = r->open.first; (lists_all || r->unreached.is_strict) && code == HLK_OK && n; n = n->next) {
 		const struct journal_step *other = CONTAINER_OF(n, struct journal_step, open);
-		if (other->history.kind == STEP_NONE && (fails || other->call_number < step->call_number))
+		if (other->history.kind == STEP_NONE && (lists_all || other->call_number < step->call_number))
 			code = replay_offer(r, other, running, span_of(NULL, 0), HLK_OK);
 	}
 	return code == HLK_OK ? replay_offer(r, step, entry, value, HLK_OK) : code;

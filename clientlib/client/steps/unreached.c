@@ -41,15 +41,20 @@ static uint32_t began_at(const struct journal_step *step)
 	return step->uncertain_at > 0 ? step->uncertain_at : step->history.first;
 }
 
-const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort)
+static const struct journal_step *first_after(const struct replay *r, enum unreached_sort sort, uint32_t position)
 {
 	const struct journal_step *first = NULL;
 	for (uint32_t i = 0; r->unreached.count[sort] > 0 && i < r->journal.step_count; i++) {
 		const struct journal_step *step = r->journal.steps[i];
-		if (is_unreached(step, sort) && (!first || began_at(step) < began_at(first)))
+		if (is_unreached(step, sort) && began_at(step) > position && (!first || began_at(step) < began_at(first)))
 			first = step;
 	}
 	return first;
+}
+
+const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort)
+{
+	return first_after(r, sort, 0);
 }
 
 /* ---- judging ---- */
@@ -78,17 +83,18 @@ int unreached_check_start(struct replay *r, const struct journal_step *step)
 	const char *starting = step ? step->name : "continue";
 	const bool compensates = step ? step->compensates : r->cancel.compensating;
 
-	const struct journal_step *marked = compensates ? NULL : unreached_first(r, UNREACHED_MARKED);
+	/* If an attempt of the step has failed, its delivery had reached the compensations that began before, and had gone on from them. */
+	const struct journal_step *marked = compensates ? NULL : first_after(r, UNREACHED_MARKED, step ? step->attempted_at : 0);
 	if (marked) {
 		(void)error_set(c, HLK_PERMANENT, "this compensation has started, but the function now goes on to step \"%.100s\" " CHECK_ITS_EFFECT,
 				starting);
 		return replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
 	}
 
-	/* A step that a repair runs again may have been open beside finished ones, which the handler calls after it. */
-	const bool is_new = !step || !step->had_entry;
+	/* A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
+	const bool is_new = !step || step->history.kind == STEP_NONE;
 	const bool matters = is_new && (r->unreached.is_strict || !r->unreached.has_warned);
-	const struct journal_step *finished = matters ? unreached_first(r, UNREACHED_FINISHED) : NULL;
+	const struct journal_step *finished = matters ? first_after(r, UNREACHED_FINISHED, step ? step->ended_at : 0) : NULL;
 	if (!finished)
 		return HLK_OK;
 

@@ -138,7 +138,8 @@ class Steps:
         """Returns an object with the same methods, whose steps are compensation. Call it at the top of the function.
 
         From this call on, a cancellation ends every other step that has not started, and never one of these. Both objects share their
-        names and their children. Once such a step has started, a replay that does not reach it makes the task a dead letter."""
+        names and their children. Once such a `run` or `submit` has started, a replay that does not reach it makes the task a dead
+        letter."""
         if not self._compensation:
             marked = copy.copy(self)
             self._compensation = marked._compensation = marked

@@ -63,6 +63,32 @@ def a_refund_that_has_left_no_outcome_still_counts(app):
     equal(ran, ["refund"], "the steps")
 
 
+@on_both
+def a_replay_may_pass_a_lock_in_another_order(app):
+    ran = []
+
+    def work(number):
+        ran.append(f"work-{number}")
+        if number == 0 and ran.count("work-0") == 1:
+            raise TimeoutError
+
+    @app.register
+    async def locks(ctx: Context):
+        step, undo = ctx.step, ctx.step.compensation()
+        lock, released = asyncio.Lock(), asyncio.Event()
+
+        async def branch(number):
+            await step.run(f"fetch-{number}", released.wait if number == 0 else int)
+            async with lock:
+                await step.run(f"work-{number}", lambda: work(number), backoff=2)
+                await undo.run(f"release-{number}", lambda: ran.append(f"release-{number}"))
+            released.set()
+        await asyncio.gather(branch(0), branch(1))
+    with app:
+        locks.submit().result(WAIT_S)
+    equal(ran, ["work-1", "release-1", "work-0", "work-0", "release-0"], "the steps")
+
+
 @on_broker
 def a_slow_branch_has_time_to_reach_its_stored_steps(app, _):
     @app.register
@@ -173,5 +199,5 @@ def a_saved_journal_is_replayed_against_new_code(scratch: pathlib.Path):
 
 
 main([a_timeout_that_does_not_recur_does_not_ship_the_refunded_order, a_refund_that_has_left_no_outcome_still_counts,
-      a_slow_branch_has_time_to_reach_its_stored_steps, a_renamed_step_is_shown_to_the_operator,
-      a_saved_journal_is_replayed_against_new_code])
+      a_replay_may_pass_a_lock_in_another_order, a_slow_branch_has_time_to_reach_its_stored_steps,
+      a_renamed_step_is_shown_to_the_operator, a_saved_journal_is_replayed_against_new_code])

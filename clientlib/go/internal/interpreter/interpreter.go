@@ -63,6 +63,7 @@ func Handler(world World) func(context.Context, *hillock.Job, hillock.Raw) (stri
 type delivery struct {
 	world World
 	job   *hillock.Job
+	lock  sync.Mutex // of the word lock
 
 	mu           sync.Mutex
 	observations []string
@@ -125,6 +126,10 @@ func (d *delivery) block(ctx context.Context, program words, caught error) (err 
 			err = d.parallel(ctx, branches, len(branches), caught)
 		case "pair":
 			err = d.parallel(ctx, program.branches(), 2, caught)
+		case "lock":
+			d.lock.Lock()
+			err = d.block(ctx, program.body(), caught)
+			d.lock.Unlock()
 		case "mark":
 			d.job.Compensation(ctx)
 		case "undo":

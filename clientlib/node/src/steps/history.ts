@@ -25,11 +25,15 @@ export interface StepState {
   redriven?: boolean;
 }
 
-/** After any error but a permanent one, such as a timeout, the other side may have done the work. */
-function leavesEffectOpen({ kind, state, code }: Entry): boolean {
-  const isFailure = code !== 0 && (state === TaskState.Scheduled || state === TaskState.Failed);
-  return kind === StepKind.Run && isFailure && code !== ErrorCode.Permanent;
+/** The other kinds of steps only wait, and have no effect. */
+export const hasAttempts = (kind: number): boolean => kind === StepKind.Run || kind === StepKind.Child;
+
+function isFailedAttempt({ kind, state, code }: Entry): boolean {
+  return kind === StepKind.Run && code !== 0 && (state === TaskState.Scheduled || state === TaskState.Failed);
 }
+
+/** After any error but a permanent one, such as a timeout, the other side may have done the work. */
+const leavesEffectOpen = (entry: Entry): boolean => isFailedAttempt(entry) && entry.code !== ErrorCode.Permanent;
 
 export class History {
   /** In the order in which they began. */
@@ -37,12 +41,16 @@ export class History {
   /** By their place in the journal. */
   readonly messages = new Map<number, Entry>();
   /**
-   * The marked steps that a replay must reach before it goes forward, and where each began. One that a Redrive has removed is still here,
-   * because a refund that has failed may have had its effect.
+   * The marked Runs and Children, which a replay must reach before it goes forward, and where each began. One that a Redrive has removed
+   * is still here, because a refund that has failed may have had its effect.
    */
   readonly compensations = new Map<string, number>();
   /** The same for the Runs that have not succeeded, but may have had their effect. */
   readonly uncertain = new Map<string, number>();
+  /** Where each Run with a failed attempt began, even if a repair has removed it. */
+  readonly attempted = new Map<string, number>();
+  /** The same for the outcomes, but not Cancelled ones, whose steps may never have started. */
+  readonly ended = new Map<string, number>();
   readonly childEnds = new ChildEnds();
   arrivals = 0;
   /** The task was cancelled. Even after a redrive, a replay can then meet a cancelled step. */
@@ -85,6 +93,12 @@ export class History {
   /** True if this would be the first step to begin since a failure that a redrive can still remove. */
   followsFailure(name: string): boolean {
     return this.#redrivable.length > 0 && !this.steps.has(name);
+  }
+
+  /** A marked step of any kind that has no outcome. */
+  get openMarkedStep(): string | undefined {
+    const marked = [...this.steps].filter(([, { compensates, excused }]) => compensates && !excused).map(([name]) => name);
+    return [...this.compensations.keys(), ...marked].find((name) => !this.steps.get(name)?.outcome);
   }
 
   get hasCancelledStep(): boolean {
@@ -161,6 +175,7 @@ export class History {
     const isListing = entry.kind === StepKind.Run && entry.state === TaskState.Scheduled && !entry.attempt && !entry.code;
     if (step.outcome || isListing) return;
 
+    if (isFailedAttempt(entry)) this.attempted.set(entry.name, step.began);
     if (entry.state === TaskState.Done) this.uncertain.delete(entry.name);
     else if (leavesEffectOpen(entry)) this.uncertain.set(entry.name, step.began);
     if (entry.state !== TaskState.Scheduled) return this.#addOutcome(step, entry);
@@ -173,7 +188,7 @@ export class History {
   #mark(name: string, step: StepState): void {
     step.compensates = true;
     step.excused = false;
-    if (!this.compensations.has(name)) this.compensations.set(name, step.began);
+    if (hasAttempts(step.kind) && !this.compensations.has(name)) this.compensations.set(name, step.began);
   }
 
   #addOutcome(step: StepState, entry: Entry): void {
@@ -181,6 +196,7 @@ export class History {
     [step.outcome, step.ended] = [entry, this.#position];
     if (state === TaskState.Failed || state === TaskState.Cancelled) this.#redrivable.push(entry.name);
     if (state === TaskState.Cancelled) this.#firstCancelled ??= this.#position;
+    else this.ended.set(entry.name, this.#position);
     if (kind === StepKind.Wait) this.#waited = this.arrivals;
     if (state !== TaskState.Done) return;
 
@@ -209,7 +225,7 @@ export class History {
 
       const isDone = outcome?.state === TaskState.Done;
       if (isDone) this.#keys.set(name, this.generation);
-      removesRefund ||= isDone && compensates && (kind === StepKind.Run || kind === StepKind.Child);
+      removesRefund ||= isDone && compensates && hasAttempts(kind);
       this.steps.delete(name);
       this.compensations.delete(name);
     }

@@ -14,7 +14,7 @@ import { enumName, ErrorCode, PayloadKind, StepFlag, StepKind, TaskState } from 
 import { Cancellation, type Step } from "./cancellation.js";
 import { checkName, entryOf, type Entry } from "./entries.js";
 import { replayed, replayedErrors, StepFailed } from "./errors.js";
-import type { History } from "./history.js";
+import { hasAttempts, type History } from "./history.js";
 import type { StepHost } from "./host.js";
 import { Journal } from "./journal.js";
 import { Scheduler, Turn, type Unreached } from "./scheduler.js";
@@ -30,8 +30,6 @@ const insideStep = new AsyncLocalStorage<Replay>();
 const cancellations = new WeakMap<object, Step>();
 const kindName = (kind: number): string => (kind === StepKind.Child ? "submit" : enumName(StepKind, kind).toLowerCase());
 
-const hasAttempts = (kind: number): boolean => kind === StepKind.Run || kind === StepKind.Child;
-
 function cancellationAt(step: Step): HillockError {
   const error = replayed(errorOf(ErrorCode.Cancelled, `the task was cancelled at step "${step.name}"`));
   cancellations.set(error, step);
@@ -44,7 +42,7 @@ export class Replay {
   readonly history: History;
   readonly scheduler: Scheduler;
   readonly cancellation: Cancellation;
-  readonly unreached = new UnreachedSteps();
+  readonly unreached: UnreachedSteps;
   /** The steps that this delivery has reached. */
   readonly names = new Set<string>();
   /** The steps whose keys were returned before the journal was read, and so have no generation. */
@@ -54,6 +52,8 @@ export class Replay {
   hasCalledContinue = false;
   /** The Run and Child steps that were called since the last failure was stored. */
   readonly #called: Step[] = [];
+  /** The Runs that have started without an entry since the last compensation was listed. */
+  readonly #unlisted: string[] = [];
   /** Each ends when its attempt is stored or given up. */
   readonly #attempts = new Set<Promise<void>>();
   /** A call of `alone` is in progress. */
@@ -68,6 +68,7 @@ export class Replay {
     this.journal = new Journal(host, () => this.scheduler.wakeAll());
     this.history = this.journal.history;
     this.cancellation = new Cancellation(this.history);
+    this.unreached = new UnreachedSteps(this.history);
     this.scheduler = new Scheduler(host, {
       arrivals: () => this.history.arrivals,
       readOn: () => void this.readOn().catch(() => undefined),
@@ -190,7 +191,7 @@ export class Replay {
   async load(): Promise<void> {
     this.checkOpen();
     await (this.#loading ??= this.journal.load().then(() => {
-      this.unreached.load(this.history);
+      this.unreached.load();
       if (this.journal.cutOff) this.cancellation.noteCutOff();
 
       const stale = [...this.earlyKeys].find((name) => this.history.generationOf(name) > 0);
@@ -212,6 +213,7 @@ export class Replay {
     if (step.isUnannounced && this.history.compensations.has(name)) this.scheduler.doubtHeldSteps();
     if (this.unreached.reach(name)) this.scheduler.noteReached();
 
+    let givesWay = !hasAttempts(kind) && this.history.steps.has(name);
     let entry;
     while (!(entry = this.history.steps.get(name)?.outcome)) {
       this.checkOpen();
@@ -222,6 +224,7 @@ export class Replay {
       else if (this.#isAlone) await this.scheduler.defer();
       else if (isCancelled()) await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
       else if (consequence) await this.#awaitUnreached(step, consequence);
+      else if (givesWay && this.unreached.hasCompensation) givesWay = await this.#giveWay();
       else await advance();
     }
 
@@ -238,6 +241,14 @@ export class Replay {
     return !stored || (hasAttempts(kind) && stored.deadline <= this.host.now());
   }
 
+  /**
+   * An open wait lets the other branches reach their compensations first, because its own branch might take a lock that they need.
+   * Resolves to false once they are at rest.
+   */
+  async #giveWay(): Promise<boolean> {
+    return !(await this.scheduler.holdBack({ turn: Turn.OpenWait, position: Infinity }));
+  }
+
   /** Gives the other branches the time to reach the stored steps that must precede this one. */
   async #awaitUnreached(step: Step, consequence: Consequence): Promise<void> {
     const { host, scheduler, unreached } = this;
@@ -251,14 +262,14 @@ export class Replay {
 
     // A handler that had given the step up would have ended by now, unless its compensation is still waiting.
     if (step.mayBeAbandoned && !unreached.passesCompensation(step)) {
-      const waiting = [...this.history.compensations.keys()].find((name) => !this.history.steps.get(name)?.outcome);
+      const waiting = this.history.openMarkedStep;
       if (waiting !== undefined) throw this.abort(unreached.stopBeside(step, waiting));
       step.mayBeAbandoned = false;
     }
     if (unreached.consequenceFor(step) !== consequence) return;
 
     if (consequence === "stop") throw this.abort(unreached.stopBefore(step));
-    host.warnOfUnreached(unreached.takeWarning(), step.name);
+    host.warnOfUnreached(unreached.takeWarning(step), step.name);
   }
 
   /** A branch has come to the end of a saved journal. The delivery ends once the others have had the time to reach their steps. */
@@ -295,6 +306,7 @@ export class Replay {
 
     // A compensation must be in the journal even if the worker dies during its first attempt.
     const isNewCompensation = this.#marked.has(name) && !this.history.steps.has(name);
+    if (isNewCompensation) this.#listRunning();
     if (isNewCompensation || this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
     if (this.journal.isStale) return this.readOn();
 
@@ -305,6 +317,8 @@ export class Replay {
     }
 
     step.mayBeCutOff = false;
+    if (kind === StepKind.Run && !this.history.steps.has(name)) this.#unlisted.push(name);
+
     const attempt = start();
     const forget = (): void => {
       this.#attempts.delete(attempt);
@@ -367,8 +381,17 @@ export class Replay {
 
       const isHeld = this.unreached.consequenceFor(step) !== undefined; // with an entry, the next replay would not take it for new
       if (isHeld) this.#called.push(step);
-      else this.orAbort(this.journal.write(this.#withMark(entryOf(kind, name, Scheduled)))).catch(() => undefined);
+      else this.#list(kind, name);
     }
+  }
+
+  /** The Runs in progress go before a compensation. With a later entry, they would seem to have started after it. */
+  #listRunning(): void {
+    for (const name of this.#unlisted.splice(0)) if (!this.history.steps.has(name)) this.#list(StepKind.Run, name);
+  }
+
+  #list(kind: number, name: string): void {
+    this.orAbort(this.journal.write(this.#withMark(entryOf(kind, name, Scheduled)))).catch(() => undefined);
   }
 
   /** Stores a large value as a blob. `what` names the value in an error. */

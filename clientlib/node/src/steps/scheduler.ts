@@ -83,9 +83,9 @@ export interface JournalView {
  * The order in which held calls go on. Failures and markers precede cancellations, so that the steps behind them are cancelled too.
  * A task is warned about or stopped last, because each of the others can lead a branch to the step that is missed.
  */
-export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, Warning: 4, Stop: 5 } as const;
+export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, OpenWait: 4, Warning: 5, Stop: 6 } as const;
 
-const awaitsUnreached = (turn: number): boolean => turn === Turn.Marker || turn >= Turn.Warning;
+const awaitsUnreached = (turn: number): boolean => turn === Turn.Marker || turn >= Turn.OpenWait;
 
 /** A call that waits until the other branches are at rest. */
 export interface HeldCall {
@@ -335,6 +335,9 @@ export class Scheduler {
     if (!this.journal.missesStep() && !this.#held.some(({ passing }) => passing)) return 0;
     if (this.#holds > 0) return turn === Turn.Stop ? HOLD_BEFORE_STOP_MS : PATIENCE_MAX_MS;
 
+    // A timer that fires meanwhile could reach the compensation, and the step behind the wait would not be known to be abandoned.
+    if (turn === Turn.OpenWait) return 0;
+
     return turn === Turn.Stop && !isKit ? PATIENCE_MAX_MS : PATIENCE_MS;
   }
 
@@ -343,7 +346,7 @@ export class Scheduler {
     const next = this.#held.reduce((least, { turn }) => Math.min(least, turn), Infinity);
     const handsOver = this.#deferred.length > 0 && !this.#held.some(({ owesAttempt }) => owesAttempt);
     if (awaitsUnreached(next) && !handsOver) {
-      if (this.#holds === 0) this.doubtHeldSteps();
+      if (this.#holds === 0 && next !== Turn.OpenWait) this.doubtHeldSteps();
       if (this.#staysPatient(Math.min(this.#patienceForUnreached(next), this.host.timeLimit / 2), since)) return;
 
       this.#stalledSince = undefined;

@@ -13,74 +13,98 @@ export const GUARD_ADVICE = "restore the old code, or guard the change with step
 /** What follows if the steps that a new step waits for stay unreached. */
 export type Consequence = "stop" | "warning";
 
-const firstOf = (names: Set<string>): string => names.values().next().value!;
+/** Has the position at which each step began, in ascending order. */
+type Positions = Map<string, number>;
+
+const inOrder = (positions: Iterable<[string, number]>): Positions => new Map([...positions].sort(([, one], [, other]) => one - other));
+
+function firstAfter(positions: Positions, position: number): string | undefined {
+  for (const [name, began] of positions) if (began > position) return name;
+  return undefined;
+}
 
 export class UnreachedSteps {
   strict = false;
   #hasWarned = false;
   #stored = new Set<string>();
-  /** Each set is in the order in which its steps began. */
-  readonly #all = new Set<string>();
+  #all: Positions = new Map();
   /** It also has the steps that may have had their effect. */
-  readonly #finished = new Set<string>();
-  readonly #compensations = new Set<string>();
+  #finished: Positions = new Map();
+  #compensations: Positions = new Map();
+
+  constructor(private readonly history: History) {}
 
   /** Call it once the journal is read. */
-  load(history: History): void {
+  load(): void {
+    const { history } = this;
     this.#stored = new Set(history.steps.keys());
+    const all = new Map([...history.uncertain, ...history.compensations]);
     const finished = new Map(history.uncertain);
     for (const [name, { outcome, excused, began }] of history.steps) {
       if (excused || name.startsWith(MARKER_PREFIX)) continue;
 
-      this.#all.add(name);
+      all.set(name, began);
       if (outcome) finished.set(name, began);
     }
 
-    for (const [name] of [...finished].sort(([, one], [, other]) => one - other)) {
-      this.#all.add(name);
-      this.#finished.add(name);
-    }
-
-    for (const name of history.compensations.keys()) {
-      this.#all.add(name);
-      this.#compensations.add(name);
-    }
+    this.#all = inOrder(all);
+    this.#finished = inOrder(finished);
+    this.#compensations = inOrder(history.compensations);
   }
 
   /** Returns true if this was the last step that another one can be waiting for. */
   reach(name: string): boolean {
-    const emptied = [this.#all, this.#finished, this.#compensations].filter((names) => names.delete(name) && names.size === 0);
-    return emptied.length > 0;
+    let wasLast = false;
+    for (const positions of [this.#all, this.#finished, this.#compensations]) {
+      const began = positions.get(name) ?? 0;
+      if (positions.delete(name)) wasLast ||= firstAfter(positions, began) === undefined;
+    }
+    return wasLast;
   }
 
   /** The one that began first. */
   get first(): string | undefined {
-    return this.#all.size > 0 ? firstOf(this.#all) : undefined;
+    return firstAfter(this.#all, 0);
+  }
+
+  get hasCompensation(): boolean {
+    return this.#compensations.size > 0;
+  }
+
+  /** If an attempt of the step has failed, its delivery had reached the compensations that began before, and had gone on from them. */
+  #compensationFor({ name, compensates }: Step): string | undefined {
+    return compensates ? undefined : firstAfter(this.#compensations, this.history.attempted.get(name) ?? 0);
+  }
+
+  /** A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
+  #finishedFor({ name }: Step): string | undefined {
+    return this.#stored.has(name) ? undefined : firstAfter(this.#finished, this.history.ended.get(name) ?? 0);
   }
 
   /** Undefined if the step can start now. */
   consequenceFor(step: Step): Consequence | undefined {
     if (this.passesCompensation(step) || step.mayBeAbandoned) return "stop";
-    if (this.#finished.size === 0 || this.#stored.has(step.name) || this.#hasWarned) return undefined;
+    if (this.#hasWarned || this.#finishedFor(step) === undefined) return undefined;
 
     return this.strict ? "stop" : "warning";
   }
 
-  passesCompensation({ compensates }: Step): boolean {
-    return !compensates && this.#compensations.size > 0;
+  passesCompensation(step: Step): boolean {
+    return this.#compensationFor(step) !== undefined;
   }
 
   /** Returns the step to warn about. A delivery warns once. */
-  takeWarning(): string {
+  takeWarning(step: Step): string {
     this.#hasWarned = true;
-    return firstOf(this.#finished);
+    return this.#finishedFor(step)!;
   }
 
   stopBefore(step: Step): HillockError {
     const instead = `goes on to step "${step.name}"`;
-    if (this.passesCompensation(step)) return this.#missedCompensation(instead);
+    const compensation = this.#compensationFor(step);
+    if (compensation !== undefined) return this.#missedCompensation(compensation, instead);
 
-    return stopAt(firstOf(this.#finished), "step_unreached", `it has run, but the function now ${instead} without reaching it; ` +
+    return stopAt(this.#finishedFor(step)!, "step_unreached", `it has run, but the function now ${instead} without reaching it; ` +
       "restore the old code or guard the change with step.patched, and then retry the task");
   }
 
@@ -91,11 +115,12 @@ export class UnreachedSteps {
 
   /** A task that was refunded must not count as done. */
   checkReturn(): void {
-    if (this.#compensations.size > 0) throw this.#missedCompensation("returns");
+    const compensation = firstAfter(this.#compensations, 0);
+    if (compensation !== undefined) throw this.#missedCompensation(compensation, "returns");
   }
 
-  #missedCompensation(instead: string): HillockError {
-    return stopAt(firstOf(this.#compensations), "compensation_unreached", `this compensation has started, but the function now ` +
+  #missedCompensation(compensation: string, instead: string): HillockError {
+    return stopAt(compensation, "compensation_unreached", `this compensation has started, but the function now ` +
       `${instead} without reaching it; check its effect, and then retry the task from an earlier step or delete it`);
   }
 }

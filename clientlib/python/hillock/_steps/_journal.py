@@ -21,9 +21,13 @@ def deadline_of(entry: Entry, now: float) -> float:
     return now + CLOCK_STEP + entry.ref / 1000 if entry.ref > 0 else now
 
 
+def is_failed_attempt(entry: Entry) -> bool:
+    return entry.kind == "Run" and entry.state in ("Scheduled", "Failed") and entry.code != 0
+
+
 def leaves_effect_open(entry: Entry) -> bool:
     """After any error but a permanent one, such as a timeout, the other side may have done the work."""
-    return entry.kind == "Run" and entry.state in ("Scheduled", "Failed") and entry.code not in (0, Permanent.code)
+    return is_failed_attempt(entry) and entry.code != Permanent.code
 
 
 @dataclasses.dataclass
@@ -36,7 +40,13 @@ class Step:
     failures: int = 0  # of a Run
     topics: tuple[str, ...] = ()  # of a Receive or a Race that waits
     redriven: bool = False  # a Redrive has followed its outcome before another step began
+    is_marked: bool = False  # as compensation
     is_excused: bool = False  # it is marked, but a forced Redrive lets the task go past it
+
+    @property
+    def is_marked_work(self) -> bool:
+        """A marked wait undoes nothing."""
+        return self.is_marked and self.kind in ("Run", "Child")
 
 
 @dataclasses.dataclass
@@ -93,8 +103,10 @@ class Journal:
         self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
-        self.marked: dict[str, int] = {}  # the places of the compensations that a replay must reach, even if a Redrive has removed them
+        self.marked: dict[str, int] = {}  # the places of the marked work that a replay must reach, even if a Redrive has removed it
         self.uncertain: dict[str, int] = {}  # the same for the Runs that have not succeeded, but may have had their effect
+        self.attempted: dict[str, int] = {}  # the places of the Runs with a failed attempt, even if a repair has removed them
+        self.ended: dict[str, int] = {}  # the same for the outcomes, but not Cancelled ones, whose steps may never have started
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
         self.waited = self.acted = 0  # the arrivals before the last wait for children ended; the same for the last that a step has followed
         self.carried: Entry | None = None  # the Continue
@@ -129,14 +141,17 @@ class Journal:
         self.added += 1
         step = self.steps.setdefault(entry.name, Step(entry.kind, self.added))
         if entry.flags & COMPENSATION:
-            self.marked[entry.name] = step.place
-            step.is_excused = False
+            step.is_marked, step.is_excused = True, False
+            if step.is_marked_work:
+                self.marked[entry.name] = step.place
 
         if step.place == self.added:
             self.began_at, self.acted = self.added, self.waited
         elif step.outcome or (entry.state, entry.attempt, entry.code, entry.kind) == ("Scheduled", 0, 0, "Run"):
             return
 
+        if is_failed_attempt(entry):
+            self.attempted[entry.name] = step.place
         if entry.state == "Done":
             self.uncertain.pop(entry.name, None)
         elif leaves_effect_open(entry):
@@ -157,6 +172,8 @@ class Journal:
             self.failed_at = self.added
         if outcome.state == "Cancelled":
             self.cancelled_at = self.cancelled_at or self.added
+        else:
+            self.ended[outcome.name] = self.added
 
         has_winner = outcome.state == "Done" and outcome.kind in ("Receive", "Race")
         if outcome.kind == "Wait" or (has_winner and outcome.ref in self.children.by_number):
@@ -175,8 +192,8 @@ class Journal:
         self.cancelling, self.failed_at = False, 0
         self.children.redrive(self.acted)
         if is_forced:
-            for name in self.marked.keys() & self.steps.keys():
-                self.steps[name].is_excused = True
+            for step in self.steps.values():
+                step.is_excused = step.is_marked
             self.marked.clear()
             self.uncertain.clear()
 
@@ -189,7 +206,7 @@ class Journal:
         start = self.steps[first].place if first in self.steps else math.inf
         removed = {name: step.outcome for name, step in self.steps.items() if step.place >= start or step.kind == "Close"}
         done = [name for name, outcome in removed.items() if outcome and outcome.state == "Done"]
-        has_compensated = any(self.is_marked_work(name) for name in done)
+        has_compensated = any(self.steps[name].is_marked_work for name in done)
         self.generation = generation
         self.marked = {name: place for name, place in self.marked.items() if place < start}
         self.uncertain = {name: place for name, place in self.uncertain.items() if place <= start}
@@ -201,10 +218,6 @@ class Journal:
             self.other_keys = generation
         else:
             self.key_generations.update(dict.fromkeys(done, generation))
-
-    def is_marked_work(self, name: str) -> bool:
-        step = self.steps[name]
-        return step.kind in ("Run", "Child") and (name in self.marked or step.is_excused)
 
     def outcome(self, name: str) -> Entry | None:
         return step.outcome if (step := self.steps.get(name)) else None

@@ -10,7 +10,7 @@ import contextlib
 import functools
 import math
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
 
 from .._loop import T
@@ -48,7 +48,7 @@ class Lease:
         self.job, self.client, self.link, self.on_arrivals = job, client, client._link, on_arrivals
         self.journal = Journal()
         self.cancellation = Cancellation(self.journal)
-        self.unreached = Unreached()
+        self.unreached = Unreached(self.journal)
         self.compensations: set[str] = set()  # the steps whose entries get the mark
         self.has_stored_step = False  # other than a version marker
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
@@ -154,7 +154,7 @@ class Lease:
                         self.cancellation.first_read = self.journal.added
                     ask = bool(reply["next"])
                     if not self.loaded and not ask:
-                        self.unreached.load(self.journal)
+                        self.unreached.load()
                         self.loaded = True
                 if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:
                     raise self.fail(stale[0], EARLY_KEY)
@@ -174,7 +174,7 @@ class Lease:
     async def take_saved(self, entries: bytes) -> None:
         """In place of the first read, for a dry run."""
         self.take_page(entries)
-        self.unreached.load(self.journal)
+        self.unreached.load()
         self.loaded = True
 
     async def packed(self, entry: Entry) -> Entry:
@@ -204,10 +204,10 @@ class Lease:
             self.link.send("Request", {"verb": ENUMS["Verb"]["TaskRecord"], **self.fields(), "unreached": f"{finished}\n{starting}"},
                            correlation=next(self.link.numbers))
 
-    async def store(self, entry: Entry) -> Entry:
-        """Returns the entry when it is durable."""
+    async def store(self, entry: Entry, before: Iterable[Entry] = ()) -> Entry:
+        """Returns the entry when it is durable. The entries of `before` go ahead of it in the same request."""
         self.check()
-        entries = [await self.packed(entry) if entry.kind == "Run" and entry.state == "Done" else entry]
+        entries = [*before, await self.packed(entry) if entry.kind == "Run" and entry.state == "Done" else entry]
         if entry.state in ("Failed", "Cancelled"):  # rule 5: a redrive must not take a parallel step for a compensation
             entries[:0] = [Entry(kind, name, "Scheduled") for name, kind in self.called.items()
                            if name != entry.name and name not in self.journal.steps]

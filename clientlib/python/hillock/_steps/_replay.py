@@ -35,6 +35,7 @@ class Replay:
         self.lease.on_stored = self.attempts.show_again
         self.unreached = self.lease.unreached
         self.markers: dict[str, asyncio.Lock] = {}  # parallel calls of one marker must store one answer
+        self.unlisted: list[str] = []  # the Runs that have started without an entry since the last marked step was listed
         self.continuing = False  # a Continue waits for the other steps, or is being stored
         self.has_called_continue = False
 
@@ -95,6 +96,14 @@ class Replay:
         """A compensation is listed, because it may have its effect without ever getting an outcome."""
         return self.journal.follows_failure(name) or (self.lease.is_marked(name) and name not in self.journal.steps)
 
+    async def list_step(self, call: Call) -> None:
+        """The Runs in progress go before a compensation. With a later entry, they would seem to have started after it."""
+        running = []
+        if self.lease.is_marked(call.name):
+            running = [Entry("Run", name, "Scheduled") for name in self.unlisted if name not in self.journal.steps]
+            self.unlisted.clear()
+        await self.lease.store(Entry(call.kind, call.name, "Scheduled"), before=running)
+
     async def cancel(self, entry: Entry) -> Entry:
         return await self.lease.store(entry._replace(state="Cancelled", ref=0))
 
@@ -123,12 +132,14 @@ class Replay:
             elif is_due and self.is_held_up(call):
                 await self.hold_up(call)
             elif self.must_list(name):
-                await self.lease.store(Entry("Run", name, "Scheduled"))
+                await self.list_step(call)
             elif step and not is_due:
                 call.is_early = False  # no attempt of it was running
                 await self.waiting.pause(Wait("Run", name, deadline=step.deadline))
             else:
                 call.is_early = False
+                if not step:
+                    self.unlisted.append(name)
                 self.attempts.begin(name)
                 return Entry("Run", name, "Scheduled", attempt=step.failures if step else 0)
 
@@ -148,7 +159,7 @@ class Replay:
             elif self.is_held_up(call):
                 await self.hold_up(call)
             elif self.must_list(name):
-                await self.lease.store(Entry("Child", name, "Scheduled"))
+                await self.list_step(call)
             else:
                 is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
                 child = await self.lease.submit(name, type, payload, options, call.compensates or is_spared)
@@ -254,6 +265,9 @@ class Replay:
             elif not step and self.is_held_up(call):
                 await self.hold_up(call)
                 is_due = False  # nothing has been asked yet
+            elif self.unreached.holds_up_wait(call):
+                await self.waiting.hold_start(call)
+                is_due = False
             elif (done := decided()) and kind == "Wait" and done.value:
                 if await self.lease.try_store(done, "UNSUPPORTED"):
                     return done

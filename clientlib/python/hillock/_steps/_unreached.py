@@ -28,50 +28,79 @@ def missed_step(step: str, starting: str) -> Verdict:
                                            "restore the old code or guard the change with step.patched, and then retry the task")
 
 
+def in_order(places: dict[str, int]) -> dict[str, int]:
+    return dict(sorted(places.items(), key=lambda item: item[1]))
+
+
+def last_place(places: dict[str, int]) -> int:
+    return next(reversed(places.values()), 0)
+
+
+def first_after(places: dict[str, int], place: int) -> str:
+    return next(name for name, began in places.items() if began > place)
+
+
 class Unreached:
-    def __init__(self) -> None:
+    def __init__(self, journal: Journal) -> None:
+        self.journal = journal
         self.strict = False
         self.has_warned = False
         self.stored: frozenset[str] = frozenset()  # the steps with an entry of an earlier delivery
 
-        # Each has names in the order in which the steps began.
-        self.steps: dict[str, None] = {}
-        self.marked: dict[str, None] = {}
-        self.finished: dict[str, None] = {}  # also those that may have had their effect
+        # Each has the places at which its steps began, in ascending order.
+        self.steps: dict[str, int] = {}
+        self.marked: dict[str, int] = {}  # only Runs and Children
+        self.finished: dict[str, int] = {}  # also those that may have had their effect
 
-    def load(self, journal: Journal) -> None:
+    def load(self) -> None:
+        journal = self.journal
         self.stored = frozenset(journal.steps)
         expected = {name: step for name, step in journal.steps.items() if not (name.startswith(MARKER) or step.is_excused)}
 
-        self.marked = dict.fromkeys(sorted(journal.marked, key=journal.marked.__getitem__))
-        finished = journal.uncertain | {name: step.place for name, step in expected.items() if step.outcome}
-        self.finished = dict.fromkeys(sorted(finished, key=finished.__getitem__))
-        self.steps = dict.fromkeys([*expected, *self.marked, *journal.uncertain])
+        self.marked = in_order(journal.marked)
+        self.finished = in_order(journal.uncertain | {name: step.place for name, step in expected.items() if step.outcome})
+        self.steps = in_order(self.marked | self.finished | {name: step.place for name, step in expected.items()})
 
     def reach(self, name: str) -> bool:
         """Returns True if that may let a held step go on."""
-        has_emptied = False
-        for names in (self.steps, self.marked, self.finished):
-            if name in names:
-                del names[name]
-                has_emptied |= not names
-        return has_emptied
+        was_last = False
+        for places in (self.steps, self.marked, self.finished):
+            if name in places:
+                was_last |= places.pop(name) >= last_place(places)
+        return was_last
+
+    def tried_at(self, call: Call) -> int:
+        """An earlier delivery has reached the marked steps before this place, and has then gone on to an attempt of this step."""
+        return self.journal.attempted.get(call.name, 0)
+
+    def known_at(self, call: Call) -> int:
+        """A step that a repair has removed is not new to the steps before this place, which may have been open beside it."""
+        return self.journal.ended.get(call.name, 0)
 
     def misses_compensation(self, call: Call) -> bool:
-        return bool(self.marked) and not call.compensates
+        return not call.compensates and last_place(self.marked) > self.tried_at(call)
 
     def misses_finished(self, call: Call) -> bool:
-        return bool(self.finished) and call.name not in self.stored and (self.strict or not self.has_warned)
+        matters = call.name not in self.stored and (self.strict or not self.has_warned)
+        return matters and last_place(self.finished) > self.known_at(call)
+
+    def first_finished(self, call: Call) -> str:
+        return first_after(self.finished, self.known_at(call))
 
     def holds_up(self, call: Call) -> bool:
         return self.misses_compensation(call) or self.misses_finished(call)
 
+    def holds_up_wait(self, call: Call) -> bool:
+        """An open wait lets the other branches reach their marked steps first, because its branch might take a lock that they need."""
+        is_open_wait = call.name in self.stored and call.kind not in ("Run", "Child", "Marker")
+        return is_open_wait and bool(self.marked) and not call.has_started
+
     def verdict(self, call: Call) -> Verdict | None:
         """For a step that is held up while all branches are at rest. None if a warning is enough."""
         if self.misses_compensation(call):
-            return missed_compensation(next(iter(self.marked)), f'goes on to step "{call.name}"')
+            return missed_compensation(first_after(self.marked, self.tried_at(call)), f'goes on to step "{call.name}"')
         if self.strict and self.misses_finished(call):
-            return missed_step(next(iter(self.finished)), call.name)
+            return missed_step(self.first_finished(call), call.name)
         return None
 
     def verdict_at_return(self) -> Verdict | None:

@@ -296,23 +296,28 @@ class Waiting:
             self.suspend_if_idle(quiet, finding)
 
     def judge_if_idle(self, quiet: float, finding: Finding) -> None:
-        """Markers come first, because their answer leads the branch on to its stored steps."""
+        """Markers and open waits come first, because they can lead a branch on to its stored steps."""
         unreached = self.lease.unreached
         markers = [call.name for call in self.starting if call.kind == "Marker" and unreached.steps]
-        steps = [call for call in self.starting if call.kind != "Marker" and unreached.holds_up(call)]
-        if len(markers) + len(steps) < len(self.starting):  # some can go on, and may reach more
+        waits = [call for call in self.starting if unreached.holds_up_wait(call)]
+        steps = [call for call in self.starting
+                 if call.kind != "Marker" and not unreached.holds_up_wait(call) and unreached.holds_up(call)]
+        if len(markers) + len(waits) + len(steps) < len(self.starting):  # some can go on, and may reach more
             return self.wake_all()
 
-        verdict = None if markers else next(filter(None, map(unreached.verdict, steps)), None)
+        verdict = None if markers or waits else next(filter(None, map(unreached.verdict, steps)), None)
         if quiet < self.within_time_limit(self.patience_for_unreached(finding, stops=verdict is not None)):
             return
 
         if markers:
             self.passed_markers.update(markers)
+        elif waits:
+            for call in waits:
+                call.has_started = True
         elif verdict:
             self.lease.stop(verdict)
         elif steps:
-            self.lease.warn_of(next(iter(unreached.finished)), steps[0].name)
+            self.lease.warn_of(unreached.first_finished(steps[0]), steps[0].name)
         self.wake_all()
 
     def patience_for_unreached(self, finding: Finding, stops: bool) -> float:
