@@ -227,8 +227,9 @@ export class Scheduler {
     for (const { passing } of this.#held) if (passing) passing.mayBeAbandoned = true;
   }
 
+  /** A tick that a microtask asks for runs after all microtasks, and before any timer. An immediate could come after one. */
   #noteActivity(): void {
-    if (!this.isActiveTurn) setImmediate(() => (this.isActiveTurn = false));
+    if (!this.isActiveTurn) void Promise.resolve().then(() => process.nextTick(() => (this.isActiveTurn = false)));
     this.isActiveTurn = true;
   }
 
