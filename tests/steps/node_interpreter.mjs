@@ -10,7 +10,7 @@ const PAUSE_MS = 1100;
 const ARGUMENTS = { wait: 2, any: 2, race: 4, try: 3, rounds: 2, patched: 2, mark: 0, strict: 0, bug: 0, throw: 0 };
 
 /**
- * @typedef {import("hillock").TaskSteps} Steps
+ * @typedef {import("hillock").Steps} Steps
  * @typedef {(string | Words[])[]} Words A group is the list of its branches.
  * @typedef {object} World
  * @property {(task: string) => string[]} effects

@@ -5,7 +5,7 @@ import { createHmac } from "node:crypto";
 import { sharedByCopies } from "./copies.js";
 import { invalid } from "./errors.js";
 import { headerList, type Inherited, type TaskOptions } from "./options.js";
-import type { TaskSteps } from "./steps/types.js";
+import type { Steps } from "./steps/types.js";
 import type * as wire from "./wire/index.js";
 import type { Wait } from "./worker/lending.js";
 
@@ -41,7 +41,7 @@ export interface Context {
   /** Moves the attempt timeout to this many milliseconds from now, and also the lease in a queue with `--renew task`. */
   readonly extend: (milliseconds: number) => void;
   /** Durable steps, with which the handler goes on where it stopped. A call or a batch handler cannot use them. */
-  readonly step: TaskSteps;
+  readonly step: Steps;
 }
 
 /** Connects a client to a tracing library. */

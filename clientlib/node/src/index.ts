@@ -15,7 +15,7 @@ export type { StandardSchema } from "./schema.js";
 export type { ClientOptions, Logger, TlsOptions } from "./settings.js";
 export { StepFailed } from "./steps/errors.js";
 export type { Child, ChildOptions, ReceiveOptions, RunOptions, SendOptions, Steps, TaskByKey } from "./steps/types.js";
-export type { CarryOptions, RaceOptions, RaceWinner, StartMessage, StrictSteps, TaskSteps } from "./steps/types.js";
+export type { CarryOptions, RaceOptions, RaceWinner, StartMessage, StrictSteps } from "./steps/types.js";
 export type { Stored } from "./steps/stored.js";
 export type { CancelOptions, Task, TaskState, Update } from "./task.js";
 export type { BatchHandler, BatchOptions, CloseOptions, Handler, Worker, WorkOptions } from "./worker/types.js";

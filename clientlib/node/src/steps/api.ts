@@ -9,21 +9,21 @@ import { Markers } from "./markers.js";
 import type { Replay, Work } from "./replay.js";
 import { carried, continueAsNew, keyOf } from "./rounds.js";
 import { run } from "./runs.js";
-import type { CarryOptions, Child, RaceOptions, ReceiveOptions, RunOptions, TaskSteps } from "./types.js";
+import type { CarryOptions, Child, RaceOptions, ReceiveOptions, RunOptions, Steps } from "./types.js";
 import { sleep } from "./waits.js";
 
 /** @internal */
-export function stepsOf(replay: Replay): TaskSteps {
+export function stepsOf(replay: Replay): Steps {
   const children = new Children(replay);
   const markers = new Markers(replay);
-  let marked: TaskSteps | undefined;
+  let marked: Steps | undefined;
 
-  const compensation = (): TaskSteps => {
+  const compensation = (): Steps => {
     replay.cancellation.marked = true;
     return (marked ??= methods(true));
   };
 
-  const methods = (compensates: boolean): TaskSteps => {
+  const methods = (compensates: boolean): Steps => {
     const step = (name: string, kind: number, prepare: () => Work): Promise<unknown> => replay.step({ name, kind, compensates }, prepare);
     const steps = {
       run: (name: string, fn: () => unknown, options: RunOptions = {}) => step(name, StepKind.Run, () => run(replay, fn, options)),
@@ -41,11 +41,11 @@ export function stepsOf(replay: Replay): TaskSteps {
       continueAsNew: (value?: unknown, options: CarryOptions = {}) => continueAsNew(replay, value, options),
       patched: (change: string) => markers.patched(change),
       compensation,
-      strict(): TaskSteps {
+      strict(): Steps {
         replay.unreached.strict = true;
         return steps;
       },
-    } as TaskSteps;
+    } as Steps;
     return steps;
   };
 

@@ -144,14 +144,9 @@ export interface Steps {
    * Returns the same methods for steps that undo earlier ones. Call it at the top of the handler. From then on, a cancellation ends
    * every other step and none of these. Without this call, it ends the next step of each branch, even if that is a refund.
    *
-   * Once such a `run` or `submit` has started, a replay must reach it before it goes forward. Otherwise the task becomes a dead letter.
+   * Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
    */
   compensation(): Steps;
-}
-
-/** The type of `ctx.step`. It has the methods for changed code too, which your own implementation of `Steps` does not need. */
-export interface TaskSteps extends Steps {
-  compensation(): TaskSteps;
   /**
    * Turns strict mode on, and returns the same methods with exact types. Call it at the top of the handler. If a replay would start a new
    * step although it has not reached a finished one, as after a rename, the task then becomes a dead letter. By default the worker warns.
@@ -167,7 +162,7 @@ export interface TaskSteps extends Steps {
 type StepFunction<T> = (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>);
 
 /** The steps in strict mode. Their types say what the json codec makes of a value, such as a string of a `Date`. */
-export interface StrictSteps extends TaskSteps {
+export interface StrictSteps extends Steps {
   /** Runs `fn` with its own retries, and stores its value. You get the decoded value in the first run too. */
   run<T>(name: string, fn: StepFunction<T>, options?: RunOptions & { codec?: undefined }): Promise<Stored<T>>;
   run<T>(name: string, fn: StepFunction<T>, options: RunOptions): Promise<T>;

@@ -6,7 +6,7 @@ import { errorOf, type Cause, type HillockError } from "../errors.js";
 import { milliseconds, UINT_MAX } from "../options.js";
 import { stepsOf } from "../steps/api.js";
 import { Replay } from "../steps/replay.js";
-import type { TaskSteps } from "../steps/types.js";
+import type { Steps } from "../steps/types.js";
 import { LOG_LEVELS } from "../task.js";
 import { leaseKey, releaseOrder } from "../thread/held.js";
 import { performance, startTimer } from "../timing.js";
@@ -93,7 +93,7 @@ export class Job {
   /** Set while it waits for the answer to its Start. */
   onStartAnswered: (() => void) | undefined;
 
-  #steps: { api: TaskSteps; host: BrokerHost } | undefined;
+  #steps: { api: Steps; host: BrokerHost } | undefined;
   #context: Running | undefined;
   #controller: AbortController | undefined;
   #progress: Report | undefined;
@@ -127,7 +127,7 @@ export class Job {
     return this.#controller.signal;
   }
 
-  get steps(): TaskSteps {
+  get steps(): Steps {
     const refused = refusedSteps(this);
     if (refused) return refused;
 
@@ -479,7 +479,7 @@ class JobContext implements Running {
     return this.#job.signal;
   }
 
-  get step(): TaskSteps {
+  get step(): Steps {
     return this.#job.steps;
   }
 

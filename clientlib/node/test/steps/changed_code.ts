@@ -4,14 +4,14 @@ import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { json, PermanentError, type Context, type Steps, type Task, type TaskSteps } from "../../src/index.js";
+import { json, PermanentError, type Context, type Steps, type Task } from "../../src/index.js";
 import { decodeEntries } from "../../src/steps/entries.js";
 import { StepTester } from "../../src/testing.js";
 import { StepFlag, TaskState } from "../../src/wire/index.js";
 import { latch, shared } from "../clients.js";
 import { program, until } from "../support.js";
 
-type StepHandler = (step: TaskSteps, ctx: Context) => unknown;
+type StepHandler = (step: Steps, ctx: Context) => unknown;
 
 const suspended = (task: Task): Promise<boolean> => until("the task is suspended", async () => (await task.state()) === "scheduled");
 const decline = (): never => {
@@ -176,7 +176,7 @@ describe("changed code on a broker", { concurrency: true }, () => {
 });
 
 test("a version marker refuses a bad name, and a call inside a step", async () => {
-  const misuses: [RegExp, (step: TaskSteps) => Promise<unknown>][] = [
+  const misuses: [RegExp, (step: Steps) => Promise<unknown>][] = [
     [/the name of a change must be/, (step) => step.patched("")],
     [/step.patched is inside the function/, (step) => step.run("a", () => step.patched("p"))],
     [/is no version marker/, (step) => step.run("patched:p", () => 1).then(() => step.patched("p"))],
@@ -213,10 +213,4 @@ test("the types of strict steps are those of the stored values", async () => {
     const forHelpers: Steps = step;
     await forHelpers.sleep("rest", 1);
   }).submit("types", 1).result();
-});
-
-test("a program's own implementation of Steps needs no methods for changed code", () => {
-  const double = (released: Omit<TaskSteps, "compensation" | "patched" | "strict">): Steps => ({ ...released, compensation: () => steps });
-  const steps: Steps = double({} as never);
-  assert.deepEqual(Object.keys(steps.compensation()), ["compensation"]);
 });
