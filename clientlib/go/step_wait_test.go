@@ -318,7 +318,12 @@ func TestStepsWithChildren(t *testing.T) {
 			task := got(parent.Submit(ctx, c, compensates))(t)
 			waitForState(t, task, StateDead)
 			repaired := fragile.Task(c, receive(t, submitted))
-			redrive(t, repaired)
+			retry := map[string]any{"Tasks": []uint64{repaired.ID}}
+			if compensates { // the child would now succeed behind its refund
+				failsWith(t, c.Request(ctx, "task retry", retry, nil), ErrWrongState)
+				retry["Force"] = true
+			}
+			succeeds(t, c.Request(ctx, "task retry", retry, nil))
 			waitForState(t, repaired, StateDone)
 			if redrive(t, task); compensates {
 				failsWith(t, errorOf(t, task), "broken")

@@ -371,7 +371,9 @@ def a_redrive_takes_the_result_of_a_repaired_child_unless_the_parent_has_acted(a
             task = parent.submit(compensates)
             wait_until(lambda: task.state == "dead", "the dead letter")
             broken.clear()
-            broker.run("task", "retry", children[-1].id)
+            if compensates:  # the child would now succeed behind its refund
+                broker.run("task", "retry", children[-1].id, status=5)
+            broker.run("task", "retry", children[-1].id, *["--force"] * compensates)
             wait_until(lambda: children[-1].task.state == "done", "the repaired child")
             broker.run("task", "retry", task.id, *["--force"] * compensates)
             wait_until(lambda: task.state == state, state)

@@ -23,7 +23,7 @@ interface Run {
   cancel(): unknown;
   retry(fromStep?: string): unknown;
   /** Retries its first child, and waits for the result. */
-  repairChild(): Promise<unknown>;
+  repairChild(needsForce: boolean): Promise<unknown>;
   /** Resolves when the task is suspended. */
   waits(): Promise<unknown>;
 }
@@ -68,10 +68,11 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
         id: task.id, result: () => task.result(), send: (topic, value) => task.send(topic, value), cancel: () => task.cancel(),
         retry: (fromStep) => the.client.request("TaskRetry", { tasks: [task], fromStep, force: fromStep !== undefined }),
         waits: () => until("the task is suspended", async () => (await task.state()) === "scheduled"),
-        async repairChild() {
+        async repairChild(force) {
           const { specs } = await the.client.admin("TaskJournal", { tasks: [BigInt(task.id)] });
           const child = the.client.task(decodeEntries(specs[0]!.bytes).find(({ kind }) => kind === StepKind.Child)!.ref);
-          await the.client.request("TaskRetry", { tasks: [child] });
+          if (force) await assert.rejects(the.client.request("TaskRetry", { tasks: [child] }), { reason: "parent_compensated" });
+          await the.client.request("TaskRetry", { tasks: [child], force });
           await until("the child is done", async () => (await child.state()) === "done");
         },
       };
@@ -302,7 +303,7 @@ describe("StepTester and a worker agree", { concurrency: true }, () => {
       });
 
       await assert.rejects(task.result(), /declined/);
-      await task.repairChild();
+      await task.repairChild(compensates);
       await task.retry();
       await (compensates ? assert.rejects(task.result(), /declined/) : task.result());
     }
