@@ -122,3 +122,15 @@ static inline void fragile(struct hlk *c, struct hlk_task *task, void *ctx)
 #define STEPS_TEST(name, url)                                                                      \
 	cmocka_unit_test_prestate_setup_teardown(name, world_begin, world_end, url)
 #define ON_BOTH(name) STEPS_TEST(name, mock), STEPS_TEST(name, real.url)
+
+static inline void deed_succeeded(const struct hlk_deed_row *row, void *ctx)
+{
+	(void)ctx;
+	assert_int_equal(row->code, HLK_OK);
+}
+
+/* A child needs force once its parent has acted on its failure. */
+static inline void retry_fragile(bool is_forced)
+{
+	OK(hlk_tasks_do(w.c, is_forced ? HLK_DEED_FORCE_RETRY : HLK_DEED_RETRY, &w.fragile_id, 1, NULL, deed_succeeded, NULL));
+}

@@ -400,7 +400,7 @@ static void a_redrive_takes_a_repaired_child_unless_the_parent_has_acted(void **
 		work_on(w.child_type, fragile);
 		work_on(w.type, parent_of_fragile);
 		task_is("dead 1 child");
-		OK(hlk_task_retry(w.c, w.fragile_id));
+		retry_fragile(w.variant == 1);
 		work_on(w.child_type, fragile);
 		OK(hlk_task_retry(w.c, w.id));
 		assert_string_equal(work(parent_of_fragile),

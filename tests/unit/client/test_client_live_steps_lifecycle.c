@@ -416,7 +416,8 @@ static void a_redrive_takes_the_repaired_winner_unless_the_parent_has_acted(void
 		work_on(w.type, races_a_child);
 		task_is("dead 1 child");
 
-		repair_the_child();
+		retry_fragile(w.variant == 1);
+		work_on(w.child_type, fragile);
 		OK(hlk_task_retry(w.c, w.id));
 		assert_string_equal(work(races_a_child), w.variant == 0 ? "OK " : "STEP_FAILED ");
 	}
