@@ -48,7 +48,11 @@ static bool may_have_turn(struct tasks *t, uint64_t task)
 bool is_logged_run(const struct hot *h)
 {
 	const struct life *l = h->life;
-	return l && l->noted != NOTE_NONE && (h->started_after != 0 || (l->lease && !l->lease->note.unstarted));
+	if (!l || l->noted == NOTE_NONE)
+		return false;
+
+	const bool log_has_start = l->lease && !l->lease->note.unstarted;
+	return h->started_after != 0 || log_has_start;
 }
 
 /* ---- concurrency limits ---- */
@@ -117,12 +121,17 @@ bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
 		return false;
 
 	const struct member *m = awaited_member(t, holder->key, class_queue(class));
-	if (!m || ref->epoch < m->since_epoch || ref->epoch >= t->config.epoch || (h && !is_newer(ref, h)))
+	const bool was_on_roster = m && ref->epoch >= m->since_epoch;
+	const bool is_of_earlier_leader = ref->epoch < t->config.epoch;
+	const bool is_newest_token = !h || is_newer(ref, h);
+	if (!was_on_roster || !is_of_earlier_leader || !is_newest_token)
 		return false;
 
 	/* Its earlier worker had released it, and does not know that the release has arrived. Or the log does not know that. */
-	if (is_leased(h))
-		return (h->place == PLACE_HELD || h->place == PLACE_LIMBO) && !h->settling && !is_at_most_once(h) && !is_logged_run(h);
+	if (is_leased(h)) {
+		const bool lease_goes_on = (h->place == PLACE_HELD || h->place == PLACE_LIMBO) && !h->settling;
+		return lease_goes_on && !is_at_most_once(h) && !is_logged_run(h);
+	}
 	return tasks_is_withheld(t, ref->task) && may_have_turn(t, ref->task) && fits_limits(holder, ref->task, class_queue(class));
 }
 
