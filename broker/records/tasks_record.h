@@ -243,11 +243,12 @@ struct rec_roster { /* its items follow */
 	uint8_t version, pad[3];
 	uint32_t epoch;
 };
-enum roster_op { ROSTER_JOIN, ROSTER_LEAVE, ROSTER_CLEAR };
+enum roster_op { ROSTER_JOIN, ROSTER_LEAVE, ROSTER_CLEAR, ROSTER_GROW };
 struct rec_roster_item {
 	uint64_t key; /* as in rec_lease_note */
 	uint16_t queue;
-	uint8_t op, pad[5];
+	uint8_t op, pad[3];
+	uint16_t most_leases; /* ROSTER_GROW */
 };
 _Static_assert(sizeof(struct rec_roster) == 8 && sizeof(struct rec_roster_item) == 16, "on disk");
 

@@ -627,6 +627,8 @@ void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder 
 	else
 		lane_uncount(q->slots[t->peeked.slot].lanes[t->peeked.priority], count);
 	t->peeked.count = 0;
-	if (holder->keeps)
+	if (holder->keeps) {
 		lease_given(t, now_ms);
+		roster_note_leases(t, holder);
+	}
 }

@@ -254,6 +254,8 @@ struct queue {
 	uint32_t turn[LIMIT_PRIORITY + 1]; /* the slot whose turn it is among lanes of a priority */
 	struct hot_list dead_letters;   /* oldest first */
 	uint32_t awaited;               /* its workers that are not back since the takeover: claims/withhold.c */
+	uint64_t awaited_leases;        /* how many tasks those can hold */
+	uint64_t unclaimed;             /* the tasks that were ready at the takeover, and that no worker has claimed */
 	struct fifo overdue;            /* withheld tasks whose timers have come due */
 };
 

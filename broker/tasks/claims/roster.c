@@ -80,6 +80,21 @@ void tasks_unenrol(struct tasks *t, uint64_t key)
 	add_change(t, ROSTER_LEAVE, key, 0);
 }
 
+void roster_note_leases(struct tasks *t, const struct holder *holder)
+{
+	struct member *m = holder->leases > 1 ? roster_member(t, holder->key) : NULL;
+	const uint32_t leases = MIN_OF(holder->leases, (uint32_t)PASSED_MAX);
+	if (!m || leases <= MAX_OF(m->most_leases, m->proposed))
+		return;
+
+	m->proposed = m->most_leases;
+	while (m->proposed < leases)
+		m->proposed *= 2;
+
+	const struct rec_roster_item item = { .key = holder->key, .op = ROSTER_GROW, .most_leases = m->proposed };
+	buf_append(&t->leases.roster->changes, &item, sizeof item);
+}
+
 bool tasks_holder_is_logged(const struct holder *holder)
 {
 	/* The leases whose notes are right come first in the list (lease.c). */
@@ -141,7 +156,7 @@ static void member_add(struct tasks *t, uint64_t key, uint32_t epoch, uint32_t q
 	struct member *m = ids_get(&r->members, key);
 	if (!m) {
 		m = mem_resize(t, NULL, 0, sizeof *m);
-		*m = (struct member){ .since_epoch = epoch };
+		*m = (struct member){ .since_epoch = epoch, .most_leases = 1 };
 		map64_add(&r->members, key, (uintptr_t)m, &t->memory);
 	}
 	if (member_serves(m, queue))
@@ -153,6 +168,13 @@ static void member_add(struct tasks *t, uint64_t key, uint32_t epoch, uint32_t q
 	m->queues[at] = (uint16_t)queue;
 	m->queue_count++;
 	r->entries++;
+}
+
+static void member_grow(struct tasks *t, uint64_t key, uint16_t most_leases)
+{
+	struct member *m = ids_get(&t->leases.roster->members, key);
+	if (m)
+		m->most_leases = MAX_OF(m->most_leases, most_leases);
 }
 
 static void member_free(struct tasks *t, struct member *m)
@@ -199,11 +221,12 @@ void apply_roster(struct tasks *t, const struct log_record *record)
 	while (reader.rest.len > 0) {
 		struct rec_roster_item item;
 		read_into(&reader, &item, sizeof item);
-		ENSURE(!reader.failed && item.op <= ROSTER_CLEAR && (item.key != 0 || item.op == ROSTER_CLEAR));
+		ENSURE(!reader.failed && item.op <= ROSTER_GROW && (item.key != 0 || item.op == ROSTER_CLEAR));
 		switch ((enum roster_op)item.op) {
 		case ROSTER_JOIN: member_add(t, item.key, head.epoch, item.queue); break;
 		case ROSTER_LEAVE: member_remove(t, item.key); break;
 		case ROSTER_CLEAR: members_free(t); break;
+		case ROSTER_GROW: member_grow(t, item.key, item.most_leases); break;
 		}
 	}
 	map64_shrink(&r->members, &t->memory);
@@ -235,7 +258,7 @@ void roster_free(struct tasks *t)
 /* ---- checkpoint ---- */
 
 struct checkpoint_roster { uint32_t version, first_epoch; };
-struct checkpoint_member { uint64_t key; uint32_t since_epoch, queue; }; /* one for each of its queues */
+struct checkpoint_member { uint64_t key; uint32_t since_epoch; uint16_t queue, most_leases; }; /* one for each of its queues */
 
 void roster_checkpoint(const struct tasks *t, struct buf *out)
 {
@@ -247,7 +270,7 @@ void roster_checkpoint(const struct tasks *t, struct buf *out)
 	for (uint32_t i = 0; i < r->members.count; i++) {
 		const struct member *m = (const struct member *)(uintptr_t)sorted[i].value;
 		for (uint32_t k = 0; k < m->queue_count; k++) {
-			const struct checkpoint_member entry = { sorted[i].key, m->since_epoch, m->queues[k] };
+			const struct checkpoint_member entry = { sorted[i].key, m->since_epoch, m->queues[k], m->most_leases };
 			buf_append(out, &entry, sizeof entry);
 		}
 	}
@@ -271,9 +294,11 @@ enum err roster_restore(struct tasks *t, struct span checkpoint, char text[256])
 	while (fits && r.rest.len > 0) {
 		struct checkpoint_member entry;
 		read_into(&r, &entry, sizeof entry);
-		fits = !r.failed && entry.key != 0 && entry.queue <= QUEUES_EVER_MAX;
-		if (fits)
+		fits = !r.failed && entry.key != 0 && entry.most_leases <= PASSED_MAX;
+		if (fits) {
 			member_add(t, entry.key, entry.since_epoch, entry.queue);
+			member_grow(t, entry.key, entry.most_leases);
+		}
 	}
 	if (fits)
 		return ERR_OK;

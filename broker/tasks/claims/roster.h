@@ -6,10 +6,14 @@
 #include "broker/tasks/tasks_impl.h"
 #include "claims.h"
 
+enum { PASSED_MAX = 4096 }; /* new tasks pass no more withheld ones, which bounds the work of a peek */
+
 struct member {
 	uint32_t since_epoch; /* a token from before this epoch is one that the session has lost, or that the log has */
 	uint32_t queue_count;
 	uint16_t *queues;     /* ascending */
+	uint16_t most_leases; /* that it has held at once, rounded up to a power of two. At most PASSED_MAX */
+	uint16_t proposed;    /* (v) the same, in a record that may not be applied yet */
 	bool awaited;         /* (v) it was on the roster at the takeover, and has not listed its leases since */
 };
 
@@ -33,6 +37,7 @@ struct roster {
 struct member *roster_member(const struct tasks *t, uint64_t key); /* NULL if there is none, or if it is leaving */
 bool member_serves(const struct member *m, uint32_t queue);
 static inline bool roster_is_used(const struct tasks *t) { return t->config.claim_wait_ms > 0 && tasks_has_roster(t); }
+void roster_note_leases(struct tasks *t, const struct holder *holder); /* after a delivery, which does not wait for the record */
 void roster_close(struct tasks *t, struct log *log); /* a planned stop has proposed every lease, so the next leader need not wait */
 void apply_roster(struct tasks *t, const struct log_record *record);
 /* Before tasks_begin, if the log has lost its end: what the workers hold no longer fits it. */

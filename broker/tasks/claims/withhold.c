@@ -6,10 +6,7 @@
 
 #include "broker/tasks/flow/state.h"
 
-enum {
-	CLOCK_SLACK_MS = 1000, /* the old leader's time may have been ahead, so that it has seen a delay end which has not ended here */
-	PASSED_MAX = 4096,     /* new tasks do not overtake a longer backlog, most of which no worker can have */
-};
+enum { CLOCK_SLACK_MS = 1000 }; /* the old leader's time may have been ahead, so that it has seen a delay end which has not ended here */
 #define BIN_WITHHELD UINT64_MAX
 
 struct takeover_count tasks_takeover_count(const struct tasks *t)
@@ -35,8 +32,12 @@ void withhold_begin(struct tasks *t, uint64_t now_ms)
 		m->awaited = true;
 		for (uint32_t k = 0; k < m->queue_count; k++) {
 			struct queue *q = queue_at(t, m->queues[k]);
-			if (q && q->ready + q->scheduled + q->leased > 0)
-				q->awaited++;
+			if (!q || q->ready + q->scheduled + q->leased == 0)
+				continue;
+
+			q->awaited++;
+			q->awaited_leases += m->most_leases;
+			q->unclaimed = q->ready;
 		}
 	}
 }
@@ -66,8 +67,14 @@ void withhold_member_done(struct tasks *t, struct member *m)
 	for (uint32_t k = 0; k < m->queue_count; k++) {
 		const uint32_t id = m->queues[k];
 		struct queue *q = id >= 1 && id <= t->queue_count ? t->queues[id - 1] : NULL; /* it may have been removed since */
-		if (q && q->awaited > 0 && --q->awaited == 0)
+		if (!q || q->awaited == 0)
+			continue;
+
+		q->awaited_leases -= m->most_leases;
+		if (--q->awaited == 0)
 			release_queue(t, id, q);
+		else
+			view_ready_hook(t, id, TASKS_ANY_SLOT); /* its claims may have cleared the way for new tasks */
 	}
 }
 
@@ -132,12 +139,24 @@ static bool takes_new_tasks(void *ctx, uint32_t slot, uint64_t task, uint64_t *b
 	return !f->inner || f->inner->takes(f->inner->ctx, slot, task, bin);
 }
 
-static bool limits_concurrency(const struct queue *q)
+static bool has_limits(const struct queue *q)
 {
-	bool limits = q->settings.concurrency > 0 || q->settings.key_concurrency > 0;
-	for (uint32_t i = 0; q->flow && !limits && i < q->flow->exception_count; i++)
-		limits = q->flow->exceptions[i]->stored.concurrency > 0;
-	return limits;
+	const struct queue_settings *s = &q->settings;
+	bool found = s->concurrency > 0 || s->key_concurrency > 0 || s->rate > 0 || s->key_rate > 0;
+	for (uint32_t i = 0; q->flow && !found && i < q->flow->exception_count; i++) {
+		const struct rec_flow_exception *e = &q->flow->exceptions[i]->stored;
+		found = e->concurrency > 0 || e->rate > 0;
+	}
+	return found;
+}
+
+static bool lets_new_tasks_pass(const struct queue *q)
+{
+	/* If more tasks wait than the missing workers can hold, some were never delivered, and those come before any new one. */
+	const bool has_backlog = q->unclaimed > MIN_OF(q->awaited_leases, (uint64_t)PASSED_MAX);
+
+	/* How much of a limit the missing workers use is not known. */
+	return !has_backlog && !has_limits(q);
 }
 
 bool tasks_waits_for_claims(struct tasks *t, uint64_t task)
@@ -148,19 +167,19 @@ bool tasks_waits_for_claims(struct tasks *t, uint64_t task)
 		return false;
 
 	const struct queue *q = t->queues[class_queue(class) - 1];
-	return tasks_is_withheld(t, task) || (q->awaited > 0 && (limits_concurrency(q) || q->ready > PASSED_MAX));
+	return tasks_is_withheld(t, task) || (q->awaited > 0 && !lets_new_tasks_pass(q));
 }
 
 const struct peek_terms *withhold_terms(struct tasks *t, const struct queue *q, const struct peek_terms *terms,
 					struct withheld_filter *room)
 {
-	if (limits_concurrency(q)) /* how many tasks are running is not known */
+	if (!lets_new_tasks_pass(q))
 		return NULL;
 
 	/* PASSED_MAX bounds the work, so the inner filter's budget is not needed. */
 	*room = (struct withheld_filter){
 		.terms = { &room->filter, terms ? terms->preferred : 0 },
-		.filter = { .ctx = room, .takes = takes_new_tasks, .passes_left = q->ready <= PASSED_MAX ? UINT32_MAX : 0 },
+		.filter = { .ctx = room, .takes = takes_new_tasks, .passes_left = UINT32_MAX },
 		.inner = terms ? terms->filter : NULL,
 		.first_new_task = t->leases.roster->first_new_task,
 	};

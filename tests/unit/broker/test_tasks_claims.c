@@ -185,6 +185,43 @@ static void only_old_tasks_of_the_missing_workers_queues_wait(void **state)
 	assert_int_equal(tasks_takeover_count(f->w->t).missed, 1);
 }
 
+static void a_new_task_does_not_pass_a_backlog(void **state)
+{
+	struct fixture *f = *state;
+	const uint64_t delivered = submit(f);
+	submit(f);
+	(void)deliver(f, 1);
+	crash(f);
+
+	const uint64_t young = submit(f);
+	assert_int_equal(next(f), 0);
+	assert_true(tasks_waits_for_claims(f->w->t, young));
+
+	pass(f, WAIT_MS);
+	assert_int_equal(next(f), delivered);
+}
+
+static void a_new_task_passes_as_many_tasks_as_the_missing_workers_can_hold(void **state)
+{
+	struct fixture *f = *state;
+	for (int i = 0; i < 5; i++)
+		submit(f);
+	for (int i = 0; i < 4; i++)
+		(void)deliver(f, 1);
+	const struct task_ref claimed = deliver(f, 2);
+	crash(f);
+
+	const uint64_t young = submit(f);
+	assert_int_equal(next(f), young);
+	assert_true(come_back(f, 2, &claimed));
+	assert_int_equal(next(f), young);
+
+	crash(f); /* the young task is an old one now, and no worker has had it */
+	submit(f);
+	assert_true(come_back(f, 2, &claimed));
+	assert_int_equal(next(f), 0);
+}
+
 static void a_late_worker_claims_nothing_from_a_later_leader(void **state)
 {
 	struct fixture *f = *state;
@@ -470,13 +507,17 @@ static void the_checkpoint_has_the_roster_and_refuses_a_cut_one(void **state)
 	submit_to(f, "other", (struct task_head){ 0 });
 	enrol(f, 2, "other");
 	enrol(f, 2, "q");
-	enrol(f, 1, "q");
+	submit(f);
+	(void)deliver(f, 1);
+	(void)deliver(f, 1);
+	commit(f);
 	roster_checkpoint(f->w->t, &stored);
 
 	struct tasks *restored = tasks_new(&f->w->config);
 	assert_int_equal(roster_restore(restored, buf_span(&stored), text), ERR_OK);
 	roster_checkpoint(restored, &again);
 	assert_int_equal(stored.len, 8 + 3 * 16);
+	assert_int_equal(stored.data[8 + 14], 2); /* the most leases of the first session */
 	assert_true(span_eq(buf_span(&stored), buf_span(&again)));
 	assert_int_equal(roster_restore(restored, span_of(stored.data, stored.len - 1), text), ERR_DAMAGED);
 
@@ -636,10 +677,11 @@ static void a_claim_counts_against_the_rate_limit(void **state)
 	assert_int_equal(tasks_propose_queue(f->w->t, LOG(f->w), span_str("q"), &settings, true, &records, text), ERR_OK);
 	commit(f);
 	submit(f);
-	const uint64_t waiting = submit(f);
 	const struct task_ref ref = deliver(f, 1);
 	crash(f);
 
+	const uint64_t waiting = submit(f);
+	assert_int_equal(next(f), 0); /* it would spend the token that the missing lease has spent */
 	assert_true(come_back(f, 1, &ref));
 	assert_int_equal(next(f), 0);
 	pass(f, 1100);
@@ -653,6 +695,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		CASE(a_young_lease_survives_two_crashes),
 		CASE(only_old_tasks_of_the_missing_workers_queues_wait),
+		CASE(a_new_task_does_not_pass_a_backlog),
+		CASE(a_new_task_passes_as_many_tasks_as_the_missing_workers_can_hold),
 		CASE(a_late_worker_claims_nothing_from_a_later_leader),
 		CASE(a_lease_that_was_taken_away_stays_lost),
 		CASE(the_newest_token_wins_in_either_order),
