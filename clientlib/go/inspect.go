@@ -110,7 +110,7 @@ type Reason struct {
 }
 
 var reasonKinds = strings.Fields(`unknown settled leased paused delayed order unreadable no_entry requirement no_credit away in_line
-	expires after group share denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn`)
+	expires after group share denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn step withheld`)
 
 // Why returns what keeps a task from starting, such as a limit or a missing worker, or else where the task is.
 func (c *Client) Why(ctx context.Context, id uint64) ([]Reason, error) {

@@ -13,7 +13,7 @@ const STATES = ["unknown", "scheduled", "ready", "leased", "started", "done", "f
 const REASONS = [
   "unknown", "settled", "leased", "paused", "delayed", "order", "unreadable", "no_entry", "requirement", "no_credit", "away", "in_line",
   "expires", "after", "group", "share", "denied", "concurrency", "rate", "worker_pause", "key_concurrency", "key_rate", "key_pause",
-  "key_turn",
+  "key_turn", "step", "withheld",
 ] as const;
 const PAGE = 1000;
 

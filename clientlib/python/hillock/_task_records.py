@@ -13,7 +13,7 @@ from ._units import moment
 from .errors import DETAILS, error_of
 
 REASONS = ("unknown settled leased paused delayed order unreadable no_entry requirement no_credit away in_line expires after group share "
-           "denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn").split()
+           "denied concurrency rate worker_pause key_concurrency key_rate key_pause key_turn step withheld").split()
 OPTIONS = {  # by field of a TaskHead
     # begin generated: task options (tools/generate.py)
     "queue": "queue", "priority": "priority", "key": "key", "key_window_ms": "key_window", "order_key": "order_key", "flow_key": "flow_key",
