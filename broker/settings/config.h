@@ -26,7 +26,7 @@ enum {
 enum config_blobs { CONFIG_BLOBS_LOCAL, CONFIG_BLOBS_S3, CONFIG_BLOBS_NONE };
 
 /* What a default was derived from: the container's memory limit, the machine's memory, memory_cap, the data volume, or the CPU quota. */
-enum config_fit { FIT_NONE, FIT_MEMORY, FIT_MACHINE, FIT_CAP, FIT_VOLUME, FIT_CPU, FITS };
+enum config_fit { FIT_NONE, FIT_MEMORY, FIT_MACHINE, FIT_CAP, FIT_VOLUME, FIT_CPU, FIT_ELECTION, FITS };
 
 /* A key that settings files of earlier versions may have, and what to say of it: it is a warning and does nothing. */
 struct config_retired { const char *name, *instead; };

@@ -1,9 +1,10 @@
-/* broker/settings/config_fit.c: derives defaults from the memory, the container's CPU quota, memory_cap, and the data volume.
+/* broker/settings/config_fit.c: derives defaults from the memory, the container's CPU quota, memory_cap, the data volume and
+ * the election timeout.
  *
  * 1. A value that the operator has set is never changed here. If it cannot fit, there is a warning.
  * 2. Defaults stay within the bounds and relations of their settings. So what config_print writes can be read back.
  * 3. Nothing that is derived here is compared between the nodes of a cluster.
- * 4. Defaults grow only with size = auto. What a smaller size means for an existing store is decided in broker/tasks/rules.c.
+ * 4. Sizes grow only with size = auto. What a smaller size means for an existing store is decided in broker/tasks/rules.c.
  *
  * memory_cap is half of the limit. The other half is for pages that are copied while a checkpoint is forked, for the kernel, for other
  * processes in the container, and for tasks that grow after they were accepted. */
@@ -217,10 +218,25 @@ static void fit_volume(struct config *c)
 	grow(c, "history_max", MIN_OF(c->volume_bytes / 4, budget ? 128 * budget : UINT64_MAX), FIT_VOLUME);
 }
 
+uint64_t config_client_heartbeat_ms(const struct config *c)
+{
+	return c->cluster_count > 0 ? MIN_OF(c->heartbeat_ms, 2 * c->cluster_election_ms) : c->heartbeat_ms;
+}
+
+/* Workers leave a frozen leader only after three heartbeats, and the next leader must still be waiting for them when they arrive. */
+static void fit_claim_wait(struct config *c)
+{
+	enum { RECONNECT_MS = 3000 };
+	const uint64_t needed_ms = MIN_OF(3 * config_client_heartbeat_ms(c) + RECONNECT_MS, config_key_find("claim_wait")->max);
+	if (c->cluster_count > 0 && !is_set(c, "claim_wait") && needed_ms > c->claim_wait_ms)
+		derive(c, "claim_wait", needed_ms, FIT_ELECTION);
+}
+
 void config_fit(struct config *c)
 {
 	fit_volume(c);
 	fit_memory(c);
+	fit_claim_wait(c);
 	if (c->container.cpu_permille > 0 && c->container.cpu_permille < 1000) /* polling would use up the quota */
 		shrink(c, "spin", 0, FIT_CPU);
 }
@@ -252,6 +268,8 @@ void config_fit_reason(const struct config *c, enum config_fit why, char out[CON
 	char size[32];
 	if (why == FIT_CPU)
 		(void)snprintf(out, CONFIG_FIT_TEXT, "the container's CPU quota of %g", (double)c->container.cpu_permille / 1000);
+	else if (why == FIT_ELECTION)
+		(void)snprintf(out, CONFIG_FIT_TEXT, "cluster_election and heartbeat");
 	else if (why == FIT_VOLUME)
 		(void)snprintf(out, CONFIG_FIT_TEXT, "the data volume of %s", size_text(c->volume_bytes / MIB * MIB, size));
 	else if (why == FIT_MACHINE)

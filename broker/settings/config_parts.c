@@ -2,6 +2,7 @@
 #include "config_parts.h"
 
 #include "broker/cluster/conflict.h"
+#include "config_table.h"
 #include "wire/base/crc32c.h"
 
 struct shard_config shard_config_of(const struct config *c)
@@ -15,7 +16,7 @@ struct shard_config shard_config_of(const struct config *c)
 		.memory_base = config_memory_base(c) + config_io_threads_memory(c),
 		.memory_limit = c->container.memory_bytes,
 		.open_memory_max = c->memory_cap_bytes > kill_bytes ? 0 : kill_bytes - kill_bytes / 16,
-		.heartbeat_ms = (uint32_t)(c->cluster_count > 0 ? MIN_OF(c->heartbeat_ms, 2 * c->cluster_election_ms) : c->heartbeat_ms),
+		.heartbeat_ms = (uint32_t)config_client_heartbeat_ms(c),
 		.patience_ms = 3 * (uint32_t)c->heartbeat_ms,
 		.lease_ms = (uint32_t)MIN_OF(c->queue_lease_ms, UINT32_MAX),
 		.frame_payload_max = (uint32_t)c->frame_payload_max_bytes,

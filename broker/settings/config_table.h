@@ -61,4 +61,5 @@ enum err config_check_cluster(struct config *c, char text[CONFIG_TEXT]) MUST_CHE
 enum { CONFIG_FIT_TEXT = 80 };
 void config_fit(struct config *c);
 void config_warn_unfit(struct config *c);
+uint64_t config_client_heartbeat_ms(const struct config *c); /* after which silence a client pings */
 void config_fit_reason(const struct config *c, enum config_fit why, char out[CONFIG_FIT_TEXT]);

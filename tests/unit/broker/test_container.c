@@ -139,6 +139,25 @@ static void without_a_limit_nothing_is_derived(void **state)
 	config_free(&c);
 }
 
+static void the_wait_for_workers_outlasts_their_patience_with_a_frozen_leader(void **state)
+{
+	static const struct { const char *settings; uint64_t claim_wait_ms; } cases[] = {
+		{ "", 6000 },
+		{ "cluster_election = 2s\n", 15000 },
+		{ "cluster_election = 20s\n", 18000 },
+		{ "cluster_election = 2s\nclaim_wait = 1s\n", 1000 },
+	};
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct config c;
+		char settings[200];
+		(void)snprintf(settings, sizeof settings, "node = a\ncluster = \"a=tcp://127.0.0.1:1\"\ncluster_key = /key\n%s", cases[i].settings);
+		(void)fit(&c, 0, 3 * GIB, settings);
+		assert_int_equal(shard_config_of(&c).tasks.claim_wait_ms, cases[i].claim_wait_ms);
+		config_free(&c);
+	}
+}
+
 static void a_small_cap_alone_starts_and_changes_no_count(void **state)
 {
 	struct config c;
@@ -305,6 +324,7 @@ int main(void)
 		cmocka_unit_test(the_smallest_limit_is_found_in_each_layout),
 		cmocka_unit_test(the_meter_counts_anonymous_pages_and_sockets),
 		cmocka_unit_test(without_a_limit_nothing_is_derived),
+		cmocka_unit_test(the_wait_for_workers_outlasts_their_patience_with_a_frozen_leader),
 		cmocka_unit_test(a_small_cap_alone_starts_and_changes_no_count),
 		cmocka_unit_test(what_is_derived_is_valid_and_can_be_read_back),
 		cmocka_unit_test(a_container_and_a_volume_size_the_defaults),
