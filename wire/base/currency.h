@@ -6,7 +6,10 @@
 
 #define CURRENCY_FILE "probe"
 
-enum { CURRENCY_LACKS_DATA = 1 }; /* the node has yet to copy blobs, or to repair its log */
+enum {
+	CURRENCY_LACKS_DATA = 1, /* the node has yet to copy blobs, or to repair its log */
+	CURRENCY_OLD_LEADER = 2, /* it follows a leader before 0.6.0, so it knows only some election timeouts later that it was current */
+};
 
 struct currency_note {
 	uint64_t written_ms;      /* the node's monotonic clock when it began this write */

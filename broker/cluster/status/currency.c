@@ -55,6 +55,11 @@ void currency_fill_state(const struct node *n, const struct node_link *l, struct
 	}
 }
 
+static bool hears_old_leader(const struct node *n)
+{
+	return n->now_ms <= n->currency.old_leader.last_ms + 2 * (uint64_t)n->config.election_ms;
+}
+
 /* A leader before 0.6.0 echoes nothing, so the age of its state has to be bounded otherwise. While states keep arriving and report that
  * this node answers in time, none is older than a link may be silent. */
 static void hear_old_leader(struct node *n, const struct node_state *state)
@@ -62,7 +67,7 @@ static void hear_old_leader(struct node *n, const struct node_state *state)
 	struct currency *x = &n->currency;
 	const struct node_row *row = view_row(&state->report, n->self.name);
 	const bool follows = n->standing.leader == state->id && (!row || strcmp(row->state, "down") != 0);
-	if (!follows || n->now_ms > x->old_leader.last_ms + 2 * (uint64_t)n->config.election_ms)
+	if (!follows || !hears_old_leader(n))
 		x->old_leader.since_ms = n->now_ms;
 	x->old_leader.last_ms = n->now_ms;
 
@@ -86,9 +91,10 @@ void currency_hear(struct node *n, const struct node_state *state)
 
 struct currency_note currency_note_of(const struct node *n)
 {
+	const bool follows_old_leader = hears_old_leader(n) && n->currency.old_leader.since_ms < n->currency.old_leader.last_ms;
 	struct currency_note note = {
 		.written_ms = n->now_ms, .current_ms = n->currency.current_ms, .current_date_ms = n->currency.current_date_ms,
-		.flags = n->state.flags & NODE_WHOLE ? 0 : CURRENCY_LACKS_DATA,
+		.flags = (n->state.flags & NODE_WHOLE ? 0u : CURRENCY_LACKS_DATA) | (follows_old_leader ? CURRENCY_OLD_LEADER : 0u),
 	};
 	note.crc = currency_sum(&note);
 	return note;

@@ -70,13 +70,15 @@ def a_node_without_a_majority_is_backed_up_only_on_request(scratch: pathlib.Path
 
 def a_follower_confirms_with_a_leader_of_a_release(scratch: pathlib.Path) -> None:
     cluster = Mixed(scratch, release("0.5.0"))
+    cluster.settings["cluster_election"] = "1s"  # a confirmation then takes longer than SOON
     cluster.old.remove("c")
     cluster.start().whole()
     cluster.lead("a")
     cluster.fill("t.Kept", 10)
-    equal(cluster.ask("backup", scratch / "c", scratch / "backup")["current"], True, "the backup of the new node")
+    equal(cluster.ask("backup", scratch / "c", scratch / "backup", "--timeout", "25s")["current"], True, "the backup of the new node")
     equal(tasks_in(cluster, scratch / "backup"), 10, "tasks")
 
+    contains(cluster.run("backup", scratch / "c", scratch / "hurried", *SOON, status=3), "its leader runs a version before 0.6.0")
     contains(cluster.run("backup", scratch / "b", scratch / "old", *SOON, status=3), "it runs a version before 0.6.0")
     equal(cluster.ask("backup", scratch / "b", scratch / "old", "--accept-behind", *SOON)["complete_up_to_ms"], None, "its time")
 

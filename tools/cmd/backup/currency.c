@@ -75,6 +75,8 @@ static const char *await_current(const struct copying *c, uint64_t patience_ms, 
 
 	if (has_log)
 		return "it lacks blobs, or has damage that it has not repaired yet";
+	if (new_notes >= 2 && last->flags & CURRENCY_OLD_LEADER)
+		return "its leader runs a version before 0.6.0, so that takes a --timeout of about ten times cluster_election";
 	if (new_notes >= 2)
 		return "it is cut off from the leader, it is behind, or the cluster has no leader";
 	if (last->written_ms == 0)
