@@ -190,6 +190,7 @@ static enum err compare_leases(struct conn *c, const struct msg_serve *m)
 	if (awaits_records(session, m) || !claim_unlogged(session, m))
 		return ERR_AGAIN;
 
+	tasks_propose_losses(s->tasks, s->log, s->clock.wall_ms);
 	const bool is_complete = m->has_held && m->complete;
 	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, is_complete, s->clock.wall_ms);
 	if (is_complete)

@@ -191,6 +191,11 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 	t->leases.roster->count.claimed++;
 }
 
+void tasks_propose_losses(struct tasks *t, struct log *log, uint64_t now_ms)
+{
+	orphans_propose(t, log, NULL, "", now_ms);
+}
+
 /* ---- at-most-once tasks ---- */
 
 static bool is_ending(const struct hot *h)

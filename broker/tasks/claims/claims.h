@@ -60,6 +60,9 @@ bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref);
 /* The lease goes on under its token, as one that has not started. A worker with an older token loses the task. */
 void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms);
 
+/* Before a session's list is compared: ends the leases that others have lost, so that their records do not name this session. */
+void tasks_propose_losses(struct tasks *t, struct log *log, uint64_t now_ms);
+
 /* A worker forgets a lease when it hears that it has ended. If a takeover then lost the record of that end, the worker would return without
  * its at-most-once task, which would look like one that it never got. So a frame that names such a lease waits for the record. */
 bool tasks_end_is_pending(const struct tasks *t, const struct task_ref *ref);

@@ -142,6 +142,26 @@ def an_at_most_once_task_that_never_arrived_is_delivered(scratch: pathlib.Path) 
     equal(come_back(w, worker, []).work().ref()["task"], task, "the task that comes")
 
 
+def a_lost_task_does_not_name_a_worker_that_returned_beside_its_own(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    owner, task = w.client().work(credit=1), w.client().put(redelivery=1)
+    owner.ref()
+    others = [w.client().work("u") for _ in range(2)]
+    w.restart()
+    owner = w.client(session=owner.session, resume=True)
+    before, after = (w.client(session=other.session, resume=True, client="bystander") for other in others)
+
+    w.broker.process.send_signal(signal.SIGSTOP)  # so that it reads these frames in one turn, in whichever order
+    wait_until(lambda: " T " in pathlib.Path(f"/proc/{w.broker.process.pid}/stat").read_text(), "the broker is paused")
+    before.send("SERVE", correlation=9, entries=[], held=[])
+    owner.send("SERVE", correlation=9, entries=[])
+    after.send("SERVE", correlation=9, entries=[], held=[])
+    w.broker.process.send_signal(signal.SIGCONT)
+
+    wait_until(lambda: w.client().state(task) == "Lost", "the task is lost")
+    equal(w.broker.ask("task", "show", task)["reason"], "its worker was lost", "the reason")
+
+
 def without_a_wait_the_format_stays(scratch: pathlib.Path) -> None:
     w = World(scratch, {"claim_wait": "0"})
     task = w.client().put()
@@ -217,7 +237,7 @@ main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
-      a_namespace_is_paused_only_after_the_wait_for_its_workers,
+      a_namespace_is_paused_only_after_the_wait_for_its_workers, a_lost_task_does_not_name_a_worker_that_returned_beside_its_own,
       an_at_most_once_task_without_a_logged_lease_cannot_be_claimed,
       a_task_that_the_session_may_not_serve_cannot_be_its_parent,
       an_at_most_once_queue_is_withheld_only_after_it_has_delivered_another_kind_of_task])
