@@ -679,8 +679,8 @@ const struct command work_command = {
 	"Processes that CMD leaves running in its session get the grace period, but at most five seconds. They then get SIGTERM and "
 	"SIGKILL, and only then is the outcome reported. Start a process with setsid to keep it running. If the worker is killed, its "
 	"helper process hlk-guard stops the programs. If you suspend the worker (Ctrl-Z), they are suspended too.\n"
-	"While the broker is unreachable, programs keep running. Their results are accepted when it is back, unless the task had started "
-	"less than two seconds before the outage.\n"
+	"While the broker is unreachable, programs keep running. Their results are accepted when it is back, if the worker reconnects "
+	"in time: within session_grace, or after a crash or a failover within claim_wait.\n"
 	"If the queue or the task requires heartbeats, the worker sends them for as long as the program runs. With --heartbeat, once the "
 	"program has written its first byte, only output on descriptor 1, 2 or 3 counts as a heartbeat. This detects a program that hangs.",
 	"hillock work demo.v1.Upper --exec 'tr a-z A-Z'\tRun a minimal worker\n"
