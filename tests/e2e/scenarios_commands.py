@@ -39,7 +39,7 @@ RUNS = {
     "queue activity": ([], {0}), "queue demand": (["w.v1.A"], {0}), "queue keys": (["w.v1.A"], {0}),
     "queue limit": (["w.v1.A", "acme", "--weight", "2"], {0}), "queue unlimit": (["w.v1.A", "acme"], {0}),
     "queue pause-key": (["w.v1.A", "acme"], {0}), "queue resume-key": (["w.v1.A", "acme"], {0}),
-    "dlq rm": (["{task}", "--yes"], {5}), "task send": (["{task}", "topic"], {0}),
+    "dlq rm": (["{task}", "--yes"], {5}), "task send": (["{task}", "topic"], {0}), "task journal": (["{task}"], {2}),
     "queue ls": ([], {0}), "queue show": (["w.v1.A"], {0}), "queue create": (["made"], {0}), "queue set": (["made", "--length-max", "7"], {0}),
     "queue peek": (["w.v1.A"], {0}), "queue purge": (["made", "--yes"], {0}), "queue pause": (["made"], {0}), "queue resume": (["made"], {0}),
     "queue bind": (["made", "w.v1.B"], {0}), "queue unbind": (["made", "w.v1.B"], {0}), "queue rm": (["made", "--yes"], {0}),

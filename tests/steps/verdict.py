@@ -86,7 +86,11 @@ class Verdict:
                 self.counts["repeated after a kill"] += 1
                 if not was_cut:
                     yield f"money: {key} has run {count} times, although nothing was killed"
-            if not self.is_done(key) and (match[1] == "refund" or not was_cut or not self.has_failed(key)):
+
+            # A cancellation ends an unmarked refund that waits for its next attempt. The dead letter says so.
+            is_left_to_operator = self.history.reason == IN_DOUBT and self.has_failed(key)
+            may_be_unfinished = is_left_to_operator if match[1] == "refund" else was_cut and self.has_failed(key)
+            if not self.is_done(key) and not may_be_unfinished:
                 yield f"money: {key} has run, and has not ended as Done"
 
         for number, generation in sorted(orders):

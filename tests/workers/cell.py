@@ -8,7 +8,7 @@ import signal
 import time
 from typing import Any
 
-from broker import Process, equal
+from broker import WAIT_S, Process, equal
 from columns import Ability, Column
 from package import hillock
 from row import ProxyProcess, Row, wait_for
@@ -124,7 +124,7 @@ class Cell:
         self.start_worker()
         self.wait(self.jobs_have_started, "the jobs have started")
 
-    def wait(self, condition: Any, what: str) -> None:
+    def wait(self, condition: Any, what: str, wait_s: float = WAIT_S) -> None:
         """Gives up early if the newest worker has failed."""
         def holds() -> bool:
             status = self.workers[-1].process.poll()
@@ -133,7 +133,7 @@ class Cell:
             if status:
                 raise AssertionError(f"the worker ended with status {status} before {what}")
             return False
-        wait_for(holds, what)
+        wait_for(holds, what, wait_s)
 
     def wait_for_prefetch(self, job: Job) -> None:
         if Ability.PREFETCH not in self.column.lacks:

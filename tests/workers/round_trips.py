@@ -8,6 +8,7 @@ from cell import FINAL, Cell
 from situations import situation
 
 ROUND_TRIP_S = 0.6  # a Start is still on its way when the test sees the lease
+START_S = 120  # Celery needs dozens of round trips to start
 
 
 def fail_each_job_once(cell: Cell) -> None:
@@ -28,7 +29,7 @@ def distant_retry(cell: Cell) -> None:
 
     proxy = cell.use_proxy(ROUND_TRIP_S)
     cell.start_worker()
-    cell.wait(lambda: all(job.show()["acquired"] == 2 for job in cell.jobs), "the tasks are delivered again")
+    cell.wait(lambda: all(job.show()["acquired"] == 2 for job in cell.jobs), "the tasks are delivered again", START_S)
     proxy.hold()
 
     slots = 1 if cell.column.batches else len(cell.jobs)  # a task that is delivered again has a batch of its own

@@ -13,6 +13,7 @@ from outbox import Outbox
 from rules import Client
 from rules_steps import STEPS, begin, record, suspend
 from step_entries import step_entry
+from step_requests import COMPENSATION, STEPS3
 from terminal import run_on_terminal, screen_width
 from wire import Connection
 
@@ -36,6 +37,7 @@ LISTS = {
     "top --count 1 --every 50ms": "QUEUE", "context ls": "NAME", "principal ls": "NAME", "token ls": "TOKEN", "acl ls": "TARGET",
     "identity ls": "IDENTITY", f"submit lines.{FIRST} --file LINES --lines --wait": "LINE",
     "outbox ls --state waiting --database OUTBOX": "ID", "namespace ls": "NAMESPACE", "dlq ls --causes": "QUEUE",
+    f"dlq ls refunded.{FIRST} --held": "TYPE",
 }
 NEVER_A_TABLE = {("ANSWER",)}  # `call` has this column only for JSON
 
@@ -115,10 +117,21 @@ def task_with_steps(broker: Broker) -> int:
     return task
 
 
+def refunded_tasks(broker: Broker) -> None:
+    worker = Client(broker.port, features=STEPS3, token=pathlib.Path(os.environ["HILLOCK_TOKEN_FILE"]).read_text())
+    for name in NAMES:
+        broker.run("submit", f"refunded.{name}", "-q", f"refunded.{FIRST}")
+        ref = begin(worker.work(f"refunded.{FIRST}", credit=1, by_queue=True))
+        record(worker, ref, step_entry("Run", f"refund.{name}", payload=COMPENSATION))
+        worker.settle("Reject", ref)
+    worker.close()
+
+
 def every_table_fits_its_terminal(scratch: pathlib.Path) -> None:
     try:
         broker = busy_broker(scratch)
         seen, words = set(NEVER_A_TABLE), {"LINES": scratch / "lines", "STEPPED": task_with_steps(broker)}
+        refunded_tasks(broker)
         (scratch / "outbox").mkdir()
         box = Outbox(scratch / "outbox")
         for name in NAMES:

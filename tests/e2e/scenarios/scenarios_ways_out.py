@@ -208,8 +208,8 @@ def blobs_of_purged_tasks_make_room_but_all_others_keep_their_grace(scratch):
 
 main([
     memory_goes_back("delayed_tasks", 700, 500, delay_ms=DAY_MS),
-    memory_goes_back("tasks_with_deadlines", 500, 200, close_ms=DAY_MS),
-    memory_goes_back("waiting_dependants", 500, 200),
+    memory_goes_back("tasks_with_deadlines", 1200, 200, close_ms=DAY_MS),
+    memory_goes_back("waiting_dependants", 1200, 200),
     a_full_memory_has_room_again_although_other_tasks_are_spread_over_it,
     tasks_of_every_kind_work_after_they_were_moved_in_memory,
     limit_recovers("queue_length", {"queue_length_max": "20"}, "is full", lambda c, n: c.offer("runaway")),
