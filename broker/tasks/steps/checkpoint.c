@@ -11,7 +11,7 @@ struct stored_revision { uint32_t generation, child_count; }; /* follows with FL
 struct stored_marks { /* and then with FLAG_MARKS */
 	uint32_t due_below;
 	uint8_t compensation, failure_stays, disowned, has_disowned;
-	uint64_t wait_ended_ms, wait_acted_ms;
+	uint64_t wait_ended_ms, wait_acted_ms, visited_child;
 	uint32_t newcomer_count, zero;
 };
 
@@ -48,7 +48,7 @@ void steps_put(const struct tasks *t, struct buf *out)
 		}
 		if (j->has_marks) {
 			const struct stored_marks marks = { j->due_below, j->compensation, j->failure_stays, j->disowned, j->has_disowned,
-							    j->wait_ended_ms, j->wait_acted_ms, j->newcomer_count, 0 };
+							    j->wait_ended_ms, j->wait_acted_ms, j->visited_child, j->newcomer_count, 0 };
 			version = SECTION_MARKS;
 			buf_append(out, &marks, sizeof marks);
 		}
@@ -98,6 +98,7 @@ static bool get_marks(struct reader *r, struct journal *j)
 	j->newcomer_count = marks.newcomer_count;
 	j->wait_ended_ms = marks.wait_ended_ms;
 	j->wait_acted_ms = marks.wait_acted_ms;
+	j->visited_child = marks.visited_child;
 
 	j->has_marks = true;
 	j->due_below = marks.due_below;

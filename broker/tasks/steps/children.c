@@ -98,7 +98,16 @@ static void append_if_forward(const struct journal *j, uint64_t child, struct bu
 		buf_append(out, &child, sizeof child);
 }
 
-void journal_take_forward_children(struct tasks *t, struct journal *j, struct buf *out)
+/* The journal has forgotten the children of earlier rounds, but they still know their parent. The newest child comes first. */
+static void append_of_earlier_rounds(struct tasks *t, struct journal *j, uint64_t parent, struct buf *out)
+{
+	const uint64_t newest = tasks_child(t, parent, 0);
+	for (uint64_t child = newest; child > j->visited_child; child = tasks_child(t, parent, child))
+		append_if_forward(j, child, out);
+	j->visited_child = MAX_OF(j->visited_child, newest);
+}
+
+void journal_take_forward_children(struct tasks *t, struct journal *j, uint64_t parent, struct buf *out)
 {
 	if (j->has_disowned) {
 		const uint64_t *newcomers = journal_list(j, LIST_NEWCOMERS);
@@ -113,6 +122,8 @@ void journal_take_forward_children(struct tasks *t, struct journal *j, struct bu
 		append_if_forward(j, keys[i].value, out);
 	for (uint32_t i = 0; i < j->child_count; i++)
 		append_if_forward(j, notes[i].key, out);
+	if (j->generation > 0)
+		append_of_earlier_rounds(t, j, parent, out);
 	j->has_disowned = true;
 }
 

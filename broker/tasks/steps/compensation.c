@@ -78,7 +78,7 @@ void compensation_inherit(struct tasks *t, const struct hot *child)
 
 /* ---- apply ---- */
 
-void compensation_count(struct tasks *t, struct journal *j, struct span entries)
+void compensation_count(struct tasks *t, struct journal *j, uint64_t task, struct span entries)
 {
 	bool compensates = false;
 	for (struct step s; step_next(&entries, &s);) {
@@ -96,7 +96,7 @@ void compensation_count(struct tasks *t, struct journal *j, struct span entries)
 
 	if (compensates) {
 		struct buf children = { NULL, 0, 0 };
-		journal_take_forward_children(t, j, &children);
+		journal_take_forward_children(t, j, task, &children);
 		compensation_disown(t, &children, DISOWNED_COMPENSATED);
 	}
 }

@@ -410,7 +410,7 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 	if (rec->version >= REC_STEP_3)
 		journal_mark(t, j);
 	if (j->has_marks && !message)
-		compensation_count(t, j, entries);
+		compensation_count(t, j, rec->task, entries);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
 	journal_charge(t, j, rec->owner, entries.len);
 	if (message && rec->extra) {

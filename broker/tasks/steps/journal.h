@@ -98,6 +98,7 @@ struct journal {
 	uint32_t newcomer_count;
 	uint64_t wait_ended_ms; /* when its last Wait or Race was Done; 0 = never */
 	uint64_t wait_acted_ms; /* the same for the last one that another entry of a worker has followed */
+	uint64_t visited_child; /* its newest child when a marked step last looked for those of earlier rounds */
 	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
 	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
@@ -159,13 +160,13 @@ void journal_child_succeeded(struct journal *j, uint64_t child);
 /* How far the children have got that are a compensation. COMPENSATION_DONE if there are none. */
 enum compensation journal_children_compensation(const struct tasks *t, const struct journal *j);
 void journal_note_newcomer(struct tasks *t, struct journal *j, uint64_t child);
-/* Appends the ids (u64) of the other children of this round, and of the tasks that stand in for them. It returns each only once. */
-void journal_take_forward_children(struct tasks *t, struct journal *j, struct buf *out);
+/* Appends the ids (u64) of the other children, and of the tasks that stand in for them. Later calls leave those out. */
+void journal_take_forward_children(struct tasks *t, struct journal *j, uint64_t parent, struct buf *out);
 bool journal_has_failed_child(struct tasks *t, struct journal *j, uint64_t parent); /* one that can be retried */
 
 /* ---- compensation.c ---- */
 
-void compensation_count(struct tasks *t, struct journal *j, struct span entries); /* of a worker; needs has_marks */
+void compensation_count(struct tasks *t, struct journal *j, uint64_t task, struct span entries); /* of a worker; needs has_marks */
 void compensation_redriven(struct journal *j, bool is_reset);
 void compensation_new_round(struct journal *j);
 void compensation_ended(struct journal *j, const struct settlement *s);

@@ -17,7 +17,7 @@ from prometheus import HTTP, scrape
 from rules import Client, World, code
 from rules_admin import VERBS, Realm
 from step_entries import step_entry
-from step_requests import COMPENSATION, DEDUP, STEPS2, STEPS3, begin, journal, lease, record, suspend
+from step_requests import COMPENSATION, DEDUP, STEPS2, STEPS3, begin, continue_round, journal, lease, record, suspend
 from wire import CODES, SCHEMA, crc32c
 
 HOUR_MS = 3_600_000
@@ -303,6 +303,25 @@ def each_marked_step_holds_the_children_since_the_last(scratch: pathlib.Path) ->
         ends(w, "ship")
         equal(holds(w), want, f"with a child after the last marked step, {how}")
         want[child] = "parent_compensated"
+        w.broker.run("task", "retry", order.id, "--force")
+
+
+def a_refund_holds_the_children_of_earlier_rounds(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w)
+    want = {}
+    for number, how in enumerate(restarts(w)):
+        if number > 0:
+            order.take()
+        child = order.submit(f"ship {number}")
+        ends(w, "ship")
+        equal(code(continue_round(order.worker, order.ref, number, len(journal(w.client(), order.id)))), "OK", "the next round")
+        if number == 0:  # later, the parent has marks, and holds its children while it is awake
+            equal(holds(w), {}, "before the refund")
+
+        order.store(marked("refund"), step_entry("Run", "mail")).dies()
+        want[child] = "parent_compensated"
+        equal(holds(w), want, how)
         w.broker.run("task", "retry", order.id, "--force")
 
 
@@ -598,7 +617,8 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
       a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
-      a_child_is_held_once_its_parent_has_acted_on_its_failure, each_marked_step_holds_the_children_since_the_last,
+      a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
+      each_marked_step_holds_the_children_since_the_last,
       many_refunds_do_not_each_visit_all_children, a_rerun_repeats_no_attempt_that_the_journal_lacks,
       a_refusal_names_the_refund_that_force_would_pass,
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
