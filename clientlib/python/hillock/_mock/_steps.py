@@ -207,7 +207,9 @@ class Journals:
         if from_step:
             journal.generation, journal.closed = journal.generation + 1, False
             self.arrive(task, Entry("Reset", from_step, ref=journal.generation))
-        self.arrive(task, Entry("Redrive", "", flags=ENUMS["StepFlag"]["Forced"] if is_forced else 0))
+
+        has_marks = any(entry.flags & ENUMS["StepFlag"]["Compensation"] for entry in journal.entries)  # only then does a broker store that
+        self.arrive(task, Entry("Redrive", "", flags=ENUMS["StepFlag"]["Forced"] if is_forced and has_marks else 0))
 
     def child_retried(self, child: Task) -> None:
         if child.parent and child.known_as and self.has_steps(child.parent):
