@@ -56,6 +56,42 @@ if __name__ == "__main__":
 
 
 @with_broker()
+def only_the_processes_of_abandoned_functions_are_killed(_: Broker) -> None:
+    for method in ("fork", "spawn", "forkserver"):
+        pathlib.Path("hung").unlink(missing_ok=True)
+        program = stopped(f"""
+context = multiprocessing.get_context("{method}")
+def work():
+    while not os.path.exists("stopped-{method}"): time.sleep(0.01)
+    time.sleep(1.5); print("own")
+@app.register
+def f(): (process := context.Process(target=hang)).start(); process.join()
+if __name__ == "__main__":
+    context.Process(target=work).start()
+    f.submit()
+    app.run()
+    note("stopped-{method}")""", 1)
+        equal((program.process.returncode, program.output().split()), (0, ["own"]), program.text)
+
+
+@with_broker()
+def shared_process_pools_do_not_hold_up_the_exit(_: Broker) -> None:
+    for stuck, other in (("processes", "threads"), ("threads", "processes")):
+        pathlib.Path("hung").unlink(missing_ok=True)
+        program = stopped(f"""
+@app.register
+def f(): {stuck}.submit(hang).result()
+def work(): time.sleep(1.5); print("own")
+if __name__ == "__main__":
+    processes, threads = cf.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")), cf.ThreadPoolExecutor(1)
+    processes.submit(int).result(), threads.submit(int).result()
+    f.submit()
+    app.run()
+    {other}.submit(work)""", 1)
+        equal((program.process.returncode, program.output().split()), (0, ["own"]), program.text)
+
+
+@with_broker()
 def the_programs_own_work_goes_on_after_a_stop(_: Broker) -> None:
     program = stopped("""
 hillock._worker._leftovers.LINGER = 0
@@ -110,5 +146,6 @@ def slow():
     equal((set(notes("exits")) >= set(pids), len(set(results(tasks)))), (True, 3), "exit handlers, and the processes of the tasks")
 
 
-main([abandoned_functions_do_not_hold_up_the_exit, the_programs_own_work_goes_on_after_a_stop,
+main([abandoned_functions_do_not_hold_up_the_exit, only_the_processes_of_abandoned_functions_are_killed,
+      shared_process_pools_do_not_hold_up_the_exit, the_programs_own_work_goes_on_after_a_stop,
       stop_hooks_run_in_children_whose_functions_outlast_the_grace, replaced_children_neither_wait_for_threads_nor_pile_up])

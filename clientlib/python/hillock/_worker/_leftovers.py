@@ -1,9 +1,10 @@
 """Keeps work that a worker has given up from holding up the end of its process.
 
 At exit the interpreter joins the threads of every concurrent.futures pool, daemons too, and then all other threads that are no daemons.
-1. Nothing happens before the main thread has reached its end, or while a thread does work that may be the program's own.
-2. After that, a signal interrupts the join, as Ctrl-C would. So atexit handlers and finalizers run, and the exit status is kept.
-3. Work of a pool is not the program's own if a thread waits for it. The program's threads that do so are waited for themselves."""
+1. Nothing happens before the main thread has reached its end. _owners.py knows which work belongs to an abandoned function.
+2. The process pools that have such work are then broken, which ends their joins.
+3. Once no thread does work that may be the program's own, a signal interrupts the join, as Ctrl-C would. So atexit handlers and
+   finalizers run, and the exit status is kept."""
 
 from __future__ import annotations
 
@@ -13,84 +14,71 @@ import concurrent.futures
 import contextlib
 import gc
 import os
-import pathlib
 import queue
 import signal
 import sys
 import threading
 import traceback
 import types
-from collections.abc import Collection
+import weakref
 from typing import Any
 
 from .._job import Context
 from .._loops._clock import monotonic
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
+from ._owners import owners
 
 LINGER = 1.0  # seconds that leftovers get to end by themselves
-LOOK, QUIET_LOOKS = 0.05, 3  # seconds between two looks at the threads. A busy pool can seem idle for a moment, so one look is not enough
+LOOK = 0.05  # seconds between two looks at the threads
 
 
 class _Interrupt(BaseException):
     pass
 
 
-def _is_awaited(future: Any) -> bool:
-    """True if a thread is in `result`, `wait` or `as_completed` for it."""
-    return bool(future._waiters or future._condition._waiters)
+def _children() -> list[Any]:
+    multiprocessing = sys.modules.get("multiprocessing")
+    return list(multiprocessing.active_children()) if multiprocessing else []
 
 
-def _unawaited_pool_work() -> int:
-    """How many threads of all pools do work for which no thread waits."""
-    kind = getattr(sys.modules["concurrent.futures.thread"], "_WorkItem")
-    futures = [getattr(item, "future", None) for item in gc.get_referrers(kind) if type(item) is kind]
-    return sum(1 for future in futures if future and future.running() and not _is_awaited(future))
-
-
-def _child_processes(threads: Collection[int]) -> set[int]:
-    """The ids of those that these threads have started. Only Linux tells."""
-    children: set[int] = set()
-    for thread in threading.enumerate():
-        if thread.ident in threads:
-            with contextlib.suppress(OSError):
-                children.update(map(int, pathlib.Path(f"/proc/self/task/{thread.native_id}/children").read_text().split()))
-    return children
-
-
-def _pool_threads(kind: str, table: str) -> list[Any]:
-    return list(getattr(sys.modules.get(f"concurrent.futures.{kind}"), table, ()))
+def _process_pools() -> list[Any]:
+    """An instance refers to its class."""
+    kinds = (concurrent.futures.ProcessPoolExecutor, *concurrent.futures.ProcessPoolExecutor.__subclasses__())
+    return [one for one in gc.get_referrers(*kinds) if type(one) in kinds]
 
 
 class Leftovers:
     def __init__(self) -> None:
-        self.jobs: dict[int, Context] = {}  # by thread
-        self.helpers: set[threading.Thread] = set()  # of asyncio.to_thread
-        self.everything = self.coroutines = False
-        self.pid, self.until, self.quiet = 0, 0.0, 0
+        self.functions: set[Context] = set()  # their threads were abandoned
+        self.coroutines: weakref.WeakSet[Context] = weakref.WeakSet()  # they were cancelled
+        self.given_up: set[Context] = set()  # those of both that were left when their time was over
+        self.everything = self.may_interrupt = False
+        self.pid, self.until = 0, 0.0
 
-    def running(self) -> list[int]:
-        return [thread for thread, job in self.jobs.copy().items() if not job._done]
+    def jobs(self) -> set[Context]:
+        busy = {job for job in self.coroutines.copy() if owners.threads_of([job]) or owners.process_pools_of([job])}
+        return self.given_up or busy | {job for job in self.functions.copy() if not job._done}
 
     def exist(self) -> bool:
-        return self.pid == os.getpid() and bool(self.everything or self.running() or any(one.is_alive() for one in self.helpers))
+        return self.pid == os.getpid() and bool(self.everything or self.jobs())
 
-    def programs_own(self) -> list[threading.Thread]:
+    def programs_own(self) -> set[threading.Thread]:
         """A thread inherits `daemon` from the thread that makes it, so those of a plain function are daemons."""
         if self.everything:
-            return []
-        others = {one for one in threading.enumerate() if not one.daemon and one is not threading.main_thread()} - self.helpers
+            return set()
+        joined = {one for one in threading.enumerate() if not one.daemon and one is not threading.main_thread()}
+        return joined - owners.threads_of(self.given_up)
 
-        # Nothing says which thread has which work. That of the helpers is never awaited.
-        pooled = others.intersection(_pool_threads("thread", "_threads_queues"))
-        if pooled and _unawaited_pool_work() <= sum(one.is_alive() for one in self.helpers):
-            others -= pooled
+    def give_up(self) -> None:
+        self.given_up = self.jobs()
+        for pool in owners.process_pools_of(self.given_up):
+            for process in owners.members(pool, _children()):
+                process.kill()
 
-        for manager in _pool_threads("process", "_threads_wakeups"):
-            futures = [item.future for item in list(manager.pending_work_items.values())]
-            if not futures or any(map(_is_awaited, futures)):
-                others.discard(manager)
-        return list(others)
+        # The interpreter tells them to finish only after it has joined the thread pools.
+        for other in _process_pools():
+            other.shutdown(wait=False)
 
     def expect(self) -> None:
         self.until = monotonic() + LINGER
@@ -104,8 +92,12 @@ class Leftovers:
         self.exiting.get()
         try:
             while self.exist():
-                self.quiet = 0 if self.programs_own() else self.quiet + 1
-                if self.quiet >= QUIET_LOOKS and monotonic() >= self.until:
+                is_due = monotonic() >= self.until
+                if is_due and not (self.given_up or self.everything):
+                    self.give_up()
+
+                self.may_interrupt = is_due and not self.programs_own()
+                if self.may_interrupt:
                     signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGURG)  # ignored by default
                 with contextlib.suppress(queue.Empty):
                     self.exiting.get(timeout=LOOK)
@@ -120,9 +112,8 @@ class Leftovers:
                 self.exiting.put(None)
 
     def interrupt(self, _: int, frame: types.FrameType | None) -> None:
-        if self.quiet >= QUIET_LOOKS and any(one.f_code is getattr(threading, "_shutdown").__code__
-                                             for one, _ in traceback.walk_stack(frame)):
-            self.quiet = 0
+        if self.may_interrupt and any(one.f_code is getattr(threading, "_shutdown").__code__ for one, _ in traceback.walk_stack(frame)):
+            self.may_interrupt = False
             signal.signal(signal.SIGURG, signal.SIG_DFL)
             log.warning("process %d exits without waiting for threads that its functions have left running", self.pid)
             sys.unraisablehook = lambda _: None
@@ -135,12 +126,12 @@ class Leftovers:
         with contextlib.suppress(queue.Empty):
             self.ended.get(timeout=1)  # so that no signal reaches the program's handler, and no thread wakes during finalization
         signal.signal(signal.SIGURG, handler or signal.SIG_DFL)
-        if multiprocessing := sys.modules.get("multiprocessing.process"):
-            pooled = [process for one in _pool_threads("process", "_threads_wakeups") for process in list(one.processes.values())]
-            theirs = _child_processes(self.running()) | {process.pid for process in pooled}
-            for process in multiprocessing.active_children():
-                if process.pid in theirs or (self.everything and not process.daemon):
-                    process.kill()
+
+        jobs = self.jobs()
+        pooled = [process for pool in owners.process_pools_of(jobs) for process in owners.members(pool, _children())]
+        for process in _children():
+            if process in pooled or owners.starters.get(process) in jobs or (self.everything and not process.daemon):
+                process.kill()
 
 
 _leftovers = Leftovers()
@@ -151,24 +142,22 @@ def log_outlasted(job: Context, fate: str) -> None:
                 fate)
 
 
-def abandon_thread(thread: int, job: Context) -> None:
+def abandon_thread(job: Context) -> None:
     log_outlasted(job, "its thread is abandoned")
-    _leftovers.jobs = {**{other: held for other, held in _leftovers.jobs.items() if not held._done}, thread: job}
+    _leftovers.functions = {job, *(other for other in _leftovers.functions if not other._done)}
     _leftovers.expect()
 
 
 def abandon_coroutine(job: Context) -> None:
     log_outlasted(job, "it is cancelled")
-    _leftovers.coroutines = True
+    _leftovers.coroutines.add(job)
 
 
 def abandon_helpers(loop: asyncio.AbstractEventLoop) -> None:
     """For the worker's own loop. `asyncio.run` would wait for the threads in which cancelled coroutines have left work."""
-    cancelled, _leftovers.coroutines = _leftovers.coroutines, False
-    if cancelled and (executor := getattr(loop, "_default_executor", None)):
+    if owners.threads_of(_leftovers.coroutines):
         loop.set_default_executor(concurrent.futures.ThreadPoolExecutor())
-        executor.shutdown(wait=False)
-        _leftovers.helpers.update(executor._threads)
+    if _leftovers.jobs():
         _leftovers.expect()
 
 

@@ -204,9 +204,9 @@ class Threads:
 
     def close(self) -> None:
         self.closed = True
-        for thread, (job, _) in self.running.copy().items():
+        for job, _ in self.running.copy().values():
             if not job._done:
-                abandon_thread(thread, job)
+                abandon_thread(job)
         while self.idle:
             self.idle -= 1
             self.orders.put(None)
