@@ -36,8 +36,8 @@ export interface TestTask<Output = unknown> {
   readonly children: readonly TestTask[];
   /** The number of its messages that no step has taken. */
   readonly unread: number;
-  /** What a worker would have logged about finished steps that a replay has not reached. */
-  readonly warnings: readonly string[];
+  /** What a worker would have logged about finished steps that a replay has not reached. A StepTester always sets it. */
+  readonly warnings?: readonly string[];
   /** Gives the task a message, which is kept until a step takes it. */
   send(topic: string, value?: unknown, options?: Pick<SendOptions, "key" | "codec">): void;
   /** Cancels the task, and with `tree` its descendants. To cancel it at a certain step, call `advance` first. */

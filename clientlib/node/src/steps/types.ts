@@ -147,16 +147,10 @@ export interface Steps {
    * Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
    */
   compensation(): Steps;
-  /**
-   * Turns strict mode on, and returns the same methods with exact types. Call it at the top of the handler. If a replay would start a new
-   * step although it has not reached a finished one, as after a rename, the task then becomes a dead letter. By default the worker warns.
-   */
-  strict(): StrictSteps;
-  /**
-   * A version marker for a change in the handler. It is false in a run that the old code has taken past this point, and true otherwise.
-   * The answer is stored, so it is the same in every call and every replay of this round.
-   */
-  patched(change: string): Promise<boolean>;
+  /** Call it as `strict(ctx.step)`. It is optional only so that your own implementation can do without it. */
+  strict?(): StrictSteps;
+  /** Call it as `patched(ctx.step, change)`, or on the result of `strict`. It is optional like that method. */
+  patched?(change: string): Promise<boolean>;
 }
 
 type StepFunction<T> = (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>);
@@ -170,4 +164,10 @@ export interface StrictSteps extends Steps {
   carried<T = undefined>(initial?: T, options?: { codec?: undefined }): Promise<T | Stored<T>>;
   carried<T = undefined>(initial: T, options: CarryOptions): Promise<T>;
   compensation(): StrictSteps;
+  strict(): StrictSteps;
+  /**
+   * A version marker for a change in the handler. It is false in a run that the old code has taken past this point, and true otherwise.
+   * The answer is stored, so it is the same in every call and every replay of this round.
+   */
+  patched(change: string): Promise<boolean>;
 }

@@ -84,7 +84,7 @@ class Play {
     assert.equal(tester.elapsed, elapsed, "the task was still waiting");
 
     const ran = this.effects.filter((effect) => effect !== "!" && effect !== "deployed").sort().join(" ");
-    const warned = [...new Set(task.warnings.map((text) => /the stored step "(.*?)"/.exec(text)![1]))].sort().join(" ");
+    const warned = [...new Set(task.warnings!.map((text) => /the stored step "(.*?)"/.exec(text)![1]))].sort().join(" ");
     return { ran, end, result, reason, warned, unread: String(task.unread), children: String(task.children.length - this.#reruns) };
   }
 }

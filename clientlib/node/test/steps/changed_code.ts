@@ -4,9 +4,9 @@ import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { json, PermanentError, type Context, type Steps, type Task } from "../../src/index.js";
+import { json, patched, PermanentError, strict, type Context, type Steps, type Task } from "../../src/index.js";
 import { decodeEntries } from "../../src/steps/entries.js";
-import { StepTester } from "../../src/testing.js";
+import { StepTester, type TestTask } from "../../src/testing.js";
 import { StepFlag, TaskState } from "../../src/wire/index.js";
 import { latch, shared } from "../clients.js";
 import { program, until } from "../support.js";
@@ -58,6 +58,23 @@ describe("changed code on a broker", { concurrency: true }, () => {
     assert.deepEqual(shipped, []);
   });
 
+  test("a task with one attempt is stopped without a second replay", async () => {
+    const deliveries: number[] = [];
+    await the.client.work("one-attempt", async (_, { step, attempt }) => {
+      deliveries.push(attempt);
+      if (attempt > 1) return step.run("ship", () => 1);
+
+      await step.compensation().run("refund", () => 1);
+      return step.receive("receipt");
+    });
+    const task = await the.client.submit("one-attempt", undefined, { maxAttempts: 1, attemptTimeout: 4000 });
+
+    await suspended(task);
+    await task.send("receipt");
+    await assert.rejects(task.result(), { state: "dead", reason: "compensation_unreached", subject: "refund" });
+    assert.deepEqual(deliveries, [1, 2]);
+  });
+
   /** The first delivery refunds. In the second, a deadline around the held step leads to the same refund, and then to `finish`. */
   async function givesUpOnShipping(type: string, deadline: number, finish: (undo: Steps) => Promise<unknown>): Promise<[Task, number[]]> {
     const shipped: number[] = [];
@@ -105,7 +122,7 @@ describe("changed code on a broker", { concurrency: true }, () => {
 
   test("strict mode waits for a branch that is slow to reach its finished step", async () => {
     const task = await start("slow", async (plain, { attempt }) => {
-      const step = plain.strict();
+      const step = strict(plain);
       const slow = (attempt === 1 ? Promise.resolve() : setTimeout(600)).then(() => step.run("pack", () => "packed"));
       return Promise.all([slow, step.receive("go").then(() => step.run("ship", () => "shipped"))]);
     });
@@ -143,7 +160,7 @@ describe("changed code on a broker", { concurrency: true }, () => {
     await replay(async (step, { id, headers }) => {
       assert.deepEqual([id, headers.shop], [waiting.id, "north"]);
       await branches(step, work);
-      if (await step.patched("check")) await step.run("check", work);
+      if (await patched(step, "check")) await step.run("check", work);
       await step.receive("go");
     });
 
@@ -177,9 +194,9 @@ describe("changed code on a broker", { concurrency: true }, () => {
 
 test("a version marker refuses a bad name, and a call inside a step", async () => {
   const misuses: [RegExp, (step: Steps) => Promise<unknown>][] = [
-    [/the name of a change must be/, (step) => step.patched("")],
-    [/step.patched is inside the function/, (step) => step.run("a", () => step.patched("p"))],
-    [/is no version marker/, (step) => step.run("patched:p", () => 1).then(() => step.patched("p"))],
+    [/the name of a change must be/, (step) => patched(step, "")],
+    [/step.patched is inside the function/, (step) => step.run("a", () => patched(step, "p"))],
+    [/is no version marker/, (step) => step.run("patched:p", () => 1).then(() => patched(step, "p"))],
   ];
   for (const [message, handler] of misuses) {
     await assert.rejects(new StepTester().work("a", (_, { step }) => handler(step)).submit("a", 1).result(), message);
@@ -198,7 +215,7 @@ test("the types of strict steps are those of the stored values", async () => {
   const at = "1970-01-01T00:00:00.000Z";
 
   await new StepTester().work("types", async (_, ctx) => {
-    const step = ctx.step.strict();
+    const step = strict(ctx.step);
     same<string>()(await step.run("date", () => Promise.resolve(new Date(0))), at);
     same<{ at: string }[]>()(await step.compensation().run("class", () => [new Order()]), [{ at }]);
     same<[string, null]>()(await step.run("tuple", (): [Date, undefined] => [new Date(0), undefined]), [at, null]);
@@ -213,4 +230,25 @@ test("the types of strict steps are those of the stored values", async () => {
     const forHelpers: Steps = step;
     await forHelpers.sleep("rest", 1);
   }).submit("types", 1).result();
+});
+
+test("a fake that was written against version 0.5.0 still fits Steps, Context and TestTask", async () => {
+  const unused = (): never => assert.fail("the handler does not call this");
+  const step: Steps = {
+    run: (_, fn) => Promise.resolve(fn(new AbortController().signal)), compensation: () => step, key: unused, hold: unused, sleep: unused,
+    receive: unused, submit: unused, wait: unused, waitAny: unused, race: unused, closeInbox: unused, carried: unused,
+    continueAsNew: unused,
+  };
+  const ctx: Context = {
+    step, id: "1", isCall: false, attempt: 1, lastAttempt: false, type: "t", queue: "t", headers: {}, trace: "", principal: "", flowKey: "",
+    priority: 0, signal: new AbortController().signal, throwIfAborted: unused, progress: unused, log: unused, extend: unused,
+  };
+  const task: TestTask = {} as Omit<TestTask, "warnings">;
+  assert.equal(task.warnings, undefined);
+  assert.equal(await ctx.step.run("a", () => 1), 1);
+
+  // A wrapper of real steps must not lose their protection without a word.
+  assert.throws(() => strict(step), /have no method "strict"/);
+  await assert.rejects(patched(step, "p"), /have no method "patched"/);
+  assert.equal(await patched({ ...step, patched: () => Promise.resolve(false) }, "p"), false);
 });
