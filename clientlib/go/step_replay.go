@@ -90,6 +90,7 @@ type steps struct {
 	cancellation
 	cutOff
 	changedCode
+	firstOrder
 	handOver
 	runningSteps
 
@@ -149,6 +150,10 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 		return nil, nil, err
 	}
 	if err := s.advance(ctx, state, perform); err != nil {
+		return nil, nil, err
+	}
+
+	if err := s.awaitTurn(ctx, state); err != nil {
 		return nil, nil, err
 	}
 
@@ -336,6 +341,7 @@ func (s *steps) read(name string, needed func() bool) error {
 	if !s.loaded {
 		s.loaded = true
 		s.listUnreached()
+		s.loadOrder()
 		s.lateBefore, s.wasLate = s.late.take(s.job.ID())
 		for _, state := range s.states {
 			if state.outcome == nil {
