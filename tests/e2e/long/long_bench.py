@@ -84,7 +84,7 @@ def every_form_survives_a_failover_with_every_size(scratch: pathlib.Path) -> Non
 
 def tasks_that_a_new_leader_delivers_again_are_counted_once(scratch: pathlib.Path) -> None:
     """The run is held until tasks wait unread in its worker's socket, and is let go only when there is a new leader."""
-    cluster = Cluster(scratch, cluster_election="1s").start()
+    cluster = Cluster(scratch, cluster_election="1s", claim_wait="0").start()  # otherwise the worker keeps them
     leader = cluster.whole()
     cluster.run("queue", "create", "held")
     cluster.run("queue", "pause", "held")
