@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 
-from broker import BUILD, Broker, equal, main, wait_until
+from broker import BUILD, Broker, contains, equal, main, wait_until
 from cluster import Cluster
 from long_edit import files_with
 
@@ -41,8 +41,14 @@ def every_member_has_the_history_and_a_new_one_says_what_it_lacks(scratch: pathl
     cluster.run("submit", "shop.Bill", "-p", "x", "--key", "order-17")
     cluster.run("work", "shop.Bill", "--exec", "cat", "--count", 1, "--name", "biller")
     rebuild_leader(cluster)
-    answer = cluster.call(["task", "ls", "--key", "order-17", "-o", "jsonl"])
-    equal((answer.stdout, "the history reaches back to" in answer.stderr), ("", True), "the answer of the rebuilt member")
+
+    def answer_without_the_task() -> "subprocess.CompletedProcess[str] | None":
+        """The task is rightly found while its file is not dropped yet, or if another node has taken over."""
+        cluster.lead("a")
+        answer = cluster.call(["task", "ls", "--key", "order-17", "-o", "jsonl"])
+        return None if answer.stdout else answer
+    contains(wait_until(answer_without_the_task, "the rebuilt member lacks the task").stderr, "the history reaches back to")
+
     cluster.lead("b")
     row, = cluster.ask("task", "ls", "--key", "order-17")
     equal((row["worker"], row["started_ms"] > 0), ("biller", True), "the task after a failover")
