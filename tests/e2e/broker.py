@@ -133,12 +133,12 @@ class Process:
 class Broker(Process):
     """hillockd on a free port, or on this one. settings: keys of its configuration file."""
 
-    def __init__(self, data, before=(), port=0, flags=(), **settings):
+    def __init__(self, data, before=(), port=0, flags=(), start_s=WAIT_S, **settings):
         self.data = pathlib.Path(data)
         config = self.data.parent / f"{self.data.name}.conf"
         config.write_text("".join(f"{key} = {value}\n" for key, value in {**FAST, **settings}.items()))
         super().__init__([*before, HILLOCKD, *flags, "--data", data, "--config", config, "--listen", f"{SCHEME}://127.0.0.1:{port}"])
-        self.port = int(self.wait_for(SCHEME + r"://127\.0\.0\.1:(\d+)\n").group(1))
+        self.port = int(self.wait_for(SCHEME + r"://127\.0\.0\.1:(\d+)\n", start_s).group(1))
         self.url = f"{SCHEME}://127.0.0.1:{self.port}"
 
     def run(self, *args, status=0):

@@ -22,7 +22,7 @@ def reset(end: socket.socket) -> None:
 class DelayLine:
     """Sends data after a delay. It ignores errors, so that data in the other direction still arrives after the sink has closed."""
 
-    def __init__(self, sink: socket.socket, delay: float, gate: threading.Event | None = None) -> None:
+    def __init__(self, sink: socket.socket, delay: float, gate: "threading.Event | None" = None) -> None:
         """Data that is due also waits until the gate is set."""
         self.sink, self.delay, self.gate = sink, delay, gate
         self.waiting: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()

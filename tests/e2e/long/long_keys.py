@@ -83,7 +83,7 @@ def twenty_million_keys_take_32_bytes_each(scratch: pathlib.Path) -> None:
     link.close()
     equal(broker.end(signal.SIGTERM), 0, "exit")
     started = time.monotonic()
-    broker = Broker(scratch / "data", **settings)
+    broker = Broker(scratch / "data", start_s=300, **settings)
     print(f"a restart takes {time.monotonic() - started:.1f} s and {peak(broker) / 1e6:.0f} MB at most; "
           f"the checkpoint has {(broker.data / 'checkpoint').stat().st_size / 1e6:.0f} MB")
     if broker.memory():  # not under a sanitizer

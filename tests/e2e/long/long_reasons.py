@@ -110,7 +110,7 @@ def the_old_clients_understand_the_present_broker(scratch: pathlib.Path) -> None
 
 
 def a_stored_cause_does_not_disturb_the_old_broker(scratch: pathlib.Path) -> None:
-    broker = Broker(scratch / "data", **QUIET)
+    broker = Broker(scratch / "data", **QUIET, claim_wait="0")  # so that the worker does not raise the store's format
     worker = Client(broker.port)
     task, ref = worker.put("t"), worker.work("t").ref()
     worker.report("Log", ref, b"a line")

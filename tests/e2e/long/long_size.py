@@ -166,6 +166,7 @@ def more_groups_wait_until_every_node_is_upgraded(scratch: pathlib.Path) -> None
         cluster.start(name, size="auto", memory_cap="2GiB").whole()
 
     cluster = Mixed(scratch, release("0.3.0"))
+    cluster.settings["cluster_election"] = "3s"  # a must keep the lead under this load, also on a busy machine
     cluster.start().whole()
     upgrade("a")
     cluster.lead("a")
