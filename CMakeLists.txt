@@ -22,6 +22,9 @@ option(HILLOCK_FUZZ "build the libFuzzer targets (clang)" OFF)
 option(HILLOCK_TESTS "build the tests, the fuzzers and the examples" ${HILLOCK_FUZZ})
 option(HILLOCK_PROGRAMS "build hillockd and hillock, not only the client library" ${PROJECT_IS_TOP_LEVEL})
 option(HILLOCK_INSTALL "install what is built" ${PROJECT_IS_TOP_LEVEL})
+# Each is left out anyway if its libraries are missing. With OFF they are not looked for.
+option(HILLOCK_S3 "blobs and backups in S3, with libcurl and Expat" ON)
+option(HILLOCK_OIDC "single sign-on, with libjose and libcurl" ON)
 
 set(warnings -Wall -Wextra -Wshadow -Wvla -Wformat=2 -Wimplicit-fallthrough)
 # A later compiler warns of more: that is for us to mend, and must not keep anybody from building.
@@ -74,6 +77,11 @@ set(client_objects $<TARGET_OBJECTS:hillock_objects> $<TARGET_OBJECTS:hillock_wi
 add_subdirectory(wire)
 add_subdirectory(clientlib)
 if(HILLOCK_PROGRAMS OR HILLOCK_TESTS)
+  set(has_curl OFF) # not CURL_FOUND, which stays in the cache when the options are turned off
+  if(HILLOCK_S3 OR HILLOCK_OIDC)
+    pkg_check_modules(CURL libcurl>=7.85)
+    set(has_curl ${CURL_FOUND})
+  endif()
   add_subdirectory(storage)
   add_subdirectory(broker)
   add_subdirectory(tools)

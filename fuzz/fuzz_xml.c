@@ -25,7 +25,6 @@ static bool closed(void *ctx, const char *name, uint32_t depth, const char *text
 	return true;
 }
 
-#if HAS_S3
 static bool is_printable(const char *text, char lowest)
 {
 	while (*text >= lowest && *text <= '~')
@@ -45,17 +44,15 @@ static void as_grant(enum s3_source_kind kind, long status, struct span body)
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
 		ENSURE((keys[i][0] != '\0') == granted && is_printable(keys[i], '!'));
 }
-#endif
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct seen s = { .depth = 0 };
 	if (xml_read(span_of(data, size), &(struct xml_reader){ opened, closed, &s }))
 		ENSURE(s.depth == 0);
-#if HAS_S3
+
 	const enum s3_source_kind kind = size > 0 && data[0] == '{' ? S3_SOURCE_CONTAINER : S3_SOURCE_WEB_IDENTITY;
 	as_grant(kind, 200, span_of(data, size));
 	as_grant(kind, size % 2 ? 307 : 403, span_of(data, size));
-#endif
 	return 0;
 }

@@ -3,7 +3,7 @@ file(GLOB sources CONFIGURE_DEPENDS cmd/*.c cmd/*/*.c definitions/*.c bench/benc
 add_library(hillock_commands OBJECT ${sources})
 target_link_libraries(hillock_commands PUBLIC hillock_json_schema Threads::Threads ${CLIENT_TLS_LIBRARIES} ${JANSSON} m)
 # `hillock login` loads libcurl when it needs it, so only the headers are used here.
-if(HILLOCK_HAS_S3)
+if(has_curl)
   set_source_files_properties(cmd/login/provider.c PROPERTIES COMPILE_DEFINITIONS HILLOCK_HAS_CURL INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS}")
 endif()
 # Of objects, not of the archive: the commands also use what wire/ keeps inside.

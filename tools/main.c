@@ -17,7 +17,9 @@
 #include "cmd/find.h"
 #include "cmd/outbox.h"
 #include "cmd/rights.h"
+#include "tools/cmd/login/provider.h"
 #include "tools/cmd/login/saved.h"
+#include "wire/tls/tls.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/say.h"
 #include "gateway/gateway.h"
@@ -217,7 +219,8 @@ int main(int argc, char **argv)
 	argc--;
 	argv++;
 	if (argc > 0 && (strcmp(argv[0], "--version") == 0 || strcmp(argv[0], "version") == 0)) {
-		(void)printf("hillock %s (libhillock %s)\n", HILLOCK_VERSION, hlk_version());
+		(void)printf("hillock %s (libhillock %s%s%s)\n", HILLOCK_VERSION, hlk_version(), tls_built() ? "" : ", without TLS",
+			     provider_built() ? "" : ", without single sign-on");
 		return CLI_OK;
 	}
 	if (argc == 1 && strcmp(argv[0], "manual") == 0) {

@@ -215,9 +215,9 @@ list_needs() {
 		printf '%s\n' "" "Tools:" "  gcc and g++ (or clang), binutils, CMake 3.25 or later, Ninja, pkg-config, flatc (FlatBuffers 2 or later)" \
 			"Libraries with their headers (packages that end in -dev or -devel):" "  FlatBuffers, xxHash, the Linux kernel's headers"
 	fi
-	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2, Expat" \
+	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2" \
 		"  for TLS: wolfSSL 5.5.4 or later, configured with --enable-distro or --enable-all (or build with -DHILLOCK_TLS=OFF)" \
-		"  for blobs in S3: libcurl 7.85 or later (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
+		"  for blobs in S3: libcurl 7.85 or later, Expat (optional)" "  for the gateway and console: libmicrohttpd, wslay, Nettle (optional)" \
 		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)" \
 		"  for the outbox relay: libpq 14 or later, and libmicrohttpd (optional)"
 	case $1 in

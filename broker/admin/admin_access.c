@@ -99,6 +99,12 @@ static enum err check_provider(struct ask_access *a, struct span provider)
 	if (!providers)
 		return ERR_OK;
 
+	/* Only oidc_none.c has an empty list. */
+	if (!providers->name(providers, 0)) {
+		(void)snprintf(a->text, sizeof a->text, "cannot add a claim: this hillockd was built without single sign-on");
+		return ERR_INVALID_INPUT;
+	}
+
 	size_t size = (size_t)snprintf(a->text, sizeof a->text, "a claim names the provider \"%.*s\", but the setting oidc has only",
 				       (int)MIN_OF(provider.len, 40u), (const char *)provider.data);
 	const char *name;

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-static const char FILE_NAME[] = "blob_location";
+static const char FILE_NAME[] = LOCATION_FILE;
 enum { KEY_DIGITS = 16, URL_ROOM = 4 * LIMIT_URL_BYTES };
 
 /* The URL that all keys of this store begin with, and a newline. Returns the length, or 0 if the URL is too long. */

@@ -23,6 +23,7 @@ enum blob_location {
 	LOCATION_WRONG,     /* the listing has failed, or shows none of the blobs; uploads are refused */
 };
 
+#define LOCATION_FILE "blob_location"
 #define LOCATION_WRONG_TEXT "the existing blobs were not found in S3; check blob_s3_endpoint, blob_s3_bucket and blob_s3_prefix"
 
 void location_open(struct blob_desk *d);

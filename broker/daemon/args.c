@@ -5,11 +5,13 @@
 #include "backend.h"
 
 #include "admin_token.h"
+#include "broker/oidc/spec.h"
 #include "broker/settings/config_override.h"
 #include "broker/settings/config_variables.h"
 #include "broker/settings/setting_files.h"
 #include "early_log.h"
 #include "host.h"
+#include "storage/blob/blob_s3_built.h"
 #include "transfer.h"
 
 #include <unistd.h>
@@ -269,6 +271,23 @@ static enum err take(struct args *args, int argc, char **argv, const struct cont
 	return e;
 }
 
+static void print_version(void)
+{
+	const struct { const char *name; bool is_built; } parts[] = {
+		{ "TLS", tls_built() }, { "S3", blob_s3_built() }, { "single sign-on", oidc_built() },
+	};
+	bool is_reduced = false;
+
+	(void)printf("hillockd " HILLOCK_VERSION);
+	for (size_t i = 0; i < COUNT_OF(parts); i++) {
+		if (parts[i].is_built)
+			continue;
+		(void)printf("%s%s", is_reduced ? ", " : " (built without ", parts[i].name);
+		is_reduced = true;
+	}
+	(void)puts(is_reduced ? ")" : "");
+}
+
 bool args_parse(struct args *args, int argc, char **argv, int *code)
 {
 	char text[CONFIG_TEXT];
@@ -293,7 +312,7 @@ bool args_parse(struct args *args, int argc, char **argv, int *code)
 	if (line.help)
 		print_usage();
 	if (line.version)
-		(void)puts("hillockd " HILLOCK_VERSION);
+		print_version();
 	return e == ERR_OK && !line.help && !line.version;
 }
 

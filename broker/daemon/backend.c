@@ -6,7 +6,9 @@
 
 #include <errno.h>
 
+#include "broker/blobs/blob_location.h"
 #include "lookup.h"
+#include "storage/blob/blob_s3_built.h"
 #include "storage/blob/blob_s3_health.h"
 #include "storage/blob/blob_s3_identity.h"
 #include "storage/log/segment.h"
@@ -100,12 +102,29 @@ static void record_switch_to_s3(struct io *io)
 	buf_free(&numbers);
 }
 
+/* A build without S3 would mark the blobs in the bucket as damaged, and fail their tasks. */
+static enum err check_store_without_s3(struct io *io, char text[256])
+{
+	static const char *const written_with_s3[] = { LOCATION_FILE, BLOBS_BEFORE_S3 };
+	for (size_t i = 0; i < COUNT_OF(written_with_s3); i++) {
+		if (io->v->size_of(io, written_with_s3[i]) == -ENOENT)
+			continue;
+		(void)snprintf(text, 256, "this store has kept its blobs in S3, but this hillockd was built without S3; use a build with S3, "
+			       "or delete the file \"%s\" from the data directory if you need none of those blobs", written_with_s3[i]);
+		return ERR_INVALID_INPUT;
+	}
+	return ERR_OK;
+}
+
 enum err backend_open_store(const struct config *c, struct io *io, struct blob_backend **out, char text[256])
 {
+	*out = NULL;
+	if (!blob_s3_built() && check_store_without_s3(io, text) != ERR_OK)
+		return ERR_INVALID_INPUT;
+
 	const bool switches_back = c->blob_backend == CONFIG_BLOBS_LOCAL && io->v->size_of(io, BLOBS_BEFORE_S3) >= 0;
 	const int res = switches_back ? io->v->unlink(io, BLOBS_BEFORE_S3) : 0; /* the local backend syncs the directory when it opens */
 	if (res < 0) {
-		*out = NULL;
 		(void)snprintf(text, 256, "cannot delete the file \"" BLOBS_BEFORE_S3 "\": %s", strerror(-res));
 		return err_of_res(res);
 	}

@@ -110,7 +110,7 @@ enum err oidc_spec_read(const char *setting, struct oidc_spec *out, char why[256
 	for (char *one = strtok_r(out->text, ";", &providers); one; one = strtok_r(NULL, ";", &providers)) {
 		const char *name = strtok_r(one, SPACE, &words), *fault = name ? read_provider(out, name, &words) : NULL;
 		if (name && !fault && !oidc_built())
-			fault = "this hillockd was built without libjose or libcurl";
+			fault = "this hillockd was built without single sign-on";
 		if (fault) {
 			(void)snprintf(why, 256, "provider \"%.40s\": %s", name, fault);
 			return ERR_INVALID_INPUT;

@@ -8,6 +8,7 @@
 #include "broker/session/feature.h"
 #include "broker/ownership/cells.h"
 #include "config_override.h"
+#include "storage/blob/blob_s3_built.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
 
@@ -162,7 +163,8 @@ static enum err check_listen(struct config *c, char text[CONFIG_TEXT])
 			return relation(c, "listen", tls_built() ? "a tls:// address needs tls_cert and tls_key" :
 						     "this hillockd was built without TLS, so it cannot listen on tls://", text);
 		if (strncmp(c->listen[i], "https://", 8) == 0 && !c->tls_cert[0])
-			return relation(c, "listen", "an https:// address needs tls_cert and tls_key", text);
+			return relation(c, "listen", tls_built() ? "an https:// address needs tls_cert and tls_key" :
+						     "this hillockd was built without TLS, so it cannot listen on https://", text);
 
 		for (uint32_t k = 0; k < i; k++) {
 			if (!same_address(c->listen[k], c->listen[i]))
@@ -282,6 +284,8 @@ enum err config_check(struct config *c, char text[CONFIG_TEXT])
 	if (e != ERR_OK)
 		return e;
 
+	if (c->blob_backend == CONFIG_BLOBS_S3 && !blob_s3_built())
+		return relation(c, "blob_backend", "this hillockd was built without S3", text);
 	if (c->blob_backend == CONFIG_BLOBS_S3 && !c->blob_s3_bucket[0])
 		return relation(c, "blob_s3_bucket", "must be set, because blob_backend is s3", text);
 

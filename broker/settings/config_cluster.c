@@ -19,6 +19,8 @@ static enum err refuse(const struct config *c, const char *key, char text[CONFIG
 
 static enum err check_link(const struct config *c, const char *key, const char *url, char text[CONFIG_TEXT])
 {
+	if (url_is_tls(url) && !tls_built())
+		return refuse(c, key, text, "cannot use %.200s: this hillockd was built without TLS", url);
 	if (url_is_tls(url) && (!c->tls_cert[0] || !c->tls_ca[0]))
 		return refuse(c, key, text, "%.200s needs tls_cert, tls_key and tls_ca", url);
 	if (!url_is_tls(url) && !url_is_local(url) && !c->cluster_plain)

@@ -6,6 +6,8 @@
  * 3. The helper takes no signals, and is made by blob_s3_start, so that it is as confined as the process is by then. */
 #include "blob_s3_impl.h"
 
+#include "blob_s3_built.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -13,6 +15,8 @@
 #include <unistd.h>
 
 enum { KEYS_FILE_MAX = 64 << 10, PRESIGN_MAX_S = 7 * 24 * 3600, KEY_DIGITS = 16, KMS_KEY_MAX = 2048 };
+
+bool blob_s3_built(void) { return true; }
 
 /* ---- tasks ---- */
 

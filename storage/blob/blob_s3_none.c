@@ -1,4 +1,5 @@
-/* storage/blob/blob_s3_none.c: a build without libcurl: there is no S3, and whoever asks for it is told. */
+/* storage/blob/blob_s3_none.c: replaces the S3 backend in a build without it. No backend can be opened. */
+#include "blob_s3_built.h"
 #include "blob_s3_health.h"
 #include "blob_s3_identity.h"
 #include "blob_s3_object.h"
@@ -6,17 +7,19 @@
 
 #include <errno.h>
 
+bool blob_s3_built(void) { return false; }
+
 int blob_s3_open(struct io *io, const struct blob_s3_config *config, struct blob_backend **out, char text[256])
 {
 	(void)io, (void)config, (void)out;
-	(void)snprintf(text, 256, "this build has no S3 support: it was built without libcurl");
+	(void)snprintf(text, 256, "this hillockd was built without S3");
 	return -ENOTSUP;
 }
 
 int blob_s3_start(struct blob_backend *b, uint64_t store, char text[256])
 {
 	(void)b, (void)store;
-	(void)snprintf(text, 256, "this build has no S3 support");
+	(void)snprintf(text, 256, "this hillockd was built without S3");
 	return -ENOTSUP;
 }
 

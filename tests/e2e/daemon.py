@@ -44,7 +44,7 @@ def ready(broker):
 
 
 def help_and_version_say_themselves(_):
-    equal(run("--version").stdout, f"hillockd {VERSION}\n", "version")
+    equal(re.sub(r" \(built without .+\)", "", run("--version").stdout), f"hillockd {VERSION}\n", "version")
     help_text = run("--help")
     equal(help_text.returncode, OK, "help")
     contains(help_text.stdout, "example: hillockd --data")
@@ -409,7 +409,7 @@ def where_blobs_are_is_said_and_what_cannot_be_is_refused(scratch):
     ):
         path.write_text(lines)
         done = run("--config", path, "--data", scratch / "data", "--listen", "tcp://127.0.0.1:0")
-        if "no S3" in done.stderr and "no S3" not in text:
+        if "built without S3" in done.stderr:
             raise Skip("built without S3")
         equal(done.returncode, USAGE, lines)
         contains(done.stderr, text)

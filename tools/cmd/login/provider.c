@@ -27,6 +27,8 @@ bool provider_url_is_safe(const char *url)
 }
 
 #ifdef HILLOCK_HAS_CURL
+bool provider_built(void) { return true; }
+
 enum { ANSWER_BYTES = 1 << 20, TIMEOUT_MS = 10000 };
 
 static struct {
@@ -90,10 +92,12 @@ static long transfer(const char *url, const char *ca, const char *form, struct b
 	return status;
 }
 #else
+bool provider_built(void) { return false; }
+
 static long transfer(const char *url, const char *ca, const char *form, struct buf *body, char why[WHY_BYTES])
 {
 	(void)url, (void)ca, (void)form, (void)body;
-	(void)snprintf(why, WHY_BYTES, "this hillock was built without libcurl");
+	(void)snprintf(why, WHY_BYTES, "this hillock was built without single sign-on (libcurl)");
 	return -1;
 }
 #endif

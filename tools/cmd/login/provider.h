@@ -16,6 +16,7 @@ struct provider_answer {
 	char why[WHY_BYTES];
 };
 
+bool provider_built(void); /* false in a build without libcurl, where every request fails */
 /* Replaces each byte that is not printable ASCII with '?'. Returns `text`. */
 char *make_printable(char *text);
 bool provider_url_is_safe(const char *url);
