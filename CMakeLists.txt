@@ -20,6 +20,20 @@ set(HILLOCK_SANITIZE "" CACHE STRING "sanitizers: address,undefined | thread")
 option(HILLOCK_FUZZ "build the libFuzzer targets (clang)" OFF)
 # What they need (cmocka, python3, openssl) is looked for only then: nobody needs it to run a broker.
 option(HILLOCK_TESTS "build the tests, the fuzzers and the examples" ${HILLOCK_FUZZ})
+option(HILLOCK_MINIMAL "build only a small static client library, without TLS, administration, bridges and the mock" OFF)
+if(HILLOCK_MINIMAL)
+  foreach(name HILLOCK_PROGRAMS HILLOCK_TESTS HILLOCK_TLS HILLOCK_CLIENT_TLS)
+    if(${name})
+      message(FATAL_ERROR "${name} cannot be combined with HILLOCK_MINIMAL, which builds only the client library, without TLS. "
+        "Turn one of them off, or use a new build directory.")
+    endif()
+    set(${name} OFF)
+  endforeach()
+  message(STATUS "minimal build: a static client library without TLS, administration, bridges and the mock")
+  set(version_suffix +minimal)
+else()
+  set(version_suffix "")
+endif()
 option(HILLOCK_PROGRAMS "build hillockd and hillock, not only the client library" ${PROJECT_IS_TOP_LEVEL})
 option(HILLOCK_INSTALL "install what is built" ${PROJECT_IS_TOP_LEVEL})
 # Each is left out anyway if its libraries are missing. With OFF they are not looked for.
@@ -54,17 +68,23 @@ endif()
 if(HILLOCK_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
 endif()
+if(HILLOCK_MINIMAL AND NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
+  # Unwind tables would be a seventh of a worker. Debuggers and profilers still have the frame pointers.
+  add_compile_options(-Os -fno-asynchronous-unwind-tables -fno-unwind-tables)
+endif()
 add_link_options(-Wl,-z,relro,-z,now)
 # musl gives a thread 128 KiB of stack unless the program or a library asks for more here; glibc ignores it.
 add_link_options(-Wl,-z,stack-size=8388608)
-add_compile_definitions(_GNU_SOURCE HILLOCK_VERSION="${PROJECT_VERSION}")
+add_compile_definitions(_GNU_SOURCE HILLOCK_VERSION="${PROJECT_VERSION}${version_suffix}")
 # Calls that make C dangerous do not compile.
 add_compile_options("$<$<COMPILE_LANGUAGE:C>:SHELL:-include ${PROJECT_SOURCE_DIR}/wire/base/banned.h>")
 
 # Files of one room include each other by name, all others from the top: "wire/base/span.h".
 include_directories(${PROJECT_SOURCE_DIR})
 
-find_package(PkgConfig REQUIRED)
+if(NOT HILLOCK_MINIMAL)
+  find_package(PkgConfig REQUIRED)
+endif()
 find_package(Threads REQUIRED)
 
 option(HILLOCK_TLS "TLS with wolfSSL (GPL-2+)" ON)
@@ -76,6 +96,11 @@ endif()
 set(client_objects $<TARGET_OBJECTS:hillock_objects> $<TARGET_OBJECTS:hillock_wire> $<TARGET_OBJECTS:hillock_client_tls_objects>)
 add_subdirectory(wire)
 add_subdirectory(clientlib)
+if(HILLOCK_MINIMAL)
+  foreach(target hillock_objects hillock_wire hillock_client_tls_objects)
+    target_compile_options(${target} PRIVATE -ffunction-sections -fdata-sections)
+  endforeach()
+endif()
 if(HILLOCK_PROGRAMS OR HILLOCK_TESTS)
   set(has_curl OFF) # not CURL_FOUND, which stays in the cache when the options are turned off
   if(HILLOCK_S3 OR HILLOCK_OIDC)

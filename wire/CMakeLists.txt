@@ -27,6 +27,9 @@ set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libh
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
 # Optimised in every build: unoptimised, the unused parts of the library would ask for the run time after all.
 set(codec_options -std=c++11 -O2 -fno-exceptions -fno-rtti -fno-threadsafe-statics -fvisibility=hidden)
+if(HILLOCK_MINIMAL)
+  list(APPEND codec_options -Os)
+endif()
 if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
   list(APPEND codec_options -g1) # describing the variables of the templates takes a third of the compile time
 endif()

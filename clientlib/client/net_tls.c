@@ -63,8 +63,8 @@ int net_tls_options(struct hlk *c, const struct hlk_options *o, struct hlk_error
 	c->shuns_tcp = wants_tls && ((o->token && o->token[0]) || o->token_file) && !o->allow_clear_token;
 	for (uint32_t i = 0; c->shuns_tcp && i < c->node_count; i++)
 		if (c->nodes[i].kind == NODE_TCP && !c->nodes[i].find) {
-			error_fill(error, HLK_INVALID_INPUT, "TLS options are set, but %.100s would send the token in clear text; use a tls:// URL",
-				   c->nodes[i].url);
+			error_fill(error, HLK_INVALID_INPUT, "TLS options are set, but %.100s would send the token in clear text; %s",
+				   c->nodes[i].url, tls_built() ? "use a tls:// URL" : "this library was built without TLS");
 			return HLK_INVALID_INPUT;
 		}
 	return check_finds(c, error);

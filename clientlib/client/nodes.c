@@ -133,10 +133,16 @@ int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error)
 			error_fill(error, HLK_UNSUPPORTED, "cannot use URL \"%.200s\": this library was built without TLS", node->url);
 			return HLK_UNSUPPORTED;
 		}
-		if (node->kind == NODE_MOCK && c->node_count == 1 && !strchr(at, ','))
-			c->mock = mock_new();
-		else if (node->kind == NODE_MOCK)
+		if (node->kind != NODE_MOCK)
+			continue;
+
+		if (c->node_count > 1 || strchr(at, ','))
 			return bad_url(error, urls); /* a double stands alone */
+		c->mock = mock_new();
+		if (!c->mock) {
+			error_fill(error, HLK_UNSUPPORTED, "cannot use URL \"mock://\": this library was built without the mock");
+			return HLK_UNSUPPORTED;
+		}
 	}
 	c->nodes_given = c->node_count;
 	return HLK_OK;

@@ -36,7 +36,9 @@ BUILDS = {
     "asan": Build("asan", []),
     "tsan": Build("tsan", [], "thread_tests hillock-gateway"),
     "fuzz": Build("fuzz", [], "fuzzers"),
-    "without-tls": Build("release", ["-DHILLOCK_TLS=OFF", "-DHILLOCK_CLIENT_TLS=OFF", "-DCMAKE_BUILD_TYPE=Debug"], "hillockd hillock"),
+    "without-tls": Build("release", ["-DHILLOCK_TLS=OFF", "-DHILLOCK_CLIENT_TLS=OFF", "-DHILLOCK_S3=OFF", "-DHILLOCK_OIDC=OFF",
+                                     "-DCMAKE_BUILD_TYPE=Debug"], "hillockd hillock"),
+    "minimal": Build("minimal", [], "hillock_static"),
 }
 
 
@@ -44,7 +46,8 @@ def configure_command(name: str) -> str:
     options = [*BUILDS[name].options, f"-DPython3_EXECUTABLE={sys.executable}"]
     if shutil.which("ccache"):
         options += ["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]
-    if BUILDS[name].preset != "release" and not shutil.which("clang-14"):  # the presets name clang 14, which Debian 13 does not have
+    uses_clang = BUILDS[name].preset not in ("release", "minimal")
+    if uses_clang and not shutil.which("clang-14"):  # the presets name clang 14, which Debian 13 does not have
         options += ["-DCMAKE_C_COMPILER=clang", "-DCMAKE_CXX_COMPILER=clang++"]
     return shlex.join(["cmake", "--preset", BUILDS[name].preset, "-B", f"build/{name}", *options])
 

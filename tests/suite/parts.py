@@ -144,8 +144,12 @@ def long() -> list[Job]:
 
 def platforms() -> list[Job]:
     build = ROOT / "build/without-tls"
-    without_tls = Job("without_tls", [sys.executable, "tests/e2e/without_tls.py", build], programs=[build / "hillockd", build / "hillock"])
-    return [*tests("release", "platforms"), without_tls]
+    reduced, ordinary = [build / "hillockd", build / "hillock"], [RELEASE / "hillockd", RELEASE / "hillock"]
+    libraries = [ROOT / "build/minimal/clientlib/libhillock.a", RELEASE / "clientlib/libhillock.a"]
+    return [*tests("release", "platforms"),
+            Job("without_tls", [sys.executable, "tests/e2e/without_tls.py", build], programs=reduced),
+            Job("reduced_broker", [sys.executable, "tests/e2e/reduced_broker.py", build], programs=reduced + ordinary),
+            Job("minimal_library", [sys.executable, "tests/e2e/minimal_library.py", RELEASE], programs=libraries + ordinary)]
 
 
 def releases() -> list[Job]:
@@ -192,7 +196,7 @@ FULL = COMMIT | {
 }
 EVERYTHING = FULL | {
     "planted": Part("each planted bug must fail its test", "", planted_bugs.jobs),
-    "platforms": Part("without TLS, inside another project, musl and arm64", "release without-tls", platforms),
+    "platforms": Part("reduced builds, inside another project, musl and arm64", "release without-tls minimal", platforms),
     "fresh": Part("the README and the tutorials on a new Debian 12 and 13", "", fresh),
     "seldom": Part("containers, the chart, the release's files, and more seeds of the ledger", "release",
                    lambda: serial_ones_last(tests("release", *RELEASE_ONLY)), WAITING),
