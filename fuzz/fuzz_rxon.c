@@ -42,7 +42,10 @@ static void as_body(json_t *body, struct span text)
 static void as_payload(const json_t *body, struct span text)
 {
 	char *word = text_copy(text.data, text.len);
-	const struct hlk_task_info task = { .type = word, .trace = word, .correlation = word, .payload = text.data, .size = text.len };
+	const struct hlk_header metadata = { "rxon-metadata", word };
+	const struct hlk_task_info task = {
+		.type = word, .trace = word, .correlation = word, .payload = text.data, .size = text.len, .headers = &metadata, .header_count = 1,
+	};
 	const struct hlk_reference file = { .key = word, .etag = word, .size = text.len % 3 };
 	for (int form = 0; form < 4; form++) {
 		struct buf out = { 0 };

@@ -268,7 +268,8 @@ static void on_end(struct gateway *g, struct watch *w, uint32_t events)
 	struct peer *p = CONTAINER_OF(w, struct peer, watch);
 	p->half = true;
 	timer_set(g, &p->probe, PROBE_MS);
-	if ((events & (EPOLLHUP | EPOLLERR)) || (p->request && request_is_poll(p->request)) || !watch_set(g, w, EPOLLHUP | EPOLLONESHOT)) {
+	const bool has_left = (events & (EPOLLHUP | EPOLLERR)) || (p->request && request_ends_with_input(p->request));
+	if (has_left || !watch_set(g, w, EPOLLHUP | EPOLLONESHOT)) {
 		p->ended = true;
 		peer_resume(p);
 	}

@@ -53,6 +53,7 @@ void listeners_signalled(struct gateway *g, struct watch *w, uint32_t events);
 /* request.c, answer.c */
 void refuse_on(int fd, int status, int code, const char *text); /* where there is no request */
 bool request_is_poll(const struct request *r);
+bool request_ends_with_input(const struct request *r); /* a caller that stops sending has left, and does not wait for the answer */
 enum MHD_Result request_step(struct peer *p, const char *method, const char *path, struct span bytes, size_t *left);
 void request_over(struct peer *p, bool sent);
 void request_late(struct peer *p);

@@ -26,6 +26,8 @@ bool request_is_poll(const struct request *r)
 	return r->route && strncmp(r->route->path, "/_worker", 8) == 0 && strcmp(r->route->method, "GET") == 0;
 }
 
+bool request_ends_with_input(const struct request *r) { return request_is_poll(r) || (r->route && r->route->handle == rxon_call); }
+
 void request_hold(struct request *r) { r->holds++; }
 
 void request_release(struct request *r)
@@ -152,6 +154,12 @@ void request_has_credentials(struct request *r)
 	peer_idle(r->peer, !r->client || r->status);
 }
 
+void request_log_in_late(struct request *r)
+{
+	client_for(r);
+	r->read = !r->waiting.in;
+}
+
 /* For what is in memory now, also of ROUTE_PIECES. */
 static void charge(struct request *r)
 {
@@ -200,7 +208,7 @@ static size_t take(struct request *r, struct span bytes)
 
 static enum MHD_Result rest(struct peer *p)
 {
-	if (p->ended || (p->half && request_is_poll(p->request)))
+	if (p->ended || (p->half && request_ends_with_input(p->request)))
 		return MHD_NO;
 	peer_limit(p, 0);
 	peer_suspend(p);

@@ -90,4 +90,7 @@ void request_respond(struct request *r, int status, struct MHD_Response *respons
 void request_go_on(struct request *r);
 /* For a request that has waited for its token (login.c): finds its client, and goes on. */
 void request_has_credentials(struct request *r);
+/* For a handler that has taken the token from the body: finds the client. If that has to connect first, request.read becomes false, and
+ * the handler is called again. */
+void request_log_in_late(struct request *r);
 void secret_free(struct buf *secret);

@@ -20,7 +20,8 @@ QUICK = ("--timeout", "2s", "--worker-silence", "20s")
 NEED_NO_BROKER = {"GET /healthz", "GET /metrics", "GET /v1/openapi.json", "DELETE /v1/login", "GET /"}
 RESULT = "POST /_worker/tasks/result"
 BODIES = {RESULT: {"task_id": "1.1.1", "worker_id": "1"}, "POST /_worker/workers/register": {"worker_id": "1", "supported_skills": ["t.A"]},
-          "POST /_worker/events": {"worker_id": "1"}, "POST /v1/login": {"token": "any"}}
+          "POST /_worker/events": {"worker_id": "1"}, "POST /v1/login": {"token": "any"}, "POST /skills/call": {"skill_name": "t.A"},
+          "POST /_worker/auth/token/refresh": {"refresh_token": "any"}}
 PACKAGE = pathlib.Path(__file__).resolve().parents[3] / "clientlib/python"
 SUBMIT = """
 import asyncio, sys, hillock
@@ -70,7 +71,7 @@ def every_route_has_a_deadline_at_a_frozen_and_at_a_stopped_broker(scratch: path
     gateway.ask("GET", "/v1/queues")
     broker.process.send_signal(signal.SIGSTOP)
     contains(gateway.ask("POST", "/v1/queues/t.A/pause", status=504).body.decode(), '"in_doubt":true')
-    errors = every_route_answers(gateway, {"GET /v1/login", "GET /readyz", "POST /_worker/auth/token"})
+    errors = every_route_answers(gateway, {"GET /v1/login", "GET /readyz", "POST /_worker/auth/token", "POST /_worker/auth/token/refresh"})
     contains(errors["POST /v1/submit/{type}"].decode(), '"in_doubt":true')
     wait_until(lambda: gateway.ask("GET", "/readyz", status=None).status == 503, "not ready")
     broker.end(signal.SIGKILL)

@@ -52,6 +52,9 @@ class Worker:
     def __init__(self, site: Site, dialect: str = "b14", name: str = "w1", token: str = "") -> None:
         self.site, self.dialect, self.name, self.token = site, dialect, name, token or site.token
         self.recorded = json.loads((GOLDEN / f"{dialect}.json").read_text())
+        head = self.recorded["success"].split("\r\n\r\n")[0]  # these two have the head of any other request with a body
+        self.recorded["call"] = head.replace("/_worker/tasks/result", "/skills/call") + '\r\n\r\n{"skill_name":"echo","params":{}}'
+        self.recorded["refresh"] = head.replace("tasks/result", "auth/token/refresh") + '\r\n\r\n{"refresh_token":"TOKEN"}'
         self.fine = {"status": "ok" if dialect == "b3" else "accepted"}
 
     def text(self, request: str, task: Any = None) -> str:

@@ -191,7 +191,11 @@ def use_access_and_rxon(site: Site) -> None:
     gateway.ask("GET", f"/api/v1/jobs/{job}", headers=client)
     job = gateway.ask("POST", "/api/v1/jobs/idle", {"n": 1}, 202, headers=client).json["job_id"]
     gateway.ask("POST", f"/api/v1/jobs/{job}/cancel", headers=client)
+    call = worker.begin("call")
+    worker.settle(worker.ask("poll"))
+    worker.answer(call)
     gateway.ask("POST", "/_worker/auth/token", headers={"X-Worker-Token": token})
+    worker.ask("refresh")
     for path in "/_worker/ws", "/_worker/ws/w1":
         WebSocket(gateway, path, {"X-Worker-Token": token}).close()
 

@@ -178,7 +178,6 @@ def a_nested_result_means_the_same_as_a_flat_one(scratch: pathlib.Path) -> None:
         w.settle(task := w.ask("poll"), raw=json.dumps(body | {"task_id": task["task_id"]}))
         contains(str(site.until(number, state=state)), words)
     contains(w.ask("success", raw=json.dumps({"task_id": "1.1.1", "result": {"status": False}}), want=400)["error"], "status")
-    contains(site.gateway.ask("POST", "/skills/call", {"skill_name": "echo", "params": {}}, 501).json["error"], "call_skill")
     site.gateway.stop()
 
 

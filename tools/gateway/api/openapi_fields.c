@@ -593,6 +593,8 @@ const struct openapi_field openapi_fields[] = {
 	{ "signature?", "text", "Its signature." },
 	{ "doc?", "text", "Its documentation." },
 	{ "codec?", "text", "How its arguments are encoded." },
+	{ "arg_defaults?", "{}any", "The defaults of its arguments, by name." },
+	{ "enum_members?", "{}any", "For each enum that it uses, the names and values of the members." },
 
 	{ "StoredBlob", NULL, "The blob is stored." },
 	{ "digest", "string", "Its SHA-256, in hexadecimal." },
@@ -762,6 +764,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "priority?", "integer", "The task's priority." },
 	{ "timestamp?", "integer", "When it was delivered, in seconds since 1970." },
 	{ "deadline?", "integer", "When the attempt times out, in seconds since 1970." },
+	{ "metadata?", "{}any", "The metadata of the job." },
 
 	{ "RxonFile", NULL, "A payload that the worker downloads." },
 	{ "uri", "string", "Its location." },
@@ -775,8 +778,24 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "RxonToken", NULL, "An access token." },
 	{ "access_token", "text", "The value for X-Worker-Token." },
-	{ "expires_in", "integer", "Its lifetime in seconds." },
+	{ "expires_in", "integer", "Within how many seconds to renew it. That is a third of its lifetime." },
 	{ "worker_id", "text", "The worker that asked." },
+	{ "refresh_token?", "string", "The caller's own token, unless that is an access token. It gets the next one." },
+
+	{ "RxonRefresh", NULL, "A request for the next access token." },
+	{ "refresh_token", "string", "As in the last response." },
+
+	{ "RxonSkillCall", NULL, "A skill to run." },
+	{ "skill_name", "string", "The type of the task." },
+	{ "params?", "any", "The payload. Default: an empty object." },
+	{ "metadata?", "~{}any", "Passed on to the worker. At most 12,000 bytes." },
+	{ "dispatch_timeout?", "~number", "How long the task may wait for a worker, in seconds." },
+	{ "result_timeout?", "~number", "How long the task may take in all, in seconds. Default: 280." },
+
+	{ "RxonSkillResult", NULL, "The skill has succeeded." },
+	{ "status", "=success", "Always the same." },
+	{ "job_id", "string", "The id of its task." },
+	{ "data", "any", "Its result." },
 
 	{ "RxonJobAccepted", NULL, "The job is safe on disk." },
 	{ "status", "=accepted", "Always the same." },
@@ -792,6 +811,7 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "RxonJobRequest", NULL, "A job to submit." },
 	{ "initial_data?", "any", "The payload. Without this field, the whole body is the payload." },
+	{ "metadata?", "any", "An object of at most 12,000 bytes, which is passed on to the worker." },
 	{ "dispatch_timeout?", "~number", "How long the job may wait for a worker, in seconds." },
 	{ "result_timeout?", "~number", "How long the job may take in all, in seconds." },
 	{ "*", "any", "Part of the payload, unless `initial_data` is present." },

@@ -76,7 +76,7 @@ static void on_over(struct request *r, bool sent)
 	free(v);
 }
 
-static bool is_of_certificate(const char *token) { return token_has_no_parent(token) && strstr(token, CERTIFICATE_MARK); }
+bool rxon_is_of_certificate(const char *token) { return token_has_no_parent(token) && strstr(token, CERTIFICATE_MARK); }
 
 /* The access tokens of a certificate have nothing in common but their principal, and its workers must keep their sessions. The gateway's
  * secret keeps other principals from working out a session's id, and opening it first. */
@@ -85,7 +85,7 @@ static void seed_of(const struct request *r, uint8_t seed[SHA256_BYTES])
 	const struct rxon *x = r->g->rxon;
 	const char *principal = hlk_principal(r->client->hlk);
 	uint8_t whose[SHA256_BYTES];
-	if (!x->has_secret || !is_of_certificate(r->token)) {
+	if (!x->has_secret || !rxon_is_of_certificate(r->token)) {
 		deputy_seed(r->client->hlk, "rxon", seed);
 		return;
 	}
@@ -186,56 +186,15 @@ bool talk_refused(struct talk *v, const struct msg_reply *m)
 	return m->code != 0;
 }
 
-/* ---- access tokens ---- */
+void rxon_cancel_task(struct gateway *g, struct hlk *c, uint64_t task) { (void)deputy_ask(c, VERB_TASK_CANCEL, task, on_reply, g->rxon); }
 
-static void answer_token(struct talk *v, struct span token, uint64_t lifetime_ms)
-{
-	json_t *body = json_pack("{sI}", "expires_in", (json_int_t)(lifetime_ms / 1000));
-	const char *id = request_header(v->r, "X-Worker-ID");
-	struct span who = span_str(id ? id : hlk_principal(v->r->client->hlk));
-	output_set_bytes(body, "access_token", token.data, token.len);
-	output_set_bytes(body, "worker_id", who.data, who.len);
-	request_answer_json(v->r, 200, body);
-}
-
-static void on_token(struct talk *v, const struct msg_reply *m)
-{
-	struct access_info a;
-	char text[128];
-	if (talk_refused(v, m))
-		return;
-	if (m->spec_count != 1 || access_info_decode(msg_reply_spec(m, 0), &a, text) != ERR_OK) {
-		request_refuse(v->r, 502, HLK_MALFORMED, "the broker's reply has no token");
-		return;
-	}
-	struct buf token = { 0 };
-	buf_append(&token, a.secret.data, a.secret.len);
-	if (is_of_certificate(v->r->token))
-		buf_append(&token, CERTIFICATE_MARK, strlen(CERTIFICATE_MARK));
-	answer_token(v, buf_span(&token), a.lifetime_ms);
-	secret_free(&token);
-}
-
-static void give_token(struct request *r)
-{
-	struct talk *v = talk_begin(r);
-	if (v && hlk_broker_open(r->client->hlk)) /* it makes none, and takes any */
-		answer_token(v, span_str(r->token), 3600000);
-	else if (v)
-		talk_ask(v, r->client->hlk, VERB_ACCESS_TOKEN, 0, on_token);
-}
+/* ---- routes ---- */
 
 bool rxon_knows(const struct request *r)
 {
 	uint8_t digest[SHA256_BYTES];
-	return r->route->token_header == worker_token && r->route->handle != give_token && pass_of(r, digest);
-}
-
-/* ---- routes ---- */
-
-static void refuse_call(struct request *r)
-{
-	request_refuse(r, 501, HLK_UNSUPPORTED, "call_skill is not supported; submit a task with POST /v1/submit/SKILL?wait=30s");
+	const bool uses_callers_client = r->route->handle == rxon_token || r->route->handle == rxon_call;
+	return r->route->token_header == worker_token && !uses_callers_client && pass_of(r, digest);
 }
 
 static json_t *error_body(int code, const char *text)
@@ -261,13 +220,14 @@ const struct route rxon_routes[] = {
 	{ "POST", "/_worker/events", rxon_event, OF_WORKER, WITH_BODY, .summary = "RXON: reports progress or a log line" },
 	{ "GET", "/_worker/ws", rxon_socket, OF_WORKER, .summary = "RXON: opens a WebSocket for progress and commands" },
 	{ "GET", "/_worker/ws/{id}", rxon_socket, OF_WORKER, .summary = "RXON: opens the WebSocket of this worker" },
-	{ "POST", "/_worker/auth/token", give_token, OF_WORKER, .summary = "RXON: creates an access token" },
+	{ "POST", "/_worker/auth/token", rxon_token, OF_WORKER, .summary = "RXON: creates an access token" },
+	{ "POST", "/_worker/auth/token/refresh", rxon_refresh, .error = error_body, WITH_BODY,
+	  .summary = "RXON: creates an access token from a refresh token" },
+	{ "POST", "/skills/call", rxon_call, OF_WORKER, WITH_BODY, .summary = "RXON: runs a skill as a task, and waits for its result" },
 	{ "POST", "/api/v1/{type}", rxon_submit, OF_CLIENT, WITH_BODY, .summary = "RXON: submits a job" },
 	{ "POST", "/api/v1/jobs/{type}", rxon_submit, OF_CLIENT, WITH_BODY, .summary = "RXON: submits a job, by its longer path" },
 	{ "GET", "/api/v1/jobs/{id}", rxon_show, OF_CLIENT, .summary = "RXON: returns the status and result of a job" },
 	{ "POST", "/api/v1/jobs/{id}/cancel", rxon_cancel, OF_CLIENT, .summary = "RXON: cancels a job" },
-	{ "POST", "/_worker/auth/token/refresh", LACKING },
-	{ "POST", "/skills/call", refuse_call, .flags = ROUTE_HIDDEN, .error = error_body },
 	{ "GET", "/api/v1/{list}", LACKING },
 	{ "GET", "/api/v1/{list}/{name}/{part}", LACKING },
 	{ "POST", "/_public/webhooks/approval/{id}", LACKING },

@@ -83,6 +83,7 @@ struct talk {
 	struct request *r;
 	struct rxon_worker *worker;
 	struct job *job;
+	struct skill_call *call;
 	struct ws *ws;
 	json_t *body;
 	struct pass pass;
@@ -114,6 +115,8 @@ bool talk_name(struct talk *v, const char *id); /* sets the key; false: it has i
 void talk_answer(struct talk *v, int status, const char *json);
 void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void (*replied)(struct talk *v, const struct msg_reply *m));
 bool talk_refused(struct talk *v, const struct msg_reply *m); /* answers where that is a refusal */
+void rxon_cancel_task(struct gateway *g, struct hlk *c, uint64_t task); /* without waiting for the reply */
+bool rxon_is_of_certificate(const char *token);
 void pass_show(struct rxon_worker *w, const struct pass *pass); /* NULL: none any more */
 static inline bool pass_fits(const struct rxon_worker *w, const struct talk *v)
 {
@@ -156,7 +159,18 @@ void rxon_socket(struct request *r);
 void rxon_event(struct request *r);
 void job_command(const struct job *j, const char *command);
 
+/* rxon_token.c */
+void rxon_token(struct request *r);
+void rxon_refresh(struct request *r);
+
+/* rxon_call.c */
+void rxon_call(struct request *r);
+
 /* rxon_orchestrator.c */
+/* Adds the timeouts, the metadata and the trace of the request to `options`. False: the request has its answer, and `fn` is not called. */
+bool rxon_submit_job(struct talk *v, struct hlk_submit_options options, struct span payload, hlk_submit_fn *fn, void *ctx);
+/* Answers with request.body, the result as JSON, and a closing brace. It releases the request, which is `ctx`. */
+hlk_result_fn rxon_answer_result;
 void rxon_submit(struct request *r);
 void rxon_show(struct request *r);
 void rxon_cancel(struct request *r);

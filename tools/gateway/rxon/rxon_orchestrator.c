@@ -9,8 +9,8 @@ enum { RETENTION_MS = 86400000 };
 
 void rxon_lacking(struct request *r)
 {
-	request_refuse(r, 501, HLK_UNSUPPORTED, "jobs can be submitted, read and cancelled; there are no blueprints, webhooks, quotas or refresh "
-						"tokens, and lists are below /v1");
+	request_refuse(r, 501, HLK_UNSUPPORTED,
+		       "jobs can be submitted, read and cancelled; there are no blueprints, webhooks or quotas, and lists are below /v1");
 }
 
 static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
@@ -37,34 +37,75 @@ static uint64_t ms_of(struct talk *v, const char *key)
 	return 0;
 }
 
+/* Returns the text of the job's metadata, which is empty if it has none or the request is refused. */
+static struct span metadata_of(struct talk *v, struct span payload)
+{
+	const struct span text = v->body ? rxon_member(buf_span(&v->r->body), "metadata") : span_str("");
+	const bool is_object = json_is_object(json_object_get(v->body, "metadata"));
+	if (text.len == 0 || (is_object && text.len <= METADATA_BYTES))
+		return text;
+
+	/* If the whole body is the payload, the member may mean anything, and it reaches the worker in `params`. */
+	if (payload.len == v->r->body.len)
+		return span_str("");
+
+	if (is_object)
+		request_refuse(v->r, 0, HLK_TOO_BIG, "metadata: %zu bytes are over the limit of %d; move large values into the payload", text.len,
+			       METADATA_BYTES);
+	else
+		request_refuse(v->r, 0, HLK_INVALID_INPUT, "metadata: expected a JSON object");
+	return span_str("");
+}
+
+bool rxon_submit_job(struct talk *v, struct hlk_submit_options options, struct span payload, hlk_submit_fn *fn, void *ctx)
+{
+	struct request *r = v->r;
+	struct metadata_room room;
+	struct hlk_header headers[METADATA_HEADERS + 1];
+	options.headers = headers;
+	options.header_count = tracestate_append(r, headers, rxon_metadata_split(metadata_of(v, payload), &room, headers));
+	options.trace = request_header(r, "traceparent");
+
+	const uint64_t result_timeout_ms = ms_of(v, "result_timeout");
+	options.close_ms = result_timeout_ms ? result_timeout_ms : options.close_ms;
+	options.expires_ms = ms_of(v, "dispatch_timeout");
+	if (r->status)
+		return false;
+
+	struct hlk_error error;
+	struct hlk_head *head = head_apart(hlk_head_new(&options, &error));
+	const bool is_sent = head && hlk_submit(r->client->hlk, head, payload.data, payload.len, fn, ctx) == HLK_OK;
+	if (is_sent) {
+		r->doubt = OUTCOME_UNKNOWN_TASK;
+	} else {
+		error = head ? *hlk_last_error(r->client->hlk) : error;
+		r->retry_ms = hlk_retry_after_ms(r->client->hlk);
+		request_refuse(r, 0, error.code, "%s", error.text);
+	}
+	hlk_head_free(head);
+	return is_sent;
+}
+
 static void withdraw(struct request *r, int code, const char *text) { producer_withdraw(r->client->hlk, r, code, text); }
 
 void rxon_submit(struct request *r)
 {
 	struct talk *v = talk_begin(r);
-	struct hlk_error error;
 	if (!v)
 		return;
-	struct hlk_header state;
-	const struct hlk_submit_options options = {
-		.type = r->names[0], .expires_ms = ms_of(v, "dispatch_timeout"), .close_ms = ms_of(v, "result_timeout"),
-		.retention_ms = RETENTION_MS, .key = request_header(r, "Idempotency-Key"), .trace = request_header(r, "traceparent"),
-		.headers = &state, .header_count = tracestate_append(r, &state, 0),
-	};
-	if (cli_text(v->body, "webhook_url")[0])
+	if (cli_text(v->body, "webhook_url")[0]) {
 		rxon_lacking(r);
-	if (r->status)
 		return;
-	struct span data = json_object_get(v->body, "initial_data") ? rxon_member(buf_span(&r->body), "initial_data") : buf_span(&r->body);
-	struct hlk_head *head = hlk_head_new(&options, &error);
-	request_hold(r);
-	r->doubt = OUTCOME_UNKNOWN_TASK;
-	r->deadline.expire = withdraw;
-	if (!head || hlk_submit(r->client->hlk, head, data.data, data.len, on_confirmed, r) != HLK_OK) {
-		error = head ? *hlk_last_error(r->client->hlk) : error;
-		on_confirmed(r->client->hlk, &(struct hlk_confirmed){ .code = error.code, .text = error.text }, r);
 	}
-	hlk_head_free(head);
+
+	const struct hlk_submit_options options = {
+		.type = r->names[0], .retention_ms = RETENTION_MS, .key = request_header(r, "Idempotency-Key"),
+	};
+	struct span data = json_object_get(v->body, "initial_data") ? rxon_member(buf_span(&r->body), "initial_data") : buf_span(&r->body);
+	if (rxon_submit_job(v, options, data, on_confirmed, r)) {
+		request_hold(r);
+		r->deadline.expire = withdraw;
+	}
 }
 
 /* ---- reading: the answer grows in request.body ---- */
@@ -81,8 +122,7 @@ static void on_bytes(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	json_t *value = rxon_parse(span_of(done->data, done->size), NULL);
 	(void)c;
 	if (done->code)
-		request_refuse(r, 0, done->code, "%s; see /v1/tasks/%s/result", done->text, r->names[0]);
-	rxon_put(&r->body, ",\"result\":");
+		request_refuse(r, 0, done->code, "%s; see /v1/tasks/%s/result", done->text, r->names[0] ? r->names[0] : "ID");
 	if (value)
 		buf_append(&r->body, done->data, done->size);
 	else
@@ -92,7 +132,7 @@ static void on_bytes(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	request_release(r);
 }
 
-static void on_result(struct hlk *c, const struct hlk_result *result, void *ctx)
+void rxon_answer_result(struct hlk *c, const struct hlk_result *result, void *ctx)
 {
 	struct request *r = ctx;
 	struct hlk_payload p;
@@ -127,10 +167,11 @@ static void on_shown(struct talk *v, const struct msg_reply *m)
 		answer_job(r, "}");
 		return;
 	}
+	rxon_put(&r->body, ",\"result\":");
 	request_hold(r);
-	int code = hlk_await(v->asked, t.task, BROKER_MS, on_result, r);
+	int code = hlk_await(v->asked, t.task, BROKER_MS, rxon_answer_result, r);
 	if (code)
-		on_result(v->asked, &(struct hlk_result){ .code = code }, r);
+		rxon_answer_result(v->asked, &(struct hlk_result){ .code = code }, r);
 }
 
 static void on_cancelled(struct talk *v, const struct msg_reply *m)

@@ -61,6 +61,17 @@ struct outline {
 };
 void outline_add(struct outline *o, struct span bytes);
 
+/* ---- rxon_metadata.c ---- */
+
+enum { METADATA_HEADERS = 3, METADATA_BYTES = 12000 };
+_Static_assert(METADATA_BYTES <= METADATA_HEADERS * (LIMIT_TEXT_BYTES - 3), "a header may end three bytes early, before a character");
+struct metadata_room { char values[METADATA_HEADERS][LIMIT_TEXT_BYTES + 1]; };
+
+/* `text` is valid JSON of at most METADATA_BYTES. Returns the number of headers, whose values are in `room`. */
+size_t rxon_metadata_split(struct span text, struct metadata_room *room, struct hlk_header *out);
+/* Appends the text, which any producer may have written. */
+void rxon_metadata_join(struct buf *out, const struct hlk_task_info *task);
+
 /* ---- rxon_write.c ---- */
 
 struct span rxon_without_bom(struct span text);

@@ -109,6 +109,21 @@ static void put_file(struct buf *out, const struct hlk_reference *file, bool b3)
 	rxon_put(out, "}}");
 }
 
+/* A client cannot parse a task whose metadata is not an object, so such a header is left out. */
+static void put_metadata(struct buf *out, const struct hlk_task_info *task)
+{
+	struct buf text = { 0 };
+	rxon_metadata_join(&text, task);
+	if (text.len == 0)
+		return;
+
+	const size_t before = out->len;
+	rxon_put(out, ",\"metadata\":");
+	if (!put_object(out, buf_span(&text)))
+		out->len = before;
+	buf_free(&text);
+}
+
 void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct task_ref lease, const struct hlk_reference *file, bool b3)
 {
 	char id[LEASE_TEXT];
@@ -135,6 +150,7 @@ void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct t
 	if (!b3) {
 		put_number(out, ",\"priority\":", (uint64_t)task->priority);
 		put_number(out, ",\"timestamp\":", now_s);
+		put_metadata(out, task);
 	}
 	if (!b3 && task->execution_ms)
 		put_number(out, ",\"deadline\":", now_s + task->execution_ms / 1000 + 1);
