@@ -19,7 +19,7 @@ static const struct option options[] = {
 	{ 0 },
 };
 
-struct asking { struct cli *cli; bool done; int code; uint64_t answers, failed; struct buf raw_parts; };
+struct asking { struct cli *cli; bool done, names_workers; int code; uint64_t answers, failed; struct buf raw_parts; };
 
 /* For -o raw. A part waits until its callback has returned, because a blob cannot be downloaded inside one. */
 struct raw_part { enum hlk_payload_kind kind; struct buf data; };
@@ -80,6 +80,8 @@ static void answered(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 		json_decref(object);
 		return;
 	}
+	if (answer->size == 0 && asking->names_workers)
+		(void)printf("%s responded\n", answer->address);
 	(void)fwrite(answer->data, 1, answer->size, stdout);
 	const char *bytes = answer->data;
 	if (answer->size > 0 && bytes[answer->size - 1] != '\n')
@@ -102,7 +104,9 @@ static int call_run(struct cli *cli)
 		.all = args_number(args, "all"), .type = args_text(args, "type"), .stream = args_number(args, "stream"),
 		.deadline_ms = (uint32_t)args_number(args, "deadline"), .wait = args_number(args, "wait"), .trace = trace_inherited(trace),
 	};
-	struct asking asking = { .cli = cli };
+	/* The empty answer to a ping would print nothing. */
+	const bool is_ping = options_of_call.type && strcmp(options_of_call.type, "hillock.Ping") == 0;
+	struct asking asking = { .cli = cli, .names_workers = is_ping };
 	struct input in;
 	int code = input_read(cli, payload, args_text(args, "file"), &in);
 	if (code == CLI_OK)
