@@ -43,7 +43,8 @@ func TestEventsArriveWithTheirFields(t *testing.T) {
 	}
 	got(c.Publish(ctx, "room.Own", number{1}, &PublishOptions{Elsewhere: true}))(t)
 	got(c.Publish(ctx, "room.Odd", Raw("not JSON"), nil))(t)
-	if p := got(c.Publish(ctx, "room.Light", number{3}, &PublishOptions{Headers: map[string]string{"a": "b"}}))(t); p.Receivers != 1 {
+	newer := map[string]any{"n": 3, "added": true} // The subscriber's type lacks a field.
+	if p := got(c.Publish(ctx, "room.Light", newer, &PublishOptions{Headers: map[string]string{"a": "b"}}))(t); p.Receivers != 1 {
 		t.Errorf("with a subscriber: %+v", p)
 	}
 	got(c.Publish(ctx, "room.Heat", Raw(nil), &PublishOptions{Key: "hall", Retain: true}))(t)

@@ -211,7 +211,7 @@ static int ls_run(struct cli *cli)
 
 static const struct column function_fields[] = {
 	{ "name", "name", COLUMN_TEXT }, { "signature", "signature", COLUMN_TEXT }, { "doc", "doc", COLUMN_TEXT },
-	{ "codec", "codec", COLUMN_TEXT },
+	{ "codec", "codec", COLUMN_TEXT }, { "arg_defaults", "defaults", COLUMN_ID }, { "enum_members", "enums", COLUMN_ID },
 };
 
 /* What the first of its workers says of a function. */
@@ -244,6 +244,26 @@ static void function_stored(const struct hlk_type_row *row, void *ctx)
 	json_decref(schema);
 }
 
+/* Adds the stored description to that of a worker, which leaves out what does not fit into its parameters. */
+static void function_complete(struct cli *cli, const char *name, json_t *function)
+{
+	char type[LIMIT_NAME_BYTES + 1];
+	json_t *stored = json_object();
+	if ((size_t)snprintf(type, sizeof type, "%s.description", name) < sizeof type)
+		(void)hlk_type_show(cli->client, type, function_stored, stored);
+	if (json_object_size(function) == 0 || json_equal(json_object_get(function, "signature"), json_object_get(stored, "signature")))
+		(void)json_object_update_missing(function, stored);
+	json_decref(stored);
+
+	/* These two are JSON texts, which a table shows as they are. */
+	static const char *const objects[] = { "arg_defaults", "enum_members" };
+	for (size_t i = 0; i < COUNT_OF(objects) && (served || cli->out.format != OUTPUT_TABLE); i++) {
+		json_t *object = json_loads(cli_text(function, objects[i]), JSON_ALLOW_NUL, NULL);
+		if (object)
+			cli_set(function, objects[i], object);
+	}
+}
+
 static int show_run(struct cli *cli)
 {
 	int code = cli_connect(cli);
@@ -254,9 +274,7 @@ static int show_run(struct cli *cli)
 	if (code == HLK_NOT_FOUND || code == HLK_PERMISSION) {
 		json_t *function = json_object();
 		(void)hlk_directory_list(cli->client, name, "has(function) && has(signature)", function_row, function);
-		char stored[LIMIT_NAME_BYTES + 1];
-		if (json_object_size(function) == 0 && (size_t)snprintf(stored, sizeof stored, "%s.description", name) < sizeof stored)
-			(void)hlk_type_show(cli->client, stored, function_stored, function);
+		function_complete(cli, name, function);
 		if (json_object_size(function) > 0) {
 			output_one(&cli->out, function_fields, COUNT_OF(function_fields), function);
 			return CLI_OK;

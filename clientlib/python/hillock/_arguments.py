@@ -13,6 +13,7 @@ from typing import Any
 
 from ._annotations import signature_of
 from ._functions._decorators import POSITIONAL, may_change_arguments, parameter_lists
+from ._functions._details import details
 from ._functions._inputs import Inputs, mapped
 from ._job import Context
 from ._structures import Step, methods_of, shrinker
@@ -196,6 +197,11 @@ class Signature(Contract):
         shown = [f"{name}: {kind}" + " = ..." * (one.default is not one.empty) for (name, one), kind in zip(parameters.items(), kinds)]
         return {"signature": _short(f"({', '.join(shown)}) -> {returns}", 800), "doc": _short(inspect.getdoc(self._function) or "", 800),
                 "types": _short(f"({','.join(kinds)})->{returns}".replace(" ", ""), 400), "codec": self._codec.name}
+
+    def details(self) -> dict[str, str]:
+        """The rest of the description. Only a worker needs it."""
+        declared = self._declared()
+        return details(declared.signature.parameters.values(), declared.hints, self._inner)
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:

@@ -41,7 +41,7 @@ class Context:
     attempt: the number of this delivery, from 1, or 0 in a call.
     last_attempt: True if a failure of this attempt ends the task. In `on_failure` and `after_task` hooks, it is also True if the
         exception is not retried. It is True in a call, which is never retried.
-    type: the type of the task or call.
+    type: the type of the task or call. If the caller has given a `subject`, it is that.
     payload: the payload as bytes. It is empty for a blob that was not downloaded (see `load` of Client.serve).
     blob: the Blob, if the payload is one. Otherwise None.
     kind: 0 for an inline payload, 1 for a blob, 2 for a reference to data outside the broker.

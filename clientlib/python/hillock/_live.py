@@ -181,10 +181,11 @@ class Live(Part):
 
     # ---- calls
 
-    def call(self, values: Table, payload: bytes) -> tuple[int, Inbox]:
+    def call(self, values: Table, payload: bytes, callee: bytes) -> tuple[int, Inbox]:
+        """`callee` is an EventHead whose type is the service."""
         number, box = next(self.call_numbers), self.link.inbox("an answer", sent=True, kind=OutcomeInbox)
         assert isinstance(box, OutcomeInbox)
-        box.call = values["head"]
+        box.call = callee
         note_use("EventHead", box.call)
         values = {"first": number, "sizes": [len(payload)], **values}
         self.link.send("Call", values, payload, number)

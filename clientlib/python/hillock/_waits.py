@@ -95,7 +95,7 @@ async def waiting(callee: str = "") -> AsyncIterator[None]:
 class OutcomeInbox(Inbox):
     """An inbox for the outcome of a task or a call."""
 
-    call = b""  # of a call: its encoded EventHead
+    call = b""  # of a call: an encoded EventHead whose type is its service
 
     async def get(self, timeout: float | None) -> Any:
         if not self.items and RUNNING.get():

@@ -212,7 +212,8 @@ class App:
             for function, how in list(self._functions.values()):
                 if not function._served:  # registered while the start was waiting for the broker
                     await self._change(function, function, how)
-            await _descriptions.store(client, {function.service: how["params"] for function, how in self._functions.values()})
+            await _descriptions.store(client, {function.service: {**how["params"], **function._details()}
+                                               for function, how in self._functions.values()})
             await self._periodic.reconcile(client)
             self._probe.unready = ""  # from here on, the client's probe decides
         except BaseException:
@@ -224,6 +225,7 @@ class App:
         function._served = True
         if function._provision:
             function._provision.start(loop)
+        how = {**how, "params": _descriptions.with_details(how["params"], function._details())}
         entry = await _declared.serve(client, function, self._handler(function), self._entries, loop=loop, timeout=timeout, **how)
         if function._provision:
             client._live.follow_reservations(entry.declared["id"], function._provision.reserve)
@@ -235,7 +237,7 @@ class App:
                 client, loop = self._entries[0][0], self._entries[0][1].loop
                 self._withdraw(old)
                 await self._offer(client, loop, new, how, None)
-                await _descriptions.store(client, {new.service: how["params"]})
+                await _descriptions.store(client, {new.service: {**how["params"], **new._details()}})
         while self._changing and not self._changing.done():
             await asyncio.wait([self._changing])
         self._changing = asyncio.create_task(change())

@@ -56,6 +56,7 @@ class Client:
     served = _waits(client.Client.served)
     withdraw = _waits(client.Client.withdraw)
     call = _waits(client.Client.call)
+    notify = _waits(client.Client.notify)
     stream = _waits(client.Client.stream)
     reserve = _waits(client.Client.reserve)
     watch = _waits(client.Client.watch)

@@ -26,6 +26,7 @@ from ._net._link import MOVE_CALLS, MOVE_EVERYTHING, Link, log, ms
 from ._net._renewal import Renewal
 from ._net._tokens import Tokens
 from ._net._wire import Table
+from ._notifications import Notifications
 from ._policy import RetryPolicy
 from ._producer._flow import flow_field_in, flow_fields, has_steps2, require_flow, require_scratch, too_old
 from ._producer._inherit import inherit, with_trace
@@ -34,6 +35,7 @@ from ._producer._message import check_size, encoded_message, message_fields
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
 from ._steps._requests import Receiver, message_bytes, send_message
+from ._subscription import Subscription
 from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
 from ._tracing import traced
@@ -127,6 +129,7 @@ class Client(TaskAdmin):
         self._link = link = Link(url, hello, Tokens(token or ""), tls, seconds(timeout))
         self._blobs, self._producer, self._results, self._live = Blobs(link), Producer(link), Results(link), Live(link)
         self._worker, self._order, self._renewal = Worker(self), Order(link), Renewal(link)
+        self._notifications = Notifications(self._live)
 
     def _time(self, timeout: Seconds | None) -> float:
         return self._link.timeout if timeout is None else seconds(timeout)
@@ -146,11 +149,12 @@ class Client(TaskAdmin):
         await self.close()
 
     async def close(self, grace: Seconds = 5) -> None:
-        """Stops serving and ends the session.
+        """Stops serving, waits for the calls of `notify`, and ends the session.
 
         grace: seconds that running handlers get to finish (default 5)."""
         try:
             await asyncio.gather(*(self.withdraw(entry, grace) for entry in self._worker.entries.values()))
+            await self._notifications.drain()
         finally:
             await self._link.close(Closed("the client is closed"))
 
@@ -388,7 +392,7 @@ class Client(TaskAdmin):
         return getattr(RUNNING.get(), "task", None) == 0 or any(not attempt for _, attempt, _ in self._worker.jobs)
 
     async def _ask(self, to: Target, payload: Payload, require: Where, headers: Mapping[str, str], timeout: float,
-                   trace: str, fingerprint: int, **values: object) -> tuple[int, Inbox]:
+                   trace: str, fingerprint: int, subject: str, **values: object) -> tuple[int, Inbox]:
         until = self._link.loop.time() + timeout
         with before_sending():
             kind, data = await self._blobs.pack(payload, timeout)
@@ -396,9 +400,11 @@ class Client(TaskAdmin):
         whom: Table = ({"service": to, "where": _predicate(require)} if isinstance(to, str) else
                        {"binding": to.number} if isinstance(to, Reservation) else dict(zip(("session", "entry"), to.address)))
         trace, headers = with_trace(trace, headers)
-        head = _head("EventHead", tuple(headers.items()), type=to if isinstance(to, str) else to.service, payload=kind,
-                     trace=trace, fingerprint=fingerprint)
-        return self._live.call({**whom, **values, "head": head, "deadline_ms": ms(max(until - self._link.loop.time(), 0.001))}, data)
+        service = to if isinstance(to, str) else to.service
+        head = _head("EventHead", tuple(headers.items()), type=subject or service, payload=kind, trace=trace, fingerprint=fingerprint)
+        deadline_ms = ms(max(until - self._link.loop.time(), 0.001))
+        callee = _head("EventHead", (), type=service) if subject else head
+        return self._live.call({**whom, **values, "head": head, "deadline_ms": deadline_ms}, data, callee)
 
     async def _answer(self, box: Inbox, timeout: float | None, stream: bool = False) -> bytes:
         error, more, kind, data = await box.get(timeout and timeout + 1)  # the broker's word goes first
@@ -407,7 +413,7 @@ class Client(TaskAdmin):
         return await self._load(kind, data, timeout, box, (error, more, kind, data))
 
     async def call(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, headers: Mapping[str, str] = {},
-                   trace: str = "", fingerprint: int = 0, timeout: Seconds | None = None) -> bytes:
+                   trace: str = "", fingerprint: int = 0, timeout: Seconds | None = None, subject: str = "") -> bytes:
         """Calls a worker now and returns its answer. Nothing is stored, and nothing is retried.
 
         to: a service name, a Holder from the directory, or a Reservation.
@@ -417,8 +423,9 @@ class Client(TaskAdmin):
         headers: names and values, both text, that the receiver gets (default: none).
         trace: a W3C traceparent that the worker gets (default: that of the current span or the running task).
         fingerprint: the hash of the payload's schema, checked if the type is registered with a policy (default 0: none).
-        timeout: seconds to wait for the answer (default: the client's timeout)."""
-        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint, wait=wait)
+        timeout: seconds to wait for the answer (default: the client's timeout).
+        subject: the type of the request, which the handler gets as `ctx.type` (default: the name of the service)."""
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint, subject, wait=wait)
         try:
             return await self._answer(box, self._time(timeout))
         except NotDelivered as error:
@@ -429,9 +436,24 @@ class Client(TaskAdmin):
         finally:
             self._live.hang_up(number)
 
+    async def notify(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, headers: Mapping[str, str] = {},
+                     trace: str = "", fingerprint: int = 0, timeout: Seconds | None = None, subject: str = "") -> None:
+        """Sends a one-way call: it returns without waiting for the worker. The answer is dropped, and a failure is logged as a warning.
+
+        It waits only for a connection, and while 256 earlier ones to the same target are unfinished. `close` waits for them all.
+
+        to, payload, require, wait, headers, trace, fingerprint, subject: as for `call`.
+        timeout: seconds after which the call is given up, and its handler is cancelled (default: the client's timeout)."""
+        service, limit = to if isinstance(to, str) else to.service, self._time(timeout)
+        target = to.address if isinstance(to, Holder) else to
+        with before_sending():
+            await self._notifications.await_room(target, service, limit)
+        number, box = await self._ask(to, payload, require, headers, limit, trace, fingerprint, subject, wait=wait)
+        self._notifications.follow(target, service, number, box, limit)
+
     async def stream(self, to: Target, payload: Payload = b"", *, require: Where = "", wait: bool = False, all: bool = False,
                      headers: Mapping[str, str] = {}, trace: str = "", fingerprint: int = 0,
-                     timeout: Seconds | None = None) -> Stream[bytes]:
+                     timeout: Seconds | None = None, subject: str = "") -> Stream[bytes]:
         """Calls a worker that answers in parts, and streams the parts.
 
         to: a service name, a Holder from the directory, or a Reservation.
@@ -442,8 +464,9 @@ class Client(TaskAdmin):
         headers: names and values, both text, that the receiver gets (default: none).
         trace: a W3C traceparent that the worker gets (default: that of the current span or the running task).
         fingerprint: the hash of the payload's schema, checked if the type is registered with a policy (default 0: none).
-        timeout: seconds to wait for the whole stream (default: the client's timeout)."""
-        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint,
+        timeout: seconds to wait for the whole stream (default: the client's timeout).
+        subject: the type of the request, which the handler gets as `ctx.type` (default: the name of the service)."""
+        number, box = await self._ask(to, payload, require, headers, self._time(timeout), trace, fingerprint, subject,
                                       wait=wait, all=all, stream=not all)
         return Stream(self._link.loop, lambda left: self._answer(box, left, not all), lambda: self._live.hang_up(number),
                       self._time(timeout))
@@ -526,14 +549,7 @@ class Client(TaskAdmin):
         number, one = self._live.begin("Subscribe", "subscription", {
             "pattern": pattern, "overflow": _wire.ENUMS["Overflow"][_label("Overflow", overflow)], "credit": EVENT_CREDIT,
             "queue_max": queue_max, "retained": retained, "descendants": descendants})
-
-        async def step(timeout: float | None) -> Any:
-            kind, event = await one.box.get(timeout)
-            if kind is not None:  # else it is an object of this process
-                self._link.send("EventCredit", {"items": [(number, 1)]})
-                event.payload = await self._load(kind, event.payload, timeout, one.box, (kind, event))
-            return event
-        stream: Stream[Event] = Stream(self._link.loop, step, lambda: self._live.end(number))
+        stream: Stream[Event] = Subscription(self, one.box, lambda _: number, lambda: self._live.end(number))
         await one.taken.get(self._link.timeout)
         return stream
 

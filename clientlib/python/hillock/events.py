@@ -14,14 +14,17 @@ from ._loop import Stream, T
 from ._producer._frozen import freeze
 from ._producer._outbox import Kept, Message, Outbox, outboxes
 from ._shared import Shared
+from ._subscription import OnError, Subscription
 from ._units import seconds
 from ._values import _notes
 from ._values._awaiting import awaiting
+from ._values._decode import Reader
 from .client import Client
 from .errors import Error
-from .values import FOREIGN, JSON, Codec, checked, decoded, encoded, marked, same_codec
+from .values import JSON, Codec, checked, decoded, encoded, marked, same_codec
 
 HEADER = "hillock-namespace"
+READER = Reader(foreign=True, tolerant=True)  # publishers are upgraded without regard to their subscribers
 
 
 class Namespace:
@@ -182,24 +185,17 @@ async def apublish(event: object, *, key: str = "", retain: bool = False, local:
 
 # ---- subscribing
 
-async def _subscribe(client: Client, source: type | Namespace, retained: bool, wait: float | None) -> Stream[Any]:
+async def _subscribe(client: Client, source: type | Namespace, retained: bool, wait: float | None) -> Subscription[Any]:
     live = client._live
     patterns = (source.name + ".*",) if isinstance(source, Namespace) else _types_of(source)
     await live.await_dial(again=True)
     box = client._link.inbox("an event")
     parts = [live.subscribe(pattern, retained, box, HEADER if place else "") for place, pattern in enumerate(patterns)]
 
-    async def step(timeout: float | None) -> Any:
-        kind, event = await box.get(timeout)
-        if kind is not None:  # else it is an object of this process
-            client._link.send("EventCredit", {"items": [(parts[event.type in patterns[1:]][0], 1)]})
-            event.payload = await client._load(kind, event.payload, timeout, box, (kind, event))
-        return event
-
     def end() -> None:
         for number, _ in parts:
             live.end(number)
-    stream: Stream[Any] = Stream(client._link.loop, step, end)
+    stream: Subscription[Any] = Subscription(client, box, lambda event: parts[event.type in patterns[1:]][0], end)
     try:
         for _, one in parts:
             if client._link.connection:
@@ -210,7 +206,7 @@ async def _subscribe(client: Client, source: type | Namespace, retained: bool, w
     return stream
 
 
-def _objects(stream: Stream[Any], source: type | Namespace, codec: Codec) -> Stream[Any]:
+def _objects(stream: Subscription[Any], source: type | Namespace, codec: Codec, on_error: OnError | None) -> Stream[Any]:
     def read(event: Any) -> Any:
         kind: Any = source
         if isinstance(source, Namespace) and not (kind := isinstance(event, Event) and source._class_of(event.type)):
@@ -220,23 +216,28 @@ def _objects(stream: Stream[Any], source: type | Namespace, codec: Codec) -> Str
             event = decoded(codec, event.payload, kind, event.type, event.headers.get(_notes.HEADER, ""))
         elif not isinstance(event, kind) and _namespace_of(type(event)) is not _namespace_of(kind):  # as from another process
             event = decoded(codec, _notes.with_trailer(encoded(codec, event, type(event).__name__)), kind, _types_of(kind)[0])
-        return checked(event, kind, _types_of(kind)[0], FOREIGN)
-    stream._read = read
+        return checked(event, kind, _types_of(kind)[0], READER)
+    stream._decode_with(read, on_error)
     return stream
 
 
 @overload
-def subscribe(kind: type[T], *, retained: bool = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Stream[T]:
+def subscribe(kind: type[T], *, retained: bool = ..., codec: Codec = ..., url: str = ...,
+              on_error: OnError | None = ..., **client: Any) -> Stream[T]:
     ...
 
 
 @overload
-def subscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Stream[Any]:
+def subscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..., url: str = ...,
+              on_error: OnError | None = ..., **client: Any) -> Stream[Any]:
     ...
 
 
-def subscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> Stream[Any]:
-    """Returns a stream of events. One that does not fit its class is raised as InvalidInput, and the stream goes on.
+def subscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "",
+              on_error: OnError | None = None, **client: Any) -> Stream[Any]:
+    """Returns a stream of events. Fields that your class does not have are left out.
+
+    If an event cannot be read, a `for` loop logs a warning and skips it. `next` raises its error, and the stream goes on.
 
     Without a broker it returns at once and delivers the events of this process. Those of other processes follow once it is connected.
 
@@ -245,22 +246,26 @@ def subscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = 
     retained: begin with the retained events. Default: false.
     codec: how events are decoded. Default: JSON.
     url: the broker. Default: as for Client.
+    on_error: called with the exception and the Event instead, in a loop and in `next`. It may raise to end the loop. Default: none.
     client: other options of Client."""
     shared, timeout = _client_for(url, client)
-    return _objects(shared.wait(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec)
+    return _objects(shared.wait(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec, on_error)
 
 
 @overload
-async def asubscribe(kind: type[T], *, retained: bool = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Stream[T]:
+async def asubscribe(kind: type[T], *, retained: bool = ..., codec: Codec = ..., url: str = ...,
+                     on_error: OnError | None = ..., **client: Any) -> Stream[T]:
     ...
 
 
 @overload
-async def asubscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..., url: str = ..., **client: Any) -> Stream[Any]:
+async def asubscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..., url: str = ...,
+                     on_error: OnError | None = ..., **client: Any) -> Stream[Any]:
     ...
 
 
-async def asubscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "", **client: Any) -> Stream[Any]:
+async def asubscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "",
+                     on_error: OnError | None = None, **client: Any) -> Stream[Any]:
     """As `subscribe`, for asyncio."""
     shared, timeout = _client_for(url, client)
-    return _objects(await shared.do(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec)
+    return _objects(await shared.do(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec, on_error)

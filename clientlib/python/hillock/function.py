@@ -32,6 +32,7 @@ class Function(Remote[P, R], Generic[P, R, F]):
         signature = self._signature_class(service, codec, function)
         super().__init__(shared, service, codec, Any, options, signature)
         self._function, self._description = function, signature.description
+        self._details = functools.cache(signature.details)
         self._arguments, self._result = signature.arguments, signature.result
         self._step_arguments = signature.step_arguments
         self._provision: Provision | None = None

@@ -65,9 +65,9 @@ class Remote(Generic[P, R]):
         """Returns a copy of the function with other options, such as `f.options(priority=9, delay=timedelta(minutes=5)).submit(x)`.
 
         options: those of Client.submit and Client.call, which give their units and defaults. They override the options of `register`.
-        A call uses `timeout`, `require`, `wait`, `headers`, `trace` and `fingerprint`, and `attempt_timeout` and `total_timeout` shorten
-        its timeout. It refuses `delay`, `after`, `after_group` and `message`. In a map, each item gets its own idempotency key, derived
-        from `key`.
+        A call uses `timeout`, `require`, `wait`, `subject`, `headers`, `trace` and `fingerprint`, and `attempt_timeout` and
+        `total_timeout` shorten its timeout. It refuses `delay`, `after`, `after_group` and `message`. In a map, each item gets its own
+        idempotency key, derived from `key`.
 
         `flow_key`, `cost`, `key`, `order_key`, `unique`, `debounce` and `latest` may be functions that compute the value from a task's
         arguments, such as `lambda customer: customer`. For the last three, True derives the key from all arguments."""
@@ -84,7 +84,7 @@ class Remote(Generic[P, R]):
             return object.__getattribute__(self, name)
 
     def _ask(self, client: Client, verb: Callable[..., T], payload: bytes) -> T:
-        """`verb`: the client's `call` or `stream`."""
+        """`verb`: the client's `call`, `notify` or `stream`."""
         payload, options = with_header(payload, self.service, _options.of_call(self.service, self._of_calls, self._chosen, client))
         return verb(self._target, payload, **options)
 
@@ -101,6 +101,16 @@ class Remote(Generic[P, R]):
         """As `call`, for asyncio."""
         payload = await awaiting(self._payload, args, named)
         return await awaiting(self._value, await self._shared.do(lambda c: self._ask(c, c.call, payload)))
+
+    def notify(self, /, *args: P.args, **named: P.kwargs) -> None:
+        """As `call`, but one-way: it returns without waiting for the function. A failure is logged. See `Client.notify`."""
+        payload = self._payload(args, named)
+        self._shared.wait(lambda c: self._ask(c, c.notify, payload))
+
+    async def anotify(self, /, *args: P.args, **named: P.kwargs) -> None:
+        """As `notify`, for asyncio."""
+        payload = await awaiting(self._payload, args, named)
+        await self._shared.do(lambda c: self._ask(c, c.notify, payload))
 
     def __call__(self, /, *args: Any, **named: Any) -> Any:
         return self.acall(*args, **named)

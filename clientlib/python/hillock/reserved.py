@@ -28,6 +28,14 @@ class Addressed(Generic[P, R]):
         """As Remote.acall."""
         return await self._remote.acall(*args, **named)
 
+    def notify(self, /, *args: P.args, **named: P.kwargs) -> None:
+        """As Remote.notify."""
+        self._remote.notify(*args, **named)
+
+    async def anotify(self, /, *args: P.args, **named: P.kwargs) -> None:
+        """As Remote.anotify."""
+        await self._remote.anotify(*args, **named)
+
     def stream(self: Addressed[P, Items[T]], /, *args: P.args, **named: P.kwargs) -> Stream[T]:
         """As Remote.stream."""
         return self._remote.stream(*args, **named)

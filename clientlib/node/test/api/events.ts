@@ -28,7 +28,8 @@ describe("events", () => {
     await client.publish("checked.Paid", { id: "7" });
     await client.publish(defineEvent("checked.Paid", { codec: bytes }), Buffer.from("{"));
     await client.publish(paid, { id: 7 });
-    assert.equal((await collect(events, 1))[0]?.data.id, 7);
+    await client.publish("checked.Paid", { id: 8, added: true }); // from a newer publisher
+    assert.deepEqual((await collect(events, 2)).map(({ data }) => data), [{ id: 7 }, { id: 8 }]);
     assert.deepEqual(errors, ["checked.Paid", "checked.Paid"]);
   });
 

@@ -11,6 +11,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from .._live import params_text
 from .._net._link import log
 from ..client import Client
 from ..errors import Error, NotFound
@@ -18,6 +19,18 @@ from ..errors import Error, NotFound
 SUFFIX = ".description"
 STORE_S = 5  # the most that storing delays the start of a worker
 AT_ONCE = 32
+FIELDS = ("app", "function", "signature", "doc", "types", "codec", "arg_defaults", "enum_members")
+PARAMS_MAX = 64
+PARAMS_BYTES = 3072  # of the broker's 4 KiB, so that the registrations of the largest app still fit into one frame
+
+
+def with_details(params: Mapping[str, object], details: Mapping[str, str]) -> Mapping[str, object]:
+    """Adds the details that fit into the parameters of a registration. The stored description has them all."""
+    for name, text in details.items():
+        more = {name: text, **params}
+        if len(more) <= PARAMS_MAX and len(params_text(more).encode()) <= PARAMS_BYTES:
+            params = more
+    return params
 
 
 def _parse(schema: bytes) -> dict[str, Any]:
@@ -37,7 +50,7 @@ async def _read(client: Client, name: str) -> dict[str, Any] | None:
 
 
 async def _store(client: Client, service: str, params: Mapping[str, Any]) -> None:
-    description = {"name": service, **{key: params[key] for key in ("app", "function", "signature", "doc", "types", "codec")}}
+    description = {"name": service, **{key: params[key] for key in FIELDS if key in params}}
     schema = {"title": f"{service}{params['signature']}", "description": params["doc"], "$comment": json.dumps(description)}
     try:
         if await _read(client, service + SUFFIX) not in ({}, description):  # a type of somebody else's is left alone

@@ -61,6 +61,10 @@ def _added_defaults(named_tuple: Any, items: Any) -> list[Any] | None:
     return [defaults[name] for name in added] if fits else None
 
 
+def _without(fields: dict[str, Any], names: set[str]) -> dict[str, Any]:
+    return {name: item for name, item in fields.items() if name not in names}
+
+
 def _renamed_field(model: Any, stored: Any) -> str | None:
     """A stored key that pydantic would drop while it gives a new field its default. A model with validators may convert it."""
     if not isinstance(stored, dict) or _records.describe(model).converts:
@@ -116,6 +120,7 @@ class Reader:
     foreign: bool = False  # the hint is the caller's own wish, not the function's: where it says Any, values keep their JSON form
     stored: bool = False  # the value comes from a journal: an object whose class has changed keeps it, or raises ClassChanged
     trusted: bool = False  # the receiver has written the value itself, so it may import and construct a class that no hint names
+    tolerant: bool = False  # the sender's classes may be newer: fields that the receiver's class lacks are left out
 
     @functools.cached_property
     def exactly(self) -> Reader:
@@ -128,6 +133,10 @@ class Reader:
     @functools.cached_property
     def of_journal(self) -> Reader:
         return dataclasses.replace(self, stored=True)
+
+    @functools.cached_property
+    def intolerant(self) -> Reader:
+        return dataclasses.replace(self, tolerant=False) if self.tolerant else self
 
     def check(self, value: Any, hint: Any, path: str) -> Any:
         """The value as the hint wants it. Raises InvalidInput, whose text begins with `path`."""
@@ -169,14 +178,24 @@ class Reader:
         found = []
         for hint in () if self.strict else sorted(hints, key=lambda hint: hint is not (float if type(value) is int else type(value))):
             with contextlib.suppress(InvalidInput):
-                found.append(self.check(value, hint, path))
+                found.append(self.intolerant.check(value, hint, path))  # the fields tell the members apart
                 if not (isinstance(value, Noted) and value.tag == "record"):
                     break
         if len(found) > 1 and sum(_records.is_record(type(one)) for one in found) > 1:
             raise _refusal(value, union, path, "the value is an instance of none of these classes, and its fields match several")
+        if not found and self.tolerant and not self.strict and not isinstance(value, Noted):
+            found = self._only_fit(value, hints, path)
         if not found:
             raise _refusal(value, union, path)
         return found[0]
+
+    def _only_fit(self, value: Any, hints: tuple[Any, ...], path: str) -> list[Any]:
+        """For JSON without notes that has fields which no member of a union knows. It is empty unless exactly one member fits."""
+        found = []
+        for hint in hints:
+            with contextlib.suppress(InvalidInput):
+                found.append(self.check(value, hint, path))
+        return found if len(found) == 1 else []
 
     def _noted(self, value: Noted, kind: Any, hint: Any, path: str) -> Any:
         if kind is typing.Literal:
@@ -250,7 +269,10 @@ class Reader:
         return made
 
     def _named_tuple(self, value: Noted, own: Any, kind: Any, hint: Any, path: str) -> Any:
-        if (defaults := _added_defaults(own, items := getattr(value.plain, "plain", ()))) is None:
+        items = getattr(value.plain, "plain", ())
+        if self.tolerant and kind not in LISTS:
+            items = items[:len(own._fields)]
+        if (defaults := _added_defaults(own, items)) is None:
             raise ValueError(f"{own.__name__} has {len(own._fields)} fields in this process")
         if kind in LISTS:
             return tuple.__new__(own, [*self.check(value.plain, hint, path), *defaults])
@@ -283,6 +305,10 @@ class Reader:
         if not expected and hasattr(own, "__del__"):
             raise NeedsHint
 
+        raw = value.raw
+        if self.tolerant and not model and not same and (unknown := _records.unknown_fields(own, raw)):
+            raw, sent = _without(raw, unknown), _without(sent, unknown)
+
         def constructed() -> Any:
             if not expected:
                 raise NeedsHint
@@ -290,7 +316,7 @@ class Reader:
                 absent = {_records.key_of(own, name) for name in unset}
                 return self._instance({key: item for key, item in value.raw.items() if key not in absent}, None, own, hint, path)
             return self._instance(value.raw, None, own, hint, path) if model else _records.construct(own, {
-                name: copy.copy(state[name]) if type(state[name]) in (list, dict, set) else state[name] for name in value.raw})
+                name: copy.copy(state[name]) if type(state[name]) in (list, dict, set) else state[name] for name in raw})
         if model and needs_constructor:
             return constructed()
         read = self._as_sent if same and (model or value.sent.converts) else self.check
@@ -301,7 +327,7 @@ class Reader:
         elif not same:
             if needs_constructor:
                 return constructed()
-            if odd := value.raw.keys() - fields.keys():
+            if odd := raw.keys() - fields.keys():
                 raise ValueError(f"{own.__name__} has no field {min(odd)!r} in this process")
         if not model and own.__new__ is not object.__new__:
             lost = lost or [("__new__", None)]
@@ -377,11 +403,14 @@ class Reader:
             return value
         if self.strict and not typed_dict:
             raise ValueError()
-        if hasattr(kind, "_fields") and isinstance(value, list) and _added_defaults(kind, value) is not None:  # a NamedTuple
-            value = dict(zip(kind._fields, value))
+        if hasattr(kind, "_fields") and isinstance(value, list):  # a NamedTuple
+            items = value[:len(kind._fields)] if self.tolerant else value
+            value = value if _added_defaults(kind, items) is None else dict(zip(kind._fields, items))
         if isinstance(value, dict) and (_records.is_data_class(kind) or hasattr(kind, "_fields") or typed_dict):
             if missing := sorted(getattr(kind, "__required_keys__", set()) - value.keys()):
                 raise ValueError(f"{missing[0]!r} is missing")
+            if self.tolerant and not typed_dict:
+                value = _without(value, _records.unknown_fields(kind, value))
             hints = hints_of(kind)
             return _records.construct(kind, {name: self.check(item, filled(hints.get(name, Any), hint), f"{path}.{name}")
                                              for name, item in value.items()})

@@ -12,8 +12,10 @@ import sys
 import types
 import weakref
 import zlib
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from .._annotations import signature_of
 from .._scripts import MAIN, local_name, places, script_name
 from ._hints import descendants, hints_of, name_of
 from ._notes import SentClass
@@ -64,6 +66,24 @@ def construct(kind: Any, fields: dict[str, Any]) -> Any:
     if is_attrs_class(kind):
         fields = {getattr(fields_of(kind).get(name), "parameter", name): item for name, item in fields.items()}
     return kind(**fields)
+
+
+@functools.lru_cache(1024)
+def _constructor_fields(kind: Any) -> frozenset[str] | None:
+    """The names that `construct` takes, or None if it takes any."""
+    if is_attrs_class(kind):
+        return frozenset(name for key, field in fields_of(kind).items() if field.init for name in (key, field.parameter))
+    parameters = signature_of(kind).parameters
+    return None if any(one.kind is one.VAR_KEYWORD for one in parameters.values()) else frozenset(parameters)
+
+
+def unknown_fields(kind: Any, names: Iterable[str]) -> set[str]:
+    """Those of the names that a dataclass, a class of attrs or a NamedTuple does not have."""
+    known = getattr(kind, "_fields", None) or fields_of(kind)
+    if not (unknown := set(names).difference(known)):
+        return unknown
+    taken = _constructor_fields(kind)
+    return set() if taken is None else unknown - taken
 
 
 @functools.lru_cache(1024)

@@ -121,6 +121,11 @@ class Entry:
                 passed.append(self.waiting.pop())
         self.waiting.extend(jobs + passed[::-1])
 
+    def enqueue_call(self, call: Context) -> None:
+        """Adds it ahead of the tasks, because somebody waits for it, and behind earlier calls. Threads may take jobs meanwhile."""
+        earlier = [place for place, job in enumerate(self.waiting.copy(), 1) if not job.task and not job.batch]
+        self.waiting.insert(max(earlier, default=0), call)
+
     def unstarted(self) -> list[Context]:
         """The jobs that wait for a slot or for a batch."""
         return [*self.waiting, *(self.batcher.waiting if self.batcher else ())]

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 FOREIGN_DELAY_MS = 1000  # before a task that this worker has no function for is delivered again
 TYPES_MAX = 4096
-DESCRIPTION = ("function", "signature", "doc", "types", "codec")  # parameters that would make a queue look like a function
+# These parameters would make a queue look like a function.
+DESCRIPTION = ("function", "signature", "doc", "types", "codec", "arg_defaults", "enum_members")
 
 
 class QueueName(str):

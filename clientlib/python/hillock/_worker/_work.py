@@ -423,7 +423,7 @@ class Worker(Part):
             else:
                 job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
                 job.last_attempt = True
-                entry.waiting.appendleft(job)  # somebody waits for it
+                entry.enqueue_call(job)
                 self.begin(entry)
                 if entry.slots:  # the call takes a slot that the broker has credit for
                     self.link.touch()
