@@ -1,4 +1,4 @@
-"""One-way calls: the sender does not wait for the answer, but its client does, because the broker drops the calls of a client that leaves."""
+"""One-way calls: the sender does not wait for the answer. Its client does, because the broker drops the calls of one that leaves."""
 
 from __future__ import annotations
 

@@ -156,6 +156,8 @@ class Remote(Generic[P, R]):
 
     def _task_options(self, args: tuple[Any, ...], named: dict[str, Any], after_step: bool = False) -> dict[str, Any]:
         """The options of the task with these arguments. `after_step`: its first argument will be the result of an earlier task."""
+        if self._chosen and self._chosen.get("subject"):
+            raise TypeError(f"{self.service}: only a call can have the option 'subject'; for a task, use 'headers'")
         if not self._derivers:
             return self._of_tasks
         return derived(self._contract, self._of_tasks, self._derivers, (EARLIER_RESULT, *args) if after_step else args, named)

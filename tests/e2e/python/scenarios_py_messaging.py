@@ -11,13 +11,16 @@ import json
 import os
 import pathlib
 import signal
+import subprocess
+import sys
+import textwrap
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Literal, NamedTuple, Optional, Union
 from unittest import mock
 
-from broker import WAIT_S, Broker, contains, equal, main, wait_until
-from package import hillock, program, raises, refused
+from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
+from package import hillock, program, python_with, raises, refused
 
 
 def both(test: Callable[[str], None]) -> Callable[[pathlib.Path], None]:
@@ -158,6 +161,22 @@ def a_loop_skips_a_lost_blob_and_ends_with_its_permission(scratch: pathlib.Path)
                 list(events)
 
 
+def classes_of_other_libraries_leave_out_new_fields(scratch: pathlib.Path) -> None:
+    subprocess.run([python_with("attr", "pydantic"), "-c", textwrap.dedent("""
+        import dataclasses, attr, pydantic, hillock
+        def versions(**added):
+            fields = {"n": 0, **added}
+            yield attr.make_class("Tick", {name: attr.ib(default=value) for name, value in fields.items()}, slots=True)
+            yield pydantic.create_model("Tick", **{name: (int, value) for name, value in fields.items()})
+            yield dataclasses.make_dataclass("Tick", [(name, int, value) for name, value in fields.items()], frozen=True,
+                                             namespace={"__post_init__": lambda self: None})
+        for old, new in zip(versions(), versions(added=5)):
+            for sender, receiver in (new, old), (old, new):
+                with hillock.subscribe(receiver, name="another", url="mock://") as ticks:
+                    hillock.publish(sender(n=7), url="mock://")
+                    assert next(ticks) == receiver(n=7), receiver""")], check=True, timeout=WAIT_S)
+
+
 # ---- calls
 
 @both
@@ -176,6 +195,24 @@ def a_call_carries_its_subject(url: str) -> None:
         equal([agent.call(0), agent.call(1), agent.options(subject="GET").at(worker).call(0), *parts.options(subject="LIST").stream()],
               ["app.agent", "INNER", "GET", "LIST"], "what the handlers see")
         equal(raw.call(worker, "hello", subject="hillock.Ping"), b"hello", "a ping")
+        with refused(TypeError, "only a call"):
+            agent.options(subject="GET").submit(0)
+
+
+def a_child_process_gets_the_subject(scratch: pathlib.Path) -> None:
+    url = Broker(scratch / "data").url
+    (scratch / "served.py").write_text(textwrap.dedent("""
+        import hillock
+        app = hillock.App("app")
+        @app.register
+        def agent(ctx: hillock.Context, n: int = 1) -> str:
+            return ctx.type"""))
+    Process([sys.executable, "-m", "hillock", "worker", "served:app", "--processes", 1], cwd=scratch,
+            env={**os.environ, "HILLOCK_URL": url})
+    agent = hillock.find("app", "agent", url=url)
+    equal(agent.options(subject="GET", wait=True, timeout=WAIT_S).call(), "GET", "what the handler sees")
+    equal(agent.workers()[0].params["arg_defaults"], '{"n": 1}', "the defaults")
+    hillock.close()
 
 
 @both
@@ -339,6 +376,8 @@ def an_app_in_the_namespace_of_its_user_is_private(scratch: pathlib.Path) -> Non
 
 
 main([a_subscriber_leaves_out_the_fields_of_a_newer_publisher, a_loop_goes_on_after_an_event_that_cannot_be_read,
-      a_loop_skips_a_lost_blob_and_ends_with_its_permission, a_call_carries_its_subject, notifications_arrive_in_order_without_a_wait,
-      notifications_outlast_the_end_of_their_program, a_notification_is_not_repeated_after_the_loss_of_the_broker,
+      classes_of_other_libraries_leave_out_new_fields,
+      a_loop_skips_a_lost_blob_and_ends_with_its_permission, a_call_carries_its_subject, a_child_process_gets_the_subject,
+      notifications_arrive_in_order_without_a_wait, notifications_outlast_the_end_of_their_program,
+      a_notification_is_not_repeated_after_the_loss_of_the_broker,
       a_ping_names_each_worker, a_description_has_defaults_and_enum_members, an_app_in_the_namespace_of_its_user_is_private])

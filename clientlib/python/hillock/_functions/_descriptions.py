@@ -27,7 +27,7 @@ PARAMS_BYTES = 3072  # of the broker's 4 KiB, so that the registrations of the l
 def with_details(params: Mapping[str, object], details: Mapping[str, str]) -> Mapping[str, object]:
     """Adds the details that fit into the parameters of a registration. The stored description has them all."""
     for name, text in details.items():
-        more = {name: text, **params}
+        more: dict[str, object] = {name: text, **params}
         if len(more) <= PARAMS_MAX and len(params_text(more).encode()) <= PARAMS_BYTES:
             params = more
     return params

@@ -91,7 +91,9 @@ def _defaults(parameters: Iterable[Parameter], function: Any) -> dict[str, Any]:
 
 def _field_hints(kind: type) -> list[Any]:
     try:
-        names = _records.fields_of(kind) if _records.is_record(kind) else getattr(kind, "_fields", ())
+        names: Iterable[str] = getattr(kind, "_fields", ())  # of a NamedTuple
+        if _records.is_record(kind):
+            names = _records.fields_of(kind)
         return [_records.hint_of(kind, name) for name in names]
     except Exception:  # evaluating an annotation can raise anything
         return []
