@@ -442,7 +442,8 @@ class Client(TaskAdmin):
 
         It waits only for a connection, and while 256 earlier ones to the same target are unfinished. `close` waits for them all.
 
-        to, payload, require, wait, headers, trace, fingerprint, subject: as for `call`.
+        to: a service name, a Holder from the directory, or a Reservation.
+        payload, require, wait, headers, trace, fingerprint, subject: as for `call`, with the same defaults.
         timeout: seconds after which the call is given up, and its handler is cancelled (default: the client's timeout)."""
         service, limit = to if isinstance(to, str) else to.service, self._time(timeout)
         target = to.address if isinstance(to, Holder) else to

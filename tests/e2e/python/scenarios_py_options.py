@@ -70,6 +70,7 @@ ROWS: dict[str, list[tuple[dict[str, Any], str, str]]] = {
     "fingerprint": [({"fingerprint": -1}, "echo", "ValueError")],
     "timeout": [({"timeout": datetime.timedelta(minutes=1)}, "echo", "ok")],
     "wait": [({"wait": True}, "echo", "ok")],
+    "subject": [({"subject": "GET"}, "echo", "TypeError")],
 }
 PATHS: dict[str, Callable[[Any], Any]] = {
     "submit": lambda f: f.submit(1).result(WAIT_S), "asubmit": lambda f: asyncio.run(f.asubmit(1)).result(WAIT_S),
