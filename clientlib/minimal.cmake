@@ -27,5 +27,6 @@ set(warning ${CMAKE_CURRENT_BINARY_DIR}/omitted.txt)
 file(CONFIGURE OUTPUT ${warning} CONTENT "this libhillock is the minimal build, which has no administration and no bridges")
 set(link_warnings "")
 foreach(function ${omitted})
-  list(APPEND link_warnings --add-section .gnu.warning.${function}=${warning})
+  set(section .gnu.warning.${function}) # without `exclude`, lld would copy it into the program
+  list(APPEND link_warnings --add-section ${section}=${warning} --set-section-flags ${section}=exclude,readonly)
 endforeach()
