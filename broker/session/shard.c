@@ -16,6 +16,7 @@
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/topics.h"
+#include "storage/blob/blob_s3_built.h"
 #include "storage/log/group.h"
 #include "conn_tls.h"
 #include "defaults.h"
@@ -517,8 +518,22 @@ static void propose_secret(struct shard *s)
 	memset(random, 0, sizeof random);
 }
 
+/* A store with local blobs has the directory "blobs", also in a backup. Opening the local backend creates it, so ask before that. */
+static bool blobs_are_elsewhere(const struct shard *s)
+{
+	struct blobs_stats stats;
+	blobs_get_stats(tasks_blobs(s->tasks), &stats);
+	return stats.blobs > 0 && s->io->v->size_of(s->io, "blobs") == -ENOENT;
+}
+
 enum err shard_lead(struct shard *s, char text[256])
 {
+	if (s->config.blobs_open && !blob_s3_built() && blobs_are_elsewhere(s)) {
+		(void)snprintf(text, 256, "the blobs of this store are not in its data directory, and this hillockd was built without S3; "
+			       "use a build with S3, or create the directory \"blobs\" there if you need none of them");
+		return ERR_INVALID_INPUT;
+	}
+
 	const uint64_t blob_store = log_store(s->log) ^ s->state.cells->copy; /* each cell has its own keys in S3 */
 	enum err e = s->config.blobs_open ? s->config.blobs_open(s->config.ctx, blob_store, &s->config.blobs, text) : ERR_OK;
 	if (e != ERR_OK)

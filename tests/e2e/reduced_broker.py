@@ -33,6 +33,13 @@ def check_blob_is_worked_on(server, task):
     equal(server.run("task", "wait", task, "-o", "raw").strip(), "400000", "the result")
 
 
+def check_start_is_refused(data, remedy, **settings):
+    status, said = refused_start(data, **settings)
+    equal(status, 1, said)
+    contains(said, "this hillockd was built without S3")
+    contains(said.replace("\\", ""), remedy)  # the log escapes quotes
+
+
 @contextlib.contextmanager
 def bucket(scratch):
     """The settings for an S3 service in this process."""
@@ -93,15 +100,18 @@ def a_store_with_blobs_in_s3_is_refused_and_stays_whole(scratch):
         wait_until((data / "blob_location").exists, "the record of the bucket")
         equal(server.end(signal.SIGTERM), 0, "the exit code")
 
-        for backend in "local", "none":
-            status, said = refused_start(data, blob_backend=backend)
-            equal(status, 1, said)
-            contains(said, "this store has kept its blobs in S3, but this hillockd was built without S3")
+        output_of(HILLOCK, "backup", data, scratch / "backup")
+        output_of(HILLOCK, "restore", scratch / "backup", scratch / "restored")
+        for directory in data, scratch / "restored":
+            for backend in "local", "none":
+                check_start_is_refused(directory, 'create the directory "blobs"', blob_backend=backend)
+
         check_blob_is_worked_on(server := ordinary_broker(data, **settings), task)
         equal(server.end(signal.SIGTERM), 0, "the exit code")
 
-    # The error names this way out.
-    contains(said, "blob_location")
+    # The errors name this way out.
+    (data / "blobs").mkdir()
+    check_start_is_refused(data, 'delete the file "blob_location"')
     (data / "blob_location").unlink()
     equal(Broker(data).ask("task", "show", task)["state"], "done", "the task")
 
