@@ -515,6 +515,7 @@ three_nodes() {
 	format_3 cluster
 	format_4 cluster "$T/nodes/c"
 	format_5 cluster
+	format_6 cluster
 	h cluster add d "$host:20003"
 	h cluster rm d
 	lead fixture 3
@@ -526,7 +527,7 @@ three_nodes() {
 	end "${jobs[@]}"
 	jobs=()
 	rm -f "$T"/nodes/*/audit.log
-	has_records "$T/nodes/b" type_index 'flow exception' 'flow levels' erase step cell
+	has_records "$T/nodes/b" type_index 'flow exception' 'flow levels' erase step cell roster
 	pack "$T/nodes" >"$FOLDER/cluster.tar.xz"
 	ls -l "$FOLDER"/cluster.{tar.xz,json}
 }
@@ -556,6 +557,8 @@ many_results() {
 . ./make_store_format_4.sh
 # shellcheck source=tests/compat/make_store_format_5.sh
 . ./make_store_format_5.sh
+# shellcheck source=tests/compat/make_store_format_6.sh
+. ./make_store_format_6.sh
 
 more=$T/more
 cc -std=gnu11 -Wall -Wextra -I"$PREFIX/include" make_store.c "$(find "$PREFIX" -name libhillock.so | head -1)" -Wl,-rpath,"$(dirname "$(find "$PREFIX" -name libhillock.so | head -1)")" -o "$more"
@@ -577,14 +580,16 @@ clock -1h # one correction of the clock is in the checkpoint, and one in the log
 everything early
 format_4 early "$T/data"
 format_5 early
+format_6 early
 checkpoint
 end "$broker"
 
-start 8MiB 4MiB --key-window 1d --groups-max $GROUPS_MAX # from here on there is one segment and no checkpoint
+start 32MiB 4MiB --key-window 1d --groups-max $GROUPS_MAX # from here on there is one segment and no checkpoint
 clock +0
 everything late
 format_4 late "$T/data"
 format_5 late
+format_6 late
 for queue in early.held late.held; do
 	until "$HILLOCK" queue show $queue -o json | grep -q '"leased": 1'; do sleep 0.05; done
 done

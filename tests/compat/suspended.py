@@ -25,6 +25,7 @@ NAMESPACE = "shop"
 SUBMITTER = "team"  # it has a limit on stored bytes, so its journals have an owner
 REFUSED = 5  # the command's exit status
 CENTURY_MS = 36500 * 86400 * 1000
+LONG_BACKOFF_MS = 40 * 86400 * 1000  # it fits into 32 bits
 SHIPPED = ("charge", "pack", "label", "notify")
 REFUNDED = ("charge", "refund", "apologize")
 
@@ -39,6 +40,7 @@ class Scenario:
     state: str = "done"
     steps: tuple[str, ...] = SHIPPED
     rest: str = "none"  # the length of its sleep
+    long_backoff: bool = False  # the next attempt of a step is not due when the store is opened
     rounds: bool = False  # it does its work in a second round
     races: bool = False  # it waits in races, and closes its inbox after the approval
     unique: str = ""  # the scenario whose unique key it is submitted with
@@ -80,6 +82,14 @@ SCENARIOS = {
     "reset-unseen": Scenario(HALTED, ["retry-from approval"], ["send-another approval yes"]),
     "child-rerun": Scenario(WITH_CHILD, ["child send pickup lost", "child end dead", "child rerun", "child end done"],
                             steps=(*SHIPPED[:3], "label", "notify")),
+
+    "run-now": Scenario(["send approval busy", "wait pack"], ["run-now"], long_backoff=True),
+    "refunded": Scenario(["send refunded yes", "send approval no", "end dead"], upgraded=["retry-in-vain"], state="dead", steps=REFUNDED),
+    "child-held": Scenario([*WITH_CHILD, "child send pickup lost", *REFUNDING], upgraded=["child retry-in-vain", "send refunded yes"],
+                           state="dead", steps=(*REFUNDED, "pack", "label")),
+    "child-replaced": Scenario(["send refunded yes", *WITH_CHILD, "child send pickup lost", "end dead", "retry-from ship", *WITH_CHILD[1:],
+                                "child send pickup lost", *REFUNDING], upgraded=["send-another refunded yes"], state="dead",
+                               steps=("charge", "pack", *2 * ("label", "refund", "apologize"))),
 }
 
 
@@ -132,8 +142,11 @@ def act(task: Row, action: str) -> None:
             raise SystemExit(f"{task['order']}: the task has forgotten the key of its message")
     elif verb == "retry":  # the replay is under test, and without --force the command refuses a task that has compensated
         hillock("task", verb, number, "--force")
+    elif verb == "retry-in-vain":
+        store.hillock("task", "retry", number, vnet=NAMESPACE, want=REFUSED)
     elif verb == "retry-from":
         hillock("task", "retry", number, "--from", words[0], "--force")
+        task.pop("child", None)  # the step submits a new one
     elif verb == "rerun":  # the new task stands in for the child
         corrected = json.dumps({"order": task["order"], "verdict": "yes"})
         task["child"] = store.ask("task", "rerun", number, "--payload", corrected, "--force", vnet=NAMESPACE)["id"]
@@ -169,7 +182,8 @@ def workers(generation: str, record: pathlib.Path) -> Iterator[None]:
 def submit(language: str, phase: str, name: str, due_ms: int, token: pathlib.Path) -> Row:
     scenario, order = SCENARIOS[name], f"{phase}.{language}.{name}"
     rest_ms = {"none": 0, "due": due_ms, "century": CENTURY_MS}[scenario.rest]
-    payload = json.dumps({"order": order, "rest_ms": rest_ms, "retry_ms": due_ms, "rounds": scenario.rounds, "races": scenario.races})
+    retry_ms = LONG_BACKOFF_MS if scenario.long_backoff else due_ms
+    payload = json.dumps({"order": order, "rest_ms": rest_ms, "retry_ms": retry_ms, "rounds": scenario.rounds, "races": scenario.races})
 
     # A task that the broker removes must have no owner, because store.py compares the owner's stored bytes.
     only_in_history = name == "finished"
@@ -219,6 +233,8 @@ def stored(task: Row) -> Row:
     row = store.stable(show(task["id"]))
     for step in row["steps"] if task["only_in_history"] else ():
         step.pop("value", None)
+    for step in row["steps"] if task["scenario"] == "run-now" else ():
+        step.pop("due_ms", None)  # the broker shows the present time
     fields = ["steps", "unread_messages"] if task["wakes_by_itself"] else ["state", "steps", "unread_messages"]
     return {name: row[name] for name in fields if name in row}
 
