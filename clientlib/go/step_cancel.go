@@ -42,14 +42,13 @@ const (
 	turnOfMarkers
 	turnOfCancellations
 	turnOfOpenWaits
-	turnOfSecondReplay
 	turnOfWarning
 	turnOfStop
 	turnOfContinue
 )
 
 func (t turn) awaitsUnreached() bool {
-	return t == turnOfMarkers || t == turnOfOpenWaits || t == turnOfSecondReplay || t == turnOfWarning || t == turnOfStop
+	return t == turnOfMarkers || t == turnOfOpenWaits || t == turnOfWarning || t == turnOfStop
 }
 
 // heldCall waits until all other steps are at rest.

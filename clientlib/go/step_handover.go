@@ -15,7 +15,6 @@ import (
 type handOver struct {
 	stopping    <-chan struct{} // closed when the worker stops; nil if the task stays with it even then
 	handingOver bool
-	isPutBack   bool // see putBack
 }
 
 func newHandOver(job *Job) handOver {

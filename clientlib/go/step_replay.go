@@ -90,7 +90,6 @@ type steps struct {
 	cancellation
 	cutOff
 	changedCode
-	firstOrder
 	handOver
 	runningSteps
 
@@ -150,10 +149,6 @@ func (j *Job) stepWithLimit(ctx context.Context, kind wire.StepKind, name string
 		return nil, nil, err
 	}
 	if err := s.advance(ctx, state, perform); err != nil {
-		return nil, nil, err
-	}
-
-	if err := s.awaitTurn(ctx, state); err != nil {
 		return nil, nil, err
 	}
 
@@ -341,7 +336,6 @@ func (s *steps) read(name string, needed func() bool) error {
 	if !s.loaded {
 		s.loaded = true
 		s.listUnreached()
-		s.loadOrder()
 		s.lateBefore, s.wasLate = s.late.take(s.job.ID())
 		for _, state := range s.states {
 			if state.outcome == nil {

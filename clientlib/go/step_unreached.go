@@ -162,9 +162,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	}
 
 	call := &heldCall{turn: turnOfWarning, position: math.MaxInt}
-	if stops := s.strict || s.passesCompensation(state); stops && s.deservesSecondReplay() {
-		call.turn = turnOfSecondReplay
-	} else if stops {
+	if s.strict || s.passesCompensation(state) {
 		call.turn = turnOfStop
 	}
 	if !state.owed { // the broker would forget the cut-off at a hand-over
@@ -172,9 +170,6 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	}
 	if err := s.hold(ctx, state.name, call); err != nil || !call.isDue || !s.isBlocked(state) {
 		return err
-	}
-	if call.turn == turnOfSecondReplay {
-		return s.putBack()
 	}
 
 	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.firstAfter(s.outcomes[state.name])

@@ -53,26 +53,6 @@ func TestChangedCodeOnABroker(t *testing.T) {
 		same(t, []any{stop.State, stop.Reason, stop.Subject, ran.String()}, []any{StateDead, "compensation_unreached", "refund", "refund"})
 	})
 
-	t.Run("a_task_with_one_attempt_is_stopped_without_a_second_replay", func(t *testing.T) {
-		t.Parallel()
-		var ran effects
-		task := startRun(t, c, func(ctx context.Context, job *Job) (none, error) {
-			if job.Attempt() > 1 {
-				return none{}, ran.branch(job, "ship")(ctx)
-			}
-
-			_, _ = ran.step(job.Compensation(ctx), job, "refund")
-			return none{}, waitingBranch(job, "receipt")(ctx)
-		}, WithMaxAttempts(1), WithAttemptTimeout(4*time.Second))
-
-		waitForState(t, task, StateScheduled)
-		succeeds(t, task.Send(ctx, "receipt", "", nil))
-
-		var stop *Error
-		same(t, errors.As(errorOf(t, task), &stop), true)
-		same(t, []any{stop.Reason, ran.String()}, []any{"compensation_unreached", "refund"})
-	})
-
 	t.Run("strict_mode_waits_for_a_branch_that_is_slow_to_reach_its_finished_step", func(t *testing.T) {
 		t.Parallel()
 		var ran effects

@@ -263,11 +263,6 @@ func (s *steps) endDelivery() {
 }
 
 func (s *steps) prepareSuspension() {
-	if s.isPutBack {
-		s.suspension.Store(&report{ReportItem: wire.ReportItem{Verb: wire.ReportVerbRelease}})
-		return
-	}
-
 	item := wire.ReportItem{Verb: wire.ReportVerbRelease, Flags: wire.ReportFlagSuspend}
 	s.suspension.Store(&report{ReportItem: item, data: wire.MarshalSuspend(s.suspended, s.lines)})
 }

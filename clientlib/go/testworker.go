@@ -295,7 +295,7 @@ func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
 	end := wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindChildEnd, Ref: task.id, State: wire.TaskStateDone}}
 	stopped := s.job.stopped.Load()
 	if s.loaded {
-		task.cutOff = stopped != errSuspended || s.isPutBack
+		task.cutOff = stopped != errSuspended
 	}
 	switch {
 	case f == nil:

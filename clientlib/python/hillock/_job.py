@@ -119,7 +119,7 @@ class Context:
             self._start_first, self._awaits_start = not self._once, m["await_start"]
             self._start_by = m["expires_ms"] and worker.link.loop.time() + m["expires_ms"] / 1000
         self._max_attempts: int = head.get("max_attempts", 0)
-        if head.get("sender_retries"):
+        if self._max_attempts and head.get("sender_retries"):
             self._sender_retries = True
         self._execution_ms: int = head.get("execution_ms", 0)
 

@@ -430,23 +430,13 @@ class Steps:
 
         async def step() -> Any:
             with replay.waiting.taking_step(call):
-                try:
-                    value = await work(call)
-                except Error:
-                    await self._await_turn(call)
-                    raise
-                await self._await_turn(call)
-                return value
+                return await work(call)
         if loop:
             return step()
         try:
             step().send(None)
         except StopIteration as end:
             return end.value
-
-    async def _await_turn(self, call: Call) -> None:
-        if call.kind and self._replay.order.applies_to(call.name):
-            await self._on_link(self._replay.order.await_turn(call))
 
     def _is_late(self, loop: asyncio.AbstractEventLoop | None, handled: list[BaseException]) -> bool:
         """For a step after the suspension. The tasks of a known loop were examined, and other steps only react to the suspension."""

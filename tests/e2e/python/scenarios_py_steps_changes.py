@@ -9,7 +9,7 @@ import importlib
 import pathlib
 import time
 
-from broker import WAIT_S, Broker, contains, equal, main, wait_until
+from broker import WAIT_S, Broker, contains, equal, main
 from package import hillock, raises
 from step_support import DAY, journal, logged, new_app, on_both, on_broker, suspended_in
 
@@ -87,50 +87,6 @@ def a_replay_may_pass_a_lock_in_another_order(app):
     with app:
         locks.submit().result(WAIT_S)
     equal(ran, ["work-1", "release-1", "work-0", "work-0", "release-0"], "the steps")
-
-
-@on_both
-def a_second_replay_repeats_the_order_at_a_lock_even_with_one_attempt(app):
-    @app.register
-    async def locks(ctx: Context):
-        step, undo, lock = ctx.step, ctx.step.compensation(), asyncio.Lock()
-
-        async def branch(number):
-            await step.receive(f"go-{number}")
-            async with lock:
-                await step.run(f"work-{number}", int)
-                await undo.run(f"release-{number}", int)
-
-        async def late():
-            await step.receive("go-late")
-            async with lock:
-                await step.sleep("inside", 1.5)
-                await step.run("work-late", int)
-
-        if ctx.attempt == 1:
-            await step.run("removed", int)
-        await asyncio.gather(late(), *map(branch, range(3)))
-
-    @app.register
-    def refunded(ctx: Context):
-        if ctx.attempt == 1:
-            ctx.step.compensation().run("refund", int)
-            ctx.step.sleep("rest", 1.5)
-        ctx.step.run("ship", int)
-
-    with app:
-        tasks = [(locks.options(max_attempts=limit).submit(), refunded.options(max_attempts=limit).submit()) for limit in (1, 5)]
-        for task, _ in tasks:
-            suspended_in(task, "go-late")
-            for number in (2, 1, 0):
-                task.send(f"go-{number}", 1)
-                wait_until(lambda: (f"release-{number}", "Done") in journal(task), "the lock is released")  # noqa: B023
-            task.send("go-late", 1)
-
-        for task, stopped in tasks:
-            task.result(WAIT_S)
-            with raises("PERMANENT", 'step "refund": this compensation has started'):
-                stopped.result(WAIT_S)
 
 
 @on_broker
@@ -243,6 +199,5 @@ def a_saved_journal_is_replayed_against_new_code(scratch: pathlib.Path):
 
 
 main([a_timeout_that_does_not_recur_does_not_ship_the_refunded_order, a_refund_that_has_left_no_outcome_still_counts,
-      a_replay_may_pass_a_lock_in_another_order, a_second_replay_repeats_the_order_at_a_lock_even_with_one_attempt,
-      a_slow_branch_has_time_to_reach_its_stored_steps,
+      a_replay_may_pass_a_lock_in_another_order, a_slow_branch_has_time_to_reach_its_stored_steps,
       a_renamed_step_is_shown_to_the_operator, a_saved_journal_is_replayed_against_new_code])

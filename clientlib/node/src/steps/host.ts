@@ -14,8 +14,6 @@ export interface StepHost extends JournalStore, SchedulerHost {
   readonly storesMarks: boolean;
   /** The delivery only checks the handler against a saved journal, so no step may do its work. */
   readonly isDryRun?: boolean;
-  /** If the task were put back, its next delivery might not learn that from `cutOff`. */
-  readonly mayBeLastAttempt: boolean;
   /** The handler is a generator, and has yielded an item in this delivery or an earlier one. */
   hasYielded(): boolean;
   /** Aborts when the handler should stop. */
@@ -31,8 +29,6 @@ export interface StepHost extends JournalStore, SchedulerHost {
   attemptFailed(text: string, error: unknown): void;
   /** Tells operators that a new step starts although a finished one was not reached. */
   warnOfUnreached(finished: string, starting: string): void;
-  /** Ends the delivery without a suspension or a failure. The task is delivered again at once. */
-  putBack(): void;
   /** Ends the delivery with this error. */
   abort(error: unknown): void;
 }

@@ -283,7 +283,6 @@ class MemoryTask implements TestTask {
       hasSteps2: true,
       storesMarks: true,
       stopping: false,
-      mayBeLastAttempt: false,
       hasYielded: () => this.#hasYielded,
       shortWait: 0,
       keyPrefix: `${"0".repeat(16)}-${this.id}`,
@@ -311,10 +310,6 @@ class MemoryTask implements TestTask {
         this.suspension = suspension;
         journal.cutOff = false;
         this.due = world.now() + (suspension.arrivals === journal.arrivals ? suspension.delay : 0);
-        end();
-      },
-      putBack: () => {
-        [journal.cutOff, this.due] = [true, world.now()];
         end();
       },
       parked: () => undefined,

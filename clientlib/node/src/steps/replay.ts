@@ -17,12 +17,10 @@ import { replayed, replayedErrors, StepFailed } from "./errors.js";
 import { hasAttempts, type History } from "./history.js";
 import type { StepHost } from "./host.js";
 import { Journal } from "./journal.js";
-import { FirstOrder } from "./order.js";
 import { Scheduler, Turn, type Unreached } from "./scheduler.js";
 import { GUARD_ADVICE, UnreachedSteps, type Consequence } from "./unreached.js";
 
 const { Cancelled, Failed, Scheduled } = TaskState;
-const TURN_OF = { secondReplay: Turn.SecondReplay, warning: Turn.Warning, stop: Turn.Stop };
 
 /** Does a step, once the journal is read. */
 export type Work<T = unknown> = (step: Step) => Promise<T>;
@@ -62,7 +60,6 @@ export class Replay {
   #isAlone = false;
   /** The steps whose entries get the mark of a compensation. */
   readonly #marked = new Set<string>();
-  readonly #order: FirstOrder;
   #loading: Promise<void> | undefined;
   /** The steps of earlier deliveries that this one may not have reached yet, the oldest last. */
   #expected: { name: string; began: number }[] | undefined;
@@ -79,7 +76,6 @@ export class Replay {
       missesBranch: (before) => this.#missesBranch(before),
       missesStep: () => this.unreached.first !== undefined,
     });
-    this.#order = new FirstOrder(this.unreached, this.scheduler);
   }
 
   get begun(): boolean {
@@ -168,8 +164,6 @@ export class Replay {
         return await work(step);
       } catch (error) {
         return await this.raise(error, name);
-      } finally {
-        if (this.#order.appliesTo(name)) await this.#order.awaitTurn(name);
       }
     });
   }
@@ -199,10 +193,6 @@ export class Replay {
     await (this.#loading ??= this.journal.load().then(() => {
       this.unreached.load();
       if (this.journal.cutOff) this.cancellation.noteCutOff();
-
-      const { isDryRun = false, mayBeLastAttempt, timeLimit } = this.host;
-      this.unreached.isOrdered = Boolean(this.journal.cutOff) || mayBeLastAttempt || isDryRun;
-      if (this.unreached.isOrdered && this.unreached.hasCompensation) this.#order.begin(timeLimit / 2);
 
       const stale = [...this.earlyKeys].find((name) => this.history.generationOf(name) > 0);
       if (stale !== undefined) throw this.earlyKeyMisuse(stale);
@@ -265,11 +255,10 @@ export class Replay {
     const owesAttempt = step.mayBeCutOff;
     if (host.stopping && !owesAttempt) return scheduler.defer();
 
-    const turn = TURN_OF[consequence];
+    const turn = consequence === "stop" ? Turn.Stop : Turn.Warning;
     const passing = unreached.passesCompensation(step) || step.mayBeAbandoned ? step : undefined;
     const isMyTurn = await scheduler.holdBack({ turn, position: Infinity, owesAttempt, passing });
     if (!isMyTurn) return;
-    if (consequence === "secondReplay") return this.#putBack();
 
     // A handler that had given the step up would have ended by now, unless its compensation is still waiting.
     if (step.mayBeAbandoned && !unreached.passesCompensation(step)) {
@@ -281,13 +270,6 @@ export class Replay {
 
     if (consequence === "stop") throw this.abort(unreached.stopBefore(step));
     host.warnOfUnreached(unreached.takeWarning(step), step.name);
-  }
-
-  #putBack(): void {
-    if (this.scheduler.closed) return;
-
-    this.scheduler.close();
-    this.host.putBack();
   }
 
   /** A branch has come to the end of a saved journal. The delivery ends once the others have had the time to reach their steps. */

@@ -19,7 +19,7 @@ const POLL_MS = 500;
 const QUIET_TURNS = 4;
 /** The time in which a branch can reach a step that could go on. */
 const PATIENCE_MS = 250;
-export const PATIENCE_MAX_MS = 8000;
+const PATIENCE_MAX_MS = 8000;
 /** How long `hold` can keep a task from being stopped for its unreached steps. */
 const HOLD_BEFORE_STOP_MS = 300_000;
 const RECHECK_MAX_MS = 86_400_000;
@@ -82,11 +82,8 @@ export interface JournalView {
 /**
  * The order in which held calls go on. Failures and markers precede cancellations, so that the steps behind them are cancelled too.
  * A task is warned about or stopped last, because each of the others can lead a branch to the step that is missed.
- * A second replay precedes a warning, whose step would start an attempt in a delivery that is about to end.
  */
-export const Turn = {
-  CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, OpenWait: 4, SecondReplay: 5, Warning: 6, Stop: 7,
-} as const;
+export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, OpenWait: 4, Warning: 5, Stop: 6 } as const;
 
 const awaitsUnreached = (turn: number): boolean => turn === Turn.Marker || turn >= Turn.OpenWait;
 
@@ -140,10 +137,6 @@ export class Scheduler {
   constructor(private readonly host: SchedulerHost, private readonly journal: JournalView) {
     this.#lateBefore = host.lateTasks.get(host.keyPrefix);
     host.lateTasks.delete(host.keyPrefix);
-  }
-
-  get isHeld(): boolean {
-    return this.#holds > 0;
   }
 
   /** The task does not suspend before the promise has settled. */

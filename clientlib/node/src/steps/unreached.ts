@@ -10,8 +10,8 @@ import type { History } from "./history.js";
 export const MARKER_PREFIX = "patched:";
 export const GUARD_ADVICE = "restore the old code, or guard the change with step.patched";
 
-/** What follows if the steps that a new step waits for stay unreached. A second replay returns the outcomes in their first order. */
-export type Consequence = "stop" | "secondReplay" | "warning";
+/** What follows if the steps that a new step waits for stay unreached. */
+export type Consequence = "stop" | "warning";
 
 /** Has the position at which each step began, in ascending order. */
 type Positions = Map<string, number>;
@@ -25,8 +25,6 @@ function firstAfter(positions: Positions, position: number): string | undefined 
 
 export class UnreachedSteps {
   strict = false;
-  /** See order.ts. */
-  isOrdered = false;
   #hasWarned = false;
   #stored = new Set<string>();
   #all: Positions = new Map();
@@ -69,12 +67,6 @@ export class UnreachedSteps {
     return firstAfter(this.#all, 0);
   }
 
-  /** The steps that have an outcome, in the order of those. */
-  outcomesInOrder(): string[] {
-    const endOf = (name: string): number => this.history.steps.get(name)?.ended ?? 0;
-    return [...this.#finished.keys()].filter(endOf).sort((one, other) => endOf(one) - endOf(other));
-  }
-
   get hasCompensation(): boolean {
     return this.#compensations.size > 0;
   }
@@ -91,12 +83,10 @@ export class UnreachedSteps {
 
   /** Undefined if the step can start now. */
   consequenceFor(step: Step): Consequence | undefined {
-    // A lock may have admitted the branches in another order, and keep one of them from its compensation.
-    const stop = this.hasCompensation && !this.isOrdered ? "secondReplay" : "stop";
-    if (this.passesCompensation(step) || step.mayBeAbandoned) return stop;
+    if (this.passesCompensation(step) || step.mayBeAbandoned) return "stop";
     if (this.#hasWarned || this.#finishedFor(step) === undefined) return undefined;
 
-    return this.strict ? stop : "warning";
+    return this.strict ? "stop" : "warning";
   }
 
   passesCompensation(step: Step): boolean {

@@ -45,8 +45,6 @@ export interface Delivery {
   maxAttempts: number;
   /** The broker will not retry the task if this attempt fails. */
   lastAttempt: boolean;
-  /** Its sender retries it, so `lastAttempt` can be false although the broker has no attempt left. */
-  senderRetries: boolean;
   attemptTimeout: number;
   heartbeat: number;
   /** The Start must have left the process before the handler runs. */

@@ -46,7 +46,7 @@ function deliveryOf(head: wire.EventHead, principal: string): Delivery {
   return {
     type: head.type, trace: head.trace, principal, headers: headersOf(head), payloadKind: head.payload,
     queue: "", flowKey: "", priority: 0, stream: true, once: false, repeatable: false, maxAttempts: 0, attemptTimeout: 0,
-    lastAttempt: false, senderRetries: false, heartbeat: 0, startFirst: false, awaitStart: false, startAlone: false, startBy: Infinity,
+    lastAttempt: false, heartbeat: 0, startFirst: false, awaitStart: false, startAlone: false, startBy: Infinity,
   };
 }
 
@@ -266,7 +266,6 @@ export class Registry implements Part {
       heartbeat: head.heartbeatMs, startFirst: message.startFirst, awaitStart: message.awaitStart,
       startAlone: this.link.hasIsolation ? message.startAlone : message.items.some(({ attempt }) => attempt > 1),
       lastAttempt: message.lastAttempt || (head.maxAttempts === 1 && !head.senderRetries), // an older broker does not set the flag
-      senderRetries: head.senderRetries,
       startBy: message.expiresMs ? performance.now() + message.expiresMs - this.link.frameAge : Infinity,
     };
     const registration = this.#registrations.get(message.entry);

@@ -92,11 +92,6 @@ export class BrokerHost implements StepHost {
     return worker.closing && !worker.isOnce(this.job);
   }
 
-  get mayBeLastAttempt(): boolean {
-    const { job } = this;
-    return job.lastAttempt || job.delivery.senderRetries || job.worker.isOnce(job);
-  }
-
   hasYielded(): boolean {
     return this.job.hasYielded;
   }
@@ -176,10 +171,6 @@ export class BrokerHost implements StepHost {
 
   suspend(suspension: Suspension): void {
     this.job.suspend(encodeSuspension(suspension));
-  }
-
-  putBack(): void {
-    this.job.worker.postpone(this.job, 0, false);
   }
 
   /** The lease is over, so this needs the permission "control". A task that is not suspended any more is left alone. */

@@ -31,7 +31,7 @@ BATCH_MAX = 64  # 512 bytes of tickets, which every POSIX system writes atomical
 # The fields of a Context that a child gets. The common ones are immutable and the same for most jobs, so both sides cache them.
 OWN_FIELDS = "task", "trace", "headers", "payload", "blob", "flow_key", "_ref", "_after", "_key"
 COMMON_FIELDS = ("attempt", "type", "principal", "kind", "last_attempt", "_once", "_stream", "_priority", "_queue", "_delayed",
-                 "_cancel_running", "_session", "_has_one_attempt", "_last_for_broker", "_sender_retries", "_execution_ms", "cancelled")
+                 "_cancel_running", "_session", "_has_one_attempt", "_execution_ms", "cancelled")
 _own_of, _common_of = operator.attrgetter(*OWN_FIELDS), operator.attrgetter(*COMMON_FIELDS)
 PackedJob = tuple[bytes, tuple[Any, ...], Sequence[Any]]  # the common fields, its own fields, and the packed members of a batch
 _pack_common = functools.lru_cache(1024)(pickle.dumps)

@@ -56,7 +56,6 @@ class Lease:
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
         self.called: dict[str, str] = {}  # the kinds of the Run and Child steps that were called since the last failure was stored
-        self.on_loaded: Callable[[], object] = int
         self.on_stored: Callable[[], object] = int
         self.early_keys: set[str] = set()  # the names whose keys the handler has got before the journal was read
         self.guesses_keys = False  # it has got one where the journal could not be read for it
@@ -155,7 +154,8 @@ class Lease:
                         self.cancellation.first_read = self.journal.added
                     ask = bool(reply["next"])
                     if not self.loaded and not ask:
-                        self.end_first_read()
+                        self.unreached.load()
+                        self.loaded = True
                 if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:
                     raise self.fail(stale[0], EARLY_KEY)
         self.check()
@@ -174,11 +174,7 @@ class Lease:
     async def take_saved(self, entries: bytes) -> None:
         """In place of the first read, for a dry run."""
         self.take_page(entries)
-        self.end_first_read()
-
-    def end_first_read(self) -> None:
         self.unreached.load()
-        self.on_loaded()
         self.loaded = True
 
     async def packed(self, entry: Entry) -> Entry:

@@ -15,7 +15,6 @@ from ._attempts import Attempts
 from ._cancellation import RESULT, Call
 from ._entries import NO_DEADLINE, Entry
 from ._lease import Lease
-from ._order import FirstOrder
 from ._waiting import QUIET, Wait, Waiting
 
 if TYPE_CHECKING:
@@ -33,8 +32,7 @@ class Replay:
         self.journal, self.cancellation = self.lease.journal, self.lease.cancellation
         self.attempts = Attempts(self.lease)
         self.waiting = Waiting(self.lease, self.attempts.began)
-        self.order = FirstOrder(self.waiting)
-        self.lease.on_loaded, self.lease.on_stored = self.order.load, self.attempts.show_again
+        self.lease.on_stored = self.attempts.show_again
         self.unreached = self.lease.unreached
         self.markers: dict[str, asyncio.Lock] = {}  # parallel calls of one marker must store one answer
         self.unlisted: list[str] = []  # the Runs that have started without an entry since the last marked step was listed

@@ -45,7 +45,6 @@ class Unreached:
         self.journal = journal
         self.strict = False
         self.has_warned = False
-        self.is_ordered = False  # see _order.py
         self.stored: frozenset[str] = frozenset()  # the steps with an entry of an earlier delivery
 
         # Each has the places at which its steps began, in ascending order.
@@ -103,10 +102,6 @@ class Unreached:
         if self.strict and self.misses_finished(call):
             return missed_step(self.first_finished(call), call.name)
         return None
-
-    def deserves_second_replay(self) -> bool:
-        """A lock may have admitted the branches in another order, and keep one of them from its marked step."""
-        return bool(self.marked) and not self.is_ordered
 
     def verdict_at_return(self) -> Verdict | None:
         return missed_compensation(next(iter(self.marked)), "returns") if self.marked else None

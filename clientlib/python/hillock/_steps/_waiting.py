@@ -48,11 +48,6 @@ class Wait(NamedTuple):
         return own + [("Receive", topic) for topic in self.topics]
 
 
-async def loop_turns() -> None:
-    for _ in range(10):
-        await asyncio.sleep(0)
-
-
 class Waiting:
     def __init__(self, lease: Lease, attempts: Sized) -> None:
         self.attempts = attempts  # those that are running
@@ -67,7 +62,6 @@ class Waiting:
         self.stirred: asyncio.Future[None] | None = None
         self.suspension = b""
         self.suspended_at = self.waited = 0.0  # in loop time; the seconds for which the handler had been quiet by then
-        self.is_put_back = False  # the task is released in place of that suspension, so that its next delivery has `cut_off`
         self.is_reported = False  # the worker has taken the suspension
         self.reporting = threading.Lock()
         self.waker: asyncio.Task[None] | None = None
@@ -100,7 +94,7 @@ class Waiting:
     def take_suspension(self) -> bytes:
         with self.reporting:
             self.is_reported = True
-            return b"" if self.is_put_back else self.suspension
+            return self.suspension
 
     # ---- one step
 
@@ -244,10 +238,13 @@ class Waiting:
 
     async def stays_quiet(self, seconds: float) -> bool:
         """Gives the other branches of the handler the time to begin their next step."""
+        async def turns() -> None:
+            for _ in range(10):
+                await asyncio.sleep(0)
         before = self.activity
         stirred = await self.rest(seconds)
         for loop in self.branches.loops() if self.activity == before else ():  # it may be too busy to have run them yet
-            await asyncio.wait([asyncio.ensure_future(hop(loop, loop_turns())), stirred], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([asyncio.ensure_future(hop(loop, turns())), stirred], return_when=asyncio.FIRST_COMPLETED)
         return self.activity == before
 
     async def watch(self) -> None:
@@ -309,8 +306,7 @@ class Waiting:
             return self.wake_all()
 
         verdict = None if markers or waits else next(filter(None, map(unreached.verdict, steps)), None)
-        stops = verdict is not None and not unreached.deserves_second_replay()
-        if quiet < self.within_time_limit(self.patience_for_unreached(finding, stops)):
+        if quiet < self.within_time_limit(self.patience_for_unreached(finding, stops=verdict is not None)):
             return
 
         if markers:
@@ -318,11 +314,8 @@ class Waiting:
         elif waits:
             for call in waits:
                 call.has_started = True
-        elif verdict and stops:
-            self.lease.stop(verdict)
         elif verdict:
-            self.is_put_back = True
-            self.suspend(list(self.waits.values()), 0)
+            self.lease.stop(verdict)
         elif steps:
             self.lease.warn_of(unreached.first_finished(steps[0]), steps[0].name)
         self.wake_all()
