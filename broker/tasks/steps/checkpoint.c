@@ -9,10 +9,8 @@ struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, ch
 
 struct stored_revision { uint32_t generation, child_count; }; /* follows with FLAG_REVISED */
 struct stored_marks { /* and then with FLAG_MARKS */
-	uint32_t due_below;
 	uint8_t compensation, failure_stays, disowned, has_disowned;
-	uint64_t wait_ended_ms, wait_acted_ms, visited_child;
-	uint32_t newcomer_count, zero;
+	uint32_t newcomer_count;
 };
 
 static bool has_journal(const struct hot *h) { return h->has_journal; }
@@ -47,8 +45,7 @@ void steps_put(const struct tasks *t, struct buf *out)
 			buf_append(out, &(struct stored_revision){ j->generation, j->child_count }, sizeof(struct stored_revision));
 		}
 		if (j->has_marks) {
-			const struct stored_marks marks = { j->due_below, j->compensation, j->failure_stays, j->disowned, j->has_disowned,
-							    j->wait_ended_ms, j->wait_acted_ms, j->visited_child, j->newcomer_count, 0 };
+			const struct stored_marks marks = { j->compensation, j->failure_stays, j->disowned, j->has_disowned, j->newcomer_count };
 			version = SECTION_MARKS;
 			buf_append(out, &marks, sizeof marks);
 		}
@@ -91,17 +88,13 @@ static bool get_marks(struct reader *r, struct journal *j)
 {
 	struct stored_marks marks;
 	read_into(r, &marks, sizeof marks);
-	if (r->failed || marks.compensation > COMPENSATION_FAILED || marks.disowned > DISOWNED_REPLACED || marks.due_below > j->n.entries)
+	if (r->failed || marks.compensation > COMPENSATION_FAILED || marks.disowned > DISOWNED_REPLACED)
 		return false;
 
 	j->has_disowned = marks.has_disowned;
 	j->newcomer_count = marks.newcomer_count;
-	j->wait_ended_ms = marks.wait_ended_ms;
-	j->wait_acted_ms = marks.wait_acted_ms;
-	j->visited_child = marks.visited_child;
 
 	j->has_marks = true;
-	j->due_below = marks.due_below;
 	j->compensation = marks.compensation & 3u;
 	j->failure_stays = marks.failure_stays;
 	j->disowned = marks.disowned & 3u;
@@ -141,7 +134,7 @@ static bool get_journal(struct tasks *t, struct reader *r)
 		journal_revise(t, j, stored.flags & FLAG_NEEDS_STEPS_2);
 	watch_failing(t, h, j, h->final == TASK_UNKNOWN && h->suspended && journal_wait(j, STEP_RUN).data);
 
-	bool valid = true;
+	bool valid = !j->has_marks || journal_marks(j)->due_below <= j->n.entries;
 	const struct journal_pair *keys = journal_list(j, LIST_CHILD_KEYS);
 	for (uint32_t i = 1; i < j->child_key_count; i++)
 		valid = valid && keys[i - 1].key <= keys[i].key;

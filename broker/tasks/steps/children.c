@@ -101,10 +101,11 @@ static void append_if_forward(const struct journal *j, uint64_t child, struct bu
 /* The journal has forgotten the children of earlier rounds, but they still know their parent. The newest child comes first. */
 static void append_of_earlier_rounds(struct tasks *t, struct journal *j, uint64_t parent, struct buf *out)
 {
+	struct journal_marks *marks = journal_marks(j);
 	const uint64_t newest = tasks_child(t, parent, 0);
-	for (uint64_t child = newest; child > j->visited_child; child = tasks_child(t, parent, child))
+	for (uint64_t child = newest; child > marks->visited_child; child = tasks_child(t, parent, child))
 		append_if_forward(j, child, out);
-	j->visited_child = MAX_OF(j->visited_child, newest);
+	marks->visited_child = MAX_OF(marks->visited_child, newest);
 }
 
 void journal_take_forward_children(struct tasks *t, struct journal *j, uint64_t parent, struct buf *out)

@@ -80,11 +80,12 @@ void compensation_inherit(struct tasks *t, const struct hot *child)
 
 void compensation_count(struct tasks *t, struct journal *j, uint64_t task, struct span entries)
 {
+	struct journal_marks *marks = journal_marks(j);
 	bool compensates = false;
 	for (struct step s; step_next(&entries, &s);) {
-		j->wait_acted_ms = j->wait_ended_ms;
+		marks->wait_acted_ms = marks->wait_ended_ms;
 		if (step_ends_wait(&s.e))
-			j->wait_ended_ms = t->time_ms;
+			marks->wait_ended_ms = t->time_ms;
 
 		if (s.flags & STEP_FLAG_COMPENSATION) {
 			count_marked(j, &s.e);

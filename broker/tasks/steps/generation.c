@@ -194,7 +194,8 @@ static struct journal end_round(struct tasks *t, struct journal *j)
 
 	journal_forget_children(t, j);
 	compensation_new_round(j);
-	j->due_below = 0;
+	if (j->has_marks)
+		journal_marks(j)->due_below = 0;
 
 	/* The newest keys stay, because a sender may be repeating its request. */
 	const uint16_t id_count = (uint16_t)MIN_OF(j->n.id_count, MESSAGE_KEYS_KEPT);

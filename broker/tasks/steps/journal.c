@@ -70,7 +70,12 @@ void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2)
 
 void journal_mark(struct tasks *t, struct journal *j)
 {
+	if (j->has_marks)
+		return;
+
+	const struct journal_marks none = { 0 };
 	journal_revise(t, j, false);
+	journal_splice(t, j, LIST_MARKS, 0, 0, span_of(&none, sizeof none));
 	j->has_marks = true;
 }
 

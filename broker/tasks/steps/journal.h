@@ -64,6 +64,7 @@ enum journal_list {
 	LIST_CHILD_KEYS, /* pairs: a step's key, and its child; ascending by key */
 	LIST_CHILDREN,   /* pairs, ascending, of the few tasks that children.c describes */
 	LIST_NEWCOMERS,  /* ids of the children that were accepted since `has_disowned` was set last */
+	LIST_MARKS,      /* one struct journal_marks, with has_marks */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,
@@ -74,6 +75,16 @@ struct journal_pair { uint64_t key, value; };
 enum disowned { DISOWNED_NOT, DISOWNED_COMPENSATED, DISOWNED_REPLACED };
 /* The reason in the error of a dead letter, as far as a redrive needs it. */
 enum journal_stop { STOP_UNREAD, STOP_OTHER, STOP_CANCELLED_AFTER_FAILURE, STOP_COMPENSATION_UNREACHED };
+
+/* Few journals need these, so they are not part of every sleeping task. */
+struct journal_marks {
+	uint64_t wait_ended_ms; /* when its last Wait or Race was Done; 0 = never */
+	uint64_t wait_acted_ms; /* the same for the last one that another entry of a worker has followed */
+	uint64_t visited_child; /* its newest child when a marked step last looked for those of earlier rounds */
+	uint32_t due_below;     /* an operator has ended the backoff of the Run entries below this number */
+	uint32_t zero;
+};
+_Static_assert(sizeof(struct journal_marks) == 32, "on disk");
 
 struct journal {
 	struct journal_counts n;
@@ -94,11 +105,7 @@ struct journal {
 	uint8_t compensation : 2; /* enum compensation, without regard to how its marked children have ended */
 	uint8_t disowned : 2;   /* enum disowned */
 	uint8_t stop : 2;       /* (v) enum journal_stop */
-	uint32_t due_below;     /* an operator has ended the backoff of the Run entries below this number */
 	uint32_t newcomer_count;
-	uint64_t wait_ended_ms; /* when its last Wait or Race was Done; 0 = never */
-	uint64_t wait_acted_ms; /* the same for the last one that another entry of a worker has followed */
-	uint64_t visited_child; /* its newest child when a marked step last looked for those of earlier rounds */
 	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
 	uint32_t unapplied;     /* (v) proposed records of its workers */
 };
@@ -117,6 +124,7 @@ static inline uint32_t part_end(const struct journal *j, uint32_t i)
 
 size_t journal_offset(const struct journal *j, enum journal_list list); /* with LIST_END: the size of all lists */
 void *journal_list(const struct journal *j, enum journal_list list);
+struct journal_marks *journal_marks(const struct journal *j); /* needs has_marks; valid until a list changes */
 /* Replaces `removed` bytes at byte `at` of the list. The caller updates the list's count afterwards. */
 void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, size_t at, size_t removed, struct span added);
 void journal_charge(struct tasks *t, struct journal *j, uint64_t owner, uint64_t bytes);

@@ -8,6 +8,7 @@ size_t journal_offset(const struct journal *j, enum journal_list list)
 					 j->child_key_count * sizeof(struct journal_pair),
 					 j->child_count * sizeof(struct journal_pair),
 					 j->newcomer_count * sizeof(uint64_t),
+					 j->has_marks ? sizeof(struct journal_marks) : 0,
 					 j->n.id_count * sizeof(uint64_t),
 					 j->n.waits_size };
 	size_t offset = 0;
@@ -19,6 +20,12 @@ size_t journal_offset(const struct journal *j, enum journal_list list)
 void *journal_list(const struct journal *j, enum journal_list list)
 {
 	return j->parts ? (uint8_t *)j->parts + journal_offset(j, list) : NULL;
+}
+
+struct journal_marks *journal_marks(const struct journal *j)
+{
+	ENSURE(j->has_marks);
+	return journal_list(j, LIST_MARKS);
 }
 
 void journal_splice(struct tasks *t, struct journal *j, enum journal_list list, size_t at,

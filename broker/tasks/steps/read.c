@@ -37,7 +37,7 @@ struct steps_view steps_show(const struct tasks *t, uint64_t task)
 	const bool suspended = h->suspended && h->final == TASK_UNKNOWN && h->state == TASK_SCHEDULED;
 	const struct span waits = span_of(journal_list(j, LIST_WAITS), j->n.waits_size);
 	return (struct steps_view){ j->n.entries, j->n.arrivals, j->n.unread, j->n.children, suspended, waits,
-				    j->n.written, j->due_below, j->generation };
+				    j->n.written, j->has_marks ? journal_marks(j)->due_below : 0, j->generation };
 }
 
 static size_t part_size(const struct journal_part *p)

@@ -18,10 +18,10 @@ static const char *reaction_to(struct tasks *t, const struct hot *parent, const 
 
 	/* Once a step follows a wait, even a retry of the parent replays the failure that the wait has given it. */
 	if (parent->final != TASK_UNKNOWN) {
-		const bool has_acted = j->wait_acted_ms >= child->settled_ms && task_can_redrive(t, parent->task);
+		const bool has_acted = journal_marks(j)->wait_acted_ms >= child->settled_ms && task_can_redrive(t, parent->task);
 		return has_acted ? "its parent or an ancestor has acted on the failure, and may compensate when it is retried" : NULL;
 	}
-	if (j->wait_ended_ms >= child->settled_ms)
+	if (journal_marks(j)->wait_ended_ms >= child->settled_ms)
 		return "its parent or an ancestor has already seen the failure, and may be about to compensate";
 
 	/* Its worker can read the failure at any moment, and refund before a retry of the child is in its journal. */
@@ -272,7 +272,7 @@ static enum err apply_run_now(struct tasks *t, uint64_t task)
 
 	struct journal *j = journal_of(t, task);
 	journal_mark(t, j);
-	j->due_below = j->n.entries;
+	journal_marks(j)->due_below = j->n.entries;
 	(void)redrive_task(t, task, t->time_ms);
 	return ERR_OK;
 }
