@@ -92,6 +92,37 @@ if __name__ == "__main__":
 
 
 @with_broker()
+def a_pool_from_before_the_worker_ends_without_the_programs_other_processes(_: Broker) -> None:
+    program = stopped("""
+fork = multiprocessing.get_context("fork")
+def work():
+    while not os.path.exists("stopped"): time.sleep(0.01)
+    time.sleep(1.5); print("own")
+@app.register
+def f(): pool.submit(hang).result()
+if __name__ == "__main__":
+    (pool := cf.ProcessPoolExecutor(1, fork)).submit(int).result()
+    fork.Process(target=work).start()
+    f.submit()
+    app.run()
+    note("stopped")""", 1)
+    equal((program.process.returncode, program.output().split()), (0, ["own"]), program.text)
+
+
+@with_broker()
+def work_from_a_thread_of_an_abandoned_function_is_killed(_: Broker) -> None:
+    program = stopped("""
+import threading
+@app.register
+def f(): (thread := threading.Thread(target=lambda: pool.submit(hang).result())).start(); thread.join()
+if __name__ == "__main__":
+    pool = cf.ProcessPoolExecutor(1, multiprocessing.get_context("spawn"))
+    f.submit()
+    app.run()""", 1)
+    equal(program.process.returncode, 0, program.text)
+
+
+@with_broker()
 def the_programs_own_work_goes_on_after_a_stop(_: Broker) -> None:
     program = stopped("""
 hillock._worker._leftovers.LINGER = 0
@@ -148,4 +179,5 @@ def slow():
 
 main([abandoned_functions_do_not_hold_up_the_exit, only_the_processes_of_abandoned_functions_are_killed,
       shared_process_pools_do_not_hold_up_the_exit, the_programs_own_work_goes_on_after_a_stop,
+      a_pool_from_before_the_worker_ends_without_the_programs_other_processes, work_from_a_thread_of_an_abandoned_function_is_killed,
       stop_hooks_run_in_children_whose_functions_outlast_the_grace, replaced_children_neither_wait_for_threads_nor_pile_up])

@@ -1,6 +1,6 @@
-"""Records which job has started a process, or has given work to a pool of concurrent.futures. _leftovers.py needs that at exit.
+"""Records which job has started a process or a thread, or has given work to a pool of concurrent.futures. _leftovers.py needs that at exit.
 
-Python offers no way to ask afterwards, and no hook. So a process that serves functions wraps three public methods. The wrappers only
+Python offers no way to ask afterwards, and no hook. So a process that serves functions wraps four public methods. The wrappers only
 take notes."""
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import contextvars
 import functools
 import threading
 import weakref
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Any
 
 from .._waits import RUNNING
@@ -19,13 +19,23 @@ from .._waits import RUNNING
 if TYPE_CHECKING:
     from multiprocessing.process import BaseProcess
 
-SUBMITTING_TO: contextvars.ContextVar[object] = contextvars.ContextVar("hillock_pool", default=None)  # the process pool of a `submit`
+SUBMITTING_TO: contextvars.ContextVar[object] = contextvars.ContextVar("hillock_pool", default=None)  # the pool of a `submit`
+
+
+@contextlib.contextmanager
+def submitting_to(pool: object) -> Iterator[None]:
+    outer = SUBMITTING_TO.set(pool)
+    try:
+        yield
+    finally:
+        SUBMITTING_TO.reset(outer)
 
 
 class Owners:
     def __init__(self) -> None:
         self.is_recording = False
         self.threads: dict[threading.Thread, object] = {}  # the threads of pools that are doing the work of a job, with that job
+        self.helpers: weakref.WeakKeyDictionary[threading.Thread, object] = weakref.WeakKeyDictionary()  # other threads of a job
         self.pool_work: dict[object, tuple[object, object]] = {}  # the job and the process pool of each unfinished future
         self.starters: weakref.WeakKeyDictionary[BaseProcess, object] = weakref.WeakKeyDictionary()  # the job of each process, or None
         self.pools: weakref.WeakKeyDictionary[BaseProcess, weakref.ref[object]] = weakref.WeakKeyDictionary()
@@ -38,6 +48,7 @@ class Owners:
         from multiprocessing.process import BaseProcess  # only a worker should pay for this import
         with contextlib.suppress(RuntimeError):  # pools cannot be imported at exit
             self.wrap(BaseProcess, "start", self.start_process)
+            self.wrap(threading.Thread, "start", self.start_thread)
             self.wrap(concurrent.futures.ThreadPoolExecutor, "submit", self.submit_to_threads)
             self.wrap(concurrent.futures.ProcessPoolExecutor, "submit", self.submit_to_processes)
 
@@ -47,7 +58,14 @@ class Owners:
         setattr(kind, name, functools.wraps(original)(lambda *args, **named: wrapper(original, *args, **named)))
 
     def current_job(self) -> object:
-        return RUNNING.get() or self.threads.get(threading.current_thread())
+        thread = threading.current_thread()
+        return RUNNING.get() or self.threads.get(thread) or self.helpers.get(thread)
+
+    def start_thread(self, start: Callable[..., None], /, thread: threading.Thread, *args: Any, **named: Any) -> None:
+        job = self.current_job()
+        if job and not SUBMITTING_TO.get():  # a pool can serve others after that job
+            self.helpers[thread] = job
+        start(thread, *args, **named)
 
     def start_process(self, start: Callable[..., None], /, process: BaseProcess) -> None:
         pool = SUBMITTING_TO.get()
@@ -61,7 +79,8 @@ class Owners:
         pickles_work = isinstance(pool, getattr(concurrent.futures, "InterpreterPoolExecutor", None) or ())
         if job is None or pickles_work:
             return submit(pool, work, *args, **named)
-        return submit(pool, functools.partial(self.do_work, job, work), *args, **named)
+        with submitting_to(pool):
+            return submit(pool, functools.partial(self.do_work, job, work), *args, **named)
 
     def do_work(self, job: object, work: Callable[..., Any], /, *args: Any, **named: Any) -> Any:
         self.threads[thread := threading.current_thread()] = job
@@ -71,11 +90,8 @@ class Owners:
             self.threads.pop(thread, None)
 
     def submit_to_processes(self, submit: Callable[..., Any], pool: object, /, *args: Any, **named: Any) -> Any:
-        outer = SUBMITTING_TO.set(pool)
-        try:
+        with submitting_to(pool):
             future = submit(pool, *args, **named)
-        finally:
-            SUBMITTING_TO.reset(outer)
 
         if job := self.current_job():
             self.pool_work[future] = job, pool
@@ -91,9 +107,9 @@ class Owners:
         return {pool for job, pool in self.pool_work.copy().values() if job in jobs}
 
     def members(self, pool: object, children: Collection[BaseProcess]) -> list[BaseProcess]:
-        """If the pool has started its processes before the recording, they cannot be told from the other children of that time."""
-        recorded = [child for child in children if child in self.pools and self.pools[child]() is pool]
-        return recorded or [child for child in children if child not in self.starters and not child.daemon]
+        """Only the pool itself knows the processes that it has started before the recording. If it does not tell, the exit waits."""
+        earlier = getattr(pool, "_processes", None) or {}
+        return [child for child in children if child.pid in earlier or (child in self.pools and self.pools[child]() is pool)]
 
 
 owners = Owners()
