@@ -224,11 +224,16 @@ uint64_t config_client_heartbeat_ms(const struct config *c)
 }
 
 /* Workers leave a frozen leader only after three heartbeats, and the next leader must still be waiting for them when they arrive. */
+static uint64_t frozen_leader_ms(const struct config *c)
+{
+	return c->cluster_count > 0 ? 3 * config_client_heartbeat_ms(c) : 0;
+}
+
 static void fit_claim_wait(struct config *c)
 {
 	enum { RECONNECT_MS = 3000 };
-	const uint64_t needed_ms = MIN_OF(3 * config_client_heartbeat_ms(c) + RECONNECT_MS, config_key_find("claim_wait")->max);
-	if (c->cluster_count > 0 && !is_set(c, "claim_wait") && needed_ms > c->claim_wait_ms)
+	const uint64_t needed_ms = MIN_OF(frozen_leader_ms(c) + RECONNECT_MS, config_key_find("claim_wait")->max);
+	if (!is_set(c, "claim_wait") && needed_ms > c->claim_wait_ms)
 		derive(c, "claim_wait", needed_ms, FIT_ELECTION);
 }
 
@@ -241,8 +246,17 @@ void config_fit(struct config *c)
 		shrink(c, "spin", 0, FIT_CPU);
 }
 
+static void warn_of_claim_wait(struct config *c)
+{
+	if (c->claim_wait_ms > 0 && c->claim_wait_ms <= frozen_leader_ms(c))
+		config_warn(c, "claim_wait ends before workers leave a frozen leader, which takes them %llu ms, so their tasks can run twice; "
+			    "remove the setting to derive it from cluster_election", (unsigned long long)frozen_leader_ms(c));
+}
+
 void config_warn_unfit(struct config *c)
 {
+	warn_of_claim_wait(c);
+
 	char limit_text[32], text[32];
 	const uint64_t limit = c->container.memory_bytes, cap = c->memory_cap_bytes;
 	if (limit == 0)

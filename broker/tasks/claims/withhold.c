@@ -153,7 +153,7 @@ static bool has_limits(const struct queue *q)
 static bool lets_new_tasks_pass(const struct queue *q)
 {
 	/* If more tasks wait than the missing workers can hold, some were never delivered, and those come before any new one. */
-	const bool has_backlog = q->unclaimed > MIN_OF(q->awaited_leases, (uint64_t)PASSED_MAX);
+	const bool has_backlog = q->unclaimed > q->awaited_leases || q->ready > PASSED_MAX;
 
 	/* How much of a limit the missing workers use is not known. */
 	return !has_backlog && !has_limits(q);

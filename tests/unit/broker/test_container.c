@@ -152,7 +152,8 @@ static void the_wait_for_workers_outlasts_their_patience_with_a_frozen_leader(vo
 		struct config c;
 		char settings[200];
 		(void)snprintf(settings, sizeof settings, "node = a\ncluster = \"a=tcp://127.0.0.1:1\"\ncluster_key = /key\n%s", cases[i].settings);
-		(void)fit(&c, 0, 3 * GIB, settings);
+		const bool warns = strstr(fit(&c, 0, 3 * GIB, settings), "claim_wait ends before") != NULL;
+		assert_int_equal(warns, cases[i].claim_wait_ms == 1000);
 		assert_int_equal(shard_config_of(&c).tasks.claim_wait_ms, cases[i].claim_wait_ms);
 		config_free(&c);
 	}
