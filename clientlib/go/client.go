@@ -290,14 +290,16 @@ func (c *Client) ready(ctx context.Context) *Error {
 }
 
 // writable is like ready, and also waits for room in the send buffer. An operation that times out leaves its frame there, so the buffer
-// would grow without limit while the broker does not read. After a MOVE, it waits for the next connection.
+// would grow without limit while the broker does not read. After a MOVE, it waits for the next connection. After a time without
+// use, it waits for the probe.
 func (c *Client) writable(ctx context.Context) *Error {
 	return c.writableUnless(ctx, func() bool { return c.move >= wire.MoveStageEverything })
 }
 
 func (c *Client) writableUnless(ctx context.Context, held func() bool) *Error {
 	for {
-		if err := c.waitUntil(ctx, "a connection", func() bool { return c.connected && !held() }); err != nil || len(c.out) < 4*writeBytes {
+		err := c.waitUntil(ctx, "a connection", func() bool { return c.connected && !held() && c.probe.expect() })
+		if err != nil || len(c.out) < 4*writeBytes {
 			return err
 		}
 		if c.awaitWrite(ctx); ctx.Err() != nil {

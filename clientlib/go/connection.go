@@ -34,11 +34,15 @@ type outbox struct {
 	flushing bool
 	written  chan struct{} // closed after the next write; nil while nothing waits for it
 	conn     *connection
+	probe    *probe // of the current or last connection
 }
 
 // send queues a frame. Without a connection it does nothing, because each part repeats what matters after the next WELCOME.
 func (c *Client) send(kind wire.FrameKind, correlation uint32, m wire.Table, payloads ...[]byte) {
 	if c.connected {
+		if expectsAnswer(kind) {
+			c.probe.expect()
+		}
 		c.out = wire.AppendFrame(c.out, kind, correlation, m, payloads...)
 		if !c.flushing {
 			c.wake()
@@ -81,6 +85,7 @@ func (c *Client) up(conn *connection, m *wire.Welcome) {
 	moved := c.inlineMax.Load() != 0 && c.welcome.Store != m.Store
 	c.conn, c.welcome, c.connected, c.out, c.woken = conn, *m, true, nil, false
 	c.move = wire.MoveStageNone
+	c.probe = newProbe(c, time.Duration(m.HeartbeatMs)*time.Millisecond)
 	c.inlineMax.Store(int64(min(orDefault(m.BlobAbove, m.PayloadMax), m.PayloadMax)))
 	for _, p := range c.parts {
 		p.up(moved)
@@ -91,6 +96,9 @@ func (c *Client) up(conn *connection, m *wire.Welcome) {
 
 // down follows the end of a connection, and each change of c.over.
 func (c *Client) down(err *Error) {
+	if c.connected {
+		c.probe.stop()
+	}
 	c.connected, err = false, orDefault(c.over, err)
 	for number := range c.requests {
 		c.answer(number, nil, err.withOutcome(true))
@@ -127,6 +135,7 @@ type connection struct {
 	ctx    context.Context // its cause is the reason why the connection has ended
 	end    context.CancelCauseFunc
 	frames *wire.Reader
+	heard  func()       // called when bytes have arrived; nil during the handshake
 	silent atomic.Int32 // ticks of half a heartbeat since the last bytes arrived; a suspended process counts none
 	kept   atomic.Bool  // the broker's GOODBYE has asked for a new HELLO on the same socket
 }
@@ -141,6 +150,9 @@ func newConnection(parent context.Context, socket net.Conn) *connection {
 func (conn *connection) Read(p []byte) (int, error) {
 	n, err := conn.Conn.Read(p)
 	conn.silent.Store(0)
+	if n > 0 && conn.heard != nil {
+		conn.heard()
+	}
 	return n, err
 }
 
@@ -158,6 +170,12 @@ func connectionError(err error) *Error {
 
 // serve uses the connection until it ends, and returns the reason. learn gets each list of the cluster's nodes.
 func (c *Client) serve(conn *connection, heartbeat time.Duration, learn func(nodes string, leaderFirst bool)) *Error {
+	conn.heard = func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.probe.heard()
+	}
+
 	var helpers sync.WaitGroup
 	helpers.Add(2)
 	go func() {
@@ -190,6 +208,8 @@ func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst boo
 	case *wire.Ping:
 		if f.Kind == wire.FrameKindPing && len(c.out) < writeBytes {
 			c.send(wire.FrameKindPong, f.Correlation, m)
+		} else if f.Kind == wire.FrameKindPong {
+			c.probe.pong(m.Echo)
 		}
 	case *wire.Move:
 		c.move = m.Stage

@@ -100,6 +100,7 @@ export class Calls {
     });
     link.onRefusal(FrameKind.Watch, (error, watch) => this.#lookups.get(watch)?.end(refusal(error)));
     link.add({
+      hasCalls: () => this.#open.size > 0,
       down: (error) => {
         for (const answers of this.#open.values()) answers.end(withOutcome(error, true));
         for (const changes of this.#lookups.values()) changes.end(link.ended);

@@ -8,6 +8,7 @@ import { MessageChannel, receiveMessageOnPort, Worker, type MessagePort } from "
 import { errorOf, HillockError, invalid, messageOf, refusal, withOutcome } from "./errors.js";
 import { sharedIntegers, Vital } from "./health/vitals.js";
 import { timeoutOf } from "./options.js";
+import { Probe } from "./probe.js";
 import { safeLogger, threadSettings, type ClientOptions, type Logger } from "./settings.js";
 import { Claims } from "./thread/claims.js";
 import { Counter, isUrgent, THREAD_CORRELATIONS } from "./thread/messages.js";
@@ -22,6 +23,8 @@ const HELD_MAX = 32768;
 const EARLY_FLUSH_FRAMES = 16;
 /** The longest that `flushAndWait` blocks the event loop. */
 const WRITE_WAIT_MS = 100;
+/** These begin an operation that is sent again after a reconnect. */
+const EXPECTS_ANSWER = new Set<number>([FrameKind.Submit, FrameKind.Await, FrameKind.Publish, FrameKind.BlobPut, FrameKind.BlobGet]);
 
 export interface WaitOptions {
   /** Milliseconds to wait. `Infinity` means no limit. */
@@ -40,6 +43,8 @@ export interface Part {
   stuck?(released: wire.TaskRef[], brief: boolean): void;
   /** Sends what this turn of the event loop has collected. */
   flush?(): void;
+  /** True if it waits for the answer to a call, which a reconnect would end. */
+  hasCalls?(): boolean;
   /** The leases whose tasks it has not given back, those with an unanswered report included. */
   held?(): wire.TaskRef[];
 }
@@ -86,6 +91,7 @@ export class Link {
   readonly #awaitingWrite: (() => void)[] = [];
   readonly #stopped: Promise<unknown>;
   #reader: wire.FrameReader | undefined;
+  #probe: Probe | undefined;
   #out: Uint8Array[] = [];
   #connection = 0;
   #number = 0;
@@ -149,8 +155,9 @@ export class Link {
     return this.#dueFlush !== undefined;
   }
 
+  /** After a time without use, asking this starts the check of the connection. Its end resolves `ready`, as a WELCOME does. */
   get takesRequests(): boolean {
-    return this.connected && this.move < MoveStage.Everything;
+    return this.move < MoveStage.Everything && this.#probe?.expect() === true;
   }
 
   /** A broker that moves its clients waits for the calls that this one is serving, and those may need further calls. */
@@ -177,6 +184,7 @@ export class Link {
 
   send<K extends keyof wire.MessageInits>(kind: K, message: wire.MessageInits[K], payloads?: readonly Uint8Array[], correlation = 0): void {
     if (!this.connected) return;
+    if (EXPECTS_ANSWER.has(kind)) this.#probe?.expect();
     try {
       this.#out.push(wire.encodeFrame(kind, message, payloads, correlation));
     } catch (error) {
@@ -415,6 +423,7 @@ export class Link {
 
   #read({ data, at }: { data: Uint8Array; at: number }): void {
     this.#arrived = at;
+    this.#probe?.heard();
     try {
       this.#reader?.push(Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length));
       for (let frame; (frame = this.#reader?.next()); ) this.#dispatch(frame);
@@ -430,6 +439,9 @@ export class Link {
     } else if (frame.kind === FrameKind.Move) {
       this.move = frame.message.stage;
       this.send(FrameKind.Move, frame.message);
+    } else if (frame.kind === FrameKind.Pong && this.#probe?.pong(frame.message.echo)) {
+      for (const waiter of this.#awaitingConnection) waiter.resolve(this.welcome!);
+      this.touch(); // for the events that have waited
     } else if (frame.kind === FrameKind.Reply) {
       this.#takeWaiter(frame.correlation)?.resolve(frame.message);
     } else if (frame.kind !== FrameKind.Error) {
@@ -455,13 +467,28 @@ export class Link {
     const storeChanged = (this.welcome ?? welcome).store !== welcome.store;
     [this.#connection, this.welcome, this.connected, this.#reader] = [connection, welcome, true, new wire.FrameReader()];
     this.move = MoveStage.None;
+    this.#probe = this.#newProbe(welcome);
     this.log.info(`connected to ${url}`);
     for (const part of this.#parts) part.up?.(storeChanged);
     for (const waiter of this.#awaitingConnection) waiter.resolve(welcome);
     this.touch();
   }
 
+  #newProbe({ heartbeatMs }: wire.Welcome): Probe {
+    return new Probe(heartbeatMs, {
+      ping: (echo) => this.send(FrameKind.Ping, { echo }),
+      poll: () => this.poll(),
+      reconnect: (text) => this.reconnect({ code: ErrorCode.Network, text }),
+      reconnectLosesNothing: () => {
+        const servesOrSubscribes = Atomics.load(this.#counters, Counter.Standing) > 0;
+        return !servesOrSubscribes && this.#replies.size === 0 && !this.#parts.some((part) => part.hasCalls?.());
+      },
+    });
+  }
+
   #down(error: HillockError): void {
+    this.#probe?.stop();
+    this.#probe = undefined;
     [this.connected, this.#reader, this.#out] = [false, undefined, []];
     for (const correlation of this.#replies.keys()) this.#takeWaiter(correlation)?.reject(error);
     for (const part of this.#parts) part.down?.(error);

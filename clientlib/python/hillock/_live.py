@@ -158,6 +158,9 @@ class Live(Part):
     def stands(self) -> bool:
         return any(one.kind != "Publish" for one in self.standing.values())
 
+    def has_calls(self) -> bool:
+        return bool(self.calls)
+
     def down(self, error: Error) -> None:
         self.interest.clear()
         self.failed_dials += not self.link.learned  # else a node has answered, and named the others

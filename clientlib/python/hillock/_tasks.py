@@ -62,6 +62,8 @@ class Producer(Part):
 
     def offer(self, one: Submission) -> None:
         note_use("TaskHead", one.head)
+        if not self.open:
+            self.link.probe.expect()
         one.sequence, self.next = self.next, self.next + 1
         self.open[one.sequence] = one
         self.unsent.append(one.sequence)
@@ -310,6 +312,7 @@ class Results(Part):
             return watcher.box.put(self.link.over)
         self.watchers.setdefault(watcher.task, []).append(watcher)
         self.due.add(watcher.task)
+        self.link.probe.expect()
         self.link.touch()
 
     def ask_now(self, watcher: Watcher) -> None:

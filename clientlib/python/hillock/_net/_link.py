@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import math
 import os
 import random
 import re
@@ -19,6 +20,7 @@ from .._loop import Inbox, resolve, runs_on
 from .._units import Seconds, milliseconds
 from ..errors import Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
 from . import _beacon, _local, _templates, _tls, _wire
+from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
 from ._wire import Table
@@ -34,7 +36,7 @@ READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and onc
 HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
 # The frames that go straight to a part, with the names of their handlers. The link itself looks at the others.
-FOR_PARTS = {kind: f"on_{kind.lower()}" for kind in _wire.KINDS if kind not in ("Welcome", "Error", "Goodbye", "Move", "Ping")}
+FOR_PARTS = {kind: f"on_{kind.lower()}" for kind in _wire.KINDS if kind not in ("Welcome", "Error", "Goodbye", "Move", "Ping", "Pong")}
 
 
 def ms(seconds: Seconds) -> int:
@@ -85,6 +87,10 @@ class Part:
         """True if it serves or subscribes to something, which a final refusal would end."""
         return False
 
+    def has_calls(self) -> bool:
+        """True if it waits for the answer to a call, which a reconnect would end."""
+        return False
+
     def held(self) -> list[tuple[int, int, int]]:
         """Its leases, those with an unanswered report included."""
         return []
@@ -117,6 +123,7 @@ class Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         self.buffer += self.chunk[:nbytes]
         self.silent = 0
+        self.link.probe.heard()
         if nbytes == READ_MIN == len(self.chunk):
             self.chunk = memoryview(bytearray(READ_MAX))
 
@@ -172,6 +179,7 @@ class Link:
         for url in self.given if tls else ():
             self.refuse_clear_token(url)
         self.pause: asyncio.Future[None] | None = None  # between two rounds of dialling; resolving it starts the next one
+        self.probe = Probe(self)
         self.task = self.loop.create_task(self.run())
 
     def refuse_clear_token(self, url: str) -> None:
@@ -202,13 +210,21 @@ class Link:
 
     async def ready(self, timeout: float | None, held_from: int = MOVE_EVERYTHING) -> None:
         """`held_from`: the stage of a move from which the operation waits for the next connection, because it could fail with this one."""
-        while not self.connection or self.over or self.move >= held_from:
+        while not self.connection or self.over or self.move >= held_from or not self.probe.passed():
             box = self.inbox("a connection")
             self.waiting[box] = None
             try:
                 await box.get(timeout)
             finally:
                 del self.waiting[box]
+
+    def wake_waiting(self) -> None:
+        for box in self.waiting:
+            box.put(None)
+
+    def reconnect_loses_nothing(self) -> bool:
+        """Tasks, events, blobs and waits for results are sent again."""
+        return not self.requests and not any(part.stands() or part.has_calls() or part.held() for part in self.parts)
 
     def send(self, kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> None:
         """Without a connection it is dropped: each part says again what counts."""
@@ -298,6 +314,8 @@ class Link:
             connection.fail(refusal(m))
         elif kind == "Ping":
             self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
+        elif kind == "Pong" and m["echo"] == self.probe.last_echo:
+            self.probe.pong()
         else:
             name = "refused_" + _wire.NAMES["FrameKind"].get(m["kind"], "") if kind == "Error" else "on_" + kind
             if handler := self.handlers.get(name.lower()):
@@ -324,11 +342,11 @@ class Link:
         self.refused.count = self.move = 0
         self.took_nothing = False
         self.out.clear()
+        self.probe.begin(math.inf if self.url.startswith("mock://") else m["heartbeat_ms"] / 1000)
         log.info("connected to %s", self.url)
         for part in self.parts:
             part.up(moved)
-        for box in self.waiting:
-            box.put(None)
+        self.wake_waiting()
         self.touch()
 
     async def dial(self, connection: Connection) -> None:
@@ -449,6 +467,7 @@ class Link:
 
     def down(self, error: Error) -> None:
         self.connection, self.forgetful = None, self.forgetful or bool(self.over)
+        self.probe.begin(math.inf)
         while self.requests:
             self.requests.popitem()[1](error)
         for part in self.parts:
