@@ -126,12 +126,16 @@ HLK_FIT int hlk_submit_wait(struct hlk *c, const struct hlk_submit_options *opti
  * its outcome (look at result->code), HLK_TIMEOUT, HLK_NOT_FOUND. */
 HLK_FIT int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result);
 
+/* Registers a handler for one more type, which hlk_worker_run then serves too. It is kept over reconnects. *entry_out may be NULL.
+ * If HILLOCK_HEALTH_LISTEN is set, the process answers health probes on that address from now on. A bad address is HLK_INVALID_INPUT. */
+HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
 /* A whole worker from one function: serves options->type or queue until hlk_stop, `count` tasks (0 = no limit) or a final error, and
  * finishes the running task before it returns. Tasks that wait behind a slow handler are returned to the queue after hlk_stop.
  * It then waits up to the client's timeout for the broker to acknowledge the results. A result that is not acknowledged does not change
  * the return value, and its task may run again. Use hlk_on_settled to learn which results the broker has stored. */
 HLK_FIT int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count);
-/* The task's id, payload and other properties. Valid until you settle the task. */
+/* The task's id, payload and other properties. Valid until you settle the task. A zero byte follows the payload. Above 64 MiB it is only
+ * the descriptor of a blob: see hlk_options.download_max. */
 HLK_API const struct hlk_task_info *hlk_task_info(const struct hlk_task *task);
 /* Settles a task as done, and frees it with its payload. The result is sent again until the broker acknowledges it: see hlk_on_settled.
  * After an error, such as HLK_TOO_BIG for a result over the broker's limit, nothing was settled and the task is still yours. */
@@ -143,13 +147,9 @@ HLK_API int hlk_fail(struct hlk_task *task, int class_code, uint32_t app_code, c
  * limit. Then settle it with hlk_confirm_cancel. It does not wait, and is cheap enough to call many times a second. */
 HLK_API bool hlk_task_cancelled(struct hlk_task *task);
 
-/* Makes hlk_worker_run finish its running tasks and return. It ends no other call. For callbacks, signal handlers and other threads. */
+/* Makes hlk_worker_run finish its running tasks, of all types, and return. It ends no other call. For callbacks, signal handlers and other
+ * threads. */
 HLK_API void hlk_stop(struct hlk *c);
-/* Ends the blocking call or hlk_run that is in progress, or else the next one, with HLK_INTERRUPTED. As after a timeout, the request is
- * withdrawn and the client stays usable. A worker ends as after two hlk_stop. hlk_close stops waiting, but ignores an earlier interrupt.
- * It covers the clients beside `c`. NULL means all clients of the process, which includes one inside hlk_connect. You may call it from a
- * signal handler or any thread, even while the client is being closed. */
-HLK_API void hlk_interrupt(struct hlk *c);
 
 /* ---------------------------------------------------------------- conventions */
 
@@ -168,7 +168,11 @@ HLK_API void hlk_interrupt(struct hlk *c);
  *  - blocking calls, each with a deadline (the names that end in _wait, and everything under "administration");
  *  - an event loop: poll hlk_fd for reading; when it is readable call hlk_process, which calls your callbacks.
  * Callbacks run only inside hlk_process and inside blocking calls. They may call anything but hlk_close and the blocking
- * calls.
+ * calls. The handlers of hlk_worker_run and hlk_worker_run_pool may also block: in hlk_submit_wait, hlk_await_wait, hlk_call_wait,
+ * hlk_publish_wait, the transfers of blobs, and administrative calls such as hlk_queue_show. Where that cannot work, the call returns
+ * HLK_WRONG_STATE, and the text names an alternative.
+ *
+ * Payloads. A zero byte, which `size` does not count, follows each payload, result, yield, answer and event that comes from the broker.
  *
  * Final refusals. When the broker refuses the client itself (a revoked or expired token, a disabled principal, an unsupported version,
  * HLK_DISPLACED), every blocking call ends with that error, whatever its timeout. An event loop asks hlk_refused; its outstanding callbacks
@@ -273,7 +277,11 @@ struct hlk_options {
 	const char *principal;
 	/* Gets each warning, such as for a new token that was refused, and `ctx`. It must not call the library. NULL: standard error. */
 	void (*warn)(const char *text, void *ctx);
+	/* The library downloads blobs of up to this many bytes before you get them, so they arrive as HLK_INLINE. It is also the total for
+	 * the payloads of all tasks and calls that the client holds; further ones wait for room. 0: 64 MiB. Or HLK_NO_DOWNLOADS. */
+	int64_t download_max;
 };
+#define HLK_NO_DOWNLOADS (-1)
 
 /* Makes a client and starts to connect; does not wait. 0, or HLK_INVALID_INPUT (text in *error) with *out NULL. */
 HLK_FIT int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_error *error);
@@ -284,6 +292,11 @@ HLK_API int hlk_fd(struct hlk *c);          /* one descriptor for the life of th
 HLK_API int hlk_process(struct hlk *c);     /* does what is due; never blocks */
 HLK_API int hlk_run(struct hlk *c, int timeout_ms); /* waits for something to be due (or the timeout), then processes once */
 HLK_API void hlk_wake(struct hlk *c);       /* makes hlk_run return */
+/* Ends the blocking call or hlk_run that is in progress, or else the next one, with HLK_INTERRUPTED. As after a timeout, the request is
+ * withdrawn and the client stays usable. A worker ends as after two hlk_stop. hlk_close stops waiting, but ignores an earlier interrupt.
+ * It covers the clients beside `c`. NULL means all clients of the process, which includes one inside hlk_connect. You may call it from a
+ * signal handler or any thread, even while the client is being closed. */
+HLK_API void hlk_interrupt(struct hlk *c);
 HLK_API int hlk_flush(struct hlk *c);       /* sends what is batched now, instead of at the end of hlk_process */
 HLK_API bool hlk_connected(const struct hlk *c);
 /* HLK_OK, or the final refusal that stands now, with its cause in hlk_last_error. Never blocks; callbacks may call it. */
@@ -377,7 +390,7 @@ HLK_API int hlk_submit_repeat_wait(struct hlk *c, int timeout_ms, uint64_t *task
 HLK_API bool hlk_payload_differs(const struct hlk *c);
 HLK_API uint32_t hlk_unconfirmed(const struct hlk *c);
 
-/* What payload and size of a task, result, yield, event, call or answer are: see hlk_payload_of. */
+/* What payload and size of a task, result, yield, event, call or answer are: see hlk_options.download_max and hlk_payload_of. */
 enum hlk_payload_kind { HLK_INLINE, HLK_BLOB, HLK_REFERENCE };
 
 /* ---------------------------------------------------------------- results */
@@ -445,7 +458,8 @@ struct hlk_task_info {
 };
 /* A task arrived. Settle it with hlk_complete or one of its sisters, now or later; it stays valid until then. The start has been reported
  * already unless the entry says manual_start. Under hlk_worker_run a handler may block as long as it likes. In an event loop one that
- * takes long should hand the task to a thread or process of its own, and settle it from the client's thread when that is done. */
+ * takes long should hand the task to a thread or process of its own, and settle it from the client's thread when that is done.
+ * Under hlk_worker_run, a task that stays unsettled while the client waits for nothing causes a warning. */
 typedef void hlk_task_fn(struct hlk *c, struct hlk_task *task, void *ctx);
 /* The broker says something of a task: signal is "cancel" (settle it soon; hlk_confirm_cancel or complete), "interrupt" (the same,
  * at once), "pause", "resume", "step" (see hlk_paused), "lease-lost" or "deadline-soon". After "lease-lost" settling is a no-op that
@@ -476,7 +490,7 @@ struct hlk_serve_options {
 	hlk_call_fn *call;           /* NULL: every call is answered with HLK_DOES_NOT_UNDERSTAND */
 	hlk_call_fn *call_cancelled; /* the caller does not want the answer any more; may be NULL */
 	const char *const *call_types; size_t call_type_count; /* the types `call` understands; none: all */
-	size_t fetch;                /* blobs of up to so many bytes are fetched before a handler is called; 0: none are */
+	size_t fetch;                /* each blob of up to so many bytes is downloaded for the handler; 0: hlk_options.download_max */
 	const char *reference_type;  /* references are taken only to something of this type; NULL: whatever they refer to */
 	uint64_t pool;               /* entries with the same number have one credit: "one task, of any of these"; 0: its own */
 	/* Each task that the handler gets uses up one credit, and settling gives none back: only hlk_serve_more does. `credit` is what there
@@ -492,9 +506,6 @@ struct hlk_serve_options {
 	uint64_t stuck_abort_ms;    /* abort the process once a handler has been stuck for this long. 0: never */
 	bool await_start;           /* with manual_start: you begin a task's work only when hlk_start has returned HLK_OK */
 };
-/* Declares one more responsibility of this session; kept over reconnects. *entry_out may be NULL.
- * If HILLOCK_HEALTH_LISTEN is set, the process answers health probes on that address from now on. A bad address is HLK_INVALID_INPUT. */
-HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out);
 /* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);
 HLK_API int hlk_serve_credit(struct hlk *c, uint32_t entry, uint32_t credit); /* 0 drains; what comes beyond it is given back */
@@ -567,8 +578,8 @@ HLK_API void hlk_allow_late_acks(struct hlk *c, bool allow);
  * wait too, so such a transfer pauses, and they must not block themselves. While over 64 MiB wait for callbacks, nothing more is read. */
 
 /* As hlk_worker_run, but the handler runs on `threads` threads (1 to 4096) that share this client's one connection. The default credit
- * fills each thread; more than that prefetches tasks, which is faster for short ones. A handler may call every function but hlk_close
- * and the blocking calls, and hlk_last_error is separate for each thread. The functions of a shape, and callbacks that a function calls
+ * fills each thread; more than that prefetches tasks, which is faster for short ones. A handler may call what it may under
+ * hlk_worker_run. Errors and borrowed results are separate for each thread. The functions of a shape, and callbacks that a function calls
  * before it returns (a local subscription in hlk_publish), run in the handler's thread. All other callbacks, the signal callback too, run
  * on the calling thread, at the same time as handlers. It returns only when all handlers have returned: a second hlk_stop makes
  * hlk_task_cancelled true for them, and hlk_confirm_cancel then returns the task to its queue, or makes an at-most-once task a dead

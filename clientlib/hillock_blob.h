@@ -10,8 +10,8 @@ extern "C" {
 /* ---------------------------------------------------------------- payloads of any size */
 
 /* What payload and size of a task, result, yield, event, call or answer are, as its `kind` says. HLK_INLINE: the bytes themselves.
- * HLK_BLOB: the broker keeps them, and they are fetched when they are wanted. HLK_REFERENCE: something that is kept elsewhere, which is
- * carried and never opened. hlk_payload_of reads either of them.
+ * HLK_BLOB: the descriptor of a blob that the library has not downloaded (see hlk_options.download_max). HLK_REFERENCE: something that is
+ * kept elsewhere, which is carried and never opened. hlk_payload_of reads either of them.
  *
  * Sending needs no care: hlk_submit, hlk_complete, hlk_yield, hlk_publish, hlk_call and hlk_answer upload what is too big for a frame (the
  * broker says from how many bytes on) and send a blob instead; the payload is copied until then. What is submitted or published behind it
@@ -33,7 +33,7 @@ struct hlk_payload {
 	enum hlk_payload_kind kind;
 	uint64_t size;            /* of the content, in bytes */
 	const void *data;         /* HLK_INLINE */
-	struct hlk_blob blob;     /* HLK_BLOB */
+	struct hlk_blob blob;     /* HLK_BLOB; also for the payload of a task or call that was downloaded from one */
 	struct hlk_reference reference; /* HLK_REFERENCE */
 };
 /* Reads what came. Inline bytes are borrowed as they were; texts of a reference are valid until the next call of this on the client. A blob

@@ -16,6 +16,8 @@ HLK_API int hlk_submit_wait_sized(struct hlk *c, const struct hlk_submit_options
 		const void *payload, size_t size, int timeout_ms, uint64_t *task_out, bool *duplicate_out);
 HLK_API int hlk_await_wait_sized(struct hlk *c, uint64_t task, int timeout_ms, struct hlk_result *result,
 		size_t result_size);
+HLK_API int hlk_serve_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
+		uint32_t *entry_out);
 HLK_API int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
 		uint64_t count);
 HLK_API int hlk_open_sized(const struct hlk_options *options, size_t options_size, struct hlk **out,
@@ -24,8 +26,6 @@ HLK_API struct hlk_head *hlk_head_new_sized(const struct hlk_submit_options *opt
 		struct hlk_error *error, size_t error_size);
 HLK_API int hlk_await_updates_wait_sized(struct hlk *c, uint64_t task, uint32_t from_yield, int timeout_ms,
 		struct hlk_result *result, size_t result_size);
-HLK_API int hlk_serve_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size,
-		uint32_t *entry_out);
 HLK_API int hlk_serve_describe_sized(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options,
 		size_t options_size);
 HLK_API void hlk_task_inherit_sized(const struct hlk_task *task, struct hlk_submit_options *options,
@@ -149,6 +149,10 @@ static __inline__ int hlk_await_wait(struct hlk *c, uint64_t task, int timeout_m
 {
 	return hlk_await_wait_sized(c, task, timeout_ms, result, sizeof *result);
 }
+static __inline__ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
+{
+	return hlk_serve_sized(c, options, sizeof *options, entry_out);
+}
 static __inline__ int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count)
 {
 	return hlk_worker_run_sized(c, options, sizeof *options, count);
@@ -165,10 +169,6 @@ static __inline__ int hlk_await_updates_wait(struct hlk *c, uint64_t task, uint3
 		struct hlk_result *result)
 {
 	return hlk_await_updates_wait_sized(c, task, from_yield, timeout_ms, result, sizeof *result);
-}
-static __inline__ int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, uint32_t *entry_out)
-{
-	return hlk_serve_sized(c, options, sizeof *options, entry_out);
 }
 static __inline__ int hlk_serve_describe(struct hlk *c, uint32_t entry, const struct hlk_serve_options *options)
 {

@@ -14,6 +14,13 @@
 
 struct call { struct msg msg; reply_fn *fn; void *arg; bool question; };
 
+static void keep_failure_text(struct admin *a, struct span text)
+{
+	free(a->text);
+	a->text = strndup(text.len ? (const char *)text.data : "", MIN_OF(text.len, 400u));
+	ENSURE(a->text != NULL);
+}
+
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 {
 	struct admin *a = &c->admin;
@@ -25,9 +32,9 @@ void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_repl
 	a->done = true;
 	a->code = m->code;
 	(void)cause_hold(&a->cause, cause);
-	struct span text = m->text.len || m->code == ERR_OK ? m->text : span_str(err_text(m->code));
-	(void)snprintf(a->text, sizeof a->text, "%.*s", (int)MIN_OF(text.len, 400u), (const char *)text.data);
-	if (m->code == ERR_OK && a->fn)
+	if (m->code != ERR_OK)
+		keep_failure_text(a, m->text.len ? m->text : span_str(err_text(m->code)));
+	else if (a->fn)
 		a->fn(c, m, a->arg);
 }
 
@@ -42,8 +49,30 @@ bool admin_refused(struct hlk *c, uint32_t correlation, int code, struct cause c
 	a->done = true;
 	a->code = code;
 	(void)cause_hold(&a->cause, cause);
-	(void)snprintf(a->text, sizeof a->text, "%.*s", (int)MIN_OF(text.len, 400u), (const char *)text.data);
+	keep_failure_text(a, text);
 	return true;
+}
+
+bool admin_keep_reply(struct hlk *c, uint32_t correlation, struct span frame)
+{
+	struct admin *a = &c->admin;
+	if (!a->in_handler || !a->sent || correlation != a->correlation || a->reply.len > 0)
+		return false;
+	buf_append(&a->reply, frame.data, frame.len);
+	return true;
+}
+
+/* So the callbacks of its rows run in the thread that has asked. */
+static void run_kept_reply(struct hlk *c)
+{
+	struct buf bytes = spare_take(&c->admin.reply);
+	struct frame frame;
+	size_t used, need;
+	char text[128];
+	ENSURE(frame_decode(buf_span(&bytes), LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK);
+	c->admin.sent = true; /* the connection may have ended since */
+	session_handled(c, &frame);
+	buf_free(&bytes);
 }
 
 void admin_down(struct hlk *c)
@@ -60,13 +89,17 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 	struct admin *a = &c->admin;
 	bool was_sent = false;
 	uint64_t store = c->session.store;
-	int code = client_may_block(c);
+	int64_t deadline = client_deadline(c, c->timeout_ms);
+	int code = client_may_wait(c);
+	while (code == HLK_OK && a->in_handler)
+		code = client_wait(c, deadline);
 	if (code != HLK_OK)
 		return code;
+	free(a->text);
 	free(a->cause);
-	*a = (struct admin){ .fn = call->fn, .arg = call->arg, .correlation = client_correlation(c) };
+	*a = (struct admin){ .fn = call->fn, .arg = call->arg, .correlation = client_correlation(c), .in_handler = loop_in_callback(c->loop) };
+	c->handlers.waits += a->in_handler;
 	call->msg.kind = FRAME_REQUEST;
-	int64_t deadline = client_deadline(c, c->timeout_ms);
 	while (!a->done && code == HLK_OK) {
 		if (!a->sent && was_sent && !call->question)
 			code = error_set(c, HLK_NETWORK, "the connection was lost before the broker replied to %s", what);
@@ -77,13 +110,16 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 			code = request_supported(c, &call->msg.request);
 		if (code != HLK_OK)
 			break;
-		if (!a->sent && move_allows_requests(c)) {
+		if (!a->sent && move_allows_requests(c) && probe_passed(c)) {
 			session_send(c, &call->msg, a->correlation);
 			a->sent = was_sent = true;
 		}
 		code = client_wait(c, deadline);
+		if (a->reply.len > 0)
+			run_kept_reply(c);
 	}
-	a->sent = false;
+	c->handlers.waits -= a->in_handler;
+	a->sent = a->in_handler = false;
 	bool changes = !call->question || call->msg.request.verb == VERB_CLUSTER_ADD; /* a change that is safe to ask for again */
 	if (!a->done)
 		return !changes ? code : outcome_error(c, was_sent ? OUTCOME_UNKNOWN_CHANGE : NULL);

@@ -176,6 +176,10 @@ static void tell_end(struct hlk *c, struct transfer *t)
 {
 	if (!t->up)
 		get_closed(t);
+	if (!t->up && !t->path && !t->write && !t->direct) {
+		buf_reserve(&t->memory, 1);
+		t->memory.data[t->memory.len] = 0;
+	}
 	const struct hlk_blob_done done = { .transfer = t->id, .code = t->code, .text = t->text, .blob = t->blob,
 					    .known = t->up && t->code == HLK_OK && !t->sent_any,
 					    .media_type = t->media_type, .data = t->memory.data, .size = t->memory.len,
@@ -323,7 +327,6 @@ void blob_close(struct hlk *c, bool tell)
 		return;
 	buf_free(&c->blobs.room);
 	buf_free(&c->blobs.frame);
-	buf_free(&c->blobs.kept);
 	buf_free(&c->blobs.reference);
 	free(c->blobs.direct);
 }
@@ -333,7 +336,8 @@ void blob_close(struct hlk *c, bool tell)
 void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 {
 	struct blob_waited *w = ctx;
-	struct buf *kept = &c->blobs.kept;
+	struct lent *lent = w->lent ? w->lent : &c->lent[LENT_BLOB];
+	struct buf *kept = &lent->bytes;
 	w->done = true;
 	w->result = *done;
 	kept->len = 0;
@@ -347,7 +351,7 @@ void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	(void)snprintf(w->url, sizeof w->url, "%s", done->url);
 	w->result.url = w->result.place = "";
 	w->result.text = w->text;
-	const struct kept_cause *cause = cause_hold(&c->blobs.kept_cause, cause_named(done->reason, done->subject));
+	const struct kept_cause *cause = cause_hold(&lent->cause, cause_named(done->reason, done->subject));
 	w->result.reason = cause->reason;
 	w->result.subject = cause->subject;
 }
@@ -375,6 +379,10 @@ int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, int64_t d
 {
 	int code = HLK_OK;
 	const int64_t timeout_ms = deadline - client_now(c);
+	w->lent = lent_of(c, LENT_BLOB);
+	for (struct transfer *t = c->blobs.first; t && loop_in_callback(c->loop); t = t->next) /* also one that is over */
+		t->fetches = t->fetches || t->id == transfer;
+
 	while (!w->done && code == HLK_OK)
 		code = blob_wait_step(c, transfer, &deadline, timeout_ms);
 	if (!w->done) {

@@ -146,6 +146,12 @@ static void get_end(struct hlk *c, struct transfer *t)
 		blob_over(c, t, HLK_OK, "%s", "");
 }
 
+static void reserve_exactly(struct buf *b, size_t size)
+{
+	*b = (struct buf){ .data = malloc(size), .cap = size };
+	ENSURE(b->data != NULL);
+}
+
 static bool first_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m)
 {
 	t->state = TRANSFER_MOVING;
@@ -158,6 +164,8 @@ static bool first_data(struct hlk *c, struct transfer *t, const struct msg_blob_
 			  t->max);
 	else if (t->path && t->offset > m->total)
 		begin_again(c, t);
+	else if (t->fetches && !t->path && t->whole && !t->memory.data)
+		reserve_exactly(&t->memory, (size_t)m->total + 1); /* with its zero byte; doubling would exceed download_max */
 	return !t->over && t->state == TRANSFER_MOVING;
 }
 
@@ -252,13 +260,22 @@ int hlk_blob_get(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], const st
 	return HLK_OK;
 }
 
+uint32_t blob_download(struct hlk *c, const struct hlk_blob *blob, hlk_blob_fn *fn, void *ctx)
+{
+	uint32_t transfer = 0;
+	const struct hlk_blob_sink sink = { .max = (size_t)MAX_OF(blob->size, 1u) };
+	if (!c->closing && hlk_blob_get(c, blob->digest, &sink, fn, ctx, &transfer) == HLK_OK)
+		blob_find(c, transfer)->fetches = true;
+	return transfer;
+}
+
 int hlk_blob_get_wait(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], const struct hlk_blob_sink *sink, int timeout_ms,
 		      struct hlk_blob_done *out)
 {
 	struct blob_waited w = { .done = false };
 	uint32_t transfer = 0;
 	int64_t deadline = client_deadline(c, timeout_ms);
-	int code = client_may_block(c);
+	int code = sink->write ? client_may_block(c) : client_may_wait(c); /* `write` is a callback, and waits for handlers */
 	if (code == HLK_OK)
 		code = hlk_blob_get(c, digest, sink, blob_wait_done, &w, &transfer);
 	if (code == HLK_OK)

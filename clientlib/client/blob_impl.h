@@ -32,7 +32,7 @@ struct transfer {
 	enum transfer_state state;
 	bool up, over, digest_known, sent_any, direct, patient;
 	bool spilled;                    /* the library uploads it in place of a payload that is too large for a frame */
-	bool fetches;                    /* the library downloads it for a handler */
+	bool fetches;                    /* the library downloads it for a handler, or a handler waits for it: `fn` is direct (waits.h) */
 	hlk_blob_fn *fn;
 	void *ctx;
 	hlk_blob_progress_fn *progress;
@@ -77,7 +77,7 @@ void blob_forget(struct hlk *c, uint32_t id);
 void blob_send(struct hlk *c, struct transfer *t, const struct msg *msg);
 struct buf blob_take(struct hlk *c); /* in a callback: what was downloaded to memory, now the caller's */
 bool blob_can_send(const struct hlk *c); /* is there room in front of the socket? */
-struct blob_waited { bool done; struct hlk_blob_done result; char text[MAP_ERROR_TEXT], url[LIMIT_URL_BYTES + 1]; };
+struct blob_waited { bool done; struct lent *lent; struct hlk_blob_done result; char text[MAP_ERROR_TEXT], url[LIMIT_URL_BYTES + 1]; };
 void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx); /* hlk_blob_fn; ctx: struct blob_waited */
 /* Runs until it is done; what is not done by the deadline is forgotten. */
 int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, int64_t deadline, const char *what);
@@ -95,7 +95,12 @@ uint32_t put_memory(struct hlk *c, struct span data, bool patient, hlk_blob_fn *
 void get_ask(struct hlk *c, struct transfer *t);
 void get_hash(struct hlk *c, struct transfer *t);
 void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, struct span payload);
+/* To memory, for a handler; `fn` can blob_take it. Returns the transfer, or 0 if the client is closing. */
+uint32_t blob_download(struct hlk *c, const struct hlk_blob *blob, hlk_blob_fn *fn, void *ctx);
 void get_closed(struct transfer *t); /* the file, where there is one, is closed and gone unless it is whole */
+
+/* ---- payload.c ---- */
+bool blob_of_descriptor(struct span bytes, struct hlk_blob *out); /* false: it is malformed */
 
 /* ---- spill.c: what goes up before its message does ---- */
 struct span spill_ref(const struct hlk_blob *blob, struct blob_ref *out); /* the payload bytes of a blob */

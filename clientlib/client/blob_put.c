@@ -291,7 +291,7 @@ int hlk_blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, int t
 	struct blob_waited w = { .done = false };
 	uint32_t transfer = 0;
 	int64_t deadline = client_deadline(c, timeout_ms);
-	int code = client_may_block(c);
+	int code = client_may_wait(c);
 	if (code == HLK_OK)
 		code = hlk_blob_put(c, source, blob_wait_done, &w, &transfer);
 	if (code == HLK_OK)

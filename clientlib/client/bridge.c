@@ -228,6 +228,7 @@ int hlk_bridge_open(const struct hlk_bridge_options *o, struct hlk_bridge **out,
 		b->feeds = feed_new(b, o->events[i - 1], o->event_credit);
 	for (size_t i = 0; i < o->task_count; i++)
 		b->errands.types[b->errands.type_count++] = copy(o->tasks[i]);
+	o->from->download_max = o->to->download_max = 0; /* it streams blobs from one broker to the other */
 	b->errands.credit = o->task_credit ? o->task_credit : BRIDGE_TASKS;
 	b->errands.patience_ms = o->patience_ms ? o->patience_ms : BRIDGE_PATIENCE_MS;
 	*out = b;

@@ -18,6 +18,7 @@ struct pending_call {
 	int64_t deadline_ms;
 	struct alarm alarm;
 	bool addressed;
+	bool direct;                     /* a handler waits for it: see waits.h */
 	uint64_t number, told;           /* told: the program's number for it */
 	uint32_t correlation;
 	struct pending_call *free;
@@ -114,8 +115,6 @@ static void cancels_close(struct hlk *c)
 	struct caller *w = &c->caller;
 	struct msg room __attribute__((uninitialized)), *msg = &room;
 	const uint64_t *numbers = (const uint64_t *)(const void *)w->cancels.data;
-	if (!net_ready(c))
-		return;
 	for (size_t at = 0, count = w->cancels.len / sizeof *numbers; at < count; at += LIMIT_FRAME_ITEMS) {
 		msg->kind = FRAME_CALL_CANCEL;
 		msg->call_cancel.calls = (struct u64s){ numbers + at, (uint32_t)MIN_OF(count - at, (size_t)LIMIT_FRAME_ITEMS) };
@@ -154,10 +153,9 @@ void caller_flush(struct hlk *c)
 	batch_close(c);
 	if (w->stale)
 		drop_over(c);
-	if (w->cancels.len > 0)
-		cancels_close(c);
-	if (w->unsent.len == 0 || !move_allows_calls(c))
+	if (w->unsent.len + w->cancels.len == 0 || !move_allows_calls(c) || !probe_passed(c))
 		return;
+	cancels_close(c); /* only now: drop_over expects nothing but CALL frames */
 	net_queue(c, buf_span(&w->unsent));
 	w->unsent.len = w->waiting.len = 0;
 	w->sent_below = w->next;
@@ -307,6 +305,7 @@ static void finish(struct hlk *c, struct pending_call *p, const struct hlk_answe
 	struct caller *w = &c->caller;
 	hlk_answer_fn *fn = p->fn;
 	void *ctx = p->ctx;
+	const bool direct = p->direct;
 	if (!answer->more) {
 		spilled_free(c, p);
 		copy_free(p->again);
@@ -316,7 +315,7 @@ static void finish(struct hlk *c, struct pending_call *p, const struct hlk_answe
 		p->free = w->free;
 		w->free = p;
 	}
-	bool opened = callback_enter(c);
+	bool opened = !direct && callback_enter(c);
 	if (fn)
 		fn(c, answer, ctx);
 	callback_leave(c, opened);
@@ -325,6 +324,15 @@ static void finish(struct hlk *c, struct pending_call *p, const struct hlk_answe
 static bool was_sent(const struct hlk *c, const struct pending_call *p)
 {
 	return p->number < c->caller.sent_below;
+}
+
+bool caller_has_sent(const struct hlk *c)
+{
+	const struct map64 *pending = &c->caller.pending;
+	for (uint32_t i = 0; i < pending->cap; i++)
+		if (pending->slots[i].key && was_sent(c, (const struct pending_call *)(uintptr_t)pending->slots[i].value))
+			return true;
+	return false;
 }
 
 /* A cancelled call may still leave with the others of its frame. One that the broker refused with its frame has reached no worker. */
@@ -350,7 +358,7 @@ static void finish_all(struct hlk *c, int code, const char *text, bool (*due)(co
 			numbers[count++] = w->pending.slots[i].key;
 	for (uint32_t i = 0; i < count; i++) {
 		struct pending_call *p = pending_find(w, numbers[i]);
-		if (p)
+		if (p && (p->direct || !c->handlers.early))
 			finish_with(c, p, code, text);
 	}
 	free(numbers);
@@ -389,7 +397,13 @@ static void cut(struct hlk *c, const void *sent_below, struct span unused)
 /* Answers that arrived before the cut and still wait for their handler come first. */
 void caller_down(struct hlk *c)
 {
-	if (c->caller.pending.count > 0 && callback_postponed(c))
+	if (c->handlers.waits > 0) {
+		c->handlers.early = true;
+		cut(c, &c->caller.sent_below, span_of(NULL, 0));
+		c->handlers.early = false;
+	}
+
+	if (c->caller.pending.count > 0 && (callback_postponed(c) || arrivals_held(&c->arrivals)))
 		notice_add(&c->handlers.later, cut, &c->caller.sent_below, sizeof c->caller.sent_below, span_of(NULL, 0));
 	else if (c->caller.pending.count > 0)
 		cut(c, &c->caller.sent_below, span_of(NULL, 0));
@@ -398,6 +412,15 @@ void caller_down(struct hlk *c)
 void caller_moved(struct hlk *c, const char *why)
 {
 	finish_all(c, HLK_NOT_DELIVERED, why, is_addressed);
+}
+
+static void time_out(struct hlk *c, struct pending_call *p)
+{
+	if (was_sent(c, p)) {
+		buf_append(&c->caller.cancels, &p->number, sizeof p->number);
+		client_touch(c);
+	}
+	finish_with(c, p, HLK_TIMEOUT, "no reply before the deadline");
 }
 
 void caller_timers(struct hlk *c, int64_t now_ms)
@@ -409,9 +432,7 @@ void caller_timers(struct hlk *c, int64_t now_ms)
 			alarm_set(&w->deadlines, due, p->deadline_ms + LATE_MS);
 			continue;
 		}
-		if (was_sent(c, p))
-			buf_append(&w->cancels, &p->number, sizeof p->number);
-		finish_with(c, p, HLK_TIMEOUT, "no reply before the deadline");
+		time_out(c, p);
 	}
 }
 
@@ -430,20 +451,36 @@ static void send_renumbered(struct hlk *c, struct pending_call *p, struct call_b
 	client_touch(c);
 }
 
+/* Is an answer to `p`, which is NULL for a call that is over, to be handled now? */
+static bool takes_answer(struct hlk *c, const struct pending_call *p)
+{
+	if (c->handlers.early) {
+		c->handlers.left_for_later = c->handlers.left_for_later || !p || !p->direct;
+		return p && p->direct;
+	}
+
+	if (!p && c->caller.taken_early > 0)
+		c->caller.taken_early--;
+	else if (!p)
+		c->caller.late++;
+	return p != NULL;
+}
+
 void caller_answers(struct hlk *c, const struct msg_answer *m, struct span payload)
 {
 	size_t at = 0;
 	char address[HLK_ADDRESS_BYTES] = ""; /* of `named`: nearly always that of the answer before */
 	struct address named = { .session = 0 };
+	const uint32_t first = arrival_first(c);
+	uint32_t taken_early = 0;
 	for (uint32_t i = 0; i < m->count; i++) {
 		const struct answer_item item = m->items[i];
 		struct pending_call *p = pending_find(&c->caller, item.call);
 		struct span bytes = span_sub(payload, at, item.size);
 		at += item.size;
-		if (!p) {
-			c->caller.late++;
+		if (i < first || !takes_answer(c, p))
 			continue;
-		}
+		taken_early += c->handlers.early && !item.more;
 		struct call_batch *again = item.code == ERR_UNAVAILABLE && !item.session ? p->again : NULL;
 		if (again) {
 			c->caller.renumbered_below = MAX_OF(c->caller.renumbered_below, p->number + 1);
@@ -457,13 +494,19 @@ void caller_answers(struct hlk *c, const struct msg_answer *m, struct span paylo
 		}
 		const struct cause cause = item.code == ERR_OK ? no_cause() : item_cause_find(&m->causes, i);
 		const bool may_have_run = item.code == ERR_TIMEOUT || (item.code == ERR_NOT_DELIVERED && item.session);
-		const struct hlk_answer answer = { .call = p->told, .code = item.code, .app_code = item.app_code,
-						  .more = item.more != 0, .kind = item.payload,
-						   .data = bytes.data, .size = bytes.len, .address = item.session ? address : "",
+		struct arrival arrival;
+		if (!arrival_open(c, i, item.payload, bytes, &arrival))
+			return;
+		const struct hlk_answer answer = { .call = p->told, .code = arrival.code ? arrival.code : item.code, .app_code = item.app_code,
+						  .more = item.more != 0, .kind = arrival.kind,
+						   .data = arrival.data, .size = arrival.size, .address = item.session ? address : "",
 						   .outcome_unknown = may_have_run,
 						   .reason = decoded_text(cause.reason), .subject = decoded_text(cause.subject) };
 		finish(c, p, &answer);
+		arrival_close(c, &arrival);
 	}
+	if (c->handlers.left_for_later)
+		c->caller.taken_early += taken_early;
 }
 
 bool caller_refused(struct hlk *c, uint32_t correlation, int code, struct cause cause, struct span text)
@@ -507,7 +550,6 @@ void caller_close(struct hlk *c, bool tell)
 	buf_free(&w->unsent);
 	buf_free(&w->waiting);
 	buf_free(&w->cancels);
-	buf_free(&w->kept);
 }
 
 /* By the program's number. */
@@ -571,7 +613,7 @@ static void uploaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 	if (done->code != HLK_OK) {
 		struct failed_upload f = { .number = s->call->number, .code = done->code };
 		cause_keep(&f.cause, cause_named(done->reason, done->subject));
-		if (callback_postponed(c))
+		if (callback_postponed(c) && !s->call->direct)
 			notice_add(&c->handlers.later, upload_failed, &f, sizeof f, span_str(done->text));
 		else
 			upload_failed(c, &f, span_str(done->text));
@@ -649,37 +691,75 @@ uint64_t hlk_late_answers(const struct hlk *c)
 
 /* ---- blocking ---- */
 
-struct waiting { struct hlk_answer *out; struct hlk *c; bool done; };
+struct waiting { struct hlk_answer *out; struct lent *lent; char address[HLK_ADDRESS_BYTES]; bool done; };
 
 static void take_answer(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 {
 	struct waiting *w = ctx;
+	(void)c;
 	if (answer->more)
 		return;
-	struct buf *kept = &c->caller.kept;
 	*w->out = *answer;
-	kept->len = 0;
-	buf_append(kept, answer->data, answer->size);
-	buf_append(kept, "", 1);
-	size_t at = kept->len;
-	buf_append(kept, answer->address, strlen(answer->address) + 1);
-	w->out->data = kept->data;
-	w->out->address = (const char *)kept->data + at;
-	const struct kept_cause *cause = cause_hold(&c->caller.kept_cause, cause_named(answer->reason, answer->subject));
+	w->lent->bytes.len = 0;
+	buf_append(&w->lent->bytes, answer->data, answer->size);
+	(void)snprintf(w->address, sizeof w->address, "%s", answer->address);
+	const struct kept_cause *cause = cause_hold(&w->lent->cause, cause_named(answer->reason, answer->subject));
 	w->out->reason = cause->reason;
 	w->out->subject = cause->subject;
 	w->done = true;
 }
 
+/* The answer is at the start of what is lent. Its zero byte and the address follow it. */
+static void lend_answer(const struct waiting *w)
+{
+	struct buf *kept = &w->lent->bytes;
+	buf_append(kept, "", 1);
+	const size_t at = kept->len;
+	buf_append(kept, w->address, strlen(w->address) + 1);
+	w->out->data = kept->data;
+	w->out->address = (const char *)kept->data + at;
+}
+
+/* Under a handler no timer ends a call. */
+static int answer_wait_in_handler(struct hlk *c, struct waiting *w, uint64_t number)
+{
+	struct pending_call *p = told_find(&c->caller, number);
+	const int64_t deadline_ms = p->deadline_ms;
+	int code = HLK_OK;
+	p->direct = true;
+	c->handlers.waits++;
+	while (!w->done && code == HLK_OK) {
+		if (client_now(c) >= deadline_ms + (was_sent(c, p) ? LATE_MS : 0))
+			time_out(c, p);
+		else
+			code = client_wait(c, INT64_MAX);
+	}
+	c->handlers.waits--;
+
+	if (w->done && w->out->code == HLK_OK)
+		w->out->code = arrival_download_wait(c, &w->out->kind, &w->lent->bytes, &w->out->size, deadline_ms);
+	return code;
+}
+
+static bool could_reach_own_handler(const struct hlk_call_options *o)
+{
+	return o->service && !(o->where && *o->where) && !same(o->type, "hillock.Ping");
+}
+
 int hlk_call_wait(struct hlk *c, const struct hlk_call_options *options, const void *payload, size_t size, struct hlk_answer *out)
 {
-	struct waiting w = { .out = out, .c = c };
+	struct waiting w = { .out = out, .lent = lent_of(c, LENT_ANSWER) };
+	const bool in_handler = loop_in_callback(c->loop);
 	uint64_t number = 0;
-	int code = client_may_block(c);
+	int code = client_may_wait(c);
+	if (code == HLK_OK && in_handler && could_reach_own_handler(options))
+		code = wait_check_service(c, options->service);
 	if (code == HLK_OK)
 		code = hlk_call(c, options, payload, size, take_answer, &w, &number);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
+	if (in_handler)
+		code = answer_wait_in_handler(c, &w, number);
 	while (!w.done && code == HLK_OK)
 		code = client_wait(c, INT64_MAX); /* the call has the deadline */
 	if (!w.done) {
@@ -692,6 +772,7 @@ int hlk_call_wait(struct hlk *c, const struct hlk_call_options *options, const v
 		}
 		finish_with(c, p, code, why.text);
 	}
+	lend_answer(&w);
 	if (out->code == HLK_OK)
 		return HLK_OK;
 	(void)error_set(c, out->code, "%.*s", (int)MIN_OF(out->size, 400u), (const char *)out->data);

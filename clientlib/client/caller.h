@@ -21,11 +21,12 @@ struct caller {
 	struct call_batch batch;
 	struct map64 pending;            /* number -> struct pending_call */
 	uint64_t map_memory, next, sent_below, cut_below, late;
+	uint64_t taken_early;            /* answers that will come by a second time, and are not late: see waits.h */
 	uint64_t renumbered_below;       /* calls below this may have been sent again under another number */
 	uint64_t last_spilled;           /* numbers of those that go up first; see caller.c */
 	struct pending_call *free;
-	struct buf unsent, cancels, kept;
-	struct kept_cause *kept_cause, *refused_cause; /* go with `kept` and `refused`; see cause_hold */
+	struct buf unsent, cancels;
+	struct kept_cause *refused_cause; /* goes with `refused`; see cause_hold */
 	struct buf waiting;              /* struct call_frame of each CALL in `unsent` */
 	bool stale;                      /* calls that were not sent are over: see drop_over */
 	uint32_t refused;                /* the CALL that is being refused as a whole */
@@ -38,6 +39,7 @@ static inline bool caller_has_output(const struct caller *w)
 }
 
 void caller_flush(struct hlk *c); /* sends the calls that may leave now */
+bool caller_has_sent(const struct hlk *c); /* is a call on its way, or in work? */
 void caller_moved(struct hlk *c, const char *why); /* the store is another one: ends calls to an address */
 void caller_down(struct hlk *c); /* ends the calls that were sent */
 void caller_timers(struct hlk *c, int64_t now_ms); /* ends those whose deadline has passed */

@@ -80,6 +80,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 	c->warn = o->warn;
 	c->state_ctx = o->ctx;
 	c->timeout_ms = 10000;
+	c->download_max = o->download_max == 0 ? DOWNLOAD_BYTES : (uint64_t)MAX_OF(o->download_max, 0);
 	c->producer.window = o->window ? MIN_OF(o->window, (uint32_t)LIMIT_PRODUCER_WINDOW) : 8192;
 	c->producer.window_now = c->producer.window;
 	c->producer.next_seq = c->producer.resolved_below = 1;
@@ -106,12 +107,12 @@ static void free_client(struct hlk *c)
 	free(c->token_file);
 	free(c->refusal.text);
 	free(c->refusal.plain_text);
+	free(c->link.fail_cause);
+	free(c->session.last_cause);
+	free(c->admin.text);
 	free(c->admin.cause);
-	free(c->blobs.kept_cause);
-	free(c->caller.kept_cause);
+	lent_free(c->lent);
 	free(c->caller.refused_cause);
-	free(c->events.cause);
-	free(c->results.kept_cause);
 	free(c->worker.serve_cause);
 	free(c->vnet);
 	free(c->session.node);
@@ -325,6 +326,7 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	c->in_step = c->loop->in_step = true;
 	handlers_close(c);
 	close_callbacks(c);
+	arrivals_warn_unread(c);
 	if (net_ready(c))
 		say_goodbye(c, timeout_ms);
 	net_close(c);
@@ -343,11 +345,17 @@ bool hlk_connected(const struct hlk *c)
 	return net_ready(c);
 }
 
+static int64_t callbacks_due_ms(const struct hlk *c)
+{
+	const bool has_deadlines = c->results.deadlines.count > 0 || c->caller.deadlines.count > 0;
+	return has_deadlines ? arrivals_due_ms(c) : INT64_MAX;
+}
+
 int64_t client_next_due(struct hlk *c)
 {
 	int64_t due = net_next_due(c);
 	if (!c->handlers.postponed.in) /* else these wait for the running callback to return */
-		due = handlers_waiting(c) ? 0 : MIN_OF(due, MIN_OF(alarms_next(&c->results.deadlines), alarms_next(&c->caller.deadlines)));
+		due = handlers_waiting(c) ? 0 : MIN_OF(due, callbacks_due_ms(c));
 	if (c->worker.batchers.first && !c->handlers.postponed.in)
 		due = MIN_OF(due, batches_due_ms(c));
 	if (net_ready(c))
@@ -362,6 +370,8 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.stuck_due_ms);
 	if (c->worker.running_due_ms)
 		due = MIN_OF(due, c->worker.running_due_ms);
+	if (c->worker.unsettled_due_ms)
+		due = MIN_OF(due, c->worker.unsettled_due_ms);
 	if (c->worker.timing.held_until_ms || c->worker.item_count > 0)
 		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
@@ -373,6 +383,15 @@ int64_t client_next_due(struct hlk *c)
 	return c->due || written || collected || c->worker.dropped_count > 0 ? 0 : due;
 }
 
+/* Only the first of them expects a quick answer. On a slow link, a PING would be stuck behind the bytes of earlier ones. */
+static void probe_first_transmission(struct hlk *c)
+{
+	const bool sending = c->producer.unresolved > 0 || c->events.unanswered > 0 || c->blobs.first;
+	if (sending && !c->link.probe.was_sending)
+		probe_expect(c);
+	c->link.probe.was_sending = sending;
+}
+
 void client_flush(struct hlk *c)
 {
 	if (c->flushing) { /* by a callback of it: the next step sends what that has said */
@@ -381,6 +400,7 @@ void client_flush(struct hlk *c)
 	}
 	c->flushing = true;
 	c->touched = false;
+	probe_first_transmission(c);
 	if (c->producer.head)
 		producer_flush(c);
 	report_flush_due(c);
@@ -411,21 +431,31 @@ void client_flush(struct hlk *c)
 static void run_callbacks(struct hlk *c)
 {
 	int64_t looked_ms = c->looked_ms;
+	if (arrivals_held(&c->arrivals))
+		arrivals_timers(c);
 	handlers_run(c);
 	if (c->worker.batchers.first)
 		batches_run(c);
 	c->loop->safe = true;
-	if (c->results.deadlines.count > 0)
+	if (c->results.deadlines.count > 0 && !arrivals_held(&c->arrivals))
 		results_timers(c, looked_ms);
-	if (c->caller.deadlines.count > 0)
+	if (c->caller.deadlines.count > 0 && !arrivals_held(&c->arrivals))
 		caller_timers(c, looked_ms);
 	c->loop->safe = false;
 	if (c->worker.any_gone)
 		entries_sweep(c);
 }
 
+/* Could the program still be about to look at what its last blocking call has returned? */
+static bool handlers_are_running(const struct hlk *c)
+{
+	return c->loop->under || (c->worker.running && pool_busy(c->worker.running->threads));
+}
+
 void client_step(struct hlk *c)
 {
+	if (c->arrivals.unread_size && !handlers_are_running(c))
+		arrivals_warn_unread(c);
 	handlers_run(c);
 	c->due = false;
 	c->looked_ms = client_now(c);
@@ -440,10 +470,14 @@ void client_step(struct hlk *c)
 		stuck_timers(c);
 	if (c->worker.running_due_ms)
 		steps_timers(c);
+	if (c->worker.unsettled_due_ms)
+		unsettled_timers(c);
 	if (c->worker.dropped_count > 0 || c->worker.again_ms)
 		report_timers(c);
 	if (c->blobs.first || c->blobs.due_ms != INT64_MAX)
 		blob_step(c);
+	if (c->fetches.due)
+		fetch_advance(c);
 	if (!c->loop->under)
 		run_callbacks(c);
 	client_flush(c);
@@ -456,32 +490,43 @@ int client_may_block(struct hlk *c)
 	if (client_inherited(c))
 		return fork_error(c);
 	if (loop_in_callback(c->loop))
-		return error_set(c, HLK_WRONG_STATE, "a blocking function cannot be called from a callback");
+		return wait_refused(c);
 	refusal_review(c);
 	return interrupt_take(c);
 }
 
 int client_wait(struct hlk *c, int64_t deadline_ms)
 {
+	if (loop_in_callback(c->loop))
+		return wait_in_handler(c, deadline_ms);
+
 	int code = interrupt_take(c);
 	return code == HLK_OK ? client_turn(c, deadline_ms) : code;
 }
 
-int client_turn(struct hlk *c, int64_t deadline_ms)
+int client_may_go_on(struct hlk *c, int64_t deadline_ms)
 {
 	int refused = hlk_refused(c);
 	if (refused != HLK_OK)
 		return refused;
-	int64_t left = deadline_ms == INT64_MAX ? -1 : deadline_ms - client_now(c);
-	if (deadline_ms != INT64_MAX && left <= 0) {
+	if (deadline_ms != INT64_MAX && deadline_ms <= client_now(c)) {
 		if (net_ready(c))
 			return error_set(c, HLK_TIMEOUT, "timed out");
 		(void)error_set(c, c->session.last_code ? c->session.last_code : HLK_TIMEOUT, "%s",
 				c->session.last_text[0] ? c->session.last_text : "timed out while connecting");
-		return error_because(c, c->session.last_code ? cause_kept(&c->session.last_cause) : no_cause());
+		return error_because(c, c->session.last_code ? cause_kept(cause_held(c->session.last_cause)) : no_cause());
 	}
+	return HLK_OK;
+}
+
+int client_turn(struct hlk *c, int64_t deadline_ms)
+{
+	const int code = client_may_go_on(c, deadline_ms);
+	if (code != HLK_OK)
+		return code;
+
 	hlk_pause_reading(c, false);
-	return loop_run(c, (int)MIN_OF(left, 60000));
+	return loop_run(c, deadline_ms == INT64_MAX ? -1 : (int)MIN_OF(deadline_ms - c->now_ms, 60000));
 }
 
 void hlk_set_timeout(struct hlk *c, int timeout_ms)

@@ -6,8 +6,8 @@
  * net.c moves bytes and knows nodes, sockets and timers; session.c knows frames and the handshake; producer.c, results.c,
  * worker.c with report.c, and admin.c each own one conversation and keep what must be said again after a reconnect.
  *
- * 1. Nothing here blocks but loop.c and handlers.c. The resolver, which does, has a thread of its own (resolve.c). For the threads of
- *    a worker see shared.h.
+ * 1. Nothing here blocks but loop.c, handlers.c and waits.c. The resolver, which does, has a thread of its own (resolve.c). For the
+ *    threads of a worker see shared.h.
  * 2. Callbacks run from session_frame and from client_step only. A callback may do anything but close and block, so after
  *    each one every pointer into a growing array must be looked up again.
  * 3. A connection that fails while frames are being read or written is only marked (link_fail); net_step takes it down.
@@ -31,6 +31,8 @@
 #include "wire/base/chain.h"
 #include "clientlib/hillock.h"
 #include "clientlib/client/worker/batch.h"
+#include "arrival.h"
+#include "fetch.h"
 #include "outcome.h"
 #include "fork.h"
 #include "interrupt.h"
@@ -39,12 +41,14 @@
 #include "clientlib/client/worker/handlers.h"
 #include "clientlib/client/worker/health.h"
 #include "loop.h"
+#include "probe.h"
 #include "clientlib/client/worker/report_timing.h"
 #include "resolve.h"
 #include "clientlib/client/worker/start.h"
 #include "clientlib/client/worker/start_turn.h"
 #include "clientlib/client/worker/stuck.h"
 #include "clientlib/client/worker/time_limit.h"
+#include "clientlib/client/worker/unsettled.h"
 
 enum {
 	CONNECT_TIMEOUT_MS = 5000,
@@ -60,6 +64,7 @@ enum {
 	YIELDS_UNDONE_MAX = 65536,    /* not acknowledged; then hlk_yield says HLK_AGAIN */
 	YIELD_BYTES_MAX = 64 << 20,
 	SPILL_BYTES_MAX = 64 << 20,   /* copies of payloads that go up; then hlk_submit says HLK_AGAIN */
+	DOWNLOAD_BYTES = 64 << 20,    /* the default of hlk_options.download_max */
 	MAP_ERROR_TEXT = 512,
 };
 
@@ -107,7 +112,7 @@ struct link {
 	uint8_t *tls_room;               /* what was received and is not unwrapped yet; READ_BYTES */
 	int fail_code;
 	char fail_text[MAP_ERROR_TEXT];
-	struct kept_cause fail_cause;
+	struct kept_cause *fail_cause;   /* see cause_hold */
 	struct buf out;
 	size_t out_sent;                 /* of out.len; the rest waits */
 	uint64_t queued_total, sent_total; /* bytes of this connection */
@@ -115,6 +120,7 @@ struct link {
 	size_t in_from;
 	int64_t due_ms;                  /* WAITING: dial; CONNECTING, HELLO: give up */
 	int64_t last_sent_ms, last_heard_ms;
+	struct probe probe;
 	int64_t empty_ms;                /* epoll had nothing of the socket then: the step of that turn need not read it; else 0 */
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
 	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
@@ -135,7 +141,7 @@ struct session {
 	int refused_code;                /* a final refusal, until the next WELCOME or until refusal.c lifts it */
 	int last_code;                   /* why there is no connection */
 	char last_text[MAP_ERROR_TEXT];
-	struct kept_cause last_cause;
+	struct kept_cause *last_cause;   /* see cause_hold */
 	uint32_t heartbeat_ms, payload_max, frame_payload_max;
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
@@ -204,6 +210,7 @@ struct await {
 	uint64_t task;
 	struct alarm deadline;
 	uint32_t correlation;            /* of the AWAIT that asked for it last; 0 = none */
+	bool direct;                     /* a handler waits for it: see waits.h */
 	hlk_result_fn *fn;
 	void *ctx;
 };
@@ -221,8 +228,7 @@ struct results {
 	struct u64_list ask, forget;     /* not sent yet */
 	struct await *telling;           /* have their result, and are called next */
 	struct alarms deadlines;
-	struct buf kept;                 /* what hlk_await_wait gave out */
-	struct kept_cause *kept_cause; /* see cause_hold */
+	uint64_t undownloaded;           /* the task whose result is being told, if the download of that has failed; else 0 */
 };
 
 /* Of one entry, or of all of a pool. */
@@ -247,6 +253,9 @@ struct entry {
 	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
 	bool awaits_start;               /* whoever starts its tasks calls start_ask first */
 	bool stuck, halted;              /* see stuck.h */
+	bool resting;                    /* it takes no tasks while the hlk_worker_run of another entry stops */
+	bool warned_of_unsettled;        /* see unsettled.h */
+	uint64_t held_in_pass;           /* the last fetches.pass in which one of its tasks waited for a blob */
 	uint64_t stuck_abort_ms;
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
@@ -258,7 +267,7 @@ struct entry {
 	void *ctx;
 	char **call_types;
 	uint32_t call_type_count;
-	size_t fetch;                    /* blobs up to this size come before the handler is called */
+	size_t fetch;                    /* blobs up to this size come before the handler is called; 0: see fetch.h */
 	char *reference_type;
 	uint32_t above;                  /* results of more bytes are known to be refused inline; 0 = nothing is known */
 };
@@ -294,8 +303,8 @@ struct hlk_task {
 	uint32_t progress;               /* millionths, as last said */
 	uint32_t next_yield;
 	struct time_limit limit;
-	uint32_t fetch;                  /* the transfer that brings its payload; until then the handler does not know of it */
-	struct buf fetched;
+	struct fetch *fetch;             /* NULL: its payload is not a blob */
+	int64_t forgotten_ms;            /* see unsettled.c */
 	pthread_t handler_thread;        /* that is in its task handler now; 0: none */
 	struct replay *steps;            /* NULL: that handler has used no step */
 	void *object;                    /* what its shape made of the payload */
@@ -331,6 +340,7 @@ struct worker {
 	struct buf failure_causes;       /* see report_cause.h */
 	int64_t serve_again_ms;          /* 0, or when a blocked client asks again */
 	bool stop_asked;                 /* by the operator */
+	bool stops_all;                  /* hlk_worker_run is draining because it was told to, so the other entries rest */
 	struct map64 tasks;              /* id -> struct hlk_task */
 	struct hlk_task *live, *free;
 	void **slabs;
@@ -348,6 +358,7 @@ struct worker {
 	int64_t limits_due_ms;           /* when time_limit.c scans the tasks next; 0: never */
 	int64_t stuck_due_ms;            /* the same for stuck.c */
 	int64_t running_due_ms;          /* the same for steps/running.c */
+	int64_t unsettled_due_ms;        /* the same for unsettled.c */
 	struct dropped *dropped;         /* settled although lost: told at the next step */
 	uint32_t dropped_count, dropped_cap;
 	struct report_timing timing;
@@ -409,15 +420,15 @@ struct events {
 	bool subscribe_dirty, credit_dirty;
 	const struct hlk_event *relayed; /* whose id and origin the frame in the making has; NULL = our own */
 	struct buf object;
-	char text[MAP_ERROR_TEXT];
-	struct kept_cause *cause; /* see cause_hold */
 };
 
 struct admin {
 	uint32_t correlation;            /* of the request under way; 0 = none */
 	bool sent, done;
+	bool in_handler;                 /* a handler waits for it, and those of other threads wait for their turn */
+	struct buf reply;                /* the REPLY, until that handler's thread gives out its rows */
 	int code;
-	char text[MAP_ERROR_TEXT];
+	char *text;                      /* of a failure; else NULL */
 	struct kept_cause *cause; /* see cause_hold */
 	reply_fn *fn;
 	void *arg;
@@ -444,8 +455,7 @@ struct blobs {
 	uint32_t last_id, last_wire;
 	int64_t due_ms;
 	struct buf room, frame;          /* what is read from a source; the chunk made of it */
-	struct buf kept, reference;      /* what the waiting calls, and hlk_payload_of, gave out */
-	struct kept_cause *kept_cause; /* see cause_hold */
+	struct buf reference;            /* what hlk_payload_of gave out */
 	struct transfer *telling;        /* whose end is being told */
 	struct blob_waited *direct;      /* of hlk_blob_put_url */
 	struct shape *shapes;
@@ -511,6 +521,10 @@ struct hlk {
 	struct guest guest;
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
+	uint64_t download_max;           /* 0: no blob is downloaded by default */
+	struct fetches fetches;
+	struct arrivals arrivals;
+	struct lent lent[LENT_KINDS];
 	struct mock *mock;
 	uint32_t retry_after_ms;         /* said in the last refusal that said one */
 	bool payload_differs;            /* of the last submission that was waited for */
@@ -543,7 +557,8 @@ bool random_fill(void *out, size_t size); /* from the system */
 uint64_t client_hash(struct span bytes); /* never 0 */
 uint32_t client_correlation(struct hlk *c);
 int64_t client_deadline(struct hlk *c, int timeout_ms);
-int client_turn(struct hlk *c, int64_t deadline_ms); /* one turn of a blocking call; fails at the deadline, or on a final refusal */
+int client_may_go_on(struct hlk *c, int64_t deadline_ms); /* a blocking call: fails at the deadline, or on a final refusal */
+int client_turn(struct hlk *c, int64_t deadline_ms); /* client_may_go_on, and then one turn */
 int client_wait(struct hlk *c, int64_t deadline_ms); /* client_turn, or HLK_INTERRUPTED */
 /* Something was put aside to be sent, outside of a callback: hlk_fd becomes readable, so that a poll loop comes to send it. */
 void client_touch(struct hlk *c);
@@ -622,6 +637,7 @@ struct hlk_head *head_with_bytes(const struct hlk_head *head, struct span bytes)
 void producer_abandon(struct hlk *c, void *ctx); /* producer_withdraw without the callback */
 void producer_sent_before(struct hlk *c); /* the last submission, which is alone in its frame, repeats one of unknown outcome */
 void submit_wait_close(struct hlk *c);    /* submit_wait.c: drops the copy that is kept for a repeat */
+hlk_submit_fn submit_wait_confirmed;      /* submit_wait.c: a direct callback, see waits.h */
 void producer_down(struct hlk *c);
 bool producer_more(struct hlk *c);     /* queues frames until the connection is full; false: there were none */
 void producer_confirms(struct hlk *c, const struct msg_confirms *m);
@@ -678,7 +694,21 @@ bool worker_can_hand_over(const struct hlk *c); /* the next task for the loop's 
 void worker_close(struct hlk *c);
 void task_free(struct hlk_task *task);
 struct delivery *delivery_new(struct hlk *c, size_t size); /* with a single reference, and room for `size` bytes */
+/* Copies a payload to *to, with a zero byte behind it, and moves *to to the next aligned place. */
+static inline const uint8_t *delivery_place(uint8_t **to, struct span payload)
+{
+	uint8_t *at = *to;
+	if (payload.len > 0)
+		memcpy(at, payload.data, payload.len);
+	at[payload.len] = 0;
+	*to = at + (payload.len | 7) + 1;
+	return at;
+}
+/* A delivery with a copy of the frame's message, to which *frame then points. *payloads is room for delivery_place. */
+struct delivery *delivery_of(struct hlk *c, struct frame *frame, uint8_t **payloads);
 void delivery_drop(struct hlk *c, struct delivery *d);
+/* Of a task whose handler has just returned. If it was freed, its slab is still there, and may hold one that no handler has got. */
+static inline bool task_is_unsettled(const struct hlk_task *task) { return task->client && task->known && !task->ended; }
 bool task_use(struct hlk_task *task);  /* true: it stays valid, even if it is settled, until task_unuse */
 void task_unuse(struct hlk_task *task);
 
@@ -747,11 +777,6 @@ bool report_spill_again(struct hlk *c, const struct report_frame *f, const struc
 uint32_t report_spill_refs(const struct worker *w, struct task_ref *out); /* of settled tasks; at most spill_count */
 void report_spill_close(struct hlk *c, bool tell);
 
-/* ---- fetch.c: what a payload needs before a handler may see it ---- */
-/* False: the handler may be called. Else it is called later, or the task (the call) was refused. */
-bool fetch_task(struct hlk *c, struct hlk_task *task);
-void fetch_signal(struct hlk *c, struct hlk_task *task, const char *signal); /* of a task that the handler does not know yet */
-
 /* ---- shape.c ---- */
 struct shape *shape_find(const struct hlk *c, const char *type, bool results);
 size_t shape_max(const struct shape *s);
@@ -764,6 +789,7 @@ void shape_close(struct hlk *c);
 /* ---- publish.c ---- */
 /* hlk_relay; `always`: the caller bounds what is under way. */
 int publish_relay(struct hlk *c, const struct hlk_event *event, bool always, hlk_publish_fn *fn, void *ctx);
+hlk_publish_fn publish_wait_done;      /* a direct callback, see waits.h */
 void publish_flush(struct hlk *c);
 void publish_up(struct hlk *c);
 void publish_down(struct hlk *c);
@@ -816,6 +842,7 @@ void many_down(struct hlk *c);
 
 /* ---- admin.c ---- */
 void admin_down(struct hlk *c);
+bool admin_keep_reply(struct hlk *c, uint32_t correlation, struct span frame); /* true: a handler waits for this REPLY */
 void admin_take_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 /* ---- renew.c ---- */
 void token_set(struct hlk *c, const char *text, size_t len); /* NULL: none */

@@ -199,7 +199,10 @@ int hlk_directory_list(struct hlk *c, const char *service, const char *where, hl
 {
 	struct listing listing = { each, ctx };
 	struct watch *w;
+	int64_t deadline = client_deadline(c, c->timeout_ms);
 	int code = client_may_block(c);
+	if (code == HLK_OK)
+		code = wait_for_probe(c, deadline);
 	if (code == HLK_OK)
 		code = watch_new(c, service, where, &w);
 	if (code != HLK_OK)
@@ -207,7 +210,6 @@ int hlk_directory_list(struct hlk *c, const char *service, const char *where, hl
 	w->once = true;
 	w->fn = list_row;
 	w->ctx = &listing;
-	int64_t deadline = client_deadline(c, c->timeout_ms);
 	while (code == HLK_OK && !w->done)
 		code = client_wait(c, deadline);
 	if (w->code)

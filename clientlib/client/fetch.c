@@ -1,9 +1,22 @@
-/* clientlib/client/fetch.c: what a payload needs before a handler may see it. In the flow: DELIVER, INVOKE -> FETCH -> handler.
- *
- * 1. A task or call whose blob is on its way is unknown to its handler: signals of it are answered here.
- * 2. References to something of another type are refused before the handler is called. */
+/* clientlib/client/fetch.c: see fetch.h. In the flow: DELIVER, INVOKE -> FETCH -> handler. */
 #include "blob_impl.h"
 #include "holder_impl.h"
+#include "warning.h"
+
+enum fetch_state { FETCH_WAITING, FETCH_LOADING, FETCH_LOADED, FETCH_DESCRIPTOR /* the handler gets that */ };
+
+struct fetch {
+	struct chain_node node;
+	struct hlk_task *task;           /* or */
+	struct hlk_call *call;
+	struct hlk_blob blob;
+	enum fetch_state state;
+	uint32_t transfer;
+	struct buf content;
+	bool by_default;                 /* the program has set no limit for these blobs, so download_max applies */
+	bool kept;                       /* see fetch_kept */
+	bool seen;                       /* the program has passed the descriptor to hlk_payload_of */
+};
 
 /* Why a reference is not taken, or NULL. */
 static const char *refused(struct hlk *c, const struct entry *e, enum hlk_payload_kind kind, const void *payload, size_t size)
@@ -16,23 +29,84 @@ static const char *refused(struct hlk *c, const struct entry *e, enum hlk_payloa
 	return c->error.text;
 }
 
-static bool wanted(struct hlk *c, enum hlk_payload_kind kind, const void *payload, size_t size, size_t max, struct hlk_payload *out)
+static struct fetch *fetch_at(struct chain_node *n)
 {
-	return kind == HLK_BLOB && hlk_payload_of(c, HLK_BLOB, payload, size, out) == HLK_OK && out->size <= max;
+	return CONTAINER_OF(n, struct fetch, node);
 }
 
-static uint32_t begin(struct hlk *c, const struct hlk_payload *p, hlk_blob_fn *fn, void *ctx)
+static bool is_pending(const struct fetch *f)
 {
-	uint32_t transfer = 0;
-	const struct hlk_blob_sink sink = { .max = (size_t)MAX_OF(p->size, 1u) };
-	int code = hlk_blob_get(c, p->blob.digest, &sink, fn, ctx, &transfer);
-	ENSURE(code == HLK_OK || c->closing);
-	if (code == HLK_OK)
-		blob_find(c, transfer)->fetches = true;
-	return transfer;
+	return f && (f->state == FETCH_WAITING || f->state == FETCH_LOADING);
 }
 
-/* ---- tasks ---- */
+static bool takes_room(const struct fetch *f)
+{
+	return f->by_default && (f->state == FETCH_LOADING || f->state == FETCH_LOADED);
+}
+
+void fetch_review(struct hlk *c)
+{
+	if (!c->fetches.all.first && !c->fetches.line.first)
+		return;
+
+	c->fetches.due = c->due = true;
+	client_touch(c);
+}
+
+/* `own_max`: the limit that the program has set, or 0. Returns NULL if the payload is not a blob. */
+static struct fetch *fetch_new(struct hlk *c, enum hlk_payload_kind kind, struct span payload, size_t own_max)
+{
+	struct hlk_blob blob;
+	if (kind != HLK_BLOB || !blob_of_descriptor(payload, &blob))
+		return NULL;
+
+	struct fetch *f = malloc(sizeof *f);
+	ENSURE(f != NULL);
+	const uint64_t max = own_max ? own_max : c->download_max;
+	*f = (struct fetch){ .blob = blob, .by_default = own_max == 0, .state = max > 0 && blob.size <= max ? FETCH_WAITING : FETCH_DESCRIPTOR };
+	chain_append(&c->fetches.all, &f->node);
+	if (f->state == FETCH_WAITING)
+		fetch_review(c);
+	return f;
+}
+
+void fetch_free(struct hlk *c, struct fetch *f)
+{
+	if (f->state == FETCH_LOADING)
+		blob_forget(c, f->transfer);
+	if (takes_room(f))
+		c->fetches.bytes -= f->blob.size;
+
+	chain_leave(&f->node);
+	buf_free(&f->content);
+	free(f);
+	fetch_review(c);
+}
+
+void fetch_kept(struct hlk *c, struct fetch *f)
+{
+	f->kept = true;
+	fetch_review(c);
+}
+
+bool fetch_any_pending(const struct hlk *c)
+{
+	struct chain_node *n = c->fetches.all.first;
+	while (n && !is_pending(fetch_at(n)))
+		n = n->next;
+	return n != NULL;
+}
+
+/* ---- downloads ---- */
+
+/* A task in the line is queued when it is its turn. */
+static void hand_over(struct hlk *c, const struct fetch *f)
+{
+	if (f->call)
+		chain_append(&c->handlers.calls, &f->call->waiting);
+	else if (!f->task->waiting.in)
+		worker_queue(c, f->task);
+}
 
 static int class_of(int code)
 {
@@ -40,90 +114,195 @@ static int class_of(int code)
 	return wrong ? HLK_INTEGRITY_MISMATCH : code == HLK_NOT_FOUND || code == HLK_TOO_BIG ? HLK_PERMANENT : HLK_TRANSIENT;
 }
 
-static void task_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+static void download_failed(const struct fetch *f, const struct hlk_blob_done *done)
 {
-	struct hlk_task *task = ctx;
 	char text[MAP_ERROR_TEXT];
-	task->fetch = 0;
+	if (f->call) {
+		(void)hlk_answer_error(f->call, done->code, 0, done->text);
+		return;
+	}
+
+	(void)snprintf(text, sizeof text, "cannot download the payload: %.400s", done->text);
+	report_start(f->task);
+	(void)hlk_fail(f->task, class_of(done->code), 0, text, -1);
+}
+
+static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct fetch *f = ctx;
+	f->transfer = 0;
 	if (done->code == HLK_CLOSED || done->code == HLK_CANCELLED)
 		return;
 	if (done->code != HLK_OK) {
-		(void)snprintf(text, sizeof text, "cannot download the payload: %.400s", done->text);
-		report_start(task);
-		(void)hlk_fail(task, class_of(done->code), 0, text, -1);
+		download_failed(f, done);
 		return;
 	}
-	task->fetched = blob_take(c);
-	task->info.payload = task->fetched.data;
-	task->info.size = task->fetched.len;
-	task->info.kind = HLK_INLINE;
-	worker_queue(c, task);
+
+	f->state = FETCH_LOADED;
+	f->content = blob_take(c);
+	if (f->call) {
+		f->call->info.payload = f->content.data;
+		f->call->info.size = f->content.len;
+		f->call->info.kind = HLK_INLINE;
+	} else {
+		f->task->info.payload = f->content.data;
+		f->task->info.size = f->content.len;
+		f->task->info.kind = HLK_INLINE;
+	}
+	hand_over(c, f);
+	fetch_review(c);
+}
+
+static void start(struct hlk *c, struct fetch *f)
+{
+	f->state = FETCH_LOADING;
+	f->transfer = blob_download(c, &f->blob, downloaded, f);
+	if (takes_room(f))
+		c->fetches.bytes += f->blob.size;
+}
+
+static bool room_will_come(const struct hlk *c)
+{
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
+		if (takes_room(fetch_at(n)) && !fetch_at(n)->kept)
+			return true;
+	return false;
+}
+
+/* The handler that waits for a task of its own pool may hold the room that this task needs. */
+static bool is_awaited(const struct hlk *c, const struct fetch *f)
+{
+	return f->task && c->handlers.waits > 0 && ids_get(&c->results.awaits, f->task->info.id);
+}
+
+static void start_downloads(struct hlk *c)
+{
+	bool earlier_one_waits = false;
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		struct fetch *f = fetch_at(n);
+		if (f->state != FETCH_WAITING)
+			continue;
+
+		const bool fits = !earlier_one_waits && c->fetches.bytes + f->blob.size <= c->download_max;
+		if (fits || !f->by_default || is_awaited(c, f)) {
+			start(c, f);
+		} else if (earlier_one_waits || room_will_come(c)) {
+			earlier_one_waits = true;
+		} else {
+			f->state = FETCH_DESCRIPTOR;
+			hand_over(c, f);
+		}
+	}
+}
+
+static void advance_line(struct hlk *c)
+{
+	const uint64_t pass = ++c->fetches.pass;
+	for (struct chain_node *n = c->fetches.line.first, *next; n; n = next) {
+		struct hlk_task *task = CONTAINER_OF(n, struct hlk_task, waiting);
+		next = n->next;
+		if (is_pending(task->fetch))
+			task->entry->held_in_pass = pass;
+		if (task->entry->held_in_pass != pass)
+			worker_queue(c, task);
+	}
+}
+
+void fetch_advance(struct hlk *c)
+{
+	c->fetches.due = false;
+	if (c->closing)
+		return;
+
+	start_downloads(c);
+	advance_line(c);
+}
+
+/* ---- tasks ---- */
+
+static bool is_in_line(const struct hlk *c, const struct entry *e)
+{
+	struct chain_node *n = c->fetches.line.last;
+	while (n && CONTAINER_OF(n, struct hlk_task, waiting)->entry != e)
+		n = n->prev;
+	return n != NULL;
 }
 
 bool fetch_task(struct hlk *c, struct hlk_task *task)
 {
 	const struct hlk_task_info *i = &task->info;
-	struct hlk_payload p;
-	size_t max = MAX_OF(task->entry->fetch, shape_max(shape_find(c, i->type, false)));
-	const char *why = refused(c, task->entry, i->kind, i->payload, i->size);
+	const struct entry *e = task->entry;
+	const char *why = refused(c, e, i->kind, i->payload, i->size);
 	if (why) {
 		report_start(task);
 		(void)hlk_fail(task, HLK_INVALID_INPUT, HLK_SCHEMA_MISMATCH, why, -1);
 		return true;
 	}
-	if (task->entry->gone || task->entry->bridged || !wanted(c, i->kind, i->payload, i->size, max, &p))
+	if (e->gone || e->bridged)
 		return false;
-	task->fetch = begin(c, &p, task_fetched, task);
-	return task->fetch != 0;
+
+	task->fetch = fetch_new(c, i->kind, span_of(i->payload, i->size), MAX_OF(e->fetch, shape_max(shape_find(c, i->type, false))));
+	if (task->fetch)
+		task->fetch->task = task;
+
+	const bool pending = is_pending(task->fetch);
+	const bool keeps_order = pending && task->fetch->by_default && !e->threads;
+	if (!keeps_order && !is_in_line(c, e))
+		return pending;
+	chain_append(&c->fetches.line, &task->waiting);
+	return true;
 }
 
-void fetch_signal(struct hlk *c, struct hlk_task *task, const char *signal)
+void fetch_signal(struct hlk_task *task, const char *signal)
 {
-	if (strcmp(signal, "deadline-soon") == 0) {
+	if (strcmp(signal, "deadline-soon") == 0)
 		(void)hlk_extend(task, 60000);
-		return;
-	}
-	bool lost = strcmp(signal, "lease-lost") == 0;
-	if (!lost && strcmp(signal, "cancel") != 0 && strcmp(signal, "interrupt") != 0)
-		return;
-	blob_forget(c, task->fetch);
-	task->fetch = 0;
-	if (lost)
+	else if (strcmp(signal, "lease-lost") == 0)
 		task_free(task);
-	else
+	else if (strcmp(signal, "cancel") == 0 || strcmp(signal, "interrupt") == 0)
 		(void)hlk_confirm_cancel(task);
 }
 
 /* ---- calls ---- */
 
-static void call_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
-{
-	struct hlk_call *call = ctx;
-	call->fetch = 0;
-	if (done->code == HLK_CLOSED || done->code == HLK_CANCELLED)
-		return;
-	if (done->code != HLK_OK) {
-		(void)hlk_answer_error(call, done->code, 0, done->text);
-		return;
-	}
-	call->fetched = blob_take(c);
-	call->info.payload = call->fetched.data;
-	call->info.size = call->fetched.len;
-	call->info.kind = HLK_INLINE;
-	chain_append(&c->handlers.calls, &call->waiting);
-}
-
 bool fetch_call(struct hlk *c, struct hlk_call *call)
 {
 	const struct hlk_call_info *i = &call->info;
-	struct hlk_payload p;
 	const char *why = refused(c, call->entry, i->kind, i->payload, i->size);
 	if (why) {
 		(void)hlk_answer_error(call, HLK_SCHEMA_MISMATCH, 0, why);
 		return true;
 	}
-	if (!wanted(c, i->kind, i->payload, i->size, call->entry->fetch, &p))
-		return false;
-	call->fetch = begin(c, &p, call_fetched, call);
-	return call->fetch != 0;
+
+	call->fetch = fetch_new(c, i->kind, span_of(i->payload, i->size), call->entry->fetch);
+	if (call->fetch)
+		call->fetch->call = call;
+	return is_pending(call->fetch);
+}
+
+/* ---- descriptors ---- */
+
+void fetch_describe(struct hlk *c, struct hlk_payload *payload)
+{
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		struct fetch *f = fetch_at(n);
+		if (payload->kind == HLK_BLOB && memcmp(f->blob.digest, payload->blob.digest, sizeof f->blob.digest) == 0)
+			f->seen = true;
+		else if (payload->kind == HLK_INLINE && f->state == FETCH_LOADED && f->content.data == payload->data)
+			payload->blob = f->blob;
+	}
+}
+
+void fetch_warn_unread(struct hlk *c, struct fetch *f)
+{
+	if (f->state != FETCH_DESCRIPTOR || f->seen || c->download_max == 0 || !(f->task ? f->task->known : f->call->known))
+		return;
+
+	char name[32] = "a call";
+	if (f->task)
+		(void)snprintf(name, sizeof name, "task %llu", (unsigned long long)f->task->info.id);
+	f->seen = true;
+	client_warnf(c, "the handler of %.120s has ended %s without reading its payload, a blob of %llu bytes that was not downloaded; "
+		     "raise %s, or use hlk_payload_of and hlk_payload_get", f->task ? f->task->info.type : f->call->info.type, name,
+		     (unsigned long long)f->blob.size, f->by_default ? "hlk_options.download_max" : "hlk_serve_options.fetch");
 }

@@ -89,8 +89,8 @@ static void call_free(struct hlk_call *call)
 	call->entry->calls--;
 	if (ids_get(&h->numbers, call->number) == call)
 		(void)ids_take(&h->numbers, call->number);
-	blob_forget(call->client, call->fetch);
-	buf_free(&call->fetched);
+	if (call->fetch)
+		fetch_free(call->client, call->fetch);
 	*(call->prev ? &call->prev->next : &h->live) = call->next;
 	if (call->next)
 		call->next->prev = call->prev;
@@ -180,6 +180,8 @@ static int give(struct hlk_call *call, const struct hlk_answer *a)
 	bool up = a->code == HLK_OK && a->kind == HLK_INLINE && spill_needed(c, a->size, 0);
 	if (!up && a->size > c->session.payload_max)
 		return error_payload_max(c, "reply", a->size);
+	if (call->fetch && !a->more)
+		fetch_warn_unread(c, call->fetch);
 	bool there = is_there(call);
 	if (there && !call->cancelled && (up || call->spills || !has_credit(call, a))) {
 		spill(call, a, up);
@@ -287,7 +289,7 @@ static const char *text_of(struct span s)
 }
 
 static void invoke_items(struct hlk *c, struct entry *e, const struct msg_invoke *m, struct span payload,
-			 const struct hlk_call_info *info, struct delivery *d)
+			 const struct hlk_call_info *info, struct delivery *d, uint8_t *payloads)
 {
 	size_t at = 0;
 	bool ping = strcmp(info->type, "hillock.Ping") == 0 && !(e && e->bridged), known = e && understands(e, info->type);
@@ -306,7 +308,7 @@ static void invoke_items(struct hlk *c, struct entry *e, const struct msg_invoke
 		}
 		struct hlk_call *call = call_new(c, e, d, item->call);
 		call->info = *info;
-		call->info.payload = bytes.data;
+		call->info.payload = delivery_place(&payloads, bytes);
 		call->info.size = bytes.len;
 		call->info.deadline_ms = item->deadline_ms;
 		memcpy(call->address, info->caller, strlen(info->caller) + 1);
@@ -328,6 +330,8 @@ void holder_run_handlers(struct hlk *c)
 		bool opened = callback_enter(c);
 		fn(c, call, ctx);
 		callback_leave(c, opened);
+		if (call->client && call->known && !call->answered) /* a call that was freed is still in holder.free, or is a new one */
+			unsettled_call(call);
 		handler_leave(c);
 	}
 }
@@ -336,13 +340,9 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 {
 	struct event_head head;
 	char text[128], address[HLK_ADDRESS_BYTES];
-	struct delivery *d = delivery_new(c, size_add(from->meta.len, from->payload.len));
 	struct frame frame = *from;
-	frame.meta = span_of(d->bytes, from->meta.len);
-	frame.payload = span_of(d->bytes + from->meta.len, from->payload.len);
-	memcpy(d->bytes, from->meta.data, from->meta.len);
-	if (from->payload.len > 0)
-		memcpy(d->bytes + from->meta.len, from->payload.data, from->payload.len);
+	uint8_t *payloads;
+	struct delivery *d = delivery_of(c, &frame, &payloads);
 	struct msg msg __attribute__((uninitialized));
 	enum err code = msg_decode(&frame, &msg, text);
 	if (code == ERR_OK)
@@ -360,7 +360,7 @@ void holder_invoke(struct hlk *c, const struct frame *from)
 			.kind = head.payload, .stream = m.stream, .headers = d->headers, .header_count = head.header_count,
 			.principal = text_of(m.principal),
 		};
-		invoke_items(c, worker_entry(c, m.entry), &m, frame.payload, &info, d);
+		invoke_items(c, worker_entry(c, m.entry), &m, frame.payload, &info, d, payloads);
 	}
 	delivery_drop(c, d);
 }

@@ -20,8 +20,8 @@ struct hlk_call {
 	uint64_t number;                 /* at the broker */
 	uint32_t connection;
 	bool cancelled, answered;        /* answered: by the program; what it said still waits */
-	uint32_t fetch;                  /* the transfer that brings its payload; until then the handler does not know of it */
-	struct buf fetched;
+	struct fetch *fetch;             /* NULL: its payload is not a blob */
+	int64_t forgotten_ms;            /* see unsettled.c */
 	struct spilled_answer *spills, *last_spill;
 	int64_t credit;                  /* a part may leave while there is any */
 	uint64_t queued;                 /* what those that wait will cost */
@@ -31,6 +31,3 @@ struct hlk_call {
 	struct hlk_call_info info;
 	char address[HLK_ADDRESS_BYTES];
 };
-
-/* False: the handler may be called. Else it is called later, or the call was refused. */
-bool fetch_call(struct hlk *c, struct hlk_call *call);

@@ -51,7 +51,7 @@ static int hello_ms(const struct hlk *c)
 void net_fail_because(struct hlk *c, struct cause cause)
 {
 	if (!c->link.failed)
-		cause_keep(&c->link.fail_cause, cause);
+		(void)cause_hold(&c->link.fail_cause, cause);
 }
 
 void net_fail_closed(struct hlk *c, const char *prefix, int number)
@@ -147,8 +147,9 @@ static void note_failure(struct hlk *c, bool was_ready)
 	bool adds = l->refused_by != 0 && l->refused_by != l->node + 1 && l->fail_code == HLK_NETWORK;
 	l->attempts++;
 	c->session.last_code = l->fail_code;
+	free(c->session.last_cause);
 	c->session.last_cause = l->fail_cause;
-	cause_keep(&l->fail_cause, no_cause());
+	l->fail_cause = NULL;
 	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%.250s%s%.*s (%u attempt%s)", adds ? l->refusal : "", adds ? "; " : "",
 		       adds ? 230 : 480, text, l->attempts, l->attempts == 1 ? "" : "s");
 	if (adds)
@@ -560,6 +561,7 @@ static void read_all(struct hlk *c)
 			return;
 		}
 		l->in.len += (size_t)got;
+		probe_heard(c);
 		l->last_heard_ms = c->now_ms;
 		need = parse(c);
 		if (!c->mock && got < READ_BYTES / 2)

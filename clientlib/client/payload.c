@@ -8,24 +8,39 @@ static const char *text_of(struct span s)
 	return s.data ? (const char *)s.data : "";
 }
 
+bool blob_of_descriptor(struct span bytes, struct hlk_blob *out)
+{
+	struct blob_ref blob;
+	char text[128];
+	if (payload_check("payload", PAYLOAD_BLOB, bytes, text) != ERR_OK)
+		return false;
+
+	blob_ref_read(bytes, &blob);
+	memcpy(out->digest, blob.digest, sizeof out->digest);
+	out->size = blob.size;
+	return true;
+}
+
 int hlk_payload_of(struct hlk *c, enum hlk_payload_kind kind, const void *payload, size_t size, struct hlk_payload *out)
 {
 	struct span bytes = span_of(payload, size);
 	struct buf *kept = c->loop->shared.on && per_thread()->library ? &per_thread()->reference : &c->blobs.reference;
 	struct payload_reference r;
-	struct blob_ref blob;
 	char text[128];
 	enum err e = payload_check("payload", (uint8_t)kind, bytes, text);
 	*out = (struct hlk_payload){ .kind = kind, .size = size, .data = payload };
 	if (e != ERR_OK)
 		return error_set(c, HLK_MALFORMED, "%s", text);
-	if (kind == HLK_INLINE)
+	if (kind == HLK_INLINE) {
+		fetch_describe(c, out);
 		return HLK_OK;
+	}
 	out->data = NULL;
 	if (kind == HLK_BLOB) {
-		blob_ref_read(bytes, &blob);
-		memcpy(out->blob.digest, blob.digest, sizeof out->blob.digest);
-		out->size = out->blob.size = blob.size;
+		(void)blob_of_descriptor(bytes, &out->blob);
+		out->size = out->blob.size;
+		fetch_describe(c, out);
+		c->arrivals.unread_size = 0;
 		return HLK_OK;
 	}
 	kept->len = 0;
@@ -90,7 +105,7 @@ static int get_wait(struct hlk *c, const struct hlk_payload *p, const struct hlk
 {
 	uint32_t transfer = 0;
 	int64_t deadline = client_deadline(c, timeout_ms);
-	int code = client_may_block(c);
+	int code = client_may_wait(c);
 	if (code == HLK_OK)
 		code = hlk_payload_get(c, p, sink, blob_wait_done, w, &transfer);
 	return code == HLK_OK ? blob_wait(c, transfer, w, deadline, "payload") : code;

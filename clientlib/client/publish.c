@@ -380,13 +380,11 @@ static int room_check(struct hlk *c, size_t size)
 	return HLK_OK;
 }
 
-static hlk_publish_fn wait_done;
-
 /* Joins the batch that is being collected. An event that is waited for gets a frame to itself, so that it can be withdrawn. */
 static void send_event(struct hlk *c, struct hlk_topic *t, struct span payload, const struct published_slot *slot)
 {
 	struct events *e = &c->events;
-	bool alone = slot->fn == wait_done;
+	bool alone = slot->fn == publish_wait_done;
 	bool full = alone || e->count == BATCH_EVENTS || e->payload.len + payload.len > BATCH_BYTES;
 	if (e->topic && (e->topic != t || full))
 		publish_flush(c);
@@ -615,16 +613,18 @@ uint64_t hlk_events_held_back(const struct hlk *c)
 
 /* ---- waiting ---- */
 
-struct waiting { bool done; struct hlk_published published; };
+struct waiting { bool done; struct lent *lent; struct hlk_published published; };
 
-static void wait_done(struct hlk *c, const struct hlk_published *published, void *ctx)
+void publish_wait_done(struct hlk *c, const struct hlk_published *published, void *ctx)
 {
 	struct waiting *w = ctx;
 	w->done = true;
 	w->published = *published;
-	(void)snprintf(c->events.text, sizeof c->events.text, "%s", published->text);
-	const struct kept_cause *cause = cause_hold(&c->events.cause, cause_named(published->reason, published->subject));
-	w->published.text = c->events.text;
+	(void)c;
+	w->lent->bytes.len = 0;
+	buf_append(&w->lent->bytes, published->text, strlen(published->text) + 1);
+	const struct kept_cause *cause = cause_hold(&w->lent->cause, cause_named(published->reason, published->subject));
+	w->published.text = (const char *)w->lent->bytes.data;
 	w->published.reason = cause->reason;
 	w->published.subject = cause->subject;
 }
@@ -649,10 +649,12 @@ void publish_withdraw(struct hlk *c, const void *ctx, int code, const char *caus
 int hlk_publish_wait(struct hlk *c, struct hlk_topic *topic, const void *payload, size_t size, int timeout_ms,
 		     struct hlk_published *published)
 {
-	struct waiting w = { 0 };
+	struct waiting w = { .lent = lent_of(c, LENT_PUBLISHED) };
 	int64_t deadline = client_deadline(c, timeout_ms);
-	int code = client_may_block(c);
-	while (code == HLK_OK && (code = hlk_publish(c, topic, payload, size, wait_done, &w)) == HLK_AGAIN)
+	int code = client_may_wait(c);
+	if (code == HLK_OK)
+		code = wait_for_probe(c, deadline);
+	while (code == HLK_OK && (code = hlk_publish(c, topic, payload, size, publish_wait_done, &w)) == HLK_AGAIN)
 		code = blob_wait_step(c, 0, &deadline, timeout_ms);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);

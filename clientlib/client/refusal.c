@@ -85,7 +85,7 @@ void refusal_down(struct hlk *c, bool was_ready)
 	free(r->plain_text);
 	r->plain_text = strdup(l->fail_text);
 	ENSURE(r->plain_text != NULL);
-	r->cause = c->session.last_cause;
+	r->cause = *cause_held(c->session.last_cause);
 	if (r->evicted || *code == HLK_DISPLACED || (*code == HLK_PERMISSION && !c->token_file))
 		lose_tasks(c);
 	if (*code == HLK_DISPLACED) /* it redials as usual, and gets its place back when the other client is gone */
@@ -131,7 +131,7 @@ int hlk_refused(struct hlk *c)
 	if (c->session.refused_code == 0)
 		return HLK_OK;
 	(void)error_set(c, c->session.refused_code, "%s", c->refusal.text ? c->refusal.text : c->session.last_text);
-	return error_because(c, cause_kept(c->refusal.text ? &c->refusal.cause : &c->session.last_cause));
+	return error_because(c, cause_kept(c->refusal.text ? &c->refusal.cause : cause_held(c->session.last_cause)));
 }
 
 const char *refusal_plain_text(const struct hlk *c)

@@ -359,6 +359,8 @@ static int complete(struct hlk_task *task, uint8_t flags, struct span data)
 	ENSURE(c != NULL); /* settled twice */
 	if (task->steps)
 		steps_overrule(task, REPORT_COMPLETE);
+	if (task->fetch)
+		fetch_warn_unread(c, task->fetch);
 	uint32_t yields = MAX_OF(task->next_yield, task->info.yielded);
 	const struct report_item item = { .verb = REPORT_COMPLETE, .flags = (uint8_t)(flags | (yields ? REPORT_FLAG_DELAY : 0)),
 					  .delay_ms = yields };
@@ -416,6 +418,8 @@ static int settle_with_text(struct hlk_task *task, const struct report_item *ite
 	char room[LIMIT_TEXT_BYTES] __attribute__((uninitialized));
 	if (task->steps && !task->ended)
 		blame_report(task->steps, text);
+	if (task->client && task->fetch)
+		fetch_warn_unread(task->client, task->fetch);
 	return settle(task, item, span_of(room, text_shorten(room, sizeof room, span_str(text))));
 }
 

@@ -114,9 +114,10 @@ static void tell(struct hlk *c, struct await *chain, const struct hlk_result *re
 		c->results.telling = chain = a->next;
 		hlk_result_fn *fn = a->fn;
 		void *ctx = a->ctx;
+		const bool direct = a->direct;
 		alarm_set(&c->results.deadlines, &a->deadline, INT64_MAX);
 		free(a);
-		bool opened = callback_enter(c);
+		bool opened = !direct && callback_enter(c);
 		if (fn)
 			fn(c, result, ctx);
 		callback_leave(c, opened);
@@ -144,9 +145,40 @@ static void unwatch(struct results *r, uint64_t task)
 		map64_remove(&r->watched, watch);
 }
 
+/* See waits.h. The other awaits of the task stay. */
+static void give_early(struct hlk *c, const struct hlk_result *result)
+{
+	struct results *r = &c->results;
+	struct await *direct = NULL, *others = NULL;
+	for (struct await *a = reversed(ids_take(&r->awaits, result->task)), *next; a; a = next) {
+		struct await **list = a->direct ? &direct : &others;
+		next = a->next;
+		a->next = *list;
+		a->prev = NULL;
+		if (*list)
+			(*list)->prev = a;
+		*list = a;
+	}
+
+	if (others)
+		ids_put(&r->awaits, result->task, others);
+	if (others || !direct || map64_find(&r->watched, result->task)) {
+		c->handlers.left_for_later = true;
+	} else {
+		(void)ids_take(&r->expected, result->task);
+		(void)ids_take(&r->shaped, result->task);
+	}
+	tell(c, direct, result);
+}
+
 void results_give(struct hlk *c, const struct hlk_result *result)
 {
 	struct results *r = &c->results;
+	if (c->handlers.early) {
+		give_early(c, result);
+		return;
+	}
+
 	unwatch(r, result->task);
 	struct await *chain = ids_take(&r->awaits, result->task);
 	struct map64_slot *expected = map64_find(&r->expected, result->task);
@@ -163,44 +195,63 @@ void results_give(struct hlk *c, const struct hlk_result *result)
 	}
 }
 
+/* Will a callback get its payload? A shape downloads its own. */
+static bool has_reader(const struct results *r, uint64_t task)
+{
+	const bool reaches_callback = ids_get(&r->awaits, task) || (r->fn && (r->blind || map64_find(&r->expected, task)));
+	return reaches_callback && !map64_find(&r->shaped, task);
+}
+
 void results_frame(struct hlk *c, const struct msg_results *m, struct span payload)
 {
+	struct results *r = &c->results;
 	size_t at = 0;
-	for (uint32_t i = 0; i < m->count; i++) {
+	for (uint32_t i = 0, first = arrival_first(c); i < m->count; at += m->items[i++].size) {
 		const struct result_item *item = &m->items[i];
-		bool unseen = item->code == ERR_PERMISSION && item->state == TASK_UNKNOWN && item->size == 0;
-		struct span data = unseen ? span_str("the task exists, but you need the permission \"see\" for its state and result")
-					  : span_sub(payload, at, item->size);
-		const struct cause cause = item->code == ERR_OK ? no_cause() : item_cause_find(&m->causes, i);
-		const struct hlk_result result = {
-			.task = item->task, .state = task_state_name(state_within(TASK_STATES, item->state, item->code)), .code = item->code,
-			.app_code = item->app_code, .failed = item->failed, .kind = i < m->kind_count ? m->kinds[i] : HLK_INLINE,
-			.data = data.data, .size = data.len, .gone = i < m->gone_count && m->gone[i],
-			.reason = decoded_text(cause.reason), .subject = decoded_text(cause.subject),
-		};
-		at += item->size;
-		const struct map64_slot *watch = map64_find(&c->results.watched, item->task);
-		if (watch && watch->value < item->yields) {
-			list_add(&c->results.ask, item->task); /* the cut swallowed some: they come again, and then this result */
+		if (i < first)
+			continue;
+
+		const struct map64_slot *watch = map64_find(&r->watched, item->task);
+		if (watch && watch->value < item->yields && !c->handlers.early) {
+			list_add(&r->ask, item->task); /* the cut swallowed some: they come again, and then this result */
 			client_touch(c);
 			continue;
 		}
-		if (c->results.shaped.count == 0 || !shape_result(c, &result))
+
+		bool unseen = item->code == ERR_PERMISSION && item->state == TASK_UNKNOWN && item->size == 0;
+		struct span data = unseen ? span_str("the task exists, but you need the permission \"see\" for its state and result")
+					  : span_sub(payload, at, item->size);
+		struct arrival arrival = { .kind = i < m->kind_count ? m->kinds[i] : HLK_INLINE, .data = data.data, .size = data.len };
+		const bool stays_descriptor = arrival.kind == HLK_BLOB && !has_reader(r, item->task);
+		if (!stays_descriptor && !arrival_open(c, i, arrival.kind, data, &arrival))
+			return;
+
+		const struct cause cause = item->code == ERR_OK ? no_cause() : item_cause_find(&m->causes, i);
+		const struct hlk_result result = {
+			.task = item->task, .state = task_state_name(state_within(TASK_STATES, item->state, item->code)),
+			.code = arrival.code ? arrival.code : item->code, .app_code = item->app_code, .failed = item->failed,
+			.kind = arrival.kind, .data = arrival.data, .size = arrival.size, .gone = i < m->gone_count && m->gone[i],
+			.reason = decoded_text(cause.reason), .subject = decoded_text(cause.subject),
+		};
+		r->undownloaded = arrival.code ? item->task : 0;
+		if (r->shaped.count == 0 || c->handlers.early || !shape_result(c, &result))
 			results_give(c, &result);
+		r->undownloaded = 0;
+		arrival_close(c, &arrival);
 	}
 }
 
 /* ---- updates ---- */
 
-static void one_update(struct hlk *c, const struct update_item *item, struct span data)
+static void one_update(struct hlk *c, const struct update_item *item, const struct arrival *arrival)
 {
 	struct results *r = &c->results;
 	const struct hlk_update update = {
 		.task = item->task, .kind = (enum hlk_update_kind)item->kind, .number = item->number,
 		.progress = item->kind == UPDATE_PROGRESS ? item->number / 1e6 : 0,
 		.level = item->kind == UPDATE_LOG ? item->level : 0,
-		.state = item->kind == UPDATE_STATE ? phase_name(item->level) : "", .code = item->code, .item_kind = item->payload,
-		.data = data.data, .size = data.len,
+		.state = item->kind == UPDATE_STATE ? phase_name(item->level) : "", .code = arrival->code ? arrival->code : item->code,
+		.item_kind = arrival->kind, .data = arrival->data, .size = arrival->size,
 	};
 	hlk_update_fn *fn = r->update;
 	void *ctx = r->update_ctx;
@@ -216,10 +267,12 @@ void results_updates(struct hlk *c, const struct msg_updates *m, struct span pay
 	struct results *r = &c->results;
 	size_t at = 0;
 	uint64_t asked_for = 0;
-	for (uint32_t i = 0; i < m->count; i++) {
+	for (uint32_t i = 0, first = arrival_first(c); i < m->count; i++) {
 		const struct update_item *item = &m->items[i];
 		struct span data = span_sub(payload, at, item->size);
 		at += item->size;
+		if (i < first)
+			continue;
 		if (item->kind == UPDATE_NONE || item->kind > UPDATE_LAST)
 			continue; /* of a later version */
 		struct map64_slot *watch = map64_find(&r->watched, item->task);
@@ -233,9 +286,13 @@ void results_updates(struct hlk *c, const struct msg_updates *m, struct span pay
 			}
 			continue;
 		}
+		struct arrival arrival = { .kind = HLK_INLINE };
+		if (r->update && !arrival_open(c, i, item->payload, data, &arrival))
+			return;
 		if (item->kind == UPDATE_YIELD)
 			watch->value++;
-		one_update(c, item, data);
+		one_update(c, item, &arrival);
+		arrival_close(c, &arrival);
 	}
 }
 
@@ -367,15 +424,18 @@ int hlk_await_cancel(struct hlk *c, uint64_t task, void *ctx)
 	return found ? HLK_OK : error_set(c, HLK_NOT_FOUND, "task %llu is not awaited with this context", (unsigned long long)task);
 }
 
+static void time_out(struct hlk *c, struct await *a)
+{
+	const struct hlk_result result = { .task = a->task, .state = "unknown", .code = HLK_TIMEOUT, .data = "", .reason = "", .subject = "" };
+	await_unlink(&c->results, a);
+	client_touch(c);
+	tell(c, a, &result);
+}
+
 void results_timers(struct hlk *c, int64_t now_ms)
 {
-	for (struct alarm *due; (due = alarms_take(&c->results.deadlines, now_ms));) {
-		struct await *a = CONTAINER_OF(due, struct await, deadline);
-		await_unlink(&c->results, a);
-		const struct hlk_result result = { .task = a->task, .state = "unknown", .code = HLK_TIMEOUT, .data = "", .reason = "",
-						   .subject = "" };
-		tell(c, a, &result);
-	}
+	for (struct alarm *due; (due = alarms_take(&c->results.deadlines, now_ms));)
+		time_out(c, CONTAINER_OF(due, struct await, deadline));
 }
 
 static void end_all(struct hlk *c, const struct map64 *map, int code, const char *text)
@@ -410,38 +470,70 @@ void results_close(struct hlk *c, bool tell_all)
 	free(r->deadlines.at);
 	free(r->ask.at);
 	free(r->forget.at);
-	buf_free(&r->kept);
 }
 
 /* ---- the blocking form ---- */
 
-struct waited { bool done; struct hlk_result result; };
+struct waited { bool done, undownloaded; struct lent *lent; struct hlk_result result; };
 
 static void waited_result(struct hlk *c, const struct hlk_result *result, void *ctx)
 {
 	struct waited *w = ctx;
-	struct buf *kept = &c->results.kept;
+	struct buf *kept = &w->lent->bytes;
 	w->done = true;
+	w->undownloaded = result->code != HLK_OK && c->results.undownloaded == result->task;
 	w->result = *result;
 	kept->len = 0;
 	buf_append(kept, result->data, result->size);
 	buf_append(kept, "", 1); /* so that text can be printed */
 	w->result.data = kept->data;
 
-	const struct kept_cause *cause = cause_hold(&c->results.kept_cause, cause_named(result->reason, result->subject));
+	const struct kept_cause *cause = cause_hold(&w->lent->cause, cause_named(result->reason, result->subject));
 	w->result.reason = cause->reason;
 	w->result.subject = cause->subject;
 }
 
+/* Under a handler no timer ends an await, and no frame is held for a blob. */
+static int result_wait_in_handler(struct hlk *c, uint64_t task, struct waited *w)
+{
+	struct await *own = ids_get(&c->results.awaits, task); /* the newest is first */
+	const int64_t deadline_ms = own->deadline.place ? own->deadline.at_ms : INT64_MAX;
+	int code = HLK_OK;
+	own->direct = true;
+	c->handlers.waits++;
+	fetch_review(c);
+	for (bool has_looked = false; !w->done && code == HLK_OK; has_looked = true) {
+		code = wait_check_task(c, task);
+		if (code == HLK_OK && has_looked && client_now(c) >= deadline_ms)
+			time_out(c, own);
+		else if (code == HLK_OK)
+			code = client_wait(c, INT64_MAX);
+	}
+	c->handlers.waits--;
+
+	if (w->done && w->result.code == HLK_OK) {
+		w->result.code = arrival_download_wait(c, &w->result.kind, &w->lent->bytes, &w->result.size, deadline_ms);
+		w->result.data = w->lent->bytes.data;
+		w->undownloaded = w->result.code != HLK_OK;
+	}
+	return code;
+}
+
 static int await_wait(struct hlk *c, uint64_t task, bool updates, uint32_t from, int timeout_ms, struct hlk_result *result)
 {
-	struct waited w = { .done = false };
-	int code = client_may_block(c);
+	struct waited w = { .lent = lent_of(c, LENT_RESULT) };
+	const bool in_handler = loop_in_callback(c->loop);
+	int code = updates ? client_may_block(c) : client_may_wait(c); /* the callback of updates waits for handlers */
 	if (code == HLK_OK)
 		code = updates ? hlk_await_updates(c, task, from, timeout_ms, waited_result, &w)
 			       : hlk_await(c, task, timeout_ms, waited_result, &w);
 	if (code != HLK_OK)
 		return code;
+	(void)client_now(c);
+	if (!c->link.probe.was_sending)
+		probe_expect(c);
+	if (in_handler)
+		code = result_wait_in_handler(c, task, &w);
 	while (!w.done && code == HLK_OK)
 		code = client_wait(c, INT64_MAX); /* the await has the deadline */
 	if (!w.done) {
@@ -450,9 +542,14 @@ static int await_wait(struct hlk *c, uint64_t task, bool updates, uint32_t from,
 		return code;
 	}
 	*result = w.result;
+	if (w.undownloaded)
+		return error_set(c, w.result.code, "the result of task %llu: %.400s", (unsigned long long)task, (const char *)w.result.data);
 	if (w.result.code == HLK_NOT_FOUND)
 		return error_set(c, HLK_NOT_FOUND, "task %llu not found: it never existed, is no longer stored, or was lost in a restore",
 				 (unsigned long long)task);
+	if (w.result.code == HLK_TIMEOUT && strcmp(w.result.state, "unknown") == 0 && in_handler && net_ready(c))
+		return error_set(c, HLK_TIMEOUT, "task %llu has not finished yet; a handler that waits keeps its thread and its credit, so "
+				 "the task may need another worker", (unsigned long long)task);
 	if (w.result.code == HLK_TIMEOUT && strcmp(w.result.state, "unknown") == 0)
 		return error_set(c, HLK_TIMEOUT, "task %llu has not finished yet%s%s", (unsigned long long)task,
 				 net_ready(c) ? "" : "; ", net_ready(c) ? "" : c->session.last_text);

@@ -174,6 +174,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	if (s->lacks_flow || !(m->features & FEATURE_KEYS) || !(m->features & FEATURE_STEPS_2))
 		producer_refuse_unsupported(c);
 	c->link.state = LINK_READY;
+	c->link.probe = (struct probe){ .was_sending = c->link.probe.was_sending };
 	c->link.attempts = c->link.round = c->link.refused_by = 0;
 	c->link.stays = c->link.trial = c->link.took_nothing = false;
 	bool resumed = m->resumed;
@@ -215,6 +216,19 @@ static void question_refused(struct hlk *c, const void *args, struct span text)
 	const struct cause cause = cause_kept(&r.cause);
 	(void)(admin_refused(c, r.correlation, r.code, cause, text) || results_refused(c, r.correlation, r.code, cause, text) ||
 	       directory_refused(c, r.correlation, r.code, cause, text) || caller_refused(c, r.correlation, r.code, cause, text));
+}
+
+/* See waits.h. True: the refusal was for a handler that waits, and for nothing else. */
+static bool refused_early(struct hlk *c, const struct refusal_of *r, struct span text)
+{
+	const struct cause cause = cause_kept(&r->cause);
+	if (c->admin.in_handler && r->correlation == c->admin.correlation)
+		return admin_refused(c, r->correlation, r->code, cause, text);
+
+	c->handlers.early = true;
+	(void)(results_refused(c, r->correlation, r->code, cause, text) || caller_refused(c, r->correlation, r->code, cause, text));
+	c->handlers.early = false;
+	return false;
 }
 
 static void refused(struct hlk *c, uint32_t correlation, const struct msg_error *m)
@@ -262,6 +276,8 @@ static void refused(struct hlk *c, uint32_t correlation, const struct msg_error 
 		return;
 	struct refusal_of r = { .correlation = correlation, .code = code };
 	cause_keep(&r.cause, cause);
+	if (c->handlers.waits > 0 && refused_early(c, &r, text))
+		return;
 	if (callback_postponed(c))
 		notice_add(&c->handlers.later, question_refused, &r, sizeof r, text);
 	else
@@ -292,7 +308,7 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 {
 	switch (m->kind) {
 	case FRAME_PING: session_echo(c, FRAME_PONG, m->ping.echo); return;
-	case FRAME_PONG: return;
+	case FRAME_PONG: probe_pong(c, m->ping.echo); return;
 	case FRAME_MOVE:
 		c->session.move = m->move.stage;
 		session_send(c, m, 0);
@@ -441,6 +457,8 @@ void session_heartbeat(struct hlk *c)
 		net_fail(c, HLK_NETWORK, "no heartbeat from the broker for %lld ms", (long long)(3 * beat));
 		return;
 	}
+	if (c->link.probe.expecting)
+		probe_timers(c);
 	if (c->now_ms >= ping_due(c) && c->link.out.len == c->link.out_sent)
 		session_echo(c, FRAME_PING, (uint64_t)c->now_ms);
 }
@@ -451,6 +469,8 @@ int64_t session_next_due(const struct hlk *c)
 	int64_t next = c->link.last_heard_ms + 3 * beat;
 	if (c->renewal.look_ms)
 		next = MIN_OF(next, c->renewal.look_ms);
+	if (c->link.probe.expecting)
+		next = MIN_OF(next, probe_due_ms(c));
 	if (c->link.out.len > c->link.out_sent)
 		return next; /* the socket takes nothing: no use in adding a PING */
 	next = MIN_OF(ping_due(c), next);

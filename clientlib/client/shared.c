@@ -9,6 +9,12 @@ struct per_thread *per_thread(void)
 	return &own;
 }
 
+void per_thread_free(void)
+{
+	buf_free(&per_thread()->reference);
+	lent_free(per_thread()->lent);
+}
+
 void shared_condition_init(pthread_cond_t *condition)
 {
 	pthread_condattr_t monotonic;

@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #include "clientlib/hillock.h"
+#include "waits.h"
 #include "wire/base/span.h"
 
 struct loop;
@@ -37,6 +38,7 @@ struct shared {
 	uint32_t depth;                  /* how often it has taken the lock */
 	bool inherited;                  /* by the child of a fork, where it is off: the other threads are gone, and may have had the lock */
 	uint32_t callbacks;              /* that the owner is in, with the lock released */
+	bool owner_waits;                /* it polls in a blocking call of its handler, and the keeper may read its answer first */
 	pthread_cond_t stepped;          /* pool threads wait here for room to send */
 	struct keeper keeper;
 };
@@ -45,12 +47,14 @@ struct shared {
 struct per_thread {
 	const struct hlk *client;        /* that `error` belongs to */
 	struct hlk_error error;
-	bool library;                    /* the library started this thread, and frees `reference` when it ends */
+	bool library;                    /* the library started this thread, and calls per_thread_free when it ends */
 	struct buf reference;            /* of hlk_payload_of */
+	struct lent lent[LENT_KINDS];
 };
 
 /* ---- shared.c ---- */
 struct per_thread *per_thread(void);
+void per_thread_free(void);
 void shared_init(struct shared *s);
 void shared_free(struct shared *s);
 void shared_begin(struct hlk *c);      /* the calling thread becomes the owner and takes the lock */

@@ -54,6 +54,15 @@ int hlk_await_wait_sized(struct hlk *c, uint64_t task, int timeout_ms, struct hl
 	return returned;
 }
 
+int hlk_serve_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size, uint32_t *entry_out)
+{
+	struct hlk_serve_options options_whole;
+	struct hlk *locked = shared_enter(c);
+	int returned = hlk_serve(c, WHOLE(options), entry_out);
+	shared_leave(locked, returned);
+	return returned;
+}
+
 int hlk_worker_run_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size, uint64_t count)
 {
 	struct hlk_serve_options options_whole;
@@ -91,15 +100,6 @@ int hlk_await_updates_wait_sized(struct hlk *c, uint64_t task, uint32_t from_yie
 	int returned = hlk_await_updates_wait(c, task, from_yield, timeout_ms, WHOLE(result));
 	shared_leave(locked, returned);
 	BACK(result);
-	return returned;
-}
-
-int hlk_serve_sized(struct hlk *c, const struct hlk_serve_options *options, size_t options_size, uint32_t *entry_out)
-{
-	struct hlk_serve_options options_whole;
-	struct hlk *locked = shared_enter(c);
-	int returned = hlk_serve(c, WHOLE(options), entry_out);
-	shared_leave(locked, returned);
 	return returned;
 }
 

@@ -9,7 +9,7 @@
 enum { SPARE_BYTES_MAX = 4096 }; /* for a larger frame, the allocation is a small part of the cost */
 
 struct spares {
-	struct buf out, report, credit;
+	struct buf out, report, credit, payload;
 	struct delivery *delivery;
 	struct msg *msg;
 };
@@ -56,6 +56,7 @@ static inline void spares_free(struct spares *spares)
 	buf_free(&spares->out);
 	buf_free(&spares->report);
 	buf_free(&spares->credit);
+	buf_free(&spares->payload);
 	free(spares->delivery);
 	free(spares->msg);
 }

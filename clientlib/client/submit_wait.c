@@ -22,7 +22,7 @@ struct repeatable {
 
 struct waited { bool done; struct hlk_confirmed confirmed; uint64_t seq; char text[MAP_ERROR_TEXT]; struct kept_cause cause; };
 
-static void on_confirm(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
+void submit_wait_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
 {
 	struct waited *w = ctx;
 	w->done = true;
@@ -64,13 +64,13 @@ static void keep_for_repeat(struct hlk *c, const struct submission *s, uint64_t 
 static int offer(struct hlk *c, const struct submission *s, struct waited *w)
 {
 	if (s->kind == HLK_INLINE)
-		return hlk_submit(c, s->head, s->bytes.data, s->bytes.len, on_confirm, w);
+		return hlk_submit(c, s->head, s->bytes.data, s->bytes.len, submit_wait_confirmed, w);
 	struct buf head = { 0 };
 	int code = producer_check(c, s->head, 0);
 	if (code != HLK_OK)
 		return code;
 	spill_task_head(buf_span(&s->head->bytes), (uint8_t)s->kind, &head);
-	producer_ready(c, producer_frame(c, s->head, on_confirm, w), buf_span(&head), s->bytes);
+	producer_ready(c, producer_frame(c, s->head, submit_wait_confirmed, w), buf_span(&head), s->bytes);
 	buf_free(&head);
 	return HLK_OK;
 }
@@ -100,10 +100,9 @@ static int submit_and_wait(struct hlk *c, const struct submission *s, uint64_t r
 {
 	struct waited w = { .done = false };
 	int64_t deadline = client_deadline(c, timeout_ms);
-	int code;
-	while ((code = repeat_seq ? offer_again(c, s, repeat_seq, &w) : offer(c, s, &w)) == HLK_AGAIN)
-		if ((code = blob_wait_step(c, 0, &deadline, timeout_ms)) != HLK_OK)
-			break;
+	int code = wait_for_probe(c, deadline);
+	while (code == HLK_OK && (code = repeat_seq ? offer_again(c, s, repeat_seq, &w) : offer(c, s, &w)) == HLK_AGAIN)
+		code = blob_wait_step(c, 0, &deadline, timeout_ms);
 	if (code != HLK_OK)
 		return outcome_error(c, repeat_seq ? OUTCOME_UNKNOWN_TASK : NULL);
 	while (!w.done && code == HLK_OK)
@@ -117,7 +116,7 @@ static int submit_and_wait(struct hlk *c, const struct submission *s, uint64_t r
 		(void)error_set(c, w.confirmed.code, "%s", w.text);
 		(void)error_because(c, cause_kept(&w.cause));
 	}
-	if (w.confirmed.outcome_unknown)
+	if (w.confirmed.outcome_unknown && !loop_in_callback(c->loop)) /* a handler cannot repeat it */
 		keep_for_repeat(c, s, w.seq);
 	else
 		submit_wait_close(c);
@@ -143,7 +142,7 @@ int hlk_submit_payload_wait(struct hlk *c, const struct hlk_submit_options *opti
 {
 	struct buf reference = { 0 };
 	struct submission s = { .kind = payload->kind, .type = options->type };
-	int code = client_may_block(c);
+	int code = client_may_wait(c);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
 	submit_wait_close(c);
@@ -162,6 +161,8 @@ int hlk_submit_payload_wait(struct hlk *c, const struct hlk_submit_options *opti
 int hlk_submit_repeat_wait(struct hlk *c, int timeout_ms, uint64_t *task_out, bool *duplicate_out)
 {
 	const struct repeatable *r = c->producer.repeatable;
+	if (loop_in_callback(c->loop))
+		return error_set(c, HLK_WRONG_STATE, "a callback cannot repeat a submission; submit it again with the same options.key");
 	if (!r)
 		return error_set(c, HLK_WRONG_STATE, "nothing to repeat: the outcome of the last blocking submission is known");
 	if (client_may_block(c) != HLK_OK)

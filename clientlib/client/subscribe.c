@@ -6,6 +6,7 @@
  *    broker alone: subscriptions to them get everything from it. */
 #include "client.h"
 
+#include "warning.h"
 #include "wire/base/pattern.h"
 
 enum { CREDIT_DEFAULT = 4096 };
@@ -195,7 +196,8 @@ static void give(struct hlk *c, struct subscription *x, struct hlk_event *event)
 	callback_leave(c, opened);
 }
 
-static void hand_over(struct hlk *c, struct subscription *x, const struct msg_events *m, struct span payload)
+/* False: the frame is held for a blob. */
+static bool hand_over(struct hlk *c, struct subscription *x, const struct msg_events *m, struct span payload)
 {
 	struct event_head head;
 	struct hlk_header headers[LIMIT_HEADERS];
@@ -209,13 +211,24 @@ static void hand_over(struct hlk *c, struct subscription *x, const struct msg_ev
 				   .correlation = text_of(head.correlation), .fingerprint = head.fingerprint,
 				   .id_hi = m->id.hi, .origin = m->origin, .headers = headers, .kind = head.payload,
 				   .header_count = head.header_count, .retained = m->retained };
-	for (uint32_t i = 0; i < m->sizes.count && !x->gone; i++) {
-		event.payload = payload.data + at;
-		event.size = m->sizes.at[i];
+	for (uint32_t i = 0, first = arrival_first(c); i < m->sizes.count && !x->gone; at += m->sizes.at[i++]) {
+		struct arrival arrival;
+		if (i < first)
+			continue;
+		if (!arrival_open(c, i, head.payload, span_sub(payload, at, m->sizes.at[i]), &arrival))
+			return false;
+
+		event.payload = arrival.data;
+		event.size = arrival.size;
+		event.kind = arrival.kind;
 		event.id_lo = m->id.lo + i;
-		at += event.size;
-		give(c, x, &event);
+		if (arrival.code == HLK_OK)
+			give(c, x, &event);
+		else
+			client_warnf(c, "an event of type %.120s was dropped: %.300s", event.type, (const char *)arrival.data);
+		arrival_close(c, &arrival);
 	}
+	return true;
 }
 
 void subscribe_events(struct hlk *c, uint32_t id, const struct msg_events *from, struct span payload)
@@ -229,12 +242,12 @@ void subscribe_events(struct hlk *c, uint32_t id, const struct msg_events *from,
 		tell_state(c, x, HLK_OK);
 		return;
 	}
-	if (x->options.manual_credit)
+	if (x->options.manual_credit && !arrivals_held(&c->arrivals)) /* not again for a frame that was held */
 		x->window -= MIN_OF(x->window, m.sizes.count);
 	c->events.depth++;
-	hand_over(c, x, &m, payload);
+	const bool whole = hand_over(c, x, &m, payload);
 	c->events.depth--;
-	if (!x->options.manual_credit) {
+	if (whole && !x->options.manual_credit) {
 		x->consumed += m.sizes.count;
 		c->events.credit_dirty = c->events.credit_dirty || x->consumed >= MAX_OF(x->window / 2, 1u);
 	}
@@ -314,6 +327,8 @@ int hlk_subscribe_wait(struct hlk *c, const struct hlk_subscribe_options *option
 	uint32_t id;
 	int64_t deadline = client_deadline(c, timeout_ms);
 	int code = client_may_block(c);
+	if (code == HLK_OK)
+		code = wait_for_probe(c, deadline);
 	if (code == HLK_OK)
 		code = hlk_subscribe(c, options, &id);
 	if (code != HLK_OK)

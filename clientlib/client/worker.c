@@ -57,6 +57,17 @@ struct delivery *delivery_new(struct hlk *c, size_t size)
 	return d;
 }
 
+struct delivery *delivery_of(struct hlk *c, struct frame *frame, uint8_t **payloads)
+{
+	/* A payload grows by up to 8 bytes, and its item takes 16 in the message. */
+	const size_t meta_room = (frame->meta.len | 7) + 1;
+	struct delivery *d = delivery_new(c, size_add(meta_room + meta_room / 2, frame->payload.len));
+	memcpy(d->bytes, frame->meta.data, frame->meta.len);
+	frame->meta = span_of(d->bytes, frame->meta.len);
+	*payloads = d->bytes + meta_room;
+	return d;
+}
+
 void delivery_drop(struct hlk *c, struct delivery *d)
 {
 	if (--d->refs > 0)
@@ -85,7 +96,8 @@ void task_free(struct hlk_task *task)
 	if (task->next)
 		task->next->prev = task->prev;
 	shape_release_task(task);
-	buf_free(&task->fetched);
+	if (task->fetch)
+		fetch_free(task->client, task->fetch);
 	delivery_drop(task->client, task->delivery);
 	chain_leave(&task->waiting);
 	if (task->batch)
@@ -238,8 +250,8 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->start_answer = START_NOT_ASKED;
 	task->signals = 0;
 	task->progress = 0;
-	task->fetch = 0;
-	task->fetched = (struct buf){ 0 };
+	task->fetch = NULL;
+	task->forgotten_ms = 0;
 	task->object = NULL;
 	e->credit->coming++;
 	entry_hold(c, e, 1);
@@ -276,6 +288,8 @@ static int64_t call_handler(struct hlk *c, struct hlk_task *task, int64_t before
 	task->handler_thread = 0; /* if the task was freed, its slab is still there */
 	if (task->steps)
 		steps_finish(task);
+	if (task_is_unsettled(task))
+		unsettled_task(task);
 	if (e->untimed > 0 && opened && c->handlers.tasks.first && !e->threads) {
 		e->untimed--;
 		return before_us;
@@ -324,7 +338,8 @@ static char *flow_key_texts(struct span list)
 	return texts;
 }
 
-static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliver *m, struct span payload, struct delivery *d)
+static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliver *m, struct span payload, struct delivery *d,
+			  uint8_t *payloads)
 {
 	struct worker *w = &c->worker;
 	struct span flow_keys = m->flow_keys;
@@ -340,7 +355,7 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 			return;
 		}
 		const struct task_ref ref = { item->task, item->attempt, m->epoch };
-		const uint8_t *data = span_sub(payload, at, item->size).data;
+		const uint8_t *data = delivery_place(&payloads, span_sub(payload, at, item->size));
 		at += item->size;
 		w->credit_dirty = true;
 		if (e && e->item > 0)
@@ -366,7 +381,8 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 		task->info.yielded = m->yield_count ? m->yields[i] : 0;
 		task->next_yield = 0;
 		ids_put(&w->tasks, item->task, task);
-		if (d->info.kind == HLK_INLINE || !fetch_task(c, task))
+		const bool is_ready = d->info.kind == HLK_INLINE && !c->fetches.line.first;
+		if (is_ready || !fetch_task(c, task))
 			worker_queue(c, task);
 	}
 }
@@ -403,16 +419,12 @@ void worker_run_handlers(struct hlk *c)
 
 void worker_deliver(struct hlk *c, const struct frame *from)
 {
-	struct delivery *d = delivery_new(c, size_add(from->meta.len, from->payload.len));
+	struct frame frame = *from;
+	uint8_t *payloads;
+	struct delivery *d = delivery_of(c, &frame, &payloads);
 	struct msg *m = spare_msg_take(&c->loop->spares);
 	struct task_head head __attribute__((uninitialized)); /* two kilobytes, which task_head_reread fills */
 	char text[128] __attribute__((uninitialized));
-	struct frame frame = *from;
-	frame.meta = span_of(d->bytes, from->meta.len);
-	frame.payload = span_of(d->bytes + from->meta.len, from->payload.len);
-	memcpy(d->bytes, from->meta.data, from->meta.len);
-	if (from->payload.len > 0)
-		memcpy(d->bytes + from->meta.len, from->payload.data, from->payload.len);
 	enum err e = msg_decode(&frame, m, text);
 	if (e != ERR_OK) {
 		net_fail(c, (int)e, "the broker sent a bad DELIVER: %s", text);
@@ -423,7 +435,7 @@ void worker_deliver(struct hlk *c, const struct frame *from)
 		d->start.alone = starts_alone(c, &m->deliver);
 		if (m->deliver.flow_keys.len > 0)
 			d->flow_keys = flow_key_texts(m->deliver.flow_keys);
-		deliver_items(c, entry, &m->deliver, frame.payload, d);
+		deliver_items(c, entry, &m->deliver, frame.payload, d, payloads);
 	} else {
 		net_fail(c, HLK_MALFORMED, "the broker delivered to registration %u, which does not exist", m->deliver.entry);
 	}

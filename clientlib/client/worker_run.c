@@ -34,11 +34,65 @@ static bool in_work(const struct worker *w, const struct entry *e)
 	return task != NULL;
 }
 
+/* An interrupt stays pending until the worker returns, so that it also ends the drain and the waits of handlers. */
+static bool told_to_end(const struct hlk *c)
+{
+	return atomic_load(&c->worker.stop) || interrupt_pending(c);
+}
+
+/* The entries of hlk_serve stop with that of hlk_worker_run. They stay registered, because the program may go on afterwards. */
+static void rest_others(struct hlk *c)
+{
+	struct worker *w = &c->worker;
+	for (uint32_t i = 0; i < w->entry_count; i++) {
+		struct entry *e = w->entries[i];
+		if (e == w->running || e->resting)
+			continue;
+		e->resting = w->serve_dirty = true;
+		worker_give_back(c, e);
+		client_touch(c);
+	}
+}
+
+static void wake_others(struct hlk *c)
+{
+	struct worker *w = &c->worker;
+	for (uint32_t i = 0; i < w->entry_count; i++) {
+		struct entry *e = w->entries[i];
+		if (!e->resting)
+			continue;
+		e->resting = e->leaving = false;
+		w->serve_dirty = true;
+		client_touch(c);
+	}
+}
+
+/* Have the resting entries tasks or calls in work, or may calls be on their way to them? */
+static bool others_are_busy(struct hlk *c)
+{
+	bool busy = false;
+	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
+		const struct entry *e = c->worker.entries[i];
+		if (e->resting && !e->gone)
+			busy = !entry_leave(c, e->id) || e->calls > 0 || e->held > 0 || busy;
+	}
+	return busy;
+}
+
+static bool others_hold_work(const struct worker *w)
+{
+	for (uint32_t i = 0; i < w->entry_count; i++)
+		if (w->entries[i]->resting && (w->entries[i]->held > 0 || w->entries[i]->calls > 0))
+			return true;
+	return false;
+}
+
 void worker_wind_down(struct hlk *c)
 {
 	struct worker *w = &c->worker;
 	struct entry *e = w->running;
-	if (!atomic_load(&w->stop) && !w->draining && !w->stop_asked && !interrupt_pending(c))
+	const bool stops_all = told_to_end(c) || w->stop_asked || w->stops_all;
+	if (!stops_all && !w->draining)
 		return;
 	if (e->max > e->taken) {
 		e->max = e->taken;
@@ -46,6 +100,8 @@ void worker_wind_down(struct hlk *c)
 		client_touch(c);
 	}
 	worker_give_back(c, e);
+	if (stops_all)
+		rest_others(c);
 }
 
 /* While handlers run in a pool, a refusal of the session ends nothing: as under a blocking handler, a new token may still lift it. */
@@ -54,28 +110,26 @@ static int wait_once(struct hlk *c, const struct entry *e, int64_t deadline_ms)
 	return pool_busy(e->threads) ? loop_run(c, HLK_FOREVER) : client_turn(c, deadline_ms);
 }
 
-/* An interrupt stays pending until the worker returns, so that it also ends the drain and the waits of handlers. */
-static bool told_to_end(const struct hlk *c)
-{
-	return atomic_load(&c->worker.stop) || interrupt_pending(c);
-}
-
 /* No more tasks; what is in work is finished and acknowledged. The broker has the client's timeout for its part, or IDLE_STOP_MS
  * if nothing was in work. A second hlk_stop, or an interrupt, does not wait. */
 static void drain(struct hlk *c, struct entry *e)
 {
 	int64_t deadline = INT64_MAX;
 	bool has_results = c->worker.undone > 0; /* a handler may have returned since the stop was asked for */
+	c->worker.stops_all = told_to_end(c) || c->worker.stop_asked;
 	atomic_store(&c->worker.stop, false);
 	c->worker.draining = c->worker.serve_dirty = true;
 	e->max = e->taken;
-	if (e->threads || e->batcher || interrupt_pending(c))
+	if (e->threads || e->batcher || interrupt_pending(c) || fetch_any_pending(c))
 		worker_wind_down(c);
+	if (c->worker.stops_all)
+		rest_others(c);
 	if (e->credit->refs > 1) /* the others of its pool go on */
 		(void)hlk_unserve(c, e->id);
-	bool idle = !has_results && !c->worker.spills && e->calls == 0 && (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
-	while (!told_to_end(c) && (!entry_leave(c, e->id) || (e->calls > 0 && !e->gone) || e->held > 0 || c->worker.spills ||
-				   c->worker.undone > 0 || c->worker.item_count > 0)) {
+	bool idle = !has_results && !c->worker.spills && e->calls == 0 && !others_hold_work(&c->worker) &&
+		    (c->timeout_ms < 0 || c->timeout_ms > IDLE_STOP_MS);
+	while (!told_to_end(c) && (!entry_leave(c, e->id) || others_are_busy(c) || (e->calls > 0 && !e->gone) || e->held > 0 ||
+				   c->worker.spills || c->worker.undone > 0 || c->worker.item_count > 0)) {
 		if (in_work(&c->worker, e)) {
 			deadline = INT64_MAX;
 			idle = false;
@@ -91,7 +145,7 @@ static void drain(struct hlk *c, struct entry *e)
 		pool_end(e->threads);
 	(void)hlk_unserve(c, e->id);
 	client_flush(c);
-	c->worker.draining = false;
+	c->worker.draining = c->worker.stops_all = false;
 	atomic_store(&c->worker.stop, false);
 }
 
@@ -119,6 +173,7 @@ static int run(struct hlk *c, const struct hlk_serve_options *options, uint32_t 
 	shared_end(c);
 	c->worker.running = NULL;
 	(void)loop_run(c, 0); /* the callbacks that were still waiting */
+	wake_others(c);
 	if (!entries_remain(c))
 		health_unwatch(&c->health);
 	int interrupted = interrupt_take(c);

@@ -112,8 +112,14 @@ int main(int argc, char **argv)
 		(void)fprintf(stderr, "usage: file_worker URL TYPE [COUNT | submit FILE RESULT]\n");
 		return 1;
 	}
-	if (hlk_connect(argv[1], submits ? 5000 : HLK_FOREVER, &client, &error) != HLK_OK) {
+	/* By default the library would download payloads of up to 64 MiB into memory. */
+	if (hlk_open(&(struct hlk_options){ .url = argv[1], .download_max = HLK_NO_DOWNLOADS }, &client, &error) != HLK_OK) {
 		(void)fprintf(stderr, "file_worker: %s\n", error.text);
+		return 4;
+	}
+	if (hlk_ready_wait(client, submits ? 5000 : HLK_FOREVER) != HLK_OK) {
+		(void)fprintf(stderr, "file_worker: %s\n", hlk_last_error(client)->text);
+		hlk_close(client, 0);
 		return 4;
 	}
 	const struct hlk_serve_options options = { .type = argv[2], .credit = 4, .task = on_task };

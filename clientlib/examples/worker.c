@@ -18,9 +18,13 @@ static void capitals(struct hlk *client, struct hlk_task *task, void *ctx)
 {
 	const struct hlk_task_info *info = hlk_task_info(task);
 	const unsigned char *payload = info->payload;
-	char *result = malloc(info->size + 1);
 	(void)client;
 	(void)ctx;
+	if (info->kind != HLK_INLINE) { /* a blob that is too large for memory, or a reference: file_worker.c reads those */
+		(void)hlk_fail(task, HLK_INVALID_INPUT, 0, "the payload is larger than 64 MiB, or is a reference", -1);
+		return;
+	}
+	char *result = malloc(info->size + 1);
 	if (!result) {
 		(void)hlk_fail(task, HLK_RESOURCE_EXHAUSTED, 0, "out of memory", -1); /* it is tried again later */
 		return;

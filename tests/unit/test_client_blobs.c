@@ -2,6 +2,11 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
+#define HLK_PUBLIC_NAMES
+#include "clientlib/hillock.h"
+
+#include "clientlib/client/client.h" /* a test lets a download stand still without waiting */
+
 #include "client_world.h"
 #include "wire/base/sha256.h"
 
@@ -736,6 +741,96 @@ static void test_a_task_is_not_over_before_its_parts_are_up(void **test)
 	free(bytes);
 }
 
+/* ---- downloads for callbacks ---- */
+
+static void say_with_descriptor(struct broker *b, const struct msg *msg, const char *text)
+{
+	const struct hlk_blob blob = name_of(text, strlen(text));
+	struct blob_ref ref = { .size = blob.size };
+	memcpy(ref.digest, blob.digest, sizeof ref.digest);
+
+	struct buf out = { 0 };
+	const struct span payload = span_of(&ref, sizeof ref);
+	msg_encode(&out, msg, 0, &payload, 1);
+	send_bytes(b, buf_span(&out));
+	buf_free(&out);
+}
+
+static void note_answer(struct hlk *c, const struct hlk_answer *answer, void *ctx)
+{
+	(void)c;
+	((struct log *)ctx)->results++;
+	note(ctx, answer->code ? hlk_error_name(answer->code) : answer->data);
+}
+
+static void test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_it_is_downloaded(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	uint64_t first;
+	(void)test;
+	welcome_blobs(b, c, false);
+	assert_int_equal(hlk_call(c, &(struct hlk_call_options){ .service = "s" }, "", 0, note_answer, &log, &first), HLK_OK);
+	assert_int_equal(hlk_call(c, &(struct hlk_call_options){ .service = "s" }, "", 0, note_answer, &log, NULL), HLK_OK);
+	hear(b, c, FRAME_CALL);
+
+	const struct answer_item item = { .call = first, .size = sizeof(struct blob_ref), .payload = PAYLOAD_BLOB };
+	say_with_descriptor(b, &(struct msg){ .kind = FRAME_ANSWER, .answer = { .items = &item, .count = 1 } }, "content");
+	hear(b, c, FRAME_BLOB_GET);
+	assert_int_equal(hlk_await(c, 5, 0, on_result, &log), HLK_OK);
+	broker_cut(b);
+	welcome_blobs(b, c, true);
+	hear(b, c, FRAME_BLOB_GET);
+	assert_int_equal(log.results, 0);
+
+	data(b, b->msg.blob_get.read, 0, span_str("content"), 7, true);
+	UNTIL(c, log.results == 3);
+	assert_string_equal(log.text, "content NETWORK unknown ");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void result_is_blob(struct broker *b, struct hlk *c, uint64_t task, struct log *log)
+{
+	const uint8_t kind = PAYLOAD_BLOB;
+	const struct result_item item = { .task = task, .size = sizeof(struct blob_ref), .state = TASK_DONE };
+	assert_int_equal(hlk_await(c, task, HLK_FOREVER, on_result, log), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+	say_with_descriptor(b, &(struct msg){ .kind = FRAME_RESULTS, .results = { .items = &item, .count = 1, .kinds = &kind, .kind_count = 1 } },
+			    "content");
+	hear(b, c, FRAME_BLOB_GET);
+}
+
+static void test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 }, other = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+
+	result_is_blob(b, c, 1, &log);
+	data(b, b->msg.blob_get.read, 0, span_str("CONTENT"), 7, true);
+	UNTIL(c, log.results == 1);
+	assert_int_equal(log.code, HLK_INTEGRITY_MISMATCH);
+
+	result_is_blob(b, c, 2, &log);
+	c->arrivals.progress_ms -= 5000;
+	assert_int_equal(hlk_process(c), HLK_OK);
+	assert_int_equal(log.results, 1); /* no deadline waits for it yet */
+	assert_int_equal(hlk_await(c, 9, 0, on_result, &other), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+	UNTIL(c, log.results == 2 && other.results == 1);
+	assert_int_equal(log.code, HLK_TIMEOUT);
+
+	result_is_blob(b, c, 3, &log);
+	hlk_close(c, 0);
+	assert_int_equal(log.code, HLK_CLOSED);
+	assert_string_equal(log.text, "done done done ");
+	broker_free(b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -759,6 +854,8 @@ int main(void)
 		cmocka_unit_test(test_a_task_is_not_over_before_its_parts_are_up),
 		cmocka_unit_test(test_a_result_that_cannot_be_stored_fails_the_attempt_with_the_reason),
 		cmocka_unit_test(test_a_result_refused_inline_is_made_again_as_a_blob),
+		cmocka_unit_test(test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_it_is_downloaded),
+		cmocka_unit_test(test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,10 +13,12 @@
 
 enum { BIG = 700000, WAIT_MS = 10000 };
 
+/* It gets descriptors. test_client_live_plain.c has the downloads by default. */
 static struct hlk *client(void)
 {
 	struct hlk *c = NULL;
-	assert_int_equal(hlk_connect("mock://", WAIT_MS, &c, NULL), HLK_OK);
+	assert_int_equal(hlk_open(&(struct hlk_options){ .url = "mock://", .download_max = HLK_NO_DOWNLOADS }, &c, NULL), HLK_OK);
+	assert_int_equal(hlk_ready_wait(c, WAIT_MS), HLK_OK);
 	return c;
 }
 

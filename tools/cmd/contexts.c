@@ -173,7 +173,8 @@ int context_apply(struct cli *cli, struct contexts *c)
 	const struct context *first = named ? context : NULL, *last = named ? NULL : context;
 	if (args_given(&cli->args, "server") || (!named && environment_value("HILLOCK_URL")))
 		first = last = NULL; /* another broker is meant: what we are known by elsewhere is none of its business */
-	cli->connect = (struct hlk_options){ .tls_ocsp_required = args_given(&cli->args, "tls-ocsp-required"), .warn = say_warning };
+	cli->connect = (struct hlk_options){ .tls_ocsp_required = args_given(&cli->args, "tls-ocsp-required"), .warn = say_warning,
+					     .download_max = HLK_NO_DOWNLOADS /* the commands stream blobs, or show their digests */ };
 	fill(cli, first);
 	environment_fill(&cli->connect);
 	fill(cli, last);

@@ -1,7 +1,7 @@
 /* clientlib/client/admin/key_pause.c: see key_pause.h.
  *
  * A pause is remembered only until the broker has acknowledged it. Later deliveries respect it, or follow a `queue resume`. */
-#include "clientlib/client/blob_impl.h"
+#include "clientlib/client/client.h"
 
 #include "key_pause.h"
 
@@ -42,10 +42,8 @@ void key_pause_release(struct hlk *c, const struct key_pause *pause)
 {
 	for (struct hlk_task *task = c->worker.live, *next; task; task = next) {
 		next = task->next;
-		if (!task->known && covers(pause, &task->info)) {
-			blob_forget(c, task->fetch);
+		if (!task->known && covers(pause, &task->info))
 			(void)hlk_release(task, -1);
-		}
 	}
 }
 

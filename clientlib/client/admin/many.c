@@ -50,7 +50,7 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	ENSURE(count <= MANY_WINDOW);
 	int64_t deadline = client_deadline(c, c->timeout_ms);
 	int code = hlk_ready_wait(c, c->timeout_ms);
-	while (code == HLK_OK && !move_allows_requests(c))
+	while (code == HLK_OK && !(move_allows_requests(c) && probe_passed(c)))
 		code = client_wait(c, deadline);
 	for (uint32_t i = 0; i < count && code == HLK_OK; i++)
 		code = request_supported(c, &requests[i]);

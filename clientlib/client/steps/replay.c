@@ -121,13 +121,14 @@ int replay_suspend(struct replay *r, const struct journal_step *step, struct spa
 	return stop_error(r);
 }
 
-/* The other registrations of the client are not stopping, and would get the task back at once. */
+/* A registration that is not stopping would get the task back at once. */
 bool replay_must_hand_over(const struct replay *r)
 {
 	const struct hlk_task *task = r->task;
 	const struct worker *w = &task->client->worker;
 	const bool is_stopping = atomic_load(&w->stop) || w->draining || w->stop_asked;
-	return is_stopping && task->entry == w->running && !task->info.never_again;
+	const bool entry_stops = task->entry == w->running || task->entry->resting;
+	return is_stopping && entry_stops && !task->info.never_again;
 }
 
 int replay_hand_over(struct replay *r, const char *why)

@@ -273,6 +273,9 @@ void batch_run(struct hlk *c, struct entry *e)
 		b->handler(c, tasks, count, e->ctx);
 	callback_leave(c, opened);
 	(void)client_now(c);
+	for (size_t i = 0; i < count; i++)
+		if (task_is_unsettled(tasks[i]))
+			unsettled_task(tasks[i]);
 	for (size_t i = 0; i < count && used; i++)
 		task_unuse(tasks[i]);
 	free(tasks);
@@ -311,7 +314,7 @@ void batches_run(struct hlk *c)
 {
 	for (const struct chain_node *n = c->worker.batchers.first; n; n = n->next) {
 		struct entry *e = CONTAINER_OF(n, struct batcher, node)->entry;
-		if (e == c->worker.running)
+		if (c->worker.running)
 			worker_wind_down(c);
 		if (e->threads || batch_due_ms(e) > c->now_ms || (!e->batcher->starting && turn_is_taken(c)))
 			continue;

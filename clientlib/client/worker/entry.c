@@ -7,6 +7,7 @@
  * 4. An entry that is gone is freed once no task or call names it. */
 #include "clientlib/client/client.h"
 
+#include "clientlib/client/warning.h"
 #include "stopping.h"
 #include "wire/base/predicate.h"
 
@@ -30,7 +31,7 @@ struct entry *worker_entry(struct hlk *c, uint32_t id)
 
 uint32_t entry_room(const struct entry *e)
 {
-	uint64_t left = e->gone || e->halted ? 0 : e->max - MIN_OF(e->max, e->taken);
+	uint64_t left = e->gone || e->halted || e->resting ? 0 : e->max - MIN_OF(e->max, e->taken);
 	uint32_t used = e->credit->manual ? e->credit->coming : e->credit->held;
 	return (uint32_t)MIN_OF((uint64_t)(e->credit->limit - MIN_OF(e->credit->limit, used)), left);
 }
@@ -362,6 +363,10 @@ void entries_refused(struct hlk *c, uint32_t correlation, uint32_t item, int cod
 	if (blocked || err_retryable((uint32_t)code))
 		w->serve_again_ms = c->now_ms + SERVE_AGAIN_MS + (int64_t)(client_random(c) % SERVE_AGAIN_MS);
 	notify_state(c, true, c->error.text);
+
+	/* hlk_worker_run fails only for its own entry, so the program would not learn of this. */
+	if (w->running && !w->running->refused && !c->state && !blocked && !err_retryable((uint32_t)code))
+		client_warnf(c, "the broker has refused a registration of this worker: %s", w->serve_text);
 }
 
 /* ---- the calls ---- */

@@ -1,7 +1,7 @@
 /* clientlib/client/worker/give_back.c: see give_back.h. */
 #include "give_back.h"
 
-#include "clientlib/client/blob_impl.h"
+#include "clientlib/client/client.h"
 
 /* It has no delay, pauses no key, and has no data in the frame's payload. So it can be moved. */
 static bool is_plain_release(const struct report_item *item)
@@ -51,7 +51,6 @@ static void release_if_waiting(struct hlk_task *task, const struct entry *e, boo
 	if (task->entry != e || task->known || task->info.never_again != at_most_once)
 		return;
 
-	blob_forget(task->client, task->fetch);
 	release_unstarted(task);
 }
 

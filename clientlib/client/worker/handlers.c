@@ -26,7 +26,7 @@ static bool calls_program(struct hlk *c, const struct frame *frame)
 	       (frame->kind == FRAME_REPLY && token_ask_waits(c, frame->correlation));
 }
 
-static void frame_run(struct hlk *c, const struct frame *frame)
+static void frame_run(struct hlk *c, const struct frame *frame, struct span bytes)
 {
 	struct loop *l = c->loop;
 	bool handler = is_for_handlers(frame->kind);
@@ -35,6 +35,8 @@ static void frame_run(struct hlk *c, const struct frame *frame)
 	l->safe = handler || frame->kind == FRAME_CHANGES;
 	session_handled(c, frame);
 	handler_leave(c);
+	if (c->arrivals.state == HELD_LOADING && c->arrivals.frame.len == 0)
+		buf_append(&c->arrivals.frame, bytes.data, bytes.len);
 }
 
 static void frame_run_later(struct hlk *c, const void *args, struct span bytes)
@@ -45,17 +47,36 @@ static void frame_run_later(struct hlk *c, const void *args, struct span bytes)
 	(void)args;
 	enum err e = frame_decode(bytes, LIMIT_FRAME_BYTES, &frame, &used, &need, text);
 	ENSURE(e == ERR_OK);
-	frame_run(c, &frame);
+	frame_run(c, &frame, bytes);
+}
+
+/* The blob for which it was held is here, or will not come. */
+static void held_frame_run(struct hlk *c)
+{
+	struct arrivals *a = &c->arrivals;
+	struct buf frame = spare_take(&a->frame);
+	a->first_item = a->item;
+	frame_run_later(c, NULL, buf_span(&frame));
+	a->first_item = 0;
+	buf_free(&frame);
+
+	if (a->state == HELD_OVER) { /* nothing was waiting for the blob any more */
+		a->state = HELD_NONE;
+		buf_free(&a->content);
+	}
 }
 
 void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes)
 {
 	struct handlers *h = &c->handlers;
 	bool ready = c->link.state == LINK_READY, under = c->loop->under, calls = ready && calls_program(c, frame);
-	if (calls && (under || h->later.len > 0 || h->notices.len > 0))
+	if (h->waits > 0 && ready && waits_take(c, frame, bytes))
+		return;
+
+	if (calls && (under || h->later.len > 0 || h->notices.len > 0 || arrivals_held(&c->arrivals)))
 		notice_add(&h->later, frame_run_later, NULL, 0, bytes);
 	else if (calls || (ready && !under && frame->kind == FRAME_SIGNALS))
-		frame_run(c, frame);
+		frame_run(c, frame, bytes);
 	else
 		session_frame(c, frame);
 	handlers_run(c);
@@ -64,7 +85,8 @@ void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes)
 bool handlers_waiting(const struct hlk *c)
 {
 	const struct handlers *h = &c->handlers;
-	return h->notices.len > 0 || h->later.len > 0 || h->signalled.first || h->calls.first || (h->tasks.first && worker_can_hand_over(c));
+	const bool has_frames = c->arrivals.state == HELD_NONE ? h->later.len > 0 : c->arrivals.state == HELD_OVER;
+	return h->notices.len > 0 || has_frames || h->signalled.first || h->calls.first || (h->tasks.first && worker_can_hand_over(c));
 }
 
 static void queues_run(struct hlk *c)
@@ -72,7 +94,9 @@ static void queues_run(struct hlk *c)
 	struct handlers *h = &c->handlers;
 	if (h->notices.len > 0)
 		notices_run(c, &h->notices);
-	if (h->later.len > 0 && h->notices.len == 0) /* a confirm comes before its result */
+	if (c->arrivals.state == HELD_OVER)
+		held_frame_run(c);
+	if (h->later.len > 0 && h->notices.len == 0 && !arrivals_held(&c->arrivals)) /* a confirm comes before its result */
 		notices_run(c, &h->later);
 }
 
@@ -97,7 +121,8 @@ void handlers_run(struct hlk *c)
 void handlers_close(struct hlk *c)
 {
 	struct handlers *h = &c->handlers;
-	while (h->notices.len > 0 || h->later.len > 0)
+	arrivals_give_up(c, HLK_CLOSED, "the client was closed");
+	while (h->notices.len > 0 || h->later.len > 0 || arrivals_held(&c->arrivals))
 		queues_run(c);
 	buf_free(&h->read);
 }

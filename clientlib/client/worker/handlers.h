@@ -19,6 +19,8 @@ struct handlers {
 	struct buf later;                /* frames and callbacks that wait for the running handler to return */
 	struct buf read;                 /* link.in as it was before the first step under the handler */
 	struct chain_node postponed;     /* in loop.postponed */
+	uint32_t waits;                  /* handlers that wait for a result, an answer or a reply: see waits.h */
+	bool early, left_for_later;      /* a frame is being run for those alone; it has something for others */
 };
 
 /* ---- handlers.c ---- */
@@ -38,7 +40,7 @@ bool handler_may_block(struct hlk *c); /* can handler_wait take steps here, with
 /* Appends a call of `fn` to handlers.notices or handlers.later. `args` and `data` are copied; `data` gets a zero byte behind it. */
 typedef void notice_fn(struct hlk *c, const void *args, struct span data);
 void notice_add(struct buf *queue, notice_fn *fn, const void *args, size_t size, struct span data);
-void notices_run(struct hlk *c, struct buf *queue); /* those that are there now, in order */
+void notices_run(struct hlk *c, struct buf *queue); /* those that are there now, in order; of `later`, until a frame is held */
 /* Each calls its callback, or adds a notice where the loop is shared. */
 void notify_state(struct hlk *c, bool connected, const char *detail);
 void notify_confirmed(struct hlk *c, hlk_submit_fn *fn, void *ctx, const struct hlk_confirmed *answer);

@@ -13,7 +13,7 @@
 
 enum { PROBES_MAX = 32, REQUEST_BYTES = 8192, REQUEST_MS = 5000, EXPIRY_CHECK_MS = 1000, ACCEPT_RETRY_MS = 50, HOST_BYTES = 256 };
 
-struct probe {
+struct prober {
 	int fd; /* -1: the slot is free */
 	int64_t accepted_ms;
 	size_t len;
@@ -27,7 +27,7 @@ struct health_server {
 	pthread_mutex_t *lock;
 	health_fault_fn *fault;
 	uint32_t next_slot; /* slots are used in turn, so this one has the oldest connection, if any */
-	struct probe probes[PROBES_MAX];
+	struct prober probes[PROBES_MAX];
 };
 
 /* ---- the address ---- */
@@ -98,14 +98,14 @@ static int open_listener(const struct listen_address *address, const char **caus
 
 /* ---- one probe ---- */
 
-static void probe_close(struct probe *probe)
+static void probe_close(struct prober *probe)
 {
 	if (probe->fd >= 0)
 		(void)close(probe->fd);
 	probe->fd = -1;
 }
 
-static void probe_answer(const struct health_server *server, const struct probe *probe)
+static void probe_answer(const struct health_server *server, const struct prober *probe)
 {
 	const char *target = probe->request + strcspn(probe->request, " \r\n");
 	target += *target == ' ';
@@ -130,7 +130,7 @@ static void probe_answer(const struct health_server *server, const struct probe 
 	(void)send(probe->fd, response, (size_t)len - (head_only ? body_len : 0), MSG_NOSIGNAL); /* it fits an empty socket buffer */
 }
 
-static void probe_read(const struct health_server *server, struct probe *probe)
+static void probe_read(const struct health_server *server, struct prober *probe)
 {
 	const ssize_t got = recv(probe->fd, probe->request + probe->len, REQUEST_BYTES - probe->len, 0);
 	if (got < 0 && errno == EAGAIN)
@@ -154,7 +154,7 @@ static bool probe_accept(struct health_server *server)
 	if (fd < 0)
 		return errno == EAGAIN || errno == ECONNABORTED;
 
-	struct probe *probe = &server->probes[server->next_slot];
+	struct prober *probe = &server->probes[server->next_slot];
 	server->next_slot = (server->next_slot + 1) % PROBES_MAX;
 	probe_close(probe);
 	probe->fd = fd;
@@ -191,7 +191,7 @@ static void *run(void *arg)
 		(void)poll(fds, count, count > 1 ? EXPIRY_CHECK_MS : -1);
 		(void)pthread_mutex_lock(server->lock);
 
-		for (struct probe *probe = server->probes; probe < server->probes + PROBES_MAX && !server->stopped; probe++) {
+		for (struct prober *probe = server->probes; probe < server->probes + PROBES_MAX && !server->stopped; probe++) {
 			if (probe->fd >= 0)
 				probe_read(server, probe);
 			if (probe->fd >= 0 && client_clock_ms() - probe->accepted_ms >= REQUEST_MS)

@@ -32,6 +32,8 @@ static void serve(struct loop *l, uint32_t phase)
 	while (s->callbacks > 0 && atomic_load(&k->phase) == phase) {
 		worker_wind_down(s->client);
 		loop_turn_under(l, NULL, 0);
+		if (s->owner_waits)
+			hlk_wake(s->client);
 		k->serving = true;
 		shared_unlock(s);
 		nap(PACE_MS);
@@ -69,7 +71,7 @@ static void *keep(void *arg)
 			nap(in_turn ? TICK_MS + 1 - age_ms : TICK_MS);
 		}
 	}
-	buf_free(&per_thread()->reference);
+	per_thread_free();
 	tls_thread_end();
 	return NULL;
 }

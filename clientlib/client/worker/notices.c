@@ -22,12 +22,25 @@ void notice_add(struct buf *queue, notice_fn *fn, const void *args, size_t size,
 	buf_append(queue, zeros, padded(data.len + 1) - data.len);
 }
 
+static void put_back(struct buf *queue, struct span rest)
+{
+	struct buf newer = spare_take(queue);
+	buf_append(queue, rest.data, rest.len);
+	buf_append(queue, newer.data, newer.len);
+	buf_free(&newer);
+}
+
 void notices_run(struct hlk *c, struct buf *queue)
 {
 	struct buf taken = *queue;
 	bool was_safe = c->loop->safe;
 	*queue = (struct buf){ NULL, 0, 0 };
 	for (size_t at = 0; at < taken.len;) {
+		if (queue == &c->handlers.later && arrivals_held(&c->arrivals)) {
+			put_back(queue, span_of(taken.data + at, taken.len - at));
+			break;
+		}
+
 		struct notice head;
 		memcpy(&head, taken.data + at, sizeof head);
 		const uint8_t *args = taken.data + at + sizeof head;
@@ -84,7 +97,7 @@ static void run_confirmed_because(struct hlk *c, const void *args, struct span t
 
 void notify_confirmed(struct hlk *c, hlk_submit_fn *fn, void *ctx, const struct hlk_confirmed *answer)
 {
-	if (!c->loop->shared.on) {
+	if (!c->loop->shared.on || fn == submit_wait_confirmed) {
 		fn(c, answer, ctx);
 	} else if (answer->code == HLK_OK) {
 		notify(c, run_confirmed, &(struct confirmed){ fn, ctx, *answer }, sizeof(struct confirmed), answer->text);
@@ -119,8 +132,13 @@ static void run_published_because(struct hlk *c, const void *args, struct span t
 void notify_published(struct hlk *c, hlk_publish_fn *fn, void *ctx, const struct hlk_published *answer)
 {
 	struct published plain = { fn, ctx, *answer };
-	if (answer->code == HLK_OK) {
+	if (answer->code == HLK_OK)
 		plain.answer.reason = plain.answer.subject = "";
+	if (fn == publish_wait_done) {
+		fn(c, &plain.answer, ctx);
+		return;
+	}
+	if (answer->code == HLK_OK) {
 		notify(c, run_published, &plain, sizeof plain, answer->text);
 		return;
 	}

@@ -90,7 +90,7 @@ static void *run(void *arg)
 	}
 	if (s->on)
 		shared_unlock(s);
-	buf_free(&per_thread()->reference);
+	per_thread_free();
 	return NULL;
 }
 

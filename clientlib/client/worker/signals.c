@@ -35,7 +35,7 @@ static void signal_task(struct hlk *c, struct hlk_task *task, uint8_t signal)
 	task->cancelled = task->cancelled || signal == SIGNAL_CANCEL || signal == SIGNAL_INTERRUPT;
 	task->limit.warned = task->limit.warned || signal == SIGNAL_DEADLINE_SOON;
 	if (!task->known)
-		fetch_signal(c, task, signal_name(signal));
+		fetch_signal(task, signal_name(signal));
 	else if (e->signal && (c->loop->under || c->loop->shared.on || task->signals))
 		signal_keep(task, signal);
 	else if (e->signal)

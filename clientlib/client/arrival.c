@@ -1,0 +1,199 @@
+/* clientlib/client/arrival.c: see arrival.h. In the flow: RESULTS, UPDATES, ANSWER, EVENTS -> ARRIVAL -> callback. */
+#include "blob_impl.h"
+#include "warning.h"
+
+/* A download may stand still for this long before a deadline that has passed ends it. */
+enum { STALL_MS = 5000 };
+
+static void terminate(struct buf *b)
+{
+	buf_reserve(b, 1);
+	b->data[b->len] = 0;
+}
+
+/* ---- the download of a held frame ---- */
+
+static void download_fails(struct arrivals *a, int code, const char *why)
+{
+	static const char prefix[] = "cannot download the blob: ";
+	a->state = HELD_OVER;
+	a->code = code;
+	buf_append(&a->content, prefix, sizeof prefix - 1);
+	buf_append(&a->content, why, strlen(why));
+}
+
+static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct arrivals *a = &c->arrivals;
+	(void)ctx;
+	if (done->code != HLK_OK) {
+		download_fails(a, done->code, done->text);
+		return;
+	}
+
+	a->state = HELD_OVER;
+	a->code = HLK_OK;
+	a->content = blob_take(c);
+}
+
+void arrivals_give_up(struct hlk *c, int code, const char *why)
+{
+	struct arrivals *a = &c->arrivals;
+	if (a->state != HELD_LOADING)
+		return;
+
+	blob_forget(c, a->transfer);
+	download_fails(a, code, why);
+}
+
+static int64_t next_deadline_ms(const struct hlk *c)
+{
+	return MIN_OF(alarms_next(&c->results.deadlines), alarms_next(&c->caller.deadlines));
+}
+
+int64_t arrivals_due_ms(const struct hlk *c)
+{
+	const struct arrivals *a = &c->arrivals;
+	return arrivals_held(a) ? MAX_OF(next_deadline_ms(c), a->progress_ms + STALL_MS) : next_deadline_ms(c);
+}
+
+/* A cluster that copies the blob between its nodes sends notices instead of bytes. */
+static uint64_t progress_of(const struct hlk *c, uint32_t transfer)
+{
+	const struct transfer *t = blob_find(c, transfer);
+	return t ? t->offset + t->notices : UINT64_MAX;
+}
+
+void arrivals_timers(struct hlk *c)
+{
+	struct arrivals *a = &c->arrivals;
+	const uint64_t progress = progress_of(c, a->transfer);
+	if (progress != a->progress) {
+		a->progress = progress;
+		a->progress_ms = c->now_ms;
+	}
+
+	if (arrivals_due_ms(c) <= c->looked_ms)
+		arrivals_give_up(c, HLK_TIMEOUT, "the download has stalled");
+}
+
+/* ---- what a callback gets ---- */
+
+/* True if the library downloads it. If it is too large for that, the program has to. */
+static bool is_for_download(struct hlk *c, struct span descriptor, struct hlk_blob *blob)
+{
+	if (c->download_max == 0 || !blob_of_descriptor(descriptor, blob))
+		return false;
+	if (blob->size <= c->download_max)
+		return true;
+
+	arrivals_warn_unread(c);
+	c->arrivals.unread_size = blob->size;
+	return false;
+}
+
+void arrivals_warn_unread(struct hlk *c)
+{
+	struct arrivals *a = &c->arrivals;
+	if (a->unread_size != 0 && !a->warned) {
+		a->warned = true;
+		client_warnf(c, "a result, answer or event of %llu bytes was too large to download, and the program has got only its "
+			     "descriptor; raise hlk_options.download_max, or use hlk_payload_of and hlk_payload_get",
+			     (unsigned long long)a->unread_size);
+	}
+	a->unread_size = 0;
+}
+
+static bool open_blob(struct hlk *c, uint32_t item, const struct hlk_blob *blob, struct arrival *out)
+{
+	struct arrivals *a = &c->arrivals;
+	if (a->state != HELD_OVER || a->item != item) {
+		buf_free(&a->content); /* of an earlier item, which nothing was waiting for any more */
+		a->item = item;
+		a->transfer = blob_download(c, blob, downloaded, NULL);
+		a->progress = 0;
+		a->progress_ms = client_now(c);
+		a->state = HELD_LOADING;
+		if (a->transfer != 0)
+			return false;
+		download_fails(a, HLK_CLOSED, "the client is closing");
+	}
+
+	a->state = HELD_NONE;
+	*out = (struct arrival){ .kind = HLK_INLINE, .code = a->code, .room = spare_take(&a->content) };
+	return true;
+}
+
+bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, struct span bytes, struct arrival *out)
+{
+	struct hlk_blob blob;
+	if (kind == HLK_BLOB && !c->handlers.early && is_for_download(c, bytes, &blob)) {
+		if (!open_blob(c, item, &blob, out))
+			return false;
+	} else {
+		/* In its frame, the next payload or the next frame follows at once. */
+		*out = (struct arrival){ .kind = kind, .room = spare_take(&c->loop->spares.payload) };
+		buf_append(&out->room, bytes.data, bytes.len);
+	}
+
+	terminate(&out->room);
+	out->data = out->room.data;
+	out->size = out->room.len;
+	return true;
+}
+
+void arrival_close(struct hlk *c, struct arrival *a)
+{
+	spare_return(&c->loop->spares.payload, &a->room);
+}
+
+uint32_t arrival_first(const struct hlk *c)
+{
+	return c->handlers.early ? 0 : c->arrivals.first_item;
+}
+
+/* ---- for a handler that waits ---- */
+
+struct waited_blob {
+	bool done;
+	struct arrivals outcome;
+};
+
+static void downloaded_for_handler(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct waited_blob *w = ctx;
+	w->done = true;
+	if (done->code == HLK_OK)
+		w->outcome.content = blob_take(c);
+	else
+		download_fails(&w->outcome, done->code, done->text);
+}
+
+int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf *bytes, size_t *size, int64_t deadline_ms)
+{
+	struct hlk_blob blob;
+	if (*kind != HLK_BLOB || !is_for_download(c, span_of(bytes->data, *size), &blob))
+		return HLK_OK;
+
+	struct waited_blob w = { .done = false };
+	const uint32_t transfer = blob_download(c, &blob, downloaded_for_handler, &w);
+	uint64_t progress = UINT64_MAX;
+	int code = HLK_OK;
+	while (!w.done && code == HLK_OK) {
+		if (progress != progress_of(c, transfer))
+			deadline_ms = MAX_OF(deadline_ms, client_now(c) + STALL_MS);
+		progress = progress_of(c, transfer);
+		code = client_wait(c, deadline_ms);
+	}
+	if (!w.done) {
+		blob_forget(c, transfer);
+		download_fails(&w.outcome, code, c->error.text);
+	}
+
+	buf_free(bytes);
+	*bytes = w.outcome.content;
+	terminate(bytes);
+	*kind = HLK_INLINE;
+	*size = bytes->len;
+	return w.outcome.code;
+}

@@ -1,0 +1,48 @@
+/* clientlib/client/arrival.h: the payload of a result, update, answer or event, as its callback gets it. Private; see ADR 96.
+ *
+ * 1. It is followed by a zero byte.
+ * 2. A blob of up to download_max is downloaded first, one at a time. Its frame is held at that item meanwhile, and the frames behind it
+ *    wait in handlers.later. So callbacks keep their order.
+ * 3. Deadlines wait too, because their results may be among those frames. A download that stands still is given up for them. */
+#pragma once
+
+#include "clientlib/hillock.h"
+#include "wire/base/span.h"
+
+struct arrival {
+	enum hlk_payload_kind kind;
+	const void *data;
+	size_t size;
+	int code;        /* not HLK_OK: the download has failed, and `data` says why */
+	struct buf room; /* owns `data` */
+};
+
+enum held_state { HELD_NONE, HELD_LOADING, HELD_OVER };
+
+struct arrivals {
+	enum held_state state;
+	struct buf frame;     /* that is held */
+	uint32_t item;        /* at which it is held */
+	uint32_t first_item;  /* while it is run again: the items before this one have had their callbacks */
+	uint32_t transfer;
+	int code;             /* HELD_OVER: how the download has ended */
+	struct buf content;   /* and the blob, or the error text */
+	uint64_t progress;    /* of the download, when it was last looked at */
+	int64_t progress_ms;  /* when that has last changed */
+	uint64_t unread_size; /* of a blob whose descriptor the program has got and not looked at; 0: there is none */
+	bool warned;          /* of such a blob */
+};
+
+/* False: the frame is held at this item. Its handling must end here, and begins again at arrival_first. */
+bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, struct span bytes, struct arrival *out);
+void arrival_close(struct hlk *c, struct arrival *a);
+uint32_t arrival_first(const struct hlk *c);
+
+static inline bool arrivals_held(const struct arrivals *a) { return a->state != HELD_NONE; }
+int64_t arrivals_due_ms(const struct hlk *c); /* for the deadlines of results and answers */
+void arrivals_timers(struct hlk *c);          /* while a frame is held */
+void arrivals_give_up(struct hlk *c, int code, const char *why);
+void arrivals_warn_unread(struct hlk *c);
+
+/* For a handler that has waited, and got its payload early: replaces a descriptor at the start of `bytes` with the blob. */
+int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf *bytes, size_t *size, int64_t deadline_ms);
