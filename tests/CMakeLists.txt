@@ -289,6 +289,8 @@ foreach(program workers.py hostile.py store.py examples.py edges.py blobs_kill9.
 endforeach()
 # Its many moves take over three minutes on a busy machine, and longer with sanitizers. Each wait in it has a deadline of its own.
 set_tests_properties(e2e_scenarios_cells PROPERTIES TIMEOUT 900 COST 50)
+# It is silent for a minute, and moves about a gigabyte.
+set_tests_properties(e2e_scenarios_plain_programs PROPERTIES TIMEOUT 900 COST 50)
 # Its first run builds release 0.4.0.
 set_tests_properties(e2e_scenarios_outbox_schema PROPERTIES TIMEOUT 900)
 # The build fails if a verb, a kind of frame or a route has no row in the permission property test.
