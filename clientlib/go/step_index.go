@@ -90,6 +90,9 @@ type journalIndex struct {
 	// The same for the Runs that have not succeeded, but may have had their effect.
 	uncertain map[string]int
 
+	dropped stepSet         // the uncertain Runs that a Reset has removed, until they succeed
+	wasTrue map[string]bool // whether the value of a step was "true" when a Reset last removed it; version markers ask that
+
 	// These also have the steps that a repair has removed.
 	attempted map[string]int // where each Run with a failed attempt began
 	outcomes  map[string]int // the position of each outcome but a Cancelled one, whose step may never have started
@@ -107,7 +110,8 @@ type journalIndex struct {
 func newJournalIndex() journalIndex {
 	return journalIndex{states: map[string]*stepState{}, messages: map[uint64]*wire.Step{}, inbox: map[string][]uint64{},
 		taken: map[uint64]bool{}, children: map[uint64]*childHistory{}, keys: map[string]uint64{}, compensations: map[string]int{},
-		uncertain: map[string]int{}, attempted: map[string]int{}, outcomes: map[string]int{}}
+		uncertain: map[string]int{}, dropped: stepSet{}, wasTrue: map[string]bool{}, attempted: map[string]int{},
+		outcomes: map[string]int{}}
 }
 
 func stepEntry(state wire.TaskState, ref uint64) wire.Step {
@@ -174,6 +178,11 @@ func (x *journalIndex) reset(name string, generation uint64) {
 
 	first := orDefault(x.compensations[name], orZero(from).began)
 	maps.DeleteFunc(x.compensations, func(_ string, began int) bool { return first > 0 && began >= first })
+	for run, began := range x.uncertain {
+		if from != nil && began >= from.began {
+			x.dropped[run] = began
+		}
+	}
 	maps.DeleteFunc(x.uncertain, func(_ string, began int) bool { return from != nil && began > from.began })
 
 	removesRefund := false
@@ -185,6 +194,7 @@ func (x *journalIndex) reset(name string, generation uint64) {
 
 		if orZero(state.outcome).State == wire.TaskStateDone {
 			x.keys[state.name] = generation
+			x.wasTrue[state.name] = string(state.outcome.Value) == "true"
 			removesRefund = removesRefund || (state.isMarked && state.hasAttempts())
 		}
 		delete(x.states, state.name)
@@ -272,6 +282,7 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 	}
 	if entry.State == wire.TaskStateDone {
 		delete(x.uncertain, state.name)
+		delete(x.dropped, state.name)
 	} else if leavesEffectOpen(entry) {
 		x.uncertain[state.name] = state.began
 	}

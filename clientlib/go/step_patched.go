@@ -83,6 +83,11 @@ func (s *steps) isNewRun(ctx context.Context, state *stepState) (bool, error) {
 		return false, s.pause(ctx, state)
 	}
 
+	// The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could.
+	if len(s.missing.dropped) > 0 && !s.wasTrue[state.name] {
+		return false, s.pause(ctx, state)
+	}
+
 	for len(s.missing.all) > 0 {
 		if ctx.Err() != nil {
 			return false, s.interrupted(ctx, state)

@@ -6,6 +6,7 @@ package hillock
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"time"
 )
@@ -42,7 +43,7 @@ func (set stepSet) firstAfter(position int) (first string) {
 
 // changedCode is the part of steps that belongs to this file and to version markers.
 type changedCode struct {
-	missing   struct{ all, finished, compensations stepSet } // the unreached steps
+	missing   struct{ all, finished, compensations, dropped stepSet } // the unreached steps
 	strict    bool
 	hasWarned bool
 
@@ -67,6 +68,7 @@ func (j *Job) StrictSteps() {
 func (s *steps) listUnreached() {
 	m := &s.missing
 	m.all, m.finished, m.compensations = stepSet{}, stepSet{}, stepSet{}
+	m.dropped = maps.Clone(s.dropped)
 	for name, state := range s.states {
 		if state.excused || isMarker(name) {
 			continue
@@ -88,6 +90,8 @@ func (s *steps) listUnreached() {
 
 // reach notes the call of a step.
 func (s *steps) reach(name string) {
+	delete(s.missing.dropped, name) // no call waits for these
+
 	wasLast := false
 	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {
 		if began, found := set[name]; found {

@@ -77,8 +77,3 @@ static inline void call_clear(struct hlk_step *out)
 	if (out)
 		*out = (struct hlk_step){ .name = "", .data = "" };
 }
-
-static inline const char *journal_text(const struct journal_value *value)
-{
-	return value->bytes.data ? (const char *)value->bytes.data : "";
-}

@@ -154,10 +154,12 @@ void journal_add(struct journal *j, const struct step *entry, uint64_t now_ms)
 
 	if (is_failed_attempt(e))
 		step->attempted_at = h->first;
-	if (e->state == TASK_DONE)
+	if (e->state == TASK_DONE) {
 		step->uncertain_at = 0;
-	else if (leaves_effect_open(e))
+		step->is_dropped = false;
+	} else if (leaves_effect_open(e)) {
 		step->uncertain_at = h->first;
+	}
 
 	h->state = e->state;
 	h->attempt = MAX_OF(h->attempt, e->attempt);
@@ -247,8 +249,12 @@ static void reset(struct journal *j, const struct step *entry)
 		const bool stays = !is_removed && step->history.kind != STEP_NONE;
 		if (step->marked_at >= from)
 			step->marked_at = 0;
+		if (step->uncertain_at >= from)
+			step->is_dropped = true;
 		if (step->uncertain_at > from)
 			step->uncertain_at = 0;
+		if (is_removed && step->history.state == TASK_DONE)
+			step->was_true = strcmp(journal_text(&step->history.value), "true") == 0;
 
 		if (stays && !step->has_generation && renews_all_keys)
 			generation_set(step, j->other_keys);

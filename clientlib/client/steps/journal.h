@@ -15,6 +15,11 @@ struct journal_value {
 	struct buf bytes;
 };
 
+static inline const char *journal_text(const struct journal_value *value)
+{
+	return value->bytes.data ? (const char *)value->bytes.data : "";
+}
+
 /* What the entries of one step add up to. A Redrive or a Reset can remove it. */
 struct step_history {
 	uint8_t kind;  /* STEP_NONE: the step has no entry */
@@ -36,6 +41,8 @@ struct journal_step {
 	uint32_t ended_at;     /* the same for an outcome, but not a Cancelled one, whose step may never have started */
 	bool is_marked;      /* as compensation */
 	bool is_excused;     /* it is marked, but a forced Redrive lets the task go past it */
+	bool is_dropped;     /* a Reset has removed it while it was uncertain, and it has not succeeded since */
+	bool was_true;       /* its value was "true" when a Reset last removed it; a version marker asks that */
 
 	/* The rest belongs to this delivery. */
 	bool used;

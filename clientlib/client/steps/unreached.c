@@ -9,6 +9,8 @@
 
 static bool is_unreached(const struct journal_step *step, enum unreached_sort sort)
 {
+	if (sort == UNREACHED_DROPPED)
+		return step->is_dropped && !step->used;
 	if (step->used || step->is_excused || step_is_marker(step))
 		return false;
 

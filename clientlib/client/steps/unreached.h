@@ -10,7 +10,7 @@
 
 struct replay;
 
-enum unreached_sort { UNREACHED_ANY, UNREACHED_MARKED, UNREACHED_FINISHED, UNREACHED_SORTS };
+enum unreached_sort { UNREACHED_ANY, UNREACHED_MARKED, UNREACHED_FINISHED, UNREACHED_DROPPED, UNREACHED_SORTS };
 
 struct unreached {
 	bool is_strict, has_warned;

@@ -15,9 +15,13 @@ int hlk_step_strict(struct hlk_task *task)
 
 /* ---- version markers ---- */
 
-/* Old code may also have been in the middle of the step that the marker replaces, which has left no entry. */
-static bool is_old_run(const struct replay *r)
+static bool is_old_run(const struct replay *r, const struct journal_step *marker)
 {
+	/* The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could. */
+	if (r->unreached.count[UNREACHED_DROPPED] > 0 && !marker->was_true)
+		return true;
+
+	/* Old code may also have been in the middle of the step that the marker replaces, which has left no entry. */
 	return r->unreached.count[UNREACHED_ANY] > 0 || (r->cancel.cut_off && !r->has_stored_step);
 }
 
@@ -25,7 +29,7 @@ static int marker_store(struct replay *r, const struct journal_step *marker)
 {
 	const struct step entry = { .e = { .kind = STEP_RUN, .state = TASK_DONE, .attempt = 1 },
 				    .name = span_str(marker->name),
-				    .value = span_str(is_old_run(r) ? "false" : "true") };
+				    .value = span_str(is_old_run(r, marker) ? "false" : "true") };
 	if (!r->is_dry_run)
 		return replay_store(r, marker, entry.e, entry.value);
 

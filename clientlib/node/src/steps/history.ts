@@ -47,6 +47,10 @@ export class History {
   readonly compensations = new Map<string, number>();
   /** The same for the Runs that have not succeeded, but may have had their effect. */
   readonly uncertain = new Map<string, number>();
+  /** The uncertain Runs that a Reset has removed, until they succeed. */
+  readonly dropped = new Set<string>();
+  /** Whether the value of a step was `true` when a Reset last removed it. Version markers ask that. */
+  readonly wasTrue = new Map<string, boolean>();
   /** Where each Run with a failed attempt began, even if a repair has removed it. */
   readonly attempted = new Map<string, number>();
   /** The same for the outcomes, but not Cancelled ones, whose steps may never have started. */
@@ -176,8 +180,12 @@ export class History {
     if (step.outcome || isListing) return;
 
     if (isFailedAttempt(entry)) this.attempted.set(entry.name, step.began);
-    if (entry.state === TaskState.Done) this.uncertain.delete(entry.name);
-    else if (leavesEffectOpen(entry)) this.uncertain.set(entry.name, step.began);
+    if (entry.state === TaskState.Done) {
+      this.uncertain.delete(entry.name);
+      this.dropped.delete(entry.name);
+    } else if (leavesEffectOpen(entry)) {
+      this.uncertain.set(entry.name, step.began);
+    }
     if (entry.state !== TaskState.Scheduled) return this.#addOutcome(step, entry);
 
     step.deadline = entry.ref === NO_DEADLINE ? Infinity : now + Number(entry.ref);
@@ -217,7 +225,10 @@ export class History {
 
     const firstCompensation = Math.min(first, this.compensations.get(from) ?? Infinity);
     for (const [name, began] of this.compensations) if (began >= firstCompensation) this.compensations.delete(name);
-    for (const [name, began] of this.uncertain) if (began > first) this.uncertain.delete(name);
+    for (const [name, began] of this.uncertain) {
+      if (began >= first) this.dropped.add(name);
+      if (began > first) this.uncertain.delete(name);
+    }
 
     let removesRefund = false;
     for (const [name, { kind, began, outcome, compensates = false }] of this.steps) {
@@ -225,6 +236,7 @@ export class History {
 
       const isDone = outcome?.state === TaskState.Done;
       if (isDone) this.#keys.set(name, this.generation);
+      if (outcome) this.wasTrue.set(name, Buffer.from("true").equals(outcome.value));
       removesRefund ||= isDone && compensates && hasAttempts(kind);
       this.steps.delete(name);
       this.compensations.delete(name);

@@ -7,9 +7,10 @@ import { Turn } from "./scheduler.js";
 import { GUARD_ADVICE, MARKER_PREFIX } from "./unreached.js";
 
 /** A run is old if it has steps behind this point. Those of other branches are reached by themselves, if they get the time. */
-async function isNewRun({ journal, scheduler, unreached }: Replay): Promise<boolean> {
+async function isNewRun({ journal, scheduler, unreached }: Replay, marker: string): Promise<boolean> {
   // The old code may have been in the middle of the old step, which leaves no entry.
   if (journal.cutOff && !journal.hasWrittenStep) return false;
+  if (unreached.mayReplaceDropped(marker)) return false;
 
   while (unreached.first !== undefined && !scheduler.closed) {
     const isMyTurn = await scheduler.holdBack({ turn: Turn.Marker, position: Infinity });
@@ -27,7 +28,7 @@ async function answer(replay: Replay, name: string): Promise<boolean> {
     return value === "true";
   }
 
-  const isNew = await isNewRun(replay);
+  const isNew = await isNewRun(replay, name);
   while (replay.isFrozen && !replay.scheduler.closed) await replay.scheduler.defer();
   replay.checkOpen();
 

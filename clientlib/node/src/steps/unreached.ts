@@ -27,6 +27,8 @@ export class UnreachedSteps {
   strict = false;
   #hasWarned = false;
   #stored = new Set<string>();
+  /** Only version markers look at these. */
+  #dropped = new Set<string>();
   #all: Positions = new Map();
   /** It also has the steps that may have had their effect. */
   #finished: Positions = new Map();
@@ -38,6 +40,7 @@ export class UnreachedSteps {
   load(): void {
     const { history } = this;
     this.#stored = new Set(history.steps.keys());
+    this.#dropped = new Set(history.dropped);
     const all = new Map([...history.uncertain, ...history.compensations]);
     const finished = new Map(history.uncertain);
     for (const [name, { outcome, excused, began }] of history.steps) {
@@ -54,6 +57,8 @@ export class UnreachedSteps {
 
   /** Returns true if this was the last step that another one can be waiting for. */
   reach(name: string): boolean {
+    this.#dropped.delete(name);
+
     let wasLast = false;
     for (const positions of [this.#all, this.#finished, this.#compensations]) {
       const began = positions.get(name) ?? 0;
@@ -65,6 +70,11 @@ export class UnreachedSteps {
   /** The one that began first. */
   get first(): string | undefined {
     return firstAfter(this.#all, 0);
+  }
+
+  /** The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could. */
+  mayReplaceDropped(marker: string): boolean {
+    return this.#dropped.size > 0 && !this.history.wasTrue.get(marker);
   }
 
   get hasCompensation(): boolean {

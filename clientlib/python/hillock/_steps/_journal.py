@@ -105,6 +105,8 @@ class Journal:
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
         self.marked: dict[str, int] = {}  # the places of the marked work that a replay must reach, even if a Redrive has removed it
         self.uncertain: dict[str, int] = {}  # the same for the Runs that have not succeeded, but may have had their effect
+        self.dropped: set[str] = set()  # the uncertain Runs that a Reset has removed, until they succeed
+        self.was_true: dict[str, bool] = {}  # whether the value of a step was `true` when a Reset last removed it; markers ask that
         self.attempted: dict[str, int] = {}  # the places of the Runs with a failed attempt, even if a repair has removed them
         self.ended: dict[str, int] = {}  # the same for the outcomes, but not Cancelled ones, whose steps may never have started
         self.began_at = self.failed_at = 0  # the places of the last first entry, and of the last Failed or Cancelled outcome
@@ -154,6 +156,7 @@ class Journal:
             self.attempted[entry.name] = step.place
         if entry.state == "Done":
             self.uncertain.pop(entry.name, None)
+            self.dropped.discard(entry.name)
         elif leaves_effect_open(entry):
             self.uncertain[entry.name] = step.place
 
@@ -209,6 +212,8 @@ class Journal:
         has_compensated = any(self.steps[name].is_marked_work for name in done)
         self.generation = generation
         self.marked = {name: place for name, place in self.marked.items() if place < start}
+        self.dropped.update(name for name, place in self.uncertain.items() if place >= start)
+        self.was_true.update({name: outcome.value == b"true" for name, outcome in removed.items() if outcome})
         self.uncertain = {name: place for name, place in self.uncertain.items() if place <= start}
         self.remove(removed)
 

@@ -173,6 +173,8 @@ class Replay:
         self.waiting.used.add(name)
         if name not in self.markers:
             self.markers[name] = asyncio.Lock()
+        if self.unreached.may_replace_dropped(name):
+            self.waiting.passed_markers.add(name)
 
         # This wait is outside of the lock. A second call that waited for the lock would seem busy, so the branches would never rest.
         while not self.journal.outcome(name) and not self.is_old_run(name) and self.unreached.steps:

@@ -46,6 +46,7 @@ class Unreached:
         self.strict = False
         self.has_warned = False
         self.stored: frozenset[str] = frozenset()  # the steps with an entry of an earlier delivery
+        self.dropped: set[str] = set()  # only markers look at these
 
         # Each has the places at which its steps began, in ascending order.
         self.steps: dict[str, int] = {}
@@ -55,6 +56,7 @@ class Unreached:
     def load(self) -> None:
         journal = self.journal
         self.stored = frozenset(journal.steps)
+        self.dropped = set(journal.dropped)
         expected = {name: step for name, step in journal.steps.items() if not (name.startswith(MARKER) or step.is_excused)}
 
         self.marked = in_order(journal.marked)
@@ -63,11 +65,17 @@ class Unreached:
 
     def reach(self, name: str) -> bool:
         """Returns True if that may let a held step go on."""
+        self.dropped.discard(name)
+
         was_last = False
         for places in (self.steps, self.marked, self.finished):
             if name in places:
                 was_last |= places.pop(name) >= last_place(places)
         return was_last
+
+    def may_replace_dropped(self, marker: str) -> bool:
+        """The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could."""
+        return bool(self.dropped) and not self.journal.was_true.get(marker)
 
     def tried_at(self, call: Call) -> int:
         """An earlier delivery has reached the marked steps before this place, and has then gone on to an attempt of this step."""
