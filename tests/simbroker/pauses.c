@@ -19,6 +19,7 @@ struct pauser {
 	bool operator_asked, client_asked;
 	bool counts, all_ready;        /* the client's next request is for the queue; its last one has found no delayed task */
 	bool sent_in_pause;
+	bool awaits_restart;           /* it does not resume before one. Otherwise few pauses would meet any */
 	bool in_doubt;                 /* a connection has ended before the submission `seq` was answered */
 };
 
@@ -26,9 +27,11 @@ static void operator_acts(struct pauser *p)
 {
 	struct scene *sc = p->operator.scene;
 	struct msg m = { .kind = FRAME_REQUEST };
-	if (p->phase == SERVED && !sc->stop_submitting && scene_one_in(sc, 8))
+	if (p->phase == SERVED && !sc->stop_submitting && scene_one_in(sc, p->awaits_restart ? 2 : 8))
 		p->phase = PAUSING;
-	if (p->phase == PAUSED && (sc->stop_submitting || scene_one_in(sc, 12))) {
+
+	const bool has_checked_since_restart = sc->restarts == p->restarts;
+	if (p->phase == PAUSED && has_checked_since_restart && (sc->stop_submitting || (scene_one_in(sc, 12) && !p->awaits_restart))) {
 		p->phase = RESUMING;
 		p->sent_in_pause = false;
 	}
@@ -66,6 +69,7 @@ static void operator_frame(void *owner, const struct msg *m, const struct frame 
 		scene_violate(sc, "N1: the move is listed as \"%.100s\", after \"%.100s\" in phase %d", row, p->row, (int)p->phase);
 	} else if (p->phase == PAUSED && sc->restarts > p->restarts) {
 		p->restarts = sc->restarts;
+		p->awaits_restart = false;
 		scene_mark(sc, MARK_PAUSE_OVER_RESTART);
 	}
 }
@@ -165,6 +169,7 @@ static void *pauser_open(struct scene *scene)
 	ENSURE(p);
 	*p = (struct pauser){ .operator = { .up = up, .down = operator_down, .frame = operator_frame }, .producer = sim_rand(scene->world) | 1,
 			      .client = { .up = up, .down = client_down, .frame = client_frame, .vnet = VNET }, .seq = 1 };
+	p->awaits_restart = p->producer & 2;
 	link_open(&p->operator, scene, "pauser", p);
 	link_open(&p->client, scene, "paused", p);
 	act(p);
