@@ -314,9 +314,14 @@ SECRET = "".join(reversed("drowssap"))
 Country = enum.Enum("Country", {f"C{n}": n for n in range(500)})  # type: ignore[misc]
 
 
+class Database(enum.Enum):
+    MAIN = SECRET
+
+
 def paint(ctx: hillock.Context, brushes: list[Brush], shade: Optional[Shade] = Shade.DARK, size: tuple[int, int] = (1, 2),
           format: str = FORMAT, mode: Literal["a", "b"] = "a", day: datetime.date = datetime.date(2020, 1, 2), note: Optional[str] = None,
-          key: str = SECRET, login: Any = {"keys": [SECRET]}, lock: Any = threading.Lock(), limit: float = float("inf")) -> None:
+          key: str = SECRET, login: Any = {"keys": [SECRET]}, lock: Any = threading.Lock(), limit: float = float("inf"),
+          roles: Any = {SECRET: 1}, database: Database = Database.MAIN) -> None:
     pass
 
 

@@ -57,11 +57,17 @@ class _PublicWriter(Writer):
     def _all(self, items: Iterable[Any], other: Step | None) -> Form:
         return [self.form(item, other)[0] for item in items], 0
 
+    def _mapping(self, value: Any, other: Step | None) -> Form:
+        self._all(value, other)  # the base class passes no str key to `form`
+        return super()._mapping(value, other)
+
     def form(self, value: Any, other: Step | None = None) -> Form:
         if shrinker(type(value)) or hasattr(value, "get_secret_value"):
             raise _NotShown
         if isinstance(value, enum.Enum):
-            return Writer().form(value)
+            if isinstance(value.value, str) and value.value.lower() == value.name.lower():  # as auto() makes it
+                return Writer().form(value)
+            return _PublicWriter(type(value)).form(value.value)
 
         plain, note = super().form(value, other)
         is_time = isinstance(value, (datetime.date, datetime.time))
@@ -119,10 +125,10 @@ def _enums(hints: Iterable[Any]) -> dict[str, dict[str, Any]]:
     for kind in [kind for hint in hints for kind in _enums_in(hint, seen)]:
         name = f"{kind.__module__}.{kind.__qualname__}" if kind.__name__ in shown else kind.__name__
         try:
-            members = {key: Writer().form(member)[0] for key, member in kind.__members__.items()}
+            members = {key: _PublicWriter(kind).form(member)[0] for key, member in kind.__members__.items()}
             if len(_json({**shown, name: members})) <= ENUMS_MAX:
                 shown[name] = members
-        except Exception:  # its values have no JSON form
+        except Exception:  # its values have no JSON form, or may be secret
             continue
     return shown
 

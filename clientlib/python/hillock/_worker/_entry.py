@@ -12,6 +12,7 @@ import asyncio
 import collections
 import contextlib
 import functools
+import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
@@ -106,6 +107,7 @@ class Entry:
         self.lent = self.lent_by_calls = 0
         self.resuming: collections.deque[tuple[Context, asyncio.Future[None]]] = collections.deque()
         self.stall: asyncio.TimerHandle | None = None
+        self.last_call: weakref.ref[Context] | None = None
 
     def add_credit(self, count: int) -> None:
         self.room, self.freed = self.room + count, self.freed + count
@@ -123,8 +125,12 @@ class Entry:
 
     def enqueue_call(self, call: Context) -> None:
         """Adds it ahead of the tasks, because somebody waits for it, and behind earlier calls. Threads may take jobs meanwhile."""
-        earlier = [place for place, job in enumerate(self.waiting.copy(), 1) if not job.task and not job.batch]
-        self.waiting.insert(max(earlier, default=0), call)
+        previous, self.last_call = self.last_call and self.last_call(), weakref.ref(call)
+        place = 0
+        if previous and not previous._done:
+            with contextlib.suppress(ValueError):  # it has started
+                place = self.waiting.index(previous) + 1
+        self.waiting.insert(place, call)
 
     def unstarted(self) -> list[Context]:
         """The jobs that wait for a slot or for a batch."""
