@@ -139,8 +139,9 @@ def the_metadata_of_a_job_reaches_each_attempt(scratch: pathlib.Path) -> None:
     site.ask("task", "erase", job, "--yes")
     equal("a private name" in str(site.ask("task", "show", job)), False, "what an erase leaves")
 
-    for metadata, status in ({"text": "x" * 12000}, 413), ("text", 400):
-        contains(submit({"initial_data": {}, "metadata": metadata}, status)["error"], "metadata")
+    for metadata in {"text": "x" * 12000}, "text":
+        submit({"initial_data": {}, "metadata": metadata})
+        equal(delivered(), ({}, None), "a job whose metadata cannot be passed on")
         submit({"metadata": metadata})
         equal(delivered(), ({"metadata": metadata}, None), "a body that is the payload")
 

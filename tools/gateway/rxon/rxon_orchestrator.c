@@ -3,6 +3,7 @@
 #include "rxon.h"
 
 #include "clientlib/client/outcome.h"
+#include "tools/cmd/output/say.h"
 #include "tools/gateway/tracestate.h"
 
 enum { RETENTION_MS = 86400000 };
@@ -37,7 +38,7 @@ static uint64_t ms_of(struct talk *v, const char *key)
 	return 0;
 }
 
-/* Returns the text of the job's metadata, which is empty if it has none or the request is refused. */
+/* Returns the text of the job's metadata, which is empty if it has none that can be passed on. */
 static struct span metadata_of(struct talk *v, struct span payload)
 {
 	const struct span text = v->body ? rxon_member(buf_span(&v->r->body), "metadata") : span_str("");
@@ -49,11 +50,9 @@ static struct span metadata_of(struct talk *v, struct span payload)
 	if (payload.len == v->r->body.len)
 		return span_str("");
 
-	if (is_object)
-		request_refuse(v->r, 0, HLK_TOO_BIG, "metadata: %zu bytes are over the limit of %d; move large values into the payload", text.len,
-			       METADATA_BYTES);
-	else
-		request_refuse(v->r, 0, HLK_INVALID_INPUT, "metadata: expected a JSON object");
+	/* Earlier releases have accepted such a job, so it is not refused. */
+	say_at(SAY_WARN, "the metadata of an RXON job does not reach its worker, because it is not a JSON object of at most %d bytes",
+	       METADATA_BYTES);
 	return span_str("");
 }
 
