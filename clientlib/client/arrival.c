@@ -2,7 +2,7 @@
 #include "blob_impl.h"
 #include "warning.h"
 
-/* A download may stand still for this long before a deadline that has passed ends it. */
+/* A download may stand still for this long while a deadline that has passed waits for it. */
 enum { STALL_MS = 5000 };
 
 static void terminate(struct buf *b)
@@ -34,6 +34,12 @@ static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ct
 	a->state = HELD_OVER;
 	a->code = HLK_OK;
 	a->content = blob_take(c);
+
+	if (!a->last)
+		a->last = malloc(sizeof *a->last);
+	ENSURE(a->last != NULL);
+	a->last->blob = done->blob;
+	memcpy(a->last->media_type, done->media_type, strlen(done->media_type) + 1);
 }
 
 void arrivals_give_up(struct hlk *c, int code, const char *why)
@@ -54,7 +60,7 @@ static int64_t next_deadline_ms(const struct hlk *c)
 int64_t arrivals_due_ms(const struct hlk *c)
 {
 	const struct arrivals *a = &c->arrivals;
-	return arrivals_held(a) ? MAX_OF(next_deadline_ms(c), a->progress_ms + STALL_MS) : next_deadline_ms(c);
+	return a->deadlines_wait ? MAX_OF(next_deadline_ms(c), a->progress_ms + STALL_MS) : next_deadline_ms(c);
 }
 
 /* A cluster that copies the blob between its nodes sends notices instead of bytes. */
@@ -62,6 +68,14 @@ static uint64_t progress_of(const struct hlk *c, uint32_t transfer)
 {
 	const struct transfer *t = blob_find(c, transfer);
 	return t ? t->offset + t->notices : UINT64_MAX;
+}
+
+static void run_deadlines(struct hlk *c, const void *looked_ms, struct span unused)
+{
+	(void)unused;
+	c->arrivals.deadlines_wait = c->arrivals.stalled = false;
+	results_timers(c, *(const int64_t *)looked_ms);
+	caller_timers(c, *(const int64_t *)looked_ms);
 }
 
 void arrivals_timers(struct hlk *c)
@@ -73,23 +87,30 @@ void arrivals_timers(struct hlk *c)
 		a->progress_ms = c->now_ms;
 	}
 
-	if (arrivals_due_ms(c) <= c->looked_ms)
-		arrivals_give_up(c, HLK_TIMEOUT, "the download has stalled");
+	if (arrivals_due_ms(c) > c->looked_ms)
+		return;
+
+	if (!a->deadlines_wait) {
+		a->deadlines_wait = true;
+		notice_add(&c->handlers.later, run_deadlines, &c->looked_ms, sizeof c->looked_ms, span_of(NULL, 0));
+	} else if (a->state == HELD_LOADING) {
+		blob_forget(c, a->transfer);
+		a->state = HELD_OVER;
+		a->stalled = true;
+	}
 }
 
 /* ---- what a callback gets ---- */
 
-/* True if the library downloads it. If it is too large for that, the program has to. */
-static bool is_for_download(struct hlk *c, struct span descriptor, struct hlk_blob *blob)
+static bool wants_blob(const struct hlk *c, struct span descriptor, struct hlk_blob *blob)
 {
-	if (c->download_max == 0 || !blob_of_descriptor(descriptor, blob))
-		return false;
-	if (blob->size <= c->download_max)
-		return true;
+	return c->download_max > 0 && blob_of_descriptor(descriptor, blob);
+}
 
+static void leave_to_program(struct hlk *c, const struct hlk_blob *blob)
+{
 	arrivals_warn_unread(c);
 	c->arrivals.unread_size = blob->size;
-	return false;
 }
 
 void arrivals_warn_unread(struct hlk *c)
@@ -97,8 +118,8 @@ void arrivals_warn_unread(struct hlk *c)
 	struct arrivals *a = &c->arrivals;
 	if (a->unread_size != 0 && !a->warned) {
 		a->warned = true;
-		client_warnf(c, "a result, answer or event of %llu bytes was too large to download, and the program has got only its "
-			     "descriptor; raise hlk_options.download_max, or use hlk_payload_of and hlk_payload_get",
+		client_warnf(c, "the program has got only the descriptor of a result, answer or event of %llu bytes, which exceeds "
+			     "hlk_options.download_max or whose download has stalled; use hlk_payload_of and hlk_payload_get",
 			     (unsigned long long)a->unread_size);
 	}
 	a->unread_size = 0;
@@ -127,19 +148,34 @@ static bool open_blob(struct hlk *c, uint32_t item, const struct hlk_blob *blob,
 bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, struct span bytes, struct arrival *out)
 {
 	struct hlk_blob blob;
-	if (kind == HLK_BLOB && !c->handlers.early && is_for_download(c, bytes, &blob)) {
+	struct arrivals *a = &c->arrivals;
+	const bool is_wanted = kind == HLK_BLOB && !c->handlers.early && wants_blob(c, bytes, &blob);
+	const bool fits = is_wanted && blob.size <= c->download_max;
+	if (fits && !a->stalled) {
 		if (!open_blob(c, item, &blob, out))
 			return false;
 	} else {
 		/* In its frame, the next payload or the next frame follows at once. */
-		*out = (struct arrival){ .kind = kind, .room = spare_take(&c->loop->spares.payload) };
+		*out = (struct arrival){ .kind = kind, .stalled = fits, .room = spare_take(&c->loop->spares.payload) };
 		buf_append(&out->room, bytes.data, bytes.len);
+		if (is_wanted)
+			leave_to_program(c, &blob);
 	}
 
 	terminate(&out->room);
 	out->data = out->room.data;
 	out->size = out->room.len;
 	return true;
+}
+
+void arrival_time_out(struct hlk *c, struct arrival *a)
+{
+	static const char text[] = "cannot download the blob: the download has stalled";
+	if (!a->stalled)
+		return;
+
+	*a = (struct arrival){ .kind = HLK_INLINE, .data = text, .size = sizeof text - 1, .code = HLK_TIMEOUT, .room = a->room };
+	c->arrivals.unread_size = 0;
 }
 
 void arrival_close(struct hlk *c, struct arrival *a)
@@ -172,8 +208,12 @@ static void downloaded_for_handler(struct hlk *c, const struct hlk_blob_done *do
 int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf *bytes, size_t *size, int64_t deadline_ms)
 {
 	struct hlk_blob blob;
-	if (*kind != HLK_BLOB || !is_for_download(c, span_of(bytes->data, *size), &blob))
+	if (*kind != HLK_BLOB || !wants_blob(c, span_of(bytes->data, *size), &blob))
 		return HLK_OK;
+	if (blob.size > c->download_max) {
+		leave_to_program(c, &blob);
+		return HLK_OK;
+	}
 
 	struct waited_blob w = { .done = false };
 	const uint32_t transfer = blob_download(c, &blob, downloaded_for_handler, &w);

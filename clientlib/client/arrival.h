@@ -3,7 +3,8 @@
  * 1. It is followed by a zero byte.
  * 2. A blob of up to download_max is downloaded first, one at a time. Its frame is held at that item meanwhile, and the frames behind it
  *    wait in handlers.later. So callbacks keep their order.
- * 3. Deadlines wait too, because their results may be among those frames. A download that stands still is given up for them. */
+ * 3. A deadline that passes meanwhile waits behind those frames, because its result may be among them.
+ * 4. If the download then stands still, the items in front of the deadline get descriptors. */
 #pragma once
 
 #include "clientlib/hillock.h"
@@ -14,6 +15,7 @@ struct arrival {
 	const void *data;
 	size_t size;
 	int code;        /* not HLK_OK: the download has failed, and `data` says why */
+	bool stalled;    /* it is a descriptor because a download has stood still */
 	struct buf room; /* owns `data` */
 };
 
@@ -31,10 +33,15 @@ struct arrivals {
 	int64_t progress_ms;  /* when that has last changed */
 	uint64_t unread_size; /* of a blob whose descriptor the program has got and not looked at; 0: there is none */
 	bool warned;          /* of such a blob */
+	bool deadlines_wait;  /* in handlers.later */
+	bool stalled;         /* nothing is downloaded until they have had their turn */
+	struct blob_origin *last; /* of the last download that has succeeded, or NULL */
 };
 
 /* False: the frame is held at this item. Its handling must end here, and begins again at arrival_first. */
 bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, struct span bytes, struct arrival *out);
+/* For an item whose own deadline has passed: a descriptor that a stall has left becomes HLK_TIMEOUT. */
+void arrival_time_out(struct hlk *c, struct arrival *a);
 void arrival_close(struct hlk *c, struct arrival *a);
 uint32_t arrival_first(const struct hlk *c);
 

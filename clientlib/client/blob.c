@@ -108,14 +108,22 @@ static bool is_active(const struct transfer *t)
 	return !t->over && t->state >= TRANSFER_ASKED;
 }
 
+enum lane { LANE_UPLOADS, LANE_READS, LANE_FETCHES, LANES };
+
+static enum lane lane_of(const struct transfer *t)
+{
+	return t->up ? LANE_UPLOADS : t->fetches ? LANE_FETCHES : LANE_READS;
+}
+
 /* Those that wait are asked for while there is room. */
 static void ask_waiting(struct hlk *c)
 {
-	uint32_t active[2] = { 0, 0 };
+	uint32_t active[LANES] = { 0 };
 	for (const struct transfer *t = c->blobs.first; t; t = t->next)
-		active[t->up] += is_active(t);
+		active[lane_of(t)] += is_active(t);
 	for (struct transfer *t = c->blobs.first; t; t = t->next) {
-		if (t->over || t->state != TRANSFER_WAITING || t->again_ms > c->now_ms || active[t->up] >= (t->up ? BLOB_UPLOADS : BLOB_READS))
+		const bool has_room = active[lane_of(t)] < (t->up ? BLOB_UPLOADS : BLOB_READS);
+		if (t->over || t->state != TRANSFER_WAITING || t->again_ms > c->now_ms || !has_room)
 			continue;
 		if (c->session.blob_above == 0) {
 			blob_over(c, t, HLK_UNSUPPORTED, "blob storage is disabled on this broker");
@@ -126,7 +134,7 @@ static void ask_waiting(struct hlk *c)
 		t->wire = c->blobs.last_wire;
 		t->state = TRANSFER_ASKED;
 		t->again_ms = 0;
-		active[t->up]++;
+		active[lane_of(t)]++;
 		(t->up ? put_ask : get_ask)(c, t);
 	}
 }

@@ -6,7 +6,8 @@
  *
  * 1. A transfer is told its end in blob_step alone, once; whoever finds that it is over only marks it (blob_over).
  * 2. `wire` is its number in this connection, 0 while it has not been asked for there. What it needs to go on is in the struct.
- * 3. At most BLOB_UPLOADS uploads and BLOB_READS downloads are under way; the others wait in order. */
+ * 3. At most BLOB_UPLOADS uploads and BLOB_READS downloads are under way; the others wait in order. The library's own downloads have
+ *    BLOB_READS places of their own, because the program's streams may be waiting for them. */
 #pragma once
 
 #include "wire/base/sha256.h"
@@ -66,6 +67,12 @@ struct transfer {
 	size_t max;
 	hlk_blob_write_fn *write;
 	void *write_ctx;
+};
+
+/* The blob that inline bytes were downloaded from. */
+struct blob_origin {
+	struct hlk_blob blob;
+	char media_type[LIMIT_NAME_BYTES + 1];
 };
 
 /* ---- blob.c ---- */

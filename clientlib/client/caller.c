@@ -497,6 +497,8 @@ void caller_answers(struct hlk *c, const struct msg_answer *m, struct span paylo
 		struct arrival arrival;
 		if (!arrival_open(c, i, item.payload, bytes, &arrival))
 			return;
+		if (p->deadline_ms <= c->now_ms)
+			arrival_time_out(c, &arrival);
 		const struct hlk_answer answer = { .call = p->told, .code = arrival.code ? arrival.code : item.code, .app_code = item.app_code,
 						  .more = item.more != 0, .kind = arrival.kind,
 						   .data = arrival.data, .size = arrival.size, .address = item.session ? address : "",

@@ -288,6 +288,7 @@ static void close_parts(struct hlk *c)
 	subscribe_close(c);
 	publish_close(c, false);
 	blob_close(c, false);
+	free(c->arrivals.last);
 	shape_close(c);
 }
 

@@ -225,6 +225,8 @@ struct results {
 	hlk_update_fn *update;
 	void *update_ctx;
 	bool blind;                      /* want_result without a confirm was asked for: ids are not known */
+	bool submitted_unkept;           /* hlk_submit_wait has submitted a task without retention_ms */
+	bool warned_of_gone;             /* see warn_of_gone */
 	struct u64_list ask, forget;     /* not sent yet */
 	struct await *telling;           /* have their result, and are called next */
 	struct alarms deadlines;

@@ -9,7 +9,7 @@ struct fetch {
 	struct chain_node node;
 	struct hlk_task *task;           /* or */
 	struct hlk_call *call;
-	struct hlk_blob blob;
+	struct blob_origin origin;
 	enum fetch_state state;
 	uint32_t transfer;
 	struct buf content;
@@ -44,7 +44,7 @@ static bool takes_room(const struct fetch *f)
 	return f->by_default && (f->state == FETCH_LOADING || f->state == FETCH_LOADED);
 }
 
-void fetch_review(struct hlk *c)
+static void fetch_review(struct hlk *c)
 {
 	if (!c->fetches.all.first && !c->fetches.line.first)
 		return;
@@ -63,7 +63,8 @@ static struct fetch *fetch_new(struct hlk *c, enum hlk_payload_kind kind, struct
 	struct fetch *f = malloc(sizeof *f);
 	ENSURE(f != NULL);
 	const uint64_t max = own_max ? own_max : c->download_max;
-	*f = (struct fetch){ .blob = blob, .by_default = own_max == 0, .state = max > 0 && blob.size <= max ? FETCH_WAITING : FETCH_DESCRIPTOR };
+	*f = (struct fetch){ .origin.blob = blob, .by_default = own_max == 0,
+			     .state = max > 0 && blob.size <= max ? FETCH_WAITING : FETCH_DESCRIPTOR };
 	chain_append(&c->fetches.all, &f->node);
 	if (f->state == FETCH_WAITING)
 		fetch_review(c);
@@ -75,7 +76,7 @@ void fetch_free(struct hlk *c, struct fetch *f)
 	if (f->state == FETCH_LOADING)
 		blob_forget(c, f->transfer);
 	if (takes_room(f))
-		c->fetches.bytes -= f->blob.size;
+		c->fetches.bytes -= f->origin.blob.size;
 
 	chain_leave(&f->node);
 	buf_free(&f->content);
@@ -140,6 +141,7 @@ static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ct
 
 	f->state = FETCH_LOADED;
 	f->content = blob_take(c);
+	memcpy(f->origin.media_type, done->media_type, strlen(done->media_type) + 1);
 	if (f->call) {
 		f->call->info.payload = f->content.data;
 		f->call->info.size = f->content.len;
@@ -156,23 +158,25 @@ static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ct
 static void start(struct hlk *c, struct fetch *f)
 {
 	f->state = FETCH_LOADING;
-	f->transfer = blob_download(c, &f->blob, downloaded, f);
+	f->transfer = blob_download(c, &f->origin.blob, downloaded, f);
 	if (takes_room(f))
-		c->fetches.bytes += f->blob.size;
+		c->fetches.bytes += f->origin.blob.size;
+}
+
+/* Does its handler run on the client's own thread, one at a time? A pool or a batch needs several payloads at once. */
+static bool takes_turns(const struct fetch *f)
+{
+	return f->call || (!f->task->entry->threads && !f->task->entry->batcher);
 }
 
 static bool room_will_come(const struct hlk *c)
 {
-	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
-		if (takes_room(fetch_at(n)) && !fetch_at(n)->kept)
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		const struct fetch *f = fetch_at(n);
+		if (takes_room(f) && takes_turns(f) && !f->kept)
 			return true;
+	}
 	return false;
-}
-
-/* The handler that waits for a task of its own pool may hold the room that this task needs. */
-static bool is_awaited(const struct hlk *c, const struct fetch *f)
-{
-	return f->task && c->handlers.waits > 0 && ids_get(&c->results.awaits, f->task->info.id);
 }
 
 static void start_downloads(struct hlk *c)
@@ -183,10 +187,11 @@ static void start_downloads(struct hlk *c)
 		if (f->state != FETCH_WAITING)
 			continue;
 
-		const bool fits = !earlier_one_waits && c->fetches.bytes + f->blob.size <= c->download_max;
-		if (fits || !f->by_default || is_awaited(c, f)) {
+		const bool is_behind = earlier_one_waits && takes_turns(f);
+		const bool fits = !is_behind && c->fetches.bytes + f->origin.blob.size <= c->download_max;
+		if (fits || !f->by_default) {
 			start(c, f);
-		} else if (earlier_one_waits || room_will_come(c)) {
+		} else if (is_behind || (takes_turns(f) && room_will_come(c))) {
 			earlier_one_waits = true;
 		} else {
 			f->state = FETCH_DESCRIPTOR;
@@ -282,15 +287,30 @@ bool fetch_call(struct hlk *c, struct hlk_call *call)
 
 /* ---- descriptors ---- */
 
+static bool holds(const struct fetch *f, const struct hlk_payload *payload)
+{
+	return f->state == FETCH_LOADED && f->content.data == payload->data;
+}
+
 void fetch_describe(struct hlk *c, struct hlk_payload *payload)
 {
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
 		struct fetch *f = fetch_at(n);
-		if (payload->kind == HLK_BLOB && memcmp(f->blob.digest, payload->blob.digest, sizeof f->blob.digest) == 0)
+		if (payload->kind == HLK_BLOB && memcmp(f->origin.blob.digest, payload->blob.digest, sizeof f->origin.blob.digest) == 0)
 			f->seen = true;
-		else if (payload->kind == HLK_INLINE && f->state == FETCH_LOADED && f->content.data == payload->data)
-			payload->blob = f->blob;
+		else if (payload->kind == HLK_INLINE && f->by_default && holds(f, payload))
+			payload->blob = f->origin.blob;
 	}
+}
+
+const struct blob_origin *fetch_origin(const struct hlk *c, const struct hlk_payload *payload)
+{
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		const struct fetch *f = fetch_at(n);
+		if (holds(f, payload) && memcmp(f->origin.blob.digest, payload->blob.digest, sizeof f->origin.blob.digest) == 0)
+			return &f->origin;
+	}
+	return NULL;
 }
 
 void fetch_warn_unread(struct hlk *c, struct fetch *f)
@@ -304,5 +324,5 @@ void fetch_warn_unread(struct hlk *c, struct fetch *f)
 	f->seen = true;
 	client_warnf(c, "the handler of %.120s has ended %s without reading its payload, a blob of %llu bytes that was not downloaded; "
 		     "raise %s, or use hlk_payload_of and hlk_payload_get", f->task ? f->task->info.type : f->call->info.type, name,
-		     (unsigned long long)f->blob.size, f->by_default ? "hlk_options.download_max" : "hlk_serve_options.fetch");
+		     (unsigned long long)f->origin.blob.size, f->by_default ? "hlk_options.download_max" : "hlk_serve_options.fetch");
 }

@@ -2,14 +2,15 @@
  *
  * 1. A task or call whose blob is not here yet is unknown to its handler: signals of it are answered in fetch.c.
  * 2. References to something of another type are refused before the handler is called.
- * 3. Blobs that are downloaded by default share download_max, and wait in order for room. Room that only the program can free, by
- *    settling tasks that its handlers have kept, may never come. Then the handler gets the descriptor.
+ * 3. Blobs that are downloaded by default share download_max. Beyond it the handler gets the descriptor, unless the payloads that hold
+ *    the room are ahead of it on the same thread. Then it waits, which delays nothing and cannot last for ever.
  * 4. Tasks of one registration reach a single thread in the order of their delivery, so later ones wait in `line`. */
 #pragma once
 
 #include "clientlib/hillock.h"
 #include "wire/base/chain.h"
 
+struct blob_origin;
 struct fetch; /* of one task or call whose payload is a blob */
 
 struct fetches {
@@ -24,7 +25,6 @@ struct fetches {
 bool fetch_task(struct hlk *c, struct hlk_task *task);
 bool fetch_call(struct hlk *c, struct hlk_call *call); /* the same */
 void fetch_advance(struct hlk *c);                     /* starts downloads, and queues what is ready for its handler */
-void fetch_review(struct hlk *c);                      /* makes fetch_advance due, if any payload is a blob */
 bool fetch_any_pending(const struct hlk *c);           /* does a task or call wait for its blob? */
 void fetch_signal(struct hlk_task *task, const char *signal); /* of a task that the handler does not know yet */
 
@@ -33,3 +33,5 @@ void fetch_free(struct hlk *c, struct fetch *f); /* also ends the download */
 void fetch_warn_unread(struct hlk *c, struct fetch *f); /* before its task or call gets an outcome */
 /* For hlk_payload_of: notes that the program has seen a descriptor, or names the blob that inline bytes were downloaded from. */
 void fetch_describe(struct hlk *c, struct hlk_payload *payload);
+/* Where these inline bytes were downloaded from. NULL: their task or call is over, and they are freed. */
+const struct blob_origin *fetch_origin(const struct hlk *c, const struct hlk_payload *payload);

@@ -64,30 +64,52 @@ int hlk_payload_expect(struct hlk *c, const struct hlk_payload *payload, const c
 /* ---- reading ---- */
 
 /* Bytes that are here already go through the same sinks: a transfer that asks nobody. */
-static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
-		      uint32_t *transfer_out)
+static int local_get(struct hlk *c, const struct hlk_payload *p, const struct blob_origin *origin, const struct hlk_blob_sink *sink,
+		     hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out)
 {
 	uint32_t id;
-	struct hlk_blob blob;
-	const struct hlk_blob_source source = { .data = p->data, .size = (size_t)p->size };
 	struct hlk_blob_sink whole = *sink;
 	whole.resume = false;
-	int code = hlk_blob_name(&source, &blob, &c->error);
-	if (code == HLK_OK)
-		code = hlk_blob_get(c, blob.digest, &whole, fn, ctx, &id);
+	const int code = hlk_blob_get(c, origin->blob.digest, &whole, fn, ctx, &id);
 	if (code != HLK_OK)
 		return code;
+
 	struct transfer *t = blob_find(c, id);
 	uint64_t end = t->end ? MIN_OF(t->end, p->size) : p->size;
-	const struct msg_blob_data data = { .offset = t->offset, .total = p->size, .end = true,
+	const struct msg_blob_data data = { .offset = t->offset, .total = p->size, .end = true, .media_type = span_str(origin->media_type),
 					    .size = (uint32_t)(end - MIN_OF(end, t->offset)) };
 	t->state = TRANSFER_ASKED;
 	t->credit = p->size;
 	t->manual = true;
+	t->whole = false; /* the digest needs no check */
 	get_data(c, t, &data, span_sub(span_of(p->data, (size_t)p->size), data.size ? (size_t)t->offset : 0, data.size));
 	if (transfer_out)
 		*transfer_out = id;
 	return HLK_OK;
+}
+
+/* A blob that was downloaded by default is still read like a blob: it has a media type, it outlives its task, and a stream gets it
+ * window by window. The broker serves the last two. */
+static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
+		      uint32_t *transfer_out)
+{
+	struct blob_origin named = { .blob = p->blob };
+	const struct blob_origin *origin = c->arrivals.last;
+	const bool names_blob = p->size > 0 && p->blob.size == p->size;
+	if (names_blob) {
+		origin = fetch_origin(c, p);
+	} else {
+		const int code = hlk_blob_name(&(struct hlk_blob_source){ .data = p->data, .size = (size_t)p->size }, &named.blob, &c->error);
+		if (code != HLK_OK)
+			return code;
+		if (!origin || memcmp(origin->blob.digest, named.blob.digest, sizeof named.blob.digest) != 0)
+			origin = &named;
+	}
+
+	const bool needs_broker = !origin || (origin != &named && sink->write);
+	if (needs_broker)
+		return hlk_blob_get(c, named.blob.digest, sink, fn, ctx, transfer_out);
+	return local_get(c, p, origin, sink, fn, ctx, transfer_out);
 }
 
 int hlk_payload_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,

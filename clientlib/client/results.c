@@ -6,6 +6,7 @@
  * 3. An await is unlinked before its callback runs.
  * 4. Every await is answered: by its result, by its deadline, by the refusal of the frame that asked, or when the client closes. */
 #include "client.h"
+#include "warning.h"
 
 enum { ASK_MAX = 4096 }; /* ids in one AWAIT */
 
@@ -145,13 +146,13 @@ static void unwatch(struct results *r, uint64_t task)
 		map64_remove(&r->watched, watch);
 }
 
-/* See waits.h. The other awaits of the task stay. */
-static void give_early(struct hlk *c, const struct hlk_result *result)
+/* Takes the awaits of a task. Returns those of waiting handlers, and gives the rest in `others`, newest first. */
+static struct await *take_direct(struct results *r, uint64_t task, struct await **others)
 {
-	struct results *r = &c->results;
-	struct await *direct = NULL, *others = NULL;
-	for (struct await *a = reversed(ids_take(&r->awaits, result->task)), *next; a; a = next) {
-		struct await **list = a->direct ? &direct : &others;
+	struct await *direct = NULL;
+	*others = NULL;
+	for (struct await *a = reversed(ids_take(&r->awaits, task)), *next; a; a = next) {
+		struct await **list = a->direct ? &direct : others;
 		next = a->next;
 		a->next = *list;
 		a->prev = NULL;
@@ -159,7 +160,14 @@ static void give_early(struct hlk *c, const struct hlk_result *result)
 			(*list)->prev = a;
 		*list = a;
 	}
+	return direct;
+}
 
+/* See waits.h. The other awaits of the task stay. */
+static void give_early(struct hlk *c, const struct hlk_result *result)
+{
+	struct results *r = &c->results;
+	struct await *others, *direct = take_direct(r, result->task, &others);
 	if (others)
 		ids_put(&r->awaits, result->task, others);
 	if (others || !direct || map64_find(&r->watched, result->task)) {
@@ -180,12 +188,13 @@ void results_give(struct hlk *c, const struct hlk_result *result)
 	}
 
 	unwatch(r, result->task);
-	struct await *chain = ids_take(&r->awaits, result->task);
+	struct await *others, *direct = take_direct(r, result->task, &others);
 	struct map64_slot *expected = map64_find(&r->expected, result->task);
 	if (expected)
 		map64_remove(&r->expected, expected);
-	if (chain) {
-		tell(c, reversed(chain), result);
+	if (direct || others) {
+		tell(c, direct, result); /* first: the others release the lock, and a handler could then free its await */
+		tell(c, reversed(others), result);
 	} else if ((expected || r->blind) && r->fn) {
 		hlk_result_fn *fn = r->fn;
 		void *ctx = r->ctx;
@@ -200,6 +209,15 @@ static bool has_reader(const struct results *r, uint64_t task)
 {
 	const bool reaches_callback = ids_get(&r->awaits, task) || (r->fn && (r->blind || map64_find(&r->expected, task)));
 	return reaches_callback && !map64_find(&r->shaped, task);
+}
+
+/* Is the task awaited, and only with deadlines that have passed? */
+static bool is_overdue(const struct hlk *c, uint64_t task)
+{
+	const struct await *first = ids_get(&c->results.awaits, task), *a = first;
+	while (a && a->deadline.place && a->deadline.at_ms <= c->now_ms)
+		a = a->next;
+	return first && !a;
 }
 
 void results_frame(struct hlk *c, const struct msg_results *m, struct span payload)
@@ -225,6 +243,8 @@ void results_frame(struct hlk *c, const struct msg_results *m, struct span paylo
 		const bool stays_descriptor = arrival.kind == HLK_BLOB && !has_reader(r, item->task);
 		if (!stays_descriptor && !arrival_open(c, i, arrival.kind, data, &arrival))
 			return;
+		if (arrival.stalled && is_overdue(c, item->task))
+			arrival_time_out(c, &arrival);
 
 		const struct cause cause = item->code == ERR_OK ? no_cause() : item_cause_find(&m->causes, i);
 		const struct hlk_result result = {
@@ -501,7 +521,6 @@ static int result_wait_in_handler(struct hlk *c, uint64_t task, struct waited *w
 	int code = HLK_OK;
 	own->direct = true;
 	c->handlers.waits++;
-	fetch_review(c);
 	for (bool has_looked = false; !w->done && code == HLK_OK; has_looked = true) {
 		code = wait_check_task(c, task);
 		if (code == HLK_OK && has_looked && client_now(c) >= deadline_ms)
@@ -517,6 +536,18 @@ static int result_wait_in_handler(struct hlk *c, uint64_t task, struct waited *w
 		w->undownloaded = w->result.code != HLK_OK;
 	}
 	return code;
+}
+
+/* A program that reads only `data` would take the missing result for an empty one. */
+static void warn_of_gone(struct hlk *c, const struct hlk_result *result)
+{
+	struct results *r = &c->results;
+	if (!result->gone || result->code != HLK_OK || !r->submitted_unkept || r->warned_of_gone)
+		return;
+
+	r->warned_of_gone = true;
+	client_warnf(c, "task %llu was done before the wait began, and the broker has not kept its result; "
+		     "set hlk_submit_options.retention_ms", (unsigned long long)result->task);
 }
 
 static int await_wait(struct hlk *c, uint64_t task, bool updates, uint32_t from, int timeout_ms, struct hlk_result *result)
@@ -542,6 +573,8 @@ static int await_wait(struct hlk *c, uint64_t task, bool updates, uint32_t from,
 		return code;
 	}
 	*result = w.result;
+	if (!updates)
+		warn_of_gone(c, result);
 	if (w.undownloaded)
 		return error_set(c, w.result.code, "the result of task %llu: %.400s", (unsigned long long)task, (const char *)w.result.data);
 	if (w.result.code == HLK_NOT_FOUND)

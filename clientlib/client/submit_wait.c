@@ -146,6 +146,7 @@ int hlk_submit_payload_wait(struct hlk *c, const struct hlk_submit_options *opti
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
 	submit_wait_close(c);
+	c->results.submitted_unkept = c->results.submitted_unkept || options->retention_ms == 0;
 	s.head = head_apart(hlk_head_new(options, &c->error));
 	if (s.head && (s.kind == HLK_INLINE || spill_encode(c, payload, "submit", &reference))) {
 		s.bytes = s.kind == HLK_INLINE ? span_of(payload->data, (size_t)payload->size) : buf_span(&reference);

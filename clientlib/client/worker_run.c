@@ -44,6 +44,9 @@ static bool told_to_end(const struct hlk *c)
 static void rest_others(struct hlk *c)
 {
 	struct worker *w = &c->worker;
+	if (pool_busy(w->running->threads))
+		return; /* a handler may be waiting for them; the last thread to finish comes back here */
+
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		struct entry *e = w->entries[i];
 		if (e == w->running || e->resting)

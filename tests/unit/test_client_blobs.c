@@ -791,22 +791,32 @@ static void test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_i
 	broker_free(b);
 }
 
-static void result_is_blob(struct broker *b, struct hlk *c, uint64_t task, struct log *log)
+static void say_blob_result(struct broker *b, uint64_t task)
 {
 	const uint8_t kind = PAYLOAD_BLOB;
 	const struct result_item item = { .task = task, .size = sizeof(struct blob_ref), .state = TASK_DONE };
-	assert_int_equal(hlk_await(c, task, HLK_FOREVER, on_result, log), HLK_OK);
-	hear(b, c, FRAME_AWAIT);
 	say_with_descriptor(b, &(struct msg){ .kind = FRAME_RESULTS, .results = { .items = &item, .count = 1, .kinds = &kind, .kind_count = 1 } },
 			    "content");
+}
+
+static void result_is_blob(struct broker *b, struct hlk *c, uint64_t task, struct log *log)
+{
+	assert_int_equal(hlk_await(c, task, HLK_FOREVER, on_result, log), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+	say_blob_result(b, task);
 	hear(b, c, FRAME_BLOB_GET);
+}
+
+static void send_content(struct broker *b)
+{
+	data(b, b->msg.blob_get.read, 0, span_str("content"), 7, true);
 }
 
 static void test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code(void **test)
 {
 	struct broker *b = broker_tcp();
 	struct hlk *c = open_client(b->url);
-	struct log log = { .results = 0 }, other = { .results = 0 };
+	struct log log = { .results = 0 };
 	(void)test;
 	welcome_blobs(b, c, false);
 
@@ -819,15 +829,133 @@ static void test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code
 	c->arrivals.progress_ms -= 5000;
 	assert_int_equal(hlk_process(c), HLK_OK);
 	assert_int_equal(log.results, 1); /* no deadline waits for it yet */
-	assert_int_equal(hlk_await(c, 9, 0, on_result, &other), HLK_OK);
-	hear(b, c, FRAME_AWAIT);
-	UNTIL(c, log.results == 2 && other.results == 1);
+	struct await *own = ids_get(&c->results.awaits, 2);
+	alarm_set(&c->results.deadlines, &own->deadline, c->now_ms);
+	UNTIL(c, log.results == 2);
 	assert_int_equal(log.code, HLK_TIMEOUT);
 
 	result_is_blob(b, c, 3, &log);
 	hlk_close(c, 0);
 	assert_int_equal(log.code, HLK_CLOSED);
 	assert_string_equal(log.text, "done done done ");
+	broker_free(b);
+}
+
+/* Notes "2:content", "2:blob" or "2:TIMEOUT" for task 2. */
+static void note_result(struct hlk *c, const struct hlk_result *result, void *ctx)
+{
+	char word[64];
+	const char *what = result->code ? hlk_error_name(result->code) : result->kind == HLK_BLOB ? "blob" : result->data;
+	(void)c;
+	(void)snprintf(word, sizeof word, "%u:%s", (unsigned)result->task, what);
+	((struct log *)ctx)->results++;
+	note(ctx, word);
+}
+
+static void await_some(struct broker *b, struct hlk *c, uint64_t count, struct log *log)
+{
+	for (uint64_t task = 1; task <= count; task++)
+		assert_int_equal(hlk_await(c, task, HLK_FOREVER, note_result, log), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+}
+
+static void test_a_deadline_waits_only_for_the_blobs_that_arrived_before_it(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	await_some(b, c, 6, &log);
+	for (uint64_t task = 1; task <= 4; task++)
+		say_blob_result(b, task);
+	hear(b, c, FRAME_BLOB_GET);
+	const uint32_t first_read = b->msg.blob_get.read;
+	UNTIL(c, c->handlers.later.len > 0);
+
+	assert_int_equal(hlk_await(c, 9, 0, note_result, &log), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+	say_blob_result(b, 5);
+	say_blob_result(b, 6);
+	data(b, first_read, 0, span_str("content"), 7, true);
+	for (uint64_t task = 2; task <= 6; task++) {
+		hear(b, c, FRAME_BLOB_GET);
+		send_content(b);
+	}
+
+	UNTIL(c, log.results == 7);
+	assert_string_equal(log.text, "1:content 2:content 3:content 4:content 9:TIMEOUT 5:content 6:content ");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void test_a_stall_and_the_deadline_of_another_task_leave_descriptors(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	await_some(b, c, 3, &log);
+	say_blob_result(b, 1);
+	say_blob_result(b, 2);
+	hear(b, c, FRAME_BLOB_GET);
+	UNTIL(c, c->handlers.later.len > 0);
+
+	c->arrivals.progress_ms -= 5000;
+	assert_int_equal(hlk_await(c, 9, 0, note_result, &log), HLK_OK);
+	UNTIL(c, log.results == 3);
+	assert_true(c->arrivals.warned);
+
+	say_blob_result(b, 3);
+	hear(b, c, FRAME_BLOB_GET);
+	send_content(b);
+	UNTIL(c, log.results == 4);
+	assert_string_equal(log.text, "1:blob 2:blob 9:TIMEOUT 3:content ");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void test_the_download_of_a_result_does_not_wait_for_those_of_the_program(void **test)
+{
+	enum { PROGRAM_READS = 8 };
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	const struct hlk_blob blob = name_of("stream", 6);
+	struct log log = { .results = 0 };
+	struct told told = { 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	for (int i = 0; i < PROGRAM_READS; i++) {
+		assert_int_equal(hlk_blob_get(c, blob.digest, &(struct hlk_blob_sink){ 0 }, on_done, &told, NULL), HLK_OK);
+		hear(b, c, FRAME_BLOB_GET);
+	}
+
+	result_is_blob(b, c, 1, &log);
+	send_content(b);
+	UNTIL(c, log.results == 1);
+	assert_int_equal(log.code, HLK_OK);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+/* In a pool the other callback releases the lock, and the handler could give up and free its await meanwhile. */
+static void test_a_handler_that_waits_gets_a_result_before_other_callbacks(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	assert_int_equal(hlk_await(c, 1, HLK_FOREVER, on_result, &log), HLK_OK);
+	await_some(b, c, 1, &log);
+	((struct await *)ids_get(&c->results.awaits, 1))->direct = true;
+
+	const struct result_item item = { .task = 1, .size = 1, .state = TASK_DONE };
+	say(b, &(struct msg){ .kind = FRAME_RESULTS, .results = { .items = &item, .count = 1 } }, 0, "x");
+	UNTIL(c, log.results == 2);
+	assert_string_equal(log.text, "1:x done ");
+	hlk_close(c, 0);
 	broker_free(b);
 }
 
@@ -856,6 +984,10 @@ int main(void)
 		cmocka_unit_test(test_a_result_refused_inline_is_made_again_as_a_blob),
 		cmocka_unit_test(test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_it_is_downloaded),
 		cmocka_unit_test(test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code),
+		cmocka_unit_test(test_a_deadline_waits_only_for_the_blobs_that_arrived_before_it),
+		cmocka_unit_test(test_a_stall_and_the_deadline_of_another_task_leave_descriptors),
+		cmocka_unit_test(test_the_download_of_a_result_does_not_wait_for_those_of_the_program),
+		cmocka_unit_test(test_a_handler_that_waits_gets_a_result_before_other_callbacks),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -129,7 +129,8 @@ void handlers_close(struct hlk *c)
 
 bool handlers_backlog(const struct hlk *c)
 {
-	return c->loop->under && c->handlers.later.len + c->handlers.notices.len > BACKLOG_BYTES && !shared_is_owner(&c->loop->shared);
+	const struct handlers *h = &c->handlers;
+	return c->loop->under && h->later.len - h->later_from + h->notices.len > BACKLOG_BYTES && !shared_is_owner(&c->loop->shared);
 }
 
 void handlers_step_under(struct hlk *c)

@@ -17,6 +17,7 @@ struct handlers {
 	struct chain signalled;          /* tasks with signals that the program has not received */
 	struct buf notices;              /* callbacks that wait for the owner's thread */
 	struct buf later;                /* frames and callbacks that wait for the running handler to return */
+	size_t later_from;               /* in `later`: what is before it has run */
 	struct buf read;                 /* link.in as it was before the first step under the handler */
 	struct chain_node postponed;     /* in loop.postponed */
 	uint32_t waits;                  /* handlers that wait for a result, an answer or a reply: see waits.h */

@@ -22,22 +22,36 @@ void notice_add(struct buf *queue, notice_fn *fn, const void *args, size_t size,
 	buf_append(queue, zeros, padded(data.len + 1) - data.len);
 }
 
-static void put_back(struct buf *queue, struct span rest)
+/* Puts what is left of `taken`, from `at` on, in front of what was added meanwhile. That rest is moved only when it has become the smaller
+ * part, so that a backlog of blobs costs linear time. */
+static void put_back(struct handlers *h, struct buf *taken, size_t at)
 {
-	struct buf newer = spare_take(queue);
-	buf_append(queue, rest.data, rest.len);
-	buf_append(queue, newer.data, newer.len);
-	buf_free(&newer);
+	if (at > taken->len / 2) {
+		buf_consume(taken, at);
+		at = 0;
+	}
+
+	buf_append(taken, h->later.data, h->later.len);
+	buf_free(&h->later);
+	h->later = spare_take(taken);
+	h->later_from = at;
 }
 
 void notices_run(struct hlk *c, struct buf *queue)
 {
+	struct handlers *h = &c->handlers;
 	struct buf taken = *queue;
+	size_t at = 0;
 	bool was_safe = c->loop->safe;
 	*queue = (struct buf){ NULL, 0, 0 };
-	for (size_t at = 0; at < taken.len;) {
-		if (queue == &c->handlers.later && arrivals_held(&c->arrivals)) {
-			put_back(queue, span_of(taken.data + at, taken.len - at));
+	if (queue == &h->later) {
+		at = h->later_from;
+		h->later_from = 0;
+	}
+
+	while (at < taken.len) {
+		if (queue == &h->later && arrivals_held(&c->arrivals)) {
+			put_back(h, &taken, at);
 			break;
 		}
 

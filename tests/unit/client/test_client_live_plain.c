@@ -169,6 +169,69 @@ static void a_program_that_keeps_its_tasks_gets_descriptors_instead_of_waiting_f
 	hlk_close(s.c, 0);
 }
 
+struct reading { uint64_t written; bool done; };
+
+static int count_written(struct hlk *c, uint64_t offset, const void *data, size_t size, void *ctx)
+{
+	struct reading *r = ctx;
+	(void)c, (void)data;
+	r->written = offset + size;
+	return HLK_OK;
+}
+
+static void reading_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
+{
+	struct reading *r = ctx;
+	(void)c;
+	assert_int_equal(done->code, HLK_OK);
+	assert_string_equal(done->media_type, "text/plain");
+	assert_int_equal(done->blob.size, LARGE);
+	assert_true(r->written == LARGE || is_text(HLK_INLINE, done->data, done->size, 'm', LARGE));
+	r->done = true;
+}
+
+static void read_like_a_blob(struct hlk *c, const struct hlk_payload *payload)
+{
+	enum { WINDOW = 1000 };
+	struct reading memory = { .done = false }, stream = { .done = false };
+	const struct hlk_blob_sink sink = { .write = count_written, .write_ctx = &stream, .window = WINDOW, .manual_credit = true };
+	uint32_t transfer;
+	assert_int_equal(payload->kind, HLK_INLINE);
+	OK(hlk_payload_get(c, payload, &(struct hlk_blob_sink){ 0 }, reading_done, &memory, NULL));
+	OK(hlk_payload_get(c, payload, &sink, reading_done, &stream, &transfer));
+	UNTIL(c, memory.done && stream.written >= WINDOW);
+	assert_int_equal(stream.written, WINDOW);
+
+	OK(hlk_blob_more(c, transfer, LARGE));
+	UNTIL(c, stream.done);
+}
+
+static void a_downloaded_payload_or_result_is_still_read_like_a_blob(void **state)
+{
+	char text[LARGE];
+	const struct hlk_blob_source source = { .data = letters(text, 'm', LARGE), .size = LARGE, .media_type = "text/plain" };
+	struct hlk_payload blob = { .kind = HLK_BLOB, .size = LARGE }, payload;
+	struct hlk_result result;
+	struct scene s;
+	uint64_t task;
+	begin(&s, *state);
+	OK(hlk_blob_put_wait(s.c, &source, PATIENCE_MS, &blob.blob, NULL));
+	OK(hlk_submit_payload_wait(s.c, &(struct hlk_submit_options){ .type = "media", .retention_ms = 60000 }, &blob, PATIENCE_MS, &task, NULL));
+	OK(hlk_serve(s.c, &(struct hlk_serve_options){ .type = "media", .task = keep_task, .ctx = &s }, NULL));
+	UNTIL(s.c, s.runs == 1);
+
+	const struct hlk_task_info *info = hlk_task_info(s.log.kept[0]);
+	OK(hlk_payload_of(s.c, info->kind, info->payload, info->size, &payload));
+	read_like_a_blob(s.c, &payload);
+	OK(hlk_complete_payload(s.log.kept[0], &blob));
+	read_like_a_blob(s.c, &payload); /* it outlives its task */
+
+	OK(hlk_await_wait(s.c, task, PATIENCE_MS, &result));
+	OK(hlk_payload_of(s.c, result.kind, result.data, result.size, &payload));
+	read_like_a_blob(s.c, &payload);
+	hlk_close(s.c, PATIENCE_MS);
+}
+
 static void note_event(struct hlk *c, const struct hlk_event *event, void *ctx)
 {
 	(void)c;
@@ -348,23 +411,82 @@ static void a_wait_that_cannot_work_names_the_way_out(void **state)
 	}
 }
 
-/* The parent's payload takes all the room, and the child needs some. */
-static void wait_for_large_child(struct hlk *c, struct hlk_task *task, void *ctx)
+static void answer_kind(struct hlk *c, struct hlk_call *call, void *ctx)
 {
-	struct hlk_result result;
-	if (hlk_task_info(task)->size == ROOM) {
-		ENSURE(hlk_await_wait(c, submit(c, "family", 'c', LARGE), PATIENCE_MS, &result) == HLK_OK);
-		ENSURE(is_text(result.kind, result.data, result.size, 'c', LARGE));
-	}
-	echo_task(c, task, ctx);
+	const struct hlk_call_info *info = hlk_call_info(call);
+	(void)c;
+	note_payload(ctx, info->kind, info->payload, info->size);
+	ENSURE(hlk_answer(call, "", 0) == HLK_OK);
 }
 
-static void a_pool_runs_the_child_that_one_of_its_handlers_waits_for(void **state)
+/* The parent's payload takes all the room. It waits on a second client, so the worker's own does not know of that. */
+static void wait_for_large_child(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	struct scene *s = ctx;
+	if (hlk_task_info(task)->size != ROOM) {
+		read_descriptor(c, task, s);
+		return;
+	}
+
+	const struct hlk_call_options call = { .service = "family", .wait = true };
+	char text[LARGE];
+	struct hlk *second;
+	struct hlk_result result;
+	struct hlk_answer answer;
+	ENSURE(hlk_connect(s->url, PATIENCE_MS, &second, NULL) == HLK_OK);
+	ENSURE(hlk_await_wait(second, submit(second, "family", 'c', LARGE), PATIENCE_MS, &result) == HLK_OK);
+	ENSURE(hlk_call_wait(second, &call, letters(text, 'd', LARGE), LARGE, &answer) == HLK_OK);
+	hlk_close(second, 0);
+	ENSURE(hlk_complete(task, "", 0) == HLK_OK);
+}
+
+static void nothing_waits_for_the_room_that_a_handler_of_a_pool_holds(void **state)
 {
 	struct scene s;
+	const struct hlk_serve_options o = { .type = "family", .task = wait_for_large_child, .call = answer_kind, .ctx = &s };
 	begin(&s, *state);
 	(void)submit(s.c, "family", 'p', ROOM);
-	OK(hlk_worker_run_pool(s.c, &(struct hlk_serve_options){ .type = "family", .task = wait_for_large_child }, 2, 2));
+	OK(hlk_worker_run_pool(s.c, &o, 2, 2));
+	assert_string_equal(s.log.text, "c3000 blob ");
+	assert_int_equal(s.warnings, 1);
+	hlk_close(s.c, PATIENCE_MS);
+}
+
+static void note_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count, void *ctx)
+{
+	ENSURE(count == 4);
+	for (size_t i = 0; i < count; i++)
+		note_task(c, tasks[i], ctx);
+}
+
+static void a_batch_fills_beyond_the_total(void **state)
+{
+	struct scene s;
+	const struct hlk_serve_options o = { .type = "batch", .batch = note_batch, .batch_size = 4, .batch_wait_ms = PATIENCE_MS, .ctx = &s };
+	begin(&s, *state);
+	for (const char *letter = "abcd"; *letter; letter++)
+		(void)submit(s.c, "batch", *letter, LARGE);
+
+	OK(hlk_worker_run(s.c, &o, 4));
+	assert_string_equal(s.log.text, "a3000 b3000 blob blob ");
+	hlk_close(s.c, PATIENCE_MS);
+}
+
+static void a_result_that_was_not_kept_causes_one_warning(void **state)
+{
+	struct scene s;
+	struct hlk_result result;
+	uint64_t task;
+	begin(&s, *state);
+	OK(hlk_submit_wait(s.c, &(struct hlk_submit_options){ .type = "unkept" }, "x", 1, PATIENCE_MS, &task, NULL));
+	OK(hlk_worker_run(s.c, &(struct hlk_serve_options){ .type = "unkept", .task = echo_task }, 1));
+
+	for (int i = 0; i < 2; i++) {
+		OK(hlk_await_wait(s.c, task, PATIENCE_MS, &result));
+		assert_true(result.gone);
+		assert_int_equal(s.warnings, 1);
+	}
+	assert_non_null(strstr(s.warning, "retention_ms"));
 	hlk_close(s.c, PATIENCE_MS);
 }
 
@@ -422,6 +544,32 @@ static void a_stop_holds_for_all_types_until_the_worker_has_returned(void **stat
 	hlk_close(s.c, PATIENCE_MS);
 }
 
+static void stop_and_wait_for_child(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	struct hlk_result result;
+	(void)ctx;
+	hlk_stop(c);
+	for (bool drains = false; !drains; (void)poll(NULL, 0, 1)) {
+		struct hlk *locked = shared_enter(c);
+		drains = c->worker.draining;
+		shared_leave(locked, HLK_OK);
+	}
+
+	ENSURE(hlk_await_wait(c, submit(c, "child", 'c', 1), PATIENCE_MS, &result) == HLK_OK);
+	ENSURE(hlk_complete(task, "", 0) == HLK_OK);
+}
+
+static void a_pool_that_stops_serves_the_other_types_while_its_handlers_run(void **state)
+{
+	struct scene s;
+	begin(&s, *state);
+	(void)live_submit(s.c, "parent");
+	OK(hlk_serve(s.c, &(struct hlk_serve_options){ .type = "child", .task = note_task, .ctx = &s }, NULL));
+	OK(hlk_worker_run_pool(s.c, &(struct hlk_serve_options){ .type = "parent", .task = stop_and_wait_for_child }, 2, 0));
+	assert_int_equal(s.runs, 1);
+	hlk_close(s.c, PATIENCE_MS);
+}
+
 /* ---- after a pause ---- */
 
 static void the_first_call_after_a_restart_of_the_broker_is_sent_on_the_new_connection(void **state)
@@ -445,13 +593,17 @@ int main(void)
 		cmocka_unit_test_prestate(the_payloads_of_one_frame_each_end_with_a_zero_byte, b.url),
 		cmocka_unit_test_prestate(a_blob_above_the_total_is_a_descriptor_and_only_ignoring_it_warns, b.url),
 		cmocka_unit_test_prestate(a_program_that_keeps_its_tasks_gets_descriptors_instead_of_waiting_for_ever, b.url),
+		cmocka_unit_test_prestate(a_downloaded_payload_or_result_is_still_read_like_a_blob, b.url),
 		cmocka_unit_test_prestate(events_arrive_whole_and_in_order, b.url),
 		cmocka_unit_test_prestate(yields_and_results_of_one_frame_arrive_whole_and_in_order, b.url),
 		cmocka_unit_test_prestate(a_handler_can_submit_and_wait_call_and_show_a_queue, b.url),
 		cmocka_unit_test_prestate(a_wait_that_cannot_work_names_the_way_out, b.url),
-		cmocka_unit_test_prestate(a_pool_runs_the_child_that_one_of_its_handlers_waits_for, b.url),
+		cmocka_unit_test_prestate(nothing_waits_for_the_room_that_a_handler_of_a_pool_holds, b.url),
+		cmocka_unit_test_prestate(a_batch_fills_beyond_the_total, b.url),
+		cmocka_unit_test_prestate(a_result_that_was_not_kept_causes_one_warning, b.url),
 		cmocka_unit_test_prestate(an_interrupt_ends_the_wait_of_a_handler_and_a_stop_does_not, b.url),
 		cmocka_unit_test_prestate(a_stop_holds_for_all_types_until_the_worker_has_returned, b.url),
+		cmocka_unit_test_prestate(a_pool_that_stops_serves_the_other_types_while_its_handlers_run, b.url),
 		cmocka_unit_test_prestate(the_first_call_after_a_restart_of_the_broker_is_sent_on_the_new_connection, &b),
 	};
 	int failed = cmocka_run_group_tests(tests, NULL, NULL);
