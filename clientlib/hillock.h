@@ -134,8 +134,8 @@ HLK_FIT int hlk_serve(struct hlk *c, const struct hlk_serve_options *options, ui
  * It then waits up to the client's timeout for the broker to acknowledge the results. A result that is not acknowledged does not change
  * the return value, and its task may run again. Use hlk_on_settled to learn which results the broker has stored. */
 HLK_FIT int hlk_worker_run(struct hlk *c, const struct hlk_serve_options *options, uint64_t count);
-/* The task's id, payload and other properties. Valid until you settle the task. A zero byte follows the payload. Above 64 MiB it is only
- * the descriptor of a blob: see hlk_options.download_max. */
+/* The task's id, payload and other properties. Valid until you settle the task. A zero byte follows the payload. Beyond 64 MiB for all
+ * held payloads, it can be only the descriptor of a blob: see hlk_options.download_max. */
 HLK_API const struct hlk_task_info *hlk_task_info(const struct hlk_task *task);
 /* Settles a task as done, and frees it with its payload. The result is sent again until the broker acknowledges it: see hlk_on_settled.
  * After an error, such as HLK_TOO_BIG for a result over the broker's limit, nothing was settled and the task is still yours. */
@@ -278,7 +278,8 @@ struct hlk_options {
 	/* Gets each warning, such as for a new token that was refused, and `ctx`. It must not call the library. NULL: standard error. */
 	void (*warn)(const char *text, void *ctx);
 	/* The library downloads blobs of up to this many bytes before you get them, so they arrive as HLK_INLINE. It is also the total for
-	 * the payloads of all tasks and calls that the client holds; further ones wait for room. 0: 64 MiB. Or HLK_NO_DOWNLOADS. */
+	 * the payloads of all tasks and calls that the client holds. Beyond it they arrive as descriptors, unless they only wait for
+	 * their turn on one thread. 0: 64 MiB. Or HLK_NO_DOWNLOADS. */
 	int64_t download_max;
 };
 #define HLK_NO_DOWNLOADS (-1)
