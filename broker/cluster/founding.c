@@ -10,6 +10,7 @@
 
 /* In election timeouts. Members reconnect twice per timeout. One or two empty disks are a likely accident, so they wait much longer. */
 enum { FEW_NODES = 2, WAIT_FEW = 10, WAIT_MANY = 1 };
+enum { WAIT_FEW_MIN_MS = 2000 }; /* TCP repeats a lost attempt to connect only after a second, however short the timeout is */
 
 bool founding_lists(const struct node *n, const char *name)
 {
@@ -21,9 +22,9 @@ bool founding_lists(const struct node *n, const char *name)
 
 static bool is_first(const struct node *n) { return label_is_of(n->config.nodes[0], n->self.name); }
 
-static bool has_waited(const struct node *n, uint32_t elections)
+static bool has_waited(const struct node *n, uint32_t wait_ms)
 {
-	return n->founding.started_ms != 0 && n->now_ms >= n->founding.started_ms + (uint64_t)elections * n->config.election_ms;
+	return n->founding.started_ms != 0 && n->now_ms >= n->founding.started_ms + wait_ms;
 }
 
 static void check_link(struct node *n, const struct node_link *l)
@@ -86,18 +87,23 @@ bool founding_allowed(struct node *n)
 		missing = l || missing ? missing : p->address.name;
 		here += l != NULL;
 	}
-	uint32_t elections = n->config.node_count <= FEW_NODES ? WAIT_FEW : WAIT_MANY;
+
+	const uint32_t election_ms = n->config.election_ms;
+	const bool is_few = n->config.node_count <= FEW_NODES;
+	const uint32_t wait_ms = is_few ? MAX_OF(WAIT_FEW * election_ms, (uint32_t)WAIT_FEW_MIN_MS) : WAIT_MANY * election_ms;
 	if (x->logged_present != here && missing)
 		node_note(n, SHARD_INFO, "waiting", "waiting for %s (%u of %u are here)", missing, here, n->peer_count + 1);
-	else if (x->logged_present != here && is_first(n) && !has_waited(n, elections))
+	else if (x->logged_present != here && is_first(n) && !has_waited(n, wait_ms))
 		node_note(n, SHARD_INFO, "waiting", "a store is created %u ms after the start, unless a member of an existing cluster connects",
-			  elections * n->config.election_ms);
+			  wait_ms);
 	x->logged_present = here;
-	return !missing && is_first(n) && has_waited(n, elections);
+	return !missing && is_first(n) && has_waited(n, wait_ms);
 }
 
 /* The only member leads at once. After a restart it gives the members of another store time to connect first. */
 bool founding_lets_serve(const struct node *n)
 {
-	return !n->founding.claimed_by[0] && !lineage_is_stale(n) && (log_members(n->log)->count > 1 || has_waited(n, WAIT_MANY));
+	if (n->founding.claimed_by[0] || lineage_is_stale(n))
+		return false;
+	return log_members(n->log)->count > 1 || has_waited(n, WAIT_MANY * n->config.election_ms);
 }
