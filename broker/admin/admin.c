@@ -527,11 +527,10 @@ static enum err task_verb(struct ask *a, uint64_t task, uint32_t *records)
 	enum err e = task_lookup(a->c->session, NULL, task, ACCESS_CONTROL, &found, a->text);
 	if (e != ERR_OK)
 		return e;
+
+	const struct repair repair = { a->c, a->m, task, &a->cause, a->text };
 	switch (a->m->verb) {
-	case VERB_TASK_RETRY:
-		if (a->m->state == TASK_SCHEDULED)
-			return tasks_propose_run_now(s->tasks, s->log, task, a->m->force, records, a->text);
-		return repair_retry(&(struct repair){ a->c, a->m, task, &a->cause, a->text }, records);
+	case VERB_TASK_RETRY: return a->m->state == TASK_SCHEDULED ? repair_run_now(&repair, records) : repair_retry(&repair, records);
 	case VERB_DLQ_REDRIVE: return tasks_propose_retry(s->tasks, s->log, task, records, a->text);
 	case VERB_TASK_PAUSE: return tasks_control(s->tasks, task, SIGNAL_PAUSE, a->text);
 	case VERB_TASK_RESUME: return tasks_control(s->tasks, task, SIGNAL_RESUME, a->text);

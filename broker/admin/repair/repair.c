@@ -22,7 +22,9 @@ static bool must_ask(const struct repair *r)
 
 static const char *verb_of(const struct repair *r)
 {
-	return r->m->verb == VERB_TASK_RERUN ? "rerun" : "retried";
+	if (r->m->verb == VERB_TASK_RERUN)
+		return "rerun";
+	return r->m->state == TASK_SCHEDULED ? "started" : "retried";
 }
 
 static void keep_cause(const struct repair *r, enum reason reason, uint64_t task)
@@ -360,8 +362,25 @@ enum err repair_retry(const struct repair *r, uint32_t *records)
 	if (is_in_the_way(r, hold))
 		return refuse_held(r, hold);
 
+	const struct repair_hold of_waiting = repair_hold_of_waiting(s->tasks, r->task);
+	if (is_in_the_way(r, of_waiting))
+		return refuse_held(r, of_waiting);
+
 	tasks_note_last_retry(s->tasks, r->task, r->m->last_attempt);
 	return (r->m->force ? steps_propose_forced_retry : tasks_propose_retry)(s->tasks, s->log, r->task, records, r->text);
+}
+
+/* Here `force` overrides no hold. It tells an operator's request from that of a worker, which only wakes its own task. */
+enum err repair_run_now(const struct repair *r, uint32_t *records)
+{
+	struct shard *s = r->c->s;
+	const bool is_of_operator = r->m->force;
+	const struct repair_hold hold = repair_hold_of_waiting(s->tasks, r->task);
+	*records = 0;
+
+	if (is_of_operator && hold.strength != HOLD_NONE)
+		return refuse_held(r, hold);
+	return tasks_propose_run_now(s->tasks, s->log, r->task, is_of_operator, records, r->text);
 }
 
 /* ---- reruns ---- */

@@ -17,6 +17,8 @@ struct repair {
 
 /* Checks and proposes a TaskRetry of a finished task. ERR_AGAIN, only with `from_step` and one task: its journal is being read. */
 enum err repair_retry(const struct repair *r, uint32_t *records) MUST_CHECK;
+/* The same for a TaskRetry with the state Scheduled. */
+enum err repair_run_now(const struct repair *r, uint32_t *records) MUST_CHECK;
 
 struct rerun_source {
 	const struct task_head *head;

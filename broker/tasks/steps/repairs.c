@@ -47,6 +47,26 @@ static const char *reaction_above(struct tasks *t, const struct hot *child)
 	return NULL;
 }
 
+static struct repair_hold hold_of_disowned(const struct hot *h, const struct journal *j)
+{
+	const uint64_t parent = h->life ? h->life->parent : 0;
+	const enum disowned disowned = j ? j->disowned : DISOWNED_NOT;
+	if (disowned == DISOWNED_REPLACED)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_CHILD_REPLACED, parent,
+					     "its parent or an ancestor has started over, and submits another child in its place" };
+	if (disowned == DISOWNED_COMPENSATED)
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
+					     "its parent or an ancestor has run a compensation step, such as a refund, and may no longer count on it" };
+	return no_hold;
+}
+
+struct repair_hold repair_hold_of_waiting(struct tasks *t, uint64_t task)
+{
+	const struct hot *h = task ? hot_find(t, task) : NULL;
+	const bool is_waiting = h && h->final == TASK_UNKNOWN && h->state == TASK_SCHEDULED && !h->blocked;
+	return is_waiting ? hold_of_disowned(h, journal_of(t, task)) : no_hold;
+}
+
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 {
 	const struct hot *h = task ? hot_find(t, task) : NULL;
@@ -58,18 +78,13 @@ struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 	if (rival)
 		return (struct repair_hold){ HOLD_ALWAYS, REASON_UNIQUE_KEY_TAKEN, rival, "another open task has its unique key" };
 
-	const uint64_t parent = h->life ? h->life->parent : 0;
-	const enum disowned disowned = j ? j->disowned : DISOWNED_NOT;
-	if (disowned == DISOWNED_REPLACED)
-		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_CHILD_REPLACED, parent,
-					     "its parent or an ancestor has started over, and submits another child in its place" };
-	if (disowned == DISOWNED_COMPENSATED)
-		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent,
-					     "its parent or an ancestor has run a compensation step, such as a refund, and may no longer count on it" };
+	const struct repair_hold of_disowned = hold_of_disowned(h, j);
+	if (of_disowned.strength != HOLD_NONE)
+		return of_disowned;
 
 	const char *reaction = reaction_above(t, h);
 	if (reaction)
-		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, parent, reaction };
+		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_PARENT_COMPENSATED, h->life->parent, reaction };
 	if (steps_compensation(t, task) == COMPENSATION_DONE)
 		return (struct repair_hold){ HOLD_UNLESS_FORCED, REASON_COMPENSATED, 0,
 					     "its compensation, such as a refund, is done, and the task could go forward past it" };

@@ -26,6 +26,8 @@ struct repair_hold {
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task);
 /* The same, but it also reads the error of a dead letter. ERR_AGAIN: that is being read. */
 enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out) MUST_CHECK;
+/* Of an open task that waits for a time, which a retry would cut short. */
+struct repair_hold repair_hold_of_waiting(struct tasks *t, uint64_t task);
 
 /* The tasks of one bulk redrive. Start with zeros, and free it with map64_free(&keys, NULL). */
 struct repair_batch {

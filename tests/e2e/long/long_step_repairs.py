@@ -216,6 +216,24 @@ def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pa
     w.broker.run("task", "rerun", failed_after, "--force", "--payload", "1")
 
 
+def the_waiting_child_of_a_refunded_parent_is_started_only_with_force(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w, CHARGE)
+    early, late = (order.worker.put("ship", parent=order.id, key=f"{0:016}-{order.id}-{step}", delay_ms=HOUR_MS) for step in "ab")
+    order.store(step_entry("Child", "a", ref=early), step_entry("Child", "b", ref=late))
+    w.broker.run("task", "run-now", early)
+    order.store(REFUND).dies()
+
+    for how in restarts(w):
+        for verb in "retry", "run-now":
+            error = refused(w, verb, late)
+            equal((error["reason"], error["subject"]), ("parent_compensated", str(order.id)), f"{verb}, {how}")
+        contains(error["text"], "retry it with --force")
+
+    w.broker.run("task", "retry", late, "--force")
+    equal(fact(w, late, "state"), "ready", "the forced child")
+
+
 def holds(w):
     return {row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", "--held")}
 
@@ -616,6 +634,7 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
+      the_waiting_child_of_a_refunded_parent_is_started_only_with_force,
       a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
       a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
       each_marked_step_holds_the_children_since_the_last,

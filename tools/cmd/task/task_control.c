@@ -36,8 +36,9 @@ static void deed_row(const struct hlk_deed_row *row, void *ctx)
 		deed->failed = cli_exit_of(row->code);
 		char task[32];
 		(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)row->task);
-		char text[REPAIR_TEXT_BYTES];
-		cli_report_because(task, repair_text(row->text, row->reason, text), row->code, cause_named(row->reason, row->subject));
+		char room[REPAIR_TEXT_BYTES];
+		const char *text = repair_text(row->text, row->reason, deed->deed != HLK_DEED_RUN_NOW, room);
+		cli_report_because(task, text, row->code, cause_named(row->reason, row->subject));
 		return;
 	}
 	deed->asked += row->asked;

@@ -327,7 +327,7 @@ static void edit_row(const struct hlk_deed_row *row, void *ctx)
 		return;
 
 	char room[REPAIR_TEXT_BYTES];
-	const char *text = repair_text(row->text, row->reason, room);
+	const char *text = repair_text(row->text, row->reason, true, room);
 	if (x->refused++ == 0) {
 		x->code = row->code;
 		cause_keep(&x->refusal, cause_named(row->reason, row->subject));
@@ -537,7 +537,7 @@ static int rerun_failed(struct cli *cli, int code, uint64_t task)
 {
 	const struct hlk_error *error = hlk_last_error(cli->client);
 	char room[REPAIR_TEXT_BYTES];
-	if (repair_text(error->text, error->reason, room) != room)
+	if (repair_text(error->text, error->reason, true, room) != room)
 		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
 
 	served_fails(code);

@@ -15,7 +15,7 @@ static bool broker_is_gone(int code)
 	return code == HLK_NETWORK || code == HLK_TIMEOUT || code == HLK_INTERRUPTED;
 }
 
-const char *repair_text(const char *text, const char *reason, char room[REPAIR_TEXT_BYTES])
+const char *repair_text(const char *text, const char *reason, bool takes_force, char room[REPAIR_TEXT_BYTES])
 {
 	static const enum reason overridable[] = { REASON_COMPENSATED, REASON_PARENT_COMPENSATED,
 						   REASON_CHILD_REPLACED, REASON_REPEATS_STEP,
@@ -23,7 +23,7 @@ const char *repair_text(const char *text, const char *reason, char room[REPAIR_T
 	for (size_t i = 0; i < COUNT_OF(overridable); i++) {
 		if (!cause_is(cause_named(reason, NULL), overridable[i]))
 			continue;
-		(void)snprintf(room, REPAIR_TEXT_BYTES, "%s; if you intend that, add %s", text,
+		(void)snprintf(room, REPAIR_TEXT_BYTES, "%s; if you intend that, %s %s", text, takes_force ? "add" : "retry it with",
 			       served ? "force=true" : "--force");
 		return room;
 	}

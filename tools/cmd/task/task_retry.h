@@ -10,4 +10,4 @@ int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, json_t *steps, h
 
 enum { REPAIR_TEXT_BYTES = 640 };
 /* Returns the text of a refusal, and adds how to override it if its reason allows that. The result may be in `room`. */
-const char *repair_text(const char *text, const char *reason, char room[REPAIR_TEXT_BYTES]);
+const char *repair_text(const char *text, const char *reason, bool takes_force, char room[REPAIR_TEXT_BYTES]);
