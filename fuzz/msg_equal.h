@@ -173,7 +173,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 
 static inline bool serve_equal(const struct msg_serve *a, const struct msg_serve *b)
 {
-	bool same = a->count == b->count && a->complete == b->complete;
+	bool same = a->count == b->count && a->complete == b->complete && a->partial == b->partial;
 	for (uint32_t i = 0; same && i < a->count; i++)
 		same = entry_equal(&a->entries[i], &b->entries[i]);
 	return same;

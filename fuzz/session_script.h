@@ -156,11 +156,11 @@ static void script_serve(struct buf *out, const struct guest *g)
 	struct wire_entry *e = &serve->entries[0];
 	uint8_t held = 0;
 	serve->count = 1;
-	serve->has_held = serve->complete = false;
+	serve->has_held = serve->complete = serve->partial = false;
 	*e = (struct wire_entry){ .id = 1, .service = span_str("a.x"), .credit = 16 };
 	CHANGE_FIELDS(FIELD(e->service), FIELD(e->by_queue), FIELD(e->credit), FIELD(e->capacity), FIELD(e->params), FIELD(e->batch),
 		      FIELD(e->leaving), FIELD(e->stuck), FIELD(e->awaits_start), FIELD(e->types), FIELD(held), FIELD(serve->has_held),
-		      FIELD(serve->complete), FIELD(e->automatic_prefetch));
+		      FIELD(serve->complete), FIELD(e->automatic_prefetch), FIELD(serve->partial));
 
 	serve->held = g->refs;
 	serve->held_count = serve->has_held ? held % (KEPT + 1) : 0;

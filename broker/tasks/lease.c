@@ -635,10 +635,7 @@ bool tasks_wait_for_holders(const struct tasks *t)
 void tasks_holder_adopt(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count, bool complete,
 			uint64_t now_ms)
 {
-	t->peeked.count = 0;
-	for (uint32_t i = 0; t->leases.limbo.len > 0 && i < count; i++)
-		lease_adopt(t, holder, &held[i], now_ms);
-
+	tasks_adopt_listed(holder, held, count, now_ms);
 	if (!t->leases.limbo_ends) {
 		limbo_release(t, holder, holder->key, complete, now_ms);
 		if (holder->old_key != holder->key)

@@ -26,6 +26,13 @@ static void visit_sessions(struct shard *s, struct buf *list, void (*visit)(stru
 	buf_free(&taken);
 }
 
+static void await_roster(struct session *session)
+{
+	if (!session->enrolling)
+		buf_append(&session->shard->work->claiming.enrolling, &session->ref, sizeof session->ref);
+	session->enrolling = true;
+}
+
 static bool enrol(struct consumer *x, bool with_queue)
 {
 	struct session *session = x->session;
@@ -38,7 +45,13 @@ static bool enrol(struct consumer *x, bool with_queue)
 	if (!shard_may_write(s, FORMAT_ROSTER)) /* it is asked again with each change of its credit */
 		return true;
 
+	/* Its list is still partial. If the wait ends first, it leaves the roster, which would then not cover a new lease. */
 	const uint64_t key = session_lease_key(session);
+	if (tasks_is_awaited(s->tasks, key)) {
+		await_roster(session);
+		return false;
+	}
+
 	x->enrolled = tasks_is_enrolled(s->tasks, key, x->queue);
 	session->enrolled = true;
 	if (x->enrolled || (!with_queue && tasks_is_enrolled(s->tasks, key, ROSTER_NO_QUEUE)))
@@ -47,10 +60,8 @@ static bool enrol(struct consumer *x, bool with_queue)
 	const bool is_proposed = with_queue ? x->enrolling : session->enrolling;
 	if (!is_proposed)
 		tasks_enrol(s->tasks, key, with_queue ? x->queue : ROSTER_NO_QUEUE);
-	if (!session->enrolling)
-		buf_append(&s->work->claiming.enrolling, &session->ref, sizeof session->ref);
 	x->enrolling = with_queue;
-	session->enrolling = true;
+	await_roster(session);
 	return false;
 }
 
@@ -190,6 +201,11 @@ static enum err compare_leases(struct conn *c, const struct msg_serve *m)
 	if (awaits_records(session, m) || !claim_unlogged(session, m))
 		return ERR_AGAIN;
 
+	if (m->partial) {
+		tasks_adopt_listed(holder, m->held, m->held_count, s->clock.wall_ms);
+		return ERR_OK;
+	}
+
 	tasks_propose_losses(s->tasks, s->log, s->clock.wall_ms);
 	const bool is_complete = m->has_held && m->complete;
 	tasks_holder_adopt(s->tasks, holder, m->held, m->has_held ? m->held_count : 0, is_complete, s->clock.wall_ms);
@@ -215,8 +231,15 @@ enum err claim_leases(struct conn *c, const struct msg_serve *m)
 	if (may_have_leases && compare_leases(c, m) == ERR_AGAIN)
 		return ERR_AGAIN;
 
-	if (tasks_takeover_count(tasks).awaited > 0 && tasks_worker_is_back(tasks, session_lease_key(session)))
+	if (m->partial || tasks_takeover_count(tasks).awaited == 0)
+		return ERR_OK;
+
+	const uint64_t key = session_lease_key(session);
+	const bool was_kept_waiting = session->enrolling && tasks_is_awaited(tasks, key);
+	if (tasks_worker_is_back(tasks, key))
 		session->enrolled = true;
+	if (was_kept_waiting)
+		link_again(session);
 	return ERR_OK;
 }
 

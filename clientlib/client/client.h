@@ -330,6 +330,7 @@ struct worker {
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
 	bool returning, unclaimed;                /* reports wait for that, and for report_up; a new session has not had its answer yet */
+	bool partial;                             /* a deputy's: the session may have leases that are no tasks here yet */
 	bool listed;                              /* this connection has carried the list of its leases */
 	bool any_gone, draining, gave_up, forgot; /* gave_up: on acknowledgements. forgot: leases that the broker may still know */
 	struct chain batchers;           /* of the entries that have one */

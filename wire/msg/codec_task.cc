@@ -137,6 +137,7 @@ static enum err read(const hw::Serve *m, struct msg_serve *out, char text[128])
 	}
 	out->has_held = m->held() != nullptr;
 	out->complete = m->complete();
+	out->partial = m->partial();
 	return borrow(m->held(), &out->held, &out->held_count) ? ERR_OK : misaligned("SERVE.held", text);
 }
 
@@ -360,7 +361,7 @@ static void write(builder &b, const struct msg_serve *m)
 	fb::Offset<fb::Vector<const hw::TaskRef *>> held;
 	if (m->has_held)
 		held = b.CreateVectorOfStructs(reinterpret_cast<const hw::TaskRef *>(m->held), m->held_count);
-	b.Finish(hw::CreateServe(b, vector, held, m->complete));
+	b.Finish(hw::CreateServe(b, vector, held, m->complete, m->partial));
 }
 
 static void write(builder &b, const struct msg_signals *m)

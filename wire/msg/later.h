@@ -30,7 +30,7 @@ enum {
 	FEATURE_RENEW = 262144,   /* the broker knows SessionRenew */
 	FEATURE_FACTS = 524288,   /* the broker fills TaskInfo.has_steps and `unread` */
 	FEATURE_SCRATCH = 1048576, /* the broker knows the queue setting `scratch` */
-	FEATURE_ISOLATION = 1 << 22, /* the broker sets DELIVER.start_alone, and knows Entry.automatic_prefetch */
+	FEATURE_ISOLATION = 1 << 22, /* the broker sets DELIVER.start_alone, and knows Entry.automatic_prefetch and Serve.partial */
 	FEATURE_STEPS_3 = 1 << 24, /* journal entries have flags. A client without this bit gets its entries without them */
 	FEATURE_REPAIRS = 1 << 25, /* Request.force. The broker asks for it only from a client with this bit */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,

@@ -161,7 +161,7 @@ struct wire_entry {
 };
 struct msg_serve {
 	struct wire_entry entries[LIMIT_SESSION_ENTRIES]; uint32_t count;
-	const struct task_ref *held; uint32_t held_count; bool has_held, complete;
+	const struct task_ref *held; uint32_t held_count; bool has_held, complete, partial;
 	struct span texts[LIMIT_SERVE_TEXTS]; /* decoded vnets and hot */
 };
 /* ---- what becomes known of a task while it runs ---- */

@@ -191,6 +191,14 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 	t->leases.roster->count.claimed++;
 }
 
+void tasks_adopt_listed(struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms)
+{
+	struct tasks *t = holder->tasks;
+	t->peeked.count = 0;
+	for (uint32_t i = 0; t->leases.limbo.len > 0 && i < count; i++)
+		lease_adopt(t, holder, &held[i], now_ms);
+}
+
 void tasks_propose_losses(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	orphans_propose(t, log, NULL, "", now_ms);

@@ -42,6 +42,7 @@ struct takeover_count {
 };
 struct takeover_count tasks_takeover_count(const struct tasks *t);
 
+bool tasks_is_awaited(const struct tasks *t, uint64_t key);
 /* The session has listed its leases, and is no longer awaited. Returns whether it is on the roster. */
 bool tasks_worker_is_back(struct tasks *t, uint64_t key);
 
@@ -59,6 +60,9 @@ struct claim_terms { uint64_t execution_ms, heartbeat_ms, silence_ms; };
 bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref);
 /* The lease goes on under its token, as one that has not started. A worker with an older token loses the task. */
 void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms);
+
+/* Gives the session the listed leases that the log has. Its other leases go on waiting for it. */
+void tasks_adopt_listed(struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms);
 
 /* Before a session's list is compared: ends the leases that others have lost, so that their records do not name this session. */
 void tasks_propose_losses(struct tasks *t, struct log *log, uint64_t now_ms);

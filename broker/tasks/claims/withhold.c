@@ -78,6 +78,12 @@ void withhold_member_done(struct tasks *t, struct member *m)
 	}
 }
 
+bool tasks_is_awaited(const struct tasks *t, uint64_t key)
+{
+	const struct member *m = roster_member(t, key);
+	return m && m->awaited;
+}
+
 bool tasks_worker_is_back(struct tasks *t, uint64_t key)
 {
 	struct member *m = roster_member(t, key);

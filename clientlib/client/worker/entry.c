@@ -206,13 +206,14 @@ static void send_serve(struct hlk *c)
 		if (w->entries[i]->item > 0)
 			w->entries[i]->credit->granted = entry_room(w->entries[i]);
 	struct task_ref *held = NULL;
+	msg->serve.partial = w->partial;
 	if (w->held_due) {
 		report_flush(c); /* what is collected is a report that we hold, too */
 		held = worker_held(w, false, &msg->serve.held_count);
 		msg->serve.held = held;
 		msg->serve.has_held = msg->serve.held_count <= LIMIT_SERVE_HELD && bytes + msg->serve.held_count * sizeof *held <= LIMIT_META_BYTES;
 		msg->serve.complete = !w->forgot;
-		w->listed = msg->serve.has_held;
+		w->listed = msg->serve.has_held && !w->partial;
 		if (!msg->serve.has_held)
 			msg->serve.held_count = 0; /* leases that were lost on the way then end with this session */
 	}
@@ -274,7 +275,7 @@ void entries_flush(struct hlk *c)
 void entries_up(struct hlk *c, bool resumed)
 {
 	struct worker *w = &c->worker;
-	w->listed = false;
+	w->listed = w->partial = false;
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		w->entries[i]->received = 0;
 		w->entries[i]->stands = w->entries[i]->stands && resumed;

@@ -83,6 +83,42 @@ def a_missing_worker_holds_back_only_the_old_tasks_of_its_queue(scratch: pathlib
     equal(come_back(w, missing, [ref]).signal(), SIGNALS["LeaseLost"], "what the late worker gets")
 
 
+def a_partial_list_gives_up_nothing(scratch: pathlib.Path) -> None:
+    w = World(scratch, PATIENT)
+    worker = w.client().work(credit=3)
+    w.client().put(count=3)
+    first, second, third = (worker.ref() for _ in range(3))
+    w.restart()
+
+    worker = w.client(session=worker.session, resume=True)
+    worker.entries({"credit": 1}, held=[first], partial=True)
+    equal(worker.settle("Complete", first), ("OK", "Done"), "the result of the listed task")
+    w.client().work().no_task()
+
+    worker.entries({"credit": 1}, held=[second], partial=True)
+    worker.entries({"credit": 1})
+    equal(worker.settle("Complete", second), ("OK", "Done"), "the result of the task that was listed later")
+    w.broker.wait_for("leases=2 missing_workers=0")
+    wait_until(lambda: w.broker.ask("task", "show", third["task"])["state"] == "leased", "the delivery of the third task")
+
+
+def a_worker_that_never_ends_its_list_is_enrolled_again(scratch: pathlib.Path) -> None:
+    w = World(scratch, {"claim_wait": "2s"})
+    worker = w.client().work(credit=1)
+    w.client().put()
+    worker.settle("Complete", worker.ref())
+    w.restart()
+
+    worker = w.client(session=worker.session, resume=True)
+    worker.entries({"credit": 1}, partial=True)
+    w.client().put()
+    ref = worker.ref()
+    w.broker.wait_for("missing_workers=1")
+
+    w.restart()
+    equal(come_back(w, worker, [ref]).settle("Complete", ref), ("OK", "Done"), "the result after the next crash")
+
+
 def nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop(scratch: pathlib.Path) -> None:
     w = World(scratch, PATIENT)
     w.client().put()
@@ -235,6 +271,7 @@ def an_at_most_once_queue_is_withheld_only_after_it_has_delivered_another_kind_o
 
 main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task_keeps_its_attempt_timeout,
       a_missing_worker_holds_back_only_the_old_tasks_of_its_queue, nobody_waits_for_a_worker_that_has_left_or_after_a_planned_stop,
+      a_partial_list_gives_up_nothing, a_worker_that_never_ends_its_list_is_enrolled_again,
       nobody_claims_a_task_that_it_may_not_serve, a_child_is_accepted_before_its_parent_is_listed,
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
       a_namespace_is_paused_only_after_the_wait_for_its_workers, a_lost_task_does_not_name_a_worker_that_returned_beside_its_own,

@@ -199,6 +199,35 @@ def work_outlives_its_gateway(scratch: pathlib.Path) -> None:
     site.gateway.stop()
 
 
+def only_a_heartbeat_says_which_tasks_a_worker_lacks(scratch: pathlib.Path) -> None:
+    site = Site(scratch, claim_wait="30s")
+    for first_request in "success", "register":
+        w = Worker(site, name=first_request).register()
+        numbers = [site.submit(*flags) for flags in ([], ["--max-attempts", 1], ["--at-most-once"], [])]
+        first, young, logged, _ = (w.ask("poll") for _ in numbers)
+        site.gateway.kill_group()
+        site.new_broker()
+        site.new_gateway()
+
+        if first_request == "register":
+            w.register()
+        w.settle(first)
+        w.register()
+        answer = w.ask("heartbeat", young, current_tasks=[young["task_id"], logged["task_id"]])
+        equal(answer.get("cancel_task_ids"), None, "what it is to stop")
+        w.settle(young)
+        w.settle(logged)
+        for number in numbers[:3]:
+            site.until(number, state="done", acquired=1, failed=0)
+
+        left_out = w.ask("poll")
+        equal(int(left_out["job_id"]), numbers[3], "the task that the heartbeat has left out")
+        w.settle(left_out)
+        w.ask("heartbeat", current_tasks=[], status="offline")
+        wait_until(lambda: not site.ask("worker", "ls"), "the end of its session")
+    site.gateway.stop()
+
+
 def a_repeat_is_known_when_the_session_is_gone(scratch: pathlib.Path) -> None:
     site = Site(scratch, session_grace="100ms")
     w = Worker(site).register()
@@ -342,4 +371,4 @@ if __name__ == "__main__":
           a_lost_gateway_costs_an_attempt_only_of_the_tasks_that_it_has_handed_out,
           a_task_that_does_not_arrive_keeps_its_only_attempt_and_its_expiry,
           each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
-          work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])
+          only_a_heartbeat_says_which_tasks_a_worker_lacks, work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])

@@ -98,8 +98,12 @@ static void on_changed(struct client *c) { worker_wake(c->ctx); }
 static void on_welcome(struct hlk *c, bool connected, const char *detail, void *ctx)
 {
 	struct rxon_worker *w = ((struct client *)ctx)->ctx;
+	const bool is_resumed = strcmp(detail, "resumed") == 0;
 	w->welcomed = connected;
-	w->heir_ms = strcmp(detail, "resumed") == 0 ? w->g->now_ms + w->g->rxon->silence_ms : 0;
+	w->heir_ms = is_resumed ? w->g->now_ms + w->g->rxon->silence_ms : 0;
+
+	/* If the broker and the gateway before this one have crashed together, only the worker's heartbeat tells which leases it has. */
+	deputy_set_partial(c, connected && !is_resumed);
 	if (connected)
 		(void)deputy_listen(c, w->state);
 	w->state(c, connected, detail, ctx);
@@ -301,7 +305,7 @@ static bool lease_at(const json_t *tasks, size_t i, struct task_ref *lease)
 /* A broker that has started anew, too, gives back what a new session names at once. */
 void worker_claim(struct rxon_worker *w)
 {
-	if (!w->heir_ms && !w->entries)
+	if (!w->heir_ms && (!w->entries || deputy_is_partial(w->client->hlk)))
 		deputy_say_held(w->client->hlk);
 }
 
@@ -321,6 +325,7 @@ static void compare_tasks(struct rxon_worker *w, const json_t *tasks)
 	int64_t now_ms = w->g->now_ms;
 	if (!w->heir_ms && !w->listed_ms)
 		adopt_all(w, tasks);
+	deputy_set_partial(w->client->hlk, false);
 	miss_all(w);
 	for (size_t i = 0; i < json_array_size(tasks) && i < JOBS_MAX; i++) {
 		struct task_ref lease;

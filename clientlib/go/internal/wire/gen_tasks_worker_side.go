@@ -184,12 +184,14 @@ type Serve struct {
 	Entries  []Entry
 	Held     []TaskRef
 	Complete bool
+	Partial  bool
 }
 
 func (m *Serve) visit(c *codec) {
 	tables(c, 0, &m.Entries, required)
 	structs(c, 1, &m.Held, 16, optional)
 	boolean(c, 2, &m.Complete)
+	boolean(c, 3, &m.Partial)
 }
 
 type Credit struct {

@@ -71,7 +71,7 @@ table ItemCause { item:uint; reason:string; subject:string; }
 table Entry { id:uint; service:string; by_queue:bool; credit:uint; params:string; vnets:[string];
   capacity:uint; cost:uint; hot:[string]; pool:ulong; next:ulong; batch:uint; leaving:bool; types:string;
   stuck:bool; awaits_start:bool; automatic_prefetch:uint; }
-table Serve { entries:[Entry]; held:[TaskRef]; complete:bool; }
+table Serve { entries:[Entry]; held:[TaskRef]; complete:bool; partial:bool; }
 struct CreditItem { entry:uint; credit:uint; }
 table Credit { items:[CreditItem]; }
 struct TaskRef { task:ulong; attempt:uint; epoch:uint; }

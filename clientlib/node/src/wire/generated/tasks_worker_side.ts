@@ -189,6 +189,7 @@ export interface Serve {
   entries: Entry[];
   held: TaskRef[];
   complete: boolean;
+  partial: boolean;
 }
 export type ServeInit = fb.Init<Serve, "entries", {
   entries: EntryInit[];
@@ -197,6 +198,7 @@ export const Serve = new fb.Table<Serve, ServeInit>("Serve", [
   fb.required("entries", fb.vector(Entry)),
   fb.optional("held", fb.vector(TaskRef)),
   fb.scalar("complete", fb.bool, false),
+  fb.scalar("partial", fb.bool, false),
 ]);
 
 export interface Credit {
