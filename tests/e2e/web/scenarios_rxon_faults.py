@@ -371,4 +371,5 @@ if __name__ == "__main__":
           a_lost_gateway_costs_an_attempt_only_of_the_tasks_that_it_has_handed_out,
           a_task_that_does_not_arrive_keeps_its_only_attempt_and_its_expiry,
           each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
-          only_a_heartbeat_says_which_tasks_a_worker_lacks, work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])
+          only_a_heartbeat_says_which_tasks_a_worker_lacks, work_outlives_a_leader, a_crowd_that_waits_is_heard,
+          kills_at_any_moment_lose_nothing])
