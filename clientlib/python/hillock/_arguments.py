@@ -15,7 +15,7 @@ from ._annotations import signature_of
 from ._functions._decorators import POSITIONAL, may_change_arguments, parameter_lists
 from ._functions._details import details
 from ._functions._inputs import Inputs, mapped
-from ._job import Context
+from ._job import Context, job_of
 from ._structures import Step, methods_of, shrinker
 from ._values._decode import Reader, Unverifiable
 from ._values._encode import Form, Writer
@@ -51,10 +51,12 @@ def _short(text: str, most: int) -> str:
     return " ".join(text.split()).encode()[:most].decode(errors="ignore")
 
 
-def _notes_of(job: Context) -> str:
+def _notes_of(ctx: Context) -> str:
     """Takes the header away, so that the function sees only those of its caller. `awaiting` may ask twice."""
-    header: str = vars(job).setdefault("_notes", job.headers.pop(HEADER, ""))
-    return header
+    job = job_of(ctx)
+    if job.value_notes is None:
+        job.value_notes = ctx.headers.pop(HEADER, "")
+    return job.value_notes
 
 
 class Contract:
@@ -346,7 +348,7 @@ class Signature(Contract):
         if self._codec.single:
             hint = self._hints.get(next(iter(self._bindings[0].signature.parameters)), Any)
             return self._bound([decoded(self._codec, job.payload, hint, self.service)], {}, job, READER)
-        args, named = self._split(job.payload, _notes_of(job) if job.headers else getattr(job, "_notes", ""))
+        args, named = self._split(job.payload, _notes_of(job))
         return how(args, named, job) if (how := self._shape(args, named)) else self._bound(args, named, job, READER)
 
     def rest(self, args: tuple[Any, ...], named: dict[str, Any]) -> bytes:

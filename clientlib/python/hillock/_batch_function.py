@@ -10,7 +10,7 @@ from typing import Any
 
 from ._annotations import signature_of
 from ._arguments import Arguments, Binding, Signature
-from ._job import Context, Handler
+from ._job import Context, Handler, job_of
 from ._shared import Shared
 from ._values._awaiting import awaiting
 from ._values._hints import LISTS, NONE, UNIONS, Unknown, limits_of, read_hints
@@ -76,7 +76,7 @@ class BatchFunction(Function[..., Any, Any]):
             return self._finished(job, list(rows), out)
         for member, value in results(list(rows), out):
             with failing_alone(member):
-                member._outcome = self._result(value, STEP_HEADER in member.headers)
+                job_of(member).outcome = self._result(value, STEP_HEADER in member.headers)
         return outcomes(job)
 
     async def _collected(self, job: Context) -> list[Any]:
@@ -89,7 +89,7 @@ class BatchFunction(Function[..., Any, Any]):
     async def _finished(self, batch: Context, members: list[Context], out: Any) -> list[Any]:
         for member, value in results(members, await out if members else None):
             with failing_alone(member):
-                member._outcome = await awaiting(self._result, value, STEP_HEADER in member.headers)
+                job_of(member).outcome = await awaiting(self._result, value, STEP_HEADER in member.headers)
         return outcomes(batch)
 
     def _bare_handler(self) -> Handler:

@@ -14,9 +14,9 @@ import operator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._failure import Failed, Failure, failure_of
-from ._job import Context
 from ._net._link import log
 from ._units import Seconds, milliseconds
+from ._worker._delivery import BatchDelivery, Delivery
 from .errors import Error
 
 if TYPE_CHECKING:
@@ -46,31 +46,6 @@ class Batching:
         milliseconds("wait", self.wait)
 
 
-class BatchContext(Context):
-    """The job that stands for a batch. It has the id of its first member, which is the parent of the tasks that the handler submits."""
-
-    def __init__(self, members: list[Context]) -> None:
-        first = members[0]
-        for name in "task attempt type principal flow_key _priority _queue _worker _entry _ref _arrival _arrived".split():
-            setattr(self, name, getattr(first, name))
-        self.batch, self.kind, self.payload, self.trace, self.headers = members, 0, b"", "", {}
-        self._raw, self._after, self._stream, self._delayed, self._max_attempts, self._execution_ms = b"", None, False, False, 0, 0
-        self._once = max(member._once for member in members)
-        self._alone = any(member._alone for member in members)
-        runs_again = len(members) > 1 and any(one.task and not one._once for one in members)  # after a failure, each task runs alone
-        self.last_attempt = first.last_attempt and not runs_again
-        for member in members:
-            member._in_batch = self
-
-    def extend(self, seconds: Seconds) -> None:
-        for member in self.batch:
-            member.extend(seconds)
-
-    def _say(self, verb: str, text: str, **more: int) -> None:
-        for member in self.batch:
-            member._say(verb, text, **more)
-
-
 class Key(NamedTuple):
     type: str
     queue: str
@@ -81,7 +56,7 @@ class Key(NamedTuple):
 @dataclasses.dataclass
 class Group:
     """The jobs that may share a batch, oldest first, each with the time at which its wait ends."""
-    jobs: collections.OrderedDict[Context, float] = dataclasses.field(default_factory=collections.OrderedDict)
+    jobs: collections.OrderedDict[Delivery, float] = dataclasses.field(default_factory=collections.OrderedDict)
     size: int = 0  # bytes
 
     @property
@@ -89,17 +64,21 @@ class Group:
         return next(iter(self.jobs.values()))
 
 
-def _size(job: Context) -> int:
+def _size(job: Delivery) -> int:
     return job.blob.size if job.blob else len(job.payload)
 
 
 class Batcher:
     def __init__(self, worker: Worker, entry: Entry, limits: Batching) -> None:
-        self.worker, self.entry, self.limits, self.loop = worker, entry, limits, worker.link.loop
-        self.wait, self.window = milliseconds("wait", limits.wait) / 1000, entry.room
+        self.worker = worker
+        self.entry = entry
+        self.limits = limits
+        self.loop = worker.link.loop
+        self.wait = milliseconds("wait", limits.wait) / 1000
+        self.window = entry.room
         self.groups: dict[Key, Group] = {}
         self.full: dict[Key, None] = {}
-        self.waiting: collections.OrderedDict[Context, Key] = collections.OrderedDict()  # of all groups, oldest first
+        self.waiting: collections.OrderedDict[Delivery, Key] = collections.OrderedDict()  # of all groups, oldest first
         self.in_batches = 0  # members of the batches that have not given back their slot
         self.cleared: collections.OrderedDict[int, int] = collections.OrderedDict()  # by task: the delivery that need not run alone
         self.timer: asyncio.TimerHandle | None = None
@@ -118,13 +97,14 @@ class Batcher:
         if self.waiting:
             self.review_soon()
 
-    def add(self, job: Context) -> None:
+    def add(self, job: Delivery) -> None:
         if self.entry.leaving:
             return self.worker.turn_away(job)
         alone = job.attempt > 1 and self.cleared.pop(job.task, 0) != job.attempt
-        key = self.waiting[job] = Key(job.type, job._queue, job.flow_key, job.task * alone)
+        key = self.waiting[job] = Key(job.type, job.queue, job.flow_key, job.task * alone)
         group = self.groups.setdefault(key, Group())
-        group.jobs[job], group.size = self.loop.time() + self.wait, group.size + _size(job)
+        group.jobs[job] = self.loop.time() + self.wait
+        group.size += _size(job)
         if self.is_full(key):
             self.full[key] = None
         self.review_soon()
@@ -133,7 +113,7 @@ class Batcher:
         group = self.groups[key]
         return bool(key.alone) or len(group.jobs) >= self.limits.size or 0 < self.limits.max_bytes <= group.size
 
-    def remove(self, job: Context) -> bool:
+    def remove(self, job: Delivery) -> bool:
         """Returns false if the job is not waiting for a batch."""
         if not (key := self.waiting.pop(job, None)):
             return False
@@ -168,8 +148,8 @@ class Batcher:
             self.entry.waiting.append(self.close(self.groups[key]))
         self.worker.start_waiting(self.entry)
 
-    def close(self, group: Group) -> BatchContext:
-        members: list[Context] = []
+    def close(self, group: Group) -> BatchDelivery:
+        members: list[Delivery] = []
         size = 0
         for job in group.jobs:
             size += _size(job)
@@ -179,45 +159,47 @@ class Batcher:
         for job in members:
             self.remove(job)
         self.in_batches += len(members)
-        return BatchContext(members)
+        return BatchDelivery(members)
 
     # ---- ending
 
-    def clear(self, job: Context) -> None:
+    def clear(self, job: Delivery) -> None:
         """The task may share a batch at its next delivery."""
         self.cleared[job.task] = job.attempt + 1
         if len(self.cleared) > CLEARED_MAX:
             self.cleared.popitem(last=False)
 
-    def stopped(self, member: Context, batch: Context) -> None:
+    def stopped(self, member: Delivery, batch: Delivery) -> None:
         """The handler is stopped only when no member needs it any more."""
         if self.entry.runner:
             getattr(self.entry.runner, "stop_member", lambda *_: None)(member, batch)
         if all(map(operator.attrgetter("cancelled"), reversed(batch.batch))):
-            batch._overdue = any(one._overdue for one in batch.batch)
-            self.worker.stop(batch, lost=all(one._lost for one in batch.batch))
+            batch.is_overdue = any(one.is_overdue for one in batch.batch)
+            self.worker.stop(batch, lost=all(one.is_lost for one in batch.batch))
 
-    async def pack(self, batch: Context, outcomes: list[Any]) -> None:
+    async def pack(self, batch: Delivery, outcomes: list[Any]) -> None:
         for member, outcome in zip(batch.batch, outcomes):
             try:
-                member._outcome = outcome if isinstance(outcome, Failed) else await self.worker.pack(member, outcome)
+                member.outcome = outcome if isinstance(outcome, Failed) else await self.worker.pack(member, outcome)
             except (Error, OSError, TypeError) as error:
-                member._outcome = Failed(failure_of(error), error)
+                member.outcome = Failed(failure_of(error), error)
 
-    def finish(self, batch: Context, error: BaseException | None) -> None:
+    def finish(self, batch: Delivery, error: BaseException | None) -> None:
         failure = None if error is None else failure_of(error)
         postponed = failure and failure.put_back and failure.delay_ms
         splits = failure and len(batch.batch) > 1 and not postponed
         if failure and splits and batch.task and not batch.cancelled:
             log.warning("a batch of %d tasks of %s failed, so each task will run alone: %r", len(batch.batch), batch.type, failure.text)
         for member in batch.batch:
-            member._in_batch, member.cancelled = None, member.cancelled or batch.cancelled
-            if member.task and (postponed or isinstance(member._outcome, Failed)):
+            member.in_batch = None
+            member.cancelled = member.cancelled or batch.cancelled
+            if member.task and (postponed or isinstance(member.outcome, Failed)):
                 self.clear(member)
-            if failure and splits and member.task and not member._once:
+            if failure and splits and member.task and not member.at_most_once:
                 self.worker.finish(member, None, Failed(Failure(failure.code, failure.text, put_back=True)))
-            elif error is not None or isinstance(member._outcome, Failed):
-                self.worker.finish(member, None, member._outcome if error is None else error)
+            elif error is not None or isinstance(member.outcome, Failed):
+                self.worker.finish(member, None, member.outcome if error is None else error)
             else:
-                self.worker.finish(member, member._outcome, None)
+                self.worker.finish(member, member.outcome, None)
+        batch.reported()
         self.worker.vacate(batch)

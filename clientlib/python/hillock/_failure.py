@@ -10,6 +10,7 @@ from __future__ import annotations
 import builtins
 import collections
 import contextlib
+import contextvars
 import itertools
 import linecache
 import traceback
@@ -28,7 +29,10 @@ LINKED_MAX = 6  # causes and members of groups that are shown
 FRAMES_MAX = 60  # more cannot fit in TEXT_MAX
 PLUMBING = ("hillock", "asyncio", "concurrent", "contextlib", "functools", "threading")
 CONVERTERS = ("hillock._arguments", "hillock.values")
-LASTING = {ENUMS["ErrorCode"][name] for name in ("Permanent", "InvalidInput", "IntegrityMismatch", "Security", "Dependency")}
+RETRIED = {ENUMS["ErrorCode"][name] for name in ("Transient", "Timeout", "ResourceExhausted", "Internal")}
+BAD_INPUT = {ENUMS["ErrorCode"][name] for name in ("InvalidInput", "IntegrityMismatch")}
+FINAL = {ENUMS["ErrorCode"][name] for name in ("Permanent", "Security", "Dependency")}
+LASTING = BAD_INPUT | FINAL
 GROUP = getattr(builtins, "BaseExceptionGroup", ())
 CAUSES_FOLLOWED = 8
 
@@ -59,7 +63,9 @@ class Failed(Exception):
 
     def __init__(self, failure: Failure, original: BaseException | None = None) -> None:
         super().__init__(failure)
-        self.failure, self.original = failure, original
+        self.failure = failure
+        self.original = original
+        self.variables = None if original is None else contextvars.copy_context()  # those of the handler, for the log record
 
     def __reduce__(self) -> tuple[type[Failed], tuple[Failure]]:
         return Failed, (self.failure,)

@@ -9,16 +9,15 @@ import inspect
 import logging
 import sys
 from collections.abc import AsyncGenerator, Callable, Generator
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from . import _django
 from ._annotations import signature_of
 from ._failure import Failed, failure_of
-from ._job import Context, Handler
+from ._job import Context, Handler, job_of, running_context
 from ._loop import Loop, block
 from ._net._link import log
 from ._policy import RetryPolicy
-from ._waits import RUNNING
 from ._worker._retry import is_final
 from .errors import Retry, TimeLimitExceeded
 
@@ -28,7 +27,7 @@ AnyHook = TypeVar("AnyHook", bound=Hook)
 
 def current_task() -> Context | None:
     """The Context of the task or call that this thread or coroutine is running, or None outside of one."""
-    return cast("Context | None", RUNNING.get())
+    return running_context()
 
 
 def add_task_to_log_records() -> None:
@@ -36,7 +35,8 @@ def add_task_to_log_records() -> None:
     make = logging.getLogRecordFactory()
 
     def with_task(*args: Any, **named: Any) -> logging.LogRecord:
-        record, job = make(*args, **named), current_task()
+        record = make(*args, **named)
+        job = current_task()
         record.hillock_task, record.hillock_function, record.hillock_attempt = (job.task, job.type, job.attempt) if job else (0, "", 0)
         return record
     if not hasattr(make("", 0, "", 0, "", (), None), "hillock_task"):
@@ -108,7 +108,8 @@ class Hooks:
         self.loop = asyncio.get_running_loop()
 
     async def stop(self) -> None:
-        started, self.loop = self.loop, None
+        started = self.loop
+        self.loop = None
         for hook in reversed(self.on_stop) if started else ():
             with _logged(hook):
                 await self._call(hook)
@@ -123,20 +124,29 @@ class Hooks:
         else:
             asyncio.run(_finished(out))
 
-    def _endings(self, job: Context, error: BaseException | None) -> list[tuple[Hook, tuple[Any, ...]]]:
-        if job._overdue:
-            cause, error = error, TimeLimitExceeded(f"task {job.task} has exceeded its time limit")
-            error.__cause__ = cause
-        failed = job._overdue or not (error is None or job.cancelled or isinstance(error, (Retry, GeneratorExit))
-                                      or (job._steps and job._steps._pause(error)))
-        failures = [(job, error)] if failed else [
-            (member, member._outcome.original) for member in job.batch
-            if isinstance(member._outcome, Failed) and not (member.cancelled or member._outcome.failure.put_back)]
-        for one, raised in failures:
-            runs_alone_next = len(one.batch) > 1
-            if one.task and raised is not None and not (one._overdue or runs_alone_next):
-                one.last_attempt |= is_final(failure_of(raised), self.policies.get(one.type))
-        return [*((hook, failure) for failure in failures for hook in self.on_failure), *((hook, (job,)) for hook in reversed(self.after))]
+    @staticmethod
+    def _failures(ctx: Context, error: BaseException | None) -> list[tuple[Context, BaseException | None]]:
+        """The job with its exception if it has failed as a whole, or else the members of a batch that have failed."""
+        job = job_of(ctx)
+        if job.is_overdue:
+            exceeded = TimeLimitExceeded(f"task {job.task} has exceeded its time limit")
+            exceeded.__cause__ = error
+            return [(ctx, exceeded)]
+
+        is_no_failure = error is None or job.cancelled or isinstance(error, (Retry, GeneratorExit))
+        if not is_no_failure and not (job.steps and job.steps._pause(error)):
+            return [(ctx, error)]
+
+        outcomes = [(member, job_of(member).outcome) for member in ctx.batch if not member.cancelled]
+        return [(member, outcome.original) for member, outcome in outcomes if isinstance(outcome, Failed) and not outcome.failure.put_back]
+
+    def _endings(self, ctx: Context, error: BaseException | None) -> list[tuple[Hook, tuple[Any, ...]]]:
+        failures = self._failures(ctx, error)
+        for failed, raised in failures:
+            runs_alone_next = len(failed.batch) > 1
+            if failed.task and raised is not None and not (job_of(failed).is_overdue or runs_alone_next):
+                failed.last_attempt |= is_final(failure_of(raised), self.policies.get(failed.type))
+        return [*((hook, failure) for failure in failures for hook in self.on_failure), *((hook, (ctx,)) for hook in reversed(self.after))]
 
     def _end(self, job: Context, error: BaseException | None) -> None:
         for hook, arguments in self._endings(job, error):

@@ -1,37 +1,142 @@
-"""A task or a call in the hands of a handler, and how each kind of handler is run."""
+"""A task, a call or a batch in the hands of a handler: `Context` for the application, and the `Job` behind it for the package.
+
+A Job has no reference to its Context, so both are freed, with the payload, as soon as the task has ended."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
+import contextvars
 import inspect
-import itertools
 import logging
-import signal
-import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from ._blobs import BLOB, Blob, File
-from ._failure import Failed, failure_of
-from ._loop import Inbox, Loop, block, hop, tell
+from ._blobs import Blob, File
 from ._net._link import ms
-from ._net._wire import ENUMS, Table
 from ._units import Seconds
 from ._waits import RUNNING
 from .errors import Cancelled
 
 if TYPE_CHECKING:
-    from ._worker._entry import Entry
-    from ._worker._retry import History
-    from ._worker._work import Worker
     from .client import Client
     from .steps import Steps
 
 Ref = tuple[int, int, int]  # task, attempt, epoch; of a call: its number and zeros
-LATEST_CANCEL = ENUMS["Dedup"]["LatestCancel"]
-ARRIVALS = itertools.count()
-CALL_PRIORITY = 256  # above that of any task, because somebody waits for a call
+ONCE_BY_WORKER = 2  # as Job.at_most_once: only the worker knows that the task must not run again
+
+_CONTEXT: contextvars.ContextVar[Context] = contextvars.ContextVar("hillock_context")
+
+
+class Job:
+    """What the process that runs a handler knows of its task, and its way to the worker.
+
+    In the worker's own process it is a Delivery (_worker/_delivery.py), and in a child process a ChildJob (_processes/_executor.py)."""
+
+    # As in Context.
+    task: int
+    attempt: int
+    type: str
+    payload: bytes
+    kind: int
+    headers: dict[str, str]
+    trace: str
+    principal: str
+    flow_key: str
+    blob: Blob | None = None
+    batch: Sequence[Job] = ()
+    cancelled = False
+    last_attempt = False
+
+    # How it was submitted. Most jobs keep these defaults.
+    ref: Ref
+    queue: str
+    priority = 0
+    key = ""  # its idempotency key
+    after: Sequence[int] | None = ()  # None in a call
+    is_delayed = False
+    cancel_running = False
+    at_most_once = 0  # 0, 1 or ONCE_BY_WORKER
+    has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
+    execution_ms = 0
+
+    # What its handler has done so far.
+    running: asyncio.Task[Any] | None = None  # to cancel. A thread cannot be cancelled, so then there is none
+    is_overdue = False  # it was stopped by its time limit
+    handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
+    yielded = 0
+    steps: Steps | None = None
+    outcome: Any = None  # of a member of a batch: its result, or Failed
+    value_notes: str | None = None  # the header about the types of its arguments, once it is taken out of `headers`
+    progress = "", 0  # the latest text, and the finished part in millionths
+    is_progress_due = False
+
+    @property
+    def session(self) -> bytes:
+        """The id of the session that holds the task."""
+        raise NotImplementedError
+
+    @property
+    def is_member(self) -> bool:
+        """True if it runs as part of a batch."""
+        raise NotImplementedError
+
+    def check(self) -> None:
+        if self.cancelled:
+            raise Cancelled("the task or call was cancelled")
+
+    def send_progress(self) -> None:
+        self.is_progress_due = False
+        text, done = self.progress
+        self.say("Progress", text, number=done)
+
+    # ---- for any thread
+
+    def progress_changed(self) -> None:
+        """Has `send_progress` called soon. Of a tight loop, only the latest value is sent."""
+        raise NotImplementedError
+
+    def say(self, verb: str, text: str, **more: int) -> None:
+        """Sends a report that does not end the task."""
+        raise NotImplementedError
+
+    def extend(self, limit_ms: int) -> None:
+        raise NotImplementedError
+
+    def save(self, sink: File) -> None:
+        raise NotImplementedError
+
+    async def asave(self, sink: File) -> None:
+        raise NotImplementedError
+
+    def client(self) -> Client:
+        """The client that its steps use."""
+        raise NotImplementedError
+
+    def is_leaving(self) -> bool:
+        """True if its worker is stopping."""
+        raise NotImplementedError
+
+    def uses(self, service: str) -> None:
+        """It has submitted a task to this type or queue, or has called it."""
+        raise NotImplementedError
+
+    def wait_begins(self, callee: str) -> None:
+        """`callee` is the type that it has called, or empty if it waits for tasks."""
+        raise NotImplementedError
+
+    async def wait_ends(self, callee: str, at_once: bool) -> None:
+        """Returns when the job has a slot again. With `at_once` it takes one even if none is free."""
+        raise NotImplementedError
+
+    # ---- for the link's loop
+
+    def begin_steps(self) -> None:
+        """Its journal is about to be read for the first time."""
+        raise NotImplementedError
+
+    def stop(self, lost: bool) -> None:
+        """The broker has answered a step with a cancellation, or with the end of the lease."""
+        raise NotImplementedError
 
 
 class Context:
@@ -52,98 +157,55 @@ class Context:
     batch: in the Context of a batch, the Context of each of its tasks. Otherwise it is empty.
     cancelled: True once the task or call has been cancelled; for a batch, once all its tasks have."""
 
-    # One is made for each task, so fields that most tasks never change have their initial values here.
-    # That also keeps a typical task below 30 attributes, beyond which CPython stores them in a slower way.
     blob: Blob | None = None
     batch: Sequence[Context] = ()
-    cancelled = last_attempt = False
-    _in_batch: Context | None = None  # the batch that it is a member of, until that ends
-    _outcome: Any = None  # of a member of a batch: its result, or Failed
-    _credit = 512 << 10
-    _yielded = _yielded_before = 0
-    _begun = _lost = _pausing = _progress_due = False  # _begun: its Start has been reported
-    _cancel_running = False  # it was submitted with that option
-    _priority = 0
-    _delayed, _stream = False, True
-    _after: Sequence[int] | None = ()
-    _key = ""  # its idempotency key
-    _overdue = False  # it was stopped by its time limit
-    _plain = False  # it may run before its Start is sent
-    _deferrable = False  # the same, if the Start follows at once. Unlike a plain task, it may have a time limit or a blob
-    _last_for_broker = False  # the broker has said that this attempt is the last; a retry policy can differ
-    _has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
-    _sender_retries = False  # as a bridge does, so only the broker can tell whether the attempt is the last
-    _arrived = 0.0  # in loop time
-    _start_first, _start_by = False, 0.0  # it starts only on a live connection; when it expires in loop time, or 0
-    _awaits_start = False  # it runs only after the broker has answered its Start, which is yet to happen
-    _alone = False  # it has lost a worker, so it never starts together with others: see _turn.py
-    _slot = _lent = _vacated = False  # it holds a slot; it has lent it; it has given back its slot and its credit for good
-    _done = _pinned = _chained = False  # its handler has returned; its slot must come back to the loop; its slot went on to the next job
-    _ended = False  # its handler has ended. Unlike _done, it stays false while a cancelled handler cleans up
-    _took = 1.0  # seconds in the handler
-    _waits: dict[str, int] = {}  # its open waits by the type that it has called, or "" for tasks. It is replaced, never changed
-    _limit_at, _extended = 0.0, False  # the end of its execution limit in loop time, once it has started; 0: none
-    _progress = "", 0
-    _history: History | None = None  # once the retry policy has asked for it
-    _steps: Steps | None = None  # in the process that runs the handler
-    _has_steps = False
-    _running: asyncio.Task[Any] | None = None  # not while a thread has it: that cannot be stopped
 
-    def __init__(self, worker: Worker, entry: Entry, ref: Ref, m: Table, head: Table, payload: bytes) -> None:
-        self.kind: int = head["payload"]  # 0 inline, 1 blob, 2 the bytes of a reference
-        self.payload = self._raw = payload
-        if self.kind == BLOB:
-            self.blob, self.payload = Blob(payload[:32].hex(), int.from_bytes(payload[32:40], "little")), b""
-        self.task, self.attempt = ref[0] if ref[1] else 0, ref[1]  # of a call both are 0
-        self.type: str = head["type"]
-        self.trace: str = head["trace"]
-        self.principal: str = m["principal"]  # who asks, as the broker knows; "": nobody in particular
-        self.headers: dict[str, str] = {header["name"]: header["value"] for header in head["headers"]} if head["headers"] else {}
-        self.flow_key: str = head.get("flow_key", "")
-        self._queue: str = m.get("queue", "")
-        if head.get("priority"):
-            self._priority = head["priority"]
-        if head.get("delay_ms"):
-            self._delayed = True
-        if head.get("key"):
-            self._key = head["key"]
-        if head.get("dedup") == LATEST_CANCEL:
-            self._cancel_running = True
-        if (after := head.get("after")) != ():  # None in a call
-            self._after = after
-        self._worker, self._entry, self._ref, self._arrival = worker, entry, ref, next(ARRIVALS)
-        if "stream" in m:
-            self._stream = m["stream"]
-        self._once = m.get("once") or head.get("redelivery") == 1
-        if m.get("start_first"):
-            self._start_first, self._awaits_start = not self._once, m["await_start"]
-            self._start_by = m["expires_ms"] and worker.link.loop.time() + m["expires_ms"] / 1000
-        self._max_attempts: int = head.get("max_attempts", 0)
-        if self._max_attempts and head.get("sender_retries"):
-            self._sender_retries = True
-        self._execution_ms: int = head.get("execution_ms", 0)
-
-    @functools.cached_property
-    def _news(self) -> Inbox:
-        return Inbox()
+    def __init__(self, job: Job) -> None:
+        self._job = job
+        self.task = job.task
+        self.attempt = job.attempt
+        self.type = job.type
+        self.payload = job.payload
+        self.kind = job.kind
+        self.headers = job.headers
+        self.trace = job.trace
+        self.principal = job.principal
+        self.flow_key = job.flow_key
+        if job.blob:
+            self.blob = job.blob
+        if job.batch:
+            self.batch = [Context(member) for member in job.batch]
 
     @property
-    def _session(self) -> bytes:
-        """The id of the session that holds the task."""
-        return self._worker.link.session
+    def cancelled(self) -> bool:
+        """True once the task or call has been cancelled; for a batch, once all its tasks have."""
+        return self._job.cancelled
+
+    @cancelled.setter
+    def cancelled(self, value: bool) -> None:
+        self._job.cancelled = value
+
+    @property
+    def last_attempt(self) -> bool:
+        """True if a failure of this attempt ends the task."""
+        return self._job.last_attempt
+
+    @last_attempt.setter
+    def last_attempt(self, value: bool) -> None:
+        self._job.last_attempt = value
 
     @property
     def step(self) -> Steps:
         """The task's durable steps. A call and a batch have none."""
-        if self._steps is None:
+        job = self._job
+        if job.steps is None:
             from .steps import Steps  # it imports this module
-            vars(self).setdefault("_steps", Steps(self))  # threads may race for it
-        return cast("Steps", self._steps)
+            vars(job).setdefault("steps", Steps(job))  # threads may race for it
+        return cast("Steps", job.steps)
 
     def check(self) -> None:
         """Raises Cancelled if the task or call was cancelled. A coroutine does not need this, because it is cancelled directly."""
-        if self.cancelled:
-            raise Cancelled("the task or call was cancelled")
+        self._job.check()
 
     def progress(self, done: float, text: str = "") -> None:
         """Reports progress to clients that watch the task. Raises Cancelled like `check`.
@@ -151,79 +213,53 @@ class Context:
         done: the finished part, from 0 to 1.
         text: what the task is doing (default: none)."""
         self.check()
-        self._progress = text, round(min(max(done, 0), 1) * 1e6)
-        if not self._progress_due:  # of a tight loop only the latest is sent
-            self._progress_due = True
-            self._worker.link.loop.call_soon_threadsafe(self._say_progress)
-
-    def _say_progress(self) -> None:
-        self._progress_due = False
-        self._say("Progress", self._progress[0], number=self._progress[1])
+        self._job.progress = text, round(min(max(done, 0), 1) * 1e6)
+        self._job.progress_changed()
 
     def log(self, text: str, level: int = logging.INFO) -> None:
         """Sends a log line to clients that watch the task.
 
         text: the line; it is cut at 4096 bytes.
         level: a level of the logging module (default INFO)."""
-        self._say("Log", text, code=sum(level >= step for step in (logging.INFO, logging.INFO + 5, logging.WARNING, logging.ERROR)))
+        thresholds = logging.INFO, logging.INFO + 5, logging.WARNING, logging.ERROR
+        self._job.say("Log", text, code=sum(level >= threshold for threshold in thresholds))
 
     def extend(self, seconds: Seconds) -> None:
         """Moves the task's attempt timeout to `seconds` from now, and also its lease in a queue with `--renew task`."""
-        delay_ms = min(ms(seconds), 0xFFFFFFFF)
-        tell(self._worker.link.loop, self._worker.limits.extend, self, delay_ms)
-        self._say("Extend", "", delay_ms=delay_ms)
+        self._job.extend(min(ms(seconds), 0xFFFFFFFF))
 
     def save(self, sink: File) -> None:
         """Writes the payload piece by piece, so that it need not fit in memory.
 
         sink: a path or an open file."""
-        block(self._worker.link.loop, self.asave(sink))
+        self._job.save(sink)
 
     async def asave(self, sink: File) -> None:
         """As `save`, for asyncio."""
-        await hop(self._worker.link.loop, self._worker.blobs.save(self.kind, self._raw, sink, None))
-
-    def _client(self) -> Client:
-        return self._worker.client
-
-    def _is_leaving(self) -> bool:
-        """True if its worker is stopping. For any thread."""
-        return self._entry.leaving
-
-    def _begin_steps(self) -> None:
-        """On the link's loop. A stored step resets the count of failed attempts, so the retry policy must ask for it again."""
-        self._has_steps, self._history = True, None
-        self._worker.started(self)
-
-    def _stop(self, lost: bool) -> None:
-        """On the link's loop: the broker has answered a step with a cancellation, or with the end of the lease."""
-        if self._worker.jobs.get(self._ref) is self:
-            self._worker.stop(self, lost)
-
-    def _uses(self, service: str) -> None:
-        if service not in self._entry.uses:
-            tell(self._worker.link.loop, self._worker.lending.uses, self._entry, service)
-
-    def _wait_begins(self, callee: str) -> None:
-        tell(self._worker.link.loop, self._worker.lending.begins, self, callee)
-
-    async def _wait_ends(self, callee: str, at_once: bool) -> None:
-        if at_once or self._worker.link.loop.is_closed():
-            tell(self._worker.link.loop, self._worker.lending.ends_at_once, self, callee)
-        else:
-            await hop(self._worker.link.loop, self._worker.lending.ends(self, callee))
-
-    def _say(self, verb: str, text: str, **more: Any) -> None:
-        if self.task and not self._lost:
-            tell(self._worker.link.loop, functools.partial(self._worker.report, self._ref, verb, clip(text), **more))
+        await self._job.asave(sink)
 
 
 Handler = Callable[[Context], Any]
 
 
-def rank(job: Context) -> tuple[int, int]:
-    """Jobs that wait in a worker start in this order."""
-    return -(job._priority if job.task else CALL_PRIORITY), job._arrival
+def job_of(ctx: Context) -> Job:
+    return ctx._job
+
+
+def enter(job: Job) -> Context:
+    """Makes it the running job, and returns the Context for its handler. The caller runs in context variables of the job's own."""
+    ctx = Context(job)
+    RUNNING.set(job)
+    _CONTEXT.set(ctx)
+    return ctx
+
+
+def running_context() -> Context | None:
+    return _CONTEXT.get(None) if RUNNING.get() else None
+
+
+def describe(job: Job) -> str:
+    return f"task {job.task} ({job.type})" if job.task else f"a call of {job.type}"
 
 
 def clip(text: str) -> bytes:
@@ -232,38 +268,3 @@ def clip(text: str) -> bytes:
 
 def is_async(function: Callable[..., Any]) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
-
-
-def _comes_from_outside(error: BaseException, job: Context) -> bool:
-    """True if the coroutine is being cancelled or closed, or if the exception may be the user's Ctrl-C."""
-    if isinstance(error, KeyboardInterrupt):
-        return threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGINT) is signal.default_int_handler
-    if isinstance(error, GeneratorExit):  # `close` raises it in each frame anew
-        return not (error.__traceback__ and error.__traceback__.tb_next)
-    return isinstance(error, asyncio.CancelledError) and job.cancelled
-
-
-async def on_loop(out: Any, job: Context) -> Any:
-    RUNNING.set(job)
-    job._ended = False  # a plain function may have returned this coroutine
-    try:
-        if not inspect.isasyncgen(out):
-            return await out
-        try:
-            async for item in out:
-                await hop(job._worker.link.loop, job._worker.emit(job, item))
-        finally:
-            await out.aclose()
-    except BaseException as error:  # unwrapped, some would end the loop or be false
-        if _comes_from_outside(error, job):
-            raise
-        raise Failed(failure_of(error), error) from None
-    finally:
-        job._ended = True
-
-
-async def carry_out(out: Any, job: Context, loop: Loop) -> Any:
-    if inspect.iscoroutine(out) or inspect.isasyncgen(out):
-        job.check()
-        return await hop(loop, on_loop(out, job))
-    return out

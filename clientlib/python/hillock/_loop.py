@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextvars
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
@@ -11,12 +12,17 @@ from ._loops._background import Loop, T, background, block, hop, park_loops, run
 from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
-__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "runs_on", "tell"]
+__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "runs_on", "start_task", "tell"]
 
 
 def resolve(future: asyncio.Future[Any], outcome: object = None) -> None:
     if not future.done():
         future.set_exception(outcome) if isinstance(outcome, Error) else future.set_result(outcome)
+
+
+def start_task(loop: Loop, work: Coroutine[Any, Any, T], variables: contextvars.Context) -> asyncio.Task[T]:
+    """The task gets its own copy of these context variables. `create_task` takes them as an argument only from Python 3.11 on."""
+    return variables.copy().run(lambda: loop.create_task(work))  # a copy, because only one thread at a time can enter them
 
 
 class Inbox:

@@ -9,13 +9,11 @@ import importlib
 import inspect
 import sys
 from collections.abc import AsyncIterator, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._failure import Failed, failure_of
+from ._job import Context, Handler, Job, job_of
 from .errors import Retry
-
-if TYPE_CHECKING:
-    from ._job import Context, Handler
 
 API, W3C = "opentelemetry.trace", "opentelemetry.trace.propagation.tracecontext"
 STATE_HEADER, STATE_MAX = "tracestate", 512  # W3C Trace Context lets a system drop a longer state
@@ -31,13 +29,13 @@ def current() -> tuple[str, str]:
 class Attempt:
     """The span of one task or call. A batch has a span that is current while the handler runs, and one for each of its tasks."""
 
-    def __init__(self, job: Context) -> None:
+    def __init__(self, job: Job) -> None:
         self.api, self.job, self.members = sys.modules[API], job, [Attempt(member) for member in job.batch]
         nothing = importlib.import_module("opentelemetry.context").Context()
         carrier = {"traceparent": job.trace, STATE_HEADER: job.headers.get(STATE_HEADER, "")}
         sender = importlib.import_module(W3C).TraceContextTextMapPropagator().extract(carrier, nothing)
         attributes: dict[str, object] = {"messaging.system": "hillock", "messaging.operation.type": "process",
-                                         "messaging.destination.name": job._queue or job.type}
+                                         "messaging.destination.name": job.queue or job.type}
         if job.flow_key:
             attributes["hillock.flow_key"] = job.flow_key
         if job.batch:
@@ -46,7 +44,7 @@ class Attempt:
             attributes.update({"messaging.message.id": str(job.task), "hillock.attempt": job.attempt})
         linked = [member.span for member in self.members] or [self.api.get_current_span(sender)] * bool(job.task)
         self.span: Any = self.api.get_tracer("hillock").start_span(
-            f"{'batch' if job.batch else 'process'} {job.type}", context=nothing if job._delayed else sender,
+            f"{'batch' if job.batch else 'process'} {job.type}", context=nothing if job.is_delayed else sender,
             kind=self.api.SpanKind.CONSUMER if job.task else self.api.SpanKind.SERVER, attributes=attributes,
             links=[self.api.Link(context) for span in linked if (context := span.get_span_context()).is_valid])
 
@@ -63,11 +61,11 @@ class Attempt:
 
     def end(self, error: BaseException | None) -> None:
         for member in self.members:
-            outcome = member.job._outcome
+            outcome = member.job.outcome
             member.end(outcome.original if isinstance(outcome, Failed) else error)
-        if self.job._overdue:
+        if self.job.is_overdue:
             self.fail("hillock.errors.TimeLimitExceeded", "the attempt has exceeded its time limit")
-        elif self.job._steps and (pause := self.job._steps._pause(error)):
+        elif self.job.steps and (pause := self.job.steps._pause(error)):
             self.span.set_attribute("hillock.outcome", pause)
         elif isinstance(error, Retry) or (error is not None and self.job.cancelled):
             self.span.set_attribute("hillock.outcome", "postponed" if isinstance(error, Retry) else "cancelled")
@@ -89,11 +87,11 @@ def traced(handler: Handler) -> Handler:
         return handler
 
     async def awaited(job: Context, attempt: Attempt | None = None, out: Any = None) -> Any:
-        with (attempt or Attempt(job)).running():
+        with (attempt or Attempt(job_of(job))).running():
             return await (out or handler(job))
 
     async def async_items(job: Context, attempt: Attempt | None = None, out: Any = None) -> AsyncIterator[Any]:
-        with (attempt or Attempt(job)).running():
+        with (attempt or Attempt(job_of(job))).running():
             out = out or handler(job)
             try:
                 async for item in out:
@@ -106,7 +104,7 @@ def traced(handler: Handler) -> Handler:
             yield from out
 
     def plain(job: Context) -> Any:
-        with (attempt := Attempt(job)).running(ends=False):
+        with (attempt := Attempt(job_of(job))).running(ends=False):
             out = handler(job)
         if inspect.iscoroutine(out):
             return awaited(job, attempt, out)

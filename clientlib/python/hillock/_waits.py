@@ -9,27 +9,16 @@ import contextlib
 import contextvars
 import functools
 from collections.abc import AsyncIterator
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from ._loop import Inbox, Loop, tell
 from ._net._wire import decode
 from .errors import Cancelled
 
+if TYPE_CHECKING:
+    from ._job import Job
 
-class Running(Protocol):
-    """A job as its own submissions and waits see it. The methods are for any loop."""
-
-    def _uses(self, service: str) -> None:
-        """The job has submitted a task to this type or queue, or has called it."""
-
-    def _wait_begins(self, callee: str) -> None:
-        """`callee` is the type that it has called, or empty if it waits for tasks."""
-
-    async def _wait_ends(self, callee: str, at_once: bool) -> None:
-        """Returns when the job has a slot again. With `at_once` it takes one even if none is free."""
-
-
-RUNNING: contextvars.ContextVar[Running | None] = contextvars.ContextVar("hillock_running", default=None)
+RUNNING: contextvars.ContextVar[Job | None] = contextvars.ContextVar("hillock_running", default=None)
 
 
 @functools.lru_cache(256)
@@ -42,7 +31,7 @@ def note_use(table: str, head: bytes) -> None:
     """Call it for each submission or call, with its encoded TaskHead or EventHead."""
     if job := RUNNING.get():
         for target in _targets(table, head):
-            job._uses(target)
+            job.uses(target)
 
 
 class _TaskWait:
@@ -50,10 +39,10 @@ class _TaskWait:
         self.loop, self.task, self.interrupted = asyncio.get_running_loop(), asyncio.current_task(), False
 
 
-_task_waits: dict[_TaskWait, Running] = {}  # the open waits for tasks in this process, oldest first
+_task_waits: dict[_TaskWait, Job] = {}  # the open waits for tasks in this process, oldest first
 
 
-def _interrupt_on(loop: Loop, job: Running) -> None:
+def _interrupt_on(loop: Loop, job: Job) -> None:
     """If a coroutine has nested waits, the outermost one turns the cancellation into Cancelled."""
     outermost = {wait.task: wait for wait, owner in reversed(_task_waits.copy().items()) if owner is job and wait.loop is loop}
     for task, wait in outermost.items():
@@ -61,7 +50,7 @@ def _interrupt_on(loop: Loop, job: Running) -> None:
             wait.interrupted = task.cancel()
 
 
-def interrupt_waits(job: Running) -> None:
+def interrupt_waits(job: Job) -> None:
     """For a plain function that was cancelled: its open waits for tasks raise Cancelled. Later waits work, so that it can clean up.
 
     Only tasks with `cancel_running` get this, because programs written for version 0.2.0 do not expect the exception."""
@@ -78,7 +67,7 @@ async def waiting(callee: str = "") -> AsyncIterator[None]:
     wait, at_once = _TaskWait(), False
     if not callee:
         _task_waits[wait] = job
-    job._wait_begins(callee)
+    job.wait_begins(callee)
     try:
         yield
     except (asyncio.CancelledError, GeneratorExit) as error:
@@ -89,7 +78,7 @@ async def waiting(callee: str = "") -> AsyncIterator[None]:
         raise
     finally:
         _task_waits.pop(wait, None)
-        await job._wait_ends(callee, at_once)
+        await job.wait_ends(callee, at_once)
 
 
 class OutcomeInbox(Inbox):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import datetime
 import functools
 import os
@@ -17,7 +18,7 @@ from ._functions import _declared, _descriptions, _register
 from ._functions._periodic import Declaration, Declared, Periodic, timing
 from ._hooks import AnyHook, Hooks, add_task_to_log_records
 from ._job import Handler
-from ._loop import Loop, background, block, hop, runs_on
+from ._loop import Loop, background, block, hop, runs_on, start_task
 from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
@@ -240,7 +241,10 @@ class App:
                 await _descriptions.store(client, {new.service: {**how["params"], **new._details()}})
         while self._changing and not self._changing.done():
             await asyncio.wait([self._changing])
-        self._changing = asyncio.create_task(change())
+
+        # Its tasks start with the context variables of the worker, not with those of the code that has registered it.
+        variables = self._entries[0][1].variables if self._entries else contextvars.copy_context()
+        self._changing = start_task(asyncio.get_running_loop(), change(), variables)
         await self._changing
 
     def _withdraw(self, old: Function[..., Any, Any] | None) -> None:

@@ -14,9 +14,9 @@ import time
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, cast
 
-from ._failure import GROUP, LASTING, Failed, Failure, failure_of
+from ._failure import GROUP, LASTING, RETRIED, Failed, Failure, failure_of
 from ._functions._generic import Generic, R
-from ._job import Context
+from ._job import Job
 from ._loop import T, background, block, hop, tell
 from ._loops._own_loop import COROUTINES
 from ._net._link import log
@@ -34,7 +34,6 @@ from ._steps._unreached import MARKER, Verdict
 from ._units import Seconds, When, milliseconds, seconds
 from ._values._decode import ClassChanged
 from ._values._notes import with_header, with_trailer
-from ._worker._retry import RETRIED
 from .errors import Cancelled, Error, Internal, InvalidInput, Permanent, StepFailed, blamed, error_of, final, remote_error
 from .remote import Remote
 from .task import Task
@@ -125,10 +124,10 @@ class Steps:
     After a failure or a wait the handler runs again from the top, and each step that has ended returns its stored outcome.
     A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, its steps raise Cancelled."""
 
-    def __init__(self, job: Context) -> None:
-        if not job.task or job._in_batch or getattr(job, "_place", None) is not None:
+    def __init__(self, job: Job) -> None:
+        if not job.task or job.is_member:
             raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
-        self._job, self._replay = job, Replay(job, job._client())
+        self._job, self._replay = job, Replay(job, job.client())
         self._attempts: set[asyncio.Task[Any]] = set()  # the coroutines that are inside the function of a step
         self._suspended: set[object] = set()  # the branches that have got Suspended
         self._compensation: Steps | None = None

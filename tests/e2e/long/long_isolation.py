@@ -47,7 +47,7 @@ def alone_by_task(url, count, **login):
         seen = {}
 
         async def note(job):
-            seen[job.task] = job._alone
+            seen[job.task] = job._job.starts_alone
         async with hillock.Client(url, **login) as client:
             await client.serve("job", note, concurrency=count)
             while len(seen) < count:
@@ -87,7 +87,7 @@ def a_stored_step_ends_the_suspicion(scratch: pathlib.Path) -> None:
 
     def handle(job):
         if job.task == lost:
-            seen.append(job._alone)
+            seen.append(job._job.starts_alone)
             job.step.sleep("nap", 1.5)
     with hillock.blocking.Client(broker.url) as client:
         client.serve("job", handle)
@@ -104,7 +104,7 @@ def retries_with_few_attempts_share_their_round_trips(scratch: pathlib.Path) -> 
         async def handle(job):
             if job.attempt == 1:
                 raise hillock.Transient("an outage")
-            asked_together.append(len(job._entry.turn.starting))
+            asked_together.append(len(job._job.entry.turn.starting))
 
         async with hillock.Client(proxy.url) as client:
             tasks = await asyncio.gather(*(client.submit("job", max_attempts=3) for _ in range(count)))
@@ -164,7 +164,7 @@ def an_automatic_prefetch_ends_when_the_broker_goes_back_a_version(scratch: path
 
     @app.register
     def job(ctx: hillock.Context) -> None:
-        sizes.append(ctx._entry.extra)
+        sizes.append(ctx._job.entry.extra)
 
     def largest_prefetch(broker):
         sizes.clear()

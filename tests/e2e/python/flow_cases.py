@@ -170,7 +170,7 @@ def cancelling_a_parent_ends_its_wait_for_children(site):
     site.serve()
     for how in waits:
         parent.submit(how)
-        wait_until(lambda: running and running[0]._waits, "the wait of the parent")
+        wait_until(lambda: running and running[0]._job.waits, "the wait of the parent")
         running.clear()
         parent.submit("").result(WAIT_S)
     equal(cleaned, list(waits), "the waits that were ended")
@@ -185,7 +185,7 @@ def a_parent_without_cancel_running_goes_on_waiting(site):
         got.append(child.options(debounce="d", delay=NEVER).submit().result())
     site.serve()
     task = parent.submit()
-    wait_until(lambda: running and running[0]._waits, "the wait of the parent")
+    wait_until(lambda: running and running[0]._job.waits, "the wait of the parent")
     task.cancel()
     wait_until(lambda: running[0].cancelled, "the cancellation")
     child.options(debounce="d", delay=0.001).submit()

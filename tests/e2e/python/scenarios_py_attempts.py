@@ -130,8 +130,8 @@ def a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link(_: pathlib.Path) -
     async def admitted(*marks: bool) -> int:
         loop = asyncio.get_running_loop()
         turn, worker = turns.Turn(loop, loop.call_soon), mock.Mock()
-        waiting = [mock.Mock(task=1, attempt=2, _alone=alone, _deferrable=False, _arrived=loop.time(), _priority=4, _arrival=place,
-                             _entry="entry", _worker=worker, last_attempt=False) for place, alone in enumerate(marks)]
+        waiting = [mock.Mock(task=1, attempt=2, starts_alone=alone, is_deferrable=False, arrived_at=loop.time(), priority=4, arrival=place,
+                             entry="entry", worker=worker, last_attempt=False) for place, alone in enumerate(marks)]
 
         def start_waiting(_entry: str) -> None:
             while waiting and turn.admits(waiting[0]):

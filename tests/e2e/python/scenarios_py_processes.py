@@ -6,6 +6,7 @@ import importlib
 import os
 import pathlib
 import signal
+from unittest import mock
 
 from broker import WAIT_S, Broker, contains, equal, main, wait_until
 from package import hillock, raises
@@ -21,7 +22,7 @@ def every_kind_of_function_runs_in_a_child_and_a_stop_drains(broker: Broker) -> 
     with raises("INTERNAL", "SystemExit: gone"):
         remote.coroutine.call("raise")
     seen = remote.describe.call()
-    context = hillock.Context(None, None, (1, 1, 1), {"principal": ""}, {"payload": 0, "type": "", "trace": "", "headers": []}, b"")
+    context = hillock.Context(mock.Mock(batch=()))
     equal(seen, [name for name in dir(context) if not name.startswith("_")], "the public names of a Context")
 
     task = hillock.find("pool", "talk", returns=bytes).submit(data)

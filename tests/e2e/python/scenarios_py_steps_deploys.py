@@ -192,8 +192,8 @@ def a_child_process_has_every_field_of_the_job_that_steps_read(_: pathlib.Path) 
     sources = [path.read_text() for path in [package / "steps.py", *package.glob("_steps/*.py")]]
     used = {name for source in sources for name in re.findall(r"job\.(\w+)", source)}
     executor, pipes = (importlib.import_module(f"hillock._processes.{name}") for name in ("_executor", "_pipes"))
-    assert "_execution_ms" in used, used
-    equal(used - {*pipes.OWN_FIELDS, *pipes.COMMON_FIELDS, *dir(executor.ChildContext)}, set(), "the fields that a child process lacks")
+    assert "execution_ms" in used, used
+    equal(used - {*pipes.OWN_FIELDS, *pipes.COMMON_FIELDS, *dir(executor.ChildJob)}, set(), "the fields that a child process lacks")
 
 
 main([a_stored_object_keeps_its_class_when_that_gains_a_field_with_a_default,

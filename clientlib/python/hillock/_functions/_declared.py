@@ -10,17 +10,16 @@ import datetime
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from .._job import ONCE_BY_WORKER, Handler
 from .._net._link import log
 from .._net._wire import Table
 from .._units import milliseconds
 from .._worker._limits import OwnLimit
 from .._worker._queues import serve_queue
-from .._worker._retry import ONCE_BY_WORKER
 from ..errors import Error, Permanent
 from ._aliases import USUAL
 
 if TYPE_CHECKING:
-    from .._job import Handler
     from .._worker._work import Entry, Worker
     from ..client import Client
     from ..function import Function

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from .._failure import Failed, Failure
-from .._job import Context
+from .._job import Context, job_of
 from .._net._wire import ENUMS
 from .._producer._batch import Batch, Item
 from .._tasks import is_id
@@ -89,7 +89,7 @@ async def _check_submitter(client: Client, tasks: list[int], job: Context) -> No
 
     The broker forgets a task's submitter with its log record. Then the task must be in the job's `after` list, for which the broker has
     checked the submitter's right to see it, or in one of the submitter's own groups."""
-    after, prefix = set(job._after or ()), group_prefix(job.principal)
+    after, prefix = set(job_of(job).after or ()), group_prefix(job.principal)
     for at in range(0, len(tasks), SHOWN_MAX):
         for reply in await asyncio.gather(*(client.request("task show", tasks=[task]) for task in tasks[at:at + SHOWN_MAX])):
             if (info := reply["tasks"][0])["type"] and info["principal"] != job.principal:

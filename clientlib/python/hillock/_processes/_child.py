@@ -13,13 +13,15 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
 from .._failure import Failed, Failure
-from .._job import Context
+from .._job import describe
 from .._loop import tell
 from .._loops._alarm import Alarm
 from .._loops._green import spawn
 from .._net._link import log
+from .._worker._delivery import Delivery
 from .._worker._leftovers import log_outlasted
 from ..errors import Cancelled, Error, Internal
+from ._exceptions import KeptByChild
 from ._pipes import Sender, Tickets, pack_job, take_messages
 from ._resources import resident_bytes
 from ._spawn import Spawned, describe_exit
@@ -34,30 +36,31 @@ RETURN_GRACE = 0.1  # seconds for a job that is cancelled at the end of the grac
 EXIT_MIN = 1.5  # seconds that a child gets for its stop hooks, even if the grace period is over
 
 
-def _name(job: Context) -> str:
-    return f"task {job.task} ({job.type})" if job.task else f"a call of {job.type}"
-
-
 class Child:
     def __init__(self, pool: Pool) -> None:
-        self.pool, self.loop, self.buffer = pool, pool.loop, bytearray()
-        self.jobs: dict[int, Context] = {}  # by ticket, oldest first
-        self.ready = self.retiring = self.shared = self.killed = self.quitting = False
+        self.pool = pool
+        self.loop = pool.loop
+        self.buffer = bytearray()
+        self.jobs: dict[int, Delivery] = {}  # by ticket, oldest first
+        self.ready = self.retiring = self.shared = self.killed = self.quitting = self.is_dismissed = False
         self.offered = 0  # jobs of the offer that is not settled yet
         self.accepting = True  # shared: it has read the last offer, so its loop is not blocked
         self.last_ticket = self.finished = 0
         self.capacity: int = pool.options["max_tasks"] or 1 << 62  # how many more jobs it may get before it is replaced
-        self.idle_since, self.problem = self.loop.time(), ""
+        self.idle_since = self.loop.time()
+        self.problem = ""
         self.settling = Alarm(self.loop, self.review)
         self.deadlines: dict[int, asyncio.TimerHandle] = {}  # by ticket, or 0 for its exit: when it is killed
+        self.exceptions = KeptByChild(self)
         self.answers: set[asyncio.Task[None]] = set()
         with contextlib.ExitStack() as self.pipes, contextlib.ExitStack() as theirs:
             self.tickets = self.pipes.enter_context(contextlib.closing(Tickets()))
-            self.orders, self.control = senders = [self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs))) for _ in "oc"]
+            self.orders: Sender = self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs)))
+            self.control: Sender = self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs)))
             self.reports, writer = os.pipe()
             self.pipes.callback(os.close, self.reports)
             theirs.callback(os.close, writer)
-            ends = [*(sender.theirs for sender in senders), writer, self.tickets.reader]
+            ends = [self.orders.theirs, self.control.theirs, writer, self.tickets.reader]
             inherited = [*ends, pool.options["reload_pipe"]] if "reload_pipe" in pool.options else ends
             self.process = Spawned("_executor", [pool.options, pool.services, ends], inherited)
             self.pipes.callback(self.process.kill_all)
@@ -72,15 +75,18 @@ class Child:
 
     # ---- offers
 
-    def offer(self, jobs: list[Context], shared: bool) -> None:
-        self.offered, self.shared, self.accepting = len(jobs), shared, not shared
+    def offer(self, jobs: list[Delivery], shared: bool) -> None:
+        self.offered = len(jobs)
+        self.shared = shared
+        self.accepting = not shared
         self.capacity -= len(jobs)
-        tickets, orders = [], []
+        tickets = []
+        orders = []
         for job in jobs:
             ticket = self.last_ticket = self.last_ticket + 1
             self.jobs[ticket] = job
             tickets.append(ticket)
-            orders.append((ticket, job._entry.declared["service"], pack_job(job)))
+            orders.append((ticket, job.entry.declared["service"], pack_job(job)))
 
         self.tickets.issue(tickets)
         self.orders.send(shared, orders)
@@ -102,7 +108,8 @@ class Child:
     def settle(self) -> None:
         if not self.offered:
             return
-        first, self.offered = self.last_ticket - self.offered + 1, 0
+        first = self.last_ticket - self.offered + 1
+        self.offered = 0
         self.settling.clear()
         if not self.jobs:  # all have ended
             return
@@ -111,7 +118,7 @@ class Child:
         self.capacity += len(unstarted)
         started = [self.jobs[ticket] for ticket in range(first, self.last_ticket + 1) if ticket in self.jobs]
         for job in started if self.shared else started[-1:]:
-            job._worker.started(job)
+            job.worker.started(job)
             self.pool.turn.called(job)
         self.pool.take_back(unstarted)
 
@@ -127,7 +134,7 @@ class Child:
             self.loop.remove_reader(self.reports)
         self.buffer += data
 
-        worker = self.jobs[self.last_ticket]._worker if self.last_ticket in self.jobs else None
+        worker = self.jobs[self.last_ticket].worker if self.last_ticket in self.jobs else None
         if worker and len(worker.jobs) == 1:  # no other result could share a frame with this one
             worker.link.flush_after(self.take_reports)
         else:
@@ -146,7 +153,8 @@ class Child:
             self.pool.jobs_ended(self)
 
     def on_ready(self) -> None:
-        self.ready, self.idle_since = True, self.loop.time()
+        self.ready = True
+        self.idle_since = self.loop.time()
         self.pool.touch()
 
     def on_broken(self, problem: str) -> None:
@@ -157,57 +165,66 @@ class Child:
         self.accepting = True
         self.pool.touch()
 
+    def on_keeps(self, ticket: int, places: list[int | None]) -> None:
+        for place in places:
+            self.exceptions.add(self.jobs[ticket], ticket, place)
+
+    def on_logged(self, ticket: int, place: int | None) -> None:
+        self.exceptions.remove((ticket, place))
+
     def on_done(self, ticket: int, took: float, out: Any, failure: Failure | None) -> None:
-        job, self.finished = self.jobs.pop(ticket), self.finished + 1
+        job = self.jobs.pop(ticket)
+        self.finished += 1
         if self.deadlines and ticket in self.deadlines:
             self.deadlines.pop(ticket).cancel()
-        if not self.shared and job._slot and self.jobs:
-            job._slot, next(iter(self.jobs.values()))._slot = False, True
+        if not self.shared and job.holds_slot and self.jobs:
+            job.pass_slot_to(next(iter(self.jobs.values())))
         if self.pool.options["max_memory"] and not self.retiring and (self.shared or not self.jobs):
             self.check_memory()
-        job._took = took
-        job._worker.returned(job, out, None if failure is None else Failed(failure))
+        job.took = took
+        job.handler_returned()
+        job.worker.returned(job, out, None if failure is None else Failed(failure))
 
-    def running(self, ticket: int) -> Context | None:
+    def running(self, ticket: int) -> Delivery | None:
         """None if the job has ended: a thread that it has left behind may still use its Context."""
         if job := self.jobs.get(ticket):
-            job._worker.started(job)
+            job.worker.started(job)
         return job
 
     def on_say(self, ticket: int, verb: str, text: str, more: dict[str, int], place: int | None) -> None:
         if job := self.running(ticket):
-            (job if place is None else job.batch[place])._say(verb, text, **more)
+            (job if place is None else job.batch[place]).say(verb, text, **more)
 
-    def on_extend(self, ticket: int, seconds: float, place: int | None) -> None:
+    def on_extend(self, ticket: int, limit_ms: int, place: int | None) -> None:
         if job := self.running(ticket):
-            (job if place is None else job.batch[place]).extend(seconds)
+            (job if place is None else job.batch[place]).extend(limit_ms)
 
     def on_steps(self, ticket: int) -> None:
         if job := self.jobs.get(ticket):
-            job._begin_steps()
+            job.begin_steps()
 
     def on_stop(self, ticket: int, lost: bool) -> None:
         if job := self.jobs.get(ticket):
-            job._stop(lost)
+            job.stop(lost)
 
     def on_uses(self, ticket: int, service: str) -> None:
         if job := self.jobs.get(ticket):
-            job._uses(service)
+            job.uses(service)
 
     def on_wait(self, ticket: int, callee: str) -> None:
         if job := self.running(ticket):
             if not self.shared:
                 self.settle()
-            job._wait_begins(callee)
+            job.wait_begins(callee)
             self.pool.touch()
 
     def on_resume(self, ticket: int, number: int, wait: tuple[str, bool]) -> None:
         job = self.jobs.get(ticket)
-        self.answer(number, job._wait_ends(*wait) if job else asyncio.sleep(0))
+        self.answer(number, job.wait_ends(*wait) if job else asyncio.sleep(0))
 
     def on_item(self, ticket: int, number: int, item: bytes) -> None:
         job = self.running(ticket)
-        self.answer(number, job._worker.emit(job, item) if job else asyncio.sleep(0))
+        self.answer(number, job.worker.emit(job, item) if job else asyncio.sleep(0))
 
     def answer(self, number: int, work: Coroutine[Any, Any, None]) -> None:
         def done(task: asyncio.Task[None]) -> None:
@@ -220,33 +237,33 @@ class Child:
 
     # ---- stopping
 
-    def claimed_ticket(self, job: Context) -> int:
+    def claimed_ticket(self, job: Delivery) -> int:
         """0 if the child does not have the job. One that is only offered is taken back, as the child would ignore a message about it."""
         ticket = next((ticket for ticket, one in self.jobs.items() if one is job), 0)
         if ticket > self.last_ticket - self.offered:
             self.settle()
         return ticket if ticket in self.jobs else 0
 
-    def stop(self, job: Context) -> None:
+    def stop(self, job: Delivery) -> None:
         """Tells the job to stop, if this child has it, and kills the process if it does not."""
         if ticket := self.claimed_ticket(job):
-            self.control.send("cancel", ticket, job._overdue)
-            if job._lost and job.task:
-                self.kill_after(LOST_GRACE, ticket, f"{_name(job)} is still running past its time limit or the end of its lease")
+            self.control.send("cancel", ticket, job.is_overdue)
+            if job.is_lost and job.task:
+                self.kill_after(LOST_GRACE, ticket, f"{describe(job)} is still running past its time limit or the end of its lease")
             else:
-                self.kill_after(self.pool.options["cancel_grace"], ticket, f"{_name(job)} is still running after it was cancelled")
+                self.kill_after(self.pool.options["cancel_grace"], ticket, f"{describe(job)} is still running after it was cancelled")
 
-    def stop_member(self, member: Context, batch: Context) -> None:
+    def stop_member(self, member: Delivery, batch: Delivery) -> None:
         if ticket := self.claimed_ticket(batch):
             self.control.send("cancel_member", ticket, batch.batch.index(member))
 
     def give_up(self, entry: Entry) -> None:
         """The entry's grace period is over, and its jobs have been cancelled."""
-        for ticket in [ticket for ticket, job in self.jobs.items() if job._entry is entry and ticket in self.deadlines]:
+        for ticket in [ticket for ticket, job in self.jobs.items() if job.entry is entry and ticket in self.deadlines]:
             self.deadlines[ticket].cancel()
             self.deadlines[ticket] = self.loop.call_later(RETURN_GRACE, self.quit, self.jobs[ticket])
 
-    def quit(self, job: Context) -> None:
+    def quit(self, job: Delivery) -> None:
         """Has the stop hooks run although the job does not return."""
         if self.killed:
             return
@@ -286,23 +303,32 @@ class Child:
     def dismiss(self, grace: float) -> None:
         """Once its main thread has no job, it runs its stop hooks and exits."""
         self.retiring = True
-        self.orders.close()
+        self.is_dismissed = True
+        self.let_exit()
         self.kill_after(grace, 0, f"a child process has not exited after {grace:.3g} s (a slow stop hook, or code that holds the GIL)")
+
+    def let_exit(self) -> None:
+        """A dismissed child first logs its failures, because its stop hooks may close the error tracker."""
+        if self.is_dismissed and not self.exceptions.lines:
+            self.orders.close()
 
     def exited(self, status: int) -> None:
         self.killed |= self.quitting
-        expected, self.retiring = self.killed or 0 in self.deadlines, True
+        expected = self.killed or 0 in self.deadlines
+        self.retiring = True
         self.process.kill_all()
         while self.read():
             pass
         self.settle()
         self.loop.remove_reader(self.reports)
         self.pipes.close()
+        self.exceptions.child_exited()
         for timer in self.deadlines.values():
             timer.cancel()
         for task in self.answers:
             task.cancel()
-        jobs, self.jobs = list(self.jobs.values()), {}
+        jobs = list(self.jobs.values())
+        self.jobs = {}
         fate = f"process {self.process.pid} {describe_exit(status)}"
         if not self.ready and not expected:
             self.problem = "a child process could not start:" + (f"\n{self.problem}" if self.problem else f" {fate}")
@@ -317,9 +343,10 @@ class Child:
                 self.pool.suspect(job.task)
             text = ("its child " + fate if guilty else "its child process was killed because another job in it was stuck" if self.killed
                     else f"its child {fate} while it was running {len(jobs)} jobs")
-            job._worker.started(job)
-            failure = Failure(Internal.code, text, put_back=not (guilty or job._once or not job.task))
-            job._worker.returned(job, None, Cancelled("the function was stopped") if self.killed and job.cancelled else Failed(failure))
+            job.worker.started(job)
+            failure = Failure(Internal.code, text, put_back=not (guilty or job.at_most_once or not job.task))
+            job.handler_returned()
+            job.worker.returned(job, None, Cancelled("the function was stopped") if self.killed and job.cancelled else Failed(failure))
 
 
 HANDLERS = {name.removeprefix("on_"): method for name, method in vars(Child).items() if name.startswith("on_")}  # by the verb of a report

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import faulthandler
 import functools
 import inspect
@@ -17,21 +18,20 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from .._blobs import File
-from .._failure import failure_of
-from .._job import Context, Handler, clip, is_async
-from .._loop import background, block, resolve, tell
+from .._failure import Failed, failure_of
+from .._job import Handler, Job, clip, enter, is_async
+from .._loop import background, block, resolve, start_task, tell
 from .._loops._green import native_queue, spawn
 from .._loops._own_loop import COROUTINES
-from .._net._link import ms
 from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
-from .._units import Seconds
 from .._waits import RUNNING, interrupt_waits
+from .._worker._failure_log import Line, shows_exception, write
 from .._worker._leftovers import abandon_everything
 from .._worker._probes import VARIABLE
 from ..app import App
@@ -47,40 +47,46 @@ SUPERVISORS_OWN = "identity", "force"  # options of a client: a second session w
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM
 
 
-class ChildContext(Context):
-    """A Context whose worker is at the other end of a pipe. Messages are written at once, because the caller may keep the GIL next."""
+class ChildJob(Job):
+    """A job whose worker is at the other end of a pipe. Messages are written at once, because the caller may keep the GIL next."""
 
-    _progress_at = 0.0
-    _service = ""  # of the function that runs it
-    _task: asyncio.Task[None] | None = None  # only keeps it alive. A task that is cancelled before its first step would report nothing
+    batch: Sequence[ChildJob] = ()
+    service = ""  # of the function that runs it
+    next_progress_at = 0.0
+    used: frozenset[str] = frozenset()  # the services that the supervisor has been told of
+    task_to_keep: asyncio.Task[None] | None = None  # unlike `running`, never cancelled: before its first step it would report nothing
 
     def __init__(self, executor: Executor, ticket: int, packed: PackedJob, place: int | None = None) -> None:
         """`place`: its position, if it is a member of a batch."""
         common, own, members = packed
         self.__dict__ = unpack_fields(common, own)
-        self._executor, self._ticket, self._place = executor, ticket, place
+        self.executor = executor
+        self.ticket = ticket
+        self.place = place
         if members:
-            self.batch = [ChildContext(executor, ticket, member, place) for place, member in enumerate(members)]
+            self.batch = [ChildJob(executor, ticket, member, place) for place, member in enumerate(members)]
 
     @property
-    def _session(self) -> bytes:
-        return bytes(vars(self)["_session"])
+    def session(self) -> bytes:
+        return bytes(vars(self)["session"])
 
-    def progress(self, done: float, text: str = "") -> None:
-        self.check()
-        self._progress = text, round(min(max(done, 0), 1) * 1e6)
-        if time.monotonic() >= self._progress_at:
-            self._say_progress()
-        elif not self._progress_due:
-            self._progress_due = True
-            tell(self._executor.loop, self._executor.loop.call_later, PROGRESS_PERIOD, self._say_progress)
+    @property
+    def is_member(self) -> bool:
+        return self.place is not None
 
-    def _say_progress(self) -> None:
-        self._progress_at = time.monotonic() + PROGRESS_PERIOD
-        super()._say_progress()
+    def progress_changed(self) -> None:
+        if time.monotonic() >= self.next_progress_at:
+            self.send_progress()
+        elif not self.is_progress_due:
+            self.is_progress_due = True
+            tell(self.executor.loop, self.executor.loop.call_later, PROGRESS_PERIOD, self.send_progress)
 
-    def extend(self, seconds: Seconds) -> None:
-        self._executor.send("extend", self._ticket, ms(seconds) / 1000, self._place)
+    def send_progress(self) -> None:
+        self.next_progress_at = time.monotonic() + PROGRESS_PERIOD
+        super().send_progress()
+
+    def extend(self, limit_ms: int) -> None:
+        self.executor.send("extend", self.ticket, limit_ms, self.place)
 
     def save(self, sink: File) -> None:
         if not isinstance(sink, (str, os.PathLike)):
@@ -95,54 +101,60 @@ class ChildContext(Context):
     async def asave(self, sink: File) -> None:
         await asyncio.to_thread(self.save, sink)
 
-    def _say(self, verb: str, text: str, **more: int) -> None:
-        self._executor.send("say", self._ticket, verb, clip(text).decode(), more, self._place)
+    def say(self, verb: str, text: str, **more: int) -> None:
+        self.executor.send("say", self.ticket, verb, clip(text).decode(), more, self.place)
 
-    def _client(self) -> Client:
+    def client(self) -> Client:
         async def itself(client: Client) -> Client:
             return client
-        shared = self._executor.shared[self._service]
+        shared = self.executor.shared[self.service]
         return shared.client() or shared.wait(itself)
 
-    def _is_leaving(self) -> bool:
-        return self._service in self._executor.leaving
+    def is_leaving(self) -> bool:
+        return self.service in self.executor.leaving
 
-    def _begin_steps(self) -> None:
-        self._executor.send("steps", self._ticket)
+    def begin_steps(self) -> None:
+        self.executor.send("steps", self.ticket)
 
-    def _stop(self, lost: bool) -> None:
-        self._executor.send("stop", self._ticket, lost)
-        self._executor.on_cancel(self._ticket, False)
+    def stop(self, lost: bool) -> None:
+        self.executor.send("stop", self.ticket, lost)
+        self.executor.on_cancel(self.ticket, False)
 
-    def _uses(self, service: str) -> None:
-        if service not in (used := vars(self).setdefault("_used", set())):
-            used.add(service)
-            self._executor.send("uses", self._ticket, service)
+    def uses(self, service: str) -> None:
+        if service not in self.used:
+            self.used |= {service}
+            self.executor.send("uses", self.ticket, service)
 
-    def _wait_begins(self, callee: str) -> None:
-        self._executor.send("wait", self._ticket, callee)
+    def wait_begins(self, callee: str) -> None:
+        self.executor.send("wait", self.ticket, callee)
 
-    async def _wait_ends(self, callee: str, at_once: bool) -> None:
+    async def wait_ends(self, callee: str, at_once: bool) -> None:
         if at_once:
-            self._executor.send("resume", self._ticket, 0, (callee, True))
+            self.executor.send("resume", self.ticket, 0, (callee, True))
         else:
-            await self._executor.ask("resume", self._ticket, (callee, False))
+            await self.executor.ask("resume", self.ticket, (callee, False))
 
 
 class Executor:
     def __init__(self, orders: int, control: int, reports: int, tickets: int) -> None:
-        self.orders, self.control, self.reports, self.tickets = orders, control, reports, tickets
-        self.lock, self.forked = threading.Lock(), False
+        self.orders = orders
+        self.control = control
+        self.reports = reports
+        self.tickets = tickets
+        self.lock = threading.Lock()
+        self.forked = False
         self.apps: list[App] = []
         self.stopping = threading.Lock()
         self.ticket = 0  # claimed, but its batch has not been read yet
-        self.jobs: dict[int, ChildContext] = {}
+        self.jobs: dict[int, ChildJob] = {}
         self.questions: dict[int, asyncio.Future[None]] = {}
         self.numbers = itertools.count(1)
         self.handlers: dict[str, Handler] = {}
         self.shared: dict[str, Shared] = {}  # by service: the client of its app, which steps use
         self.provisions: dict[str, Any] = {}
         self.leaving: set[str] = set()  # the services that the worker is withdrawing
+        self.variables = contextvars.Context()  # each job starts with its own copy of these
+        self.exceptions: dict[tuple[int, int | None], Failed] = {}  # by ticket and place, until the supervisor has decided: _exceptions.py
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -174,14 +186,23 @@ class Executor:
 
     def on_cancel(self, ticket: int, overdue: bool) -> None:
         if (job := self.jobs.get(ticket)) and not job.cancelled:
-            job._overdue, job.cancelled = overdue, True
-            if job._cancel_running and not job._running:
+            job.is_overdue = overdue
+            job.cancelled = True
+            if job.cancel_running and not job.running:
                 interrupt_waits(job)
-            self.loop.call_soon_threadsafe(lambda: job and job._running and job._running.cancel())
+            self.loop.call_soon_threadsafe(lambda: job and job.running and job.running.cancel())
 
     def on_cancel_member(self, ticket: int, place: int) -> None:
         if job := self.jobs.get(ticket):
             job.batch[place].cancelled = True
+
+    def on_log(self, ticket: int, place: int | None, line: Line) -> None:
+        failed = self.exceptions.pop((ticket, place))
+        write(line, failed.original, failed.variables)
+        self.send("logged", ticket, place)
+
+    def on_forget(self, ticket: int, place: int | None) -> None:
+        del self.exceptions[ticket, place]
 
     def on_quit(self) -> None:
         def stop() -> None:
@@ -204,39 +225,59 @@ class Executor:
 
     # ---- jobs
 
-    def claimed(self, batch: list[tuple[int, str, PackedJob]]) -> Iterator[tuple[Handler, ChildContext]]:
+    def claimed(self, batch: list[tuple[int, str, PackedJob]]) -> Iterator[tuple[Handler, ChildJob]]:
         """The jobs that the supervisor has not taken back. A job can be cancelled from the moment its ticket is claimed."""
         for ticket, service, packed in batch:
-            job = self.jobs[ticket] = ChildContext(self, ticket, packed)
+            job = self.jobs[ticket] = ChildJob(self, ticket, packed)
             self.ticket = self.ticket or claim_ticket(self.tickets)
             if self.ticket != ticket:
                 del self.jobs[ticket]
                 return
-            self.ticket, job._service = 0, service
+            self.ticket = 0
+            job.service = service
             yield self.handlers[service], job
 
-    def finish(self, job: ChildContext, began: float, out: Any, error: BaseException | None) -> None:
-        job._ended = True
+    def finish(self, job: ChildJob, began: float, out: Any, error: BaseException | None) -> None:
+        job.handler_ended = True
         if self.forked:  # the function has called os.fork, and this copy has returned from it too
             code = error.code if isinstance(error, SystemExit) else error
             os._exit(code if isinstance(code, int) else code is not None)
-        if not self.jobs.pop(job._ticket, None):  # a signal handler has raised while the main thread waited for its coroutine
+        if not self.jobs.pop(job.ticket, None):  # a signal handler has raised while the main thread waited for its coroutine
             return
-        if job._steps:
-            error = job._steps._end(error)
-        if job._progress_due:
-            job._say_progress()
-        self.send("done", job._ticket, time.perf_counter() - began, out, None if error is None else failure_of(error))
+        if job.steps:
+            error = job.steps._end(error)
+        if job.is_progress_due:
+            job.send_progress()
 
-    async def emit(self, job: ChildContext, item: Any) -> None:
-        job._yielded += 1
-        await self.ask("item", job._ticket, item)
+        took = time.perf_counter() - began
+        failed = None if error is None else error if type(error) is Failed else Failed(failure_of(error), error)
+        if failed or job.batch:
+            self.keep_exceptions(job, failed)
+        self.send("done", job.ticket, took, out, failed and failed.failure)
 
-    def run(self, handler: Handler, job: ChildContext) -> None:
-        began, running = time.perf_counter(), RUNNING.set(job)
+    def keep_exceptions(self, job: ChildJob, failed: Failed | None) -> None:
+        """A failure of a whole batch is that of each member."""
+        places = []
+        for one in job.batch or (job,):
+            own = failed or one.outcome
+            if type(own) is Failed and own.original is not None and shows_exception(own.failure):
+                self.exceptions[job.ticket, one.place] = own
+                places.append(one.place)
+        if places:
+            self.send("keeps", job.ticket, places)
+
+    async def emit(self, job: ChildJob, item: Any) -> None:
+        job.yielded += 1
+        await self.ask("item", job.ticket, item)
+
+    def run(self, handler: Handler, job: ChildJob) -> None:
+        self.variables.copy().run(self.call, handler, job)
+
+    def call(self, handler: Handler, job: ChildJob) -> None:
+        began = time.perf_counter()
         try:
             job.check()
-            if type(out := handler(job)) is bytes:
+            if type(out := handler(enter(job))) is bytes:
                 pass
             elif inspect.isgenerator(out):
                 with contextlib.closing(out):
@@ -244,19 +285,21 @@ class Executor:
                         block(background(), self.emit(job, item))
                 out = b""
             elif inspect.iscoroutine(out) or inspect.isasyncgen(out):
-                return block(self.loop, self.arun(lambda _: out, job))
+                return block(self.loop, self.arun(lambda: out, job))
         except BaseException as error:
             return self.finish(job, began, None, error)
-        finally:
-            RUNNING.reset(running)
         self.finish(job, began, out, None)
 
-    async def arun(self, handler: Handler, job: ChildContext) -> None:
-        began, job._running, result = time.perf_counter(), asyncio.current_task(), b""
-        RUNNING.set(job)
+    def launch(self, handler: Handler, job: ChildJob) -> None:
+        job.task_to_keep = start_task(self.loop, self.arun(lambda: handler(enter(job)), job), self.variables)
+
+    async def arun(self, call: Callable[[], Any], job: ChildJob) -> None:
+        began = time.perf_counter()
+        job.running = asyncio.current_task()
+        result = b""
         try:
             job.check()
-            if inspect.isasyncgen(out := handler(job)):
+            if inspect.isasyncgen(out := call()):
                 try:
                     async for item in out:
                         await self.emit(job, item)
@@ -268,13 +311,13 @@ class Executor:
             stopped = job.cancelled and isinstance(error, asyncio.CancelledError)
             return self.finish(job, began, None, Cancelled("the function was stopped") if stopped else error)
         finally:
-            job._running = job._task = None
+            job.running = job.task_to_keep = None
         self.finish(job, began, result, None)
 
     async def share(self, batch: list[Any]) -> None:
         for handler, job in self.claimed(batch):
             if is_async(handler):
-                job._task = self.loop.create_task(self.arun(handler, job))
+                self.launch(handler, job)
             else:
                 try:
                     spawn(functools.partial(self.run, handler, job), job.type)
@@ -322,10 +365,12 @@ class Executor:
 
     def start(self, apps: list[App], services: list[str]) -> None:
         self.apps = apps
+        self.variables = contextvars.copy_context()
         for app in apps:
             app._shared.options = {name: value for name, value in app._shared.options.items() if name not in SUPERVISORS_OWN}
             for function, _ in app._functions.values():
-                self.handlers[function.service], self.shared[function.service] = app._handler(function), app._shared
+                self.handlers[function.service] = app._handler(function)
+                self.shared[function.service] = app._shared
                 if function._provision:
                     self.provisions[function.service] = function._provision
                     function._provision.start(self.loop)

@@ -22,17 +22,18 @@ import termios
 from collections.abc import Iterator, Sequence
 from typing import IO, Any
 
-from .._job import Context
+from .._job import Job
 
 SIZE = TICKET = struct.Struct("<Q")
 TICKET_BYTES = 8
 BATCH_MAX = 64  # 512 bytes of tickets, which every POSIX system writes atomically
 
-# The fields of a Context that a child gets. The common ones are immutable and the same for most jobs, so both sides cache them.
-OWN_FIELDS = "task", "trace", "headers", "payload", "blob", "flow_key", "_ref", "_after", "_key"
-COMMON_FIELDS = ("attempt", "type", "principal", "kind", "last_attempt", "_once", "_stream", "_priority", "_queue", "_delayed",
-                 "_cancel_running", "_session", "_has_one_attempt", "_execution_ms", "cancelled")
-_own_of, _common_of = operator.attrgetter(*OWN_FIELDS), operator.attrgetter(*COMMON_FIELDS)
+# The fields of a Job that a child gets. The common ones are immutable and the same for most jobs, so both sides cache them.
+OWN_FIELDS = "task", "trace", "headers", "payload", "blob", "flow_key", "ref", "after", "key"
+COMMON_FIELDS = ("attempt", "type", "principal", "kind", "last_attempt", "at_most_once", "priority", "queue", "is_delayed",
+                 "cancel_running", "session", "has_one_attempt", "execution_ms", "cancelled")
+_own_of = operator.attrgetter(*OWN_FIELDS)
+_common_of = operator.attrgetter(*COMMON_FIELDS)
 PackedJob = tuple[bytes, tuple[Any, ...], Sequence[Any]]  # the common fields, its own fields, and the packed members of a batch
 _pack_common = functools.lru_cache(1024)(pickle.dumps)
 
@@ -42,7 +43,7 @@ def _unpack_common(packed: bytes) -> dict[str, Any]:
     return dict(zip(COMMON_FIELDS, pickle.loads(packed)), **dict.fromkeys(OWN_FIELDS))  # so that a copy need not grow
 
 
-def pack_job(job: Context) -> PackedJob:
+def pack_job(job: Job) -> PackedJob:
     return _pack_common(_common_of(job)), _own_of(job), [*map(pack_job, job.batch)] if job.batch else ()
 
 
@@ -65,7 +66,10 @@ def read_messages(stream: IO[bytes]) -> Iterator[Any]:
 
 def take_messages(buffer: bytearray) -> list[Any]:
     """Removes the complete messages from the buffer."""
-    messages, at, prefix, length = [], 0, SIZE.size, len(buffer)
+    messages = []
+    at = 0
+    prefix = SIZE.size
+    length = len(buffer)
     while (start := at + prefix) <= length and (end := start + SIZE.unpack_from(buffer, at)[0]) <= length:
         messages.append(pickle.loads(buffer[start:end]))
         at = end
@@ -85,7 +89,8 @@ class Sender:
     """The supervisor's end of a pipe to a child. It never blocks the loop. `spawning` closes the child's end."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, spawning: contextlib.ExitStack) -> None:
-        self.loop, self.unsent = loop, bytearray()
+        self.loop = loop
+        self.unsent = bytearray()
         self.theirs, self.ours = os.pipe()
         spawning.callback(os.close, self.theirs)
         os.set_blocking(self.ours, False)

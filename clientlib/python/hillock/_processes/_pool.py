@@ -14,8 +14,8 @@ import os
 from collections.abc import Callable
 from typing import Any, cast
 
-from .._job import Context, rank
 from .._net._link import log
+from .._worker._delivery import Delivery, rank
 from .._worker._entry import Entry
 from .._worker._slots import Slots
 from .._worker._turn import Turn
@@ -25,7 +25,9 @@ from ._pipes import BATCH_MAX
 from ._targets import StartError
 
 EXTRA_IDLE = 10.0  # seconds after which an idle child beyond `size` is dismissed
-BACKOFF_MIN, BACKOFF_MAX, GIVE_UP = 0.25, 15.0, 60.0  # seconds between starts that fail, and without any child until the worker ends
+BACKOFF_MIN = 0.25  # seconds between starts that fail
+BACKOFF_MAX = 15.0
+GIVE_UP = 60.0  # seconds without any child, after which the worker ends
 SUSPECTS_MAX = 4096
 BATCH_PAYLOAD = 16 << 10  # bytes. Copying larger ones to a child that may not run them costs more than a round trip
 
@@ -34,13 +36,16 @@ class Lane:
     """The Runner of one function."""
 
     def __init__(self, pool: Pool, asynchronous: bool, worker: Worker, entry: Entry) -> None:
-        self.pool, self.asynchronous, self.worker, self.entry = pool, asynchronous, worker, entry
+        self.pool = pool
+        self.asynchronous = asynchronous
+        self.worker = worker
+        self.entry = entry
         entry.turn = pool.turn if asynchronous else None
 
     def has_room(self) -> bool:
         return self.pool.admits(self)
 
-    def start(self, job: Context) -> None:
+    def start(self, job: Delivery) -> None:
         pool = self.pool
         is_only_job = not (pool.touched or pool.backlog or pool.hungry or self.entry.waiting or self.asynchronous)
         pool.promised.discard(job)
@@ -51,12 +56,12 @@ class Lane:
             pool.backlog[job] = None
             pool.touch()
 
-    def stop(self, job: Context) -> None:
+    def stop(self, job: Delivery) -> None:
         for child in self.pool.children:
             child.stop(job)
         self.pool.touch()
 
-    def stop_member(self, member: Context, batch: Context) -> None:
+    def stop_member(self, member: Delivery, batch: Delivery) -> None:
         for child in self.pool.children:
             child.stop_member(member, batch)
 
@@ -72,20 +77,24 @@ class Lane:
             child.give_up(self.entry)
 
 
-def _is_asynchronous(job: Context) -> bool:
-    return isinstance(lane := job._entry.runner, Lane) and lane.asynchronous
+def _is_asynchronous(job: Delivery) -> bool:
+    return isinstance(lane := job.entry.runner, Lane) and lane.asynchronous
 
 
 class Pool:
     def __init__(self, loop: asyncio.AbstractEventLoop, options: dict[str, Any], services: list[str], grace: float) -> None:
-        self.loop, self.options, self.services, self.grace = loop, options, services, max(grace, EXIT_MIN)
+        self.loop = loop
+        self.options = options
+        self.services = services
+        self.grace = max(grace, EXIT_MIN)
         self.size: int = options["processes"]
         self.exclusive_max: int = self.size + options["max_waiting"]
         self.children: list[Child] = []
-        self.promised: set[Context] = set()  # plain jobs that were admitted, until their lane gets them
-        self.backlog: dict[Context, None] = {}  # jobs that hold a slot and are in no child
+        self.promised: set[Delivery] = set()  # plain jobs that were admitted, until their lane gets them
+        self.backlog: dict[Delivery, None] = {}  # jobs that hold a slot and are in no child
         self.hungry: dict[Lane, None] = {}  # lanes that were refused
-        self.slots, self.turn = Slots(loop, self.size, self.usable), Turn(loop, self.probe)
+        self.slots = Slots(loop, self.size, self.usable)
+        self.turn = Turn(loop, self.probe)
         self.answer: Callable[[], None] | None = None  # of the open probe
         self.suspects: dict[int, None] = {}  # tasks that were in a shared child when it died
         self.reserved: dict[str, bool] = {}
@@ -152,7 +161,7 @@ class Pool:
         count = 0
         for child in self.children:
             for job in child.jobs.values():
-                count += not (job._waits or job._lent or _is_asynchronous(job))
+                count += not (job.waits or job.has_lent_slot or _is_asynchronous(job))
                 if not child.shared:  # its other jobs have not started
                     break
         return count
@@ -160,7 +169,7 @@ class Pool:
     def room_to_compute(self) -> bool:
         coming = 0
         if self.promised or self.backlog:
-            self.promised = {job for job in self.promised if not job._done}
+            self.promised = {job for job in self.promised if not job.has_returned}
             coming = len(self.promised) + sum(not _is_asynchronous(job) for job in self.backlog)
 
         if self.computing() + coming >= self.size:
@@ -172,7 +181,7 @@ class Pool:
         self.grow()
         return False
 
-    def next_job(self, besides: Entry | None = None) -> Context | None:
+    def next_job(self, besides: Entry | None = None) -> Delivery | None:
         """The first of the plain jobs that wait only for a child."""
         if not self.hungry:
             return None
@@ -213,11 +222,12 @@ class Pool:
             del self.hungry[lane]
             lane.worker.begin(lane.entry)
         while (job := self.next_job()) and self.room_to_compute():
-            del self.hungry[cast(Lane, job._entry.runner)]
-            job._worker.begin(job._entry)
+            del self.hungry[cast(Lane, job.entry.runner)]
+            job.worker.begin(job.entry)
 
         if self.answer and self.room_to_share() and self.hosts():
-            answer, self.answer = self.answer, None
+            answer = self.answer
+            self.answer = None
             answer()
         self.slots.review()
 
@@ -226,23 +236,23 @@ class Pool:
         for job in list(self.backlog):
             if job.cancelled:
                 del self.backlog[job]
-                job._worker.turn_away(job)
+                job.worker.turn_away(job)
             elif job.task not in self.suspects if _is_asynchronous(job) else self.overflows():
                 together.append(job)
             elif self.overflows():  # a suspect coroutine waits for a child of its own
                 continue
             elif child := self.last_idle():
                 del self.backlog[job]
-                most = min(BATCH_MAX, child.capacity, len(job._entry.waiting) // self.size + 2) - 1
+                most = min(BATCH_MAX, child.capacity, len(job.entry.waiting) // self.size + 2) - 1
                 alone = _is_asynchronous(job) or len(job.payload) > BATCH_PAYLOAD
-                child.offer([job, *([] if alone else job._worker.take(job._entry, most, self.next_job(job._entry)))], shared=False)
+                child.offer([job, *([] if alone else job.worker.take(job.entry, most, self.next_job(job.entry)))], shared=False)
             else:
                 self.grow()
         if together:
             self.share(together)
 
-    def share(self, jobs: list[Context]) -> None:
-        batches: dict[Child, list[Context]] = {child: [] for child in self.hosts()}
+    def share(self, jobs: list[Delivery]) -> None:
+        batches: dict[Child, list[Delivery]] = {child: [] for child in self.hosts()}
         for job in jobs:
             if not (open := [child for child, batch in batches.items() if len(batch) < min(BATCH_MAX, child.capacity)]):
                 self.room_to_share()
@@ -253,11 +263,11 @@ class Pool:
             if batch:
                 child.offer(batch, shared=True)
 
-    def take_back(self, jobs: list[Context]) -> None:
+    def take_back(self, jobs: list[Delivery]) -> None:
         """Jobs that a child has not started."""
         if jobs:
-            self.backlog = {**{job: None for job in jobs if job._slot}, **self.backlog}
-            jobs[0]._worker.give_back([job for job in jobs if not job._slot])
+            self.backlog = {**{job: None for job in jobs if job.holds_slot}, **self.backlog}
+            jobs[0].worker.give_back([job for job in jobs if not job.holds_slot])
             self.touch()
 
     def suspect(self, task: int) -> None:
@@ -326,7 +336,8 @@ class Pool:
             await asyncio.sleep(0.01)
         if self.failure:
             raise self.failure
-        self.serving, self.usable_at = True, self.loop.time()
+        self.serving = True
+        self.usable_at = self.loop.time()
 
     async def watch(self) -> None:
         """Runs until it is cancelled. Raises StartError if no child could be started for GIVE_UP seconds."""

@@ -9,7 +9,7 @@ import functools
 import hmac
 import sys
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from .. import _tracing
 from .._net._wire import Table
@@ -19,7 +19,7 @@ from .._waits import RUNNING
 from ._flow import has_flow
 
 if TYPE_CHECKING:
-    from .._job import Context
+    from .._job import Job
     from .._net._link import Link
 
 INHERITED = frozenset(("trace", "parent", "flow_key"))
@@ -33,10 +33,10 @@ def inherited_names(inherit: bool | Collection[str]) -> frozenset[str]:
     return frozenset(names)
 
 
-def _running() -> Context | None:
+def _running() -> Job | None:
     """Timers and background coroutines keep a copy of the context in which they were started, even after its task has ended."""
-    job = cast("Context | None", RUNNING.get())
-    return job if job and not job._ended else None
+    job = RUNNING.get()
+    return job if job and not job.handler_ended else None
 
 
 def with_trace(trace: str, headers: Mapping[str, str]) -> tuple[str, Mapping[str, str]]:
@@ -71,7 +71,7 @@ def inherit(link: Link | None, options: Table) -> Table:
             options = {**options, "trace": trace, "headers": headers}
     if not job or not job.task:
         return options
-    values: Table = {"priority": job._priority} if options.get("inherit_priority") else {}
+    values: Table = {"priority": job.priority} if options.get("inherit_priority") else {}
     if "flow_key" in names and not options.get("flow_key") and (not link or has_flow(link.welcome)):
         values["flow_key"] = job.flow_key
     if link and has_flow(link.welcome):
@@ -79,5 +79,5 @@ def inherit(link: Link | None, options: Table) -> Table:
         if "parent" in names and not parent:
             values["inherited_parent"] = job.task
         if job.task in (parent, values.get("inherited_parent")):
-            values["parent_proof"] = _parent_proof(job._session, job.task)
+            values["parent_proof"] = _parent_proof(job.session, job.task)
     return {**options, **values}

@@ -25,7 +25,7 @@ from .._loop import Loop, hop, resolve
 from .._waits import RUNNING
 
 if TYPE_CHECKING:
-    from .._job import Context
+    from .._job import Job
 
 # UNSURE: a task waits for a lock, an event or a queue, which may depend on a step or not. UNSEEN: a thread is alive outside of steps.
 IDLE, UNSURE, UNSEEN, BUSY = range(4)
@@ -128,7 +128,7 @@ def running_branch() -> object:
 
 
 class Branches:
-    def __init__(self, job: Context) -> None:
+    def __init__(self, job: Job) -> None:
         self.job = job
         self.holds: set[object] = set()  # one for each `Steps.hold` that has not ended
         self.step_loops: set[Loop] = set()
@@ -163,7 +163,7 @@ class Branches:
 
     def loops(self) -> list[Loop]:
         """Those on which steps were taken, and that of the handler."""
-        loops = {*self.step_loops.copy(), self.job._running and self.job._running.get_loop()}
+        loops = {*self.step_loops.copy(), self.job.running and self.job.running.get_loop()}
         return [loop for loop in loops if loop and loop.is_running()]
 
     async def examine(self, in_steps: Collection[object]) -> Finding:

@@ -26,7 +26,7 @@ from ._requests import TEMPORARY, pack_value, require_steps
 from ._unreached import MARKER, Unreached, Verdict
 
 if TYPE_CHECKING:
-    from .._job import Context
+    from .._job import Job
     from ..client import Client
 
 LASTING = ("TOO_BIG", "UNSUPPORTED", "INVALID_INPUT")  # another attempt would get the same refusal
@@ -44,7 +44,7 @@ class Refused(Exception):
 
 
 class Lease:
-    def __init__(self, job: Context, client: Client, on_arrivals: Callable[[], None]) -> None:
+    def __init__(self, job: Job, client: Client, on_arrivals: Callable[[], None]) -> None:
         self.job, self.client, self.link, self.on_arrivals = job, client, client._link, on_arrivals
         self.journal = Journal()
         self.cancellation = Cancellation(self.journal)
@@ -67,7 +67,7 @@ class Lease:
 
     def check(self) -> None:
         self.job.check()
-        if self.over or self.job._ended:
+        if self.over or self.job.handler_ended:
             raise Over
         if self.error:
             raise self.error.with_traceback(None)
@@ -103,7 +103,7 @@ class Lease:
             if error.name == expected and error is not self.error:
                 raise Refused(error.text) from None
             if error.name in ("STALE_LEASE", "CANCELLED", "CLOSED"):
-                self.job._stop(lost=error.name != "CANCELLED")
+                self.job.stop(lost=error.name != "CANCELLED")
                 raise Cancelled("the task was cancelled, or its lease has ended") from None
             raise self.fail(name, error.text, Permanent.code if error.name in LASTING else error.code) from None
 
@@ -119,7 +119,7 @@ class Lease:
 
     def fields(self) -> Table:
         """Those that name the lease in a request."""
-        task, attempt, epoch = self.job._ref
+        task, attempt, epoch = self.job.ref
         return {"tasks": [task], "attempt": attempt, "epoch": epoch}
 
     async def request(self, name: str, verb: str, expected: str = "", **fields: object) -> Table:
@@ -145,7 +145,7 @@ class Lease:
             async with self.reading:
                 ask = ask or self.is_older_than(max_age)  # parallel steps share one request
                 if not self.loaded:
-                    self.job._begin_steps()
+                    self.job.begin_steps()
                 while ask or self.is_behind():
                     reply = await self.request(name, "TaskJournal", cursor=self.cursor)
                     self.take_page(b"".join(page["bytes"] for page in reply["specs"]))
@@ -238,7 +238,7 @@ class Lease:
 
     async def review_last_attempt(self) -> None:
         """The task has all its attempts again. Only the broker knows how many those are, and it tells only a worker that may see it."""
-        if not self.job._has_one_attempt:
+        if not self.job.has_one_attempt:
             with contextlib.suppress(Error):
                 reply = await self.link.request("TaskShow", {"tasks": [self.job.task]}, self.link.timeout)
                 self.job.last_attempt = reply["tasks"][0]["max_attempts"] == 1

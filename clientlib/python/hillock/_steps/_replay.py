@@ -18,7 +18,7 @@ from ._lease import Lease
 from ._waiting import QUIET, Wait, Waiting
 
 if TYPE_CHECKING:
-    from .._job import Context
+    from .._job import Job
     from ..client import Client
 
 REPLY_AGE_MAX = 1.0  # seconds; no signal announces a Cancel, so after that time the broker is asked before an attempt
@@ -27,7 +27,7 @@ CHANGED = "restore the old code, or guard the change with step.patched"
 
 
 class Replay:
-    def __init__(self, job: Context, client: Client) -> None:
+    def __init__(self, job: Job, client: Client) -> None:
         self.job, self.loop, self.lease = job, client._link.loop, Lease(job, client, self.on_arrivals)
         self.journal, self.cancellation = self.lease.journal, self.lease.cancellation
         self.attempts = Attempts(self.lease)
@@ -356,7 +356,7 @@ class Replay:
         async with self.lease.reading:
             if self.journal.cancelling:
                 return
-            if self.job._yielded:
+            if self.job.yielded:
                 raise self.lease.fail(entry.name, "step.continue_as_new cannot follow a yield, because the items of the next round would "
                                                   "be skipped as repeats")
             try:

@@ -7,7 +7,7 @@ import itertools
 import struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._job import Context
+from .._job import Context, job_of
 from .._loop import block, resolve, tell
 from ..client import Client
 from ..errors import InvalidInput, Permanent
@@ -53,20 +53,20 @@ class DryRun:
             await client.submit(self.function.service, self.saved.task.value, headers=self.saved.headers)
             return await self.ended
 
-    def handle(self, job: Context) -> Any:
+    def handle(self, ctx: Context) -> Any:
         if self.has_begun:
             return b""
         self.has_begun = True
 
-        job.task = self.saved.task.ref  # the names of steps may contain it
-        replay = job.step._replay
+        ctx.task = job_of(ctx).task = self.saved.task.ref  # the names of steps may contain it
+        replay = ctx.step._replay
         replay.waiting.is_dry_run = True
-        job.step._on_end = lambda error: tell(self.ended.get_loop(), resolve, self.ended, self.fault(job, error))
+        ctx.step._on_end = lambda error: tell(self.ended.get_loop(), resolve, self.ended, self.fault(ctx, error))
         block(replay.loop, replay.lease.take_saved(self.saved.entries))
-        return self.function._bare_handler()(job)
+        return self.function._bare_handler()(ctx)
 
-    def fault(self, job: Context, error: BaseException | None) -> str:
-        replay = job.step._replay
+    def fault(self, ctx: Context, error: BaseException | None) -> str:
+        replay = ctx.step._replay
         if replay.lease.error:
             return replay.lease.error.text
         if not replay.unreached.steps:

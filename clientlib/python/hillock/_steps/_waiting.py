@@ -15,9 +15,9 @@ import threading
 from collections.abc import Iterator, Sized
 from typing import NamedTuple
 
+from .._job import ONCE_BY_WORKER
 from .._loop import hop, resolve, tell
 from .._net._link import log
-from .._worker._retry import ONCE_BY_WORKER
 from ..errors import Error, Internal
 from . import _late
 from ._branches import BUSY, IDLE, UNSEEN, UNSURE, Branches, Finding
@@ -195,7 +195,7 @@ class Waiting:
     # ---- all steps
 
     def is_handing_over(self) -> bool:
-        return self.job._is_leaving() and not self.job._once
+        return self.job.is_leaving() and not self.job.at_most_once
 
     def must_stay(self) -> bool:
         """After a hand-over, the next delivery would no longer know that a step may have been cut off."""
@@ -214,7 +214,7 @@ class Waiting:
         return bool(self.cancellation.held or self.starting) or time_left >= (0 if self.is_mock else STAY)
 
     def within_time_limit(self, seconds: float) -> float:
-        return min(seconds, self.job._execution_ms / 2000 or math.inf)
+        return min(seconds, self.job.execution_ms / 2000 or math.inf)
 
     def unreached(self) -> tuple[list[Wait], bool]:
         """Returns the waits of earlier deliveries that this one has not reached, and whether one of them could go on."""
@@ -327,7 +327,7 @@ class Waiting:
         if finding.state == UNSEEN:
             return PATIENCE_MAX
 
-        sees_all_branches = finding.state == IDLE and self.job._running is not None and not self.branches.has_threads
+        sees_all_branches = finding.state == IDLE and self.job.running is not None and not self.branches.has_threads
         return PATIENCE_MAX if stops and not (sees_all_branches or self.is_mock) else PATIENCE
 
     def release_if_idle(self, quiet: float, finding: Finding) -> None:
@@ -358,7 +358,7 @@ class Waiting:
 
         late = _late.earlier(self.lease)
         if late and not late.steps <= self.used:
-            if quiet < min(2 * late.seconds + PATIENCE, 0.75 * self.job._execution_ms / 1000 or math.inf):
+            if quiet < min(2 * late.seconds + PATIENCE, 0.75 * self.job.execution_ms / 1000 or math.inf):
                 return
             if not self.is_mock or 2 ** late.repeats < PATIENCE_MAX:  # the mock would skip the pauses for ever
                 again = min(again, 2.0 ** min(late.repeats, 20) / 2, DAY)
@@ -367,7 +367,7 @@ class Waiting:
         self.suspend([*self.waits.values(), *unreached], again)
 
     def require_redelivery(self, name: str) -> None:
-        if self.job._once == ONCE_BY_WORKER:
+        if self.job.at_most_once == ONCE_BY_WORKER:
             raise self.lease.fail(name, "the function has at_most_once, so its worker would refuse the delivery after "
                                         "the wait; first run `hillock queue set QUEUE --redelivery never`")
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from .._failure import Failed, failure_of
-from .._job import Context, Handler
+from .._job import Context, Handler, job_of
 from ..errors import Cancelled
 
 
@@ -19,7 +19,7 @@ def failing_alone(member: Context) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        member._outcome = Failed(failure_of(error), error)
+        job_of(member).outcome = Failed(failure_of(error), error)
 
 
 def pending(batch: Context) -> list[Context]:
@@ -27,8 +27,8 @@ def pending(batch: Context) -> list[Context]:
     for member in batch.batch:
         if member.cancelled:
             error = Cancelled("the function was stopped")
-            member._outcome = Failed(failure_of(error), error)
-    return [member for member in batch.batch if member._outcome is None]
+            job_of(member).outcome = Failed(failure_of(error), error)
+    return [member for member in batch.batch if job_of(member).outcome is None]
 
 
 def results(members: list[Context], out: Any) -> list[tuple[Context, Any]]:
@@ -39,12 +39,12 @@ def results(members: list[Context], out: Any) -> list[tuple[Context, Any]]:
         raise ValueError(f"the batch handler got {len(members)} tasks, but returned {len(values)} results")
     for member, value in zip(members, values):
         if isinstance(value, BaseException):
-            member._outcome = Failed(failure_of(value)._replace(misfit=False), value)
-    return [(member, value) for member, value in zip(members, values) if member._outcome is None]
+            job_of(member).outcome = Failed(failure_of(value)._replace(misfit=False), value)
+    return [(member, value) for member, value in zip(members, values) if job_of(member).outcome is None]
 
 
 def outcomes(batch: Context) -> list[Any]:
-    return [member._outcome for member in batch.batch]
+    return [job_of(member).outcome for member in batch.batch]
 
 
 def check_kind(service: str, function: Callable[..., Any]) -> None:
@@ -58,7 +58,7 @@ def of_contexts(service: str, handler: Callable[[list[Context]], Any]) -> Handle
 
     def finished(batch: Context, members: list[Context], out: Any) -> list[Any]:
         for member, payload in results(members, out):
-            member._outcome = b"" if payload is None else payload
+            job_of(member).outcome = b"" if payload is None else payload
         return outcomes(batch)
 
     async def awaited(batch: Context, members: list[Context], out: Any) -> list[Any]:

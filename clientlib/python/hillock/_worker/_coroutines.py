@@ -12,10 +12,12 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from .._job import Context, on_loop
-from .._loop import tell
+from .._job import enter
+from .._loop import start_task, tell
 from .._net._link import log
 from ..errors import Cancelled
+from ._delivery import Delivery
+from ._handlers import await_handler
 
 if TYPE_CHECKING:
     from ._entry import Entry
@@ -25,41 +27,43 @@ BLOCKED = 10.0  # seconds within which a job must begin, or half its time limit 
 TICK = 0.002  # seconds after which a deferred Start is reported
 
 
-def _patience(job: Context) -> float:
-    return min(BLOCKED, job._execution_ms / 2000 or BLOCKED)
+def _patience(job: Delivery) -> float:
+    return min(BLOCKED, job.execution_ms / 2000 or BLOCKED)
 
 
 class Coroutines:
     def __init__(self, worker: Worker, entry: Entry) -> None:
-        self.worker, self.entry, self.loop = worker, entry, worker.link.loop
-        self.held: set[Context] = set()
-        self.new: list[Context] = []
-        self.done: collections.deque[tuple[Context, Any, BaseException | None]] = collections.deque()
-        self.tasks: dict[Context, asyncio.Task[None]] = {}
-        self.due: dict[Context, float] = {}  # when each job must have begun. The loop that pops a job decides what becomes of it
+        self.worker = worker
+        self.entry = entry
+        self.loop = worker.link.loop
+        self.held: set[Delivery] = set()
+        self.new: list[Delivery] = []
+        self.done: collections.deque[tuple[Delivery, Any, BaseException | None]] = collections.deque()
+        self.tasks: dict[Delivery, asyncio.Task[None]] = {}
+        self.due: dict[Delivery, float] = {}  # when each job must have begun. The loop that pops a job decides what becomes of it
         self.watch: asyncio.TimerHandle | None = None
         self.woken = False
-        self.unreported: list[Context] = []  # deferrable jobs that were not yet seen to begin
+        self.unreported: list[Delivery] = []  # deferrable jobs that were not yet seen to begin
         self.ticking: asyncio.TimerHandle | None = None
         self.turn = entry.turn = worker.turn_of(entry.loop, self.probe)
 
     # ---- on the application's loop
 
-    def launch(self, jobs: list[Context]) -> None:
+    def launch(self, jobs: list[Delivery]) -> None:
         for job in jobs:
-            self.tasks[job] = self.entry.loop.create_task(self.run(job))
-            if job in self.turn.starting and not job._deferrable:
+            self.tasks[job] = start_task(self.entry.loop, self.run(job), self.entry.variables)
+            if job in self.turn.starting and not job.is_deferrable:
                 self.entry.loop.call_soon(tell, self.loop, self.launched, job)  # behind its first step
 
-    async def run(self, job: Context) -> None:
+    async def run(self, job: Delivery) -> None:
         if self.due.pop(job, None) is None:
             self.tasks.pop(job, None)
             return
         began = time.perf_counter()
         try:
             job.check()
-            out = await on_loop(self.entry.handler(job), job)
-            job._took = time.perf_counter() - began
+            out = await await_handler(self.entry.handler(enter(job)), job)
+            job.took = time.perf_counter() - began
             self.done.append((job, out, None))
         except asyncio.CancelledError:
             self.done.append((job, None, Cancelled("the function was stopped")))
@@ -76,7 +80,7 @@ class Coroutines:
         with contextlib.suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(self.collect)
 
-    def cancel(self, job: Context) -> None:
+    def cancel(self, job: Delivery) -> None:
         if task := self.tasks.get(job):
             task.add_done_callback(lambda _: self.tasks.pop(job, None))  # `run` may never begin
             task.cancel()
@@ -84,7 +88,7 @@ class Coroutines:
     # ---- on the link's loop
 
     def has_room(self) -> bool:
-        if self.turn.jobs and not (job := self.entry.waiting[0])._deferrable:  # it may have to wait for its turn
+        if self.turn.jobs and not (job := self.entry.waiting[0]).is_deferrable:  # it may have to wait for its turn
             self.watch_from(self.loop.time() + _patience(job))
         return not self.entry.halted
 
@@ -94,7 +98,7 @@ class Coroutines:
         except RuntimeError:  # the loop is closed, which the jobs will find out
             self.loop.call_soon(answer)
 
-    def launched(self, job: Context) -> None:
+    def launched(self, job: Delivery) -> None:
         self.collect()
         self.turn.called(job)
 
@@ -111,18 +115,19 @@ class Coroutines:
                 self.turn.called(job)
         self.ticking = self.loop.call_later(TICK, self.tick) if self.unreported else None
 
-    def start(self, job: Context) -> None:
+    def start(self, job: Delivery) -> None:
         if not self.new:
             self.loop.call_soon(self.send)
         self.new.append(job)
         self.held.add(job)
 
     def send(self) -> None:
-        jobs, self.new = self.new, []
+        jobs = self.new
+        self.new = []
         due = self.loop.time() + min(map(_patience, jobs))
         self.due.update((job, due) for job in jobs if job in self.held)
         self.watch_from(due)
-        self.unreported += [job for job in jobs if job._deferrable]
+        self.unreported += [job for job in jobs if job.is_deferrable]
         if self.unreported and not self.ticking:
             self.ticking = self.loop.call_later(TICK, self.tick)
         try:
@@ -142,7 +147,8 @@ class Coroutines:
         if self.entry in self.turn.waiting and self.entry.waiting and self.turn.asked_at is not None:
             dues.append(self.turn.asked_at + _patience(self.entry.waiting[0]))
 
-        self.watch, due = None, min(dues, default=None)
+        self.watch = None
+        due = min(dues, default=None)
         if due is not None and not self.entry.halted:
             self.halt() if due <= self.loop.time() else self.watch_from(due)
 
@@ -151,7 +157,7 @@ class Coroutines:
         log.warning("%s: the event loop is blocked, so the function takes no tasks until it runs again", self.entry.declared["service"])
         self.set_halted(True)
         for job in list(self.due):
-            if (job.task or job.batch) and not job._once and self.due.pop(job, None) is not None:
+            if (job.task or job.batch) and not job.at_most_once and self.due.pop(job, None) is not None:
                 self.held.remove(job)
                 self.worker.release(job)
         self.worker.release_waiting(self.entry)
@@ -168,13 +174,14 @@ class Coroutines:
         while self.done:
             self.settle(*self.done.popleft())
 
-    def settle(self, job: Context, out: Any, error: BaseException | None) -> None:
+    def settle(self, job: Delivery, out: Any, error: BaseException | None) -> None:
         if job in self.held:
             self.held.remove(job)
             self.due.pop(job, None)
+            job.handler_returned()
             self.worker.returned(job, out, error)
 
-    def stop(self, job: Context) -> None:
+    def stop(self, job: Delivery) -> None:
         """The slot is free at once, also if the coroutine blocks its loop or ignores the cancellation."""
         if job in self.held:
             tell(self.entry.loop, self.cancel, job)
@@ -185,7 +192,7 @@ class Coroutines:
 
     def hangs(self) -> bool:
         """A blocked loop alone is no sign of it: a long handler may block it."""
-        return any(job._overdue for job in self.tasks.copy())
+        return any(job.is_overdue for job in self.tasks.copy())
 
     def close(self) -> None:
         if self.watch:

@@ -11,16 +11,18 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
+import contextvars
 import functools
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from .._job import Context, Handler, is_async, rank
+from .._job import Handler, is_async
 from .._loop import Inbox, Loop, resolve, runs_on
 from .._net._link import log
 from .._net._wire import Table
 from ._coroutines import Coroutines
+from ._delivery import Delivery, rank
 from ._threads import Threads
 
 if TYPE_CHECKING:
@@ -31,8 +33,10 @@ if TYPE_CHECKING:
     from ._work import Worker
 
 QUICK = 0.001  # seconds in the function up to which a job counts as quick
-TRUSTED, SCORE_MAX = 16, 64  # a quick job adds 1 to the score of its entry, a slow one halves it
-EXTRA_MAX, EXTRA_CHECK = 512, 0.1  # the automatic prefetch: its largest size, and the seconds between checks that it is still of use
+SCORE_MAX = 64  # a quick job adds 1 to the score of its entry, a slow one halves it
+TRUSTED = 16  # the score from which Starts are left out
+EXTRA_MAX = 512  # the largest automatic prefetch
+EXTRA_CHECK = 0.1  # seconds between checks that it is still of use
 EXTRA_GROWTH = 8  # the factor of each step. A step costs a SERVE, which is long in a worker with many functions
 STALL = 10.0  # seconds after which a job that waits for tasks lends its slot although no cycle of waits is known
 STALL_UNLIMITED = 1.0  # the same for any wait, where the concurrency is no limit that the application relies on
@@ -47,15 +51,16 @@ AUTOMATIC: int = _Automatic(0)  # the default `prefetch` of a registered functio
 
 
 class Runner(Protocol):
-    """Runs the jobs of an entry outside the loop. It calls Worker.returned once for each job that it was given or has taken."""
+    """Runs the jobs of an entry outside the loop. It calls Worker.returned once for each job that it was given or has taken,
+    after Delivery.handler_returned."""
 
     def has_room(self) -> bool:
         """False if a job could not start now although the entry has a free slot. Call Worker.begin when that changes."""
 
-    def start(self, job: Context) -> None:
+    def start(self, job: Delivery) -> None:
         """The job has a slot. If its Start has not been sent, the runner calls Worker.started when the job turns out to be slow."""
 
-    def stop(self, job: Context) -> None:
+    def stop(self, job: Delivery) -> None:
         """The job was cancelled, or it is lost: its lease has ended, or its time limit has passed."""
 
     def hangs(self) -> bool:
@@ -72,9 +77,16 @@ class Entry:
     """One thing that a client serves."""
 
     def __init__(self, declared: Table, handler: Handler, concurrency: int, window: int, loop: Loop, news: Inbox) -> None:
-        self.declared, self.handler, self.free, self.room, self.loop = declared, handler, concurrency, window, loop
+        self.declared = declared
+        self.handler = handler
+        self.free = concurrency
+        self.room = window
+        self.loop = loop
+        self.variables = contextvars.copy_context()  # each job starts with its own copy of these
         self.id: int = declared["id"]
-        self.concurrency, self.window, self.prefetch = concurrency, window, window - declared["capacity"]
+        self.concurrency = concurrency
+        self.window = window
+        self.prefetch = window - declared["capacity"]
         self.function: Entry = getattr(declared["service"], "function", self)  # of a queue's entry: the entry that runs its tasks
         self.slots: Slots | None = getattr(handler, "slots", None)  # those that it shares with other functions
         self.shares: bool
@@ -87,7 +99,7 @@ class Entry:
             self.make_runner = Coroutines if is_async(handler) else Threads
         self.runner: Runner | None = None  # made for the first job; coroutines on the link's loop have none
         self.defers_start = self.make_runner not in (None, Coroutines)
-        self.waiting: collections.deque[Context] = collections.deque()
+        self.waiting: collections.deque[Delivery] = collections.deque()
         self.news = news  # that it is taken, then that it has ended; or why not
         self.received = self.freed = 0
         self.taken = self.leaving = False
@@ -98,41 +110,45 @@ class Entry:
         self.batcher: Batcher | None = None
         self.serves_for: str = "" if self.function is self else self.function.declared["service"]
         self.score = self.finished = 0
-        self.automatic, self.extra = False, 0  # whether the prefetch adapts to the function, and its present size
+        self.automatic = False  # the prefetch adapts to the function
+        self.extra = 0  # its present size
         self.extra_check: asyncio.TimerHandle | None = None
         self.extra_grows = False  # with the next SERVE
         self.extra_ending = self.declared_ending = False  # the broker may still have that credit; the last SERVE takes it back
         self.uses: set[str] = set()  # the types and queues that its jobs have submitted to or called
-        self.blocked: dict[Context, None] = {}  # jobs that wait for another task and still hold their slot
+        self.blocked: dict[Delivery, None] = {}  # jobs that wait for another task and still hold their slot
         self.lent = self.lent_by_calls = 0
-        self.resuming: collections.deque[tuple[Context, asyncio.Future[None]]] = collections.deque()
+        self.resuming: collections.deque[tuple[Delivery, asyncio.Future[None]]] = collections.deque()
         self.stall: asyncio.TimerHandle | None = None
-        self.last_call: weakref.ref[Context] | None = None
+        self.last_call: weakref.ref[Delivery] | None = None
 
     def add_credit(self, count: int) -> None:
-        self.room, self.freed = self.room + count, self.freed + count
+        self.room += count
+        self.freed += count
 
-    def enqueue(self, jobs: list[Context]) -> None:
+    def enqueue(self, jobs: list[Delivery]) -> None:
         """Adds the tasks of one delivery behind those with the same priority. Threads may take jobs from the front meanwhile."""
         if not self.waiting:
             return self.waiting.extend(jobs)
 
-        passed, place = [], rank(jobs[0])
+        passed = []
+        place = rank(jobs[0])
         with contextlib.suppress(IndexError):
             while self.waiting and rank(self.waiting[-1]) > place:
                 passed.append(self.waiting.pop())
         self.waiting.extend(jobs + passed[::-1])
 
-    def enqueue_call(self, call: Context) -> None:
+    def enqueue_call(self, call: Delivery) -> None:
         """Adds it ahead of the tasks, because somebody waits for it, and behind earlier calls. Threads may take jobs meanwhile."""
-        previous, self.last_call = self.last_call and self.last_call(), weakref.ref(call)
+        previous = self.last_call and self.last_call()
+        self.last_call = weakref.ref(call)
         place = 0
-        if previous and not previous._done:
+        if previous and not previous.has_returned:
             with contextlib.suppress(ValueError):  # it has started
                 place = self.waiting.index(previous) + 1
         self.waiting.insert(place, call)
 
-    def unstarted(self) -> list[Context]:
+    def unstarted(self) -> list[Delivery]:
         """The jobs that wait for a slot or for a batch."""
         return [*self.waiting, *(self.batcher.waiting if self.batcher else ())]
 
@@ -154,19 +170,21 @@ class Prefetch:
     It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it."""
 
     def __init__(self, worker: Worker) -> None:
-        self.worker, self.loop = worker, worker.link.loop
+        self.worker = worker
+        self.loop = worker.link.loop
 
-    def delivered(self, entry: Entry, last: Context) -> None:
+    def delivered(self, entry: Entry, last: Delivery) -> None:
         entry.freed = min(entry.freed, entry.room)  # tasks that came on withdrawn credit must not earn new credit
         if entry.extra_ending:
             return
 
-        may_grow = last._plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.worker.broker_isolates()
+        may_grow = last.is_plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.worker.broker_isolates()
         if may_grow and self.is_spent(entry):
             entry.extra_grows = True
             self.worker.declare()
         if not entry.extra_check and (entry.extra or entry.extra_grows or entry.room < 0):
-            entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
+            entry.finished = 0
+            entry.extra_check = self.loop.call_later(EXTRA_CHECK, self.check, entry)
 
     def resize(self, entry: Entry) -> None:
         """Right before a SERVE, which after a reconnect may go to an older broker."""
@@ -175,13 +193,16 @@ class Prefetch:
             size = 0
 
         entry.add_credit(size - entry.extra)
-        entry.extra, entry.extra_grows = size, False
+        entry.extra = size
+        entry.extra_grows = False
 
     def is_spent(self, entry: Entry) -> bool:
         return self.worker.sharing.is_spent(entry) if entry.shares else entry.room <= entry.freed
 
     def check(self, entry: Entry) -> None:
-        finished, entry.finished, entry.extra_check = entry.finished, 0, None
+        finished = entry.finished
+        entry.finished = 0
+        entry.extra_check = None
         if finished > len(entry.waiting) and entry.score >= TRUSTED:
             if entry.extra or entry.waiting:
                 entry.extra_check = self.loop.call_later(EXTRA_CHECK, self.check, entry)
@@ -193,11 +214,13 @@ class Prefetch:
         if entry.extra_check:
             entry.extra_check.cancel()
         entry.add_credit(-entry.extra)
-        entry.extra, entry.extra_check = 0, None
-        entry.extra_grows, entry.extra_ending = False, True
+        entry.extra = 0
+        entry.extra_check = None
+        entry.extra_grows = False
+        entry.extra_ending = True
         self.worker.declare()
 
-    def give_back(self, jobs: list[Context]) -> None:
+    def give_back(self, jobs: list[Delivery]) -> None:
         for job in jobs:
             if job.task and self.worker.dequeue(job):
                 self.worker.release(job)
@@ -209,7 +232,8 @@ class Prefetch:
         self.give_back(waiting[max(len(waiting) + entry.room, 0):])
 
         if entry.room < 0 and entry.waiting:
-            entry.finished, entry.extra_check = 0, self.loop.call_later(EXTRA_CHECK, self.check, entry)
+            entry.finished = 0
+            entry.extra_check = self.loop.call_later(EXTRA_CHECK, self.check, entry)
 
 
 class Lending:
@@ -220,11 +244,13 @@ class Lending:
     process is invisible. One of calls ends by their timeout; for tasks, a slot is lent when all have been blocked for a long time."""
 
     def __init__(self, worker: Worker) -> None:
-        self.worker, self.loop = worker, worker.link.loop
+        self.worker = worker
+        self.loop = worker.link.loop
 
     def in_cycle(self, entry: Entry, callee: str) -> bool:
         """A wait for tasks does not know their types, so it stands for all that the entry uses."""
-        reached, others = {callee} if callee else set(entry.uses), list(self.worker.entries.values())
+        reached = {callee} if callee else set(entry.uses)
+        others = list(self.worker.entries.values())
         while found := [other for other in others if other.declared["service"] in reached]:
             if entry in found:
                 return True
@@ -238,26 +264,26 @@ class Lending:
             for other in list(self.worker.entries.values()):
                 self.review(other)
 
-    def begins(self, job: Context, callee: str) -> None:
-        job._waits = {**job._waits, callee: job._waits.get(callee, 0) + 1}
-        if job._slot and self.worker.pin(job):
+    def begins(self, job: Delivery, callee: str) -> None:
+        job.waits = {**job.waits, callee: job.waits.get(callee, 0) + 1}
+        if job.holds_slot and job.pin():
             self.worker.started(job)
-            job._entry.blocked[job] = None
+            job.entry.blocked[job] = None
             self.worker.link.touch()  # other functions may use its process slot now
-            self.review(job._entry, job)
+            self.review(job.entry, job)
 
-    def review(self, entry: Entry, only: Context | None = None) -> None:
+    def review(self, entry: Entry, only: Delivery | None = None) -> None:
         in_cycle = functools.cache(functools.partial(self.in_cycle, entry))
         for job in [only] if only else list(entry.blocked):
-            if job in entry.blocked and any(in_cycle(callee) for callee in job._waits):
+            if job in entry.blocked and any(in_cycle(callee) for callee in job.waits):
                 self.lend(job)
         self.watch(entry)
 
-    def stalling(self, entry: Entry) -> Context | None:
+    def stalling(self, entry: Entry) -> Delivery | None:
         """If all slots are blocked, the job that would lend its slot."""
         if len(entry.blocked) < entry.concurrency:
             return None
-        return next((job for job in reversed(entry.blocked) if "" in job._waits or not entry.excludes), None)
+        return next((job for job in reversed(entry.blocked) if "" in job.waits or not entry.excludes), None)
 
     def watch(self, entry: Entry) -> None:
         if not entry.stall and self.stalling(entry):
@@ -272,10 +298,10 @@ class Lending:
                             job.type, entry.concurrency, STALL)
             self.lend(job)
 
-    def lend(self, job: Context) -> None:
-        del (entry := job._entry).blocked[job]
-        job._slot, job._lent = False, True
-        entry.free, entry.lent = entry.free + 1, entry.lent + 1
+    def lend(self, job: Delivery) -> None:
+        entry = job.entry
+        del entry.blocked[job]
+        job.lend_slot()
         entry.add_credit(1)
         if not job.task:  # the broker limits the calls in progress to the declared capacity
             entry.lent_by_calls += 1
@@ -283,16 +309,16 @@ class Lending:
         self.worker.link.touch()
         self.worker.begin(entry)
 
-    async def ends(self, job: Context, callee: str) -> None:
+    async def ends(self, job: Delivery, callee: str) -> None:
         if not self.count_down(job, callee):
             return
-        entry = job._entry
+        entry = job.entry
         if entry.free <= 0:
             entry.resuming.append((job, turn := self.loop.create_future()))
             timer = self.loop.call_later(RESUME_MAX, resolve, turn)
             try:
                 await turn
-                if job._lent:  # the job in the slot may need a lock that this one holds
+                if job.has_lent_slot:  # the job in the slot may need a lock that this one holds
                     log.warning("%s: task %d has waited %d s for a slot after its own wait ended; it continues beyond the concurrency",
                                 job.type, job.task, RESUME_MAX)
             finally:
@@ -300,32 +326,32 @@ class Lending:
                 self.take_back(job)
         self.take_back(job)
 
-    def ends_at_once(self, job: Context, callee: str) -> None:
+    def ends_at_once(self, job: Delivery, callee: str) -> None:
         if self.count_down(job, callee):
             self.take_back(job)
 
-    def count_down(self, job: Context, callee: str) -> bool:
+    def count_down(self, job: Delivery, callee: str) -> bool:
         """Counts the end of one wait. Returns true if it was the job's last, and the job needs a slot."""
-        entry = job._entry
-        job._waits = {name: left for name, count in job._waits.items() if (left := count - (name == callee))}
-        if not job._waits:
+        entry = job.entry
+        job.waits = {name: left for name, count in job.waits.items() if (left := count - (name == callee))}
+        if not job.waits:
             entry.blocked.pop(job, None)
             self.worker.link.touch()
         if entry.stall:
             entry.stall.cancel()
             entry.stall = None
             self.watch(entry)
-        return job._lent and not job._waits
+        return job.has_lent_slot and not job.waits
 
-    def take_back(self, job: Context) -> None:
-        if job._lent:
-            entry, job._slot, job._lent = job._entry, True, False
-            entry.free, entry.lent = entry.free - 1, entry.lent - 1
+    def take_back(self, job: Delivery) -> None:
+        if job.has_lent_slot:
+            entry = job.entry
+            job.take_slot_back()
             entry.add_credit(-1)
             entry.lent_by_calls -= not job.task
             if not job.task or entry.room > entry.freed < 0:  # the broker still counts on the lent slot
                 self.worker.declare()
-            if job._waits:
+            if job.waits:
                 entry.blocked[job] = None
                 self.loop.call_soon(self.review, entry)
 
@@ -335,8 +361,8 @@ class Lending:
             self.take_back(job)
             resolve(turn)
 
-    def forget(self, job: Context) -> None:
+    def forget(self, job: Delivery) -> None:
         """The job has ended or was abandoned, possibly with a wait still open."""
-        job._entry.blocked.pop(job, None)
+        job.entry.blocked.pop(job, None)
         self.take_back(job)
-        job._entry.blocked.pop(job, None)
+        job.entry.blocked.pop(job, None)

@@ -23,10 +23,11 @@ import types
 import weakref
 from typing import Any
 
-from .._job import Context
+from .._job import describe
 from .._loops._clock import monotonic
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
+from ._delivery import Delivery
 from ._owners import owners
 
 LINGER = 1.0  # seconds that leftovers get to end by themselves
@@ -50,15 +51,15 @@ def _process_pools() -> list[Any]:
 
 class Leftovers:
     def __init__(self) -> None:
-        self.functions: set[Context] = set()  # their threads were abandoned
-        self.coroutines: weakref.WeakSet[Context] = weakref.WeakSet()  # they were cancelled
-        self.given_up: set[Context] = set()  # those of both that were left when their time was over
+        self.functions: set[Delivery] = set()  # their threads were abandoned
+        self.coroutines: weakref.WeakSet[Delivery] = weakref.WeakSet()  # they were cancelled
+        self.given_up: set[Delivery] = set()  # those of both that were left when their time was over
         self.everything = self.may_interrupt = False
         self.pid, self.until = 0, 0.0
 
-    def jobs(self) -> set[Context]:
+    def jobs(self) -> set[Delivery]:
         busy = {job for job in self.coroutines.copy() if owners.threads_of([job]) or owners.process_pools_of([job])}
-        return self.given_up or busy | {job for job in self.functions.copy() if not job._done}
+        return self.given_up or busy | {job for job in self.functions.copy() if not job.has_returned}
 
     def exist(self) -> bool:
         return self.pid == os.getpid() and bool(self.everything or self.jobs())
@@ -137,18 +138,17 @@ class Leftovers:
 _leftovers = Leftovers()
 
 
-def log_outlasted(job: Context, fate: str) -> None:
-    log.warning("%s is still running after the grace period: %s", f"task {job.task} ({job.type})" if job.task else f"a call of {job.type}",
-                fate)
+def log_outlasted(job: Delivery, fate: str) -> None:
+    log.warning("%s is still running after the grace period: %s", describe(job), fate)
 
 
-def abandon_thread(job: Context) -> None:
+def abandon_thread(job: Delivery) -> None:
     log_outlasted(job, "its thread is abandoned")
-    _leftovers.functions = {job, *(other for other in _leftovers.functions if not other._done)}
+    _leftovers.functions = {job, *(other for other in _leftovers.functions if not other.has_returned)}
     _leftovers.expect()
 
 
-def abandon_coroutine(job: Context) -> None:
+def abandon_coroutine(job: Delivery) -> None:
     log_outlasted(job, "it is cancelled")
     _leftovers.coroutines.add(job)
 

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING
 
 from .._failure import Failure
 from ..errors import Timeout
-from ._retry import log_failure
+from ._failure_log import log_failure
 
 if TYPE_CHECKING:
-    from .._job import Context
+    from ._delivery import Delivery
     from ._work import Worker
 
-MARGIN, SCAN = 1.0, 0.1
+MARGIN = 1.0
+SCAN = 0.1
 
 
 class OwnLimit(int):
@@ -25,23 +26,24 @@ class OwnLimit(int):
 
 class TimeLimits:
     def __init__(self, worker: Worker) -> None:
-        self.worker, self.loop = worker, worker.link.loop
+        self.worker = worker
+        self.loop = worker.link.loop
         self.timer: asyncio.TimerHandle | None = None
 
-    def start(self, job: Context, limit_ms: int) -> None:
-        job._limit_at = self.loop.time() + limit_ms / 1000 - MARGIN * isinstance(job._execution_ms, OwnLimit)
-        self.scan_by(job._limit_at + MARGIN)
+    def start(self, job: Delivery, limit_ms: int) -> None:
+        job.limit_at = self.loop.time() + limit_ms / 1000 - MARGIN * isinstance(job.execution_ms, OwnLimit)
+        self.scan_by(job.limit_at + MARGIN)
 
-    def extend(self, job: Context, limit_ms: int) -> None:
+    def extend(self, job: Delivery, limit_ms: int) -> None:
         self.worker.started(job)  # if it was deferred, the limit has not begun
-        if job._limit_at and limit_ms:
-            job._extended = True
+        if job.limit_at and limit_ms:
+            job.is_extended = True
             self.start(job, limit_ms)
 
-    def up(self, job: Context) -> None:
+    def up(self, job: Delivery) -> None:
         """After a reconnect: repeats an extension, which may have been lost."""
-        if job._extended and (left_ms := int((job._limit_at - self.loop.time()) * 1000)) > 0:
-            self.worker.report(job._ref, "Extend", delay_ms=left_ms)
+        if job.is_extended and (left_ms := int((job.limit_at - self.loop.time()) * 1000)) > 0:
+            self.worker.report(job.ref, "Extend", delay_ms=left_ms)
 
     def scan_by(self, when: float) -> None:
         if self.timer:
@@ -51,13 +53,14 @@ class TimeLimits:
         self.timer = self.loop.call_at(when, self.scan)
 
     def scan(self) -> None:
-        self.timer, now = None, self.loop.time()
-        timed = [job for job in self.worker.jobs.values() if job._limit_at]
+        self.timer = None
+        now = self.loop.time()
+        timed = [job for job in self.worker.jobs.values() if job.limit_at]
         for job in timed:
-            if job._limit_at + MARGIN <= now:
-                job._overdue = True
+            if job.limit_at + MARGIN <= now:
+                job.is_overdue = True
                 self.worker.stop(job, lost=True)
-                log_failure(job, failure := Failure(Timeout.code, f"the attempt exceeded its timeout of {job._execution_ms} ms"))
-                self.worker.report(job._ref, "Fail", failure.message(), code=failure.code)
-        if ends := [job._limit_at for job in timed if not job._lost]:
+                log_failure(job, failure := Failure(Timeout.code, f"the attempt exceeded its timeout of {job.execution_ms} ms"))
+                self.worker.report(job.ref, "Fail", failure.message(), code=failure.code)
+        if ends := [job.limit_at for job in timed if not job.is_lost]:
             self.scan_by(max(min(ends) + MARGIN, now + SCAN))

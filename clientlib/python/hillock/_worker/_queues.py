@@ -15,8 +15,8 @@ from .._net._link import Part, log
 from .._net._wire import Table
 
 if TYPE_CHECKING:
-    from .._job import Context
     from ..client import Client
+    from ._delivery import Delivery
     from ._work import Entry, Worker
 
 FOREIGN_DELAY_MS = 1000  # before a task that this worker has no function for is delivered again
@@ -35,13 +35,15 @@ class Router(Part):
         super().__init__(worker.link)
         self.link.parts.insert(0, self.link.parts.pop())
         self.worker = worker
-        self.passed: dict[Context, Entry] = {}  # the jobs that have come through the queue's entry of another function
+        self.passed: dict[Delivery, Entry] = {}  # the jobs that have come through the queue's entry of another function
         self.lent: dict[Entry, int] = {}  # extra credit, for those of them that wait for another task
         self.foreign: set[str] = set()
 
     def __call__(self, m: Table, head: Table) -> None:
-        worker, count = self.worker, len(m["items"])
-        source, refs = worker.entries[m["entry"]], [(task, attempt, m["epoch"]) for task, attempt, _ in m["items"]]
+        worker = self.worker
+        count = len(m["items"])
+        source = worker.entries[m["entry"]]
+        refs = [(task, attempt, m["epoch"]) for task, attempt, _ in m["items"]]
         source.received += count
         if source.serves_for == head["type"] and source.function.id in worker.entries and not source.function.leaving:
             source.function.received -= count
@@ -51,7 +53,8 @@ class Router(Part):
         target = next((entry for entry in worker.entries.values()
                        if entry.declared["service"] == head["type"] and not entry.declared["by_queue"] and not entry.leaving), None)
         if target:
-            target.received, target.room = target.received - count, target.room + count
+            target.received -= count
+            target.room += count
             worker.on_deliver({**m, "entry": target.declared["id"]})
         elif head["type"] not in self.foreign and len(self.foreign) < 1024:
             self.foreign.add(head["type"])
@@ -69,11 +72,11 @@ class Router(Part):
     def flush(self) -> None:
         lent = dict.fromkeys(self.lent, 0)
         for job, source in list(self.passed.items()):
-            if job._vacated or not (job._lost or job._ref in self.worker.jobs):
+            if job.is_vacated or not (job.is_lost or job.ref in self.worker.jobs):
                 del self.passed[job]
-                job._entry.add_credit(-1)
+                job.entry.add_credit(-1)
                 source.add_credit(1)
-            elif job._lent:
+            elif job.has_lent_slot:
                 lent[source] = lent.get(source, 0) + 1
         for source, count in lent.items():
             source.add_credit(count - self.lent.get(source, 0))
@@ -90,7 +93,8 @@ def name_types(entries: list[Entry], declared: list[Table]) -> None:
         own = {name for name, _ in shared}
         others = [table["service"] for table in declared if not table["by_queue"] and table["service"] not in own]
         for name, table in shared:
-            types, others = "\n".join([name, *others]), []
+            types = "\n".join([name, *others])
+            others = []
             table["types"] = types if len(types.encode()) <= TYPES_MAX else ""
 
 

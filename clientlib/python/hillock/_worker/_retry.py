@@ -1,6 +1,6 @@
 """What the worker does about a failure: it logs it, applies the function's retry policy, and tells the broker.
 
-1. `Context.attempt` counts deliveries, including those that were given back. Only the broker knows how many attempts have failed, so
+1. `Delivery.attempt` counts deliveries, including those that were given back. Only the broker knows how many attempts have failed, so
    a policy asks it. Nothing is asked for a task that succeeds on its first delivery.
 2. The broker makes a task a dead letter at its queue's `max_attempts`. If the policy allows more, the further failures are reported as
    Release, and are counted as the deliveries since the last failure that the broker has recorded.
@@ -9,25 +9,22 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from .._failure import TEXT_MAX, Failed, Failure, failure_of
+from .._failure import BAD_INPUT, FINAL, LASTING, RETRIED, Failed, Failure, failure_of
+from .._job import ONCE_BY_WORKER
 from .._net._link import PASSING, log
 from .._net._wire import ENUMS
 from .._producer._flow import has_flow
 from ..errors import DETAILS, Cancelled, Error, Internal, Transient, error_of
+from ._failure_log import log_failure
 
 if TYPE_CHECKING:
-    from .._job import Context
     from .._policy import RetryPolicy
+    from ._delivery import Delivery
     from ._work import Worker
 
-RETRIED, BAD_INPUT, FINAL = ({ENUMS["ErrorCode"][name] for name in names.split()} for names in (
-    "Transient Timeout ResourceExhausted Internal", "InvalidInput IntegrityMismatch", "Permanent Security Dependency"))
 STOPPED = {"asyncio.exceptions.CancelledError", "hillock.errors.Cancelled", "GeneratorExit"}
-ONCE_BY_WORKER = 2  # as Context._once: only the worker knows that the task must not run again
 PUT_BACK_MAX = 10_000  # tasks whose put-backs a worker remembers
 
 
@@ -38,28 +35,9 @@ class History(NamedTuple):
     last: Failure | None = None  # the latest one that the broker has recorded
 
 
-def log_failure(job: Context, failure: Failure, outcome: str = "", error: BaseException | None = None) -> None:
-    """One line, then the traceback. `exc_info` is for tools such as Sentry, if the exception is at hand and of a reasonable size."""
-    what = f"task {job.task} ({job.type}), attempt {job.attempt}," if job.task else f"a call of {job.type}"
-    text = failure.text[:1000] + (f" ({error_of(failure.code, '').name})" if failure.deliberate else "")
-    line = "".join(c if c.isprintable() else repr(c)[1:-1] for c in f"{what} failed{outcome}: {text}")
-    error = error.original if type(error) is Failed else error
-    expected = failure.deliberate and (not job.task or failure.code in RETRIED) and not outcome
-    with_exception = error is not None and failure.traceback and len(failure.text) < TEXT_MAX // 2
-    for exc_info in [(type(error), error, error.__traceback__), None] if with_exception and error is not None else [None]:
-        with contextlib.suppress(BaseException):  # formatting runs the exception's own methods
-            if log.isEnabledFor(level := logging.WARNING if expected else logging.ERROR):
-                text = line if exc_info else f"{line}\n{failure.traceback}".rstrip()
-                record = log.makeRecord(log.name, level, __file__, 0, "%s", (text,), exc_info)
-                vars(record).update(hillock_task=job.task, hillock_function=job.type, hillock_attempt=job.attempt)
-                logging.Formatter().format(record)  # if it raises, then here and not in a handler; the handlers reuse its text
-                log.handle(record)
-            return
-
-
 def is_final(failure: Failure, policy: RetryPolicy | None) -> bool:
     """True if the failure ends its task, however many attempts are left."""
-    return failure.code in BAD_INPUT | FINAL or bool(policy and not policy._retries(failure))
+    return failure.code in LASTING or bool(policy and not policy._retries(failure))
 
 
 class Failures:
@@ -70,18 +48,19 @@ class Failures:
 
     # ---- counting attempts
 
-    def deliveries_since(self, job: Context, attempt: int) -> int:
+    def deliveries_since(self, job: Delivery, attempt: int) -> int:
         """Those between that one and the present one, except where the function is known to have put the task back."""
-        if job._has_steps:
+        if job.has_steps:
             return 0
         return max(job.attempt - attempt - 1 - bin(self.put_back.get(job.task, 0) >> attempt + 1).count("1"), 0)
 
-    async def probe_steps(self, job: Context) -> bool:
+    async def probe_steps(self, job: Delivery) -> bool:
         """True if the task has begun its steps, in any delivery.
 
         A broker of version 0.4.0 takes the question for an empty write, and refuses that as invalid if there is a journal."""
-        link, (task, attempt, epoch) = self.worker.link, job._ref
-        while not job._has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
+        link = self.worker.link
+        (task, attempt, epoch) = job.ref
+        while not job.has_steps and job.attempt > 1 and link.welcome["features"] & ENUMS["Feature"]["Steps"]:
             try:
                 reply = await link.request("TaskRecord", {"tasks": [task], "attempt": attempt, "epoch": epoch, "asks_for_steps": True}, 30)
                 return bool(reply["count"])
@@ -89,9 +68,9 @@ class Failures:
                 if error.name not in (*PASSING, "NETWORK", "TIMEOUT") or link.over:
                     return error.name == "INVALID_INPUT"
             await asyncio.sleep(0.2)
-        return job._has_steps
+        return job.has_steps
 
-    async def history(self, job: Context) -> History:
+    async def history(self, job: Delivery) -> History:
         """Waits as long as the broker is away: the job is cancelled when its lease ends."""
         while True:
             try:
@@ -117,54 +96,56 @@ class Failures:
         return History(info["failed"] + beyond, at_limit, last)
 
     @staticmethod
-    def limit(job: Context) -> int:
+    def limit(job: Delivery) -> int:
         """The attempts that this worker has to enforce. 0: the broker does."""
-        return job._entry.retry.max_attempts if job._entry.retry and not job._max_attempts else 0
+        return job.entry.retry.max_attempts if job.entry.retry and not job.max_attempts else 0
 
-    def must_admit(self, job: Context) -> bool:
+    def must_admit(self, job: Delivery) -> bool:
         """True if this attempt may be the last, or one too many."""
-        if job._history is not None or job.attempt <= 1 or not (limit := self.limit(job)):
+        if job.history is not None or job.attempt <= 1 or not (limit := self.limit(job)):
             return False
-        return limit <= job.attempt or job._last_for_broker
+        return limit <= job.attempt or job.is_last_for_broker
 
-    def mark_last(self, job: Context, for_broker: bool) -> None:
+    def mark_last(self, job: Delivery, for_broker: bool) -> None:
         """At the delivery. If the policy has a limit, `admit` decides about later attempts."""
-        job._last_for_broker, limit = for_broker, self.limit(job)
-        has_one_attempt = job._max_attempts == 1 and not job._sender_retries
-        job.last_attempt = bool(job._once) or (limit == 1 if limit else for_broker or has_one_attempt)
-        job._has_one_attempt = job.last_attempt and bool(job._once or limit == 1 or has_one_attempt or job.attempt == 1)
+        job.is_last_for_broker = for_broker
+        limit = self.limit(job)
+        has_one_attempt = job.max_attempts == 1 and not job.sender_retries
+        job.last_attempt = bool(job.at_most_once) or (limit == 1 if limit else for_broker or has_one_attempt)
+        job.has_one_attempt = job.last_attempt and bool(job.at_most_once or limit == 1 or has_one_attempt or job.attempt == 1)
 
-    async def admit(self, job: Context) -> bytes:
+    async def admit(self, job: Delivery) -> bytes:
         """A crash or a time limit fails an attempt without the policy, so the broker may deliver a task that has none left."""
-        job._history = history = await self.history(job)
+        job.history = history = await self.history(job)
         if history.last and history.failures >= self.limit(job):
             text = f"no attempts are left (max_attempts={self.limit(job)}); the last failure: {history.last.text}"
             raise Failed(history.last._replace(text=text))
 
-        ended_by_broker = job._last_for_broker and not history.last_allowed  # otherwise `decide` keeps the task alive
+        ended_by_broker = job.is_last_for_broker and not history.last_allowed  # otherwise `decide` keeps the task alive
         job.last_attempt |= ended_by_broker or history.failures + 1 >= self.limit(job)
         return job.payload
 
-    def must_count(self, job: Context, error: BaseException) -> bool:
+    def must_count(self, job: Delivery, error: BaseException) -> bool:
         """True if the policy needs the job's history to decide about this error."""
-        if not (policy := job._entry.retry) or not job.task or job.cancelled or job._history is not None:
+        if not (policy := job.entry.retry) or not job.task or job.cancelled or job.history is not None:
             return False
         if self.limit(job) <= 1 and (job.attempt == 1 or policy.backoff is None):
             return False
-        return not (failure := failure_of(error)).put_back and failure.code not in BAD_INPUT | FINAL
+        return not (failure := failure_of(error)).put_back and failure.code not in LASTING
 
-    async def count(self, job: Context) -> None:
-        job._history = History(self.deliveries_since(job, 0))  # in case this is cancelled
-        job._history = await self.history(job)
+    async def count(self, job: Delivery) -> None:
+        job.history = History(self.deliveries_since(job, 0))  # in case this is cancelled
+        job.history = await self.history(job)
 
     # ---- reporting
 
-    def settle(self, job: Context, error: BaseException) -> None:
+    def settle(self, job: Delivery, error: BaseException) -> None:
         """Logs and reports the exception that a task or call has ended with."""
-        worker, failure = self.worker, failure_of(error)
+        worker = self.worker
+        failure = failure_of(error)
         if job.cancelled and failure.classes and not failure.put_back and STOPPED.isdisjoint(failure.classes):
             log_failure(job, failure, " while it was being stopped", error)
-        if job._lost:
+        if job.is_lost:
             return
         if failure.code == Cancelled.code and failure.misfit and not job.cancelled:
             failure = Failure(Internal.code, "CancelledError: the worker's event loop has cancelled the function")
@@ -172,22 +153,22 @@ class Failures:
             if not failure.put_back and not job.cancelled:
                 log_failure(job, failure, "", error)
             plain = failure._replace(traceback="") if failure.deliberate else failure  # its text is the function's answer
-            worker.answer(job._ref[0], plain.message(), Transient.code if failure.put_back else failure.code, failure.app_code)
+            worker.answer(job.ref[0], plain.message(), Transient.code if failure.put_back else failure.code, failure.app_code)
         elif job.cancelled:  # a task that is being cancelled ends so by either verb
-            worker.report(job._ref, "Release" if job._entry.leaving else "Cancelled")
+            worker.report(job.ref, "Release" if job.entry.leaving else "Cancelled")
         elif failure.compensated:
-            worker.report(job._ref, "Cancelled")
+            worker.report(job.ref, "Cancelled")
         elif failure.suspension:
-            worker.report(job._ref, "Release", failure.suspension, flags=ENUMS["ReportFlag"]["Suspend"])
+            worker.report(job.ref, "Release", failure.suspension, flags=ENUMS["ReportFlag"]["Suspend"])
         elif failure.put_back:
             self.note_put_back(job)
             if failure.pause_key:
                 self.pause_key(job, failure.delay_ms)
             else:
-                worker.report(job._ref, "Release", delay_ms=failure.delay_ms)
+                worker.report(job.ref, "Release", delay_ms=failure.delay_ms)
         else:
             reported = failure
-            if failure.code not in RETRIED | BAD_INPUT | FINAL:
+            if failure.code not in RETRIED | LASTING:
                 reported = failure._replace(code=Internal.code, text=str(error_of(failure.code, failure.text)))
             verb, delay_ms = self.decide(job, reported)
             dead = verb == "Reject" or reported.code in FINAL
@@ -195,40 +176,41 @@ class Failures:
             log_failure(job, failure, outcome, error)
             text = b"" if verb == "Release" else reported.message()
             if reported.cause[0] and verb != "Release":
-                worker.causes[job._ref] = reported.cause
-            worker.report(job._ref, verb, text, reported.app_code, reported.code, delay_ms=delay_ms)
+                worker.causes[job.ref] = reported.cause
+            worker.report(job.ref, verb, text, reported.app_code, reported.code, delay_ms=delay_ms)
 
-    def note_put_back(self, job: Context) -> None:
+    def note_put_back(self, job: Delivery) -> None:
         if self.limit(job):
             self.put_back[job.task] = self.put_back.pop(job.task, 0) | 1 << job.attempt
             if len(self.put_back) > PUT_BACK_MAX:
                 del self.put_back[next(iter(self.put_back))]
 
-    def pause_key(self, job: Context, delay_ms: int) -> None:
+    def pause_key(self, job: Delivery, delay_ms: int) -> None:
         """The tasks of the same key that wait in this worker go back too, because they would start during the pause."""
         worker = self.worker
         if not (pauses := has_flow(worker.link.welcome)) and not self.warned_of_pause:
             self.warned_of_pause = True
             log.warning("%s: this broker is too old to pause a flow key, so RateLimited delays only the task that raises it", job.type)
-        worker.report(job._ref, "Release", delay_ms=delay_ms, pause_key=pauses)
+        worker.report(job.ref, "Release", delay_ms=delay_ms, pause_key=pauses)
         for entry in list(worker.entries.values()) if pauses else ():
             for other in entry.unstarted():
-                covered = other._queue == job._queue and job.flow_key in ("", other.flow_key)  # without a key, the whole queue pauses
-                if covered and other._once != ONCE_BY_WORKER and worker.dequeue(other):
+                covered = other.queue == job.queue and job.flow_key in ("", other.flow_key)  # without a key, the whole queue pauses
+                if covered and other.at_most_once != ONCE_BY_WORKER and worker.dequeue(other):
                     self.note_put_back(other)
                     worker.release(other)
 
-    def decide(self, job: Context, failure: Failure) -> tuple[str, int]:
+    def decide(self, job: Delivery, failure: Failure) -> tuple[str, int]:
         """The verb of the report, and the milliseconds until the next attempt (0: the queue's backoff)."""
-        policy, history = job._entry.retry, job._history or History()
+        policy = job.entry.retry
+        history = job.history or History()
         if failure.code in BAD_INPUT and failure.misfit:  # a newer worker may be able to run it
             return "Reject", 0
-        if job._once == ONCE_BY_WORKER and failure.code in RETRIED:
+        if job.at_most_once == ONCE_BY_WORKER and failure.code in RETRIED:
             return "Reject", 0
         if not policy or failure.code not in RETRIED:
             return "Fail", failure.delay_ms
         if not policy._retries(failure) or 0 < self.limit(job) <= history.failures + 1:
             return "Reject", 0
-        if history.last_allowed and self.limit(job) and not job._once:
+        if history.last_allowed and self.limit(job) and not job.at_most_once:
             return "Release", failure.delay_ms or policy._pause_ms(history.failures + 1)
         return "Fail", failure.delay_ms or (0 if policy.backoff is None else policy._pause_ms(history.failures + 1))

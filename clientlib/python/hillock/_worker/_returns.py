@@ -4,7 +4,8 @@ A SERVE that takes credit back can cross deliveries, which are given back too. S
 
 from __future__ import annotations
 
-from .._job import ARRIVALS, Context, Ref
+from .._job import Ref
+from ._delivery import ARRIVALS, Delivery
 
 Report = tuple[tuple[int, ...], bytes]
 
@@ -22,10 +23,10 @@ class Returns:
         self.unsent: dict[Ref, Report] = {}
         self.urgent = False  # the worker does not wait for the broker any longer
 
-    def add(self, ref: Ref, job: Context | None, report: Report, once: bool) -> None:
+    def add(self, ref: Ref, job: Delivery | None, report: Report, once: bool) -> None:
         """Without a job, the task has only just arrived, and `once` is that of its delivery."""
         self.unsent[ref] = report
-        self.order[ref] = release_order(job._arrival, bool(job._once)) if job else release_order(next(ARRIVALS), once)
+        self.order[ref] = release_order(job.arrival, bool(job.at_most_once)) if job else release_order(next(ARRIVALS), once)
 
     def repeat(self, unanswered: dict[tuple[Ref, int, int], Report], release: int) -> list[Report]:
         """After a reconnect: takes its own reports, whose verb is `release`, and returns the others."""
@@ -38,5 +39,7 @@ class Returns:
         self.unsent.pop(ref, None)
 
     def take(self) -> list[Report]:
-        unsent, self.unsent, self.urgent = self.unsent, {}, False
+        unsent = self.unsent
+        self.unsent = {}
+        self.urgent = False
         return [unsent[ref] for ref in sorted(unsent, key=self.order.__getitem__)]

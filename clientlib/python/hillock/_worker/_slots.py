@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._job import rank
+from ._delivery import rank
 
 if TYPE_CHECKING:
     from ._entry import Entry
@@ -37,7 +37,9 @@ def has_own_window(function: Entry) -> bool:
 class Slots:
     def __init__(self, loop: asyncio.AbstractEventLoop, size: int, usable: Callable[[], int]) -> None:
         """`usable` counts the processes that can run jobs now."""
-        self.loop, self.size, self.usable = loop, size, usable
+        self.loop = loop
+        self.size = size
+        self.usable = usable
         self.sessions: dict[Sharing, None] = {}  # apps with different brokers or credentials have a session each
         self.opened: set[str] = set()
         self.seen = 0  # usable processes, at the last review
@@ -60,7 +62,8 @@ class Slots:
 
     def review(self) -> None:
         """After a change in the pool."""
-        seen, self.seen = self.seen, self.usable()
+        seen = self.seen
+        self.seen = self.usable()
         self.touch() if seen != self.seen else self.touch_if_shared()
 
     def busy(self) -> list[Entry]:
@@ -69,7 +72,9 @@ class Slots:
 
     def count(self) -> tuple[int, int, int]:
         """Returns the free slots, which can be negative; the slots that each function may count on anyway; and the common credit."""
-        busy, free, has_prefetched = self.busy(), min(self.usable(), self.size), False
+        busy = self.busy()
+        free = min(self.usable(), self.size)
+        has_prefetched = False
         for one in busy:
             free -= demand(one)
             if one.prefetch and one.waiting:
@@ -93,5 +98,5 @@ class Slots:
         overdue = self.loop.time() - SURPLUS_WAIT
 
         for job in sorted(waiting, key=rank)[assured:][::-1][:max(-free, 0)]:
-            if job.attempt == 1 and not job._once and job._arrived <= overdue and job._worker.dequeue(job):
-                job._worker.release(job)
+            if job.attempt == 1 and not job.at_most_once and job.arrived_at <= overdue and job.worker.dequeue(job):
+                job.worker.release(job)

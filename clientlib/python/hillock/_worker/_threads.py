@@ -9,21 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import threading
 import time
-import types
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._failure import Failed, failure_of
-from .._job import Context, Handler
-from .._loop import block, tell
+from .._loop import tell
 from .._loops._alarm import Alarm
 from .._loops._green import for_functions, patched
 from .._net._link import log
-from .._waits import RUNNING, interrupt_waits
+from .._waits import interrupt_waits
 from ..errors import Timeout
+from ._delivery import Delivery
+from ._handlers import call_plain
 from ._leftovers import abandon_thread
 from ._stacks import stack_of
 
@@ -37,31 +35,28 @@ GIVE_UP = 60.0  # seconds for which all slots may be stuck
 ABANDONED_MAX = 32  # threads of one entry, or its concurrency if that is larger
 
 
-def run_handler(handler: Handler, job: Context) -> Any:
-    try:
-        job.check()
-        if not isinstance(out := handler(job), types.GeneratorType):
-            return out
-        with contextlib.closing(out):
-            for item in out:
-                block(job._worker.link.loop, job._worker.emit(job, item))
-    except BaseException as error:  # unwrapped, some would end the loop, never reach it, or be false
-        raise Failed(failure_of(error), error) from None
+class Outcome(NamedTuple):
+    job: Delivery
+    result: Any
+    error: BaseException | None
+    frees_thread: bool  # false if the thread has gone on with the next job
 
 
 class Threads:
     """Daemon threads: unlike those of concurrent.futures, one that hangs does not keep the process from ending."""
 
     def __init__(self, worker: Worker, entry: Entry) -> None:
-        self.worker, self.entry, self.loop = worker, entry, worker.link.loop
+        self.worker = worker
+        self.entry = entry
+        self.loop = worker.link.loop
         self.orders, self.spawn = for_functions(self.loop)
-        self.done: collections.deque[tuple[Context, Any, BaseException | None]] = collections.deque()
-        self.running: dict[int, tuple[Context, float]] = {}  # by thread: its job, and since when
+        self.done: collections.deque[Outcome] = collections.deque()
+        self.running: dict[int, tuple[Delivery, float]] = {}  # by thread: its job, and since when
         self.idle = self.busy = 0
         self.woken = self.closed = False
         self.ticking = Alarm(self.loop, self.tick)
-        self.abandoned: set[Context] = set()
-        self.stuck: dict[Context, None] = {}  # beyond the limit of abandoned threads: they keep their slots
+        self.abandoned: set[Delivery] = set()
+        self.stuck: dict[Delivery, None] = {}  # beyond the limit of abandoned threads: they keep their slots
         self.giving_up: asyncio.TimerHandle | None = None
         if patched():  # the handlers are greenlets of one thread
             entry.turn = worker.turn_of("gevent", self.probe)
@@ -77,32 +72,41 @@ class Threads:
                 except RuntimeError:  # the loop is closed
                     pass
 
-    def work_off(self, job: Context | None) -> bool:
+    def work_off(self, job: Delivery | None) -> bool:
+        """Runs the job, and those that can inherit its slot. Returns false if the thread is to end."""
         if not job:
             return False
-        entry, me, clock, began = self.entry, threading.get_ident(), time.perf_counter, time.perf_counter()
-        if entry.turn and job in entry.turn.starting:
-            tell(self.loop, entry.turn.called, job)
+        if self.entry.turn and job in self.entry.turn.starting:
+            tell(self.loop, self.entry.turn.called, job)
+
+        thread = threading.get_ident()
         while job:
-            self.running[me] = job, began
-            RUNNING.set(job)
-            try:
-                result: tuple[Context, Any, BaseException | None] = job, run_handler(entry.handler, job), None
-            except BaseException as error:
-                result = job, None, error
-            job._ended = job._done = True  # before _pinned is read; Worker.pin does the two in the opposite order
-            ended = clock()
-            job._took, began = ended - began, ended
-            may_go_on = entry.waiting and not job._pinned and type(result[1]) is bytes
-            if following := self.worker.take_one(entry) if may_go_on else None:
-                job._slot, following._slot, job._chained = False, True, True
-            else:
-                del self.running[me]
-                RUNNING.set(None)
-            self.done.append(result)
-            job = following
-        del result  # an exception in it refers to this frame
+            job = self.run(job, thread)
         return True
+
+    def run(self, job: Delivery, thread: int) -> Delivery | None:
+        """Returns the job that has inherited the slot, if there is one."""
+        began = time.perf_counter()
+        self.running[thread] = job, began
+        result = error = None
+        try:
+            result = self.entry.variables.copy().run(call_plain, job)
+        except BaseException as raised:
+            error = raised
+        job.took = time.perf_counter() - began
+        job.handler_ended = True
+        job.handler_returned()
+
+        may_go_on = self.entry.waiting and not job.is_pinned and type(result) is bytes
+        following = self.worker.take_one(self.entry) if may_go_on else None
+        if following:
+            job.pass_slot_to(following)
+        else:
+            del self.running[thread]
+
+        self.done.append(Outcome(job, result, error, not following))
+        del error  # its traceback refers to this frame
+        return following
 
     # ---- on the loop
 
@@ -119,32 +123,32 @@ class Threads:
         """Its handlers see the entry."""
 
     def hangs(self) -> bool:
-        return bool(self.stuck) or any(job._overdue for job in self.abandoned.copy())
+        return bool(self.stuck) or any(job.is_overdue for job in self.abandoned.copy())
 
-    def start(self, job: Context) -> None:
+    def start(self, job: Delivery) -> None:
         if self.idle:
             self.idle -= 1
         else:
             try:
                 self.spawn(self.work, job.type)
             except RuntimeError as error:
-                return self.worker.returned(job, None, error)
+                return self.worker.finish(job, None, error)
         self.busy += 1
         self.orders.put(job)
-        if not job._pinned and not self.ticking.is_set:
+        if not job.is_pinned and not self.ticking.is_set:
             self.ticking.set(TICK)
 
     def collect(self) -> None:
         self.woken = False
         for _ in range(len(self.done)):
-            job, out, error = self.done.popleft()
-            if not job._chained:
+            job, out, error, frees_thread = self.done.popleft()
+            if frees_thread:
                 self.busy -= 1
                 if self.closed or self.idle > self.entry.concurrency:
                     self.orders.put(None)
                 else:
                     self.idle += 1
-            if job._lost:
+            if job.is_lost:
                 self.came_back(job)
             self.worker.returned(job, out, error)
         if not self.busy:
@@ -152,22 +156,23 @@ class Threads:
 
     def tick(self) -> None:
         self.collect()
-        now, pinned = time.perf_counter(), 0
+        now = time.perf_counter()
+        pinned = 0
         for job, began in self.running.copy().values():
             if now - began > TICK / 2:
                 self.worker.started(job)
-            pinned += job._pinned and not job._done
+            pinned += job.is_pinned and not job.has_returned
         if self.busy > pinned or self.done:
             self.ticking.set(TICK)
 
-    def stop(self, job: Context) -> None:
-        if job._cancel_running:
+    def stop(self, job: Delivery) -> None:
+        if job.cancel_running:
             interrupt_waits(job)
-        if job._lost and self.worker.pin(job) and not self.closed:
+        if job.is_lost and job.pin() and not self.closed:
             self.loop.call_later(STUCK, self.abandon, job)
 
-    def abandon(self, job: Context) -> None:
-        if job._done or self.closed:
+    def abandon(self, job: Delivery) -> None:
+        if job.has_returned or self.closed:
             return
         stack = "".join(stack_of(thread) for thread, (held, _) in self.running.copy().items() if held is job)
         what = f"{job.type}: " + (f"task {job.task}" if job.task else "a call") + " is past its time limit or has lost its lease"
@@ -182,7 +187,8 @@ class Threads:
         self.show_stuck()
 
     def show_stuck(self) -> None:
-        entry, state = self.entry, (bool(self.abandoned), len(self.stuck) >= self.entry.concurrency)
+        entry = self.entry
+        state = bool(self.abandoned), len(self.stuck) >= entry.concurrency
         if (entry.stuck, entry.halted) == state:
             return
         entry.stuck, entry.halted = state
@@ -194,7 +200,7 @@ class Threads:
             error = Timeout(f"{entry.declared['service']}: all its threads have been stuck for {GIVE_UP:g} s")
             self.giving_up = self.loop.call_later(GIVE_UP, self.worker.drop, entry, error)
 
-    def came_back(self, job: Context) -> None:
+    def came_back(self, job: Delivery) -> None:
         self.stuck.pop(job, None)
         if job in self.abandoned:
             self.abandoned.remove(job)
@@ -205,7 +211,7 @@ class Threads:
     def close(self) -> None:
         self.closed = True
         for job, _ in self.running.copy().values():
-            if not job._done:
+            if not job.has_returned:
                 abandon_thread(job)
         while self.idle:
             self.idle -= 1

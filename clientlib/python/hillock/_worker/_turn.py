@@ -14,63 +14,65 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._job import Context, rank
+from ._delivery import Delivery, rank
 
 if TYPE_CHECKING:
     from ._entry import Entry
 
 TOGETHER = 0.05  # seconds
-PROBE_PERIOD, PROBE_SLOW = 0.01, 0.025  # seconds between two probes, and after which an answer shows that the thread was blocked
+PROBE_PERIOD = 0.01  # seconds between two probes
+PROBE_SLOW = 0.025  # seconds after which an answer shows that the thread was blocked
 
 
 class Turn:
     def __init__(self, loop: asyncio.AbstractEventLoop, probe: Callable[[Callable[[], None]], object]) -> None:
         """`probe(answer)` has `answer` called on `loop`, later, once the thread has got through the work that it has now."""
-        self.loop, self.probe = loop, probe
-        self.jobs: set[Context] = set()  # all that have a slot
-        self.starting: set[Context] = set()  # their Start is reported, and their handler has not been called
-        self.waiting: dict[Entry, Context] = {}  # the first job of each entry that waits for the turn
+        self.loop = loop
+        self.probe = probe
+        self.jobs: set[Delivery] = set()  # all that have a slot
+        self.starting: set[Delivery] = set()  # their Start is reported, and their handler has not been called
+        self.waiting: dict[Entry, Delivery] = {}  # the first job of each entry that waits for the turn
         self.asked_at: float | None = None  # of the unanswered probe
         self.since = 0.0  # from when tasks have waited while the thread was responsive
         self.responsive = False  # only during `answered`
         self.timer: asyncio.TimerHandle | None = None
 
-    def admits(self, job: Context) -> bool:
+    def admits(self, job: Delivery) -> bool:
         """If not, the job's entry is started again when the turn may have come."""
-        if not job.task or job._deferrable or not self.jobs:
+        if not job.task or job.is_deferrable or not self.jobs:
             return True
         if self.responsive and (not self.starting or self.may_join(job)):
             return True
 
         if not self.waiting and not self.responsive:
             self.since = self.loop.time()
-        self.waiting[job._entry] = job
+        self.waiting[job.entry] = job
         self.ask_later() if self.starting else self.ask()
         return False
 
-    def may_join(self, job: Context) -> bool:
-        has_waited = self.loop.time() - max(self.since, job._arrived) >= TOGETHER
+    def may_join(self, job: Delivery) -> bool:
+        has_waited = self.loop.time() - max(self.since, job.arrived_at) >= TOGETHER
         handlers_overlap = len(self.jobs) > len(self.starting)  # then a crash would end a last attempt that started alone, too
 
-        def can_share(one: Context) -> bool:
-            return not one._alone and (handlers_overlap or not one.last_attempt or bool(one._once))
+        def can_share(one: Delivery) -> bool:
+            return not one.starts_alone and (handlers_overlap or not one.last_attempt or bool(one.at_most_once))
         return has_waited and can_share(job) and can_share(next(iter(self.starting)))
 
-    def enter(self, job: Context) -> bool:
+    def enter(self, job: Delivery) -> bool:
         """The job has got its slot. Returns true if its Start is left to the code that calls the handler."""
-        deferred = job._deferrable and bool(self.jobs)
+        deferred = job.is_deferrable and bool(self.jobs)
         self.jobs.add(job)
         if job.task and not deferred:
             self.starting.add(job)
         return deferred
 
-    def called(self, job: Context) -> None:
+    def called(self, job: Delivery) -> None:
         if job in self.starting:
             self.starting.remove(job)
             if self.waiting and not self.starting:
                 self.ask()
 
-    def leave(self, job: Context) -> None:
+    def leave(self, job: Delivery) -> None:
         self.jobs.discard(job)
         if self.starting:
             self.called(job)
@@ -90,9 +92,12 @@ class Turn:
         if self.asked_at is not None and self.loop.time() - self.asked_at > PROBE_SLOW:
             self.since = self.loop.time()
 
-        jobs, self.waiting, self.asked_at, self.responsive = sorted(self.waiting.values(), key=rank), {}, None, True
+        jobs = sorted(self.waiting.values(), key=rank)
+        self.waiting = {}
+        self.asked_at = None
+        self.responsive = True
         try:
             for job in jobs:
-                job._worker.start_waiting(job._entry)
+                job.worker.start_waiting(job.entry)
         finally:
             self.responsive = False

@@ -10,26 +10,31 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import functools
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 from .._blobs import Payload
 from .._failure import Failed, Failure
-from .._job import Context, Handler, Ref, carry_out, clip, is_async, rank
+from .._job import Ref, clip, enter, is_async
+from .._loop import hop, start_task
 from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
 from .._net._wire import Table
 from .._producer._keys import split_delivery
 from .._tasks import FRAME_BYTES, FRAME_ITEMS
 from ..errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout, error_of
+from ._delivery import Delivery, rank
 from ._entry import Entry as Entry
 from ._entry import Lending, Prefetch, Runner
+from ._failure_log import log_failure
+from ._handlers import Unfinished, await_handler
 from ._leftovers import abandon_coroutine
 from ._limits import TimeLimits
 from ._probes import WorkerProbe
 from ._queues import name_types
-from ._retry import Failures, log_failure
+from ._retry import Failures
 from ._returns import Report, Returns
 from ._sharing import Sharing
 from ._turn import Turn
@@ -38,8 +43,11 @@ if TYPE_CHECKING:
     from ..client import Client
 
 VERBS = _wire.ENUMS["ReportVerb"]
-START, COMPLETE, RELEASE = VERBS["Start"], VERBS["Complete"], VERBS["Release"]
-PAUSE_KEY, AWAIT = _wire.ENUMS["ReportFlag"]["PauseKey"], _wire.ENUMS["ReportFlag"]["Await"]
+START = VERBS["Start"]
+COMPLETE = VERBS["Complete"]
+RELEASE = VERBS["Release"]
+PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
+AWAIT = _wire.ENUMS["ReportFlag"]["Await"]
 LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
 KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
 FAILURES = (VERBS["Fail"], VERBS["Reject"])
@@ -50,33 +58,31 @@ IDLE_STOP = 3.5  # seconds for which an idle worker that stops waits for the bro
 head_of = functools.lru_cache(256)(_wire.decode)
 
 
-def members(job: Context) -> Sequence[Context]:
-    return job.batch or (job,)
-
-
-def is_call(job: Context) -> bool:
-    return not job.task and not job.batch
-
-
 class Worker(Part):
     def __init__(self, client: Client) -> None:
         super().__init__(client._link)
-        self.client, self.blobs = client, client._blobs
+        self.client = client
+        self.blobs = client._blobs
         self.entries: dict[int, Entry] = {}
-        self.jobs: dict[Ref, Context] = {}
+        self.jobs: dict[Ref, Delivery] = {}
         # By service and by_queue: sees each delivery first, and returns the head to use, or None if it has dealt with the tasks.
         self.intakes: dict[tuple[str, bool], Callable[[Table, Table], Table | None]] = {}
         self.reports: list[Report] = []
         self.kept: dict[tuple[Ref, int, int], Report] = {}
         self.causes: dict[Ref, tuple[str, str]] = {}  # of the failures in `kept`: the reason and its subject
-        self.starting: dict[Ref, Context] = {}  # jobs that wait for the broker's answer, by the last Start that they need
-        self.packing: set[Context] = set()  # jobs whose result or item is being stored
+        self.starting: dict[Ref, Delivery] = {}  # jobs that wait for the broker's answer, by the last Start that they need
+        self.packing: set[Delivery] = set()  # jobs whose result or item is being stored
         self.serving: list[Entry] | None = None
         self.dirty = self.claims = False
         self.withdrawals = 0  # calls of `withdraw` that are waiting
         self.reported_since_ping = False
-        self.limits, self.prefetch, self.lending = TimeLimits(self), Prefetch(self), Lending(self)
-        self.failures, self.sharing, self.returns, self.probe = Failures(self), Sharing(self), Returns(), WorkerProbe(self)
+        self.limits = TimeLimits(self)
+        self.prefetch = Prefetch(self)
+        self.lending = Lending(self)
+        self.failures = Failures(self)
+        self.sharing = Sharing(self)
+        self.returns = Returns()
+        self.probe = WorkerProbe(self)
         self.turns: dict[object, Turn] = {}  # by the loop or thread that calls the handlers
         self.accepted = False  # the broker has accepted the last SERVE of this connection
         self.told_to = ""  # "Drain" or "Stop", once the operator has asked for it
@@ -96,43 +102,66 @@ class Worker(Part):
 
     async def withdraw(self, entry: Entry, grace: float) -> None:
         """Tasks that have not begun go back; the others and all calls get their time. The entry stays for its calls, which end with it."""
-        entry.leaving, until = True, self.link.loop.time() + grace
+        entry.leaving = True
         self.declare()
         if entry.runner:
             entry.runner.leave()
         for job in entry.unstarted():
-            if not is_call(job) and self.dequeue(job):
+            if not job.is_call and self.dequeue(job):
                 self.turn_away(job)
-        mine, limit = {ref for ref, _, _ in self.kept}, min(until, self.link.loop.time() + IDLE_STOP)
+
         self.withdrawals += 1
         try:
-            while self.link.loop.time() < limit and not self.link.over:
-                running = {ref for ref, job in self.jobs.items() if job._entry is entry}
-                mine, limit = running | mine & {ref for ref, _, _ in self.kept}, until if running else limit
-                expects_calls = entry.taken and not entry.left and not entry.declared["by_queue"] and self.link.connection
-                if entry.declared["id"] in self.entries and not expects_calls and all(attempt for _, attempt, _ in running):
-                    self.drop(entry, None)
-                if not mine and entry.declared["id"] not in self.entries:
-                    break
-                await asyncio.sleep(0.005)
-            mine &= self.jobs.keys() | {ref for ref, _, _ in self.kept}
+            unsettled = await self.drain(entry, grace)
         finally:
             self.withdrawals -= 1
-        if (unacknowledged := mine - self.jobs.keys()) and (grace > 0 or not self.link.connection):
+
+        unacknowledged = unsettled - self.jobs.keys()
+        if unacknowledged and (grace > 0 or not self.link.connection):
             log.warning("the worker of %s has stopped, but the broker has not acknowledged %d of this client's outcomes; "
                         "those tasks may run again", entry.declared["service"], len(unacknowledged))
-        for job in [job for job in self.jobs.values() if job._entry is entry]:
-            if job._running or (job._begun and is_async(entry.handler)):
-                abandon_coroutine(job)
-            if job._once:
-                self.report(job._ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
-            elif job.task:
-                self.report(job._ref, "Release")
-            self.stop(job, lost=True)
-        self.returns.urgent |= bool(mine and self.returns.unsent)
+        for job in [job for job in self.jobs.values() if job.entry is entry]:
+            self.give_up(job)
+
+        self.returns.urgent |= bool(unsettled and self.returns.unsent)
         self.drop(entry, None)
         if entry.runner:
             entry.runner.close()
+
+    async def drain(self, entry: Entry, grace: float) -> set[Ref]:
+        """Waits for the jobs of a leaving entry, and for the broker to acknowledge their outcomes. Returns those that are left."""
+        now = self.link.loop.time
+        grace_ends = now() + grace
+        limit = min(grace_ends, now() + IDLE_STOP)
+        unsettled = self.unacknowledged()
+
+        while now() < limit and not self.link.over:
+            running = {ref for ref, job in self.jobs.items() if job.entry is entry}
+            unsettled = running | (unsettled & self.unacknowledged())
+
+            # Running tasks get the whole grace period. An idle worker waits only briefly for the broker.
+            if running:
+                limit = grace_ends
+
+            runs_calls = any(not attempt for _, attempt, _ in running)
+            expects_calls = entry.taken and not entry.left and not entry.declared["by_queue"] and self.link.connection
+            if entry.id in self.entries and not runs_calls and not expects_calls:
+                self.drop(entry, None)
+            if not unsettled and entry.id not in self.entries:
+                break
+            await asyncio.sleep(0.005)
+
+        return unsettled & (self.jobs.keys() | self.unacknowledged())
+
+    def give_up(self, job: Delivery) -> None:
+        """The job has outlasted the grace period."""
+        if job.running or (job.start_reported and is_async(job.entry.handler)):
+            abandon_coroutine(job)
+        if job.at_most_once:
+            self.report(job.ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
+        elif job.task:
+            self.report(job.ref, "Release")
+        self.stop(job, lost=True)
 
     def up(self, moved: bool) -> None:
         if moved:
@@ -145,8 +174,8 @@ class Worker(Part):
         self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
         self.reports = self.returns.repeat(self.kept, RELEASE)
         for job in self.jobs.values():
-            if job._begun and job.task:
-                self.report(job._ref, "Start")
+            if job.start_reported and job.task:
+                self.report(job.ref, "Start")
                 self.limits.up(job)
 
     def stands(self) -> bool:
@@ -157,13 +186,17 @@ class Worker(Part):
         return bool(self.link.welcome.get("features", 0) & ISOLATION)
 
     def held(self) -> list[Ref]:
-        return list({ref for ref in self.jobs if ref[1]} | {ref for ref, _, _ in self.kept})
+        return list({ref for ref in self.jobs if ref[1]} | self.unacknowledged())
+
+    def unacknowledged(self) -> set[Ref]:
+        return {ref for ref, _, _ in self.kept}
 
     def released(self) -> set[Ref]:
         return {ref for ref, verb, _ in self.kept if verb == RELEASE}
 
     def down(self, error: Error) -> None:
-        self.serving, self.accepted = None, False
+        self.serving = None
+        self.accepted = False
         for job in list(self.jobs.values()):
             if self.link.over or not job.task:
                 self.stop(job, lost=True)
@@ -174,7 +207,9 @@ class Worker(Part):
             self.drop(entry, error)
 
     def serve(self) -> None:
-        self.serving, self.dirty, number = list(self.entries.values()), False, next(self.link.numbers)
+        self.serving = list(self.entries.values())
+        self.dirty = False
+        number = next(self.link.numbers)
         for entry in self.serving:
             if entry.extra or entry.extra_grows:
                 self.prefetch.resize(entry)
@@ -186,7 +221,8 @@ class Worker(Part):
         name_types(self.serving, values["entries"])
         self.sharing.declare(self.serving, values["entries"])
         for entry in self.serving:
-            entry.declared_leaving, entry.declared_ending = entry.leaving, entry.extra_ending
+            entry.declared_leaving = entry.leaving
+            entry.declared_ending = entry.extra_ending
         if self.claims:
             values.update(held=self.held(), complete=not self.link.forgetful)
         self.link.requests[number] = self.served
@@ -201,20 +237,23 @@ class Worker(Part):
                 if not entry.taken:
                     entry.taken = True
                     entry.news.put(None)
-            self.serving, self.accepted = None, True
+            self.serving = None
+            self.accepted = True
             self.sharing.answered()
             self.claimed()
 
     def claimed(self) -> None:
         """The broker has said which leases are lost."""
-        claims, self.claims = self.claims, False
+        claims = self.claims
+        self.claims = False
         self.link.forgetful = self.link.forgetful and not claims
         self.link.touch()
         for entry in list(self.entries.values()) if claims else ():
             self.begin(entry)
 
     def refused_serve(self, m: Table) -> None:
-        error, entries = refusal(m), self.serving or []
+        error = refusal(m)
+        entries = self.serving or []
         if self.link.requests.pop(m["correlation"], None):
             self.serving = None
         self.accepted = False
@@ -273,7 +312,9 @@ class Worker(Part):
             size += len(data)
             if items and (size > FRAME_BYTES or len(items) == FRAME_ITEMS):
                 self.send_report(items, payloads)
-                items, payloads, size = [], [], len(data)
+                items = []
+                payloads = []
+                size = len(data)
             items.append(item)
             payloads.append(data)
         self.send_report(items, payloads)
@@ -292,7 +333,7 @@ class Worker(Part):
                pause_key: bool = False, flags: int = 0, once: bool = False) -> None:
         if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
             self.started(job)  # if it was deferred; a later Start would undo an Extend
-        elif verb == "Release" and (job := self.jobs.get(ref)) and job._awaits_start:
+        elif verb == "Release" and (job := self.jobs.get(ref)) and job.needs_start_answer:
             flags = AWAIT  # it has not run
         report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY | flags, code), data
         if verb in KEPT:
@@ -323,7 +364,8 @@ class Worker(Part):
             if error and error.name in PASSING:
                 self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
                 continue
-            was_kept, job = self.kept.pop(key, None), self.jobs.get(key[0])
+            was_kept = self.kept.pop(key, None)
+            job = self.jobs.get(key[0])
             if verb in FAILURES:
                 self.causes.pop(key[0], None)
             if verb == RELEASE:
@@ -334,7 +376,7 @@ class Worker(Part):
             if verb == START and (starting := self.starting.pop(key[0], None)):
                 self.start_answered(starting)
             elif job and was_kept and not void:
-                job._news.put(error)
+                job.news.put(error)
             elif error and was_kept and not void and verb == COMPLETE:
                 log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
                 self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
@@ -342,27 +384,28 @@ class Worker(Part):
     def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
         self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
 
-    async def emit(self, job: Context, item: Payload) -> None:
+    async def emit(self, job: Delivery, item: Payload) -> None:
         """One item of a generator. What earlier attempts have yielded is left out."""
-        number, job._yielded = job._yielded, job._yielded + 1
-        if not job._stream:
+        number = job.yielded
+        job.yielded += 1
+        if not job.is_stream:
             raise InvalidInput(f"{job.type} is a generator; use stream instead of call")
-        if number >= job._yielded_before:
+        if number >= job.yielded_before:
             kind, data = await self.pack(job, item)
-            while job._credit <= 0:
-                await job._news.get(None)
+            while job.stream_credit <= 0:
+                await job.news.get(None)
             job.check()
             if job.task:
-                self.report(job._ref, "Yield", data, number, kind=kind)
+                self.report(job.ref, "Yield", data, number, kind=kind)
             else:
-                job._credit -= len(data) + 32
-                self.answer(job._ref[0], data, more=True, kind=kind)
-        while (job._ref, VERBS["Yield"], number) in self.kept or job._news.items:
-            await job._news.get(None)
-        if job._pausing:
-            self.report(job._ref, "Paused")
-            await job._news.get(None)
-            self.report(job._ref, "Resumed")
+                job.stream_credit -= len(data) + 32
+                self.answer(job.ref[0], data, more=True, kind=kind)
+        while (job.ref, VERBS["Yield"], number) in self.kept or job.news.items:
+            await job.news.get(None)
+        if job.is_pausing:
+            self.report(job.ref, "Paused")
+            await job.news.get(None)
+            self.report(job.ref, "Resumed")
 
     # ---- jobs
 
@@ -371,57 +414,78 @@ class Worker(Part):
             for part in split_delivery(m):
                 self.on_deliver(part)
             return
-        entry, head = self.entries.get(m["entry"]), head_of("TaskHead", m["head"])
-        if "flow_key" in m:
-            head = {**head, "flow_key": m["flow_key"]}
+
+        entry = self.entries.get(m["entry"])
         if not entry or entry.leaving:
             if entry:  # or the next SERVE would take them from the credit of its pool again
                 entry.received += len(m["items"])
             for task, attempt, _ in m["items"]:
                 self.report((task, attempt, m["epoch"]), "Release", once=m["once"])
             return
+
+        head = head_of("TaskHead", m["head"])
+        if "flow_key" in m:
+            head = {**head, "flow_key": m["flow_key"]}
         if self.intakes and (intake := self.intakes.get((entry.declared["service"], entry.declared["by_queue"]))):
             if not (head := intake(m, head) or {}):
                 return
-        epoch, yields = m["epoch"], iter(m["yields"])
-        defers, now, jobs = not m["start_first"], self.link.loop.time(), []
-        is_last = m["last_attempt"] or (head["max_attempts"] or (entry.retry and entry.retry.max_attempts)) == 1
-        isolates = self.broker_isolates()
-        for (task, attempt, _), payload in zip(m["items"], m["parts"]):
-            ref = task, attempt, epoch
-            job = self.jobs[ref] = Context(self, entry, ref, m, head, payload)
-            job._arrived = now
-            if yielded := next(yields, 0):
-                job._yielded_before = yielded
-            if m["start_alone"] if isolates else attempt > 1:
-                job._alone = True
-            if is_last or job._once:
-                self.failures.mark_last(job, m["last_attempt"])
-            elif defers and not job._alone and not (entry.retry and self.failures.must_admit(job)):
-                job._deferrable = True
-            job._plain = job._deferrable and not (job._execution_ms or job.blob)
-            jobs.append(job)
+
+        jobs = self.accept(entry, m, head)
         if jobs:
             entry.enqueue(jobs)
-        entry.received, entry.room = entry.received + len(jobs), entry.room - len(jobs)
+        entry.received += len(jobs)
+        entry.room -= len(jobs)
         if entry.automatic and jobs:
             self.prefetch.delivered(entry, jobs[-1])
-        self.release_waiting(entry) if entry.halted else self.begin(entry)
+
+        if entry.halted:
+            self.release_waiting(entry)
+        else:
+            self.begin(entry)
+
+    def accept(self, entry: Entry, m: Table, head: Table) -> list[Delivery]:
+        """Makes a job of each task of a DELIVER, and decides how it may start."""
+        now = self.link.loop.time()
+        yields = iter(m["yields"])
+        isolates = self.broker_isolates()
+        max_attempts = head["max_attempts"] or (entry.retry and entry.retry.max_attempts)
+        is_last = m["last_attempt"] or max_attempts == 1
+
+        jobs = []
+        for (task, attempt, _), payload in zip(m["items"], m["parts"]):
+            ref = task, attempt, m["epoch"]
+            job = self.jobs[ref] = Delivery(self, entry, ref, m, head, payload)
+            job.arrived_at = now
+            if yielded := next(yields, 0):
+                job.yielded_before = yielded
+
+            # An older broker does not say which tasks have lost a worker, so any repeated delivery may have.
+            if m["start_alone"] if isolates else attempt > 1:
+                job.starts_alone = True
+
+            if is_last or job.at_most_once:
+                self.failures.mark_last(job, m["last_attempt"])
+            elif not m["start_first"] and not job.starts_alone and not (entry.retry and self.failures.must_admit(job)):
+                job.is_deferrable = True
+                job.is_plain = not (job.execution_ms or job.blob)
+            jobs.append(job)
+        return jobs
 
     def release_waiting(self, entry: Entry) -> None:
         for job in entry.unstarted():
-            if not is_call(job) and self.dequeue(job):
+            if not job.is_call and self.dequeue(job):
                 self.release(job)
 
     def on_invoke(self, m: Table) -> None:
-        entry, head = self.entries.get(m["entry"]), head_of("EventHead", m["head"])
+        entry = self.entries.get(m["entry"])
+        head = head_of("EventHead", m["head"])
         for (call, _, _), payload in zip(m["items"], m["parts"]):
             if head["type"] == "hillock.Ping":
                 self.answer(call, payload)
             elif not entry or entry.left:
                 self.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
             else:
-                job = self.jobs[call, 0, 0] = Context(self, entry, (call, 0, 0), m, head, payload)
+                job = self.jobs[call, 0, 0] = Delivery(self, entry, (call, 0, 0), m, head, payload)
                 job.last_attempt = True
                 entry.enqueue_call(job)
                 self.begin(entry)
@@ -440,171 +504,196 @@ class Worker(Part):
             entry.runner = entry.make_runner(self, entry)
         elif not entry.make_runner and not entry.turn:
             entry.turn = self.turn_of(self.link.loop, self.link.loop.call_soon)
+
         while entry.free > 0 and entry.waiting:
             try:
-                if (self.claims or not self.link.connection) and any(one._start_first for one in members(entry.waiting[0])):
-                    return
-                if entry.runner and not entry.runner.has_room():
-                    return
-                if entry.turn and not entry.turn.admits(entry.waiting[0]):
+                if not self.may_start(entry, entry.waiting[0]):
                     return
                 job = entry.waiting.popleft()
             except IndexError:  # a thread has taken it
                 return
-            if job.cancelled or (entry.leaving and not is_call(job)):
+
+            if job.cancelled or (entry.leaving and not job.is_call):
                 self.turn_away(job)
-                continue
-            if not job._plain and any(0 < one._start_by <= self.link.loop.time() for one in members(job)):
+            elif not job.is_plain and any(0 < one.start_by <= self.link.loop.time() for one in job.members):
                 self.release(job)
-                continue
-            job._slot, entry.free = True, entry.free - 1
-            follows_call = entry.turn and entry.turn.enter(job)
-            if not follows_call and not (job._plain and entry.defers_start and entry.may_batch()):
-                self.started(job)
-            if not job._plain and (awaited := [one._ref for one in members(job) if one._awaits_start and not one._lost]):
-                self.starting[awaited[-1]] = job
             else:
-                self.load_and_run(job)
+                self.start(job)
+
+    def may_start(self, entry: Entry, first: Delivery) -> bool:
+        lease_in_doubt = self.claims or not self.link.connection
+        if lease_in_doubt and any(one.needs_connection for one in first.members):
+            return False
+        if entry.runner and not entry.runner.has_room():
+            return False
+        return not entry.turn or entry.turn.admits(first)
+
+    def start(self, job: Delivery) -> None:
+        entry = job.entry
+        job.take_slot()
+
+        start_follows_call = entry.turn and entry.turn.enter(job)
+        start_only_if_slow = job.is_plain and entry.defers_start and entry.may_batch()
+        if not start_follows_call and not start_only_if_slow:
+            self.started(job)
+
+        if not job.is_plain and (awaited := [one.ref for one in job.members if one.needs_start_answer and not one.is_lost]):
+            job.await_start()
+            self.starting[awaited[-1]] = job
+        else:
+            job.run()
+            self.load_and_run(job)
 
     def turn_of(self, thread: object, probe: Callable[[Callable[[], None]], object]) -> Turn:
         return self.turns.setdefault(thread, Turn(self.link.loop, probe))
 
-    def start_answered(self, job: Context) -> None:
-        for one in members(job):
-            if one._awaits_start and one._execution_ms and not one._lost:
-                self.limits.start(one, one._execution_ms)
-            one._awaits_start = False
+    def start_answered(self, job: Delivery) -> None:
+        for one in job.members:
+            if one.needs_start_answer and one.execution_ms and not one.is_lost:
+                self.limits.start(one, one.execution_ms)
+            one.needs_start_answer = False
+        job.run()
         self.load_and_run(job)
 
-    def load_and_run(self, job: Context) -> None:
-        if job.blob and job._entry.load:
-            self.follow(job, self.blobs.unpack(job.kind, job._raw, None), self.run)
+    def load_and_run(self, job: Delivery) -> None:
+        if job.blob and job.entry.load:
+            self.follow(job, self.blobs.unpack(job.kind, job.raw_payload, None), self.run)
         else:
             self.run(job, job.payload, None)
 
-    def pin(self, job: Context) -> bool:
-        """Keeps the job's thread from passing its slot to the next job. Returns false if the handler has returned already."""
-        job._pinned = True
-        return not job._done
-
-    def started(self, job: Context) -> None:
+    def started(self, job: Delivery) -> None:
         """Reports the Start of a job that has not returned yet, once."""
-        if not job._begun and self.pin(job) and not job._lost:
-            job._begun = True
+        if not job.start_reported and job.pin() and not job.is_lost:
+            job.start_reported = True
             if job.batch:
                 for member in job.batch:
                     self.started(member)
             elif job.task:
-                self.report(job._ref, "Start", flags=job._awaits_start * AWAIT)
-            if job._execution_ms and not job._awaits_start:
-                self.limits.start(job, job._execution_ms)
+                self.report(job.ref, "Start", flags=job.needs_start_answer * AWAIT)
+            if job.execution_ms and not job.needs_start_answer:
+                self.limits.start(job, job.execution_ms)
 
-    def take_one(self, entry: Entry) -> Context | None:
+    def take_one(self, entry: Entry) -> Delivery | None:
         """The next job, if it may run without a Start in a slot that is in use already. For any thread."""
         try:
-            if not (entry.waiting[0]._plain and entry.may_batch()):
+            if not (entry.waiting[0].is_plain and entry.may_batch()):
                 return None
             job = entry.waiting.popleft()
         except IndexError:
             return None
-        if job._plain:
+        if job.is_plain:
+            job.run()
             return job
         entry.waiting.appendleft(job)  # another thread came between the look and the pop
         return None
 
-    def take(self, entry: Entry, most: int, rival: Context | None) -> list[Context]:
+    def take(self, entry: Entry, most: int, rival: Delivery | None) -> list[Delivery]:
         """Up to `most` jobs that a runner may run one after another in a slot that it has. None of them passes `rival`."""
-        jobs: list[Context] = []
+        jobs: list[Delivery] = []
         while len(jobs) < most and not (rival and entry.waiting and rank(rival) < rank(entry.waiting[0])) and (job := self.take_one(entry)):
             jobs.append(job)
         return jobs
 
-    def give_back(self, jobs: list[Context]) -> None:
+    def give_back(self, jobs: list[Delivery]) -> None:
         """Returns taken jobs of one entry, which have not run, to the front of its line."""
         for job in reversed(jobs):
-            if job.cancelled or job._entry.leaving:
+            if job.cancelled or job.entry.leaving:
                 self.turn_away(job)
             else:
-                job._entry.waiting.appendleft(job)
+                job.wait_again()
+                job.entry.waiting.appendleft(job)
         if jobs:
-            self.begin(jobs[0]._entry)
+            self.begin(jobs[0].entry)
 
-    def dequeue(self, job: Context) -> bool:
+    def dequeue(self, job: Delivery) -> bool:
         """Returns false if the job does not wait for a slot, for example because a thread has just taken it."""
         try:
-            job._entry.waiting.remove(job)
+            job.entry.waiting.remove(job)
         except ValueError:
-            return bool(job._entry.batcher and job._entry.batcher.remove(job))
+            return bool(job.entry.batcher and job.entry.batcher.remove(job))
         return True
 
-    def release(self, job: Context) -> None:
+    def release(self, job: Delivery) -> None:
         """Gives a task that has not started, or each task of such a batch, back to its queue."""
         if job.batch:
             return self.finish(job, None, Failed(Failure(Internal.code, "", delay_ms=1, put_back=True)))
-        self.report(job._ref, "Release")
-        del self.jobs[job._ref]
-        job._done = True
-        if job._entry.batcher:
-            job._entry.batcher.clear(job)
+
+        job.end()
+        self.report(job.ref, "Release")
+        job.reported()
+        del self.jobs[job.ref]
+        if job.entry.batcher:
+            job.entry.batcher.clear(job)
         self.vacate(job)
 
-    def turn_away(self, job: Context) -> None:
+    def turn_away(self, job: Delivery) -> None:
         job.cancelled = True
         self.finish(job, None, Cancelled("the function was stopped"))
 
-    def follow(self, job: Context, work: Coroutine[Any, Any, Any], then: Callable[[Context, Any, BaseException | None], None]) -> None:
+    def follow(self, job: Delivery, work: Coroutine[Any, Any, Any], then: Callable[[Delivery, Any, BaseException | None], None],
+               variables: contextvars.Context | None = None) -> None:
+        """Runs a part of the job on the link's loop, where `stop` can cancel it. By default it starts with the entry's variables."""
         def done(task: asyncio.Task[Any]) -> None:
-            job._running, error = None, Cancelled("the function was stopped") if task.cancelled() else task.exception()
+            job.running = None
+            error = Cancelled("the function was stopped") if task.cancelled() else task.exception()
             then(job, task.result() if error is None else None, error)
-        job._running = self.link.loop.create_task(work)
-        job._running.add_done_callback(done)
 
-    def run(self, job: Context, payload: bytes | None, error: BaseException | None) -> None:
-        job.payload, entry = payload or b"", job._entry
+        job.running = start_task(self.link.loop, work, variables or job.entry.variables)
+        job.running.add_done_callback(done)
+
+    def run(self, job: Delivery, payload: bytes | None, error: BaseException | None) -> None:
+        job.payload = payload or b""
+        entry = job.entry
         if error is not None or job.cancelled:
             self.finish(job, None, Cancelled("the function was stopped") if error is None else error)
         elif entry.retry and not job.batch and self.failures.must_admit(job):
             self.follow(job, self.failures.admit(job), self.run)
         elif entry.batcher and not job.batch:
             entry.batcher.add(job)
-        elif entry.runner and job._plain and not entry.turn and not self.link.flushing:  # nothing has to be written first
+        elif entry.runner and job.is_plain and not entry.turn and not self.link.flushing:  # nothing has to be written first
             entry.runner.start(job)
         elif entry.runner:
             self.link.loop.call_soon(self.hand_over, entry.runner, job)  # after the flush of its Start, and of the reports before it
         else:
-            self.follow(job, self.packed(job, self.call_here), self.finish)
+            self.follow(job, self.call_here(job), self.finish)
 
-    def call_here(self, job: Context) -> Any:
-        """Calls a handler on the link's loop."""
+    async def call_here(self, job: Delivery) -> tuple[int, bytes]:
+        """Runs a coroutine whose loop is that of the link."""
         self.started(job)
-        if job._entry.turn:
-            job._entry.turn.called(job)
-        return job._entry.handler(job)
+        if job.entry.turn:
+            job.entry.turn.called(job)
 
-    def hand_over(self, runner: Runner, job: Context) -> None:
+        job.check()
+        return await self.packed(job, await await_handler(job.entry.handler(enter(job)), job))
+
+    def hand_over(self, runner: Runner, job: Delivery) -> None:
         if job.cancelled:
             self.turn_away(job)
         else:
             runner.start(job)
 
-    def returned(self, job: Context, out: Any, error: BaseException | None) -> None:
-        """The runner is done with the job. `out` may still be a coroutine to await, or a result to upload."""
-        job._entry.count(job._took if type(out) is bytes or error is not None else 1)
-        if error is not None or (type(out) is bytes and self.blobs.is_small(out)):
-            self.finish(job, (0, out), error)
-        else:
-            job._done = False
-            self.started(job)
-            self.follow(job, self.packed(job, lambda _: out), self.finish)
+    def returned(self, job: Delivery, out: Any, error: BaseException | None) -> None:
+        """The runner is done with the job. `out` may still be Unfinished, or a result to upload."""
+        is_complete = type(out) is bytes or error is not None
+        job.entry.count(job.took if is_complete else 1)
+        if error is not None or (is_complete and self.blobs.is_small(out)):
+            return self.finish(job, (0, out), error)
 
-    async def packed(self, job: Context, handler: Handler) -> tuple[int, bytes]:
-        result = await carry_out(handler(job), job, job._entry.loop)
-        if job.batch and job._entry.batcher:
-            await job._entry.batcher.pack(job, result)
+        job.run_on()
+        self.started(job)
+        self.follow(job, self.packed(job, out), self.finish, out.variables if type(out) is Unfinished else None)
+
+    async def packed(self, job: Delivery, result: Any) -> tuple[int, bytes]:
+        if type(result) is Unfinished:
+            job.check()
+            result = await hop(job.entry.loop, await_handler(result.work, job))
+
+        if job.batch and job.entry.batcher:
+            await job.entry.batcher.pack(job, result)
             return 0, b""
-        return await self.pack(job, b"" if result is None or job._lost else result)
+        return await self.pack(job, b"" if result is None or job.is_lost else result)
 
-    async def pack(self, job: Context, result: Payload) -> tuple[int, bytes]:
+    async def pack(self, job: Delivery, result: Payload) -> tuple[int, bytes]:
         """A task's result or item, for a report. While the blob store is full or failing, the upload is repeated."""
         self.packing.add(job)
         try:
@@ -618,90 +707,106 @@ class Worker(Part):
         finally:
             self.packing.discard(job)
 
-    def finish(self, job: Context, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
-        job._done = True
-        if job.batch and job._entry.batcher:
-            return job._entry.batcher.finish(job, error)
-        if job._steps:
-            error = job._steps._end(error)
+    def finish(self, job: Delivery, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
+        job.end()
+        if job.batch and job.entry.batcher:
+            return job.entry.batcher.finish(job, error)
+        if job.steps:
+            error = job.steps._end(error)
+
         if error is not None:
             if self.failures.must_count(job, error):
                 return self.follow(job, self.failures.count(job), lambda *_: self.finish(job, None, error))
             self.failures.settle(job, error)
-        if not job._lost:
-            del self.jobs[job._ref]
-        if error is None and not job._lost:
-            kind, data = result or (0, b"")
-            if job.task:
-                report = self.kept[job._ref, COMPLETE, 0] = (*job._ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
-                if self.link.connection:  # what `report` does, for the commonest case
-                    self.reports.append(report)
-            else:
-                self.answer(job._ref[0], data, kind=kind)
+        elif not job.is_lost:
+            self.complete(job, *result or (0, b""))
+
+        job.reported()
+        if job.raised_elsewhere:  # its failure needed no log line
+            job.raised_elsewhere.forget()
+        if not job.is_lost:
+            del self.jobs[job.ref]
         self.vacate(job)
 
-    def vacate(self, job: Context) -> None:
-        """Gives back the job's slot and its credit, once."""
-        if job._vacated:
+    def complete(self, job: Delivery, kind: int, data: bytes) -> None:
+        if not job.task:
+            return self.answer(job.ref[0], data, kind=kind)
+
+        # What `report` does, for the commonest case.
+        report = self.kept[job.ref, COMPLETE, 0] = (*job.ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
+        if self.link.connection:
+            self.reports.append(report)
+
+    def vacate(self, job: Delivery) -> None:
+        """Gives back the job's slot and its credit, unless that was done when its thread was abandoned."""
+        if job.is_vacated:
             return
-        entry, job._vacated = job._entry, True
+
+        entry = job.entry
         if entry.turn:
             entry.turn.leave(job)
-        if job._lent or job._waits:
+        if job.waits or job.has_lent_slot:
             self.lending.forget(job)
+
         if job.batch and entry.batcher:
             entry.batcher.in_batches -= len(job.batch)
-            for member in job.batch if job._lost else ():  # its thread was abandoned
+            for member in job.batch if job.is_lost else ():  # its thread was abandoned
                 self.vacate(member)
         elif job.task:
-            entry.room, entry.freed = entry.room + 1, entry.freed + 1
+            entry.add_credit(1)
+
         self.link.touch()
-        if job._slot:
-            job._slot, entry.free = False, entry.free + 1
+        if job.vacate():
             self.begin(entry)
 
-    def stop(self, job: Context, lost: bool = False) -> None:
+    def stop(self, job: Delivery, lost: bool = False) -> None:
         if lost:
-            job._lost = True
+            job.is_lost = True
             if not job.batch:
-                del self.jobs[job._ref]
+                self.jobs.pop(job.ref, None)  # it may have ended with a batch that the caller has just stopped
+
         if not job.cancelled:
             job.cancelled = True
-            job._news.put(Cancelled("the task or call was cancelled"))
-            if job._running:
-                job._running.cancel()
-            elif not job._slot and not job._lent and self.dequeue(job):
+            job.news.put(Cancelled("the task or call was cancelled"))
+            if job.running:
+                job.running.cancel()
+            elif job.is_waiting and self.dequeue(job):
                 return self.turn_away(job)
-        if job._in_batch and job._entry.batcher:
-            job._entry.batcher.stopped(job, job._in_batch)
-        elif job._entry.runner and not job._running:
-            job._entry.runner.stop(job)
+
+        if job.in_batch and job.entry.batcher:
+            job.entry.batcher.stopped(job, job.in_batch)
+        elif job.entry.runner and not job.running:
+            job.entry.runner.stop(job)
 
     def on_signals(self, m: Table) -> None:
         for task, attempt, epoch, number, code, left_ms in m["items"]:
-            job, signal = self.jobs.get((task, attempt, epoch)), _wire.NAMES["Signal"].get(number)
+            signal = _wire.NAMES["Signal"].get(number, "")
             if signal in ("Drain", "Stop"):
                 self.told_to = signal
                 self.link.hello["features"] |= _wire.ENUMS["Feature"]["Drained"]
                 for entry in self.entries.values():
                     entry.news.put(None)
-            elif job and signal == "Cancel" and code == EXPIRED:  # the broker wants it back if it has not started
-                if job._in_batch and not job._begun and self.dequeue(job._in_batch):
-                    self.release(job._in_batch)
-                elif not job._begun and self.dequeue(job):
-                    self.release(job)
-            elif job and signal in ("Cancel", "Interrupt", "LeaseLost"):
-                if signal == "LeaseLost" and job._begun and not job.cancelled:
-                    job._overdue = code == Timeout.code
-                    log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
-                self.stop(job, lost=signal == "LeaseLost")
-            elif job and signal == "Postponed" and job._limit_at:
-                if not code or job in self.packing or job._in_batch or not self.packing:  # else another job's upload waits
-                    job._limit_at += left_ms / 1000
-            elif job and signal in ("Pause", "Resume", "Step"):
-                job._pausing = signal != "Resume"
-                if signal != "Pause":
-                    job._news.put(None)
+            elif job := self.jobs.get((task, attempt, epoch)):
+                self.on_signal(job, signal, code, left_ms)
+
+    def on_signal(self, job: Delivery, signal: str, code: int, left_ms: int) -> None:
+        if signal == "Cancel" and code == EXPIRED:  # the broker wants it back if it has not started
+            unit = job.in_batch or job
+            if not job.start_reported and self.dequeue(unit):
+                self.release(unit)
+        elif signal in ("Cancel", "Interrupt", "LeaseLost"):
+            if signal == "LeaseLost" and job.start_reported and not job.cancelled:
+                job.is_overdue = code == Timeout.code
+                log_failure(job, Failure(code, f"the broker has ended its lease ({error_of(code, '').name})"))
+            self.stop(job, lost=signal == "LeaseLost")
+        elif signal == "Postponed" and job.limit_at:
+            waits_for_another_upload = code and self.packing and job not in self.packing and not job.in_batch
+            if not waits_for_another_upload:
+                job.limit_at += left_ms / 1000
+        elif signal in ("Pause", "Resume", "Step"):
+            job.is_pausing = signal != "Resume"
+            if signal != "Pause":
+                job.news.put(None)
 
     def on_callcancel(self, m: Table) -> None:
         for call in m["calls"]:
@@ -710,5 +815,5 @@ class Worker(Part):
 
     def on_callcredit(self, m: Table) -> None:
         if job := self.jobs.get((m["call"], 0, 0)):
-            job._credit += m["bytes"]
-            job._news.put(None)
+            job.stream_credit += m["bytes"]
+            job.news.put(None)

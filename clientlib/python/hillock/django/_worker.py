@@ -18,7 +18,7 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 from .._failure import Failed, class_name, failure_of
-from .._job import Context
+from .._job import Context, job_of
 from .._steps._requests import TEMPORARY
 from ..app import App
 from ..errors import Error, Permanent, Retry
@@ -52,7 +52,7 @@ def _running(backend: Backend, app: App, job: Context, call: Call, name: str) ->
         raise Permanent(f"{call.task:.200} is not a task that this worker has imported; declare it with @task in a module named tasks, "
                         "or add its module to the backend's option IMPORTS")
     stored = _history(app, job) if job.attempt > 1 else None
-    id, now = f"{job.task}-{call.token}" if call.token else job._key, timezone.now()
+    id, now = f"{job.task}-{call.token}" if call.token else job_of(job).key, timezone.now()
     earlier = [one.worker for one in stored.record.failures] if stored else []
     return result_of(declared, backend.alias, id, call, stored, status=TaskResultStatus.RUNNING, started_at=now, last_attempted_at=now,
                      finished_at=None, worker_ids=[*earlier, name])
