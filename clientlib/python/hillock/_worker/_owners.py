@@ -83,7 +83,8 @@ class Owners:
             return submit(pool, functools.partial(self.do_work, job, work), *args, **named)
 
     def do_work(self, job: object, work: Callable[..., Any], /, *args: Any, **named: Any) -> Any:
-        self.threads[thread := threading.current_thread()] = job
+        thread = threading.current_thread()
+        self.threads[thread] = job
         try:
             return work(*args, **named)
         finally:
