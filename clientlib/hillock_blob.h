@@ -32,12 +32,13 @@ struct hlk_reference {
 struct hlk_payload {
 	enum hlk_payload_kind kind;
 	uint64_t size;            /* of the content, in bytes */
-	const void *data;         /* HLK_INLINE */
-	struct hlk_blob blob;     /* HLK_BLOB; also for the payload of a task or call that was downloaded from one */
+	const void *data;         /* HLK_INLINE; also for a blob that the library has downloaded, while its message lasts */
+	struct hlk_blob blob;     /* HLK_BLOB */
 	struct hlk_reference reference; /* HLK_REFERENCE */
 };
 /* Reads what came. Inline bytes are borrowed as they were; texts of a reference are valid until the next call of this on the client. A blob
- * is a value that outlives its message. HLK_MALFORMED: it is not what `kind` says. */
+ * is a value that outlives its message, and is HLK_BLOB here even if it has arrived downloaded, as HLK_INLINE.
+ * HLK_MALFORMED: it is not what `kind` says. */
 HLK_FIT int hlk_payload_of(struct hlk *c, enum hlk_payload_kind kind, const void *payload, size_t size, struct hlk_payload *out);
 /* HLK_OK where it is no reference, or one to something of this type; else HLK_SCHEMA_MISMATCH, with both types in the text. */
 HLK_FIT int hlk_payload_expect(struct hlk *c, const struct hlk_payload *payload, const char *type);

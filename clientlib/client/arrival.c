@@ -35,6 +35,7 @@ static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ct
 	a->code = HLK_OK;
 	a->content = blob_take(c);
 
+	arrivals_drop_last(a);
 	if (!a->last)
 		a->last = malloc(sizeof *a->last);
 	ENSURE(a->last != NULL);
@@ -165,6 +166,8 @@ bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, stru
 	terminate(&out->room);
 	out->data = out->room.data;
 	out->size = out->room.len;
+	if (kind == HLK_BLOB && out->kind == HLK_INLINE && out->code == HLK_OK)
+		a->last_bytes = buf_span(&out->room);
 	return true;
 }
 
@@ -180,12 +183,43 @@ void arrival_time_out(struct hlk *c, struct arrival *a)
 
 void arrival_close(struct hlk *c, struct arrival *a)
 {
-	spare_return(&c->loop->spares.payload, &a->room);
+	const bool is_last_download = a->data == c->arrivals.last_bytes.data;
+	if (is_last_download)
+		c->arrivals.last_room = spare_take(&a->room);
+	else
+		spare_return(&c->loop->spares.payload, &a->room);
 }
 
 uint32_t arrival_first(const struct hlk *c)
 {
 	return c->handlers.early ? 0 : c->arrivals.first_item;
+}
+
+/* ---- for hlk_payload_of and hlk_payload_get ---- */
+
+/* A blocking call returns a copy, so only the content tells where the bytes are from. */
+const struct hlk_blob *arrivals_blob_of(struct hlk *c, struct span bytes)
+{
+	const struct blob_origin *last = c->arrivals.last;
+	if (!last || last->blob.size != bytes.len)
+		return NULL;
+
+	struct hlk_blob named;
+	const int code = hlk_blob_name(&(struct hlk_blob_source){ .data = bytes.data, .size = bytes.len }, &named, &c->error);
+	return code == HLK_OK && blob_is_same(&named, &last->blob) ? &last->blob : NULL;
+}
+
+const struct blob_origin *arrivals_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes)
+{
+	const struct arrivals *a = &c->arrivals;
+	*bytes = a->last_bytes;
+	return a->last_bytes.data && blob_is_same(&a->last->blob, blob) ? a->last : NULL;
+}
+
+void arrivals_drop_last(struct arrivals *a)
+{
+	a->last_bytes = span_of(NULL, 0);
+	buf_free(&a->last_room);
 }
 
 /* ---- for a handler that waits ---- */

@@ -36,6 +36,8 @@ struct arrivals {
 	bool deadlines_wait;  /* in handlers.later */
 	bool stalled;         /* nothing is downloaded until they have had their turn */
 	struct blob_origin *last; /* of the last download that has succeeded, or NULL */
+	struct span last_bytes;   /* its content, from its callback until the program has had its turn; else empty */
+	struct buf last_room;     /* owns them after the callback */
 };
 
 /* False: the frame is held at this item. Its handling must end here, and begins again at arrival_first. */
@@ -44,6 +46,11 @@ bool arrival_open(struct hlk *c, uint32_t item, enum hlk_payload_kind kind, stru
 void arrival_time_out(struct hlk *c, struct arrival *a);
 void arrival_close(struct hlk *c, struct arrival *a);
 uint32_t arrival_first(const struct hlk *c);
+
+/* Both return NULL unless the last download had this content. The second also needs it to be in memory. */
+const struct hlk_blob *arrivals_blob_of(struct hlk *c, struct span bytes);
+const struct blob_origin *arrivals_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes);
+void arrivals_drop_last(struct arrivals *a); /* its content */
 
 static inline bool arrivals_held(const struct arrivals *a) { return a->state != HELD_NONE; }
 int64_t arrivals_due_ms(const struct hlk *c); /* for the deadlines of results and answers */

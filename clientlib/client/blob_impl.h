@@ -75,6 +75,11 @@ struct blob_origin {
 	char media_type[LIMIT_NAME_BYTES + 1];
 };
 
+static inline bool blob_is_same(const struct hlk_blob *a, const struct hlk_blob *b)
+{
+	return memcmp(a->digest, b->digest, sizeof a->digest) == 0;
+}
+
 /* ---- blob.c ---- */
 struct transfer *blob_new(struct hlk *c, bool up, hlk_blob_fn *fn, void *ctx);
 void blob_over(struct hlk *c, struct transfer *t, int code, const char *format, ...) PRINTF_LIKE(4, 5);

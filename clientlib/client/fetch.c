@@ -287,35 +287,40 @@ bool fetch_call(struct hlk *c, struct hlk_call *call)
 
 /* ---- descriptors ---- */
 
-static bool holds(const struct fetch *f, const struct hlk_payload *payload)
+void fetch_seen(struct hlk *c, const struct hlk_blob *blob)
 {
-	return f->state == FETCH_LOADED && f->content.data == payload->data;
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
+		if (blob_is_same(&fetch_at(n)->origin.blob, blob))
+			fetch_at(n)->seen = true;
 }
 
-void fetch_describe(struct hlk *c, struct hlk_payload *payload)
-{
-	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
-		struct fetch *f = fetch_at(n);
-		if (payload->kind == HLK_BLOB && memcmp(f->origin.blob.digest, payload->blob.digest, sizeof f->origin.blob.digest) == 0)
-			f->seen = true;
-		else if (payload->kind == HLK_INLINE && f->by_default && holds(f, payload))
-			payload->blob = f->origin.blob;
-	}
-}
-
-const struct blob_origin *fetch_origin(const struct hlk *c, const struct hlk_payload *payload)
+const struct hlk_blob *fetch_blob_of(const struct hlk *c, const void *data)
 {
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
 		const struct fetch *f = fetch_at(n);
-		if (holds(f, payload) && memcmp(f->origin.blob.digest, payload->blob.digest, sizeof f->origin.blob.digest) == 0)
+		if (f->by_default && f->state == FETCH_LOADED && f->content.data == data)
+			return &f->origin.blob;
+	}
+	return NULL;
+}
+
+const struct blob_origin *fetch_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes)
+{
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		const struct fetch *f = fetch_at(n);
+		if (f->by_default && f->state == FETCH_LOADED && blob_is_same(&f->origin.blob, blob)) {
+			*bytes = buf_span(&f->content);
 			return &f->origin;
+		}
 	}
 	return NULL;
 }
 
 void fetch_warn_unread(struct hlk *c, struct fetch *f)
 {
-	if (f->state != FETCH_DESCRIPTOR || f->seen || c->download_max == 0 || !(f->task ? f->task->known : f->call->known))
+	const bool handler_has_it = f->task ? f->task->known : f->call->known;
+	const bool is_unread = f->state == FETCH_DESCRIPTOR && !f->seen;
+	if (!handler_has_it || !is_unread || c->download_max == 0)
 		return;
 
 	char name[32] = "a call";

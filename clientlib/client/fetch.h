@@ -9,6 +9,7 @@
 
 #include "clientlib/hillock.h"
 #include "wire/base/chain.h"
+#include "wire/base/span.h"
 
 struct blob_origin;
 struct fetch; /* of one task or call whose payload is a blob */
@@ -31,7 +32,8 @@ void fetch_signal(struct hlk_task *task, const char *signal); /* of a task that 
 void fetch_kept(struct hlk *c, struct fetch *f); /* its handler has returned without ending it */
 void fetch_free(struct hlk *c, struct fetch *f); /* also ends the download */
 void fetch_warn_unread(struct hlk *c, struct fetch *f); /* before its task or call gets an outcome */
-/* For hlk_payload_of: notes that the program has seen a descriptor, or names the blob that inline bytes were downloaded from. */
-void fetch_describe(struct hlk *c, struct hlk_payload *payload);
-/* Where these inline bytes were downloaded from. NULL: their task or call is over, and they are freed. */
-const struct blob_origin *fetch_origin(const struct hlk *c, const struct hlk_payload *payload);
+void fetch_seen(struct hlk *c, const struct hlk_blob *blob); /* the program has passed its descriptor to hlk_payload_of */
+
+/* Of the blobs that were downloaded by default, for tasks and calls that are not over. NULL: there is none such. */
+const struct hlk_blob *fetch_blob_of(const struct hlk *c, const void *data);
+const struct blob_origin *fetch_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes);

@@ -21,6 +21,19 @@ bool blob_of_descriptor(struct span bytes, struct hlk_blob *out)
 	return true;
 }
 
+/* A blob that was downloaded by default stays a blob here, because released programs keep that value beyond its message. */
+static void describe_inline(struct hlk *c, struct hlk_payload *p)
+{
+	const struct hlk_blob *blob = fetch_blob_of(c, p->data);
+	if (!blob)
+		blob = arrivals_blob_of(c, span_of(p->data, (size_t)p->size));
+	if (!blob || blob->size != p->size)
+		return;
+
+	p->kind = HLK_BLOB;
+	p->blob = *blob;
+}
+
 int hlk_payload_of(struct hlk *c, enum hlk_payload_kind kind, const void *payload, size_t size, struct hlk_payload *out)
 {
 	struct span bytes = span_of(payload, size);
@@ -32,14 +45,14 @@ int hlk_payload_of(struct hlk *c, enum hlk_payload_kind kind, const void *payloa
 	if (e != ERR_OK)
 		return error_set(c, HLK_MALFORMED, "%s", text);
 	if (kind == HLK_INLINE) {
-		fetch_describe(c, out);
+		describe_inline(c, out);
 		return HLK_OK;
 	}
 	out->data = NULL;
 	if (kind == HLK_BLOB) {
 		(void)blob_of_descriptor(bytes, &out->blob);
 		out->size = out->blob.size;
-		fetch_describe(c, out);
+		fetch_seen(c, &out->blob);
 		c->arrivals.unread_size = 0;
 		return HLK_OK;
 	}
@@ -64,7 +77,7 @@ int hlk_payload_expect(struct hlk *c, const struct hlk_payload *payload, const c
 /* ---- reading ---- */
 
 /* Bytes that are here already go through the same sinks: a transfer that asks nobody. */
-static int local_get(struct hlk *c, const struct hlk_payload *p, const struct blob_origin *origin, const struct hlk_blob_sink *sink,
+static int local_get(struct hlk *c, struct span bytes, const struct blob_origin *origin, const struct hlk_blob_sink *sink,
 		     hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out)
 {
 	uint32_t id;
@@ -75,48 +88,46 @@ static int local_get(struct hlk *c, const struct hlk_payload *p, const struct bl
 		return code;
 
 	struct transfer *t = blob_find(c, id);
-	uint64_t end = t->end ? MIN_OF(t->end, p->size) : p->size;
-	const struct msg_blob_data data = { .offset = t->offset, .total = p->size, .end = true, .media_type = span_str(origin->media_type),
+	uint64_t end = t->end ? MIN_OF(t->end, bytes.len) : bytes.len;
+	const struct msg_blob_data data = { .offset = t->offset, .total = bytes.len, .end = true, .media_type = span_str(origin->media_type),
 					    .size = (uint32_t)(end - MIN_OF(end, t->offset)) };
 	t->state = TRANSFER_ASKED;
-	t->credit = p->size;
+	t->credit = bytes.len;
 	t->manual = true;
 	t->whole = false; /* the digest needs no check */
-	get_data(c, t, &data, span_sub(span_of(p->data, (size_t)p->size), data.size ? (size_t)t->offset : 0, data.size));
+	get_data(c, t, &data, span_sub(bytes, data.size ? (size_t)t->offset : 0, data.size));
 	if (transfer_out)
 		*transfer_out = id;
 	return HLK_OK;
 }
 
-/* A blob that was downloaded by default is still read like a blob: it has a media type, it outlives its task, and a stream gets it
- * window by window. The broker serves the last two. */
+/* A blob that is still in memory is not downloaded again. But only the broker can serve a stream window by window. */
+static int blob_payload_get(struct hlk *c, const struct hlk_blob *blob, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
+			    uint32_t *transfer_out)
+{
+	struct span bytes;
+	const struct blob_origin *origin = fetch_in_memory(c, blob, &bytes);
+	if (!origin)
+		origin = arrivals_in_memory(c, blob, &bytes);
+
+	if (!origin || sink->write)
+		return hlk_blob_get(c, blob->digest, sink, fn, ctx, transfer_out);
+	return local_get(c, bytes, origin, sink, fn, ctx, transfer_out);
+}
+
 static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
 		      uint32_t *transfer_out)
 {
-	struct blob_origin named = { .blob = p->blob };
-	const struct blob_origin *origin = c->arrivals.last;
-	const bool names_blob = p->size > 0 && p->blob.size == p->size;
-	if (names_blob) {
-		origin = fetch_origin(c, p);
-	} else {
-		const int code = hlk_blob_name(&(struct hlk_blob_source){ .data = p->data, .size = (size_t)p->size }, &named.blob, &c->error);
-		if (code != HLK_OK)
-			return code;
-		if (!origin || memcmp(origin->blob.digest, named.blob.digest, sizeof named.blob.digest) != 0)
-			origin = &named;
-	}
-
-	const bool needs_broker = !origin || (origin != &named && sink->write);
-	if (needs_broker)
-		return hlk_blob_get(c, named.blob.digest, sink, fn, ctx, transfer_out);
-	return local_get(c, p, origin, sink, fn, ctx, transfer_out);
+	struct blob_origin named = { .blob.size = 0 };
+	const int code = hlk_blob_name(&(struct hlk_blob_source){ .data = p->data, .size = (size_t)p->size }, &named.blob, &c->error);
+	return code == HLK_OK ? local_get(c, span_of(p->data, (size_t)p->size), &named, sink, fn, ctx, transfer_out) : code;
 }
 
 int hlk_payload_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
 		    uint32_t *transfer_out)
 {
 	if (p->kind == HLK_BLOB)
-		return hlk_blob_get(c, p->blob.digest, sink, fn, ctx, transfer_out);
+		return blob_payload_get(c, &p->blob, sink, fn, ctx, transfer_out);
 	if (p->kind == HLK_INLINE)
 		return inline_get(c, p, sink, fn, ctx, transfer_out);
 	return error_set(c, HLK_UNSUPPORTED, "the payload is a reference to %.60s:%.200s, which this library cannot open",

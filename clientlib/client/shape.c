@@ -49,6 +49,16 @@ void shape_close(struct hlk *c)
 	}
 }
 
+/* A decoder gets the bytes of a blob that has been downloaded. */
+static int payload_to_expand(struct hlk *c, enum hlk_payload_kind kind, const void *data, size_t size, struct hlk_payload *out)
+{
+	if (kind != HLK_INLINE)
+		return hlk_payload_of(c, kind, data, size, out);
+
+	*out = (struct hlk_payload){ .kind = HLK_INLINE, .size = size, .data = data };
+	return HLK_OK;
+}
+
 /* ---- tasks ---- */
 
 bool shape_expand_task(struct hlk *c, struct hlk_task *task)
@@ -59,7 +69,7 @@ bool shape_expand_task(struct hlk *c, struct hlk_task *task)
 	char text[MAP_ERROR_TEXT];
 	if (!s || !s->is.expand)
 		return true;
-	int code = hlk_payload_of(c, i->kind, i->payload, i->size, &p);
+	int code = payload_to_expand(c, i->kind, i->payload, i->size, &p);
 	bool opened = loop_open(c->loop, true);
 	if (code == HLK_OK)
 		code = s->is.expand(c, &p, &task->object, s->is.ctx);
@@ -155,7 +165,7 @@ void shape_expect(struct hlk *c, const struct hlk_head *head, uint64_t task)
 static void give(struct hlk *c, const struct shape *s, struct hlk_result *r)
 {
 	struct hlk_payload p;
-	int code = hlk_payload_of(c, r->kind, r->data, r->size, &p);
+	int code = payload_to_expand(c, r->kind, r->data, r->size, &p);
 	bool opened = callback_enter(c);
 	if (code == HLK_OK)
 		code = s->is.expand(c, &p, &r->object, s->is.ctx);

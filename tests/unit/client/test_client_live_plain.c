@@ -196,7 +196,7 @@ static void read_like_a_blob(struct hlk *c, const struct hlk_payload *payload)
 	struct reading memory = { .done = false }, stream = { .done = false };
 	const struct hlk_blob_sink sink = { .write = count_written, .write_ctx = &stream, .window = WINDOW, .manual_credit = true };
 	uint32_t transfer;
-	assert_int_equal(payload->kind, HLK_INLINE);
+	assert_int_equal(payload->kind, HLK_BLOB);
 	OK(hlk_payload_get(c, payload, &(struct hlk_blob_sink){ 0 }, reading_done, &memory, NULL));
 	OK(hlk_payload_get(c, payload, &sink, reading_done, &stream, &transfer));
 	UNTIL(c, memory.done && stream.written >= WINDOW);
@@ -228,7 +228,22 @@ static void a_downloaded_payload_or_result_is_still_read_like_a_blob(void **stat
 
 	OK(hlk_await_wait(s.c, task, PATIENCE_MS, &result));
 	OK(hlk_payload_of(s.c, result.kind, result.data, result.size, &payload));
+	assert_memory_equal(payload.blob.digest, blob.blob.digest, sizeof blob.blob.digest);
 	read_like_a_blob(s.c, &payload);
+
+	/* The next result takes the memory of this one. The payload is a value all the same, also for a submission. */
+	uint64_t other;
+	const struct hlk_submit_options media = { .type = "media", .retention_ms = 60000 };
+	OK(hlk_submit_wait(s.c, &media, "", 0, PATIENCE_MS, &other, NULL));
+	UNTIL(s.c, s.runs == 2);
+	OK(hlk_complete(s.log.kept[1], letters(text, 'n', LARGE), LARGE));
+	OK(hlk_await_wait(s.c, other, PATIENCE_MS, &result));
+	read_like_a_blob(s.c, &payload);
+
+	OK(hlk_submit_payload_wait(s.c, &media, &payload, PATIENCE_MS, NULL, NULL));
+	UNTIL(s.c, s.runs == 3);
+	assert_memory_equal(hlk_task_info(s.log.kept[2])->payload, letters(text, 'm', LARGE), LARGE);
+	OK(hlk_complete(s.log.kept[2], "", 0));
 	hlk_close(s.c, PATIENCE_MS);
 }
 
