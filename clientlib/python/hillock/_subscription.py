@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
@@ -64,14 +65,17 @@ class Subscription(Stream[T]):
         while isinstance(item := super().__next__(), Unreadable):
             if not on_error:
                 raise item.error
-            on_error(item.error, item.event)
+            if inspect.iscoroutine(handling := on_error(item.error, item.event)):
+                handling.close()
+                raise TypeError("on_error is async, so read the stream with `async for`") from item.error
         return item
 
     async def _anext(self, on_error: OnError | None) -> T:
         while isinstance(item := await super().__anext__(), Unreadable):
             if not on_error:
                 raise item.error
-            on_error(item.error, item.event)
+            if inspect.isawaitable(handling := on_error(item.error, item.event)):
+                await handling
         return item
 
     def __next__(self) -> T:

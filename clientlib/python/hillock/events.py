@@ -266,6 +266,6 @@ async def asubscribe(kind: Namespace, *, retained: bool = ..., codec: Codec = ..
 
 async def asubscribe(kind: type | Namespace, *, retained: bool = False, codec: Codec = JSON, url: str = "",
                      on_error: OnError | None = None, **client: Any) -> Stream[Any]:
-    """As `subscribe`, for asyncio."""
+    """As `subscribe`, for asyncio. `on_error` may be async."""
     shared, timeout = _client_for(url, client)
     return _objects(await shared.do(lambda c: _subscribe(c, kind, retained, timeout)), kind, codec, on_error)

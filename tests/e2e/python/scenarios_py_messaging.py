@@ -144,6 +144,22 @@ def a_loop_goes_on_after_an_event_that_cannot_be_read(url: str) -> None:
     equal(list(looped), [], "the rest after the end")
 
 
+@both
+def an_async_on_error_is_awaited_or_refused(url: str) -> None:
+    async def note(error: Exception, event: Any) -> None:
+        failures.append(event.payload)
+
+    failures: list[bytes] = []
+    awaited, looped = (subscribed(Reading, url, on_error=note) for _ in range(2))
+    with hillock.blocking.Client(url) as raw:
+        for payload in b"{", b'{"degrees": 1}':
+            raw.publish("Reading", payload)
+    equal((asyncio.run(awaited.__anext__()), failures), (Reading(1), [b"{"]), "the event, and what on_error has got")
+
+    with refused(TypeError, "on_error is async"):
+        next(looped)
+
+
 def a_loop_skips_a_lost_blob_and_ends_with_its_permission(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     with mock.patch.dict(os.environ, HILLOCK_TOKEN=broker.ask("principal", "add", "root", "--admin", "--with-token")["secret"]):
@@ -381,6 +397,7 @@ def an_app_in_the_namespace_of_its_user_is_private(scratch: pathlib.Path) -> Non
 
 
 main([a_subscriber_leaves_out_the_fields_of_a_newer_publisher, a_loop_goes_on_after_an_event_that_cannot_be_read,
+      an_async_on_error_is_awaited_or_refused,
       classes_of_other_libraries_leave_out_new_fields,
       a_loop_skips_a_lost_blob_and_ends_with_its_permission, a_call_carries_its_subject, a_child_process_gets_the_subject,
       notifications_arrive_in_order_without_a_wait, notifications_outlast_the_end_of_their_program,
