@@ -777,7 +777,10 @@ int hlk_call_wait(struct hlk *c, const struct hlk_call_options *options, const v
 	lend_answer(&w);
 	if (out->code == HLK_OK)
 		return HLK_OK;
-	(void)error_set(c, out->code, "%.*s", (int)MIN_OF(out->size, 400u), (const char *)out->data);
+
+	/* The answer of a worker that does not understand a call is only its type. */
+	const char *lead = out->code == HLK_DOES_NOT_UNDERSTAND ? "the worker does not understand this call: " : "";
+	(void)error_set(c, out->code, "%s%.*s", lead, (int)MIN_OF(out->size, 400u), (const char *)out->data);
 	code = error_because(c, cause_named(out->reason, out->subject));
 	if (out->address[0] && !out->outcome_unknown)
 		return code; /* the worker's own answer */

@@ -58,8 +58,9 @@ void unsettled_timers(struct hlk *c)
 	c->worker.unsettled_due_ms = 0;
 	for (struct hlk_task *task = c->worker.live; task; task = task->next)
 		if (!task->ended && warns_now(c, task->entry, task->forgotten_ms))
-			client_warnf(c, "the handler of %.120s has returned without settling task %llu, which keeps its place in this worker; "
-				     "call hlk_complete or hlk_fail on every path", task->entry->service, (unsigned long long)task->info.id);
+			client_warnf(c, "the handler of %.120s has returned without settling task %llu, which keeps its place in this worker "
+				     "until a second hlk_stop; call hlk_complete or hlk_fail on every path, and check what they return",
+				     task->entry->service, (unsigned long long)task->info.id);
 
 	for (struct hlk_call *call = c->holder.live; call; call = call->next)
 		if (!call->answered && warns_now(c, call->entry, call->forgotten_ms))

@@ -384,6 +384,18 @@ static void a_handler_can_submit_and_wait_call_and_show_a_queue(void **state)
 	hlk_close(echo, PATIENCE_MS);
 }
 
+static void a_call_to_a_worker_of_tasks_names_the_cause(void **state)
+{
+	struct hlk *c = live_client(*state);
+	struct hlk_answer answer;
+	OK(hlk_serve(c, &(struct hlk_serve_options){ .type = "tasks", .task = echo_task }, NULL));
+
+	const struct hlk_call_options call = { .service = "tasks", .wait = true };
+	assert_int_equal(hlk_call_wait(c, &call, "", 0, &answer), HLK_DOES_NOT_UNDERSTAND);
+	assert_string_equal(hlk_last_error(c)->text, "the worker does not understand this call: tasks");
+	hlk_close(c, PATIENCE_MS);
+}
+
 static bool is_refused_with(struct hlk *c, int code, const char *way_out)
 {
 	return code == HLK_WRONG_STATE && strstr(hlk_last_error(c)->text, way_out);
@@ -612,6 +624,7 @@ int main(void)
 		cmocka_unit_test_prestate(events_arrive_whole_and_in_order, b.url),
 		cmocka_unit_test_prestate(yields_and_results_of_one_frame_arrive_whole_and_in_order, b.url),
 		cmocka_unit_test_prestate(a_handler_can_submit_and_wait_call_and_show_a_queue, b.url),
+		cmocka_unit_test_prestate(a_call_to_a_worker_of_tasks_names_the_cause, b.url),
 		cmocka_unit_test_prestate(a_wait_that_cannot_work_names_the_way_out, b.url),
 		cmocka_unit_test_prestate(nothing_waits_for_the_room_that_a_handler_of_a_pool_holds, b.url),
 		cmocka_unit_test_prestate(a_batch_fills_beyond_the_total, b.url),
