@@ -18,8 +18,8 @@ from ._loop import Inbox
 from ._loops._green import Queue
 from ._loops._mailbox import Mailbox
 from ._loops._own_loop import inbox_for
+from ._net import _frames
 from ._net._link import PASSING, Link, Part, refusal
-from ._net._templates import only_submit
 from ._net._wire import NAMES, Table
 from ._old_wordings import old_failure_cause
 from ._producer._flow import FLOW, STEPS2, flow_option_in, has_flow, has_message, has_steps2, too_old
@@ -136,7 +136,14 @@ class Producer(Part):
         self.unsent.clear()
         self.lowest = one.frame = one.sequence
         one.copies, self.frames = 1, self.frames + 1
-        connection.transport.write(only_submit(self.number, one.sequence, one.head, one.payload, one.key, one.flow_key))
+
+        fields: Table = {"producer": self.number, "first_seq": one.sequence, "resolved_below": one.sequence, "head": one.head}
+        if one.key:
+            fields["keys"] = pack_keys([one.key])
+        if one.flow_key:
+            fields["flow_keys"] = pack_keys([one.flow_key])
+        fields["sizes"] = [len(one.payload)]
+        connection.transport.write(_frames.frame("Submit", fields, one.payload, one.sequence))
 
     def send_with_deadline(self, one: Submission) -> None:
         self.send_now(one)

@@ -54,7 +54,7 @@ def the_broker_holds_etas_and_orders_by_priority(scratch):
 
 
 def the_broker_may_answer_an_ack_late_until_the_connection_closes(scratch):
-    wire, templates, leases = (importlib.import_module(f"hillock.{name}") for name in ("_net._wire", "_net._templates", "celery._leases"))
+    wire, frames, leases = (importlib.import_module(f"hillock.{name}") for name in ("_net._wire", "_net._frames", "celery._leases"))
 
     def sent(kind):
         return [call.args[1] for call in frame.call_args_list if call.args[0] == kind]
@@ -62,7 +62,7 @@ def the_broker_may_answer_an_ack_late_until_the_connection_closes(scratch):
     def answer_at_pong(self, _):
         self.unanswered.clear()
     with mock.patch.multiple(leases.Leases, create=True, on_reported=lambda *_: None, on_pong=answer_at_pong), \
-            mock.patch.object(templates, "frame", wraps=templates.frame) as frame:
+            mock.patch.object(frames, "frame", wraps=frames.frame) as frame:
         with Site(scratch, Broker(scratch / "data", heartbeat="1h")) as site, site.connection() as connection:
             tasks.echo.delay("a")
             Reader(connection, kombu.Queue("celery"), prefetch=1).read(1)[0].ack()

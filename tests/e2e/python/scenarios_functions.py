@@ -239,7 +239,7 @@ def results_in_order_take_few_questions(app: Any) -> None:
     with app:
         tasks, never = [function.submit(number) for number in numbers], find("app", "absent").submit()
         function.submit(1).result(WAIT_S)
-        with mock.patch.object(hillock._net._templates, "frame", wraps=hillock._net._templates.frame) as frames:
+        with mock.patch.object(hillock._net._frames, "frame", wraps=hillock._net._frames.frame) as frames:
             equal([task.result(WAIT_S) for task, n in zip(tasks, numbers) if n], [1 / n for n in numbers if n], "results")
         equal(0 < (asked := sum(call.args[0] == "Await" for call in frames.call_args_list)) < 100, True, f"{asked} questions")
         equal(tasks[1].result(WAIT_S), -1 / 99, "once more")

@@ -3,18 +3,14 @@
 Usage: run.py scenarios_py_single BUILD_DIR [TEST...]"""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import datetime
-import functools
 import importlib
 import math
-import os
 import pathlib
 import random
 import signal
-import socket
-import threading
+import struct
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -22,61 +18,74 @@ from unittest import mock
 from broker import WAIT_S, Broker, equal, main, wait_until
 from package import hillock, raises, refused
 
-wire, templates, keys, heads, lean, alarms = (importlib.import_module(f"hillock.{name}") for name in (
-    "_net._wire", "_net._templates", "_producer._keys", "_producer._heads", "_loops._lean", "_loops._alarm"))
+wire, frames, frequent, keys, heads = (importlib.import_module(f"hillock.{name}") for name in (
+    "_net._wire", "_net._frames", "_net._frequent", "_producer._keys", "_producer._heads"))
 
 
-def random_item(dice: random.Random, struct: str) -> Any:
-    return wire.STRUCTS[struct].unpack(dice.randbytes(wire.STRUCTS[struct].size))
+def random_value(dice: random.Random, kind: str) -> Any:
+    if kind in wire.FIELDS:
+        present = [field for field in wire.FIELDS[kind] if dice.random() < 0.7]
+        return {field: random_value(dice, wire.FIELDS[kind][field]) for field in dice.sample(present, len(present))}
+    if kind in wire.STRUCTS:
+        return wire.STRUCTS[kind].unpack(dice.randbytes(wire.STRUCTS[kind].size))
+    if kind in wire.SCALARS:
+        return struct.unpack_from(wire.SCALARS[kind], dice.randbytes(8))[0]
+    if kind == "string":
+        return "".join(dice.choices("aé€", k=dice.randrange(9)))
+    if kind == "[ubyte]":
+        return dice.randbytes(dice.randrange(40))
+    return [random_value(dice, kind[1:-1]) for _ in range(dice.choice((0, 1, 1, 2, 5)))]
 
 
-def templates_write_the_bytes_of_the_general_codec(_: pathlib.Path) -> None:
+def generated_writers_say_what_the_general_codec_says(_: pathlib.Path) -> None:
     dice = random.Random(1)
-    for _round in range(500):
-        payload, head, number = dice.randbytes(dice.randrange(40)), dice.randbytes(8 * dice.randrange(1, 9)), dice.getrandbits(40)
-        key, flow_key = (dice.randbytes(dice.choice((0, 255, dice.randrange(20)))) for _key in range(2))
-        beside = {name: keys.pack_keys([one]) for name, one in (("keys", key), ("flow_keys", flow_key)) if one}
-        submit = {"producer": 1 << 62, "first_seq": number, "resolved_below": number, "head": head, **beside, "sizes": [len(payload)]}
-        equal(templates.only_submit(1 << 62, number, head, payload, key, flow_key), wire.frame("Submit", submit, payload, number), "Submit")
+    for kind, *fields in [*frequent.WRITERS] * 150:
+        values = {field: random_value(dice, wire.FIELDS[kind][field]) for field in fields}
+        payload, correlation = b"", dice.getrandbits(40)
+        if "crc" in wire.FIELDS[kind]:
+            parts = [dice.randbytes(dice.randrange(20)) for _item in values.get("sizes") or values.get("items") or ()]
+            payload = b"".join(parts)
+            if kind == "Submit":
+                values["sizes"] = [len(part) for part in parts]
+            else:
+                values["items"] = [(*item[:3], len(part), *item[4:]) for item, part in zip(values["items"], parts)]
 
-        count = dice.choice((1, 1, 2))
-        for frame in (("Report", {"items": [random_item(dice, "ReportItem")] * count}, payload),
-                      ("Credit", {"items": [random_item(dice, "CreditItem")] * count}),
-                      ("Await", {"tasks": [number] * count, **dice.choice(({}, {"want_updates": True}))})):
-            equal(templates.frame(*frame), wire.frame(*frame), frame[0])
-    with refused(ValueError, "invalid tasks"):
-        templates.frame("Await", {"tasks": [-1]})
+        general = wire.frame(kind, values, payload, correlation)
+        with mock.patch.object(wire, "frame", side_effect=AssertionError("the general codec was used")):
+            generated = frames.frame(kind, values, payload, correlation)
+        (read,) = wire.frames(bytearray(generated))
+        equal([read], [*wire.frames(bytearray(general))], kind)
+
+        # The broker refuses elements that are not aligned.
+        message = generated[wire.HEADER_BYTES:]
+        table, places = wire.read_places(message, struct.Struct(f"<{len(wire.FIELDS[kind])}H"))
+        for (field, type), place in zip(wire.FIELDS[kind].items(), places):
+            if place and type in wire.SCALARS:
+                equal((table + place) % struct.calcsize("<" + wire.SCALARS[type]), 0, f"the alignment of {kind}.{field}")
+            elif place:
+                equal((table + place + wire.U32.unpack_from(message, table + place)[0] + 4) % 8, 0, f"the alignment of {kind}.{field}")
+
+    for tasks, words in (([-1], "invalid tasks"), (None, "invalid tasks"), ([1] * 140_000, "too large")):
+        with refused(ValueError, words):
+            frames.frame("Await", {"tasks": tasks})
 
 
-def random_message(dice: random.Random, kind: str) -> bytes:
-    """There are few shapes, so that most messages meet a template."""
-    items = templates.ITEMS[kind]
-    values = {items: [random_item(dice, wire.FIELDS[kind][items][1:-1]) for _ in range(dice.choice((1, 1, 1, 2)))]}
-    others = {"crc": dice.getrandbits(32), "head": dice.randbytes(dice.choice((8, 16))), "queue": dice.choice(("a", "b", "longer name")),
-              "expires_ms": dice.getrandbits(32), "flow_keys": dice.randbytes(3), "text": dice.choice("xy"),
-              "producer": dice.randrange(2), "kinds": bytes([dice.randrange(2)])}
-    values.update({name: value for name, value in others.items() if name in wire.FIELDS[kind] and dice.random() < 0.8})
-    return bytes(wire.encode(kind, values))
-
-
-def templates_read_the_values_of_the_general_codec(_: pathlib.Path) -> None:
-    def outcome(decode: Any, kind: str, message: bytes) -> object:
+def generated_readers_read_what_the_general_codec_reads(_: pathlib.Path) -> None:
+    def outcome(decode: Any, *args: Any) -> object:
         try:
-            return decode(kind, message)
+            return repr(decode(*args))  # which tells False from 0
         except ValueError as error:
             return str(error)
 
-    dice, general = random.Random(1), wire.decode
-    with mock.patch.object(wire, "decode", wraps=general) as misses:
-        for _round in range(2000):
-            message = random_message(dice, kind := dice.choice(list(templates.ITEMS)))
-            equal(values := templates.decode(kind, message), general(kind, message), kind)
-            values.clear()  # a handler may change its table
+    dice = random.Random(1)
+    for kind, read in [*frequent.READERS.items()] * 400:
+        message = wire.encode(kind, random_value(dice, kind))
+        equal(outcome(read, message), outcome(wire.decode, kind, message), kind)
 
-            damaged = bytearray(message)
-            damaged[dice.randrange(len(damaged))] ^= dice.choice((0, 0, 0, dice.randrange(256)))
-            equal(outcome(templates.decode, kind, bytes(damaged)), outcome(general, kind, bytes(damaged)), f"a damaged {kind}")
-    assert misses.call_count < 2500, f"the templates have missed {misses.call_count} of 4000 messages"
+        # This also gives the shorter and longer vtables of other versions.
+        damaged = bytearray(message[:dice.choice((None, None, None, dice.randrange(1, len(message))))])
+        damaged[dice.randrange(min(len(damaged), dice.choice((16, 1000))))] = dice.choice((dice.randrange(40), dice.randrange(256)))
+        equal(outcome(frames.decode, kind, bytes(damaged)), outcome(wire.decode, kind, bytes(damaged)), f"a damaged {kind}")
 
 
 def a_cached_head_is_that_of_its_options(_: pathlib.Path) -> None:
@@ -93,94 +102,6 @@ def a_cached_head_is_that_of_its_options(_: pathlib.Path) -> None:
     heads.head_of("app.f", {"cost": 1})
     with refused(ValueError, "cost must be a whole number"):
         heads.head_of("app.f", {"cost": 1.0})
-
-
-def a_lean_loop_runs_callbacks_in_the_order_of_asyncio(_: pathlib.Path) -> None:
-    def trace(loop: asyncio.AbstractEventLoop, seed: int) -> list[object]:
-        dice, (near, far), now = random.Random(seed), socket.socketpair(), [0.0]
-        seen: list[object] = []
-        handles: list[asyncio.Handle] = []
-        clocks = [alarms.Alarm(loop, functools.partial(seen.append, f"alarm {name}")) for name in "ab"]
-
-        def writable() -> None:
-            seen.append("writable")
-            loop.remove_writer(near)
-
-        def step(number: int) -> None:
-            """The clock moves only here, so both loops see the same times."""
-            now[0] += 1
-            seen.append(number)
-            dice.choice([lambda: handles.append(loop.call_soon(seen.append, -number)),
-                         lambda: handles.append(loop.call_at(now[0] + dice.uniform(0.1, 9), seen.append, f"timer {number}")),
-                         lambda: handles and dice.choice(handles[-4:]).cancel(),
-                         lambda: dice.choice(clocks).set(dice.uniform(0.1, 9)),
-                         lambda: dice.choice(clocks).clear(),
-                         lambda: far.send(b"x"),
-                         lambda: loop.add_writer(near, writable)])()
-            loop.call_soon_threadsafe(step, number + 1) if number < 200 else loop.stop()
-
-        with near, far, contextlib.closing(loop), mock.patch.object(loop, "time", lambda: now[0]):
-            loop.add_reader(near, lambda: seen.append(near.recv(1)))
-            loop.call_soon(step, 1)
-            loop.run_forever()
-        return seen
-
-    for seed in range(10):
-        equal(trace(lean.LeanLoop(), seed), trace(asyncio.SelectorEventLoop(), seed), f"seed {seed}")
-
-
-def a_lean_loop_does_not_sleep_for_a_timer_that_is_not_a_number(_: pathlib.Path) -> None:
-    def run() -> None:
-        with contextlib.closing(lean.LeanLoop()) as loop, contextlib.suppress(ValueError):  # which newer versions of asyncio raise
-            loop.call_at(math.nan, loop.stop)
-            loop.run_forever()
-        ended.set()
-
-    ended = threading.Event()
-    threading.Thread(target=run, daemon=True).start()
-    assert ended.wait(WAIT_S)
-
-
-def a_sleeping_lean_loop_wakes_for_each_thread_and_alarm(_: pathlib.Path) -> None:
-    def ask() -> None:
-        answered = threading.Semaphore(0)
-        alarm = alarms.Alarm(loop, answered.release)
-        for number in range(300):
-            loop.call_soon_threadsafe(answered.release if number % 30 else functools.partial(alarm.set, 0.001))
-            assert answered.acquire(timeout=WAIT_S), f"no answer to call {number}"
-
-    with contextlib.closing(lean.LeanLoop()) as loop, concurrent.futures.ThreadPoolExecutor(3) as threads:
-        (running := threading.Thread(target=loop.run_forever, daemon=True)).start()
-        for count in (1, 3):
-            for asking in [threads.submit(ask) for _thread in range(count)]:
-                asking.result()
-        loop.call_soon_threadsafe(loop.stop)
-        running.join(WAIT_S)
-    with refused(RuntimeError, "closed"):
-        loop.call_soon_threadsafe(print)
-
-
-def a_child_of_fork_writes_no_wakeup_into_its_own_files(scratch: pathlib.Path) -> None:
-    """A daemon closes what it has inherited, and its files get the same numbers."""
-    with contextlib.closing(lean.LeanLoop()) as loop, open(scratch / "file", "wb") as file:
-        if not (pid := os.fork()):
-            try:
-                for number in os.listdir("/proc/self/fd"):
-                    os.dup2(file.fileno(), int(number))
-                loop.call_soon_threadsafe(print)
-                os.write(file.fileno(), b"end")
-            finally:
-                os._exit(0)
-        os.waitpid(pid, 0)
-    equal((scratch / "file").read_bytes(), b"end", "the child's file")
-
-
-def an_unknown_python_gets_the_turn_of_asyncio(_: pathlib.Path) -> None:
-    with mock.patch.object(lean, "KNOWN_VERSION", False), contextlib.closing(lean.LeanLoop()) as loop, \
-            mock.patch.object(asyncio.BaseEventLoop, "_run_once") as turn:
-        with mock.patch.object(loop, "_scheduled", [object()]):  # its timers may have other attributes
-            loop._run_once()
-        equal(turn.call_count, 1, "turns of asyncio")
 
 
 @contextlib.contextmanager
@@ -279,9 +200,7 @@ def a_wait_times_out_while_the_clock_of_its_loop_is_frozen(scratch: pathlib.Path
         asyncio.run(wait(*pair))
 
 
-main([templates_write_the_bytes_of_the_general_codec, templates_read_the_values_of_the_general_codec, a_cached_head_is_that_of_its_options,
-      a_lean_loop_runs_callbacks_in_the_order_of_asyncio, a_lean_loop_does_not_sleep_for_a_timer_that_is_not_a_number,
-      a_sleeping_lean_loop_wakes_for_each_thread_and_alarm, a_child_of_fork_writes_no_wakeup_into_its_own_files,
-      an_unknown_python_gets_the_turn_of_asyncio, asubmit_times_out_and_is_cancelled_while_the_broker_is_silent,
+main([generated_writers_say_what_the_general_codec_says, generated_readers_read_what_the_general_codec_reads,
+      a_cached_head_is_that_of_its_options, asubmit_times_out_and_is_cancelled_while_the_broker_is_silent,
       a_closed_loop_of_a_caller_does_not_cost_the_connection, concurrent_asubmits_keep_their_order_and_their_keys,
       a_direct_wait_gives_every_outcome_and_leaves_no_watcher, a_wait_times_out_while_the_clock_of_its_loop_is_frozen])

@@ -18,7 +18,7 @@ from broker import WAIT_S, Broker, contains, equal, main, wait_until
 from package import hillock, program, raises
 
 entries, threads, wire = (importlib.import_module(f"hillock.{name}") for name in ("_worker._entry", "_worker._threads", "_net._wire"))
-templates = importlib.import_module("hillock._net._templates")
+frames = importlib.import_module("hillock._net._frames")
 CRC_OF_BYTE: list[int] = [wire._crc_of_byte(byte) for byte in range(256)]
 
 
@@ -76,7 +76,7 @@ def quick_tasks_run_in_batches_without_a_prefetch(scratch: pathlib.Path) -> None
 def a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late(scratch: pathlib.Path) -> None:
     broker, gate = Broker(scratch / "data", heartbeat="1h"), threading.Event()
     start, complete = (wire.ENUMS["ReportVerb"]["Start"], 0), (wire.ENUMS["ReportVerb"]["Complete"], wire.ENUMS["ReportFlag"]["LateAck"])
-    with app_on(broker.url) as app, mock.patch.object(templates, "frame", wraps=templates.frame) as frame:
+    with app_on(broker.url) as app, mock.patch.object(frames, "frame", wraps=frames.frame) as frame:
         def sent() -> list[Any]:
             calls = [call.args for call in frame.call_args_list if call.args[0] in ("Report", "Ping")]
             return [kind if kind == "Ping" else values["items"][0][6:8] for kind, values, *_ in calls]

@@ -19,7 +19,7 @@ from typing import Any, cast
 from .._loop import Inbox, resolve, runs_on
 from .._units import Seconds, milliseconds
 from ..errors import Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
-from . import _beacon, _local, _templates, _tls, _wire
+from . import _beacon, _frames, _local, _tls, _wire
 from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
@@ -128,7 +128,7 @@ class Connection(asyncio.BufferedProtocol):
             self.chunk = memoryview(bytearray(READ_MAX))
 
         try:
-            for kind, m in _wire.frames(self.buffer, _templates.decode):
+            for kind, m in _wire.frames(self.buffer, _frames.decode):
                 if not self.transport.is_closing():
                     self.link.take(self, kind, m)
         except ValueError as error:
@@ -229,7 +229,7 @@ class Link:
     def send(self, kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> None:
         """Without a connection it is dropped: each part says again what counts."""
         if self.connection:
-            self.out.append(_templates.frame(kind, values, payload, correlation))
+            self.out.append(_frames.frame(kind, values, payload, correlation))
             self.touch()
 
     def touch(self) -> None:

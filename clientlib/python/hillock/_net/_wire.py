@@ -15,6 +15,8 @@ from ._schema import SCHEMA
 Table = dict[str, Any]
 HEADER, U32, I32 = struct.Struct("<IHHII"), struct.Struct("<I"), struct.Struct("<i")
 HEADER_BYTES, FRAME_MAX = HEADER.size, 5 << 20
+MESSAGE_MAX = 1 << 20  # bytes of a frame without its payload
+PADDING = [bytes(-size % 8) for size in range(8)]  # by a size modulo 8
 SCALARS = {"bool": "?", "ubyte": "B", "ushort": "H", "uint": "I", "ulong": "Q", "int": "i", "long": "q", "double": "d"}
 ENUMS: dict[str, dict[str, int]] = {}
 STRUCTS: dict[str, struct.Struct] = {}
@@ -194,7 +196,7 @@ def encode(name: str, values: Table) -> bytes:
         for field in values if len(values) > 1 else ():  # which one it is
             encode(name, {field: values[field]})
         raise ValueError(f"invalid {option_name(next(iter(values)))}: {error}") from None
-    if len(out) > (most := 64 << 10 if name in ("TaskHead", "EventHead", "Entry") else 1 << 20):  # it would cost the connection
+    if len(out) > (most := 64 << 10 if name in ("TaskHead", "EventHead", "Entry") else MESSAGE_MAX):  # it would cost the connection
         raise ValueError(f"the options and headers are too large: they have {len(out)} bytes, and the limit is {most}")
     return bytes(out + bytes(-len(out) % 8))
 
@@ -205,39 +207,79 @@ def _present(name: str, vtable: bytes) -> list[tuple[str, int, str, Any]]:
             for (field, kind), (place,) in zip(FIELDS[name].items(), struct.iter_unpack("<H", vtable)) if place]
 
 
-def _read(raw: bytes, pointer: int, kind: str) -> Any:
+def read_places(raw: bytes, form: struct.Struct) -> tuple[int, tuple[int, ...]]:
+    """Where the root table is, and where in it each field of `form`. An absent field has the place 0."""
+    table = U32.unpack_from(raw)[0]
+    vtable = table - I32.unpack_from(raw, table)[0]
+    entries = raw[vtable + 4:vtable + raw[vtable] + 256 * raw[vtable + 1]]
+    if len(entries) % 2:
+        raise IndexError("a vtable ends in the middle of an entry")
+
+    # A writer leaves out the last entries if their fields are absent, or newer than it is.
+    return table, form.unpack_from(entries.ljust(form.size, b"\0"))
+
+
+def read_bytes(raw: bytes, pointer: int) -> bytes:
+    start = pointer + U32.unpack_from(raw, pointer)[0] + 4
+    end = start + U32.unpack_from(raw, start - 4)[0]
+    if end > len(raw):
+        raise IndexError("a vector runs past the end")
+    return raw[start:end]
+
+
+def read_structs(raw: bytes, pointer: int, form: struct.Struct) -> list[tuple[Any, ...]]:
+    start = pointer + U32.unpack_from(raw, pointer)[0] + 4
+    end = start + U32.unpack_from(raw, start - 4)[0] * form.size
+    if end > len(raw):
+        raise IndexError("a vector runs past the end")
+    return list(form.iter_unpack(raw[start:end]))
+
+
+def read_child(raw: bytes, pointer: int, kind: str) -> Any:
+    """The table, string or vector that the offset at `pointer` leads to."""
+    if kind == "string":
+        return read_bytes(raw, pointer).decode(errors="replace")
+    if kind == "[ubyte]":
+        return read_bytes(raw, pointer)
+
     at = pointer + U32.unpack_from(raw, pointer)[0]
     if kind in FIELDS:
         vtable, values = at - I32.unpack_from(raw, at)[0], DEFAULTS[kind].copy()
         for field, place, inner, scalar in _present(kind, raw[vtable + 4:vtable + raw[vtable] + 256 * raw[vtable + 1]]):
-            values[field] = scalar(raw, at + place)[0] if scalar else _read(raw, at + place, inner)
+            values[field] = scalar(raw, at + place)[0] if scalar else read_child(raw, at + place, inner)
         return values
-    count, inner, at = U32.unpack_from(raw, at)[0], kind[1:-1], at + 4
-    if at + count > len(raw):
-        raise IndexError(f"{kind} runs past the end")
-    if kind in ("string", "[ubyte]"):
-        return raw[at:at + count].decode(errors="replace") if kind == "string" else raw[at:at + count]
-    if inner in SCALARS:
-        return struct.unpack_from(f"<{count}{SCALARS[inner]}", raw, at)
+
+    inner = kind[1:-1]
     if inner in STRUCTS:
-        if (end := at + STRUCTS[inner].size * count) > len(raw):
-            raise IndexError(f"{kind} runs past the end")
-        return list(STRUCTS[inner].iter_unpack(raw[at:end]))
-    return [_read(raw, at + 4 * number, inner) for number in range(count)]
+        return read_structs(raw, pointer, STRUCTS[inner])
+
+    count = U32.unpack_from(raw, at)[0]
+    start = at + 4
+    if start + count > len(raw):
+        raise IndexError("a vector runs past the end")
+    if inner in SCALARS:
+        return struct.unpack_from(f"<{count}{SCALARS[inner]}", raw, start)
+    return [read_child(raw, start + 4 * number, inner) for number in range(count)]
 
 
 def decode(name: str, raw: bytes) -> Table:
     try:
-        values: Table = _read(raw, 0, name)
+        values: Table = read_child(raw, 0, name)
     except (struct.error, IndexError) as error:
         raise ValueError(f"malformed {name} message: {error}") from None
     return values
 
 
+def framed(kind: str, message: bytes, payload: bytes, correlation: int) -> bytes:
+    padding = PADDING[len(payload) % 8]
+    header = HEADER.pack(len(message) + len(payload) + len(padding), KINDS[kind], 0, len(message), correlation & 0xFFFFFFFF)
+    return b"".join((header, message, payload, padding))
+
+
 def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> bytes:
-    meta, padding = encode(kind, {**values, "crc": crc32c(payload)} if "crc" in FIELDS[kind] else values), bytes(-len(payload) % 8)
-    header = HEADER.pack(len(meta) + len(payload) + len(padding), KINDS[kind], 0, len(meta), correlation & 0xFFFFFFFF)
-    return b"".join((header, meta, payload, padding))
+    if "crc" in FIELDS[kind]:
+        values = {**values, "crc": crc32c(payload)}
+    return framed(kind, encode(kind, values), payload, correlation)
 
 
 SIZE_IN_ITEM = {"Results": 1, "Updates": 2, "Deliver": 2, "Report": 3, "Invoke": 1, "Answer": 3}
