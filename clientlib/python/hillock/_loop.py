@@ -8,11 +8,12 @@ import contextvars
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
-from ._loops._background import Loop, T, background, block, hop, park_loops, runs_on, tell
+from ._loops._background import Loop, T, background, block, hop, park_loops, running_loop, runs_on, tell
 from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
-__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "runs_on", "start_task", "tell"]
+__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "running_loop",
+           "runs_on", "start_task", "tell"]
 
 
 def resolve(future: asyncio.Future[Any], outcome: object = None) -> None:

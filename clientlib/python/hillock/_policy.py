@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import datetime
 import operator
-import random
 from collections.abc import Iterable
 from typing import Union
 
 from ._failure import Failure, class_name
+from ._net._jitter import unseeded
 from ._net._link import ms
 from ._units import Seconds
 from .errors import Transient
@@ -66,4 +66,4 @@ class RetryPolicy:
     def _pause_ms(self, failures: int) -> int:
         """After that many failures. Without `backoff`, it follows the defaults of a queue."""
         pause = min((1 if self.backoff is None else self.backoff) * 2.0 ** min(failures - 1, 64), self.backoff_max)
-        return max(ms(pause * random.uniform(0.5, 1) if self.jitter else pause), 1)
+        return max(ms(pause * unseeded.uniform(0.5, 1) if self.jitter else pause), 1)

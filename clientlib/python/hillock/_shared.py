@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 import codecs
-import contextlib
 import os
-import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._functions._aliases import with_released_names
 from ._functions._options import OF_CLIENTS, refuse_unknown
-from ._loop import T, background, block, hop, park_loops
+from ._loop import T, background, block, hop, park_loops, runs_on
+from ._loops._background import is_abandoned, is_own
 from ._loops._green import patched
 from ._producer._outbox import send_and_close
 from ._waits import RUNNING
 from .client import Client
 
 _clients: dict[tuple[Any, ...], Client] = {}
-_inherited: list[Client] = []  # never collected: that would take their sockets out of the parent's loop
 
 
 class Shared:
@@ -34,14 +31,18 @@ class Shared:
 
     def client(self) -> Client | None:
         client = _clients.get(self.key())
-        if not client or (sys.is_finalizing() and client._link.loop is not background()):
+        if not client:
             return None
-        return None if client._link.over and not client._link.refused.stands else client
+
+        # A child of fork and an exiting interpreter have another loop, and get another client.
+        link = client._link
+        has_ended = link.over and not link.refused.stands
+        return None if has_ended or link.loop is not background() else client
 
     def connected(self) -> Client | None:
         """The client, if it has a connection and the caller runs outside its loop."""
         client = self.client()
-        return client if client and client._link.connection and asyncio._get_running_loop() is not client._link.loop else None
+        return client if client and client._link.connection and not runs_on(client._link.loop) else None
 
     async def _run(self, work: Callable[[Client], Awaitable[T]]) -> T:
         if not (client := self.client()):
@@ -59,8 +60,9 @@ def close() -> None:
     """Closes the connections that apps, `find`, `publish` and `subscribe` share. The next use connects again."""
     while _clients:
         client = _clients.popitem()[1]
-        if not sys.is_finalizing() or client._link.loop is background():
-            block(background(), send_and_close(client))
+        loop = client._link.loop
+        if is_own(loop) and not is_abandoned(loop):
+            block(loop, send_and_close(client))
 
 
 @atexit.register
@@ -72,16 +74,5 @@ def _at_exit() -> None:
         park_loops()
 
 
-def _forked() -> None:
-    """The child lets go of the parent's connections. Otherwise the broker would not notice the parent's death while the child lives."""
-    RUNNING.set(None)
-    for client in _clients.values():
-        if (connection := client._link.connection) and (held := connection.transport.get_extra_info("socket")) and held.fileno() >= 0:
-            with contextlib.suppress(OSError), open(os.devnull, "rb") as nothing:
-                os.dup2(nothing.fileno(), held.fileno(), inheritable=False)  # the number stays taken, since the socket still has it
-    _inherited.extend(_clients.values())
-    _clients.clear()
-
-
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forked)
+    os.register_at_fork(after_in_child=lambda: RUNNING.set(None))  # the task goes on in the parent

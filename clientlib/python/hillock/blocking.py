@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import functools
-import os
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, cast
 
 from . import client
-from ._loop import T, background, block
+from ._loop import T, background, block, runs_on
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
@@ -18,11 +17,9 @@ if TYPE_CHECKING:
 def _waits(method: Callable[Concatenate[client.Client, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Client, P], T]:
     @functools.wraps(method)
     def waiting(self: Client, *args: Any, **more: Any) -> Any:
-        if self._loop is not background() and self._pid == os.getpid():  # the interpreter is exiting, and has ended its thread
-            self._connect()
-        if self._loop is not background():
-            raise RuntimeError("this client was created before a fork; create a new one in the child process")
-        return block(self._loop, method(self._client, *args, **more))
+        async def on_loop() -> T:
+            return await method(self._current_client(), *args, **more)
+        return block(background(), on_loop())
     return cast("Callable[Concatenate[Client, P], T]", waiting)
 
 
@@ -30,14 +27,23 @@ class Client:
     """A client for threads. It has the same arguments and methods as hillock.Client, but each method blocks instead of being awaited."""
 
     def __init__(self, url: str = "", **options: Any) -> None:
-        self._url, self._options, self._pid = url, options, os.getpid()
-        self._connect()
-
-    def _connect(self) -> None:
         async def make() -> client.Client:
-            return client.Client(self._url, **self._options)
-        self._loop = background()
-        self._client = block(self._loop, make())
+            return client.Client(url, **options)
+
+        self._url = url
+        self._options = options
+        self._client = block(background(), make())
+
+    def _current_client(self) -> client.Client:
+        """Runs on the loop. A child of fork and an exiting interpreter have another loop, and connect again."""
+        link = self._client._link
+        if runs_on(link.loop):
+            return self._client
+
+        if link.over and not link.refused.stands:
+            return self._client  # it raises why it has ended
+        self._client = client.Client(self._url, **self._options)
+        return self._client
 
     def __enter__(self) -> Client:
         return self

@@ -21,6 +21,7 @@ from ._functions._zones import with_zone
 from ._job import Context
 from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
 from ._loop import End, Inbox, Loop, Stream
+from ._loops._background import keep_running
 from ._net import _wire
 from ._net._link import MOVE_CALLS, MOVE_EVERYTHING, Link, log, ms
 from ._net._renewal import Renewal
@@ -360,6 +361,7 @@ class Client(TaskAdmin):
         _wire.encode("Entry", {**declared, "credit": prefetch})
         entry = Entry(declared, traced(handler), concurrency, capacity + prefetch, loop or self._link.loop,
                       self._link.inbox(f"the broker to accept the registration of {service}"))
+        keep_running(self._link.loop)
         self._worker.probe.start()
         owners.start_recording()
         entry.retry, entry.batcher = retry, Batcher(self._worker, entry, batch) if batch else None

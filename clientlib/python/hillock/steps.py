@@ -17,7 +17,7 @@ from typing import Any, cast
 from ._failure import GROUP, LASTING, RETRIED, Failed, Failure, failure_of
 from ._functions._generic import Generic, R
 from ._job import Job
-from ._loop import T, background, block, hop, tell
+from ._loop import T, background, block, hop, running_loop, tell
 from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
@@ -175,7 +175,7 @@ class Steps:
         if not lease.link.welcome:  # a child process connects at its first step
             block(lease.link.loop, lease.link.ready(lease.link.timeout))
 
-        if not lease.loaded and asyncio._get_running_loop():
+        if not lease.loaded and running_loop():
             lease.guesses_keys = True
         elif not lease.loaded and self._job.attempt > 1 and lease.has_steps2():  # a first delivery has no round or reset before it
             block(lease.link.loop, lease.read_if_begun(name))
@@ -412,7 +412,7 @@ class Steps:
 
     def _step(self, kind: str, name: str, work: Callable[[Call], Coroutine[Any, Any, Any]]) -> Any:
         """Without a kind it is no step, but is awaited like one."""
-        replay, loop = self._replay, asyncio._get_running_loop()
+        replay, loop = self._replay, running_loop()
         self._check_name(name)
         if kind and (outer := INSIDE.get()) and outer[0] is replay:
             raise self._misuse(name, f'it is inside the function of step "{outer[1]}", which a replay does not run; move it out')
@@ -443,7 +443,7 @@ class Steps:
         return not has_been_told and loop not in self._replay.waiting.branches.loops()
 
     async def _on_link(self, work: Coroutine[Any, Any, T]) -> T:
-        awaited = asyncio._get_running_loop()
+        awaited = running_loop()
         try:
             return await hop(self._replay.loop, work) if awaited else block(self._replay.loop, work)
         except Over:
@@ -520,7 +520,7 @@ class Steps:
 
     async def _call(self, name: str, function: Callable[[], Any], timeout_ms: int | None) -> tuple[Any, bool]:
         """Returns the result, and whether the function has ignored a timeout."""
-        task, inside = asyncio.current_task() if asyncio._get_running_loop() else None, INSIDE.set((self._replay, name))
+        task, inside = asyncio.current_task() if running_loop() else None, INSIDE.set((self._replay, name))
         if task:
             self._attempts.add(task)
         try:

@@ -5,14 +5,12 @@ Usage: run.py long_py_versions BUILD_DIR [TEST...]. The interpreters come from c
 
 import os
 import re
-import shutil
 import subprocess
 import sys
 
-from broker import BUILD, WAIT_S, Skip, equal, main
+from broker import BUILD, WAIT_S, equal, main
 from long_py_values import round_trips
-from package import ROOT
-from toolchains import CACHE
+from package import ROOT, conda_python
 
 OLDEST, NEWEST = "3.9", "3.14"
 PACKAGES = ("pandas", "pydantic", "freezegun", "hypothesis", "fastapi", "httpx")
@@ -21,17 +19,7 @@ PROGRAMS = ("scenarios_py_libraries", "scenarios_py_values", "scenarios_function
 
 
 def interpreter(version):
-    folder = CACHE / "-".join(("python", version, *PACKAGES))
-    if not (folder / "complete").exists():
-        if not shutil.which("micromamba"):
-            raise Skip(f"micromamba is needed to install Python {version}")
-        shutil.rmtree(folder, ignore_errors=True)
-        done = subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, "--override-channels", "--channel",
-                               "conda-forge", f"python={version}", *PACKAGES], capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise Skip(f"micromamba could not install Python {version}: {' '.join(done.stderr.split())[-300:]}")
-        (folder / "complete").touch()
-    return folder / "bin/python"
+    return conda_python(version, *PACKAGES)
 
 
 def run_scenarios(version):

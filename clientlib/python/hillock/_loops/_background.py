@@ -6,31 +6,83 @@ import asyncio
 import os
 import queue
 import sys
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar, cast
 
 from ..errors import Closed
-from ._own_loop import CONNECTIONS, OwnLoop, inbox_for, start
+from ._own_loop import CONNECTIONS, ConnectionsLoop, ThreadlessLoop, application_loop, inbox_for, park, prepare_for_exit, start_in_thread
+from ._own_loop import running_loop as running_loop
+from ._uwsgi import PreforkLoop, will_be_forked
 
 T = TypeVar("T")
 Loop = asyncio.AbstractEventLoop
-_loops: dict[tuple[str, int, bool], OwnLoop] = {}  # neither a child of fork nor a finalizing interpreter has the threads of before
+INHERITED = "this object's connection was opened before a fork, or the interpreter is exiting; create a new one"
+
+# By name, process, and whether the interpreter finalizes: neither a child of fork nor a finalizing interpreter has the threads of before.
+_loops: dict[tuple[str, int, bool], Loop] = {}
+_names: dict[Loop, str] = {}  # of all loops that the package has made, also in the parents of this process
+_borrowed: weakref.WeakSet[Loop] = weakref.WeakSet()
 
 
 def background(name: str = CONNECTIONS) -> Loop:
-    """The loop of this process that has this name. The default one keeps the connections, and runs no code of the program."""
-    if (key := (name, os.getpid(), sys.is_finalizing())) not in _loops:
-        if _loops.setdefault(key, loop := start(name)) is not loop:
-            loop.call_soon_threadsafe(loop.stop)
-    return _loops[key]
+    """The loop of this process that has this name. The default one keeps the connections, and runs no code of the program.
+
+    Any other is of the kind that the application has chosen."""
+    key = name, os.getpid(), sys.is_finalizing()
+    loop = _loops.get(key)
+    if loop is None:
+        new = _start(name)
+        _names[new] = name
+        loop = _loops.setdefault(key, new)
+        if loop is not new:  # another thread was faster
+            new.call_soon_threadsafe(new.stop)
+
+    if type(loop) is ThreadlessLoop and name == CONNECTIONS:
+        return _borrow_running_loop() or loop
+    return loop
+
+
+def _start(name: str) -> Loop:
+    if name == CONNECTIONS and will_be_forked():
+        return PreforkLoop()
+    return start_in_thread(ConnectionsLoop if name == CONNECTIONS else application_loop, name) or ThreadlessLoop()
+
+
+def _borrow_running_loop() -> Loop | None:
+    """At exit. A thread cannot run two loops, so the caller's loop has to keep the connections too."""
+    loop = running_loop()
+    if loop and loop not in _borrowed and not is_own(loop):
+        _borrowed.add(loop)
+        prepare_for_exit(loop)
+    return loop
+
+
+def is_own(loop: Loop) -> bool:
+    return loop in _names
+
+
+def is_abandoned(loop: Loop) -> bool:
+    """True for a loop of the package that nothing runs any more: in a child of fork, and late in the interpreter's exit."""
+    name = _names.get(loop)
+    return name is not None and _loops.get((name, os.getpid(), sys.is_finalizing())) is not loop
+
+
+def keep_running(loop: Loop) -> None:
+    """For work that must go on while no caller waits for it."""
+    if isinstance(loop, PreforkLoop):
+        loop.keep_running()
 
 
 def park_loops() -> None:
-    """At exit. Whatever uses the package afterwards gets a new loop."""
+    """At exit. With greenlet loaded, a thread that wakes while the interpreter finalizes can crash it.
+
+    Whatever uses the package afterwards gets a new loop."""
     for key, loop in list(_loops.items()):
-        if type(loop) is OwnLoop and not loop.abandoned():
+        has_thread = loop.has_thread if isinstance(loop, PreforkLoop) else not isinstance(loop, ThreadlessLoop)
+        if has_thread and not is_abandoned(loop):
             del _loops[key]
-            loop.park()
+            park(loop)
 
 
 def runs_on(loop: Loop) -> bool:
@@ -44,9 +96,9 @@ def block(loop: Loop, work: Coroutine[Any, Any, T]) -> T:
     if runs_on(loop):
         work.close()
         raise RuntimeError("a blocking call cannot run on the client's own event loop; use the awaited method instead")
-    if isinstance(loop, OwnLoop) and loop.abandoned():
+    if is_abandoned(loop):
         work.close()
-        raise Closed("this object's connection was opened before a fork, or the interpreter is exiting; create a new one")
+        raise Closed(INHERITED)
     done, tasks = inbox_for(loop), []  # half the cost of run_coroutine_threadsafe
     outcome: list[Any] = [None, None]
 

@@ -7,15 +7,14 @@ import collections
 import contextlib
 import functools
 import importlib
+import io
 import os
 import queue
-import select
-import selectors
 import sys
 import threading
 import types
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import IO, Any, Protocol
 
 from ._clock import monotonic
 
@@ -27,29 +26,31 @@ class Queue(Protocol):
     def get(self, *, timeout: float | None = None) -> Any: ...
 
 
-native_queue: Callable[[], Queue] = importlib.import_module("_queue").SimpleQueue  # gevent replaces the name in `queue` only
-_originals: list[dict[str, dict[str, Any]]] = []  # what gevent has replaced; kept here because sys.modules is emptied at exit
+StartThread = Callable[[Callable[[], object], str], None]  # takes the thread's function and its name
 _main_hubs: dict[int, Any] = {}  # by process
+_was_patched = False  # remembered, because sys.modules is emptied at exit
 
 
 def patched() -> bool:
     """True if gevent has patched the standard library."""
-    if not _originals and (monkey := sys.modules.get("gevent.monkey")) and hasattr(monkey, "saved"):
-        _originals.append(monkey.saved)
-    return bool(_originals and _originals[0])
+    global _was_patched
+    if not _was_patched:
+        monkey: Any = sys.modules.get("gevent.monkey")
+        _was_patched = hasattr(monkey, "is_anything_patched") and monkey.is_anything_patched()
+    return _was_patched
 
 
 def native(module: types.ModuleType, name: str) -> Any:
-    """A function of the standard library as it was before gevent patched it."""
-    return (patched() and _originals[0].get(module.__name__, {}).get(name)) or getattr(module, name)
+    """A name of the standard library as it was before gevent patched it. What a finalizer needs must be looked up earlier."""
+    if patched() and not sys.is_finalizing():
+        return sys.modules["gevent.monkey"].get_original(module.__name__, name)
+    return getattr(module, name)
 
 
-def native_selector() -> selectors.BaseSelector | None:
-    """A selector that does not need the hub of gevent, which stops working while the interpreter finalizes. None: use the default."""
-    if not patched() or not hasattr(selectors, "PollSelector"):
-        return None
-    selector: selectors.BaseSelector = type("NativeSelector", (selectors.PollSelector,), {"_selector_cls": native(select, "poll")})()
-    return selector
+native_queue: Callable[[], Queue] = native(queue, "SimpleQueue")
+
+# Since version 25.8, gevent leaves the closing to the hub of the calling thread. The package's threads never run theirs.
+native_close: Callable[[int], None] = native(os, "close")
 
 
 def spawn(target: Callable[[], object], name: str) -> None:
@@ -64,12 +65,14 @@ def _spawn_as_patched(target: Callable[[], object], name: str) -> None:
     threading.Thread(target=target, name=name, daemon=True).start()
 
 
-def for_functions(loop: object) -> tuple[Queue, Callable[[Callable[[], object], str], None]]:
+def for_functions(in_own_thread: bool) -> tuple[Queue, StartThread]:
     """A queue of orders, and the way to start the threads that read it and run the program's functions. Under gevent these are greenlets
-    of the main thread, because the program's sockets and locks belong to that thread."""
+    of the main thread, because the program's sockets and locks belong to that thread.
+
+    `in_own_thread`: the orders come from a loop of the package, not from one that runs among the program's greenlets."""
     if not patched():
         return native_queue(), spawn
-    if not hasattr(loop, "abandoned"):  # the program's own loop, which runs among its greenlets
+    if not in_own_thread:
         return GreenQueue(), _spawn_as_patched
     if os.getpid() not in _main_hubs or not sys.modules["gevent.monkey"].is_module_patched("threading"):
         return GreenQueue(), spawn
@@ -87,6 +90,19 @@ def new_queue() -> Queue:
     if (hub := sys.modules["gevent"].get_hub()).loop.default:
         _main_hubs[os.getpid()] = hub
     return GreenQueue()
+
+
+def open_pipe(descriptor: int) -> IO[bytes]:
+    """For reading. Under gevent a read suspends only its greenlet, because the others may be doing the work of a coroutine."""
+    if patched():
+        return io.BufferedReader(GreenPipe(descriptor, closefd=False))
+    return open(descriptor, "rb", closefd=False)
+
+
+class GreenPipe(io.FileIO):
+    def readinto(self, buffer: Any, /) -> Any:
+        importlib.import_module("gevent.socket").wait_read(self.fileno())
+        return super().readinto(buffer)
 
 
 class GreenQueue:

@@ -6,7 +6,6 @@ import array
 import asyncio
 import contextlib
 import os
-import random
 import re
 import socket
 import struct
@@ -14,6 +13,7 @@ import sys
 from typing import NamedTuple
 
 from ..errors import InvalidInput, Network, error_of
+from ._jitter import unseeded
 
 GROUP = ("224.0.0.1", 4333)
 DATAGRAM = struct.Struct("<4sHH8sQ256s")
@@ -101,4 +101,4 @@ class Finder:
             lack = "no TLS, which find:// requires if you have credentials or TLS settings" if guarded else f"only TLS; {SAY_NAME}"
             raise error_of("Security", f"{first} offers {lack}")
         self.found = heard[0].name
-        return random.choice(ways)
+        return unseeded.choice(ways)

@@ -8,7 +8,6 @@ import itertools
 import logging
 import math
 import os
-import random
 import re
 import socket
 import ssl
@@ -17,9 +16,11 @@ from collections.abc import Callable
 from typing import Any, cast
 
 from .._loop import Inbox, resolve, runs_on
+from .._loops._background import INHERITED, is_abandoned
 from .._units import Seconds, milliseconds
-from ..errors import Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
-from . import _beacon, _frames, _local, _tls, _wire
+from ..errors import Closed, Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
+from . import _beacon, _forks, _frames, _local, _tls, _wire
+from ._jitter import unseeded
 from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
@@ -116,8 +117,10 @@ class Connection(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        self.socket: _forks.OpenSocket | None = _forks.OpenSocket(transport)
 
     def get_buffer(self, sizehint: int) -> memoryview:
+        self.link.end_if_inherited()  # the read then fails, and the parent gets its bytes
         return self.chunk
 
     def buffer_updated(self, nbytes: int) -> None:
@@ -139,6 +142,7 @@ class Connection(asyncio.BufferedProtocol):
         self.transport.abort()
 
     def connection_lost(self, error: Exception | None) -> None:
+        self.socket = None
         if not self.why and self.link.evicted and isinstance(error, ssl.SSLError) and "ALERT" in str(error):  # a revoked certificate
             self.why, self.refused = error_of("Permission", str(error)), True
         self.why = self.why or Network(str(error or "the broker has closed the connection"))
@@ -147,6 +151,8 @@ class Connection(asyncio.BufferedProtocol):
 
 class Link:
     def __init__(self, urls: str, hello: Table, tokens: Tokens, tls: ssl.SSLContext | None, timeout: float) -> None:
+        _forks.release_inherited()
+        self.pid = os.getpid()
         self.loop, self.timeout, self.tokens = asyncio.get_running_loop(), timeout, tokens
         self.searches, urls = not urls, urls or _local.DEFAULT_URL  # until its first session, it may turn to `hillock up`
         self.given = [url.strip() for url in urls.split(",")]
@@ -193,6 +199,14 @@ class Link:
             log.warning("%s is set, but %s is not encrypted%s; use a tls:// URL", setting, self.url,
                         " and sends the token in clear text" if self.tokens.current else "")
 
+    def end_if_inherited(self) -> None:
+        """The session belongs to the process that has opened it. A child of fork gets here if it runs its parent's loop again."""
+        if self.pid != os.getpid():
+            _forks.release_inherited()
+            self.over = self.over or Closed(INHERITED)
+            self.refused.stands = False
+            self.connection = None
+
     def revive(self) -> None:
         """Dials again after a refused login, if the credentials have changed or the pause is over."""
         if self.refused.stands and runs_on(self.loop) and self.refused.lift():
@@ -203,6 +217,7 @@ class Link:
 
     def inbox(self, what: str, sent: bool = False, kind: type[Inbox] = Inbox) -> Inbox:
         """`sent`: it is for the answer to a request that has left, so a timeout has an unknown outcome."""
+        self.end_if_inherited()
         self.revive()
         if self.over:
             raise self.over
@@ -210,6 +225,7 @@ class Link:
 
     async def ready(self, timeout: float | None, held_from: int = MOVE_EVERYTHING) -> None:
         """`held_from`: the stage of a move from which the operation waits for the next connection, because it could fail with this one."""
+        self.end_if_inherited()
         while not self.connection or self.over or self.move >= held_from or not self.probe.passed():
             box = self.inbox("a connection")
             self.waiting[box] = None
@@ -249,6 +265,7 @@ class Link:
 
     def flush(self) -> None:
         self.flushing = True  # what the parts send now needs no further flush
+        self.end_if_inherited()
         if self.connection:
             for part in self.parts:
                 part.flush()
@@ -385,7 +402,9 @@ class Link:
                 return error
             return error_of("Permission" if isinstance(error, ssl.SSLCertVerificationError) else "Network", str(error) or "no answer")
         try:
-            connection.transport.write(hello)
+            self.end_if_inherited()
+            if not self.over:
+                connection.transport.write(hello)
             while not connection.ended.done() and not self.over:
                 pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else welcome_s / 7
                 welcome_s = max(welcome_s, 5) if self.connection else welcome_s  # for a second HELLO on this connection
@@ -431,6 +450,7 @@ class Link:
         while not self.over:
             self.url, self.redirect = left.pop(0), ""
             why = await self.converse(connection := Connection(self), *self.limits(rounds))
+            self.end_if_inherited()
             if self.searches and not self.welcome and not self.over:
                 if other := _local.instead_of(self.url, connection.refused, bool(self.tokens.current)):
                     self.given, left = [other], [other]
@@ -461,7 +481,7 @@ class Link:
                 longest = min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)
                 await asyncio.sleep(min(why.retry_after, 60))
                 self.pause = self.loop.create_future()
-                await asyncio.wait([self.pause], timeout=random.uniform(0, longest))
+                await asyncio.wait([self.pause], timeout=unseeded.uniform(0, longest))
                 self.pause = None
                 rounds += 1
 
@@ -477,6 +497,9 @@ class Link:
 
     async def close(self, why: Error) -> None:
         self.flush()
+        if self.pid != os.getpid() or is_abandoned(self.loop):  # nothing would run its tasks
+            return
+
         held = [ref for part in self.parts for ref in set(part.held()) - part.released()]
         goodbye = {} if self.forgetful or len(held) > HELD_MAX else {"held": held}
         connection, self.over, self.refused.stands = self.connection, self.over or why, False

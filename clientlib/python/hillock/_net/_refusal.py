@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import random
 from collections.abc import Callable
 
 from .._loops._clock import monotonic
 from ..errors import Error
+from ._jitter import unseeded
 from ._tls import FromEnvironment
 
 log = logging.getLogger("hillock")
@@ -47,7 +47,7 @@ class Refusal:
         return changed
 
     def begin(self, why: Error) -> Error:
-        self.stands, self.until = True, monotonic() + PAUSES[min(self.count, len(PAUSES) - 1)] * random.uniform(0.5, 1)
+        self.stands, self.until = True, monotonic() + PAUSES[min(self.count, len(PAUSES) - 1)] * unseeded.uniform(0.5, 1)
         self.count += 1
         return why
 

@@ -15,8 +15,7 @@ from typing import TYPE_CHECKING, Any
 from .._failure import Failed, Failure
 from .._job import describe
 from .._loop import tell
-from .._loops._alarm import Alarm
-from .._loops._green import spawn
+from .._loops._green import native_close, spawn
 from .._net._link import log
 from .._worker._delivery import Delivery
 from .._worker._leftovers import log_outlasted
@@ -49,7 +48,7 @@ class Child:
         self.capacity: int = pool.options["max_tasks"] or 1 << 62  # how many more jobs it may get before it is replaced
         self.idle_since = self.loop.time()
         self.problem = ""
-        self.settling = Alarm(self.loop, self.review)
+        self.settling: asyncio.TimerHandle | None = None
         self.deadlines: dict[int, asyncio.TimerHandle] = {}  # by ticket, or 0 for its exit: when it is killed
         self.exceptions = KeptByChild(self)
         self.answers: set[asyncio.Task[None]] = set()
@@ -58,8 +57,8 @@ class Child:
             self.orders: Sender = self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs)))
             self.control: Sender = self.pipes.enter_context(contextlib.closing(Sender(self.loop, theirs)))
             self.reports, writer = os.pipe()
-            self.pipes.callback(os.close, self.reports)
-            theirs.callback(os.close, writer)
+            self.pipes.callback(native_close, self.reports)
+            theirs.callback(native_close, writer)
             ends = [self.orders.theirs, self.control.theirs, writer, self.tickets.reader]
             inherited = [*ends, pool.options["reload_pipe"]] if "reload_pipe" in pool.options else ends
             self.process = Spawned("_executor", [pool.options, pool.services, ends], inherited)
@@ -90,7 +89,12 @@ class Child:
 
         self.tickets.issue(tickets)
         self.orders.send(shared, orders)
-        self.settling.set(SETTLE)
+        self.review_later()
+
+    def review_later(self) -> None:
+        if self.settling:
+            self.settling.cancel()
+        self.settling = self.loop.call_later(SETTLE, self.review)
 
     def probe(self) -> None:
         """An empty offer, which the child accepts once its loop has run."""
@@ -101,7 +105,7 @@ class Child:
     def review(self) -> None:
         """A child that has not begun keeps the offer, which may be large, unless its loop is busy and another process is free."""
         if self.offered and self.tickets.unclaimed() == self.offered and not (len(self.jobs) > self.offered and self.pool.has_spare()):
-            self.settling.set(SETTLE)
+            self.review_later()
         else:
             self.settle()
 
@@ -110,7 +114,8 @@ class Child:
             return
         first = self.last_ticket - self.offered + 1
         self.offered = 0
-        self.settling.clear()
+        if self.settling:
+            self.settling.cancel()
         if not self.jobs:  # all have ended
             return
 

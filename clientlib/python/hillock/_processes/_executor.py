@@ -25,7 +25,7 @@ from .._blobs import File
 from .._failure import Failed, failure_of
 from .._job import Handler, Job, clip, enter, is_async
 from .._loop import background, block, resolve, start_task, tell
-from .._loops._green import native_queue, spawn
+from .._loops._green import native_queue, open_pipe, spawn
 from .._loops._own_loop import COROUTINES
 from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
@@ -142,7 +142,7 @@ class Executor:
         self.reports = reports
         self.tickets = tickets
         self.lock = threading.Lock()
-        self.forked = False
+        self.pid = os.getpid()
         self.apps: list[App] = []
         self.stopping = threading.Lock()
         self.ticket = 0  # claimed, but its batch has not been read yet
@@ -155,6 +155,11 @@ class Executor:
         self.leaving: set[str] = set()  # the services that the worker is withdrawing
         self.variables = contextvars.Context()  # each job starts with its own copy of these
         self.exceptions: dict[tuple[int, int | None], Failed] = {}  # by ticket and place, until the supervisor has decided: _exceptions.py
+
+    @property
+    def forked(self) -> bool:
+        """True in a copy of this process, even if it was forked from C and no hook has run."""
+        return self.pid != os.getpid()
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -327,7 +332,7 @@ class Executor:
         self.send("accepted")
 
     def work(self) -> None:
-        for shared, batch in read_messages(open(self.orders, "rb", closefd=False)):
+        for shared, batch in read_messages(open_pipe(self.orders)):
             if shared:
                 block(self.loop, self.share(batch))
             else:
@@ -352,7 +357,6 @@ class Executor:
             for number, handler in handlers.items():
                 if signal.getsignal(number) == self.ignore:
                     signal.signal(number, handler)
-            self.forked = True
             RUNNING.set(None)
             unblock()
         for pipe in (self.orders, self.control, self.reports, self.tickets):

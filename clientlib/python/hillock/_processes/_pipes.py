@@ -23,6 +23,7 @@ from collections.abc import Iterator, Sequence
 from typing import IO, Any
 
 from .._job import Job
+from .._loops._green import native_close
 
 SIZE = TICKET = struct.Struct("<Q")
 TICKET_BYTES = 8
@@ -92,7 +93,7 @@ class Sender:
         self.loop = loop
         self.unsent = bytearray()
         self.theirs, self.ours = os.pipe()
-        spawning.callback(os.close, self.theirs)
+        spawning.callback(native_close, self.theirs)
         os.set_blocking(self.ours, False)
 
     def send(self, *message: Any) -> None:
@@ -115,7 +116,7 @@ class Sender:
     def close(self) -> None:
         if self.ours >= 0:
             self.loop.remove_writer(self.ours)
-            os.close(self.ours)
+            native_close(self.ours)
             self.ours = -1
 
 
@@ -140,5 +141,5 @@ class Tickets:
         return struct.unpack(f"<{len(data) // TICKET_BYTES}Q", data)
 
     def close(self) -> None:
-        os.close(self.reader)
-        os.close(self.writer)
+        native_close(self.reader)
+        native_close(self.writer)

@@ -15,14 +15,18 @@ import os
 import signal
 import sys
 import threading
+import types
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
+
+from .._loops._green import native_close
 
 if TYPE_CHECKING:
     import subprocess
 else:  # a copy of its own: gevent's replacement works only in the main thread, and disables the original
     subprocess = importlib.util.module_from_spec(importlib.util.find_spec("subprocess"))
     subprocess.__loader__.exec_module(subprocess)
+    subprocess.os = types.SimpleNamespace(**{**vars(os), "close": native_close})  # Popen waits until it has closed a pipe
 
 SET_SIGNAL: int | None = getattr(fcntl, "F_SETSIG", None)
 # With -c there is no main module that `multiprocessing` would import again.
@@ -79,7 +83,7 @@ class Spawned(subprocess.Popen):  # type: ignore[type-arg]
             self.lifeline.close()
             raise
         finally:
-            os.close(theirs)
+            native_close(theirs)
 
     def kill_all(self) -> None:
         """Kills its process group. While it lives, descendants that have left the group are found and killed too."""

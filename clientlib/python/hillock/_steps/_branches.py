@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterator
 from types import FrameType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._loop import Loop, hop, resolve
+from .._loop import Loop, hop, resolve, running_loop
 from .._waits import RUNNING
 
 if TYPE_CHECKING:
@@ -117,7 +117,7 @@ def _has_ended(branch: Any) -> bool:
 
 def running_branch() -> object:
     """The asyncio task or the thread of the caller. A thread of an executor runs many branches, so there it is the future of its work."""
-    if asyncio._get_running_loop():
+    if running_loop():
         return asyncio.current_task()
 
     thread = threading.current_thread()
@@ -140,7 +140,7 @@ class Branches:
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its branch."""
         branch = running_branch()
-        if loop := asyncio._get_running_loop():
+        if loop := running_loop():
             self.step_loops.add(loop)
             return branch
 

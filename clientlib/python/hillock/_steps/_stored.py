@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from .._loop import T
+from .._loop import T, running_loop
 from .._values._awaiting import awaiting
 from .._values._decode import Reader
 from ..errors import Error, final
@@ -18,7 +17,7 @@ OWN = Reader(stored=True, trusted=True)  # for what the task's own function has 
 
 async def convert(function: Callable[..., T], *args: Any) -> T:
     """Calls a function that encodes or decodes, in a coroutine or in a thread."""
-    return await awaiting(function, *args) if asyncio._get_running_loop() else function(*args)
+    return await awaiting(function, *args) if running_loop() else function(*args)
 
 
 def value_of(reader: Reader, codec: Codec, data: bytes, returns: Any, path: str) -> Any:

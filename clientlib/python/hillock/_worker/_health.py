@@ -16,7 +16,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from .._loops._clock import monotonic
-from .._loops._green import native, native_queue, native_selector, spawn
+from .._loops._green import native, native_queue, spawn
+from .._loops._selector import native_selector
 from ._probes import VARIABLE
 
 OWNER = "_HILLOCK_HEALTH_OWNER"  # tells child processes, however they are started, that the address is taken
@@ -84,7 +85,7 @@ class _Server:
         self.listener.setblocking(False)
         self.waker, self.woken = (_socket.socket(fileno=end.detach()) for end in socket.socketpair())
         self.clients: dict[_socket.socket, tuple[float, bytearray]] = {}  # oldest first: the deadline, and the request so far
-        self.selector = native_selector() or getattr(selectors, "PollSelector", selectors.SelectSelector)()
+        self.selector = native_selector()
         self.closed = native_queue()
 
         for end in (self.listener, self.woken):
@@ -181,7 +182,12 @@ def watch(check: Check) -> Callable[[], None]:
             _Process.server.checks.append(check)
         server = _Process.server
 
+    pid = os.getpid()
+
     def end() -> None:
+        if os.getpid() != pid:  # the server is the parent's, even after a fork that has run no hook
+            return
+
         with _Process.lock:
             if _Process.server is not server or check not in server.checks:
                 return

@@ -74,7 +74,7 @@ class Provision:
                 waiter(None)
                 return
             if not self._changes:
-                changes, start_thread = for_functions(background())
+                changes, start_thread = for_functions(in_own_thread=True)
                 start_thread(lambda: self._work(changes), f"{self.service} provision")
                 self._changes = changes
             self._waiters.append(waiter)

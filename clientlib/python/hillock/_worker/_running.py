@@ -13,8 +13,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any, cast
 
 from .._loop import background, block
+from .._loops._background import is_own, running_loop
 from .._loops._green import patched
-from .._loops._own_loop import COROUTINES, OwnLoop
+from .._loops._own_loop import COROUTINES
 from ._leftovers import abandon_helpers
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -75,9 +76,14 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
     `stopping` is called on the connections' loop at the first signal, even if a coroutine blocks the loop of `serve`."""
     connections, signalled = background(), False
     running: list[asyncio.Task[None]] = []
+    pid = os.getpid()
 
-    def stop(*_: object) -> None:
+    def stop(received: int, _: object) -> None:
         nonlocal signalled
+        if os.getpid() != pid:  # a child of a fork that has run no hook
+            _restore()
+            return signal.raise_signal(received)
+
         fatal: Any = signal.SIG_DFL if os.getpid() != 1 else lambda number, _: os._exit(128 + number)  # process 1 ignores the default
         for number, handler in _replaced.items():
             signal.signal(number, handler if is_interactive() and handler is not None else fatal)
@@ -93,7 +99,7 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         while not serving.done():  # a signal that another thread has got wakes nobody
             await asyncio.wait([serving], timeout=0.25)
         running.clear()
-        if not isinstance(loop := asyncio.get_running_loop(), OwnLoop):
+        if not is_own(loop := asyncio.get_running_loop()):
             abandon_helpers(loop)
         if not serving.cancelled():
             serving.result()
@@ -102,7 +108,7 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         for number in SIGNALS:
             _replaced[number], installed = signal.signal(number, stop), True
     try:
-        if asyncio._get_running_loop() or patched():  # this thread cannot run a loop, or its other greenlets would see it
+        if running_loop() or patched():  # this thread cannot run a loop, or its other greenlets would see it
             block(background(COROUTINES), main())
         else:
             asyncio.run(main())

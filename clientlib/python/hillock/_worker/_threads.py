@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._loop import tell
-from .._loops._alarm import Alarm
+from .._loops._background import is_own
 from .._loops._green import for_functions, patched
 from .._net._link import log
 from .._waits import interrupt_waits
@@ -49,12 +49,12 @@ class Threads:
         self.worker = worker
         self.entry = entry
         self.loop = worker.link.loop
-        self.orders, self.spawn = for_functions(self.loop)
+        self.orders, self.spawn = for_functions(is_own(self.loop))
         self.done: collections.deque[Outcome] = collections.deque()
         self.running: dict[int, tuple[Delivery, float]] = {}  # by thread: its job, and since when
         self.idle = self.busy = 0
         self.woken = self.closed = False
-        self.ticking = Alarm(self.loop, self.tick)
+        self.ticking: asyncio.TimerHandle | None = None
         self.abandoned: set[Delivery] = set()
         self.stuck: dict[Delivery, None] = {}  # beyond the limit of abandoned threads: they keep their slots
         self.giving_up: asyncio.TimerHandle | None = None
@@ -135,8 +135,8 @@ class Threads:
                 return self.worker.finish(job, None, error)
         self.busy += 1
         self.orders.put(job)
-        if not job.is_pinned and not self.ticking.is_set:
-            self.ticking.set(TICK)
+        if not job.is_pinned and not self.ticking:
+            self.ticking = self.loop.call_later(TICK, self.tick)
 
     def collect(self) -> None:
         self.woken = False
@@ -151,10 +151,12 @@ class Threads:
             if job.is_lost:
                 self.came_back(job)
             self.worker.returned(job, out, error)
-        if not self.busy:
-            self.ticking.clear()
+        if self.ticking and not self.busy:
+            self.ticking.cancel()
+            self.ticking = None
 
     def tick(self) -> None:
+        self.ticking = None
         self.collect()
         now = time.perf_counter()
         pinned = 0
@@ -162,8 +164,8 @@ class Threads:
             if now - began > TICK / 2:
                 self.worker.started(job)
             pinned += job.is_pinned and not job.has_returned
-        if self.busy > pinned or self.done:
-            self.ticking.set(TICK)
+        if not self.ticking and (self.busy > pinned or self.done):
+            self.ticking = self.loop.call_later(TICK, self.tick)
 
     def stop(self, job: Delivery) -> None:
         if job.cancel_running:
