@@ -6,9 +6,10 @@ import importlib
 import os
 import pathlib
 import signal
+import sys
 from unittest import mock
 
-from broker import WAIT_S, Broker, contains, equal, main, wait_until
+from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from package import hillock, raises
 from pooled import command, notes, remote, results, wait_until_gone, with_broker, worker
 
@@ -128,6 +129,20 @@ def the_default_size_follows_the_cpu_quota(scratch: pathlib.Path) -> None:
         equal(usable_cores(f"{scratch}/{number}/membership", f"{scratch}/{number}"), want, str(files))
 
 
+@with_broker()
+def children_have_the_options_of_the_interpreter(_: Broker) -> None:
+    pathlib.Path("options.py").write_text("""
+import hillock, sys
+app = hillock.App("app")
+def options(): return repr((sys.flags, sys._xoptions, set(sys.warnoptions) == {"ignore::ResourceWarning", "error::BytesWarning"}))
+app.register(options), print(options(), file=sys.stderr)""")
+    flags = "-O", "-bb", "-s", "-Wignore::ResourceWarning", "-Xutf8", "-Xmine=1"
+    supervisor = Process([sys.executable, *flags, "-m", "hillock", "worker", "options", "-p", 1])
+    supervisor.wait_for("app serves ")
+    equal(hillock.find("app", "options").call(), supervisor.text.splitlines()[0], "the options of the child")
+
+
 main([every_kind_of_function_runs_in_a_child_and_a_stop_drains, a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash,
       a_stuck_function_dies_at_its_time_limit_and_with_its_supervisor, a_worker_that_cannot_start_says_why,
-      a_worker_serves_only_the_chosen_queues_and_functions, the_default_size_follows_the_cpu_quota])
+      a_worker_serves_only_the_chosen_queues_and_functions, the_default_size_follows_the_cpu_quota,
+      children_have_the_options_of_the_interpreter])

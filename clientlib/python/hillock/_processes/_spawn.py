@@ -29,9 +29,22 @@ else:  # a copy of its own: gevent's replacement works only in the main thread, 
     subprocess.os = types.SimpleNamespace(**{**vars(os), "close": native_close})  # Popen waits until it has closed a pipe
 
 SET_SIGNAL: int | None = getattr(fcntl, "F_SETSIG", None)
+FLAG_LETTERS = {"optimize": "O", "debug": "d", "dont_write_bytecode": "B", "no_site": "S", "no_user_site": "s", "ignore_environment": "E",
+                "isolated": "I", "safe_path": "P", "verbose": "v", "bytes_warning": "b", "quiet": "q"}  # by the name in sys.flags
 # With -c there is no main module that `multiprocessing` would import again.
 BOOTSTRAP = ("import sys; sys.path[:] = {path!r}; from hillock._processes import _spawn, {module}; "
              "_spawn.hold({lifeline}); sys.exit({module}.main(*{args!r}))")
+
+
+def _interpreter_options() -> list[str]:
+    """Those of this process, for the command line of another."""
+    options = [f"-{letter * count}" for flag, letter in FLAG_LETTERS.items() if (count := getattr(sys.flags, flag, 0))]
+    options += [f"-W{option}" for option in sys.warnoptions]
+    for name, value in getattr(sys, "_xoptions", {}).items():  # documented, in spite of its name
+        options.append(f"-X{name}" if value is True else f"-X{name}={value}")
+    if getattr(sys.__stdout__, "write_through", False):
+        options.append("-u")
+    return options
 
 
 def hold(lifeline: int) -> None:
@@ -71,9 +84,8 @@ class Spawned(subprocess.Popen):  # type: ignore[type-arg]
         theirs, ours = os.pipe()
         self.lifeline = open(ours, "wb", buffering=0)
         try:
-            flags = getattr(subprocess, "_args_from_interpreter_flags")() + ["-u"] * getattr(sys.__stdout__, "write_through", False)
             code = BOOTSTRAP.format(path=list(map(str, sys.path)), module=module, lifeline=theirs, args=tuple(args))
-            super().__init__([sys.executable, *flags, "-c", code], stdin=subprocess.DEVNULL, pass_fds=[theirs, *fds],
+            super().__init__([sys.executable, *_interpreter_options(), "-c", code], stdin=subprocess.DEVNULL, pass_fds=[theirs, *fds],
                              start_new_session=True)
             if SET_SIGNAL is not None:
                 fcntl.fcntl(theirs, fcntl.F_SETOWN, -self.pid)

@@ -13,10 +13,10 @@ from collections.abc import Callable, Coroutine
 from typing import Any, cast
 
 from .._loop import background, block
-from .._loops._background import is_own, running_loop
+from .._loops._background import running_loop
 from .._loops._green import patched
 from .._loops._own_loop import COROUTINES
-from ._leftovers import abandon_helpers
+from ._leftovers import DefaultExecutor
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _replaced: dict[int, Any] = {}  # the handlers of before, while ours are installed
@@ -39,8 +39,22 @@ def redefines(new: object, old: object) -> bool:
 
 def is_being_imported_by_a_child() -> bool:
     """True while the worker command imports the apps, or a spawned child of multiprocessing runs the main script again."""
-    module = sys.modules.get("multiprocessing.process")
-    return importing_apps or (module is not None and getattr(module.current_process(), "_inheriting", False))
+    spawn = sys.modules.get("multiprocessing.spawn")
+    if importing_apps or not spawn:
+        return importing_apps
+
+    # In that phase, multiprocessing refuses to prepare a further child. Otherwise the question fixes the start method, so restore that.
+    multiprocessing = sys.modules["multiprocessing"]
+    start_method = multiprocessing.get_start_method(allow_none=True)
+    try:
+        spawn.get_preparation_data("")
+    except RuntimeError:
+        return True
+    except (AttributeError, OSError):  # a later part has failed: the main module has no spec, or the working directory is gone
+        pass
+    finally:
+        multiprocessing.set_start_method(start_method, force=True)
+    return False
 
 
 def _restore() -> None:
@@ -99,10 +113,13 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         while not serving.done():  # a signal that another thread has got wakes nobody
             await asyncio.wait([serving], timeout=0.25)
         running.clear()
-        if not is_own(loop := asyncio.get_running_loop()):
-            abandon_helpers(loop)
         if not serving.cancelled():
             serving.result()
+
+    async def main_on_new_loop() -> None:
+        with contextlib.closing(DefaultExecutor()):
+            await main()
+
     installed = False
     with contextlib.suppress(ValueError):  # not the main thread
         for number in SIGNALS:
@@ -111,7 +128,7 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         if running_loop() or patched():  # this thread cannot run a loop, or its other greenlets would see it
             block(background(COROUTINES), main())
         else:
-            asyncio.run(main())
+            asyncio.run(main_on_new_loop())
     finally:
         if installed:
             _restore()
