@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
+import types
 from collections.abc import Iterator
 
 from broker import Process, Skip, contains, equal
@@ -67,6 +68,11 @@ def conda_python(version: str, *packages: str) -> pathlib.Path:
                 raise Skip(f"micromamba could not install Python {version}: {' '.join(done.stderr.split())[-300:]}")
             (folder / "complete").touch()
     return folder / "bin/python"
+
+
+def context_with(payload: bytes, headers: dict[str, str]) -> object:
+    """As much of a Context as a function's handler reads."""
+    return types.SimpleNamespace(payload=payload, headers=headers, _job=types.SimpleNamespace(value_notes=None))
 
 
 def program(url: str, source: str) -> Process:

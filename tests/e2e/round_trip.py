@@ -12,14 +12,13 @@ import ipaddress
 import json
 import pathlib
 import sys
-import types
 import uuid
 import warnings
 import zlib
 import zoneinfo
 from typing import Any, Generic, Literal, NamedTuple, Optional, TypedDict, TypeVar, Union
 
-from package import hillock, raises
+from package import context_with, hillock, raises
 
 pydantic = importlib.import_module("pydantic")
 hypothesis, st = importlib.import_module("hypothesis"), importlib.import_module("hypothesis.strategies")
@@ -160,7 +159,7 @@ def a_value_arrives_as_it_was_sent(pair: Any) -> None:
             assert "two keys of a dict are both" in error.text, f"{value!r} for {hint}: {error}"
             return
         payload, options = hillock._values._notes.with_header(payload, function.service, {"headers": {}})
-        back = function._value(function._bare_handler()(types.SimpleNamespace(payload=payload, **options)))
+        back = function._value(function._bare_handler()(context_with(payload, options["headers"])))
         if hint is Any or "Returned(" not in repr(value):  # a return hint hides the fields that a subclass adds
             assert state(back) == state(value), f"{value!r} returned as {back!r} for {hint}"
         assert payload == hillock.JSON.encode({"$args": [value]}) and json.loads(payload), payload
@@ -173,7 +172,7 @@ def passed(value: Any, hint: Any) -> tuple[Any, bytes]:
     function = hillock.App("app", "mock://").register(echo)
     payload = hillock._values._notes.with_trailer(hillock.find("app", "echo", url="mock://")._payload((value,), {}))
     function._payload((value,), {})
-    return function._arguments(types.SimpleNamespace(payload=payload, headers={}))[0][0], spelled(payload)
+    return function._arguments(context_with(payload, {}))[0][0], spelled(payload)
 
 
 def returned(value: Any, hint: Any) -> tuple[Any, bytes]:

@@ -139,6 +139,11 @@ class Job:
         raise NotImplementedError
 
 
+def _shared_with_job(name: str) -> Any:
+    """An attribute of Context that the worker can change while the handler runs."""
+    return property(lambda ctx: getattr(ctx._job, name), lambda ctx, value: setattr(ctx._job, name, value))
+
+
 class Context:
     """The task or call that a handler is running. You can call its methods from any thread, and only `save` blocks.
 
@@ -159,6 +164,8 @@ class Context:
 
     blob: Blob | None = None
     batch: Sequence[Context] = ()
+    cancelled: bool = _shared_with_job("cancelled")
+    last_attempt: bool = _shared_with_job("last_attempt")
 
     def __init__(self, job: Job) -> None:
         self._job = job
@@ -175,24 +182,6 @@ class Context:
             self.blob = job.blob
         if job.batch:
             self.batch = [Context(member) for member in job.batch]
-
-    @property
-    def cancelled(self) -> bool:
-        """True once the task or call has been cancelled; for a batch, once all its tasks have."""
-        return self._job.cancelled
-
-    @cancelled.setter
-    def cancelled(self, value: bool) -> None:
-        self._job.cancelled = value
-
-    @property
-    def last_attempt(self) -> bool:
-        """True if a failure of this attempt ends the task."""
-        return self._job.last_attempt
-
-    @last_attempt.setter
-    def last_attempt(self, value: bool) -> None:
-        self._job.last_attempt = value
 
     @property
     def step(self) -> Steps:

@@ -16,7 +16,6 @@ import subprocess
 import sys
 import textwrap
 import threading
-import types
 import zoneinfo
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Optional, Union
@@ -24,7 +23,7 @@ from unittest import mock
 
 from broker import WAIT_S, Broker, contains, equal, main
 from long_py_values import round_trips
-from package import hillock, python_with, raises
+from package import context_with, hillock, python_with, raises
 
 os.environ["HILLOCK_URL"] = "mock://"
 find, MOMENT = hillock.find, datetime.datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
@@ -76,7 +75,7 @@ def run(python: str, scratch: pathlib.Path, source: str) -> str:
 
 def receive(function: Any, payload: bytes) -> Any:
     payload, options = hillock._values._notes.with_header(payload, function.service, {"headers": {}})
-    return function._arguments(types.SimpleNamespace(payload=payload, **options))[0][0]
+    return function._arguments(context_with(payload, options["headers"]))[0][0]
 
 
 def generated_values_arrive_as_they_were_sent(_: pathlib.Path) -> None:
