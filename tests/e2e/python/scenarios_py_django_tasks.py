@@ -289,9 +289,28 @@ def the_adapters_work_with_the_newer_drivers(_):
     equal(subprocess.call([sys.executable, RUN, "scenarios_py_outbox", BUILD], stdout=sys.stderr, env=environment), 0, "the exit status")
 
 
+@with_site
+def a_reloaded_worker_serves_the_queues_of_the_new_settings(site):
+    def write_settings(*queues):
+        backend = {"BACKEND": "hillock.django.backend.Backend", "QUEUES": queues}
+        (site.scratch / "small.py").write_text(f"INSTALLED_APPS = ['hillock.django']\nTASKS = {{'default': {backend}}}\n")
+
+    def start(*args):
+        command = [sys.executable, "-m", "django", "hillock_worker", "--settings", "small", "--reload", "--processes", 1, *args]
+        (process := Process(command, cwd=site.scratch)).wait_for(" serves default in ")
+        return process
+
+    write_settings("default")
+    every_queue, one_queue = start(), start("--queues", "default")
+    write_settings("default", "mail")
+    every_queue.wait_for(" serves default, mail in ")
+    one_queue.wait_for(r"(?s)restarting.* serves default in ")
+
+
 main([a_view_sends_a_task_inside_atomic_and_a_rollback_sends_none, a_result_follows_its_task,
       a_failure_has_its_class_and_traceback_and_is_retried_only_on_request, priority_run_after_and_queues_decide_what_runs,
       a_worker_runs_only_declared_tasks_and_renews_connections, a_row_that_the_broker_refuses_is_a_failed_result, wrong_settings_are_named,
       a_migration_installs_the_outbox_and_another_role_can_use_it, a_test_can_run_the_tasks_on_the_mock,
       the_adapters_work_with_the_newer_drivers, a_result_follows_a_task_that_was_moved,
-      the_schema_can_have_any_name_that_the_command_takes, a_task_sees_the_id_of_its_row_also_in_a_batch_or_a_rerun])
+      the_schema_can_have_any_name_that_the_command_takes, a_task_sees_the_id_of_its_row_also_in_a_batch_or_a_rerun,
+      a_reloaded_worker_serves_the_queues_of_the_new_settings])

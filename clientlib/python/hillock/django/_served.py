@@ -10,4 +10,5 @@ from django.tasks import task_backends
 from ._worker import CHOICE, app_for
 
 alias, queues, name = json.loads(os.environ[CHOICE])
-app = app_for(task_backends[alias], queues, name)
+backend = task_backends[alias]
+app = app_for(backend, backend.served_queues() if queues is None else queues, name)

@@ -36,7 +36,10 @@ class Command(BaseCommand):
         try:
             if not isinstance(backend := task_backends[options["backend"]], Backend):
                 raise CommandError(f'TASKS["{options["backend"]}"] does not use hillock.django.backend.Backend; choose one with --backend')
-            queues = backend.served_queues(options["queues"])
+
+            # After a reload, the settings or the tasks may name other queues, so each new worker looks for itself.
+            follows_code = options["reload"] and not options["queues"]
+            queues = None if follows_code else backend.served_queues(options["queues"])
         except ImproperlyConfigured as error:
             raise CommandError(str(error)) from None
         os.environ[CHOICE] = json.dumps([backend.alias, queues, worker_name(backend)])
