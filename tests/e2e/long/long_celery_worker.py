@@ -61,8 +61,8 @@ def show(site: Site, task: int) -> dict[str, Any]:
         return dict(client.request("task show", tasks=[task])["tasks"][0])
 
 
-def task_of(site: Site, result: Any) -> int:
-    return int(site.broker.ask("task", "ls", "--queue", "celery", "--header", f"celery-id={result.id}")[0]["id"])
+def task_of(site: Site, result: Any, queue: str = "celery") -> int:
+    return int(site.broker.ask("task", "ls", "--queue", queue, "--header", f"celery-id={result.id}")[0]["id"])
 
 
 def workers_of(site: Site) -> list[dict[str, Any]]:
@@ -264,6 +264,41 @@ def a_task_knows_its_last_attempt(scratch: Path) -> None:
         equal(tasks.is_last_late.delay().get(WAIT_S), True, "in a queue that delivers at most once")
 
 
+def inspect_and_worker_ls_show_a_worker_as_celery_does(scratch: Path) -> None:
+    with Site(scratch) as site:
+        start(site, "w")
+        tasks.gated.delay("gate")
+        eventually(lambda: site.runs("gate"), "the start")
+        equal([worker["name"] for worker in workers_of(site)], ["w@test"], "the names of the workers")
+
+        active, = eventually(lambda: site.app.control.inspect(["w@test"], timeout=WAIT_S).active()["w@test"], "the active task")
+        equal(sorted(active["delivery_info"]), ["exchange", "priority", "redelivered", "routing_key"], "the keys of delivery_info")
+
+
+def a_worker_without_prefetch_holds_only_what_it_runs(scratch: Path) -> None:
+    def counts(pool: str) -> tuple[int, int]:
+        queue = site.queue(pool)
+        return queue["leased"], queue["ready"]
+
+    with Site(scratch, worker_disable_prefetch=True) as site:
+        for pool, slots in ("prefork", 2), ("threads", 2), ("solo", 1), ("gevent", 2):
+            results = [task.apply_async([pool], queue=pool) for task in (tasks.gated, tasks.hold) * 3]
+            worker = start(site, pool, "--pool", pool, "--queues", pool, "--concurrency", "2")
+            eventually(lambda pool=pool, slots=slots: site.runs(pool) == slots, "the start")
+            first = task_of(site, results[0], pool)
+            eventually(lambda first=first: show(site, first)["yields"], "the acknowledgement")
+            equal(counts(pool), (slots, 6 - slots), f"leased and ready tasks of {pool}")
+
+            if pool == "prefork":
+                site.app.control.pool_grow(1, destination=["prefork@test"])
+                eventually(lambda: counts("prefork") == (3, 3), "a task for the new process")
+
+            (scratch / pool).touch()
+            eventually(lambda pool=pool: counts(pool) == (0, 0) and site.runs(pool) == 6, "all tasks")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+            equal("disable_prefetch" in (scratch / f"{pool}.log").read_text(), False, "a warning about the setting")
+
+
 def a_cold_shutdown_fails_a_running_at_most_once_task(scratch: Path) -> None:
     with Site(scratch) as site:
         site.broker.run("queue", "create", "celery", "--redelivery", "never")
@@ -334,4 +369,5 @@ main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_o
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
       a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once, a_cold_shutdown_fails_a_running_at_most_once_task,
       an_at_most_once_task_is_requeued_only_if_it_asks_for_that,
-      queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes])
+      queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes,
+      inspect_and_worker_ls_show_a_worker_as_celery_does, a_worker_without_prefetch_holds_only_what_it_runs])

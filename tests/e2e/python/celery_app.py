@@ -2,6 +2,7 @@
 
 Tasks record their runs in the file `runs` of the working directory, and wait for files there."""
 
+import ctypes
 import json
 import os
 import pathlib
@@ -127,6 +128,31 @@ def is_last_late(self):
     return self.request.delivery_info["last_attempt"]
 
 
+@shared_task(name="keep_gil", acks_late=True)
+def keep_gil(name, calls=1):
+    """Each call reads one byte of the named pipe, and keeps the GIL while it waits."""
+    with open(name, "r+b", buffering=0) as pipe:
+        record(name)
+        for _ in range(calls):
+            ctypes.PyDLL(None).read(pipe.fileno(), ctypes.create_string_buffer(1), 1)
+    return name
+
+
+@shared_task(name="fork_and_keep_gil", acks_late=True)
+def fork_and_keep_gil(name):
+    if os.fork() == 0:
+        time.sleep(120)
+        os._exit(0)
+    return keep_gil(name)
+
+
+@shared_task(name="retried_later", bind=True)
+def retried_later(self, name):
+    record(name)
+    wait_for_file(name)
+    raise self.retry(countdown=86400)
+
+
 @control_command()
 def restart_consumer(state):
     def fail():
@@ -143,5 +169,6 @@ def die_once(moment):
 
 signals.before_task_publish.connect(lambda **_: die_once("before-send"), weak=False)
 signals.after_task_publish.connect(lambda **_: die_once("after-send"), weak=False)
+signals.task_revoked.connect(lambda request, expired, **_: record(f"{'expired' if expired else 'revoked'}:{request.id}"), weak=False)
 if "SITE_SETTINGS" in os.environ:
     app = make_app(**json.loads(os.environ["SITE_SETTINGS"]))

@@ -10,6 +10,7 @@ import json
 import os
 import re
 import ssl
+import weakref
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -20,6 +21,8 @@ from kombu.utils.url import parse_url
 from .._shared import Shared
 
 TIMEOUT_S = 30
+# The files that a context was loaded from. Another process can load them too, but cannot be given the context.
+TLS_FILES: weakref.WeakKeyDictionary[ssl.SSLContext, tuple[str | None, ...]] = weakref.WeakKeyDictionary()
 
 
 def digest(*parts: object) -> str:
@@ -36,13 +39,15 @@ def safe_name(name: str, longest: int = 255) -> str:
 
 
 @functools.lru_cache(16)
-def _context(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLContext:
+def context_of_files(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cafile=ca)
         if cert:
             context.load_cert_chain(cert, key)
     except OSError as error:
         raise ImproperlyConfigured(f"cannot load the TLS files {[name for name in (ca, cert, key) if name]}: {error}") from None
+
+    TLS_FILES[context] = ca, cert, key
     return context
 
 
@@ -56,7 +61,7 @@ def _tls_context(settings: object) -> ssl.SSLContext | None:
         raise ImproperlyConfigured("Hillock always verifies the broker's certificate: remove cert_reqs, and set ca_certs")
     if given:
         raise ImproperlyConfigured(f"Hillock does not support the TLS option {min(given)}; use ca_certs, certfile and keyfile")
-    return _context(*files) if any(files) else None
+    return context_of_files(*files) if any(files) else None
 
 
 def _default_url(tls: bool) -> str:

@@ -57,9 +57,10 @@ class Prefetch:
     limit: int
     held: int = 0
     credit: int = 0
+    slots: int = 0  # with worker_disable_prefetch, the size of the pool. An acknowledged task then counts until it ends
 
     def room(self) -> int:
-        return max(min(self.limit, CREDIT_MAX) - self.held, 0)
+        return max(min(self.limit, self.slots or CREDIT_MAX, CREDIT_MAX) - self.held, 0)
 
 
 @dataclasses.dataclass(eq=False)
@@ -82,7 +83,7 @@ class Lease:
     in_doubt: bool = False  # another worker has started it. It does not count against the prefetch limit
     fate: dict[str, str] = dataclasses.field(default_factory=dict)
     cancelled: bool = False
-    acknowledged: bool = False  # it no longer counts against the prefetch limit
+    acknowledged: bool = False
     # The thread of the request clears `running` and then reads `marked`. The loop sets `marked` and then reads `running`. So at least
     # one of them concludes the lease.
     running: bool = False  # an acknowledgement does not end the lease yet
@@ -92,6 +93,9 @@ class Lease:
     def claim(self, fate: str) -> bool:
         """A consumer's thread claims the task to "run" it, and the loop to "return" it. The first wins, because setdefault is atomic."""
         return self.fate.setdefault("", fate) == fate
+
+    def counts_against_limit(self) -> bool:
+        return not self.in_doubt and (not self.acknowledged or bool(self.prefetch.slots))
 
     def run(self) -> Run:
         return Run(self.task, self.marks + 1)
@@ -179,8 +183,9 @@ class Leases(Part):
         finally:
             self.cancel(number)
 
-    def set_limit(self, prefetch: Prefetch, limit: int) -> None:
+    def set_limit(self, prefetch: Prefetch, limit: int, slots: int) -> None:
         prefetch.limit = limit
+        prefetch.slots = slots
         self.declare() if prefetch.credit > prefetch.room() else self.link.touch()
 
     def room(self, prefetch: Prefetch) -> int:
@@ -258,6 +263,11 @@ class Leases(Part):
 
     def held(self) -> list[Ref]:
         return [*(lease.ref for lease in self.leases.values() if lease.ref), *self.unanswered]
+
+    def started(self) -> list[Ref]:
+        """The leases of tasks that run, or whose outcome the broker has not answered."""
+        running = [lease.ref for lease in self.leases.values() if lease.ref and lease.started]
+        return running + [ref for ref, outcome in self.unanswered.items() if outcome.lease and outcome.lease.started]
 
     def up(self, moved: bool) -> None:
         if moved:  # the ids now mean other tasks
@@ -395,7 +405,8 @@ class Leases(Part):
             self.conclude(lease)
         elif self.holds(lease):
             lease.acknowledged = True
-            lease.prefetch.held -= 1
+            if not lease.counts_against_limit():
+                lease.prefetch.held -= 1
             self.link.touch()
             if not self.unmarked:
                 self.link.loop.call_later(MARK_S, self.mark)
@@ -422,7 +433,7 @@ class Leases(Part):
         if not lease or not self.holds(lease):
             return
         del self.leases[lease.task]
-        lease.prefetch.held -= not (lease.acknowledged or lease.in_doubt)
+        lease.prefetch.held -= lease.counts_against_limit()
         if self.lost.running:
             self.lost.running.discard(lease.run())
         self.link.touch()

@@ -6,6 +6,7 @@ Celery replaces its connection whenever it restarts its consumer, so a session a
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import time
@@ -19,6 +20,7 @@ from .._worker._health import Health, watch
 from .._worker._probes import NOT_CONNECTED, PULSE_MISSING
 from . import _outage
 from ._prefork import keep_written_jobs
+from ._pulse import Pulse, why_no_standby
 
 if TYPE_CHECKING:
     from ._session import Session
@@ -42,16 +44,47 @@ class Lifecycle(bootsteps.StartStopStep):
             self.loop, self.end_probes = background(), watch(self.health)
             _workers.append(self)
             _outage.at_shutdown.append(self.stop_taking)
+            logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_true_here)
 
     def attach(self, session: Session) -> None:
         if not self.session:
             keep_written_jobs(self.worker.pool)
         if session is not self.session:
+            self.stop_standby()
+            self.start_standby(session)
             self.session, session.leases.after_drain = session, self.after_drain
             session.leases.registering = True
             session.tell(self.after_drain)  # the signal may have come before the first consumer
             if self.stopping:
                 self.stop_taking()
+
+    def start_standby(self, session: Session) -> None:
+        from celery.concurrency import prefork
+
+        if isinstance(self.worker.pool, prefork.TaskPool):  # its tasks run in other processes
+            return
+
+        try:
+            if not (reason := why_no_standby(session.address)):
+                session.pulse = Pulse(session.address, session.leases)
+                return
+        except OSError as error:
+            reason = f"the standby process cannot start: {error}"
+        log.warning("a task that keeps the GIL for long can lose its lease, because %s", reason)
+
+    def stop_standby(self) -> None:
+        if self.session and self.session.pulse:
+            self.session.pulse.stop()
+
+    def slots(self) -> int:
+        """With worker_disable_prefetch, the most tasks that the worker may hold. Otherwise 0."""
+        if not self.worker.app.conf.get("worker_disable_prefetch"):
+            return 0
+        if autoscaler := getattr(self.worker, "autoscaler", None):  # it adds processes only for tasks that the worker has
+            return int(autoscaler.max_concurrency)
+
+        pool = self.worker.pool
+        return int(pool.limit if pool.is_green else pool.num_processes)  # a green pool's num_processes counts only the busy ones
 
     def reports_start(self, message: Any) -> bool:
         """True if the message becomes a request of _requests.py. Another strategy, as in celery-batches, starts its tasks unseen."""
@@ -103,6 +136,11 @@ class Lifecycle(bootsteps.StartStopStep):
         return NOT_CONNECTED
 
 
+def _is_true_here(record: logging.LogRecord) -> bool:
+    """Celery applies worker_disable_prefetch only to Redis, and would warn that it is ignored."""
+    return not (_workers and "worker_disable_prefetch" in str(record.msg))
+
+
 def on_worker_init(sender: Any, **_: object) -> None:
     if sender:
         sender.app.steps["worker"].add(Lifecycle)
@@ -113,6 +151,7 @@ def on_worker_shutdown(sender: Any, **_: object) -> None:
         _workers.remove(one)
         _outage.at_shutdown.remove(one.stop_taking)
         one.end_probes()
+        one.stop_standby()
 
 
 def worker_of(callback: object) -> Lifecycle | None:
@@ -121,7 +160,17 @@ def worker_of(callback: object) -> Lifecycle | None:
     return next((one for one in _workers if consumer and consumer is getattr(one.worker.consumer, "task_consumer", None)), None)
 
 
+def _own_workers() -> list[Lifecycle]:
+    return [one for one in _workers if one.pid == os.getpid()]
+
+
+def node_name() -> str:
+    """Celery's name for the worker of this process. Empty unless there is exactly one."""
+    own = _own_workers()
+    return str(own[0].worker.hostname) if len(own) == 1 else ""
+
+
 def is_drained() -> bool:
     """True if a new session is a drained worker's own. A running task can still need deliveries, such as results of rpc://."""
-    own = [one for one in _workers if one.pid == os.getpid()]
+    own = _own_workers()
     return bool(own) and all(one.drained for one in own) and not current_task

@@ -59,6 +59,12 @@ def _with_lease(base: Any, consumer: Any) -> type:
         hillock_session: Session
         hillock_lease: Lease
 
+        def info(self, safe: bool = False) -> dict[str, Any]:
+            """For `inspect`, whose callers expect the same keys as on other brokers."""
+            info: dict[str, Any] = super().info(safe)
+            info["delivery_info"] = {key: value for key, value in info["delivery_info"].items() if key != "last_attempt"}
+            return info
+
         def execute_using_pool(self, pool: Any, **options: Any) -> Any:
             obstacle = self.hillock_session.leases.obstacle(self.hillock_lease)
             if not obstacle and not pool_queues:
@@ -138,7 +144,9 @@ def _with_lease(base: Any, consumer: Any) -> type:
 
         def _end(self, failure: bytes) -> None:
             lease = self.hillock_lease
-            lease.failure, lease.running = lease.failure or failure, False
-            if lease.marked:
+            keeps_slot = lease.running and lease.prefetch.slots  # the next task must not wait for the timer of the marks
+            lease.failure = lease.failure or failure
+            lease.running = False
+            if lease.marked or keeps_slot:
                 self.hillock_session.tell(self.hillock_session.leases.conclude, lease)
     return Request

@@ -22,22 +22,27 @@ from ..errors import before_sending, with_outcome
 from ._exchanges import Exchanges
 from ._leases import Lease, Leases
 from ._outage import Unreachable, in_worker, unless_down
+from ._pulse import Pulse
 
 CLOSE_S = 5  # how long closing waits for the broker to store acknowledgements
 
 
 class Session:
-    def __init__(self, address: _shared.Shared, timeout: float | None, drained: bool = False) -> None:
+    def __init__(self, address: _shared.Shared, timeout: float | None, drained: bool = False, name: str = "") -> None:
         """timeout: seconds to wait for a connection, now and before each operation. A running worker has no such limit.
-        drained: an operator has drained an earlier session of this worker."""
+        drained: an operator has drained an earlier session of this worker.
+        name: the client's name, or empty for that of the program."""
+        self.address = address
+        self.pulse: Pulse | None = None  # if the tasks of this session run in this process
         self.loop, self.pid, self.timeout = background(), os.getpid(), timeout
         self.signal, self.signalled = new_queue(), False
         self.doorbell: socket.socket | None = None  # wakes Celery's event loop
         self.reminder: asyncio.TimerHandle | None = None
-        block(self.loop, self.connect(address, drained))
+        block(self.loop, self.connect(drained, name))
 
-    async def connect(self, address: _shared.Shared, drained: bool) -> None:
-        self.client = _shared._clients[self, ] = Client(address.url, **address.options)  # listed for the handlers of fork and exit
+    async def connect(self, drained: bool, name: str) -> None:
+        self.client = Client(self.address.url, name=name, **self.address.options)
+        _shared._clients[self, ] = self.client  # for the handlers of fork and exit
         self.leases, self.exchanges = Leases(self.client, self.wake), Exchanges(self.client, self.wake)
         if drained:
             self.leases.drain()
@@ -85,9 +90,14 @@ class Session:
         if not lease.claim("run"):
             self.tell(self.leases.settle, lease, "Release")
             return False
-        if lease.start_first and not lease.started:
-            return block(self.loop, self.leases.begin_first(lease))
-        self.tell(self.leases.begin, lease)
+
+        if not lease.start_first or lease.started:
+            self.tell(self.leases.begin, lease)
+        elif not block(self.loop, self.leases.begin_first(lease)):
+            return False
+
+        if self.pulse and (ref := lease.ref):
+            self.pulse.note_start(ref)
         return True
 
     async def close(self) -> None:

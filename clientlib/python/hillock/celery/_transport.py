@@ -106,6 +106,8 @@ class Channel(virtual.Channel):
         super().__init__(connection, **options)
         self.transport, self.prefetch, self.tags = connection, Prefetch(CREDIT_MAX), itertools.count(1)
         self.unacknowledged: dict[int, tuple[Feed, bytes, Lease | None]] = {}
+        self.worker: _lifecycle.Lifecycle | None = None  # if the channel receives a worker's tasks
+        self.prefetch_count = CREDIT_MAX
 
     @property
     def session(self) -> Session:
@@ -127,14 +129,15 @@ class Channel(virtual.Channel):
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if temporary := self.session.exchanges.temporary.get(queue):
             return queue_declare_ok_t(queue, len(temporary.feed), 0)
-        info = self._show(queue)
+        info = self.show_queue(queue)
         if passive and not info and queue not in self.transport.declared:
             raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
         if not passive:
             self.transport.declared[queue] = exclusive, auto_delete
         return queue_declare_ok_t(queue, info.get("ready", 0), info.get("workers", 0))
 
-    def _show(self, queue: str) -> Table:
+    def show_queue(self, queue: str) -> Table:
+        """The broker's counts, or an empty table if it has no such queue."""
         try:
             return dict(self._request("queue show", queue)["queues"][0])
         except NotFound:
@@ -145,7 +148,7 @@ class Channel(virtual.Channel):
 
     def _size(self, queue: str) -> int:
         temporary = self.session.exchanges.temporary.get(queue)
-        return len(temporary.feed) if temporary else int(self._show(queue).get("ready", 0))
+        return len(temporary.feed) if temporary else int(self.show_queue(queue).get("ready", 0))
 
     def _binding(self, queue: str, exchange: str, routing_key: str | None) -> Binding:
         kind = self.typeof(exchange).type
@@ -183,7 +186,7 @@ class Channel(virtual.Channel):
         if queue in self.session.exchanges.temporary:
             self._delete_temporary(queue)
             return 0
-        info = self._show(queue)
+        info = self.show_queue(queue)
         if (if_unused and info.get("workers")) or (if_empty and (info.get("ready") or info.get("scheduled"))):
             return 0
         self.session.run(self.session.exchanges.unbind_all(lambda binding: binding.queue == queue))
@@ -240,13 +243,17 @@ class Channel(virtual.Channel):
     # ---- consuming
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
-        self.session.tell(self.session.leases.set_limit, self.prefetch, prefetch_count or CREDIT_MAX)
+        """Celery also calls this when the size of its pool changes."""
+        self.prefetch_count = prefetch_count or CREDIT_MAX
+        slots = self.worker.slots() if self.worker else 0
+        self.session.tell(self.session.leases.set_limit, self.prefetch, self.prefetch_count, slots)
 
     def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any) -> str:
         session, consumer = self.session, Consumer(self, queue, collections.deque(), no_ack, callback)
         if worker := _lifecycle.worker_of(callback):
-            consumer.worker = worker
+            consumer.worker = self.worker = worker
             worker.attach(session)
+            self.basic_qos(prefetch_count=self.prefetch_count)
         if temporary := session.exchanges.temporary.get(queue):
             consumer.feed = temporary.feed
         else:
@@ -383,7 +390,8 @@ class Transport(virtual.Transport):
         nodes = [split_url(url) for url in given.alt] or [{**parts, "transport": self.scheme}]
         nodes[0]["ssl"] = nodes[0].get("ssl") or given.ssl
         self.consumers.clear()
-        self._session = session = Session(address(nodes, given.transport_options), given.connect_timeout, _lifecycle.is_drained())
+        self._session = session = Session(address(nodes, given.transport_options), given.connect_timeout, _lifecycle.is_drained(),
+                                          _lifecycle.node_name())
         self._finalizer = weakref.finalize(self, _abandon, session)
         self._finalizer.atexit = False
         return session

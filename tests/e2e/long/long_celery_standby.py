@@ -1,0 +1,121 @@
+"""A Celery worker keeps its lease while a task keeps the GIL, and loses it when it dies or is paused.
+
+Usage: run.py long_celery_standby BUILD_DIR [TEST...]"""
+
+import os
+import signal
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+from broker import Broker, Process, equal, main
+from celery_site import WAIT_S, Site, eventually, tasks
+
+TIMES = {"heartbeat": "1s", "session_grace": "3s"}
+LOST_AFTER_S = 7  # three heartbeats, the grace period, and a margin
+
+
+def start_task(site: Site, task: Any, pool: str, *args: Any) -> tuple[Process, Any]:
+    """Starts a worker that serves a queue named like its pool. The task waits for the pipe of that name."""
+    os.mkfifo(site.scratch / pool)
+    worker = site.worker("--pool", pool, "--queues", pool, "--without-mingle", "--without-gossip", name=pool)
+    eventually(lambda: standby_is_ready(worker), "the standby process", pause_s=0.1)
+    result = task.apply_async([pool, *args], queue=pool)
+    eventually(lambda: site.runs(pool), "the start")
+    return worker, result
+
+
+def children(worker: Process) -> list[Path]:
+    pid = worker.process.pid
+    return [Path("/proc", child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def standby_is_ready(worker: Process) -> bool:
+    """It makes its input non-blocking after its imports, which take long on a busy machine."""
+    for child in children(worker):
+        try:
+            flags = int((child / "fdinfo/0").read_text().split()[3], 8)
+            if b"hillock standby" in (child / "cmdline").read_bytes() and flags & os.O_NONBLOCK:
+                return True
+        except OSError:  # a short-lived child
+            pass
+    return False
+
+
+def end_call(site: Site, pool: str) -> None:
+    (site.scratch / pool).write_bytes(b"!")
+
+
+def deliveries(site: Site, pool: str, *login: Any) -> tuple[int, int]:
+    queue = site.broker.ask("queue", "show", pool, *login)
+    return queue["leased"], queue["ready"] + queue["scheduled"]
+
+
+def a_task_that_keeps_the_gil_keeps_its_lease(scratch: Path) -> None:
+    pools = ("solo", "threads", "gevent")
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        started = {pool: start_task(site, tasks.keep_gil, pool, 2) for pool in pools}
+        for call in (1, 2):
+            time.sleep(LOST_AFTER_S)
+            equal([deliveries(site, pool) for pool in pools], [(1, 0)] * 3, f"leased and waiting tasks during call {call}")
+            for pool in pools:
+                end_call(site, pool)
+
+        for pool, (worker, result) in started.items():
+            equal((result.get(WAIT_S), tasks.echo.apply_async([1], queue=pool).get(WAIT_S)), (pool, 1), "the result and the next one")
+            eventually(lambda pool=pool: deliveries(site, pool) == (0, 0), "the acknowledgements")
+            standby, = children(worker)
+            equal((worker.end(signal.SIGTERM), site.runs(pool), standby.exists()), (0, 1, False), worker.text)
+            equal("Traceback" in worker.text + (scratch / f"{pool}.log").read_text(), False, "a traceback")
+
+
+def commands_for_a_stalled_worker_arrive_afterwards(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        worker, result = start_task(site, tasks.keep_gil, "solo")
+        eventually(lambda: site.broker.ask("worker", "ls")[0]["pid"] != worker.process.pid, "the takeover", pause_s=0.1)
+        site.broker.run("worker", "stop", "solo@test")
+        end_call(site, "solo")
+        equal((result.get(WAIT_S), worker.end()), ("solo", 0), worker.text)
+
+
+def a_stalled_worker_that_dies_or_is_paused_loses_its_lease(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        ends = {"solo": signal.SIGKILL, "threads": signal.SIGSTOP}
+        workers = {pool: start_task(site, tasks.fork_and_keep_gil, pool)[0] for pool in ends}
+        time.sleep(LOST_AFTER_S)
+        equal([deliveries(site, pool) for pool in ends], [(1, 0)] * 2, "leased and waiting tasks during the call")
+
+        for pool, number in ends.items():
+            workers[pool].process.send_signal(number)  # neither the standby nor the task's child gets it
+        eventually(lambda: all(deliveries(site, pool) == (0, 1) for pool in ends), "the return of the tasks", pause_s=0.1)
+
+
+def the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token(scratch: Path) -> None:
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test",
+                    "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "cert"],
+                   cwd=scratch, check=True, capture_output=True)
+    settings = {"tls_cert": f'"{scratch}/cert"', "tls_key": f'"{scratch}/key"', "session_grace": "8s", "claim_wait": "8s"}
+
+    def start_broker(tls_port: int | str) -> Broker:
+        broker = Broker(scratch / "data", flags=["--listen", f"unix://{scratch}/s", "--listen", f"tls://127.0.0.1:{tls_port}"], **settings)
+        broker.url = f"unix://{scratch}/s"
+        return broker
+
+    broker = start_broker(0)
+    port = broker.wait_for(r"tls://127\.0\.0\.1:(\d+)").group(1)
+    token = broker.ask("principal", "add", "shop", "--namespaces", "lab", "--with-token")["secret"]
+    with Site(scratch, broker, f"hillocks://:{token}@127.0.0.1:{port}/lab?ssl_ca_certs={scratch}/cert") as site:
+        _, result = start_task(site, tasks.keep_gil, "solo")
+        broker.kill_group()
+        site.broker = start_broker(port)
+        time.sleep(10)
+        equal(deliveries(site, "solo", "--namespace", "lab"), (1, 0), "leased and waiting tasks after the grace period")
+
+        end_call(site, "solo")
+        eventually(lambda: deliveries(site, "solo", "--namespace", "lab") == (0, 0), "the acknowledgement")
+        equal((result.get(WAIT_S), site.runs("solo")), ("solo", 1), "the result and the runs")
+
+
+main([a_task_that_keeps_the_gil_keeps_its_lease, commands_for_a_stalled_worker_arrive_afterwards,
+      a_stalled_worker_that_dies_or_is_paused_loses_its_lease, the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token])
