@@ -2,7 +2,11 @@
 
 Usage: run.py long_celery BUILD_DIR [TEST...]"""
 
+import asyncio
+import contextlib
 import importlib
+import importlib.util
+import json
 import os
 import shutil
 import signal
@@ -10,14 +14,17 @@ import subprocess
 import sys
 import time
 import types
+import urllib.error
+import urllib.request
 import uuid
 from unittest import mock
 
-from broker import Broker, at_the_same_time, contains, equal, main
+from broker import Broker, Process, at_the_same_time, contains, equal, main, skip_part
 from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu, raises, tasks
 from cluster import Cluster
 from disks import small_disk
 from package import ROOT
+from postgres import free_port
 
 Exchange, Queue = kombu.Exchange, kombu.Queue
 Misconfigured = celery.exceptions.ImproperlyConfigured
@@ -720,6 +727,32 @@ def the_states_of_revoked_tasks_are_stored_together(scratch):
         equal([site.app.AsyncResult(one).state for one in ids], ["SUCCESS"] + ["REVOKED"] * 299, "the states")
 
 
+def flower_shows_the_queues(scratch):
+    def fetch(path):
+        with contextlib.suppress(urllib.error.URLError):
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}/{path}", None, WAIT_S) as page:
+                return page.read().decode()
+
+    with Site(scratch, worker_disable_prefetch=True) as site:
+        site.worker()
+        for _ in range(5):
+            tasks.gated.delay("gate")
+        tasks.echo.apply_async([1], countdown=3600)
+        eventually(lambda: site.runs("gate") == 2, "the start")
+
+        busy = {"name": "celery", "messages": 5, "messages_ready": 3, "messages_unacknowledged": 2, "consumers": 1, "messages_scheduled": 1}
+        source = importlib.import_module("hillock.celery._flower").Queues(site.app)
+        equal(asyncio.run(source.queues(["celery", "unused"])), [busy, {**dict.fromkeys(busy, 0), "name": "unused"}], "the counts")
+        if not importlib.util.find_spec("flower"):
+            return skip_part("flower", "it is not installed")
+
+        port = free_port()
+        Process([sys.executable, "-m", "flower", "-A", "hillock.celery.app", "-b", site.url, "flower", "--address=127.0.0.1",
+                 f"--port={port}"], cwd=scratch, env={**os.environ, "FLOWER_UNAUTHENTICATED_API": "1"})
+        assert busy in json.loads(eventually(lambda: fetch("api/queues/length"), "Flower's API", pause_s=0.2))["active_queues"]
+        contains(fetch("broker"), '<tr id="celery">')
+
+
 def the_wheel_has_the_transport_and_the_backend(scratch):
     wheel = subprocess.check_output([sys.executable, ROOT / "clientlib/python/backend.py", scratch], text=True).split()[0]
     subprocess.run([sys.executable, "-m", "zipfile", "-e", wheel, "site"], cwd=scratch, check=True)
@@ -742,4 +775,4 @@ main([results_chains_and_chords_outlast_a_full_disk, exchanges_route_to_the_queu
       an_update_takes_one_write_and_a_read_none, erasing_a_task_erases_its_results,
       a_rule_on_a_task_or_its_queue_covers_its_results, a_task_that_is_erased_while_it_runs_leaves_no_state,
       a_chord_fails_if_a_part_is_erased_or_hidden,
-      the_states_of_revoked_tasks_are_stored_together, a_task_that_exits_its_thread_fails])
+      the_states_of_revoked_tasks_are_stored_together, a_task_that_exits_its_thread_fails, flower_shows_the_queues])

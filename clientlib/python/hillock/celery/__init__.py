@@ -11,12 +11,14 @@ from __future__ import annotations
 
 from celery import signals
 from celery.app.backends import BACKEND_ALIASES
+from celery.app.control import Control
 from kombu.transport import TRANSPORT_ALIASES
 
-from . import _lifecycle, _outage
+from . import _control, _flower, _lifecycle, _outage
 
 TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"{__name__}._transport:TlsTransport")
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
+Control.broadcast = _control.with_cancellation(Control.broadcast)
 
 
 def _extend_worker(**_: object) -> None:
@@ -36,6 +38,7 @@ def _enable_worker_sync(**_: object) -> None:
         step.compatible_transports = {*step.compatible_transports, "hillock"}
 
 
+signals.import_modules.connect(_flower.on_import_modules)
 signals.worker_init.connect(_extend_worker)
 signals.worker_init.connect(_enable_worker_sync)
 signals.worker_init.connect(_outage.on_worker_init)

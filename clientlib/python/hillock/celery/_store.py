@@ -30,6 +30,7 @@ from ._address import digest, safe_name
 from ._outage import until_accepted
 
 QUEUE = "celery.results"
+ID_HEADER = "celery-id"
 NEVER_S = 100 * 365 * 86400
 NO_TASK = 2**63  # a lookup depends on this id, so that the broker refuses it instead of creating a task
 PEEK_MAX = 65536  # the broker returns no more of an inline payload, so larger values are blobs
@@ -78,7 +79,7 @@ class Write:
 
 def headers_for(task_id: str) -> dict[str, str]:
     """The header by which an operator finds, or erases, a Celery task's messages and records."""
-    return {"celery-id": safe_name(task_id)} if task_id else {}
+    return {ID_HEADER: safe_name(task_id)} if task_id else {}
 
 
 async def each(function: Callable[[Any], Awaitable[T]], items: Iterable[Any]) -> list[T]:

@@ -46,6 +46,7 @@ ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up a
 NO_ACK_PREFETCH = 256
 DISPATCH_MAX = 64  # messages for one turn of Celery's event loop
 ORIGIN = "hillock_origin"  # a property of a received message: its queue, the broker's store, and its id there
+NOTICE = "hillock_revoked"  # a property of a message that stands for a cancelled one: see _revoke.py
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # While this is set, a task that is sent again with the same id and the same value is stored only once.
 SEND_ONCE = contextvars.ContextVar("hillock_celery_send_once", default="")
@@ -69,6 +70,14 @@ def _reply_of(message: Table, queue: str) -> tuple[Subject, float] | None:
     task_id, request = str(message["properties"].get("correlation_id") or ""), getattr(current_task, "request", None)
     origin = (getattr(request, "properties", None) or {}).get(ORIGIN, ()) if getattr(request, "id", None) == task_id else ()
     return Subject(task_id, queue, "", *origin[1:]), float(backend.expires or 0)
+
+
+def _treat_as_revoked(notice: Any) -> None:
+    """The worker would discard the notice anyway, but would report the task as expired."""
+    from celery.worker import state
+
+    state.revoked.add(notice.headers["id"])
+    notice.headers["expires"] = None
 
 
 async def _store_reply(store: Store, payload: bytes, subject: Subject, lifetime: float) -> None:
@@ -300,6 +309,12 @@ class Channel(virtual.Channel):
                 continue
 
             starts_later = worker and worker.reports_start(message)
+            if NOTICE in message.properties:
+                if not starts_later:  # any other consumer might run it
+                    self._settle(lease, "Complete")
+                    continue
+                _treat_as_revoked(message)
+
             if lease and not starts_later and not (lease.claim("run") if no_ack else self.session.begin(lease)):
                 self._settle(lease, "Release")
                 continue
