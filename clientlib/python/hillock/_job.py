@@ -15,7 +15,7 @@ from ._blobs import Blob, File
 from ._net._link import ms
 from ._units import Seconds
 from ._waits import RUNNING
-from .errors import Cancelled
+from .errors import Cancelled, Permanent, final
 
 if TYPE_CHECKING:
     from .client import Client
@@ -188,8 +188,9 @@ class Context:
         """The task's durable steps. A call and a batch have none."""
         job = self._job
         if job.steps is None:
-            from .steps import Steps  # it imports this module
-            vars(job).setdefault("steps", Steps(job))  # threads may race for it
+            if not job.task or job.is_member:
+                raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
+            vars(job).setdefault("steps", job.client()._new_steps(job))  # threads may race for it
         return cast("Steps", job.steps)
 
     def check(self) -> None:

@@ -8,12 +8,12 @@ import os
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from ._functions._aliases import with_released_names
+from ._aliases import with_released_names
+from ._functions._kept_events import send_and_close
 from ._functions._options import OF_CLIENTS, refuse_unknown
 from ._loop import T, background, block, hop, park_loops, runs_on
 from ._loops._background import is_abandoned, is_own
 from ._loops._green import patched
-from ._producer._outbox import send_and_close
 from ._waits import RUNNING
 from .client import Client
 

@@ -8,17 +8,16 @@ import io
 import os
 import pathlib
 import re
+import socket
 import ssl
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Union
 
+from ._aliases import either
 from ._batching import Batcher, Batching
 from ._blobs import BLOB, Blob, Blobs, File, Payload
-from ._functions._aliases import either
-from ._functions._cron import with_plain_cron
-from ._functions._zones import with_zone
-from ._job import Context
+from ._job import Context, Job
 from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
 from ._loop import End, Inbox, Loop, Stream
 from ._loops._background import keep_running
@@ -35,7 +34,9 @@ from ._producer._keys import split_key
 from ._producer._message import check_size, encoded_message, message_fields
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
-from ._steps._requests import Receiver, message_bytes, send_message
+from ._producer._step_requests import Receiver, message_bytes, send_message
+from ._schedules._cron import with_plain_cron
+from ._schedules._zones import with_zone
 from ._subscription import Subscription
 from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
@@ -47,6 +48,7 @@ from ._worker._batch_handlers import of_contexts
 from ._worker._entry import AUTOMATIC
 from ._worker._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_sending, with_outcome
+from .steps import Steps
 from .values import JSON, Codec
 
 VERSION = "0.6.0"
@@ -103,6 +105,11 @@ def task_head(type: str, kind: int, options: Table, key_beside: bool = False) ->
     return head, bool(options["key"] or options["after_group"] or after or "dedup" in flow)
 
 
+async def _dial_mock(name: str) -> socket.socket:
+    from ._mock._broker import dial  # only tests pay for this import
+    return await dial(name)
+
+
 class Client(TaskAdmin):
     """A session with a broker. Create it inside a running loop. It connects at once, and reconnects until you close it.
 
@@ -126,13 +133,16 @@ class Client(TaskAdmin):
                  "identity": identity, "force": force, "release": f"hillock for Python {VERSION}",
                  "principal": principal or os.environ.get("HILLOCK_PRINCIPAL", "")}
         url = url or os.environ.get("HILLOCK_URL", "")
-        self._link = link = Link(url, hello, Tokens(token or ""), tls, seconds(timeout))
+        self._link = link = Link(url, hello, Tokens(token or ""), tls, seconds(timeout), _dial_mock)
         self._blobs, self._producer, self._results, self._live = Blobs(link), Producer(link), Results(link), Live(link)
         self._worker, self._order, self._renewal = Worker(self), Order(link), Renewal(link)
         self._notifications = Notifications(self._live)
 
     def _time(self, timeout: Seconds | None) -> float:
         return self._link.timeout if timeout is None else seconds(timeout)
+
+    def _new_steps(self, job: Job) -> Steps:
+        return Steps(job, self)
 
     async def _load(self, kind: int, data: bytes, timeout: float | None, box: Inbox, item: object) -> bytes:
         """An item whose download is given up goes back."""

@@ -9,10 +9,10 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, overload
 
+from ._functions._frozen import freeze
+from ._functions._kept_events import Kept, Message, Outbox, outboxes
 from ._live import Event
 from ._loop import Stream, T
-from ._producer._frozen import freeze
-from ._producer._outbox import Kept, Message, Outbox, outboxes
 from ._shared import Shared
 from ._subscription import OnError, Subscription
 from ._units import seconds

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, cast, overload
 
 from ._arguments import Arguments, Signature
 from ._functions import _inputs
-from ._functions._generic import F, Generic, P, R
+from ._generic import F, Generic, P, R
 from ._job import Context, Handler
 from ._shared import Shared
 from ._values._awaiting import awaiting

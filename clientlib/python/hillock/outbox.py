@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from ._functions._generic import Generic, R
+from ._generic import Generic, R
 from ._outbox._drivers import Driver, Fetched, Values, driver_of
 from ._outbox._row import Row
 from ._units import Seconds, seconds
@@ -19,7 +19,7 @@ from .errors import NotFound, Permanent, Timeout, error_of
 from .task import Task
 
 if TYPE_CHECKING:
-    from ._mock._outbox import MockOutbox
+    from ._outbox._mock import MockOutbox
     from .remote import Remote
 
 # The casts keep the application's own adapters for uuid and jsonb out of it.

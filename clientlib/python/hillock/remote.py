@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any, overload
 from . import _django
 from ._arguments import Contract
 from ._functions import _descriptions, _options
+from ._functions._batch import run_all
 from ._functions._derived import EARLIER_RESULT, derivable, derived
-from ._functions._generic import Generic, Items, P, R
+from ._functions._heads import Head, head_of
+from ._functions._lazy_map import Window, async_lazy_map, lazy_map
+from ._generic import Generic, Items, P, R
 from ._live import Holder
 from ._loop import Stream, T
 from ._outbox._row import row_of
-from ._producer._batch import run_all
 from ._producer._flow import DEDUP
-from ._producer._heads import Head, head_of
 from ._producer._inherit import inherit
-from ._producer._lazy_map import Window, async_lazy_map, lazy_map
+from ._producer._step_requests import Receiver, message_bytes, send_message
 from ._shared import Shared
-from ._steps._requests import Receiver, message_bytes, send_message
 from ._units import TaskId, task_id
 from ._values._awaiting import awaiting
 from ._values._notes import HEADER, STEP_HEADER, Typed, with_header

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._functions._generic import Generic, Items, P, R
+from ._generic import Generic, Items, P, R
 from ._loop import Stream, T
 from .client import Client, Reservation, Target
 

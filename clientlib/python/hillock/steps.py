@@ -12,22 +12,22 @@ import itertools
 import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from ._failure import GROUP, LASTING, RETRIED, Failed, Failure, failure_of
-from ._functions._generic import Generic, R
+from ._generic import Generic, R
 from ._job import Job
 from ._loop import T, background, block, hop, running_loop, tell
 from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._producer._flow import DEDUP
+from ._producer._step_requests import check_topic, is_name
 from ._steps._branches import INSIDE, running_branch
 from ._steps._cancellation import FAILURE, Call
-from ._steps._entries import NO_DEADLINE, Entry, is_name
+from ._steps._entries import NO_DEADLINE, Entry
 from ._steps._lease import Over
 from ._steps._replay import Replay
-from ._steps._requests import check_topic
 from ._steps._stored import OWN, RECEIVED, advice, convert, value_of
 from ._steps._timeouts import CANNOT_STOP, may_be_stoppable, within
 from ._steps._unreached import MARKER, Verdict
@@ -35,9 +35,12 @@ from ._units import Seconds, When, milliseconds, seconds
 from ._values._decode import ClassChanged
 from ._values._notes import with_header, with_trailer
 from .errors import Cancelled, Error, Internal, InvalidInput, Permanent, StepFailed, blamed, error_of, final, remote_error
-from .remote import Remote
-from .task import Task
 from .values import JSON, Codec, encoded
+
+if TYPE_CHECKING:
+    from .client import Client
+    from .remote import Remote
+    from .task import Task
 
 NAME_MAX = 200  # bytes
 HANDLED_MAX = 100  # exceptions that are followed from the one that is being handled
@@ -124,10 +127,9 @@ class Steps:
     After a failure or a wait the handler runs again from the top, and each step that has ended returns its stored outcome.
     A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, its steps raise Cancelled."""
 
-    def __init__(self, job: Job) -> None:
-        if not job.task or job.is_member:
-            raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
-        self._job, self._replay = job, Replay(job, job.client())
+    def __init__(self, job: Job, client: Client) -> None:
+        self._job = job
+        self._replay = Replay(job, client)
         self._attempts: set[asyncio.Task[Any]] = set()  # the coroutines that are inside the function of a step
         self._suspended: set[object] = set()  # the branches that have got Suspended
         self._compensation: Steps | None = None
@@ -295,7 +297,7 @@ class Steps:
         function: a registered function, or one from `find`. Give options as in `f.options(priority=9)`, except `key`, `parent`,
             `unique`, `message`, `debounce` and `latest`.
         args, named: its arguments."""
-        if not isinstance(function, Remote):
+        if not isinstance(getattr(function, "_of_tasks", None), dict):  # Remote is built on the client, which ranks above steps
             raise self._misuse(name, f"expected a registered function or one from hillock.find, got {function!r:.80}")
         if conflicts := [option for option in ("key", "parent", *DEDUP, "message") if function._of_tasks.get(option)]:
             raise self._misuse(name, f"a child cannot have the option {conflicts[0]}, because the step gives it its key and its parent")

@@ -10,10 +10,10 @@ import weakref
 from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ._functions._generic import Generic, Items, R
+from ._generic import Generic, Items, R
 from ._loop import Stream, T, block, hop
 from ._producer._state import BRIEF, has_outcome
-from ._steps._requests import message_bytes
+from ._producer._step_requests import message_bytes
 from ._task_records import Reason, TaskRecord
 from ._tasks import Outcome, Update, is_id
 from ._units import Seconds, seconds

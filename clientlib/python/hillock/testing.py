@@ -8,11 +8,11 @@ import pathlib
 from collections.abc import Iterator
 from typing import Any
 
+from . import _dry_run
 from ._loop import background, block
 from ._loops._own_loop import COROUTINES
 from ._mock._broker import BROKERS
-from ._mock._outbox import MockOutbox
-from ._steps import _saved
+from ._outbox._mock import MockOutbox
 from .client import Client
 from .errors import InvalidInput, NotFound
 from .function import Function
@@ -43,7 +43,7 @@ def replay(function: Function[..., Any, Any], journal: str | os.PathLike[str] | 
     function: a registered function with steps. The app's hooks do not run.
     journal: the path or the content of a file from `hillock task journal`."""
     data = journal if isinstance(journal, bytes) else pathlib.Path(journal).read_bytes()
-    block(background(COROUTINES), _saved.replay(function, data))
+    block(background(COROUTINES), _dry_run.replay(function, data))
 
 
 @contextlib.contextmanager

@@ -313,8 +313,8 @@ def a_subscription_does_not_wait_for_the_next_dial_and_a_close_sends_the_rest(sc
 def events_that_no_broker_got_are_logged(_: pathlib.Path) -> None:
     with no_broker():
         process = program(os.environ["HILLOCK_URL"], """
-            import dataclasses, hillock, hillock._producer._outbox
-            hillock._producer._outbox.MOST_EVENTS, Tick = 2, dataclasses.make_dataclass("Tick", ["n"])
+            import dataclasses, hillock, hillock._functions._kept_events
+            hillock._functions._kept_events.MOST_EVENTS, Tick = 2, dataclasses.make_dataclass("Tick", ["n"])
             with hillock.subscribe(Tick) as ticks:
                 for n in (1, 2, 3, object()):
                     hillock.publish(Tick(n))
@@ -339,7 +339,7 @@ class Counting:
 def an_event_without_a_broker_is_encoded_only_when_another_process_wants_it(scratch: pathlib.Path) -> None:
     kind, unwanted, codec, other = created(), created(__hillock_type__="Unwanted"), Counting(), {"name": "another process"}
     with no_broker() as held, hillock.subscribe(kind, codec=codec), hillock.subscribe(unwanted, codec=codec), \
-            hillock.subscribe(kind, codec=codec, **other) as there, mock.patch("hillock._producer._outbox.log") as log:
+            hillock.subscribe(kind, codec=codec, **other) as there, mock.patch("hillock._functions._kept_events.log") as log:
         hillock.publish(unwanted(0), codec=codec)
         hillock.publish(kind(threading.Lock()), codec=codec)
         hillock.publish(reused := kind([1]), codec=codec)
@@ -371,7 +371,7 @@ def a_waiting_event_that_pickle_cannot_restore_is_kept(_: pathlib.Path) -> None:
     with no_broker(), hillock.subscribe(kind), hillock.subscribe(Slotted):
         for event in Slotted(1), kind(Pair("a", "b")), kind(Tag("c")):
             hillock.publish(event)
-        outbox = hillock._producer._outbox.outboxes[hillock._shared.Shared("", {}).client()]
+        outbox = hillock._functions._kept_events.outboxes[hillock._shared.Shared("", {}).client()]
         equal([json.loads(kept.encode().payload)["id"] for kept in outbox.messages], [1, "ab", "#c"], "what other processes get")
 
 
@@ -379,7 +379,7 @@ def copying_an_event_runs_no_python_code_for_each_number(_: pathlib.Path) -> Non
     event, calls = created()([n / 7 for n in range(10_000)]), []
     sys.setprofile(lambda *what: calls.append(what[1]))
     try:
-        copy = hillock._producer._frozen.freeze(event)[1]
+        copy = hillock._functions._frozen.freeze(event)[1]
     finally:
         sys.setprofile(None)
     equal((len(calls) < 1000, copy == event, copy.id is event.id), (True, True, False), f"{len(calls)} calls, and the copy")
@@ -390,7 +390,7 @@ def waiting_events_shrink_nothing_and_count_with_their_size(_: pathlib.Path) -> 
     with no_broker(), hillock.subscribe(kind), mock.patch.object(picture, "ashrink", autospec=True) as ashrink:
         for large in (bytes(6 << 20), picture(bytes(6 << 20))) * 2:
             hillock.publish(kind(large))
-        outbox = hillock._producer._outbox.outboxes[hillock._shared.Shared("", {}).client()]
+        outbox = hillock._functions._kept_events.outboxes[hillock._shared.Shared("", {}).client()]
         equal((len(outbox.messages), outbox.dropped, ashrink.call_count), (2, 2, 0), "kept, dropped and shrunk")
 
 

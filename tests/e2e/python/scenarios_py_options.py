@@ -267,7 +267,7 @@ def a_schedule_fires_in_its_zone(scratch: pathlib.Path) -> None:
         client.request("schedule add", "c", spec={"cron": "0 9-9/2 * * fri-sun", "head": {"type": "t"}})
         equal(client.request("schedule show", "c")["specs"][0]["cron"], "0 9-9 * * fri-7",
               "a range of one value, and one that ends on Sunday")
-    equal(hillock._functions._zones.changes("Europe/Berlin", 1767225600)[:2], [(0, 3600), (1774746000, 7200)], "29 March 2026, 01:00 UTC")
+    equal(hillock._schedules._zones.changes("Europe/Berlin", 1767225600)[:2], [(0, 3600), (1774746000, 7200)], "29 March 2026, 01:00 UTC")
 
 
 def a_program_finds_hillock_up_and_reads_saved_tokens(scratch: pathlib.Path) -> None:

@@ -19,7 +19,7 @@ from broker import WAIT_S, Broker, equal, main, wait_until
 from package import hillock, raises, refused
 
 wire, frames, frequent, keys, heads = (importlib.import_module(f"hillock.{name}") for name in (
-    "_net._wire", "_net._frames", "_net._frequent", "_producer._keys", "_producer._heads"))
+    "_net._wire", "_net._frames", "_net._frequent", "_producer._keys", "_functions._heads"))
 
 
 def random_value(dice: random.Random, kind: str) -> Any:

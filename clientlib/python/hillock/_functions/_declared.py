@@ -10,6 +10,7 @@ import datetime
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from .._aliases import USUAL
 from .._job import ONCE_BY_WORKER, Handler
 from .._net._link import log
 from .._net._wire import Table
@@ -17,7 +18,6 @@ from .._units import milliseconds
 from .._worker._limits import OwnLimit
 from .._worker._queues import serve_queue
 from ..errors import Error, Permanent
-from ._aliases import USUAL
 
 if TYPE_CHECKING:
     from .._worker._work import Entry, Worker

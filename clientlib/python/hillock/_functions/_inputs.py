@@ -17,11 +17,11 @@ from typing import Any, NamedTuple
 from .._failure import Failed, Failure
 from .._job import Context, job_of
 from .._net._wire import ENUMS
-from .._producer._batch import Batch, Item
 from .._tasks import is_id
 from .._waits import waiting
 from ..client import Client
 from ..errors import Closed, Error, InvalidInput, Network, Timeout, error_of
+from ._batch import Batch, Item
 
 HEADER = "hillock-inputs"
 DEPTH_MAX, AWAITED_MAX, SHOWN_MAX = 32, 16384, 256

@@ -9,6 +9,7 @@ import inspect
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from .._aliases import RELEASED, with_released_names
 from .._net._link import log
 from .._producer._flow import DEDUP
 from .._producer._message import encoded_message
@@ -16,7 +17,6 @@ from .._units import milliseconds, seconds, task_ids
 from .._values._canonical import canonical
 from ..client import Client
 from ..values import Codec
-from ._aliases import RELEASED, with_released_names
 
 OF_TASKS = set(inspect.signature(Client.submit).parameters) - {"self", "type", "payload"}
 OF_CALLS = inspect.signature(Client.call).parameters.keys() - {"self", "to", "payload"}

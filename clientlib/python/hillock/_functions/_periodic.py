@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 from .._net import _wire
 from .._net._link import log
 from .._net._wire import Table
+from .._schedules._zones import with_zone
 from .._units import Seconds, milliseconds
 from .._values._notes import with_header
 from ..client import Client, task_head
 from ..errors import Error, InvalidInput, NotFound
 from ..workflow import Signature
-from ._zones import with_zone
 
 if TYPE_CHECKING:
     from ..remote import Remote

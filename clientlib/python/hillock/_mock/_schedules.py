@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from .._functions._cron import FIELDS
 from .._loop import background
 from .._net._wire import Table, decode, encode
+from .._schedules._cron import FIELDS
 from ..errors import error_of
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import re
 import socket
 import ssl
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
 from .._loop import Inbox, resolve, runs_on
@@ -150,8 +150,10 @@ class Connection(asyncio.BufferedProtocol):
 
 
 class Link:
-    def __init__(self, urls: str, hello: Table, tokens: Tokens, tls: ssl.SSLContext | None, timeout: float) -> None:
+    def __init__(self, urls: str, hello: Table, tokens: Tokens, tls: ssl.SSLContext | None, timeout: float,
+                 dial_mock: Callable[[str], Awaitable[socket.socket]]) -> None:
         _forks.release_inherited()
+        self.dial_mock = dial_mock  # the mock broker uses this folder, so it ranks above it
         self.pid = os.getpid()
         self.loop, self.timeout, self.tokens = asyncio.get_running_loop(), timeout, tokens
         self.searches, urls = not urls, urls or _local.DEFAULT_URL  # until its first session, it may turn to `hillock up`
@@ -371,8 +373,7 @@ class Link:
         if finder := self.finders.get(self.url):
             scheme, host, port = await finder.address(bool(self.tokens.current or self.tls), bool(self.welcome))
         if scheme == "mock":
-            from .._mock._broker import dial
-            await self.loop.create_connection(lambda: connection, sock=await dial(host))
+            await self.loop.create_connection(lambda: connection, sock=await self.dial_mock(host))
         elif scheme == "unix":
             await self.loop.create_unix_connection(lambda: connection, host)
         elif scheme == "tls":

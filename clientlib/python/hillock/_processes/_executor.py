@@ -32,8 +32,8 @@ from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
 from .._waits import RUNNING, interrupt_waits
 from .._worker._failure_log import Line, shows_exception, write
+from .._worker._health import VARIABLE
 from .._worker._leftovers import abandon_everything
-from .._worker._probes import VARIABLE
 from ..app import App
 from ..client import Client
 from ..errors import Cancelled, error_of

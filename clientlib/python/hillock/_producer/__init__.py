@@ -1,1 +1,1 @@
-"""The side that submits: many tasks at once, ordering, flow control options, and events that wait for a broker."""
+"""The side that submits: ordering, keys, flow control options, and what a task inherits."""

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from .._net._wire import Table
-from .._steps._requests import check_topic, message_bytes
 from .._values._notes import HEAD_MAX
 from ..errors import error_of
 from ..values import JSON
+from ._step_requests import check_topic, message_bytes
 
 
 class Message(NamedTuple):
-    """The option with its value encoded."""
+    """The option with its value encoded. Released pickles name this module."""
     topic: str
     data: bytes
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -54,10 +53,6 @@ def unpack(data: bytes) -> Iterator[Entry]:
         at = value_at + size
         yield Entry(NAMES["StepKind"].get(kind, ""), data[name_at:value_at].decode(errors="replace"), NAMES["TaskState"].get(state, ""),
                     ref, data[value_at:at], payload & ~FLAGS, code, attempt, duration_ms, time_ms, payload & FLAGS)
-
-
-def is_name(name: object, most_bytes: int) -> bool:
-    return isinstance(name, str) and not re.search("[\0-\x1f\x7f\ud800-\udfff]", name) and 0 < len(name.encode()) <= most_bytes
 
 
 def suspension(delay_ms: int, arrivals: int, children: int, waits: Iterable[tuple[str, str]]) -> bytes:

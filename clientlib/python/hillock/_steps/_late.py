@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 from .._net._link import Link, log
 from .._net._wire import ENUMS
+from .._producer._step_requests import TEMPORARY
 from ..errors import Error
-from ._requests import TEMPORARY
 
 if TYPE_CHECKING:
     from ._lease import Lease

@@ -17,12 +17,12 @@ from .._loop import T
 from .._net._link import log
 from .._net._wire import ENUMS, Table
 from .._producer._flow import has_steps2
+from .._producer._step_requests import TEMPORARY, pack_value, require_steps
 from .._waits import RUNNING
 from ..errors import Cancelled, Error, Permanent, blamed, error_of, final
 from ._cancellation import Cancellation
 from ._entries import COMPENSATION, Entry, unpack
 from ._journal import Journal
-from ._requests import TEMPORARY, pack_value, require_steps
 from ._unreached import MARKER, Unreached, Verdict
 
 if TYPE_CHECKING:

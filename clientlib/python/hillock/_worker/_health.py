@@ -4,7 +4,6 @@ One thread of the operating system serves all clients. It uses nothing that geve
 
 from __future__ import annotations
 
-import _socket
 import _thread
 import contextlib
 import os
@@ -18,8 +17,8 @@ from typing import NamedTuple
 from .._loops._clock import monotonic
 from .._loops._green import native, native_queue, spawn
 from .._loops._selector import native_selector
-from ._probes import VARIABLE
 
+VARIABLE = "HILLOCK_HEALTH_LISTEN"
 OWNER = "_HILLOCK_HEALTH_OWNER"  # tells child processes, however they are started, that the address is taken
 REQUEST_BYTES, REQUEST_SECONDS, CLIENTS_MAX = 8192, 5, 32
 PHRASES = {200: "OK", 400: "Bad Request", 404: "Not Found", 405: "Method Not Allowed", 503: "Service Unavailable"}
@@ -35,7 +34,13 @@ class Health(NamedTuple):
 Check = Callable[[], Health]
 
 
-def _listen(address: str) -> _socket.socket:
+def _unpatched(end: socket.socket) -> socket.socket:
+    """Under gevent, the standard library returns sockets that wait in a hub."""
+    plain: socket.socket = native(socket, "socket")(fileno=end.detach())
+    return plain
+
+
+def _listen(address: str) -> socket.socket:
     parts = re.fullmatch(r"(?:\[([^\[\]\s]+)\]|([^\[\]:/\s]*)):([0-9]{1,5})", address)
     if not parts or not 0 < int(parts[3]) < 65536:
         raise ValueError(f"{VARIABLE} must be HOST:PORT, [IPV6]:PORT or :PORT with a port from 1 to 65535, not {address!r}")
@@ -45,7 +50,7 @@ def _listen(address: str) -> _socket.socket:
     family = socket.AF_INET6 if both or parts[1] else socket.AF_INET
     try:
         with socket.create_server((host, port), family=family, dualstack_ipv6=both) as listener:
-            return _socket.socket(fileno=listener.detach())
+            return _unpatched(listener)
     except (OSError, TypeError) as error:  # TypeError: the host cannot be encoded
         raise OSError(f"{VARIABLE}: cannot listen on {address}: {error}") from None
 
@@ -83,8 +88,8 @@ class _Server:
         self.checks = [check]  # never empty, which would pass for ready
         self.listener = _listen(address)
         self.listener.setblocking(False)
-        self.waker, self.woken = (_socket.socket(fileno=end.detach()) for end in socket.socketpair())
-        self.clients: dict[_socket.socket, tuple[float, bytearray]] = {}  # oldest first: the deadline, and the request so far
+        self.waker, self.woken = map(_unpatched, socket.socketpair())
+        self.clients: dict[socket.socket, tuple[float, bytearray]] = {}  # oldest first: the deadline, and the request so far
         self.selector = native_selector()
         self.closed = native_queue()
 
@@ -115,7 +120,7 @@ class _Server:
 
     def _accept(self) -> None:
         try:
-            client = _socket.socket(fileno=getattr(self.listener, "_accept")()[0])
+            client = _unpatched(self.listener.accept()[0])
         except OSError:  # without a free descriptor the listener stays readable, so pause
             native(select, "select")([], [], [], 0.05)
             return
@@ -130,12 +135,12 @@ class _Server:
             if deadline < monotonic() or len(self.clients) > CLIENTS_MAX:
                 self._drop(client)
 
-    def _drop(self, client: _socket.socket) -> None:
+    def _drop(self, client: socket.socket) -> None:
         self.selector.unregister(client)
         del self.clients[client]
         client.close()
 
-    def _read(self, client: _socket.socket) -> None:
+    def _read(self, client: socket.socket) -> None:
         _, request = self.clients[client]
         with contextlib.suppress(OSError):
             request += (more := client.recv(REQUEST_BYTES))

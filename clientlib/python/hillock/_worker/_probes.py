@@ -1,4 +1,4 @@
-"""What a worker answers to health probes. The server, _health.py, is loaded only if HILLOCK_HEALTH_LISTEN is set."""
+"""What a worker answers to health probes. _health.py has the server."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from .._loops._clock import monotonic
+from ._health import VARIABLE, Health, watch
 
 if TYPE_CHECKING:
     from ._work import Worker
 
-VARIABLE = "HILLOCK_HEALTH_LISTEN"
 NOT_CONNECTED = "not connected to the broker"
 PULSE, PULSE_MISSING = 1.0, 60.0  # seconds between two signs of life of the link's loop, and without one until the worker is broken
 
@@ -34,8 +34,8 @@ class Probe:
     def start(self) -> None:
         """Raises ValueError or OSError if the variable names no address that it can listen on."""
         if not self.end and os.environ.get(VARIABLE):
-            from . import _health
-            self.unready, self.end = NOT_CONNECTED, _health.watch(lambda: _health.Health(*self.check()))
+            self.unready = NOT_CONNECTED
+            self.end = watch(lambda: Health(*self.check()))
 
     def stop(self) -> None:
         end, self.end = self.end, None

@@ -19,7 +19,7 @@ from django.utils.json import normalize_json
 
 from .._failure import Failed, class_name, failure_of
 from .._job import Context, job_of
-from .._steps._requests import TEMPORARY
+from .._producer._step_requests import TEMPORARY
 from ..app import App
 from ..errors import Error, Permanent, Retry
 from ._declared import find_task, import_tasks

@@ -7,8 +7,8 @@ import functools
 from typing import Any, NamedTuple
 
 from .._net._wire import Table
+from .._producer._keys import split_key
 from ..client import Client, task_head
-from ._keys import split_key
 
 CONSTANT = frozenset((str, int, float, bool, type(None), datetime.timedelta))  # types whose values give the same head at any time
 

@@ -7,14 +7,14 @@ import itertools
 import struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from .._job import Context, job_of
-from .._loop import block, resolve, tell
-from ..client import Client
-from ..errors import InvalidInput, Permanent
-from ._entries import Entry, unpack
+from ._job import Context, job_of
+from ._loop import block, resolve, tell
+from ._steps._entries import Entry, unpack
+from .client import Client
+from .errors import InvalidInput, Permanent
 
 if TYPE_CHECKING:
-    from ..function import Function
+    from .function import Function
 
 _numbers = itertools.count(1)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .._units import milliseconds
+from ._units import milliseconds
 
 RELEASED = {"attempt_timeout": "execution", "total_timeout": "close", "at_most_once": "never_again", "namespace": "vnet",
             "namespaces": "vnets"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import re
 from typing import Union
 
 from .._blobs import Blobs
@@ -14,7 +15,6 @@ from .._units import TaskId, task_id
 from .._values._notes import with_trailer
 from ..errors import Error, InvalidInput, NotFound, before_sending, error_of, with_outcome
 from ..values import Codec, encoded
-from ._entries import is_name
 
 Receiver = Union[TaskId, tuple[str, str], tuple[str, str, str]]  # a task, or its type, its idempotency key and maybe its submitter
 TEMPORARY = {*PASSING, "NETWORK", "TIMEOUT"} - {"INTEGRITY_MISMATCH"}
@@ -26,6 +26,10 @@ async def require_steps(link: Link, timeout: float) -> None:
     await link.ready(timeout)
     if not link.welcome["features"] & ENUMS["Feature"]["Steps"]:
         raise error_of("Unsupported", "steps and messages need a broker of version 0.4.0 or later")
+
+
+def is_name(name: object, most_bytes: int) -> bool:
+    return isinstance(name, str) and not re.search("[\0-\x1f\x7f\ud800-\udfff]", name) and 0 < len(name.encode()) <= most_bytes
 
 
 def check_topic(topic: object) -> None:

@@ -14,13 +14,13 @@ from typing import Any, Union, cast
 from .._blobs import BLOB
 from .._loop import Inbox
 from .._net._wire import Table
+from .._producer._inherit import inherit
+from .._producer._keys import split_key
 from .._tasks import Submission, Update, Watcher
 from .._values._notes import Typed, with_header
 from .._waits import OutcomeInbox, note_use, waiting
 from ..client import Client, task_head
 from ..errors import Error, before_sending
-from ._inherit import inherit
-from ._keys import split_key
 
 Outcome = tuple[int, int, Union[bytes, Error]]  # the item's place, its task (0: the submission failed), and its result or error
 

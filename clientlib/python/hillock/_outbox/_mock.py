@@ -10,12 +10,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from .. import _django
-from .._functions._generic import R
+from .._generic import R
 from .._net._wire import Table
-from .._outbox._drivers import Django, Driver, Fetched, Values, kind_of
-from .._outbox._row import Row
 from ..outbox import OutboxTask
 from ..task import Task
+from ._drivers import Django, Driver, Fetched, Values, kind_of
+from ._row import Row
 
 if TYPE_CHECKING:
     from ..remote import Remote

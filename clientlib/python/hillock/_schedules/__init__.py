@@ -1,0 +1,1 @@
+"""Schedules as the broker wants them: cron lines and time zones."""
