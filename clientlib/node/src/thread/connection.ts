@@ -12,7 +12,6 @@ const { ErrorCode, FrameKind } = wire;
 /** The time in which a broker must answer is counted in this many ticks, so that a suspended process does not blame the broker. */
 const TICKS = 6;
 const HANDSHAKE_BYTES_MAX = 1 << 20;
-const READ_BYTES = 64 << 10;
 /** Frequent frames that mean nothing to this thread. The main thread verifies them. */
 const PASSED_ON = [FrameKind.Confirms, FrameKind.Results];
 
@@ -37,23 +36,10 @@ export interface Listener {
   congested(): boolean;
 }
 
-/** Node.js would allocate READ_BYTES for each read, and pass them through a stream. This reuses one buffer, and emits copies. */
-function connectPlain(target: net.NetConnectOpts): net.Socket {
-  const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
-  const callback = (size: number): boolean => {
-    const chunk = Buffer.allocUnsafe(size);
-    buffer.copy(chunk, 0, 0, size);
-    socket.emit("data", chunk);
-    return true;
-  };
-  const socket = net.connect({ ...target, onread: { buffer, callback } });
-  return socket;
-}
-
 function dial(address: Address, credentials: Credentials): net.Socket {
-  if (address.scheme === "unix") return connectPlain({ path: address.path });
+  if (address.scheme === "unix") return net.connect({ path: address.path });
   const target = { host: address.host, port: address.port, autoSelectFamily: true };
-  if (address.scheme === "tcp") return connectPlain(target).setNoDelay();
+  if (address.scheme === "tcp") return net.connect(target).setNoDelay();
   const name = credentials.settings.servername || address.host;
   return tls.connect({
     ...target,
