@@ -2,7 +2,8 @@
  *
  * 1. A queue that does not exist has a demand of 0, so that an autoscaler can start before the first task.
  * 2. The totals include tasks of types that the caller may not see, as the counts of `queue show` do. Their requirements are not listed.
- * 3. Calls of the type that has the queue's name count too, unless a requirement is selected. */
+ * 3. Calls of the type that has the queue's name count too, unless a requirement is selected.
+ * 4. An alias without a queue of its own stands for the queue of its type, which its tasks and workers use. */
 #include "admin_demand.h"
 
 #include "broker/calls/call.h"
@@ -106,13 +107,31 @@ static bool sees_every_type(const struct session *session, uint32_t queue)
 	return all;
 }
 
+/* Sets *queue to 0 if there is none. */
+static enum err find_queue(const struct session *session, struct span name, uint32_t *queue, char text[256])
+{
+	struct shard *s = session->shard;
+	*queue = tasks_queue_find(s->tasks, name);
+	const struct span type = types_resolve(s->state.types, vnet_short(name));
+	if (*queue != 0 || span_eq(type, vnet_short(name)))
+		return ERR_OK;
+	if (!permit(session, ACCESS_MONITOR, type, text))
+		return ERR_PERMISSION;
+
+	struct vnet_name room;
+	*queue = tasks_queue_find(s->tasks, vnet_full(session, type, &room));
+	return ERR_OK;
+}
+
 enum err admin_demand(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	struct count x = { .m = m };
 	char text[256];
 	enum err e = read_request(&x, text);
-	uint32_t queue = e == ERR_OK ? tasks_queue_find(s->tasks, m->name) : 0;
+	uint32_t queue = 0;
+	if (e == ERR_OK)
+		e = find_queue(c->session, m->name, &queue, text);
 	x.may_list = queue && sees_every_type(c->session, queue);
 	uint64_t allowed = queue ? flow_each_demand(s->tasks, queue, s->clock.wall_ms, add_requirement, &x) : 0;
 	if (e == ERR_OK && selects(&x, span_of(NULL, 0)))
