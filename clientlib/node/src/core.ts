@@ -178,6 +178,15 @@ export class TaskClient implements AsyncDisposable {
   }
 
   /**
+   * Lets this client's workers run until their queues are empty, and then closes them. The client stays open.
+   * It does not wait for delayed tasks, for retries, or for tasks that other workers run. It also resolves if you close the workers.
+   * It rejects if the broker refuses a worker, or is unreachable for the client's `timeout` while no handler runs.
+   */
+  runUntilEmpty(): Promise<void> {
+    return this.#registry.runUntilEmpty();
+  }
+
+  /**
    * Closes all workers, waits for unconfirmed submissions, and ends the session. Other operations reject with `CLOSED`.
    * `grace` limits the waiting, and its default is 5,000 ms. Inside a handler of this client, it only starts the stop and does not wait.
    */

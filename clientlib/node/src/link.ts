@@ -76,6 +76,8 @@ export class Link {
   readonly log: Logger;
   /** The secret id of the session. */
   readonly session: Uint8Array;
+  /** As the program has named it, so it is empty for the broker's default. */
+  readonly namespace: string;
   readonly claims = new Claims();
 
   readonly #thread: Worker;
@@ -113,6 +115,7 @@ export class Link {
     this.log = safeLogger(options.logger);
     this.#pulseMs = settings.watch.pulse;
     this.session = settings.hello.session;
+    this.namespace = settings.hello.vnet ?? "";
     this.#trouble = `${settings.urls.join(",")} has not answered`;
     const { port1, port2 } = new MessageChannel();
     const workerData: Settings = { ...settings, counters: this.#counters, vitals: this.#vitals, claims: this.claims.ring, port: port2 };
@@ -148,6 +151,11 @@ export class Link {
 
   get hasSteps2(): boolean {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Steps2) !== 0n;
+  }
+
+  /** Why the last connection has ended or failed. */
+  get trouble(): string {
+    return this.#trouble;
   }
 
   /** True if something is waiting for the next flush. */

@@ -1,17 +1,41 @@
-// Lets the workers give back their tasks when the process exits, after `process.exit` or an uncaught exception.
+// Lets the workers report their tasks when the process exits, after `process.exit` or an uncaught error.
+//
+// The listeners only watch. A listener for `uncaughtException` or `unhandledRejection` would change what the program does about an error.
 
-const actions = new Set<() => void>();
-
-function runAll(): void {
-  for (const action of actions) action();
+export interface UncaughtError {
+  error: unknown;
+  isRejection: boolean;
+  /** The program has no handler for it, so it ends the process. */
+  isFatal: boolean;
 }
 
-/** `action` must not wait for the event loop. All clients share one listener, because Node.js warns about more than ten. */
-export function addExitAction(action: () => void): void {
-  if (actions.size === 0) process.on("exit", runAll);
+export interface Exit {
+  code: number;
+  /** The latest one. Nothing tells which task has caused it. */
+  uncaught: UncaughtError | undefined;
+}
+
+const actions = new Set<(exit: Exit) => void>();
+let uncaught: UncaughtError | undefined;
+
+function noteUncaught(error: unknown, origin: string): void {
+  const isHandled = process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback();
+  uncaught = { error, isRejection: origin === "unhandledRejection", isFatal: !isHandled };
+}
+
+function runAll(code: number): void {
+  for (const action of actions) action({ code, uncaught });
+}
+
+/** `action` must not wait for the event loop. All clients share the listeners, because Node.js warns about more than ten. */
+export function addExitAction(action: (exit: Exit) => void): void {
+  if (actions.size === 0) process.on("exit", runAll).on("uncaughtExceptionMonitor", noteUncaught);
   actions.add(action);
 }
 
-export function removeExitAction(action: () => void): void {
-  if (actions.delete(action) && actions.size === 0) process.off("exit", runAll);
+export function removeExitAction(action: (exit: Exit) => void): void {
+  if (!actions.delete(action) || actions.size > 0) return;
+
+  process.off("exit", runAll).off("uncaughtExceptionMonitor", noteUncaught);
+  uncaught = undefined;
 }

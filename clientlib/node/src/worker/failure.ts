@@ -4,6 +4,7 @@ import { codeNumber, DETAILS, HillockError, isError, isFromLibrary, messageOf, R
 import { milliseconds, UINT_MAX } from "../options.js";
 import { blameOf, replayedErrors, StepFailed } from "../steps/errors.js";
 import * as wire from "../wire/index.js";
+import type { Exit } from "./exit.js";
 import type { Job } from "./job.js";
 import { hasJournal } from "./steps.js";
 
@@ -159,5 +160,20 @@ export async function fail(job: Job, error: unknown): Promise<void> {
     const text = `${messageOf(error)}; while that was handled: ${messageOf(second)}`;
     job.leases.link.log.error(`${job.description} failed: ${text}`);
     job.fail(ReportVerb.Fail, ErrorCode.Internal, clip(text));
+  }
+}
+
+/** What the record of a running task should show about the end of its process. The list of attempts keeps only the first 100 bytes. */
+export function describeExit({ code, uncaught }: Exit): Buffer {
+  const exited = `the worker exited with code ${code} while this task ran`;
+  if (!uncaught) return clip(exited);
+
+  const { error, isRejection, isFatal } = uncaught;
+  const kind = isRejection ? "unhandled rejection" : "uncaught exception";
+  const lead = isFatal ? `the worker crashed: ${kind}` : `${exited}; its last ${kind}`;
+  try {
+    return withDetails(`${lead}: ${className(error)}: ${messageOf(error)} (it may come from another task)`, error);
+  } catch {
+    return clip(lead); // a getter of the error has thrown
   }
 }

@@ -115,6 +115,7 @@ export class Job {
     this.isCall = ref.attempt === 0;
     if (leases.jobs.has(this.key)) throw new Error("a task or call was delivered twice");
     leases.jobs.set(this.key, this);
+    leases.arrivals++;
   }
 
   get context(): Running {

@@ -52,6 +52,8 @@ export class Leases {
   readonly uploading = new Set<Job>();
   /** By the key of their lease. A call has the attempt and the epoch 0. */
   readonly jobs = new Map<string, Job>();
+  /** The tasks and calls that have arrived so far. */
+  arrivals = 0;
   #reports: Report[] = [];
   /** The reports that have an `order`. */
   #releases: Report[] = [];

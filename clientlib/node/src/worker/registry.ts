@@ -10,11 +10,12 @@ import type { Submitter } from "../submitter.js";
 import { leaseKey, releaseOrder } from "../thread/held.js";
 import { clearTimeout, performance, setImmediate, setTimeout } from "../timing.js";
 import * as wire from "../wire/index.js";
-import { addExitAction, removeExitAction } from "./exit.js";
+import { addExitAction, removeExitAction, type Exit } from "./exit.js";
 import { clip } from "./failure.js";
 import { Job, type Delivery } from "./job.js";
 import { Leases } from "./leases.js";
 import { WaitGraph } from "./lending.js";
+import { waitUntilEmpty } from "./until_empty.js";
 import type { LocalWorker } from "./worker.js";
 
 const { ErrorCode, FrameKind } = wire;
@@ -118,8 +119,8 @@ export class Registry implements Part {
   }
 
   /** Sends the outcomes that are known, and gives back the tasks whose handlers were not called, so that they count no failure. */
-  readonly #exit = (): void => {
-    for (const worker of this.#workers) worker.exit();
+  readonly #exit = (exit: Exit): void => {
+    for (const worker of this.#workers) worker.exit(exit);
     void this.link.flushAndWait();
   };
 
@@ -133,6 +134,15 @@ export class Registry implements Part {
     return this.#claims;
   }
 
+  get openWorkers(): LocalWorker[] {
+    return [...this.#workers].filter(({ closing }) => !closing);
+  }
+
+  /** True while the broker knows all workers, so that it delivers their tasks. */
+  get isServing(): boolean {
+    return this.link.connected && !this.#claims && this.openWorkers.every(({ accepted }) => accepted);
+  }
+
   held(): wire.TaskRef[] {
     return this.leases.held((job) => job.unacknowledged?.verb !== wire.ReportVerb.Release);
   }
@@ -143,6 +153,22 @@ export class Registry implements Part {
 
   async close(grace: number): Promise<void> {
     await Promise.all([...this.#workers].map((worker) => worker.close(grace)));
+  }
+
+  async runUntilEmpty(): Promise<void> {
+    if (this.runsCaller) throw invalid("runUntilEmpty cannot be called in a handler, because it waits for that handler");
+    if (this.#workers.size === 0 && !this.#hasServed) throw invalid("runUntilEmpty needs a worker; call work first");
+
+    const workers = [...this.#workers];
+    try {
+      await waitUntilEmpty(this);
+    } catch (error) {
+      await this.close(this.link.connected ? Infinity : 0);
+      throw error;
+    }
+
+    await this.close(Infinity);
+    await Promise.all(workers.map(({ closed }) => closed)); // rejects if the broker has refused one of them
   }
 
   up(storeChanged: boolean): void {

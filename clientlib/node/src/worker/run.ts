@@ -119,9 +119,11 @@ function callInTurn(jobs: Job[], body: () => unknown): unknown {
   if (jobs[0]!.started) return callNow(jobs, body);
 
   for (const job of jobs) job.endPreparation();
+
+  const scope = new AsyncResource("hillock.handler"); // the turn comes in another context, without the task's stores and the hook's span
   return new Promise((resolve, reject) => turns.take(jobs, () => {
     try {
-      resolve(callNow(jobs, body));
+      resolve(scope.runInAsyncScope(() => callNow(jobs, body)));
     } catch (error) {
       // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- a handler may throw anything
       reject(error);
@@ -143,9 +145,8 @@ function invoke(jobs: Job[], body: () => unknown): unknown {
     const run = (): Promise<void> => {
       const done = (outcome ??= new Promise((resolve, reject) => {
         const job = jobs[0]!;
-        const hookScope = new AsyncResource("hillock.handler"); // so that the handler runs in the hook's span
         job.onParked = () => resolve(undefined); // for the hook, a suspension is the end of a run
-        new Promise((called) => called(callInTurn(jobs, () => hookScope.runInAsyncScope(body))))
+        new Promise((called) => called(callInTurn(jobs, body)))
           .finally(() => void job.replay?.handlerEnded()).then(resolve, reject);
       })).then(() => undefined);
       done.catch(() => undefined); // the hook may fail to await it
@@ -257,16 +258,16 @@ function startsAtOnce(job: Job): boolean {
 }
 
 /**
- * Calls `done` when the handler has returned and its jobs are settled.
+ * Runs the jobs in the async context of `scope`. Calls `done` when the handler has returned and its jobs are settled.
  * @internal
  */
-export function run(jobs: Job[], handlers: Handlers, done: () => void): void {
+export function run(jobs: Job[], handlers: Handlers, scope: AsyncResource, done: () => void): void {
   const job = jobs[0]!;
-  if ("batch" in handlers) {
-    void runBatch(jobs, handlers.batch).catch((error: unknown) => Promise.all(jobs.map((one) => fail(one, error)))).then(done);
-  } else if (startsAtOnce(job)) {
-    turns.take(jobs, () => void runOne(job, handlers.single).then(done)); // cheaper than a wait inside runOne
-  } else {
-    void runOne(job, handlers.single).then(done);
-  }
+  const runJobs = (): Promise<unknown> => "batch" in handlers
+    ? runBatch(jobs, handlers.batch).catch((error: unknown) => Promise.all(jobs.map((one) => fail(one, error))))
+    : runOne(job, handlers.single);
+  const go = (): void => void scope.runInAsyncScope(runJobs).then(done);
+
+  if ("single" in handlers && startsAtOnce(job)) turns.take(jobs, go); // cheaper than a wait inside runOne
+  else go();
 }

@@ -100,7 +100,7 @@ class Turns {
     setImmediate(this.#runInOwnScope);
   }
 
-  /** Without its own scope, a handler could inherit the async context of another one, such as its tracing span. */
+  /** Without its own scope, the library's timers would keep the async context of the handler that happens to wake it. */
   readonly #runInOwnScope = AsyncResource.bind(() => this.#run());
 
   #run(): void {

@@ -1,19 +1,24 @@
 // One worker: its slots, its credit, and its graceful stop. A job that has a slot still waits for its turn (see turns.ts).
 
-import { running } from "../context.js";
+import { AsyncResource } from "node:async_hooks";
+import { running, type Running } from "../context.js";
 import { definitionOf, type AnyDefinition } from "../definition.js";
 import { errorOf, invalid, type HillockError } from "../errors.js";
 import { wantsProbes, watch } from "../health/listener.js";
 import { sharedIntegers, Stage } from "../health/vitals.js";
 import { checkOptions, integer, milliseconds, paramsText, timeoutOf, UINT_MAX, WAIT_OPTIONS } from "../options.js";
+import { LOG_LEVELS } from "../task.js";
 import { clearTimeout, performance, setTimeout, startTimer } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { Backlog, type Batching } from "./backlog.js";
-import { clip } from "./failure.js";
+import type { Exit } from "./exit.js";
+import { clip, describeExit } from "./failure.js";
 import type { Job } from "./job.js";
+import { reportOf } from "./leases.js";
 import { Lending } from "./lending.js";
 import { AutoPrefetch, PREFETCH_MAX } from "./prefetch.js";
 import { CREDIT_MAX, type Registration, type Registry } from "./registry.js";
+import { watchRivals } from "./rivals.js";
 import { run, type Handlers } from "./run.js";
 import { QUICK_MS, turns } from "./turns.js";
 import type { BatchOptions, CloseOptions, Worker, WorkOptions } from "./types.js";
@@ -61,6 +66,8 @@ export class LocalWorker {
   /** Its grace period is over, or the process exits, so its reports must not wait any longer. */
   outOfTime = false;
 
+  /** The async context in which the worker was started, without the task whose handler may have done that. */
+  readonly #startScope = running.run(undefined as unknown as Running, () => new AsyncResource("hillock.worker"));
   readonly #backlog: Backlog;
   readonly #jobs = new Set<Job>();
   readonly #release: () => void;
@@ -76,6 +83,7 @@ export class LocalWorker {
   #cancelIdleStop: (() => void) | undefined;
   /** Set if health probes watch this worker. */
   #health: { stage: Int32Array; unwatch(): Promise<void> } | undefined;
+  #unwatchRivals: (() => void) | undefined;
   #batchTimer: NodeJS.Timeout | undefined;
   #starting: { resolve(): void; reject(error: unknown): void } | undefined;
   #finish: ((error?: HillockError) => void) | undefined;
@@ -291,7 +299,12 @@ export class LocalWorker {
     };
     for (const job of jobs) job.onAbandoned = onAbandoned;
     jobs[0]!.onParked = freeSlot;
-    run(jobs, this.handlers, freeSlot);
+    run(jobs, this.handlers, this.#newScope(), freeSlot);
+  }
+
+  /** Each run gets a copy of the worker's context, because `enterWith` changes the scope in which it is called. */
+  #newScope(): AsyncResource {
+    return this.#startScope.runInAsyncScope(() => new AsyncResource("hillock.task"));
   }
 
   // Starting and stopping
@@ -316,6 +329,9 @@ export class LocalWorker {
   }
 
   confirm(): void {
+    const isNew = !this.accepted && !this.closing;
+    if (isNew) this.#unwatchRivals = watchRivals(this.registry.link, this.registrations[0]!.entry, Object.values(this.handlers)[0]);
+
     this.accepted = true;
     this.#showStage();
     this.#starting?.resolve();
@@ -336,6 +352,7 @@ export class LocalWorker {
     this.#closeIsBounded ||= grace !== Infinity;
     if (!this.closing) {
       this.closing = true;
+      this.#unwatchRivals?.();
       this.#showStage();
       this.#starting?.reject(errorOf(ErrorCode.Closed, "the worker was closed before the broker accepted it"));
       this.registry.declare();
@@ -352,9 +369,19 @@ export class LocalWorker {
   }
 
   /** The process exits, so no further handler will be called. */
-  exit(): void {
+  exit(exit: Exit): void {
     this.outOfTime = true;
     for (const job of this.#jobs) if (!job.called) job.release();
+
+    // The running tasks lose an attempt in any case, but the broker would only know that the connection has closed.
+    // A program that exits by itself has chosen to leave them to the broker, so they only get a line in their log.
+    const cause = describeExit(exit);
+    for (const job of this.#jobs) {
+      if (job.settled || job.isCall) continue;
+      job.leases.report({ ...reportOf(job.ref, wire.ReportVerb.Log, cause), class: LOG_LEVELS.indexOf("error") });
+      if (exit.uncaught?.isFatal) job.fail(wire.ReportVerb.Fail, ErrorCode.Internal, cause);
+    }
+
     void this.close(Infinity);
   }
 

@@ -1,0 +1,93 @@
+// Decides when the workers of a client have nothing left to do. docs/adr/0102-until-empty.md has the rule, which all libraries share.
+
+import { errorOf, HillockError } from "../errors.js";
+import type { Link } from "../link.js";
+import { setTimeout } from "../timing.js";
+import { ErrorCode, Verb } from "../wire/index.js";
+import type { Registry } from "./registry.js";
+import type { LocalWorker } from "./worker.js";
+
+/** Time is counted in ticks, so that a blocked event loop does not pass for a quiet broker. */
+const TICK_MS = 250;
+const QUIET_MS = 1000;
+/** Far longer than the broker holds tasks back after a failover. */
+const QUIET_MAX_MS = 30_000;
+
+/** The tasks and calls that could start in the queues of these workers, or the broker's refusal to count them. */
+async function countStartable(link: Link, workers: LocalWorker[]): Promise<number | HillockError> {
+  const entries = workers.flatMap(({ registrations }) => registrations.map(({ entry }) => entry));
+  const distinct = new Map(entries.map((entry) => [`${entry.service} ${entry.params}`, entry]));
+
+  let startable = 0;
+  try {
+    for (const { service, params } of distinct.values()) {
+      const demand = await link.request({ verb: Verb.QueueDemand, name: service, hasPayload: true, payload: Buffer.from(params ?? "") });
+      startable += Number(demand.count - demand.asked);
+    }
+  } catch (error) {
+    if (error instanceof HillockError && error.code !== "TIMEOUT") return error;
+    throw error;
+  }
+  return startable;
+}
+
+/** A stretch of time on one connection, in which the workers have held nothing. */
+class Quiet {
+  ms = 0;
+  /** The broker has refused to count. It is asked again only at the end, because it may log each refusal. */
+  isUncounted = false;
+  readonly #mark: unknown[];
+
+  constructor(private readonly registry: Registry) {
+    this.#mark = this.#currentMark();
+  }
+
+  get lasts(): boolean {
+    return this.#mark[0] === true && this.#currentMark().every((value, at) => value === this.#mark[at]);
+  }
+
+  #currentMark(): unknown[] {
+    const { link, leases, isServing, openWorkers } = this.registry;
+    return [isServing && leases.jobs.size === 0, link.welcome, leases.arrivals, openWorkers.length];
+  }
+}
+
+/**
+ * Resolves when the queues are empty or all workers are closing. Rejects if the broker is unreachable for the client's timeout.
+ * @internal
+ */
+export async function waitUntilEmpty(registry: Registry): Promise<void> {
+  const { link, leases } = registry;
+  let quiet = new Quiet(registry);
+  let unreachableMs = 0;
+
+  while (registry.openWorkers.length > 0) {
+    await new Promise((resolve) => setTimeout(resolve, TICK_MS));
+
+    const waitsForBroker = !registry.isServing && ![...leases.jobs.values()].some((job) => job.called && !job.settled);
+    unreachableMs = waitsForBroker ? unreachableMs + TICK_MS : 0;
+    if (unreachableMs > link.timeout) {
+      const cause = link.connected ? "the broker has not accepted the workers" : link.trouble;
+      throw errorOf(ErrorCode.Timeout, `cannot tell whether the queues are empty: ${cause}`);
+    }
+
+    if (quiet.lasts) quiet.ms += TICK_MS;
+    else quiet = new Quiet(registry);
+    if (quiet.ms === 0 || quiet.ms % QUIET_MS !== 0) continue;
+
+    const waitedEnough = quiet.ms >= QUIET_MAX_MS;
+    if (quiet.isUncounted && !waitedEnough) continue;
+
+    const startable = await countStartable(link, registry.openWorkers);
+    if (!quiet.lasts) continue;
+    if (startable === 0) return;
+
+    quiet.isUncounted = startable instanceof HillockError;
+    if (!waitedEnough) continue;
+
+    const rest = startable instanceof HillockError
+      ? `the broker does not count the waiting ones: ${startable.message}`
+      : "those that still wait are held by a limit, or are for other workers";
+    return link.log.warn(`the workers stop, because they have got no task for ${quiet.ms / 1000} s; ${rest}`);
+  }
+}
