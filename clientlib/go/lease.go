@@ -489,6 +489,7 @@ func (l *leases) onDeliver(f wire.Frame) error {
 			continue
 		}
 		from.handler.w.leases++
+		from.handler.w.arrivals++
 		from.registration.held++
 		from.handler.enqueue(job)
 	}
@@ -529,6 +530,7 @@ func (l *leases) onInvoke(f wire.Frame) error {
 			l.calls[item.Call] = job
 			r.calls++
 			r.handler.w.calls++
+			r.handler.w.arrivals++
 			r.handler.w.idleUntil = time.Time{}
 			r.handler.enqueue(job)
 		}

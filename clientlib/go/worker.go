@@ -61,6 +61,7 @@ type Worker struct {
 	abandoned     error // why it could not stop cleanly
 	leases, calls int   // tasks whose outcome is not acknowledged yet, and calls that are not answered yet
 	goroutines    int
+	arrivals      uint64        // tasks and calls so far
 	idleUntil     time.Time     // if it was idle when it began to leave: the end of its wait for the broker
 	left          chan struct{} // closed when it stops taking tasks
 	unwatch       func()        // removes it from the health probes
@@ -82,6 +83,10 @@ func (w *Worker) Run(ctx context.Context) error {
 	if err := w.start(ctx); err != nil {
 		return err
 	}
+	return w.runStarted(ctx)
+}
+
+func (w *Worker) runStarted(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-w.left:

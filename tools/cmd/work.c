@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 
 #include "tools/cmd/work/crew.h"
+#include "tools/cmd/work/until_empty.h"
 #include "progress.h"
 #include "refused.h"
 #include "wire/base/limits.h"
@@ -36,6 +37,8 @@ static const struct option options[] = {
 	{ "lines", OPTION_FLAG, 0, NULL, NULL, 0, 0, "With --batch, the program reads one line for each payload, and prints one for each result" },
 	{ "name", OPTION_TEXT, 0, "NAME", "hillock work", 0, 0, "Worker name, as hillock worker shows it" },
 	{ "count", OPTION_COUNT, 'n', "N", "0", 0, 0, "Exit after this many tasks. 0 means no limit" },
+	{ "until-empty", OPTION_FLAG, 0, NULL, NULL, 0, 0,
+	  "Exit when no task is left that could start now. Fail if the broker is unreachable for --timeout" },
 	{ "limit", OPTION_DURATION, 0, "D", "0", 0, 0, "Stop the program after this long, and fail the attempt with TIMEOUT. 0 means no limit" },
 	{ "grace", OPTION_DURATION, 0, "D", CREW_GRACE, 0, 0, "After SIGTERM, how long running tasks may continue before they are requeued" },
 	{ "heartbeat", OPTION_FLAG, 0, NULL, NULL, 0, 0,
@@ -61,7 +64,8 @@ struct work {
 	uint32_t waiting_first, waiting_count, waiting_room;
 	uint32_t running, entry, credit;
 	uint64_t count, settled, failed;
-	bool stopping, quiet, heartbeat, away;
+	bool stopping, quiet, heartbeat, away, until_empty;
+	struct until_empty emptiness;
 	bool quick; /* the last task ended so soon that its Start could have left with its result */
 	char why[256]; /* it is away */
 	struct refused refused;
@@ -452,6 +456,7 @@ static void job_ended(struct work *work, struct job *job)
 static void stop_begin(struct work *work)
 {
 	work->stopping = true;
+	work->crew.due_ns = 0;
 	health_stopping(work->client);
 	credit_adjust(work);
 	if (work->crew.batch)
@@ -479,6 +484,19 @@ static void abandon_all(struct work *work, uint64_t kill_after_ms)
 	}
 }
 
+static void stop_if_empty(struct work *work)
+{
+	bool running = false;
+	for (uint32_t i = 0; i < work->crew.count && !running; i++)
+		running = work->crew.jobs[i].task && job_running(&work->crew.jobs[i]);
+	if (!until_empty_ends(&work->emptiness, &work->crew, work->cli, running, &work->exit_code))
+		return;
+
+	stop_begin(work);
+	if (work->exit_code != CLI_OK)
+		abandon_all(work, 0); /* a transfer would wait for the broker */
+}
+
 /* Decides before it waits: a blocking call may have brought tasks already. */
 static void work_loop(struct work *work)
 {
@@ -491,6 +509,8 @@ static void work_loop(struct work *work)
 		told = crew->stop_ns;
 		if (!work->stopping && (enough || crew->stop_ns || hlk_stop_asked(work->client)))
 			stop_begin(work);
+		if (work->until_empty && !work->stopping)
+			stop_if_empty(work);
 		jobs_start(work);
 		tell_signs(work);
 		if (work->stopping && work->running == 0) {
@@ -533,7 +553,7 @@ static int work_open(struct work *work)
 	work->client = cli->client;
 	const char *hot = args_text(&cli->args, "hot");
 	struct buf params = { 0 };
-	cli->patient = true;
+	cli->patient = !work->until_empty;
 	code = cli_ready(cli);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "cannot connect to %s", cli->url);
@@ -588,6 +608,7 @@ static int work_run(struct cli *cli)
 		.crew.quiet = args_number(args, "quiet"),
 		.count = args_number(args, "count"),
 		.quiet = args_number(args, "quiet"),
+		.until_empty = args_number(args, "until-empty"),
 		.heartbeat = args_number(args, "heartbeat"),
 		.wish = { .payload_file = args_number(args, "payload-file"), .result_file = args_number(args, "result-file") },
 	};
@@ -612,7 +633,7 @@ static int work_run(struct cli *cli)
 	}
 	work.quiet = true; /* the goodbye is no news */
 	if (cli->client)
-		hlk_close(cli->client, crew_goodbye_ms(&work.crew, cli->timeout_ms));
+		hlk_close(cli->client, work.exit_code == CLI_UNAVAILABLE ? 0 : crew_goodbye_ms(&work.crew, cli->timeout_ms));
 	cli->client = NULL;
 	crew_close(&work.crew);
 	free(work.waiting);
@@ -688,6 +709,7 @@ const struct command work_command = {
 	"hillock work media.v1.Scale --payload-file --result-file --exec 'convert {} -resize 50% tif:$HILLOCK_RESULT_FILE'\t"
 	"Process files of any size\n"
 	"hillock work text.v1.Embed --batch 64 --batch-wait 200ms --lines --exec ./embed\tProcess up to 64 payloads in one run\n"
+	"hillock work mail.v1.Send --exec ./send --until-empty\tRun the tasks that are waiting, as in a cron job\n"
 	"hillock work --queue nightly --exec ./run-one.sh --count 10 --limit 5m\tRun ten tasks, for at most five minutes each\n"
 	"hillock work media.v1.Train --exec ./train --param gpu=A100 --param vram_gb=80\tDeclare parameters for tasks that require them",
 	options, work_run,

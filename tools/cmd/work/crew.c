@@ -198,6 +198,8 @@ int64_t crew_wait(struct crew *crew, struct hlk *client)
 		thaw(crew, client);
 	if (crew->stop_ns && !crew->over)
 		wait_ms = MIN_OF(wait_ms, grace_of(crew) - MIN_OF(grace_of(crew), (now - crew->stop_ns) / MS));
+	if (crew->due_ns)
+		wait_ms = MIN_OF(wait_ms, (MAX_OF(crew->due_ns, now) - now + MS - 1) / MS);
 	crew->fds[0] = (struct pollfd){ link_before_poll(client), POLLIN, 0 };
 	crew->fds[1] = (struct pollfd){ crew->stops, POLLIN, 0 };
 	crew->fds[2] = (struct pollfd){ crew->guard.news, POLLIN, 0 };

@@ -21,6 +21,7 @@ struct crew {
 	uint64_t limit_ms;  /* of one program; 0: none */
 	uint64_t grace_ms;  /* for what runs when we are asked to end */
 	uint64_t stop_ns;   /* when a signal asked us; 0: none has */
+	uint64_t due_ns;    /* when the owner needs another turn; 0: never */
 	bool worked_late;   /* a task or call was in work at that time, or since */
 	bool asked, over;   /* by another one than SIGHUP; the grace has passed, or a second one came */
 	bool keeps;         /* a program takes task after task */

@@ -1,0 +1,80 @@
+/* tools/cmd/work/until_empty.c: see until_empty.h.
+ * Time is counted in ticks, so that a suspended process does not pass for a quiet broker. */
+#include "until_empty.h"
+
+#include "clientlib/client/worker/activity.h"
+#include "tools/cmd/progress.h"
+
+enum {
+	TICK_MS = 250,
+	QUIET_MS = 1000,
+	QUIET_MAX_MS = 30000, /* far longer than the broker holds tasks back after a failover */
+};
+
+static int ask_demand(struct cli *cli, struct hlk_demand *demand)
+{
+	struct buf params = { 0 };
+	cli_params(&cli->args, &params);
+	const char *queue = args_text(&cli->args, "queue");
+	const struct hlk_demand_query query = { .queue = queue ? queue : cli->args.plain[0], .worker_params = (const char *)params.data };
+
+	const int code = hlk_queue_demand(cli->client, &query, demand, NULL, NULL);
+	buf_free(&params);
+	return code;
+}
+
+/* Counts a tick. True: the quiet time has reached a full second, so the broker is to be asked. */
+static bool count_quiet(struct until_empty *watch, struct worker_activity now)
+{
+	const bool idle = now.serving && !now.holds;
+	const bool lasts = idle && watch->was_idle && now.events == watch->events;
+	watch->quiet_ms = lasts ? watch->quiet_ms + TICK_MS : 0;
+	watch->uncounted = watch->uncounted && lasts;
+	watch->was_idle = idle;
+	watch->events = now.events;
+	return lasts && watch->quiet_ms % QUIET_MS == 0;
+}
+
+bool until_empty_ends(struct until_empty *watch, struct crew *crew, struct cli *cli, bool running, int *exit_code)
+{
+	if (clock_ns() < crew->due_ns)
+		return false;
+	crew->due_ns = clock_ns() + TICK_MS * 1000000ull;
+
+	const struct worker_activity before = worker_activity(cli->client);
+	watch->unreachable_ms = before.serving || running ? 0 : watch->unreachable_ms + TICK_MS;
+	if (watch->unreachable_ms > (uint64_t)cli->timeout_ms) {
+		crew_say(crew, "cannot tell whether the queue is empty: %s has not accepted the worker within --timeout", cli->url);
+		*exit_code = CLI_UNAVAILABLE;
+		return true;
+	}
+	if (!count_quiet(watch, before))
+		return false;
+
+	/* After a refusal, the broker is asked again only at the end, because it may log each one. */
+	const bool waited_enough = watch->quiet_ms >= QUIET_MAX_MS;
+	if (watch->uncounted && !waited_enough)
+		return false;
+
+	struct hlk_demand demand;
+	const int code = ask_demand(cli, &demand);
+	if (code == HLK_TIMEOUT) {
+		*exit_code = cli_failed_at(cli, code, "cannot tell whether the queue is empty");
+		return true;
+	}
+
+	const struct worker_activity after = worker_activity(cli->client);
+	if (!after.serving || after.events != before.events)
+		return false;
+	if (code == HLK_OK && demand.startable == 0)
+		return true;
+
+	watch->uncounted = code != HLK_OK;
+	if (waited_enough && watch->uncounted)
+		crew_say(crew, "the worker stops, because it has got no task for %d s; the broker does not count the waiting ones: %s",
+			 QUIET_MAX_MS / 1000, hlk_last_error(cli->client)->text);
+	else if (waited_enough)
+		crew_say(crew, "the worker stops, because it has got no task for %d s; those that still wait are held by a limit, or are for "
+			 "other workers", QUIET_MAX_MS / 1000);
+	return waited_enough;
+}
