@@ -41,7 +41,8 @@ signals:
   A second signal ends the worker and its child processes at once.
 
 exit status:
-  0 after a stop, 1 if the worker could not start or the broker has refused it,
+  0 after a stop, 1 if the worker could not start, the broker has refused it, or
+  with --until-empty the broker is unreachable,
   2 for a wrong command line"""
 
 
@@ -87,6 +88,8 @@ def add_process_options(parser: argparse.ArgumentParser) -> list[str]:
         help="time for a cancelled function to return before its process is killed (default: 5)")
     add("--log-level", type=str.lower, choices=["debug", "info", "warning", "error"], metavar="LEVEL",
         help="debug, info, warning or error (default: info, unless the application configures logging)")
+    add("--until-empty", action="store_true",
+        help="exit when no task is left that could start now; fail if the broker is unreachable for the timeout of the App")
     add("--reload", action="store_true", help="restart when a module of the application changes; for development")
     return names
 
@@ -109,6 +112,9 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def run_worker(options: dict[str, Any]) -> int:
+    if options["until_empty"] and options["reload"]:
+        print("hillock: --reload keeps the worker running, so it cannot be combined with --until-empty", file=sys.stderr)
+        return 2
     if os.name != "posix":
         sys.exit("hillock: child processes need Linux, macOS or another POSIX system; use app.run() here")
     if getattr(sys, "frozen", False) or "__compiled__" in globals():  # each child would run the program from its start

@@ -6,9 +6,11 @@ import asyncio
 import contextvars
 import datetime
 import functools
+import inspect
 import os
 import sys
-from collections.abc import Callable, Mapping
+import weakref
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, cast, overload
 
 from . import _django, _methods, _pickling  # noqa: F401 (_pickling hooks into pickle)
@@ -27,7 +29,8 @@ from ._units import Seconds, seconds
 from ._worker import _running
 from ._worker._entry import AUTOMATIC
 from ._worker._probes import Probe, why_stopping
-from ._worker._work import Entry
+from ._worker._until_empty import wait_until_empty
+from ._worker._work import Entry, Worker
 from .client import Client
 from .errors import Closed, Error
 from .function import Function as Function
@@ -35,6 +38,7 @@ from .values import JSON, Codec
 from .workflow import Signature
 
 NO_LIMIT = 1e9
+_started: weakref.WeakSet[App] = weakref.WeakSet()
 
 
 class App:
@@ -205,6 +209,7 @@ class App:
             raise ValueError(f"{self.name} has no functions; add one with @app.register")
         if _django.configures_logging():  # by default, LOGGING disables the loggers of all modules that were imported before it
             log.disabled = False
+        self._warn_of_reload()
         self._probe.start()
         try:
             await hop(loop or asyncio.get_running_loop(), self._hooks.start())
@@ -220,6 +225,18 @@ class App:
         except BaseException:
             await self._stop()
             raise
+
+    def _warn_of_reload(self) -> None:
+        """A module that runs again makes a new app. The old one is not stopped, because the code that serves it may still wait for it."""
+        for old in _started:
+            if not (old._entries and old._pid == self._pid and old.name == self.name and old._shared.key() == self._shared.key()):
+                continue
+            stale = [name for name, (function, _) in self._functions.items()
+                     if name in old._functions and _running.redefines(inspect.unwrap(function), old._functions[name][0])]
+            if stale:
+                log.warning("%s: this process still serves an earlier definition of %s, which gets some of the tasks; "
+                            "after a reload, stop the old app", self.name, ", ".join(stale))
+        _started.add(self)
 
     async def _offer(self, client: Client, loop: Loop | None, function: Function[..., Any, Any], how: dict[str, Any],
                      timeout: float | None) -> None:
@@ -328,23 +345,44 @@ class App:
     async def __aexit__(self, *_: object) -> None:
         await hop(background(), self._stop())
 
-    async def serve(self, ready: Callable[[], object] = lambda: None) -> None:
-        """Serves until it is cancelled, or the operator drains or stops this worker. It waits for a broker without limit.
-
-        ready: called once the broker has accepted all functions. Default: nothing is called."""
+    async def _served_until_empty(self) -> None:
+        waits = [asyncio.create_task(self._served()), asyncio.create_task(wait_until_empty(self._workers()))]
         try:
-            await self._shared.do(functools.partial(self._start, loop=asyncio.get_running_loop(), timeout=NO_LIMIT))
+            await next(asyncio.as_completed(waits))
+            self._withdraw_all()  # at once, so that no further task arrives
+        finally:
+            for wait in waits:
+                wait.cancel()
+
+    def _workers(self) -> set[Worker]:
+        return {client._worker for client, _ in self._entries}
+
+    async def _serve(self, ready: Callable[[], object], served: Callable[[], Coroutine[Any, Any, None]], *, patient: bool) -> None:
+        """`patient`: the start waits for a broker without limit, and not only for the client's timeout."""
+        try:
+            await self._shared.do(functools.partial(self._start, loop=asyncio.get_running_loop(), timeout=NO_LIMIT if patient else None))
             ready()
-            await hop(background(), self._served())
+            await hop(background(), served())
         finally:
             await self.__aexit__()
 
-    def run(self) -> None:
+    async def serve(self, ready: Callable[[], object] = lambda: None, *, until_empty: bool = False) -> None:
+        """Serves until it is cancelled, or the operator drains or stops this worker. It waits for a broker without limit.
+
+        ready: called once the broker has accepted all functions. Default: nothing is called.
+        until_empty: also return when no task is left that could start now. Delayed tasks, retries and tasks that other workers run do
+            not count. It then raises Timeout if the broker is unreachable for the client's timeout. Default False."""
+        await self._serve(ready, self._served_until_empty if until_empty else self._served, patient=not until_empty)
+
+    def run(self, *, until_empty: bool = False) -> None:
         """Serves until Ctrl-C, SIGTERM, or the operator's drain or stop. Running work then gets the app's `grace`.
 
         A second signal ends the process at once; in a notebook it interrupts the cell. When a spawned child of multiprocessing imports
-        the main script, this returns at once."""
+        the main script, this returns at once.
+
+        until_empty: also return when no task is left that could start now, as `serve` does. Default False."""
         def ready() -> None:
             print(f"{self.name} serves {', '.join(self._functions)}", file=sys.stderr)
         if not _running.is_being_imported_by_a_child():
-            _running.until_signal(functools.partial(self.serve, ready), self._withdraw_all)
+            options = {"until_empty": True} if until_empty else {}  # a subclass may override `serve` without this parameter
+            _running.until_signal(functools.partial(self.serve, ready, **options), self._withdraw_all)

@@ -9,6 +9,7 @@ import pathlib
 import platform
 import shutil
 import signal
+import sys
 import tempfile
 
 import npm_tools
@@ -16,7 +17,7 @@ from broker import HILLOCK, Broker, Process, Skip, at_the_same_time, contains, e
 from toolchains import ROOT, go, make_go_project, make_node_project, run
 
 PROGRAMS = ROOT / "tests/e2e/deploys"
-KINDS = os.environ.get("HILLOCK_TEST_WORKERS", "command,node,go").split(",")
+KINDS = os.environ.get("HILLOCK_TEST_WORKERS", "command,node,go,python,python-worker").split(",")
 GAVE_UP = "has got no task"
 SLOW = {"queue_backoff_min": "1h", "queue_backoff_max": "1h", "session_grace": "60s", "heartbeat": "5s"}
 projects = tempfile.TemporaryDirectory()
@@ -51,7 +52,8 @@ class Site:
         self.folder.mkdir()
         self.broker = Broker(self.folder / "data", **self.settings)
         self.login = []
-        self.env = {"HILLOCK_URL": self.broker.url, "APP": "job", "QUEUE": "", "TIMEOUT": "30", "STARTS": str(self.folder / "starts")}
+        self.env = {"HILLOCK_URL": self.broker.url, "APP": "job", "QUEUE": "", "TIMEOUT": "30", "STARTS": str(self.folder / "starts"),
+                    "PYTHONPATH": f"{ROOT}/clientlib/python:{PROGRAMS}"}
 
     def ask(self, *args):
         return self.broker.ask(*args, *self.login)
@@ -76,6 +78,10 @@ class Site:
             queue = ["--queue", self.env["QUEUE"]] if self.env["QUEUE"] else []
             return [HILLOCK, "work", f"{self.env['APP']}.first", *queue, "--exec", f"exec sh {PROGRAMS}/worker.sh", "--param", "size=1",
                     "--timeout", f"{self.env['TIMEOUT']}s", "--grace", "25s"]
+        if self.kind == "python":
+            return [sys.executable, PROGRAMS / "worker.py"]
+        if self.kind == "python-worker":
+            return [sys.executable, "-m", "hillock", "worker", "worker:app", "worker:other", "--processes", 1]
         if self.kind == "go":
             return [project("go") / "worker"]
         return [bun() if self.kind == "bun" else shutil.which("node"), project("node") / "worker.mjs"]
@@ -224,6 +230,59 @@ def a_restart_by_pm2_costs_no_attempt(scratch):
         pm2("kill")
 
 
+FORGETFUL = """
+import asyncio, sys, threading, hillock
+
+app = hillock.App("job")
+
+async def fail(error):
+    raise error
+
+@app.register
+async def neighbour():
+    await asyncio.sleep(2)
+
+@app.register
+async def forget():
+    await asyncio.sleep(0.5)
+    asyncio.create_task(fail(RuntimeError("never retrieved")))
+    threading.Thread(target=sys.exit).start()
+    threading.Thread(target=lambda: 1 / 0).start()
+
+if __name__ == "__main__":
+    app.run(until_empty=True)
+"""
+
+
+def an_exception_that_python_never_retrieves_harms_no_neighbour(scratch):
+    (scratch / "forgetful.py").write_text(FORGETFUL)
+    site = Site(scratch, "python")
+    for arguments in ["forgetful.py"], ["-m", "hillock", "worker", "forgetful", "--processes", 1, "--until-empty"]:
+        tasks = [site.ask("submit", f"job.{name}", "-p", "{}")["id"] for name in ("neighbour", "forget")]
+        contains(run([sys.executable, *arguments], scratch, site.env), "never retrieved")
+        equal(site.states(*tasks), ["done"] * 2, "the tasks")
+
+
+RELOADS = """
+import importlib, logging, reloaded
+
+logging.basicConfig()
+with reloaded.app:
+    pass
+with importlib.reload(reloaded).app:
+    logging.warning("the old app had stopped")
+    with importlib.reload(reloaded).app:
+        pass
+"""
+
+
+def python_warns_if_a_reloaded_app_still_serves(scratch):
+    (scratch / "reloaded.py").write_text("import hillock\napp = hillock.App('job')\n@app.register\ndef first(): pass\n")
+    before, after = run([sys.executable, "-c", RELOADS], scratch, Site(scratch, "python").env).split("the old app had stopped")
+    equal("earlier definition" in before, False, "a warning without a rival")
+    contains(after, "still serves an earlier definition of first")
+
+
 def bun_runs_tasks(scratch):
     site = Site(scratch, "bun")
     tasks = [site.submit("--max-attempts", attempts) for attempts in (1, 2, 5)]
@@ -235,4 +294,4 @@ if __name__ == "__main__":
     main([it_runs_what_can_start_and_leaves_the_rest, a_paused_or_missing_queue_is_empty, it_waits_for_a_rate_limit_also_under_an_alias,
           it_waits_for_tasks_that_a_restarted_broker_holds_back, an_unreachable_broker_is_a_failure,
           it_gives_up_on_types_that_it_does_not_serve, without_the_permission_to_count_it_waits_longer, a_restart_by_pm2_costs_no_attempt,
-          bun_runs_tasks])
+          an_exception_that_python_never_retrieves_harms_no_neighbour, python_warns_if_a_reloaded_app_still_serves, bun_runs_tasks])

@@ -18,6 +18,7 @@ from .._net._link import log
 from .._worker._probes import Probe, why_stopping
 from .._worker._provision import Provision
 from .._worker._running import until_signal
+from .._worker._until_empty import wait_until_empty
 from ..app import App
 from ..errors import Error
 from ..function import Function
@@ -69,6 +70,7 @@ class Supervisor:
         self.apps, self.grace = apps, max(app.grace for app in apps)
         self.stopped_at: float | None = None
         self.probe = probe
+        self.until_empty: bool = options["until_empty"]
         services = [function.service for app in apps for function, _ in app._functions.values()]
         self.pool = Pool(background(), {**options, "processes": options["processes"] or usable_cores()}, services, self.grace)
         for app in apps:
@@ -85,12 +87,33 @@ class Supervisor:
         for app in self.apps:
             app._withdraw_all()
 
+    async def stop_when_empty(self, started: list[asyncio.Event]) -> None:
+        """The apps end together, because one may submit tasks for another."""
+        async def watch() -> None:
+            await wait_until_empty({worker for app in self.apps for worker in app._workers()})
+            self.stopping()
+
+        for event in started:
+            await event.wait()
+        await hop(background(), watch())
+
+    async def serve_app(self, app: App, started: asyncio.Event) -> None:
+        def ready() -> None:
+            self.announce(app)
+            started.set()
+
+        await (app._serve(ready, app._served, patient=False) if self.until_empty else app.serve(ready))
+
     async def serve(self) -> None:
         tasks: list[asyncio.Future[None]] = []
+        started = [asyncio.Event() for _ in self.apps]
         try:
             await hop(self.pool.loop, self.pool.start())
-            serving = [asyncio.ensure_future(app.serve(functools.partial(self.announce, app))) for app in self.apps]
+            serving = [asyncio.ensure_future(self.serve_app(app, event)) for app, event in zip(self.apps, started)]
             tasks = [*serving, asyncio.ensure_future(hop(self.pool.loop, self.pool.watch()))]
+            if self.until_empty:
+                tasks.append(asyncio.ensure_future(self.stop_when_empty(started)))
+
             while not all(task.done() for task in serving):
                 for task in (await asyncio.wait([task for task in tasks if not task.done()], return_when=asyncio.FIRST_COMPLETED))[0]:
                     task.result()
