@@ -37,8 +37,8 @@ def _texts_in(source: str) -> frozenset[str]:
 
 
 def _is_written(text: str, function: Any) -> bool:
-    """In a notebook, only the function has a source."""
-    for place in function, sys.modules.get(getattr(function, "__module__", "")):
+    """In a notebook, only the function has a source. The module comes first, because the source of a class costs a parse of it."""
+    for place in sys.modules.get(getattr(function, "__module__", "")), function:
         try:
             if place and text in _texts_in(inspect.getsource(place)):
                 return True

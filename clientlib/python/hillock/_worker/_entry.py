@@ -13,7 +13,6 @@ import collections
 import contextlib
 import contextvars
 import functools
-import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
@@ -120,7 +119,6 @@ class Entry:
         self.lent = self.lent_by_calls = 0
         self.resuming: collections.deque[tuple[Delivery, asyncio.Future[None]]] = collections.deque()
         self.stall: asyncio.TimerHandle | None = None
-        self.last_call: weakref.ref[Delivery] | None = None
 
     def add_credit(self, count: int) -> None:
         self.room += count
@@ -140,13 +138,8 @@ class Entry:
 
     def enqueue_call(self, call: Delivery) -> None:
         """Adds it ahead of the tasks, because somebody waits for it, and behind earlier calls. Threads may take jobs meanwhile."""
-        previous = self.last_call and self.last_call()
-        self.last_call = weakref.ref(call)
-        place = 0
-        if previous and not previous.has_returned:
-            with contextlib.suppress(ValueError):  # it has started
-                place = self.waiting.index(previous) + 1
-        self.waiting.insert(place, call)
+        earlier = [place for place, job in enumerate(self.waiting.copy(), 1) if job.is_call]
+        self.waiting.insert(max(earlier, default=0), call)
 
     def unstarted(self) -> list[Delivery]:
         """The jobs that wait for a slot or for a batch."""
