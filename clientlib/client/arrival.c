@@ -11,6 +11,15 @@ static void terminate(struct buf *b)
 	b->data[b->len] = 0;
 }
 
+static void note_origin(struct blob_origin **origin, const struct hlk_blob *blob, const char *media_type)
+{
+	if (!*origin)
+		*origin = malloc(sizeof **origin);
+	ENSURE(*origin != NULL);
+	(*origin)->blob = *blob;
+	memcpy((*origin)->media_type, media_type, strlen(media_type) + 1);
+}
+
 /* ---- the download of a held frame ---- */
 
 static void download_fails(struct arrivals *a, int code, const char *why)
@@ -35,12 +44,8 @@ static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ct
 	a->code = HLK_OK;
 	a->content = blob_take(c);
 
-	arrivals_drop_last(a);
-	if (!a->last)
-		a->last = malloc(sizeof *a->last);
-	ENSURE(a->last != NULL);
-	a->last->blob = done->blob;
-	memcpy(a->last->media_type, done->media_type, strlen(done->media_type) + 1);
+	a->last_bytes = span_of(NULL, 0);
+	note_origin(&a->last, &done->blob, done->media_type);
 }
 
 void arrivals_give_up(struct hlk *c, int code, const char *why)
@@ -183,11 +188,9 @@ void arrival_time_out(struct hlk *c, struct arrival *a)
 
 void arrival_close(struct hlk *c, struct arrival *a)
 {
-	const bool is_last_download = a->data == c->arrivals.last_bytes.data;
-	if (is_last_download)
-		c->arrivals.last_room = spare_take(&a->room);
-	else
-		spare_return(&c->loop->spares.payload, &a->room);
+	if (a->data == c->arrivals.last_bytes.data)
+		c->arrivals.last_bytes = span_of(NULL, 0);
+	spare_return(&c->loop->spares.payload, &a->room);
 }
 
 uint32_t arrival_first(const struct hlk *c)
@@ -197,29 +200,51 @@ uint32_t arrival_first(const struct hlk *c)
 
 /* ---- for hlk_payload_of and hlk_payload_get ---- */
 
-/* A blocking call returns a copy, so only the content tells where the bytes are from. */
-const struct hlk_blob *arrivals_blob_of(struct hlk *c, struct span bytes)
-{
-	const struct blob_origin *last = c->arrivals.last;
-	if (!last || last->blob.size != bytes.len)
-		return NULL;
-
-	struct hlk_blob named;
-	const int code = hlk_blob_name(&(struct hlk_blob_source){ .data = bytes.data, .size = bytes.len }, &named, &c->error);
-	return code == HLK_OK && blob_is_same(&named, &last->blob) ? &last->blob : NULL;
-}
-
-const struct blob_origin *arrivals_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes)
+void arrival_lend(struct hlk *c, struct lent *lent, const void *data)
 {
 	const struct arrivals *a = &c->arrivals;
-	*bytes = a->last_bytes;
-	return a->last_bytes.data && blob_is_same(&a->last->blob, blob) ? a->last : NULL;
+	if (data && data == a->last_bytes.data) {
+		note_origin(&lent->origin, &a->last->blob, a->last->media_type);
+		return;
+	}
+
+	free(lent->origin);
+	lent->origin = NULL;
 }
 
-void arrivals_drop_last(struct arrivals *a)
+struct download { const struct blob_origin *origin; const void *data; };
+enum { DOWNLOADS = 3 };
+
+static void list_downloads(struct hlk *c, struct download out[DOWNLOADS])
 {
-	a->last_bytes = span_of(NULL, 0);
-	buf_free(&a->last_room);
+	const struct arrivals *a = &c->arrivals;
+	const struct lent *result = lent_of(c, LENT_RESULT), *answer = lent_of(c, LENT_ANSWER);
+	out[0] = (struct download){ a->last_bytes.data ? a->last : NULL, a->last_bytes.data };
+	out[1] = (struct download){ result->origin, result->bytes.data };
+	out[2] = (struct download){ answer->origin, answer->bytes.data };
+}
+
+const struct hlk_blob *arrivals_blob_of(struct hlk *c, const void *data)
+{
+	struct download all[DOWNLOADS];
+	list_downloads(c, all);
+	for (size_t i = 0; i < DOWNLOADS; i++)
+		if (all[i].origin && all[i].data == data)
+			return &all[i].origin->blob;
+	return NULL;
+}
+
+const struct blob_origin *arrivals_in_memory(struct hlk *c, const struct hlk_blob *blob, struct span *bytes)
+{
+	struct download all[DOWNLOADS];
+	list_downloads(c, all);
+	for (size_t i = 0; i < DOWNLOADS; i++) {
+		if (all[i].origin && blob_is_same(&all[i].origin->blob, blob)) {
+			*bytes = span_of(all[i].data, (size_t)all[i].origin->blob.size);
+			return all[i].origin;
+		}
+	}
+	return NULL;
 }
 
 /* ---- for a handler that waits ---- */
@@ -233,14 +258,18 @@ static void downloaded_for_handler(struct hlk *c, const struct hlk_blob_done *do
 {
 	struct waited_blob *w = ctx;
 	w->done = true;
-	if (done->code == HLK_OK)
-		w->outcome.content = blob_take(c);
-	else
+	if (done->code != HLK_OK) {
 		download_fails(&w->outcome, done->code, done->text);
+		return;
+	}
+
+	w->outcome.content = blob_take(c);
+	note_origin(&w->outcome.last, &done->blob, done->media_type);
 }
 
-int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf *bytes, size_t *size, int64_t deadline_ms)
+int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct lent *lent, size_t *size, int64_t deadline_ms)
 {
+	struct buf *bytes = &lent->bytes;
 	struct hlk_blob blob;
 	if (*kind != HLK_BLOB || !wants_blob(c, span_of(bytes->data, *size), &blob))
 		return HLK_OK;
@@ -267,6 +296,8 @@ int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf
 	buf_free(bytes);
 	*bytes = w.outcome.content;
 	terminate(bytes);
+	free(lent->origin);
+	lent->origin = w.outcome.last;
 	*kind = HLK_INLINE;
 	*size = bytes->len;
 	return w.outcome.code;

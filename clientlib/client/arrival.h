@@ -10,6 +10,8 @@
 #include "clientlib/hillock.h"
 #include "wire/base/span.h"
 
+struct lent;
+
 struct arrival {
 	enum hlk_payload_kind kind;
 	const void *data;
@@ -36,8 +38,7 @@ struct arrivals {
 	bool deadlines_wait;  /* in handlers.later */
 	bool stalled;         /* nothing is downloaded until they have had their turn */
 	struct blob_origin *last; /* of the last download that has succeeded, or NULL */
-	struct span last_bytes;   /* its content, from its callback until the program has had its turn; else empty */
-	struct buf last_room;     /* owns them after the callback */
+	struct span last_bytes;   /* its content, while a callback has it; else empty */
 };
 
 /* False: the frame is held at this item. Its handling must end here, and begins again at arrival_first. */
@@ -47,10 +48,11 @@ void arrival_time_out(struct hlk *c, struct arrival *a);
 void arrival_close(struct hlk *c, struct arrival *a);
 uint32_t arrival_first(const struct hlk *c);
 
-/* Both return NULL unless the last download had this content. The second also needs it to be in memory. */
-const struct hlk_blob *arrivals_blob_of(struct hlk *c, struct span bytes);
-const struct blob_origin *arrivals_in_memory(const struct hlk *c, const struct hlk_blob *blob, struct span *bytes);
-void arrivals_drop_last(struct arrivals *a); /* its content */
+/* For a blocking call that lends a copy of what its callback has got: notes which blob that is, if any. */
+void arrival_lend(struct hlk *c, struct lent *lent, const void *data);
+/* Of the downloads that the running callback or the calling thread has. NULL: there is none such. */
+const struct hlk_blob *arrivals_blob_of(struct hlk *c, const void *data);
+const struct blob_origin *arrivals_in_memory(struct hlk *c, const struct hlk_blob *blob, struct span *bytes);
 
 static inline bool arrivals_held(const struct arrivals *a) { return a->state != HELD_NONE; }
 int64_t arrivals_due_ms(const struct hlk *c); /* for the deadlines of results and answers */
@@ -58,5 +60,5 @@ void arrivals_timers(struct hlk *c);          /* while a frame is held */
 void arrivals_give_up(struct hlk *c, int code, const char *why);
 void arrivals_warn_unread(struct hlk *c);
 
-/* For a handler that has waited, and got its payload early: replaces a descriptor at the start of `bytes` with the blob. */
-int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct buf *bytes, size_t *size, int64_t deadline_ms);
+/* For a handler that has waited, and got its payload early: replaces a descriptor at the start of what is lent with the blob. */
+int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct lent *lent, size_t *size, int64_t deadline_ms);

@@ -698,12 +698,12 @@ struct waiting { struct hlk_answer *out; struct lent *lent; char address[HLK_ADD
 static void take_answer(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 {
 	struct waiting *w = ctx;
-	(void)c;
 	if (answer->more)
 		return;
 	*w->out = *answer;
 	w->lent->bytes.len = 0;
 	buf_append(&w->lent->bytes, answer->data, answer->size);
+	arrival_lend(c, w->lent, answer->data);
 	(void)snprintf(w->address, sizeof w->address, "%s", answer->address);
 	const struct kept_cause *cause = cause_hold(&w->lent->cause, cause_named(answer->reason, answer->subject));
 	w->out->reason = cause->reason;
@@ -739,7 +739,7 @@ static int answer_wait_in_handler(struct hlk *c, struct waiting *w, uint64_t num
 	c->handlers.waits--;
 
 	if (w->done && w->out->code == HLK_OK)
-		w->out->code = arrival_download_wait(c, &w->out->kind, &w->lent->bytes, &w->out->size, deadline_ms);
+		w->out->code = arrival_download_wait(c, &w->out->kind, w->lent, &w->out->size, deadline_ms);
 	return code;
 }
 

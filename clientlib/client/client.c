@@ -288,7 +288,6 @@ static void close_parts(struct hlk *c)
 	subscribe_close(c);
 	publish_close(c, false);
 	blob_close(c, false);
-	arrivals_drop_last(&c->arrivals);
 	free(c->arrivals.last);
 	shape_close(c);
 }
@@ -458,8 +457,6 @@ void client_step(struct hlk *c)
 {
 	if (c->arrivals.unread_size && !handlers_are_running(c))
 		arrivals_warn_unread(c);
-	if (c->arrivals.last_room.data)
-		arrivals_drop_last(&c->arrivals);
 	handlers_run(c);
 	c->due = false;
 	c->looked_ms = client_now(c);

@@ -76,7 +76,10 @@ void net_tls_free(struct hlk *c)
 		free(c->tls_files[i]);
 	free(c->tls_server_name);
 	free(c->link.tls_room);
-	tls_thread_end(); /* the program's thread may end next, and the library would not know */
+
+	/* The program's thread may end next, and the library would not know. One that runs further clients needs its cache. */
+	if (c->loop->clients == 1)
+		tls_thread_end();
 }
 
 /* ---- files ---- */

@@ -26,7 +26,7 @@ static void describe_inline(struct hlk *c, struct hlk_payload *p)
 {
 	const struct hlk_blob *blob = fetch_blob_of(c, p->data);
 	if (!blob)
-		blob = arrivals_blob_of(c, span_of(p->data, (size_t)p->size));
+		blob = arrivals_blob_of(c, p->data);
 	if (!blob || blob->size != p->size)
 		return;
 

@@ -507,6 +507,7 @@ static void waited_result(struct hlk *c, const struct hlk_result *result, void *
 	buf_append(kept, result->data, result->size);
 	buf_append(kept, "", 1); /* so that text can be printed */
 	w->result.data = kept->data;
+	arrival_lend(c, w->lent, result->data);
 
 	const struct kept_cause *cause = cause_hold(&w->lent->cause, cause_named(result->reason, result->subject));
 	w->result.reason = cause->reason;
@@ -531,7 +532,7 @@ static int result_wait_in_handler(struct hlk *c, uint64_t task, struct waited *w
 	c->handlers.waits--;
 
 	if (w->done && w->result.code == HLK_OK) {
-		w->result.code = arrival_download_wait(c, &w->result.kind, &w->lent->bytes, &w->result.size, deadline_ms);
+		w->result.code = arrival_download_wait(c, &w->result.kind, w->lent, &w->result.size, deadline_ms);
 		w->result.data = w->lent->bytes.data;
 		w->undownloaded = w->result.code != HLK_OK;
 	}

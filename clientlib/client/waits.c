@@ -14,6 +14,7 @@ void lent_free(struct lent all[LENT_KINDS])
 	for (int kind = 0; kind < LENT_KINDS; kind++) {
 		buf_free(&all[kind].bytes);
 		free(all[kind].cause);
+		free(all[kind].origin);
 	}
 }
 

@@ -17,6 +17,7 @@ enum lent_kind { LENT_RESULT, LENT_ANSWER, LENT_BLOB, LENT_PUBLISHED, LENT_KINDS
 struct lent {
 	struct buf bytes;
 	struct kept_cause *cause; /* see cause_hold */
+	struct blob_origin *origin; /* of the blob that `bytes` start with; NULL: they were not downloaded */
 };
 
 struct lent *lent_of(struct hlk *c, enum lent_kind kind); /* that of the calling thread */

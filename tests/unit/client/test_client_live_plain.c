@@ -350,6 +350,11 @@ static void use_echo(struct hlk *c, struct hlk_task *task, void *ctx)
 	ENSURE(hlk_queue_show(c, "echo", queue_row, &row_thread) == HLK_OK && pthread_equal(row_thread, pthread_self()));
 	ENSURE(is_text(result.kind, result.data, result.size, letter, size) && is_text(answer.kind, answer.data, answer.size, letter, size));
 
+	struct hlk_payload of_result, of_answer;
+	const enum hlk_payload_kind kind = size == LARGE ? HLK_BLOB : HLK_INLINE;
+	ENSURE(hlk_payload_of(c, result.kind, result.data, result.size, &of_result) == HLK_OK && of_result.kind == kind);
+	ENSURE(hlk_payload_of(c, answer.kind, answer.data, answer.size, &of_answer) == HLK_OK && of_answer.kind == kind);
+
 	struct hlk_topic *topic = hlk_topic_new(c, &(struct hlk_topic_options){ .type = "done", .always = true }, NULL);
 	ENSURE(hlk_publish_wait(c, topic, "", 0, PATIENCE_MS, NULL) == HLK_OK);
 	hlk_topic_free(topic);
