@@ -152,7 +152,8 @@ static int task_run_now(struct cli *cli)
 const struct command task_run_now_command = {
 	"task", "run-now", "ID...|-", 1, ARGS_PLAIN, "Run delayed tasks now, or tasks that wait for their next attempt",
 	"The task becomes ready and keeps its id and its count of failed attempts. Its priority, its ordering key and the limits of its queue "
-	"still apply. A task that waits for other tasks is refused. A step that waits for its next attempt runs at once. "
+	"still apply. A task that waits for other tasks is refused, and so is a child whose parent has compensated or started over. "
+	"A step that waits for its next attempt runs at once. "
 	"A sleep, or a wait for a message or a child, is not shortened: the task wakes up and waits again.",
 	"hillock task run-now 4711\tEnd its delay or backoff\n"
 	"hillock task ls -q mail --state scheduled -o jsonl | hillock task run-now -\tDo that for a whole queue", NULL, task_run_now,

@@ -24,6 +24,7 @@ struct rxon {
 	struct chain all, nameless, asking; /* workers; sockets of b3; talks */
 	uint8_t secret[SHA256_BYTES];       /* from the gateway's token or HTTPS key, so that it is the same after a restart */
 	bool has_secret;
+	int64_t metadata_quiet_ms; /* no warning about dropped metadata before then */
 };
 
 /* A token that the broker has taken. It is not shown again while a worker has it: the broker ends that one's session with it. */

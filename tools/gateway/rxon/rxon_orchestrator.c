@@ -39,7 +39,7 @@ static uint64_t ms_of(struct talk *v, const char *key)
 }
 
 /* Returns the text of the job's metadata, which is empty if it has none that can be passed on. */
-static struct span metadata_of(struct talk *v, struct span payload)
+static struct span metadata_of(struct talk *v, const char *type, struct span payload)
 {
 	const struct span text = v->body ? rxon_member(buf_span(&v->r->body), "metadata") : span_str("");
 	const bool is_object = json_is_object(json_object_get(v->body, "metadata"));
@@ -51,8 +51,13 @@ static struct span metadata_of(struct talk *v, struct span payload)
 		return span_str("");
 
 	/* Earlier releases have accepted such a job, so it is not refused. */
-	say_at(SAY_WARN, "the metadata of an RXON job does not reach its worker, because it is not a JSON object of at most %d bytes",
-	       METADATA_BYTES);
+	enum { QUIET_MS = 60000 };
+	struct gateway *g = v->r->g;
+	if (g->now_ms >= g->rxon->metadata_quiet_ms) {
+		g->rxon->metadata_quiet_ms = g->now_ms + QUIET_MS;
+		say_at(SAY_WARN, "the metadata of an RXON job of type %s does not reach its worker, because it is not a JSON object of at most "
+				 "%d bytes", type, METADATA_BYTES);
+	}
 	return span_str("");
 }
 
@@ -62,7 +67,7 @@ bool rxon_submit_job(struct talk *v, struct hlk_submit_options options, struct s
 	struct metadata_room room;
 	struct hlk_header headers[METADATA_HEADERS + 1];
 	options.headers = headers;
-	options.header_count = tracestate_append(r, headers, rxon_metadata_split(metadata_of(v, payload), &room, headers));
+	options.header_count = tracestate_append(r, headers, rxon_metadata_split(metadata_of(v, options.type, payload), &room, headers));
 	options.trace = request_header(r, "traceparent");
 
 	const uint64_t result_timeout_ms = ms_of(v, "result_timeout");
