@@ -243,6 +243,12 @@ enum err claim_leases(struct conn *c, const struct msg_serve *m)
 	return ERR_OK;
 }
 
+bool claim_is_open(struct session *session)
+{
+	const struct tasks *tasks = session->shard->tasks;
+	return tasks_wait_for_holders(tasks) || tasks_is_awaited(tasks, session_lease_key(session));
+}
+
 /* ---- the turn ---- */
 
 static void log_takeover(struct shard *s)

@@ -18,6 +18,8 @@ void claim_unenrol(struct session *session);
 
 /* Settles which leases the session has, by the list in its SERVE. ERR_AGAIN: the frame must wait for a read or a record. */
 enum err claim_leases(struct conn *c, const struct msg_serve *m) MUST_CHECK;
+/* Could a longer list give the session a lease from before the takeover? */
+bool claim_is_open(struct session *session);
 
 void claim_run(struct shard *s); /* in each turn */
 void claim_close(struct shard *s);

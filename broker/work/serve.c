@@ -69,7 +69,7 @@ enum err on_serve(const struct request *r)
 						       .cause = cause },
 			    r->frame->correlation);
 	else if (session->features & FEATURE_SERVED)
-		admin_reply(r->c, r->frame->correlation, ERR_OK, "", m->count);
+		admin_reply_asked(r->c, r->frame->correlation, ERR_OK, "", m->count, m->partial && claim_is_open(session));
 	return ERR_OK;
 }
 

@@ -330,7 +330,7 @@ struct worker {
 	uint32_t entry_count, last_entry;
 	bool serve_dirty, credit_dirty, held_due; /* held_due: the next SERVE says what we hold */
 	bool returning, unclaimed;                /* reports wait for that, and for report_up; a new session has not had its answer yet */
-	bool partial;                             /* a deputy's: the session may have leases that are no tasks here yet */
+	bool partial, rest_asked;                 /* see deputy_set_partial; the broker has asked for the rest of that list */
 	bool listed;                              /* this connection has carried the list of its leases */
 	bool any_gone, draining, gave_up, forgot; /* gave_up: on acknowledgements. forgot: leases that the broker may still know */
 	struct chain batchers;           /* of the entries that have one */
@@ -677,7 +677,7 @@ uint32_t entry_room(const struct entry *e); /* for how many more tasks */
 void entry_hold(struct hlk *c, struct entry *e, int more); /* tasks that count against its credit */
 void entries_flush(struct hlk *c);
 void entries_up(struct hlk *c, bool resumed);
-bool entries_taken(struct hlk *c, uint32_t correlation); /* is this REPLY that to a SERVE? */
+bool entries_taken(struct hlk *c, uint32_t correlation, const struct msg_reply *m); /* is this REPLY that to a SERVE? */
 int entries_error(struct hlk *c, int code); /* sets the error of the last refused SERVE */
 void entries_refused(struct hlk *c, uint32_t correlation, uint32_t item, int code, struct cause cause, struct span text);
 void entries_retire(struct hlk *c);    /* no more tasks: what is on its way is given back */

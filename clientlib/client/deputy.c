@@ -92,12 +92,7 @@ void deputy_say_held(struct hlk *c)
 
 void deputy_set_partial(struct hlk *c, bool partial)
 {
-	struct worker *w = &c->worker;
-	if (w->partial && !partial) { /* the next SERVE ends the broker's wait */
-		w->serve_dirty = true;
-		client_touch(c);
-	}
-	w->partial = partial && c->session.features & FEATURE_ISOLATION;
+	c->worker.partial = partial && c->session.features & FEATURE_ISOLATION;
 }
 
 bool deputy_is_partial(const struct hlk *c) { return c->worker.partial; }

@@ -19,8 +19,8 @@ struct task_ref deputy_lease(const struct hlk_task *task);
 struct hlk_task *deputy_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like);
 void deputy_forget(struct hlk_task *task); /* frees it without a word */
 void deputy_say_held(struct hlk *c);       /* the broker takes back all leases that are no task here */
-/* While this is on, the broker takes back no lease, and a new leader goes on waiting for the list. It ends with the connection,
- * and stays off with a broker before 0.6.0. */
+/* While this is on, the broker takes back no lease, and a new leader goes on waiting for the list. It ends by itself if the broker
+ * waits for nothing, and stays off with a broker before 0.6.0. */
 void deputy_set_partial(struct hlk *c, bool partial);
 bool deputy_is_partial(const struct hlk *c);
 /* What the broker has said to the entries: HLK_OK, HLK_AGAIN (nothing yet), or a refusal with *text. */

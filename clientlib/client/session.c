@@ -324,7 +324,7 @@ static void ready_frame(struct hlk *c, const struct frame *frame, const struct m
 	case FRAME_CALL_CANCEL: holder_cancelled(c, &m->call_cancel); return;
 	case FRAME_CALL_CREDIT: holder_credit(c, &m->call_credit); return;
 	case FRAME_REPLY:
-		if (!entries_taken(c, frame->correlation) && !renew_reply(c, frame->correlation, &m->reply) &&
+		if (!entries_taken(c, frame->correlation, &m->reply) && !renew_reply(c, frame->correlation, &m->reply) &&
 		    !session_renewal_reply(c, frame->correlation, &m->reply) && !steps_reply(c, frame->correlation, &m->reply))
 			admin_take_reply(c, frame->correlation, &m->reply);
 		return;

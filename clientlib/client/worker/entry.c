@@ -275,7 +275,8 @@ void entries_flush(struct hlk *c)
 void entries_up(struct hlk *c, bool resumed)
 {
 	struct worker *w = &c->worker;
-	w->listed = w->partial = false;
+	w->listed = false;
+	w->partial = w->partial && c->session.features & FEATURE_ISOLATION;
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		w->entries[i]->received = 0;
 		w->entries[i]->stands = w->entries[i]->stands && resumed;
@@ -288,13 +289,15 @@ void entries_up(struct hlk *c, bool resumed)
 
 /* ---- what the broker says ---- */
 
-bool entries_taken(struct hlk *c, uint32_t correlation)
+bool entries_taken(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 {
 	struct worker *w = &c->worker;
 	if (correlation == 0 || correlation != w->serve_correlation)
 		return false;
 	w->serve_correlation = 0;
 	w->unclaimed = false;
+	w->rest_asked = w->rest_asked || m->asked > 0;
+	w->partial = w->partial && w->rest_asked;
 	w->forgot = w->forgot && !w->listed; /* the broker has taken back what the list left out */
 	for (uint32_t i = 0; i < w->entry_count; i++) {
 		struct entry *e = w->entries[i];

@@ -199,32 +199,56 @@ def work_outlives_its_gateway(scratch: pathlib.Path) -> None:
     site.gateway.stop()
 
 
-def only_a_heartbeat_says_which_tasks_a_worker_lacks(scratch: pathlib.Path) -> None:
-    site = Site(scratch, claim_wait="30s")
-    for first_request in "success", "register":
-        w = Worker(site, name=first_request).register()
-        numbers = [site.submit(*flags) for flags in ([], ["--max-attempts", 1], ["--at-most-once"], [])]
-        first, young, logged, _ = (w.ask("poll") for _ in numbers)
+def work_outlives_broker_and_gateway_whatever_comes_first(scratch: pathlib.Path) -> None:
+    def nothing() -> None:
+        pass
+
+    def empty_heartbeat() -> None:  # its results are on their way
+        w.register().ask("heartbeat", current_tasks=[])
+
+    def second_gateway() -> None:
+        w.register()
+        site.new_gateway()
+
+    def second_broker() -> None:
+        w.register()
+        site.new_broker()
+
+    for begin in nothing, empty_heartbeat, second_gateway, second_broker:
+        (scratch / begin.__name__).mkdir()
+        site = Site(scratch / begin.__name__, claim_wait="60s")
+        w = Worker(site).register()
+        numbers = [site.submit(*flags) for flags in ([], ["--max-attempts", 1], ["--at-most-once"])]
+        first, young, logged = (w.ask("poll") for _ in numbers)
         site.gateway.kill_group()
         site.new_broker()
         site.new_gateway()
 
-        if first_request == "register":
-            w.register()
+        begin()
         w.settle(first)
-        w.register()
-        answer = w.ask("heartbeat", young, current_tasks=[young["task_id"], logged["task_id"]])
+        answer = w.register().ask("heartbeat", current_tasks=[young["task_id"], logged["task_id"]])
         equal(answer.get("cancel_task_ids"), None, "what it is to stop")
         w.settle(young)
         w.settle(logged)
-        for number in numbers[:3]:
+        for number in numbers:
             site.until(number, state="done", acquired=1, failed=0)
+        site.gateway.stop()
 
-        left_out = w.ask("poll")
-        equal(int(left_out["job_id"]), numbers[3], "the task that the heartbeat has left out")
-        w.settle(left_out)
-        w.ask("heartbeat", current_tasks=[], status="offline")
-        wait_until(lambda: not site.ask("worker", "ls"), "the end of its session")
+
+def a_task_that_no_heartbeat_names_after_a_crash_goes_back(scratch: pathlib.Path) -> None:
+    site = Site(scratch, "--worker-silence", "6s", claim_wait="60s")
+    w = Worker(site).register()
+    number = site.submit()
+    w.ask("poll")
+    site.gateway.kill_group()
+    site.new_broker()
+    site.new_gateway()
+
+    w.register()
+    wait_until(lambda: w.ask("heartbeat", current_tasks=[]) and "waits for workers" not in site.broker.run("task", "why", number),
+               "the end of the wait")
+    w.settle(w.ask("poll"))
+    site.until(number, state="done", failed=0)
     site.gateway.stop()
 
 
@@ -371,5 +395,5 @@ if __name__ == "__main__":
           a_lost_gateway_costs_an_attempt_only_of_the_tasks_that_it_has_handed_out,
           a_task_that_does_not_arrive_keeps_its_only_attempt_and_its_expiry,
           each_request_bears_each_cut, work_outlives_its_gateway, a_repeat_is_known_when_the_session_is_gone,
-          only_a_heartbeat_says_which_tasks_a_worker_lacks, work_outlives_a_leader, a_crowd_that_waits_is_heard,
-          kills_at_any_moment_lose_nothing])
+          work_outlives_broker_and_gateway_whatever_comes_first, a_task_that_no_heartbeat_names_after_a_crash_goes_back,
+          work_outlives_a_leader, a_crowd_that_waits_is_heard, kills_at_any_moment_lose_nothing])

@@ -46,7 +46,7 @@ struct rxon_worker {
 	int64_t heir_ms;        /* until then the session may have leases that are no job here; 0: it has none */
 	int64_t listed_ms;      /* when it first said which tasks it has */
 	uint32_t credit, job_count;
-	bool welcomed, registered, draining, offline, has_bucket;
+	bool welcomed, resumed, registered, draining, offline, has_bucket;
 	char id[];
 };
 

@@ -79,7 +79,10 @@ static void on_look(struct gateway *g, struct timer *t)
 		worker_end(w);
 		return;
 	}
+	if (!w->resumed && !deputy_is_partial(w->client->hlk))
+		w->heir_ms = 0; /* the broker has no leases of an earlier session */
 	if (w->heir_ms && w->heir_ms <= g->now_ms) {
+		deputy_set_partial(w->client->hlk, false);
 		deputy_say_held(w->client->hlk);
 		w->heir_ms = 0;
 	}
@@ -98,12 +101,12 @@ static void on_changed(struct client *c) { worker_wake(c->ctx); }
 static void on_welcome(struct hlk *c, bool connected, const char *detail, void *ctx)
 {
 	struct rxon_worker *w = ((struct client *)ctx)->ctx;
-	const bool is_resumed = strcmp(detail, "resumed") == 0;
 	w->welcomed = connected;
-	w->heir_ms = is_resumed ? w->g->now_ms + w->g->rxon->silence_ms : 0;
+	w->resumed = strcmp(detail, "resumed") == 0;
 
-	/* If the broker and the gateway before this one have crashed together, only the worker's heartbeat tells which leases it has. */
-	deputy_set_partial(c, connected && !is_resumed);
+	/* A broker that has crashed together with the gateway before this one waits for leases that only the worker knows. */
+	deputy_set_partial(c, connected);
+	w->heir_ms = w->resumed || deputy_is_partial(c) ? w->g->now_ms + w->g->rxon->silence_ms : 0;
 	if (connected)
 		(void)deputy_listen(c, w->state);
 	w->state(c, connected, detail, ctx);
@@ -305,7 +308,7 @@ static bool lease_at(const json_t *tasks, size_t i, struct task_ref *lease)
 /* A broker that has started anew, too, gives back what a new session names at once. */
 void worker_claim(struct rxon_worker *w)
 {
-	if (!w->heir_ms && (!w->entries || deputy_is_partial(w->client->hlk)))
+	if (deputy_is_partial(w->client->hlk) || (!w->heir_ms && !w->entries))
 		deputy_say_held(w->client->hlk);
 }
 
@@ -323,9 +326,8 @@ static void adopt_all(struct rxon_worker *w, const json_t *tasks)
 static void compare_tasks(struct rxon_worker *w, const json_t *tasks)
 {
 	int64_t now_ms = w->g->now_ms;
-	if (!w->heir_ms && !w->listed_ms)
+	if (deputy_is_partial(w->client->hlk) || (!w->heir_ms && !w->listed_ms))
 		adopt_all(w, tasks);
-	deputy_set_partial(w->client->hlk, false);
 	miss_all(w);
 	for (size_t i = 0; i < json_array_size(tasks) && i < JOBS_MAX; i++) {
 		struct task_ref lease;
