@@ -20,16 +20,18 @@ static void print_literal(const char *name)
 	(void)putchar('\'');
 }
 
+/* Inside the function, the static analyzer would take minutes to assign them byte by byte. */
+static const unsigned char create_script[] = {
+#include <outbox_schema.inc>
+	0
+};
+static const unsigned char drop_script[] = {
+#include <outbox_drop.inc>
+	0
+};
+
 static int print_script(const char *schema, bool drop)
 {
-	static const unsigned char create_script[] = {
-#include <outbox_schema.inc>
-		0
-	};
-	static const unsigned char drop_script[] = {
-#include <outbox_drop.inc>
-		0
-	};
 	static const char standard[] = "'hillock'";
 	const char *text = (const char *)(drop ? drop_script : create_script), *at = strstr(text, standard);
 	ENSURE(at != NULL);
