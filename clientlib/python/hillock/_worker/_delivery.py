@@ -49,11 +49,23 @@ class Slot(enum.Enum):
     VACATED = "vacated"  # it has given back its slot and its credit for good
 
 
+# Python 3.11 is slow to look up a member in its enum, and each task would do that about fifteen times.
+WAITING = Phase.WAITING
+AWAITING_START = Phase.AWAITING_START
+RUNNING = Phase.RUNNING
+RETURNED = Phase.RETURNED
+REPORTED = Phase.REPORTED
+NONE = Slot.NONE
+HELD = Slot.HELD
+LENT = Slot.LENT
+VACATED = Slot.VACATED
+
+
 class Delivery(Job):
     # One is made for each task, so fields that most tasks never change have their initial values here.
     # That also keeps a typical task below 30 attributes, beyond which CPython stores them in a slower way.
-    _phase = Phase.WAITING
-    _slot = Slot.NONE
+    _phase = WAITING
+    _slot = NONE
 
     batch: Sequence[Delivery] = ()
     in_batch: Delivery | None = None  # the batch that it is a member of, until that ends
@@ -155,11 +167,11 @@ class Delivery(Job):
 
     @property
     def is_waiting(self) -> bool:
-        return self._phase is Phase.WAITING
+        return self._phase is WAITING
 
     @property
     def has_returned(self) -> bool:
-        return self._phase in (Phase.RETURNED, Phase.REPORTED)
+        return self._phase in (RETURNED, REPORTED)
 
     def _move(self, new: Phase, *old: Phase) -> None:
         if self._phase not in old:
@@ -167,28 +179,28 @@ class Delivery(Job):
         self._phase = new
 
     def await_start(self) -> None:
-        self._move(Phase.AWAITING_START, Phase.WAITING)
+        self._move(AWAITING_START, WAITING)
 
     def run(self) -> None:
-        self._move(Phase.RUNNING, Phase.WAITING, Phase.AWAITING_START)
+        self._move(RUNNING, WAITING, AWAITING_START)
 
     def wait_again(self) -> None:
         """A runner has taken it, but has not called its handler."""
-        self._move(Phase.WAITING, Phase.RUNNING)
+        self._move(WAITING, RUNNING)
 
     def handler_returned(self) -> None:
-        self._move(Phase.RETURNED, Phase.RUNNING)
+        self._move(RETURNED, RUNNING)
 
     def run_on(self) -> None:
         """Its runner is done, but has left a coroutine to await or a result to upload."""
-        self._move(Phase.RUNNING, Phase.RETURNED)
+        self._move(RUNNING, RETURNED)
 
     def end(self) -> None:
         """Nothing more will run for it, however far it has got."""
-        self._move(Phase.RETURNED, Phase.RETURNED, Phase.RUNNING, Phase.WAITING, Phase.AWAITING_START)
+        self._move(RETURNED, RETURNED, RUNNING, WAITING, AWAITING_START)
 
     def reported(self) -> None:
-        self._move(Phase.REPORTED, Phase.RETURNED)
+        self._move(REPORTED, RETURNED)
 
     def pin(self) -> bool:
         """Keeps its thread from passing its slot to the next job. Returns false if the handler has returned already.
@@ -201,15 +213,15 @@ class Delivery(Job):
 
     @property
     def holds_slot(self) -> bool:
-        return self._slot is Slot.HELD
+        return self._slot is HELD
 
     @property
     def has_lent_slot(self) -> bool:
-        return self._slot is Slot.LENT
+        return self._slot is LENT
 
     @property
     def is_vacated(self) -> bool:
-        return self._slot is Slot.VACATED
+        return self._slot is VACATED
 
     def _move_slot(self, new: Slot, *old: Slot) -> None:
         if self._slot not in old:
@@ -217,29 +229,29 @@ class Delivery(Job):
         self._slot = new
 
     def take_slot(self) -> None:
-        self._move_slot(Slot.HELD, Slot.NONE)
+        self._move_slot(HELD, NONE)
         self.entry.free -= 1
 
     def pass_slot_to(self, following: Delivery) -> None:
         """Both belong to one entry, whose count of free slots stays as it is."""
-        self._move_slot(Slot.NONE, Slot.HELD)
-        following._move_slot(Slot.HELD, Slot.NONE)
+        self._move_slot(NONE, HELD)
+        following._move_slot(HELD, NONE)
 
     def lend_slot(self) -> None:
-        self._move_slot(Slot.LENT, Slot.HELD)
+        self._move_slot(LENT, HELD)
         self.entry.free += 1
         self.entry.lent += 1
 
     def take_slot_back(self) -> None:
         """Also if none is free. The entry is then above its concurrency until a job ends."""
-        self._move_slot(Slot.HELD, Slot.LENT)
+        self._move_slot(HELD, LENT)
         self.entry.free -= 1
         self.entry.lent -= 1
 
     def vacate(self) -> bool:
         """Returns true if a slot has become free."""
-        was_held = self._slot is Slot.HELD
-        self._move_slot(Slot.VACATED, Slot.HELD, Slot.NONE)
+        was_held = self._slot is HELD
+        self._move_slot(VACATED, HELD, NONE)
         if was_held:
             self.entry.free += 1
         return was_held
