@@ -46,6 +46,7 @@ from ._values._awaiting import awaiting
 from ._waits import RUNNING
 from ._worker._batch_handlers import of_contexts
 from ._worker._entry import AUTOMATIC
+from ._worker._owners import owners
 from ._worker._work import Entry, Worker
 from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_sending, with_outcome
 from .steps import Steps
@@ -372,6 +373,7 @@ class Client(TaskAdmin):
                       self._link.inbox(f"the broker to accept the registration of {service}"))
         keep_running(self._link.loop)
         self._worker.probe.start()
+        owners.start_recording()
         entry.retry, entry.batcher = retry, Batcher(self._worker, entry, batch) if batch else None
         entry.load, entry.automatic, self._worker.entries[number] = load, prefetch is AUTOMATIC and not batch, entry
         self._worker.declare()

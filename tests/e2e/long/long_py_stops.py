@@ -139,26 +139,26 @@ threading.Thread(target=lambda: (time.sleep(0.4), work("thread"))).start()""", 1
 
 
 @with_broker()
-def without_a_busy_pool_the_programs_threads_and_processes_have_no_limit(_: Broker) -> None:
+def the_programs_own_work_has_no_time_limit(_: Broker) -> None:
     program = stopped("""
-hillock._worker._leftovers.LINGER, hillock._worker._leftovers.PATIENCE = 0.5, 0.5
 @app.register
-def f(): hang()
-def work(name, seconds): time.sleep(seconds); print(name, flush=True)
+def f(): cf.ThreadPoolExecutor(1).submit(hang).result()
+def work(name): time.sleep(7); os.write(1, f"{name}\\n".encode())
 f.submit()
 app.run()
-cf.ThreadPoolExecutor(1).submit(int)
-multiprocessing.get_context("fork").Process(target=work, args=("process", 3)).start()
-threading.Thread(target=work, args=("thread", 1.5)).start()""", 1)
-    equal((program.process.returncode, sorted(program.output().split())), (0, ["process", "thread"]), program.text)
+fork = multiprocessing.get_context("fork")
+fork.Process(target=work, args=["process"]).start()
+(processes := cf.ProcessPoolExecutor(1, fork)).submit(work, "processes")
+cf.ThreadPoolExecutor(1).submit(work, "threads")
+threading.Thread(target=work, args=["thread"]).start()""", 1)
+    equal((program.process.returncode, sorted(program.output().split())), (0, ["process", "processes", "thread", "threads"]), program.text)
 
 
 @with_broker()
-def a_worker_in_another_thread_exits_and_has_replaced_no_method_of_python(_: Broker) -> None:
+def a_worker_in_another_thread_exits_too(_: Broker) -> None:
     program = stopped("""
 import signal
-def methods(): return threading.Thread.start, multiprocessing.Process.start, cf.ThreadPoolExecutor.submit, cf.ProcessPoolExecutor.submit
-before, ending = methods(), threading.Event()
+ending = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: ending.set())
 @app.register
 def f(): cf.ThreadPoolExecutor(1).submit(hang).result()
@@ -166,8 +166,8 @@ def serve():
     with app: f.submit(), ending.wait()
 (thread := threading.Thread(target=serve)).start()
 while thread.is_alive(): thread.join(0.1)
-print(methods() == before)""", 1)
-    equal((program.process.returncode, program.output().split()), (0, ["True"]), program.text)
+print("after")""", 1)
+    equal((program.process.returncode, program.output().split()), (0, ["after"]), program.text)
 
 
 @with_broker()
@@ -212,6 +212,6 @@ def slow():
 main([abandoned_functions_do_not_hold_up_the_exit, only_the_processes_of_abandoned_functions_are_killed,
       shared_process_pools_do_not_hold_up_the_exit, the_programs_own_work_goes_on_after_a_stop,
       a_pool_from_before_the_worker_ends_without_the_programs_other_processes, work_from_a_thread_of_an_abandoned_function_is_killed,
-      without_a_busy_pool_the_programs_threads_and_processes_have_no_limit,
-      a_worker_in_another_thread_exits_and_has_replaced_no_method_of_python,
+      the_programs_own_work_has_no_time_limit,
+      a_worker_in_another_thread_exits_too,
       stop_hooks_run_in_children_whose_functions_outlast_the_grace, replaced_children_neither_wait_for_threads_nor_pile_up])

@@ -1,13 +1,10 @@
 """Keeps work that a worker has given up from holding up the end of its process.
 
-At exit Python waits for three things in turn: the pools of concurrent.futures, the other threads that are no daemons, and the children of
-multiprocessing. It does not tell whose work a pool or a child has, so an abandoned function could be behind any of them.
-
-1. Nothing happens before the main thread has reached its end, or if no abandoned function is left.
-2. Pools get PATIENCE seconds. They get only LINGER if all threads are known to come from functions.
-3. A signal then interrupts the wait, as Ctrl-C would. So atexit handlers and finalizers run, and the exit status is kept.
-4. Children are killed when PATIENCE is over. If the pools have ended by themselves, the program's threads and the children of its
-   main thread are known to be its own, and have no limit."""
+At exit the interpreter joins the threads of every concurrent.futures pool, daemons too, and then all other threads that are no daemons.
+1. Nothing happens before the main thread has reached its end. _owners.py knows which work belongs to an abandoned function.
+2. The process pools that have such work are then broken, which ends their joins.
+3. Once no thread does work that may be the program's own, a signal interrupts the join, as Ctrl-C would. So atexit handlers and
+   finalizers run, and the exit status is kept."""
 
 from __future__ import annotations
 
@@ -15,26 +12,25 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import gc
 import importlib.util
 import os
-import pathlib
 import queue
 import signal
 import sys
 import threading
+import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from .._job import Job, describe
+from .._job import describe
 from .._loops._clock import monotonic
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
+from ._delivery import Delivery
+from ._owners import owners
 
-if TYPE_CHECKING:
-    from multiprocessing.process import BaseProcess
-
-LINGER = 1.0  # seconds from the end of the main thread
-PATIENCE = 5.0  # the same
+LINGER = 1.0  # seconds that leftovers get to end by themselves
 LOOK = 0.05  # seconds between two looks at the threads
 
 
@@ -59,164 +55,137 @@ def _call_before_joins(hook: Callable[[], None]) -> object:
     return thread
 
 
-def _children() -> list[BaseProcess]:
-    """Those that the exit would wait for."""
-    multiprocessing = sys.modules.get("multiprocessing")
-    return [child for child in multiprocessing.active_children() if not child.daemon] if multiprocessing else []
-
-
-def _started_by_main_thread() -> set[int]:
-    """Only Linux tells. The children of a fork server are not listed."""
-    try:
-        return set(map(int, pathlib.Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()))
-    except OSError:
-        return set()
-
-
 def _awaited_threads() -> set[threading.Thread]:
     """A thread inherits `daemon` from the thread that makes it, so none of these comes from a plain function."""
     return {thread for thread in threading.enumerate() if not thread.daemon and thread is not threading.main_thread()}
 
 
+def _children() -> list[Any]:
+    multiprocessing = sys.modules.get("multiprocessing")
+    return list(multiprocessing.active_children()) if multiprocessing else []
+
+
+def _process_pools() -> list[Any]:
+    """An instance refers to its class."""
+    kinds = (concurrent.futures.ProcessPoolExecutor, *concurrent.futures.ProcessPoolExecutor.__subclasses__())
+    return [one for one in gc.get_referrers(*kinds) if type(one) in kinds]
+
+
 class Leftovers:
     def __init__(self) -> None:
-        self.functions: set[Job] = set()  # their threads were abandoned
-        self.has_cancelled_coroutine = False  # it may have left work in a pool
-        self.helpers: set[threading.Thread] = set()  # those of asyncio.to_thread on the worker's own loop, which has ended
-        self.everything = False  # no work of the program is left
-        self.pid = 0  # of the process that is being watched
-        self.linger_ends = self.patience_ends = 0.0
-        self.is_joining = self.has_interrupted = False
-        self.limited_children: list[BaseProcess] = []
+        self.functions: set[Delivery] = set()  # their threads were abandoned
+        self.coroutines: weakref.WeakSet[Delivery] = weakref.WeakSet()  # they were cancelled
+        self.given_up: set[Delivery] = set()  # those of both that were left when their time was over
+        self.everything = self.may_interrupt = False
+        self.pid = 0
+        self.until = 0.0
+
+    def jobs(self) -> set[Delivery]:
+        busy = {job for job in self.coroutines.copy() if owners.threads_of([job]) or owners.process_pools_of([job])}
+        return self.given_up or busy | {job for job in self.functions.copy() if not job.has_returned}
 
     def exist(self) -> bool:
-        has_running_function = any(not job.handler_ended for job in self.functions.copy())
-        return self.pid == os.getpid() and (self.everything or self.has_cancelled_coroutine or has_running_function)
+        return self.pid == os.getpid() and bool(self.everything or self.jobs())
+
+    def programs_own(self) -> set[threading.Thread]:
+        return set() if self.everything else _awaited_threads() - owners.threads_of(self.given_up)
+
+    def give_up(self) -> None:
+        self.given_up = self.jobs()
+        for pool in owners.process_pools_of(self.given_up):
+            for process in owners.members(pool, _children()):
+                process.kill()
+
+        # The interpreter tells them to finish only after it has joined the thread pools.
+        for other in _process_pools():
+            other.shutdown(wait=False)
 
     def expect(self) -> None:
-        if self.pid == os.getpid() or not hasattr(signal, "pthread_kill") or patched():
-            return
-
-        self.pid = os.getpid()
-        self.wakeups = native_queue()
-        self.signals_ended = native_queue()
-        with contextlib.suppress(RuntimeError):  # the main thread has ended already
-            self.hook = _call_before_joins(self.before_joins)
-            spawn(self.watch, "hillock exit")  # now, because Python 3.12 starts no thread at exit
-
-    def is_due(self) -> bool:
-        """True if the main thread is in a join that is to be interrupted. Python counts it as alive until the pools have ended."""
-        waits_for_pools = threading.main_thread().is_alive()
-        if monotonic() < self.linger_ends or not self.exist():
-            return False
-        if self.everything:
-            return waits_for_pools or bool(_awaited_threads())
-        return waits_for_pools and (monotonic() >= self.patience_ends or _awaited_threads() <= self.helpers)
-
-    # ---- in a thread of its own
+        self.until = monotonic() + LINGER
+        if self.pid != os.getpid() and hasattr(signal, "pthread_kill") and not patched():
+            self.pid = os.getpid()
+            self.exiting = native_queue()
+            self.ended = native_queue()
+            with contextlib.suppress(RuntimeError):  # the main thread has ended already
+                self.hook = _call_before_joins(self.before_joins)
+                spawn(self.watch, "hillock exit")  # now, because Python 3.12 starts no thread at exit
 
     def watch(self) -> None:
-        self.wakeups.get()
-        while self.is_joining:
-            if self.is_due():
-                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGURG)  # ignored by default
-            with contextlib.suppress(queue.Empty):
-                self.wakeups.get(timeout=LOOK)
-        self.signals_ended.put(None)
+        self.exiting.get()
+        try:
+            while self.exist():
+                is_due = monotonic() >= self.until
+                if is_due and not (self.given_up or self.everything):
+                    self.give_up()
 
-        # Not in the main thread, because the program's atexit handlers may end these children themselves.
-        for child in self.limited_children:
-            with contextlib.suppress(ValueError):  # the program has closed it
-                child.join(max(self.patience_ends - monotonic(), 0))
-                if child.is_alive() and (self.has_interrupted or self.exist()):
-                    log.warning("killing process %d, which may have the work of an abandoned function", child.pid)
-                    child.kill()
-
-    # ---- in the main thread
+                self.may_interrupt = is_due and not self.programs_own()
+                if self.may_interrupt:
+                    signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGURG)  # ignored by default
+                with contextlib.suppress(queue.Empty):
+                    self.exiting.get(timeout=LOOK)
+        finally:
+            self.ended.put(None)
 
     def before_joins(self) -> None:
-        if not self.exist():
-            return
-        with contextlib.suppress(ValueError):  # not the main thread
-            handler = signal.signal(signal.SIGURG, self.interrupt)
-            atexit.register(self.after_joins, handler, sys.unraisablehook)  # the last one registered runs first
-            self.linger_ends = monotonic() + LINGER
-            self.patience_ends = monotonic() + (0 if self.everything else PATIENCE)
-            self.is_joining = True
-            self.wakeups.put(None)
+        if self.exist():
+            with contextlib.suppress(ValueError):  # not the main thread
+                handler = signal.signal(signal.SIGURG, self.interrupt)
+                atexit.register(self.after_joins, handler, sys.unraisablehook)  # the last one registered runs first
+                self.exiting.put(None)
 
     def interrupt(self, *_: object) -> None:
-        if not self.is_joining or self.has_interrupted or not self.is_due():
-            return
-
-        self.has_interrupted = True
-        names = sorted(thread.name for thread in _awaited_threads() - self.helpers)
-        log.warning("process %d exits without waiting for threads that its functions have left running%s", self.pid,
-                    f", or for these: {', '.join(names)}" if names else "")
-        sys.unraisablehook = lambda _: None
-        raise _Interrupt
+        # The signal may come after the last join. Python counts the main thread as alive until it has joined the pools.
+        is_joining = threading.main_thread().is_alive() or _awaited_threads()
+        if self.pid and self.may_interrupt and is_joining:
+            self.may_interrupt = False
+            signal.signal(signal.SIGURG, signal.SIG_DFL)
+            log.warning("process %d exits without waiting for threads that its functions have left running", self.pid)
+            sys.unraisablehook = lambda _: None
+            raise _Interrupt
 
     def after_joins(self, handler: Any, unraisable: Any) -> None:
+        """Kills the processes for which the exit handler of multiprocessing would wait."""
+        self.pid = 0
         sys.unraisablehook = unraisable
-
-        # The workers of a pool that was given up would wait for ever, whichever thread has started them.
-        own = set() if self.has_interrupted or self.everything else _started_by_main_thread()
-        self.limited_children = [child for child in _children() if child.pid not in own]
-
-        self.is_joining = False
-        self.wakeups.put(None)
+        self.exiting.put(None)
         with contextlib.suppress(queue.Empty):
-            self.signals_ended.get(timeout=1)  # so that no signal reaches the program's handler
+            self.ended.get(timeout=1)  # so that no signal reaches the program's handler, and no thread wakes during finalization
         signal.signal(signal.SIGURG, handler or signal.SIG_DFL)
+
+        jobs = self.jobs()
+        pooled = [process for pool in owners.process_pools_of(jobs) for process in owners.members(pool, _children())]
+        for process in _children():
+            if process in pooled or owners.starters.get(process) in jobs or (self.everything and not process.daemon):
+                process.kill()
 
 
 _leftovers = Leftovers()
 
 
-def log_outlasted(job: Job, fate: str) -> None:
+def log_outlasted(job: Delivery, fate: str) -> None:
     log.warning("%s is still running after the grace period: %s", describe(job), fate)
 
 
-def abandon_thread(job: Job) -> None:
+def abandon_thread(job: Delivery) -> None:
     log_outlasted(job, "its thread is abandoned")
-    _leftovers.functions = {job, *(other for other in _leftovers.functions if not other.handler_ended)}
+    _leftovers.functions = {job, *(other for other in _leftovers.functions if not other.has_returned)}
     _leftovers.expect()
+
+
+def abandon_coroutine(job: Delivery) -> None:
+    log_outlasted(job, "it is cancelled")
+    _leftovers.coroutines.add(job)
+
+
+def abandon_helpers(loop: asyncio.AbstractEventLoop) -> None:
+    """For the worker's own loop. `asyncio.run` would wait for the threads in which cancelled coroutines have left work."""
+    if owners.threads_of(_leftovers.coroutines):
+        loop.set_default_executor(concurrent.futures.ThreadPoolExecutor())
+    if _leftovers.jobs():
+        _leftovers.expect()
 
 
 def abandon_everything() -> None:
     """For a child process, in which no program goes on after the stop hooks."""
     _leftovers.everything = True
     _leftovers.expect()
-
-
-def abandon_coroutine(job: Job, loop: asyncio.AbstractEventLoop) -> None:
-    log_outlasted(job, "it is cancelled")
-    if executor := _executors.get(loop):
-        executor.may_be_stuck = True
-
-
-class DefaultExecutor:
-    """The threads of asyncio.to_thread on a loop that the worker runs for itself. `asyncio.run` would wait for them."""
-
-    def __init__(self) -> None:
-        self.loop = asyncio.get_running_loop()
-        self.may_be_stuck = False  # with the work of a coroutine that was cancelled at the end of the grace period
-        self.threads: set[threading.Thread] = set()
-        self.pool = concurrent.futures.ThreadPoolExecutor(thread_name_prefix="asyncio", initializer=self.note_thread)
-        self.loop.set_default_executor(self.pool)
-        _executors[self.loop] = self
-
-    def note_thread(self) -> None:
-        self.threads.add(threading.current_thread())
-
-    def close(self) -> None:
-        del _executors[self.loop]
-        if self.may_be_stuck:
-            self.loop.set_default_executor(concurrent.futures.ThreadPoolExecutor())
-            self.pool.shutdown(wait=False)
-            _leftovers.helpers |= self.threads
-            _leftovers.has_cancelled_coroutine = True
-            _leftovers.expect()
-
-
-_executors: dict[asyncio.AbstractEventLoop, DefaultExecutor] = {}

@@ -13,10 +13,10 @@ from collections.abc import Callable, Coroutine
 from typing import Any, cast
 
 from .._loop import background, block
-from .._loops._background import running_loop
+from .._loops._background import is_own, running_loop
 from .._loops._green import patched
 from .._loops._own_loop import COROUTINES
-from ._leftovers import DefaultExecutor
+from ._leftovers import abandon_helpers
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _replaced: dict[int, Any] = {}  # the handlers of before, while ours are installed
@@ -113,12 +113,10 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         while not serving.done():  # a signal that another thread has got wakes nobody
             await asyncio.wait([serving], timeout=0.25)
         running.clear()
+        if not is_own(loop := asyncio.get_running_loop()):
+            abandon_helpers(loop)
         if not serving.cancelled():
             serving.result()
-
-    async def main_on_new_loop() -> None:
-        with contextlib.closing(DefaultExecutor()):
-            await main()
 
     installed = False
     with contextlib.suppress(ValueError):  # not the main thread
@@ -128,7 +126,7 @@ def until_signal(serve: Callable[[], Coroutine[Any, Any, None]], stopping: Calla
         if running_loop() or patched():  # this thread cannot run a loop, or its other greenlets would see it
             block(background(COROUTINES), main())
         else:
-            asyncio.run(main_on_new_loop())
+            asyncio.run(main())
     finally:
         if installed:
             _restore()

@@ -156,7 +156,7 @@ class Worker(Part):
     def give_up(self, job: Delivery) -> None:
         """The job has outlasted the grace period."""
         if job.running or (job.start_reported and is_async(job.entry.handler)):
-            abandon_coroutine(job, job.entry.loop)
+            abandon_coroutine(job)
         if job.at_most_once:
             self.report(job.ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
         elif job.task:
