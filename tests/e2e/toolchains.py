@@ -9,6 +9,8 @@ that match a regular expression for go_tests.
 npm's packages and Go's build cache are kept in HILLOCK_CACHE (default: ~/.cache/hillock). In the checkout, only the ignored paths
 clientlib/node/node_modules and clientlib/node/build are written."""
 
+from __future__ import annotations
+
 import contextlib
 import fcntl
 import functools
