@@ -42,6 +42,7 @@ class Client:
 
         if link.over and not link.refused.stands:
             return self._client  # it raises why it has ended
+
         self._client = client.Client(self._url, **self._options)
         return self._client
 

@@ -16,7 +16,7 @@ from broker import WAIT_S, Broker, Process, Skip, equal, main, wait_until
 from package import hillock, python_with
 
 WEB = """
-import asyncio, hillock, os, uwsgi
+import asyncio, hillock, os, selectors, uwsgi
 {}
 def application(environment, start):
     start("200 OK", [])
@@ -24,7 +24,8 @@ def application(environment, start):
 """
 CLIENTS = """
 double, client = hillock.find("shop", "double"), hillock.blocking.Client()
-def run(work): return asyncio.new_event_loop().run_until_complete(work)  # asyncio.run would replace the SIGINT handler of uWSGI
+def run(work): return loop.run_until_complete(work)  # asyncio.run would replace the SIGINT handler of uWSGI
+loop = asyncio.SelectorEventLoop(selectors.PollSelector())  # the workers would share an epoll descriptor
 async def mixed(): return await (await double.asubmit(1)) + double.call(1)
 def view(): return double.submit(1).result(30), len(client.directory("shop.double")), run(mixed())
 view()

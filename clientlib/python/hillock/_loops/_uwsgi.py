@@ -90,6 +90,7 @@ class PreforkLoop(ThreadlessLoop):
         return super().call_soon_threadsafe(*args, **more)
 
     def _turn_for(self, caller: Loop) -> None:
-        if not self.has_thread:
+        # A worker of uWSGI may run the caller's loop again, which must not run the master's connections.
+        if not self.has_thread and self._pid == os.getpid():
             self.turn()
             caller.call_soon(self._turn_for, caller)

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
 from .._loop import Inbox, resolve, runs_on
-from .._loops._background import INHERITED, is_abandoned
+from .._loops._background import INHERITED, is_abandoned, is_own
 from .._units import Seconds, milliseconds
 from ..errors import Closed, Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
 from . import _beacon, _forks, _frames, _local, _tls, _wire
@@ -156,6 +156,7 @@ class Link:
         self.dial_mock = dial_mock  # the mock broker uses this folder, so it ranks above it
         self.pid = os.getpid()
         self.loop, self.timeout, self.tokens = asyncio.get_running_loop(), timeout, tokens
+        self.on_own_loop = is_own(self.loop)
         self.searches, urls = not urls, urls or _local.DEFAULT_URL  # until its first session, it may turn to `hillock up`
         self.given = [url.strip() for url in urls.split(",")]
         self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
@@ -202,8 +203,10 @@ class Link:
                         " and sends the token in clear text" if self.tokens.current else "")
 
     def end_if_inherited(self) -> None:
-        """The session belongs to the process that has opened it. A child of fork gets here if it runs its parent's loop again."""
-        if self.pid != os.getpid():
+        """The session belongs to the process that has opened it. A child of fork gets here if it runs its parent's loop again.
+
+        That can only be a loop of the application, so the package's own loops save the system call."""
+        if not self.on_own_loop and self.pid != os.getpid():
             _forks.release_inherited()
             self.over = self.over or Closed(INHERITED)
             self.refused.stands = False
