@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, overload
 
+from ._functions._child_exit import hold_exit
 from ._functions._frozen import freeze
 from ._functions._kept_events import Kept, Message, Outbox, outboxes
 from ._live import Event
@@ -171,6 +172,7 @@ def publish(event: object, *, key: str = "", retain: bool = False, local: bool =
     if shared.wait(publication.prepare):
         message = publication.pack()
         shared.wait(lambda c: publication.send(c, message))
+        hold_exit(shared.client())
 
 
 async def apublish(event: object, *, key: str = "", retain: bool = False, local: bool = False, codec: Codec = JSON, url: str = "",
@@ -181,6 +183,7 @@ async def apublish(event: object, *, key: str = "", retain: bool = False, local:
     if await shared.do(publication.prepare):
         message = await awaiting(publication.pack)
         await shared.do(lambda c: publication.send(c, message))
+        hold_exit(shared.client())
 
 
 # ---- subscribing

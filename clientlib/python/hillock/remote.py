@@ -11,6 +11,7 @@ from . import _django
 from ._arguments import Contract
 from ._functions import _descriptions, _options
 from ._functions._batch import run_all
+from ._functions._child_exit import hold_exit
 from ._functions._derived import EARLIER_RESULT, derivable, derived
 from ._functions._heads import Head, head_of
 from ._functions._lazy_map import Window, async_lazy_map, lazy_map
@@ -106,11 +107,13 @@ class Remote(Generic[P, R]):
         """As `call`, but one-way: it returns without waiting for the function. A failure is logged. See `Client.notify`."""
         payload = self._payload(args, named)
         self._shared.wait(lambda c: self._ask(c, c.notify, payload))
+        hold_exit(self._shared.client())
 
     async def anotify(self, /, *args: P.args, **named: P.kwargs) -> None:
         """As `notify`, for asyncio."""
         payload = await awaiting(self._payload, args, named)
         await self._shared.do(lambda c: self._ask(c, c.notify, payload))
+        hold_exit(self._shared.client())
 
     def __call__(self, /, *args: Any, **named: Any) -> Any:
         return self.acall(*args, **named)

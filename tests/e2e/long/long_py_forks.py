@@ -1,4 +1,4 @@
-"""The Python package after a fork that runs none of Python's fork hooks, as uWSGI's does.
+"""The Python package after a fork that runs none of Python's fork hooks, as uWSGI's does, and in a child that runs no exit handlers.
 
 Usage: run.py long_py_forks BUILD_DIR [TEST...]"""
 
@@ -121,9 +121,9 @@ def celery_sends_and_reads_results_under_uwsgi(scratch):
     equal(broker.ask("queue", "show", "celery")["ready"], 5 * len(MODES), "tasks")
 
 
-def printed(scratch, source):
+def printed(scratch, source, python=sys.executable):
     broker = Broker(scratch / "data", heartbeat="1h")
-    done = subprocess.run([sys.executable, "-c", FORK + textwrap.dedent(source)], env={**os.environ, "HILLOCK_URL": broker.url},
+    done = subprocess.run([python, "-c", FORK + textwrap.dedent(source)], env={**os.environ, "HILLOCK_URL": broker.url},
                           capture_output=True, text=True, timeout=WAIT_S, check=False)
     equal(done.returncode, 0, done.stderr)
     return done.stdout.splitlines()
@@ -193,6 +193,48 @@ def a_child_of_a_worker_obeys_sigterm(scratch):
         app.run()"""), ["-15"], "the child's exit status")
 
 
+def a_child_of_multiprocessing_finishes_its_notifications(scratch):
+    """It skips the atexit handlers."""
+    for number, first in enumerate(("", "from gevent import monkey; monkey.patch_all(ssl=False)")):
+        (scratch / str(number)).mkdir()
+        equal(printed(scratch / str(number), f"""
+            {first}
+            import multiprocessing, threading
+            app, seen = hillock.App("shop"), []
+            @app.register(concurrency=1)
+            async def note(n: int):
+                await asyncio.sleep(0.02)
+                seen.append(n)
+            def child():
+                note.notify(0)
+                for thread in threading.enumerate():
+                    if not thread.daemon and thread is not threading.main_thread():
+                        thread.join()
+                for n in range(1, 10):
+                    note.notify(n)
+            with app:
+                (process := multiprocessing.get_context("fork").Process(target=child)).start()
+                process.join()
+                print(process.exitcode, seen)""", python_with("gevent")), [f"0 {list(range(10))}"], f"what has run after {first!r}")
+
+
+def a_child_of_multiprocessing_warns_of_the_events_that_it_loses(scratch):
+    equal(printed(scratch, f"""
+        import dataclasses, logging, multiprocessing
+        logging.basicConfig(stream=sys.stdout, format="%(message).45s")
+        logging.getLogger("hillock").addFilter(lambda record: "only this process" in record.msg)
+        os.environ["HILLOCK_URL"] = "unix://{scratch}/no-broker"
+        @dataclasses.dataclass
+        class Created: id: int
+        def child():
+            events = hillock.subscribe(Created)
+            hillock.publish(Created(1))
+            print(next(events).id, flush=True)
+        (process := multiprocessing.get_context("fork").Process(target=child)).start()
+        process.join()"""), ["1", "1 events published without a broker reached o"], "the output")
+
+
 main([workers_of_uwsgi_connect_for_themselves, a_worker_that_uwsgi_starts_later_does_not_hang, an_app_can_be_served_from_the_master,
       celery_sends_and_reads_results_under_uwsgi, a_child_leaves_the_connections_of_its_parent_alone, an_inherited_asyncio_client_is_closed,
-      a_child_keeps_its_own_file_with_the_number_of_an_inherited_socket, a_child_of_a_worker_obeys_sigterm])
+      a_child_keeps_its_own_file_with_the_number_of_an_inherited_socket, a_child_of_a_worker_obeys_sigterm,
+      a_child_of_multiprocessing_finishes_its_notifications, a_child_of_multiprocessing_warns_of_the_events_that_it_loses])
