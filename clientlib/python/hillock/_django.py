@@ -7,6 +7,7 @@ import importlib
 import importlib.util
 import os
 import sys
+import threading
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
@@ -85,6 +86,32 @@ def prepare_connections() -> None:
             database.health_check_enabled = True
         elif database.connection is not None and not database.is_usable():
             database.close()
+
+
+class _ThreadCaches(threading.local):
+    def __init__(self) -> None:
+        self.settings: object = None
+        self.backends: dict[str, object] = {}
+
+
+_thread_caches = _ThreadCaches()
+
+
+def reuse_caches() -> None:
+    """Before a task in this thread. Django keeps its cache backends in a context variable, so each task would connect again."""
+    caches: Any = getattr(sys.modules.get("django.core.cache"), "caches", None)
+    if not hasattr(caches, "create_connection"):  # it is not imported, or Django is older than 3.2
+        return
+
+    if _thread_caches.settings is not caches.settings:  # a test can override them
+        _thread_caches.settings = caches.settings
+        _thread_caches.backends = {}
+        for alias in caches:
+            with contextlib.suppress(Exception):  # a wrong setting must fail only the tasks that use this cache
+                _thread_caches.backends[alias] = caches.create_connection(alias)  # it connects at its first use
+
+    for alias, backend in _thread_caches.backends.items():
+        caches[alias] = backend
 
 
 @contextlib.asynccontextmanager

@@ -170,6 +170,7 @@ class Hooks:
         try:
             if _uses_django():
                 _django.prepare_connections()
+                _django.reuse_caches()
             for hook in self.before:
                 self._wait(hook(job))
             out = handler(job)

@@ -5,10 +5,12 @@ Usage: run.py scenarios_py_variables BUILD_DIR [TEST...]"""
 import asyncio
 import gc
 import importlib
+import os
+import subprocess
 import weakref
 
 from broker import WAIT_S, Broker, equal, main, wait_until
-from package import hillock
+from package import hillock, python_with
 from pooled import command, results, with_broker
 
 functions = importlib.import_module("variables_app")
@@ -86,5 +88,24 @@ def a_finished_task_is_freed_with_its_variables_without_the_garbage_collector(_:
         gc.enable()
 
 
+def a_thread_keeps_its_own_cache_backends_of_django(_: object) -> None:
+    """From version 3.7 on, asgiref has them in a context variable."""
+    program = """
+import django, django.conf, django.db, django.test, hillock
+from django.core.cache import caches
+memory = {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}
+django.conf.settings.configure(CACHES={"default": memory, "wrong": {"BACKEND": "no.such"}})
+django.setup()
+app, seen = hillock.App("app", "mock://"), [caches["default"]]
+def note(): seen.append(caches["default"])
+note = app.register(note)
+with app:
+    for _ in range(3): note.call()
+    with django.test.override_settings(CACHES={"default": memory}): note.call()
+print(*map(seen.index, seen))"""
+    python = os.environ.get("HILLOCK_DJANGO6_PYTHON") or python_with("django")
+    equal(subprocess.check_output([python, "-c", program], text=True, timeout=WAIT_S), "0 1 1 1 4\n", "where each backend was first seen")
+
+
 main([in_the_process_of_the_app, in_child_processes, in_threads_of_a_child_process, on_the_loop_of_the_client,
-      a_finished_task_is_freed_with_its_variables_without_the_garbage_collector])
+      a_finished_task_is_freed_with_its_variables_without_the_garbage_collector, a_thread_keeps_its_own_cache_backends_of_django])
