@@ -14,6 +14,7 @@ import types
 from collections.abc import Iterator
 
 from broker import Process, Skip, contains, equal
+from toolchains import CACHE, locked
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 os.environ["PYTHONPATH"] = str(ROOT / "clientlib/python")
@@ -55,8 +56,6 @@ def python_with(*modules: str) -> str:
 
 def conda_python(version: str, *packages: str) -> pathlib.Path:
     """An interpreter with the current versions of these packages. It comes from conda-forge, and is kept in HILLOCK_CACHE."""
-    from toolchains import CACHE, locked  # not at the top, because it needs a newer Python than the package
-
     folder = CACHE / "-".join(("python", version, *packages))
     with locked(folder.name):
         if not (folder / "complete").exists():
