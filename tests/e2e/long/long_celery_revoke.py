@@ -1,16 +1,18 @@
-"""Celery's revoke cancels the tasks that wait in the broker.
+"""Celery's revoke cancels the tasks that wait in the broker for their ETA.
 
 Usage: run.py long_celery_revoke BUILD_DIR [TEST...]"""
 
 import contextlib
+import importlib
 import logging
+import time
 import unittest
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from broker import Broker, Skip, contains, equal, main
-from celery_site import WAIT_S, Reader, Site, celery, eventually, kombu, raises, tasks
+from broker import Broker, contains, equal, main
+from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu, raises, tasks
 from cluster import Cluster
 
 DAY_S = 86400
@@ -24,11 +26,16 @@ def warnings() -> contextlib.AbstractContextManager[Any]:
     return unittest.TestCase().assertLogs("hillock", logging.WARNING)
 
 
+def searches() -> contextlib.AbstractContextManager[Any]:
+    """Records the requests of this process."""
+    return mock.patch.object(hillock.Client, "request", autospec=True, side_effect=hillock.Client.request)
+
+
 def revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it(scratch: Path) -> None:
     with Site(scratch, worker_send_task_events=True) as site, site.connection() as connection:
         events = Reader(connection, site.app.events.Receiver(connection, routing_key="task.#").queue)
         revoked = [later("revoked"), later("revoked", "x" * 100_000), later("revoked", "x" * 5_000_000),
-                   later("revoked", task_id="an id/with ü", queue="logs"), tasks.note.delay(1, "revoked")]
+                   later("revoked", task_id="an id/with ü", queue="logs"), later("revoked")]
         kept = [later("kept"), tasks.note.delay(1, "kept")]
 
         with mock.patch.object(logging.getLogger("hillock"), "warning") as warning:
@@ -99,38 +106,102 @@ def a_notice_reaches_no_consumer_that_might_run_it(scratch: Path) -> None:
         equal(message.headers["task"], "echo", "the first message of a plain consumer")
 
 
-def stamped_tasks_are_revoked(scratch: Path) -> None:
-    if not hasattr(celery.canvas.Signature, "stamp"):
-        raise Skip("stamps need Celery 5.3")
-
-    def stamped(**stamps: Any) -> Any:
-        signature = tasks.echo.s(1)
-        signature.stamp(**stamps)
-        return signature.apply_async(countdown=DAY_S)
-
+def a_revoke_searches_only_the_scheduled_tasks_of_celery(scratch: Path) -> None:
     with Site(scratch) as site:
-        revoked = [stamped(order=17), stamped(order=[16, 17]), stamped(order=1, customer="acme")]
-        kept = [stamped(order="17"), stamped(customer="ac"), stamped(other=17), later("kept")]
-        site.app.control.revoke_by_stamped_headers({"order": 17}, destination=["w@test"])
-        equal(site.queue()["cancelled_total"], 0, "tasks cancelled by a command for one worker")
+        later("revoked", task_id="x", queue="made up/ü")
+        tasks.echo.apply_async([1], task_id="x")
+        site.broker.run("submit", "foreign", "--payload", "not Celery's", "--header", "celery-id=x", "--delay", "1d")
 
-        site.app.control.revoke_by_stamped_headers({"order": [17, 18], "customer": "acme"})
-        equal([one.state for one in revoked + kept], ["REVOKED"] * 3 + ["PENDING"] * 4, "the states")
-        site.app.control.broadcast("revoke_by_stamped_headers", arguments={"headers": ["order=17"]})  # as `celery control` does
-        equal((kept[0].state, site.queue()["scheduled"]), ("REVOKED", 3), "after the command line's form")
+        stranger = celery.Celery(broker=site.url, backend=site.url, set_as_current=False)  # as in `celery -A hillock.celery.app`
+        with searches() as request:
+            stranger.control.revoke("x")
+        finds = [call for call in request.call_args_list if call.args[1] == "task find"]
+        equal({call.args[2] for call in finds} & {"", "foreign", "celery.results"}, set(), "searched queues that have no tasks of Celery")
+        equal(len({call.kwargs["state"] for call in finds}), 1, "the number of searched states")
+        equal((stranger.AsyncResult("x").state, site.queue()["cancelled_total"]), ("REVOKED", 0), "the state, and cancelled ready tasks")
+
+        with searches() as request:
+            stranger.control.broadcast("revoke_by_stamped_headers", arguments={"headers": {"order": 17}})
+        equal([call for call in request.call_args_list if call.args[1].startswith("task")], [], "the requests of a revoke by stamp")
 
 
-def a_task_that_is_sent_after_its_revoke_is_cancelled(scratch: Path) -> None:
+def a_worker_does_not_search_for_a_revoked_callback(scratch: Path) -> None:
     with Site(scratch) as site:
         site.worker()
-        retry = tasks.retried_later.delay("gate")
-        step = (tasks.gated.s("gate") | tasks.echo.s().set(countdown=DAY_S)).delay()
-        eventually(lambda: site.runs("gate") == 2, "the start")
-        site.app.control.revoke([retry.id, step.id], reply=True, limit=1, timeout=WAIT_S)
+        tasks.echo.delay(1).get(WAIT_S)
+        site.app.control.revoke("callback", reply=True, limit=1, timeout=WAIT_S)
 
-        (scratch / "gate").touch()
-        eventually(lambda: site.queue()["cancelled_total"] == 2 and site.is_idle(), "the cancellation of the retry and the step")
-        equal((retry.state, step.state), ("REVOKED", "REVOKED"), "the states")
+        later("bait", task_id="callback")  # a search would cancel it
+        celery.chord([tasks.echo.s(n) for n in range(3)])(tasks.note.s("callback").set(task_id="callback"))
+        eventually(lambda: site.runs("revoked:callback"), "the signal task_revoked")
+        tasks.echo.delay(1).get(WAIT_S)
+        equal((site.queue()["cancelled_total"], site.runs("callback")), (0, 0), "cancelled tasks, and runs of the callback")
+
+
+def a_notice_does_not_revoke_a_later_task_with_its_id(scratch: Path) -> None:
+    with Site(scratch) as site:
+        later("revoked", task_id="same").revoke()
+        again = tasks.note.apply_async([1, "again"], task_id="same")
+        again.forget()
+
+        site.worker()
+        eventually(site.is_idle, "the end of the backlog")
+        equal((site.runs("again"), again.state, site.runs("revoked:same")), (1, "SUCCESS", 1), "its runs, its state, and the signals")
+
+        # A worker that has heard the revoke itself goes on remembering it, as on other brokers.
+        site.app.control.revoke(later("revoked", task_id="heard").id, reply=True, limit=1, timeout=WAIT_S)
+        tasks.note.apply_async([1, "revoked"], task_id="heard")
+        eventually(lambda: site.runs("revoked:heard") == 2, "the signals for the notice and the second task")
+
+
+def an_interrupted_revoke_can_be_repeated(scratch: Path) -> None:
+    module = importlib.import_module("hillock.celery._revoke")
+
+    def interrupt(step: str, has_effect: bool) -> Any:
+        """The step fails for the part of the chord."""
+        real = getattr(module, step)
+
+        async def failing(store: Any, message: Any) -> Any:
+            if not message.envelope["headers"]["group"]:
+                return await real(store, message)
+            if has_effect:
+                await real(store, message)
+            raise hillock.Timeout("the broker is away")
+        return mock.patch.object(module, step, failing)
+
+    with Site(scratch) as site:
+        chords = []
+        for step, has_effect in ("_send_notice", False), ("_send_notice", True), ("_cancel", False), ("_cancel", True):
+            chords.append(celery.chord([tasks.echo.s(1), tasks.echo.s(2).set(countdown=DAY_S)])(tasks.note.s("callback")))
+            part, other = chords[-1].parent[1], later("revoked")
+            with interrupt(step, has_effect), raises(kombu.exceptions.OperationalError, "revoke them again"):
+                site.app.control.revoke([part.id, other.id])
+            equal(other.state, "REVOKED", f"the other task of a call that failed in {step}")
+            part.revoke()
+
+        site.worker()
+        eventually(site.is_idle, "the end of the backlog")
+        outcomes = [(one.state, one.parent[1].state, site.runs(f"revoked:{one.parent[1].id}")) for one in chords]
+        equal(outcomes, [("FAILURE", "REVOKED", 1)] * 4, "each chord, its part, and the part's signals")
+
+
+def a_task_that_escapes_its_cancellation_is_not_announced_as_revoked(scratch: Path) -> None:
+    with Site(scratch) as site:
+        result = tasks.fail.apply_async(countdown=3)
+        with mock.patch("hillock.celery._revoke._cancel", return_value=False) as cancel:  # as without the permission
+            result.revoke()
+        site.worker()
+        eventually(site.is_idle, "the end of the task and its notice")
+        equal((cancel.call_count, result.state, site.runs(f"revoked:{result.id}")), (1, "FAILURE", 0), "cancellations, state and signals")
+
+
+def a_notice_fits_into_a_full_queue(scratch: Path) -> None:
+    with Site(scratch) as site:
+        site.broker.run("queue", "create", "celery", "--length-max", "1")
+        began = time.monotonic()
+        later("revoked").revoke()
+        equal(time.monotonic() - began < WAIT_S / 2, True, "a return well before the transport's timeout")
+        equal((site.queue()["cancelled_total"], site.queue()["ready"]), (1, 1), "cancelled tasks and notices")
 
 
 def a_revoke_stays_within_its_namespace_and_permissions(scratch: Path) -> None:
@@ -144,7 +215,9 @@ def a_revoke_stays_within_its_namespace_and_permissions(scratch: Path) -> None:
         return Site(scratch, broker, broker.url.replace("tcp://", f"hillock://:{token}@") + f"/{namespace}", result_backend=None)
 
     def scheduled() -> list[int]:
-        return [broker.ask("queue", "show", "celery", "--namespace", one, "--token-file", admin)["scheduled"] for one in "ab"]
+        """Without notices, which are blocked."""
+        queues = [broker.ask("queue", "show", "celery", "--namespace", one, "--token-file", admin) for one in "ab"]
+        return [queue["scheduled"] - queue["blocked"] for queue in queues]
 
     for namespace in "ab":
         with site_of(f"sender-{namespace}", namespace):
@@ -176,5 +249,7 @@ def a_revoke_outlasts_a_failover(scratch: Path) -> None:
 
 main([revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it, a_large_group_is_revoked_among_other_tasks,
       a_revoked_part_fails_its_chord, the_rpc_backend_gets_the_state_from_a_worker, a_notice_reaches_no_consumer_that_might_run_it,
-      stamped_tasks_are_revoked, a_task_that_is_sent_after_its_revoke_is_cancelled, a_revoke_stays_within_its_namespace_and_permissions,
-      a_revoke_outlasts_a_failover])
+      a_revoke_searches_only_the_scheduled_tasks_of_celery, a_worker_does_not_search_for_a_revoked_callback,
+      a_notice_does_not_revoke_a_later_task_with_its_id, an_interrupted_revoke_can_be_repeated,
+      a_task_that_escapes_its_cancellation_is_not_announced_as_revoked, a_notice_fits_into_a_full_queue,
+      a_revoke_stays_within_its_namespace_and_permissions, a_revoke_outlasts_a_failover])

@@ -146,13 +146,6 @@ def fork_and_keep_gil(name):
     return keep_gil(name)
 
 
-@shared_task(name="retried_later", bind=True)
-def retried_later(self, name):
-    record(name)
-    wait_for_file(name)
-    raise self.retry(countdown=86400)
-
-
 @control_command()
 def restart_consumer(state):
     def fail():

@@ -12,8 +12,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-BY_ID = ("revoke", "terminate")
-BY_STAMP = "revoke_by_stamped_headers"
+REVOKING = ("revoke", "terminate")
 
 
 def with_cancellation(broadcast: Callable[..., Any]) -> Callable[..., Any]:
@@ -23,23 +22,19 @@ def with_cancellation(broadcast: Callable[..., Any]) -> Callable[..., Any]:
     def wrapper(control: Any, command: str, *args: Any, **options: Any) -> Any:
         # The workers come first: they may be about to start the task, and the search takes time.
         replies = broadcast(control, command, *args, **options)
-        if command in (*BY_ID, BY_STAMP):
-            _cancel(control.app, command, signature.bind(control, command, *args, **options).arguments)
+        if command in REVOKING:
+            _cancel(control.app, signature.bind(control, command, *args, **options).arguments)
         return replies
 
     return wrapper
 
 
-def _cancel(app: Any, command: str, call: dict[str, Any]) -> None:
+def _cancel(app: Any, call: dict[str, Any]) -> None:
     with app.connection_or_acquire(call.get("connection")) as connection:
         if connection.transport.driver_type != "hillock":
             return
 
-        from ._revoke import revoke_ids, revoke_stamped  # late, because an application on another broker needs none of it
+        from ._revoke import revoke_ids  # late, because an application on another broker needs none of it
 
         arguments = {**(call.get("arguments") or {}), **call.get("extra_kwargs", {})}
-        session = connection.transport.session
-        if command in BY_ID:
-            revoke_ids(app, session, arguments.get("task_id"))
-        elif not (call.get("destination") or call.get("pattern")):  # nothing shows which waiting tasks those workers would get
-            revoke_stamped(app, session, arguments.get("headers") or {})
+        revoke_ids(app, connection.transport.session, arguments.get("task_id"))

@@ -163,6 +163,11 @@ class Exchanges:
         for binding in [one for table in self.bindings.values() for one in table.values() if chosen(one)]:
             await self.store(binding, False)
 
+    async def bound_queues(self) -> set[str]:
+        """The stored queues that any producer or worker has declared."""
+        await self.load()
+        return {one.queue for table in self.bindings.values() for one in table.values()}
+
     async def stored_queues(self, exchange: str, routing_key: str) -> set[str]:
         await self.load()
         matching = [one for one in self.bindings.get(digest(exchange), {}).values() if one.matches(routing_key)]

@@ -16,12 +16,10 @@ from celery import exceptions, signals
 from celery.utils.log import get_logger
 from celery.utils.saferepr import saferepr
 from celery.worker import state
-from kombu.exceptions import OperationalError
 
 from .._failure import Failure, class_name
 from ._leases import Lease
 from ._outage import POLL_S
-from ._revoke import has_stamp, revoke_ids
 from ._session import Session
 
 logger = get_logger(__name__)
@@ -51,24 +49,6 @@ def _describe(info: Any) -> bytes:
         return b""
     traceback = info.traceback[-TRACEBACK_MAX:].encode(errors="replace").decode().replace("\0", "")
     return Failure(0, saferepr(error), classes=(class_name(type(error)),), traceback=traceback).message()
-
-
-def _successor_ids(request: Any) -> list[str]:
-    """The ids of the tasks that Celery sends when this one ends, as far as they have one yet."""
-    payload = request.message.payload
-    canvas = payload[2] if isinstance(payload, (list, tuple)) else payload  # the latter is protocol 1
-    if not isinstance(canvas, dict):
-        return []
-
-    ids = []
-    pending = [*(canvas.get("chain") or ())[-1:], *(canvas.get("callbacks") or ()), *(canvas.get("errbacks") or ()), canvas.get("chord")]
-    while pending:
-        if isinstance(signature := pending.pop(), dict):
-            ids.append(signature.get("options", {}).get("task_id"))
-            if signature.get("subtask_type"):  # a group, a chain or a chord
-                members = signature["kwargs"].get("tasks") or signature["kwargs"].get("header") or ()
-                pending += [members] if isinstance(members, dict) else members
-    return [one for one in ids if one]
 
 
 @functools.lru_cache(4096)
@@ -117,19 +97,11 @@ def _with_lease(base: Any, consumer: Any) -> type:
                 self._end(_describe(failed__retval__runtime))
             elif not failed__retval__runtime[0]:  # otherwise Celery calls on_failure
                 self._end(b"")
-                self._cancel_revoked_successors()
             return super().on_success(failed__retval__runtime, **options)
-
-        def on_retry(self, exc_info: Any) -> Any:
-            revoked_stamps = getattr(state, "revoked_stamps", {})  # since Celery 5.3
-            if self.id in state.revoked or has_stamp(self.request_dict, revoked_stamps):
-                self._cancel([self.id])
-            return super().on_retry(exc_info)
 
         def on_failure(self, exc_info: Any, *args: Any, **options: Any) -> Any:
             self._end(_describe(exc_info))
             result = super().on_failure(exc_info, *args, **options)
-            self._cancel_revoked_successors()
 
             # Celery announces no failure for a task that it requeues, but the transport does not requeue an at-most-once task.
             error = _exception(exc_info)
@@ -142,17 +114,6 @@ def _with_lease(base: Any, consumer: Any) -> type:
             if not soft:
                 self._end(f"TimeLimitExceeded({timeout})".encode())
             return super().on_timeout(soft, timeout)
-
-        def _cancel_revoked_successors(self) -> None:
-            if state.revoked:
-                self._cancel([one for one in _successor_ids(self) if one in state.revoked])
-
-        def _cancel(self, ids: list[str]) -> None:
-            """For tasks that this one has sent after they were revoked. With an ETA, they would outlast the workers' memory of that."""
-            try:
-                revoke_ids(self.app, self.hillock_session, ids)
-            except OperationalError as error:
-                logger.warning("Task %s[%s] has sent a revoked task: %s", self.name, self.id, error)
 
         def _may_start(self) -> bool:
             """Runs in the pool's thread or greenlet, which can wait."""

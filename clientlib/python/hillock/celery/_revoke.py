@@ -1,9 +1,12 @@
-"""Makes `revoke` cancel the tasks that wait in the broker. See ADR 101.
+"""Makes `revoke` cancel the tasks that wait in the broker for their ETA. See ADR 101.
 
 Celery only tells the workers, which forget it after three hours or at a restart. That is too early for a task that no worker has yet.
 
 A cancelled message is followed by a *notice*: a copy without an ETA that has expired. A worker of any version discards it, and so does
-all that Celery does for a revoked task: it stores the state, sends the event and the signal, and fails the task's chord."""
+all that Celery does for a revoked task: it stores the state, sends the event and the signal, and fails the task's chord.
+
+The notice is stored first, and depends on the message. So an interrupted revoke leaves either a message that a repeat finds, or a notice
+that is ready."""
 
 # mypy: disable-error-code="import"
 
@@ -11,39 +14,25 @@ from __future__ import annotations
 
 import functools
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection
 from typing import Any
 
 from celery.backends.rpc import RPCBackend
 from celery.utils.functional import maybe_list
 from kombu.exceptions import OperationalError
-from kombu.utils.json import dumps
 
-from .._net import _wire
 from .._net._link import log
 from .._net._wire import Table
 from ..errors import Error, Permission
 from ._backend import storing_together
-from ._outage import until_accepted
 from ._session import Session
-from ._store import Store, each, headers_for
+from ._store import CANCELLED, QUICK_S, Store, each, headers_for
 from ._transport import ATTEMPTS_MAX, NOTICE
 from ._waiting import Message, find_waiting, read_waiting
 
 REASON = "revoked by Celery"
-CANCELLED = _wire.ENUMS["TaskState"]["Cancelled"]
+REFUSALS = ("NOT_FOUND", "PERMISSION", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED")
 LONG_AGO = "2000-01-01T00:00:00+00:00"
-
-
-def has_stamp(headers: Table, revoked: Mapping[str, Any]) -> bool:
-    """As in a worker, one revoked value in one stamped header suffices."""
-    stamps = headers.get("stamps") or {}
-    for name in headers.get("stamped_headers") or ():
-        if name in stamps and name in revoked:
-            values = stamps[name] if isinstance(stamps[name], list) else [stamps[name]]
-            if any(value in (maybe_list(revoked[name]) or ()) for value in values):
-                return True
-    return False
 
 
 @functools.lru_cache(256)
@@ -66,40 +55,67 @@ async def _cancel(store: Store, message: Message) -> bool:
     return row.get("state") == CANCELLED and row["reason"] == REASON
 
 
-async def _send_notice(store: Store, message: Message) -> None:
+async def _send_notice(store: Store, message: Message) -> Error | None:
+    """Returns the error if the broker refuses the notice. A message has at most one waiting notice."""
     row, envelope = message.row, message.envelope
     notice = {**envelope, "headers": {**envelope["headers"], "eta": None, "expires": LONG_AGO},
-              "properties": {**envelope["properties"], NOTICE: True}}
+              "properties": {**envelope["properties"], NOTICE: [store.client._link.welcome["store"], row["task"]]}}
     submit = functools.partial(store.client.submit, row["type"], json.dumps(notice).encode(), queue=row["queue"], priority=row["priority"],
-                               headers=headers_for(str(envelope["headers"]["id"])), max_attempts=ATTEMPTS_MAX, retention=0, inherit=False)
-    try:
-        await until_accepted(submit)
-    except Error as error:
-        if error.outcome_unknown or error.name not in ("PERMISSION", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED"):
-            raise
-        log.warning("task %s is cancelled, but no worker will announce that, or fail its chord: %s", envelope["headers"]["id"], error)
+                               headers=headers_for(str(envelope["headers"]["id"])), max_attempts=ATTEMPTS_MAX, retention=0, inherit=False,
+                               after=row["task"], after_failure=True, unique=f'celery-revoked/{row["task"]}')
+
+    # The client repeats a refused submission until its timeout, and a revoke must not wait that long for room in a queue.
+    for timeout in (QUICK_S, None):
+        try:
+            await submit(timeout=timeout)
+            break
+        except Error as error:
+            if error.name in REFUSALS and not error.outcome_unknown:
+                return error
+            if timeout is None:
+                raise
+    return None
 
 
-async def _revoke_waiting(store: Store, ids: Collection[str] | None, is_chosen: Callable[[Table], bool]) -> list[Table]:
-    """Returns the Celery headers of the tasks that it has cancelled."""
-    cancelled = []
+async def _revoke_one(store: Store, task: int, ids: Collection[str], cancelled: list[Table]) -> None:
+    message = await read_waiting(store, task)
+    if not message or NOTICE in message.envelope["properties"] or str(message.envelope["headers"]["id"]) not in ids:
+        return
+
+    refusal = await _send_notice(store, message)
+    if not await _cancel(store, message):
+        return
+    cancelled.append(message.envelope["headers"])
+
+    # The cancellation may have made room in a full queue.
+    if refusal and (refusal := await _send_notice(store, message)):
+        log.warning("task %s is cancelled, but no worker will announce that, or fail its chord: %s", message.envelope["headers"]["id"],
+                    refusal)
+
+
+async def _revoke_waiting(session: Session, own_queues: set[str], ids: Collection[str], cancelled: list[Table]) -> None:
+    """Adds the Celery headers of each task that it cancels to `cancelled`, also if it then raises."""
+    store = Store(session.client)
+    errors: list[Error] = []
 
     async def revoke(task: int) -> None:
-        message = await read_waiting(store, task)
-        if not message or NOTICE in message.envelope["properties"] or not is_chosen(message.envelope["headers"]):
-            return
-        if await _cancel(store, message):
-            cancelled.append(message.envelope["headers"])
-            await _send_notice(store, message)
+        """After an error, those that have begun still finish, so that `cancelled` is complete."""
+        try:
+            if not errors:
+                await _revoke_one(store, task, ids, cancelled)
+        except Error as error:
+            errors.append(error)
 
-    await each(revoke, await find_waiting(store, ids))
+    queues = own_queues | await session.exchanges.bound_queues()
+    await each(revoke, await find_waiting(store, queues, ids))
+    if errors:
+        raise errors[0]
 
     # Lists leave out what a rule hides, so finding nothing does not prove that nothing waits.
-    if ids is None or len(cancelled) < len(ids):
+    if len(cancelled) < len(ids):
         namespace = await store.request("vnet show", "*", ("PERMISSION",))
         if not namespace.get("count"):
             _warn_once('revoke cannot cancel a waiting task for which this principal lacks the permission "see"')
-    return cancelled
 
 
 @storing_together
@@ -113,31 +129,19 @@ def _store_states(app: Any, cancelled: list[Table]) -> None:
         log.warning("cannot store the state of the revoked tasks: %s", error)
 
 
-def _revoke(app: Any, session: Session, ids: Collection[str] | None, is_chosen: Callable[[Table], bool]) -> None:
-    if not (app.conf.broker_transport_options or {}).get("cancel_revoked", True):
+def revoke_ids(app: Any, session: Session, task_ids: Any) -> None:
+    """task_ids: one id or several."""
+    ids = {str(one) for one in maybe_list(task_ids) or ()}
+    if not ids or not (app.conf.broker_transport_options or {}).get("cancel_revoked", True):
         return
 
+    cancelled: list[Table] = []
     try:
-        cancelled = session.run(_revoke_waiting(Store(session.client), ids, is_chosen))
+        session.run(_revoke_waiting(session, set(app.amqp.queues), ids, cancelled))
     except Permission as error:
         _warn_once(f"revoke cannot look for waiting tasks: {error}")
     except Error as error:
         raise OperationalError(f"the revoked tasks may still wait in the broker; revoke them again: {error}") from error
-    else:
+    finally:
         if cancelled:
             _store_states(app, cancelled)
-
-
-def revoke_ids(app: Any, session: Session, task_ids: Any) -> None:
-    """task_ids: one id or several."""
-    if ids := {str(one) for one in maybe_list(task_ids) or ()}:
-        _revoke(app, session, ids, lambda headers: str(headers["id"]) in ids)
-
-
-def revoke_stamped(app: Any, session: Session, stamps: Mapping[str, Any] | list[str]) -> None:
-    """stamps: the revoked values by header, or NAME=VALUE strings from the command line."""
-    if isinstance(stamps, list):
-        stamps = dict(one.split("=")[:2] for one in stamps)
-
-    revoked = json.loads(dumps(stamps))  # the form that a stamp has in an envelope
-    _revoke(app, session, None, lambda headers: has_stamp(headers, revoked))

@@ -42,6 +42,7 @@ QUICK_S = 1  # after this, a write takes the way that can wait out an outage
 REMEMBER_MAX = 4096
 SUBJECT_ERASED = "CANCELLED"  # the error code that refuses a record for that reason
 SCHEDULED = _wire.ENUMS["TaskState"]["Scheduled"]
+CANCELLED = _wire.ENUMS["TaskState"]["Cancelled"]
 UNIQUE, RECORDS = _wire.ENUMS["Dedup"]["Unique"], _wire.ENUMS["Feature"]["Records"]
 _checked: weakref.WeakKeyDictionary[Client, bool] = weakref.WeakKeyDictionary()  # True: the records are known to be this principal's
 # The slots after this process's last write, if it expects to write again. By client, store and key: ids differ between stores.

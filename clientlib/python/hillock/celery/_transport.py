@@ -40,13 +40,13 @@ from ._exchanges import Binding, TemporaryQueue
 from ._leases import CREDIT_MAX, Feed, Lease, Prefetch
 from ._outage import in_worker, until_accepted
 from ._session import Session
-from ._store import SUBJECT_ERASED, Store, Subject, headers_for
+from ._store import CANCELLED, SUBJECT_ERASED, Store, Subject, headers_for
 
 ATTEMPTS_MAX = 65535  # Celery has its own retries. Only a lost worker uses up an attempt
 NO_ACK_PREFETCH = 256
 DISPATCH_MAX = 64  # messages for one turn of Celery's event loop
 ORIGIN = "hillock_origin"  # a property of a received message: its queue, the broker's store, and its id there
-NOTICE = "hillock_revoked"  # a property of a message that stands for a cancelled one: see _revoke.py
+NOTICE = "hillock_revoked"  # a property of a notice (_revoke.py): the broker's store, and the id of the revoked message there
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # While this is set, a task that is sent again with the same id and the same value is stored only once.
 SEND_ONCE = contextvars.ContextVar("hillock_celery_send_once", default="")
@@ -72,12 +72,32 @@ def _reply_of(message: Table, queue: str) -> tuple[Subject, float] | None:
     return Subject(task_id, queue, "", *origin[1:]), float(backend.expires or 0)
 
 
-def _treat_as_revoked(notice: Any) -> None:
-    """The worker would discard the notice anyway, but would report the task as expired."""
+def _was_cancelled(session: Session, notice: Any) -> bool:
+    """False if the notice's message is known to have ended in another way, because the revoke failed or came too late."""
+    store, task = notice.properties[NOTICE]
+    if store != session.client._link.welcome["store"]:
+        return True
+    try:
+        return session.run(Store(session.client).show(task)).get("state") in (None, CANCELLED)
+    except (Error, OperationalError):
+        return True
+
+
+def _announce(notice: Any, callback: Callable[[Any], object]) -> None:
+    """The worker would discard the notice anyway, but would report it as expired, and would then discard later tasks with its id."""
     from celery.worker import state
 
-    state.revoked.add(notice.headers["id"])
+    task_id = notice.headers["id"]
     notice.headers["expires"] = None
+    if task_id in state.revoked:
+        callback(notice)
+        return
+
+    state.revoked.add(task_id)
+    try:
+        callback(notice)
+    finally:
+        state.revoked.discard(task_id)
 
 
 async def _store_reply(store: Store, payload: bytes, subject: Subject, lifetime: float) -> None:
@@ -309,11 +329,11 @@ class Channel(virtual.Channel):
                 continue
 
             starts_later = worker and worker.reports_start(message)
-            if NOTICE in message.properties:
-                if not starts_later:  # any other consumer might run it
-                    self._settle(lease, "Complete")
-                    continue
-                _treat_as_revoked(message)
+
+            # Only a worker's default strategy discards a notice. Any other consumer might run it.
+            if NOTICE in message.properties and not (starts_later and _was_cancelled(self.session, message)):
+                self._settle(lease, "Complete")
+                continue
 
             if lease and not starts_later and not (lease.claim("run") if no_ack else self.session.begin(lease)):
                 self._settle(lease, "Release")
@@ -445,7 +465,10 @@ class Transport(virtual.Transport):
             consumer = next(stored, None) if one.registration else one
             if consumer and (message := consumer.channel.take(consumer.feed, consumer.no_ack, consumer.worker)) is not None:
                 self.consumers.move_to_end(key)
-                consumer.callback(message)
+                if NOTICE in message.properties:
+                    _announce(message, consumer.callback)
+                else:
+                    consumer.callback(message)
                 return True
         return False
 

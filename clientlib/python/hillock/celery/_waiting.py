@@ -1,6 +1,6 @@
-"""Finds the Celery messages that wait in the broker, with an ETA or in a backlog. Everything here runs on the client's loop.
+"""Finds the Celery messages that wait in the broker for their ETA. Everything here runs on the client's loop.
 
-The broker has no index of their ids, so a search goes through the waiting tasks of each queue in the namespace."""
+The broker has no index of their ids, so a search goes through the scheduled tasks of the given queues."""
 
 from __future__ import annotations
 
@@ -13,10 +13,8 @@ from .._net import _wire
 from .._net._wire import Table
 from ..errors import NotFound
 from ._address import safe_name
-from ._store import ID_HEADER, QUEUE, SCHEDULED, Store, each
+from ._store import ID_HEADER, SCHEDULED, Store, each
 
-# In the order in which a task passes them, so that a search also finds one that becomes ready meanwhile.
-WAITING = (SCHEDULED, _wire.ENUMS["TaskState"]["Ready"])
 PAGE = 256
 HEADS_MAX = 16  # the broker leaves out the heads if a request names more tasks
 # The broker looks for one id about this many times faster than this process reads all headers.
@@ -30,14 +28,14 @@ class Message:
 
 
 async def _pages(store: Store, queue: str, header: str = "") -> AsyncIterator[list[int]]:
-    """The ids of the queue's waiting tasks that have the header."""
-    for state in WAITING:
-        cursor = 0
-        while page := await store.request("task find", queue, ("NOT_FOUND",), state=state, header=header, cursor=cursor, limit=PAGE):
-            if page["tasks"]:
-                yield [row["task"] for row in page["tasks"]]
-            if not (cursor := page["next"]):
-                break
+    """The ids of the queue's scheduled tasks that have the header. A hidden queue must not end the search of the others."""
+    cursor = 0
+    while page := await store.request("task find", queue, ("NOT_FOUND", "PERMISSION"), state=SCHEDULED, header=header, cursor=cursor,
+                                      limit=PAGE):
+        if page["tasks"]:
+            yield [row["task"] for row in page["tasks"]]
+        if not (cursor := page["next"]):
+            break
 
 
 async def _celery_ids(store: Store, tasks: list[int]) -> dict[int, str]:
@@ -53,26 +51,24 @@ async def _celery_ids(store: Store, tasks: list[int]) -> dict[int, str]:
     return found
 
 
-async def _tasks_in(store: Store, queue: str, ids: Collection[str] | None) -> list[int]:
-    names = None if ids is None else {safe_name(one) for one in ids}
+async def _tasks_in(store: Store, queue: str, ids: Collection[str]) -> list[int]:
+    names = {safe_name(one) for one in ids}
     found: list[int] = []
 
-    if names is not None and len(names) <= SEPARATE_SEARCHES_MAX:
+    if len(names) <= SEPARATE_SEARCHES_MAX:
         for name in names:
             async for page in _pages(store, queue, f"{ID_HEADER}={name}"):
                 found += page
         return found
 
     async for page in _pages(store, queue):
-        found += [task for task, name in (await _celery_ids(store, page)).items() if names is None or name in names]
+        found += [task for task, name in (await _celery_ids(store, page)).items() if name in names]
     return found
 
 
-async def find_waiting(store: Store, ids: Collection[str] | None) -> list[int]:
-    """The broker's ids of the waiting tasks that have one of these Celery ids, or any if `ids` is None."""
-    queues = (await store.request("queue list"))["queues"]
-    backlogs = [one["name"] for one in queues if one["name"] != QUEUE and (one["scheduled"] or one["ready"])]
-    found = await each(lambda queue: _tasks_in(store, queue, ids), backlogs)
+async def find_waiting(store: Store, queues: Collection[str], ids: Collection[str]) -> list[int]:
+    """The broker's ids of the scheduled tasks that have one of these Celery ids."""
+    found = await each(lambda queue: _tasks_in(store, safe_name(queue), ids), queues)
     return sorted({task for tasks in found for task in tasks})
 
 
@@ -90,10 +86,10 @@ async def _payload(store: Store, row: Table) -> bytes:
 
 
 async def read_waiting(store: Store, task: int) -> Message | None:
-    """None if it no longer waits, or is not the message of a Celery task. A result of rpc:// has the same header, for example."""
+    """None if it no longer waits, or is not the message of a Celery task."""
     with contextlib.suppress(NotFound, ValueError, LookupError, TypeError):
         row = (await store.request("task peek", tasks=[task]))["tasks"][0]
-        if row["state"] in WAITING:
+        if row["state"] == SCHEDULED:
             envelope = json.loads(await _payload(store, row))
             if envelope["headers"]["id"] and isinstance(envelope["properties"], dict):
                 return Message(row, envelope)
