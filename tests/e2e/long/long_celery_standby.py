@@ -1,4 +1,4 @@
-"""A Celery worker keeps its lease while a task keeps the GIL, and loses it when it dies or is paused.
+"""A Celery worker keeps its lease while a task keeps the GIL, and loses it when it dies, is paused or hangs.
 
 Usage: run.py long_celery_standby BUILD_DIR [TEST...]"""
 
@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from broker import Broker, Process, equal, main
+from broker import Broker, Process, contains, equal, main
 from celery_site import WAIT_S, Site, eventually, tasks
 
 TIMES = {"heartbeat": "1s", "session_grace": "3s"}
@@ -91,6 +91,35 @@ def a_stalled_worker_that_dies_or_is_paused_loses_its_lease(scratch: Path) -> No
         eventually(lambda: all(deliveries(site, pool) == (0, 1) for pool in ends), "the return of the tasks", pause_s=0.1)
 
 
+def a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES), broker_transport_options={"stall_timeout": 8}) as site:
+        worker, _ = start_task(site, tasks.keep_gil, "threads", 1000)
+
+        # The limit is for one call, however many follow each other.
+        for _ in range(24):
+            time.sleep(0.6)
+            end_call(site, "threads")
+        equal(deliveries(site, "threads"), (1, 0), "leased and waiting tasks after many calls")
+
+        eventually(lambda: deliveries(site, "threads") == (0, 1), "the return of the task", wait_s=25, pause_s=0.5)
+        worker.wait_for("stall_timeout")
+
+
+def a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused(scratch: Path) -> None:
+    with Site(scratch) as site:
+        site.settings["broker_transport_options"] = {"stall_timeout": 0}
+        worker = site.worker("--pool", "solo", "--without-mingle")
+        tasks.echo.delay(1).get(WAIT_S)
+        equal(children(worker), [], "the worker's child processes")
+
+        for value in ("1h", -1):
+            site.settings["broker_transport_options"] = {"stall_timeout": value}
+            worker = site.worker("--pool", "solo", name="bad")
+            equal(worker.process.wait(WAIT_S), 1, "the exit status")
+            worker.end()
+            contains(worker.text + worker.output() + (scratch / "bad.log").read_text(), f"seconds, 0 or more, but is {value!r}")
+
+
 def the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token(scratch: Path) -> None:
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=test",
                     "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", "key", "-out", "cert"],
@@ -118,4 +147,5 @@ def the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token(scratch: Path)
 
 
 main([a_task_that_keeps_the_gil_keeps_its_lease, commands_for_a_stalled_worker_arrive_afterwards,
-      a_stalled_worker_that_dies_or_is_paused_loses_its_lease, the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token])
+      a_stalled_worker_that_dies_or_is_paused_loses_its_lease, the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token,
+      a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout, a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused])

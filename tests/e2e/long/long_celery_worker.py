@@ -17,7 +17,7 @@ from typing import Any
 from unittest import mock
 
 from broker import Broker, Process, contains, equal, main
-from celery_site import WAIT_S, Site, eventually, hillock, tasks
+from celery_site import WAIT_S, Site, celery, eventually, hillock, tasks
 from proxy import Proxy
 
 POOLS = ("prefork", "threads", "solo", "gevent")
@@ -296,7 +296,8 @@ def a_worker_without_prefetch_holds_only_what_it_runs(scratch: Path) -> None:
             (scratch / pool).touch()
             eventually(lambda pool=pool: counts(pool) == (0, 0) and site.runs(pool) == 6, "all tasks")
             equal(worker.end(signal.SIGTERM), 0, worker.text)
-            equal("disable_prefetch" in (scratch / f"{pool}.log").read_text(), False, "a warning about the setting")
+            has_warned = "disable_prefetch" in (scratch / f"{pool}.log").read_text()
+            equal(has_warned, celery.VERSION >= (5, 6), "Celery's own warning, which the guide mentions")
 
 
 def a_cold_shutdown_fails_a_running_at_most_once_task(scratch: Path) -> None:

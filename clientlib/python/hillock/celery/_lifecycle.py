@@ -6,13 +6,13 @@ Celery replaces its connection whenever it restarts its consumer, so a session a
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import time
 from typing import TYPE_CHECKING, Any
 
 from celery import bootsteps, current_task
+from celery.exceptions import ImproperlyConfigured
 
 from .._loop import background, tell
 from .._net._link import log
@@ -26,7 +26,16 @@ if TYPE_CHECKING:
     from ._session import Session
 
 DEFAULT_STRATEGY = "celery.worker.strategy:default"
+STALL_TIMEOUT_S = 3600  # as Celery's visibility_timeout on Redis
 _workers: list[Lifecycle] = []
+
+
+def _stall_timeout(app: Any) -> float:
+    value = (app.conf.broker_transport_options or {}).get("stall_timeout", STALL_TIMEOUT_S)
+    is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
+    if not (is_number and value >= 0):
+        raise ImproperlyConfigured(f"the transport option stall_timeout must be a number of seconds, 0 or more, but is {value!r}")
+    return float(value)
 
 
 class Lifecycle(bootsteps.StartStopStep):
@@ -41,10 +50,10 @@ class Lifecycle(bootsteps.StartStopStep):
 
         self.enabled = worker.app.connection_for_read().transport.driver_type == "hillock"
         if self.enabled:
+            self.stall_timeout = _stall_timeout(worker.app)
             self.loop, self.end_probes = background(), watch(self.health)
             _workers.append(self)
             _outage.at_shutdown.append(self.stop_taking)
-            logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_true_here)
 
     def attach(self, session: Session) -> None:
         if not self.session:
@@ -61,12 +70,13 @@ class Lifecycle(bootsteps.StartStopStep):
     def start_standby(self, session: Session) -> None:
         from celery.concurrency import prefork
 
-        if isinstance(self.worker.pool, prefork.TaskPool):  # its tasks run in other processes
+        has_own_processes = isinstance(self.worker.pool, prefork.TaskPool)
+        if has_own_processes or not self.stall_timeout:
             return
 
         try:
             if not (reason := why_no_standby(session.address)):
-                session.pulse = Pulse(session.address, session.leases)
+                session.pulse = Pulse(session.address, session.leases, self.stall_timeout)
                 return
         except OSError as error:
             reason = f"the standby process cannot start: {error}"
@@ -134,11 +144,6 @@ class Lifecycle(bootsteps.StartStopStep):
         if leases and leases.link.connection and (leases.registered or not leases.registrations):
             return ""
         return NOT_CONNECTED
-
-
-def _is_true_here(record: logging.LogRecord) -> bool:
-    """Celery applies worker_disable_prefetch only to Redis, and would warn that it is ignored."""
-    return not (_workers and "worker_disable_prefetch" in str(record.msg))
 
 
 def on_worker_init(sender: Any, **_: object) -> None:

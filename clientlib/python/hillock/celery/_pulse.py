@@ -45,7 +45,8 @@ def why_no_standby(address: Shared) -> str:
 class Pulse:
     """Starts the standby of one session, and writes lines of JSON to it."""
 
-    def __init__(self, address: Shared, leases: Leases) -> None:
+    def __init__(self, address: Shared, leases: Leases, stall_timeout: float) -> None:
+        """stall_timeout: the most seconds for which the standby covers a loop that gets no turn."""
         self.leases = leases
         self.link = leases.link
 
@@ -61,7 +62,8 @@ class Pulse:
         tls = address.options["tls"]
         options = {name: value for name, value in address.options.items() if name != "timeout"}
         options.update(name=self.link.hello["client"], tls=tls and TLS_FILES[tls])
-        self.write({"pid": os.getpid(), "url": ",".join(self.link.given), "session": self.link.session.hex(), "options": options})
+        self.write({"pid": os.getpid(), "url": ",".join(self.link.given), "session": self.link.session.hex(), "options": options,
+                    "stall_timeout": stall_timeout})
 
         os.set_blocking(writer, False)
         self.link.loop.call_soon_threadsafe(self.beat)
@@ -85,10 +87,12 @@ class Pulse:
             self.pipe.close()
             return
 
-        # A loop that runs only between two long calls is too slow to take the session back.
+        # A loop that runs only between two long calls is too slow to take the session back, but shows that the worker does not hang.
         now = self.link.loop.time()
         if now <= on_time_until:
             self.send_pulse()
+        else:
+            self.write({"late": True})
         self.link.loop.call_later(INTERVAL_S, self.beat, now + 2 * INTERVAL_S)
 
     def send_pulse(self) -> None:

@@ -3,7 +3,8 @@
 1. While pulses arrive, it has no connection.
 2. When they stop, it resumes the worker's session and sends the heartbeats. The broker holds back tasks and events until the worker
    registers again, and then repeats its signals, so the worker misses nothing.
-3. It hangs up without a GOODBYE at the next pulse, and when the worker is paused or gone. The session's grace period then begins."""
+3. It hangs up without a GOODBYE at the next pulse, when the worker is paused or gone, and when the worker has written no pulse, not even a
+   late one, for `stall_timeout`. The session's grace period then begins."""
 
 from __future__ import annotations
 
@@ -66,12 +67,14 @@ class Takeover(Part):
 class Standby:
     def __init__(self) -> None:
         self.worker: Message = json.loads(sys.stdin.buffer.readline() or "{}")
+        self.stall_timeout: float = self.worker.get("stall_timeout", 0)
         self.pulse: Message = {}
         self.unread = b""
         self.takeover: Takeover | None = None
 
         # Counted in turns of this process, so that a pause of the whole machine is not the worker's silence.
-        self.silence = 0.0
+        self.silence = 0.0  # seconds since the last pulse that was on time
+        self.stall = 0.0  # seconds since the last one of any kind
 
         # Each pulse follows the list of all running tasks, so older entries can go.
         self.started_before_pulse: set[Ref] = set()
@@ -87,7 +90,10 @@ class Standby:
         for message in map(json.loads, lines):
             if "started" in message:
                 self.started_since_pulse.update((task, attempt, epoch) for task, attempt, epoch in message["started"])
+            elif "late" in message:
+                self.stall = 0
             else:
+                self.stall = 0
                 self.pulse = message
                 self.started_before_pulse = self.started_since_pulse
                 self.started_since_pulse = set()
@@ -114,13 +120,18 @@ class Standby:
         # A process that a task has forked can keep the pipe open after the worker has died.
         while self.read() and os.getppid() == self.worker.get("pid"):
             is_silent = bool(self.pulse) and self.silence >= self.pulse["silence"]
-            if is_silent and self.worker_is_paused():
+            if self.stall >= self.stall_timeout:
+                if self.takeover:
+                    log.error("the worker has hung for %g s (stall_timeout), so the broker will take its tasks back", self.stall_timeout)
+                self.stand_back()
+            elif is_silent and self.worker_is_paused():
                 self.stand_back()
             elif is_silent and not self.takeover:
                 self.takeover = Takeover(self.worker, self.pulse, self.started_before_pulse | self.started_since_pulse)
 
             await asyncio.sleep(POLL_S)
             self.silence += POLL_S
+            self.stall += POLL_S
         self.stand_back()
 
 
