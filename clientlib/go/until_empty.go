@@ -4,7 +4,6 @@ package hillock
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -21,7 +20,8 @@ const (
 // RunUntilEmpty is like Run, but also returns once the worker's queues are empty. It does not wait for delayed tasks, for retries, or
 // for tasks that other workers run. So add handlers that feed each other to the same worker.
 //
-// It returns ErrTimeout if the broker is unreachable for the client's Timeout while no handler runs.
+// It returns ErrTimeout if the broker is unreachable for the client's Timeout while no handler runs, ErrPermission without the
+// permission monitor on a queue, and ErrWrongState if tasks remain and none arrives for 30 s.
 func (w *Worker) RunUntilEmpty(ctx context.Context) error {
 	if err := w.start(ctx); err != nil {
 		return err
@@ -53,7 +53,6 @@ func (w *Worker) leaveWhenEmpty(ctx context.Context) {
 
 	var last activity
 	var quiet, unreachable time.Duration
-	var refusal error
 	for !w.leaving {
 		tick, cancel := context.WithTimeout(ctx, emptyTick)
 		c.park(tick, w.left)
@@ -68,31 +67,27 @@ func (w *Worker) leaveWhenEmpty(ctx context.Context) {
 		}
 
 		if now := w.activity(); w.leaving || !now.idle || now != last {
-			last, quiet, refusal = now, 0, nil
+			last, quiet = now, 0
 			continue
 		}
 
-		// After a refusal, the broker is asked again only at the end, because it may log each one.
 		quiet += emptyTick
-		waitedEnough := quiet >= quietMax
-		if quiet%quietMin != 0 || (refusal != nil && !waitedEnough) {
+		if quiet%quietMin != 0 {
 			continue
 		}
 
-		var startable uint64
-		startable, refusal = w.countStartable(ctx)
+		startable, err := w.countStartable(ctx)
 		switch {
 		case w.leaving || w.activity() != last:
-		case errors.Is(refusal, ErrTimeout):
-			w.leave(newError(ErrTimeout, "cannot tell whether the queues are empty: %w", refusal))
-		case refusal == nil && startable == 0:
+		case err != nil:
+			failure := asError(err, ErrInternal)
+			unknown := newError(failure.Code, "cannot tell whether the queues are empty: %s", failure.Message)
+			w.leave(unknown.because(failure.Reason, failure.Subject))
+		case startable == 0:
 			w.leave(nil)
-		case waitedEnough && refusal != nil:
-			c.warn("the worker stops, because it has got no task, and the broker does not count the waiting ones", "for", quiet, "error", refusal)
-			w.leave(nil)
-		case waitedEnough:
-			c.warn("the worker stops, because it has got no task; those that still wait are held by a limit, or are for other workers", "for", quiet)
-			w.leave(nil)
+		case quiet >= quietMax:
+			w.leave(newError(ErrWrongState, "tasks remain, but the worker has got none for %v: "+
+				"a rate limit or a pause holds them, or they are of types that this worker does not serve", quiet))
 		}
 	}
 }

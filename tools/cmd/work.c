@@ -38,7 +38,8 @@ static const struct option options[] = {
 	{ "name", OPTION_TEXT, 0, "NAME", "hillock work", 0, 0, "Worker name, as hillock worker shows it" },
 	{ "count", OPTION_COUNT, 'n', "N", "0", 0, 0, "Exit after this many tasks. 0 means no limit" },
 	{ "until-empty", OPTION_FLAG, 0, NULL, NULL, 0, 0,
-	  "Exit when no task is left that could start now. Fail if the broker is unreachable for --timeout" },
+	  "Exit when no task is left that could start now. Needs the permission monitor. Exit with 3 if tasks remain and none arrives "
+	  "for 30 s, and with 4 if the broker is unreachable for --timeout" },
 	{ "limit", OPTION_DURATION, 0, "D", "0", 0, 0, "Stop the program after this long, and fail the attempt with TIMEOUT. 0 means no limit" },
 	{ "grace", OPTION_DURATION, 0, "D", CREW_GRACE, 0, 0, "After SIGTERM, how long running tasks may continue before they are requeued" },
 	{ "heartbeat", OPTION_FLAG, 0, NULL, NULL, 0, 0,

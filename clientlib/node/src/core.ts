@@ -180,7 +180,8 @@ export class TaskClient implements AsyncDisposable {
   /**
    * Lets this client's workers run until their queues are empty, and then closes them. The client stays open.
    * It does not wait for delayed tasks, for retries, or for tasks that other workers run. It also resolves if you close the workers.
-   * It rejects if the broker refuses a worker, or is unreachable for the client's `timeout` while no handler runs.
+   * It rejects if the broker refuses a worker, or is unreachable for the client's `timeout` while no handler runs. It rejects with
+   * `PERMISSION` without the permission `monitor` on a queue, and with `WRONG_STATE` if tasks remain and none arrives for 30 s.
    */
   runUntilEmpty(): Promise<void> {
     return this.#registry.runUntilEmpty();

@@ -42,8 +42,8 @@ signals:
 
 exit status:
   0 after a stop, 1 if the worker could not start, the broker has refused it, or
-  with --until-empty the broker is unreachable,
-  2 for a wrong command line"""
+  with --until-empty the broker is unreachable or does not count the tasks,
+  2 for a wrong command line, 3 if --until-empty has given up on waiting tasks"""
 
 
 def _count(text: str) -> int:
@@ -89,7 +89,8 @@ def add_process_options(parser: argparse.ArgumentParser) -> list[str]:
     add("--log-level", type=str.lower, choices=["debug", "info", "warning", "error"], metavar="LEVEL",
         help="debug, info, warning or error (default: info, unless the application configures logging)")
     add("--until-empty", action="store_true",
-        help="exit when no task is left that could start now; fail if the broker is unreachable for the timeout of the App")
+        help="exit when no task is left that could start now; fail if tasks remain and none arrives for 30 s, if the permission "
+             "monitor is missing, or if the broker is unreachable for the timeout of the App")
     add("--reload", action="store_true", help="restart when a module of the application changes; for development")
     return names
 

@@ -371,7 +371,8 @@ class App:
 
         ready: called once the broker has accepted all functions. Default: nothing is called.
         until_empty: also return when no task is left that could start now. Delayed tasks, retries and tasks that other workers run do
-            not count. It then raises Timeout if the broker is unreachable for the client's timeout. Default False."""
+            not count. It then raises Timeout if the broker is unreachable for the client's timeout, Permission without the permission
+            `monitor` on a queue, and an Error named WRONG_STATE if tasks remain and none arrives for 30 s. Default False."""
         await self._serve(ready, self._served_until_empty if until_empty else self._served, patient=not until_empty)
 
     def run(self, *, until_empty: bool = False) -> None:

@@ -49,7 +49,10 @@ func main() {
 	if slices.Contains(os.Args, "--until-empty") {
 		run = worker.RunUntilEmpty
 	}
-	if err := run(ctx); err != nil {
+	if err := run(ctx); errors.Is(err, hillock.ErrWrongState) {
+		log.Print(err)
+		os.Exit(3)
+	} else if err != nil {
 		log.Fatal(err)
 	}
 }

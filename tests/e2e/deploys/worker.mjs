@@ -16,6 +16,9 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => client.clos
 for (const name of ["first", "second"]) await client.work(defineTask(`${app}.${name}`, { queue }), handle, { params: { size: 1 } });
 
 if (process.argv.includes("--until-empty")) {
-  await client.runUntilEmpty();
+  await client.runUntilEmpty().catch((error) => {
+    console.error(error);
+    process.exitCode = error.code === "WRONG_STATE" ? 3 : 1;
+  });
   await client.close();
 }

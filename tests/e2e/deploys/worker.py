@@ -26,4 +26,8 @@ def second(seconds: float) -> None:
 
 
 if __name__ == "__main__":
-    app.run(until_empty="--until-empty" in sys.argv)
+    try:
+        app.run(until_empty="--until-empty" in sys.argv)
+    except hillock.Error as error:
+        print(error, file=sys.stderr)
+        sys.exit(3 if error.name == "WRONG_STATE" else 1)

@@ -1,4 +1,4 @@
-"""Every kind of worker at an empty queue and under pm2, and the TypeScript library on Bun.
+"""Every kind of worker at an empty queue and under pm2, and the TypeScript library at a crash and on Bun.
 
 Usage: run.py long_deploys BUILD_DIR [TEST...]. HILLOCK_TEST_WORKERS=node,go narrows the kinds. It needs the npm registry."""
 
@@ -14,11 +14,11 @@ import tempfile
 
 import npm_tools
 from broker import HILLOCK, Broker, Process, Skip, at_the_same_time, contains, equal, main, wait_until
-from toolchains import ROOT, go, make_go_project, make_node_project, run
+from toolchains import ROOT, go, make_go_project, make_node_project, node_package, node_tests, run
 
 PROGRAMS = ROOT / "tests/e2e/deploys"
 KINDS = os.environ.get("HILLOCK_TEST_WORKERS", "command,node,go,python,python-worker").split(",")
-GAVE_UP = "has got no task"
+TASKS_REMAIN = 3  # the exit status of the commands, which the programs in PROGRAMS choose too
 SLOW = {"queue_backoff_min": "1h", "queue_backoff_max": "1h", "session_grace": "60s", "heartbeat": "5s"}
 projects = tempfile.TemporaryDirectory()
 
@@ -33,7 +33,8 @@ def project(language):
         go("build", "-o", "worker", ".", folder=folder)
     else:
         make_node_project(folder)
-        shutil.copy(PROGRAMS / "worker.mjs", folder)
+        for program in PROGRAMS.glob("*.mjs"):
+            shutil.copy(program, folder)
     return folder
 
 
@@ -89,16 +90,12 @@ class Site:
     def start(self):
         return Process([*self.command(), "--until-empty"], env=os.environ | self.env)
 
-    def run(self):
+    def run(self, status=0):
         """Runs the worker to its end, and returns its log."""
         worker = self.start()
         wait_until(lambda: worker.process.poll() is not None, f"the end of {self.kind}", 90, 0.1)
-        equal(worker.end(), 0, f"the exit status of {self.kind}, after {worker.text}")
+        equal(worker.end(), status, f"the exit status of {self.kind}, after {worker.text}")
         return worker.text
-
-    def run_to_empty(self):
-        if GAVE_UP in (log := self.run()):
-            raise AssertionError(f"{self.kind} has not seen that its queue is empty: {log}")
 
     def has_started(self):
         return (self.folder / "starts").exists()
@@ -130,7 +127,7 @@ def it_runs_what_can_start_and_leaves_the_rest(site):
     slow = site.submit("--require", "size == 1", seconds=2)
     successor = site.submit("--after", slow, kind="job.first" if site.kind == "command" else "job.second")
     delayed, retried = site.submit("--delay", "1h"), site.submit(seconds=-1)
-    site.run_to_empty()
+    site.run()
 
     equal(site.states(slow, successor, delayed, retried, foreign, running), ["done", "done", "scheduled", "scheduled", "ready", "started"],
           site.kind)
@@ -141,7 +138,7 @@ def it_runs_what_can_start_and_leaves_the_rest(site):
 def a_paused_or_missing_queue_is_empty(site):
     task = site.submit()
     site.broker.run("queue", "pause", "job.first")
-    site.run_to_empty()
+    site.run()
     equal(site.states(task), ["ready"], site.kind)
 
 
@@ -151,7 +148,7 @@ def it_waits_for_a_rate_limit_also_under_an_alias(site):
     site.ask("queue", "create", "job.first", "--rate", "1/4s")
     tasks = [site.submit() for _ in range(3)]
     site.env["APP"] = "old"
-    site.run_to_empty()
+    site.run()
     equal(site.states(*tasks), ["done"] * 3, site.kind)
 
 
@@ -165,7 +162,7 @@ def it_waits_for_tasks_that_a_restarted_broker_holds_back(site):
     site.broker.end(signal.SIGKILL)
     site.broker = Broker(site.broker.data, port=site.broker.port, **site.settings)
     contains(site.broker.run("task", "why", tasks[2]), "claim_wait")
-    site.run_to_empty()
+    site.run()
     equal(site.states(*tasks), ["done"] * 3, site.kind)
 
 
@@ -186,20 +183,119 @@ def an_unreachable_broker_is_a_failure(site):
 
 
 @for_each_kind()
-def it_gives_up_on_types_that_it_does_not_serve(site):
-    site.env["QUEUE"] = "shared"
-    foreign, own = site.submit("--queue", "shared", kind="other.task"), site.submit("--queue", "shared")
-    contains(site.run(), "are for other workers")
-    equal(site.states(foreign, own), ["ready", "done"], site.kind)
+def a_task_that_a_limit_holds_for_over_ten_minutes_counts_as_delayed(site):
+    site.ask("queue", "create", "job.first", "--rate", "1/h")
+    tasks = [site.submit() for _ in range(2)]
+    site.run()
+    equal(site.states(*tasks), ["done", "ready"], site.kind)
 
 
 @for_each_kind()
-def without_the_permission_to_count_it_waits_longer(site):
+def giving_up_on_tasks_is_a_failure(site):
+    """One is of a type that the worker does not serve, and one waits for a slow rate limit. Both workers wait at the same time."""
+    site.ask("queue", "create", "job.first", "--rate", "1/5min")
+    limited = [site.submit() for _ in range(2)]
+    shared = [site.submit("--queue", "shared"), site.submit("--queue", "shared", kind="other.task")]
+    workers = [site.start()]
+    site.env["QUEUE"] = "shared"
+    workers.append(site.start())
+
+    for worker in workers:
+        wait_until(lambda: worker.process.poll() is not None, f"the end of {site.kind}", 90, 0.1)  # noqa: B023 (called at once)
+        equal(worker.end(), TASKS_REMAIN, f"the exit status of {site.kind}, after {worker.text}")
+        contains(worker.text, "tasks remain")
+    equal(site.states(*limited, *shared), ["done", "ready"] * 2, site.kind)
+
+
+@for_each_kind()
+def a_refused_count_is_a_failure_at_once(site):
     site.log_in("see", "monitor")
-    site.ask("queue", "create", "job.first", "--rate", "1/4s")
+    site.ask("queue", "create", "job.first", "--rate", "1/20s")
     tasks = [site.submit() for _ in range(2)]
-    contains(site.run(), "does not count")
-    equal(site.states(*tasks), ["done"] * 2, site.kind)
+    log = site.run(5 if site.kind == "command" else 1)
+    contains(log, "cannot tell whether")
+    contains(log, "monitor")
+    equal(site.states(*tasks), ["done", "ready"], site.kind)
+
+
+class Crash:
+    """Runs crash.mjs with two neighbours, of which the second is an at-most-once task, and then causes the fault."""
+
+    def __init__(self, folder, fault, *listener):
+        self.broker = Broker(folder, session_grace="200ms")
+        self.neighbours = [self.in_b("submit", "job.neighbour", "-p", "0", *options)["id"] for options in ([], ["--never-again"])]
+        self.env = {"HILLOCK_URL": self.broker.url, "PYTHONPATH": f"{ROOT}/clientlib/python"}
+        self.worker = Process([shutil.which("node"), project("node") / "crash.mjs", *listener], env=os.environ | self.env)
+        wait_until(lambda: self.states() == ["started"] * 2, "the neighbours run", 60, 0.1)
+        self.broker.ask("submit", "fault", "-p", json.dumps(fault), "--namespace", "a")
+
+    def in_b(self, *args):
+        return self.broker.ask(*args, "--namespace", "b")
+
+    def states(self):
+        return [self.in_b("task", "show", task)["state"] for task in self.neighbours]
+
+    def records(self, status):
+        """What `hillock task show` prints for the neighbours once the worker has ended."""
+        wait_until(lambda: self.worker.process.poll() is not None and "started" not in self.states(), "the neighbours have ended", 60, 0.1)
+        equal(self.worker.end(), status, "the exit status")
+        return [self.broker.run("task", "show", task, "--namespace", "b") for task in self.neighbours]
+
+
+def a_crash_of_node_is_explained_without_the_data_of_another_task(scratch):
+    for fault, listener, status, cause in [
+        ("rejection", [], 1, "the worker crashed while this task ran: unhandled rejection of Declined; its standard error has"),
+        ("exception", [], 1, "the worker crashed while this task ran: uncaught exception of Declined; its standard error has"),
+        ("value", [], 1, "the worker crashed while this task ran: unhandled rejection"),
+        ("exception", ["uncaughtException", "7"], 7, "the worker exited with code 7 while this task ran"),
+    ]:
+        crash = Crash(scratch / f"{fault}{status}", fault, *listener)
+        for task, record in zip(crash.neighbours, crash.records(status)):
+            whole = record + json.dumps(crash.in_b("task", "show", task))
+            equal([word for word in ("secret", "crash.mjs:") if word in whole], [], f"leaked into {whole}")
+            contains(record, cause)
+        if not listener:
+            contains(crash.worker.text, "secret message" if fault != "value" else "ERR_UNHANDLED_REJECTION")
+
+
+SHOWS_DELIVERY = """
+import os, hillock
+from hillock._worker._work import Worker
+
+def show(_, delivery):
+    print({flag: delivery[flag] for flag in ("start_alone", "await_start")}, flush=True)
+    os._exit(0)
+
+Worker.on_deliver = show
+app = hillock.App("job", namespace="b")
+
+@app.register
+def neighbour(): pass
+
+app.run(until_empty=True)
+"""
+
+
+def a_crash_of_node_counts_as_a_lost_worker(scratch):
+    crash = Crash(scratch / "data", "rejection")
+    for record in crash.records(1):
+        contains(record, "connection closed")
+
+    retried, at_most_once = (crash.in_b("task", "show", task) for task in crash.neighbours)
+    equal((retried["failed"], at_most_once["state"]), (1, "lost"), "the neighbours")
+    contains(run([sys.executable, "-c", SHOWS_DELIVERY], scratch, crash.env), "{'start_alone': True, 'await_start': True}")
+
+
+def a_node_program_that_handles_uncaught_errors_goes_on(scratch):
+    for event in "unhandledRejection", "uncaughtException":
+        crash = Crash(scratch / event, "rejection", event)
+        crash.worker.wait_for("handled")
+        equal((crash.states(), crash.worker.process.poll()), (["started"] * 2, None), event)
+
+
+def node_isolates_contexts_and_warns_of_a_hot_reload(_scratch):
+    build = HILLOCK.parent
+    node_tests(node_package(), ["build/test/long/deploys.test.js"], {"HILLOCK_BUILD_DIR": str(build), "HILLOCKD": str(build / "hillockd")})
 
 
 def a_restart_by_pm2_costs_no_attempt(scratch):
@@ -286,12 +382,15 @@ def python_warns_if_a_reloaded_app_still_serves(scratch):
 def bun_runs_tasks(scratch):
     site = Site(scratch, "bun")
     tasks = [site.submit("--max-attempts", attempts) for attempts in (1, 2, 5)]
-    site.run_to_empty()
+    site.run()
     equal(site.states(*tasks), ["done"] * 3, "the tasks")
 
 
 if __name__ == "__main__":
     main([it_runs_what_can_start_and_leaves_the_rest, a_paused_or_missing_queue_is_empty, it_waits_for_a_rate_limit_also_under_an_alias,
           it_waits_for_tasks_that_a_restarted_broker_holds_back, an_unreachable_broker_is_a_failure,
-          it_gives_up_on_types_that_it_does_not_serve, without_the_permission_to_count_it_waits_longer, a_restart_by_pm2_costs_no_attempt,
+          a_task_that_a_limit_holds_for_over_ten_minutes_counts_as_delayed, giving_up_on_tasks_is_a_failure,
+          a_refused_count_is_a_failure_at_once, a_crash_of_node_is_explained_without_the_data_of_another_task,
+          a_crash_of_node_counts_as_a_lost_worker, a_node_program_that_handles_uncaught_errors_goes_on,
+          node_isolates_contexts_and_warns_of_a_hot_reload, a_restart_by_pm2_costs_no_attempt,
           an_exception_that_python_never_retrieves_harms_no_neighbour, python_warns_if_a_reloaded_app_still_serves, bun_runs_tasks])

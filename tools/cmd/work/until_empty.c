@@ -29,7 +29,6 @@ static bool count_quiet(struct until_empty *watch, struct worker_activity now)
 	const bool idle = now.serving && !now.holds;
 	const bool lasts = idle && watch->was_idle && now.events == watch->events;
 	watch->quiet_ms = lasts ? watch->quiet_ms + TICK_MS : 0;
-	watch->uncounted = watch->uncounted && lasts;
 	watch->was_idle = idle;
 	watch->events = now.events;
 	return lasts && watch->quiet_ms % QUIET_MS == 0;
@@ -51,30 +50,26 @@ bool until_empty_ends(struct until_empty *watch, struct crew *crew, struct cli *
 	if (!count_quiet(watch, before))
 		return false;
 
-	/* After a refusal, the broker is asked again only at the end, because it may log each one. */
-	const bool waited_enough = watch->quiet_ms >= QUIET_MAX_MS;
-	if (watch->uncounted && !waited_enough)
-		return false;
-
 	struct hlk_demand demand;
 	const int code = ask_demand(cli, &demand);
-	if (code == HLK_TIMEOUT) {
-		*exit_code = cli_failed_at(cli, code, "cannot tell whether the queue is empty");
-		return true;
-	}
 
+	/* A delivery or a new connection has made the answer obsolete. */
 	const struct worker_activity after = worker_activity(cli->client);
 	if (!after.serving || after.events != before.events)
 		return false;
-	if (code == HLK_OK && demand.startable == 0)
-		return true;
 
-	watch->uncounted = code != HLK_OK;
-	if (waited_enough && watch->uncounted)
-		crew_say(crew, "the worker stops, because it has got no task for %d s; the broker does not count the waiting ones: %s",
-			 QUIET_MAX_MS / 1000, hlk_last_error(cli->client)->text);
-	else if (waited_enough)
-		crew_say(crew, "the worker stops, because it has got no task for %d s; those that still wait are held by a limit, or are for "
-			 "other workers", QUIET_MAX_MS / 1000);
-	return waited_enough;
+	if (code != HLK_OK) {
+		*exit_code = cli_failed_at(cli, code, "cannot tell whether the queue is empty");
+		return true;
+	}
+	if (demand.startable == 0)
+		return true;
+	if (watch->quiet_ms < QUIET_MAX_MS)
+		return false;
+
+	char context[80];
+	(void)snprintf(context, sizeof context, "tasks remain, but the worker has got none for %d s", QUIET_MAX_MS / 1000);
+	cli_report(context, "a rate limit or a pause holds them, or they are of types that this worker does not serve", HLK_WRONG_STATE);
+	*exit_code = CLI_PARTIAL;
+	return true;
 }

@@ -9,7 +9,6 @@ struct until_empty {
 	uint32_t quiet_ms;   /* on one connection, without a task */
 	uint64_t unreachable_ms;
 	bool was_idle;       /* at the last tick */
-	bool uncounted;      /* the broker has refused to count the tasks */
 };
 
 /* Call it in each turn. `running`: a program is at work. It may block for a request, and sets crew->due_ns.

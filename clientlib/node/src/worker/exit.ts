@@ -2,29 +2,27 @@
 //
 // The listeners only watch. A listener for `uncaughtException` or `unhandledRejection` would change what the program does about an error.
 
-export interface UncaughtError {
+/** An uncaught error that ends the process. Nothing tells which task has caused it. */
+export interface Crash {
   error: unknown;
   isRejection: boolean;
-  /** The program has no handler for it, so it ends the process. */
-  isFatal: boolean;
 }
 
 export interface Exit {
   code: number;
-  /** The latest one. Nothing tells which task has caused it. */
-  uncaught: UncaughtError | undefined;
+  crash: Crash | undefined;
 }
 
 const actions = new Set<(exit: Exit) => void>();
-let uncaught: UncaughtError | undefined;
+let crash: Crash | undefined;
 
 function noteUncaught(error: unknown, origin: string): void {
   const isHandled = process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback();
-  uncaught = { error, isRejection: origin === "unhandledRejection", isFatal: !isHandled };
+  if (!isHandled) crash = { error, isRejection: origin === "unhandledRejection" };
 }
 
 function runAll(code: number): void {
-  for (const action of actions) action({ code, uncaught });
+  for (const action of actions) action({ code, crash });
 }
 
 /** `action` must not wait for the event loop. All clients share the listeners, because Node.js warns about more than ten. */
@@ -37,5 +35,5 @@ export function removeExitAction(action: (exit: Exit) => void): void {
   if (!actions.delete(action) || actions.size > 0) return;
 
   process.off("exit", runAll).off("uncaughtExceptionMonitor", noteUncaught);
-  uncaught = undefined;
+  crash = undefined;
 }

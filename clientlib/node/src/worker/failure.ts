@@ -163,17 +163,24 @@ export async function fail(job: Job, error: unknown): Promise<void> {
   }
 }
 
-/** What the record of a running task should show about the end of its process. The list of attempts keeps only the first 100 bytes. */
-export function describeExit({ code, uncaught }: Exit): Buffer {
-  const exited = `the worker exited with code ${code} while this task ran`;
-  if (!uncaught) return clip(exited);
-
-  const { error, isRejection, isFatal } = uncaught;
-  const kind = isRejection ? "unhandled rejection" : "uncaught exception";
-  const lead = isFatal ? `the worker crashed: ${kind}` : `${exited}; its last ${kind}`;
+/** The name in the source of the error's class. Unlike `error.name`, it holds no data. */
+function declaredClass(error: unknown): string | undefined {
   try {
-    return withDetails(`${lead}: ${className(error)}: ${messageOf(error)} (it may come from another task)`, error);
+    return isError(error) ? String((Object.getPrototypeOf(error) as object).constructor.name) : undefined;
   } catch {
-    return clip(lead); // a getter of the error has thrown
+    return undefined; // a getter or a proxy has thrown
   }
+}
+
+/**
+ * What the log of a running task should show about the end of its process.
+ * The error may come from a task of another namespace or submitter, so its message and its stack are left out.
+ */
+export function describeExit({ code, crash }: Exit): Buffer {
+  if (!crash) return clip(`the worker exited with code ${code} while this task ran`);
+
+  const kind = crash.isRejection ? "unhandled rejection" : "uncaught exception";
+  const name = declaredClass(crash.error);
+  const cause = name ? `${kind} of ${name}` : kind;
+  return clip(`the worker crashed while this task ran: ${cause}; its standard error has the details`);
 }

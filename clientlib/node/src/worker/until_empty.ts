@@ -1,6 +1,6 @@
 // Decides when the workers of a client have nothing left to do. docs/adr/0102-until-empty.md has the rule, which all libraries share.
 
-import { errorOf, HillockError } from "../errors.js";
+import { because, codeNumber, errorOf, HillockError } from "../errors.js";
 import type { Link } from "../link.js";
 import { setTimeout } from "../timing.js";
 import { ErrorCode, Verb } from "../wire/index.js";
@@ -13,7 +13,7 @@ const QUIET_MS = 1000;
 /** Far longer than the broker holds tasks back after a failover. */
 const QUIET_MAX_MS = 30_000;
 
-/** The tasks and calls that could start in the queues of these workers, or the broker's refusal to count them. */
+/** The tasks and calls that could start in the queues of these workers, or the error that has prevented the count. */
 async function countStartable(link: Link, workers: LocalWorker[]): Promise<number | HillockError> {
   const entries = workers.flatMap(({ registrations }) => registrations.map(({ entry }) => entry));
   const distinct = new Map(entries.map((entry) => [`${entry.service} ${entry.params}`, entry]));
@@ -25,7 +25,7 @@ async function countStartable(link: Link, workers: LocalWorker[]): Promise<numbe
       startable += Number(demand.count - demand.asked);
     }
   } catch (error) {
-    if (error instanceof HillockError && error.code !== "TIMEOUT") return error;
+    if (error instanceof HillockError) return error;
     throw error;
   }
   return startable;
@@ -34,8 +34,6 @@ async function countStartable(link: Link, workers: LocalWorker[]): Promise<numbe
 /** A stretch of time on one connection, in which the workers have held nothing. */
 class Quiet {
   ms = 0;
-  /** The broker has refused to count. It is asked again only at the end, because it may log each refusal. */
-  isUncounted = false;
   readonly #mark: unknown[];
 
   constructor(private readonly registry: Registry) {
@@ -53,7 +51,7 @@ class Quiet {
 }
 
 /**
- * Resolves when the queues are empty or all workers are closing. Rejects if the broker is unreachable for the client's timeout.
+ * Resolves when the queues are empty or all workers are closing. Rejects if that is unknown, or if tasks remain that do not arrive.
  * @internal
  */
 export async function waitUntilEmpty(registry: Registry): Promise<void> {
@@ -75,19 +73,16 @@ export async function waitUntilEmpty(registry: Registry): Promise<void> {
     else quiet = new Quiet(registry);
     if (quiet.ms === 0 || quiet.ms % QUIET_MS !== 0) continue;
 
-    const waitedEnough = quiet.ms >= QUIET_MAX_MS;
-    if (quiet.isUncounted && !waitedEnough) continue;
-
     const startable = await countStartable(link, registry.openWorkers);
     if (!quiet.lasts) continue;
     if (startable === 0) return;
 
-    quiet.isUncounted = startable instanceof HillockError;
-    if (!waitedEnough) continue;
-
-    const rest = startable instanceof HillockError
-      ? `the broker does not count the waiting ones: ${startable.message}`
-      : "those that still wait are held by a limit, or are for other workers";
-    return link.log.warn(`the workers stop, because they have got no task for ${quiet.ms / 1000} s; ${rest}`);
+    if (startable instanceof HillockError) {
+      throw because(errorOf(codeNumber(startable), `cannot tell whether the queues are empty: ${startable.text}`), startable);
+    }
+    if (quiet.ms >= QUIET_MAX_MS) {
+      throw errorOf(ErrorCode.WrongState, `tasks remain, but the workers have got none for ${quiet.ms / 1000} s: `
+        + "a rate limit or a pause holds them, or they are of types that these workers do not serve");
+    }
   }
 }

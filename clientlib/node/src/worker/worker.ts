@@ -373,13 +373,12 @@ export class LocalWorker {
     this.outOfTime = true;
     for (const job of this.#jobs) if (!job.called) job.release();
 
-    // The running tasks lose an attempt in any case, but the broker would only know that the connection has closed.
-    // A program that exits by itself has chosen to leave them to the broker, so they only get a line in their log.
+    // The running tasks only get a line in their log. The broker must see them lose their worker, and not fail:
+    // it then starts their retries alone, and ends an at-most-once task as lost.
     const cause = describeExit(exit);
     for (const job of this.#jobs) {
       if (job.settled || job.isCall) continue;
       job.leases.report({ ...reportOf(job.ref, wire.ReportVerb.Log, cause), class: LOG_LEVELS.indexOf("error") });
-      if (exit.uncaught?.isFatal) job.fail(wire.ReportVerb.Fail, ErrorCode.Internal, cause);
     }
 
     void this.close(Infinity);

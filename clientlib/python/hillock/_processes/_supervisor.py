@@ -18,7 +18,7 @@ from .._net._link import log
 from .._worker._probes import Probe, why_stopping
 from .._worker._provision import Provision
 from .._worker._running import until_signal
-from .._worker._until_empty import wait_until_empty
+from .._worker._until_empty import TasksRemain, wait_until_empty
 from ..app import App
 from ..errors import Error
 from ..function import Function
@@ -151,7 +151,7 @@ def main(options: dict[str, Any]) -> int:
         until_signal(supervisor.serve, supervisor.stopping)
     except (_targets.StartError, Error) as error:
         print(f"hillock: {error}", file=sys.stderr)
-        return 1
+        return 3 if isinstance(error, TasksRemain) else 1
     except KeyboardInterrupt:  # during the import
         return 130
     return 0

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from .._net._link import log
-from ..errors import Error, Timeout
+from .._net._wire import ENUMS
+from ..errors import Error, Timeout, because, error_of
 
 if TYPE_CHECKING:
     from ._work import Worker
@@ -15,6 +15,12 @@ if TYPE_CHECKING:
 TICK = 0.25  # seconds. Time is counted in ticks, so that a suspended process does not pass for a quiet broker
 QUIET = 1.0
 QUIET_MAX = 30.0  # far longer than the broker holds tasks back after a failover
+
+
+class TasksRemain(Error):
+    """The workers have given up on tasks that the broker counts but does not deliver to them."""
+
+    code = ENUMS["ErrorCode"]["WrongState"]
 
 
 def _activity(workers: Collection[Worker]) -> list[tuple[object, int]] | None:
@@ -28,22 +34,21 @@ def _waits_for_broker(worker: Worker) -> bool:
     return not worker.accepted and all(job.is_waiting or job.has_returned for job in worker.jobs.values())
 
 
-async def _any_can_start(workers: Collection[Worker]) -> bool:
+async def _count_startable(workers: Collection[Worker]) -> int:
+    startable = 0
     for worker in workers:
         questions = {(entry.declared["service"], entry.declared["params"]) for entry in worker.entries.values()}
         for queue, params in questions:
             request = {"name": queue, "has_payload": True, "payload": params.encode()}
             demand = await worker.link.request("QueueDemand", request, worker.link.timeout)
-            if demand["count"] > demand["asked"]:
-                return True
-    return False
+            startable += demand["count"] - demand["asked"]
+    return startable
 
 
 async def wait_until_empty(workers: Collection[Worker]) -> None:
-    """Call it on the loop of the connections. Raises Timeout if a broker is unreachable for its client's timeout."""
+    """Call it on the loop of the connections. Raises TasksRemain, or the error that keeps it from counting the tasks."""
     last = None
     quiet = 0.0
-    refusal: Error | None = None
     unreachable = dict.fromkeys(workers, 0.0)
 
     while True:
@@ -59,30 +64,24 @@ async def wait_until_empty(workers: Collection[Worker]) -> None:
         if activity is None or activity != last:
             last = activity
             quiet = 0.0
-            refusal = None
             continue
 
-        # After a refusal, the broker is asked again only at the end, because it may log each one.
         quiet += TICK
-        waited_enough = quiet >= QUIET_MAX
-        if quiet % QUIET or (refusal and not waited_enough):
+        if quiet % QUIET:
             continue
 
         try:
-            is_empty = not await _any_can_start(workers)
-            refusal = None
-        except Timeout:
-            raise
+            startable = await _count_startable(workers)
         except Error as error:
-            is_empty = False
-            refusal = error
+            if _activity(workers) != last:
+                continue
+            unknown = error_of(error.code, f"cannot tell whether the queues are empty: {error.text}")
+            raise because(unknown, error.reason, error.subject) from None
 
         if _activity(workers) != last:
             continue
-        if is_empty:
+        if startable == 0:
             return
-        if waited_enough:
-            rest = (f"the broker does not count the waiting ones: {refusal}" if refusal else
-                    "those that still wait are held by a limit, or are for other workers")
-            log.warning("the worker stops, because it has got no task for %g s; %s", quiet, rest)
-            return
+        if quiet >= QUIET_MAX:
+            raise TasksRemain(f"tasks remain, but the worker has got none for {quiet:g} s: "
+                              "a rate limit or a pause holds them, or they are of types that this worker does not serve")
