@@ -145,11 +145,18 @@ class Cell:
 
     def connections(self) -> set[str]:
         """The addresses of the worker's clients that take or hold tasks. A drain also lists Celery's other connections."""
-        return {row["address"] for row in self.row.ask("worker list")["workers"]
-                if row["name"] == self.column.queue and not row["away"] and (row["entries"] or row["leased"])}
+        return {row["address"] for row in self.sessions() if not row["away"] and (row["entries"] or row["leased"])}
+
+    def sessions(self) -> list[dict[str, Any]]:
+        """The name of a Celery worker has the form NODE@HOST."""
+        return [row for row in self.row.ask("worker list")["workers"] if row["name"].rpartition("@")[2] == self.column.queue]
+
+    def tell_worker(self, verb: str) -> None:
+        [name] = {row["name"] for row in self.sessions()}
+        self.row.ask(verb, name)
 
     def is_stuck(self) -> bool:
-        return any(row["stuck"] for row in self.row.ask("worker list")["workers"] if row["name"] == self.column.queue)
+        return any(row["stuck"] for row in self.sessions())
 
     def wait_for_connections(self, other_than: set[str] = set()) -> None:
         self.wait(lambda: len(self.connections() - other_than) == self.column.clients, "every client of the worker is connected")

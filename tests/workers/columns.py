@@ -111,7 +111,7 @@ def columns(hillock: pathlib.Path, c_worker: pathlib.Path) -> list[Column]:
         Column("processes", [*python, "processes"], ONE_HANDLER),
         Column("py_batch", [*python, "batch"], OWN_SLOTS, jobs=("", ""), batches=True),
         Column("py_command", python_module("hillock worker worker_command:app --processes 2"), {}, jobs=("", ".other"), answers_pid=True),
-        Column("celery", python_module("celery -A worker_celery worker --hostname table$$"), CELERY, stores_result=False,
+        Column("celery", python_module("celery -A worker_celery worker --hostname $$@$2"), CELERY, stores_result=False,
                tls_refusal="does not select TLS", message=celery_message),
         Column("go", [], OWN_SLOTS, jobs=("", ""), build=functools.partial(build_go, "single")),
         Column("go_batch", [], OWN_SLOTS, jobs=("", ""), batches=True, build=functools.partial(build_go, "batch")),

@@ -73,7 +73,7 @@ def priorities_shared(cell: Cell) -> None:
 
 def command_over_restart(cell: Cell, verb: str) -> None:
     cell.start_jobs()
-    cell.row.ask(verb, cell.column.queue)
+    cell.tell_worker(verb)
     cell.row.once(lambda: restart(cell, signal.SIGTERM))
 
     cell.submit_spare()
@@ -246,6 +246,6 @@ def health(cell: Cell) -> None:
     cell.row.once(cell.row.brokers.start)
     expect("200 ready")
 
-    cell.row.ask("worker drain", cell.column.queue)
+    cell.tell_worker("worker drain")
     expect("503 draining")
     cell.finish_jobs()

@@ -172,7 +172,7 @@ def cancel(cell: Cell) -> None:
 def drain(cell: Cell) -> None:
     """Protocol 7.11: the worker finishes what it has, and gets nothing more."""
     cell.start_jobs()
-    cell.row.ask("worker drain", cell.column.queue)
+    cell.tell_worker("worker drain")
     cell.submit_spare()
     go_on_and_finish(cell)
 

@@ -4,7 +4,6 @@ Settings keep their defaults, unless a variable of the contract asks for somethi
 
 import os
 import pathlib
-import sys
 import types
 from typing import cast
 
@@ -15,7 +14,7 @@ from worker_job import job
 
 import hillock.celery
 
-queue = sys.argv[0] = os.environ["TABLE_QUEUE"]  # argv[0] is the default name of a client
+queue = os.environ["TABLE_QUEUE"]
 names = [queue, f"{queue}.other"]
 queues = [os.environ["TABLE_SHARED_QUEUE"]] if "TABLE_SHARED_QUEUE" in os.environ else names
 
