@@ -15,7 +15,7 @@ PACKAGE = tidy.ROOT / "clientlib/python/hillock"
 # From the lowest rank up. A room has folders and modules of the package's top folder, where all that can be pickled must stay.
 RANKS: list[dict[str, str]] = [
     {"codec": "_net/_schema _net/_wire"},
-    {"base": "errors _aliases _annotations _django _generic _queue_defaults _scripts _sink _units"},
+    {"base": "errors _aliases _annotations _django _generic _queue_defaults _scripts _sink _units _variables"},
     {"loops": "_loops"},
     {"values": "values _values _structures"},
     {"net": "_net _blobs _live _loop _old_wordings _waits"},

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 from ._blobs import Blob, File
 from ._net._link import ms
 from ._units import Seconds
+from ._variables import separate_libraries
 from ._waits import RUNNING
 from .errors import Cancelled, Permanent, final
 
@@ -238,6 +239,7 @@ def job_of(ctx: Context) -> Job:
 
 def enter(job: Job) -> Context:
     """Makes it the running job, and returns the Context for its handler. The caller runs in context variables of the job's own."""
+    separate_libraries()
     ctx = Context(job)
     RUNNING.set(job)
     _CONTEXT.set(ctx)

@@ -3,6 +3,7 @@
 Usage: run.py scenarios_py_variables BUILD_DIR [TEST...]"""
 
 import asyncio
+import decimal
 import gc
 import importlib
 import os
@@ -88,6 +89,23 @@ def a_finished_task_is_freed_with_its_variables_without_the_garbage_collector(_:
         gc.enable()
 
 
+@with_broker()
+def each_task_has_its_own_decimal_context(_: Broker) -> None:
+    def plain() -> int:
+        found = decimal.getcontext().prec
+        decimal.getcontext().prec = 2
+        return found
+
+    async def coroutine() -> int:
+        return plain()
+    app = hillock.App("app")
+    registered = [app.register(plain), app.register(coroutine)]
+
+    with decimal.localcontext(decimal.Context(prec=10)) as own, app:
+        own.prec = 20
+        equal(([function.call() for function in registered * 2], own.prec), ([10] * 4, 20), "the precision of the tasks and of the program")
+
+
 def a_thread_keeps_its_own_cache_backends_of_django(_: object) -> None:
     """From version 3.7 on, asgiref has them in a context variable."""
     program = """
@@ -108,4 +126,5 @@ print(*map(seen.index, seen))"""
 
 
 main([in_the_process_of_the_app, in_child_processes, in_threads_of_a_child_process, on_the_loop_of_the_client,
-      a_finished_task_is_freed_with_its_variables_without_the_garbage_collector, a_thread_keeps_its_own_cache_backends_of_django])
+      a_finished_task_is_freed_with_its_variables_without_the_garbage_collector, each_task_has_its_own_decimal_context,
+      a_thread_keeps_its_own_cache_backends_of_django])

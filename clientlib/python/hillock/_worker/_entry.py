@@ -20,6 +20,7 @@ from .._job import Handler, is_async
 from .._loop import Inbox, Loop, resolve, runs_on
 from .._net._link import log
 from .._net._wire import Table
+from .._variables import separate_copy
 from ._coroutines import Coroutines
 from ._delivery import Delivery, rank
 from ._threads import Threads
@@ -81,7 +82,7 @@ class Entry:
         self.free = concurrency
         self.room = window
         self.loop = loop
-        self.variables = contextvars.copy_context()  # each job starts with its own copy of these
+        self.variables = separate_copy(contextvars.copy_context())  # each job starts with its own copy of these
         self.id: int = declared["id"]
         self.concurrency = concurrency
         self.window = window

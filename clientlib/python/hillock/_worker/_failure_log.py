@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from .._failure import RETRIED, TEXT_MAX, Failed, Failure
 from .._net._link import log
+from .._variables import separate_copy
 from ..errors import error_of
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def log_failure(job: Delivery, failure: Failure, outcome: str = "", error: BaseE
 
 
 def write(line: Line, error: BaseException | None = None, variables: contextvars.Context | None = None) -> None:
-    own = contextvars.Context() if variables is None else variables.copy()
+    own = separate_copy(variables or contextvars.Context())  # the record becomes a breadcrumb, which later jobs must not inherit
 
     # Formatting runs the exception's own methods. If those raise, the shortened traceback takes its place.
     if error is not None:
