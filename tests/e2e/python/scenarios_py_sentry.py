@@ -2,17 +2,19 @@
 
 Usage: run.py scenarios_py_sentry BUILD_DIR [TEST...]"""
 
+import http.server
 import json
 import os
 import pathlib
 import signal
+import threading
 
 from broker import WAIT_S, Broker, Process, equal, main, wait_until
-from package import hillock, python_with, raises
+from package import conda_python, hillock, python_with, raises
 from pooled import command, with_broker
 
 PROGRAM = """
-import contextvars, json, os, hillock, sentry_sdk, sentry_sdk.transport
+import contextvars, json, logging, os, threading, hillock, sentry_sdk, sentry_sdk.transport
 
 app = hillock.App("shop", grace=1)
 tenant = contextvars.ContextVar("tenant", default="")
@@ -54,6 +56,25 @@ def pack(order: list[dict]):
 def crash():
     os._exit(1)
 
+both = threading.Barrier(2)
+
+def log_in(user):
+    if user:
+        sentry_sdk.set_user({"id": user})
+        logging.getLogger("cards").warning("card of %s", user)
+
+@app.register(max_attempts=1, concurrency=2)
+def pay(user: str, together: bool = False):
+    log_in(user)
+    if together:
+        both.wait()
+    raise ValueError(user)
+
+@app.register(max_attempts=1)
+async def refund(user: str):
+    log_in(user)
+    raise ValueError(user)
+
 if __name__ == "__main__":
     app.run()
 """
@@ -92,9 +113,13 @@ def check_failures(worker: Process) -> None:
     equal(events(5)[1]["logentry"]["params"][1:], [2, " and is now a dead letter: KeyError: 'address'"], "the worker's decision")
 
 
-def start(*options: object) -> Process:
-    pathlib.Path("shop.py").write_text(PROGRAM)
-    python = python_with("sentry_sdk")
+def current_python() -> str:
+    return str(conda_python("3.12", "gevent", "sentry-sdk"))
+
+
+def start(*options: object, python: str = "", program: str = PROGRAM) -> Process:
+    pathlib.Path("shop.py").write_text(program)
+    python = python or python_with("sentry_sdk")
     return command("shop", *options, python=python) if options else Process([python, "shop.py"])
 
 
@@ -135,5 +160,72 @@ def ship():
     supervisor.wait_for("(?s)failed and is now a dead letter: KeyError: 'address'.*in ship")
 
 
+def check_users(python: str) -> None:
+    def user_data(event: dict) -> tuple:
+        cards = [crumb["message"] for crumb in event["breadcrumbs"]["values"] if crumb["category"] == "cards"]
+        return event["exception"]["values"][-1]["value"], event.get("user", {}).get("id", ""), cards
+
+    later = PROGRAM.replace("app.run()", "with app: log_in('main'); os.write(2, b'shop has a user\\n'); threading.Event().wait()")
+    for options in (), ("-p", 1):
+        pathlib.Path("events").unlink(missing_ok=True)
+        worker = start(*options, python=python, program=later)
+        worker.wait_for("shop serves " if options else "shop has a user")
+        for user in "alice", "bob":
+            hillock.find("shop", "pay").submit(user, together=not options)
+        events(2)
+        for count, (name, user) in enumerate([("pay", ""), ("refund", "carol"), ("refund", "")], 3):
+            hillock.find("shop", name).submit(user)
+            events(count)
+
+        wanted = [(user, user, [f"card of {user}"] if user else []) for user in ("", "", "alice", "bob", "carol")]
+        equal(sorted(map(user_data, events(5))), wanted, f"the events with {options}")
+        worker.end(signal.SIGTERM)
+
+
+@with_broker()
+def each_task_has_its_own_user_and_breadcrumbs(_: Broker) -> None:
+    check_users(python_with("sentry_sdk"))
+
+
+@with_broker()
+def each_task_has_its_own_user_and_breadcrumbs_in_the_current_sdk(_: Broker) -> None:
+    check_users(current_python())
+
+
+@with_broker()
+def init_may_come_after_the_start(_: Broker) -> None:
+    init = next(line for line in PROGRAM.splitlines() if line.startswith("sentry_sdk.init"))
+    later = f"with app: {init}; pay.submit(''); threading.Event().wait()"
+    start(program=PROGRAM.replace(init, "").replace("app.run()", later))
+    equal(events(1)[0]["exception"]["values"][-1]["type"], "ValueError", "the exception")
+
+
+@with_broker()
+def the_real_transport_sends_under_gevent(_: Broker) -> None:
+    """Its thread is a greenlet of the thread that logs the first error."""
+    received = []
+
+    class Sentry(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            received.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response_only(200)
+            self.end_headers()
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Sentry) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        program = "from gevent import monkey; monkey.patch_all()" + PROGRAM.replace(":9/1", f":{server.server_port}/1").replace(
+            "transport=ToFile", "http_proxy='', send_client_reports=False")
+        for options, names in ((), ["pay", "refund"]), (("-p", 1), ["refund", "pay", "crash"]):
+            received.clear()
+            worker = start(*options, python=current_python(), program=program)
+            worker.wait_for("shop serves ")
+            for count, name in enumerate(names, 1):
+                hillock.find("shop", name).submit(*[] if name == "crash" else ["alice"])
+                wait_until(lambda count=count: len(received) == count, f"the event of {name} with {options}")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+        server.shutdown()
+
+
 main([under_app_run, under_the_worker_command, from_children_that_are_replaced_after_each_task, crashes_of_one_function_have_one_template,
-      the_supervisor_logs_the_failure_if_the_child_dies_first])
+      the_supervisor_logs_the_failure_if_the_child_dies_first, each_task_has_its_own_user_and_breadcrumbs,
+      each_task_has_its_own_user_and_breadcrumbs_in_the_current_sdk, init_may_come_after_the_start, the_real_transport_sends_under_gevent])

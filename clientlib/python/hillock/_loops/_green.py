@@ -5,9 +5,11 @@ from __future__ import annotations
 import _thread
 import collections
 import contextlib
+import contextvars
 import functools
 import importlib
 import io
+import logging
 import os
 import queue
 import sys
@@ -74,13 +76,29 @@ def for_functions(in_own_thread: bool) -> tuple[Queue, StartThread]:
         return native_queue(), spawn
     if not in_own_thread:
         return GreenQueue(), _spawn_as_patched
-    if os.getpid() not in _main_hubs or not sys.modules["gevent.monkey"].is_module_patched("threading"):
-        return GreenQueue(), spawn
-    return GreenQueue(), _spawn_greenlet
+    return GreenQueue(), _spawn_greenlet if _threads_are_greenlets() else spawn
+
+
+def _threads_are_greenlets() -> bool:
+    return os.getpid() in _main_hubs and bool(sys.modules["gevent.monkey"].is_module_patched("threading"))
 
 
 def _spawn_greenlet(target: Callable[[], object], name: str) -> None:
     _main_hubs[os.getpid()].loop.run_callback_threadsafe(sys.modules["gevent"].spawn, target)
+
+
+def log_errors_in_main_thread(record: logging.LogRecord) -> bool:
+    """A filter for the package's logger. Under gevent, a thread that a log handler starts is a greenlet of the thread that logs, and the
+    package's threads run no greenlets. Sentry starts its sender at the first error, and would then never send anything.
+
+    Warnings stay where they are, because some of them report that the main thread is stuck."""
+    if record.levelno < logging.ERROR or sys.is_finalizing() or not _threads_are_greenlets():
+        return True
+    if _main_hubs[os.getpid()].thread_ident == native(_thread, "get_ident")():
+        return True
+
+    _spawn_greenlet(functools.partial(contextvars.copy_context().run, logging.getLogger(record.name).handle, record), "hillock log")
+    return False
 
 
 def new_queue() -> Queue:

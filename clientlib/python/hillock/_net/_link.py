@@ -17,6 +17,7 @@ from typing import Any, cast
 
 from .._loop import Inbox, resolve, runs_on
 from .._loops._background import INHERITED, is_abandoned, is_own
+from .._loops._green import log_errors_in_main_thread
 from .._units import Seconds, milliseconds
 from ..errors import Closed, Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
 from . import _beacon, _forks, _frames, _local, _tls, _wire
@@ -27,6 +28,7 @@ from ._tokens import Tokens
 from ._wire import Table
 
 log = logging.getLogger("hillock")
+log.addFilter(log_errors_in_main_thread)
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew",
