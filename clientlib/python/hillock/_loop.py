@@ -8,12 +8,12 @@ import contextvars
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
-from ._loops._background import Loop, T, background, block, hop, park_loops, running_loop, runs_on, tell
+from ._loops._background import Loop, T, background, block, hop, park_loops, running_loop, runs_on, tell, tell_later
 from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
 __all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "running_loop",
-           "runs_on", "start_task", "tell"]
+           "runs_on", "start_task", "tell", "tell_later"]
 
 
 def resolve(future: asyncio.Future[Any], outcome: object = None) -> None:
@@ -129,8 +129,7 @@ class Stream(Generic[T]):
     def close(self) -> None:
         """Ends the stream, also at the broker. You can call it from any thread."""
         end, self._end = self._end, lambda: None
-        if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(end)
+        tell_later(self._loop, end)
 
     __del__ = close
 

@@ -15,9 +15,10 @@ from ._loop import T, background, block, hop, park_loops, runs_on
 from ._loops._background import is_abandoned, is_own
 from ._loops._green import patched
 from ._waits import RUNNING
-from .client import Client
+from .client import Client, without_identity
 
 _clients: dict[tuple[Any, ...], Client] = {}
+_holders: dict[str, int] = {}  # by identity: the process that has connected with it. Its children of fork connect without
 
 
 class Shared:
@@ -27,7 +28,16 @@ class Shared:
 
     def key(self) -> tuple[Any, ...]:
         url = self.url or os.environ.get("HILLOCK_URL", "")
-        return (url, *sorted(self.options.items())) if self.options else (url,)
+        return (url, *sorted(self.own_options().items())) if self.options else (url,)
+
+    def own_options(self) -> dict[str, Any]:
+        identity = self.options.get("identity")
+        is_parents = identity and _holders.get(identity) not in (None, os.getpid())
+        return without_identity(self.options) if is_parents else self.options
+
+    def take_identity(self) -> None:
+        """An app that starts in a child of fork is the worker that its identity names, as in a daemon."""
+        _holders[self.options.get("identity", "")] = os.getpid()
 
     def client(self) -> Client | None:
         client = _clients.get(self.key())
@@ -46,7 +56,8 @@ class Shared:
 
     async def _run(self, work: Callable[[Client], Awaitable[T]]) -> T:
         if not (client := self.client()):
-            client = _clients[self.key()] = Client(self.url, **self.options)
+            client = _clients[self.key()] = Client(self.url, **self.own_options())
+            _holders.setdefault(self.options.get("identity", ""), os.getpid())
         return await work(client)
 
     def wait(self, work: Callable[[Client], Awaitable[T]]) -> T:
@@ -63,6 +74,10 @@ def close() -> None:
         loop = client._link.loop
         if is_own(loop) and not is_abandoned(loop):
             block(loop, send_and_close(client))
+
+    for identity, pid in _holders.copy().items():
+        if pid == os.getpid():
+            _holders.pop(identity, None)
 
 
 @atexit.register

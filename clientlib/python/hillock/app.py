@@ -332,6 +332,7 @@ class App:
     def __enter__(self) -> App:
         if runs_on(loop := background(COROUTINES)):
             raise RuntimeError(f"{self.name}: use `async with` in a coroutine function")
+        self._shared.take_identity()
         self._shared.wait(functools.partial(self._enter, loop=loop))
         return self
 
@@ -339,6 +340,7 @@ class App:
         block(background(), self._stop())
 
     async def __aenter__(self) -> App:
+        self._shared.take_identity()
         await self._shared.do(functools.partial(self._enter, loop=asyncio.get_running_loop()))
         return self
 
@@ -359,6 +361,7 @@ class App:
 
     async def _serve(self, ready: Callable[[], object], served: Callable[[], Coroutine[Any, Any, None]], *, patient: bool) -> None:
         """`patient`: the start waits for a broker without limit, and not only for the client's timeout."""
+        self._shared.take_identity()
         try:
             await self._shared.do(functools.partial(self._start, loop=asyncio.get_running_loop(), timeout=NO_LIMIT if patient else None))
             ready()

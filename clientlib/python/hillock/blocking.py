@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, cast
 
@@ -43,6 +44,8 @@ class Client:
         if link.over and not link.refused.stands:
             return self._client  # it raises why it has ended
 
+        if link.pid != os.getpid():
+            self._options = client.without_identity(self._options)
         self._client = client.Client(self._url, **self._options)
         return self._client
 

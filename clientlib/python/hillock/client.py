@@ -111,6 +111,11 @@ async def _dial_mock(name: str) -> socket.socket:
     return await dial(name)
 
 
+def without_identity(options: dict[str, Any]) -> dict[str, Any]:
+    """The options of a Client for a child process. A second session with the identity would displace the parent's, or be refused."""
+    return {name: value for name, value in options.items() if name not in ("identity", "force")}
+
+
 class Client(TaskAdmin):
     """A session with a broker. Create it inside a running loop. It connects at once, and reconnects until you close it.
 

@@ -132,5 +132,11 @@ def hop(loop: Loop, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
 def tell(loop: Loop, function: Callable[..., object], *args: object) -> None:
     if runs_on(loop):
         function(*args)
-    elif not loop.is_closed():
+    else:
+        tell_later(loop, function, *args)
+
+
+def tell_later(loop: Loop, function: Callable[..., object], *args: object) -> None:
+    """Skips a loop that nothing runs. In a child of fork, the number of its wake-up socket may belong to another file by now."""
+    if not loop.is_closed() and not is_abandoned(loop):
         loop.call_soon_threadsafe(function, *args)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from .._blobs import BLOB, Blob, File
 from .._job import Job, Ref, clip, describe
-from .._loop import Inbox, block, hop, tell
+from .._loop import Inbox, block, hop, tell, tell_later
 from .._net._wire import ENUMS, Table
 
 if TYPE_CHECKING:
@@ -269,7 +269,7 @@ class Delivery(Job):
     def progress_changed(self) -> None:
         if not self.is_progress_due:
             self.is_progress_due = True
-            self.worker.link.loop.call_soon_threadsafe(self.send_progress)
+            tell_later(self.worker.link.loop, self.send_progress)
 
     def say(self, verb: str, text: str, **more: int) -> None:
         if self.task and not self.is_lost:
