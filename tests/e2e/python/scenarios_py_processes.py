@@ -2,6 +2,7 @@
 
 Usage: run.py scenarios_py_processes BUILD_DIR [TEST...]"""
 
+import collections
 import importlib
 import os
 import pathlib
@@ -142,7 +143,27 @@ app.register(options), print(options(), file=sys.stderr)""")
     equal(hillock.find("app", "options").call(), supervisor.text.splitlines()[0], "the options of the child")
 
 
-main([every_kind_of_function_runs_in_a_child_and_a_stop_drains, a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash,
+def a_job_that_has_passed_its_slot_on_cannot_lend_it(_: pathlib.Path) -> None:
+    """It has left a wait open in the background, and its large result is still being uploaded."""
+    deliveries, entries, children = (importlib.import_module(f"hillock.{name}")
+                                     for name in ("_worker._delivery", "_worker._entry", "_processes._child"))
+    entry = mock.Mock(blocked={}, free=1, lent=0, uses=set(), concurrency=2, declared={"service": "f"})
+    worker = mock.Mock(entries={1: entry})
+    lending = entries.Lending(worker)
+    frame = collections.defaultdict(int)
+    first, second = (deliveries.Delivery(worker, entry, (task, 1, 0), frame, frame, b"") for task in (1, 2))
+    first.take_slot()
+    first.run()
+    lending.begins(first, "")
+
+    child = mock.Mock(jobs={1: first, 2: second}, finished=0, deadlines={}, shared=False, pool=mock.Mock(options={"max_memory": 0}))
+    children.Child.on_done(child, 1, 0.0, b"large", None)
+    lending.uses(entry, "f")
+    equal((second.holds_slot, entry.free, entry.lent), (True, 0, 0), "the slots")
+
+
+main([a_job_that_has_passed_its_slot_on_cannot_lend_it,
+      every_kind_of_function_runs_in_a_child_and_a_stop_drains, a_batch_neither_waits_behind_a_long_task_nor_suffers_from_a_crash,
       a_stuck_function_dies_at_its_time_limit_and_with_its_supervisor, a_worker_that_cannot_start_says_why,
       a_worker_serves_only_the_chosen_queues_and_functions, the_default_size_follows_the_cpu_quota,
       children_have_the_options_of_the_interpreter])

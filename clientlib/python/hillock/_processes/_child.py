@@ -20,7 +20,7 @@ from .._net._link import log
 from .._worker._delivery import Delivery
 from .._worker._leftovers import log_outlasted
 from ..errors import Cancelled, Error, Internal
-from ._exceptions import KeptByChild
+from ._exceptions import PATIENCE, KeptByChild
 from ._pipes import Sender, Tickets, pack_job, take_messages
 from ._resources import resident_bytes
 from ._spawn import Spawned, describe_exit
@@ -71,6 +71,11 @@ class Child:
     @property
     def usable(self) -> bool:
         return self.ready and not self.retiring
+
+    @property
+    def is_logging(self) -> bool:
+        """True while its main thread has the exception of a job that has ended, and can start no other."""
+        return bool(self.exceptions.lines) and not (self.jobs or self.shared)
 
     # ---- offers
 
@@ -183,6 +188,7 @@ class Child:
         if self.deadlines and ticket in self.deadlines:
             self.deadlines.pop(ticket).cancel()
         if not self.shared and job.holds_slot and self.jobs:
+            job.entry.blocked.pop(job, None)  # a wait that it has left open has no slot to lend any more
             job.pass_slot_to(next(iter(self.jobs.values())))
         if self.pool.options["max_memory"] and not self.retiring and (self.shared or not self.jobs):
             self.check_memory()
@@ -310,6 +316,8 @@ class Child:
         self.retiring = True
         self.is_dismissed = True
         self.let_exit()
+        if self.exceptions.lines:
+            grace += PATIENCE
         self.kill_after(grace, 0, f"a child process has not exited after {grace:.3g} s (a slow stop hook, or code that holds the GIL)")
 
     def let_exit(self) -> None:

@@ -1,7 +1,9 @@
 """The program of a child process: it imports the apps and runs the jobs that the supervisor sends. _pipes.py has the protocol.
 
 1. The jobs of an exclusive batch run one after another in the main thread. Those of a shared batch run together on the loop.
-2. A result is written before the next ticket is claimed, so a crash loses no finished job."""
+2. A result is written before the next ticket is claimed, so a crash loses no finished job.
+3. An exception is logged and freed, with the locals of its frames, by the thread that has run its job. A plain function's thread runs no
+   other job until then."""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ from .._blobs import File
 from .._failure import Failed, failure_of
 from .._job import Handler, Job, clip, enter, is_async
 from .._loop import background, block, resolve, start_task, tell
-from .._loops._green import native_queue, open_pipe, spawn
+from .._loops._green import Queue, native_queue, new_queue, open_pipe, spawn
 from .._loops._own_loop import COROUTINES
 from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
@@ -35,7 +37,7 @@ from .._worker._failure_log import Line, shows_exception, write
 from .._worker._health import VARIABLE
 from .._worker._leftovers import abandon_everything
 from ..app import App
-from ..client import Client
+from ..client import Client, without_identity
 from ..errors import Cancelled, error_of
 from . import _targets
 from ._pipes import PackedJob, claim_ticket, frame, read_messages, unpack_fields
@@ -43,7 +45,6 @@ from ._reload import Reporter
 
 PROGRESS_PERIOD = 0.05  # seconds between two reports of a job's progress
 LOOP_BLOCKED = 0.25  # seconds without a turn, after which the stop hooks get another loop
-SUPERVISORS_OWN = "identity", "force"  # options of a client: a second session with them would displace the first
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM
 
 
@@ -55,6 +56,8 @@ class ChildJob(Job):
     next_progress_at = 0.0
     used: frozenset[str] = frozenset()  # the services that the supervisor has been told of
     task_to_keep: asyncio.Task[None] | None = None  # unlike `running`, never cancelled: before its first step it would report nothing
+    exceptions: dict[int | None, Failed] = {}  # by place, until the supervisor has decided: _exceptions.py
+    decisions: Queue | None = None  # in which its thread waits for that. None: it runs on the loop
 
     def __init__(self, executor: Executor, ticket: int, packed: PackedJob, place: int | None = None) -> None:
         """`place`: its position, if it is a member of a batch."""
@@ -154,7 +157,7 @@ class Executor:
         self.provisions: dict[str, Any] = {}
         self.leaving: set[str] = set()  # the services that the worker is withdrawing
         self.variables = contextvars.Context()  # each job starts with its own copy of these
-        self.exceptions: dict[tuple[int, int | None], Failed] = {}  # by ticket and place, until the supervisor has decided: _exceptions.py
+        self.undecided: dict[tuple[int, int | None], ChildJob] = {}  # the jobs that keep an exception, by its ticket and place
 
     @property
     def forked(self) -> bool:
@@ -185,6 +188,9 @@ class Executor:
         for verb, *arguments in read_messages(open(self.control, "rb", closefd=False)):
             getattr(self, f"on_{verb}")(*arguments)
 
+        for ticket, place in list(self.undecided):  # the supervisor is gone
+            self.on_decided(ticket, place, None)
+
     def on_answer(self, number: int, code: int, text: str) -> None:
         if answer := self.questions.pop(number, None):
             tell(answer.get_loop(), resolve, answer, error_of(code, text) if code else None)
@@ -201,13 +207,12 @@ class Executor:
         if job := self.jobs.get(ticket):
             job.batch[place].cancelled = True
 
-    def on_log(self, ticket: int, place: int | None, line: Line) -> None:
-        failed = self.exceptions.pop((ticket, place))
-        write(line, failed.original, failed.variables)
-        self.send("logged", ticket, place)
-
-    def on_forget(self, ticket: int, place: int | None) -> None:
-        del self.exceptions[ticket, place]
+    def on_decided(self, ticket: int, place: int | None, line: Line | None) -> None:
+        job = self.undecided.pop((ticket, place))
+        if job.decisions:
+            job.decisions.put((place, line))
+        else:
+            tell(self.loop, self.log_and_free, job, place, line)
 
     def on_quit(self) -> None:
         def stop() -> None:
@@ -262,21 +267,30 @@ class Executor:
 
     def keep_exceptions(self, job: ChildJob, failed: Failed | None) -> None:
         """A failure of a whole batch is that of each member."""
-        places = []
+        job.exceptions = {}
         for one in job.batch or (job,):
             own = failed or one.outcome
             if type(own) is Failed and own.original is not None and shows_exception(own.failure):
-                self.exceptions[job.ticket, one.place] = own
-                places.append(one.place)
-        if places:
-            self.send("keeps", job.ticket, places)
+                job.exceptions[one.place] = own
+                self.undecided[job.ticket, one.place] = job
+        if job.exceptions:
+            self.send("keeps", job.ticket, list(job.exceptions))
+
+    def log_and_free(self, job: ChildJob, place: int | None, line: Line | None) -> None:
+        failed = job.exceptions.pop(place)
+        if line:
+            write(line, failed.original, failed.variables)
+            self.send("logged", job.ticket, place)
 
     async def emit(self, job: ChildJob, item: Any) -> None:
         job.yielded += 1
         await self.ask("item", job.ticket, item)
 
-    def run(self, handler: Handler, job: ChildJob) -> None:
+    def run(self, handler: Handler, job: ChildJob, decisions: Queue) -> None:
+        job.decisions = decisions
         self.variables.copy().run(self.call, handler, job)
+        while job.exceptions:
+            self.log_and_free(job, *decisions.get())
 
     def call(self, handler: Handler, job: ChildJob) -> None:
         began = time.perf_counter()
@@ -325,19 +339,20 @@ class Executor:
                 self.launch(handler, job)
             else:
                 try:
-                    spawn(functools.partial(self.run, handler, job), job.type)
+                    spawn(functools.partial(self.run, handler, job, native_queue()), job.type)
                 except RuntimeError as error:
                     self.finish(job, 0, None, error)
             await asyncio.sleep(0)  # if it blocks the loop, the supervisor can still give the rest to another process
         self.send("accepted")
 
     def work(self) -> None:
+        decisions = new_queue()
         for shared, batch in read_messages(open_pipe(self.orders)):
             if shared:
                 block(self.loop, self.share(batch))
             else:
                 for handler, job in self.claimed(batch):
-                    self.run(handler, job)
+                    self.run(handler, job, decisions)
 
     # ---- the process
 
@@ -371,7 +386,7 @@ class Executor:
         self.apps = apps
         self.variables = contextvars.copy_context()
         for app in apps:
-            app._shared.options = {name: value for name, value in app._shared.options.items() if name not in SUPERVISORS_OWN}
+            app._shared.options = without_identity(app._shared.options)
             for function, _ in app._functions.values():
                 self.handlers[function.service] = app._handler(function)
                 self.shared[function.service] = app._shared

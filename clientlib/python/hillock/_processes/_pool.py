@@ -115,7 +115,8 @@ class Pool:
         return len([child for child in self.children if not child.killed and (child.jobs or (child.usable and child.capacity > 0))])
 
     def idle(self) -> list[Child]:
-        return [child for child in self.children if not child.jobs and child.usable and child.accepting and child.capacity > 0]
+        return [child for child in self.children
+                if not child.jobs and child.usable and child.accepting and child.capacity > 0 and not child.is_logging]
 
     def last_idle(self) -> Child | None:
         """The child that became idle last. It gets the next job, so that extra children stay idle."""
@@ -160,6 +161,7 @@ class Pool:
         """The plain jobs that run and do not wait for another task."""
         count = 0
         for child in self.children:
+            count += child.is_logging and not child.retiring
             for job in child.jobs.values():
                 count += not (job.waits or job.has_lent_slot or _is_asynchronous(job))
                 if not child.shared:  # its other jobs have not started
@@ -304,7 +306,8 @@ class Pool:
         return True
 
     def grow(self) -> None:
-        if all(child.ready for child in self.children):
+        """A child that is starting or logging a failure will be free soon."""
+        if all(child.ready and not child.is_logging for child in self.children):
             self.spawn()
 
     def left(self, child: Child) -> None:
