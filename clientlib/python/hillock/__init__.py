@@ -3,7 +3,7 @@
 # A pickle names the module of each class and function in it. Modules that define something a user can pickle therefore stay in this
 # folder. The sub-packages, apart from celery, hold the rest.
 
-from . import blocking
+from . import blocking, steps
 from ._batching import Batching
 from ._blobs import Blob
 from ._hooks import current_task
@@ -30,6 +30,9 @@ from .steps import Child, Steps, Suspended, Winner
 from .task import Task
 from .values import FLATBUFFERS, JSON, PICKLE, Codec, structure
 from .workflow import Chain, Group, GroupTask, Signature, Workflow, chain, group
+
+# Programs may import these from hillock.steps, which ranks too low to import all of them itself.
+vars(steps).update(Context=Context, Remote=Remote, Task=Task)
 
 __version__ = VERSION
 __all__ = ["Addressed", "App", "Batching", "Blob", "Cancelled", "Chain", "Changes", "Child", "Client", "Closed", "Codec", "Context",

@@ -3,8 +3,10 @@
 Usage: run.py scenarios_py_runtime BUILD_DIR [TEST...]"""
 
 import asyncio
+import concurrent.futures
 import copy
 import dataclasses
+import importlib
 import inspect
 import os
 import pathlib
@@ -297,8 +299,28 @@ def gevent_waits_in_one_greenlet_only(scratch: pathlib.Path) -> None:
             app.run()""", url, python_with("gevent"))), ["190 True 5 [1, 2] None"], first)
 
 
+def work_runs_once_if_a_pool_takes_it_and_then_refuses_it(scratch: pathlib.Path) -> None:
+    """A pool queues the work before it finds that it cannot start a further thread."""
+    class Refusing(concurrent.futures.ThreadPoolExecutor):
+        def submit(self, work: Any) -> Any:
+            concurrent.futures.wait([super().submit(work)], 0.05)
+            raise RuntimeError("can't start new thread")
+
+    async def run() -> None:
+        loop, runs = asyncio.get_running_loop(), []
+        loop.set_default_executor(Refusing())
+        importlib.import_module("hillock._loops._own_loop").prepare_for_exit(loop)
+        equal((await asyncio.to_thread(lambda: runs.append(1) or "result"), runs), ("result", [1]), "the result, and the runs")
+    asyncio.run(run())
+
+
+def steps_has_the_names_that_it_had_imported(scratch: pathlib.Path) -> None:
+    steps = importlib.import_module("hillock.steps")
+    equal((steps.Context, steps.Remote, steps.Task), (hillock.Context, hillock.Remote, hillock.Task), "the classes")
+
+
 main([functions_are_methods_and_keep_their_names, functions_and_tasks_are_pickled_by_reference,
       a_function_is_defined_again_while_it_is_served, with_serves_as_run_does, a_stop_returns_tasks_even_if_a_coroutine_blocks_the_loop,
       a_function_is_defined_again_while_the_app_starts, an_exit_in_a_start_hook_reaches_the_caller,
       children_inherit_neither_signals_nor_connections, run_works_inside_a_running_loop, the_package_works_while_the_interpreter_exits,
-      gevent_waits_in_one_greenlet_only])
+      gevent_waits_in_one_greenlet_only, work_runs_once_if_a_pool_takes_it_and_then_refuses_it, steps_has_the_names_that_it_had_imported])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -65,16 +66,23 @@ def fall_back_on_helpers(loop: asyncio.AbstractEventLoop, make_helpers: Callable
         if executor is not None:
             return usual(executor, func, *args)
 
-        # A pool that cannot start a thread raises, but keeps the work in its queue. It must still run only once.
-        unclaimed = [func]
+        # A pool that cannot start a thread raises, but keeps the work in its queue, where another thread may have found it already.
+        submitting = threading.RLock()
+        was_accepted = True
 
-        def work() -> Any:
-            return unclaimed.pop()(*args)
+        def work_if_accepted() -> Any:
+            with submitting:
+                if not was_accepted:
+                    return None
+            return func(*args)
 
         # Under gevent, the pool's threads would be greenlets of the loop's thread. The application's sockets belong to the main thread.
         if not patched():
-            with contextlib.suppress(RuntimeError):
-                return usual(None, work)
-        return helpers().run(work)
+            with submitting:
+                try:
+                    return usual(None, work_if_accepted)
+                except RuntimeError:
+                    was_accepted = False
+        return helpers().run(functools.partial(func, *args))
 
     setattr(loop, "run_in_executor", run_in_executor)
