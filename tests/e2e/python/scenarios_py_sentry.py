@@ -14,7 +14,7 @@ from package import conda_python, hillock, python_with, raises
 from pooled import command, with_broker
 
 PROGRAM = """
-import contextvars, json, logging, os, threading, hillock, sentry_sdk, sentry_sdk.transport
+import contextlib, contextvars, json, logging, os, threading, hillock, sentry_sdk, sentry_sdk.transport
 
 app = hillock.App("shop", grace=1)
 tenant = contextvars.ContextVar("tenant", default="")
@@ -74,6 +74,25 @@ def pay(user: str, together: bool = False):
 async def refund(user: str):
     log_in(user)
     raise ValueError(user)
+
+def decline():
+    raise KeyError("card")
+
+@app.register
+def charge(ctx: hillock.Context, user: str):
+    log_in(user)
+    ctx.step.run("card", decline, max_attempts=1)
+
+@app.register
+async def reserve(ctx: hillock.Context, user: str):
+    log_in(user)
+    await ctx.step.run("card", decline, max_attempts=1)
+
+@app.register
+def misuse(ctx: hillock.Context, user: str):
+    log_in(user)
+    with contextlib.suppress(hillock.Permanent):  # the task fails although it returns
+        ctx.step.run("", decline)
 
 if __name__ == "__main__":
     app.run()
@@ -193,6 +212,21 @@ def each_task_has_its_own_user_and_breadcrumbs_in_the_current_sdk(_: Broker) -> 
 
 
 @with_broker()
+def a_task_that_a_step_ends_keeps_its_user(_: Broker) -> None:
+    names = ["charge", "reserve", "misuse"]
+    for options in (), ("-p", 1):
+        pathlib.Path("events").unlink(missing_ok=True)
+        worker = start(*options, python=current_python())
+        worker.wait_for("shop serves ")
+        for count, name in enumerate(names, 1):
+            hillock.find("shop", name).submit(name)
+            events(count)
+
+        equal([event.get("user", {}).get("id") for event in events(3)], names, f"the users with {options}")
+        worker.end(signal.SIGTERM)
+
+
+@with_broker()
 def init_may_come_after_the_start(_: Broker) -> None:
     init = next(line for line in PROGRAM.splitlines() if line.startswith("sentry_sdk.init"))
     later = f"with app: {init}; pay.submit(''); threading.Event().wait()"
@@ -228,4 +262,5 @@ def the_real_transport_sends_under_gevent(_: Broker) -> None:
 
 main([under_app_run, under_the_worker_command, from_children_that_are_replaced_after_each_task, crashes_of_one_function_have_one_template,
       the_supervisor_logs_the_failure_if_the_child_dies_first, each_task_has_its_own_user_and_breadcrumbs,
-      each_task_has_its_own_user_and_breadcrumbs_in_the_current_sdk, init_may_come_after_the_start, the_real_transport_sends_under_gevent])
+      each_task_has_its_own_user_and_breadcrumbs_in_the_current_sdk, a_task_that_a_step_ends_keeps_its_user, init_may_come_after_the_start,
+      the_real_transport_sends_under_gevent])

@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import enum
 import functools
 import itertools
@@ -89,6 +90,7 @@ class Delivery(Job):
     history: History | None = None  # once the retry policy has asked for it
     has_steps = False
     raised_elsewhere: RaisedElsewhere | None = None  # a child process has the exception that it has failed with
+    final_variables: contextvars.Context | None = None  # of a handler with steps, from its end until the outcome is logged
 
     # While it runs.
     limit_at = 0.0  # the end of its time limit, in loop time; 0: none, or not started

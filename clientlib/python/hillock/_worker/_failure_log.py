@@ -58,7 +58,7 @@ def log_failure(job: Delivery, failure: Failure, outcome: str = "", error: BaseE
     if type(error) is Failed:
         variables = error.variables
         error = error.original
-    write(line, error if shows_exception(failure) else None, variables or job.entry.variables)
+    write(line, error if shows_exception(failure) else None, variables or job.final_variables or job.entry.variables)
 
 
 def write(line: Line, error: BaseException | None = None, variables: contextvars.Context | None = None) -> None:

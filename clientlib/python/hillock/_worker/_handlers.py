@@ -31,6 +31,12 @@ def _result(out: Any) -> Any:
     return out
 
 
+def _keep_variables(job: Delivery) -> None:
+    """Its steps can end a task with another error than the handler's Failed, even after the handler has returned."""
+    if job.steps:
+        job.final_variables = contextvars.copy_context()
+
+
 def call_plain(job: Delivery) -> Any:
     """In a thread."""
     try:
@@ -44,6 +50,8 @@ def call_plain(job: Delivery) -> Any:
                 block(job.worker.link.loop, job.worker.emit(job, item))
     except BaseException as error:  # unwrapped, some would end the loop, never reach it, or be false
         raise Failed(failure_of(error), error) from None
+    finally:
+        _keep_variables(job)
 
 
 def _comes_from_outside(error: BaseException, job: Delivery) -> bool:
@@ -72,4 +80,5 @@ async def await_handler(work: Any, job: Delivery) -> Any:
             raise
         raise Failed(failure_of(error), error) from None
     finally:
+        _keep_variables(job)
         job.handler_ended = True

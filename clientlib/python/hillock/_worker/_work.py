@@ -722,6 +722,8 @@ class Worker(Part):
             self.complete(job, *result or (0, b""))
 
         job.reported()
+        if job.steps:
+            job.final_variables = None  # they refer to the job, so their values would last until a garbage collection
         if job.raised_elsewhere:  # its failure needed no log line
             job.raised_elsewhere.forget()
         if not job.is_lost:
