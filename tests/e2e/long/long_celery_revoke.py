@@ -7,6 +7,7 @@ import importlib
 import logging
 import time
 import unittest
+import uuid
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -59,6 +60,21 @@ def revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it(scratch: Path) -
         while ("task-revoked", last.id, False) not in seen:
             body, = events.bodies(1)
             seen += [(event["type"], event["uuid"], event.get("expired")) for event in (body if isinstance(body, list) else [body])]
+
+
+def an_id_need_not_be_a_string(scratch: Path) -> None:
+    """kombu 5.3 and later write a UUID as an object, and older versions as a string."""
+    with Site(scratch, result_backend=None) as site:  # a backend takes only strings
+        ids = [uuid.uuid4(), uuid.uuid4(), 17]
+        for task_id in ids:
+            later("revoked", task_id=task_id)
+
+        site.app.control.revoke([ids[0], str(ids[1]), ids[2]])
+        equal((site.queue()["scheduled"], site.queue()["cancelled_total"]), (0, 3), "scheduled and cancelled tasks")
+
+        site.worker()
+        eventually(lambda: all(site.runs(f"revoked:{task_id}") for task_id in ids), "the signals task_revoked")
+        equal(site.runs("revoked"), 0, "runs of revoked tasks")
 
 
 def a_large_group_is_revoked_among_other_tasks(scratch: Path) -> None:
@@ -247,7 +263,7 @@ def a_revoke_outlasts_a_failover(scratch: Path) -> None:
         equal((before.state, during.state, site.runs("revoked")), ("REVOKED", "REVOKED", 0), "the states and the runs")
 
 
-main([revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it, a_large_group_is_revoked_among_other_tasks,
+main([revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it, an_id_need_not_be_a_string, a_large_group_is_revoked_among_other_tasks,
       a_revoked_part_fails_its_chord, the_rpc_backend_gets_the_state_from_a_worker, a_notice_reaches_no_consumer_that_might_run_it,
       a_revoke_searches_only_the_scheduled_tasks_of_celery, a_worker_does_not_search_for_a_revoked_callback,
       a_notice_does_not_revoke_a_later_task_with_its_id, an_interrupted_revoke_can_be_repeated,

@@ -61,7 +61,7 @@ async def _send_notice(store: Store, message: Message) -> Error | None:
     notice = {**envelope, "headers": {**envelope["headers"], "eta": None, "expires": LONG_AGO},
               "properties": {**envelope["properties"], NOTICE: [store.client._link.welcome["store"], row["task"]]}}
     submit = functools.partial(store.client.submit, row["type"], json.dumps(notice).encode(), queue=row["queue"], priority=row["priority"],
-                               headers=headers_for(str(envelope["headers"]["id"])), max_attempts=ATTEMPTS_MAX, retention=0, inherit=False,
+                               headers=headers_for(message.id), max_attempts=ATTEMPTS_MAX, retention=0, inherit=False,
                                after=row["task"], after_failure=True, unique=f'celery-revoked/{row["task"]}')
 
     # The client repeats a refused submission until its timeout, and a revoke must not wait that long for room in a queue.
@@ -79,18 +79,17 @@ async def _send_notice(store: Store, message: Message) -> Error | None:
 
 async def _revoke_one(store: Store, task: int, ids: Collection[str], cancelled: list[Table]) -> None:
     message = await read_waiting(store, task)
-    if not message or NOTICE in message.envelope["properties"] or str(message.envelope["headers"]["id"]) not in ids:
+    if not message or NOTICE in message.envelope["properties"] or message.id not in ids:
         return
 
     refusal = await _send_notice(store, message)
     if not await _cancel(store, message):
         return
-    cancelled.append(message.envelope["headers"])
+    cancelled.append({**message.envelope["headers"], "id": message.id})
 
     # The cancellation may have made room in a full queue.
     if refusal and (refusal := await _send_notice(store, message)):
-        log.warning("task %s is cancelled, but no worker will announce that, or fail its chord: %s", message.envelope["headers"]["id"],
-                    refusal)
+        log.warning("task %s is cancelled, but no worker will announce that, or fail its chord: %s", message.id, refusal)
 
 
 async def _revoke_waiting(session: Session, own_queues: set[str], ids: Collection[str], cancelled: list[Table]) -> None:

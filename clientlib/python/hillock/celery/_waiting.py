@@ -2,12 +2,16 @@
 
 The broker has no index of their ids, so a search goes through the scheduled tasks of the given queues."""
 
+# mypy: disable-error-code="import"
+
 from __future__ import annotations
 
 import contextlib
 import dataclasses
 import json
 from collections.abc import AsyncIterator, Collection
+
+from kombu.utils.json import loads
 
 from .._net import _wire
 from .._net._wire import Table
@@ -25,6 +29,7 @@ SEPARATE_SEARCHES_MAX = 16
 class Message:
     row: Table  # the broker's record of the task
     envelope: Table  # kombu's, as plain JSON
+    id: str  # Celery's
 
 
 async def _pages(store: Store, queue: str, header: str = "") -> AsyncIterator[list[int]]:
@@ -92,5 +97,6 @@ async def read_waiting(store: Store, task: int) -> Message | None:
         if row["state"] == SCHEDULED:
             envelope = json.loads(await _payload(store, row))
             if envelope["headers"]["id"] and isinstance(envelope["properties"], dict):
-                return Message(row, envelope)
+                task_id = loads(json.dumps(envelope["headers"]["id"]))  # kombu 5.3 and later write a UUID as an object
+                return Message(row, envelope, str(task_id))
     return None
