@@ -111,9 +111,13 @@ def check_worker(scratch: pathlib.Path, command: list[object]) -> None:
     broker.run("submit", "plain.slow", "--file", scratch / "backlog", "--lines")
     wait_until(lambda: worker.output().count("begun") >= 3, "the first tasks")
     worker.process.send_signal(signal.SIGTERM)
+
+    # Until the worker has handled the signal, each of its slots may still start a task.
+    wait_until(lambda: broker.ask("queue", "show", "plain.slow")["workers"] == 0, "the end of its registration")
     (scratch / "stopped").touch()
     equal(worker.end(), 0, f"the exit status: {worker.text}")
-    assert worker.output().count("late") <= 1, f"tasks have started after the signal:\n{worker.output()}"
+    assert broker.ask("queue", "show", "plain.slow")["ready"] > 50, "the worker has gone on with the backlog"
+    assert worker.output().count("late") == 0, f"tasks have started after the signal:\n{worker.output()}"
 
 
 def a_python_worker_waits_for_its_own_type_and_stops_all_types(scratch: pathlib.Path) -> None:
