@@ -12,4 +12,5 @@ struct worker_activity {
 	uint64_t events; /* grows with each delivery and each lost connection */
 };
 
+/* Two results with the same `events` show that nothing has arrived in between. */
 struct worker_activity worker_activity(const struct hlk *c);
