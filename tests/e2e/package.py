@@ -6,15 +6,13 @@ import importlib
 import logging
 import os
 import pathlib
-import shutil
 import subprocess
 import sys
 import textwrap
 import types
 from collections.abc import Iterator
 
-from broker import Process, Skip, contains, equal
-from toolchains import CACHE, locked
+from broker import Process, contains, equal
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 os.environ["PYTHONPATH"] = str(ROOT / "clientlib/python")
@@ -52,22 +50,6 @@ def python_with(*modules: str) -> str:
         if os.path.exists(python) and subprocess.run([python, "-c", check], check=False).returncode == 0:
             return python
     raise AssertionError(f"no Python has {', '.join(modules)}: run tools/setup.sh full")
-
-
-def conda_python(version: str, *packages: str) -> pathlib.Path:
-    """An interpreter with the current versions of these packages. It comes from conda-forge, and is kept in HILLOCK_CACHE."""
-    folder = CACHE / "-".join(("python", version, *packages))
-    with locked(folder.name):
-        if not (folder / "complete").exists():
-            if not shutil.which("micromamba"):
-                raise Skip(f"micromamba is needed to install Python {version}")
-            shutil.rmtree(folder, ignore_errors=True)
-            done = subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, "--override-channels", "--channel",
-                                   "conda-forge", f"python={version}", *packages], capture_output=True, text=True, check=False)
-            if done.returncode:
-                raise Skip(f"micromamba could not install Python {version}: {' '.join(done.stderr.split())[-300:]}")
-            (folder / "complete").touch()
-    return folder / "bin/python"
 
 
 def context_with(payload: bytes, headers: dict[str, str]) -> object:

@@ -9,7 +9,8 @@ import subprocess
 import textwrap
 
 from broker import WAIT_S, Broker, Process, equal, main, wait_until
-from package import conda_python, hillock
+from conda_python import conda_python
+from package import hillock
 
 PATCH = "from gevent import monkey; monkey.patch_all()"
 APP = """

@@ -10,7 +10,8 @@ import sys
 
 from broker import BUILD, WAIT_S, equal, main
 from long_py_values import round_trips
-from package import ROOT, conda_python
+from conda_python import conda_python
+from package import ROOT
 
 OLDEST, NEWEST = "3.9", "3.14"
 PACKAGES = ("pandas", "pydantic", "freezegun", "hypothesis", "fastapi", "httpx")

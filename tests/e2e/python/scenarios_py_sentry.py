@@ -10,7 +10,8 @@ import signal
 import threading
 
 from broker import WAIT_S, Broker, Process, equal, main, wait_until
-from package import conda_python, hillock, python_with, raises
+from conda_python import conda_python
+from package import hillock, python_with, raises
 from pooled import command, with_broker
 
 PROGRAM = """
