@@ -226,6 +226,18 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 	return SETTLES;
 }
 
+/* The worker obeys a recall or a cancellation that this leader does not know of, so the task may have started or not. A refusal would
+ * leave the lease with a worker that has dropped it. */
+static enum decision stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+{
+	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !(h->life && h->life->never);
+	if (can_spare_a_run)
+		h->unsure = true;
+	else
+		h->state = TASK_STARTED;
+	return recall_confirmed(t, h, now_ms, item);
+}
+
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
@@ -301,6 +313,8 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		if (!h->cancelling && !h->compensates && h->life && h->life->recalled_ms)
 			return recall_confirmed(t, h, now_ms, item);
 		if (!h->cancelling && !h->has_steps) { /* after a redrive, a replay can still end at a cancelled step */
+			if (h->epoch != t->config.epoch)
+				return stopped_for_earlier_leader(t, h, now_ms, item);
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
 		}

@@ -3,6 +3,7 @@
  * 1. A signal changes the task's state at once. Its callback waits while another handler runs.
  * 2. A blocking handler receives the signals of its own task inside the calls that it makes about that task. */
 #include "clientlib/client/client.h"
+#include "give_back.h"
 
 enum { SIGNAL_BITS = 4, SIGNAL_MASK = (1 << SIGNAL_BITS) - 1, SIGNALS_KEPT = 64 / SIGNAL_BITS };
 
@@ -125,9 +126,12 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 			notify_state(c, true, "an operator has asked this worker to stop");
 		}
 		struct hlk_task *task = task_by_ref(&c->worker, &item->ref);
-		if (task && task->started && item->signal == SIGNAL_CANCEL && item->code == ERR_EXPIRED)
+		const bool is_recall = task && item->signal == SIGNAL_CANCEL && item->code == ERR_EXPIRED;
+		if (is_recall && task->started)
 			continue; /* the broker only wanted it back if it had not started */
-		if (item->signal == SIGNAL_LEASE_LOST)
+		if (is_recall && !task->known)
+			give_back_task(task);
+		else if (item->signal == SIGNAL_LEASE_LOST)
 			worker_lost(c, &item->ref);
 		else if (task && item->signal == SIGNAL_POSTPONED)
 			time_limit_postpone(task, item->left_ms);

@@ -556,6 +556,28 @@ static void a_listed_task_does_not_expire_until_its_worker_gives_it_back(void **
 	}
 }
 
+/* The worker answers a recall or a cancellation that only the earlier leader knew of. It has dropped the task either way. */
+static void a_task_that_was_stopped_for_the_earlier_leader_does_not_stay_leased(void **state)
+{
+	struct fixture *f = *state;
+	const struct { struct task_head head; bool is_at_most_once; enum task_state next; } cases[] = {
+		{ .head.expires_ms = 1, .next = TASK_DEAD }, /* it may have run, so it is not reported as expired */
+		{ .head.max_attempts = 1, .next = TASK_DEAD },
+		{ .is_at_most_once = true, .next = TASK_DEAD },
+		{ .next = TASK_READY },
+	};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		submit_to(f, "q", cases[i].head);
+		const struct task_ref ref = cases[i].is_at_most_once ? deliver_at_most_once(f, 1) : deliver(f, 1);
+		crash(f);
+
+		assert_true(come_back(f, 1, &ref));
+		assert_int_equal(report(f, 1, ref, REPORT_CANCELLED), ERR_OK);
+		pass(f, 100);
+		assert_int_equal(world_state(f->w, ref.task), cases[i].next);
+	}
+}
+
 static void a_listed_task_times_out_without_a_repeated_start(void **state)
 {
 	struct fixture *f = *state;
@@ -714,6 +736,7 @@ int main(void)
 		CASE(a_planned_stop_keeps_the_workers_that_are_still_awaited),
 		CASE(the_checkpoint_has_the_roster_and_refuses_a_cut_one),
 		CASE(a_listed_task_does_not_expire_until_its_worker_gives_it_back),
+		CASE(a_task_that_was_stopped_for_the_earlier_leader_does_not_stay_leased),
 		CASE(a_listed_task_times_out_without_a_repeated_start),
 		CASE(a_namespace_awaits_the_claims_of_its_own_queues),
 		CASE(no_token_displaces_a_logged_run),

@@ -192,6 +192,18 @@ static void so_do_retries_that_have_lost_no_worker(void **state) { check_starts_
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
+/* Cancelled would tell a new leader, which knows of no recall, that the task may have run. */
+static void a_recalled_task_that_waits_is_released(void **state)
+{
+	struct world *w = *state;
+	deliver_run(w, add_entry(w, 8, 0), 1, 2, 1, true);
+	expect_reports(w, REPORT_START, "1 ");
+
+	const struct signal_item recall = { .ref = { 2, 1, 1 }, .signal = SIGNAL_CANCEL, .code = ERR_EXPIRED };
+	say(w->broker, &(struct msg){ .kind = FRAME_SIGNALS, .signals = { .items = &recall, .count = 1 } }, 0, NULL);
+	expect_reports(w, REPORT_RELEASE, "2 ");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -203,6 +215,7 @@ int main(void)
 		TEST(tasks_beyond_the_credit_go_back_last_first),
 		TEST(tasks_of_a_removed_registration_go_back_last_first),
 		TEST(a_waiting_batch_goes_back_last_first),
+		TEST(a_recalled_task_that_waits_is_released),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
