@@ -175,6 +175,7 @@ static void transfer_free(struct transfer *t)
 	if (t->own_fd && t->fd >= 0)
 		(void)close(t->fd);
 	buf_free(&t->memory);
+	buf_free(&t->copy);
 	free(t->path);
 	free(t->part);
 	free(t);

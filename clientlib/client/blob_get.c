@@ -207,6 +207,48 @@ void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, 
 	}
 }
 
+/* ---- streams of blobs that are here already ---- */
+
+static void write_window(struct hlk *c, const void *args, struct span unused);
+
+static void write_later(struct hlk *c, const struct transfer *t)
+{
+	notice_add(&c->handlers.later, write_window, &t->id, sizeof t->id, span_of(NULL, 0));
+	c->due = true;
+}
+
+static void write_window(struct hlk *c, const void *args, struct span unused)
+{
+	struct transfer *t = blob_find(c, *(const uint32_t *)args);
+	(void)unused;
+	if (!t)
+		return;
+
+	const uint64_t end = t->end ? MIN_OF(t->end, t->total) : t->total;
+	const uint64_t until = MIN_OF(end, t->manual ? t->credit : window_end(t));
+	c->loop->safe = false; /* a step under `write` could free the transfer */
+	while (!t->over && t->offset < until)
+		take(c, t, span_sub(buf_span(&t->copy), (size_t)t->offset, (size_t)MIN_OF(until - t->offset, (uint64_t)LIMIT_BLOB_CHUNK)));
+
+	if (t->offset == end)
+		blob_over(c, t, HLK_OK, "%s", "");
+	else if (!t->manual)
+		write_later(c, t);
+}
+
+void get_from_copy(struct hlk *c, struct transfer *t, struct span bytes, const char *media_type)
+{
+	t->state = TRANSFER_LOCAL;
+	t->whole = false; /* the digest was checked */
+	t->total = t->blob.size = bytes.len;
+	(void)snprintf(t->media_type, sizeof t->media_type, "%s", media_type);
+
+	reserve_exactly(&t->copy, bytes.len);
+	memcpy(t->copy.data, bytes.data, bytes.len);
+	t->copy.len = bytes.len;
+	write_later(c, t);
+}
+
 /* ---- the calls ---- */
 
 static int sink_open(struct hlk *c, struct transfer *t, const struct hlk_blob_sink *s)
@@ -293,7 +335,9 @@ int hlk_blob_more(struct hlk *c, uint32_t transfer, uint32_t bytes)
 	if (!t || t->up || !t->manual)
 		return error_set(c, HLK_NOT_FOUND, "blob download %u not found, or it does not use manual credit", transfer);
 	t->credit = t->credit > UINT64_MAX - bytes ? UINT64_MAX : t->credit + bytes;
-	if (t->wire && net_ready(c))
+	if (t->state == TRANSFER_LOCAL)
+		write_later(c, t);
+	else if (t->wire && net_ready(c))
 		more(c, t);
 	client_touch(c);
 	return HLK_OK;

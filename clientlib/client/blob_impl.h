@@ -25,7 +25,7 @@ enum {
 	BLOB_PATH_BYTES = 4096,
 };
 
-enum transfer_state { TRANSFER_HASHING, TRANSFER_WAITING, TRANSFER_ASKED, TRANSFER_MOVING, TRANSFER_ENDING };
+enum transfer_state { TRANSFER_HASHING, TRANSFER_LOCAL, TRANSFER_WAITING, TRANSFER_ASKED, TRANSFER_MOVING, TRANSFER_ENDING };
 
 struct transfer {
 	struct transfer *next;
@@ -64,6 +64,7 @@ struct transfer {
 	uint32_t window;
 	char *path, *part;               /* part: the file beside it */
 	struct buf memory;
+	struct buf copy;                 /* TRANSFER_LOCAL: the whole blob, which the stream gets without the broker */
 	size_t max;
 	hlk_blob_write_fn *write;
 	void *write_ctx;
@@ -109,6 +110,8 @@ void get_hash(struct hlk *c, struct transfer *t);
 void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, struct span payload);
 /* To memory, for a handler; `fn` can blob_take it. Returns the transfer, or 0 if the client is closing. */
 uint32_t blob_download(struct hlk *c, const struct hlk_blob *blob, hlk_blob_fn *fn, void *ctx);
+/* Serves a stream that was just made from a copy of `bytes`, window by window as the broker would. */
+void get_from_copy(struct hlk *c, struct transfer *t, struct span bytes, const char *media_type);
 void get_closed(struct transfer *t); /* the file, where there is one, is closed and gone unless it is whole */
 
 /* ---- payload.c ---- */

@@ -101,7 +101,16 @@ static int local_get(struct hlk *c, struct span bytes, const struct blob_origin 
 	return HLK_OK;
 }
 
-/* A blob that is still in memory is not downloaded again. But only the broker can serve a stream window by window. */
+/* A stream can outlast the message that has the bytes, so it needs a copy. Slow streams must not pile those up without a limit. */
+static bool has_room_for_copy(const struct hlk *c, size_t size)
+{
+	uint64_t total = size;
+	for (const struct transfer *t = c->blobs.first; t; t = t->next)
+		total += t->copy.len;
+	return total <= c->download_max;
+}
+
+/* A blob that is still in memory is not downloaded again. */
 static int blob_payload_get(struct hlk *c, const struct hlk_blob *blob, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
 			    uint32_t *transfer_out)
 {
@@ -109,10 +118,19 @@ static int blob_payload_get(struct hlk *c, const struct hlk_blob *blob, const st
 	const struct blob_origin *origin = fetch_in_memory(c, blob, &bytes);
 	if (!origin)
 		origin = arrivals_in_memory(c, blob, &bytes);
+	if (origin && !sink->write)
+		return local_get(c, bytes, origin, sink, fn, ctx, transfer_out);
 
-	if (!origin || sink->write)
-		return hlk_blob_get(c, blob->digest, sink, fn, ctx, transfer_out);
-	return local_get(c, bytes, origin, sink, fn, ctx, transfer_out);
+	uint32_t id;
+	const int code = hlk_blob_get(c, blob->digest, sink, fn, ctx, &id);
+	if (code != HLK_OK)
+		return code;
+
+	if (origin && sink->offset < bytes.len && has_room_for_copy(c, bytes.len))
+		get_from_copy(c, blob_find(c, id), bytes, origin->media_type);
+	if (transfer_out)
+		*transfer_out = id;
+	return HLK_OK;
 }
 
 static int inline_get(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,

@@ -812,6 +812,52 @@ static void send_content(struct broker *b)
 	data(b, b->msg.blob_get.read, 0, span_str("content"), 7, true);
 }
 
+struct streamed { char text[16]; uint32_t transfer; struct told told; };
+
+static int append_text(struct hlk *c, uint64_t offset, const void *bytes, size_t size, void *ctx)
+{
+	struct streamed *s = ctx;
+	(void)c;
+	memcpy(s->text + offset, bytes, size);
+	return HLK_OK;
+}
+
+static void stream_result(struct hlk *c, const struct hlk_result *result, void *ctx)
+{
+	struct streamed *s = ctx;
+	struct hlk_payload payload;
+	const struct hlk_blob_sink sink = { .write = append_text, .write_ctx = s, .window = 3, .manual_credit = true };
+	assert_int_equal(hlk_payload_of(c, result->kind, result->data, result->size, &payload), HLK_OK);
+	assert_int_equal(hlk_payload_get(c, &payload, &sink, on_done, &s->told, &s->transfer), HLK_OK);
+	assert_string_equal(s->text, "");
+}
+
+static void test_a_stream_of_a_downloaded_blob_keeps_its_window_and_asks_no_broker(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct streamed s = { .transfer = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	assert_int_equal(hlk_await(c, 1, HLK_FOREVER, stream_result, &s), HLK_OK);
+	hear(b, c, FRAME_AWAIT);
+	say_blob_result(b, 1);
+	hear(b, c, FRAME_BLOB_GET);
+	send_content(b);
+
+	UNTIL(c, s.text[0]);
+	broker_cut(b);
+	assert_int_equal(hlk_process(c), HLK_OK);
+	assert_string_equal(s.text, "con");
+
+	assert_int_equal(hlk_blob_more(c, s.transfer, 100), HLK_OK);
+	UNTIL(c, s.told.count == 1);
+	assert_int_equal(s.told.code, HLK_OK);
+	assert_string_equal(s.text, "content");
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
 static void test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code(void **test)
 {
 	struct broker *b = broker_tcp();
@@ -983,6 +1029,7 @@ int main(void)
 		cmocka_unit_test(test_a_result_that_cannot_be_stored_fails_the_attempt_with_the_reason),
 		cmocka_unit_test(test_a_result_refused_inline_is_made_again_as_a_blob),
 		cmocka_unit_test(test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_it_is_downloaded),
+		cmocka_unit_test(test_a_stream_of_a_downloaded_blob_keeps_its_window_and_asks_no_broker),
 		cmocka_unit_test(test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code),
 		cmocka_unit_test(test_a_deadline_waits_only_for_the_blobs_that_arrived_before_it),
 		cmocka_unit_test(test_a_stall_and_the_deadline_of_another_task_leave_descriptors),
