@@ -126,8 +126,18 @@ def skip_lines(skipped: list[tuple[str, str]]) -> str:
     return "".join(f"\nskipped {name.replace(' ', '_')}: {reason or 'no reason given'}" for name, reason in skipped)
 
 
+def go_failures(output: str) -> str:
+    """A line for each failed test, with its first message. The output mixes parallel tests, and ends with packages that have passed."""
+    messages = re.findall(r"(?m)^=== \w+ +(\S+)\n +(\S+\.go:\d+:.*)", output)
+    first_messages = dict(reversed(messages))
+    return "".join(f"FAILED {name}: {first_messages.get(name, '')}\n" for name in re.findall(r"(?m)^ *--- FAIL: (\S+)", output))
+
+
 def go_tests(folder: pathlib.Path, env: dict[str, str], only: Sequence[str] = ()) -> str:
-    output = run(["go", "test", "-v", "-race", "-count=1", "-vet=off", "-run", "|".join(only), "./..."], folder, env)
+    try:
+        output = run(["go", "test", "-v", "-race", "-count=1", "-vet=off", "-run", "|".join(only), "./..."], folder, env)
+    except AssertionError as error:
+        raise AssertionError(f"{error}{go_failures(str(error))}") from None
     if "=== RUN" not in output:
         raise AssertionError(f"no Go test matches {' or '.join(only)}")
 

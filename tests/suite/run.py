@@ -34,7 +34,7 @@ DEFAULTS = {
     "CCACHE_DEPEND": "1",  # without this, ccache preprocesses each new file once more, which adds a fifth to a cold build
     "CMAKE_COLOR_DIAGNOSTICS": "OFF",
 }
-FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error")
+FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error|DATA RACE|^panic:|^FAIL")
 
 
 def share_this_python() -> None:
