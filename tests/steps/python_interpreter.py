@@ -20,6 +20,7 @@ WITH_BLOCK = ("try", "catch", "all", "pair", "lock", "undo", "rounds", "old", "n
 ARGUMENTS = {**dict.fromkeys((*WITH_BLOCK, "mark", "strict", "throw", "bug"), 0), "wait": 2, "any": 2, "race": 4, "rounds": 1, "patched": 1}
 RUNS = ("run", "fail", "once", "flaky", "hang", "note")
 SIGN_S, RETRY_S = 0.2, 1.1
+TICK_S = 0.01
 CAUGHT: contextvars.ContextVar[hillock.Error] = contextvars.ContextVar("caught")  # what `throw` raises
 
 
@@ -89,7 +90,9 @@ class Interpreter:
             file.write(f"{self.ctx.task} {effect}\n")
 
     async def rest(self, seconds: float) -> None:
-        await settled((time.sleep if self.in_threads else asyncio.sleep)(seconds))
+        """In short sleeps, because a stall of the process would use up a long one before the other branches have gone ahead."""
+        for _ in range(round(seconds / TICK_S)):
+            await settled((time.sleep if self.in_threads else asyncio.sleep)(TICK_S))
 
     async def work(self, verb: str, signed: str) -> None:
         name = signed.rstrip("!~")
@@ -103,7 +106,7 @@ class Interpreter:
             await settled(self.own_task.cancel() if self.in_threads else self.own_task.acancel())
             self.record("!")
         while "~" in signed and "!" not in self.effects():
-            await self.rest(0.01)
+            await self.rest(TICK_S)
         await self.rest(SIGN_S * signed.count("~"))
 
         if verb == "hang":

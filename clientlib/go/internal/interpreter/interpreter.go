@@ -300,9 +300,17 @@ func (d *delivery) recordEffect(name string, withObservation bool) (isFirst bool
 	return isFirst, d.world.Record(d.job.ID(), effect)
 }
 
+// pause lets the other branches go ahead. It counts short sleeps, because a stall of the process would use up a long one.
+func pause(length time.Duration) {
+	const tick = 10 * time.Millisecond
+	for ; length > 0; length -= tick {
+		time.Sleep(tick)
+	}
+}
+
 func (d *delivery) followSigns(ctx context.Context, signs string, isFirst bool) error {
 	if strings.Contains(signs, "!") && isFirst {
-		time.Sleep(signPause)
+		pause(signPause)
 		if err := d.world.Cancel(ctx, d.job.ID()); err != nil {
 			return err
 		}
@@ -313,7 +321,7 @@ func (d *delivery) followSigns(ctx context.Context, signs string, isFirst bool) 
 	for pauses > 0 && ctx.Err() == nil {
 		effects, err := d.world.Effects(d.job.ID())
 		if err != nil || slices.Contains(effects, CancelEffect) {
-			time.Sleep(time.Duration(pauses) * signPause)
+			pause(time.Duration(pauses) * signPause)
 			return err
 		}
 		time.Sleep(10 * time.Millisecond)
