@@ -1,27 +1,35 @@
-"""A Celery worker keeps its lease while a task keeps the GIL, and loses it when it dies, is paused or hangs.
+"""A Celery worker keeps the leases of its running tasks while one keeps the GIL, and loses them when it dies, is paused or hangs.
 
 Usage: run.py long_celery_standby BUILD_DIR [TEST...]"""
 
+import importlib
 import os
 import signal
 import subprocess
 import time
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from broker import Broker, Process, contains, equal, main
 from celery_site import WAIT_S, Site, eventually, tasks
+from cluster import Cluster
 
 TIMES = {"heartbeat": "1s", "session_grace": "3s"}
 LOST_AFTER_S = 7  # three heartbeats, the grace period, and a margin
 
 
-def start_task(site: Site, task: Any, pool: str, *args: Any) -> tuple[Process, Any]:
-    """Starts a worker that serves a queue named like its pool. The task waits for the pipe of that name."""
+def start_worker(site: Site, pool: str) -> Process:
+    """It serves a queue named like its pool. A long call waits for the pipe of that name."""
     os.mkfifo(site.scratch / pool)
     worker = site.worker("--pool", pool, "--queues", pool, "--without-mingle", "--without-gossip", name=pool)
     eventually(lambda: standby_is_ready(worker), "the standby process", pause_s=0.1)
-    result = task.apply_async([pool, *args], queue=pool)
+    return worker
+
+
+def start_task(site: Site, task: Any, pool: str, *args: Any, **options: Any) -> tuple[Process, Any]:
+    worker = start_worker(site, pool)
+    result = task.apply_async([pool, *args], queue=pool, **options)
     eventually(lambda: site.runs(pool), "the start")
     return worker, result
 
@@ -105,6 +113,116 @@ def a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout(scratch: Path) -
         worker.wait_for("stall_timeout")
 
 
+def a_worker_that_hangs_between_tasks_is_lost(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        start_worker(site, "solo")
+        tasks.echo.apply_async([1], queue="solo").get(WAIT_S)
+        site.app.control.broadcast("hang", arguments={"name": "solo"})
+        eventually(lambda: site.runs("solo"), "the call")
+        eventually(lambda: not site.broker.ask("worker", "ls"), "the end of the session", wait_s=30, pause_s=0.5)
+
+
+def a_paused_process_is_recognized_without_proc(_: Path) -> None:
+    is_paused = importlib.import_module("hillock.celery._standby").is_paused
+    with subprocess.Popen(["sleep", "60"]) as child, mock.patch.object(Path, "read_bytes", side_effect=FileNotFoundError):
+        try:
+            equal(is_paused(child.pid), False, "a sleeping process")
+            child.send_signal(signal.SIGSTOP)
+            eventually(lambda: is_paused(child.pid), "the pause", wait_s=10)
+        finally:
+            child.kill()
+
+
+def stall_with_prefetch(site: Site, pool: str) -> tuple[Process, Any]:
+    """The worker runs as many tasks as it can, and has prefetched four, which record the name `prefetched`."""
+    worker = start_worker(site, pool)
+    running = 1 if pool == "solo" else 2
+    if running == 2:
+        tasks.wait_late.apply_async([f"{pool}-neighbour"], queue=pool)
+        eventually(lambda: site.runs(f"{pool}-neighbour"), "the start of the neighbour")
+    result = tasks.wait_and_keep_gil.apply_async([pool], queue=pool)
+    eventually(lambda: site.runs(f"{pool}-waits"), "the start")
+
+    for _ in range(4):
+        tasks.note.apply_async([1, "prefetched"], queue=pool)
+    eventually(lambda: deliveries(site, pool) == (running + 4, 0), "the prefetch")
+    (site.scratch / f"{pool}-go").touch()
+    eventually(lambda: site.runs(pool), "the call")
+    return worker, result
+
+
+def a_stalled_worker_gives_back_what_it_has_prefetched(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        site.broker.run("queue", "create", "threads", "--redelivery", "never")
+        started = {pool: stall_with_prefetch(site, pool) for pool in ("solo", "threads")}
+        eventually(lambda: [deliveries(site, pool) for pool in started] == [(1, 4), (2, 4)], "the return", wait_s=30, pause_s=0.2)
+
+        # Another worker runs those of the first. The second gets its own again.
+        site.worker("--pool", "solo", "--queues", "solo", "--without-mingle", name="other")
+        eventually(lambda: deliveries(site, "solo") == (1, 0), "the runs on another worker", pause_s=0.2)
+        (scratch / "threads-neighbour").touch()
+
+        for pool, (worker, result) in started.items():
+            end_call(site, pool)
+            equal(result.get(WAIT_S), pool, "the result")
+            eventually(lambda pool=pool: deliveries(site, pool) == (0, 0), "the acknowledgements")
+            equal(worker.end(signal.SIGTERM), 0, worker.text)
+        equal([site.runs(name) for name in ("prefetched", "solo", "threads", "threads-neighbour")], [8, 1, 1, 1], "the runs")
+        equal([site.queue(pool)["done_total"] for pool in started], [5, 6], "the tasks that are done")
+
+
+def a_task_does_not_start_if_the_stall_began_after_its_last_check(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        (scratch / "stall-before-start").touch()
+        worker = start_worker(site, "threads")
+        tasks.wait_late.apply_async(["neighbour"], queue="threads")
+        eventually(lambda: site.runs("neighbour"), "the start of the neighbour")
+        tasks.note.apply_async([1, "prefetched"], queue="threads")
+        eventually(lambda: site.runs("threads") and deliveries(site, "threads") == (1, 1), "the return", wait_s=30, pause_s=0.2)
+
+        site.worker("--pool", "solo", "--queues", "threads", "--without-mingle", name="other")
+        eventually(lambda: deliveries(site, "threads") == (1, 0), "the run on another worker", pause_s=0.2)
+        end_call(site, "threads")
+        (scratch / "neighbour").touch()
+        equal((worker.end(signal.SIGTERM), site.runs("prefetched")), (0, 1), worker.text)
+
+
+def a_time_limit_ends_the_cover_of_its_task(scratch: Path) -> None:
+    with Site(scratch, Broker(scratch / "data", **TIMES)) as site:
+        alone, _ = start_task(site, tasks.keep_gil, "solo", time_limit=5)
+
+        start_worker(site, "threads")
+        tasks.wait_late.apply_async(["neighbour"], queue="threads")
+        eventually(lambda: site.runs("neighbour"), "the start of the neighbour")
+        tasks.keep_gil.apply_async(["threads"], queue="threads", time_limit=5)
+
+        eventually(lambda: [deliveries(site, pool) for pool in ("solo", "threads")] == [(0, 1), (1, 1)], "the return of the two tasks",
+                   wait_s=30, pause_s=0.5)
+        alone.wait_for("time limit")
+        leased, = site.broker.ask("task", "ls", "--queue", "threads", "--state", "started")
+        equal(leased["type"], "wait_late", "the task that keeps its lease")
+
+
+def the_lease_outlasts_failovers(scratch: Path) -> None:
+    cluster = Cluster(scratch, session_grace="8s", claim_wait="8s").start()
+    cluster.whole()
+    with Site(scratch, cluster, ";".join(cluster.url(name).replace("tcp", "hillock") + "/" for name in cluster.names)) as site:
+        worker, result = stall_with_prefetch(site, "solo")
+
+        # The first one comes before the standby has the session, and the second one after it.
+        for which in ("first", "second"):
+            leader = cluster.leader()
+            cluster.end(leader)
+            cluster.start(leader).whole()
+            time.sleep(10)
+            eventually(lambda: deliveries(site, "solo") == (1, 4), f"one lease after the {which} failover", wait_s=30, pause_s=0.5)
+
+        end_call(site, "solo")
+        eventually(lambda: deliveries(site, "solo") == (0, 0), "the acknowledgements", pause_s=0.2)
+        equal((result.get(WAIT_S), worker.end(signal.SIGTERM)), ("solo", 0), worker.text)
+        equal((site.runs("solo"), site.runs("prefetched")), (1, 4), "the runs")
+
+
 def a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused(scratch: Path) -> None:
     with Site(scratch) as site:
         site.settings["broker_transport_options"] = {"stall_timeout": 0}
@@ -148,4 +266,7 @@ def the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token(scratch: Path)
 
 main([a_task_that_keeps_the_gil_keeps_its_lease, commands_for_a_stalled_worker_arrive_afterwards,
       a_stalled_worker_that_dies_or_is_paused_loses_its_lease, the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token,
-      a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout, a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused])
+      a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout, a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused,
+      a_worker_that_hangs_between_tasks_is_lost, a_paused_process_is_recognized_without_proc,
+      a_stalled_worker_gives_back_what_it_has_prefetched, a_task_does_not_start_if_the_stall_began_after_its_last_check,
+      a_time_limit_ends_the_cover_of_its_task, the_lease_outlasts_failovers])

@@ -147,6 +147,25 @@ def fork_and_keep_gil(name):
 
 
 @control_command()
+def hang(state, name):
+    keep_gil(name)
+
+
+@shared_task(name="wait_and_keep_gil", acks_late=True)
+def wait_and_keep_gil(name):
+    """The test can let the worker prefetch before it stalls."""
+    record(f"{name}-waits")
+    wait_for_file(f"{name}-go")
+    return keep_gil(name)
+
+
+@shared_task(name="wait_late", acks_late=True)
+def wait_late(name):
+    record(name)
+    wait_for_file(name)
+
+
+@control_command()
 def restart_consumer(state):
     def fail():
         raise hillock.Network("as the test has asked")
@@ -160,6 +179,14 @@ def die_once(moment):
         os.killpg(0, signal.SIGKILL)
 
 
+def stall_before_start(sender, request, **_):
+    """If the test has created the file, the thread of a `note` stalls once between the check of its lease and its start."""
+    if request.name == "note" and os.path.exists("stall-before-start"):
+        os.unlink("stall-before-start")
+        request._begin = lambda: keep_gil("threads") and type(request)._begin(request)
+
+
+signals.task_received.connect(stall_before_start, weak=False)
 signals.before_task_publish.connect(lambda **_: die_once("before-send"), weak=False)
 signals.after_task_publish.connect(lambda **_: die_once("after-send"), weak=False)
 signals.task_revoked.connect(lambda request, expired, **_: record(f"{'expired' if expired else 'revoked'}:{request.id}"), weak=False)

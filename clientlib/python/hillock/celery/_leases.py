@@ -19,6 +19,7 @@ import asyncio
 import collections
 import dataclasses
 import itertools
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -79,6 +80,8 @@ class Lease:
     once: bool = False  # it is delivered at most once
     last_attempt: bool = False
     started: bool = False
+    has_ended: bool = False  # its code no longer runs
+    time_limit_at: float = math.inf  # the loop's time at which it reaches Celery's hard time limit
     pool_job: object = None  # the pool's job for an at-most-once task
     in_doubt: bool = False  # another worker has started it. It does not count against the prefetch limit
     fate: dict[str, str] = dataclasses.field(default_factory=dict)
@@ -264,10 +267,10 @@ class Leases(Part):
     def held(self) -> list[Ref]:
         return [*(lease.ref for lease in self.leases.values() if lease.ref), *self.unanswered]
 
-    def started(self) -> list[Ref]:
-        """The leases of tasks that run, or whose outcome the broker has not answered."""
-        running = [lease.ref for lease in self.leases.values() if lease.ref and lease.started]
-        return running + [ref for ref, outcome in self.unanswered.items() if outcome.lease and outcome.lease.started]
+    def started(self) -> dict[Ref, Lease | None]:
+        """The tasks that must not go back to their queues. None stands for one whose outcome the broker has not answered."""
+        claimed = {lease.ref: lease for lease in self.leases.values() if lease.ref and lease.fate.get("") == "run"}
+        return {**claimed, **{ref: None for ref, outcome in self.unanswered.items() if outcome.verb not in RELEASES}}
 
     def up(self, moved: bool) -> None:
         if moved:  # the ids now mean other tasks

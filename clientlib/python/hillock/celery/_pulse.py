@@ -15,11 +15,11 @@ from .._job import Ref
 from .._net._link import log
 from .._shared import Shared
 from ._address import TLS_FILES
-from ._leases import Leases
+from ._leases import Lease, Leases
 
 INTERVAL_S = 0.25
 SILENCE_MIN_S = 1
-REFS_PER_LINE = 8  # such a line is below the smallest PIPE_BUF, 512 bytes
+REFS_PER_LINE = 6  # such a line is below the smallest PIPE_BUF, 512 bytes
 # A terminal or a service manager may signal every process of the worker, and a warm shutdown still needs the standby.
 BOOTSTRAP = """import signal, sys  # hillock standby
 for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
@@ -78,9 +78,22 @@ class Pulse:
         except ValueError:  # the pipe is closed
             pass
 
-    def note_start(self, ref: Ref) -> None:
-        """The task's own thread calls this, because the loop may get no turn before the task keeps the GIL."""
-        self.write({"started": [ref]})
+    def row(self, ref: Ref, lease: Lease | None) -> tuple[int, int, int, float | None]:
+        """The lease, and the seconds until the time limit of its task, or None if that has ended."""
+        if not lease or lease.has_ended:
+            return (*ref, None)
+        return (*ref, round(lease.time_limit_at - self.link.loop.time(), 3))
+
+    def note(self, lease: Lease) -> None:
+        """At a task's start and end. Its own thread calls this, because the loop may get no turn before the next long call."""
+        if ref := lease.ref:
+            self.write({"started": [self.row(ref, lease)]})
+
+    def protects(self, lease: Lease) -> bool:
+        """Notes a start. False if the standby may have given the task back. The order of the steps is rule 3 of _standby.py."""
+        ref = lease.ref
+        self.note(lease)
+        return bool(ref) and self.leases.confirmed() and lease.ref == ref
 
     def beat(self, on_time_until: float = float("inf")) -> None:
         if self.link.over or self.pipe.closed:
@@ -96,7 +109,7 @@ class Pulse:
         self.link.loop.call_later(INTERVAL_S, self.beat, now + 2 * INTERVAL_S)
 
     def send_pulse(self) -> None:
-        started = self.leases.started()
+        started = [self.row(ref, lease) for ref, lease in self.leases.started().items()]
         for at in range(0, len(started), REFS_PER_LINE):
             self.write({"started": started[at:at + REFS_PER_LINE]})
 
@@ -108,7 +121,7 @@ class Pulse:
 
         has_listed_leases = self.link.connection and not self.leases.must_list
         self.write({"silence": max(silence_ms / 1000, SILENCE_MIN_S), "nodes": self.link.learned, "store": welcome["store"],
-                    "epoch": welcome["epoch"] if has_listed_leases else 0})
+                    "heartbeat_ms": welcome["heartbeat_ms"], "epoch": welcome["epoch"] if has_listed_leases else 0})
 
     def stop(self) -> None:
         self.pipe.close()

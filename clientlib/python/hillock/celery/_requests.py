@@ -128,6 +128,9 @@ def _with_lease(base: Any, consumer: Any) -> type:
             return not (obstacle or self.revoked())
 
         def _begin(self) -> tuple[str, str] | None:
+            time_limit = self.time_limits[0] or self.task.time_limit or consumer.controller.time_limit
+            if time_limit and isinstance(time_limit, (int, float)):
+                self.hillock_lease.time_limit_at = self.hillock_session.loop.time() + time_limit
             return None if self.hillock_session.begin(self.hillock_lease) else ("Release", "it has gone back to its queue")
 
         def _give_up(self, verb: str, reason: str) -> None:
@@ -147,6 +150,7 @@ def _with_lease(base: Any, consumer: Any) -> type:
             keeps_slot = lease.running and lease.prefetch.slots  # the next task must not wait for the timer of the marks
             lease.failure = lease.failure or failure
             lease.running = False
+            self.hillock_session.end(lease)
             if lease.marked or keeps_slot:
                 self.hillock_session.tell(self.hillock_session.leases.conclude, lease)
     return Request

@@ -85,20 +85,33 @@ class Session:
             self.leases.registering = False
             self.tell(self.client._link.touch)
 
-    def begin(self, lease: Lease) -> bool:
-        """Reports that the task starts now. If this returns False, it has gone back to the broker and must not run."""
+    def claim(self, lease: Lease) -> bool:
+        """Takes the task in order to run it. If this returns False, it has gone back to the broker and must not run."""
         if not lease.claim("run"):
             self.tell(self.leases.settle, lease, "Release")
             return False
 
-        if not lease.start_first or lease.started:
-            self.tell(self.leases.begin, lease)
-        elif not block(self.loop, self.leases.begin_first(lease)):
+        if self.pulse and not self.pulse.protects(lease):
+            self.end(lease)
+            self.tell(self.leases.settle, lease, "ReleaseUnrun" if lease.await_start else "Release")
+            return False
+        return True
+
+    def begin(self, lease: Lease) -> bool:
+        """Claims the task, and reports that it starts now."""
+        if not self.claim(lease):
             return False
 
-        if self.pulse and (ref := lease.ref):
-            self.pulse.note_start(ref)
+        if lease.start_first and not lease.started:
+            return block(self.loop, self.leases.begin_first(lease))
+        self.tell(self.leases.begin, lease)
         return True
+
+    def end(self, lease: Lease) -> None:
+        """The task's code no longer runs, so it is no reason to cover a stall."""
+        lease.has_ended = True
+        if self.pulse:
+            self.pulse.note(lease)
 
     async def close(self) -> None:
         self.exchanges.close()

@@ -335,7 +335,7 @@ class Channel(virtual.Channel):
                 self._settle(lease, "Complete")
                 continue
 
-            if lease and not starts_later and not (lease.claim("run") if no_ack else self.session.begin(lease)):
+            if lease and not starts_later and not (self.session.claim(lease) if no_ack else self.session.begin(lease)):
                 self._settle(lease, "Release")
                 continue
             if no_ack:
