@@ -89,6 +89,25 @@ def a_large_group_is_revoked_among_other_tasks(scratch: Path) -> None:
         equal(site.queue()["scheduled"], 261, "the waiting tasks after a revoke that only tells the workers")
 
 
+def repeated_revokes_do_not_search_the_same_tasks_again(scratch: Path) -> None:
+    with Site(scratch, result_backend=None) as site:
+        early = [later("revoked") for _ in range(40)]
+        (scratch / "lines").write_text("not Celery's\n" * 3000)
+        site.broker.run("submit", "foreign", "--file", scratch / "lines", "--lines", "--queue", "celery", "--delay", "1d")
+        for result in early[:30]:
+            site.app.control.revoke(result.id)
+
+        # Some have arrived since the last revoke, and one of those has the id of an older task.
+        ids = [result.id for result in (*early[30:], later("revoked"), later("revoked", task_id=early[-1].id))]
+        with searches() as request:
+            for task_id in ids:
+                site.app.control.revoke(task_id)
+
+        finds = [call for call in request.call_args_list if call.args[1:3] == ("task find", "celery")]
+        equal([call.kwargs["cursor"] for call in finds if call.kwargs["cursor"] < 3000], [], "the searches that start among the old tasks")
+        equal((site.queue()["scheduled"], site.queue()["cancelled_total"]), (3000, 42), "scheduled and cancelled tasks")
+
+
 def a_revoked_part_fails_its_chord(scratch: Path) -> None:
     with Site(scratch) as site:
         result = celery.chord([tasks.echo.s(1), tasks.echo.s(2).set(countdown=DAY_S)])(tasks.note.s("callback"))
@@ -242,6 +261,7 @@ def a_revoke_stays_within_its_namespace_and_permissions(scratch: Path) -> None:
         with site_of(f"without-{verb}", "a", verb) as site, warnings() as log:
             site.app.control.revoke("same")
         contains(log.output[0], f'permission "{verb}"')
+        equal("notice" in log.output[0], verb == "control", "a word of the notice that stays in the queue")
         equal(scheduled(), [1, 1], f"the waiting tasks after a revoke without {verb}")
 
     with site_of("other", "a") as site:
@@ -268,4 +288,5 @@ main([revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it, an_id_need_no
       a_revoke_searches_only_the_scheduled_tasks_of_celery, a_worker_does_not_search_for_a_revoked_callback,
       a_notice_does_not_revoke_a_later_task_with_its_id, an_interrupted_revoke_can_be_repeated,
       a_task_that_escapes_its_cancellation_is_not_announced_as_revoked, a_notice_fits_into_a_full_queue,
-      a_revoke_stays_within_its_namespace_and_permissions, a_revoke_outlasts_a_failover])
+      a_revoke_stays_within_its_namespace_and_permissions, a_revoke_outlasts_a_failover,
+      repeated_revokes_do_not_search_the_same_tasks_again])

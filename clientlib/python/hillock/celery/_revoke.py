@@ -36,8 +36,8 @@ LONG_AGO = "2000-01-01T00:00:00+00:00"
 
 
 @functools.lru_cache(256)
-def _warn_once(text: str) -> None:
-    log.warning("%s; such a task runs if the workers have forgotten the revoke by then", text)
+def _warn_once(text: str, more: str = "") -> None:
+    log.warning("%s; such a task runs if the workers have forgotten the revoke by then%s", text, more)
 
 
 async def _cancel(store: Store, message: Message) -> bool:
@@ -47,7 +47,8 @@ async def _cancel(store: Store, message: Message) -> bool:
         if await store.request("task cancel", unless=("NOT_FOUND", "WRONG_STATE"), tasks=[task], text=REASON):
             return True
     except Permission:
-        _warn_once(f'revoke cannot cancel a task that waits in the queue {message.row["queue"]}: it needs the permission "control"')
+        _warn_once(f'revoke cannot cancel a task that waits in the queue {message.row["queue"]}: it needs the permission "control"',
+                   ". Its notice, an expired copy that never runs, stays in the queue until the task has ended")
         return False
 
     # A request that was repeated after a failover is refused if the first one has had its effect.
@@ -89,7 +90,8 @@ async def _revoke_one(store: Store, task: int, ids: Collection[str], cancelled: 
 
     # The cancellation may have made room in a full queue.
     if refusal and (refusal := await _send_notice(store, message)):
-        log.warning("task %s is cancelled, but no worker will announce that, or fail its chord: %s", message.id, refusal)
+        log.warning("task %s is cancelled, but the broker has refused the notice for its worker, so there is no task_revoked signal, "
+                    "and a chord of the task stays PENDING: %s", message.id, refusal)
 
 
 async def _revoke_waiting(session: Session, own_queues: set[str], ids: Collection[str], cancelled: list[Table]) -> None:
@@ -105,16 +107,15 @@ async def _revoke_waiting(session: Session, own_queues: set[str], ids: Collectio
         except Error as error:
             errors.append(error)
 
+    sees_all = bool((await store.request("vnet show", "*", ("PERMISSION",))).get("count"))
     queues = own_queues | await session.exchanges.bound_queues()
-    await each(revoke, await find_waiting(store, queues, ids))
+    await each(revoke, await find_waiting(store, queues, ids, view=(session.address.key(), sees_all)))
     if errors:
         raise errors[0]
 
     # Lists leave out what a rule hides, so finding nothing does not prove that nothing waits.
-    if len(cancelled) < len(ids):
-        namespace = await store.request("vnet show", "*", ("PERMISSION",))
-        if not namespace.get("count"):
-            _warn_once('revoke cannot cancel a waiting task for which this principal lacks the permission "see"')
+    if len(cancelled) < len(ids) and not sees_all:
+        _warn_once('revoke cannot cancel a waiting task for which this principal lacks the permission "see"')
 
 
 @storing_together

@@ -1,6 +1,8 @@
 """Finds the Celery messages that wait in the broker for their ETA. Everything here runs on the client's loop.
 
-The broker has no index of their ids, so a search goes through the scheduled tasks of the given queues."""
+The broker has no index of their ids, so a search goes through the scheduled tasks of the given queues. To keep a loop of revokes from
+repeating that, each call first spends as much on an index in this process as the last one has spent on searching. The broker then searches
+only the tasks that the index lacks. So one revoke costs one search, and any number of them about as much as reading all ids twice."""
 
 # mypy: disable-error-code="import"
 
@@ -9,7 +11,8 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
-from collections.abc import AsyncIterator, Collection
+import math
+from collections.abc import AsyncIterator, Collection, Hashable
 
 from kombu.utils.json import loads
 
@@ -23,6 +26,9 @@ PAGE = 256
 HEADS_MAX = 16  # the broker leaves out the heads if a request names more tasks
 # The broker looks for one id about this many times faster than this process reads all headers.
 SEPARATE_SEARCHES_MAX = 16
+SEARCHED_PER_READ = 4  # the same ratio in pages, because the broker searches 1,000 tasks for one page
+INDEX_LIFETIME_S = 600  # an index only grows, and does not notice a new rule
+_indexes: dict[Hashable, QueueIndex] = {}
 
 
 @dataclasses.dataclass
@@ -32,13 +38,11 @@ class Message:
     id: str  # Celery's
 
 
-async def _pages(store: Store, queue: str, header: str = "") -> AsyncIterator[list[int]]:
+async def _pages(store: Store, queue: str, cursor: int, header: str = "") -> AsyncIterator[list[int]]:
     """The ids of the queue's scheduled tasks that have the header. A hidden queue must not end the search of the others."""
-    cursor = 0
     while page := await store.request("task find", queue, ("NOT_FOUND", "PERMISSION"), state=SCHEDULED, header=header, cursor=cursor,
                                       limit=PAGE):
-        if page["tasks"]:
-            yield [row["task"] for row in page["tasks"]]
+        yield [row["task"] for row in page["tasks"]]
         if not (cursor := page["next"]):
             break
 
@@ -56,24 +60,62 @@ async def _celery_ids(store: Store, tasks: list[int]) -> dict[int, str]:
     return found
 
 
-async def _tasks_in(store: Store, queue: str, ids: Collection[str]) -> list[int]:
-    names = {safe_name(one) for one in ids}
-    found: list[int] = []
+class QueueIndex:
+    """The Celery ids of one queue's scheduled tasks, as far as they have been read. Some of those tasks may have ended since."""
 
-    if len(names) <= SEPARATE_SEARCHES_MAX:
+    def __init__(self, queue: str) -> None:
+        self.queue = queue
+        self.tasks: dict[str, tuple[int, ...]] = {}
+        self.cursor = 0  # all tasks below this id have been read. A new task has a higher id
+        self.searched = 0  # pages that the broker has searched, and for which none has been read yet
+
+    async def extend(self, store: Store, pages: float) -> None:
+        async for page in _pages(store, self.queue, self.cursor):
+            for task, name in (await _celery_ids(store, page)).items():
+                self.tasks[name] = tuple({*self.tasks.get(name, ()), task})  # a call in another thread may have read it too
+            if page:
+                self.cursor = max(self.cursor, page[-1] + 1)
+
+            pages -= 1
+            if pages <= 0:
+                break
+
+    async def find(self, store: Store, names: Collection[str]) -> list[int]:
+        if len(names) > SEPARATE_SEARCHES_MAX:
+            await self.extend(store, math.inf)
+            return self.known(names)
+
+        pages, self.searched = divmod(self.searched, SEARCHED_PER_READ)
+        if pages:
+            await self.extend(store, pages)
+
+        unread_from = self.cursor
+        found = self.known(names)
         for name in names:
-            async for page in _pages(store, queue, f"{ID_HEADER}={name}"):
+            async for page in _pages(store, self.queue, unread_from, f"{ID_HEADER}={name}"):
                 found += page
+                self.searched += 1
         return found
 
-    async for page in _pages(store, queue):
-        found += [task for task, name in (await _celery_ids(store, page)).items() if name in names]
-    return found
+    def known(self, names: Collection[str]) -> list[int]:
+        return [task for name in names for task in self.tasks.get(name, ())]
 
 
-async def find_waiting(store: Store, queues: Collection[str], ids: Collection[str]) -> list[int]:
-    """The broker's ids of the scheduled tasks that have one of these Celery ids."""
-    found = await each(lambda queue: _tasks_in(store, safe_name(queue), ids), queues)
+def _index_of(store: Store, queue: str, view: Hashable) -> QueueIndex:
+    link = store.client._link
+    key = link.loop, link.welcome["store"], link.welcome["epoch"], link.welcome["principal"], view, queue
+    if key not in _indexes:
+        _indexes[key] = QueueIndex(queue)
+        link.loop.call_later(INDEX_LIFETIME_S, _indexes.pop, key)
+    return _indexes[key]
+
+
+async def find_waiting(store: Store, queues: Collection[str], ids: Collection[str], view: Hashable) -> list[int]:
+    """The broker's ids of the tasks that have one of these Celery ids, and are scheduled or recently were.
+
+    view: equal for callers that see the same tasks, so that they can share an index."""
+    names = {safe_name(one) for one in ids}
+    found = await each(lambda queue: _index_of(store, safe_name(queue), view).find(store, names), queues)
     return sorted({task for tasks in found for task in tasks})
 
 
