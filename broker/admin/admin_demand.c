@@ -3,7 +3,8 @@
  * 1. A queue that does not exist has a demand of 0, so that an autoscaler can start before the first task.
  * 2. The totals include tasks of types that the caller may not see, as the counts of `queue show` do. Their requirements are not listed.
  * 3. Calls of the type that has the queue's name count too, unless a requirement is selected.
- * 4. An alias without a queue of its own stands for the queue of its type, which its tasks and workers use. */
+ * 4. An alias without a queue of its own stands for the queue of its type, which its tasks and workers use.
+ * 5. If a worker can start nothing although tasks are ready, the reply's text says why. A worker that runs until empty logs it. */
 #include "admin_demand.h"
 
 #include "broker/calls/call.h"
@@ -13,6 +14,8 @@
 #include "wire/base/name.h"
 #include "wire/base/predicate.h"
 
+#include <inttypes.h>
+
 enum { ROWS_MAX = 1000, NAME_BYTES_MAX = 256 << 10 };
 
 struct row { size_t startable_at, running_at, end; uint64_t startable, running; }; /* its two names are in count.names */
@@ -21,9 +24,10 @@ struct count {
 	const struct msg_request *m;
 	struct buf filter; /* a packed predicate, or packed parameters if m->has_payload */
 	bool may_list;
+	bool needs_others; /* tasks that the filter leaves out could start */
 	uint64_t startable, running, unlisted, looks;
 	struct call_counts calls;
-	struct buf rows, names;
+	struct buf rows, names, leftovers;
 };
 
 static bool selects(const struct count *x, struct span requirement)
@@ -45,8 +49,10 @@ static void add_requirement(void *ctx, const struct flow_demand *d)
 {
 	struct count *x = ctx;
 	x->looks += 1 + d->packed.len / 16;
-	if (!selects(x, d->packed))
+	if (!selects(x, d->packed)) {
+		x->needs_others = x->needs_others || d->startable > 0;
 		return;
+	}
 	x->startable += d->startable;
 	x->running += d->running;
 	if (!x->may_list || x->rows.len >= ROWS_MAX * sizeof(struct row) || x->names.len >= NAME_BYTES_MAX) {
@@ -58,6 +64,45 @@ static void add_requirement(void *ctx, const struct flow_demand *d)
 	row.running_at = add_name(&x->names, "running:", d->packed);
 	row.end = x->names.len;
 	buf_append(&x->rows, &row, sizeof row);
+}
+
+static void add_cause(struct buf *text, bool *is_first, const char *cause)
+{
+	const char *joint = *is_first ? ", waiting for " : " and ";
+	buf_append(text, joint, strlen(joint));
+	buf_append(text, cause, strlen(cause));
+	*is_first = false;
+}
+
+static void describe_leftovers(const struct tasks *t, uint32_t queue, struct count *x)
+{
+	static const char *const causes[GATES] = {
+		[GATE_CONCURRENCY] = "the queue's concurrency limit",
+		[GATE_RATE] = "the queue's rate limit",
+		[GATE_PAUSE] = "the end of a handler's pause",
+		[GATE_KEY_CONCURRENCY] = "the concurrency limit of a flow key",
+		[GATE_KEY_RATE] = "the rate limit of a flow key",
+		[GATE_KEY_PAUSE] = "the end of a flow key's pause",
+	};
+	struct queue_info info;
+	tasks_queue_info(t, queue, &info);
+	if (info.ready == 0)
+		return;
+
+	char start[384];
+	const struct span name = vnet_short(info.name);
+	(void)snprintf(start, sizeof start, "queue \"%.*s\" still has %" PRIu64 " ready task%s", (int)name.len, (const char *)name.data,
+		       info.ready, info.ready == 1 ? "" : "s");
+	buf_append(&x->leftovers, start, strlen(start));
+
+	bool is_first = true;
+	if (info.paused)
+		add_cause(&x->leftovers, &is_first, "the queue to be resumed");
+	for (uint32_t gate = 0; gate < GATES; gate++)
+		if (flow_gate_holds(t, queue, (enum flow_gate)gate))
+			add_cause(&x->leftovers, &is_first, causes[gate]);
+	if (x->needs_others)
+		add_cause(&x->leftovers, &is_first, "a worker with other parameters");
 }
 
 /* `allowed`: how many tasks the queue's own limits let start. */
@@ -78,7 +123,8 @@ static void reply(struct conn *c, const struct count *x, uint64_t allowed, uint3
 		items[count++] = (struct stat_item){ span_str("unlisted"), (double)x->unlisted };
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = flow_demand_cap(x->startable, x->running, allowed) + x->calls.waiting + running,
-						 .asked = running, .stats = items, .stat_count = count };
+						 .asked = running, .stats = items, .stat_count = count,
+						 .text = buf_span(&x->leftovers) };
 	msg_encode(conn_out(c), &c->s->answer, correlation, NULL, 0);
 	conn_touch(c);
 	free(items);
@@ -136,6 +182,8 @@ enum err admin_demand(struct conn *c, const struct msg_request *m, uint32_t corr
 	uint64_t allowed = queue ? flow_each_demand(s->tasks, queue, s->clock.wall_ms, add_requirement, &x) : 0;
 	if (e == ERR_OK && selects(&x, span_of(NULL, 0)))
 		x.calls = calls_of_type(s, m->name);
+	if (e == ERR_OK && queue && m->has_payload && flow_demand_cap(x.startable, x.running, allowed) == 0)
+		describe_leftovers(s->tasks, queue, &x);
 	shard_looks(s, x.looks);
 	if (e == ERR_OK)
 		reply(c, &x, allowed, correlation);
@@ -144,5 +192,6 @@ enum err admin_demand(struct conn *c, const struct msg_request *m, uint32_t corr
 	buf_free(&x.filter);
 	buf_free(&x.rows);
 	buf_free(&x.names);
+	buf_free(&x.leftovers);
 	return ERR_OK;
 }

@@ -4,6 +4,7 @@ package hillock
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -18,7 +19,7 @@ const (
 )
 
 // RunUntilEmpty is like Run, but also returns once the worker's queues are empty. It does not wait for delayed tasks, for retries, or
-// for tasks that other workers run. So add handlers that feed each other to the same worker.
+// for tasks that other workers run. So add handlers that feed each other to the same worker. It logs a warning if it leaves ready tasks.
 //
 // It returns ErrTimeout if the broker is unreachable for the client's Timeout while no handler runs, ErrPermission without the
 // permission monitor on a queue, and ErrWrongState if tasks remain and none arrives for 30 s.
@@ -76,7 +77,7 @@ func (w *Worker) leaveWhenEmpty(ctx context.Context) {
 			continue
 		}
 
-		startable, err := w.countStartable(ctx)
+		startable, leftovers, err := w.countStartable(ctx)
 		switch {
 		case w.leaving || w.activity() != last:
 		case err != nil:
@@ -84,7 +85,10 @@ func (w *Worker) leaveWhenEmpty(ctx context.Context) {
 			unknown := newError(failure.Code, "cannot tell whether the queues are empty: %s", failure.Message)
 			w.leave(unknown.because(failure.Reason, failure.Subject))
 		case startable == 0:
-			w.leave(nil)
+			w.warnOf(leftovers)
+			if !w.leaving {
+				w.leave(nil)
+			}
 		case quiet >= quietMax:
 			w.leave(newError(ErrWrongState, "tasks remain, but the worker has got none for %v: "+
 				"a rate limit or a pause holds them, or they are of types that this worker does not serve", quiet))
@@ -99,8 +103,18 @@ func (w *Worker) whyNotServing() string {
 	return w.c.trouble
 }
 
-// countStartable returns the number of tasks and calls that could start in the worker's queues. It releases Client.mu meanwhile.
-func (w *Worker) countStartable(ctx context.Context) (startable uint64, err error) {
+// warnOf waits for the logger, because the program may exit as soon as the worker has left. It releases Client.mu meanwhile.
+func (w *Worker) warnOf(leftovers []string) {
+	w.c.mu.Unlock()
+	defer w.c.mu.Lock()
+	for _, text := range leftovers {
+		w.c.log.Warn("hillock: " + text)
+	}
+}
+
+// countStartable returns the number of tasks and calls that could start in the worker's queues, and the broker's accounts of ready tasks
+// that cannot. It releases Client.mu meanwhile.
+func (w *Worker) countStartable(ctx context.Context) (startable uint64, leftovers []string, err error) {
 	type question struct{ queue, params string }
 	questions := map[question]bool{}
 	for _, r := range w.registrations {
@@ -112,9 +126,12 @@ func (w *Worker) countStartable(ctx context.Context) (startable uint64, err erro
 	for q := range questions {
 		reply, err := w.c.ask(ctx, wire.Request{Verb: wire.VerbQueueDemand, Name: q.queue, HasPayload: true, Payload: []byte(q.params)})
 		if err != nil {
-			return 0, err
+			return 0, nil, err
 		}
 		startable += reply.Count - reply.Asked
+		if reply.Text != "" && !slices.Contains(leftovers, reply.Text) {
+			leftovers = append(leftovers, reply.Text)
+		}
 	}
-	return startable, nil
+	return startable, leftovers, nil
 }

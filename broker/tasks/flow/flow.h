@@ -46,7 +46,8 @@ uint32_t flow_holds(struct tasks *t, uint64_t task, uint64_t now_ms, struct flow
 enum flow_gate { GATE_CONCURRENCY, GATE_RATE, GATE_PAUSE, GATE_KEY_CONCURRENCY, GATE_KEY_RATE, GATE_KEY_PAUSE, GATES };
 /* For each gate: the milliseconds since tasks_begin during which it held at least one ready task of the queue. */
 void flow_held_ms(const struct tasks *t, uint32_t queue, uint64_t now_ms, uint64_t out[GATES]);
-bool flow_holds_backlog(const struct tasks *t, uint32_t queue); /* does a gate hold a ready task now? */
+bool flow_gate_holds(const struct tasks *t, uint32_t queue, enum flow_gate gate); /* does it hold a ready task now? */
+bool flow_holds_backlog(const struct tasks *t, uint32_t queue);                   /* does any gate? */
 
 /* ---- the scaling signal ---- */
 

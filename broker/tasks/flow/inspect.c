@@ -106,11 +106,16 @@ void flow_held_ms(const struct tasks *t, uint32_t queue, uint64_t now_ms, uint64
 	t->flow->now_ms = MAX_OF(t->flow->now_ms, now_ms);
 }
 
-bool flow_holds_backlog(const struct tasks *t, uint32_t queue)
+bool flow_gate_holds(const struct tasks *t, uint32_t queue, enum flow_gate gate)
 {
 	const struct queue *q = t->queues[queue - 1];
-	for (uint32_t gate = 0; q->flow && q->ready > 0 && gate < GATES; gate++)
-		if (q->flow->held[gate].keys > 0)
+	return q->flow && q->ready > 0 && q->flow->held[gate].keys > 0;
+}
+
+bool flow_holds_backlog(const struct tasks *t, uint32_t queue)
+{
+	for (uint32_t gate = 0; gate < GATES; gate++)
+		if (flow_gate_holds(t, queue, (enum flow_gate)gate))
 			return true;
 	return false;
 }

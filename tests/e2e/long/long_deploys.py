@@ -127,7 +127,7 @@ def it_runs_what_can_start_and_leaves_the_rest(site):
     slow = site.submit("--require", "size == 1", seconds=2)
     successor = site.submit("--after", slow, kind="job.first" if site.kind == "command" else "job.second")
     delayed, retried = site.submit("--delay", "1h"), site.submit(seconds=-1)
-    site.run()
+    contains(site.run(), 'queue "job.first" still has 1 ready task, waiting for a worker with other parameters')
 
     equal(site.states(slow, successor, delayed, retried, foreign, running), ["done", "done", "scheduled", "scheduled", "ready", "started"],
           site.kind)
@@ -138,7 +138,7 @@ def it_runs_what_can_start_and_leaves_the_rest(site):
 def a_paused_or_missing_queue_is_empty(site):
     task = site.submit()
     site.broker.run("queue", "pause", "job.first")
-    site.run()
+    contains(site.run(), 'queue "job.first" still has 1 ready task, waiting for the queue to be resumed')
     equal(site.states(task), ["ready"], site.kind)
 
 
@@ -148,7 +148,7 @@ def it_waits_for_a_rate_limit_also_under_an_alias(site):
     site.ask("queue", "create", "job.first", "--rate", "1/4s")
     tasks = [site.submit() for _ in range(3)]
     site.env["APP"] = "old"
-    site.run()
+    equal("still has" in site.run(), False, f"a warning of {site.kind} about an empty queue")
     equal(site.states(*tasks), ["done"] * 3, site.kind)
 
 
@@ -185,9 +185,20 @@ def an_unreachable_broker_is_a_failure(site):
 @for_each_kind()
 def a_task_that_a_limit_holds_for_over_ten_minutes_counts_as_delayed(site):
     site.ask("queue", "create", "job.first", "--rate", "1/h")
-    tasks = [site.submit() for _ in range(2)]
-    site.run()
-    equal(site.states(*tasks), ["done", "ready"], site.kind)
+    tasks = [site.submit() for _ in range(3)]
+    warning = '''queue "job.first" still has 2 ready tasks, waiting for the queue's rate limit'''
+    equal(site.run().count(warning), 1, f"warnings of {site.kind}")
+    equal(site.states(*tasks), ["done", "ready", "ready"], site.kind)
+
+
+@for_each_kind()
+def the_warning_names_the_limit_of_a_flow_key(site):
+    site.ask("type", "register", "job.first", "--alias", "old.first")
+    site.ask("queue", "create", "job.first", "--key-rate", "1/h")
+    for _ in range(2):
+        site.submit("--flow-key", "acme")
+    site.env["APP"] = "old"
+    contains(site.run(), 'queue "job.first" still has 1 ready task, waiting for the rate limit of a flow key')
 
 
 @for_each_kind()
@@ -389,8 +400,9 @@ def bun_runs_tasks(scratch):
 if __name__ == "__main__":
     main([it_runs_what_can_start_and_leaves_the_rest, a_paused_or_missing_queue_is_empty, it_waits_for_a_rate_limit_also_under_an_alias,
           it_waits_for_tasks_that_a_restarted_broker_holds_back, an_unreachable_broker_is_a_failure,
-          a_task_that_a_limit_holds_for_over_ten_minutes_counts_as_delayed, giving_up_on_tasks_is_a_failure,
-          a_refused_count_is_a_failure_at_once, a_crash_of_node_is_explained_without_the_data_of_another_task,
+          a_task_that_a_limit_holds_for_over_ten_minutes_counts_as_delayed, the_warning_names_the_limit_of_a_flow_key,
+          giving_up_on_tasks_is_a_failure, a_refused_count_is_a_failure_at_once,
+          a_crash_of_node_is_explained_without_the_data_of_another_task,
           a_crash_of_node_counts_as_a_lost_worker, a_node_program_that_handles_uncaught_errors_goes_on,
           node_isolates_contexts_and_warns_of_a_hot_reload, a_restart_by_pm2_costs_no_attempt,
           an_exception_that_python_never_retrieves_harms_no_neighbour, python_warns_if_a_reloaded_app_still_serves, bun_runs_tasks])

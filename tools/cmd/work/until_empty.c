@@ -2,6 +2,7 @@
  * Time is counted in ticks, so that a suspended process does not pass for a quiet broker. */
 #include "until_empty.h"
 
+#include "clientlib/client/admin/ask.h"
 #include "clientlib/client/worker/activity.h"
 #include "tools/cmd/progress.h"
 
@@ -11,14 +12,29 @@ enum {
 	QUIET_MAX_MS = 30000, /* far longer than the broker holds tasks back after a failover */
 };
 
-static int ask_demand(struct cli *cli, struct hlk_demand *demand)
+struct demand {
+	uint64_t startable;
+	char leftovers[768]; /* the broker's account of ready tasks that cannot start, or empty */
+};
+
+static void take_demand(struct hlk *client, const struct msg_reply *reply, void *arg)
+{
+	struct demand *demand = arg;
+	(void)client;
+	demand->startable = reply->count - MIN_OF(reply->asked, reply->count);
+	if (reply->text.len > 0)
+		(void)snprintf(demand->leftovers, sizeof demand->leftovers, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
+}
+
+static int ask_demand(struct cli *cli, struct demand *demand)
 {
 	struct buf params = { 0 };
 	cli_params(&cli->args, &params);
 	const char *queue = args_text(&cli->args, "queue");
-	const struct hlk_demand_query query = { .queue = queue ? queue : cli->args.plain[0], .worker_params = (const char *)params.data };
+	const struct msg_request request = { .verb = VERB_QUEUE_DEMAND, .name = span_str(queue ? queue : cli->args.plain[0]),
+					     .payload = span_str((const char *)params.data), .has_payload = true };
 
-	const int code = hlk_queue_demand(cli->client, &query, demand, NULL, NULL);
+	const int code = admin_ask(cli->client, &request, true, "queue demand", take_demand, demand);
 	buf_free(&params);
 	return code;
 }
@@ -50,7 +66,7 @@ bool until_empty_ends(struct until_empty *watch, struct crew *crew, struct cli *
 	if (!count_quiet(watch, before))
 		return false;
 
-	struct hlk_demand demand;
+	struct demand demand = { 0 };
 	const int code = ask_demand(cli, &demand);
 
 	/* A delivery or a new connection has made the answer obsolete. */
@@ -62,8 +78,11 @@ bool until_empty_ends(struct until_empty *watch, struct crew *crew, struct cli *
 		*exit_code = cli_failed_at(cli, code, "cannot tell whether the queue is empty");
 		return true;
 	}
-	if (demand.startable == 0)
+	if (demand.startable == 0) {
+		if (demand.leftovers[0])
+			crew_say(crew, "%s", demand.leftovers);
 		return true;
+	}
 	if (watch->quiet_ms < QUIET_MAX_MS)
 		return false;
 

@@ -13,22 +13,31 @@ const QUIET_MS = 1000;
 /** Far longer than the broker holds tasks back after a failover. */
 const QUIET_MAX_MS = 30_000;
 
-/** The tasks and calls that could start in the queues of these workers, or the error that has prevented the count. */
-async function countStartable(link: Link, workers: LocalWorker[]): Promise<number | HillockError> {
+interface Demand {
+  /** The tasks and calls that could start. */
+  startable: number;
+  /** The broker's accounts of ready tasks that cannot. */
+  leftovers: Set<string>;
+}
+
+/** The demand of the queues of these workers, or the error that has prevented the count. */
+async function askDemand(link: Link, workers: LocalWorker[]): Promise<Demand | HillockError> {
   const entries = workers.flatMap(({ registrations }) => registrations.map(({ entry }) => entry));
   const distinct = new Map(entries.map((entry) => [`${entry.service} ${entry.params}`, entry]));
 
   let startable = 0;
+  const leftovers = new Set<string>();
   try {
     for (const { service, params } of distinct.values()) {
       const demand = await link.request({ verb: Verb.QueueDemand, name: service, hasPayload: true, payload: Buffer.from(params ?? "") });
       startable += Number(demand.count - demand.asked);
+      if (demand.text) leftovers.add(demand.text);
     }
   } catch (error) {
     if (error instanceof HillockError) return error;
     throw error;
   }
-  return startable;
+  return { startable, leftovers };
 }
 
 /** A stretch of time on one connection, in which the workers have held nothing. */
@@ -73,12 +82,15 @@ export async function waitUntilEmpty(registry: Registry): Promise<void> {
     else quiet = new Quiet(registry);
     if (quiet.ms === 0 || quiet.ms % QUIET_MS !== 0) continue;
 
-    const startable = await countStartable(link, registry.openWorkers);
+    const demand = await askDemand(link, registry.openWorkers);
     if (!quiet.lasts) continue;
-    if (startable === 0) return;
 
-    if (startable instanceof HillockError) {
-      throw because(errorOf(codeNumber(startable), `cannot tell whether the queues are empty: ${startable.text}`), startable);
+    if (demand instanceof HillockError) {
+      throw because(errorOf(codeNumber(demand), `cannot tell whether the queues are empty: ${demand.text}`), demand);
+    }
+    if (demand.startable === 0) {
+      for (const text of demand.leftovers) link.log.warn(text);
+      return;
     }
     if (quiet.ms >= QUIET_MAX_MS) {
       throw errorOf(ErrorCode.WrongState, `tasks remain, but the workers have got none for ${quiet.ms / 1000} s: `

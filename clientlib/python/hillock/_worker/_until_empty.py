@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from .._net._link import log
 from .._net._wire import ENUMS
 from ..errors import Error, Timeout, because, error_of
 
@@ -34,15 +35,19 @@ def _waits_for_broker(worker: Worker) -> bool:
     return not worker.accepted and all(job.is_waiting or job.has_returned for job in worker.jobs.values())
 
 
-async def _count_startable(workers: Collection[Worker]) -> int:
+async def _count_startable(workers: Collection[Worker]) -> tuple[int, set[str]]:
+    """Also returns the broker's accounts of ready tasks that cannot start."""
     startable = 0
+    leftovers = set()
     for worker in workers:
         questions = {(entry.declared["service"], entry.declared["params"]) for entry in worker.entries.values()}
         for queue, params in questions:
             request = {"name": queue, "has_payload": True, "payload": params.encode()}
             demand = await worker.link.request("QueueDemand", request, worker.link.timeout)
             startable += demand["count"] - demand["asked"]
-    return startable
+            if demand["text"]:
+                leftovers.add(demand["text"])
+    return startable, leftovers
 
 
 async def wait_until_empty(workers: Collection[Worker]) -> None:
@@ -71,7 +76,7 @@ async def wait_until_empty(workers: Collection[Worker]) -> None:
             continue
 
         try:
-            startable = await _count_startable(workers)
+            startable, leftovers = await _count_startable(workers)
         except Error as error:
             if _activity(workers) != last:
                 continue
@@ -81,6 +86,8 @@ async def wait_until_empty(workers: Collection[Worker]) -> None:
         if _activity(workers) != last:
             continue
         if startable == 0:
+            for text in sorted(leftovers):
+                log.warning("%s", text)
             return
         if quiet >= QUIET_MAX:
             raise TasksRemain(f"tasks remain, but the worker has got none for {quiet:g} s: "
