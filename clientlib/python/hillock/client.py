@@ -169,7 +169,7 @@ class Client(TaskAdmin):
 
         grace: seconds that running handlers get to finish (default 5)."""
         try:
-            await asyncio.gather(*(self.withdraw(entry, grace) for entry in self._worker.entries.values()))
+            await asyncio.gather(*(self.withdraw(entry, grace) for entry in self._worker.registrations.entries.values()))
             await self._notifications.drain()
         finally:
             await self._link.close(Closed("the client is closed"))
@@ -377,15 +377,15 @@ class Client(TaskAdmin):
         entry = Entry(declared, traced(handler), concurrency, capacity + prefetch, loop or self._link.loop,
                       self._link.inbox(f"the broker to accept the registration of {service}"))
         keep_running(self._link.loop)
-        self._worker.probe.start()
+        self._worker.registrations.probe.start()
         owners.start_recording()
         entry.retry, entry.batcher = retry, Batcher(self._worker, entry, batch) if batch else None
-        entry.load, entry.automatic, self._worker.entries[number] = load, prefetch is AUTOMATIC and not batch, entry
-        self._worker.declare()
+        entry.load, entry.automatic, self._worker.registrations.entries[number] = load, prefetch is AUTOMATIC and not batch, entry
+        self._worker.registrations.declare()
         try:
             await entry.news.get(self._time(timeout))
         except BaseException:
-            self._worker.drop(entry, None)
+            self._worker.registrations.drop(entry, None)
             raise
         return entry
 
@@ -400,7 +400,7 @@ class Client(TaskAdmin):
 
         entry: the registration that `serve` returned.
         grace: seconds that running handlers get to finish (default 5)."""
-        await self._worker.withdraw(entry, seconds(grace))
+        await self._worker.registrations.withdraw(entry, seconds(grace))
 
     # ---- calls
 

@@ -107,7 +107,7 @@ def a_stop_logs_the_outcomes_that_are_not_acknowledged(scratch: pathlib.Path) ->
             wait_until(lambda: row(broker, task)["state"] == "started", "the task runs")
             broker.kill_group()
             gate.set()
-            wait_until(lambda: worker.kept, "the task has its result")
+            wait_until(lambda: worker.reports.kept, "the task has its result")
         contains(str([call.args[0] % call.args[1:] for call in warning.call_args_list]), "has not acknowledged 1 of")
 
 

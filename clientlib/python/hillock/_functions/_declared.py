@@ -56,11 +56,11 @@ class Limits:
 
     def __call__(self, m: Table, head: Table) -> Table | None:
         if self.guards_once and not head["redelivery"] and not m["once"]:  # the queue lacks the setting
-            entry = self.worker.entries[m["entry"]]
+            entry = self.worker.registrations.entries[m["entry"]]
             fresh = [(item, part) for item, part in zip(m["items"], m["parts"]) if item[1] == 1]
             for task, attempt, _ in m["items"]:
                 if attempt > 1:
-                    self.worker.report((task, attempt, m["epoch"]), "Fail", DELIVERED_BEFORE, code=Permanent.code)
+                    self.worker.reports.add((task, attempt, m["epoch"]), "Fail", DELIVERED_BEFORE, code=Permanent.code)
                     entry.received, entry.freed = entry.received + 1, entry.freed + 1
             m.update(items=[item for item, _ in fresh], parts=[part for _, part in fresh], yields=(), once=ONCE_BY_WORKER)
         return {**head, "execution_ms": self.execution_ms} if self.execution_ms and not head["execution_ms"] else head

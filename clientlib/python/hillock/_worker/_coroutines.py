@@ -166,7 +166,7 @@ class Coroutines:
 
     def set_halted(self, halted: bool) -> None:
         self.entry.stuck = self.entry.halted = halted
-        self.worker.declare()
+        self.worker.registrations.declare()
         self.worker.begin(self.entry)
 
     def collect(self) -> None:

@@ -275,7 +275,7 @@ class Delivery(Job):
 
     def say(self, verb: str, text: str, **more: int) -> None:
         if self.task and not self.is_lost:
-            tell(self.worker.link.loop, functools.partial(self.worker.report, self.ref, verb, clip(text), **more))
+            tell(self.worker.link.loop, functools.partial(self.worker.reports.add, self.ref, verb, clip(text), **more))
 
     def extend(self, limit_ms: int) -> None:
         tell(self.worker.link.loop, self.worker.limits.extend, self, limit_ms)

@@ -172,10 +172,10 @@ class Prefetch:
         if entry.extra_ending:
             return
 
-        may_grow = last.is_plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.worker.broker_isolates()
+        may_grow = last.is_plain and entry.score == SCORE_MAX and entry.extra < EXTRA_MAX and self.worker.registrations.broker_isolates()
         if may_grow and self.is_spent(entry):
             entry.extra_grows = True
-            self.worker.declare()
+            self.worker.registrations.declare()
         if not entry.extra_check and (entry.extra or entry.extra_grows or entry.room < 0):
             entry.finished = 0
             entry.extra_check = self.loop.call_later(EXTRA_CHECK, self.check, entry)
@@ -183,7 +183,7 @@ class Prefetch:
     def resize(self, entry: Entry) -> None:
         """Right before a SERVE, which after a reconnect may go to an older broker."""
         size = min(max(EXTRA_GROWTH * entry.extra, 1), EXTRA_MAX) if entry.extra_grows else entry.extra
-        if not self.worker.broker_isolates():
+        if not self.worker.registrations.broker_isolates():
             size = 0
 
         entry.add_credit(size - entry.extra)
@@ -191,7 +191,7 @@ class Prefetch:
         entry.extra_grows = False
 
     def is_spent(self, entry: Entry) -> bool:
-        return self.worker.sharing.is_spent(entry) if entry.shares else entry.room <= entry.freed
+        return self.worker.registrations.sharing.is_spent(entry) if entry.shares else entry.room <= entry.freed
 
     def check(self, entry: Entry) -> None:
         finished = entry.finished
@@ -212,7 +212,7 @@ class Prefetch:
         entry.extra_check = None
         entry.extra_grows = False
         entry.extra_ending = True
-        self.worker.declare()
+        self.worker.registrations.declare()
 
     def give_back(self, jobs: list[Delivery]) -> None:
         for job in jobs:
@@ -244,7 +244,7 @@ class Lending:
     def in_cycle(self, entry: Entry, callee: str) -> bool:
         """A wait for tasks does not know their types, so it stands for all that the entry uses."""
         reached = {callee} if callee else set(entry.uses)
-        others = list(self.worker.entries.values())
+        others = list(self.worker.registrations.entries.values())
         while found := [other for other in others if other.declared["service"] in reached]:
             if entry in found:
                 return True
@@ -255,7 +255,7 @@ class Lending:
     def uses(self, entry: Entry, service: str) -> None:
         if service not in entry.uses and len(entry.uses) < 1024:
             entry.uses.add(service)
-            for other in list(self.worker.entries.values()):
+            for other in list(self.worker.registrations.entries.values()):
                 self.review(other)
 
     def begins(self, job: Delivery, callee: str) -> None:
@@ -299,7 +299,7 @@ class Lending:
         entry.add_credit(1)
         if not job.task:  # the broker limits the calls in progress to the declared capacity
             entry.lent_by_calls += 1
-            self.worker.declare()
+            self.worker.registrations.declare()
         self.worker.link.touch()
         self.worker.begin(entry)
 
@@ -344,7 +344,7 @@ class Lending:
             entry.add_credit(-1)
             entry.lent_by_calls -= not job.task
             if not job.task or entry.room > entry.freed < 0:  # the broker still counts on the lent slot
-                self.worker.declare()
+                self.worker.registrations.declare()
             if job.waits:
                 entry.blocked[job] = None
                 self.loop.call_soon(self.review, entry)

@@ -43,7 +43,7 @@ class TimeLimits:
     def up(self, job: Delivery) -> None:
         """After a reconnect: repeats an extension, which may have been lost."""
         if job.is_extended and (left_ms := int((job.limit_at - self.loop.time()) * 1000)) > 0:
-            self.worker.report(job.ref, "Extend", delay_ms=left_ms)
+            self.worker.reports.add(job.ref, "Extend", delay_ms=left_ms)
 
     def scan_by(self, when: float) -> None:
         if self.timer:
@@ -61,6 +61,6 @@ class TimeLimits:
                 job.is_overdue = True
                 self.worker.stop(job, lost=True)
                 log_failure(job, failure := Failure(Timeout.code, f"the attempt exceeded its timeout of {job.execution_ms} ms"))
-                self.worker.report(job.ref, "Fail", failure.message(), code=failure.code)
+                self.worker.reports.add(job.ref, "Fail", failure.message(), code=failure.code)
         if ends := [job.limit_at for job in timed if not job.is_lost]:
             self.scan_by(max(min(ends) + MARGIN, now + SCAN))

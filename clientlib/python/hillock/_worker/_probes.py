@@ -18,7 +18,7 @@ PULSE, PULSE_MISSING = 1.0, 60.0  # seconds between two signs of life of the lin
 
 
 def why_stopping(worker: Worker | None) -> str:
-    return "draining" if worker and worker.told_to == "Drain" else "stopping"
+    return "draining" if worker and worker.registrations.told_to == "Drain" else "stopping"
 
 
 class Probe:
@@ -67,12 +67,13 @@ class WorkerProbe(Probe):
     def why_broken(self) -> str:
         if monotonic() - self.pulse_at > PULSE_MISSING:
             return f"the event loop that sends heartbeats has not run for {PULSE_MISSING:g} s"
-        hanging = [entry for entry in list(self.worker.entries.values()) if entry.stuck and entry.runner and entry.runner.hangs()]
+        entries = list(self.worker.registrations.entries.values())
+        hanging = [entry for entry in entries if entry.stuck and entry.runner and entry.runner.hangs()]
         return f"a handler of {hanging[0].declared['service']} hangs" if hanging else ""
 
     def why_unready(self) -> str:
-        worker = self.worker
-        staying = [entry for entry in list(worker.entries.values()) if not entry.leaving]
-        if worker.told_to or not staying:
-            return why_stopping(worker)
-        return "" if worker.accepted and all(entry.taken for entry in staying) else NOT_CONNECTED
+        registrations = self.worker.registrations
+        staying = [entry for entry in list(registrations.entries.values()) if not entry.leaving]
+        if registrations.told_to or not staying:
+            return why_stopping(self.worker)
+        return "" if registrations.accepted and all(entry.taken for entry in staying) else NOT_CONNECTED

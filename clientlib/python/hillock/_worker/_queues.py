@@ -42,15 +42,15 @@ class Router(Part):
     def __call__(self, m: Table, head: Table) -> None:
         worker = self.worker
         count = len(m["items"])
-        source = worker.entries[m["entry"]]
+        source = worker.registrations.entries[m["entry"]]
         refs = [(task, attempt, m["epoch"]) for task, attempt, _ in m["items"]]
         source.received += count
-        if source.serves_for == head["type"] and source.function.id in worker.entries and not source.function.leaving:
+        if source.serves_for == head["type"] and source.function.id in worker.registrations.entries and not source.function.leaving:
             source.function.received -= count
             return worker.on_deliver({**m, "entry": source.function.id})
 
         source.room -= count
-        target = next((entry for entry in worker.entries.values()
+        target = next((entry for entry in worker.registrations.entries.values()
                        if entry.declared["service"] == head["type"] and not entry.declared["by_queue"] and not entry.leaving), None)
         if target:
             target.received -= count
@@ -67,7 +67,7 @@ class Router(Part):
             if target:
                 target.add_credit(-1)
             else:
-                worker.report(ref, "Release", delay_ms=FOREIGN_DELAY_MS)
+                worker.reports.add(ref, "Release", delay_ms=FOREIGN_DELAY_MS)
 
     def flush(self) -> None:
         lent = dict.fromkeys(self.lent, 0)

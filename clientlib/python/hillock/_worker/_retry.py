@@ -153,19 +153,19 @@ class Failures:
             if not failure.put_back and not job.cancelled:
                 log_failure(job, failure, "", error)
             plain = failure._replace(traceback="") if failure.deliberate else failure  # its text is the function's answer
-            worker.answer(job.ref[0], plain.message(), Transient.code if failure.put_back else failure.code, failure.app_code)
+            worker.reports.answer(job.ref[0], plain.message(), Transient.code if failure.put_back else failure.code, failure.app_code)
         elif job.cancelled:  # a task that is being cancelled ends so by either verb
-            worker.report(job.ref, "Release" if job.entry.leaving else "Cancelled")
+            worker.reports.add(job.ref, "Release" if job.entry.leaving else "Cancelled")
         elif failure.compensated:
-            worker.report(job.ref, "Cancelled")
+            worker.reports.add(job.ref, "Cancelled")
         elif failure.suspension:
-            worker.report(job.ref, "Release", failure.suspension, flags=ENUMS["ReportFlag"]["Suspend"])
+            worker.reports.add(job.ref, "Release", failure.suspension, flags=ENUMS["ReportFlag"]["Suspend"])
         elif failure.put_back:
             self.note_put_back(job)
             if failure.pause_key:
                 self.pause_key(job, failure.delay_ms)
             else:
-                worker.report(job.ref, "Release", delay_ms=failure.delay_ms)
+                worker.reports.add(job.ref, "Release", delay_ms=failure.delay_ms)
         else:
             reported = failure
             if failure.code not in RETRIED | LASTING:
@@ -176,8 +176,8 @@ class Failures:
             log_failure(job, failure, outcome, error)
             text = b"" if verb == "Release" else reported.message()
             if reported.cause[0] and verb != "Release":
-                worker.causes[job.ref] = reported.cause
-            worker.report(job.ref, verb, text, reported.app_code, reported.code, delay_ms=delay_ms)
+                worker.reports.causes[job.ref] = reported.cause
+            worker.reports.add(job.ref, verb, text, reported.app_code, reported.code, delay_ms=delay_ms)
 
     def note_put_back(self, job: Delivery) -> None:
         if self.limit(job):
@@ -191,8 +191,8 @@ class Failures:
         if not (pauses := has_flow(worker.link.welcome)) and not self.warned_of_pause:
             self.warned_of_pause = True
             log.warning("%s: this broker is too old to pause a flow key, so RateLimited delays only the task that raises it", job.type)
-        worker.report(job.ref, "Release", delay_ms=delay_ms, pause_key=pauses)
-        for entry in list(worker.entries.values()) if pauses else ():
+        worker.reports.add(job.ref, "Release", delay_ms=delay_ms, pause_key=pauses)
+        for entry in list(worker.registrations.entries.values()) if pauses else ():
             for other in entry.unstarted():
                 covered = other.queue == job.queue and job.flow_key in ("", other.flow_key)  # without a key, the whole queue pauses
                 if covered and other.at_most_once != ONCE_BY_WORKER and worker.dequeue(other):

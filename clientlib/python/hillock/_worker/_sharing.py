@@ -140,8 +140,8 @@ class Sharing:
         credits, is_rationed = self.plan(notable)
         for entry in notable + self.queues:
             if pool_of(entry, credits) != entry.pool:
-                self.charge(self.round_trip + SERVE_COST * len(self.worker.entries))
-                return self.worker.declare()
+                self.charge(self.round_trip + SERVE_COST * len(self.worker.registrations.entries))
+                return self.worker.registrations.declare()
         self.grant(credits, is_rationed)
 
     def grant(self, credits: dict[int, int], is_rationed: bool) -> None:
@@ -162,7 +162,7 @@ class Sharing:
 
     def is_worth_a_frame(self, pool: int, change: int) -> bool:
         """Below an eighth, the broker has plenty. But a batch needs all credit to fill, and an at-most-once task to find a free slot."""
-        speaker = self.worker.entries[self.speakers[pool]]
+        speaker = self.worker.registrations.entries[self.speakers[pool]]
         shows_free_slot = speaker.function.room > speaker.function.extra > 0
         return 7 * change >= self.granted[pool] or "batch" in speaker.declared or shows_free_slot
 
@@ -175,4 +175,4 @@ class Sharing:
 
     def take_back(self) -> None:
         self.excess = None
-        self.worker.declare()
+        self.worker.registrations.declare()

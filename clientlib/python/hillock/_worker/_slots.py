@@ -49,7 +49,7 @@ class Slots:
         """The functions of an app get credit together. Otherwise the first would fill the slots, whatever the priorities."""
         self.opened.update(services)
         for session in self.sessions:
-            session.worker.declare()
+            session.worker.registrations.declare()
 
     def touch(self) -> None:
         for session in self.sessions:

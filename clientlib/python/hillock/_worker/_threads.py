@@ -194,13 +194,13 @@ class Threads:
         if (entry.stuck, entry.halted) == state:
             return
         entry.stuck, entry.halted = state
-        self.worker.declare()
+        self.worker.registrations.declare()
         if self.giving_up:
             self.giving_up.cancel()
         if entry.halted:
             self.worker.release_waiting(entry)
             error = Timeout(f"{entry.declared['service']}: all its threads have been stuck for {GIVE_UP:g} s")
-            self.giving_up = self.loop.call_later(GIVE_UP, self.worker.drop, entry, error)
+            self.giving_up = self.loop.call_later(GIVE_UP, self.worker.registrations.drop, entry, error)
 
     def came_back(self, job: Delivery) -> None:
         self.stuck.pop(job, None)

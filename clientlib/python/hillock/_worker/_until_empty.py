@@ -26,13 +26,13 @@ class TasksRemain(Error):
 
 def _activity(workers: Collection[Worker]) -> list[tuple[object, int]] | None:
     """Stays equal for as long as the workers are idle on one connection. None if they are not idle."""
-    if any(worker.jobs or worker.kept or not worker.accepted for worker in workers):
+    if any(worker.jobs or worker.reports.kept or not worker.registrations.accepted for worker in workers):
         return None
-    return [(worker.link.connection, sum(entry.received for entry in worker.entries.values())) for worker in workers]
+    return [(worker.link.connection, sum(entry.received for entry in worker.registrations.entries.values())) for worker in workers]
 
 
 def _waits_for_broker(worker: Worker) -> bool:
-    return not worker.accepted and all(job.is_waiting or job.has_returned for job in worker.jobs.values())
+    return not worker.registrations.accepted and all(job.is_waiting or job.has_returned for job in worker.jobs.values())
 
 
 async def _count_startable(workers: Collection[Worker]) -> tuple[int, set[str]]:
@@ -40,7 +40,7 @@ async def _count_startable(workers: Collection[Worker]) -> tuple[int, set[str]]:
     startable = 0
     leftovers = set()
     for worker in workers:
-        questions = {(entry.declared["service"], entry.declared["params"]) for entry in worker.entries.values()}
+        questions = {(entry.declared["service"], entry.declared["params"]) for entry in worker.registrations.entries.values()}
         for queue, params in questions:
             request = {"name": queue, "has_payload": True, "payload": params.encode()}
             demand = await worker.link.request("QueueDemand", request, worker.link.timeout)

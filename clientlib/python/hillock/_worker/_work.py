@@ -1,11 +1,8 @@
-"""The side that serves: entries, leases, reports, answers. Sections 7 and 12.
+"""Runs a worker's jobs, from their delivery to their outcome. Sections 7 and 12. _registrations.py and _reports.py talk to the broker.
 
-1. Behind a WELCOME the SERVE that names what is held goes before any report. One SERVE is on its way at a time.
-2. A report that settles or yields is kept until it is answered. The broker may delay its answer to a Complete. Only `withdraw` waits for
-   that answer, so while it does, a PING follows the reports.
-3. The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
-   function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only if the broker
-   does not ask for its Start first. Handlers that share a thread follow _turn.py."""
+The Start of a task is written before its handler runs, so that a crash in it counts as an attempt. The exception is a plain task of a
+function that has been quick: its Start is sent only if it runs for a few milliseconds. A task is plain only if the broker does not ask for
+its Start first. Handlers that share a thread follow _turn.py."""
 
 from __future__ import annotations
 
@@ -17,13 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 from .._blobs import Payload
 from .._failure import Failed, Failure
-from .._job import Ref, clip, enter, is_async
+from .._job import Ref, enter, is_async
 from .._loop import hop, start_task
 from .._net import _wire
-from .._net._link import PASSING, Part, log, refusal
+from .._net._link import Part
 from .._net._wire import Table
 from .._producer._keys import split_delivery
-from .._tasks import FRAME_BYTES, FRAME_ITEMS
 from ..errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout, error_of
 from ._delivery import Delivery, rank
 from ._entry import Entry as Entry
@@ -32,29 +28,15 @@ from ._failure_log import log_failure
 from ._handlers import Unfinished, await_handler
 from ._leftovers import abandon_coroutine
 from ._limits import TimeLimits
-from ._probes import WorkerProbe
-from ._queues import name_types
+from ._registrations import Registrations
+from ._reports import AWAIT, VERBS, Reports
 from ._retry import Failures
-from ._returns import Report, Returns
-from ._sharing import Sharing
 from ._turn import Turn
 
 if TYPE_CHECKING:
     from ..client import Client
 
-VERBS = _wire.ENUMS["ReportVerb"]
-START = VERBS["Start"]
-COMPLETE = VERBS["Complete"]
-RELEASE = VERBS["Release"]
-PAUSE_KEY = _wire.ENUMS["ReportFlag"]["PauseKey"]
-AWAIT = _wire.ENUMS["ReportFlag"]["Await"]
-LATE_ACK = _wire.ENUMS["ReportFlag"]["LateAck"]
-KEPT = ("Complete", "Fail", "Reject", "Release", "Cancelled", "Yield")
-FAILURES = (VERBS["Fail"], VERBS["Reject"])
-FRAME_CAUSES = 1024  # a frame has a limited number of tables
 EXPIRED = _wire.ENUMS["ErrorCode"]["Expired"]
-ISOLATION = _wire.ENUMS["Feature"]["Isolation"]
-IDLE_STOP = 3.5  # seconds for which an idle worker that stops waits for the broker
 head_of = functools.lru_cache(256)(_wire.decode)
 
 
@@ -63,351 +45,62 @@ class Worker(Part):
         super().__init__(client._link)
         self.client = client
         self.blobs = client._blobs
-        self.entries: dict[int, Entry] = {}
         self.jobs: dict[Ref, Delivery] = {}
         # By service and by_queue: sees each delivery first, and returns the head to use, or None if it has dealt with the tasks.
         self.intakes: dict[tuple[str, bool], Callable[[Table, Table], Table | None]] = {}
-        self.reports: list[Report] = []
-        self.kept: dict[tuple[Ref, int, int], Report] = {}
-        self.causes: dict[Ref, tuple[str, str]] = {}  # of the failures in `kept`: the reason and its subject
         self.starting: dict[Ref, Delivery] = {}  # jobs that wait for the broker's answer, by the last Start that they need
         self.packing: set[Delivery] = set()  # jobs whose result or item is being stored
-        self.serving: list[Entry] | None = None
-        self.dirty = self.claims = False
-        self.withdrawals = 0  # calls of `withdraw` that are waiting
-        self.reported_since_ping = False
+        self.turns: dict[object, Turn] = {}  # by the loop or thread that calls the handlers
+
+        self.registrations = Registrations(self)
+        self.reports = Reports(self)
         self.limits = TimeLimits(self)
         self.prefetch = Prefetch(self)
         self.lending = Lending(self)
         self.failures = Failures(self)
-        self.sharing = Sharing(self)
-        self.returns = Returns()
-        self.probe = WorkerProbe(self)
-        self.turns: dict[object, Turn] = {}  # by the loop or thread that calls the handlers
-        self.accepted = False  # the broker has accepted the last SERVE of this connection
-        self.told_to = ""  # "Drain" or "Stop", once the operator has asked for it
+        self.link.handlers.update(refused_serve=self.registrations.refused_serve, on_reported=self.reports.on_reported,
+                                  refused_report=self.reports.refused_report)
 
-    # ---- entries
-
-    def declare(self) -> None:
-        self.dirty = True
-        self.link.touch()
-
-    def drop(self, entry: Entry, why: Error | None) -> None:
-        self.entries.pop(entry.declared["id"], None)
-        entry.news.put(why)
-        self.declare()
-        if not self.entries and not self.withdrawals:
-            self.probe.stop()
-
-    async def withdraw(self, entry: Entry, grace: float) -> None:
-        """Tasks that have not begun go back; the others and all calls get their time. The entry stays for its calls, which end with it."""
-        entry.leaving = True
-        self.declare()
-        if entry.runner:
-            entry.runner.leave()
-        for job in entry.unstarted():
-            if not job.is_call and self.dequeue(job):
-                self.turn_away(job)
-
-        self.withdrawals += 1
-        try:
-            unsettled = await self.drain(entry, grace)
-        finally:
-            self.withdrawals -= 1
-
-        unacknowledged = unsettled - self.jobs.keys()
-        if unacknowledged and (grace > 0 or not self.link.connection):
-            log.warning("the worker of %s has stopped, but the broker has not acknowledged %d of this client's outcomes; "
-                        "those tasks may run again", entry.declared["service"], len(unacknowledged))
-        for job in [job for job in self.jobs.values() if job.entry is entry]:
-            self.give_up(job)
-
-        self.returns.urgent |= bool(unsettled and self.returns.unsent)
-        self.drop(entry, None)
-        if entry.runner:
-            entry.runner.close()
-
-    async def drain(self, entry: Entry, grace: float) -> set[Ref]:
-        """Waits for the jobs of a leaving entry, and for the broker to acknowledge their outcomes. Returns those that are left."""
-        now = self.link.loop.time
-        grace_ends = now() + grace
-        limit = min(grace_ends, now() + IDLE_STOP)
-        unsettled = self.unacknowledged()
-
-        while now() < limit and not self.link.over:
-            running = {ref for ref, job in self.jobs.items() if job.entry is entry}
-            unsettled = running | (unsettled & self.unacknowledged())
-
-            # Running tasks get the whole grace period. An idle worker waits only briefly for the broker.
-            if running:
-                limit = grace_ends
-
-            runs_calls = any(not attempt for _, attempt, _ in running)
-            expects_calls = entry.taken and not entry.left and not entry.declared["by_queue"] and self.link.connection
-            if entry.id in self.entries and not runs_calls and not expects_calls:
-                self.drop(entry, None)
-            if not unsettled and entry.id not in self.entries:
-                break
-            await asyncio.sleep(0.005)
-
-        return unsettled & (self.jobs.keys() | self.unacknowledged())
-
-    def give_up(self, job: Delivery) -> None:
-        """The job has outlasted the grace period."""
-        if job.running or (job.start_reported and is_async(job.entry.handler)):
-            abandon_coroutine(job)
-        if job.at_most_once:
-            self.report(job.ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
-        elif job.task:
-            self.report(job.ref, "Release")
-        self.stop(job, lost=True)
+    # ---- the connection
 
     def up(self, moved: bool) -> None:
         if moved:
-            self.kept.clear()
-            self.causes.clear()
+            self.reports.forget()
             for job in list(self.jobs.values()):
                 self.stop(job, lost=True)
-        for entry in self.entries.values():
-            entry.received = 0
-        self.dirty = self.claims = bool(self.entries or self.jobs or self.kept or self.dirty)
-        self.reports = self.returns.repeat(self.kept, RELEASE)
+
+        self.registrations.up()
+        self.reports.up()
         for job in self.jobs.values():
             if job.start_reported and job.task:
-                self.report(job.ref, "Start")
+                self.reports.add(job.ref, "Start")
                 self.limits.up(job)
 
-    def stands(self) -> bool:
-        return bool(self.entries)
-
-    def broker_isolates(self) -> bool:
-        """False if the broker is too old to say which tasks have lost a worker, and to keep at-most-once tasks out of a prefetch."""
-        return bool(self.link.welcome.get("features", 0) & ISOLATION)
-
-    def held(self) -> list[Ref]:
-        return list({ref for ref in self.jobs if ref[1]} | self.unacknowledged())
-
-    def unacknowledged(self) -> set[Ref]:
-        return {ref for ref, _, _ in self.kept}
-
-    def released(self) -> set[Ref]:
-        return {ref for ref, verb, _ in self.kept if verb == RELEASE}
-
     def down(self, error: Error) -> None:
-        self.serving = None
-        self.accepted = False
+        self.registrations.down()
         for job in list(self.jobs.values()):
             if self.link.over or not job.task:
                 self.stop(job, lost=True)
         while self.starting:
             _, job = self.starting.popitem()
             self.turn_away(job) if job.cancelled else self.release(job)
-        for entry in list(self.entries.values()) if self.link.over else ():
-            self.drop(entry, error)
-
-    def serve(self) -> None:
-        self.serving = list(self.entries.values())
-        self.dirty = False
-        number = next(self.link.numbers)
-        for entry in self.serving:
-            if entry.extra or entry.extra_grows:
-                self.prefetch.resize(entry)
-
-        values: Table = {"entries": [{**e.declared, "credit": 0 if e.leaving or e.halted else max(e.room, 0), "next": e.received + 1,
-                                      "capacity": e.declared["capacity"] + e.lent_by_calls, "leaving": e.leaving, "stuck": e.stuck,
-                                      "awaits_start": True, "automatic_prefetch": e.function.extra}
-                                     for e in self.serving]}
-        name_types(self.serving, values["entries"])
-        self.sharing.declare(self.serving, values["entries"])
-        for entry in self.serving:
-            entry.declared_leaving = entry.leaving
-            entry.declared_ending = entry.extra_ending
-        if self.claims:
-            values.update(held=self.held(), complete=not self.link.forgetful)
-        self.link.requests[number] = self.served
-        self.link.send("Serve", values, correlation=number)
-
-    def served(self, reply: object) -> None:
-        if not isinstance(reply, Error):
-            for entry in self.serving or ():
-                entry.left = entry.declared_leaving
-                if entry.declared_ending:
-                    self.prefetch.withdrawn(entry)
-                if not entry.taken:
-                    entry.taken = True
-                    entry.news.put(None)
-            self.serving = None
-            self.accepted = True
-            self.sharing.answered()
-            self.claimed()
-
-    def claimed(self) -> None:
-        """The broker has said which leases are lost."""
-        claims = self.claims
-        self.claims = False
-        self.link.forgetful = self.link.forgetful and not claims
-        self.link.touch()
-        for entry in list(self.entries.values()) if claims else ():
-            self.begin(entry)
-
-    def refused_serve(self, m: Table) -> None:
-        error = refusal(m)
-        entries = self.serving or []
-        if self.link.requests.pop(m["correlation"], None):
-            self.serving = None
-        self.accepted = False
-        self.sharing.answered()
-        self.link.touch()
-        new = [entry for entry in entries if not entry.taken]
-        for entry in entries:
-            entry.left = entry.declared_leaving
-            if entry.declared_ending:
-                self.prefetch.withdrawn(entry)
-        if error.name == "BLOCKED":
-            self.claimed()
-        if error.name == "BLOCKED" or (error.name in PASSING and not new):
-            log.warning("%s", error)
-            self.link.loop.call_later(3, self.declare)
-            return
-        for entry in entries[m["item"] - 1:m["item"]] or new or entries:
-            self.drop(entry, error)
+        for entry in list(self.registrations.entries.values()) if self.link.over else ():
+            self.registrations.drop(entry, error)
 
     def flush(self) -> None:
-        if self.sharing.functions and self.accepted and not self.dirty and self.serving is None:
-            self.sharing.update()
-        if self.dirty and self.serving is None:
-            self.serve()
-            for entry in self.entries.values():
-                entry.freed = min(entry.room, 0)
-        else:
-            self.send_credit()
+        self.registrations.flush()  # a SERVE goes before the reports
+        self.reports.flush()
 
-        if self.returns.unsent and (self.serving is None or self.returns.urgent):
-            self.reports += self.returns.take()
-        if self.reports:
-            self.send_reports()
-            self.reports.clear()
-            self.reported_since_ping = True
-        if self.withdrawals and self.reported_since_ping:
-            self.reported_since_ping = False
-            self.link.send("Ping", {})
+    def stands(self) -> bool:
+        return bool(self.registrations.entries)
 
-    def send_credit(self) -> None:
-        items = []
-        for entry in self.entries.values():
-            # Otherwise the broker has plenty. An at-most-once task may be waiting for a free slot, which only the whole credit shows.
-            is_due = entry.freed > 0 and (8 * entry.freed >= entry.room or "batch" in entry.declared or entry.room > entry.extra > 0)
-            if is_due and not (entry.leaving or entry.halted or entry.shares):
-                items.append((entry.declared["id"], entry.freed))
-                entry.freed = 0
-        if items:
-            self.link.send("Credit", {"items": items})
+    def held(self) -> list[Ref]:
+        return list({ref for ref in self.jobs if ref[1]} | self.reports.unacknowledged())
 
-    def send_reports(self) -> None:
-        items: list[tuple[int, ...]] = []
-        payloads: list[bytes] = []
-        size = 0
-        for item, data in self.reports:
-            size += len(data)
-            if items and (size > FRAME_BYTES or len(items) == FRAME_ITEMS):
-                self.send_report(items, payloads)
-                items = []
-                payloads = []
-                size = len(data)
-            items.append(item)
-            payloads.append(data)
-        self.send_report(items, payloads)
+    def released(self) -> set[Ref]:
+        return self.reports.released()
 
-    def send_report(self, items: list[tuple[int, ...]], payloads: list[bytes]) -> None:
-        fields: Table = {"items": items}
-        if self.causes:
-            failures = [(place, (item[0], item[1], item[2])) for place, item in enumerate(items) if item[6] in FAILURES]
-            fields["causes"] = [{"item": place, "reason": cause[0], "subject": cause[1]}
-                                for place, ref in failures if (cause := self.causes.get(ref))][:FRAME_CAUSES]
-        self.link.send("Report", fields, b"".join(payloads))
-
-    # ---- what is said of jobs
-
-    def report(self, ref: Ref, verb: str, data: bytes = b"", number: int = 0, code: int = 0, kind: int = 0, delay_ms: int = 0,
-               pause_key: bool = False, flags: int = 0, once: bool = False) -> None:
-        if verb in ("Extend", "Progress", "Log", "Yield") and (job := self.jobs.get(ref)):
-            self.started(job)  # if it was deferred; a later Start would undo an Extend
-        elif verb == "Release" and (job := self.jobs.get(ref)) and job.needs_start_answer:
-            flags = AWAIT  # it has not run
-        report = (*ref, len(data), number, delay_ms, VERBS[verb], (delay_ms > 0) | kind << 1 | pause_key * PAUSE_KEY | flags, code), data
-        if verb in KEPT:
-            self.kept[ref, VERBS[verb], number if verb == "Yield" else 0] = report
-        if verb == "Release" and not delay_ms and flags in (0, AWAIT):
-            self.returns.add(ref, self.jobs.get(ref), report, once)
-            self.link.touch()
-        elif self.link.connection:
-            self.reports.append(report)
-            self.link.touch()
-
-    def report_again(self, key: tuple[Ref, int, int]) -> None:
-        if key in self.kept:
-            self.reports.append(self.kept[key])
-            self.link.touch()
-
-    def refused_report(self, m: Table) -> None:
-        if self.link.connection:  # the next one says all of them again
-            self.link.connection.fail(error_of(m["code"], m["text"], 1000))
-
-    def on_reported(self, m: Table) -> None:
-        for task, attempt, epoch, code, verb, _, number in m["items"]:
-            key = (task, attempt, epoch), verb, number
-            if not code and verb == COMPLETE:
-                self.kept.pop(key, None)
-                continue
-            error = error_of(code, m["text"]) if code else None
-            if error and error.name in PASSING:
-                self.link.loop.call_later(max(m["retry_after_ms"] / 1000, 0.1), self.report_again, key)
-                continue
-            was_kept = self.kept.pop(key, None)
-            job = self.jobs.get(key[0])
-            if verb in FAILURES:
-                self.causes.pop(key[0], None)
-            if verb == RELEASE:
-                self.returns.answered(key[0])
-            void = error and error.name in ("STALE_LEASE", "LATE_RESULT")
-            if job and void:
-                self.stop(job, lost=True)
-            if verb == START and (starting := self.starting.pop(key[0], None)):
-                self.start_answered(starting)
-            elif job and was_kept and not void:
-                job.news.put(error)
-            elif error and was_kept and not void and verb == COMPLETE:
-                log.error("task %d, attempt %d, failed: the broker has refused the result: %s", task, attempt, error)
-                self.report(key[0], "Fail", clip(f"the broker has refused the result: {error}"), code=Internal.code)
-
-    def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
-        self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
-
-    async def emit(self, job: Delivery, item: Payload) -> None:
-        """One item of a generator. What earlier attempts have yielded is left out."""
-        number = job.yielded
-        job.yielded += 1
-        if not job.is_stream:
-            raise InvalidInput(f"{job.type} is a generator; use stream instead of call")
-        if number >= job.yielded_before:
-            kind, data = await self.pack(job, item)
-            while job.stream_credit <= 0:
-                await job.news.get(None)
-            job.check()
-            if job.task:
-                self.report(job.ref, "Yield", data, number, kind=kind)
-            else:
-                job.stream_credit -= len(data) + 32
-                self.answer(job.ref[0], data, more=True, kind=kind)
-        while (job.ref, VERBS["Yield"], number) in self.kept or job.news.items:
-            await job.news.get(None)
-        if job.is_pausing:
-            self.report(job.ref, "Paused")
-            await job.news.get(None)
-            self.report(job.ref, "Resumed")
-
-    # ---- jobs
+    # ---- arriving
 
     def on_deliver(self, m: Table) -> None:
         if m["flow_keys"]:
@@ -415,12 +108,12 @@ class Worker(Part):
                 self.on_deliver(part)
             return
 
-        entry = self.entries.get(m["entry"])
+        entry = self.registrations.entries.get(m["entry"])
         if not entry or entry.leaving:
             if entry:  # or the next SERVE would take them from the credit of its pool again
                 entry.received += len(m["items"])
             for task, attempt, _ in m["items"]:
-                self.report((task, attempt, m["epoch"]), "Release", once=m["once"])
+                self.reports.add((task, attempt, m["epoch"]), "Release", once=m["once"])
             return
 
         head = head_of("TaskHead", m["head"])
@@ -447,7 +140,7 @@ class Worker(Part):
         """Makes a job of each task of a DELIVER, and decides how it may start."""
         now = self.link.loop.time()
         yields = iter(m["yields"])
-        isolates = self.broker_isolates()
+        isolates = self.registrations.broker_isolates()
         max_attempts = head["max_attempts"] or (entry.retry and entry.retry.max_attempts)
         is_last = m["last_attempt"] or max_attempts == 1
 
@@ -477,13 +170,13 @@ class Worker(Part):
                 self.release(job)
 
     def on_invoke(self, m: Table) -> None:
-        entry = self.entries.get(m["entry"])
+        entry = self.registrations.entries.get(m["entry"])
         head = head_of("EventHead", m["head"])
         for (call, _, _), payload in zip(m["items"], m["parts"]):
             if head["type"] == "hillock.Ping":
-                self.answer(call, payload)
+                self.reports.answer(call, payload)
             elif not entry or entry.left:
-                self.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
+                self.reports.answer(call, b"the worker is shutting down", _wire.ENUMS["ErrorCode"]["NotDelivered"])
             else:
                 job = self.jobs[call, 0, 0] = Delivery(self, entry, (call, 0, 0), m, head, payload)
                 job.last_attempt = True
@@ -491,6 +184,8 @@ class Worker(Part):
                 self.begin(entry)
                 if entry.slots:  # the call takes a slot that the broker has credit for
                     self.link.touch()
+
+    # ---- starting
 
     def begin(self, entry: Entry) -> None:
         if entry.resuming:
@@ -521,7 +216,7 @@ class Worker(Part):
                 self.start(job)
 
     def may_start(self, entry: Entry, first: Delivery) -> bool:
-        lease_in_doubt = self.claims or not self.link.connection
+        lease_in_doubt = self.registrations.claims or not self.link.connection
         if lease_in_doubt and any(one.needs_connection for one in first.members):
             return False
         if entry.runner and not entry.runner.has_room():
@@ -569,7 +264,7 @@ class Worker(Part):
                 for member in job.batch:
                     self.started(member)
             elif job.task:
-                self.report(job.ref, "Start", flags=job.needs_start_answer * AWAIT)
+                self.reports.add(job.ref, "Start", flags=job.needs_start_answer * AWAIT)
             if job.execution_ms and not job.needs_start_answer:
                 self.limits.start(job, job.execution_ms)
 
@@ -619,7 +314,7 @@ class Worker(Part):
             return self.finish(job, None, Failed(Failure(Internal.code, "", delay_ms=1, put_back=True)))
 
         job.end()
-        self.report(job.ref, "Release")
+        self.reports.add(job.ref, "Release")
         job.reported()
         del self.jobs[job.ref]
         if job.entry.batcher:
@@ -629,6 +324,8 @@ class Worker(Part):
     def turn_away(self, job: Delivery) -> None:
         job.cancelled = True
         self.finish(job, None, Cancelled("the function was stopped"))
+
+    # ---- running
 
     def follow(self, job: Delivery, work: Coroutine[Any, Any, Any], then: Callable[[Delivery, Any, BaseException | None], None],
                variables: contextvars.Context | None = None) -> None:
@@ -707,6 +404,31 @@ class Worker(Part):
         finally:
             self.packing.discard(job)
 
+    async def emit(self, job: Delivery, item: Payload) -> None:
+        """One item of a generator. What earlier attempts have yielded is left out."""
+        number = job.yielded
+        job.yielded += 1
+        if not job.is_stream:
+            raise InvalidInput(f"{job.type} is a generator; use stream instead of call")
+        if number >= job.yielded_before:
+            kind, data = await self.pack(job, item)
+            while job.stream_credit <= 0:
+                await job.news.get(None)
+            job.check()
+            if job.task:
+                self.reports.add(job.ref, "Yield", data, number, kind=kind)
+            else:
+                job.stream_credit -= len(data) + 32
+                self.reports.answer(job.ref[0], data, more=True, kind=kind)
+        while (job.ref, VERBS["Yield"], number) in self.reports.kept or job.news.items:
+            await job.news.get(None)
+        if job.is_pausing:
+            self.reports.add(job.ref, "Paused")
+            await job.news.get(None)
+            self.reports.add(job.ref, "Resumed")
+
+    # ---- ending
+
     def finish(self, job: Delivery, result: tuple[int, bytes] | None, error: BaseException | None) -> None:
         job.end()
         if job.batch and job.entry.batcher:
@@ -719,7 +441,7 @@ class Worker(Part):
                 return self.follow(job, self.failures.count(job), lambda *_: self.finish(job, None, error))
             self.failures.settle(job, error)
         elif not job.is_lost:
-            self.complete(job, *result or (0, b""))
+            self.reports.complete(job, *result or (0, b""))
 
         job.reported()
         if job.steps:
@@ -729,15 +451,6 @@ class Worker(Part):
         if not job.is_lost:
             del self.jobs[job.ref]
         self.vacate(job)
-
-    def complete(self, job: Delivery, kind: int, data: bytes) -> None:
-        if not job.task:
-            return self.answer(job.ref[0], data, kind=kind)
-
-        # What `report` does, for the commonest case.
-        report = self.kept[job.ref, COMPLETE, 0] = (*job.ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
-        if self.link.connection:
-            self.reports.append(report)
 
     def vacate(self, job: Delivery) -> None:
         """Gives back the job's slot and its credit, unless that was done when its thread was abandoned."""
@@ -760,6 +473,16 @@ class Worker(Part):
         self.link.touch()
         if job.vacate():
             self.begin(entry)
+
+    def give_up(self, job: Delivery) -> None:
+        """The job has outlasted the grace period."""
+        if job.running or (job.start_reported and is_async(job.entry.handler)):
+            abandon_coroutine(job)
+        if job.at_most_once:
+            self.reports.add(job.ref, "Fail", b"its worker stopped, and an at-most-once task is not delivered again", code=Permanent.code)
+        elif job.task:
+            self.reports.add(job.ref, "Release")
+        self.stop(job, lost=True)
 
     def stop(self, job: Delivery, lost: bool = False) -> None:
         if lost:
@@ -784,10 +507,7 @@ class Worker(Part):
         for task, attempt, epoch, number, code, left_ms in m["items"]:
             signal = _wire.NAMES["Signal"].get(number, "")
             if signal in ("Drain", "Stop"):
-                self.told_to = signal
-                self.link.hello["features"] |= _wire.ENUMS["Feature"]["Drained"]
-                for entry in self.entries.values():
-                    entry.news.put(None)
+                self.registrations.obey(signal)
             elif job := self.jobs.get((task, attempt, epoch)):
                 self.on_signal(job, signal, code, left_ms)
 
