@@ -11,15 +11,30 @@ struct match {
 	const struct access_info *principal; /* NULL: there is none */
 	struct span claim;
 	uint32_t rank;
+	bool is_exact; /* the claim also matches if case is not ignored */
 };
+
+/* Two principals can have one address in different case. Each keeps its own spelling, and a third spelling must not get past a disabled
+ * one. */
+static bool is_better(const struct match *one, const struct match *other)
+{
+	if (one->rank != other->rank || one->rank == 0)
+		return one->rank > other->rank;
+	if (one->is_exact != other->is_exact)
+		return one->is_exact;
+	return !one->is_exact && one->principal->disabled && !other->principal->disabled;
+}
 
 static struct match match_of(const struct access_info *principal, const struct claim_set *claims)
 {
+	const enum any_case any_case = principal->disabled ? ANY_CASE_WITH_AT : ANY_CASE_IN_ADDRESSES;
 	struct match best = { .rank = 0 };
+
 	for (uint32_t i = 0; i < principal->claim_count; i++) {
-		const uint32_t rank = claim_set_rank(claims, principal->claims[i]);
-		if (rank > best.rank)
-			best = (struct match){ principal, principal->claims[i], rank };
+		struct match match = { principal, principal->claims[i], claim_set_rank(claims, principal->claims[i], any_case), false };
+		match.is_exact = match.rank > 0 && claim_set_rank(claims, match.claim, ANY_CASE_NOWHERE) > 0;
+		if (is_better(&match, &best))
+			best = match;
 	}
 	return best;
 }
@@ -36,15 +51,21 @@ static void list_principal(struct login_report *report, size_t *size, struct spa
 static struct match best_match(const struct access *a, const struct claim_set *claims, struct login_report *report)
 {
 	struct match best = { .rank = 0 };
+	struct match best_exact = { .rank = 0 };
 	size_t listed = 0;
 	for (uint32_t i = 0; i < a->principals.count; i++) {
 		const struct match match = match_of(&a->principals.at[i]->info, claims);
-		if (match.rank > best.rank)
+		if (is_better(&match, &best))
 			best = match;
+		if (match.is_exact && is_better(&match, &best_exact))
+			best_exact = match;
 		if (match.principal && !match.principal->disabled)
 			list_principal(report, &listed, match.principal->name);
 	}
-	return best;
+
+	/* A claim in another case does not lift a disabled one only because it has more parts. */
+	const bool is_as_specific = claim_rank_of_best_part(best_exact.rank) == claim_rank_of_best_part(best.rank);
+	return best_exact.principal && best_exact.principal->disabled && is_as_specific ? best_exact : best;
 }
 
 /* ---- refusals ---- */
@@ -93,7 +114,7 @@ static void explain_claims(const struct access *a, const struct access_info *onl
 			struct span rest = principal->claims[k];
 			while (rest.len > 0 && span_eq(claim_provider(rest), provider)) {
 				const struct span part = claim_next_part(&rest);
-				if (claim_is_valid(part) && claim_set_rank(claims, part) == 0)
+				if (claim_is_valid(part) && claim_set_rank(claims, part, ANY_CASE_IN_ADDRESSES) == 0)
 					add_key(claim_set_has_key(claims, claim_key(part)) ? &different : &missing, claim_key(part));
 			}
 		}

@@ -278,6 +278,68 @@ static void a_claim_can_have_parts_or_a_domain(void **state)
 	assert_int_equal(r->w.shard->state.format, FORMAT_CLAIMS_2); /* a node that gets this checkpoint raises its store too */
 }
 
+static void an_address_matches_in_any_case(void **state)
+{
+	struct realm *r = *state;
+	add(r, "staff", "corp:email=*@example.com");
+	add(r, "ann", "corp:email=ann.lee@example.com");
+	add(r, "bob", "corp:email=Bob@Example.com && corp:env=prod");
+	add(r, "bots", "corp:email=Robot-*");
+	add(r, "eve", "corp:upn=eve@example.com");
+	static const struct { const char *token, *principal; } people[] = {
+		{ JWT("60|sub=x|email=Ann.Lee@Example.COM"), "ann" },
+		{ JWT("60|sub=x|email=bob@example.com|env=prod"), "bob" },
+		{ JWT("60|sub=x|email=rOBOT-1@other.test"), "bots" },
+		{ JWT("60|sub=x|upn=EVE@example.com|email=e@example.com"), "eve" },
+	};
+
+	for (size_t i = 0; i < COUNT_OF(people); i++) {
+		is(enter(r, people[i].token, "")->principal, people[i].principal);
+		disable(r, people[i].principal);
+	}
+	checkpoint(r);
+	cut_power(r);
+	for (size_t i = 0; i < COUNT_OF(people); i++) {
+		has(refusal(r, people[i].token, ""), "is disabled");
+		has(refusal(r, people[i].token, "staff"), "is disabled");
+	}
+
+	is(enter(r, JWT("60|sub=x|email=Ann.Lee2@example.com"), "")->principals, "staff");
+	is(enter(r, JWT("60|sub=x|email=bob@example.com|env=PROD"), "")->principals, "staff");
+}
+
+static void other_claims_in_another_case_can_only_refuse(void **state)
+{
+	struct realm *r = *state;
+	add(r, "deploy", "corp:workflow=deploy.yml@main");
+	add(r, "ann", "corp:sub=ann");
+	add(r, "bob", "corp:preferred_username=bob");
+	add(r, "mail", "corp:email=ann@example.com");
+	has(refusal(r, JWT("60|sub=Ann|workflow=deploy.yml@Main|preferred_username=Bob|Email=ann@example.com"), ""), "claims with other values");
+
+	add(r, "staff", "corp:mail=*@example.com");
+	add(r, "eve", "corp:mail=eve@example.com");
+	disable(r, "eve");
+	has(refusal(r, JWT("60|sub=x|mail=Eve@example.com"), ""), "its best match, eve, is disabled");
+}
+
+/* Up to version 0.5.0, these were different claims. */
+static void principals_with_one_address_keep_their_spellings(void **state)
+{
+	struct realm *r = *state;
+	add(r, "first", "corp:email=Ann@example.com");
+	add(r, "second", "corp:email=ann@example.com");
+	is(enter(r, JWT("60|sub=x|email=ann@example.com"), "")->principal, "second");
+
+	disable(r, "second");
+	is(enter(r, JWT("60|sub=x|email=Ann@example.com"), "")->principal, "first");
+	has(refusal(r, JWT("60|sub=x|email=ann@example.com"), "first"), "second, is disabled");
+	has(refusal(r, JWT("60|sub=x|email=ANN@example.com"), ""), "second, is disabled");
+
+	add(r, "third", "corp:email=Ann@example.com && corp:env=prod");
+	has(refusal(r, JWT("60|sub=x|email=ann@example.com|env=prod"), ""), "second, is disabled");
+}
+
 static void a_distinguished_name_can_contain_ampersands(void **state)
 {
 	struct realm *r = *state;
@@ -511,6 +573,9 @@ int main(void)
 		TEST(a_person_chooses_among_their_principals),
 		TEST(a_disabled_best_match_refuses_every_choice),
 		TEST(a_claim_can_have_parts_or_a_domain),
+		TEST(an_address_matches_in_any_case),
+		TEST(other_claims_in_another_case_can_only_refuse),
+		TEST(principals_with_one_address_keep_their_spellings),
 		TEST(a_distinguished_name_can_contain_ampersands),
 		TEST(a_wrong_claim_is_refused_with_its_cause),
 		TEST(a_refusal_names_the_claims_but_not_their_values),
