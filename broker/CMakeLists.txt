@@ -12,7 +12,7 @@ if(HILLOCK_OIDC AND has_curl AND JOSE_FOUND)
 else()
   message(STATUS "without single sign-on: it needs HILLOCK_OIDC=ON, libjose and libcurl")
   set(HILLOCK_HAS_OIDC OFF CACHE INTERNAL "")
-  list(FILTER sources EXCLUDE REGEX "/oidc/(oidc|jwt|claims|crypto|fetch|request|userinfo|userinfo_cache)\\.c$")
+  list(FILTER sources EXCLUDE REGEX "/oidc/(oidc|jwt|claims|crypto|fetch|mismatch|request|userinfo|userinfo_cache)\\.c$")
 endif()
 add_library(hillock_broker STATIC ${sources})
 # gcc clears and copies structs of a few hundred bytes with `rep stos` and `rep movs`, which start slowly. The C library is faster.

@@ -178,6 +178,28 @@ static bool key_allows(const json_t *key, const char *algorithm)
 	return is_for_signing && (strcmp(algorithm, "EdDSA") == 0 || strcmp(algorithm, curve) == 0);
 }
 
+static bool is_signing_key(const json_t *key)
+{
+	static const char *const algorithms[] = { "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512",
+						  "Ed25519", "Ed448" };
+	const char *type = jwt_text(key, "kty");
+	if (!jwt_text(key, strcmp(type, "RSA") == 0 ? "n" : "x")[0])
+		return false;
+
+	for (size_t i = 0; i < COUNT_OF(algorithms); i++)
+		if (strcmp(type, key_type_for(algorithms[i])) == 0 && key_allows(key, algorithms[i]))
+			return true;
+	return false;
+}
+
+bool jwt_has_signing_key(const json_t *keys)
+{
+	for (size_t i = 0; i < json_array_size(keys); i++)
+		if (is_signing_key(json_array_get(keys, i)))
+			return true;
+	return false;
+}
+
 static bool is_signed_with(struct jwt *jwt, const json_t *key)
 {
 	const bool is_eddsa = strcmp(jwt_text(key, "kty"), "OKP") == 0;

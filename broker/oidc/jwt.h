@@ -22,6 +22,8 @@ void jwt_free(struct jwt *jwt);
 bool jwt_says(const struct jwt *jwt, const char *claim, const char *value); /* as its value, or in its list */
 enum jwt_signature { JWT_SIGNED, JWT_FORGED, JWT_KEY_UNKNOWN };
 enum jwt_signature jwt_check_signature(struct jwt *jwt, const json_t *keys);
+/* Could any JWT be signed with a key of this list? */
+bool jwt_has_signing_key(const json_t *keys);
 
 /* NULL unless it is an object with at most `values_max` values, which are not deeply nested. */
 json_t *jwt_load_object(struct span json, size_t values_max);

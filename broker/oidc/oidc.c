@@ -10,6 +10,7 @@
 #include "fetch.h"
 #include "grace.h"
 #include "jwt.h"
+#include "mismatch.h"
 #include "userinfo.h"
 #include "wire/base/token.h"
 
@@ -21,9 +22,10 @@ struct provider {
 	const struct provider_spec *spec;
 	pthread_t thread;
 	struct userinfo *userinfo;
+	char userinfo_fault[MISMATCH_BYTES]; /* only the thread of `userinfo` uses it */
 	/* oidc.lock guards the rest */
 	json_t *keys;         /* NULL until the first fetch has succeeded */
-	uint64_t answered_ms; /* the last such fetch, or the start */
+	uint64_t answered_ms; /* the last fetch that gave a key for signatures, or the start */
 	struct grace grace;
 	bool wanted;          /* a token needs newer keys */
 	char trouble[256];    /* of the last fetch */
@@ -52,15 +54,23 @@ static void refresh(struct provider *p)
 	json_t *keys = fetch_keys(p->spec, &o->stop, endpoint, trouble);
 	if (keys) /* before the keys, so that no token is verified without it */
 		userinfo_set_endpoint(p->userinfo, endpoint);
-	if (!atomic_load(&o->stop) && (keys ? !p->keys || p->trouble[0] : !p->trouble[0]))
+
+	/* Nobody can log in with such a set, so it is an outage. It still replaces the old keys, because the provider has withdrawn them. */
+	const bool is_up = jwt_has_signing_key(keys);
+	if (keys && !is_up)
+		(void)snprintf(trouble, sizeof trouble, "its key set %s",
+			       json_array_size(keys) == 0 ? "is empty" : "has no RSA, EC or EdDSA key for signatures");
+	if (!atomic_load(&o->stop) && (is_up ? !p->keys || p->trouble[0] : !p->trouble[0]))
 		o->news(o->ctx, p->spec->name, trouble);
+
 	(void)pthread_mutex_lock(&o->lock);
-	grace_update(&p->grace, keys != NULL, p->answered_ms, clock_ms(CLOCK_MONOTONIC));
+	grace_update(&p->grace, is_up, p->answered_ms, clock_ms(CLOCK_MONOTONIC));
 	if (keys) {
 		json_decref(p->keys);
 		p->keys = keys;
-		p->answered_ms = clock_ms(CLOCK_MONOTONIC);
 	}
+	if (is_up)
+		p->answered_ms = clock_ms(CLOCK_MONOTONIC);
 	memcpy(p->trouble, trouble, sizeof trouble);
 	p->wanted = false;
 	(void)pthread_mutex_unlock(&o->lock);
@@ -125,7 +135,8 @@ static enum err read_signed_userinfo(void *provider, struct span answer, json_t 
 	const bool is_for_other = json_object_get(jwt.claims, "aud") && !is_for_audience(p->spec, &jwt);
 	if (e == ERR_OK && (is_from_other || is_for_other)) {
 		e = ERR_PERMISSION;
-		*fault = "answers with a JWT of another issuer or for another audience";
+		mismatch_of_userinfo(jwt.claims, is_from_other, p->userinfo_fault);
+		*fault = p->userinfo_fault;
 	}
 
 	*claims = e == ERR_OK ? json_incref(jwt.claims) : NULL;
@@ -135,31 +146,33 @@ static enum err read_signed_userinfo(void *provider, struct span answer, json_t 
 
 /* ---- the state thread ---- */
 
-/* Sets *is_named if a provider has that issuer, whatever its audiences. */
-static struct provider *find_provider(struct oidc *o, const char *issuer, const struct jwt *jwt, bool *is_named)
+/* Sets *named to the first provider with that issuer, whatever its audiences. */
+static struct provider *find_provider(struct oidc *o, const char *issuer, const struct jwt *jwt, const struct provider_spec **named)
 {
 	for (struct provider *p = o->at; p < o->at + o->spec.count; p++) {
 		if (strcmp(issuer, p->spec->issuer) != 0)
 			continue;
-		*is_named = true;
+		if (!*named)
+			*named = p->spec;
 		if (is_for_audience(p->spec, jwt))
 			return p;
 	}
 	return NULL;
 }
 
-/* NULL with the reason in *fault. */
-static struct provider *provider_for(struct oidc *o, const struct jwt *jwt, const char **fault)
+/* NULL with the reason in `why`. */
+static struct provider *provider_for(struct oidc *o, const struct jwt *jwt, char why[MISMATCH_BYTES])
 {
 	const char *issuer = jwt_text(jwt->claims, "iss");
-	bool issued = false;
-	struct provider *p = find_provider(o, issuer, jwt, &issued);
+	const struct provider_spec *named = NULL;
+	struct provider *p = find_provider(o, issuer, jwt, &named);
 	if (!p && strcmp(issuer, "accounts.google.com") == 0) /* Google documents both spellings */
-		p = find_provider(o, "https://accounts.google.com", jwt, &issued);
+		p = find_provider(o, "https://accounts.google.com", jwt, &named);
 
-	if (!p)
-		*fault = issued ? "the JWT is meant for another audience than the setting oidc names" :
-				  "the setting oidc does not name the JWT's issuer";
+	if (!p && named)
+		mismatch_of_audience(jwt->claims, &o->spec, named->issuer, why);
+	else if (!p)
+		mismatch_of_issuer(jwt->claims, why);
 	return p;
 }
 
@@ -192,9 +205,10 @@ static enum err check_jwt(struct oidc *o, struct span token, struct jwt *jwt, st
 {
 	const char *fault = jwt_read(token, jwt);
 	const bool is_malformed = fault != NULL;
-	struct provider *p = fault ? NULL : provider_for(o, jwt, &fault);
-	if (p)
-		fault = jwt_check_times(jwt, clock_ms(CLOCK_REALTIME), &out->left_ms);
+	char mismatch[MISMATCH_BYTES];
+	struct provider *p = fault ? NULL : provider_for(o, jwt, mismatch);
+	if (!is_malformed)
+		fault = p ? jwt_check_times(jwt, clock_ms(CLOCK_REALTIME), &out->left_ms) : mismatch;
 	const bool has_expired = fault == jwt_expired;
 
 	enum err e = !p || fault ? ERR_PERMISSION : check_signature(p, jwt, out->refusal);

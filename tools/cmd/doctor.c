@@ -603,7 +603,8 @@ static void look_providers(struct doctor *d)
 {
 	const double *down = figure(d, "oidc_down_seconds");
 	if (down && *down > 0)
-		row(d, "single sign-on", "warn", "an identity provider has not answered for %.0f s; the broker's log has the cause", *down);
+		row(d, "single sign-on", "warn", "an identity provider has not answered with usable keys for %.0f s; the broker's log has the cause",
+		    *down);
 }
 
 static void look_broker(struct doctor *d)

@@ -138,6 +138,46 @@ def wrong_tokens_are_refused_with_their_cause(scratch):
         equal(site.who(good), "ann", "a good token afterwards")
 
 
+def a_refusal_shows_the_audience_or_the_issuer(scratch: Path) -> None:
+    site = Site(scratch, " audience=devices; second issuer={url} audience=third")
+    token, wanted = site.issuer.token, '; the setting oidc has "hillock", "devices", "third"'
+    for claims, cause in (({"aud": "account"}, f'another audience, "account"{wanted}'), ({"aud": ["a", 1, "b"]}, f', "a", "b"{wanted}'),
+                          ({"aud": None}, f"has no audience{wanted}"), ({"aud": "\x1b[2J\n\xe4%s"}, '"?[2J???%s"'),
+                          ({"aud": "x" * 5000}, 'xx...; the setting oidc has "hillock"'), ({"iss": "x" * 5000}, "xx..."),
+                          ({"iss": site.issuer.url + "/"}, f'issuer "{site.issuer.url}/"')):
+        contains(site.who(token(**claims)), cause)
+
+    answer = Gateway(site.broker.url).ask("POST", "/v1/login", {"token": token(aud="account")}, 401, headers={"X-Hillock": "1"})
+    contains(answer.json["error"]["text"], f'"account"{wanted}')
+
+
+def a_key_set_without_a_signing_key_is_an_outage(scratch: Path) -> None:
+    site = Site(scratch)
+    key = site.issuer.keys[0]
+    (scratch / "jwt").write_text(good := site.issuer.token())
+
+    def is_reported() -> bool:
+        return "with usable keys" in site.broker.run("doctor", "--token-file", scratch / "root.token", status=None).stdout
+
+    unusable = [{**key.jwk, "kid": "other", "use": "enc"}, {"kty": "oct", "k": "AA"}, {"kty": "OKP", "crv": "X25519", "x": "AA"},
+                {"kty": "RSA"}, 7]
+    for keys, cause in ([], "is empty"), (unusable, "has no RSA, EC or EdDSA key"):
+        site.issuer.keys = [types.SimpleNamespace(jwk=jwk) for jwk in keys]
+        site.broker.wait_for(f"oidc down.*its key set {cause}")
+        wait_until(is_reported, "doctor reports it")
+        site.broker.run("queue", "ls", "--token-file", scratch / "jwt", "--timeout", "500ms", status=4)  # the key is withdrawn
+
+        site.issuer.keys = [key]
+        wait_until(lambda: not is_reported(), "doctor says that the keys are back")
+        equal(site.who(good), "ann", "the principal")
+
+    (scratch / "keys").mkdir()
+    (scratch / "keys/set.json").write_text('{"keys": []}')
+    other = Broker(scratch / "other", oidc=f'"corp issuer={site.issuer.url} audience=hillock keys={scratch}/keys/set.json"')
+    other.wait_for("oidc down.*its key set is empty")
+    equal("oidc ready" in other.text, False, "whether a broker that starts with it is ready")
+
+
 def keys_rotate(scratch):
     site = Site(scratch)
     old, new = site.issuer.token(), Key(scratch, "second", curve=True)
@@ -296,7 +336,7 @@ def a_wrong_pair_is_refused_with_its_cause(scratch: Path) -> None:
     stranger = Key(scratch, "stranger")
     answers = [(401, "refuses the access token with status 401"), (302, "redirects are not followed"), ({"sub": "u1"}, "another sub"),
                ({}, "another sub"), ({"filler": "x" * 70000}, "more than 64 KiB"),
-               (token(stranger, {"kid": "first"}), "not signed"), (token(aud="other"), "another audience"),
+               (token(stranger, {"kid": "first"}), "not signed"), (token(aud="other"), 'another audience, "other"'),
                (f"{b64({'alg': 'RSA-OAEP', 'enc': 'A128GCM'})}.a.b.c.d", "encrypted")]
     for number, (answer, cause) in enumerate(answers):
         issuer.userinfo[f"secret{number}"] = answer
@@ -425,6 +465,7 @@ def a_wrong_setting_is_refused(scratch):
 
 main([sessions_are_renewed_on_one_follower_and_after_a_failover,
       claims_choose_the_principal, wrong_tokens_are_refused_with_their_cause, keys_rotate,
+      a_refusal_shows_the_audience_or_the_issuer, a_key_set_without_a_signing_key_is_an_outage,
       an_unknown_key_is_fetched_at_once_and_with_the_brokers_token, a_worker_goes_on_with_the_next_token_of_its_file,
       sessions_outlive_their_token_only_while_the_provider_is_down, a_cluster_accepts_a_jwt_at_every_node_and_after_a_failover,
       userinfo_adds_the_claims_that_the_id_token_lacks, a_wrong_pair_is_refused_with_its_cause, a_slow_or_refused_user_delays_nobody_else,
