@@ -3,8 +3,10 @@
 
 #include <errno.h>
 
+#include "storage/blob/blob_s3_sign.h"
+
 static const char FILE_NAME[] = LOCATION_FILE;
-enum { KEY_DIGITS = 16, URL_ROOM = 4 * LIMIT_URL_BYTES };
+enum { KEY_DIGITS = 16, URL_ROOM = 2 * LIMIT_URL_BYTES + 3 * S3_TOKEN }; /* each byte of the session token may be escaped */
 
 /* The URL that all keys of this store begin with, and a newline. Returns the length, or 0 if the URL is too long. */
 static size_t location_line(struct blob_desk *d, char out[URL_ROOM])
@@ -106,4 +108,12 @@ enum err location_open_result(const struct blob_desk *d, const struct blob_job *
 bool location_proves_loss(const struct blob_desk *d, uint64_t number)
 {
 	return d->location == LOCATION_CONFIRMED || !is_older(d, number);
+}
+
+const char *location_url_fault(enum err code)
+{
+	_Static_assert(LIMIT_URL_BYTES == 4096, "the text names it");
+	if (code == ERR_TOO_BIG)
+		return "the direct URL would be longer than 4096 bytes, because it contains the S3 session token; transfer the blob through the broker";
+	return code == ERR_UNAVAILABLE ? "the broker has no valid S3 credentials" : "this broker's blob store does not support direct URLs";
 }

@@ -38,3 +38,5 @@ bool location_cannot_be_empty(const struct blob_desk *d);
 enum err location_open_result(const struct blob_desk *d, const struct blob_job *job, enum err code);
 /* False if the backend's report that this blob is missing or different must not be believed. */
 bool location_proves_loss(const struct blob_desk *d, uint64_t number);
+/* Why the backend has given no presigned URL, by its code. */
+const char *location_url_fault(enum err code);

@@ -464,8 +464,7 @@ static void get_direct(struct conn *c, uint32_t id, const struct blob *b)
 	if (d->backend->v->place)
 		d->backend->v->place(d->backend, &key, place, sizeof place);
 	if (e != ERR_OK)
-		refuse(c, id, e, e == ERR_UNAVAILABLE ? "the broker has no valid S3 credentials"
-						  : "this broker's blob store does not support direct URLs");
+		refuse(c, id, e, "%s", location_url_fault(e));
 	else
 		say(c, &(struct msg_blob_data){ .read = id, .total = b->size, .end = true, .media_type = blob_media(b), .url = span_str(url),
 						.place = span_str(place) });

@@ -580,7 +580,7 @@ static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 		enum err e = d->backend->v->presign(d->backend, &u->key, true, UPLOAD_PRESIGN_S, u->url, sizeof u->url);
 		u->stage = UPLOAD_DIRECT;
 		if (e != ERR_OK)
-			fail(u, e, e == ERR_UNAVAILABLE ? "the broker has no valid S3 credentials" : "this broker's blob store does not support direct URLs");
+			fail(u, e, "%s", location_url_fault(e));
 		return u;
 	}
 	sha256_begin(&u->hash);

@@ -8,6 +8,7 @@
 #include "broker/session/feature.h"
 #include "broker/ownership/cells.h"
 #include "config_override.h"
+#include "storage/blob/aws_endpoint.h"
 #include "storage/blob/blob_s3_built.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
@@ -474,6 +475,13 @@ static void tell_idle(struct config *c)
 		no_effect_by_prefix(c, "cluster_", "this broker is not in a cluster");
 }
 
+static void warn_of_ignored_endpoint(struct config *c)
+{
+	const struct aws_endpoint named = aws_endpoint_find(getenv, AWS_S3_VARIABLE);
+	if (c->blob_backend == CONFIG_BLOBS_S3 && c->blob_s3_endpoint[0] && named.url && strcmp(named.url, c->blob_s3_endpoint) != 0)
+		config_warn(c, "%s is ignored for S3, because blob_s3_endpoint is set", named.variable);
+}
+
 void config_settle(struct config *c)
 {
 	settle_batch(c);
@@ -482,4 +490,5 @@ void config_settle(struct config *c)
 	settle_cache(c);
 	config_warn_unfit(c);
 	tell_idle(c);
+	warn_of_ignored_endpoint(c);
 }

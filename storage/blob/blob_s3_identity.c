@@ -6,6 +6,7 @@
 #include <jansson.h>
 #include <time.h>
 
+#include "aws_endpoint.h"
 #include "xml.h"
 
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -13,6 +14,7 @@
 #define ECS_HOST "169.254.170.2"
 
 enum { LOOPBACK_NETWORK = 127, HTTP_OK = 200, HTTP_REDIRECTS = 3, WORD_MAX = 64 };
+_Static_assert((int)XML_TEXT >= (int)S3_TOKEN, "a session token from STS fits");
 
 static bool refuse(char text[S3_SOURCE_TEXT], const char *subject, const char *problem)
 {
@@ -66,7 +68,8 @@ static bool set_url(struct s3_source *out, const char *name, const char *base, c
 
 static bool find_web_identity(char *(*lookup)(const char *name), const char *region, struct s3_source *out, char text[S3_SOURCE_TEXT])
 {
-	const char *endpoint = variable(lookup, "AWS_ENDPOINT_URL_STS"), *own_region = variable(lookup, "AWS_REGION");
+	const struct aws_endpoint endpoint = aws_endpoint_find(lookup, "AWS_ENDPOINT_URL_STS");
+	const char *own_region = variable(lookup, "AWS_REGION");
 	const char *session = variable(lookup, "AWS_ROLE_SESSION_NAME");
 	char regional[S3_HOST];
 	out->kind = S3_SOURCE_WEB_IDENTITY;
@@ -74,8 +77,8 @@ static bool find_web_identity(char *(*lookup)(const char *name), const char *reg
 	out->session = session ? session : "hillock";
 	if (!out->role)
 		return refuse(text, "AWS_ROLE_ARN", "must be set, because AWS_WEB_IDENTITY_TOKEN_FILE is set");
-	if (endpoint)
-		return set_url(out, "AWS_ENDPOINT_URL_STS", endpoint, "", text);
+	if (endpoint.url)
+		return set_url(out, endpoint.variable, endpoint.url, "", text);
 	region = own_region ? own_region : region;
 	if (strlen(region) > WORD_MAX || !consists_of(region, LETTERS DIGITS "-"))
 		return refuse(text, own_region ? "AWS_REGION" : "the region", "must consist of letters, digits and hyphens");
@@ -111,6 +114,7 @@ bool s3_source_find(char *(*lookup)(const char *name), const char *region, struc
 struct response {
 	struct s3_keys *keys;
 	char expiration[WORD_MAX], code[WORD_MAX];
+	size_t token_bytes;
 };
 
 /* Keys go into headers, so a value that is too long or is not printable ASCII counts as missing. */
@@ -126,12 +130,16 @@ static void keep_value(char *out, size_t size, const char *value)
 static bool keep_field(void *ctx, const char *name, uint32_t depth, const char *value)
 {
 	struct response *r = ctx;
+	const bool is_token = strcmp(name, "SessionToken") == 0 || strcmp(name, "Token") == 0;
 	(void)depth;
+	if (is_token)
+		r->token_bytes = strlen(value);
+
 	if (strcmp(name, "AccessKeyId") == 0)
 		keep_value(r->keys->id, sizeof r->keys->id, value);
 	else if (strcmp(name, "SecretAccessKey") == 0)
 		keep_value(r->keys->secret, sizeof r->keys->secret, value);
-	else if (strcmp(name, "SessionToken") == 0 || strcmp(name, "Token") == 0)
+	else if (is_token)
 		keep_value(r->keys->token, sizeof r->keys->token, value);
 	else if (strcmp(name, "Expiration") == 0)
 		keep_value(r->expiration, sizeof r->expiration, value);
@@ -188,6 +196,8 @@ bool s3_grant_parse(enum s3_source_kind kind, long status, struct span body, int
 		(void)snprintf(text, S3_SOURCE_TEXT, "HTTP %ld%s%s", status, r.code[0] ? " " : "", r.code);
 	else if (!parsed)
 		(void)refuse(text, "the response is not", json ? "a JSON object" : "valid XML, or a value in it is too long");
+	else if (r.token_bytes > S3_TOKEN)
+		(void)snprintf(text, S3_SOURCE_TEXT, "the session token has %zu bytes, and the limit is %d", r.token_bytes, S3_TOKEN);
 	else if (missing_field(out))
 		(void)refuse(text, "the response has no valid", missing_field(out));
 	else if (out->expires_s <= now_s)

@@ -38,7 +38,7 @@ static bool take(struct span value, char *out, size_t max)
 	return true;
 }
 
-static bool take_line(struct span line, struct s3_keys *out)
+static bool take_line(struct span line, struct s3_keys *out, size_t *token_bytes)
 {
 	const uint8_t *equals = memchr(line.data, '=', line.len);
 	size_t at = equals ? (size_t)(equals - line.data) : line.len;
@@ -48,8 +48,10 @@ static bool take_line(struct span line, struct s3_keys *out)
 		return take(value, out->id, S3_ID);
 	if (span_eq(name, span_str("aws_secret_access_key")))
 		return take(value, out->secret, S3_SECRET);
-	if (span_eq(name, span_str("aws_session_token")))
+	if (span_eq(name, span_str("aws_session_token"))) {
+		*token_bytes = value.len;
 		return take(value, out->token, S3_TOKEN);
+	}
 	return true; /* region, output: of other programs */
 }
 
@@ -57,6 +59,7 @@ int s3_keys_parse(struct span file, struct s3_keys *out, char text[256])
 {
 	bool ours = true, good = true;
 	uint32_t number = 0, bad_line = 0;
+	size_t token_bytes = 0;
 	s3_keys_forget(out);
 	while (file.len > 0) {
 		const uint8_t *end = memchr(file.data, '\n', file.len);
@@ -68,12 +71,14 @@ int s3_keys_parse(struct span file, struct s3_keys *out, char text[256])
 			continue;
 		if (line.data[0] == '[')
 			ours = span_eq(line, span_str("[default]"));
-		else if (ours && !take_line(line, out) && good) {
+		else if (ours && !take_line(line, out, &token_bytes) && good) {
 			good = false;
 			bad_line = number;
 		}
 	}
-	if (!good)
+	if (token_bytes > S3_TOKEN)
+		(void)snprintf(text, 256, "the session token has %zu bytes, and the limit is %d", token_bytes, S3_TOKEN);
+	else if (!good)
 		(void)snprintf(text, 256, "line %u: the value is empty, too long or contains a space", bad_line);
 	else if (!out->id[0] || !out->secret[0])
 		(void)snprintf(text, 256, "no %s at the top of the file or in [default]", out->id[0] ? "aws_secret_access_key" : "aws_access_key_id");

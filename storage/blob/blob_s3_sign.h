@@ -4,7 +4,7 @@
 
 #include "wire/base/span.h"
 
-enum { S3_HEX = 64, S3_HOST = 320, S3_ID = 128, S3_SECRET = 256, S3_TOKEN = 4096 };
+enum { S3_HEX = 64, S3_HOST = 320, S3_ID = 128, S3_SECRET = 256, S3_TOKEN = 16384 };
 
 /* Secrets: s3_keys_forget when done with. */
 struct s3_keys { char id[S3_ID + 1], secret[S3_SECRET + 1], token[S3_TOKEN + 1]; }; /* token "": none */

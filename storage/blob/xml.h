@@ -3,7 +3,7 @@
 
 #include "wire/base/span.h"
 
-enum { XML_DEPTH = 16, XML_TEXT = 4096 };
+enum { XML_DEPTH = 16, XML_TEXT = 16384 }; /* the longest text is a session token from STS */
 
 /* Called for each element, in order. The root has depth 0. Names are without the prefix of a name space. False: that is not what it should
  * be, and reading ends. */

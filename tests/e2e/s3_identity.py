@@ -29,6 +29,7 @@ class Cloud:
         s3 = s3_server.serve(scratch / "s3")
         self.store, self.endpoint = s3.store, f"http://127.0.0.1:{s3.server_address[1]}"
         self.lifetime_s, self.token_file, self.token = lifetime_s, scratch / "identity/token", ""
+        self.session_token = "hush+" * 300
         self.granted: list[str] = []  # the token that each grant was made for
         self.paths: list[str] = []
         self.instead: tuple[int, str] | None = None  # status and body
@@ -59,7 +60,7 @@ class Cloud:
         if form != wanted and request.headers["Authorization"] != self.token:
             return 403, ""
         self.granted.append(self.token)
-        keys = self.store.keys = {"id": f"ID{len(self.granted)}", "secret": "hush/secret", "token": "hush+" * 300}
+        keys = self.store.keys = {"id": f"ID{len(self.granted)}", "secret": "hush/secret", "token": self.session_token}
         fields = {"AccessKeyId": keys["id"], "SecretAccessKey": keys["secret"], "SessionToken" if form else "Token": keys["token"],
                   "Expiration": time.strftime("%FT%TZ", time.gmtime(time.time() + self.lifetime_s))}
         xml = "".join(f"<{name}>{value}</{name}>" for name, value in fields.items())

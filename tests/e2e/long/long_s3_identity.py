@@ -2,6 +2,7 @@
 
 Usage: run.py long_s3_identity BUILD_DIR [TEST...]"""
 
+import hashlib
 import os
 import re
 import signal
@@ -9,6 +10,7 @@ import signal
 import s3_server
 from broker import Broker, contains, equal, main, wait_until
 from s3_identity import Cloud
+from wire import Connection
 
 
 def start(scratch, cloud, variables, **settings):
@@ -103,6 +105,29 @@ def bad_responses_and_tokens_are_logged_with_their_cause(scratch):
         equal(set(cloud.paths), {"/hush"} if instead else set(), "the paths that were requested")
 
 
+def a_session_token_can_have_16_kib(scratch):
+    longest = "hush" + "+" * 16380  # a presigned URL has it in three times that size
+    for kind in "web", "container", "file", "variable":
+        cloud = Cloud(folder := scratch / kind)
+        keys = cloud.store.keys
+        keys["token"] = cloud.session_token = longest
+        fixed = {"AWS_ACCESS_KEY_ID": keys["id"], "AWS_SECRET_ACCESS_KEY": keys["secret"], "AWS_SESSION_TOKEN": longest}
+        (folder / "keys").write_text("".join(f"{name.lower()} = {value}\n" for name, value in fixed.items()))
+        settings = {"blob_s3_credentials": f'"{folder}/keys"'} if kind == "file" else {}
+
+        broker = start(folder, cloud, fixed if kind == "variable" else getattr(cloud, kind, {}), **settings)
+        put(broker)
+        contains((folder / "data/blob_location").read_text(), f"{cloud.endpoint}/bucket/")
+        with Connection(broker.port) as client:
+            client.send("BLOB_GET", read=1, digest=hashlib.sha256((folder / "blob").read_bytes()).digest(), direct=True)
+            contains(client.expect("BLOB_DATA")["text"], "because it contains the S3 session token")
+        stop_without_leaks(broker)
+
+    cloud = Cloud(scratch / "longer")
+    cloud.session_token = longest + "+"
+    start(scratch / "longer", cloud, cloud.container).wait_for("the session token has 16385 bytes, and the limit is 16384")
+
+
 def fixed_keys_come_first(scratch):
     cloud = Cloud(scratch)
     keys = cloud.store.keys
@@ -117,4 +142,4 @@ def fixed_keys_come_first(scratch):
 
 main([credentials_are_renewed_with_the_current_token, an_outage_of_the_source_matters_once_the_credentials_expire,
       a_source_that_hangs_delays_only_blobs, revoked_credentials_are_replaced_but_not_at_every_refusal,
-      bad_responses_and_tokens_are_logged_with_their_cause, fixed_keys_come_first])
+      bad_responses_and_tokens_are_logged_with_their_cause, a_session_token_can_have_16_kib, fixed_keys_come_first])
