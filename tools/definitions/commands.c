@@ -170,6 +170,7 @@ const struct command apply_command = {
 	"apply", NULL, "", 0, 0, "Make the broker match a definitions file",
 	"The file has the format that hillock export writes. It is checked completely before the first change. An option that it omits "
 	"returns to its default, and a second run changes nothing. --prune never removes your own principal or the last administrator.\n"
+	"The file can have up to 256 MiB and 2,000,000 JSON values.\n"
 	"If the file adds the broker's first principal, the command prints a token for one of the file's administrators.\n"
 	"Exit code 3 means that only a part was applied. The output shows which part, and you can run the command again.",
 	"hillock apply -f definitions.json --dry-run\tShow what would change\n"

@@ -1,79 +1,12 @@
 /* tools/definitions/file.c: see file.h. */
 #include "file.h"
 
-#include <errno.h>
-
 #include "check.h"
+#include "source.h"
 #include "tools/cmd/cli.h"
 #include "wire/base/nearest.h"
-#include "wire/schema/schema.h"
 
-enum { FILE_VERSION = 1, FILE_BYTES_MAX = 256 << 20, LINE_COLUMNS = 140 };
-
-/* ---- bytes to JSON ---- */
-
-static bool read_bytes_of(const char *path, struct buf *out, struct problems *problems)
-{
-	FILE *input = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	size_t got = 1;
-	if (!input)
-		return problem(problems, "%s", strerror(errno));
-	while (got > 0 && out->len <= FILE_BYTES_MAX) {
-		buf_reserve(out, 64 << 10);
-		got = fread(out->data + out->len, 1, 64 << 10, input);
-		out->len += got;
-	}
-	bool good = !ferror(input) || problem(problems, "%s", strerror(errno));
-	if (input != stdin)
-		(void)fclose(input);
-	return good && (out->len <= FILE_BYTES_MAX || problem(problems, "the file is larger than %d MiB", FILE_BYTES_MAX >> 20));
-}
-
-/* Windows PowerShell redirects output as UTF-16. JSON has an escape for each of its code units, so the parser does the decoding. */
-static void convert_utf16(struct buf *text)
-{
-	const uint8_t *in = text->data;
-	struct buf ascii = { NULL, 0, 0 };
-	char escape[8];
-	if (text->len < 2 || text->len % 2 != 0)
-		return;
-	bool little = in[0] == 0xff ? in[1] == 0xfe : in[0] != 0 && in[1] == 0, big = in[0] == 0xfe ? in[1] == 0xff : in[0] == 0 && in[1] != 0;
-	if (!little && !big)
-		return;
-	for (size_t i = 0; i < text->len; i += 2) {
-		unsigned unit = (unsigned)in[i + little] << 8 | in[i + big];
-		if (unit < 128)
-			*buf_extend(&ascii, 1) = (uint8_t)unit;
-		else if (i > 0 || unit != 0xfeff)
-			buf_append(&ascii, escape, (size_t)snprintf(escape, sizeof escape, "\\u%04x", unit));
-	}
-	buf_free(text);
-	*text = ascii;
-}
-
-static json_t *parse(struct span text, struct problems *problems)
-{
-	json_error_t error;
-	size_t first = 0;
-	while (first < text.len && text.data[first] && strchr(" \t\r\n", text.data[first]))
-		first++;
-	if (first == text.len) {
-		(void)problem(problems, "the file is empty; expected a JSON object, as hillock export writes it");
-		return NULL;
-	}
-	if (text.data[first] != '{') {
-		(void)problem(problems, "expected a JSON object in UTF-8, as hillock export writes it. YAML and comments are not supported; "
-					"convert YAML with yq -o json");
-		return NULL;
-	}
-	json_t *root = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &error);
-	enum json_error_code code = root ? json_error_unknown : json_error_code(&error);
-	if (!root)
-		(void)problem(problems, "line %d, column %d: not valid JSON: %s%s", error.line, error.column, error.text,
-			      code == json_error_premature_end_of_input ? "; is the file truncated?" :
-			      code == json_error_invalid_utf8 ? "; save the file as UTF-8" : "");
-	return root;
-}
+enum { FILE_VERSION = 1, LINE_COLUMNS = 140 };
 
 /* ---- JSON to definitions ---- */
 
@@ -214,14 +147,8 @@ static void resolve_token_files(const char *path, json_t *principals)
 
 bool file_read(const char *path, const char *vnet, json_t *memory, struct defs *out, struct problems *problems)
 {
-	struct buf text = { NULL, 0, 0 };
-	json_t *root = NULL;
+	json_t *root = source_load(path, problems);
 	*out = (struct defs){ .vnet = vnet };
-	if (read_bytes_of(path, &text, problems)) {
-		convert_utf16(&text);
-		root = parse(schema_without_bom(buf_span(&text)), problems);
-	}
-	buf_free(&text);
 	if (root && read_header(root, memory, out, problems)) {
 		for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at))
 			check_section_name(json_object_iter_key(at), problems);

@@ -96,18 +96,31 @@ static int append(const char *text, size_t size, void *out)
 	return 0;
 }
 
+static size_t dump_flags(const json_t *value)
+{
+	return (needs_17_digits(value) ? JSON_REAL_PRECISION(17) : JSON_REAL_PRECISION(15)) | JSON_ENCODE_ANY;
+}
+
 void text_dump(struct buf *out, const json_t *value, size_t flags)
 {
-	size_t precision = needs_17_digits(value) ? JSON_REAL_PRECISION(17) : JSON_REAL_PRECISION(15);
-	ENSURE(json_dump_callback(value, append, out, flags | precision | JSON_ENCODE_ANY) == 0);
+	ENSURE(json_dump_callback(value, append, out, flags | dump_flags(value)) == 0);
+}
+
+enum { SHOWN = 120 };
+
+/* A value can be most of a file, so this stops the dump once it has more than a message shows. */
+static int append_start(const char *text, size_t size, void *out)
+{
+	struct buf *start = out;
+	buf_append(start, text, MIN_OF(size, (size_t)SHOWN + 1));
+	return start->len > SHOWN ? -1 : 0;
 }
 
 struct quoted text_quote(const json_t *value)
 {
-	enum { SHOWN = 120 };
 	struct quoted quoted;
 	struct buf text = { NULL, 0, 0 };
-	text_dump(&text, value, JSON_ENSURE_ASCII);
+	(void)json_dump_callback(value, append_start, &text, JSON_ENSURE_ASCII | dump_flags(value));
 	(void)snprintf(quoted.text, sizeof quoted.text, "%.*s%s", (int)MIN_OF(text.len, (size_t)SHOWN), (const char *)text.data,
 		       text.len > SHOWN ? "..." : "");
 	buf_free(&text);

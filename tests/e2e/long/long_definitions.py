@@ -4,9 +4,10 @@ Usage: run.py long_definitions BUILD_DIR [TEST...]. The first run builds the rel
 
 import json
 import signal
+import subprocess
 import time
 
-from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
+from broker import HILLOCK, WAIT_S, Broker, Process, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from definitions import PARTIAL, PLAIN, REFUSED, Caller, fresh, random_definitions, round_trip
 from long_upgrade import for_each_release, release
@@ -27,6 +28,35 @@ def timed(what, call):
 
 def fifty_seeds_make_the_round_trip(tmp):
     round_trip(tmp, range(2, 52))
+
+
+def a_huge_input_is_refused_with_its_limit_in_little_memory(tmp):
+    def apply(producer, memory_mib):
+        script = f'{producer} | (ulimit -v {memory_mib << 10}; exec "$0" apply -f - --server "$1")'
+        done = subprocess.run(["sh", "-c", script, HILLOCK, f"unix://{tmp}/no-broker"], capture_output=True, text=True, timeout=WAIT_S)
+        equal(done.returncode, 1, f"the exit code with {producer}: {done.stderr}")
+        return done.stderr
+
+    if b"__asan_init" in HILLOCK.read_bytes() or b"__tsan_init" in HILLOCK.read_bytes():
+        raise Skip("a sanitizer cannot run with a limit of its address space")
+
+    def after(start, rest):
+        return f"(printf '{start}'; head -c 20000000 /dev/zero | tr '\\0' {rest})"
+
+    objects = """(printf '{"queues": ['; yes '{},' | head -n 1100000)"""
+    for producer, memory_mib, cause in (("cat /dev/zero", 200, "larger than 256 MiB"), ("(echo {; yes)", 200, "larger than 256 MiB"),
+                                        (after('{"a": "', "x"), 200, "larger than 16 MiB"), (after('{"a": ', "1"), 200, "than 16 MiB"),
+                                        (objects, 600, "more than 2000000 JSON values"), (objects, 100, "not enough memory")):
+        contains(apply(producer, memory_mib), cause)
+
+
+def a_large_file_is_read_across_blocks(tmp):
+    caller = fresh(tmp)
+    payload = '\\"[{,\u20ac\U0001f600' * 5000
+    wanted = {"schedules": [{"name": f"s{number}", "every": "1d", "type": "a.B", "payload": payload} for number in range(6)]}
+    for encoding in "utf-8-sig", "utf-16", "utf-16-be":
+        caller.run("apply", "-f", "-", text=json.dumps(wanted, ensure_ascii=False).encode(encoding))
+        equal(caller.export()["schedules"] == wanted["schedules"], True, f"the export after {encoding}")
 
 
 def ten_thousand_queues_bindings_and_schedules(tmp):
@@ -103,6 +133,7 @@ def a_release_gives_the_same_export(tmp, version):
 
 
 main([fifty_seeds_make_the_round_trip, ten_thousand_queues_bindings_and_schedules,
+      a_huge_input_is_refused_with_its_limit_in_little_memory, a_large_file_is_read_across_blocks,
       large_payloads_fill_many_batches_and_many_vnets_many_pages,
       a_signal_stops_a_run_and_the_report_is_exact, what_was_reported_as_applied_survives_a_crash, a_cluster_is_applied_through_any_node,
       *for_each_release(a_release_gives_the_same_export)])
