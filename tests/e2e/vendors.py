@@ -1,4 +1,4 @@
-"""An OpenID Connect provider on loopback, which can imitate Entra ID, Okta, Keycloak, Google or Dex.
+"""An OpenID Connect provider on loopback, which can imitate Entra ID, Okta, Keycloak, Google, Cognito or Dex.
 
     provider = Provider(scratch, "okta", tls=True)     # any field of Quirks can be overridden, too
     Broker(..., oidc=provider.setting)
@@ -15,6 +15,7 @@ import html
 import http.server
 import json
 import pathlib
+import re
 import secrets
 import ssl
 import subprocess
@@ -46,8 +47,12 @@ class Quirks:
     browser_client: str = "hillock"
     device_client: str = "hillock"
     needs_secret: bool = False
+    secret_method: str = ""  # the only one that works, "client_secret_basic" or "client_secret_post". "": both do
+    listed_methods: tuple[str, ...] = ()  # in the discovery document
+    any_loopback_port: bool = True  # otherwise the command's redirect URI must be in `redirects`
     scopes: tuple[str, ...] = (*STANDARD_SCOPES, "groups")  # others are refused
     groups: str = "scope"  # when there is a claim `groups`: "always", "never", or with the "scope" of that name
+    groups_claim: str = "groups"
     groups_max: int | None = None  # with more groups, a token has only a pointer to the vendor's API
     email_verified: bool = True
     hosted_domain: bool = False  # the claim `hd` has the company's domain
@@ -57,7 +62,7 @@ class Quirks:
     device_pkce: str = "optional"  # or "required", or "ignored"
     verification: tuple[str, ...] = ("verification_uri", "verification_uri_complete")
     pending_status: int = 400
-    refresh_without_scope: tuple[str, ...] = ()  # the flows that give a refresh token without offline_access: "device", "browser"
+    refresh_without_scope: tuple[str, ...] = ()  # the flows that give a refresh token without offline_access: "device", "browser", "native"
     consent: str = "optional"  # prompt=consent in a browser: offline_access is dropped without it if "required"; or it is "refused"
     rotates: bool = True  # a refresh token works only once
     any_origin: bool = False  # CORS allows every origin, and not only those of `redirects`
@@ -84,12 +89,19 @@ VENDORS = {
         paths=tuple(f"/realms/acme/protocol/openid-connect/{name}"
                     for name in ("auth", "token", "auth/device", "certs", "userinfo", "revoke")),
         scopes=(*STANDARD_SCOPES, "roles"), groups="always", access_token_bytes=1400, device_pkce="required",
-        refresh_without_scope=("device", "browser"), frame_options="SAMEORIGIN"),
+        refresh_without_scope=("device", "browser", "native"), frame_options="SAMEORIGIN"),
     "google": Quirks(
         paths=("/o/oauth2/v2/auth", "/token", "/device/code", "/oauth2/v3/certs", "/v1/userinfo", "/revoke"), elsewhere=ENDPOINTS[1:],
         browser_client="web.apps.example", device_client="tv.apps.example", needs_secret=True, scopes=("openid", "email", "profile"),
         groups="never", access_token_bytes=220, device_pkce="ignored", verification=("verification_url",), pending_status=428,
-        hosted_domain=True, refresh_without_scope=("device",), rotates=False, any_origin=True),
+        hosted_domain=True, refresh_without_scope=("device", "native"), rotates=False, any_origin=True,
+        listed_methods=("client_secret_post", "client_secret_basic")),
+    "cognito": Quirks(
+        issuer_path="/eu-west-1_pool",
+        paths=("/oauth2/authorize", "/oauth2/token", "", "/eu-west-1_pool/.well-known/jwks.json", "/oauth2/userInfo", "/oauth2/revoke"),
+        elsewhere=("authorization_endpoint", "token_endpoint", "userinfo_endpoint", "revocation_endpoint"), any_loopback_port=False,
+        scopes=("openid", "email", "phone", "profile"), groups="always", groups_claim="cognito:groups", access_token_bytes=1000,
+        refresh_without_scope=("browser", "native"), rotates=False, any_origin=True),
     "dex": Quirks(
         issuer_path="/dex", paths=("/dex/auth", "/dex/token", "/dex/device/code", "/dex/keys", "/dex/userinfo", ""),
         access_token_bytes=800, pending_status=401, has_session=False, frame_options=""),
@@ -217,6 +229,7 @@ class Provider:
                                        "bob": {"sub": "u2", "email": "bob@example.com", "groups": []}}
         self.redirects: list[str] = []
         self.requests: list[tuple[str, Form]] = []
+        self.methods: list[str] = []  # by which each request has sent a client secret
         self.codes: dict[str, Grant] = {}
         self.access_tokens: dict[str, Grant] = {}
         self.refresh_tokens: dict[str, Grant] = {}
@@ -254,6 +267,14 @@ class Provider:
 
     def approve(self, user_code: str, user: str = "ann") -> None:
         self.codes[f"device-{user_code}"].user = user
+
+    def sign_in(self, link: str, user: str = "ann") -> str:
+        """The user's part of the command's browser flow. Returns the URL to which the provider redirects."""
+        parts = urllib.parse.urlsplit(link)
+        form = dict(urllib.parse.parse_qsl(parts.query)) | {"login": user}
+        answer = self.answer("POST", parts.path, form, {"user-agent": "a browser"})
+        assert answer.status == http.HTTPStatus.SEE_OTHER, answer.body
+        return answer.headers["Location"]
 
     def count(self, endpoint: str, **parameters: str) -> int:
         """The number of requests to an endpoint that had these parameters."""
@@ -304,7 +325,8 @@ class Provider:
     def route(self, name: str, form: Form, headers: Form) -> Answer:
         match name:
             case "discovery":
-                return Answer(200, {"issuer": self.url, **self.endpoints, "scopes_supported": self.quirks.scopes})
+                methods = {"token_endpoint_auth_methods_supported": self.quirks.listed_methods} if self.quirks.listed_methods else {}
+                return Answer(200, {"issuer": self.url, **self.endpoints, "scopes_supported": self.quirks.scopes, **methods})
             case "jwks_uri":
                 return Answer(200, {"keys": [key.jwk for key in self.keys]})
             case "authorization_endpoint":
@@ -328,7 +350,14 @@ class Provider:
     def _authenticate(self, form: Form, headers: Form, secret_is_optional: bool = False) -> str:
         """Returns the client's id."""
         client, secret = form.get("client_id", ""), form.get("client_secret")
-        if headers.get("authorization", "").startswith("Basic "):
+        by_basic = headers.get("authorization", "").startswith("Basic ")
+        if by_basic or secret is not None:
+            self.methods.append("client_secret_basic" if by_basic else "client_secret_post")
+            if self.quirks.secret_method not in ("", self.methods[-1]):
+                raise OAuthError("invalid_client", "the client is registered with another method", 401)
+        if by_basic and (client or secret):
+            raise OAuthError("invalid_request", "more than one method")
+        if by_basic:
             client, secret = map(urllib.parse.unquote_plus, base64.b64decode(headers["authorization"][6:]).decode().split(":"))
 
         if client not in self.secrets:
@@ -352,7 +381,10 @@ class Provider:
         return Answer(200, page, {"X-Frame-Options": self.quirks.frame_options} if self.quirks.frame_options else {})
 
     def _authorize(self, form: Form, headers: Form) -> Answer:
-        if form.get("client_id") != self.quirks.browser_client or form.get("redirect_uri") not in self.redirects:
+        redirect = form.get("redirect_uri", "")
+        is_native = re.fullmatch(r"http://(127\.0\.0\.1|localhost|\[::1\]):\d+(/callback)?", redirect) is not None
+        is_allowed = redirect in self.redirects or (is_native and self.quirks.any_loopback_port)
+        if form.get("client_id") != (self.quirks.device_client if is_native else self.quirks.browser_client) or not is_allowed:
             return Answer(400, "The client or its redirect_uri is not registered.")
 
         def back(result: Form) -> Answer:
@@ -378,7 +410,7 @@ class Provider:
             return back({"error": "login_required"}) if is_silent else self._login_page(asked)
 
         code = secrets.token_urlsafe()
-        self.codes[code] = Grant("browser", form, user)
+        self.codes[code] = Grant("native" if is_native else "browser", form, user)
         answer = back({"code": code})
         answer.headers["Set-Cookie"] = f"provider_user={user}; Path=/; HttpOnly; Secure; SameSite=None"
         return answer
@@ -454,7 +486,7 @@ class Provider:
             source = {"endpoint": f"{self.other_origin}/users/{claims['sub']}/getMemberObjects"}
             claims |= {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": source}}
         elif has_groups and groups:
-            claims["groups"] = groups
+            claims[self.quirks.groups_claim] = groups
         return claims
 
     def _userinfo(self, headers: Form) -> Json:

@@ -33,6 +33,7 @@ struct token_relay {
 	pthread_t thread;
 	json_t *document; /* of the discovery; NULL: it must be fetched */
 	int64_t discovered_ms;
+	bool has_method, uses_basic; /* for the secret. What has worked outlasts the document */
 };
 
 /* It is read for each request, so that a new secret needs no restart. Returns what is wrong with the file, or NULL. */
@@ -68,7 +69,7 @@ static bool discover(struct token_relay *x, struct provider_answer *answer)
 	char *url;
 	const size_t size = strlen(x->issuer);
 	ENSURE(asprintf(&url, "%.*s/.well-known/openid-configuration", (int)(size - (x->issuer[size - 1] == '/')), x->issuer) > 0);
-	*answer = provider_ask(url, "", NULL);
+	*answer = provider_get(url, "");
 	free(url);
 	answer->status = 0; /* it is not that of the caller's request */
 	if (!answer->body)
@@ -88,7 +89,7 @@ static bool discover(struct token_relay *x, struct provider_answer *answer)
 
 static bool is_revocation(const struct grant *grant) { return json_object_get(grant->form, "token") != NULL; }
 
-static void post_with_secret(const struct token_relay *x, struct grant *grant, const char *secret)
+static void post_with_secret(struct token_relay *x, struct grant *grant, const char *secret)
 {
 	struct provider_answer *answer = &grant->answer;
 	const char *endpoint = cli_text(x->document, is_revocation(grant) ? "revocation_endpoint" : "token_endpoint");
@@ -97,11 +98,11 @@ static void post_with_secret(const struct token_relay *x, struct grant *grant, c
 		return;
 	}
 
-	cli_set(grant->form, "client_id", json_string(x->client_id));
-	cli_set(grant->form, "client_secret", json_string(secret));
-	*answer = provider_ask(endpoint, "", json_incref(grant->form));
-	if (strstr(answer->why, secret))
-		(void)snprintf(answer->why, sizeof answer->why, "the provider's answer quotes the client secret, so it is not shown");
+	struct provider_client client = { .id = x->client_id, .ca = "", .secret = secret,
+					  .uses_basic = x->has_method ? x->uses_basic : provider_prefers_basic(x->document) };
+	*answer = provider_post_as(&client, endpoint, json_incref(grant->form));
+	x->has_method = true;
+	x->uses_basic = client.uses_basic;
 }
 
 static void redeem(struct token_relay *x, struct grant *grant)

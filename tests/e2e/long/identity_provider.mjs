@@ -12,10 +12,13 @@ await new Promise(go => server.listen(0, '127.0.0.1', go));
 const issuer = `https://localhost:${server.address().port}`;
 const client = id => ({ client_id: id, token_endpoint_auth_method: 'none', redirect_uris: now().redirects,
   grant_types: ['authorization_code', 'refresh_token', 'urn:ietf:params:oauth:grant-type:device_code'] });
+const native = { ...client('native'), application_type: 'native', redirect_uris: ['http://127.0.0.1/callback'],
+  token_endpoint_auth_method: 'client_secret_basic', client_secret: 'a:b+c%20/-~' };
 const policy = base();
 policy.get('login').checks.add(new Check('no_account', 'the user is not known', 'login_required', ctx => !ctx.oidc.account));
 const provider = new Provider(issuer, {
-  clients: [client('hillock'), client('other')], clientBasedCORS: () => true, rotateRefreshToken: true, cookies: { keys: ['test'] },
+  clients: [client('hillock'), client('other'), native], clientAuthMethods: ['none', 'client_secret_basic'],
+  clientBasedCORS: () => true, rotateRefreshToken: true, cookies: { keys: ['test'] },
   jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
   features: { deviceFlow: { enabled: true }, revocation: { enabled: true } }, claims: { openid: ['sub'], email: ['email'] },
   interactions: { policy }, ttl: { IdToken: () => now().life, DeviceCode: () => now().code_life },

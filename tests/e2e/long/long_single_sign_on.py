@@ -50,7 +50,7 @@ class Site:
         self.provider = Process(["node", pathlib.Path(__file__).with_name("identity_provider.mjs"), packages, scratch])
         self.issuer = self.provider.wait_for(r"issuer (https\S+)\n")[1]
         self.broker = Broker(scratch / "data", heartbeat="30s",
-                             oidc=f'"corp issuer={self.issuer} audience=hillock ca={self.ca} refresh=500ms"')
+                             oidc=f'"corp issuer={self.issuer} audience=hillock audience=native ca={self.ca} refresh=500ms"')
         self.broker.wait_for("oidc ready")
         define(scratch, self.broker, [{"name": "ann", "vnets": ["default", "lab"], "claims": ["corp:sub=ann"]}])
         self.env = os.environ | {"HILLOCK_CONFIG": str(scratch / "home/config"), "HILLOCK_URL": self.broker.url}
@@ -228,6 +228,26 @@ def the_command_logs_in_and_renews(scratch):
     Process([HILLOCK, "login"], env=site.env).wait_for("confirm the code")
 
 
+def the_command_logs_in_by_the_browser_flow_with_a_secret(scratch):
+    site = Site(scratch)
+    (scratch / "secret").write_text("a:b+c%20/-~")
+    login = Process([HILLOCK, "login", "--issuer", site.issuer, "--client-id", "native", "--issuer-ca", site.ca, "--browser",
+                     "--client-secret-file", scratch / "secret"], env=site.env | {"BROWSER": "true"})
+    with Browser(scratch, ("localhost",)) as browser:
+        browser.send("/url", url=login.wait_for(r"open (\S+) in a browser")[1])
+        sign_in(browser, "ann")
+        shows(browser, "offline access")  # this provider gives a refresh token only after a consent
+        submit(browser, "Continue")
+        shows(browser, "The provider has confirmed your login")
+    equal((login.end(), login.output().split()[:2]), (0, ["principal", "ann"]), login.text)
+
+    saved = next((scratch / "home/config.logins").glob("*.json"))
+    saved.write_text(json.dumps(json.loads(saved.read_text()) | {"expires": 0, "renew": 0}))
+    site.run("queue", "ls")
+    site.provider.wait_for("token refresh_token ok")
+    equal(site.run("logout"), "", "what logout says")
+
+
 def a_running_command_takes_up_a_new_login(scratch):
     site = Site(scratch, 20)
     with Browser(scratch, ("localhost",)) as browser:
@@ -364,7 +384,7 @@ def the_console_offers_everything_with_an_older_broker(scratch):
 
 if __name__ == "__main__":
     main([a_browser_logs_in_and_out, the_console_shows_why_a_login_is_refused, the_console_renews_its_login_until_the_user_is_removed,
-          the_command_logs_in_and_renews, a_running_command_takes_up_a_new_login,
+          the_command_logs_in_and_renews, the_command_logs_in_by_the_browser_flow_with_a_secret, a_running_command_takes_up_a_new_login,
           a_failed_login_of_the_command_saves_nothing, the_gateway_checks_its_provider_options,
           a_monitor_uses_the_command_and_the_api, the_console_offers_only_what_is_allowed,
           the_console_offers_everything_with_an_older_broker])

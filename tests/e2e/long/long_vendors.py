@@ -1,4 +1,4 @@
-"""`hillock login` and the console against imitations of five identity providers. Usage: run.py long_vendors BUILD_DIR [TEST...]"""
+"""`hillock login` and the console against imitations of six identity providers. Usage: run.py long_vendors BUILD_DIR [TEST...]"""
 
 import dataclasses
 import json
@@ -7,17 +7,20 @@ import pathlib
 import re
 import signal
 import subprocess
+import urllib.request
 from typing import Any
 
 from broker import HILLOCK, WAIT_S, Broker, Process, Skip, contains, equal, main, offline, wait_until
 from browser import ENTER, Browser
+from gateway import Gateway
 from long_single_sign_on import ROOT_TOKEN, define, shows
 from long_upgrade import release
 from proxies import free_port
 from vendors import Provider, group_ids
 
 RECIPES = pathlib.Path(__file__).resolve().parents[3] / "docs/operate/identity-providers.md"
-HEADINGS = {"entra": "Microsoft Entra ID", "okta": "Okta", "keycloak": "Keycloak", "google": "Google", "dex": "Dex"}
+HEADINGS = {"entra": "Microsoft Entra ID", "okta": "Okta", "keycloak": "Keycloak", "google": "Google", "cognito": "Amazon Cognito",
+            "dex": "Dex"}
 REFUSED, UNAVAILABLE = 5, 4
 
 
@@ -39,6 +42,7 @@ class Site:
         define(scratch, self.broker, [{"name": name, "claims": [claim]} for name, claim in claims.items()])
 
         self.env = os.environ | self.trust | {"HILLOCK_CONFIG": str(scratch / "home/config"), "HILLOCK_URL": self.broker.url}
+        self.env |= {"BROWSER": "true"}
         self.client = "--issuer", provider.url, "--client-id", provider.quirks.device_client
 
     def run(self, *args: object, status: int = 0, **env: str) -> str:
@@ -48,7 +52,11 @@ class Site:
 
     def log_in(self, *options: object, user: str = "ann", status: int = 0, **env: str) -> Process:
         login = Process([self.hillock, "login", *options], env=self.env | env)
-        self.provider.approve(login.wait_for(r"open http\S+ and confirm the code (\w+)\n")[1], user)
+        said = login.wait_for(r"open (http\S+) (?:and confirm the code (\w+)|in a browser on this machine)\n")
+        if said[2]:
+            self.provider.approve(said[2], user)
+        else:
+            urllib.request.urlopen(self.provider.sign_in(said[1], user), timeout=WAIT_S).close()
         equal(login.end(), status, f"the end of the login: {login.text}")
         return login
 
@@ -83,7 +91,8 @@ def recipe_for(vendor: str, provider: Provider) -> Recipe:
     browser, device = provider.quirks.browser_client, provider.quirks.device_client
     values = {"ISSUER": provider.url, "CLIENT_ID": device, "BROWSER_CLIENT_ID": browser, "DEVICE_CLIENT_ID": device,
               "BROWSER_SECRET_FILE": provider.secret_files[browser], "DEVICE_SECRET_FILE": provider.secret_files[device],
-              "GROUP_ID": group_ids(200)[-1]}
+              "GROUP_ID": group_ids(200)[-1], "LOGIN_ORIGIN": provider.other_origin, "PORT": free_port()}
+    provider.redirects.append(f"http://localhost:{values['PORT']}/callback")
     section = RECIPES.read_text().split(f"\n## {HEADINGS[vendor]}\n")[1].split("\n## ")[0]
     section = re.sub(r"\b[A-Z_]+\b", lambda word: str(values.get(word[0], word[0])), section)
 
@@ -103,6 +112,9 @@ def check_the_command(site: Site, recipe: Recipe) -> None:
     site.run("logout")
     if "revocation_endpoint" in site.provider.endpoints:
         equal(site.provider.refresh_tokens, {}, "the refresh tokens that are not revoked")
+
+    equal(json.loads(site.log_in("--browser", "-o", "json").output())["principals"], list(recipe.claims), "the login with --browser")
+    site.run("logout")
 
 
 def check_the_console(site: Site, recipe: Recipe, browser: Browser) -> None:
@@ -263,6 +275,40 @@ def the_client_secret_is_saved_for_its_client_only(scratch: pathlib.Path) -> Non
         contains(site.run("login", "--client-secret-file", file, status=1), "--client-secret-file")
 
 
+def the_client_secret_goes_by_the_method_that_the_provider_accepts(scratch: pathlib.Path) -> None:
+    basic, post = "client_secret_basic", "client_secret_post"
+    provider = Provider(scratch, needs_secret=True)
+    site = Site(scratch, provider, {"ann": "corp:sub=u1"})
+    file = provider.secret_files["hillock"]
+    provider.secrets["hillock"] = "a:b+c%20/-~"
+    file.write_text(provider.secrets["hillock"])
+
+    def check_methods(first: str, accepted: str) -> None:
+        equal((provider.methods[0], set(provider.methods[1:])), (first, {accepted}), f"the methods with {provider.quirks}")
+        provider.methods.clear()
+
+    for listed, accepted, first in (((basic,), basic, basic), ((post,), post, post), ((), basic, basic), ((), post, basic),
+                                    ((basic, post), basic, post)):
+        provider.quirks = dataclasses.replace(provider.quirks, listed_methods=listed, secret_method=accepted)
+        site.log_in(*site.client, "--client-secret-file", file, *(["--browser"] if listed else []))
+        site.expire()
+        site.run("queue", "ls")
+        site.run("logout")
+        equal(provider.refresh_tokens, {}, "the refresh tokens that are not revoked")
+        check_methods(first, accepted)
+
+        gateway = Gateway(site.broker.url, "--oidc-issuer", provider.url, "--oidc-client-id", "hillock", "--oidc-client-secret-file", file)
+        tokens = gateway.ask("POST", "/console/token", {"grant_type": "refresh_token", "refresh_token": provider.tokens()["refresh_token"]})
+        gateway.ask("POST", "/console/token", {"revoke": tokens.json["refresh_token"]})
+        gateway.stop()
+        check_methods(first, accepted)
+
+    provider.quirks = dataclasses.replace(provider.quirks, listed_methods=(), secret_method="")
+    file.write_text("mistyped")
+    contains(site.run("login", *site.client, "--client-secret-file", file, status=REFUSED), "wrong client secret")
+    equal(provider.methods, [basic, post], "the methods with a wrong secret")
+
+
 def a_company_ca_comes_from_the_environment(scratch: pathlib.Path) -> None:
     site = Site(scratch, Provider(scratch, tls=True), {"ann": "corp:sub=u1"})
     del site.env["SSL_CERT_FILE"]
@@ -286,6 +332,16 @@ def too_many_groups_are_named_as_the_cause(scratch: pathlib.Path) -> None:
 
     provider.users["ann"]["groups"] = []
     equal(site.principal(), "ann", "the principal after the next refresh, which needs the rotated refresh token")
+
+
+def a_refresh_without_an_id_token_is_named_as_the_cause(scratch: pathlib.Path) -> None:
+    site = Site(scratch, Provider(scratch), {"ann": "corp:sub=u1"})
+    site.log_in(*site.client)
+    for grant in site.provider.refresh_tokens.values():
+        grant.request["scope"] = "offline_access"
+
+    site.expire()
+    contains(site.run("queue", "ls", status=REFUSED), "the provider gives no ID token for a refresh token")
 
 
 def a_running_command_keeps_its_connection_over_expiries(scratch: pathlib.Path) -> None:
@@ -338,6 +394,23 @@ def a_login_of_the_last_release_goes_on(scratch: pathlib.Path) -> None:
     site.log_in()
 
 
+def a_secret_and_an_address_of_version_0_5_keep_working(scratch: pathlib.Path) -> None:
+    provider = Provider(scratch, needs_secret=True, secret_method="client_secret_post")
+    claims = {"staff": "corp:email=*@example.com", "ann": "corp:email=Ann@Example.com", "bob": "corp:email=BOB@example.com"}
+    site = Site(scratch, provider, claims, hillockd=release("0.5.0") / "sbin/hillockd")
+    site.hillock = release("0.5.0") / "bin/hillock"
+    site.run("principal", "set", "bob", "--disable", HILLOCK_TOKEN=ROOT_TOKEN)
+    site.log_in(*site.client, "--client-secret-file", provider.secret_files["hillock"])
+    equal(site.principal(), "staff", "the principal at the old broker")
+
+    site.broker.end(signal.SIGTERM)
+    site.broker = Broker(scratch / "data", port=site.broker.port, oidc=provider.setting)
+    site.hillock = HILLOCK
+    site.expire()
+    equal((site.principal(), set(provider.methods)), ("ann", {"client_secret_post"}), "the principal, and the methods")
+    contains(site.log_in(user="bob", status=REFUSED).text, "its best match, bob, is disabled")
+
+
 def a_broker_of_the_last_release_gives_its_own_refusal(scratch: pathlib.Path) -> None:
     provider = Provider(scratch)
     site = Site(scratch, provider, {"ann": "corp:sub=u1", "ops": "corp:email=ann@example.com"}, hillockd=release("0.4.0") / "sbin/hillockd")
@@ -355,6 +428,8 @@ if __name__ == "__main__":
           a_login_remembers_the_chosen_principal,
           the_pair_is_sent_only_if_it_is_needed_or_asked_for, a_pair_is_refreshed_before_its_access_token_ends,
           the_client_secret_is_saved_for_its_client_only, a_company_ca_comes_from_the_environment,
-          too_many_groups_are_named_as_the_cause,
+          the_client_secret_goes_by_the_method_that_the_provider_accepts, too_many_groups_are_named_as_the_cause,
+          a_refresh_without_an_id_token_is_named_as_the_cause,
           a_running_command_keeps_its_connection_over_expiries, running_commands_outlast_an_outage_of_the_token_endpoint,
-          a_login_of_the_last_release_goes_on, a_broker_of_the_last_release_gives_its_own_refusal])
+          a_login_of_the_last_release_goes_on, a_secret_and_an_address_of_version_0_5_keep_working,
+          a_broker_of_the_last_release_gives_its_own_refusal])

@@ -1,57 +1,23 @@
 /* tools/cmd/login/device.c: see device.h. */
 #include "device.h"
 
-#include <sys/random.h>
 #include <unistd.h>
 
+#include "proof.h"
 #include "tools/cmd/progress.h"
-#include "wire/base/sha256.h"
 
 enum { INTERVAL_S = 5, SLOW_DOWN_S = 5, WAIT_MAX_S = 3600 };
-enum { PROOF_CHARS = 43 }; /* 32 bytes in base64, without padding */
 
-struct proof { char verifier[PROOF_CHARS + 1], challenge[PROOF_CHARS + 1]; };
-
-static void base64_url(const uint8_t bytes[SHA256_BYTES], char out[PROOF_CHARS + 1])
+static struct provider_answer ask_for_code(json_t *login, const char *scopes, const struct proof *proof)
 {
-	json_t *text = output_base64(bytes, SHA256_BYTES);
-	(void)snprintf(out, PROOF_CHARS + 1, "%.*s", PROOF_CHARS, json_string_value(text));
-	json_decref(text);
-
-	for (char *at = out; (at = strpbrk(at, "+/"));)
-		*at = *at == '+' ? '-' : '_';
-}
-
-static struct proof make_proof(void)
-{
-	struct proof proof;
-	uint8_t bytes[SHA256_BYTES];
-	ENSURE(getrandom(bytes, sizeof bytes, 0) == sizeof bytes);
-	base64_url(bytes, proof.verifier);
-
-	struct sha256 hash;
-	sha256_begin(&hash);
-	sha256_add(&hash, span_str(proof.verifier));
-	sha256_end(&hash, bytes);
-	base64_url(bytes, proof.challenge);
-	return proof;
-}
-
-static struct provider_answer ask_for_code(const json_t *login, const char *scopes, const struct proof *proof)
-{
-	char *spaced = strdup(scopes);
-	ENSURE(spaced != NULL);
-	for (char *comma = spaced; (comma = strchr(comma, ','));)
-		*comma = ' ';
-
-	json_t *form = json_pack("{ssssss}", "scope", spaced, "code_challenge", proof->challenge, "code_challenge_method", "S256");
-	free(spaced);
+	json_t *form = json_pack("{sossss}", "scope", provider_scope(scopes), "code_challenge", proof->challenge,
+				 "code_challenge_method", "S256");
 	return provider_post(login, "device_authorization_endpoint", form);
 }
 
 /* Google refuses offline_access, and gives a refresh token without it. The discovery document cannot decide this, because a provider
  * need not list every scope that it supports. */
-static struct provider_answer begin(const json_t *login, const struct proof *proof)
+static struct provider_answer begin(json_t *login, const struct proof *proof)
 {
 	if (cli_text(login, "scopes")[0])
 		return ask_for_code(login, cli_text(login, "scopes"), proof);
@@ -67,7 +33,7 @@ static unsigned seconds_of(const json_t *device, const char *key, unsigned other
 	return seconds >= 1 ? (unsigned)MIN_OF(seconds, (double)WAIT_MAX_S) : otherwise;
 }
 
-static struct provider_answer await_approval(const struct cli *cli, const json_t *login, const json_t *device, const struct proof *proof)
+static struct provider_answer await_approval(const struct cli *cli, json_t *login, const json_t *device, const struct proof *proof)
 {
 	unsigned interval = seconds_of(device, "interval", INTERVAL_S);
 	uint64_t end_ms = clock_ms() + seconds_of(device, "expires_in", WAIT_MAX_S) * 1000ull;
@@ -97,9 +63,9 @@ static const char *page_of(const json_t *device)
 	return NULL;
 }
 
-struct provider_answer device_flow(const struct cli *cli, const json_t *login)
+struct provider_answer device_flow(const struct cli *cli, json_t *login)
 {
-	const struct proof proof = make_proof();
+	const struct proof proof = proof_make();
 	struct provider_answer a = begin(login, &proof);
 	json_t *device = a.body;
 	if (!device)

@@ -4,4 +4,4 @@
 #include "provider.h"
 
 /* Prints the link and the code, and waits until the user has confirmed them. The body of a success has the tokens. */
-struct provider_answer device_flow(const struct cli *cli, const json_t *login);
+struct provider_answer device_flow(const struct cli *cli, json_t *login);

@@ -4,7 +4,9 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "browser.h"
 #include "device.h"
+#include "loopback.h"
 #include "saved.h"
 #include "wire/base/token.h"
 
@@ -18,6 +20,11 @@ static const struct option login_options[] = {
 	  "PEM file with the CAs to trust for the provider. Default: that of your last login, else the system's CAs" },
 	{ "client-secret-file", OPTION_TEXT, 0, "FILE", NULL, 0, 0,
 	  "File with the client secret, for a provider that needs one, such as Google. The secret is saved with the login" },
+	{ "browser", OPTION_FLAG, 0, NULL, NULL, 0, 0,
+	  "Log in with a browser on this machine, without a code to confirm. Default: only if the provider has no device flow" },
+	{ "redirect-uri", OPTION_TEXT, 0, "URL", NULL, 0, 0,
+	  "The local URL to which the provider sends the browser back. It implies --browser. If it has no port, a free one is used. "
+	  "Default: " LOOPBACK_DEFAULT_URI },
 	{ "userinfo", OPTION_FLAG, 0, NULL, NULL, 0, 0,
 	  "Always let the broker add the claims of the provider's userinfo endpoint. Default: only if it refuses the ID token alone" },
 	{ 0 },
@@ -77,11 +84,27 @@ static int read_secret(const struct cli *cli, const char *path, json_t *login)
 	return CLI_OK;
 }
 
+static int choose_flow(struct cli *cli, const json_t *kept, json_t *login)
+{
+	const char *uri = args_given(&cli->args, "redirect-uri") ? args_text(&cli->args, "redirect-uri") : cli_text(kept, "redirect-uri");
+	if (uri[0] && !loopback_uri_is_valid(uri))
+		return cli_usage(cli, "--redirect-uri %.200s: expected http://HOST[:PORT][/PATH], where HOST is 127.0.0.1, [::1] or localhost, "
+				 "and PATH has only letters, digits and /-._~", uri);
+
+	const bool by_browser = uri[0] || args_given(&cli->args, "browser") || json_is_true(json_object_get(kept, "browser"));
+	cli_set(login, "redirect-uri", json_string(uri));
+	cli_set(login, "browser", json_boolean(by_browser));
+	return CLI_OK;
+}
+
 /* A login without --client-id repeats these options of the last one. With it, they are reset: there is no other way to take one back,
  * and a secret must not go to another client or issuer. */
 static int choose_client_options(struct cli *cli, const json_t *last, json_t *login)
 {
 	const json_t *kept = args_given(&cli->args, "client-id") ? NULL : last;
+	if (choose_flow(cli, kept, login) != CLI_OK)
+		return CLI_USAGE;
+
 	const bool userinfo = args_given(&cli->args, "userinfo") || json_is_true(json_object_get(kept, "userinfo"));
 	cli_set(login, "userinfo", json_boolean(userinfo));
 
@@ -95,30 +118,40 @@ static int choose_client_options(struct cli *cli, const json_t *last, json_t *lo
 	return path ? read_secret(cli, path, login) : CLI_OK;
 }
 
-static int discover(json_t *login)
+/* The device flow is the default, because it also works over SSH and needs no redirect URI. */
+static bool uses_browser(const json_t *login)
+{
+	return json_is_true(json_object_get(login, "browser")) || !cli_text(login, "device_authorization_endpoint")[0];
+}
+
+/* Copies the endpoints into `login`. The caller frees *document. */
+static int discover(json_t *login, json_t **document)
 {
 	static const char *const endpoints[] = { "device_authorization_endpoint", "token_endpoint", "revocation_endpoint",
-						 "userinfo_endpoint" };
+						 "userinfo_endpoint", "authorization_endpoint" };
 	const char *issuer = cli_text(login, "issuer"), *fault = NULL;
 	char url[2048];
 	int size = (int)strlen(issuer);
 	(void)snprintf(url, sizeof url, "%.*s/.well-known/openid-configuration", size - (issuer[size - 1] == '/'), issuer);
-	struct provider_answer a = provider_ask(url, cli_text(login, "issuer-ca"), NULL);
+	struct provider_answer a = provider_get(url, cli_text(login, "issuer-ca"));
+	*document = a.body;
 	if (!a.body)
 		return failed(&a);
+
+	cli_set(login, "basic", json_boolean(provider_prefers_basic(a.body)));
 	for (size_t i = 0; i < COUNT_OF(endpoints); i++) {
 		const char *endpoint = cli_text(a.body, endpoints[i]);
+		const bool is_used = strcmp(endpoints[i], "authorization_endpoint") != 0 || uses_browser(login);
 		cli_set(login, endpoints[i], json_string(endpoint));
-		if (endpoint[0] && issuer[4] == 's' && strncmp(endpoint, "https://", 8) != 0)
+		if (is_used && endpoint[0] && issuer[4] == 's' && strncmp(endpoint, "https://", 8) != 0)
 			fault = "names an endpoint without https://";
 	}
 	if (json_is_true(json_object_get(login, "userinfo")) && !cli_text(login, "userinfo_endpoint")[0])
 		fault = "names no userinfo endpoint, which --userinfo needs";
-	if (!cli_text(login, endpoints[0])[0])
-		fault = "does not offer the device flow";
+	if (uses_browser(login) && !cli_text(login, "authorization_endpoint")[0])
+		fault = cli_text(login, endpoints[0])[0] ? "does not offer the browser flow" : "offers neither the device flow nor the browser flow";
 	if (strcmp(cli_text(a.body, "issuer"), issuer) != 0)
 		fault = "names another issuer; --issuer must match it exactly";
-	json_decref(a.body);
 	if (fault)
 		cli_say("cannot log in: %s %s", url, fault);
 	return fault ? CLI_REFUSED : CLI_OK;
@@ -237,6 +270,22 @@ static int finish_login(struct cli *cli, const struct saved *saved, json_t *logi
 	return CLI_OK;
 }
 
+static int log_in(struct cli *cli, const struct saved *saved, json_t *login, const json_t *document)
+{
+	const struct provider_answer a = uses_browser(login) ? browser_flow(cli, login, document) : device_flow(cli, login);
+	if (a.body) {
+		const int code = finish_login(cli, saved, login, a.body);
+		json_decref(a.body);
+		return code;
+	}
+
+	/* A policy that blocks the device flow has no error of its own, and may only let the code expire. */
+	const int code = failed(&a);
+	if (!uses_browser(login) && cli_text(login, "authorization_endpoint")[0])
+		cli_say("if the provider does not allow the device flow, add --browser");
+	return code;
+}
+
 static bool locate(const struct cli *cli, struct saved *saved)
 {
 	struct contexts contexts;
@@ -254,17 +303,15 @@ static int login_run(struct cli *cli)
 		return cli_usage(cli, "a login belongs to one server, and find:// can lead to any; give its URL with --server");
 	if (!locate(cli, &saved))
 		return CLI_USAGE;
-	json_t *last = saved_read(&saved), *login = json_object();
+	json_t *last = saved_read(&saved), *login = json_object(), *document = NULL;
 	int code = choose_provider(cli, last, login);
 	if (code == CLI_OK)
 		code = choose_client_options(cli, last, login);
 	if (code == CLI_OK)
-		code = discover(login);
-	if (code == CLI_OK) {
-		struct provider_answer a = device_flow(cli, login);
-		code = a.body ? finish_login(cli, &saved, login, a.body) : failed(&a);
-		json_decref(a.body);
-	}
+		code = discover(login, &document);
+	if (code == CLI_OK)
+		code = log_in(cli, &saved, login, document);
+	json_decref(document);
 	json_decref(last);
 	json_decref(login);
 	return code;
@@ -299,11 +346,14 @@ static int logout_run(struct cli *cli)
 
 const struct command login_command = {
 	"login", NULL, "", 0, 0, "Log in to a broker through your identity provider",
-	"The command prints a link and a code, which you confirm in a browser on any machine. Later commands for the same server URL use "
-	"the login and renew it, also while they run. A token or a token file takes precedence. The tokens are saved in "
-	"~/.config/hillock/config.logins, where only you can read them. Later commands also use the principal that you choose with --as. A "
-	"login without --client-id repeats --as, --userinfo and the client secret of the last one. The command needs libcurl.",
+	"The command prints a link and a code, which you confirm in a browser on any machine. With --browser, or if the provider has no "
+	"device flow, it opens the provider's page on this machine instead, with the program in BROWSER or else with xdg-open.\n"
+	"Later commands for the same server URL use the login and renew it, also while they run. A token or a token file takes precedence. "
+	"The tokens are saved in ~/.config/hillock/config.logins, where only you can read them. Later commands also use the principal that "
+	"you choose with --as. A login without --client-id repeats --as, --browser, --redirect-uri, --userinfo and the client secret of the "
+	"last one. The command needs libcurl.",
 	"hillock login --issuer https://id.example.com --client-id hillock\tLog in for the first time\n"
+	"hillock login --browser\tLog in where the device flow is blocked\n"
 	"hillock login --as ops\tLog in as another of your principals\n"
 	"hillock login --context prod\tLog in again, at the same provider", login_options, login_run,
 };

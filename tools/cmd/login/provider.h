@@ -1,7 +1,7 @@
 /* tools/cmd/login/provider.h: requests to an OpenID Connect provider. libcurl is loaded at the first one, not at startup.
  *
  * 1. Only https:// URLs are requested, and http:// to this machine. Redirects are not followed.
- * 2. `why` holds printable ASCII only, because most of it comes from the provider. */
+ * 2. `why` holds printable ASCII only, because most of it comes from the provider. It never quotes the client secret. */
 #pragma once
 
 #include "tools/cmd/cli.h"
@@ -20,7 +20,29 @@ bool provider_built(void); /* false in a build without libcurl, where every requ
 /* Replaces each byte that is not printable ASCII with '?'. Returns `text`. */
 char *make_printable(char *text);
 bool provider_url_is_safe(const char *url);
-/* POSTs the members of `form`, which it takes. With NULL it is a GET. `ca` is a file, or "" for the system's CAs. */
-struct provider_answer provider_ask(const char *url, const char *ca, json_t *form);
-/* The same, to an endpoint that `login` names, and with the client's id and secret. */
-struct provider_answer provider_post(const json_t *login, const char *endpoint, json_t *form);
+
+/* Appends the members of `form` as NAME=VALUE&..., and a zero byte. */
+void provider_encode_form(json_t *form, struct buf *out);
+/* The value of the parameter `scope`, for scopes with commas between them. */
+json_t *provider_scope(const char *scopes);
+/* Does the list `name` of a discovery document contain that value? */
+bool provider_lists(const json_t *document, const char *name, const char *value);
+/* If `result` is an OAuth error, sets `error` and `why` and returns true. */
+bool provider_take_error(const json_t *result, struct provider_answer *a);
+
+/* `ca` is a file, or "" for the system's CAs. */
+struct provider_answer provider_get(const char *url, const char *ca);
+
+struct provider_client {
+	const char *id, *ca;
+	const char *secret; /* "": it has none */
+	bool uses_basic;    /* the secret goes by HTTP Basic, and not in the form */
+};
+
+/* The first value of `uses_basic`, by the discovery document. */
+bool provider_prefers_basic(const json_t *document);
+/* POSTs the members of `form`, which it takes. A provider can tie a client to one method for its secret, and the discovery document does
+ * not show which. So if it refuses the client, this tries the other method, and leaves the one that works in `uses_basic`. */
+struct provider_answer provider_post_as(struct provider_client *client, const char *url, json_t *form);
+/* The same, to an endpoint that `login` names, and with its client. */
+struct provider_answer provider_post(json_t *login, const char *endpoint, json_t *form);

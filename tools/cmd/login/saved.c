@@ -194,6 +194,9 @@ static int refresh(json_t *login, char why[WHY_BYTES])
 
 	/* The next refresh token is saved even if the rest of the answer is useless, because the provider may have ended the last one. */
 	char *token = saved_token_of(a.body, json_is_true(json_object_get(login, "pair")), why);
+	if (!cli_text(a.body, "id_token")[0]) /* OpenID Connect allows that, whatever the scopes */
+		(void)snprintf(why, WHY_BYTES, "the provider gives no ID token for a refresh token");
+
 	const bool is_saved = saved_write(&current.saved, login, a.body, token);
 	if (!is_saved)
 		(void)snprintf(why, WHY_BYTES, "the new tokens cannot be saved");
