@@ -237,11 +237,17 @@ func (s *steps) releaseNextTurn() {
 
 // errorPatience returns how long all steps must have been at rest before held errors are returned.
 func (s *steps) errorPatience() time.Duration {
+	// These turns come once in a delivery, and decide which steps run. A busy machine can delay a goroutine for longer than the quiet ticks.
+	next := s.nextTurn()
+	isDecisive := next == turnOfOwedAttempts || (next == turnOfCancellations && !s.gotCancelled)
+
 	switch {
 	case s.holds > 0:
 		return s.patienceLimit(patienceMax)
 	case s.wasLate || s.missesBranch():
 		return s.patienceLimit(min(s.latePatience(), patienceMax))
+	case isDecisive:
+		return s.patienceLimit(patienceMin)
 	}
 	return 0
 }
