@@ -8,12 +8,12 @@ import contextvars
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
-from ._loops._background import Loop, T, background, block, hop, park_loops, running_loop, runs_on, tell, tell_later
+from ._loops._background import Loop, T, background, block, hop, running_loop, runs_on, tell, tell_later
 from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
-__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "park_loops", "resolve", "running_loop",
-           "runs_on", "start_task", "tell", "tell_later"]
+__all__ = ["End", "Inbox", "Loop", "Stream", "T", "background", "block", "hop", "resolve", "running_loop", "runs_on", "start_task",
+           "tell", "tell_later"]
 
 
 def resolve(future: asyncio.Future[Any], outcome: object = None) -> None:

@@ -11,9 +11,8 @@ from typing import Any
 from ._aliases import with_released_names
 from ._functions._kept_events import send_and_close
 from ._functions._options import OF_CLIENTS, refuse_unknown
-from ._loop import T, background, block, hop, park_loops, runs_on
+from ._loop import T, background, block, hop, runs_on
 from ._loops._background import is_abandoned, is_own
-from ._loops._green import patched
 from ._waits import RUNNING
 from .client import Client, without_identity
 
@@ -85,8 +84,6 @@ def _at_exit() -> None:
     """Later exit handlers and finalizers can still use the package: they connect again. A finalizer cannot import the codec of hosts."""
     codecs.lookup("idna")
     close()
-    if patched():
-        park_loops()
 
 
 if hasattr(os, "register_at_fork"):

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import textwrap
 
-from broker import WAIT_S, Broker, Process, equal, main, wait_until
+from broker import WAIT_S, Broker, Process, contains, equal, main, wait_until
 from conda_python import conda_python
 from package import hillock
 
@@ -159,7 +159,7 @@ def the_asyncio_client_works_on_uvloop(scratch):
 
 
 def the_first_use_can_be_at_exit(scratch):
-    """Python 3.12 starts no thread then."""
+    """Also in handlers that run after the package's own."""
     broker = Broker(scratch / "data")
     for first in ("pass", PATCH):
         equal(printed(broker, f"""
@@ -174,6 +174,37 @@ def the_first_use_can_be_at_exit(scratch):
             atexit.register(use)"""), ["True"] * 4, first)
 
 
+def a_coroutine_can_make_a_blocking_call_at_exit(scratch):
+    """One thread cannot run two loops, so that needs a thread. A finalizer comes too late for any."""
+    broker = Broker(scratch / "data")
+    for first in ("pass", PATCH):
+        equal(printed(broker, f"""
+            {first}
+            import asyncio, atexit
+            async def use(): print(hillock.find("app", "f").submit().id > 0)
+            async def use_client():
+                with hillock.blocking.Client() as client:
+                    print(client.submit("f") > 0)
+            atexit.register(lambda: asyncio.run(use()))
+            import hillock
+            atexit.register(lambda: asyncio.run(use_client()))
+            atexit.register(lambda: asyncio.run(use()))"""), ["True"] * 3, first)
+
+    refusal, = printed(broker, """
+        import asyncio, hillock
+        async def use():
+            try:
+                hillock.find("app", "f").submit()
+            except RuntimeError as error:
+                print(error)
+        class Last:
+            loop = asyncio.new_event_loop()
+            def __del__(self): self.loop.run_until_complete(use())
+        last = Last()""")
+    contains(refusal, "the interpreter is exiting")
+
+
 main([coroutines_run_on_the_kind_of_loop_that_the_application_has_chosen, nest_asyncio_lets_a_coroutine_run_its_loop_again,
       a_patched_worker_runs_tasks_and_obeys_sigterm, a_patched_supervisor_closes_the_pipes_of_its_children,
-      the_blocking_client_works_in_greenlets, the_asyncio_client_works_on_uvloop, the_first_use_can_be_at_exit])
+      the_blocking_client_works_in_greenlets, the_asyncio_client_works_on_uvloop, the_first_use_can_be_at_exit,
+      a_coroutine_can_make_a_blocking_call_at_exit])

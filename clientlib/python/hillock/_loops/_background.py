@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar, cast
 
 from ..errors import Closed
+from ._green import patched
+from ._last_handler import call_after_handlers
 from ._own_loop import CONNECTIONS, ConnectionsLoop, ThreadlessLoop, application_loop, inbox_for, park, prepare_for_exit, start_in_thread
 from ._own_loop import running_loop as running_loop
 from ._uwsgi import PreforkLoop, will_be_forked
@@ -18,11 +20,13 @@ from ._uwsgi import PreforkLoop, will_be_forked
 T = TypeVar("T")
 Loop = asyncio.AbstractEventLoop
 INHERITED = "this object's connection was opened before a fork, or the interpreter is exiting; create a new one"
+NO_THREAD = "the interpreter is exiting and starts no thread, so a coroutine cannot make a blocking call; use the awaited method instead"
 
 # By name, process, and whether the interpreter finalizes: neither a child of fork nor a finalizing interpreter has the threads of before.
 _loops: dict[tuple[str, int, bool], Loop] = {}
 _names: dict[Loop, str] = {}  # of all loops that the package has made, also in the parents of this process
 _borrowed: weakref.WeakSet[Loop] = weakref.WeakSet()
+_has_parked = False
 
 
 def background(name: str = CONNECTIONS) -> Loop:
@@ -46,6 +50,8 @@ def background(name: str = CONNECTIONS) -> Loop:
 def _start(name: str) -> Loop:
     if name == CONNECTIONS and will_be_forked():
         return PreforkLoop()
+    if _has_parked:  # a new thread would not be parked any more
+        return ThreadlessLoop()
     return start_in_thread(ConnectionsLoop if name == CONNECTIONS else application_loop, name) or ThreadlessLoop()
 
 
@@ -74,10 +80,15 @@ def keep_running(loop: Loop) -> None:
         loop.keep_running()
 
 
-def park_loops() -> None:
+def _park_loops() -> None:
     """At exit. With greenlet loaded, a thread that wakes while the interpreter finalizes can crash it.
 
     Whatever uses the package afterwards gets a new loop."""
+    global _has_parked
+    if not patched():
+        return
+
+    _has_parked = True
     for key, loop in list(_loops.items()):
         has_thread = loop.has_thread if isinstance(loop, PreforkLoop) else not isinstance(loop, ThreadlessLoop)
         if has_thread and not is_abandoned(loop):
@@ -95,6 +106,8 @@ def runs_on(loop: Loop) -> bool:
 def block(loop: Loop, work: Coroutine[Any, Any, T]) -> T:
     if runs_on(loop):
         work.close()
+        if loop in _borrowed:
+            raise RuntimeError(NO_THREAD)
         raise RuntimeError("a blocking call cannot run on the client's own event loop; use the awaited method instead")
     if is_abandoned(loop):
         work.close()
@@ -140,3 +153,6 @@ def tell_later(loop: Loop, function: Callable[..., object], *args: object) -> No
     """Skips a loop that nothing runs. In a child of fork, the number of its wake-up socket may belong to another file by now."""
     if not loop.is_closed() and not is_abandoned(loop):
         loop.call_soon_threadsafe(function, *args)
+
+
+call_after_handlers(_park_loops)

@@ -134,12 +134,10 @@ def run_for_good(loop: Loop) -> None:
 
 def start_in_thread(make: Callable[[], Loop], name: str) -> Loop | None:
     """Returns a running loop, or None if the interpreter is exiting and can have no further thread."""
-    main_has_ended = sys.is_finalizing() or not threading.main_thread().is_alive()
-
-    # Under gevent, a new thread would not be parked any more.
-    if sys.is_finalizing() or (main_has_ended and patched()):
+    if sys.is_finalizing():
         return None
 
+    main_has_ended = not threading.main_thread().is_alive()
     made = native_queue()
 
     def run() -> None:
