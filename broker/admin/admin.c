@@ -9,6 +9,7 @@
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
 #include "broker/tasks/dedup/dedup.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/permit/own_task.h"
 #include "broker/session/door/admission.h"
 #include "broker/session/feature.h"
@@ -237,6 +238,9 @@ static enum err fill_from_memory(struct ask *a, const struct found_task *found, 
 	if (worker) {
 		out->worker = span_str(worker->client);
 		out->process = session_process(worker);
+	} else if (v.holder) {
+		out->worker = tasks_holder_name(v.holder);
+		out->process = tasks_holder_process(v.holder);
 	}
 	enum err e = fill_payload(a, &v, bodies, out);
 	task_hide_denied_names(a->c->session, out);

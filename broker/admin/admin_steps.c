@@ -87,7 +87,8 @@ static enum err check_holder(struct steps_request *r)
 	const struct task_ref ref = { r->task, r->m->attempt, r->m->epoch };
 	struct holder *holder;
 	enum err e = steps_holder(r->s->tasks, &ref, &holder, r->text);
-	if (e == ERR_OK && ((const struct session *)tasks_holder_ctx(holder))->scope != r->c->session->scope)
+	const struct session *worker = e == ERR_OK ? tasks_holder_ctx(holder) : NULL; /* a detached lease has none */
+	if (e == ERR_OK && (!worker || worker->scope != r->c->session->scope))
 		e = refuse_with(r->text, ERR_STALE_LEASE, "the lease of the task has ended");
 	return e;
 }

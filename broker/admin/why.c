@@ -7,6 +7,7 @@
 #include "broker/permit/objects.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/work/outlet.h"
 #include "task_search.h"
@@ -214,10 +215,10 @@ static void say_steps(struct why *w, const struct steps_view *steps)
 static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 {
 	const struct session *holder = v->holder ? tasks_holder_ctx(v->holder) : NULL;
+	const struct span worker = holder ? span_str(holder->client) : v->holder ? tasks_holder_name(v->holder) : span_str("");
 	struct queue_info queue;
 	if (v->state == TASK_LEASED || v->state == TASK_STARTED) {
-		say(w, &(struct why_reason){ .kind = WHY_LEASED, .worker = span_str(holder ? holder->client : ""),
-					     .text = span_str(task_state_name(v->state)) });
+		say(w, &(struct why_reason){ .kind = WHY_LEASED, .worker = worker, .text = span_str(task_state_name(v->state)) });
 		return;
 	}
 	tasks_queue_info(w->s->tasks, v->queue, &queue);

@@ -17,6 +17,7 @@
 
 #include "broker/ownership/cells.h"
 #include "broker/tasks/flow/flow.h"
+#include "wire/msg/detached.h"
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 
@@ -252,7 +253,8 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 	struct shard *s = c->s;
 	const struct shard_config *k = &s->config;
 	const uint64_t echoed = FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS | FEATURE_STEPS_2 |
-				FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_STEPS_3 | FEATURE_REPAIRS | FEATURE_ISOLATION;
+				FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_STEPS_3 | FEATURE_REPAIRS | FEATURE_ISOLATION |
+				FEATURE_DETACHED;
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,

@@ -74,7 +74,7 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 		.task = h->task, .key = h->holder ? h->holder->key : 0, .attempt = h->acquired, .epoch = h->epoch,
 		.execution_ms = h->execution_ms, .overrun_ms = h->overrun_ms, .heartbeat_ms = l ? l->heartbeat_ms : 0,
 		.silence_ms = l ? l->silence_ms : 0, .cancel_ms = h->cancelling ? h->cancel_ms : 0, .kind = (uint8_t)kind,
-		.unsure = h->unsure,
+		.unsure = h->unsure, .awaits_start = h->holder && h->holder->detached ? LEASE_DETACHED : 0,
 	};
 }
 
@@ -197,7 +197,7 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 		}
 		struct rec_lease_note note = note_of(h, h->life && h->life->never ? LEASE_ONCE : LEASE_SOFT);
 		note.unstarted = h->state != TASK_STARTED;
-		if (hands_over(t, h))
+		if (hands_over(t, h) && !holder->detached)
 			add_hints(t, h, &note);
 		buf_append(&t->scratch_items, &note, sizeof note);
 		end++;
@@ -211,15 +211,26 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 	return more;
 }
 
-static bool notes_append(struct log *log, const struct rec_lease_note *notes, uint32_t count, uint8_t flags)
+static bool notes_append(struct log *log, const struct rec_lease_note *notes, uint32_t count, uint8_t flags, uint64_t *addr)
 {
 	const struct rec_lease head = { .version = REC_LEASE_NOTES, .flags = flags, .count = count };
-	uint64_t addr;
-	uint8_t *body = log_append(log, REC_LEASE, sizeof head + count * sizeof *notes, &addr);
+	uint8_t *body = log_append(log, REC_LEASE, sizeof head + count * sizeof *notes, addr);
 	if (!body)
 		return false;
 	memcpy(body, &head, sizeof head);
 	memcpy(body + sizeof head, notes, count * sizeof *notes);
+	return true;
+}
+
+bool lease_note_now(struct tasks *t, struct log *log, struct hot *h, uint64_t *addr)
+{
+	const struct rec_lease_note note = note_of(h, h->life->never ? LEASE_ONCE : LEASE_SOFT);
+	if (!notes_append(log, &note, 1, 0, addr))
+		return false;
+
+	if (h->unsure)
+		withdraw_waiting_notes(t, h->task);
+	h->life->noted = NOTE_RIGHT;
 	return true;
 }
 
@@ -241,13 +252,19 @@ static void leases_look(struct tasks *t, struct log *log, uint64_t now_ms, uint3
 	bool more = x->over.len > 0;
 	for (; left > 0 && looked < looks_max; left--, looked++) {
 		struct holder *holder = x->first;
+		if (holder->detached && holder->leases == 0) {
+			detached_free(t, holder);
+			continue;
+		}
+
 		holder_unlink(x, holder);
 		tasks_holder_keeps(holder);
 		more = holder_look(t, holder, now_ms, max, &looked) || more;
 	}
 	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_lease_note));
 	if (count > 0) {
-		bool appended = notes_append(log, (const void *)t->scratch_items.data, count, 0);
+		uint64_t addr;
+		bool appended = notes_append(log, (const void *)t->scratch_items.data, count, 0, &addr);
 		ENSURE(appended); /* there was room for all of them */
 	}
 	if (more || left > 0)
@@ -320,7 +337,8 @@ void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, 
 		note.unstarted = h->holder->keeps; /* such a client repeats its Start after a restart */
 		buf_append(&t->scratch_items, &note, sizeof note);
 	}
-	bool appended = notes_append(log, (const void *)t->scratch_items.data, count, LEASE_LEAVES);
+	uint64_t addr;
+	bool appended = notes_append(log, (const void *)t->scratch_items.data, count, LEASE_LEAVES, &addr);
 	ENSURE(appended); /* tasks_commit_room */
 }
 
@@ -455,6 +473,11 @@ static void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
 	if (q->flow)
 		flow_lease_restored(t, q, h, now_ms);
 	view_timer(t, h);
+	if (note->awaits_start == LEASE_DETACHED) { /* no session will come for it */
+		detached_restore(t, h, now_ms);
+		return;
+	}
+
 	buf_append(&t->leases.limbo, &waiting, sizeof waiting);
 	t->leases.limbo_ms = now_ms + t->config.limbo_ms;
 	due_in(t, t->leases.limbo_ms);

@@ -28,6 +28,8 @@ void lease_adopt(struct tasks *t, struct holder *holder, const struct task_ref *
 void lease_note_loss(struct holder *holder, const struct hot *h);
 void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms); /* its attempt has ended, and hot.unsure must last */
 void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms); /* another deadline: the log is to hear of it, if it knows the lease */
+/* Proposes the note of a started lease at once, in a record of its own. False: the log has no room. */
+bool lease_note_now(struct tasks *t, struct log *log, struct hot *h, uint64_t *addr);
 void lease_given(struct tasks *t, uint64_t now_ms); /* to a holder that keeps its work */
 /* A planned stop notes which tasks await their start. The next epoch relies on that, so no such start is answered afterwards. */
 static inline bool lease_may_start(const struct tasks *t) { return !t->leases.hands_over; }
@@ -41,3 +43,9 @@ void leases_free(struct tasks *t);
 /* The task's queue is no longer frozen, so its worker gets time to return. Call leases_thawed after the last task. */
 void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms);
 void leases_thawed(struct tasks *t);
+
+/* ---- detached.c ---- */
+
+void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms); /* takes the task out of limbo */
+void detached_free(struct tasks *t, struct holder *holder);
+void detached_free_all(struct tasks *t); /* only when the tasks are freed too */

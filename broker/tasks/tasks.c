@@ -58,6 +58,7 @@ struct tasks *tasks_new(const struct tasks_config *config)
 
 void tasks_free(struct tasks *t)
 {
+	detached_free_all(t);
 	ENSURE(t->holders == 0);
 	flow_free(t);
 	retained_free(t);

@@ -436,6 +436,10 @@ enum err tasks_control(struct tasks *t, uint64_t task, enum signal_kind signal, 
 		(void)snprintf(text, 256, "task %llu is not running on a worker", (unsigned long long)task);
 		return ERR_WRONG_STATE;
 	}
+	if (h->holder->detached) {
+		(void)snprintf(text, 256, "task %llu runs on an HTTP worker, which cannot pause", (unsigned long long)task);
+		return ERR_WRONG_STATE;
+	}
 	if (h->cancelling) {
 		(void)snprintf(text, 256, "task %llu is being cancelled", (unsigned long long)task);
 		return ERR_WRONG_STATE;

@@ -6,6 +6,7 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/tasks/claims/claims.h"
+#include "detached.h"
 #include "wire/base/parent_proof.h"
 
 static const struct holder *proven_holder(const struct session *session, uint64_t parent, uint64_t proof)
@@ -14,7 +15,10 @@ static const struct holder *proven_holder(const struct session *session, uint64_
 	if (parent == 0 || proof == 0 || !tasks_show(session->shard->tasks, parent, &view) || !view.holder)
 		return NULL;
 	const struct session *worker = tasks_holder_ctx(view.holder);
-	bool same_user = worker && strcmp(worker->vnet, session->vnet) == 0 && strcmp(worker->who.name, session->who.name) == 0;
+	if (!worker)
+		return detached_holder(session, parent, proof);
+
+	bool same_user = strcmp(worker->vnet, session->vnet) == 0 && strcmp(worker->who.name, session->who.name) == 0;
 	return same_user && parent_proof(worker->id, parent) == proof ? view.holder : NULL;
 }
 

@@ -3,6 +3,7 @@
 #include "broker/history/history.h"
 #include "block.h"
 #include "claim.h"
+#include "detached.h"
 #include "broker/directory/directory.h"
 #include "broker/permit/blob.h"
 #include "broker/session/permit.h"
@@ -191,6 +192,27 @@ static bool awaits_earlier_reports(struct session *session)
 	return session->repeats;
 }
 
+uint32_t report_propose(struct conn *c, struct holder *holder, const struct msg_report *m, struct span payload, uint32_t *refused)
+{
+	struct shard *s = c->s;
+	struct buf copy = { NULL, 0, 0 }, items = { NULL, 0, 0 };
+	struct msg_report allowed = *m;
+	if ((c->session->always >> ACCESS_SERVE & 1) == 0)
+		allowed.items = drop_denied_pauses(c->session, m, &items);
+	if (!permit_all_blobs(c->session))
+		payload = hide_denied_blobs(c->session, m, payload, &copy);
+
+	const uint32_t records = tasks_propose_report(s->tasks, s->log, holder, &allowed, payload, s->clock.wall_ms, s->work->refused, refused);
+	if (copy.data)
+		buf_free(&copy);
+	if (items.data)
+		buf_free(&items);
+
+	ENSURE(*refused <= m->count);
+	s->counters.reports_total += m->count;
+	return records;
+}
+
 enum err on_report(const struct request *r)
 {
 	struct conn *c = r->c;
@@ -205,23 +227,15 @@ enum err on_report(const struct request *r)
 	if (history_is_behind(s->history) ||
 	    !log_has_room(s, 4096 + item_bytes + r->frame->payload.len + flow_prepare_report(s->tasks, s->log, m)))
 		return ERR_AGAIN;
+	if (report_is_detached(m))
+		return detached_report(r);
+
 	uint32_t refused = 0;
 	struct holder *holder = session_holder(s, c->session);
 	if (!tasks_admit_report(holder, m, s->clock.wall_ms))
 		return ERR_AGAIN;
 	tasks_excuse_failures(holder, s->log, m, s->clock.wall_ms);
-	struct buf copy = { NULL, 0, 0 }, items = { NULL, 0, 0 };
-	struct msg_report allowed = *m;
-	if ((c->session->always >> ACCESS_SERVE & 1) == 0)
-		allowed.items = drop_denied_pauses(c->session, m, &items);
-	struct span payload = permit_all_blobs(c->session) ? r->frame->payload : hide_denied_blobs(c->session, m, r->frame->payload, &copy);
-	uint32_t records = tasks_propose_report(s->tasks, s->log, holder, &allowed, payload, s->clock.wall_ms, s->work->refused, &refused);
-	if (copy.data)
-		buf_free(&copy);
-	if (items.data)
-		buf_free(&items);
-	ENSURE(refused <= m->count);
-	s->counters.reports_total += m->count;
+	const uint32_t records = report_propose(c, holder, m, r->frame->payload, &refused);
 	if (refused > 0)
 		confirm_reported(c, s->work->refused, refused);
 	if (tasks_holder_through(holder))

@@ -4,6 +4,7 @@
 #include "archived.h"
 #include "block.h"
 #include "claim.h"
+#include "detached.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
@@ -75,6 +76,8 @@ static void work_applied(struct shard *s, const struct log_record *record, const
 	s->work->types_changed = s->work->types_changed || record->kind == REC_TYPE;
 	if (record->kind == REC_ROSTER)
 		claim_roster_applied(s);
+	if (record->kind == REC_LEASE)
+		detached_lease_applied(s, record->addr);
 	if (record->kind == REC_IDENTITY)
 		identity_applied(s, x);
 	if ((record->kind == REC_TOPIC && !access_is_open(s->state.access)) || (record->kind == REC_TYPE && type_rules_exist(s->state.type_index)))
@@ -135,6 +138,7 @@ static void work_close(struct shard *s)
 	streams_free(s);
 	archived_abandon(s, NULL);
 	deliver_free(s);
+	buf_free(&s->work->lease_replies);
 	free(s->work->committed);
 	free(s->work->watches);
 	free(s->work);

@@ -51,6 +51,7 @@ struct work {
 	struct outlet *runnable, **runnable_tail;
 	struct throttles throttles;
 	struct claiming claiming;
+	struct buf lease_replies;    /* detached.c: in the order of their records */
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */
 	struct outlet *parked;       /* wait for a read, or for an at-most-once task to leave */
@@ -105,6 +106,8 @@ enum err repeat_fence(struct conn *c, const struct msg_request *m, uint32_t corr
 
 /* Handlers of frames: submit.c, serve.c. */
 frame_handler on_submit, on_await, on_forget, on_serve, on_credit, on_report;
+/* serve.c: tasks_propose_report, within the permissions of the connection's session. The refusals are in work.refused. */
+uint32_t report_propose(struct conn *c, struct holder *holder, const struct msg_report *m, struct span payload, uint32_t *refused);
 
 /* producers.c */
 void producers_ended(const struct session *session);

@@ -2,6 +2,7 @@
 #include "client.h" /* first: it says how hillock.h is read */
 
 #include "deputy.h"
+#include "wire/msg/detached.h"
 
 /* The first 16 digits of a token of this kind, or 0. broker/state/access/access_login.c has the forms. */
 static uint64_t token_field(const char *token, const char *kind)
@@ -103,6 +104,8 @@ int deputy_served(const struct hlk *c, const char **text)
 	return !net_ready(c) || c->worker.serve_dirty || c->worker.serve_correlation ? HLK_AGAIN : c->worker.serve_code;
 }
 
+bool deputy_is_drained(const struct hlk *c) { return c->session.drained; }
+
 void deputy_leave(struct hlk *c)
 {
 	client_flush(c);
@@ -121,5 +124,23 @@ uint32_t deputy_ask(struct hlk *c, enum verb verb, uint64_t task, deputy_reply_f
 	client_touch(c);
 	return correlation;
 }
+
+uint32_t deputy_report(struct hlk *c, const struct msg_report *m, struct span payload, deputy_reply_fn *reply, void *ctx)
+{
+	const uint32_t correlation = client_correlation(c);
+	c->guest = (struct guest){ .reply = reply, .ctx = ctx };
+	if (!net_ready(c))
+		return correlation;
+
+	struct buf bytes = { 0 };
+	msg_encode_report(&bytes, m, &payload, 1);
+	frame_set_correlation(&bytes, 0, correlation);
+	net_queue(c, buf_span(&bytes));
+	buf_free(&bytes);
+	client_touch(c);
+	return correlation;
+}
+
+bool deputy_may_detach(const struct hlk *c) { return c->session.features & FEATURE_DETACHED; }
 
 void *deputy_ask_ctx(const struct hlk *c) { return c->guest.ctx; }

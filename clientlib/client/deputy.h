@@ -1,5 +1,5 @@
 /* clientlib/client/deputy.h: what a client needs beyond the library's calls where the work is done by another program, which
- * outlives it. Private: the gateway is such a deputy for each RXON worker. */
+ * outlives it. Private: the gateway is such a deputy for each worker that uses HTTP. */
 #pragma once
 
 #include "clientlib/hillock.h"
@@ -25,9 +25,13 @@ void deputy_set_partial(struct hlk *c, bool partial);
 bool deputy_is_partial(const struct hlk *c);
 /* What the broker has said to the entries: HLK_OK, HLK_AGAIN (nothing yet), or a refusal with *text. */
 int deputy_served(const struct hlk *c, const char **text);
+bool deputy_is_drained(const struct hlk *c); /* an operator has drained or stopped its session */
 void deputy_leave(struct hlk *c); /* without goodbye: the session stays for the next gateway */
 
 /* A request that does not block; its correlation. `reply` is the same for all of one client, and says whether it was its own. */
 typedef bool deputy_reply_fn(struct hlk *c, uint32_t correlation, const struct msg_reply *m);
 uint32_t deputy_ask(struct hlk *c, enum verb verb, uint64_t task, deputy_reply_fn *reply, void *ctx);
+/* The same for a REPORT about a detached lease (wire/msg/detached.h). It is never repeated, and is lost without a connection. */
+uint32_t deputy_report(struct hlk *c, const struct msg_report *m, struct span payload, deputy_reply_fn *reply, void *ctx);
+bool deputy_may_detach(const struct hlk *c); /* the broker of its latest connection knows such leases */
 void *deputy_ask_ctx(const struct hlk *c);

@@ -10,6 +10,7 @@
 
 #include "client.h"
 #include "steps/hooks.h"
+#include "wire/msg/detached.h"
 
 enum { TOKEN_MAX_OF_0_4 = 3072 };
 
@@ -42,7 +43,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_STEPS_2 |
 			     FEATURE_KEYS | FEATURE_REASONS | FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_REPAIRS |
 			     FEATURE_STEPS_3 | FEATURE_ISOLATION | (c->this_node ? FEATURE_THIS_NODE : 0) |
-			     (c->session.drained ? FEATURE_DRAINED : 0);
+			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);

@@ -8,6 +8,7 @@
 #include <stdarg.h>
 
 #include "check.h"
+#include "detached.h"
 #include "known_heads.h"
 #include "submit_keys.h"
 #include "wire/base/crc32c.h"
@@ -303,6 +304,8 @@ static uint32_t report_size_max(const struct report_item *item)
 	const uint8_t verb = item->verb;
 	if (verb == REPORT_COMPLETE || verb == REPORT_YIELD)
 		return LIMIT_PAYLOAD_BYTES;
+	if (verb == REPORT_START && item->flags & REPORT_FLAG_DETACHED)
+		return LEASE_SECRET_BYTES;
 	bool text = verb == REPORT_FAIL || verb == REPORT_REJECT || verb == REPORT_PROGRESS || verb == REPORT_LOG;
 	return text || (verb == REPORT_RELEASE && item->flags & REPORT_FLAG_SUSPEND) ? LIMIT_TEXT_BYTES : 0;
 }

@@ -4,8 +4,8 @@ import signal
 import time
 
 from broker import wait_until
-from rules import Client, World, code, pick, rule, same, specs
-from wire import CODES, SIGNALS
+from rules import Client, Table, World, code, pick, rule, same, specs
+from wire import CODES, SCHEMA, SIGNALS, crc32c
 
 
 @rule("5.1")
@@ -247,6 +247,30 @@ def a_delivery_says_when_its_start_comes_first_and_a_recall_precedes_expiry(w: W
     same((recall["signal"], code(recall), c.state(task)), (1, "EXPIRED", "Leased"))
     worker.settle("Release", recall["ref"])
     same(c.outcome(task)[0], "Expired")
+
+
+@rule("7.14", cancel_grace="60s")
+def a_detached_lease_belongs_to_its_secret(w: World, c: Client) -> None:
+    def report(client: Client, secret: bytes, *verbs: str, **start: int) -> Table:
+        items = [{"ref": ref, "verb": 1, "flags": 128 | bool(start), "size": len(secret), **start}]
+        items += [{"ref": ref, "verb": SCHEMA.enums["ReportVerb"][1][verb]} for verb in verbs]
+        client.send("REPORT", secret, correlation=7, items=items, crc=crc32c(secret))
+        return client.expect("REPLY", "ERROR")
+
+    task, worker = c.put(), w.client(features=15 | 1 << 26).work()
+    ref = worker.ref()
+    same((worker.welcome["features"] >> 26 & 1, code(report(c, b"12345678"))), (1, "STALE_LEASE"))
+    same(pick(report(worker, b"12345678", delay_ms=600000), "code count asked"), ("OK", 600000, 0))
+    same(worker.settle("Complete", ref)[0], "STALE_LEASE")
+    same([code(report(c, b"1234")), code(report(c, b"12345678", "Yield")), code(report(c, b"12345678", "Extend", "Extend"))],
+         ["INVALID_INPUT"] * 3)
+
+    w.restart()
+    other = w.client()
+    same((other.state(task), code(report(other, b"87654321", "Complete"))), ("Started", "STALE_LEASE"))
+    other.do("TaskCancel", tasks=[task])
+    same(pick(report(other, b"12345678", "Extend"), "code count asked"), ("OK", 600000, 1))
+    same([code(report(other, b"12345678", "Complete")) for _ in range(2)] + [other.state(task)], ["OK", "OK", "Done"])
 
 
 @rule("8.2", watches_max=18, queue_retention="0s")

@@ -1,0 +1,158 @@
+/* broker/tasks/detached/detached.c: see detached.h. */
+#include "detached.h"
+
+#include "broker/tasks/flow/flow.h"
+#include "broker/tasks/lease.h"
+#include "broker/tasks/life.h"
+
+/* The record of an outcome has the number of its holder. This one follows from the key, so a repeated report is recognized when the holder
+ * is gone, and by the next leader. */
+static uint32_t number_of(uint64_t key) { return (uint32_t)(key >> 32) | 1u << 31; }
+
+static struct holder *holder_new(struct tasks *t, uint64_t key, struct span name)
+{
+	struct holder *holder = tasks_holder_new(t, NULL);
+	holder->detached = true;
+	holder->number = number_of(key);
+	tasks_holder_known(holder, key, key, name);
+	tasks_holder_keeps(holder);
+	return holder;
+}
+
+void detached_free(struct tasks *t, struct holder *holder)
+{
+	holder_gone(t, holder);
+	free((void *)(uintptr_t)holder->process.host.data);
+	free(holder->name);
+	(void)mem_resize(t, holder, sizeof *holder, 0);
+	t->holders--;
+}
+
+void detached_free_all(struct tasks *t)
+{
+	for (struct holder *holder = t->leases.first, *next; holder; holder = next) {
+		next = holder->behind;
+		if (holder->detached)
+			detached_free(t, holder);
+	}
+}
+
+bool tasks_holds(const struct holder *holder, const struct task_ref *ref)
+{
+	const struct hot *h = holder && ref->task ? hot_find(holder->tasks, ref->task) : NULL;
+	return h && h->holder == holder && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
+}
+
+bool tasks_may_detach(const struct tasks *t)
+{
+	return lease_may_start(t);
+}
+
+struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint64_t now_ms)
+{
+	struct tasks *t = from->tasks;
+	struct hot *h = hot_find(t, task);
+	struct holder *holder = holder_new(t, key, tasks_holder_name(from));
+
+	/* The session may end before the lease does. */
+	const struct span host = from->process.host;
+	if (host.len > 0) {
+		char *copy = strndup((const char *)host.data, host.len);
+		ENSURE(copy != NULL);
+		holder->process = (struct process_info){ span_str(copy), from->process.pid };
+	}
+
+	hot_unlink(&from->held, h);
+	from->leases--;
+	h->holder = holder;
+	hot_push_back(&holder->held, h);
+	holder->leases++;
+
+	const int64_t lease_ms = queue_at(t, class_queue(h->class))->settings.lease_ms;
+	tasks_renewed_by_task(t, task, 1, (uint64_t)MIN_OF(lease_ms, (int64_t)UINT32_MAX), now_ms);
+	lease_changed(t, h, now_ms);
+	lease_given(t, now_ms);
+	return holder;
+}
+
+struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key)
+{
+	const struct hot *h = task ? hot_find(t, task) : NULL;
+	return h && h->holder && h->holder->detached && h->holder->key == key ? h->holder : NULL;
+}
+
+bool tasks_detached_was_reported(const struct tasks *t, uint64_t key, const struct report_item *item)
+{
+	const struct recent *r = &t->recent[item->ref.task & t->recent_mask];
+	const bool same_lease = r->task == item->ref.task && r->attempt == item->ref.attempt && r->epoch == item->ref.epoch;
+
+	/* A lease that runs out ends with a failure too, which the broker has written. */
+	const bool same_outcome = r->verb == item->verb && (item->verb != REPORT_FAIL || r->code == item->class_code);
+	return same_lease && same_outcome && r->holder == number_of(key);
+}
+
+void tasks_detached_renew(struct holder *holder, uint64_t lease_ms, uint64_t now_ms)
+{
+	struct hot *h = holder->held.first;
+	const uint64_t before_ms = h->life->silence_ms;
+	if (lease_ms != 0 && lease_ms != before_ms)
+		lease_changed(holder->tasks, h, now_ms);
+
+	h->warned = false;
+	tasks_renewed_by_task(holder->tasks, h->task, 1, lease_ms != 0 ? lease_ms : before_ms, now_ms);
+}
+
+bool tasks_detached_is_logged(const struct holder *holder)
+{
+	return holder->held.first->life->noted == NOTE_RIGHT;
+}
+
+bool tasks_detached_log(struct holder *holder, struct log *log, uint64_t *addr)
+{
+	return lease_note_now(holder->tasks, log, holder->held.first, addr);
+}
+
+uint64_t tasks_silence_allowed_ms(const struct tasks *t, uint64_t task)
+{
+	const struct hot *h = hot_find(t, task);
+	const struct life *l = h ? h->life : NULL;
+	if (!l)
+		return 0;
+
+	const bool heartbeat_is_shorter = l->heartbeat_ms != 0 && (l->silence_ms == 0 || l->heartbeat_ms < l->silence_ms);
+	return heartbeat_is_shorter ? l->heartbeat_ms : l->silence_ms;
+}
+
+struct span tasks_holder_name(const struct holder *holder)
+{
+	return span_str(holder->name);
+}
+
+struct process_info tasks_holder_process(const struct holder *holder)
+{
+	return holder->process;
+}
+
+static void keep_until(uint64_t *deadline_ms, uint64_t at_least_ms)
+{
+	if (*deadline_ms != 0)
+		*deadline_ms = MAX_OF(*deadline_ms, at_least_ms);
+}
+
+void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	const struct rec_lease_note *note = &h->life->lease->note;
+	struct holder *holder = holder_new(t, note->key, span_str("(unknown)")); /* the log does not have its name */
+	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
+	ENSURE(h->holder == holder);
+	flow_holder_back(t, holder);
+	h->life->noted = NOTE_RIGHT;
+
+	/* Its worker could not report while there was no leader. It gets as long to find this one as any other worker. */
+	const uint64_t back_ms = now_ms + t->config.claim_wait_ms;
+	keep_until(&h->life->silent_ms, back_ms);
+	keep_until(&h->life->beat_ms, back_ms);
+	keep_until(&h->overrun_ms, back_ms);
+	keep_until(&h->cancel_ms, back_ms);
+	view_timer(t, h);
+}

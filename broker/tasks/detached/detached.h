@@ -1,0 +1,38 @@
+/* broker/tasks/detached/detached.h: leases that no session holds (ADR 103). The gateway's workers have such leases.
+ *
+ *   DELIVER -> tasks_detach -> REC_LEASE -> reports with the same key, from any session -> REC_SETTLE, or the lease runs out
+ *
+ * Invariants
+ *  1. Each has a holder of its own, which has no context, and whose key stands for the secret, the principal and the namespace.
+ *  2. It has started, and only a report about its task renews it.
+ *  3. Its worker runs the task only after the log has the lease. So a new leader restores it, and waits for no claim.
+ *  4. A holder whose lease has ended is freed by the next look at the leases (lease.c). */
+#pragma once
+
+#include "broker/tasks/tasks.h"
+
+/* Has this holder the lease, with no outcome of it on the way to the log? `holder` may be NULL. */
+bool tasks_holds(const struct holder *holder, const struct task_ref *ref);
+bool tasks_may_detach(const struct tasks *t); /* false during a planned stop */
+/* Moves a lease of `from` to a new holder, which takes over its name and host. The lease lasts for the queue's setting `lease`. */
+struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint64_t now_ms);
+
+/* The holder of the task's detached lease, if that has this key. Otherwise NULL. */
+struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key);
+/* Did this report, made with this key, end the task's latest attempt? */
+bool tasks_detached_was_reported(const struct tasks *t, uint64_t key, const struct report_item *item);
+
+/* The next three need a holder for which tasks_holds is true. */
+
+/* The lease ends `lease_ms` from now, and so long after each later report. 0 keeps its duration. */
+void tasks_detached_renew(struct holder *holder, uint64_t lease_ms, uint64_t now_ms);
+bool tasks_detached_is_logged(const struct holder *holder); /* with its present terms, or that is proposed */
+/* Proposes a REC_LEASE, which will be at *addr. False: the log has no room. */
+bool tasks_detached_log(struct holder *holder, struct log *log, uint64_t *addr) MUST_CHECK;
+
+/* How long the worker of a running task may be silent, by its lease and by the task's heartbeat timeout. 0: there is no such limit. */
+uint64_t tasks_silence_allowed_ms(const struct tasks *t, uint64_t task);
+
+/* For people. They borrow from the holder. */
+struct span tasks_holder_name(const struct holder *holder);
+struct process_info tasks_holder_process(const struct holder *holder);
