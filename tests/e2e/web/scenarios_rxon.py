@@ -163,6 +163,40 @@ def no_error_is_dropped(scratch: pathlib.Path) -> None:
     site.gateway.stop()
 
 
+def a_value_that_resembles_the_envelope_loses_no_member(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    w = Worker(site).register()
+    whole = [{"status": "paid", "receipt": "r-1"}, {"status": "success", "timestamp": 1}, {"status": 200, "body": None},
+             {"data": [1], "next": 2}, {"data": {"a": 1}, "next": 2}, {"status": "success", "data": [1], "count": 1},
+             {"status": "success", "data": {"a": 1}, "a": 2}, {"status": "partial", "error": "late", "rows": 3}]
+    for body, want in [({"result": value}, value) for value in whole] + [
+            ({"result": {"status": "success", "data": {"a": 1}, "note": "x"}}, {"a": 1, "note": "x"}),
+            ({"result": {"status": "success", "data": {}, "note": None}}, {"note": None}),
+            ({"status": "paid", "result": {"receipt": "r-1"}}, {"receipt": "r-1", "status": "paid"})]:
+        number = site.submit()
+        w.settle(task := w.ask("poll"), raw=json.dumps(body | {"task_id": task["task_id"]}))
+        equal(json.loads(site.until(number, state="done")["result"]), want, f"the result of {body}")
+
+    number = site.submit("--max-attempts", 1)
+    w.settle(task := w.ask("poll"), raw=json.dumps({"task_id": task["task_id"], "result": {"status": "failed", "why": "declined"}}))
+    contains(str(site.until(number, state="dead")), "declined")
+    site.gateway.stop()
+
+
+def classes_count_without_their_suffix_and_headers_arrive(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    for dialect in "b3", "b14":
+        w = Worker(site, dialect, dialect).register()
+        for said, code in (("CONTRACT_VIOLATION", "PERMANENT"), ("PERMANENT", "PERMANENT"), ("INVALID_INPUT", "INVALID_INPUT"),
+                           ("LIMIT_EXCEEDED", "RESOURCE_EXHAUSTED"), ("PERMANENTLY_BUSY", "TRANSIENT")):
+            number = site.submit("--max-attempts", 1, "--header", "tenant=acme", "--header", "rxon-metadata={}")
+            task = w.ask("poll")
+            equal(task["tracing_context"], {"tenant": "acme"}, "the headers")
+            w.settle(task, "failure", error={"code": said, "message": "declined"})
+            site.until(number, code=code, failed=1)
+    site.gateway.stop()
+
+
 def a_nested_result_means_the_same_as_a_flat_one(scratch: pathlib.Path) -> None:
     site = Site(scratch)
     w = Worker(site).register()
@@ -294,5 +328,6 @@ if __name__ == "__main__":
     main([the_real_client_works, both_dialects_work, outcomes_keep_their_meaning, payloads_arrive_whole,
           large_json_arrives_as_params_or_fails_with_the_cause, a_result_that_is_too_large_fails_its_task_with_the_cause,
           no_error_is_dropped, a_nested_result_means_the_same_as_a_flat_one, resources_of_each_release_become_parameters_or_a_warning,
+          a_value_that_resembles_the_envelope_loses_no_member, classes_count_without_their_suffix_and_headers_arrive,
           a_worker_with_a_bucket_gets_the_place, a_poll_takes_one_task_of_what_is_offered, who_may_not_gets_nothing,
           an_orchestrators_client_submits_reads_and_cancels])

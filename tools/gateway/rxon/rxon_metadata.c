@@ -25,6 +25,14 @@ size_t rxon_metadata_split(struct span text, struct metadata_room *room, struct 
 	return count;
 }
 
+bool rxon_is_metadata_header(const char *name)
+{
+	for (size_t i = 0; i < METADATA_HEADERS; i++)
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	return false;
+}
+
 static const char *header_value(const struct hlk_task_info *task, const char *name)
 {
 	for (size_t i = 0; i < task->header_count; i++)

@@ -219,24 +219,27 @@ void rxon_offer_free(struct offer *o)
 
 /* ---- results and news ---- */
 
+/* RXON's codes end with _ERROR, and Hillock's do not. Workers use both. */
 static int class_of(const char *code)
 {
 	static const struct { const char *code; int class; } classes[] = {
-		{ "PERMANENT_ERROR", HLK_PERMANENT },
-		{ "CONTRACT_VIOLATION_ERROR", HLK_PERMANENT },
-		{ "SECURITY_ERROR", HLK_SECURITY },
-		{ "DEPENDENCY_ERROR", HLK_DEPENDENCY },
-		{ "INVALID_INPUT_ERROR", HLK_INVALID_INPUT },
-		{ "TIMEOUT_ERROR", HLK_TIMEOUT },
-		{ "INTEGRITY_MISMATCH_ERROR", HLK_INTEGRITY_MISMATCH },
-		{ "RESOURCE_EXHAUSTED_ERROR", HLK_RESOURCE_EXHAUSTED },
-		{ "LIMIT_EXCEEDED_ERROR", HLK_RESOURCE_EXHAUSTED },
-		{ "INTERNAL_ERROR", HLK_INTERNAL },
+		{ "PERMANENT", HLK_PERMANENT },
+		{ "CONTRACT_VIOLATION", HLK_PERMANENT },
+		{ "SECURITY", HLK_SECURITY },
+		{ "DEPENDENCY", HLK_DEPENDENCY },
+		{ "INVALID_INPUT", HLK_INVALID_INPUT },
+		{ "TIMEOUT", HLK_TIMEOUT },
+		{ "INTEGRITY_MISMATCH", HLK_INTEGRITY_MISMATCH },
+		{ "RESOURCE_EXHAUSTED", HLK_RESOURCE_EXHAUSTED },
+		{ "LIMIT_EXCEEDED", HLK_RESOURCE_EXHAUSTED },
+		{ "INTERNAL", HLK_INTERNAL },
 	};
 
-	for (size_t i = 0; i < COUNT_OF(classes); i++)
-		if (strcmp(code, classes[i].code) == 0)
+	for (size_t i = 0; i < COUNT_OF(classes); i++) {
+		const size_t size = strlen(classes[i].code);
+		if (strncmp(code, classes[i].code, size) == 0 && (!code[size] || strcmp(code + size, "_ERROR") == 0))
 			return classes[i].class;
+	}
 	return HLK_TRANSIENT;
 }
 
@@ -294,8 +297,9 @@ static bool can_join(const json_t *data, bool own_status, bool error)
 /* What is said beside the data joins its members; where that cannot be, the data becomes a member itself. */
 static void result_of(const json_t *body, struct span text, bool own_status, struct buf *out)
 {
-	const json_t *data = json_object_get(body, "data");
-	struct span raw = rxon_member(text, "data");
+	const char *key = rxon_member(text, "data").len > 0 ? "data" : "result";
+	const json_t *data = json_object_get(body, key);
+	struct span raw = rxon_member(text, key);
 	const bool files = json_object_size(json_object_get(body, "data_metadata")) > 0;
 	const bool error = has_error(body);
 	if (!own_status && !files && !error) {
@@ -319,10 +323,80 @@ static void result_of(const json_t *body, struct span text, bool own_status, str
 
 static bool has_verdict(const json_t *object) { return cli_text(object, "status")[0] || has_error(object); }
 
+static bool means_cancelled(const char *status) { return strcasecmp(status, "cancelled") == 0 || strcasecmp(status, "canceled") == 0; }
+
+/* An error counts as a failure by itself only if there is no status. */
+static bool reports_failure(const json_t *object)
+{
+	const char *status = cli_text(object, "status");
+	return means_failure(status) || means_cancelled(status) || (!status[0] && has_error(object));
+}
+
+static const char *const envelope_keys[] = { "status", "data", "error", "data_metadata" };
+
+static bool has_other_members(const json_t *object)
+{
+	size_t known = 0;
+	for (size_t i = 0; i < COUNT_OF(envelope_keys); i++)
+		known += json_object_get(object, envelope_keys[i]) != NULL;
+	return json_object_size(object) > known;
+}
+
+/* Is this RXON's own form of a success, whose other members can join those of `data` without repeating a key? */
+static bool others_can_join(const json_t *object)
+{
+	const json_t *data = json_object_get(object, "data");
+	if (strcmp(cli_text(object, "status"), "success") != 0 || !can_join(data, false, has_error(object)))
+		return false;
+
+	const char *key;
+	const json_t *value;
+	json_object_foreach((json_t *)(uintptr_t)object, key, value) {
+		const bool is_rxons = strcmp(key, "status") == 0 || strcmp(key, "data") == 0 || strcmp(key, "error") == 0;
+		if (!is_rxons && json_object_get(data, key))
+			return false;
+	}
+	return true;
+}
+
+static bool is_envelope_key(struct span quoted)
+{
+	for (size_t i = 0; i < COUNT_OF(envelope_keys); i++)
+		if (key_is(quoted, envelope_keys[i]))
+			return true;
+	return false;
+}
+
+/* Adds the members that RXON does not define to the object in `out`. */
+static void join_others(struct span text, struct buf *out)
+{
+	size_t inside = 1;
+	const bool is_empty = next_part(buf_span(out), &inside).len == 0;
+	out->len = is_empty ? 0 : out->len - 1; /* without its closing brace */
+
+	for (size_t at = 1; at < text.len;) {
+		const struct span name = next_part(text, &at);
+		const struct span value = next_part(text, &at);
+		if (is_envelope_key(name))
+			continue;
+
+		rxon_put(out, out->len ? "," : "{");
+		buf_append(out, name.data, name.len);
+		rxon_put(out, ":");
+		buf_append(out, value.data, value.len);
+	}
+	rxon_put(out, "}");
+}
+
 const json_t *rxon_outcome_object(const json_t *body)
 {
 	const json_t *nested = json_object_get(body, "result");
 	if (has_verdict(body))
+		return body;
+
+	/* A function's return value may have a member `status` or `data` by chance. It must not lose its other members for that. */
+	const bool is_plain_value = has_other_members(nested) && !reports_failure(nested) && !others_can_join(nested);
+	if (is_plain_value)
 		return body;
 	if (has_verdict(nested))
 		return nested;
@@ -331,16 +405,13 @@ const json_t *rxon_outcome_object(const json_t *body)
 	return has_outcome && !json_object_get(body, "data") ? nested : body;
 }
 
-static int outcome_read(const json_t *body, struct span text, struct buf *out)
+static int outcome_read(const json_t *body, struct span text, bool is_nested, struct buf *out)
 {
 	const json_t *error = json_object_get(body, "error");
 	const char *status = cli_text(body, "status");
 	const char *message = json_is_string(error) ? text_of(error) : cli_text(error, "message");
 
-	/* An error counts as a failure by itself only if there is no status. */
-	const bool cancelled = strcasecmp(status, "cancelled") == 0 || strcasecmp(status, "canceled") == 0;
-	const bool failed = means_failure(status) || (!status[0] && has_error(body));
-	if (!cancelled && !failed) {
+	if (!reports_failure(body)) {
 		result_of(body, text, status[0] && strcmp(status, "success") != 0, out);
 		return HLK_OK;
 	}
@@ -354,22 +425,24 @@ static int outcome_read(const json_t *body, struct span text, struct buf *out)
 		line_of(line, words, details);
 	} else {
 		/* The cause is in members that RXON does not define. */
-		const struct span cause = rxon_member(text, has_error(body) ? "error" : "data");
+		struct span cause = rxon_member(text, has_error(body) ? "error" : "data");
+		if (cause.len == 0 && is_nested && has_other_members(body))
+			cause = text;
 		line_of(line, status[0] ? status : "failure", cause);
 	}
-	return cancelled ? HLK_CANCELLED : class_of(cli_text(error, "code"));
+	return means_cancelled(status) ? HLK_CANCELLED : class_of(cli_text(error, "code"));
 }
 
 int rxon_outcome_read(const json_t *body, struct span text, struct buf *out)
 {
 	const json_t *outcome = rxon_outcome_object(body);
-	if (!json_object_get(body, "result"))
-		return outcome_read(body, text, out);
+	if (outcome == body)
+		return outcome_read(body, text, false, out);
 
 	const struct span nested = rxon_member(text, "result");
-	int class = outcome_read(outcome, outcome == body ? text : nested, out);
-	if (class == HLK_OK && outcome == body && out->len == 0) /* a function has returned a plain value */
-		buf_append(out, nested.data, nested.len);
+	const int class = outcome_read(outcome, nested, true, out);
+	if (class == HLK_OK && has_other_members(outcome))
+		join_others(nested, out);
 	return class;
 }
 

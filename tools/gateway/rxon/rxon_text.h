@@ -69,6 +69,7 @@ struct metadata_room { char values[METADATA_HEADERS][LIMIT_TEXT_BYTES + 1]; };
 
 /* `text` is valid JSON of at most METADATA_BYTES. Returns the number of headers, whose values are in `room`. */
 size_t rxon_metadata_split(struct span text, struct metadata_room *room, struct hlk_header *out);
+bool rxon_is_metadata_header(const char *name);
 /* Appends the text, which any producer may have written. */
 void rxon_metadata_join(struct buf *out, const struct hlk_task_info *task);
 

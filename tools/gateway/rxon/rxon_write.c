@@ -124,6 +124,24 @@ static void put_metadata(struct buf *out, const struct hlk_task_info *task)
 	buf_free(&text);
 }
 
+/* The members of tracing_context. It is the only map of texts that every version of RXON has, so the task's headers go there. */
+static void put_context(struct buf *out, const struct hlk_task_info *task)
+{
+	const size_t empty = out->len;
+	if (task->trace[0])
+		put_field(out, "\"traceparent\":", task->trace);
+
+	for (size_t i = 0; i < task->header_count; i++) {
+		const struct hlk_header *header = &task->headers[i];
+		const bool hides_trace = task->trace[0] && strcmp(header->name, "traceparent") == 0;
+		if (hides_trace || rxon_is_metadata_header(header->name))
+			continue;
+
+		put_field(out, out->len > empty ? "," : "", header->name);
+		put_field(out, ":", header->value);
+	}
+}
+
 void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct task_ref lease, const struct hlk_reference *file, bool b3)
 {
 	char id[LEASE_TEXT];
@@ -141,11 +159,7 @@ void rxon_task_write(struct buf *out, const struct hlk_task_info *task, struct t
 	else
 		put_file(out, file, b3);
 	rxon_put(out, ",\"tracing_context\":{");
-	if (task->trace[0])
-		put_field(out, "\"traceparent\":", task->trace);
-	for (size_t i = 0; task->trace[0] && i < task->header_count; i++)
-		if (strcmp(task->headers[i].name, "tracestate") == 0)
-			put_field(out, ",\"tracestate\":", task->headers[i].value);
+	put_context(out, task);
 	rxon_put(out, b3 && !(file && file->size) ? "},\"params_metadata\":null" : "}");
 	if (!b3) {
 		put_number(out, ",\"priority\":", (uint64_t)task->priority);
