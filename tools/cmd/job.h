@@ -13,6 +13,7 @@
 #include "clientlib/hillock.h"
 #include "wire/base/span.h"
 #include "tools/cmd/work/guard.h"
+#include "tools/cmd/work/job_about.h"
 #include "tools/cmd/work/job_batch.h"
 #include "tools/cmd/work/job_events.h"
 #include "job_files.h"
@@ -108,8 +109,6 @@ int job_settle_task(struct job *job, struct hlk_task *task, int status, struct s
 bool job_requeues(const struct job *job, const struct hlk_task *task, int status);
 /* Prints why an attempt did not succeed, unless the crew is quiet. `text` is NULL if the task was requeued. */
 void job_say_outcome(const struct job *job, uint64_t id, uint32_t attempt, int code, const char *text);
-/* The JSON object that describes a task to a program. */
-json_t *job_about(const struct hlk_task *task);
 /* The tasks of a slot that is not free: its batch, or job->task alone. */
 struct hlk_task *const *job_tasks(const struct job *job, uint32_t *count);
 

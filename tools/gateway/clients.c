@@ -7,6 +7,7 @@
 #include "clientlib/client/link.h"
 #include "guard.h"
 #include "meter_access.h"
+#include "questions.h"
 #include "route.h"
 #include "tools/cmd/progress.h"
 #include "wire/base/map64.h"
@@ -302,6 +303,7 @@ static void note_connected(struct client *c)
 	const struct urls *before = x->urls;
 	c->silent_ms = 0;
 	c->sessions++;
+	questions_repeat(c->g, c->hlk);
 	x->seen.open = hlk_broker_open(c->hlk);
 	if (c->any_node && x->connected.first)
 		return;

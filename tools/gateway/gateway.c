@@ -15,7 +15,7 @@ enum { ROUNDS = 4 /* of timers that set each other, before descriptors are looke
 
 static const struct part *const parts[] = {
 	&console_part, &meters_part, &scrapers_part, &guard_part, &clients_part, &logins_part, &desks_part, &rxon_part, &openapi_part,
-	&token_relay_part, &peers_part, &listeners_part,
+	&takers_part, &token_relay_part, &peers_part, &listeners_part,
 };
 
 bool watch_set(struct gateway *g, struct watch *w, uint32_t events)

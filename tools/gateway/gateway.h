@@ -20,6 +20,7 @@ struct gateway {
 	bool stopping;
 	struct alarms timers;
 	struct chain soon;
+	struct chain questions; /* questions.h */
 	struct { struct epoll_event *at; int count; } events; /* of this turn */
 	/* Each part's own. */
 	struct listeners *listeners;
@@ -29,6 +30,7 @@ struct gateway {
 	struct logins *logins;
 	struct desks *desks;
 	struct rxon *rxon;
+	struct takers *takers;
 	struct meters *meters;
 	struct scrapers *scrapers;
 	struct token_relay *token_relay; /* NULL without a client secret */
@@ -50,7 +52,7 @@ struct part {
 	void (*close)(struct gateway *g);
 };
 extern const struct part clients_part, guard_part, logins_part, desks_part, rxon_part, meters_part, peers_part, listeners_part;
-extern const struct part openapi_part, console_part, token_relay_part;
+extern const struct part openapi_part, console_part, token_relay_part, takers_part;
 
 /* Watches and timers lie in what they are about. They are called from the loop, never inside a callback of a library. */
 struct watch { void (*ready)(struct gateway *g, struct watch *w, uint32_t events); int fd; uint32_t events; };

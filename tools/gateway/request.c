@@ -9,6 +9,7 @@
 #include "meter.h"
 #include "peer.h"
 #include "route.h"
+#include "tools/gateway/api/lease.h"
 #include "tools/gateway/rxon/rxon.h"
 #include "tools/cmd/progress.h"
 
@@ -26,7 +27,10 @@ bool request_is_poll(const struct request *r)
 	return r->route && strncmp(r->route->path, "/_worker", 8) == 0 && strcmp(r->route->method, "GET") == 0;
 }
 
-bool request_ends_with_input(const struct request *r) { return request_is_poll(r) || (r->route && r->route->handle == rxon_call); }
+bool request_ends_with_input(const struct request *r)
+{
+	return request_is_poll(r) || (r->route && (r->route->handle == rxon_call || r->route->handle == take_post));
+}
 
 void request_hold(struct request *r) { r->holds++; }
 

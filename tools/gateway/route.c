@@ -5,7 +5,7 @@
 #include <microhttpd.h>
 
 const struct route *const route_tables[] = {
-	rxon_routes, task_routes, live_routes, admin_routes, login_routes, meter_routes, console_routes, NULL,
+	rxon_routes, task_routes, worker_routes, live_routes, admin_routes, login_routes, meter_routes, console_routes, NULL,
 };
 
 char *url_decode(struct span text)

@@ -24,6 +24,7 @@ struct route {
 };
 
 extern const struct route rxon_routes[], task_routes[], live_routes[], admin_routes[], login_routes[], meter_routes[], console_routes[];
+extern const struct route worker_routes[];
 extern const struct route *const route_tables[]; /* all of them, and NULL */
 
 /* The first that fits, or NULL. The names are the caller's to free. */

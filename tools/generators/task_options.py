@@ -297,8 +297,8 @@ TASK_OPTIONS = [
         shown=Shown("group size", "The number of members of the group that it waits for."),
     ),
     TaskOption(
-        "parent", "count", "A task that this client is running. The new task becomes its child",
-        unit="task id", python="parent", http="",
+        "parent", "count", "A task that this client is running. The new task becomes its child. Over HTTP, give its lease",
+        unit="task id", python="parent", http="parent",
         command=Flag("parent", "ID", "Make it a subtask of this task, which this client or program runs. 0 means none"),
     ),
     TaskOption(

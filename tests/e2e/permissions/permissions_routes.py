@@ -105,6 +105,40 @@ def with_a_cookie(template: str) -> Run:
     return run
 
 
+# ---- HTTP workers
+
+def taken(s: Step, query: str) -> tuple[str, str]:
+    """The outcome of a poll, and the path of its lease. Its name is new, so that no session of an earlier step answers it."""
+    answer = s.actor.http("POST", f"/v1/take?{query}&name={s.own.subject}.http&wait={'20s' if s.must_work else 0}")
+    if answer.status != 200:
+        return s.status(answer) if answer.status != 204 else "nothing came", ""
+    return s.status(answer), f"/v1/leases/{answer.json['lease']}"
+
+
+def take(template: str) -> Run:
+    def run(s: Step) -> str:
+        outcome, lease = taken(s, s.a.ready and fill(s, template))
+        if lease:
+            s.actor.http("POST", f"{lease}/release")
+        return outcome
+    return run
+
+
+def on_a_lease(route: str) -> Run:
+    """On an allowed task that the principal has taken, or on the denied family's lease with a secret that is made up."""
+    def run(s: Step) -> str:
+        if s.a.denied:
+            lease = s.a.held and "/v1/leases/{task}-{attempt}-{epoch}-1111111111111111".format(**s.a.lease)
+            return s.status(s.actor.http("POST", f"{lease}/{route}", b"forged"))
+
+        outcome, lease = taken(s, s.own.ready and f"type={s.own.type}")
+        if lease:
+            outcome = s.status(s.actor.http("POST", f"{lease}/{route}", b"{}"))
+            s.actor.http("POST", f"{lease}/release")
+        return outcome
+    return run
+
+
 # ---- RXON
 
 class Worker:
@@ -359,6 +393,9 @@ ROUTES: dict[str, list[Row]] = {
     "POST /v1/tokens/access": rows(access_token, changes=True),
     "POST /v1/login": rows(with_a_cookie("GET /v1/tasks/{a.done}"), other_vnet),
     "DELETE /v1/login": rows(with_a_cookie("DELETE /v1/login")),
+    "POST /v1/take": rows(take("type={a.alias}"), take("queue={a.queue}")),
+    **{f"POST /v1/leases/{{lease}}/{route.partition('?')[0]}": rows(on_a_lease(route))
+       for route in ("extend", "progress?done=0.5", "complete", "fail", "release")},
     "POST /_worker/workers/register": rows(rxon_register),
     "GET /_worker/workers/{id}/tasks/next": rows(rxon_poll("alias"), rxon_poll("queue")),
     "PATCH /_worker/workers/{id}": rows(rxon_heartbeat),

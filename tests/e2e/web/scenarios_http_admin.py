@@ -167,7 +167,7 @@ def a_cause_selects_exactly_what_it_counts(folder: pathlib.Path) -> None:
 
 def operations(gateway: Gateway) -> list[tuple[str, str, list[Any]]]:
     """Those of the administration, as the OpenAPI document has them, with the parameters of their queries."""
-    others = re.compile(r"/v1/(submit|publish|call|events|login|live|openapi)|/(result|updates|get)$")
+    others = re.compile(r"/v1/(submit|publish|call|events|login|live|openapi|take|leases)|/(result|updates|get)$")
     return [(method.upper(), path, [p for p in one["parameters"] if p["in"] == "query"])
             for path, methods in gateway.ask("GET", "/v1/openapi.json").json["paths"].items() for method, one in methods.items()
             if path.startswith("/v1/") and not others.search(path) and (path != "/v1/blobs" or method == "get")]

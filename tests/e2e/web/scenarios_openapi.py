@@ -43,6 +43,14 @@ def the_document_is_complete_and_open(_: pathlib.Path) -> None:
     equal(document["paths"]["/api/v1/jobs/{id}"]["post"]["operationId"], "post_api_v1_jobs_type", "a released id")
 
 
+def options_have_their_usual_names_and_the_released_ones_come_last(_: pathlib.Path) -> None:
+    parameters = openapi.document()["paths"]["/v1/submit/{type}"]["post"]["parameters"]
+    usual = {one["name"] for one in parameters if not one.get("deprecated")}
+    assert {"attempt-timeout", "total-timeout", "at-most-once", "at-least-once", "namespace"} <= usual, usual
+    equal([(one["name"], one["deprecated"]) for one in parameters[len(usual):]],
+          [(name, True) for name in ("execution", "close", "never-again", "again", "vnet")], "the released names")
+
+
 def undescribed_answers_are_noticed(_: pathlib.Path) -> None:
     def complaint(body: Any, status: int = 202, head: str = "Content-Type: application/json") -> str:
         try:
@@ -154,6 +162,13 @@ def use_workers(site: Site) -> None:
          "POST workers/server/kick, POST workers/x/block, GET workers?blocked, POST workers/x/unblock")
 
 
+def use_http_workers(gateway: Gateway) -> None:
+    gateway.ask("POST", "/v1/submit/plain?header=a=b", b"\xff", 202)
+    for outcome in "release", "fail", "complete":
+        lease = "POST leases/" + send(gateway, "POST take?type=plain")["lease"]
+        send(gateway, f"{lease}/extend, {lease}/progress?done=0.5, {lease}/{outcome}")
+
+
 def use_data(gateway: Gateway) -> None:
     send(gateway, "POST types/t, PATCH types/t?policy=verify, POST types/t/diff, POST types/t/check", body={"type": "object", "title": "T"})
     blob = "blobs/" + send(gateway, "POST blobs", body=b"x")["digest"]
@@ -219,6 +234,7 @@ def every_operation_answers_as_described(folder: pathlib.Path) -> None:
     site = Site(folder)
     use_tasks(site)
     use_workers(site)
+    use_http_workers(site.gateway)
     use_data(site.gateway)
     use_access_and_rxon(site)
     site.gateway.stop()
@@ -228,4 +244,4 @@ def every_operation_answers_as_described(folder: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     main([the_document_is_complete_and_open, undescribed_answers_are_noticed, recorded_rxon_requests_fit,
-          every_operation_answers_as_described])
+          options_have_their_usual_names_and_the_released_ones_come_last, every_operation_answers_as_described])

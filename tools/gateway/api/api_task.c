@@ -4,6 +4,7 @@
  * 2. Tasks are submitted with want_result, for which the broker keeps a result where the queue would not. */
 #include "api_task.h"
 
+#include "lease.h"
 #include "tools/gateway/desk.h"
 #include "tools/gateway/lines_type.h"
 #include "tools/cmd/commands.h"
@@ -147,8 +148,14 @@ struct hlk_head *submit_head(struct visit *v, bool of_lines, bool chained)
 		visit_refuse(v, HLK_INVALID_INPUT, "topic sends a single message, so it cannot be used with a task for each line");
 	else if (!key && options.key_window_ms > 0)
 		visit_refuse(v, HLK_INVALID_INPUT, "key-window needs Idempotency-Key or key=");
-	if (!visit_open(v))
+
+	struct lease parent = { 0 };
+	const char *parent_text = args_text(&v->query.args, "parent");
+	if (!visit_open(v) || (parent_text && !lease_read(v->r, parent_text, &parent)))
 		return NULL;
+
+	options.parent = parent.ref.task;
+	options.parent_proof = parent.secret;
 	options.key = of_lines ? NULL : key;
 	options.trace = request_header(v->r, "traceparent");
 	options.headers = room.headers.at;
@@ -472,6 +479,7 @@ static const struct option submit_options[] = {
 	OPTION_WAIT,
 	OPTION_BLOB,
 	{ "correlation", OPTION_TEXT, 0, "TEXT", NULL, 0, 0, "passed on to the worker" },
+	{ "parent", OPTION_TEXT, 0, "LEASE", NULL, 0, 0, "make it a child of the task that the caller has taken with this lease" },
 	{ 0 },
 };
 
@@ -481,7 +489,7 @@ const struct route task_routes[] = {
 	  /* begin generated: task options (tools/generate.py) */
 	  "queue|priority|key|key-window|order-key|flow-key|cost|unique|topic|message|debounce|debounce-max|latest|"
 	  "cancel-running|delay|expires|execution|close|heartbeat|max-attempts|retention|never-again|again|require|worker|hot|"
-	  "sticky|fail-fast|after|on-failure|group|after-group|group-size|header|fingerprint|"
+	  "sticky|fail-fast|after|on-failure|group|after-group|group-size|parent|header|fingerprint|"
 	  /* end generated */
 	  "chain",
 	  submit_options, .body = TYPE_BYTES "|" TYPE_LINES },

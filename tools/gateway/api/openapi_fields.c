@@ -187,6 +187,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
 	{ "payload_truncated?", "boolean", "True if `payload` is only the first 64 KiB. /v1/tasks/{id}/payload has all of it." },
 #include "openapi_steps.def"
+#include "openapi_workers.def"
 
 	{ "Attempt", NULL, "A failed attempt of a task." },
 	{ "attempt", "integer", "Its number." },
@@ -760,7 +761,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "type", "string", "The skill." },
 	{ "params", "{}any", "The payload." },
 	{ "params_metadata?", "~{}RxonFile", "The parameters that are links to files." },
-	{ "tracing_context", "{}string", "`traceparent` and `tracestate`, if the task has them." },
+	{ "tracing_context", "{}string", "The task's headers, and its `traceparent` if it has one." },
 	{ "priority?", "integer", "The task's priority." },
 	{ "timestamp?", "integer", "When it was delivered, in seconds since 1970." },
 	{ "deadline?", "integer", "When the attempt times out, in seconds since 1970." },

@@ -8,6 +8,7 @@
 #define STREAM " failure:Error heartbeat:StreamHeartbeat gap:StreamGap"
 #define SUBMIT "POST /v1/submit/{type}"
 #define RESULT "GET /v1/tasks/{id}/result"
+#define LEASE "POST /v1/leases/{lease}/"
 #define CALL "POST /v1/call/{service}"
 
 const struct openapi_response openapi_responses[] = {
@@ -29,6 +30,13 @@ const struct openapi_response openapi_responses[] = {
 	  "Server-Sent Events. The last one is result or failure.", .media = TYPE_EVENTS, .headers = "Retry-After" },
 	{ "POST /v1/tasks/{id}/send", .type = "MessageSent" },
 	{ "POST /v1/tasks/send", .type = "MessageSent" },
+	{ "POST /v1/take", .type = "TakenTask" },
+	{ "POST /v1/take", .description = "No task came. Ask again.", .status = 204 },
+	{ LEASE "extend", .type = "RenewedLease" },
+	{ LEASE "progress", .type = "RenewedLease" },
+	{ LEASE "complete", "Done", .description = "The result is safe on disk." },
+	{ LEASE "fail", "Done", .description = "The failure is safe on disk." },
+	{ LEASE "release", "Done", .description = "The task is back in its queue, or is cancelled." },
 	{ "POST /v1/blobs", "StoredBlob", .headers = "Location" },
 	{ "GET /v1/tasks/{id}/payload", "binary", "The payload, or JSON if it is stored outside the broker.", .media = TYPE_BYTES },
 	{ "GET /v1/tasks/{id}/payload", .type = "ReferenceResult" },

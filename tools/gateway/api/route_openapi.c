@@ -15,7 +15,7 @@ static const struct { int status; bool always; const char *name, *description, *
 	{ 403, true, "Forbidden", "The caller lacks the permission, or the request's host or origin is not allowed.", NULL },
 	{ 404, false, "NotFound", "The object does not exist: NOT_FOUND.", NULL },
 	{ 408, true, "RequestTimeout", "Reading the body timed out.", NULL },
-	{ 409, false, "Conflict", "The object exists already or is in the wrong state: EXISTS, WRONG_STATE.", NULL },
+	{ 409, false, "Conflict", "The object exists or is in the wrong state, or the lease has ended: EXISTS, WRONG_STATE, STALE_LEASE.", NULL },
 	{ 413, true, "TooLarge", "The request or its answer is too large: TOO_BIG.", NULL },
 	{ 415, true, "UnsupportedEncoding", "The body has a Content-Encoding.", NULL },
 	{ 429, true, "TooManyRequests", "A queue is full or a limit is reached: QUEUE_FULL, RESOURCE_EXHAUSTED.", "Retry-After" },
@@ -63,14 +63,23 @@ static json_t *schema_of(const struct option *o)
 	return json_pack("{ssss*}", "type", "string", "default", o->standard);
 }
 
-/* An option with an alias keeps its place under its released name, because generated clients pass parameters by position. */
-static void parameter_add(json_t *all, const struct option *o)
+static json_t *parameter_of(const struct option *o, const char *name)
 {
-	const char *name = option_alias(o->name) ? option_alias(o->name) : o->name;
-	(void)json_array_append_new(all, json_pack("{ssssss*sbso}", "name", name, "in", "query", "description", o->help, "required",
-						   o->letter == ARGUMENT && o->min > 0, "schema", schema_of(o)));
-	if (name != o->name)
-		cli_set(json_array_get(all, json_array_size(all) - 1), "description", json_sprintf("%s. Also accepted as `%s`.", o->help, o->name));
+	return json_pack("{ssssss*sbso}", "name", name, "in", "query", "description", o->help, "required", o->letter == ARGUMENT && o->min > 0,
+			 "schema", schema_of(o));
+}
+
+/* If the option was released under another name, that goes to `released`. */
+static void parameter_add(json_t *all, json_t *released, const struct option *o)
+{
+	(void)json_array_append_new(all, parameter_of(o, o->name));
+	if (!option_alias(o->name))
+		return;
+
+	json_t *older = parameter_of(o, option_alias(o->name));
+	cli_set(older, "description", json_sprintf("The earlier name of `%s`.", o->name));
+	cli_set(older, "deprecated", json_true());
+	(void)json_array_append_new(released, older);
 }
 
 static void named_parameters_add(json_t *all, const char *names, const char *where)
@@ -86,20 +95,25 @@ static void named_parameters_add(json_t *all, const char *names, const char *whe
 
 static json_t *parameters_of(const struct route *route, const char *path, const struct openapi_request *request)
 {
-	json_t *all = json_array();
+	json_t *all = json_array(), *released = json_array();
 	for (const char *at = path; (at = strchr(at, '{')); at++)
 		(void)json_array_append_new(all, json_pack("{ss%sssbs{ss}}", "name", at + 1, strcspn(at + 1, "}"), "in", "path", "required", true,
 							   "schema", "type", "string"));
 	for (const struct option *o = route->options; o && o->name; o++)
-		parameter_add(all, o);
+		parameter_add(all, released, o);
 	for (const struct option *o = route->takes ? route->command->options : NULL; o && o->name; o++)
 		if (route_takes(route, o) && !option_named(route->options, o->name))
-			parameter_add(all, o);
-	parameter_add(all, &(struct option){ .name = "namespace", .kind = OPTION_TEXT, .help = "Namespace to use. Default: the caller's own" });
+			parameter_add(all, released, o);
+	parameter_add(all, released,
+		      &(struct option){ .name = "namespace", .kind = OPTION_TEXT, .help = "Namespace to use. Default: the caller's own" });
 	named_parameters_add(all, request->query, "query");
 	named_parameters_add(all, request->headers, "header");
 	if (route->flags & ROUTE_CLIENT || route->command)
 		named_parameters_add(all, "X-Hillock-Principal", "header");
+
+	/* They come last, because generated clients pass parameters by position. */
+	ENSURE(json_array_extend(all, released) == 0);
+	json_decref(released);
 	return all;
 }
 

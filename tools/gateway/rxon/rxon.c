@@ -69,6 +69,7 @@ static void on_over(struct request *r, bool sent)
 {
 	struct talk *v = r->ctx;
 	chain_leave(&v->node);
+	question_end(&v->question);
 	timer_stop(r->g, &v->timer);
 	if (v->over)
 		v->over(v, sent);
@@ -143,39 +144,30 @@ void talk_answer(struct talk *v, int status, const char *json)
 	request_answer(v->r, status, json ? "application/json" : NULL, span_str(json));
 }
 
-static void replied(struct talk *v, const struct msg_reply *m)
+static void replied(struct question *q, const struct msg_reply *m)
 {
-	chain_leave(&v->node);
+	struct talk *v = CONTAINER_OF(q, struct talk, question);
+	question_end(q);
 	timer_stop(v->r->g, &v->timer);
 	v->replied(v, m);
-}
-
-static bool on_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
-{
-	struct talk *v = talk_at(((struct rxon *)deputy_ask_ctx(c))->asking.first);
-	while (v && (v->asked != c || v->correlation != correlation))
-		v = talk_at(v->node.next);
-	if (v)
-		replied(v, m);
-	return v != NULL;
 }
 
 static void on_no_reply(struct gateway *g, struct timer *t)
 {
 	(void)g;
-	replied(CONTAINER_OF(t, struct talk, timer),
+	replied(&CONTAINER_OF(t, struct talk, timer)->question,
 		&(struct msg_reply){ .code = HLK_UNAVAILABLE, .text = span_str("the broker does not answer") });
 }
 
 void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void (*fn)(struct talk *v, const struct msg_reply *m))
 {
 	struct gateway *g = v->r->g;
-	v->asked = c;
+	chain_leave(&v->node); /* its worker does not go on with it */
 	v->replied = fn;
-	v->correlation = deputy_ask(c, verb, task, on_reply, g->rxon);
+	v->question.replied = replied;
+	question_await(g, &v->question, c, deputy_ask(c, verb, task, questions_take_reply, g));
 	v->timer.due = on_no_reply;
 	timer_set(g, &v->timer, BROKER_MS);
-	chain_append(&g->rxon->asking, &v->node);
 }
 
 bool talk_refused(struct talk *v, const struct msg_reply *m)
@@ -186,7 +178,10 @@ bool talk_refused(struct talk *v, const struct msg_reply *m)
 	return m->code != 0;
 }
 
-void rxon_cancel_task(struct gateway *g, struct hlk *c, uint64_t task) { (void)deputy_ask(c, VERB_TASK_CANCEL, task, on_reply, g->rxon); }
+void rxon_cancel_task(struct gateway *g, struct hlk *c, uint64_t task)
+{
+	(void)deputy_ask(c, VERB_TASK_CANCEL, task, questions_take_reply, g);
+}
 
 /* ---- routes ---- */
 

@@ -9,6 +9,7 @@
 
 #include "clientlib/client/deputy.h"
 #include "tools/gateway/clients.h"
+#include "tools/gateway/questions.h"
 #include "rxon_text.h"
 #include "wire/base/map64.h"
 
@@ -21,7 +22,7 @@ struct rxon {
 	struct map64 passes, jobs;     /* by digest; by task */
 	struct map64 verdicts[2];      /* of results: the newer, the older */
 	struct timer forget;
-	struct chain all, nameless, asking; /* workers; sockets of b3; talks */
+	struct chain all, nameless;    /* workers; sockets of b3 */
 	uint8_t secret[SHA256_BYTES];       /* from the gateway's token or HTTPS key, so that it is the same after a restart */
 	bool has_secret;
 	int64_t metadata_quiet_ms; /* no warning about dropped metadata before then */
@@ -95,9 +96,8 @@ struct talk {
 	void (*go)(struct talk *v); /* at each look of the worker, until it has its answer */
 	void (*replied)(struct talk *v, const struct msg_reply *m);
 	void (*over)(struct talk *v, bool sent);
-	struct hlk *asked;
+	struct question question;
 	struct task_ref lease;
-	uint32_t correlation;
 	uint64_t too_large; /* the size of a result above --body-max, of which `body` is the outline; else 0 */
 	bool b3;
 };

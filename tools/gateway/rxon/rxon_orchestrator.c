@@ -173,9 +173,9 @@ static void on_shown(struct talk *v, const struct msg_reply *m)
 	}
 	rxon_put(&r->body, ",\"result\":");
 	request_hold(r);
-	int code = hlk_await(v->asked, t.task, BROKER_MS, rxon_answer_result, r);
+	int code = hlk_await(v->question.hlk, t.task, BROKER_MS, rxon_answer_result, r);
 	if (code)
-		rxon_answer_result(v->asked, &(struct hlk_result){ .code = code }, r);
+		rxon_answer_result(v->question.hlk, &(struct hlk_result){ .code = code }, r);
 }
 
 static void on_cancelled(struct talk *v, const struct msg_reply *m)

@@ -1,0 +1,462 @@
+/* tools/gateway/api/api_take.c: /v1/take, from a long poll to a task with a detached lease.
+ *
+ *   request -> poll -> credit of its taker -> DELIVER -> the lease is detached and logged -> answer
+ *
+ * 1. A taker is a session that registers for the polls of one caller with one query. It keeps no task, so it can end at any time.
+ * 2. Each waiting poll is one credit.
+ * 3. If a poll ends before the kernel has all of its answer, its task is released, which uses no attempt.
+ * 4. Callbacks of the library only wake a taker. It ends in the loop. */
+#include "lease.h"
+#include "tools/cmd/input.h"
+#include "tools/cmd/task/task_options.h"
+#include "tools/cmd/work/job_about.h"
+#include "tools/gateway/clients.h"
+#include "tools/gateway/guard.h"
+#include "tools/gateway/route.h"
+#include "wire/base/map64.h"
+#include "wire/base/name.h"
+
+enum {
+	WAIT_MIN_MS = 100,      /* for the credit to reach the broker, and a waiting task to come back */
+	LINGER_MS = 60000,      /* a worker stays registered for so long after its last poll */
+	CREDIT_MAX = 1024,
+	INLINE_BYTES = 1 << 20, /* a blob up to this size is passed like an inline payload */
+	NAME_MAX_BYTES = 63,
+};
+
+struct takers {
+	struct map64 by_key;
+	struct chain all;
+};
+
+struct taker {
+	struct client *client;
+	uint8_t key[SHA256_BYTES];
+	struct chain polls; /* that wait for a task */
+	uint32_t poll_count;
+	uint32_t entry;        /* one of its registrations, which share their credit */
+	int64_t registered_ms; /* when the broker accepted them; 0: it has not yet */
+	int64_t polled_ms;     /* when a poll last left */
+	struct timer look, linger;
+	struct chain_node node;
+};
+
+struct poll {
+	struct request *r;
+	struct taker *taker; /* while it waits */
+	struct chain_node node;
+	struct timer timer;
+	struct client *client; /* held while it has a task */
+	json_t *task;
+	struct lease_report report;
+};
+
+static uint64_t id_of(const uint8_t key[SHA256_BYTES])
+{
+	uint64_t id;
+	memcpy(&id, key, sizeof id);
+	return id | 1;
+}
+
+static struct poll *first_poll(const struct taker *t)
+{
+	return t->polls.first ? CONTAINER_OF(t->polls.first, struct poll, node) : NULL;
+}
+
+static void stop_waiting(struct poll *p)
+{
+	struct taker *t = p->taker;
+	struct gateway *g = p->r->g;
+	if (!t)
+		return;
+
+	timer_stop(g, &p->timer);
+	chain_leave(&p->node);
+	p->taker = NULL;
+	t->poll_count--;
+	t->polled_ms = g->now_ms;
+	timer_set(g, &t->look, 0);
+}
+
+static void answer_nothing(struct poll *p)
+{
+	stop_waiting(p);
+	request_answer(p->r, 204, NULL, span_of(NULL, 0));
+}
+
+/* ---- a task for a poll ---- */
+
+static json_t *task_json(struct hlk *c, const struct hlk_task *task)
+{
+	const struct hlk_task_info *info = hlk_task_info(task);
+	json_t *object = job_about(task);
+
+	/* These are only for the programs of `hillock work`. */
+	(void)json_object_del(object, "context");
+	(void)json_object_del(object, "reference");
+	(void)json_object_del(object, "yielded");
+
+	/* They are an object, as in /v1/tasks/{id}. */
+	cli_set(object, "headers", json_object());
+	task_options_set(object, &(struct hlk_submit_options){ .headers = info->headers, .header_count = info->header_count });
+
+	input_describe(c, object, "payload", info->kind, info->payload, info->size);
+	return object;
+}
+
+static void drop_task(struct poll *p)
+{
+	lease_report_end(&p->report);
+	json_decref(p->task);
+	p->task = NULL;
+	client_release(p->client);
+}
+
+/* Nobody waits for the reply. If the report is lost with its connection, the lease runs out. */
+static void release_unrun(struct poll *p)
+{
+	p->report.item = release_at_once();
+	p->report.item.flags |= REPORT_FLAG_AWAIT;
+	lease_report_send(&p->report, p->r->g, p->client->hlk, span_of(NULL, 0));
+	drop_task(p);
+}
+
+static void on_detached(struct question *q, const struct msg_reply *m)
+{
+	struct poll *p = CONTAINER_OF(q, struct poll, report.question);
+	const bool is_cancelled = m->asked > 0;
+
+	if (m->code == HLK_OK && !is_cancelled && !p->r->status) {
+		char text[LEASE_TEXT_BYTES];
+		lease_write(p->report.lease, text);
+		cli_set(p->task, "lease", json_string(text));
+		cli_set(p->task, "lease_ms", cli_integer(m->count));
+		request_answer_json(p->r, 200, json_incref(p->task));
+		return;
+	}
+
+	if (m->code == HLK_OK)
+		release_unrun(p);
+	else
+		drop_task(p);
+
+	/* A stale task has expired, or went back to its queue with a connection. */
+	if (m->code == HLK_OK || m->code == HLK_STALE_LEASE) {
+		answer_nothing(p);
+		return;
+	}
+	request_because(p->r, m->cause);
+	request_refuse(p->r, 0, m->code, "%.*s", (int)m->text.len, (const char *)m->text.data);
+}
+
+static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	struct client *client = ctx;
+	struct poll *p = client->ctx ? first_poll(client->ctx) : NULL;
+	if (p)
+		stop_waiting(p);
+	if (!p || p->r->status || !lease_is_supported(p->r, c)) {
+		(void)hlk_release(task, -1);
+		return;
+	}
+
+	p->client = client;
+	client_hold(client);
+	p->task = task_json(c, task);
+	p->report.lease = lease_new(deputy_lease(task));
+
+	/* If the connection ends before the broker has the report, the session's next list lacks the task, and the broker takes it back. */
+	deputy_forget(task);
+	lease_report_send(&p->report, client->g, c, span_of(NULL, 0));
+	p->r->deadline.lifted = false;
+	deadline_set(p->r, client->g->cli->timeout_ms);
+}
+
+/* ---- takers ---- */
+
+static void taker_end(struct gateway *g, struct taker *t)
+{
+	struct map64 *by_key = &g->takers->by_key;
+	if (ids_get(by_key, id_of(t->key)) == t)
+		map64_remove(by_key, map64_find(by_key, id_of(t->key)));
+	chain_leave(&t->node);
+	timer_stop(g, &t->look);
+	timer_stop(g, &t->linger);
+
+	t->client->ctx = NULL;
+	t->client->changed = NULL;
+	client_release(t->client);
+	free(t);
+}
+
+/* Refuses its polls, and ends it. So the next poll asks the broker again. */
+static void taker_refuse(struct gateway *g, struct taker *t, int code, const char *text)
+{
+	const struct hlk_error *error = hlk_last_error(t->client->hlk);
+	for (struct poll *p; (p = first_poll(t));) {
+		stop_waiting(p);
+		if (t->client->refused == HLK_PERMISSION) {
+			client_refuse(t->client, p->r);
+			continue;
+		}
+
+		if (error->code == code)
+			request_because(p->r, cause_named(error->reason, error->subject));
+		request_refuse(p->r, 0, code, "%s", text);
+	}
+	taker_end(g, t);
+}
+
+static void on_look(struct gateway *g, struct timer *timer)
+{
+	struct taker *t = CONTAINER_OF(timer, struct taker, look);
+	struct hlk *c = t->client->hlk;
+	const char *text;
+	const int served = deputy_served(c, &text);
+
+	if (t->client->refused) {
+		taker_refuse(g, t, t->client->refused, hlk_last_error(c)->text);
+	} else if (served != HLK_OK && served != HLK_AGAIN) {
+		taker_refuse(g, t, served, text);
+	} else if (deputy_is_drained(c) && t->polls.first) {
+		taker_refuse(g, t, HLK_WRONG_STATE, "an operator has drained or stopped this worker");
+	} else {
+		if (served == HLK_OK && t->registered_ms == 0)
+			t->registered_ms = g->now_ms;
+		if (served == HLK_AGAIN && hlk_connected(c))
+			client_await_input(t->client);
+		(void)hlk_serve_credit(c, t->entry, MIN_OF(t->poll_count, (uint32_t)CREDIT_MAX));
+	}
+}
+
+static void on_changed(struct client *c) { timer_set(c->g, &((struct taker *)c->ctx)->look, 0); }
+
+static void on_linger(struct gateway *g, struct timer *timer)
+{
+	struct taker *t = CONTAINER_OF(timer, struct taker, linger);
+	const int64_t left_ms = t->polls.first ? LINGER_MS : t->polled_ms + LINGER_MS - g->now_ms;
+	if (left_ms > 0)
+		timer_set(g, timer, left_ms);
+	else
+		taker_end(g, t);
+}
+
+/* What a poll registers for. It borrows from the query. */
+struct offer {
+	const char *name, *queue;
+	const char *types[ARGS_LIST];
+	uint32_t type_count;
+	struct buf params; /* a C string */
+};
+
+static bool is_worker_name(const char *name)
+{
+	const size_t size = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:@");
+	return size <= NAME_MAX_BYTES && !name[size];
+}
+
+/* The broker accepts a registration for a name that no task can have, and the worker would wait for ever. */
+static bool names_are_valid(const struct offer *offer, char why[256])
+{
+	for (uint32_t i = 0; i < offer->type_count && !offer->queue; i++)
+		if (!name_ok("type", span_str(offer->types[i]), why))
+			return false;
+	return !offer->queue || queue_name_ok(span_str(offer->queue), why);
+}
+
+/* False: the request has its answer. Free the parameters either way. */
+static bool offer_read(struct request *r, const struct args *args, struct offer *out)
+{
+	*out = (struct offer){ .name = args_text(args, "name"), .queue = args_text(args, "queue") };
+	out->type_count = args_list(args, "type", out->types);
+
+	const char *params[ARGS_LIST];
+	const uint32_t param_count = args_list(args, "param", params);
+	for (uint32_t i = 0; i < param_count; i++) {
+		buf_append(&out->params, params[i], strlen(params[i]));
+		buf_append(&out->params, " ", 1);
+	}
+	buf_append(&out->params, "", 1);
+
+	char why[256];
+	if (out->type_count == 0 && !out->queue)
+		request_refuse(r, 0, HLK_INVALID_INPUT, "missing query parameter type=TYPE or queue=QUEUE");
+	else if (!names_are_valid(out, why))
+		request_refuse(r, 0, HLK_INVALID_INPUT, "%s", why);
+	else if (!is_worker_name(out->name))
+		request_refuse(r, 0, HLK_INVALID_INPUT, "invalid name: expected up to %d letters, digits and _ - . : @", NAME_MAX_BYTES);
+	return !r->status;
+}
+
+/* The key of the caller's shared client stands for its address, token, principal and namespace. */
+static void key_of(const struct request *r, const struct offer *offer, uint8_t key[SHA256_BYTES])
+{
+	struct buf text = { 0 };
+	buf_append(&text, offer->params.data, offer->params.len);
+	buf_append(&text, offer->name, strlen(offer->name) + 1);
+	buf_append(&text, offer->queue ? offer->queue : "", span_str(offer->queue).len + 1);
+	for (uint32_t i = 0; i < offer->type_count; i++)
+		buf_append(&text, offer->types[i], strlen(offer->types[i]) + 1);
+
+	hmac_sha256(span_of(r->client->key, sizeof r->client->key), buf_span(&text), key);
+	buf_free(&text);
+}
+
+static int serve(struct taker *t, const struct offer *offer)
+{
+	struct hlk_serve_options options = {
+		.queue = offer->queue, .params = (const char *)offer->params.data, .task = on_task, .ctx = t->client, .pool = 1,
+		.fetch = INLINE_BYTES, .manual_start = true, .await_start = true, .manual_credit = true,
+	};
+	if (offer->type_count == 0)
+		return hlk_serve(t->client->hlk, &options, &t->entry);
+
+	int code = HLK_OK;
+	for (uint32_t i = 0; i < offer->type_count && code == HLK_OK; i++) {
+		options.type = offer->types[i];
+		code = hlk_serve(t->client->hlk, &options, &t->entry);
+	}
+	return code;
+}
+
+/* NULL: the request has its answer. */
+static struct taker *taker_new(struct request *r, const struct offer *offer)
+{
+	struct gateway *g = r->g;
+	struct hlk_options options = client_options_for(r);
+	struct hlk_error error;
+	options.name = offer->name;
+	if (!guard_may_log_in(r))
+		return NULL;
+
+	struct client *client = client_own(g, options, &error);
+	if (!client) {
+		request_refuse(r, 0, error.code, "%s", error.text);
+		return NULL;
+	}
+
+	struct taker *t = zeros_new(sizeof *t);
+	*t = (struct taker){ .client = client, .look.due = on_look, .linger.due = on_linger };
+	client->far = r->far;
+	client->ctx = t;
+	client->changed = on_changed;
+	chain_append(&g->takers->all, &t->node);
+	timer_set(g, &t->linger, LINGER_MS);
+
+	const int code = serve(t, offer);
+	if (code == HLK_OK)
+		return t;
+
+	request_refuse(r, 0, code, "%s", hlk_last_error(client->hlk)->text);
+	taker_end(g, t);
+	return NULL;
+}
+
+/* NULL: the request has its answer. */
+static struct taker *taker_for(struct request *r, const struct offer *offer)
+{
+	uint8_t key[SHA256_BYTES];
+	key_of(r, offer, key);
+	struct taker *found = ids_get(&r->g->takers->by_key, id_of(key));
+	if (found && bytes_same(found->key, key, sizeof key))
+		return found;
+
+	struct taker *t = taker_new(r, offer);
+	if (t && !found) {
+		memcpy(t->key, key, sizeof key);
+		ids_put(&r->g->takers->by_key, id_of(key), t);
+	}
+	return t;
+}
+
+/* ---- polls ---- */
+
+static void on_over(struct request *r, bool sent)
+{
+	struct poll *p = r->ctx;
+	stop_waiting(p);
+	if (p->task && sent && r->status == 200)
+		drop_task(p);
+	else if (p->task)
+		release_unrun(p);
+	free(p);
+}
+
+static void on_hurry(struct request *r)
+{
+	struct poll *p = r->ctx;
+	if (p->taker)
+		answer_nothing(p);
+}
+
+/* The usual refusal follows. It is not in doubt, because the poll's task is released. */
+static void on_expired(struct request *r, int code, const char *text)
+{
+	(void)code, (void)text;
+	stop_waiting(r->ctx);
+}
+
+/* "No task" is an answer only once the broker has had time to deliver one. */
+static void on_run_out(struct gateway *g, struct timer *timer)
+{
+	struct poll *p = CONTAINER_OF(timer, struct poll, timer);
+	const struct taker *t = p->taker;
+	const bool has_been_asked = t->registered_ms != 0 && g->now_ms >= t->registered_ms + WAIT_MIN_MS && hlk_connected(t->client->hlk);
+	const bool has_time = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) < g->cli->timeout_ms;
+
+	if (has_been_asked)
+		answer_nothing(p);
+	else if (has_time)
+		timer_set(g, timer, WAIT_MIN_MS);
+	else
+		deadline_expire(p->r, HLK_UNAVAILABLE, "the broker is unreachable");
+}
+
+static void poll_begin(struct request *r, struct taker *t, const struct args *args)
+{
+	struct poll *p = r->ctx = zeros_new(sizeof *p);
+	*p = (struct poll){ .r = r, .taker = t, .timer.due = on_run_out };
+	p->report.question.replied = on_detached;
+	p->report.lease_ms = (uint32_t)args_number(args, "lease");
+
+	r->over = on_over;
+	r->hurry = on_hurry;
+	r->deadline.expire = on_expired;
+	r->deadline.lifted = true;
+	timer_set(r->g, &p->timer, MAX_OF((int64_t)args_number(args, "wait"), WAIT_MIN_MS));
+
+	chain_append(&t->polls, &p->node);
+	t->poll_count++;
+	timer_set(r->g, &t->look, 0);
+}
+
+void take_post(struct request *r)
+{
+	struct query query;
+	struct offer offer = { 0 };
+	const bool is_valid = query_of(r, &query) && offer_read(r, &query.args, &offer) && lease_is_supported(r, r->client->hlk);
+
+	struct taker *t = is_valid ? taker_for(r, &offer) : NULL;
+	if (t)
+		poll_begin(r, t, &query.args);
+
+	buf_free(&offer.params);
+	query_free(&query);
+}
+
+static int takers_open(struct gateway *g)
+{
+	g->takers = zeros_new(sizeof *g->takers);
+	return CLI_OK;
+}
+
+/* The connections of HTTP are closed by now, so no poll is left. */
+static void takers_close(struct gateway *g)
+{
+	while (g->takers->all.first)
+		taker_end(g, CONTAINER_OF(g->takers->all.first, struct taker, node));
+	map64_free(&g->takers->by_key, NULL);
+	free(g->takers);
+}
+
+const struct part takers_part = { takers_open, takers_close };

@@ -1,0 +1,88 @@
+/* tools/gateway/api/lease.c: see lease.h. */
+#include "lease.h"
+
+#include <sys/random.h>
+
+#include "wire/msg/detached.h"
+
+struct lease lease_new(struct task_ref ref)
+{
+	struct lease lease = { .ref = ref };
+	while (lease.secret == 0)
+		ENSURE(getrandom(&lease.secret, sizeof lease.secret, 0) == sizeof lease.secret);
+	return lease;
+}
+
+void lease_write(struct lease lease, char out[LEASE_TEXT_BYTES])
+{
+	(void)snprintf(out, LEASE_TEXT_BYTES, "%llu-%u-%u-%016llx", (unsigned long long)lease.ref.task, lease.ref.attempt, lease.ref.epoch,
+		       (unsigned long long)lease.secret);
+}
+
+/* Reads a number, and skips the character behind it. */
+static uint64_t next_number(const char **at, int base)
+{
+	char *end;
+	const uint64_t number = strtoull(*at, &end, base);
+	*at = *end ? end + 1 : end;
+	return number;
+}
+
+bool lease_read(struct request *r, const char *text, struct lease *out)
+{
+	const char *at = text;
+	out->ref.task = next_number(&at, 10);
+	out->ref.attempt = (uint32_t)next_number(&at, 10);
+	out->ref.epoch = (uint32_t)next_number(&at, 10);
+	out->secret = next_number(&at, 16);
+
+	/* Writing it again finds every sign, wrong separator and overflow. */
+	char written[LEASE_TEXT_BYTES];
+	lease_write(*out, written);
+	if (out->ref.task != 0 && out->secret != 0 && strcmp(written, text) == 0)
+		return true;
+
+	request_refuse(r, 0, HLK_INVALID_INPUT, "invalid lease \"%.64s\": expected the field `lease` of a task from /v1/take", text);
+	return false;
+}
+
+bool lease_is_supported(struct request *r, const struct hlk *hlk)
+{
+	if (deputy_may_detach(hlk))
+		return true;
+	request_refuse(r, 0, HLK_UNSUPPORTED, "this broker is too old for HTTP workers; upgrade it to version 0.6.0 or later");
+	return false;
+}
+
+static void send_frame(struct question *q)
+{
+	struct lease_report *report = CONTAINER_OF(q, struct lease_report, question);
+	const uint8_t flags = REPORT_FLAG_DETACHED | (report->lease_ms ? REPORT_FLAG_DELAY : 0);
+	const struct report_item items[] = {
+		{ .ref = report->lease.ref, .verb = REPORT_START, .flags = flags, .size = LEASE_SECRET_BYTES, .delay_ms = report->lease_ms },
+		report->item,
+	};
+	const struct msg_report m = { .items = items, .count = report->item.verb == REPORT_NONE ? 1 : 2 };
+	question_await(report->g, q, q->hlk, deputy_report(q->hlk, &m, buf_span(&report->bytes), questions_take_reply, report->g));
+}
+
+void lease_report_send(struct lease_report *report, struct gateway *g, struct hlk *hlk, struct span data)
+{
+	report->g = g;
+	report->item.ref = report->lease.ref;
+	report->item.size = (uint32_t)data.len;
+
+	report->bytes.len = 0;
+	buf_append(&report->bytes, &report->lease.secret, LEASE_SECRET_BYTES);
+	buf_append(&report->bytes, data.data, data.len);
+
+	report->question.hlk = hlk;
+	report->question.repeat = send_frame;
+	send_frame(&report->question);
+}
+
+void lease_report_end(struct lease_report *report)
+{
+	question_end(&report->question);
+	buf_free(&report->bytes);
+}
