@@ -1,0 +1,100 @@
+<?php
+// A worker for the type demo.v1.Upper. It needs PHP 8, and no extension. Run: php worker.php
+
+class Stopped extends Exception {}
+
+// Your work goes here. The payload is {"text": "hello", "seconds": 1}.
+// PHP has no threads, so call $keepAlive often: at least once in each third of the lease.
+function handle(string $payload, callable $keepAlive): string
+{
+    $input = json_decode($payload, true, flags: JSON_THROW_ON_ERROR);
+    $text = $input['text'] ?? throw new InvalidArgumentException('the payload has no text');
+
+    $end = microtime(true) + ($input['seconds'] ?? 0);
+    while (microtime(true) < $end) {
+        usleep(10_000);
+        $keepAlive();
+    }
+    return json_encode(['text' => strtoupper($text)], JSON_THROW_ON_ERROR);
+}
+
+// Returns the status and the body. Every request is safe to repeat, at any gateway. Without a body, it is a GET.
+function request(string $path, ?string $body = ''): array
+{
+    static $failures = 0;
+    $gateways = explode(',', getenv('HILLOCK_GATEWAYS') ?: 'http://127.0.0.1:4336');
+    $headers = ['Content-Type: application/octet-stream', 'Content-Length: ' . strlen($body ?? '')];
+    if ($token = getenv('HILLOCK_TOKEN')) {
+        $headers[] = "Authorization: Bearer $token";
+    }
+    $context = stream_context_create(['http' => [
+        'method' => $body === null ? 'GET' : 'POST', 'header' => $headers, 'content' => $body ?? '',
+        'timeout' => 60, 'ignore_errors' => true,
+    ]]);
+
+    while (true) {
+        $http_response_header = [];
+        $answer = @file_get_contents($gateways[$failures % count($gateways)] . $path, false, $context);
+        $status = (int) substr($http_response_header[0] ?? '', strlen('HTTP/1.1 '), 3);
+
+        // PHP does not notice a response that was cut off.
+        $announced = preg_match('/^Content-Length: (\d+)/mi', implode("\n", $http_response_header), $length);
+        $isWhole = $answer !== false && (!$announced || strlen($answer) === (int) $length[1]);
+        if ($isWhole && !in_array($status, [0, 429, 502, 503, 504, 507])) {
+            return [$status, $answer];
+        }
+        $failures++;
+        usleep(200_000);
+    }
+}
+
+// Returns the route that ends the attempt, and its body.
+function attempt(array $task): array
+{
+    $renewed = hrtime(true);
+    $keepAlive = function () use ($task, &$renewed): void {
+        if (hrtime(true) - $renewed < $task['lease_ms'] * 1e6 / 3) {
+            return;
+        }
+        $renewed = hrtime(true);
+        [$status, $answer] = request("/v1/leases/{$task['lease']}/extend");
+        if ($status !== 200 || json_decode($answer)->cancelled) {
+            throw new Stopped();
+        }
+    };
+
+    try {
+        $payload = $task['payload'];
+        if (is_array($payload)) {
+            [$status, $payload] = request("/v1/blobs/{$payload['blob']}/get", null);
+            if ($status !== 200) {
+                throw new RuntimeException($payload);
+            }
+        }
+        return ['complete', handle($payload, $keepAlive)];
+    } catch (Stopped) {
+        return ['release', ''];
+    } catch (JsonException | InvalidArgumentException $error) {
+        return ['fail?code=INVALID_INPUT', $error->getMessage()];
+    } catch (Throwable $error) {
+        return ['fail?code=TRANSIENT', (string) $error];
+    }
+}
+
+while (true) {
+    [$status, $answer] = request('/v1/take?type=demo.v1.Upper&name=php-' . getmypid());
+    if ($status === 204) {
+        continue;
+    }
+    if ($status !== 200) {
+        fwrite(STDERR, $answer);
+        exit(1);
+    }
+
+    $task = json_decode($answer, true);
+    [$route, $body] = attempt($task);
+    [$status, $answer] = request("/v1/leases/{$task['lease']}/$route", $body);
+    if ($status !== 200) {
+        fwrite(STDERR, "task {$task['id']}: $answer");
+    }
+}
