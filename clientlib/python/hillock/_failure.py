@@ -28,6 +28,7 @@ MESSAGE_MIN = 1024  # bytes of an unexpected exception's message that its traceb
 LINKED_MAX = 6  # causes and members of groups that are shown
 FRAMES_MAX = 60  # more cannot fit in TEXT_MAX
 PLUMBING = ("hillock", "asyncio", "concurrent", "contextlib", "functools", "threading")
+OWN_FRAME = " [hillock]"  # ends the line of a frame of this package, so that the console can fold it
 CONVERTERS = ("hillock._arguments", "hillock.values")
 RETRIED = {ENUMS["ErrorCode"][name] for name in ("Transient", "Timeout", "ResourceExhausted", "Internal")}
 BAD_INPUT = {ENUMS["ErrorCode"][name] for name in ("InvalidInput", "IntegrityMismatch")}
@@ -126,10 +127,11 @@ def _section(error: BaseException, size: int) -> str:
     last = _cut(f"{class_name(type(error))}: {_message(error)}".removesuffix(": ") + notes, min(size // 3, 600))
     frames, lines = _frames(error), [last]
     left, size = len(frames), size - len(last.encode()) - 80  # for the two lines on top
-    runs = itertools.groupby(reversed(frames), lambda one: (one[0].f_code, one[1]))
-    for (code, number), run in itertools.islice(runs, FRAMES_MAX):
+    runs = itertools.groupby(reversed(frames), lambda one: (one[0].f_code, one[1], _package(one[0])))
+    for (code, number, package), run in itertools.islice(runs, FRAMES_MAX):
         count, source = sum(1 for _ in run), _text(lambda: linecache.getline(code.co_filename, number).strip()[:160], str)
-        line = _cut(f'  File "{code.co_filename[-160:]}", line {number}, in {code.co_name}' + f"\n    {source}" * bool(source), 600)
+        mark = OWN_FRAME if package == "hillock" else ""
+        line = _cut(f'  File "{code.co_filename[-160:]}", line {number}, in {code.co_name}{mark}' + f"\n    {source}" * bool(source), 600)
         line += f"\n  [repeated {count - 1} more times]" * (count > 1)
         if (size := size - len(line.encode()) - 1) < 0:
             break
