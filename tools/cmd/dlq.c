@@ -5,6 +5,7 @@
 #include "tools/cmd/output/rows.h"
 #include "served.h"
 #include "tools/cmd/task/task_edit.h"
+#include "tools/cmd/task/task_pages.h"
 #include "tools/cmd/task/task_steps.h"
 
 static const struct option ls_options[] = {
@@ -13,6 +14,7 @@ static const struct option ls_options[] = {
 	{ "counts", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Count the dead letters by queue, type, error code and text, the most frequent first" },
 	{ "causes", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Count them by cause instead, which ignores the ids and numbers in the text" },
 	{ "held", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List only those that a redrive leaves alone, and say why" },
+	PREVIEW_OPTION,
 	ROWS_OPTIONS,
 	{ 0 },
 };
@@ -98,6 +100,8 @@ static int dlq_ls(struct cli *cli)
 	const bool only_held = args_number(&cli->args, "held");
 	if (only_held && (by_text || by_cause || args_given(&cli->args, "cause") || task_filter_given(cli)))
 		return cli_usage(cli, "--held cannot be combined with a filter, --counts or --causes");
+	if (args_number(&cli->args, "preview") && (by_text || by_cause || only_held))
+		return cli_usage(cli, "--preview cannot be combined with --counts, --causes or --held");
 
 	const char *cause;
 	int code = filter_read_cause(cli, &cause);

@@ -3,6 +3,7 @@
  * Data flow: hlk_group_list, hlk_group_show, hlk_group_members -> rows -> output. */
 #include "commands.h"
 #include "tools/cmd/output/rows.h"
+#include "tools/cmd/task/task_pages.h"
 
 static json_t *group_json(const struct hlk_group_row *row)
 {
@@ -64,22 +65,22 @@ static int ls_run(struct cli *cli)
 	return CLI_OK;
 }
 
-static int members(struct cli *cli, const char *name)
+static int members_page(struct hlk *c, void *name, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
 {
-	int code;
-	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
-	do
-		code = hlk_group_members(cli->client, name, rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && rows_go_on(cli, cursor));
-	if (code != HLK_OK)
-		return cli_failed(cli, code, "group %s", name);
-	rows_end(cli);
-	return CLI_OK;
+	return hlk_group_members(c, name, limit, cursor, each, ctx);
+}
+
+static int members(struct cli *cli, char *name)
+{
+	int code = task_pages_output(cli, &(struct task_pages){ members_page, name, args_number(&cli->args, "preview") != 0, NULL });
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "group %s", name);
 }
 
 static int show_run(struct cli *cli)
 {
-	const char *name = cli->args.plain[0];
+	char *name = cli->args.plain[0];
+	if (args_number(&cli->args, "preview") && !args_number(&cli->args, "members"))
+		return cli_usage(cli, "--preview needs --members");
 	int code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
@@ -110,6 +111,7 @@ static int cancel_run(struct cli *cli)
 
 static const struct option show_options[] = {
 	{ "members", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List the members that the broker still keeps" },
+	PREVIEW_OPTION,
 	ROWS_OPTIONS,
 	{ 0 },
 };

@@ -5,6 +5,12 @@
 
 enum { PAGES_SERVED = 128 }; /* of the broker, for one answer: then a search that finds little gives its desk back */
 
+/* What a search has done with the payloads of the tasks that it has covered. */
+struct payload_tally {
+	bool is_made; /* false: there was no search */
+	uint64_t searched, blobs, not_kept, unreadable;
+};
+
 struct served {
 	struct hlk *kept; /* the caller's client from the command before, and for the next; may be NULL */
 	struct span body; /* in the place of a file */
@@ -15,6 +21,7 @@ struct served {
 
 	uint64_t history_from_ms; /* of a search: how far back it has reached; 0 = it was none */
 	char unreached[256];      /* of a search: the namespaces that it could not reach */
+	struct payload_tally search;
 	json_t *document; /* what it has put out; a list begins as [] */
 	char said[512];   /* the first of its messages, or the one of its failure */
 	int code;         /* of the library: why it failed */

@@ -194,6 +194,13 @@ static const char *header_safe(char *text)
 	return text;
 }
 
+static void add_search_header(struct request *r, const struct payload_tally *tally)
+{
+	request_add_header(r, "X-Payload-Search", "searched=%llu, blobs=%llu, not_kept=%llu, unreadable=%llu",
+			   (unsigned long long)tally->searched, (unsigned long long)tally->blobs, (unsigned long long)tally->not_kept,
+			   (unsigned long long)tally->unreadable);
+}
+
 static void on_done(struct errand *e)
 {
 	struct order *o = CONTAINER_OF(e, struct order, errand);
@@ -207,6 +214,8 @@ static void on_done(struct errand *e)
 			request_add_header(r, "X-History-From", "%llu", (unsigned long long)e->served.history_from_ms);
 		if (e->served.unreached[0])
 			request_add_header(r, "X-Unreached-Namespaces", "%s", header_safe(e->served.unreached));
+		if (e->served.search.is_made)
+			add_search_header(r, &e->served.search);
 		if (o->total != SIZE_UNKNOWN)
 			request_add_header(r, "X-Total-Count", "%llu", (unsigned long long)o->total);
 		request_add_header(r, "Cache-Control", "no-store");

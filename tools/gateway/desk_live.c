@@ -63,14 +63,18 @@ static void tell(const struct view *v, const struct order *o)
 		refuse_with(tab, json_integer(v->id), s->shut_out ? 401 : status_of(s->code), error);
 		return;
 	}
-	char next[32] = "", total[32] = "", reach[48] = "", *text;
+	char next[32] = "", total[32] = "", reach[48] = "", search[160] = "", *text;
+	if (s->search.is_made)
+		(void)snprintf(search, sizeof search, "\"search\":{\"searched\":%llu,\"blobs\":%llu,\"not_kept\":%llu,\"unreadable\":%llu},",
+			       (unsigned long long)s->search.searched, (unsigned long long)s->search.blobs,
+			       (unsigned long long)s->search.not_kept, (unsigned long long)s->search.unreadable);
 	if (s->history_from_ms)
 		(void)snprintf(reach, sizeof reach, "\"history_from_ms\":%llu,", (unsigned long long)s->history_from_ms);
 	if (o->next)
 		(void)snprintf(next, sizeof next, "\"next\":%llu,", (unsigned long long)o->next);
 	if (o->total != SIZE_UNKNOWN)
 		(void)snprintf(total, sizeof total, "\"total\":%llu,", (unsigned long long)o->total);
-	ENSURE(asprintf(&text, "{\"id\":%lld,\"status\":200,%s%s%s%s\"body\":%.*s}", v->id, next, total, reach,
+	ENSURE(asprintf(&text, "{\"id\":%lld,\"status\":200,%s%s%s%s%s\"body\":%.*s}", v->id, next, total, reach, search,
 			s->unreached[0] ? "\"incomplete\":true," : "", (int)o->text.len - 1, (const char *)o->text.data) > 0);
 	ws_send_text(tab->ws, span_str(text));
 	free(text);
@@ -85,7 +89,9 @@ static void on_done(struct errand *e)
 		v->order = NULL;
 		timer_set(g, &v->again, EVERY_MIN_MS);
 	} else if (v) {
-		const uint64_t beside[] = { (uint64_t)e->served.code, o->next, o->total };
+		const struct payload_tally *search = &e->served.search;
+		const uint64_t beside[] = { (uint64_t)e->served.code, o->next, o->total, search->searched, search->blobs, search->not_kept,
+					    search->unreadable };
 		uint8_t digest[SHA256_BYTES];
 		hmac_sha256(span_of(beside, sizeof beside), buf_span(&o->text), digest);
 		if (memcmp(digest, v->sent, sizeof digest) != 0)

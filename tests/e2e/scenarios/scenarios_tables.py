@@ -37,7 +37,8 @@ LISTS = {
     "top --count 1 --every 50ms": "QUEUE", "context ls": "NAME", "principal ls": "NAME", "token ls": "TOKEN", "acl ls": "TARGET",
     "identity ls": "IDENTITY", f"submit lines.{FIRST} --file LINES --lines --wait": "LINE",
     "outbox ls --state waiting --database OUTBOX": "ID", "namespace ls": "NAMESPACE", "dlq ls --causes": "QUEUE",
-    f"dlq ls refunded.{FIRST} --held": "TYPE",
+    f"dlq ls refunded.{FIRST} --held": "TYPE", "task ls --preview": "ID", "task ls --counts": "STATE",
+    f"task ls --state ready --contains {WIDE[0]}": "ID",
 }
 NEVER_A_TABLE = {("ANSWER",)}  # `call` has this column only for JSON
 

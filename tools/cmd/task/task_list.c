@@ -3,16 +3,20 @@
 
 #include "clientlib/client/admin/task_journal.h"
 #include "filter.h"
+#include "task_counts.h"
+#include "task_pages.h"
 #include "tools/cmd/moment.h"
 #include "tools/cmd/output/rows.h"
 #include "tools/cmd/served.h"
 
 static const struct option ls_options[] = {
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "List only tasks of this queue" },
-	{ "state", OPTION_CHOICE, 0, "scheduled|ready|leased|started|done|failed|cancelled|expired|lost|dead", NULL, 0, 0,
-	  "List only tasks in this state" },
+	{ "state", OPTION_CHOICE, 0, TASK_STATE_CHOICES, NULL, 0, 0, "List only tasks in this state" },
 	FILTER_OPTIONS,
 	{ "failing", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List only tasks with a step that has failed and waits for its next attempt" },
+	{ "contains", OPTION_TEXT, 0, "TEXT", NULL, 0, 0, "List only tasks whose payload contains this text, ignoring the case of A to Z" },
+	PREVIEW_OPTION,
+	{ "counts", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Count the tasks in each state instead, up to 1,000" },
 	{ "newest", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List the newest tasks first, including those in the history" },
 	ROWS_OPTIONS,
 	{ 0 },
@@ -20,9 +24,10 @@ static const struct option ls_options[] = {
 
 /* A table on a terminal always says how far back the search has reached. Other output says it on standard error if nothing was
  * found, and the search was for particular tasks or for an earlier time. So scripts that poll for failures stay quiet. */
-static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, uint64_t from_ms)
+static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, bool searches_payloads, uint64_t from_ms)
 {
-	bool may_have_missed = filter->from_ms ? filter->from_ms < from_ms : filter->key || filter->header || filter->flow_key || filter->worker;
+	const bool is_particular = filter->key || filter->header || filter->flow_key || filter->worker || searches_payloads;
+	bool may_have_missed = filter->from_ms ? filter->from_ms < from_ms : is_particular;
 	char text[MOMENT_TEXT];
 	if (served)
 		served->history_from_ms = from_ms;
@@ -35,27 +40,56 @@ static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, uin
 		cli_say("no task found; the history reaches back to %s", text);
 }
 
-struct failing_page { struct cli *cli; uint64_t first_left_out; };
+struct failing_page {
+	hlk_task_row_fn *each;
+	void *ctx;
+	uint32_t room;
+	uint64_t first_left_out;
+};
 
 static void failing_row(const struct hlk_task_row *row, void *ctx)
 {
 	struct failing_page *page = ctx;
 	if (!row->failing_step[0] || page->first_left_out)
 		return;
-	cli_task_row(row, page->cli);
-	page->first_left_out = page->cli->rows.cut ? row->task : 0;
+
+	if (page->room == 0) {
+		page->first_left_out = row->task;
+		return;
+	}
+	page->room--;
+	page->each(row, page->ctx);
 }
 
 /* The broker has no such filter, so the pages are as large as they can be. A cursor is the id of the first task of its page. */
-static int find_failing(struct cli *cli, const struct hlk_task_filter *filter, uint64_t *cursor)
+static int find_failing(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, struct failing_page page)
 {
 	enum { PAGE_TASKS = 1000 };
-	struct failing_page page = { cli, 0 };
-	int code = failing_steps_supported(cli->client);
+	int code = failing_steps_supported(c);
 	if (code == HLK_OK)
-		code = hlk_task_find(cli->client, filter, PAGE_TASKS, cursor, failing_row, &page);
+		code = hlk_task_find(c, filter, PAGE_TASKS, cursor, failing_row, &page);
 	if (page.first_left_out)
 		*cursor = page.first_left_out;
+	return code;
+}
+
+struct task_list {
+	struct hlk_task_filter filter;
+	bool only_failing, only_counts;
+	const char *contains;
+	uint64_t history_from_ms; /* the latest that a page has reported */
+};
+
+static int list_page(struct hlk *c, void *arg, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	struct task_list *list = arg;
+	uint64_t from_ms = 0;
+	struct hlk_task_filter filter = list->filter;
+	filter.history_from_ms = &from_ms;
+
+	const int code = list->only_failing ? find_failing(c, &filter, cursor, (struct failing_page){ each, ctx, limit, 0 })
+					    : hlk_task_find(c, &filter, limit, cursor, each, ctx);
+	list->history_from_ms = MAX_OF(list->history_from_ms, from_ms);
 	return code;
 }
 
@@ -70,27 +104,25 @@ static bool looks_for_something(const struct hlk_task_filter *filter)
 	return filter->code != 0;
 }
 
-static int list_tasks(struct cli *cli, const char *queue, const char *state, const char *cause, bool newest_first, bool only_failing)
+static int list_tasks(struct cli *cli, struct task_list list)
 {
-	uint64_t page_from_ms = 0, from_ms = 0;
 	char unreached[256] = "";
-	struct hlk_task_filter filter = { .queue = queue, .state = state, .newest_first = newest_first, .history_from_ms = &page_from_ms,
-					  .unreached = served ? served->unreached : unreached, .cause = cause };
-	int code = filter_read(cli, &filter);
+	struct hlk_task_filter *filter = &list.filter;
+	filter->unreached = served ? served->unreached : unreached;
+	int code = filter_read(cli, filter);
 	if (code != CLI_OK)
 		return code;
-	filter.skips_scratch = !looks_for_something(&filter);
+	filter->skips_scratch = !looks_for_something(filter) && !list.contains;
 
-	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
-	do {
-		code = only_failing ? find_failing(cli, &filter, &cursor)
-				    : hlk_task_find(cli->client, &filter, rows_more(cli), &cursor, cli_task_row, cli);
-		from_ms = MAX_OF(from_ms, page_from_ms);
-	} while (code == HLK_OK && rows_go_on(cli, cursor));
+	/* A search includes the history, which the broker leaves out of a list that has neither a filter nor an order. */
+	if (list.contains && !filter->newest_first && !filter->type)
+		filter->type = "*";
+
+	const struct task_pages pages = { list_page, &list, args_number(&cli->args, "preview") != 0, list.contains };
+	code = list.only_counts ? task_counts_output(cli, filter) : task_pages_output(cli, &pages);
 	if (code != HLK_OK)
-		return cli_failed(cli, code, "tasks%s%s", queue ? " of queue " : "", queue ? queue : "");
-	rows_end(cli);
-	say_reach(cli, &filter, from_ms);
+		return cli_failed(cli, code, "tasks%s%s", filter->queue ? " of queue " : "", filter->queue ? filter->queue : "");
+	say_reach(cli, filter, list.contains != NULL, list.history_from_ms);
 	if (unreached[0])
 		cli_say(FILTER_UNREACHED, unreached);
 	return CLI_OK;
@@ -98,30 +130,39 @@ static int list_tasks(struct cli *cli, const char *queue, const char *state, con
 
 int cli_dead_list(struct cli *cli, const char *queue, const char *cause)
 {
-	return list_tasks(cli, queue, "dead", cause, false, false);
+	return list_tasks(cli, (struct task_list){ .filter = { .queue = queue, .state = "dead", .cause = cause } });
 }
 
 static int task_ls(struct cli *cli)
 {
 	const struct args *args = &cli->args;
-	const bool only_failing = args_number(args, "failing");
 	const char *state = args_text(args, "state");
-	if (only_failing && state && strcmp(state, "scheduled") != 0)
+	struct task_list list = {
+		.filter = { .queue = args_text(args, "queue"), .state = state, .newest_first = args_number(args, "newest") != 0 },
+		.only_failing = args_number(args, "failing"),
+		.only_counts = args_number(args, "counts"),
+		.contains = args_text(args, "contains"),
+	};
+	if (list.only_failing && state && strcmp(state, "scheduled") != 0)
 		return cli_usage(cli, "a task with a failing step is scheduled, so --failing cannot be combined with --state %s", state);
+	if (list.only_counts && (list.only_failing || list.contains || args_number(args, "preview")))
+		return cli_usage(cli, "--counts cannot be combined with --failing, --contains or --preview");
+	if (list.only_failing)
+		list.filter.state = "scheduled";
 
 	int code = cli_connect(cli);
-	if (code != CLI_OK)
-		return code;
-	return list_tasks(cli, args_text(args, "queue"), only_failing ? "scheduled" : state, NULL, args_number(args, "newest") != 0,
-			  only_failing);
+	return code == CLI_OK ? list_tasks(cli, list) : code;
 }
 
 const struct command task_ls_command = {
 	"task", "ls", "", 0, 0, "List or search tasks, including finished ones",
 	"Without options, or with --queue alone, the command lists tasks that are waiting, running, dead, or kept with their result. With "
 	"--newest, a filter or a finished state, it also searches the history. The oldest tasks come first unless you give --newest. "
-	"The finished tasks of scratch queues are listed only with --queue, or a filter other than the state and the time.",
+	"The finished tasks of scratch queues are listed only with --queue, or a filter other than the state and the time.\n"
+	"--contains reads every payload that the other filters leave, and also finds a text that JSON has escaped. It does not search blobs, "
+	"and says on standard error how many payloads it has left out. --counts gives a lower bound for a state that is not complete.",
 	"hillock task ls --key order-17\tFind a task by its idempotency key\n"
+	"hillock task ls --queue mail --contains ann@example.com\tFind tasks by their payload\n"
 	"hillock task ls --newest --header customer=acme -n 20\tList the last 20 tasks with this header\n"
 	"hillock task ls --queue mail --state ready\tList the waiting tasks of one queue\n"
 	"hillock task ls --type 'mail.*' --state failed --from 2h\tList the failed tasks among those submitted in the last two hours\n"
@@ -130,7 +171,12 @@ const struct command task_ls_command = {
 	ls_options, task_ls,
 };
 
-static const struct option tree_options[] = { ROWS_OPTIONS, { 0 } };
+static const struct option tree_options[] = { PREVIEW_OPTION, ROWS_OPTIONS, { 0 } };
+
+static int tree_page(struct hlk *c, void *task, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	return hlk_task_tree_from(c, *(const uint64_t *)task, limit, cursor, each, ctx);
+}
 
 static int task_tree(struct cli *cli)
 {
@@ -140,14 +186,8 @@ static int task_tree(struct cli *cli)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	uint64_t cursor = rows_begin(cli, cli_task_columns, cli_task_column_count);
-	do
-		code = hlk_task_tree_from(cli->client, task, rows_more(cli), &cursor, cli_task_row, cli);
-	while (code == HLK_OK && rows_go_on(cli, cursor));
-	if (code != HLK_OK)
-		return cli_failed(cli, code, "task %llu", (unsigned long long)task);
-	rows_end(cli);
-	return CLI_OK;
+	code = task_pages_output(cli, &(struct task_pages){ tree_page, &task, args_number(&cli->args, "preview") != 0, NULL });
+	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "task %llu", (unsigned long long)task);
 }
 
 const struct command task_tree_command = {

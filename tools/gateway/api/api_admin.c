@@ -58,10 +58,10 @@ const struct route admin_routes[] = {
 	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
 	{ AS(GET, "activity", queue_activity), .takes = "last", OWN(MAY("queue", "NAME", "only this queue; default: the sum of all")) },
 
-	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|" FILTER_NAMES, OWN(PAGES) },
+	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|contains|preview|counts|" FILTER_NAMES, OWN(PAGES) },
 	{ AS(GET, "tasks/{id}", task_show), .takes = "steps" }, /* for /v1/live; requests go to the one that can wait */
 	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
-	{ AS(GET, "tasks/{id}/tree", task_tree), OWN(PAGES) },
+	{ AS(GET, "tasks/{id}/tree", task_tree), .takes = "preview", OWN(PAGES) },
 	{ AS(GET, "tasks/{id}/graph", task_graph) },
 	{ AS(POST, "tasks/{id}/cancel", task_cancel), .takes = "reason|tree" },
 	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
@@ -86,7 +86,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "directory", directory_ls), .takes = "params", OWN(SORTED, MAY("service", "NAME", "only registrations of this service")) },
 	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
 
-	{ AS(GET, "dlq", dlq_ls), .takes = "counts|causes|cause|held|" FILTER_NAMES,
+	{ AS(GET, "dlq", dlq_ls), .takes = "counts|causes|cause|held|preview|" FILTER_NAMES,
 	  OWN(PAGES, MAY("queue", "NAME", "only those of this queue")) },
 	{ AS(GET, "dlq/{id}", dlq_show), .takes = "steps" },
 	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|cause|" FILTER_NAMES },
@@ -105,7 +105,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "schedules/{name}/run", schedule_run) },
 
 	{ AS(GET, "groups", group_ls), OWN(SORTED) },
-	{ AS(GET, "groups/{name}", group_show), .takes = "members", OWN(PAGES) },
+	{ AS(GET, "groups/{name}", group_show), .takes = "members|preview", OWN(PAGES) },
 	{ AS(POST, "groups/{name}/cancel", group_cancel) },
 
 	{ AS(GET, "topics", subscription_ls), OWN(SORTED) },

@@ -185,9 +185,21 @@ const struct openapi_field openapi_fields[] = {
 	{ "result_bytes?", "integer", "The full size of the result, if `result` is only its beginning." },
 	{ "result_truncated?", "boolean", "True if `result` is only the first 64 KiB. /v1/tasks/{id}/result has all of it." },
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
-	{ "payload_truncated?", "boolean", "True if `payload` is only the first 64 KiB. /v1/tasks/{id}/payload has all of it." },
+	{ "payload_truncated?", "boolean", "True if `payload` is only its beginning. /v1/tasks/{id}/payload has all of it." },
+	{ "payload_match?", "text", "With contains: the first match in the payload, with the bytes around it." },
 #include "openapi_steps.def"
 #include "openapi_workers.def"
+
+	{ "TaskCount", NULL, "The number of tasks that a list has in one state." },
+	{ "state", STATE, "The state." },
+	{ "count", "integer", "How many were counted, at most 1,000." },
+	{ "complete", "boolean", "False if counting stopped before the end of the list, so that there may be more." },
+
+	{ "PayloadSearch", NULL, "What one page of a search has done with the payloads of the tasks that it covers." },
+	{ "searched", "integer", "Payloads that were searched." },
+	{ "blobs", "integer", "Payloads that were not searched, because they are blobs or references." },
+	{ "not_kept", "integer", "Payloads that are erased or no longer stored." },
+	{ "unreadable", "integer", "Payloads that the broker could not read." },
 
 	{ "Attempt", NULL, "A failed attempt of a task." },
 	{ "attempt", "integer", "Its number." },
@@ -726,6 +738,9 @@ const struct openapi_field openapi_fields[] = {
 	{ "error?", "ErrorDetail", "Why the view failed." },
 	{ "next?", "integer", "The cursor of the next page." },
 	{ "total?", "integer", "The number of rows on all pages." },
+	{ "history_from_ms?", "integer", "As the header X-History-From." },
+	{ "incomplete?", "boolean", "True if a GET of the view would have the header X-Unreached-Namespaces." },
+	{ "search?", "PayloadSearch", "With contains: which payloads were searched." },
 	{ "heartbeat?", "integer", "In a heartbeat: the interval in milliseconds." },
 	{ "broker?", "boolean", "In a heartbeat: whether the broker answers." },
 

@@ -68,7 +68,7 @@ const struct openapi_response openapi_responses[] = {
 	{ "POST /v1/queues/{name}/unbind", .type = "Done" },
 	{ "GET /v1/activity", .type = "[]ActivityPeriod", .description = "The periods of the last hour or day, oldest first." },
 
-	{ "GET /v1/tasks", .type = "[]Task" },
+	{ "GET /v1/tasks", .type = "[]Task|[]TaskCount", .description = "The tasks, or with counts their number in each state." },
 	{ "GET /v1/tasks/{id}", .type = "Task" },
 	{ "GET /v1/tasks/{id}/why", .type = "[]TaskReason" },
 	{ "GET /v1/tasks/{id}/tree", .type = "[]Task" },
@@ -237,6 +237,7 @@ const struct openapi_field openapi_headers[] = {
 	{ "Location", "string", "The path of the new task or blob. Absent for JSON Lines." },
 	{ "X-Unreached-Namespaces", "string", "The namespaces that were not searched, because they are paused or belong to another cell." },
 	{ "X-History-From", "integer", "If the history was searched: the time since which it is complete, in milliseconds since 1970." },
+	{ "X-Payload-Search", "string", "With contains: the fields of PayloadSearch, as in searched=9, blobs=1, not_kept=0, unreadable=0." },
 	{ "X-Next-Cursor", "integer", "The cursor of the next page. Absent on the last page." },
 	{ "X-Total-Count", "integer", "The number of rows on all pages, if the gateway has read the whole list." },
 	{ "X-Task-State", "string", "The task's final state." },

@@ -184,7 +184,7 @@ static void response_add(json_t *responses, const struct openapi_response *row, 
 	if (option_named(route->options, "cursor"))
 		headers_add(response, "X-Next-Cursor");
 	if (route->takes && strstr(route->takes, "newest"))
-		headers_add(response, "X-History-From");
+		headers_add(response, "X-History-From|X-Payload-Search");
 	if (route->takes && strstr(route->takes, "queue") && strstr(route->takes, "flow-key"))
 		headers_add(response, "X-Unreached-Namespaces");
 	if (route->handle == desk_answer && row->type && strchr(row->type, '['))
