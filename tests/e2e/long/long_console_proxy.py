@@ -73,6 +73,8 @@ def the_console_polls_where_no_websocket_passes(scratch: pathlib.Path) -> None:
         browser.sees("live", ".session")
         create("third")
         browser.sees("third", "main")
+        browser.open(f"{proxy.origin}{PREFIX}/?vnet=b#/tasks?contains=x")
+        browser.sees("Searched 3 payloads.")
         browser.press("Log out")
         browser.sees("Log in", "h1")
     gateway.stop()

@@ -135,7 +135,8 @@ def history(scratch: pathlib.Path) -> None:
         page.resize(1200, 796)
         (BUILD.resolve().parent / "console" / "readme.png").write_bytes(base64.b64decode(page.devtools("Page.captureScreenshot")["data"]))
         for name, place in {"overview": "", "queue": "queues/mail.v1.Send?last=hour", "search": "tasks?flow_key=acme",
-                            "found": "tasks?header=order%3D17", "held": f"tasks/{held}", "split": f"tasks/{split}",
+                            "found": "tasks?header=order%3D17", "payload": "tasks?contains=eur",
+                            "held": f"tasks/{held}", "split": f"tasks/{split}",
                             "join": f"tasks/{join}", "members": "groups/film-7", "odd": f"tasks/{odd}",
                             "group": "groups/album-42", "dead": "dead", "schedule": "schedules/newsletter",
                             "try": "try?type=mail.v1.Send&flow-key=acme", "task": f"tasks/{dead}"}.items():

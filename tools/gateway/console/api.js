@@ -138,14 +138,14 @@ function heartbeat({ broker }) {
 // The broker answers, but does not serve the user's own namespace.
 export const isOfOtherCell = error => error?.reason === 'other_cell';
 
-function receive({ id, status, body, next, history_from_ms: reach, incomplete }) {
+function receive({ id, status, body, next, history_from_ms: reach, incomplete, search }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
   if (status === 401) return reconnect(); // the document stays, and with it a form that shows it
   watch.loading = false;
   watch.away = [503, 504].includes(status) && !isOfOtherCell(body.error) && body.error.text;
   if (!watch.away) Object.assign(watch, { answered: id, confirmed: Date.now() });
-  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, incomplete, error: null }
+  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, incomplete, search, error: null }
     : { body: undefined, error: body.error });
   if (status < 400) {
     // Nothing comes while nothing changes: the last document was still true one period ago.
@@ -173,7 +173,8 @@ function subscribe() {
   }
 }
 
-// {body, next, reach, incomplete, error, loading}. When the options of a slot change, its old body stays until the new one is there.
+// {body, next, reach, incomplete, search, error, loading}. When the options of a slot change, its old body stays until the new one is
+// there.
 export function live(parts, options, slot = url(parts), every = EVERY_MS) {
   const get = url(parts, options), watch = watches.get(slot) ?? {};
   if (watch.get !== get) stop(Object.assign(watch, { get, loading: true, every, past: [] }));

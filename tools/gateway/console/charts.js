@@ -2,9 +2,9 @@
 import { live } from './api.js';
 import { draw, h, refine } from './dom.js';
 import { card, dim, loaded, tabs } from './parts.js';
-import { date, number } from './words.js';
+import { date, number, zone } from './words.js';
 
-const HEIGHT = 132, REFRESH_MS = 5000;
+const HEIGHT = 132, REFRESH_MS = 5000, PERIODS_MIN = 5;
 const RANGES = { 'Last hour': 'hour', 'Last day': 'day' };
 // Units, largest first: [size, name]. Rates are calculated per second.
 const RATES = [[1, 'per second'], [1 / 60, 'per minute'], [1 / 3600, 'per hour']];
@@ -52,7 +52,7 @@ function chart([title, units, lines], periods, at, choose) {
   const peak = Math.max(0, ...raw.flat().filter(Boolean)), [size, unit] = units.find(([one]) => peak >= 2 * one) ?? units.at(-1);
   const series = raw.map(values => values.map(value => value && value / size)), levels = ticks(peak / size), top = levels.at(-1);
   const count = periods.length, x = i => `${100 * i / count}%`, y = level => HEIGHT * (1 - level / top);
-  const labelMinutes = periods[0].period_ms > 6e4 ? 240 : 15;
+  const labelMinutes = [1, 5, 15, 60, 120, 240].find(minutes => count * periods[0].period_ms <= 6 * minutes * 6e4);
   const isLabelled = time => (60 * time.getHours() + time.getMinutes()) % labelMinutes === 0;
   const reading = i => periods[at].covered_ms ? precise(series[i][at]) : 'no data';
   const onpointermove = ({ clientX, currentTarget }) => {
@@ -88,18 +88,36 @@ function chart([title, units, lines], periods, at, choose) {
       ` ${name} `, h('strong', reading(i))))));
 }
 
-// Of one queue, or of all. `state` keeps the period that you point at.
+// The hour, unless there was work before it. `day` has the periods of the last day.
+function rangeWithData(day) {
+  const hourBegins = day.at(-1).time_ms + day.at(-1).covered_ms - 36e5;
+  const hasWork = p => p.submitted || p.done || p.failed || p.failed_attempts || p.ready;
+  return day.some(period => period.time_ms < hourBegins && hasWork(period)) ? 'day' : 'hour';
+}
+
+// Leaves out the time before the first sample, and the newest period if it has not been sampled yet.
+function sampled(all) {
+  const periods = all.at(-1).covered_ms ? all : all.slice(0, -1), first = periods.findIndex(period => period.covered_ms);
+  return periods.slice(Math.max(0, Math.min(first < 0 ? Infinity : first, periods.length - PERIODS_MIN)));
+}
+
+// Of one queue, or of all. `state` keeps the period that you point at, and the range, which must not change while you look at it.
 export function charts(queue, query, state) {
-  const last = query.last === 'hour' ? 'hour' : 'day';
-  return card('Activity', loaded(live('activity', { queue, last }, 'activity', REFRESH_MS), all => {
-    const periods = all.at(-1).covered_ms ? all : all.slice(0, -1); // the newest may not have been sampled yet
+  const activity = last => live('activity', { queue, last }, `activity ${last}`, REFRESH_MS);
+  const chosen = Object.values(RANGES).find(range => range === query.last);
+  if (!chosen && !state.range && activity('day').body) state.range = rangeWithData(activity('day').body);
+
+  const last = chosen ?? state.range;
+  return card('Activity', loaded(activity(last ?? 'day'), all => {
+    const periods = sampled(all), first = periods.find(period => period.covered_ms);
     const pointed = periods.findIndex(period => period.time_ms === state.pointed), at = pointed < 0 ? periods.length - 1 : pointed;
     const choose = index => {
       state.pointed = periods[Math.max(0, index)]?.time_ms;
       draw();
     };
     return [h('div.charts', CHARTS.map(one => chart(one, periods, at, choose))), h('div.foot', dim(
-      `One point for each ${all[0].period_ms > 6e4 ? '15 minutes' : 'minute'}, in your local time. `,
+      `One point for each ${all[0].period_ms > 6e4 ? '15 minutes' : 'minute'}, in ${zone()}. `,
+      first && periods[0] !== all[0] && `There is no data before ${clock(first.time_ms)}. `,
       periods.some(period => !period.covered_ms) && 'Shaded: no data, for example while the broker was down. ',
       periods.some(period => isPartial(period, periods)) && 'Lightly shaded: data for only a part of the time.'))];
   }), tabs(Object.keys(RANGES), `Last ${last}`, name => refine({ last: RANGES[name] })));

@@ -113,7 +113,8 @@ const typeCell = c => [c.type, c.queue !== c.type && h('small', `in ${c.queue}`)
 export function deadLetters({ query: { queue, type, code, text, cause, cursor } }) {
   const chosen = { queue, type, code, text, cause };
   const counts = live('dlq', { ...chosen, causes: true }, 'causes'), some = counts.body?.length > 0;
-  const list = live('dlq', { ...chosen, cursor, limit: PAGE }), jobs = [...ownJobs, ...live('redrives', { sort: '-number' }).body ?? []];
+  const list = live('dlq', { ...chosen, preview: true, cursor, limit: PAGE });
+  const jobs = [...ownJobs, ...live('redrives', { sort: '-number' }).body ?? []];
   const filtered = Object.values(chosen).some(Boolean), mine = counts.body?.filter(c => !c.namespace && may('control', c.queue));
   return [
     head('Dead letters', 'Tasks that failed permanently. Fix the cause, then redrive them.',
@@ -132,7 +133,8 @@ export function deadLetters({ query: { queue, type, code, text, cause, cursor } 
         numbers('Last', c => c.last_ms, c => time(c.last_ms)),
       ], filtered ? empty('No matching dead letters', 'Names must match exactly. A type may end in *.')
         : empty('No dead letters', 'A task comes here when its attempts are used up, or a worker rejects it.')))]),
-    some && card('One by one', loaded(list, rows => [taskTable(rows, null, ['Actions', dropOne, 'actions']), byCursor(list)])),
+    some && card('One by one', loaded(list, rows => [taskTable(rows, null, ['Actions', dropOne, 'actions']), byCursor(list)]),
+      jump('Search their payloads', 'tasks', { state: 'dead', queue, type, code })),
     jobTable('Earlier redrives', jobs.filter(job => job.ended_ms).slice(0, 5)),
   ];
 }

@@ -30,7 +30,8 @@ function memberNodes(g, page) {
 }
 
 export function group({ name, query: { cursor } }) {
-  const one = live(['groups', name]), g = one.body, page = live(['groups', name], { members: true, cursor, limit: PAGE }, 'members');
+  const one = live(['groups', name]), g = one.body;
+  const page = live(['groups', name], { members: true, preview: true, cursor, limit: PAGE }, 'members');
   return [
     head([`Group ${name} `, g && badge(g.state)], link('All groups', 'groups'),
       g?.open > 0 && g.state !== 'cancelled' && may('control', name) && asks('Cancel group', { title: `Cancel ${name}?`, danger: true,

@@ -78,10 +78,10 @@ export function paged(label, rows, key, columns, none, option = 'page') {
     row(page > 1 && turn('Previous', { [option]: page - 1 }), page < last && turn('Next', { [option]: page + 1 })))];
 }
 
-export function byCursor({ next }) {
+export function byCursor({ next }, onward = 'Next') {
   const { cursor } = here().query;
   return Boolean(cursor || next) && h('div.foot', dim(next ? 'There is more.' : 'That is all.'),
-    row(cursor && turn('First', { cursor: '' }), Boolean(next) && turn('Next', { cursor: next })));
+    row(cursor && turn('First', { cursor: '' }), Boolean(next) && turn(onward, { cursor: next })));
 }
 
 export function field(label, name, { choices, hint, ...props } = {}) {
@@ -95,6 +95,10 @@ export function field(label, name, { choices, hint, ...props } = {}) {
 // A field whose value is in the URL.
 export const filter = (label, name, props) =>
   field(label, name, { value: here().query[name] ?? '', oninput: event => refine({ [name]: event.target.value }), ...props });
+// One button for each state, with the text that countOf(state) returns. The chosen state is in the URL.
+export const stateFilter = (states, countOf) => h('div.states', { role: 'group', 'aria-label': 'State' }, ['', ...states].map(state =>
+  h('button', { type: 'button', 'aria-pressed': String(state === (here().query.state ?? '')), onclick: () => refine({ state }) },
+    state || 'any state', state && countOf(state) && [' ', h(countOf(state) === '0' ? 'span.dim' : 'strong', countOf(state))])));
 export const filters = (...fields) => h('div.filters', fields);
 
 let notice, asking;

@@ -31,8 +31,9 @@ export class PollingSocket {
     const answer = await this.get(`v1/${get}`), body = await answer.json();
     if (!answer.ok && !(body.error && body.error.text)) throw new Error('A proxy has answered.');
     const header = name => Number(answer.headers.get(name)) || undefined;
+    const tally = answer.headers.get('X-Payload-Search')?.split(', ').map(pair => pair.split('='));
     return { id, status: answer.status, body, next: header('X-Next-Cursor'), history_from_ms: header('X-History-From'),
-      incomplete: answer.headers.has('X-Unreached-Namespaces') };
+      incomplete: answer.headers.has('X-Unreached-Namespaces'), search: tally && Object.fromEntries(tally.map(([name, n]) => [name, +n])) };
   }
 
   // A job has at most one request under way, and a slow one rests as long as it took.

@@ -5,11 +5,12 @@ import { h, url } from './dom.js';
 import { busiestKeys, demand, exceptions, limitTable } from './limits.js';
 import {
   action, asks, badge, card, copyable, dialog, dim, empty, facts, field, filter, filters, head, jump, link, loaded, numbers, ownership,
-  paged, tiles,
+  paged, stateFilter, tiles,
 } from './parts.js';
 import { may, namespace } from './rights.js';
 import { commandLine, count, duration, holds, number, rateText, span } from './words.js';
 
+const STATES = ['served', 'failing', 'no worker', 'late', 'paused', 'idle'];
 const LATE_MS = 300000, FINDINGS_MAX = 10;
 // [label, what 0 means or the choices]
 const SETTINGS = Object.entries({
@@ -75,16 +76,17 @@ export const queueColumns = (rate, queueState = queueStates()) => [
 
 export function queues({ query }) {
   const list = allQueues(), queueState = queueStates();
-  const fits = q => holds(q.name, query.filter) && (!query.state || queueState(q) === query.state);
+  const named = list.body?.filter(q => holds(q.name, query.filter)), byState = named && Map.groupBy(named, q => queueState(q));
   return [
     head('Queues', 'Where tasks wait for a worker.', may('control') && asks('New queue', {
       verb: 'Create', fields: field('Name', 'name', { required: true }), run: ({ name }) => ask('POST', ['queues', name]),
       done: (answer, { name }) => { location.hash = `#/${url(['queues', name])}`; },
     })),
     card('', [
-      filters(filter('Name', 'filter', { type: 'search', placeholder: 'Any part of it' }),
-        filter('State', 'state', { choices: ['', 'served', 'failing', 'no worker', 'late', 'paused', 'idle'] })),
-      loaded(list, rows => paged('Queues', rows.filter(fits), q => q.name, queueColumns(rates(list), queueState),
+      filters(filter('Name', 'filter', { type: 'search', placeholder: 'Any part of it' })),
+      stateFilter(STATES, state => byState && number(byState.get(state)?.length ?? 0)),
+      loaded(list, rows => paged('Queues', query.state ? byState.get(query.state) ?? [] : named, q => q.name,
+        queueColumns(rates(list), queueState),
         rows.length ? empty('No matching queues', '', jump('Show all', 'queues'))
           : empty('No queues yet', 'A queue is created automatically with its first task or worker.', jump('Send a task', 'try')))),
     ]),
@@ -134,6 +136,11 @@ async function purge(name) {
     verb: 'Purge', danger: true, run: () => ask('POST', path), done: answer => `${count(answer.purged, 'task')} purged.` });
 }
 
+const findTask = name => asks('Find a task', {
+  title: `Find a task in ${name}`, verb: 'Search', wide: true, fields: field('Its payload contains', 'contains', { required: true }),
+  run: async ({ contains }) => { location.hash = `#/${url('tasks', { queue: name, contains })}`; },
+});
+
 function advice({ name, workers }) {
   if (workers && live(['queues', name, 'demand']).body?.startable === 0)
     return card('Limits hold its tasks back', h('p', 'More workers would not help. The limits and the busiest flow keys are below.'));
@@ -147,6 +154,7 @@ export function queue({ name, query, state: pageState }) {
   const tasks = (n, only) => link(number(n), 'tasks', { queue: name, state: only });
   return [
     head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && jump('Its tasks', 'tasks', { queue: name }),
+      q && may('see', name) && findTask(name),
       q && may('control', name) && [
       action(q.paused ? 'Resume' : 'Pause', () => ask('POST', ['queues', name, q.paused ? 'resume' : 'pause']),
         q.paused ? 'Tasks are delivered again.' : 'Paused. New tasks are still accepted.'),

@@ -11,7 +11,8 @@ import { contentOf, download, sendLine, viewer } from './payload.js';
 import { may } from './rights.js';
 import { stepAxis, stepTone } from './steps.js';
 import { FINAL, stepBadges, taskLink, taskTable } from './tasks.js';
-import { count, date, duration, processOf, span, textOf } from './words.js';
+import { traceback } from './traceback.js';
+import { count, date, duration, processOf, span, textOf, zone } from './words.js';
 
 const LEVELS = ['debug', 'info', 'notice', 'warning', 'error'], LOG_LINES = 500, STEPS = 100;
 // The options that are shown as they are, by their fields in JSON.
@@ -85,6 +86,7 @@ function timeline(t) {
   return card('Timeline', [h('ol.timeline', steps.map(([ms, kind, what, text], i) =>
     h('li', h(`span.dot.${kind}`), what, text && h('p', h('code', text)),
       h('small', date(ms), i > 0 && ` · +${span(ms - steps[i - 1][0])}`)))),
+  h('div.foot', dim(`Times are in ${[...new Set([steps[0], steps.at(-1)].map(step => zone(step?.[0])))].join(', then ')}.`)),
   omitted > 0 && h('div.foot', dim(`Not kept: ${count(omitted, 'earlier failed attempt')}.`)),
   t.steps_omitted && h('div.foot', dim(`Not shown: ${count(t.steps_omitted, 'earlier step')}.`)),
   t.unread_messages_omitted && h('div.foot', dim(`Not shown: ${count(t.unread_messages_omitted, 'unread message')}.`)),
@@ -114,18 +116,24 @@ function follow(t, state) {
 const logLine = (line, key) => h('div', { key }, dim((LEVELS[line.level] ?? line.update).padEnd(8)),
   line.text ?? line.item?.blob ?? line.item?.key ?? line.item);
 
-export function activity(t, state) {
-  follow(t, state);
-  const { progress = 0, text } = state.progress ?? { progress: t.progress, text: t.progress_text }, final = FINAL.includes(t.state);
-  const waits = !final && t.state !== 'started';
+// What a reader looks for first. The steps say where a task has failed, so they come before the traceback.
+function situation(t) {
+  const final = FINAL.includes(t.state), waits = !final && t.state !== 'started';
   return [
     waits && card('Why it waits', loaded(live(['tasks', t.id, 'why'], { limit: PAGE }), rows =>
       h('ul.list', rows.map(why => h('li', h('div', sentence(why, t))))))),
     final && t.state !== 'done' && card('Why it ended', [h('p', h('span.badge.bad', t.code),
       t.failed > 0 && ` after ${count(t.failed, 'failed attempt')}`, t.app_code !== 0 && `, with code ${t.app_code} of the worker`),
     t.reason && h('p', h('code.lines', t.reason))]),
-    t.traceback && card(`Traceback of ${t.exception}`,
-      h('div.content.traceback', { tabindex: 0, role: 'group', 'aria-label': 'Traceback' }, t.traceback.join('\n'))),
+    stepAxis(t),
+    traceback(t),
+  ];
+}
+
+function output(t, state) {
+  follow(t, state);
+  const { progress = 0, text } = state.progress ?? { progress: t.progress, text: t.progress_text }, final = FINAL.includes(t.state);
+  return [
     t.log && card('Log of the last failed attempt',
       h('div.content.log', { role: 'group', 'aria-label': 'Stored log', tabindex: 0 }, h('div', t.log.map(logLine))),
       dim('The last 4 KiB')),
@@ -141,6 +149,8 @@ export function activity(t, state) {
       : viewer('Result', contentOf(t, 'result'), state, t.result_bytes, download('tasks', t.id, 'result'))),
   ];
 }
+
+export const activity = (t, state) => [situation(t), output(t, state)];
 
 const groupLink = name => name && link(name, ['groups', name]);
 
@@ -242,9 +252,9 @@ function actions(t) {
 
 export function task({ name, state }) {
   const one = live(['tasks', name], { steps: STEPS }), t = one.body;
-  const below = live(['tasks', name, 'tree'], { limit: PAGE + 1 }).body?.slice(1) ?? [];
-  return [head([`Task ${name} `, t && [badge(t.state), ' ', t.phase && badge(t.phase), stepBadges(t)]], link('All tasks', 'tasks'),
-    t && actions(t)),
+  const below = live(['tasks', name, 'tree'], { preview: true, limit: PAGE + 1 }).body?.slice(1) ?? [];
+  return [head([`Task ${name} `, t?.type && `· ${t.type} `, t && [badge(t.state), ' ', t.phase && badge(t.phase), stepBadges(t)]],
+    link('All tasks', 'tasks'), t && actions(t)),
     loaded(one, () => {
       const payload = contentOf(t, 'payload');
       return [
@@ -253,11 +263,11 @@ export function task({ name, state }) {
         t.unreached_step && h('p.note.warn', 'Changed code has left out the finished step ', h('code', t.unreached_step),
           ' and started a new one. If the step was renamed, its effect has happened twice.'),
         t.erased ? h('p.note.warn', 'The data of this task was erased.') : [
-          h('div.halves', h('div.stack', activity(t, state), card('Sent with', sentWith(t)),
+          situation(t),
+          h('div.halves', h('div.stack', output(t, state), card('Sent with', sentWith(t)),
             viewer('Payload', payload, state, t.size, download('tasks', t.id, 'payload'))),
             h('div.stack', timeline(t),
               payload.length === t.size && card('The same in a terminal', copyable(sendLine('submit', t.type, optionsOf(t), payload))))),
-          stepAxis(t),
           graphOf(t),
         ],
         below.length > 0 && card(below.length < PAGE ? 'Subtasks' : 'The first subtasks', taskTable(below)),

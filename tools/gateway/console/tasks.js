@@ -1,14 +1,18 @@
 // The search for tasks.
 import { live } from './api.js';
 import { bulkActions } from './bulk.js';
-import { h, refine } from './dom.js';
+import { h, here, refine, url } from './dom.js';
 import {
-  PAGE, asks, badge, button, byCursor, card, dim, empty, field, filter, filters, head, jump, link, loaded, row, table, tabs, time,
+  PAGE, asks, badge, button, byCursor, card, dim, empty, field, filter, filters, head, jump, link, loaded, row, stateFilter, table, tabs,
+  time,
 } from './parts.js';
-import { ago, date, span } from './words.js';
+import { may } from './rights.js';
+import { coverage, preview } from './search.js';
+import { ago, date, number, span } from './words.js';
 
 const OPEN = ['scheduled', 'ready', 'leased', 'started'];
 export const FINAL = ['done', 'failed', 'cancelled', 'expired', 'lost', 'dead'];
+const COUNTS_MS = 10000, SEARCH_MS = 30000; // between two refreshes: both cost more than a page of the list
 const RECENT = { 'Last 5 minutes': 3e5, 'Last hour': 36e5, 'Last day': 864e5 };
 
 export const taskLink = id => link(`#${id}`, ['tasks', id]);
@@ -34,7 +38,8 @@ export const stepBadges = t =>
 
 export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id, [
   ['Task', t => taskLink(t.id), 'short'], ['State', t => [badge(t.state), t.failing_step && badge('failing'), stepBadges(t)], 'short'],
-  ['Type', t => [t.type, t.queue !== t.type && h('small', `in ${t.queue}`)]], ['Note', t => note(t) && h('span.clamp.dim', note(t))],
+  ['Type', t => [t.type, t.queue !== t.type && h('small', `in ${t.queue}`)]],
+  ['Payload and note', t => [preview(t, here().query.contains), note(t) && h('span.clamp.dim', note(t))], 'payload'],
   ['Failures', t => t.failed ? `${t.failed} of ${t.max_attempts}` : dim(0), 'number'], ['Run time', runTime, 'number'],
   ['Submitted', submitted, 'number'], ...more,
 ], none);
@@ -42,12 +47,36 @@ export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id
 const reach = ms => h('div.foot', dim(ms ? `History reaches back to ${date(ms)} (${ago(ms)}). ` : 'No history was searched. ',
   'A finished task is found only while its queue keeps its result or its history.'));
 
+// The gateway counts only so far. Beyond that, a queue's own counters have some states, unless another filter applies.
+function stateCounts(others) {
+  if (others.contains || others.failing) return () => '';
+
+  const counts = live('tasks', { ...others, counts: true, newest: true }, 'counts', COUNTS_MS);
+  const isWholeQueue = others.queue && Object.values(others).filter(Boolean).length === 1;
+  return name => {
+    const counted = !counts.loading && counts.body?.find(one => one.state === name);
+    if (!counted || counted.complete) return counted && number(counted.count);
+
+    const hasCounter = isWholeQueue && ['scheduled', 'ready', 'dead'].includes(name) && may('monitor', others.queue);
+    const whole = hasCounter ? live(['queues', others.queue]).body?.[name] : undefined;
+    return whole === undefined ? `${number(counted.count)}+` : number(whole);
+  };
+}
+
+// A search of payloads is too much work for every key, so its fields count once you press Enter or leave them.
+const onChange = { oninput: undefined, onchange: ({ target }) => refine({ [target.name]: target.value }) };
+
 export function tasks({ query }) {
-  const { queue, state, type, code, key, flow_key: flowKey, header, worker, group, from, to, cursor } = query;
+  const { queue, state, type, code, key, flow_key: flowKey, header, worker, group, from, to, contains, cursor } = query;
   const seconds = text => text && Date.parse(text) / 1000, oldest = query.order === 'oldest';
   const chosen = { queue, state, type, code, key, 'flow-key': flowKey, header, worker, group, from: seconds(from), to: seconds(to),
-    failing: query.steps === 'failing' };
-  const list = live('tasks', { ...chosen, newest: !oldest, cursor, limit: PAGE }), filtered = Object.values(chosen).some(Boolean);
+    contains, failing: query.steps === 'failing' };
+  const options = { ...chosen, newest: !oldest, preview: true, cursor, limit: PAGE }, filtered = Object.values(chosen).some(Boolean);
+
+  // Each search has a slot of its own, or the result of the one before would pass for its result.
+  const list = contains ? live('tasks', options, url('search', options), SEARCH_MS) : live('tasks', options);
+  const onward = contains ? 'Search further' : 'Next';
+  const typed = (label, name, props) => filter(label, name, { ...props, ...contains && onChange });
   const since = ms => refine({ from: date(Date.now() - ms).slice(0, -3).replace(' ', 'T'), to: '' });
   return [
     head('Tasks', 'Search the tasks that are waiting, running or finished.',
@@ -56,17 +85,19 @@ export function tasks({ query }) {
         run: async ({ id }) => { location.hash = `#/tasks/${id.replace('#', '')}`; },
       })),
     card('', [
-      filters(filter('Queue', 'queue'), filter('Type', 'type'), filter('State', 'state', { choices: ['', ...OPEN, ...FINAL] }),
-        filter('Steps', 'steps', { choices: ['', 'failing'] }),
-        classFilter(), filter('Idempotency key', 'key'), filter('Flow key', 'flow_key'),
-        filter('Header', 'header', { placeholder: 'order=17' }), filter('Worker', 'worker'), filter('Group', 'group'),
-        filter('Submitted from', 'from', { type: 'datetime-local' }), filter('Submitted until', 'to', { type: 'datetime-local' })),
+      filters(filter('Payload contains', 'contains', { placeholder: 'Any text, then Enter', ...onChange }),
+        typed('Queue', 'queue'), typed('Type', 'type'), filter('Steps', 'steps', { choices: ['', 'failing'] }),
+        classFilter(), typed('Idempotency key', 'key'), typed('Flow key', 'flow_key'),
+        typed('Header', 'header', { placeholder: 'order=17' }), typed('Worker', 'worker'), typed('Group', 'group'),
+        typed('Submitted from', 'from', { type: 'datetime-local' }), typed('Submitted until', 'to', { type: 'datetime-local' })),
+      stateFilter([...OPEN, ...FINAL], stateCounts({ ...chosen, state: '' })),
       h('div.top', row(Object.entries(RECENT).map(([text, ms]) => button(text, () => since(ms)))),
         tabs(['Newest first', 'Oldest first'], oldest ? 'Oldest first' : 'Newest first',
           name => refine({ order: name === 'Oldest first' && 'oldest' }))),
-      loaded(list, rows => [taskTable(rows, list.next ? empty('None so far', 'The search has not reached the end. Go on with Next.')
-        : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
-          : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list),
+      loaded(list, rows => [list.search && coverage(list, cursor),
+        taskTable(rows, list.next ? empty('None so far', `The search has not reached the end. Go on with ${onward}.`)
+          : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
+            : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list, onward),
         !OPEN.includes(state) && !chosen.failing && reach(list.reach),
         list.incomplete && h('div.foot', 'Namespaces that are paused or belong to another cell were not searched.')]),
     ]),

@@ -37,6 +37,13 @@ export function ago(ms) {
 
 export const date = ms => new Date(ms - new Date(ms).getTimezoneOffset() * 6e4).toISOString().replace('T', ' ').slice(0, -5);
 
+// The zone in which date() writes that time, such as 'Europe/Berlin (UTC+01:00)'.
+export function zone(ms) {
+  const format = new Intl.DateTimeFormat('en', { timeZoneName: 'longOffset' }), name = format.resolvedOptions().timeZone;
+  const offset = format.formatToParts(ms).at(-1).value.replace('GMT', 'UTC');
+  return name === 'UTC' ? name : `${name} (${offset})`;
+}
+
 export const bytesOf = text => new TextEncoder().encode(text);
 
 // undefined: they are no text.
