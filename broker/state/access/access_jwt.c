@@ -1,5 +1,6 @@
 /* broker/state/access/access_jwt.c: which principal a JWT logs in as, and why it does not. In the flow: HELLO -> access_login -> JWT. */
 #include <stdarg.h>
+#include <strings.h>
 
 #include "access_impl.h"
 #include "claim_match.h"
@@ -20,6 +21,11 @@ static bool is_better(const struct match *one, const struct match *other)
 {
 	if (one->rank != other->rank || one->rank == 0)
 		return one->rank > other->rank;
+
+	const bool is_one_address = one->claim.len == other->claim.len &&
+				    strncasecmp((const char *)one->claim.data, (const char *)other->claim.data, one->claim.len) == 0;
+	if (!is_one_address) /* the spelling must not decide between an address and another claim, such as a group */
+		return false;
 	if (one->is_exact != other->is_exact)
 		return one->is_exact;
 	return !one->is_exact && one->principal->disabled && !other->principal->disabled;

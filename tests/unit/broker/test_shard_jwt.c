@@ -323,6 +323,18 @@ static void other_claims_in_another_case_can_only_refuse(void **state)
 	has(refusal(r, JWT("60|sub=x|mail=Eve@example.com"), ""), "its best match, eve, is disabled");
 }
 
+static void capitals_do_not_turn_a_person_into_their_group(void **state)
+{
+	struct realm *r = *state;
+	add(r, "eve", "corp:upn=eve@example.com");
+	add(r, "staff", "corp:groups=ops");
+	is(enter(r, JWT("60|sub=x|upn=Eve@example.com|groups=ops"), "")->principal, "eve");
+
+	disable(r, "eve");
+	has(refusal(r, JWT("60|sub=x|upn=Eve@example.com|groups=ops"), ""), "eve, is disabled");
+	has(refusal(r, JWT("60|sub=x|upn=Eve@example.com|groups=ops"), "staff"), "eve, is disabled");
+}
+
 /* Up to version 0.5.0, these were different claims. */
 static void principals_with_one_address_keep_their_spellings(void **state)
 {
@@ -575,6 +587,7 @@ int main(void)
 		TEST(a_claim_can_have_parts_or_a_domain),
 		TEST(an_address_matches_in_any_case),
 		TEST(other_claims_in_another_case_can_only_refuse),
+		TEST(capitals_do_not_turn_a_person_into_their_group),
 		TEST(principals_with_one_address_keep_their_spellings),
 		TEST(a_distinguished_name_can_contain_ampersands),
 		TEST(a_wrong_claim_is_refused_with_its_cause),
