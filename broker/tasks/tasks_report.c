@@ -231,7 +231,7 @@ static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t n
 static enum decision stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
 {
 	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !(h->life && h->life->never);
-	if (can_spare_a_run)
+	if (h->state == TASK_LEASED && can_spare_a_run)
 		h->unsure = true;
 	else
 		h->state = TASK_STARTED;

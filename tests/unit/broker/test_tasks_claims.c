@@ -560,10 +560,11 @@ static void a_listed_task_does_not_expire_until_its_worker_gives_it_back(void **
 static void a_task_that_was_stopped_for_the_earlier_leader_does_not_stay_leased(void **state)
 {
 	struct fixture *f = *state;
-	const struct { struct task_head head; bool is_at_most_once; enum task_state next; } cases[] = {
+	const struct { struct task_head head; bool is_at_most_once, has_started; enum task_state next; } cases[] = {
 		{ .head.expires_ms = 1, .next = TASK_DEAD }, /* it may have run, so it is not reported as expired */
 		{ .head.max_attempts = 1, .next = TASK_DEAD },
 		{ .is_at_most_once = true, .next = TASK_DEAD },
+		{ .head.max_attempts = 2, .has_started = true, .next = TASK_SCHEDULED },
 		{ .next = TASK_READY },
 	};
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
@@ -572,8 +573,10 @@ static void a_task_that_was_stopped_for_the_earlier_leader_does_not_stay_leased(
 		crash(f);
 
 		assert_true(come_back(f, 1, &ref));
+		if (cases[i].has_started)
+			(void)report(f, 1, ref, REPORT_START);
 		assert_int_equal(report(f, 1, ref, REPORT_CANCELLED), ERR_OK);
-		pass(f, 100);
+		pass(f, 50);
 		assert_int_equal(world_state(f->w, ref.task), cases[i].next);
 	}
 }
