@@ -221,7 +221,7 @@ static void write_window(struct hlk *c, const void *args, struct span unused)
 {
 	struct transfer *t = blob_find(c, *(const uint32_t *)args);
 	(void)unused;
-	if (!t)
+	if (!t || c->closing)
 		return;
 
 	const uint64_t end = t->end ? MIN_OF(t->end, t->total) : t->total;
