@@ -141,8 +141,9 @@ static struct provider_answer ask_for_consent(struct flow *f, struct provider_an
 	free(link);
 
 	const struct provider_answer second = finish_attempt(f);
-	if (!second.body) {
-		cli_say("warning: %s", second.why);
+	if (!cli_text(second.body, "id_token")[0]) {
+		cli_say("warning: %s", second.body ? "the provider's second answer has no ID token" : second.why);
+		json_decref(second.body);
 		return first;
 	}
 
