@@ -4,6 +4,7 @@
 #include "args.h"
 #include "backend.h"
 #include "early_log.h"
+#include "storage/blob/aws_endpoint.h"
 #include "storage/blob/blob_s3_object.h"
 #include "storage/io/io_os.h"
 
@@ -180,6 +181,14 @@ int transfer_run(const struct config *c, const char *command, const char *url)
 	struct io *io = NULL;
 	if (!key)
 		return report(url, EXIT_USAGE, "expected s3://BUCKET/KEY, where KEY has at most 1024 bytes and does not end with a slash");
+
+	const struct aws_endpoint named = aws_endpoint_find();
+	if (!s3.endpoint && named.url) {
+		s3.endpoint = named.url;
+		(void)snprintf(text, sizeof text, "using the endpoint in %s", named.variable);
+		early_log(NOTE_INFO, "endpoint", text);
+	}
+
 	s3.bucket = bucket;
 	s3.prefix = "";
 	s3.tries = TRIES;

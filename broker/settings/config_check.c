@@ -475,11 +475,13 @@ static void tell_idle(struct config *c)
 		no_effect_by_prefix(c, "cluster_", "this broker is not in a cluster");
 }
 
+/* If the blob store obeyed the variable, a change of the environment would move it away from its blobs. */
 static void warn_of_ignored_endpoint(struct config *c)
 {
-	const struct aws_endpoint named = aws_endpoint_find(getenv, AWS_S3_VARIABLE);
-	if (c->blob_backend == CONFIG_BLOBS_S3 && c->blob_s3_endpoint[0] && named.url && strcmp(named.url, c->blob_s3_endpoint) != 0)
-		config_warn(c, "%s is ignored for S3, because blob_s3_endpoint is set", named.variable);
+	const struct aws_endpoint named = aws_endpoint_find();
+	if (c->blob_backend == CONFIG_BLOBS_S3 && named.url && strcmp(named.url, c->blob_s3_endpoint) != 0)
+		config_warn(c, "%s is ignored for blobs, which are kept at %s; set blob_s3_endpoint to choose the service", named.variable,
+			    c->blob_s3_endpoint[0] ? c->blob_s3_endpoint : "AWS");
 }
 
 void config_settle(struct config *c)

@@ -3,7 +3,6 @@
 
 #include "broker/cluster/conflict.h"
 #include "config_table.h"
-#include "storage/blob/aws_endpoint.h"
 #include "wire/base/crc32c.h"
 
 struct shard_config shard_config_of(const struct config *c)
@@ -81,8 +80,7 @@ static void shared_settings(const struct config *c, char out[NODE_SETTINGS])
 		return;
 	conflict_setting(out, NODE_SETTINGS, "blob_s3_bucket", c->blob_s3_bucket);
 	conflict_setting(out, NODE_SETTINGS, "blob_s3_prefix", c->blob_s3_prefix);
-	const char *of_environment = aws_endpoint_find(getenv, AWS_S3_VARIABLE).url;
-	plain_endpoint(c->blob_s3_endpoint[0] || !of_environment ? c->blob_s3_endpoint : of_environment, endpoint);
+	plain_endpoint(c->blob_s3_endpoint, endpoint);
 	if (c->blob_s3_endpoint_compare)
 		conflict_setting(out, NODE_SETTINGS, "blob_s3_endpoint", endpoint);
 	encryption_settings(c, out);

@@ -6,7 +6,6 @@
  * 3. The helper takes no signals, and is made by blob_s3_start, so that it is as confined as the process is by then. */
 #include "blob_s3_impl.h"
 
-#include "aws_endpoint.h"
 #include "blob_s3_built.h"
 
 #include <errno.h>
@@ -645,8 +644,6 @@ static bool take_endpoint(struct s3 *s3)
 	return true;
 }
 
-static const char BAD_ENDPOINT[] = "the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]";
-
 static const char *bad_config(struct s3 *s3)
 {
 	const struct blob_s3_config *c = &s3->c;
@@ -661,7 +658,7 @@ static const char *bad_config(struct s3 *s3)
 		if ((uint8_t)c->prefix[i] < ' ' || (uint8_t)c->prefix[i] >= 0x7f)
 			return "the prefix contains a control character or a non-ASCII character";
 	if (!take_endpoint(s3))
-		return BAD_ENDPOINT;
+		return "the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]";
 	if (c->memory_bytes < c->part_bytes)
 		return "the S3 memory limit must hold at least one part";
 	return bad_encryption(c);
@@ -676,7 +673,7 @@ static struct s3 *s3_new(struct io *io, const struct blob_s3_config *config)
 	s3->b = (struct blob_backend){ &s3_v, io };
 	s3->door = door;
 	s3->c = *config;
-	s3->c.endpoint = copy(config->endpoint ? config->endpoint : aws_endpoint_find(getenv, AWS_S3_VARIABLE).url);
+	s3->c.endpoint = copy(config->endpoint);
 	s3->c.region = copy(region_of(config));
 	s3->c.bucket = copy(config->bucket);
 	s3->c.prefix = copy(config->prefix ? config->prefix : "");
@@ -721,8 +718,6 @@ int blob_s3_open(struct io *io, const struct blob_s3_config *config, struct blob
 	int err = bad ? -EINVAL : find_keys(s3, text);
 	if (!config->region && !region_ok(s3->c.region))
 		(void)snprintf(text, 256, "%s must consist of letters, digits and hyphens", region_variable());
-	else if (bad == BAD_ENDPOINT && !config->endpoint)
-		(void)snprintf(text, 256, "%s: %s", aws_endpoint_find(getenv, AWS_S3_VARIABLE).variable, bad);
 	else if (bad)
 		(void)snprintf(text, 256, "%s", bad);
 	if (err == 0 && (s3->multi = curl_multi_init()) == NULL) {

@@ -6,7 +6,6 @@
 #include <jansson.h>
 #include <time.h>
 
-#include "aws_endpoint.h"
 #include "xml.h"
 
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -68,8 +67,7 @@ static bool set_url(struct s3_source *out, const char *name, const char *base, c
 
 static bool find_web_identity(char *(*lookup)(const char *name), const char *region, struct s3_source *out, char text[S3_SOURCE_TEXT])
 {
-	const struct aws_endpoint endpoint = aws_endpoint_find(lookup, "AWS_ENDPOINT_URL_STS");
-	const char *own_region = variable(lookup, "AWS_REGION");
+	const char *endpoint = variable(lookup, "AWS_ENDPOINT_URL_STS"), *own_region = variable(lookup, "AWS_REGION");
 	const char *session = variable(lookup, "AWS_ROLE_SESSION_NAME");
 	char regional[S3_HOST];
 	out->kind = S3_SOURCE_WEB_IDENTITY;
@@ -77,8 +75,8 @@ static bool find_web_identity(char *(*lookup)(const char *name), const char *reg
 	out->session = session ? session : "hillock";
 	if (!out->role)
 		return refuse(text, "AWS_ROLE_ARN", "must be set, because AWS_WEB_IDENTITY_TOKEN_FILE is set");
-	if (endpoint.url)
-		return set_url(out, endpoint.variable, endpoint.url, "", text);
+	if (endpoint)
+		return set_url(out, "AWS_ENDPOINT_URL_STS", endpoint, "", text);
 	region = own_region ? own_region : region;
 	if (strlen(region) > WORD_MAX || !consists_of(region, LETTERS DIGITS "-"))
 		return refuse(text, own_region ? "AWS_REGION" : "the region", "must consist of letters, digits and hyphens");

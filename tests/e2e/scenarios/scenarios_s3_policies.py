@@ -159,29 +159,23 @@ def the_region_is_the_setting_or_else_that_of_the_environment(scratch: pathlib.P
         contains(done.stderr.decode(), text)
 
 
-def the_endpoint_is_the_setting_or_else_that_of_the_environment(scratch: pathlib.Path) -> None:
+def the_endpoint_of_the_environment_applies_only_to_backups(scratch: pathlib.Path) -> None:
     cloud = Cloud(scratch)
     archive, right, wrong = archive_of(10), cloud.endpoint, cloud.url
     fence = {"https_proxy": cloud.url}  # if the variables were ignored, the request to AWS would end here
 
     for setting, for_s3, for_all, status, text in (
             (right, wrong, wrong, 0, "uploaded"), ("", right, wrong, 0, "uploaded"), ("", "", right + "/", 0, "uploaded"),
-            ("", "", right + "/path", 1, "AWS_ENDPOINT_URL: the endpoint must be"), ("", "s3", right, 1, "AWS_ENDPOINT_URL_S3: the")):
+            ("", "", right + "/path", 1, "the endpoint must be"), ("", "s3", right, 1, "the endpoint in AWS_ENDPOINT_URL_S3")):
         done = transfer(cloud, "upload", "s3://bucket/a", archive=archive, status=status, HILLOCKD_BLOB_S3_ENDPOINT=setting,
                         AWS_ENDPOINT_URL_S3=for_s3, AWS_ENDPOINT_URL=for_all, **fence)
         contains(done.stderr.decode(), text)
 
     check = "--check-config", "--data", str(scratch), "--blob-backend", "s3", "--blob-s3-bucket", "bucket"
-    contains(transfer(cloud, *check, AWS_ENDPOINT_URL=wrong).stderr.decode(), "AWS_ENDPOINT_URL is ignored for S3")
+    for setting in right, "":
+        done = transfer(cloud, *check, HILLOCKD_BLOB_S3_ENDPOINT=setting, AWS_ENDPOINT_URL=wrong)
+        contains(done.stderr.decode(), f"AWS_ENDPOINT_URL is ignored for blobs, which are kept at {setting or 'AWS'};")
     contains(transfer(cloud, *check, status=1, AWS_SESSION_TOKEN="x" * 16385).stderr.decode(), "16385 bytes, and the limit is 16384")
-
-    keys = cloud.store.keys
-    variables = fence | {"no_proxy": "", "AWS_ENDPOINT_URL": right, "AWS_REGION": s3_server.REGION, "AWS_ACCESS_KEY_ID": keys["id"],
-                         "AWS_SECRET_ACCESS_KEY": keys["secret"]}
-    broker = Broker(scratch / "data", ["env", *map("=".join, variables.items())], blob_backend="s3", blob_s3_bucket='"bucket"')
-    (scratch / "blob").write_bytes(archive)
-    broker.run("blob", "put", scratch / "blob")
-    equal(len(cloud.store.objects), 2, "the backup and the blob")
 
 
 def doctor_warns_while_the_nodes_encrypt_differently(scratch: pathlib.Path) -> None:
@@ -206,5 +200,5 @@ def doctor_warns_while_the_nodes_encrypt_differently(scratch: pathlib.Path) -> N
 
 main([backups_satisfy_object_lock_and_each_kind_of_encryption, blobs_satisfy_them_too_also_by_url,
       the_backup_commands_show_the_explanation_of_s3, clients_the_log_and_doctor_show_it_too,
-      the_region_is_the_setting_or_else_that_of_the_environment, the_endpoint_is_the_setting_or_else_that_of_the_environment,
+      the_region_is_the_setting_or_else_that_of_the_environment, the_endpoint_of_the_environment_applies_only_to_backups,
       doctor_warns_while_the_nodes_encrypt_differently])
