@@ -224,7 +224,7 @@ def check_for_sanitizer_reports():
         stderr, text = process.process.stderr, getattr(process, "text", "")
         if not stderr.closed and select.select([stderr], [], [], 0)[0]:
             text += os.read(stderr.fileno(), 1 << 20).decode(errors="replace")
-        if report := re.search(r"(?s)(?:ERROR|WARNING): \w+Sanitizer.*|\S+:\d+:\d+: runtime error: .*", text):
+        if report := re.search(r"(?s)(?:ERROR|WARNING): \w+Sanitizer.*|(?<!\S)\S+:\d+:\d+: runtime error: .*", text):
             raise AssertionError(f"{process.process.args} has a sanitizer's report:\n{report[0]}")
 
 
