@@ -7,7 +7,7 @@ add_custom_command(
           ${CMAKE_CURRENT_SOURCE_DIR}/schema/node.fbs
   DEPENDS schema/hillock.fbs schema/node.fbs)
 file(GLOB sources CONFIGURE_DEPENDS */*.c */*.cc)
-list(FILTER sources EXCLUDE REGEX "/tls/|/schema_json_[a-z]+\\.c$")
+list(FILTER sources EXCLUDE REGEX "/wire/tls/[^/]+$|/schema_json_[a-z]+\\.c$")
 file(GLOB codec_sources CONFIGURE_DEPENDS msg/codec*.cc)
 # Each file of the codec parses the same large header, so sanitized builds compile them as one. They all define read_kind and write_kind.
 if(HILLOCK_SANITIZE)
