@@ -1,15 +1,18 @@
 /* fuzz/fuzz_tls.c: any bytes where TLS records belong. The first byte says where: 0 into a server, 1 into a client, 2 into a server
  * behind a good handshake, 3 as changes of a handshake on its way to the server, 4 of one on its way to the client, 5 of records behind it;
- * 6, 7, 8: 1, 3 and 4 with a client that comes back with a ticket.
+ * 6, 7, 8: 1, 3 and 4 with a client that comes back with a ticket; 9 as a second hello, after a HelloRetryRequest; 10, 11: 3 and 5
+ * with such a retry; 12 as a certificate.
  *
  * Properties: nothing crashes or is read outside of what was fed; a session that failed says why and stays failed; what a peer did
- * not write in this order never comes out behind a good handshake; a session that is open at the server has the client's name. */
-#include "wire/tls/tls.h"
+ * not write in this order never comes out behind a good handshake; a session that is open at the server has the client's name;
+ * the guard says the same of a hello whether it is the first or the second; a certificate keeps its fields under another serial number. */
+#include "wire/tls/tls_impl.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum mode { RAW_SERVER, RAW_CLIENT, RAW_OPEN, BENT_TO_SERVER, BENT_TO_CLIENT, BENT_OPEN,
-	    RAW_CLIENT_AGAIN, BENT_TO_SERVER_AGAIN, BENT_TO_CLIENT_AGAIN, MODES };
+	    RAW_CLIENT_AGAIN, BENT_TO_SERVER_AGAIN, BENT_TO_CLIENT_AGAIN,
+	    RAW_SECOND_HELLO, BENT_TO_SERVER_RETRY, BENT_OPEN_RETRY, RAW_CERTIFICATE, MODES };
 
 static struct buf file(const char *name)
 {
@@ -130,6 +133,41 @@ static struct tls_ticket *ticket_of(struct tls_ctx *a, struct tls_ctx *b)
 	return ticket;
 }
 
+/* `hello` is the body of one record. The client's own first hello has no key share. */
+static void run_second_hello(struct span hello, struct tls *server, struct tls *client)
+{
+	const struct span none = { NULL, 0 };
+	const uint8_t header[] = { 22, 3, 3, (uint8_t)(hello.len >> 8), (uint8_t)hello.len };
+	struct tls *fresh = tls_new(server->ctx, NULL);
+	struct buf record = { 0 }, got = { 0 };
+	buf_append(&record, header, sizeof header);
+	buf_append(&record, hello.data, hello.len);
+
+	feed(client, none, &got);
+	(void)pass(client, server, none, &got);
+	ENSURE(fresh && tls_phase(server) == TLS_HANDSHAKE && tls_out(server)->len > 0);
+	feed(server, buf_span(&record), &got);
+	feed(fresh, buf_span(&record), &got);
+	ENSURE(got.len == 0 && (server->verdict == SANITY_MSG_E) == (fresh->verdict == SANITY_MSG_E));
+	tls_free(fresh);
+	buf_free(&record);
+}
+
+static void run_certificate(struct span der)
+{
+	char name[TLS_NAME_BYTES + 1];
+	struct tls_cert cert, again;
+	struct buf copy = { 0 };
+	ENSURE((tls_name_of(der, name) == TLS_NAME_NONE) == (name[0] == 0));
+	if (!tls_cert_read(der, &cert))
+		return;
+
+	tls_cert_renumber(&cert, &copy);
+	ENSURE(tls_cert_read(buf_span(&copy), &again) && !tls_cert_has_serial_zero(&again));
+	ENSURE(span_eq(again.subject, cert.subject) && span_eq(again.alt_names, cert.alt_names) && again.not_after == cert.not_after);
+	buf_free(&copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct tls_ctx *a, *b;
@@ -144,9 +182,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct tls *server = tls_new(a, NULL), *client = tls_new(b, "localhost");
 	ENSURE(server && client);
 	enum mode mode = (enum mode)(data[0] % MODES);
-	if (mode >= RAW_CLIENT_AGAIN)
+	const struct span rest = span_of(data + 1, size - 1);
+	if (mode >= RAW_CLIENT_AGAIN && mode <= BENT_TO_CLIENT_AGAIN)
 		tls_ticket_use(client, ticket);
-	run(mode, span_of(data + 1, size - 1), server, client);
+	if (mode >= RAW_SECOND_HELLO && mode <= BENT_OPEN_RETRY)
+		ENSURE(wolfSSL_NoKeyShares(client->wolf) == WOLFSSL_SUCCESS);
+
+	if (mode == RAW_CERTIFICATE)
+		run_certificate(rest);
+	else if (mode == RAW_SECOND_HELLO)
+		run_second_hello(span_sub(rest, 0, MIN_OF(rest.len, (size_t)TLS_RECORD_BYTES)), server, client);
+	else
+		run(mode == BENT_TO_SERVER_RETRY ? BENT_TO_SERVER : mode == BENT_OPEN_RETRY ? BENT_OPEN : mode, rest, server, client);
 	tls_free(server);
 	tls_free(client);
 	return 0;

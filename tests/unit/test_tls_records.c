@@ -112,8 +112,20 @@ static void in_a_handshake_too_records_need_something_in_them(void **state)
 	tls_ctx_unref(b);
 }
 
-/* What a server says of a hello with these extensions, in records of so many bytes. */
-static bool is_malformed(struct span extensions, size_t record)
+/* A hello without a key share, which the server answers with a HelloRetryRequest. */
+static void provoke_retry(struct pair *p)
+{
+	enum { RANDOM_AT = HEADER + 4 + 2 };
+	uint8_t none[1];
+	assert_int_equal(wolfSSL_NoKeyShares(p->client->wolf), WOLFSSL_SUCCESS);
+	assert_int_equal(tls_read(p->client, none, 1), 0);
+	move(p->client, p->server, &p->at_server, SIZE_MAX);
+	assert_true(tls_out(p->server)->len > RANDOM_AT + 4);
+	assert_memory_equal(tls_out(p->server)->data + RANDOM_AT, "\xcf\x21\xad\x74", 4);
+}
+
+/* What a server says of a first or second hello with these extensions, in records of so many bytes. */
+static bool is_malformed(struct span extensions, size_t record, bool second)
 {
 	uint8_t hello[128] = { 1, 0, 0, (uint8_t)(43 + extensions.len), 3, 3, [40] = 2, 0x13, 1, 1, 0, 0, (uint8_t)extensions.len };
 	struct tls_ctx *a = context(true, &plain_server), *b = context(false, &plain_client);
@@ -121,12 +133,15 @@ static bool is_malformed(struct span extensions, size_t record)
 	struct pair p;
 	memcpy(hello + 47, extensions.data, extensions.len);
 	begin(&p, a, b, "localhost");
+	if (second)
+		provoke_retry(&p);
 	for (size_t at = 0, total = 47 + extensions.len; at < total; at += record) {
 		const uint8_t header[HEADER] = { 22, 3, 3, 0, (uint8_t)MIN_OF(record, total - at) };
 		feed(p.server, span_of(header, HEADER), &got);
 		feed(p.server, span_of(hello + at, header[4]), &got);
 	}
-	bool malformed = strcmp(tls_failure_text(p.server), "its handshake is malformed") == 0;
+	bool malformed = p.server->verdict == SANITY_MSG_E; /* by the guard, and not by wolfSSL */
+	assert_true(!malformed || strcmp(tls_failure_text(p.server), "its handshake is malformed") == 0);
 	end(&p);
 	tls_ctx_unref(a);
 	tls_ctx_unref(b);
@@ -139,12 +154,41 @@ static void the_lists_of_a_hello_are_checked_however_it_is_cut(void **state)
 			     shares[] = { 0, 51, 0, 12, 0, 10, 0, 29, 0, 1, 7, 0, 23, 0, 1, 7 },
 			     share_twice[] = { 0, 51, 0, 12, 0, 10, 0, 29, 0, 1, 7, 0, 29, 0, 1, 7 };
 	(void)state;
-	for (size_t record = 7; record < 128; record *= 3) {
-		assert_false(is_malformed(span_of(names, sizeof names), record));
-		assert_true(is_malformed(span_of(long_name, sizeof long_name), record));
-		assert_false(is_malformed(span_of(shares, sizeof shares), record));
-		assert_true(is_malformed(span_of(share_twice, sizeof share_twice), record));
+	for (int second = 0; second < 2; second++)
+		for (size_t record = 7; record < 128; record *= 3) {
+			assert_false(is_malformed(span_of(names, sizeof names), record, second));
+			assert_true(is_malformed(span_of(long_name, sizeof long_name), record, second));
+			assert_false(is_malformed(span_of(shares, sizeof shares), record, second));
+			assert_true(is_malformed(span_of(share_twice, sizeof share_twice), record, second));
+		}
+}
+
+static void a_session_carries_any_amount_after_a_second_hello(void **state)
+{
+	static const uint8_t bytes[70000];
+	(void)state;
+	struct tls_ctx *a = context(true, &plain_server), *b = context(false, &plain_client);
+	struct tls_ticket *ticket = NULL;
+	for (int resumes = 0; resumes < 2; resumes++) {
+		struct pair p;
+		begin(&p, a, b, "localhost");
+		if (ticket)
+			tls_ticket_use(p.client, ticket);
+		provoke_retry(&p);
+		talk(&p, 100);
+		assert_int_equal(tls_phase(p.server), TLS_OPEN);
+		assert_int_equal(tls_resumed(p.server), resumes);
+
+		assert_true(tls_write(p.server, span_of(bytes, sizeof bytes)) && tls_write(p.client, span_of(bytes, sizeof bytes)));
+		talk(&p, SIZE_MAX);
+		assert_int_equal(p.at_client.len, sizeof bytes);
+		assert_int_equal(p.at_server.len, sizeof bytes);
+		ticket = ticket ? ticket : tls_ticket_take(p.client);
+		end(&p);
 	}
+	tls_ticket_free(ticket);
+	tls_ctx_unref(a);
+	tls_ctx_unref(b);
 }
 
 int main(void)
@@ -152,6 +196,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_record_with_nothing_but_its_tag_is_refused_however_it_arrives),
 		cmocka_unit_test(the_lists_of_a_hello_are_checked_however_it_is_cut),
+		cmocka_unit_test(a_session_carries_any_amount_after_a_second_hello),
 		cmocka_unit_test(in_a_handshake_too_records_need_something_in_them),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

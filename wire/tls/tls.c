@@ -27,10 +27,23 @@ static int on_recv(WOLFSSL *wolf, char *out, int room, void *ctx)
 	return (int)take;
 }
 
+/* Without a group in common, wolfSSL 5.5.4 asks for a second hello and names no group. The client gets this alert in its place. */
+static int refuse_groups(struct tls *t)
+{
+	static const uint8_t alert[] = { 21, 3, 3, 0, 2, alert_fatal, handshake_failure };
+	if (t->verdict == 0)
+		buf_append(&t->out, alert, sizeof alert);
+	t->verdict = BAD_KEY_SHARE_DATA;
+	return WOLFSSL_CBIO_ERR_GENERAL;
+}
+
 static int on_send(WOLFSSL *wolf, char *data, int size, void *ctx)
 {
+	enum { HANDSHAKE = 22 };
 	struct tls *t = ctx;
 	(void)wolf;
+	if (t->lacks_group && size > 0 && data[0] == HANDSHAKE)
+		return refuse_groups(t);
 	if (t->ctx->server && !tls_hello_look(t, data, (size_t)size))
 		return WOLFSSL_CBIO_ERR_GENERAL;
 	t->forgotten.hello++;
@@ -90,7 +103,8 @@ void tls_free(struct tls *t)
 	tls_peer_unref(t->peer);
 	tls_peer_unref(t->ticket_peer);
 	tls_ctx_unref(t->ctx);
-	buf_free(&t->hello);
+	buf_free(&t->client_hello);
+	buf_free(&t->server_hello);
 	buf_free(&t->out);
 	free(t);
 }

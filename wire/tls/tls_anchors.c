@@ -5,13 +5,14 @@
  *    trusted peer is believed, whatever key is in it. So all trust is loaded here, and made undone of that at once.
  * 2. A certificate that may not issue others vouches for itself alone. Only these are trusted peers, and who was let in as one of them must
  *    have shown the very same bytes, or come from a CA.
- * 3. Nothing here asks the network: revocation lists are files that somebody else renews. */
+ * 3. Nothing here asks the network: revocation lists are files that somebody else renews.
+ * 4. Nobody checks the signature of a trusted CA, so one whose serial number wolfSSL refuses is loaded with another. */
 #include "tls_impl.h"
 
 #include <time.h>
-#include <wolfssl/openssl/x509.h>
 #include <wolfssl/wolfcrypt/asn.h>
 #include <wolfssl/wolfcrypt/error-crypt.h>
+#include <wolfssl/wolfcrypt/rsa.h>
 
 /* ---- certificates ---- */
 
@@ -35,19 +36,12 @@ int tls_trust_issuer(WOLFSSL_CTX *wolf, struct span der)
 	return got != WOLFSSL_SUCCESS ? got : undone != WOLFSSL_SUCCESS ? undone : 0;
 }
 
-int tls_dates(WOLFSSL_X509 *x509)
+int tls_dates(const struct tls_cert *cert)
 {
-	if (wolfSSL_X509_cmp_current_time(wolfSSL_X509_get_notAfter(x509)) < 0)
+	const uint64_t now = (uint64_t)time(NULL);
+	if (cert->not_after < now)
 		return ASN_AFTER_DATE_E;
-	return wolfSSL_X509_cmp_current_time(wolfSSL_X509_get_notBefore(x509)) > 0 ? ASN_BEFORE_DATE_E : 0;
-}
-
-/* Of a table of certificates: each has its size (u32) before it. */
-static struct span next_of(struct reader *r)
-{
-	uint32_t size;
-	memcpy(&size, read_bytes(r, sizeof size).data, sizeof size);
-	return read_bytes(r, size);
+	return cert->not_before > now ? ASN_BEFORE_DATE_E : 0;
 }
 
 static int trust_alone(WOLFSSL_CTX *wolf, struct span der)
@@ -56,45 +50,71 @@ static int trust_alone(WOLFSSL_CTX *wolf, struct span der)
 	return got == WOLFSSL_SUCCESS ? 0 : got;
 }
 
-/* 0, or wolfSSL's error. */
-static int trust(WOLFSSL_CTX *wolf, struct span pem, struct buf *alone)
+/* Several public roots have the serial number 0, among them those of GoDaddy and Starfield. */
+static int trust_renumbered(WOLFSSL_CTX *wolf, const struct tls_cert *cert)
 {
-	DerBuffer *der = NULL;
-	int got = wc_PemToDer(pem.data, (long)pem.len, CA_TYPE, &der, NULL, NULL, NULL);
-	if (got != 0)
-		return got;
-	struct span bytes = span_of(der->buffer, der->length);
-	got = tls_trust_issuer(wolf, bytes);
+	struct buf copy = { 0 };
+	tls_cert_renumber(cert, &copy);
+	const int got = tls_trust_issuer(wolf, buf_span(&copy));
+	buf_free(&copy);
+	return got;
+}
+
+/* 0, or wolfSSL's error. Sets *fault if the cause is known. */
+static int trust(WOLFSSL_CTX *wolf, struct span der, struct buf *alone, const char **fault)
+{
+	struct tls_cert cert;
+	if (!tls_cert_read(der, &cert))
+		return ASN_PARSE_E;
+
+	/* wolfSSL would load a key that is too large, and then call each signature invalid. */
+	int got = cert.rsa_bits > RSA_MAX_SIZE ? RSA_KEY_SIZE_E :
+		  tls_refuses_serial(&cert) ? trust_renumbered(wolf, &cert) : tls_trust_issuer(wolf, der);
 	if (got == NOT_CA_ERROR) {
-		got = trust_alone(wolf, bytes);
-		if (got == 0) {
-			buf_append(alone, &der->length, sizeof der->length);
-			buf_append(alone, der->buffer, der->length);
-		}
+		got = trust_alone(wolf, der);
+		if (got == 0)
+			tls_certs_add(alone, der);
 	}
-	wc_FreeDer(&der);
+	if (got != 0)
+		*fault = tls_cert_fault(&cert);
 	return got;
 }
 
 /* One certificate among a system's hundred that this library cannot use must not cost the others. */
-static enum err load_certificates(WOLFSSL_CTX *wolf, struct span pem, struct buf *alone, char text[256])
+static enum err load_certificates(WOLFSSL_CTX *wolf, struct span pem, struct tls_anchors *anchors, char text[256])
 {
-	static const char begin[] = "-----BEGIN CERTIFICATE-----";
-	const char *end = (const char *)pem.data + pem.len;
-	int got = ASN_NO_PEM_HEADER;
+	struct buf all = { 0 };
+	const char *fault = NULL;
 	bool good = false;
-	for (const char *at = memmem(pem.data, pem.len, begin, sizeof begin - 1), *next; at; at = next) {
-		next = memmem(at + 1, (size_t)(end - at - 1), begin, sizeof begin - 1);
-		int error = trust(wolf, span_of(at, (size_t)((next ? next : end) - at)), alone);
+	int got = tls_certs_add_pem(&all, pem);
+	for (struct reader r = { .rest = buf_span(&all) }; r.rest.len > 0;) {
+		const struct span der = tls_certs_next(&r);
+		const int error = trust(wolf, der, &anchors->alone, &fault);
 		good = good || error == 0;
-		got = error != 0 ? error : got;
+		if (error != 0) {
+			got = error;
+			tls_certs_add(&anchors->dropped, der);
+		}
+	}
+	buf_free(&all);
+
+	if (!good && fault) {
+		(void)snprintf(text, 256, "trusted certificates: a certificate %s", fault);
+		return ERR_INVALID_INPUT;
 	}
 	if (!good)
-		return tls_bad(text, "trusted certificates", got);
+		return tls_bad(text, "trusted certificates", got != 0 ? got : ASN_NO_PEM_HEADER);
+
 	got = 0; /* again: each CA has undone those before it */
-	for (struct reader r = { .rest = buf_span(alone) }; got == 0 && r.rest.len > 0;)
-		got = trust_alone(wolf, next_of(&r));
+	for (struct reader r = { .rest = buf_span(&anchors->alone) }; got == 0 && r.rest.len > 0;)
+		got = trust_alone(wolf, tls_certs_next(&r));
 	return got == 0 ? ERR_OK : tls_bad(text, "trusted certificates", got);
+}
+
+void tls_anchors_free(struct tls_anchors *anchors)
+{
+	buf_free(&anchors->alone);
+	buf_free(&anchors->dropped);
 }
 
 /* ---- revocation lists ---- */
@@ -131,9 +151,9 @@ static enum err load_crls(WOLFSSL_CTX *wolf, struct span pem, char text[256])
 	return old ? tls_bad(text, "revocation list: it has expired", 0) : tls_bad(text, "revocation list", got);
 }
 
-enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct buf *alone, char text[256])
+enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct tls_anchors *anchors, char text[256])
 {
-	enum err e = k->ca.len > 0 ? tls_blame(k, TLS_PART_CA, load_certificates(wolf, k->ca, alone, text)) : ERR_OK;
+	enum err e = k->ca.len > 0 ? tls_blame(k, TLS_PART_CA, load_certificates(wolf, k->ca, anchors, text)) : ERR_OK;
 	return e == ERR_OK && k->crl.len > 0 ? tls_blame(k, TLS_PART_CRL, load_crls(wolf, k->crl, text)) : e;
 }
 
@@ -141,9 +161,9 @@ enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct 
 
 static bool trusted_alone(const struct tls_ctx *ctx, struct span der)
 {
-	struct reader r = { .rest = buf_span(&ctx->alone) };
+	struct reader r = { .rest = buf_span(&ctx->anchors.alone) };
 	while (r.rest.len > 0)
-		if (span_eq(next_of(&r), der))
+		if (span_eq(tls_certs_next(&r), der))
 			return true;
 	return false;
 }
@@ -155,15 +175,11 @@ int tls_vouched(const struct tls_ctx *ctx, WOLFSSL_CERT_MANAGER *store, struct s
 		return 0;
 	if ((got != ASN_NO_SIGNER_E && got != ASN_SELF_SIGNED_E) || !trusted_alone(ctx, der))
 		return got;
-	WOLFSSL_X509 *x509 = wolfSSL_X509_load_certificate_buffer(der.data, (int)der.len, WOLFSSL_FILETYPE_ASN1);
-	if (!x509)
-		return MEMORY_E;
-	got = tls_dates(x509);
-	wolfSSL_X509_free(x509);
-	return got;
+	struct tls_cert cert;
+	return tls_cert_read(der, &cert) ? tls_dates(&cert) : ASN_PARSE_E;
 }
 
 int tls_believe(const struct tls *t, struct span der)
 {
-	return t->ctx->alone.len > 0 ? tls_vouched(t->ctx, wolfSSL_CTX_GetCertManager(t->ctx->wolf), der) : 0;
+	return t->ctx->anchors.alone.len > 0 ? tls_vouched(t->ctx, wolfSSL_CTX_GetCertManager(t->ctx->wolf), der) : 0;
 }

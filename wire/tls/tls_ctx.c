@@ -6,7 +6,6 @@
 #include "tls_impl.h"
 
 #include <wolfssl/ocsp.h>
-#include <wolfssl/openssl/x509.h>
 #include <wolfssl/wolfcrypt/error-crypt.h>
 
 enum err tls_blame(const struct tls_settings *k, enum tls_part part, enum err e)
@@ -45,7 +44,7 @@ void tls_ctx_unlock(const struct tls_ctx *ctx)
 
 static struct tls_ctx *context(bool server)
 {
-	int groups[] = { WOLFSSL_ECC_X25519, WOLFSSL_ECC_SECP256R1 };
+	int groups[] = TLS_GROUPS;
 	struct tls_ctx *ctx = calloc(1, sizeof *ctx);
 	ENSURE(ctx != NULL);
 	atomic_init(&ctx->refs, 1);
@@ -66,91 +65,125 @@ static struct tls_ctx *context(bool server)
 	return NULL;
 }
 
-/* The first certificate of a PEM text; NULL where there is none. */
-static WOLFSSL_X509 *first_certificate(struct span pem)
+/* The certificate in `table` that is named as the issuer of `cert`; of several, the one that expires last. False: there is none. */
+static bool find_issuer(const struct buf *table, struct tls_cert *cert)
 {
-	return wolfSSL_X509_load_certificate_buffer(pem.data, (int)pem.len, WOLFSSL_FILETYPE_PEM);
-}
-
-static uint64_t expiry_of(WOLFSSL_X509 *x509)
-{
-	struct tm end;
-	return wolfSSL_ASN1_TIME_to_tm(wolfSSL_X509_get_notAfter(x509), &end) == WOLFSSL_SUCCESS ? (uint64_t)timegm(&end) : 0;
-}
-
-/* The certificate in `pem` that is named as the issuer of `x509`; of several, the one that expires last. NULL: there is none. */
-static WOLFSSL_X509 *find_issuer(struct span pem, WOLFSSL_X509 *x509)
-{
-	static const char begin[] = "-----BEGIN CERTIFICATE-----";
-	WOLFSSL_X509 *best = NULL;
-	for (const uint8_t *at; pem.len > 0 && (at = memmem(pem.data, pem.len, begin, sizeof begin - 1)) != NULL;) {
-		const struct span rest = span_of(at, pem.len - (size_t)(at - pem.data));
-		WOLFSSL_X509 *other = first_certificate(rest);
-		bool better = other && wolfSSL_X509_NAME_cmp(wolfSSL_X509_get_subject_name(other), wolfSSL_X509_get_issuer_name(x509)) == 0 &&
-			      (!best || expiry_of(other) > expiry_of(best));
-		wolfSSL_X509_free(better ? best : other);
-		best = better ? other : best;
-		pem = span_sub(rest, 1, rest.len - 1);
+	const struct span wanted = cert->issuer;
+	bool found = false;
+	for (struct reader r = { .rest = buf_span(table) }; r.rest.len > 0;) {
+		struct tls_cert other;
+		if (tls_cert_read(tls_certs_next(&r), &other) && span_eq(other.subject, wanted) && (!found || other.not_after > cert->not_after)) {
+			*cert = other;
+			found = true;
+		}
 	}
-	return best;
+	return found;
 }
 
 /* The earliest expiry on the path from our certificate, through the CAs in its file, to the first CA that we trust. */
 static uint64_t path_expiry(const struct tls_settings *k)
 {
 	enum { DEPTH_MAX = 8 };
-	WOLFSSL_X509 *x509 = first_certificate(k->chain);
-	uint64_t earliest = x509 ? expiry_of(x509) : 0;
-	bool trusted = false;
-	for (int depth = 0; x509 && !trusted && depth < DEPTH_MAX; depth++) {
-		WOLFSSL_X509 *issuer = k->server ? find_issuer(k->ca, x509) : NULL;
-		trusted = issuer != NULL;
-		issuer = trusted ? issuer : find_issuer(k->chain, x509);
-		wolfSSL_X509_free(x509);
-		x509 = issuer;
-		if (x509 && expiry_of(x509) != 0)
-			earliest = MIN_OF(earliest, expiry_of(x509));
+	struct buf chain = { 0 }, cas = { 0 };
+	(void)tls_certs_add_pem(&chain, k->chain);
+	if (k->server)
+		(void)tls_certs_add_pem(&cas, k->ca);
+
+	struct tls_cert cert;
+	bool more = tls_cert_read(tls_certs_next(&(struct reader){ .rest = buf_span(&chain) }), &cert);
+	uint64_t earliest = cert.not_after;
+	for (int depth = 0; more && depth < DEPTH_MAX; depth++) {
+		more = !find_issuer(&cas, &cert) && find_issuer(&chain, &cert);
+		if (cert.not_after != 0)
+			earliest = MIN_OF(earliest, cert.not_after);
 	}
-	wolfSSL_X509_free(x509);
+	buf_free(&chain);
+	buf_free(&cas);
 	return earliest;
 }
 
-static enum err check_dates(struct span chain, char text[256])
+static enum err check_own(struct tls_ctx *ctx, struct span der, char text[256])
 {
-	WOLFSSL_X509 *x509 = first_certificate(chain);
-	if (!x509)
+	struct tls_cert cert;
+	if (!tls_cert_read(der, &cert))
 		return tls_bad(text, "certificate: not a PEM certificate", 0);
-	int got = tls_dates(x509);
-	enum err e = ERR_OK;
+
+	const int got = tls_dates(&cert);
 	if (got != 0)
-		e = tls_bad(text, got == ASN_AFTER_DATE_E ? "certificate: it has expired" : "certificate: it is not valid yet", 0);
-	wolfSSL_X509_free(x509);
+		return tls_bad(text, got == ASN_AFTER_DATE_E ? "certificate: it has expired" : "certificate: it is not valid yet", 0);
+
+	/* wolfSSL would load an Ed448 key, and then agree on a signature with nobody but itself. */
+	ctx->own_key = cert.key_kind;
+	const char *fault = cert.key_kind == TLS_KEY_ED448 ? "has an Ed448 key, which is not supported: use an ECDSA, Ed25519 or RSA key" :
+							     tls_cert_fault(&cert);
+	if (fault)
+		(void)snprintf(text, 256, "certificate: it %s", fault);
+	return fault ? ERR_INVALID_INPUT : ERR_OK;
+}
+
+/* A peer with wolfSSL may refuse a chain that contains such a root. No peer needs it, because it must have the root already. */
+static bool is_left_out(struct span der)
+{
+	struct tls_cert cert;
+	if (!tls_cert_read(der, &cert) || !tls_cert_is_root(&cert))
+		return false;
+	return tls_cert_has_serial_zero(&cert) || tls_cert_has_edwards_key(&cert) || cert.has_name_constraints;
+}
+
+static enum err load_chain(struct tls_ctx *ctx, struct span pem, char text[256])
+{
+	struct buf table = { 0 }, sent = { 0 };
+	int got = tls_certs_add_pem(&table, pem);
+	struct reader r = { .rest = buf_span(&table) };
+	const struct span own = tls_certs_next(&r);
+	enum err e = got != 0 ? tls_bad(text, "certificate", got) : check_own(ctx, own, text);
+	if (e == ERR_OK) {
+		buf_append(&sent, own.data, own.len);
+		while (r.rest.len > 0) {
+			const struct span issuer = tls_certs_next(&r);
+			if (!is_left_out(issuer))
+				buf_append(&sent, issuer.data, issuer.len);
+		}
+		got = wolfSSL_CTX_use_certificate_chain_buffer_format(ctx->wolf, sent.data, (long)sent.len, WOLFSSL_FILETYPE_ASN1);
+		e = got == WOLFSSL_SUCCESS ? ERR_OK : tls_bad(text, "certificate", got);
+	}
+	buf_free(&table);
+	buf_free(&sent);
 	return e;
 }
 
 static enum err load_own(struct tls_ctx *ctx, const struct tls_settings *k, char text[256])
 {
-	int got = wolfSSL_CTX_use_certificate_chain_buffer(ctx->wolf, k->chain.data, (long)k->chain.len);
-	if (got != WOLFSSL_SUCCESS)
-		return tls_blame(k, TLS_PART_CHAIN, tls_bad(text, "certificate", got));
-	enum err e = tls_blame(k, TLS_PART_CHAIN, check_dates(k->chain, text));
+	enum err e = tls_blame(k, TLS_PART_CHAIN, load_chain(ctx, k->chain, text));
 	if (e != ERR_OK)
 		return e;
-	got = wolfSSL_CTX_use_PrivateKey_buffer(ctx->wolf, k->key.data, (long)k->key.len, WOLFSSL_FILETYPE_PEM);
+	int got = wolfSSL_CTX_use_PrivateKey_buffer(ctx->wolf, k->key.data, (long)k->key.len, WOLFSSL_FILETYPE_PEM);
 	if (got != WOLFSSL_SUCCESS)
 		return tls_blame(k, TLS_PART_KEY, tls_bad(text, "private key", got));
 	return ERR_OK;
 }
 
+static enum err trial_result(const struct tls *client, char text[256])
+{
+	if (client->phase == TLS_OPEN)
+		return ERR_OK;
+	if (client->failure == ERR_TOO_BIG)
+		return ERR_TOO_BIG;
+	if (!client->explained)
+		return ERR_SECURITY;
+	(void)snprintf(text, 256, "certificate: %s", client->text);
+	return ERR_UNSUPPORTED;
+}
+
 /* A handshake of the certificate with somebody who believes everything: it ends well only where the key is that of the certificate.
- * (wolfSSL_CTX_check_private_key of 5.5.4 does not look.) ERR_TOO_BIG: the peer refuses the chain for its size, whatever the key is. */
-static enum err try_handshake(struct span chain, struct span key)
+ * (wolfSSL_CTX_check_private_key of 5.5.4 does not look.) ERR_TOO_BIG: the peer refuses the chain for its size, whatever the key is.
+ * ERR_UNSUPPORTED: the handshake ends before the key is tried, and `text` has the reason. */
+static enum err try_handshake(struct span chain, struct span key, char text[256])
 {
 	const struct tls_settings just_own = { .server = true, .chain = chain, .key = key };
 	struct tls_ctx *own = context(true), *trusting = context(false);
 	struct tls *a = NULL, *b = NULL;
 	uint8_t none[1];
-	char text[256];
 	if (own && trusting && load_own(own, &just_own, text) == ERR_OK) {
 		wolfSSL_CTX_set_verify(trusting->wolf, WOLFSSL_VERIFY_NONE, NULL);
 		a = tls_new(own, NULL);
@@ -162,7 +195,7 @@ static enum err try_handshake(struct span chain, struct span key)
 			tls_feed(sides[i], buf_span(&sides[i - 1]->out));
 		(void)tls_read(sides[i], none, sizeof none);
 	}
-	const enum err e = !a || !b ? ERR_INVALID_INPUT : b->phase == TLS_OPEN ? ERR_OK : b->failure == ERR_TOO_BIG ? ERR_TOO_BIG : ERR_SECURITY;
+	const enum err e = a && b ? trial_result(b, text) : ERR_INVALID_INPUT;
 	tls_free(a);
 	tls_free(b);
 	tls_ctx_unref(own);
@@ -170,15 +203,17 @@ static enum err try_handshake(struct span chain, struct span key)
 	return e;
 }
 
-static enum err prove(const struct tls_settings *k, enum tls_part *faulty, char text[256])
+static enum err prove(const struct tls_settings *k, enum tls_key_kind kind, enum tls_part *faulty, char text[256])
 {
 	enum { LOOKED_AT = 8 };
 	static const char begin[] = "-----BEGIN CERTIFICATE-----";
 	struct span rest = k->chain;
-	const enum err e = try_handshake(k->chain, k->key);
+	const enum err e = try_handshake(k->chain, k->key, text);
 	if (e == ERR_OK)
 		return ERR_OK;
 	*faulty = TLS_PART_CHAIN;
+	if (e == ERR_UNSUPPORTED)
+		return ERR_INVALID_INPUT;
 	if (e == ERR_TOO_BIG)
 		return tls_bad(text, "certificate: it is too large: with its chain it may take about 18 KB as DER, or 24 KB as PEM; "
 				     "use fewer names, or a wildcard", 0);
@@ -187,9 +222,11 @@ static enum err prove(const struct tls_settings *k, enum tls_part *faulty, char 
 		if (!next)
 			break;
 		rest = span_of(next, rest.len - (size_t)(next - rest.data));
-		if (try_handshake(rest, k->key) == ERR_OK)
+		if (try_handshake(rest, k->key, text) == ERR_OK)
 			return tls_bad(text, "certificate: the certificate of the private key must come first in the file, before the CA certificates", 0);
 	}
+	if (kind == TLS_KEY_OTHER)
+		return tls_bad(text, "certificate: its kind of key is not supported: use P-256, P-384, P-521, Ed25519 or RSA", 0);
 	*faulty = TLS_PART_KEY;
 	return tls_bad(text, "private key: it does not match the certificate", 0);
 }
@@ -267,9 +304,9 @@ static enum err fill(struct tls_ctx *ctx, const struct tls_settings *k, char tex
 		return tls_bad(text, "verifying client certificates requires the certificates of their CAs", 0);
 	enum err e = k->chain.len > 0 ? load_own(ctx, k, text) : ERR_OK;
 	if (e == ERR_OK && k->chain.len > 0)
-		e = prove(k, k->faulty ? k->faulty : &(enum tls_part){ TLS_PART_NONE }, text);
+		e = prove(k, ctx->own_key, k->faulty ? k->faulty : &(enum tls_part){ TLS_PART_NONE }, text);
 	if (e == ERR_OK)
-		e = tls_load_trust(wolf, k, &ctx->alone, text);
+		e = tls_load_trust(wolf, k, &ctx->anchors, text);
 	if (e == ERR_OK && k->ocsp.len > 0)
 		e = tls_blame(k, TLS_PART_OCSP, staple(ctx, k, text));
 	if (e != ERR_OK)
@@ -318,7 +355,7 @@ void tls_ctx_unref(struct tls_ctx *ctx)
 	if (ctx->wolf)
 		wolfSSL_CTX_free(ctx->wolf);
 	buf_free(&ctx->ocsp);
-	buf_free(&ctx->alone);
+	tls_anchors_free(&ctx->anchors);
 	ENSURE(pthread_mutex_destroy(&ctx->lock) == 0);
 	free(ctx);
 }

@@ -3,11 +3,12 @@
  * 1. An encrypted record has a byte at least, which says what kind it is, and its tag (CVE-2024-0901).
  * 2. The names in the ALPN list of a client's hello end where the list does (CVE-2026-3547).
  * 3. A client's hello has one key share for a group, and few (CVE-2025-11936).
- * 4. A client sends at most HANDSHAKE_MAX bytes in its handshake. */
+ * 4. A client sends at most HANDSHAKE_MAX bytes in its handshake.
+ * 5. A client that gets a HelloRetryRequest sends a second hello, which is checked like the first. */
 #include "tls_impl.h"
 
 enum { HANDSHAKE = 22, APPLICATION_DATA = 23, TAG_BYTES = 16, HELLO = 1, HELLO_MAX = 1 << 15, ALPN = 16, KEY_SHARE = 51, SHARES_MAX = 16 };
-enum { HANDSHAKE_MAX = 64 << 10 };
+enum { SUPPORTED_GROUPS = 10, HANDSHAKE_MAX = 64 << 10 };
 
 /* These take from the front of `in`. Where it is too short, they leave it empty and *good false. */
 static struct span bytes(struct span *in, size_t count, bool *good)
@@ -29,7 +30,20 @@ static size_t number(struct span *in, size_t width, bool *good)
 
 static struct span vector(struct span *in, size_t width, bool *good) { return bytes(in, number(in, width, good), good); }
 
-static bool hello_good(struct span in)
+static bool offers_our_group(struct span extension)
+{
+	static const size_t ours[] = TLS_GROUPS;
+	bool good = true;
+	for (struct span list = vector(&extension, 2, &good); list.len > 0;) {
+		const size_t group = number(&list, 2, &good);
+		for (size_t i = 0; i < COUNT_OF(ours); i++)
+			if (group == ours[i])
+				return true;
+	}
+	return false;
+}
+
+static bool hello_good(struct tls *t, struct span in)
 {
 	size_t groups[SHARES_MAX], count = 0;
 	bool good = true;
@@ -40,6 +54,8 @@ static bool hello_good(struct span in)
 	for (struct span all = in.len > 0 ? vector(&in, 2, &good) : in; good && all.len > 0;) {
 		size_t kind = number(&all, 2, &good);
 		struct span body = vector(&all, 2, &good);
+		if (kind == SUPPORTED_GROUPS)
+			t->lacks_group = !offers_our_group(body);
 		if (kind != ALPN && kind != KEY_SHARE)
 			continue;
 		struct span list = vector(&body, 2, &good);
@@ -60,8 +76,9 @@ static bool hello_good(struct span in)
 }
 
 /* A message may come in many records. It is judged when its last byte is here, before wolfSSL has that. */
-static bool messages_good(struct buf *kept, struct span more)
+static bool messages_good(struct tls *t, struct span more)
 {
+	struct buf *kept = &t->client_hello;
 	buf_append(kept, more.data, more.len);
 	struct span in = buf_span(kept);
 	bool whole = true;
@@ -69,7 +86,7 @@ static bool messages_good(struct buf *kept, struct span more)
 	struct span body = vector(&in, 3, &whole);
 	if (!whole)
 		return kept->len <= HELLO_MAX;
-	bool good = kind == HELLO && in.len == 0 && hello_good(body); /* a client says nothing else in the clear */
+	bool good = kind == HELLO && in.len == 0 && hello_good(t, body); /* a client says nothing else in the clear */
 	buf_free(kept);
 	return good;
 }
@@ -85,7 +102,8 @@ int tls_guard(struct tls *t, struct span in)
 		size_t part = MIN_OF(in.len, r->left > 0 ? r->left : sizeof r->header - r->have);
 		if (r->left > 0) {
 			r->left -= part;
-			if (r->header[0] == HANDSHAKE && t->ctx->server && !messages_good(&t->hello, span_of(in.data, part)))
+			r->last_byte = in.data[part - 1];
+			if (r->header[0] == HANDSHAKE && t->ctx->server && !messages_good(t, span_of(in.data, part)))
 				return SANITY_MSG_E;
 		} else {
 			memcpy(r->header + r->have, in.data, part);
@@ -100,4 +118,15 @@ int tls_guard(struct tls *t, struct span in)
 			return SANITY_CIPHER_E;
 	}
 	return 0;
+}
+
+/* OpenSSL refuses a certificate before it has its own keys, and so sends that alert in the clear. wolfSSL calls it a malformed record. */
+int tls_clear_alert(const struct tls *t)
+{
+	enum { ALERT = 21, ALERT_BYTES = 2 };
+	const struct tls_records *r = &t->records;
+	const bool is_alert = r->have == 0 && r->header[0] == ALERT && r->header[3] == 0 && r->header[4] == ALERT_BYTES;
+	if (t->phase != TLS_HANDSHAKE || !is_alert || t->in.len < r->left)
+		return -1;
+	return r->left > 0 ? t->in.data[r->left - 1] : r->last_byte;
 }

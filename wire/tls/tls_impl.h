@@ -2,6 +2,7 @@
 #pragma once
 
 #include "tls.h"
+#include "tls_der.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -11,6 +12,9 @@
 #include <wolfssl/openssl/ec.h>
 
 enum { TLS_PEERS = 4096, TLS_PEER_KEPT_BYTES = 8192, TLS_TICKET_KEYS = 2, TLS_PEER_ID_BYTES = 32 };
+
+/* The key exchange groups, the preferred one first. The values are those on the wire. */
+#define TLS_GROUPS { WOLFSSL_ECC_X25519, WOLFSSL_ECC_SECP256R1, WOLFSSL_ECC_SECP384R1 }
 
 /* A chain of certificates that a client has shown, as bytes: each with its size (u32) before it, the client's own first. */
 struct tls_peer {
@@ -27,6 +31,12 @@ struct tls_ticket_key {
 	int64_t made_s; /* 0: there is none */
 };
 
+/* tls_anchors.c: tables (tls_der.h) of the trusted certificates that wolfSSL does not hold as CAs. */
+struct tls_anchors {
+	struct buf alone;   /* they vouch for themselves alone */
+	struct buf dropped; /* they could not be loaded; kept to explain a refusal */
+};
+
 struct tls_ctx {
 	_Atomic uint32_t refs;
 	WOLFSSL_CTX *wolf;
@@ -34,7 +44,8 @@ struct tls_ctx {
 	enum tls_verify verify;
 	const char *alpn;
 	struct buf ocsp;
-	struct buf alone;        /* tls_anchors.c: certificates that vouch for themselves alone: each with its size (u32) before it */
+	struct tls_anchors anchors;
+	enum tls_key_kind own_key;
 	uint64_t expires;        /* seconds since 1970 */
 	/* Of servers. */
 	pthread_mutex_t lock;    /* recursive; guards the members below, and all of a handshake that may staple */
@@ -53,7 +64,7 @@ struct tls_forgotten {
 };
 
 /* Where the peer's records begin and end: `left` bytes of one are still to come, or `have` of the header of the next are there. */
-struct tls_records { uint8_t header[5]; size_t have, left; };
+struct tls_records { uint8_t header[5], last_byte; size_t have, left; };
 
 struct tls {
 	WOLFSSL *wolf;
@@ -65,14 +76,18 @@ struct tls {
 	enum tls_phase phase;
 	enum err failure;
 	struct tls_forgotten forgotten;
-	struct buf hello;    /* the first messages of the other side, as far as they are there */
+	struct buf client_hello; /* tls_guard.c, server: the part of a ClientHello that has arrived */
+	struct buf server_hello; /* tls_ticket.c: the server's first records, which we send or receive */
 	struct tls_peer *peer, *ticket_peer; /* server: who the client is; who it is if its ticket holds */
 	int verdict;         /* why our callback refused, as an error of wolfSSL; 0: it did not */
+	int issuer_error;    /* why wolfSSL refused a CA certificate of the peer, as it told our callback; 0: it did not */
+	bool explained;      /* the text is from tls_explain */
+	bool lacks_group;    /* server: the client's hello lists key exchange groups, and none of ours */
 	bool heard;          /* there was a first byte */
 	bool ended;          /* our close_notify is out */
-	bool hello_seen;     /* nothing is to be looked for in hello any more */
+	bool hello_seen;     /* nothing is to be looked for in server_hello any more */
 	char name[TLS_NAME_BYTES + 1]; /* client: whom we expect */
-	char text[192];
+	char text[240];
 };
 
 /* Once in the life of a process: wolfSSL itself, and who does AES-GCM. False: it cannot be had. */
@@ -88,8 +103,8 @@ void tls_heap_leave(void);
 /* tls_peer.c: the session is over, and why. */
 void tls_fail(struct tls *t, int wolf_error);
 bool tls_expect(struct tls *t, const char *name);
-enum tls_name_kind tls_name_of(WOLFSSL_X509 *x509, char out[TLS_NAME_BYTES + 1]);
-int tls_names_host(WOLFSSL_X509 *x509, const char *host); /* 0, or wolfSSL's error: of one that wolfSSL takes for that of `host` */
+enum tls_name_kind tls_name_of(struct span der, char out[TLS_NAME_BYTES + 1]);
+int tls_names_host(struct span der, const char *host); /* 0, or wolfSSL's error: of one that wolfSSL takes for that of `host` */
 const char *tls_reason(int wolf_error); /* NULL: there is none in the table */
 
 /* tls_trust.c */
@@ -108,13 +123,21 @@ enum err tls_blame(const struct tls_settings *k, enum tls_part part, enum err e)
 /* ERR_INVALID_INPUT with text; `code` is wolfSSL's, or 0. */
 enum err tls_bad(char text[256], const char *what, int code) MUST_CHECK;
 
-/* tls_anchors.c. Those that vouch for themselves alone are added to `alone`. */
-enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct buf *alone, char text[256]) MUST_CHECK;
+/* tls_anchors.c */
+enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct tls_anchors *anchors, char text[256]) MUST_CHECK;
+void tls_anchors_free(struct tls_anchors *anchors);
 int tls_trust_issuer(WOLFSSL_CTX *wolf, struct span der); /* 0, NOT_CA_ERROR: it is none, or another error of wolfSSL */
 /* 0, or wolfSSL's error: whether it is trusted itself, or comes from one whom `store` knows. */
 int tls_vouched(const struct tls_ctx *ctx, WOLFSSL_CERT_MANAGER *store, struct span der);
 int tls_believe(const struct tls *t, struct span der); /* the same, of one that wolfSSL has found good in the handshake */
-int tls_dates(WOLFSSL_X509 *x509); /* 0, ASN_AFTER_DATE_E, ASN_BEFORE_DATE_E */
+int tls_dates(const struct tls_cert *cert); /* 0, ASN_AFTER_DATE_E, ASN_BEFORE_DATE_E */
+
+/* tls_causes.c */
+bool tls_refuses_serial(const struct tls_cert *cert); /* its serial number is 0, and this version of wolfSSL refuses that */
+/* Why wolfSSL cannot use it and what to do, as a sentence without its subject ("has ..."); static. NULL: no fault is known. */
+const char *tls_cert_fault(const struct tls_cert *cert);
+/* True: the peer's certificates show the cause of this error of a handshake, and t->text has it. */
+bool tls_explain(struct tls *t, int wolf_error, int alert); /* `alert`: the peer's, with FATAL_ERROR */
 
 /* tls_staple.c: 0, or wolfSSL's error: the OCSP answer that a server has shown with its certificate, which lies in the message. */
 int tls_staple_judge(struct span shown);
@@ -128,3 +151,5 @@ void tls_ticket_settle(struct tls *t); /* the handshake is done */
 
 /* tls_guard.c: the next bytes that came. 0, or the error of wolfSSL that they are refused with. */
 int tls_guard(struct tls *t, struct span in);
+/* The code of the alert, if the record that wolfSSL has stopped at is an unencrypted alert. Otherwise -1. */
+int tls_clear_alert(const struct tls *t);

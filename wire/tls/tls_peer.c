@@ -9,7 +9,6 @@
 
 #include <arpa/inet.h>
 #include <wolfssl/openssl/x509.h>
-#include <wolfssl/openssl/x509v3.h>
 #include <wolfssl/wolfcrypt/error-crypt.h>
 
 /* An address as wolfSSL spells those in certificates. False: it is a name. */
@@ -42,53 +41,42 @@ bool tls_expect(struct tls *t, const char *name)
 
 /* ---- names ---- */
 
-static bool take_name(const WOLFSSL_ASN1_STRING *from, char out[TLS_NAME_BYTES + 1])
+static bool take_name(struct span from, char out[TLS_NAME_BYTES + 1])
 {
-	if (!from || !from->data || from->length <= 0 || from->length > TLS_NAME_BYTES)
+	if (from.len == 0 || from.len > TLS_NAME_BYTES)
 		return false;
-	for (int i = 0; i < from->length; i++)
-		if ((uint8_t)from->data[i] < ' ' || from->data[i] == 0x7f)
+	for (size_t i = 0; i < from.len; i++)
+		if (from.data[i] < ' ' || from.data[i] == 0x7f)
 			return false;
-	memcpy(out, from->data, (size_t)from->length);
-	out[from->length] = 0;
+	memcpy(out, from.data, from.len);
+	out[from.len] = 0;
 	return true;
 }
 
-static bool find_name(WOLFSSL_STACK *names, int type, char out[TLS_NAME_BYTES + 1])
+/* Of several, the last that can be used. Principals are stored under that name, so the choice must not change. */
+static bool find_name(struct span names, uint8_t wanted, char out[TLS_NAME_BYTES + 1])
 {
-	for (int i = 0; i < wolfSSL_sk_num(names); i++) {
-		WOLFSSL_GENERAL_NAME *name = wolfSSL_sk_GENERAL_NAME_value(names, i);
-		/* The union holds a string for each type that is asked for. */
-		if (name && name->type == type && take_name(name->d.ia5, out))
-			return true;
-	}
-	return false;
+	bool found = false;
+	struct span name;
+	for (uint8_t tag; (tag = tls_der_take(&names, &name)) != 0;)
+		if (tag == wanted && take_name(name, out))
+			found = true;
+	return found;
 }
 
-static bool common_name(WOLFSSL_X509 *x509, char out[TLS_NAME_BYTES + 1])
+enum tls_name_kind tls_name_of(struct span der, char out[TLS_NAME_BYTES + 1])
 {
-	WOLFSSL_X509_NAME *subject = wolfSSL_X509_get_subject_name(x509);
-	int at = subject ? wolfSSL_X509_NAME_get_index_by_NID(subject, NID_commonName, -1) : -1;
-	WOLFSSL_X509_NAME_ENTRY *entry = at >= 0 ? wolfSSL_X509_NAME_get_entry(subject, at) : NULL;
-	return entry && take_name(wolfSSL_X509_NAME_ENTRY_get_data(entry), out);
-}
-
-enum tls_name_kind tls_name_of(WOLFSSL_X509 *x509, char out[TLS_NAME_BYTES + 1])
-{
-	static const struct { int type; enum tls_name_kind kind; } order[] = {
-		{ GEN_URI, TLS_NAME_URI }, { GEN_DNS, TLS_NAME_DNS }, { GEN_EMAIL, TLS_NAME_EMAIL },
+	static const struct { uint8_t tag; enum tls_name_kind kind; } order[] = {
+		{ DER_NAME_URI, TLS_NAME_URI }, { DER_NAME_DNS, TLS_NAME_DNS }, { DER_NAME_EMAIL, TLS_NAME_EMAIL },
 	};
-	enum tls_name_kind kind = TLS_NAME_NONE;
+	struct tls_cert cert;
 	out[0] = 0;
-	WOLFSSL_STACK *names = wolfSSL_X509_get_ext_d2i(x509, NID_subject_alt_name, NULL, NULL);
-	for (size_t i = 0; names && kind == TLS_NAME_NONE && i < COUNT_OF(order); i++)
-		if (find_name(names, order[i].type, out))
-			kind = order[i].kind;
-	if (kind == TLS_NAME_NONE && common_name(x509, out))
-		kind = TLS_NAME_CN;
-	if (names)
-		wolfSSL_sk_GENERAL_NAME_pop_free(names, NULL);
-	return kind;
+	if (!tls_cert_read(der, &cert))
+		return TLS_NAME_NONE;
+	for (size_t i = 0; i < COUNT_OF(order); i++)
+		if (find_name(cert.alt_names, order[i].tag, out))
+			return order[i].kind;
+	return take_name(cert.common_name, out) ? TLS_NAME_CN : TLS_NAME_NONE;
 }
 
 /* A name in a certificate, perhaps with a star in it, which wolfSSL has held against `host`. */
@@ -97,22 +85,22 @@ static bool covers(const char *name, const char *host)
 	return strchr(name, '*') || strcasecmp(name, host) == 0;
 }
 
-int tls_names_host(WOLFSSL_X509 *x509, const char *host)
+int tls_names_host(struct span der, const char *host)
 {
 	char text[TLS_NAME_BYTES + 1];
 	uint8_t address[16];
 	int size = inet_pton(AF_INET, host, address) == 1 ? 4 : inet_pton(AF_INET6, host, address) == 1 ? 16 : 0;
 	bool any = false, found = false;
-	WOLFSSL_STACK *names = wolfSSL_X509_get_ext_d2i(x509, NID_subject_alt_name, NULL, NULL);
-	for (int i = 0; names && i < wolfSSL_sk_num(names); i++) {
-		WOLFSSL_GENERAL_NAME *name = wolfSSL_sk_GENERAL_NAME_value(names, i);
-		any = any || name->type == GEN_DNS || name->type == GEN_IPADD;
-		found = found || (name->type == GEN_DNS && take_name(name->d.ia5, text) && covers(text, host)) ||
-			(name->type == GEN_IPADD && size > 0 && name->d.ia5->length == size && memcmp(name->d.ia5->data, address, (size_t)size) == 0);
+	struct tls_cert cert;
+	struct span name;
+	if (!tls_cert_read(der, &cert))
+		return ASN_PARSE_E;
+	for (uint8_t tag; (tag = tls_der_take(&cert.alt_names, &name)) != 0;) {
+		any = any || tag == DER_NAME_DNS || tag == DER_NAME_IP;
+		found = found || (tag == DER_NAME_DNS && take_name(name, text) && covers(text, host)) ||
+			(tag == DER_NAME_IP && size > 0 && span_eq(name, span_of(address, (size_t)size)));
 	}
-	if (names)
-		wolfSSL_sk_GENERAL_NAME_pop_free(names, NULL);
-	found = found || (!any && common_name(x509, text) && covers(text, host));
+	found = found || (!any && take_name(cert.common_name, text) && covers(text, host));
 	return found ? 0 : size > 0 ? IPADDR_MISMATCH : DOMAIN_NAME_MISMATCH;
 }
 
@@ -152,9 +140,12 @@ static const struct reason reasons[] = {
 	{ EXTKEYUSE_AUTH_E, ERR_SECURITY, "its certificate, or that of its CA, is for another purpose" },
 	{ KEYUSE_SIGNATURE_E, ERR_SECURITY, "its certificate, or that of its CA, is for another purpose" },
 	{ NOT_CA_ERROR, ERR_SECURITY, "its certificate was issued by a certificate that is not a CA" },
+	{ ASN_NAME_INVALID_E, ERR_SECURITY, "its certificate fails the name constraints of its CA. wolfSSL also checks IP addresses and URIs "
+					    "against the permitted domains: issue it with permitted DNS names only" },
 	{ NO_PEER_CERT, ERR_PERMISSION, "it sent no certificate" },
 	{ UNKNOWN_ALPN_PROTOCOL_NAME_E, ERR_VERSION, "it speaks another protocol inside TLS" },
 	{ MATCH_SUITE_ERROR, ERR_VERSION, "no cipher suite in common" },
+	{ BAD_KEY_SHARE_DATA, ERR_VERSION, "no key exchange group in common: it must offer X25519, P-256 or P-384" },
 	{ VERSION_ERROR, ERR_VERSION, "it does not speak TLS 1.3" },
 	{ UNSUPPORTED_PROTO_VERSION, ERR_VERSION, "it does not speak TLS 1.3" },
 	{ UNKNOWN_RECORD_TYPE, ERR_MALFORMED, "it does not speak TLS" },
@@ -177,7 +168,7 @@ static const struct reason alerts[] = {
 	{ certificate_required, ERR_PERMISSION, "it requires a client certificate: set tls_cert and tls_key" },
 	{ no_application_protocol, ERR_VERSION, "it does not speak " TLS_ALPN },
 	{ protocol_version, ERR_VERSION, "no TLS version in common" },
-	{ handshake_failure, ERR_VERSION, "no TLS parameters in common" },
+	{ handshake_failure, ERR_VERSION, "no TLS parameters in common: check its key exchange groups and the type of its key" },
 };
 
 static const struct reason *find(const struct reason *table, size_t count, int code)
@@ -196,20 +187,36 @@ const char *tls_reason(int wolf_error)
 
 void tls_fail(struct tls *t, int wolf_error)
 {
+	WOLFSSL_ALERT_HISTORY history = { .last_rx = { .code = -1 } };
+	int alert = tls_clear_alert(t);
 	if (t->verdict != 0)
 		wolf_error = t->verdict;
-	WOLFSSL_ALERT_HISTORY history = { .last_rx = { .code = -1 } };
+	else if (alert >= 0)
+		wolf_error = FATAL_ERROR;
+	else if (wolfSSL_get_alert_history(t->wolf, &history) == WOLFSSL_SUCCESS)
+		alert = history.last_rx.code;
+
+	t->explained = tls_explain(t, wolf_error, alert);
+	if (t->explained) {
+		t->phase = TLS_FAILED;
+		t->failure = ERR_SECURITY;
+		return;
+	}
+
 	const struct reason *reason = find(reasons, COUNT_OF(reasons), wolf_error);
-	if (wolf_error == FATAL_ERROR && wolfSSL_get_alert_history(t->wolf, &history) == WOLFSSL_SUCCESS)
-		reason = find(alerts, COUNT_OF(alerts), history.last_rx.code);
+	if (wolf_error == FATAL_ERROR)
+		reason = find(alerts, COUNT_OF(alerts), alert);
 	t->phase = TLS_FAILED;
 	t->failure = reason ? reason->err : ERR_MALFORMED;
 	bool other_name = wolf_error == DOMAIN_NAME_MISMATCH || wolf_error == IPADDR_MISMATCH;
 	char detail[WOLFSSL_MAX_ERROR_SZ] = "";
 	if (!reason && wolf_error == FATAL_ERROR)
-		(void)snprintf(detail, sizeof detail, "it ended the session with alert %d", history.last_rx.code);
+		(void)snprintf(detail, sizeof detail, "it ended the session with alert %d", alert);
 	else if (!reason)
 		(void)wolfSSL_ERR_error_string_n((unsigned long)-(long)wolf_error, detail, sizeof detail);
-	(void)snprintf(t->text, sizeof t->text, "%s%s%.100s", reason ? reason->text : detail, other_name ? " than " : "",
-		       other_name ? t->name : "");
+
+	/* Before version 1.23.4, nginx offers only TLS 1.2 to a back end unless it is told otherwise. */
+	const bool is_old_client = t->ctx->server && (wolf_error == VERSION_ERROR || wolf_error == UNSUPPORTED_PROTO_VERSION);
+	const char *more = other_name ? " than " : is_old_client ? ": enable it there (in nginx: proxy_ssl_protocols TLSv1.3)" : "";
+	(void)snprintf(t->text, sizeof t->text, "%s%s%.100s", reason ? reason->text : detail, more, other_name ? t->name : "");
 }

@@ -115,7 +115,7 @@ bool tls_tickets_begin(struct tls_ctx *ctx)
 
 void tls_ticket_settle(struct tls *t)
 {
-	buf_free(&t->hello);
+	buf_free(&t->server_hello);
 	if (t->ctx->server && wolfSSL_session_reused(t->wolf)) {
 		tls_peer_unref(t->peer);
 		t->peer = t->ticket_peer;
@@ -210,12 +210,12 @@ bool tls_hello_look(struct tls *t, const void *bytes, size_t len)
 {
 	if (t->hello_seen)
 		return true;
-	buf_append(&t->hello, bytes, MIN_OF(len, HELLO_BYTES_MAX - t->hello.len));
-	enum hello verdict = judge_records(buf_span(&t->hello));
-	if (verdict == HELLO_MORE && t->hello.len < HELLO_BYTES_MAX)
+	buf_append(&t->server_hello, bytes, MIN_OF(len, HELLO_BYTES_MAX - t->server_hello.len));
+	enum hello verdict = judge_records(buf_span(&t->server_hello));
+	if (verdict == HELLO_MORE && t->server_hello.len < HELLO_BYTES_MAX)
 		return true;
 	t->hello_seen = true;
-	buf_free(&t->hello);
+	buf_free(&t->server_hello);
 	if (verdict == HELLO_GOOD)
 		return true;
 	t->verdict = PSK_KEY_ERROR;

@@ -30,9 +30,9 @@ enum err tls_trust_begin(struct tls_ctx *ctx, const struct tls_settings *k, char
 		return ERR_RESOURCE_EXHAUSTED;
 	}
 	memset(ctx->peers, 0, TLS_PEERS * sizeof ctx->peers[0]);
-	struct buf alone = { NULL, 0, 0 }; /* ctx has them already */
-	enum err e = tls_load_trust(ctx->judge, k, &alone, text);
-	buf_free(&alone);
+	struct tls_anchors anchors = { 0 }; /* ctx has them already */
+	enum err e = tls_load_trust(ctx->judge, k, &anchors, text);
+	tls_anchors_free(&anchors);
 	return e;
 }
 
@@ -77,7 +77,7 @@ static struct tls_peer *peer_make(const WOLFSSL_X509_STORE_CTX *store, const uin
 		return NULL;
 	*peer = (struct tls_peer){ .refs = 0, .size = (uint32_t)size };
 	memcpy(peer->id, id, sizeof peer->id);
-	peer->kind = (uint8_t)tls_name_of(store->current_cert, peer->name);
+	peer->kind = (uint8_t)tls_name_of(span_of(store->certs[0].buffer, store->certs[0].length), peer->name);
 	uint8_t *to = peer->chain;
 	for (int i = 0; i < store->totalCerts; i++) {
 		uint32_t length = store->certs[i].length;
@@ -119,7 +119,7 @@ static struct tls_peer *peer_of(struct tls_ctx *ctx, const WOLFSSL_X509_STORE_CT
 /* Its key has served when the certificates are judged (the one that signed is elsewhere), and is most of what a parsed one takes. */
 static void drop_key(const struct tls_ctx *ctx, WOLFSSL_X509 *x509)
 {
-	WOLFSSL_X509_PUBKEY *holder = wolfSSL_X509_get_X509_PUBKEY(x509);
+	WOLFSSL_X509_PUBKEY *holder = x509 ? wolfSSL_X509_get_X509_PUBKEY(x509) : NULL; /* 5.7.2 has none for Ed25519 */
 	WOLFSSL_EVP_PKEY *key = holder ? wolfSSL_X509_PUBKEY_get(holder) : NULL;
 	if (!key)
 		return;
@@ -164,6 +164,8 @@ int tls_trust_verify(int good, WOLFSSL_X509_STORE_CTX *store)
 	bool own = store->error_depth == 0 && store->totalCerts > 0; /* there may be none: it is asked all the same */
 	struct span shown = own ? span_of(store->certs[0].buffer, store->certs[0].length) : span_of(NULL, 0);
 	if (refused(good, store)) {
+		if (store->error_depth > 0 && t->issuer_error == 0)
+			t->issuer_error = store->error;
 		/* wolfSSL goes on to look at names, and forgets what it has found before. */
 		if (own && !t->ctx->server)
 			t->verdict = tls_vouched(t->ctx, wolfSSL_CTX_GetCertManager(t->ctx->wolf), shown);
@@ -176,7 +178,7 @@ int tls_trust_verify(int good, WOLFSSL_X509_STORE_CTX *store)
 	}
 	t->verdict = tls_believe(t, shown);
 	if (t->verdict == 0)
-		t->verdict = t->ctx->server ? judge_client(t, store) : tls_names_host(store->current_cert, t->name);
+		t->verdict = t->ctx->server ? judge_client(t, store) : tls_names_host(shown, t->name);
 	if (t->verdict == 0 && !t->ctx->server)
 		t->verdict = tls_staple_judge(shown);
 	return t->verdict == 0;
