@@ -112,7 +112,7 @@ static void answer_metrics(struct web *w, struct visit *v, const struct web_requ
 	v->until_ms = now_ms(w) + WEB_ANSWER_MS;
 }
 
-static void unseal(struct visit *v)
+static void unseal(struct visit *v, struct shard *s)
 {
 	uint8_t room[2048];
 	tls_feed(v->tls, buf_span(&v->sealed));
@@ -120,8 +120,13 @@ static void unseal(struct visit *v)
 		buf_append(&v->in, room, got);
 	tls_feed(v->tls, span_of(NULL, 0));
 	v->sealed.len = 0;
-	if (tls_phase(v->tls) == TLS_FAILED)
-		v->stage = ANSWERED; /* by an alert */
+	if (tls_phase(v->tls) != TLS_FAILED)
+		return;
+
+	v->stage = ANSWERED; /* by an alert */
+	if (s)
+		shard_note(s, SHARD_INFO, "tls", "failed", "peer=%s code=%s text=%s", v->peer, err_name(tls_failure(v->tls)),
+			   tls_failure_text(v->tls));
 }
 
 static void read_request(struct web *w, struct visit *v, struct shard *s, const char *unready)
@@ -173,7 +178,7 @@ static bool step(struct web *w, struct visit *v, struct shard *s, const char *un
 	if (v->secure && !v->tls && !(v->tls = tls_new(w->tls, NULL)))
 		return false;
 	if (v->stage == ASKS && v->tls)
-		unseal(v);
+		unseal(v, s);
 	if (v->stage == ASKS)
 		read_request(w, v, s, unready);
 	else if (v->stage == SCRAPES && !write_piece(v, s))

@@ -8,11 +8,15 @@
 
 #include "request.h"
 #include "source.h"
+#include "tools/cmd/output/say.h"
 
 enum { PIECE_BYTES = 2 * TLS_RECORD_BYTES, FILE_MAX = 16 << 20, SOCKETS = 2, AFTER_CUT_MS = 50 };
+enum { FAILURE_LINES_BURST = 20, FAILURE_LINES_PER_SECOND = 1 };
 
 struct tunnel {
 	struct gateway *g;
+	struct tunnels *owner;
+	union ip from;
 	struct peer *peer; /* NULL: it has left */
 	struct source *source;
 	struct tls *tls;
@@ -67,6 +71,25 @@ static void go_on(struct tunnel *t)
 		tunnel_free(t);
 }
 
+/* A proxy shows its own callers only a 502, so nothing else may name the cause. Anyone can fail a handshake, hence the limit. */
+static void log_failure(struct tunnel *t)
+{
+	struct tunnels *x = t->owner;
+	bucket_refill(&x->failure_lines, FAILURE_LINES_PER_SECOND, FAILURE_LINES_BURST, (uint64_t)t->g->now_ms);
+	if (!bucket_take(&x->failure_lines, 1)) {
+		x->unlogged++;
+		return;
+	}
+
+	char from[FROM_BYTES], more[64] = "";
+	const struct in6_addr ip = ip_of(&t->from);
+	ip_print(&ip, ntohs(t->from.any.sa_family == AF_INET6 ? t->from.v6.sin6_port : t->from.v4.sin_port), from);
+	if (x->unlogged > 0)
+		(void)snprintf(more, sizeof more, " (%llu earlier failures were not logged)", (unsigned long long)x->unlogged);
+	x->unlogged = 0;
+	say_at(SAY_WARN, "TLS with %s failed: %s%s", from, tls_failure_text(t->tls), more);
+}
+
 static void on_outer(struct gateway *g, struct watch *w, uint32_t events)
 {
 	struct tunnel *t = CONTAINER_OF(w, struct tunnel, outer);
@@ -76,15 +99,19 @@ static void on_outer(struct gateway *g, struct watch *w, uint32_t events)
 	(void)g;
 	if (is_http)
 		refuse_on(w->fd, 400, HLK_MALFORMED, "this port takes https://, not http://");
-	if (is_http || (events & (EPOLLERR | EPOLLHUP))) {
-		tunnel_free(t);
-		return;
-	}
-	if (got > 0) {
+
+	/* Also after a reset: the last bytes may be the alert that says why. */
+	if (got > 0 && !is_http) {
 		t->heard = true;
 		tls_feed(t->tls, span_of(bytes, (size_t)got));
 		for (size_t size; (size = tls_read(t->tls, plain, sizeof plain)) > 0;)
 			buf_append(&t->plain, plain, size);
+		if (tls_phase(t->tls) == TLS_FAILED)
+			log_failure(t); /* once: the tunnel ends below, or in go_on */
+	}
+	if (is_http || (events & (EPOLLERR | EPOLLHUP))) {
+		tunnel_free(t);
+		return;
 	}
 	t->heard_all |= got == 0 || tls_phase(t->tls) == TLS_ENDED;
 	go_on(t);
@@ -119,7 +146,8 @@ void tunnel_adopt(struct gateway *g, struct tunnels *x, int fd, const union ip *
 	}
 	struct tunnel *t = zeros_new(sizeof *t);
 	struct in6_addr ip = ip_of(from);
-	*t = (struct tunnel){ .g = g, .outer = { .ready = on_outer, .fd = fd }, .inner = { .ready = on_inner, .fd = pair[0] },
+	*t = (struct tunnel){ .g = g, .owner = x, .from = *from,
+			      .outer = { .ready = on_outer, .fd = fd }, .inner = { .ready = on_inner, .fd = pair[0] },
 			      .limit.due = on_limit, .peer = peer_adopt(g, pair[1], from) };
 	if (!t->peer || !(t->tls = tls_new(x->ctx, NULL))) {
 		tunnel_free(t);
@@ -190,6 +218,8 @@ bool tunnels_load(struct gateway *g, struct tunnels *x, char why[TUNNELS_WHY])
 		file_watch_failed(&x->files);
 		return false;
 	}
+	if (!x->ctx)
+		bucket_fill(&x->failure_lines, FAILURE_LINES_BURST, (uint64_t)g->now_ms);
 	tls_ctx_unref(x->ctx);
 	x->ctx = ctx;
 	for (struct chain_node *n = x->all.first, *next; n && settings.verify != TLS_VERIFY_NONE; n = next) {

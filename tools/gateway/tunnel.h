@@ -2,12 +2,19 @@
 #pragma once
 
 #include "peer.h"
+#include "wire/base/bucket.h"
 #include "wire/base/file_watch.h"
 #include "wire/tls/tls.h"
 
 enum { TUNNELS_WHY = 512 };
 
-struct tunnels { struct tls_ctx *ctx; struct chain all; struct file_watch files; };
+struct tunnels {
+	struct tls_ctx *ctx;
+	struct chain all;
+	struct file_watch files;
+	struct bucket failure_lines; /* the failures that may still be logged */
+	uint64_t unlogged;           /* failures since the last line */
+};
 
 /* Reads the files, also anew: connections with a certificate that is trusted no more end. False, with the reason: all is as before. */
 bool tunnels_load(struct gateway *g, struct tunnels *x, char why[TUNNELS_WHY]);
