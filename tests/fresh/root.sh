@@ -8,11 +8,12 @@
 #   HILLOCK_CACHE    keeps what is slow to get, outside the tree: roots, packages, compiled objects; some 500 MB for each suite
 #                    (default: ~/.cache/hillock)
 #   FRESH_PACKAGES   test: what ./tools/check.sh needs is there as well
+#   FRESH_EXTRA      further packages to install
 #
 # The mirrors are those of the machine's own apt sources. Mounts and processes have namespaces of their own and end with the command.
 # One run at a time for each suite.
 set -euo pipefail
-[ $# -ge 2 ] || { sed -n '2,13s/^# \{0,1\}//p' "$0" >&2; exit 1; }
+[ $# -ge 2 ] || { sed -n '2,14s/^# \{0,1\}//p' "$0" >&2; exit 1; }
 skip() { echo "fresh root: skipped: $*" >&2; exit 77; }
 [ "$(id -u)" = 0 ] || skip "only root can make one"
 for program in debootstrap ip setpriv; do
@@ -85,6 +86,7 @@ setpriv --pdeathsig KILL unshare --mount --pid --fork --kill-child bash -euc '
 		CMAKE_BUILD_PARALLEL_LEVEL="${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}"
 		sh -c "cd /hillock && exec \"\$@\"" sh)
 	"${inside[@]}" ./tools/setup.sh "${FRESH_PACKAGES:-build}"
+	[ -z "${FRESH_EXTRA:-}" ] || "${inside[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends $FRESH_EXTRA
 	status=0
 	unshare --net sh -c "ip link set lo up && exec \"\$@\"" sh "${inside[@]}" "$@" || status=$?
 	exit "$status"' bash "$root" "$keep" "$@" <&0 9>&- &

@@ -157,8 +157,9 @@ def releases() -> list[Job]:
 
 
 def fresh() -> list[Job]:
-    return [Job(suite, ["tests/fresh/root.sh", suite, "tests/fresh/readme.sh"], timeout=HOUR, test="install")
-            for suite in ("bookworm", "trixie")]
+    pages = [Job(suite, ["tests/fresh/root.sh", suite, "tests/fresh/readme.sh"], timeout=HOUR, test="install")
+             for suite in ("bookworm", "trixie")]
+    return [*pages, Job("trixie_tls", ["tests/fresh/tls.sh", "trixie"], timeout=HOUR, test="tls_table")]
 
 
 @dataclasses.dataclass
@@ -197,7 +198,7 @@ FULL = COMMIT | {
 EVERYTHING = FULL | {
     "planted": Part("each planted bug must fail its test", "", planted_bugs.jobs),
     "platforms": Part("reduced builds, inside another project, musl and arm64", "release without-tls minimal", platforms),
-    "fresh": Part("the README and the tutorials on a new Debian 12 and 13", "", fresh),
+    "fresh": Part("the README and the tutorials on a new Debian 12 and 13, and the TLS table on 13", "", fresh),
     "seldom": Part("containers, the chart, the release's files, and more seeds of the ledger", "release",
                    lambda: serial_ones_last(tests("release", *RELEASE_ONLY)), WAITING),
 }
