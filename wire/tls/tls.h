@@ -8,7 +8,7 @@
  *	tls_write(t, frames);                     // whole records
  *	... send and empty *tls_out(t) ...        // whatever was called: there may be an alert in it
  *
- * 1. TLS 1.3 only; three cipher suites, two groups; one name in ALPN, where the peer speaks ALPN at all.
+ * 1. TLS 1.3 only; three cipher suites, three groups; one name in ALPN, where the peer speaks ALPN at all.
  * 2. A session that failed stays failed; its reason is a code and a text; the alert for the peer is in tls_out.
  * 3. Running out of memory inside is a failure of that session, never the end of the process.
  *
@@ -88,7 +88,7 @@ bool tls_truncated(const struct tls *t);
 enum err tls_failure(const struct tls *t);
 const char *tls_failure_text(const struct tls *t);
 
-/* Whom the peer's certificate names: the first URI of its alternative names, else DNS name, else e-mail, else its common name. */
+/* Whom the peer's certificate names: the last URI of its alternative names, else DNS name, else e-mail, else its common name. */
 enum tls_name_kind { TLS_NAME_NONE, TLS_NAME_URI, TLS_NAME_DNS, TLS_NAME_EMAIL, TLS_NAME_CN };
 /* Copies it; TLS_NAME_NONE and "" where the peer showed no certificate, or one without a name that can be used. */
 /* Server only. Of a resumed session it is the name of the session that it goes back to. */
