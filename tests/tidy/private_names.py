@@ -3,7 +3,7 @@
 
 It finds an attribute with a leading underscore that the package never defines, one that is taken from a foreign module, the import of
 a private module, and a method that overrides a private one of the standard library. It misses a foreign attribute whose name the package
-also defines. KNOWN lists what is left, and may only shrink."""
+also defines."""
 
 import ast
 import importlib
@@ -16,7 +16,6 @@ PACKAGE = tidy.ROOT / "clientlib/python/hillock"
 # Python's manual describes these, despite the underscore.
 DOCUMENTED = {"_exit", "_thread", "_xoptions", "_getframe", "_fields", "_field_defaults", "_make", "_replace", "_asdict"}
 ADAPTERS = ("celery/", "_outbox/_drivers.py")  # they extend libraries that have no public interface for it, and are tested against them
-KNOWN = {"_steps/_branches.py": {"_callbacks", "_args", "_DummyThread", "_fut_waiter"}}
 
 
 def is_private(name: str) -> bool:
@@ -71,6 +70,6 @@ own = {name for nodes in files.values() for name in definitions(nodes)}
 findings = []
 for file, nodes in files.items():
     for line, name in foreign_names(nodes, own):
-        if is_private(name) and name not in KNOWN.get(file, ()) and not file.startswith(ADAPTERS):
+        if is_private(name) and not file.startswith(ADAPTERS):
             findings.append(f"{tidy.name(PACKAGE / file)}:{line}: {name} is a private name of Python or of another package")
 tidy.report("private names", findings, len(files))

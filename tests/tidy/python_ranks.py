@@ -19,7 +19,7 @@ RANKS: list[dict[str, str]] = [
     {"loops": "_loops"},
     {"values": "values _values _structures"},
     {"net": "_net _blobs _live _loop _old_wordings _waits"},
-    {"job": "_job _failure _policy _tracing", "schedules": "_schedules"},
+    {"job": "_job _failure _policy _tracing _tracking", "schedules": "_schedules"},
     {"producer": "_producer _tasks"},
     {"worker": "_worker _batching", "steps": "steps _steps"},
     {"mock": "_mock"},

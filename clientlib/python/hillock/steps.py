@@ -23,7 +23,7 @@ from ._net._link import log
 from ._policy import Classes, RetryPolicy
 from ._producer._flow import DEDUP
 from ._producer._step_requests import check_topic, is_name
-from ._steps._branches import INSIDE, running_branch
+from ._steps._branches import running_branch
 from ._steps._cancellation import FAILURE, Call
 from ._steps._entries import NO_DEADLINE, Entry
 from ._steps._lease import Over
@@ -31,6 +31,7 @@ from ._steps._replay import Replay
 from ._steps._stored import OWN, RECEIVED, advice, convert, value_of
 from ._steps._timeouts import CANNOT_STOP, may_be_stoppable, within
 from ._steps._unreached import MARKER, Verdict
+from ._tracking._tasks import INSIDE
 from ._units import Seconds, When, milliseconds, seconds
 from ._values._decode import ClassChanged
 from ._values._notes import with_header, with_trailer
@@ -426,7 +427,7 @@ class Steps:
         call = Call(kind, name, compensates=self._compensation is self, follows_failure=cancellation.failed,
                     handles_failure=cancellation.has_failure_among(handled),
                     caller=running_branch() if loop else None, is_early=not cancellation.has_ended_attempt)
-        if replay.waiting.suspension and kind and self._is_late(loop, handled):
+        if replay.waiting.suspension and kind and self._is_late(handled):
             tell(replay.loop, replay.waiting.note_late, name)
 
         async def step() -> Any:
@@ -439,10 +440,10 @@ class Steps:
         except StopIteration as end:
             return end.value
 
-    def _is_late(self, loop: asyncio.AbstractEventLoop | None, handled: list[BaseException]) -> bool:
-        """For a step after the suspension. The tasks of a known loop were examined, and other steps only react to the suspension."""
+    def _is_late(self, handled: list[BaseException]) -> bool:
+        """For a step after the suspension. A branch that was at rest, or that has been told, only reacts to it."""
         has_been_told = running_branch() in self._suspended or any(isinstance(error, Suspended) for error in handled)
-        return not has_been_told and loop not in self._replay.waiting.branches.loops()
+        return not has_been_told and not self._replay.waiting.branches.has_judged_caller()
 
     async def _on_link(self, work: Coroutine[Any, Any, T]) -> T:
         awaited = running_loop()

@@ -59,8 +59,10 @@ class Helpers:
 
 def fall_back_on_helpers(loop: asyncio.AbstractEventLoop, make_helpers: Callable[[], Helpers]) -> None:
     """The loop keeps its default executor wherever that one works."""
-    usual = loop.run_in_executor
     helpers = functools.cache(make_helpers)
+
+    # The method of the class is looked up at each call, because a worker wraps it later.
+    usual = vars(loop).get("run_in_executor") or (lambda *args: type(loop).run_in_executor(loop, *args))
 
     def run_in_executor(executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         if executor is not None:

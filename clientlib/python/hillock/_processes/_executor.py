@@ -32,6 +32,8 @@ from .._loops._own_loop import COROUTINES
 from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
+from .._tracking import start_tracking
+from .._tracking._tasks import tracked
 from .._waits import RUNNING, interrupt_waits
 from .._worker._failure_log import Line, shows_exception, write
 from .._worker._health import VARIABLE
@@ -312,6 +314,13 @@ class Executor:
     def launch(self, handler: Handler, job: ChildJob) -> None:
         job.task_to_keep = start_task(self.loop, self.arun(lambda: handler(enter(job)), job), self.variables)
 
+    async def emit_all(self, items: Any, job: ChildJob) -> None:
+        try:
+            async for item in items:
+                await self.emit(job, item)
+        finally:
+            await items.aclose()
+
     async def arun(self, call: Callable[[], Any], job: ChildJob) -> None:
         began = time.perf_counter()
         job.running = asyncio.current_task()
@@ -319,13 +328,9 @@ class Executor:
         try:
             job.check()
             if inspect.isasyncgen(out := call()):
-                try:
-                    async for item in out:
-                        await self.emit(job, item)
-                finally:
-                    await out.aclose()
+                await tracked(self.emit_all(out, job), job)
             else:
-                result = await out
+                result = await tracked(out, job)
         except BaseException as error:
             stopped = job.cancelled and isinstance(error, asyncio.CancelledError)
             return self.finish(job, began, None, Cancelled("the function was stopped") if stopped else error)
@@ -398,6 +403,7 @@ class Executor:
         for app in apps:
             block(self.loop, app._hooks.start())
         self.handlers = {service: traced(handler) for service, handler in self.handlers.items()}  # a start hook may set up tracing
+        start_tracking()
         spawn(self.listen, "hillock control")
 
     def stop(self, loop: asyncio.AbstractEventLoop) -> None:

@@ -1,4 +1,4 @@
-"""Threads that reach a step after their task has suspended. Nothing shows such a thread beforehand, so the task is replayed for it.
+"""Branches that reach a step after their task has suspended. Nothing shows a thread beforehand, so the task is replayed for it.
 
 1. The first time that a step is late, the task is delivered again at once.
 2. This process then waits for that step, twice as long as it took. Another process learns the same in one more replay.

@@ -18,9 +18,11 @@ from typing import NamedTuple
 from .._job import ONCE_BY_WORKER
 from .._loop import hop, resolve, tell
 from .._net._link import log
+from .._waits import RUNNING
 from ..errors import Error, Internal
 from . import _late
-from ._branches import BUSY, IDLE, UNSEEN, UNSURE, Branches, Finding
+from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNSURE, UNTRACKED, Finding
+from ._branches import Branches
 from ._cancellation import CANCELLATION, FAILURE, Call
 from ._entries import NO_DEADLINE, at_once, suspension
 from ._journal import CLOCK_STEP
@@ -153,7 +155,7 @@ class Waiting:
             await self.park(name)
 
     def note_late(self, name: str) -> None:
-        """A thread has called this step after the suspension."""
+        """A branch has called this step after the suspension."""
         if not self.suspended_at or name in self.journal.scheduled or name in self.used:
             return
 
@@ -249,6 +251,7 @@ class Waiting:
 
     async def watch(self) -> None:
         """Runs while steps wait. Nothing else would wake them, so any error here must end the delivery. They get it from `Lease.check`."""
+        RUNNING.set(None)  # the tasks that it starts are not the handler's
         try:
             await self.keep_watch()
         except (Error, Over):
@@ -270,7 +273,8 @@ class Waiting:
                 await self.rest(next_read - self.loop.time())
             elif await self.stays_quiet(pause) and self.has_work():
                 before, asked = self.activity, self.loop.time()
-                finding = await self.branches.examine(set(self.active.copy().values()))
+                stepping = set(self.active.copy().values())
+                finding = await self.branches.examine(stepping, is_final=bool(self.cancellation.held or self.starting))
                 quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.has_work() else 0
                 if quiet:
                     self.act_if_idle(quiet, finding)
@@ -322,7 +326,7 @@ class Waiting:
 
     def patience_for_unreached(self, finding: Finding, stops: bool) -> float:
         """A wrong warning costs little. Before the task stops, a thread that has taken no step yet gets more time."""
-        if finding.state == BUSY:
+        if finding.state in (BUSY, UNTRACKED):
             return BUSY_BEFORE_STOP if stops else PATIENCE_MAX
         if finding.state == UNSEEN:
             return PATIENCE_MAX

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from .._failure import Failed, failure_of
 from .._job import enter
 from .._loop import block, hop
+from .._tracking._tasks import tracked
 from ._delivery import Delivery
 
 
@@ -63,18 +64,19 @@ def _comes_from_outside(error: BaseException, job: Delivery) -> bool:
     return isinstance(error, asyncio.CancelledError) and job.cancelled
 
 
+async def _emit_all(items: Any, job: Delivery) -> None:
+    try:
+        async for item in items:
+            await hop(job.worker.link.loop, job.worker.emit(job, item))
+    finally:
+        await items.aclose()
+
+
 async def await_handler(work: Any, job: Delivery) -> Any:
     """On the entry's loop. `work` is a coroutine or an asynchronous generator."""
     job.handler_ended = False  # a plain function may have returned it
     try:
-        if not inspect.isasyncgen(work):
-            return _result(await work)
-
-        try:
-            async for item in work:
-                await hop(job.worker.link.loop, job.worker.emit(job, item))
-        finally:
-            await work.aclose()
+        return _result(await tracked(_emit_all(work, job) if inspect.isasyncgen(work) else work, job))
     except BaseException as error:  # unwrapped, some would end the loop or be false
         if _comes_from_outside(error, job):
             raise

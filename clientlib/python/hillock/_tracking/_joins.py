@@ -1,0 +1,121 @@
+"""What the functions of asyncio that join other work are waiting for."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import sys
+import weakref
+from collections.abc import Iterable
+from typing import Any
+
+from .._loop import running_loop
+from .._waits import RUNNING
+from ._tasks import notes_of
+from ._wrapping import Decorator, Function, wrap_in_asyncio, wrap_in_loops, wrap_method
+
+_members: weakref.WeakKeyDictionary[object, set[Any]] = weakref.WeakKeyDictionary()  # the unfinished tasks of each TaskGroup
+
+
+def _futures_among(values: Iterable[object]) -> set[Any]:
+    return {value for value in values if asyncio.isfuture(value) or isinstance(value, concurrent.futures.Future)}
+
+
+class _Joining:
+    """Inside it, the caller's task waits for these futures. The tasks that it makes, and the work that it gives to pools, are added."""
+
+    def __init__(self, joined: set[Any]) -> None:
+        job = RUNNING.get()
+        self.joined = joined
+        self.task = asyncio.current_task() if running_loop() else None
+        self.joins = notes_of(job).joins if job and self.task else {}
+        self.outer = self.joins.get(self.task)  # one of these functions may call another
+
+    def __enter__(self) -> None:
+        self.joins[self.task] = self.joined
+
+    def __exit__(self, *_: object) -> None:
+        if self.outer is None:
+            del self.joins[self.task]
+        else:
+            self.joins[self.task] = self.outer
+            self.outer.update(self.joined)
+
+
+def _noting_sources(joins_arguments: bool) -> Decorator:
+    """For a function that returns a future."""
+    def decorate(function: Function) -> Function:
+        def wrapper(*args: Any, **named: Any) -> Any:
+            if (job := RUNNING.get()) is None:
+                return function(*args, **named)
+
+            sources = _futures_among((*args, *named.values())) if joins_arguments else set()
+            with _Joining(sources):
+                future = function(*args, **named)
+
+            noted = notes_of(job).sources
+            if asyncio.isfuture(future) and not (future.done() or future in sources or future in noted):
+                noted[future] = sources
+                future.add_done_callback(noted.pop)
+            return future
+        return wrapper
+    return decorate
+
+
+def _noting_wait(wait: Function) -> Function:
+    async def wrapper(fs: Any, *args: Any, **named: Any) -> Any:
+        is_collection = isinstance(fs, Iterable) and not asyncio.isfuture(fs) and not asyncio.iscoroutine(fs)  # or `wait` refuses it
+        if RUNNING.get() is None or not is_collection:
+            return await wait(fs, *args, **named)
+
+        fs = list(fs)
+        with _Joining(_futures_among(fs)):
+            return await wait(fs, *args, **named)
+    return wrapper
+
+
+def _noting_wait_for(wait_for: Function) -> Function:
+    async def wrapper(fut: Any, timeout: float | None, *args: Any, **named: Any) -> Any:
+        if RUNNING.get() is None or timeout is None:  # without a timeout, the caller's own task runs the coroutine
+            return await wait_for(fut, timeout, *args, **named)
+
+        with _Joining(_futures_among([fut])):
+            return await wait_for(fut, timeout, *args, **named)
+    return wrapper
+
+
+def _noting_member(create_task: Function) -> Function:
+    def wrapper(group: object, /, *args: Any, **named: Any) -> Any:
+        task = create_task(group, *args, **named)
+        if RUNNING.get() is not None and not task.done():
+            members = _members.setdefault(group, set())
+            members.add(task)
+            task.add_done_callback(members.discard)
+        return task
+    return wrapper
+
+
+def _noting_exit(leave: Function) -> Function:
+    async def wrapper(group: object, /, *error: Any) -> Any:
+        try:
+            with _Joining(_members.setdefault(group, set())):
+                return await leave(group, *error)
+        finally:
+            del error  # the exception's traceback refers to this frame
+    return wrapper
+
+
+def track_joins() -> None:
+    returns_future = _noting_sources(joins_arguments=True)
+    decorators = {"gather": returns_future, "shield": returns_future, "wrap_future": returns_future, "wait": _noting_wait}
+    if sys.version_info < (3, 12):  # since then, it awaits its argument directly
+        decorators["wait_for"] = _noting_wait_for
+    wrap_in_asyncio(decorators)
+
+    if sys.version_info >= (3, 11):
+        wrap_method(asyncio.TaskGroup, "create_task", _noting_member)
+        wrap_method(asyncio.TaskGroup, "__aexit__", _noting_exit)
+
+
+def track_executors() -> None:
+    wrap_in_loops("run_in_executor", _noting_sources(joins_arguments=False))

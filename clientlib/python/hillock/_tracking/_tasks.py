@@ -1,0 +1,162 @@
+"""The asyncio tasks of each job, and the future that each of them awaits."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import types
+from collections.abc import Awaitable, Coroutine
+from typing import TYPE_CHECKING, Any, cast
+
+from .._loop import Loop, T, running_loop
+from .._waits import RUNNING
+from ._wrapping import Function, wrap_in_loops
+
+if TYPE_CHECKING:
+    from .._job import Job
+
+INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Replay and the name
+
+# The task that runs this code, or that has passed its context variables to this thread.
+CURRENT: contextvars.ContextVar[Tracked | None] = contextvars.ContextVar("hillock_task", default=None)
+
+
+class Notes:
+    """Of one job."""
+
+    __slots__ = ("joins", "sources", "tasks")
+
+    def __init__(self) -> None:
+        self.tasks: set[Tracked] = set()  # those that have not ended
+        self.joins: dict[object, set[Any]] = {}  # by a task that is inside a call such as `asyncio.wait`: the futures of that call
+        self.sources: dict[object, set[Any]] = {}  # by a pending future, such as that of `gather`: the futures that will complete it
+
+    def add_to_join(self, future: object) -> None:
+        """A call such as `gather` makes a task for each coroutine, and shows those to nobody."""
+        if self.joins and running_loop() and (joined := self.joins.get(asyncio.current_task())) is not None:
+            joined.add(future)
+
+
+def notes_of(job: Job) -> Notes:
+    return job.notes or vars(job).setdefault("notes", Notes())  # one operation, because two threads may ask at once
+
+
+class Tracked(Coroutine[Any, Any, Any]):
+    """Stands between a task and its coroutine, and so sees each future that the coroutine yields. Its attributes are the coroutine's."""
+
+    __slots__ = ("awaited", "coroutine", "has_begun", "is_apart", "notes", "task")
+
+    def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False) -> None:
+        self.coroutine = coroutine
+        self.notes = notes
+        self.is_apart = is_apart  # the function of a step has started it, or it has got other context variables than the job's
+        self.task: asyncio.Task[Any] | None = None
+        self.awaited: object = None  # None while it runs or is ready to
+        self.has_begun = False
+        notes.tasks.add(self)
+
+    def send(self, value: Any = None, /) -> Any:
+        if not self.has_begun:
+            self.has_begun = True
+            self.task = self.task or asyncio.current_task()
+            CURRENT.set(self)
+
+        self.awaited = None
+        try:
+            self.awaited = self.coroutine.send(value)
+        except BaseException:
+            self.forget()
+            raise
+        return self.awaited
+
+    def throw(self, *error: Any) -> Any:
+        self.awaited = None
+        try:
+            self.awaited = self.coroutine.throw(*error)
+        except BaseException:
+            self.forget()
+            raise
+        finally:
+            del error  # the exception's traceback refers to this frame
+        return self.awaited
+
+    def close(self) -> None:
+        self.forget()
+        self.coroutine.close()
+
+    def forget(self) -> None:
+        self.notes.tasks.discard(self)
+        self.task = None
+
+    def __await__(self) -> Any:
+        """The application's task factory may await it in a coroutine of its own."""
+        return self
+
+    def __next__(self) -> Any:
+        return self.send()
+
+    __iter__ = __await__
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.coroutine, name)
+
+
+class TrackedHandler(Tracked):
+    """The handler's own coroutine, which has yielded its first future already."""
+
+    __slots__ = ()
+
+    def send(self, value: Any = None, /) -> Any:
+        if self.has_begun:
+            return super().send(value)
+
+        self.has_begun = True
+        self.task = asyncio.current_task()
+        if (outer := CURRENT.get()) and outer.task is self.task:  # a plain function has returned the coroutine
+            outer.forget()
+        CURRENT.set(self)
+        return self.awaited
+
+
+async def _as_coroutine(work: Awaitable[T]) -> T:
+    return await work
+
+
+async def tracked(work: Awaitable[T], job: Job) -> Any:
+    """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
+    coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
+    try:
+        awaited = coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+
+    handler = TrackedHandler(coroutine, notes_of(job))
+    handler.awaited = awaited
+    return await handler
+
+
+def _noting_task(create_task: Function) -> Function:
+    def wrapper(loop: Loop, coro: Any, *args: Any, **named: Any) -> Any:
+        variables: contextvars.Context | None = named.get("context")
+        own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
+        job = own_job or RUNNING.get()
+        if job is None or type(coro) is Tracked or not asyncio.iscoroutine(coro):
+            return create_task(loop, coro, *args, **named)
+
+        step = INSIDE.get() if variables is None else variables.get(INSIDE)
+        work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
+        try:
+            task = create_task(loop, work, *args, **named)
+        except BaseException:
+            work.forget()
+            raise
+
+        if not task.done():  # an eager one may be
+            work.task = cast("asyncio.Task[Any]", task)
+            work.notes.add_to_join(task)
+        return task
+    return wrapper
+
+
+def track_tasks() -> None:
+    wrap_in_loops("create_task", _noting_task)

@@ -1,0 +1,292 @@
+"""The forms in which one branch of a Python handler waits for others: which of them rest, and which are at work.
+
+Usage: run.py scenarios_py_steps_joins BUILD_DIR [TEST...]"""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import contextvars
+import dataclasses
+import functools
+import importlib.util
+import inspect
+import sys
+import threading
+import time
+from asyncio import gather as imported_gather
+from asyncio import shield as imported_shield
+from asyncio import wait as imported_wait
+from unittest import mock
+
+from broker import WAIT_S, Skip, equal, main
+from package import hillock, raises, refused
+from step_support import DAY, on_broker, suspended_in
+
+Context = hillock.Context
+SLOW = 0.6  # seconds; longer than the first patience for a branch that cannot be judged
+kept_gather = functools.partial(asyncio.gather)  # no wrapper reaches it
+
+
+class Awaitable:
+    def __init__(self, work):
+        self.work = work
+
+    def __await__(self):
+        return self.work.__await__()
+
+
+async def receive(ctx, name="go"):
+    return await ctx.step.receive(name)
+
+
+async def in_group(*members):
+    if sys.version_info < (3, 11):
+        return await asyncio.gather(*members)
+    async with asyncio.TaskGroup() as group:
+        for member in members:
+            group.create_task(member)
+
+
+async def in_pool(ctx):
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        await asyncio.wrap_future(pool.submit(contextvars.copy_context().run, ctx.step.receive, "go"))
+
+
+RESTING = {
+    "task": lambda ctx: asyncio.create_task(receive(ctx)),
+    "nested": lambda ctx: asyncio.gather(asyncio.gather(receive(ctx), asyncio.sleep(0)), receive(ctx, "b")),
+    "awaitable": lambda ctx: asyncio.gather(Awaitable(receive(ctx))),
+    "imported": lambda ctx: imported_gather(imported_shield(receive(ctx)), imported_wait([asyncio.create_task(receive(ctx, "b"))])),
+    "first": lambda ctx: asyncio.wait([asyncio.create_task(receive(ctx, name)) for name in ("go", "b")], return_when="FIRST_COMPLETED"),
+    "limited": lambda ctx: asyncio.wait_for(receive(ctx), DAY),
+    "unlimited": lambda ctx: asyncio.wait_for(asyncio.gather(receive(ctx)), None),
+    "group": lambda ctx: in_group(receive(ctx), in_group(receive(ctx, "b"))),
+    "thread": lambda ctx: asyncio.to_thread(ctx.step.receive, "go"),
+    "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, ctx.step.receive, "go"),
+    "pool": in_pool,
+}
+
+
+def outside_future():
+    """It belongs to no task, as one of a connection that all handlers share."""
+    loop = asyncio.get_running_loop()
+    future = contextvars.Context().run(loop.create_future)
+    loop.call_later(SLOW, future.set_result, None, context=contextvars.Context())
+    return future
+
+
+async def beside_a_group(ctx):
+    if sys.version_info >= (3, 11):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(receive(ctx, "b"))
+            await asyncio.gather(outside_future())
+            await receive(ctx)
+
+
+WORKING = {
+    "gathered": lambda ctx: asyncio.gather(outside_future(), asyncio.sleep(0)),
+    "raced": lambda ctx: asyncio.wait([outside_future(), asyncio.create_task(receive(ctx, "b"))], return_when="FIRST_COMPLETED"),
+    "limited": lambda ctx: asyncio.wait_for(outside_future(), DAY),
+    "shielded": lambda ctx: asyncio.shield(outside_future()),
+    "foreign": lambda ctx: contextvars.Context().run(asyncio.ensure_future, asyncio.sleep(SLOW)),
+    "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, time.sleep, SLOW),
+    "body": beside_a_group,
+}
+
+
+def check_forms(app, run=None):
+    """`run`: runs a coroutine on a loop of the handler's own."""
+    async def resting(form: str, ctx: Context):
+        await RESTING[form](ctx)
+
+    async def working(form: str, ctx: Context):
+        rest = asyncio.ensure_future(ctx.step.sleep("rest", DAY))
+        await WORKING[form](ctx)
+        await asyncio.gather(receive(ctx), rest)
+
+    def register(handler):
+        def plain(form: str, ctx: Context):
+            run(handler(form, ctx))
+        return app.register(plain if run else handler, name=handler.__name__, concurrency=len(RESTING))
+    functions = [(register(resting), RESTING), (register(working), WORKING)]
+
+    with app:
+        tasks = {(function.service, form): function.submit(form) for function, forms in functions for form in forms}
+        for name, task in tasks.items():
+            suspended_in(task, "go")
+            equal(task.show().deliveries, 1, f"the deliveries of {name}")
+
+
+@on_broker
+def each_form_suspends_once_and_only_at_rest(app, _):
+    check_forms(app)
+
+
+@on_broker
+def the_forms_hold_on_a_loop_of_the_handler(app, _):
+    check_forms(app, asyncio.run)
+
+
+@on_broker
+def the_forms_hold_with_the_task_factory_of_the_application(app, _):
+    def wrapping(loop, coroutine, **named):
+        async def traced():
+            return await coroutine
+        return asyncio.Task(traced(), loop=loop, **named)
+
+    async def with_factory(work):
+        asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", wrapping))
+        await work
+    check_forms(app, lambda work: asyncio.run(with_factory(work)))
+
+
+@on_broker
+def the_forms_hold_on_uvloop(app, _):
+    if not importlib.util.find_spec("uvloop"):
+        raise Skip("uvloop is not installed")
+    check_forms(app, importlib.import_module("uvloop").run)
+
+
+@on_broker
+def each_kind_of_handler_is_a_branch(app, _):
+    async def work(ctx):
+        rest = asyncio.ensure_future(ctx.step.sleep("rest", DAY))
+        await asyncio.sleep(SLOW)
+        await asyncio.gather(receive(ctx), rest)
+
+    @app.register
+    async def generator(ctx: Context):
+        yield await work(ctx)
+
+    @app.register
+    def decorated(ctx: Context):
+        return work(ctx)
+    with app:
+        for task in [generator.submit(), decorated.submit()]:
+            suspended_in(task, "go")
+            equal(task.show().deliveries, 1, f"the deliveries of {task.function.service}")
+
+
+@on_broker
+def forms_without_notes_suspend_and_end(app, _):
+    async def made_by_hand(ctx):
+        await asyncio.Task(asyncio.wait_for(asyncio.gather(asyncio.Task(receive(ctx))), DAY))
+
+    @app.register
+    async def waits(by_hand: bool, ctx: Context):
+        await (made_by_hand(ctx) if by_hand else kept_gather(receive(ctx)))
+    with app:
+        for task in [waits.submit(True), waits.submit(False)]:
+            suspended_in(task, "go")
+            task.send("go")
+            task.result(WAIT_S)
+
+
+LIBRARY = """
+import asyncio
+
+async def later(seconds, function):
+    await asyncio.sleep(seconds)
+    await function()
+"""
+
+
+@on_broker
+def a_task_that_was_taken_for_no_branch_is_replayed_for(app, _):
+    library = {}
+    exec(compile(LIBRARY, "/venv/site-packages/timers.py", "exec"), library)
+    kept = []
+
+    @app.register
+    async def asks(by_hand: bool, ctx: Context):
+        async def ask():
+            await ctx.step.run("ask", lambda: asks.task(ctx.task).asend("answer", 42))
+        kept.append((asyncio.Task if by_hand else asyncio.create_task)(library["later"](SLOW, ask)))
+        return await ctx.step.receive("answer")
+    with app:
+        equal([task.result(WAIT_S) for task in [asks.submit(True), asks.submit(False)]], [42, 42], "the results")
+
+
+@on_broker
+def tasks_that_are_made_by_hand_get_the_cancellation(app, _):
+    ran = []
+
+    @app.register
+    async def book(detached: bool, ctx: Context):
+        places = asyncio.Semaphore(1)
+
+        async def branch(number):
+            async with places:
+                await ctx.step.run(f"pay-{number}", lambda: ran.append(number))
+
+        async def slow():
+            await asyncio.sleep(SLOW / 2)
+            await branch(1)
+        await ctx.step.run("cancel", book.task(ctx.task).acancel)
+        tasks = [asyncio.Task(work) for work in ([slow()] if detached else map(branch, range(1, 5)))]
+        with contextlib.suppress(hillock.Cancelled):
+            await ctx.step.run("first", int)
+        raise (await asyncio.gather(*tasks, return_exceptions=True))[-1] or hillock.Permanent("it has paid")
+    with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", 2 * SLOW):
+        for detached in (False, sys.version_info >= (3, 12)):
+            with raises("CANCELLED"):
+                book.submit(detached).result(WAIT_S)
+    equal(ran, [], "the steps after the cancellation")
+
+
+@dataclasses.dataclass(frozen=True)
+class Frozen(Exception):
+    pass
+
+
+@on_broker
+def the_wrappers_change_nothing_for_a_handler(app, _):
+    async def fail():
+        raise Frozen
+
+    @app.register
+    async def ordinary():
+        loop = asyncio.get_running_loop()
+        equal(loop.get_task_factory(), None, "the task factory")
+        assert inspect.iscoroutinefunction(asyncio.wait_for) and inspect.iscoroutinefunction(asyncio.wait)
+
+        sleeper = asyncio.create_task(asyncio.sleep(DAY), name="sleeper")
+        equal(inspect.getcoroutinestate(sleeper.get_coro()), inspect.CORO_CREATED, "the state")
+        await asyncio.sleep(0)
+        assert "coro=<sleep()" in repr(sleeper) and sleeper.get_stack()[0].f_code.co_name == "sleep", sleeper
+        sleeper.cancel()
+        await asyncio.wait(iter([sleeper]))
+        assert sleeper.cancelled()
+
+        twice = asyncio.sleep(0, 7)
+        equal((await asyncio.gather(twice, twice), await asyncio.gather()), ([7, 7], []), "the results")
+        with refused(TypeError):
+            loop.create_task(7)
+        with refused(TypeError):
+            await asyncio.wait(sleeper)
+        try:
+            await asyncio.wait_for(fail(), DAY)
+        except Frozen:
+            return await asyncio.to_thread(lambda: threading.current_thread().is_alive())
+    with app:
+        equal(ordinary.submit().result(WAIT_S), True, "the result")
+
+
+@on_broker
+def the_notes_of_a_long_handler_do_not_grow(app, _):
+    @app.register
+    async def busy(ctx: Context):
+        for _ in range(20):
+            await asyncio.gather(asyncio.wait_for(asyncio.to_thread(int), DAY), in_group(asyncio.sleep(0)))
+            asyncio.create_task(asyncio.sleep(DAY)).cancel()
+        await asyncio.sleep(0)
+        notes = ctx._job.notes
+        return [len(notes.tasks), len(notes.joins), len(notes.sources)]
+    with app:
+        equal(busy.submit().result(WAIT_S), [1, 0, 0], "the tasks, joins and sources")
+
+
+main([each_form_suspends_once_and_only_at_rest, the_forms_hold_on_a_loop_of_the_handler,
+      the_forms_hold_with_the_task_factory_of_the_application, the_forms_hold_on_uvloop, forms_without_notes_suspend_and_end,
+      a_task_that_was_taken_for_no_branch_is_replayed_for, tasks_that_are_made_by_hand_get_the_cancellation,
+      each_kind_of_handler_is_a_branch, the_wrappers_change_nothing_for_a_handler, the_notes_of_a_long_handler_do_not_grow])
