@@ -148,7 +148,7 @@ def a_job_that_has_passed_its_slot_on_cannot_lend_it(_: pathlib.Path) -> None:
     deliveries, entries, children = (importlib.import_module(f"hillock.{name}")
                                      for name in ("_worker._delivery", "_worker._entry", "_processes._child"))
     entry = mock.Mock(blocked={}, free=1, lent=0, uses=set(), concurrency=2, declared={"service": "f"})
-    worker = mock.Mock(entries={1: entry})
+    worker = mock.Mock(registrations=mock.Mock(entries={1: entry}))
     lending = entries.Lending(worker)
     frame = collections.defaultdict(int)
     first, second = (deliveries.Delivery(worker, entry, (task, 1, 0), frame, frame, b"") for task in (1, 2))
