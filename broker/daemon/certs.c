@@ -4,6 +4,7 @@
 #include "broker/links/keys.h"
 #include "host.h"
 #include "lookup.h"
+#include "wire/tls/tls_warning.h"
 
 enum { FILES = 5, KEY_FILE_BYTES_MAX = KEYS_MAX * (64 << 10) };
 
@@ -62,6 +63,13 @@ enum err certs_check(const struct config *c, struct tls_ctx **out, enum tls_part
 enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256])
 {
 	return certs_load_for(c, TLS_ALPN, out, text);
+}
+
+void certs_warn(struct config *c, const struct tls_ctx *tls)
+{
+	const char *warning = tls_ca_warning(tls);
+	if (warning)
+		config_warn(c, "tls_ca: %.200s: %s", c->tls_ca, warning);
 }
 
 enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, struct tls_ctx **dials, char text[256])

@@ -10,7 +10,9 @@ enum err certs_load(const struct config *c, struct tls_ctx **out, char text[256]
 enum err certs_load_for(const struct config *c, const char *alpn, struct tls_ctx **out, char text[256]) MUST_CHECK;
 /* As certs_load. An error that is about one of the files sets *faulty. */
 enum err certs_check(const struct config *c, struct tls_ctx **out, enum tls_part *faulty, char text[256]) MUST_CHECK;
-/* The same for links between nodes: who is dialled shows its certificate, and who dials checks it. */
+/* Adds a warning to `c` if `tls`, which may be NULL, can use none of the certificates in tls_ca. */
+void certs_warn(struct config *c, const struct tls_ctx *tls);
+/* As certs_load, for links between nodes: who is dialled shows its certificate, and who dials checks it. */
 enum err certs_load_links(const struct config *c, struct tls_ctx **accepts, struct tls_ctx **dials, char text[256]) MUST_CHECK;
 /* Reads and checks the file cluster_key (broker/links/keys.h). Adds a warning to `c` if other users can read it. */
 enum err certs_load_key(struct config *c, struct buf *out, char text[256]) MUST_CHECK;

@@ -63,6 +63,7 @@ static enum err look_tls(struct config *c, char text[CONFIG_TEXT])
 	const uint64_t now = host_wall_ms() / 1000, ends = tls ? tls_ctx_expires(tls) : 0;
 	if (ends > now && ends - now < (uint64_t)SOON_DAYS * DAY_S)
 		config_warn(c, "tls_cert: %s expires in %llu days", c->tls_cert, (unsigned long long)((ends - now) / DAY_S));
+	certs_warn(c, tls);
 	tls_ctx_unref(tls);
 	look_lists(c, now);
 	return ERR_OK;

@@ -223,6 +223,20 @@ static enum err open_web(struct process *p, char text[256])
 	return e;
 }
 
+/* Each is a line, as it is: it has names and values of settings in it, and may be long. */
+static void note_warnings(struct note *note, struct config *c)
+{
+	if (c->warnings.len == 0)
+		return;
+	char *at = (char *)c->warnings.data, *end = at + c->warnings.len;
+	for (char *next; at < end; at = next) {
+		next = (char *)memchr(at, '\n', (size_t)(end - at)) + 1;
+		next[-1] = '\0';
+		note_line(note, NOTE_WARN, "main", "settings", at);
+	}
+	c->warnings.len = 0;
+}
+
 /* Certificates and whom to trust. What is no good changes nothing. `quiet`: a failure has been logged already. */
 static enum err reload_tls(struct process *p, bool quiet, char text[256])
 {
@@ -239,6 +253,8 @@ static enum err reload_tls(struct process *p, bool quiet, char text[256])
 		p->tls = tls_ctx_ref(tls);
 		if (p->shard)
 			shard_set_tls(p->shard, tls);
+		certs_warn(p->config, tls);
+		note_warnings(&p->note, p->config);
 		(void)snprintf(text, 256, "certificates reloaded; connections stay open unless their certificate is no longer trusted");
 	}
 	tls_ctx_unref(tls);
@@ -249,20 +265,6 @@ static enum err reload_tls(struct process *p, bool quiet, char text[256])
 	else if (!quiet)
 		NOTE(&p->note, NOTE_ERROR, "tls", "kept", NOTE_STR("why", text), NOTE_STR("text", "the previous certificates stay in use"));
 	return e;
-}
-
-/* Each is a line, as it is: it has names and values of settings in it, and may be long. */
-static void note_warnings(struct note *note, struct config *c)
-{
-	if (c->warnings.len == 0)
-		return;
-	char *at = (char *)c->warnings.data, *end = at + c->warnings.len;
-	for (char *next; at < end; at = next) {
-		next = (char *)memchr(at, '\n', (size_t)(end - at)) + 1;
-		next[-1] = '\0';
-		note_line(note, NOTE_WARN, "main", "settings", at);
-	}
-	c->warnings.len = 0;
 }
 
 static void note_limits(struct note *note, struct config *c)
@@ -759,6 +761,8 @@ static int run_broker(struct args *args)
 	}
 	if (process.tls)
 		NOTE(note, NOTE_INFO, "tls", "ready", NOTE_STR("engine", tls_engine()));
+	certs_warn(c, process.tls);
+	note_warnings(note, c);
 	/* Before recovery, so that a stop during a long one is not lost; it takes effect behind it. */
 	signals_bound_stop(c);
 	signals_install(io);

@@ -6,14 +6,14 @@
 
 #include <wolfssl/wolfcrypt/aes.h>
 
-enum { HEADER = 5, TAG = 16, APPLICATION = 23 };
+enum { HEADER = 5, TAG = 16, ALERT = 21, HANDSHAKE = 22, APPLICATION = 23 };
 
-/* The next record of an open session as its key would seal it, with just `inner` inside. */
-static struct buf sealed(struct tls *from, struct span inner)
+/* The next record of an open session as its key would seal it, with `type` in its header and just `inner` inside. */
+static struct buf sealed(struct tls *from, uint8_t type, struct span inner)
 {
 	WOLFSSL *wolf = from->wolf;
 	bool server = from->ctx->server;
-	uint8_t nonce[12], tag[TAG], text[64], header[HEADER] = { APPLICATION, 3, 3, 0, (uint8_t)(inner.len + TAG) };
+	uint8_t nonce[12], tag[TAG], text[64], header[HEADER] = { type, 3, 3, 0, (uint8_t)(inner.len + TAG) };
 	word64 number;
 	Aes aes;
 	struct buf out = { 0 };
@@ -59,9 +59,8 @@ static void assert_refused(const struct tls *t)
 }
 
 /* Behind a good one, in two parts cut anywhere, and in single bytes. */
-static void a_record_with_nothing_but_its_tag_is_refused_however_it_arrives(void **state)
+static void send_only_a_tag(uint8_t type)
 {
-	(void)state;
 	struct tls_ctx *a = context(true, &plain_server), *b = context(false, &plain_client);
 	for (int side = 0; side < 2; side++) {
 		size_t total = SIZE_MAX;
@@ -71,7 +70,7 @@ static void a_record_with_nothing_but_its_tag_is_refused_however_it_arrives(void
 			open_pair(&p, a, b);
 			struct tls *from = side ? p.server : p.client, *to = side ? p.client : p.server;
 			assert_true(tls_write(from, span_str("12345678")));
-			struct buf empty = sealed(from, span_of("", 0)), *out = tls_out(from);
+			struct buf empty = sealed(from, type, span_of("", 0)), *out = tls_out(from);
 			buf_append(out, empty.data, empty.len);
 			total = out->len;
 			feed(to, span_of(out->data, cut), &got);
@@ -86,6 +85,14 @@ static void a_record_with_nothing_but_its_tag_is_refused_however_it_arrives(void
 	}
 	tls_ctx_unref(a);
 	tls_ctx_unref(b);
+}
+
+static void a_record_with_nothing_but_its_tag_is_refused_however_it_arrives(void **state)
+{
+	(void)state;
+	send_only_a_tag(APPLICATION);
+	send_only_a_tag(ALERT);
+	send_only_a_tag(HANDSHAKE);
 }
 
 /* Of a handshake, where nobody knows yet who it is; whatever the tag is worth. */
@@ -106,6 +113,37 @@ static void in_a_handshake_too_records_need_something_in_them(void **state)
 		else
 			assert_string_not_equal(tls_failure_text(p.server), "it sent an empty record");
 		assert_int_equal(tls_phase(p.server), TLS_FAILED);
+		end(&p);
+	}
+	tls_ctx_unref(a);
+	tls_ctx_unref(b);
+}
+
+/* The server's hello comes in records of the size of a tag, which are fine. The next such record is not. */
+static void short_records_are_refused_once_the_hellos_are_over(void **state)
+{
+	(void)state;
+	struct tls_ctx *a = context(true, &plain_server), *b = context(false, &plain_client);
+	for (unsigned type = ALERT; type <= APPLICATION; type++) {
+		struct pair p;
+		uint8_t none[1];
+		begin(&p, a, b, "localhost");
+		assert_int_equal(tls_read(p.client, none, 1), 0);
+		move(p.client, p.server, &p.at_server, SIZE_MAX);
+
+		const uint8_t *hello = tls_out(p.server)->data;
+		for (size_t at = 0, total = (size_t)hello[3] << 8 | hello[4]; at < total; at += TAG) {
+			const uint8_t header[HEADER] = { HANDSHAKE, 3, 3, 0, (uint8_t)MIN_OF((size_t)TAG, total - at) };
+			feed(p.client, span_of(header, HEADER), &p.at_client);
+			feed(p.client, span_of(hello + HEADER + at, header[4]), &p.at_client);
+		}
+		assert_string_equal(tls_failure_text(p.client), "");
+
+		const uint8_t record[HEADER + TAG] = { (uint8_t)type, 3, 3, 0, TAG };
+		feed(p.client, span_of(record, sizeof record), &p.at_client);
+		feed(p.server, span_of(record, sizeof record), &p.at_server);
+		assert_refused(p.client);
+		assert_refused(p.server);
 		end(&p);
 	}
 	tls_ctx_unref(a);
@@ -198,6 +236,7 @@ int main(void)
 		cmocka_unit_test(the_lists_of_a_hello_are_checked_however_it_is_cut),
 		cmocka_unit_test(a_session_carries_any_amount_after_a_second_hello),
 		cmocka_unit_test(in_a_handshake_too_records_need_something_in_them),
+		cmocka_unit_test(short_records_are_refused_once_the_hellos_are_over),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 #include "request.h"
 #include "source.h"
 #include "tools/cmd/output/say.h"
+#include "wire/tls/tls_warning.h"
 
 enum { PIECE_BYTES = 2 * TLS_RECORD_BYTES, FILE_MAX = 16 << 20, SOCKETS = 2, AFTER_CUT_MS = 50 };
 enum { FAILURE_LINES_BURST = 20, FAILURE_LINES_PER_SECOND = 1 };
@@ -218,6 +219,8 @@ bool tunnels_load(struct gateway *g, struct tunnels *x, char why[TUNNELS_WHY])
 		file_watch_failed(&x->files);
 		return false;
 	}
+	if (tls_ca_warning(ctx))
+		say_at(SAY_WARN, "--https-client-ca: %s", tls_ca_warning(ctx));
 	if (!x->ctx)
 		bucket_fill(&x->failure_lines, FAILURE_LINES_BURST, (uint64_t)g->now_ms);
 	tls_ctx_unref(x->ctx);

@@ -79,7 +79,7 @@ struct tls *tls_new(struct tls_ctx *ctx, const char *server_name)
 	tls_heap_enter();
 	t->ctx = tls_ctx_ref(ctx);
 	t->forgotten.size = ctx->ocsp.len;
-	t->hello_seen = !ctx->server; /* of a client until it has a ticket */
+	t->may_resume = ctx->server;
 	tls_ctx_lock(ctx);
 	t->wolf = wolfSSL_new(ctx->wolf);
 	bool good = t->wolf && prepare(t, server_name);
@@ -105,6 +105,7 @@ void tls_free(struct tls *t)
 	tls_ctx_unref(t->ctx);
 	buf_free(&t->client_hello);
 	buf_free(&t->server_hello);
+	buf_free(&t->refused_chain);
 	buf_free(&t->out);
 	free(t);
 }

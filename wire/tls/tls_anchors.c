@@ -8,6 +8,7 @@
  * 3. Nothing here asks the network: revocation lists are files that somebody else renews.
  * 4. Nobody checks the signature of a trusted CA, so one whose serial number wolfSSL refuses is loaded with another. */
 #include "tls_impl.h"
+#include "tls_warning.h"
 
 #include <time.h>
 #include <wolfssl/wolfcrypt/asn.h>
@@ -81,16 +82,17 @@ static int trust(WOLFSSL_CTX *wolf, struct span der, struct buf *alone, const ch
 }
 
 /* One certificate among a system's hundred that this library cannot use must not cost the others. */
-static enum err load_certificates(WOLFSSL_CTX *wolf, struct span pem, struct tls_anchors *anchors, char text[256])
+static enum err load_certificates(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct tls_anchors *anchors, char text[256])
 {
 	struct buf all = { 0 };
 	const char *fault = NULL;
-	bool good = false;
-	int got = tls_certs_add_pem(&all, pem);
+	bool good = false, has_large_key = false;
+	int got = tls_certs_add_pem(&all, k->ca);
 	for (struct reader r = { .rest = buf_span(&all) }; r.rest.len > 0;) {
 		const struct span der = tls_certs_next(&r);
 		const int error = trust(wolf, der, &anchors->alone, &fault);
 		good = good || error == 0;
+		has_large_key = has_large_key || error == RSA_KEY_SIZE_E;
 		if (error != 0) {
 			got = error;
 			tls_certs_add(&anchors->dropped, der);
@@ -98,6 +100,13 @@ static enum err load_certificates(WOLFSSL_CTX *wolf, struct span pem, struct tls
 	}
 	buf_free(&all);
 
+	/* Releases up to 0.5.0 load such a file, and a broker may never need it. A handshake that does is refused with the cause. */
+	const bool requires_certificates = k->server && k->verify == TLS_VERIFY_REQUIRED;
+	if (!good && has_large_key && !requires_certificates) {
+		anchors->warning = "no certificate is trusted, because wolfSSL cannot use an RSA key of over " WC_STRINGIFY(RSA_MAX_SIZE)
+				   " bits: use a CA with a smaller key";
+		return ERR_OK;
+	}
 	if (!good && fault) {
 		(void)snprintf(text, 256, "trusted certificates: a certificate %s", fault);
 		return ERR_INVALID_INPUT;
@@ -109,6 +118,11 @@ static enum err load_certificates(WOLFSSL_CTX *wolf, struct span pem, struct tls
 	for (struct reader r = { .rest = buf_span(&anchors->alone) }; got == 0 && r.rest.len > 0;)
 		got = trust_alone(wolf, tls_certs_next(&r));
 	return got == 0 ? ERR_OK : tls_bad(text, "trusted certificates", got);
+}
+
+const char *tls_ca_warning(const struct tls_ctx *ctx)
+{
+	return ctx ? ctx->anchors.warning : NULL;
 }
 
 void tls_anchors_free(struct tls_anchors *anchors)
@@ -153,7 +167,7 @@ static enum err load_crls(WOLFSSL_CTX *wolf, struct span pem, char text[256])
 
 enum err tls_load_trust(WOLFSSL_CTX *wolf, const struct tls_settings *k, struct tls_anchors *anchors, char text[256])
 {
-	enum err e = k->ca.len > 0 ? tls_blame(k, TLS_PART_CA, load_certificates(wolf, k->ca, anchors, text)) : ERR_OK;
+	enum err e = k->ca.len > 0 ? tls_blame(k, TLS_PART_CA, load_certificates(wolf, k, anchors, text)) : ERR_OK;
 	return e == ERR_OK && k->crl.len > 0 ? tls_blame(k, TLS_PART_CRL, load_crls(wolf, k->crl, text)) : e;
 }
 

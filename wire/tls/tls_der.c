@@ -9,9 +9,12 @@
 #include <wolfssl/wolfcrypt/asn_public.h>
 
 enum { DER_UTC_TIME = 0x17, DER_TIME = 0x18, DER_VERSION = 0xa0, DER_EXTENSIONS = 0xa3 };
+enum { DER_OCTETS = 0x04, DER_KEY_ID = 0x80 };
 
 #define IS_OID(oid, bytes) span_eq(oid, span_of(bytes, sizeof(bytes) - 1))
 #define OID_COMMON_NAME "\x55\x04\x03"
+#define OID_SUBJECT_KEY_ID "\x55\x1d\x0e"
+#define OID_AUTHORITY_KEY_ID "\x55\x1d\x23"
 #define OID_ALT_NAMES "\x55\x1d\x11"
 #define OID_NAME_CONSTRAINTS "\x55\x1d\x1e"
 #define OID_P256 "\x2a\x86\x48\xce\x3d\x03\x01\x07"
@@ -85,6 +88,13 @@ static struct span common_name_of(struct span name)
 	return span_of(NULL, 0);
 }
 
+/* AuthorityKeyIdentifier = { [0] keyIdentifier?, [1] issuer?, [2] serial? } */
+static struct span authority_key_id_of(struct span value)
+{
+	struct span fields = body_of(&value, DER_SEQUENCE);
+	return body_of(&fields, DER_KEY_ID);
+}
+
 /* Extensions = { { oid, critical?, value }, ... } */
 static void read_extensions(struct span tagged, struct tls_cert *out)
 {
@@ -99,6 +109,10 @@ static void read_extensions(struct span tagged, struct tls_cert *out)
 			out->alt_names = body_of(&value, DER_SEQUENCE);
 		else if (IS_OID(oid, OID_NAME_CONSTRAINTS))
 			out->has_name_constraints = true;
+		else if (IS_OID(oid, OID_SUBJECT_KEY_ID))
+			out->key_id = body_of(&value, DER_OCTETS);
+		else if (IS_OID(oid, OID_AUTHORITY_KEY_ID))
+			out->authority_key_id = authority_key_id_of(value);
 	}
 }
 
@@ -166,7 +180,9 @@ bool tls_cert_read(struct span der, struct tls_cert *out)
 
 bool tls_cert_is_root(const struct tls_cert *cert)
 {
-	return span_eq(cert->issuer, cert->subject);
+	/* A CA that changes its key certifies the new one with the old one, under the same name. */
+	const bool has_other_signer = cert->authority_key_id.len > 0 && !span_eq(cert->authority_key_id, cert->key_id);
+	return span_eq(cert->issuer, cert->subject) && !has_other_signer;
 }
 
 bool tls_cert_has_serial_zero(const struct tls_cert *cert)

@@ -23,6 +23,7 @@ struct tls_cert {
 	struct span serial, issuer, subject;
 	struct span common_name; /* the first one; empty without one */
 	struct span alt_names;   /* for tls_der_take; empty without the extension */
+	struct span key_id, authority_key_id; /* each is empty if the certificate has none */
 	uint64_t not_before, not_after;
 	enum tls_key_kind key_kind;
 	size_t rsa_bits;
@@ -30,7 +31,7 @@ struct tls_cert {
 };
 
 bool tls_cert_read(struct span der, struct tls_cert *out); /* false: it is not a certificate */
-bool tls_cert_is_root(const struct tls_cert *cert);        /* it names itself as its issuer */
+bool tls_cert_is_root(const struct tls_cert *cert);        /* it names itself as its issuer, and no other key as the signer */
 bool tls_cert_has_serial_zero(const struct tls_cert *cert);
 bool tls_cert_has_edwards_key(const struct tls_cert *cert); /* Ed25519 or Ed448 */
 /* Appends a copy with another serial number. Its signature no longer fits. */

@@ -1,6 +1,7 @@
 /* wire/tls/tls_guard.c: what a stranger can send and older versions of wolfSSL do not bear is refused before they see it.
  *
- * 1. An encrypted record has a byte at least, which says what kind it is, and its tag (CVE-2024-0901).
+ * 1. An encrypted record has a byte at least, which says what kind it is, and its tag (CVE-2024-0901). wolfSSL also decrypts a
+ *    record whose header calls it an alert or a handshake message.
  * 2. The names in the ALPN list of a client's hello end where the list does (CVE-2026-3547).
  * 3. A client's hello has one key share for a group, and few (CVE-2025-11936).
  * 4. A client sends at most HANDSHAKE_MAX bytes in its handshake.
@@ -8,7 +9,7 @@
 #include "tls_impl.h"
 
 enum { HANDSHAKE = 22, APPLICATION_DATA = 23, TAG_BYTES = 16, HELLO = 1, HELLO_MAX = 1 << 15, ALPN = 16, KEY_SHARE = 51, SHARES_MAX = 16 };
-enum { SUPPORTED_GROUPS = 10, HANDSHAKE_MAX = 64 << 10 };
+enum { ALERT = 21, ALERT_BYTES = 2, SUPPORTED_GROUPS = 10, HANDSHAKE_MAX = 64 << 10 };
 
 /* These take from the front of `in`. Where it is too short, they leave it empty and *good false. */
 static struct span bytes(struct span *in, size_t count, bool *good)
@@ -91,6 +92,14 @@ static bool messages_good(struct tls *t, struct span more)
 	return good;
 }
 
+/* Only two kinds of records can be short, because they are not encrypted: an alert in the handshake, and a piece of a hello. */
+static bool is_empty_record(const struct tls *t, uint8_t type, size_t size)
+{
+	const bool is_clear_alert = t->phase == TLS_HANDSHAKE && size == ALERT_BYTES;
+	const bool is_sealed = type == APPLICATION_DATA || (type == ALERT && !is_clear_alert) || (type == HANDSHAKE && t->hello_seen);
+	return is_sealed && size <= TAG_BYTES;
+}
+
 int tls_guard(struct tls *t, struct span in)
 {
 	struct tls_records *r = &t->records;
@@ -114,7 +123,7 @@ int tls_guard(struct tls *t, struct span in)
 			continue;
 		r->have = 0;
 		r->left = (size_t)r->header[3] << 8 | r->header[4];
-		if (r->header[0] == APPLICATION_DATA && r->left <= TAG_BYTES)
+		if (is_empty_record(t, r->header[0], r->left))
 			return SANITY_CIPHER_E;
 	}
 	return 0;
@@ -123,7 +132,6 @@ int tls_guard(struct tls *t, struct span in)
 /* OpenSSL refuses a certificate before it has its own keys, and so sends that alert in the clear. wolfSSL calls it a malformed record. */
 int tls_clear_alert(const struct tls *t)
 {
-	enum { ALERT = 21, ALERT_BYTES = 2 };
 	const struct tls_records *r = &t->records;
 	const bool is_alert = r->have == 0 && r->header[0] == ALERT && r->header[3] == 0 && r->header[4] == ALERT_BYTES;
 	if (t->phase != TLS_HANDSHAKE || !is_alert || t->in.len < r->left)

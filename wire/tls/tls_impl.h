@@ -35,6 +35,7 @@ struct tls_ticket_key {
 struct tls_anchors {
 	struct buf alone;   /* they vouch for themselves alone */
 	struct buf dropped; /* they could not be loaded; kept to explain a refusal */
+	const char *warning; /* for tls_ca_warning */
 };
 
 struct tls_ctx {
@@ -78,6 +79,8 @@ struct tls {
 	struct tls_forgotten forgotten;
 	struct buf client_hello; /* tls_guard.c, server: the part of a ClientHello that has arrived */
 	struct buf server_hello; /* tls_ticket.c: the server's first records, which we send or receive */
+	struct buf refused_chain; /* a table of the peer's certificates, once wolfSSL has told our callback that it refuses one */
+	size_t leaf_bytes;        /* the size of the peer's own certificate; 0: our callback has not run */
 	struct tls_peer *peer, *ticket_peer; /* server: who the client is; who it is if its ticket holds */
 	int verdict;         /* why our callback refused, as an error of wolfSSL; 0: it did not */
 	int issuer_error;    /* why wolfSSL refused a CA certificate of the peer, as it told our callback; 0: it did not */
@@ -85,7 +88,8 @@ struct tls {
 	bool lacks_group;    /* server: the client's hello lists key exchange groups, and none of ours */
 	bool heard;          /* there was a first byte */
 	bool ended;          /* our close_notify is out */
-	bool hello_seen;     /* nothing is to be looked for in server_hello any more */
+	bool hello_seen;     /* the server's last hello has passed, so all further handshake messages are encrypted */
+	bool may_resume;     /* we are the server, or a client that offers a ticket */
 	char name[TLS_NAME_BYTES + 1]; /* client: whom we expect */
 	char text[240];
 };
@@ -136,6 +140,8 @@ int tls_dates(const struct tls_cert *cert); /* 0, ASN_AFTER_DATE_E, ASN_BEFORE_D
 bool tls_refuses_serial(const struct tls_cert *cert); /* its serial number is 0, and this version of wolfSSL refuses that */
 /* Why wolfSSL cannot use it and what to do, as a sentence without its subject ("has ..."); static. NULL: no fault is known. */
 const char *tls_cert_fault(const struct tls_cert *cert);
+/* From our callback: keeps what tls_explain needs. */
+void tls_note_chain(struct tls *t, const WOLFSSL_X509_STORE_CTX *store, bool is_refused);
 /* True: the peer's certificates show the cause of this error of a handshake, and t->text has it. */
 bool tls_explain(struct tls *t, int wolf_error, int alert); /* `alert`: the peer's, with FATAL_ERROR */
 

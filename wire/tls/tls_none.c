@@ -1,6 +1,7 @@
 /* wire/tls/tls_none.c: the same interface in a build without TLS (-DHILLOCK_TLS=OFF, or HILLOCK_CLIENT_TLS for the client library
  * alone): a context cannot be made, and so nothing else is ever called. */
 #include "tls.h"
+#include "tls_warning.h"
 
 bool tls_built(void) { return false; }
 
@@ -24,6 +25,7 @@ const char *tls_pem_fault(enum tls_pem kind, struct span text) { return NULL; } 
 struct tls_ctx *tls_ctx_ref(struct tls_ctx *ctx) NEVER
 void tls_ctx_unref(struct tls_ctx *ctx) { ENSURE(ctx == NULL); }
 uint64_t tls_ctx_expires(const struct tls_ctx *ctx) NEVER
+const char *tls_ca_warning(const struct tls_ctx *ctx) { return NULL; }
 uint64_t tls_lists_expire(struct span pem) NEVER
 bool tls_ctx_stapling(const struct tls_ctx *ctx) NEVER
 const char *tls_engine(void) { return "built without TLS"; }

@@ -216,7 +216,7 @@ bool tls_hello_look(struct tls *t, const void *bytes, size_t len)
 		return true;
 	t->hello_seen = true;
 	buf_free(&t->server_hello);
-	if (verdict == HELLO_GOOD)
+	if (verdict == HELLO_GOOD || !t->may_resume)
 		return true;
 	t->verdict = PSK_KEY_ERROR;
 	return false;
@@ -241,7 +241,7 @@ struct tls_ticket *tls_ticket_take(struct tls *t)
 void tls_ticket_use(struct tls *t, const struct tls_ticket *ticket)
 {
 	ENSURE(!t->ctx->server && t->phase == TLS_HANDSHAKE);
-	t->hello_seen = wolfSSL_set_session(t->wolf, ticket->session) != WOLFSSL_SUCCESS;
+	t->may_resume = wolfSSL_set_session(t->wolf, ticket->session) == WOLFSSL_SUCCESS;
 }
 
 void tls_ticket_free(struct tls_ticket *ticket)

@@ -163,6 +163,7 @@ int tls_trust_verify(int good, WOLFSSL_X509_STORE_CTX *store)
 	struct tls *t = store->userCtx;
 	bool own = store->error_depth == 0 && store->totalCerts > 0; /* there may be none: it is asked all the same */
 	struct span shown = own ? span_of(store->certs[0].buffer, store->certs[0].length) : span_of(NULL, 0);
+	tls_note_chain(t, store, refused(good, store));
 	if (refused(good, store)) {
 		if (store->error_depth > 0 && t->issuer_error == 0)
 			t->issuer_error = store->error;

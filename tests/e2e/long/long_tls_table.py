@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator
 
 from broker import BUILD, HILLOCK, HILLOCKD, FAST, WAIT_S, Broker, Process, Skip, contains, equal, main, skip_part, wait_until
-from tls_chains import CA, Chain, Factory
+from tls_chains import CA, HERE, Chain, Factory
 from tls_clients import PATH, Clients, curl, openssl_groups, run
 
 WORKS = "works"
@@ -62,9 +62,13 @@ SENT_SERIAL = "has the serial number 0, which this wolfSSL accepts only in the f
 SENT_EDWARDS = "has an Ed25519 or Ed448 key, which this wolfSSL accepts only in the file of trusted CAs"
 PSS = "has an RSA-PSS key"
 ED448 = "has an Ed448 key, which is not supported"
-SENT_CONSTRAINTS = "a CA certificate in its chain fails name constraints"
-CONSTRAINTS = "fails the name constraints of its CA"
+SENT_CONSTRAINTS = "leave it out of the chain, and add it to the trusted CAs only if you trust it for every name"
+CONSTRAINTS = "its certificate fails the name constraints of its CA"
+# The row "name constraints, certificate twice" follows this advice.
+BOTH_CONSTRAINTS = "issue it with permitted DNS names only and send it without that CA (with OpenSSL, put it into its file twice)"
 CRITICAL = "has a critical extension that wolfSSL does not know"
+UNKNOWN_EXTENSION = "1.3.6.1.4.1.32473.1 = critical,ASN1:NULL\n"
+MANY_NAMES = HERE + "".join(f",DNS:node-{number}.of-many.localhost" for number in range(100))  # over 2 KB
 
 KEY_ROWS = {
     **{key: leaf_with(key) for key in ("P-256", "P-384", "P-521", "RSA-2048", "RSA-4096", "Ed25519")},
@@ -90,17 +94,23 @@ CHAIN_ROWS = {
                                            newer={"accepts": SENT_SERIAL, "dials": SENT_SERIAL}),
     "cross-signed, old root trusted": Row(lambda f: f.cross_signed(trusts_old_root=True)),
     "cross-signed, new root trusted": Row(lambda f: f.cross_signed(trusts_old_root=False)),
+    "key rollover": Row(lambda f: f.rolled_over(), newer={**everywhere(SENT_EDWARDS), "serves": WORKS}),
     "certificate with serial 0": Row(lambda f: f.direct(f.ca(), "-set_serial", 0), newer=everywhere(SERIAL)),
     "name constraints, DNS name": Row(lambda f: f.direct(f.constrained_ca(), names="DNS:localhost"), accepts=SENT_CONSTRAINTS),
     "name constraints, certificate twice": Row(lambda f: f.twice(f.constrained_ca())),
-    "name constraints, IP address": Row(lambda f: f.direct(f.constrained_ca()), WORKS, SENT_CONSTRAINTS, CONSTRAINTS, CONSTRAINTS),
+    "name constraints, IP address": Row(lambda f: f.direct(f.constrained_ca()), WORKS, BOTH_CONSTRAINTS, CONSTRAINTS, CONSTRAINTS),
     "name constraints, URI": Row(lambda f: f.direct(f.constrained_ca(), names="DNS:localhost,URI:spiffe://example.com/a"),
-                                 WORKS, SENT_CONSTRAINTS, CONSTRAINTS, CONSTRAINTS),
+                                 WORKS, BOTH_CONSTRAINTS, CONSTRAINTS, CONSTRAINTS),
     "name constraints, intermediate": refused_by_wolfssl(lambda f: f.through(f.constrained_ca(), names="DNS:localhost"), SENT_CONSTRAINTS),
-    "unknown critical extension": refused_by_wolfssl(lambda f: f.direct(f.ca(), more="1.3.6.1.4.1.32473.1 = critical,ASN1:NULL\n"),
-                                                     CRITICAL, serves=CRITICAL),
+    "unknown critical extension": refused_by_wolfssl(lambda f: f.direct(f.ca(), more=UNKNOWN_EXTENSION), CRITICAL, serves=CRITICAL),
     "intermediate without keyUsage": refused_by_wolfssl(lambda f: f.through(f.ca(), extensions=CA.splitlines(True)[0]),
                                                         "lacks the extension keyUsage"),
+    "large, faulty intermediate": refused_by_wolfssl(lambda f: f.through(f.ca(), extensions=CA + UNKNOWN_EXTENSION, names=MANY_NAMES),
+                                                     "a CA certificate in its chain " + CRITICAL, serves=CRITICAL),
+    "large, no keyUsage above": refused_by_wolfssl(lambda f: f.through(f.ca(), extensions=CA.splitlines(True)[0], names=MANY_NAMES),
+                                                   "a CA certificate in its chain lacks the extension keyUsage"),
+    "large, name constraints": Row(lambda f: f.direct(f.constrained_ca(), names=MANY_NAMES),
+                                   WORKS, BOTH_CONSTRAINTS, CONSTRAINTS, CONSTRAINTS),
     # RFC 5280 leaves the dates of a trusted root to the library. OpenSSL checks them, and wolfSSL does not.
     "expired root": Row(lambda f: f.through(f.expired_ca()), serves="it reports that our certificate has expired"),
 }
@@ -327,12 +337,46 @@ def a_certificate_has_the_same_name_with_each_key(scratch: pathlib.Path) -> None
     broker = Broker(scratch / "data", tls_cert=f'"{own.file}"', tls_key=f'"{own.key}"', tls_ca=f'"{root.file}"', tls_verify="required",
                     flags=["--listen", "tls://127.0.0.1:0"])
     url = "tls://localhost:" + broker.wait_for(r"listening on tls://127\.0\.0\.1:(\d+)").group(1)
-    broker.run("principal", "add", "second", "--admin", "--certificates", "hillock:b,b.example")
+    broker.run("principal", "add", "owner-of-b", "--admin", "--certificates", "hillock:b,b.example")
     for key in "P-256", "Ed25519":
         for names in "URI:hillock:a,URI:hillock:b,DNS:a.example", "DNS:a.example,DNS:b.example,email:a@example.com":
             cert = factory.leaf(root, key=key, names=names)
             done = run(HILLOCK, "--server", url, "--tls-ca", root.file, "--tls-cert", cert.file, "--tls-key", cert.key, "principal", "show")
-            contains(done.stdout + done.stderr, "second")
+            equal(done.returncode, 0, f"the exit code with {key} and {names}: {done.stderr}")
+            contains(done.stdout, "owner-of-b")
+
+
+def a_server_that_needs_no_client_certificates_starts_with_only_a_large_root(scratch: pathlib.Path) -> None:
+    site = Site(scratch)
+    root = site.factory.ca(key="RSA-4608")
+    client = site.factory.leaf(root)
+    warning = "no certificate is trusted, because wolfSSL cannot use an RSA key of over 4096 bits"
+    files = {"tls_cert": f'"{site.plain.pem}"', "tls_key": f'"{site.plain.key}"', "tls_ca": f'"{root.file}"'}
+    for verify in "none", "optional":
+        broker = Broker(scratch / verify, **files, tls_verify=verify, flags=["--listen", "tls://127.0.0.1:0"])
+        port = int(broker.wait_for(r"listening on tls://127\.0\.0\.1:(\d+)").group(1))
+        broker.wait_for("tls_ca: .*" + warning)
+        equal(command(port, "--tls-ca", site.plain.ca), WORKS, "a client without a certificate")
+        contains(run(HILLOCKD, "--check-config", "--data", broker.data, "--config", scratch / f"{verify}.conf").stderr, warning)
+
+        broker.text = ""
+        broker.run("node", "reload")
+        broker.wait_for("tls_ca: .*" + warning)
+
+    assert command(port, "--tls-ca", site.plain.ca, "--tls-cert", client.file, "--tls-key", client.key) != WORKS
+    broker.wait_for("tls failed .*file of trusted CAs, but " + LARGE_KEY)
+
+    # A cluster node also loads the file as a client does, even if its peers have no TLS.
+    contains(site.dials(Chain(client.file, client.key, root.file)), "file of trusted CAs, but " + LARGE_KEY)
+
+    with site.server("https", HILLOCK, "gateway", "--server", site.broker.url, "--https-cert", site.plain.pem,
+                     "--https-key", site.plain.key, "--https-client-ca", root.file) as (gateway, port):
+        assert port, gateway.text
+        contains(gateway.text, warning)
+
+    with site.strict_broker("tls", site.plain, root.file) as (strict, port):
+        equal(port, 0, "the port of a broker that no client could use")
+        contains(strict.text, LARGE_KEY)
 
 
 def every_public_root_can_be_trusted(scratch: pathlib.Path) -> None:
@@ -356,4 +400,5 @@ if __name__ == "__main__":
     main([each_client_gets_a_whole_document_with_each_group, the_broker_and_the_command_work_with_each_group,
           a_caller_without_tls_13_gets_the_alert_and_is_logged, each_key_type_works_or_is_refused_with_its_cause,
           a_curve_that_tls_13_lacks_is_not_taken_for_a_wrong_key, each_chain_works_or_is_refused_with_its_cause,
-          a_certificate_has_the_same_name_with_each_key, every_public_root_can_be_trusted])
+          a_certificate_has_the_same_name_with_each_key, a_server_that_needs_no_client_certificates_starts_with_only_a_large_root,
+          every_public_root_can_be_trusted])

@@ -93,6 +93,12 @@ class Factory:
         middle = self.ca(new)
         return self.chain([self.leaf(middle), middle, self.sign(new.name, new.key, old, CA)], old if trusts_old_root else new)
 
+    def rolled_over(self) -> Chain:
+        """The root certifies its next key under its own name. A root with such a key would be left out of the chain."""
+        old = self.ca()
+        new = self.sign(old.name, self.key("Ed25519"), old, CA)
+        return self.chain([self.leaf(new), new], old)
+
     def twice(self, root: Cert) -> Chain:
         """The manual's way to keep OpenSSL from adding the root."""
         own = self.leaf(root, names="DNS:localhost")
