@@ -7,6 +7,7 @@
 #include "client.h"
 #include "login.h"
 #include "clientlib/client/admin/dead.h"
+#include "clientlib/client/admin/find.h"
 #include "clientlib/client/admin/erase_rest.h"
 #include "flow_options.h"
 #include "head_options.h"
@@ -492,22 +493,33 @@ static int filter_request(struct hlk *c, const struct hlk_task_filter *filter, s
 	return state_named(c, filter->state, &r->state);
 }
 
-int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+static int find_page(struct hlk *c, const struct hlk_task_filter *filter, bool with_history, uint32_t limit, uint64_t *cursor,
+		     hlk_task_row_fn *each, void *ctx)
 {
-	if (filter->cause && filter->cause[0])
-		return find_by_cause(c, filter, limit ? limit : 100, cursor, each, ctx);
-
 	struct msg_request r;
 	int code = filter_request(c, filter, &r);
 	bool plain = r.type.len + r.key.len + r.group.len + r.text.len + r.header.len + r.worker.len + r.flow_key.len == 0 &&
 		     !r.code && !r.from_ms && !r.to_ms;
-	r.verb = plain ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
+	r.verb = plain && !with_history ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
 	r.limit = limit ? limit : 100;
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
 	r.skips_scratch = filter->skips_scratch != 0;
 	struct task_rows rows = { each, ctx, cursor, filter->history_from_ms, filter->unreached };
 	return code == HLK_OK ? admin_ask(c, &r, true, "task list", task_rows, &rows) : code;
+}
+
+int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+{
+	if (filter->cause && filter->cause[0])
+		return find_by_cause(c, filter, limit ? limit : 100, cursor, each, ctx);
+	return find_page(c, filter, false, limit, cursor, each, ctx);
+}
+
+int find_with_history(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+		      void *ctx)
+{
+	return find_page(c, filter, true, limit, cursor, each, ctx);
 }
 
 int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)

@@ -72,7 +72,8 @@ static int members_page(struct hlk *c, void *name, uint32_t limit, uint64_t *cur
 
 static int members(struct cli *cli, char *name)
 {
-	int code = task_pages_output(cli, &(struct task_pages){ members_page, name, args_number(&cli->args, "preview") != 0, NULL });
+	const struct task_pages pages = { .next = members_page, .list = name, .previews = args_number(&cli->args, "preview") != 0 };
+	int code = task_pages_output(cli, &pages);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "group %s", name);
 }
 

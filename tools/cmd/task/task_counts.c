@@ -5,11 +5,16 @@
 #include "task_counts.h"
 
 #include "tools/cmd/output/rows.h"
+#include "tools/cmd/progress.h"
+#include "tools/cmd/served.h"
 
-enum { PAGE_TASKS = 250, PAGES_MAX = 16, TASKS_MAX = 1000 };
+enum { PAGE_TASKS = 250, PAGES_MAX = 16, TASKS_MAX = 1000, STATES_MAX = 16 };
 enum { BYTES_MAX = 16 << 20 }; /* to list a task that is not in the history, the broker reads the record with its payload */
+enum { SERVED_MS = 2000 };     /* for all states of one answer of the gateway. docs/reference/limits.md states it */
 
 struct state_count {
+	const char *state;
+	uint64_t cursor;
 	uint32_t tasks;
 	uint64_t bytes;
 	bool is_complete;
@@ -22,16 +27,28 @@ static void count_row(const struct hlk_task_row *row, void *ctx)
 	count->bytes += row->archived ? 0 : row->size;
 }
 
-static int count_state(struct hlk *c, const struct hlk_task_filter *filter, struct state_count *count)
+static int count_page(struct hlk *c, struct hlk_task_filter filter, struct state_count *count)
 {
-	uint64_t cursor = 0;
-	for (uint32_t pages = 0; pages < PAGES_MAX && count->tasks < TASKS_MAX && count->bytes < BYTES_MAX && !count->is_complete; pages++) {
-		const int code = hlk_task_find(c, filter, MIN_OF(TASKS_MAX - count->tasks, (uint32_t)PAGE_TASKS), &cursor, count_row, count);
-		if (code != HLK_OK)
-			return code;
-		count->is_complete = cursor == 0;
+	if (count->is_complete || count->tasks >= TASKS_MAX || count->bytes >= BYTES_MAX)
+		return HLK_OK;
+
+	filter.state = count->state;
+	const int code = hlk_task_find(c, &filter, MIN_OF(TASKS_MAX - count->tasks, (uint32_t)PAGE_TASKS), &count->cursor, count_row, count);
+	count->is_complete = count->cursor == 0;
+	return code;
+}
+
+/* The states take turns, so that a long list does not use up the time of those after it. */
+static int count_states(struct hlk *c, const struct hlk_task_filter *filter, struct state_count *counts, uint32_t state_count)
+{
+	const uint64_t began_ms = clock_ms();
+	int code = HLK_OK;
+	for (uint32_t turn = 0; code == HLK_OK && turn < PAGES_MAX * state_count; turn++) {
+		code = count_page(c, *filter, &counts[turn % state_count]);
+		if (served && clock_ms() - began_ms >= SERVED_MS)
+			break;
 	}
-	return HLK_OK;
+	return code;
 }
 
 int task_counts_output(struct cli *cli, const struct hlk_task_filter *filter)
@@ -41,21 +58,23 @@ int task_counts_output(struct cli *cli, const struct hlk_task_filter *filter)
 	};
 	char states[] = TASK_STATE_CHOICES;
 	char *rest = states;
-	struct hlk_task_filter of_state = *filter;
+	struct state_count counts[STATES_MAX];
+	uint32_t state_count = 0;
+
+	for (const char *state; (state = strsep(&rest, "|")) != NULL;) {
+		ENSURE(state_count < STATES_MAX);
+		if (!filter->state || strcmp(filter->state, state) == 0)
+			counts[state_count++] = (struct state_count){ .state = state };
+	}
+
+	const int code = count_states(cli->client, filter, counts, state_count);
+	if (code != HLK_OK)
+		return code;
 
 	(void)rows_begin(cli, columns, COUNT_OF(columns));
-	while ((of_state.state = strsep(&rest, "|")) != NULL) {
-		if (filter->state && strcmp(filter->state, of_state.state) != 0)
-			continue;
-
-		struct state_count count = { .tasks = 0 };
-		const int code = count_state(cli->client, &of_state, &count);
-		if (code != HLK_OK)
-			return code;
-		if (rows_take(cli))
-			output_row(&cli->out, json_pack("{sssIsb}", "state", of_state.state, "count", (json_int_t)count.tasks, "complete",
-							count.is_complete));
-	}
+	for (uint32_t i = 0; i < state_count && rows_take(cli); i++)
+		output_row(&cli->out, json_pack("{sssIsb}", "state", counts[i].state, "count", (json_int_t)counts[i].tasks, "complete",
+						counts[i].is_complete));
 	rows_end(cli);
 	return HLK_OK;
 }

@@ -1,6 +1,7 @@
 /* tools/cmd/task/task_list.c: `hillock task ls` and `task tree`. */
 #include "tools/cmd/commands.h"
 
+#include "clientlib/client/admin/find.h"
 #include "clientlib/client/admin/task_journal.h"
 #include "filter.h"
 #include "task_counts.h"
@@ -13,6 +14,7 @@ static const struct option ls_options[] = {
 	{ "queue", OPTION_TEXT, 'q', "QUEUE", NULL, 0, 0, "List only tasks of this queue" },
 	{ "state", OPTION_CHOICE, 0, TASK_STATE_CHOICES, NULL, 0, 0, "List only tasks in this state" },
 	FILTER_OPTIONS,
+	CAUSE_OPTION,
 	{ "failing", OPTION_FLAG, 0, NULL, NULL, 0, 0, "List only tasks with a step that has failed and waits for its next attempt" },
 	{ "contains", OPTION_TEXT, 0, "TEXT", NULL, 0, 0, "List only tasks whose payload contains this text, ignoring the case of A to Z" },
 	PREVIEW_OPTION,
@@ -87,8 +89,14 @@ static int list_page(struct hlk *c, void *arg, uint32_t limit, uint64_t *cursor,
 	struct hlk_task_filter filter = list->filter;
 	filter.history_from_ms = &from_ms;
 
-	const int code = list->only_failing ? find_failing(c, &filter, cursor, (struct failing_page){ each, ctx, limit, 0 })
-					    : hlk_task_find(c, &filter, limit, cursor, each, ctx);
+	int code;
+	if (list->only_failing)
+		code = find_failing(c, &filter, cursor, (struct failing_page){ each, ctx, limit, 0 });
+	else if (list->contains && !filter.state) /* the list of one state has the history anyway, if it can be there */
+		code = find_with_history(c, &filter, limit, cursor, each, ctx);
+	else
+		code = hlk_task_find(c, &filter, limit, cursor, each, ctx);
+
 	list->history_from_ms = MAX_OF(list->history_from_ms, from_ms);
 	return code;
 }
@@ -114,11 +122,8 @@ static int list_tasks(struct cli *cli, struct task_list list)
 		return code;
 	filter->skips_scratch = !looks_for_something(filter) && !list.contains;
 
-	/* A search includes the history, which the broker leaves out of a list that has neither a filter nor an order. */
-	if (list.contains && !filter->newest_first && !filter->type)
-		filter->type = "*";
-
-	const struct task_pages pages = { list_page, &list, args_number(&cli->args, "preview") != 0, list.contains };
+	const struct task_pages pages = { .next = list_page, .list = &list, .previews = args_number(&cli->args, "preview") != 0,
+					  .contains = list.contains, .has_id_cursors = true };
 	code = list.only_counts ? task_counts_output(cli, filter) : task_pages_output(cli, &pages);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "tasks%s%s", filter->queue ? " of queue " : "", filter->queue ? filter->queue : "");
@@ -150,7 +155,15 @@ static int task_ls(struct cli *cli)
 	if (list.only_failing)
 		list.filter.state = "scheduled";
 
-	int code = cli_connect(cli);
+	int code = filter_read_cause(cli, &list.filter.cause);
+	if (code != CLI_OK)
+		return code;
+	if (list.filter.cause && list.filter.state && strcmp(list.filter.state, "dead") != 0)
+		return cli_usage(cli, "only dead letters have a cause, so --cause cannot be combined with the state %s", list.filter.state);
+	if (list.filter.cause)
+		list.filter.state = "dead";
+
+	code = cli_connect(cli);
 	return code == CLI_OK ? list_tasks(cli, list) : code;
 }
 
@@ -186,7 +199,9 @@ static int task_tree(struct cli *cli)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
-	code = task_pages_output(cli, &(struct task_pages){ tree_page, &task, args_number(&cli->args, "preview") != 0, NULL });
+
+	const struct task_pages pages = { .next = tree_page, .list = &task, .previews = args_number(&cli->args, "preview") != 0 };
+	code = task_pages_output(cli, &pages);
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "task %llu", (unsigned long long)task);
 }
 

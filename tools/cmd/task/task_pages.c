@@ -9,7 +9,7 @@
 #include "tools/cmd/progress.h"
 #include "tools/cmd/served.h"
 
-enum { PREVIEW_BYTES = 200, PAGE_TASKS = 400 };
+enum { PREVIEW_BYTES = 200, PAGE_TASKS = 400, SMALL_PAGE_TASKS = 100 };
 /* A TaskPeek has the start of each payload and result. A batch is planned to fit in one reply, but the broker may still cut it. */
 enum { PEEK_BYTES = 64 << 10, BATCH_BYTES = 512 << 10, BATCH_TASKS = 200 };
 /* The bound of one answer of the gateway. docs/reference/limits.md states it. */
@@ -36,6 +36,7 @@ struct listed_task {
 struct reading {
 	struct cli *cli;
 	struct span text; /* empty: every task is output */
+	bool may_end_within_page;
 	struct listed_task page[PAGE_TASKS];
 	uint32_t count;
 	uint32_t batch_from, batch_to; /* the places in `page` that the TaskPeek under way covers */
@@ -49,9 +50,14 @@ static void hold_row(const struct hlk_task_row *row, void *ctx)
 	if (r->count == PAGE_TASKS)
 		return;
 
+	/* With this and `size`, a caller that repeats the list can tell what its previews cost. */
+	json_t *shown = cli_task_json(r->cli, row);
+	if (row->result_total > 0)
+		cli_set(shown, "result_bytes", cli_integer(row->result_total));
+
 	r->page[r->count++] = (struct listed_task){
 		.id = row->task,
-		.row = cli_task_json(r->cli, row),
+		.row = shown,
 		.reply_bytes = MIN_OF((size_t)row->size, (size_t)PEEK_BYTES) + MIN_OF((size_t)row->result_total, (size_t)PEEK_BYTES),
 		.had_type = row->type[0] != '\0',
 	};
@@ -59,12 +65,32 @@ static void hold_row(const struct hlk_task_row *row, void *ctx)
 
 /* ---- reading payloads ---- */
 
+/* A table has no column that could mark base64. It shows the printable bytes instead, so that a text among them can be read. */
+static void set_excerpt(const struct reading *r, json_t *row, const char *key, struct span bytes)
+{
+	char flag[32];
+	(void)snprintf(flag, sizeof flag, "%s_base64", key);
+	output_set_bytes(row, key, bytes.data, bytes.len);
+	if (r->cli->out.format != OUTPUT_TABLE || !json_object_get(row, flag))
+		return;
+
+	static const char label[] = "(binary) ";
+	struct buf text = { NULL, 0, 0 };
+	buf_append(&text, label, strlen(label));
+	for (size_t i = 0; i < bytes.len; i++) {
+		const uint8_t shown = bytes.data[i] >= ' ' && bytes.data[i] <= '~' ? bytes.data[i] : '.';
+		buf_append(&text, &shown, 1);
+	}
+	output_set_bytes(row, key, text.data, text.len);
+	buf_free(&text);
+}
+
 static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
 {
 	struct buf excerpt = { NULL, 0, 0 };
 	const bool matches = r->text.len > 0 && payload_match(payload, r->text, &excerpt);
 	if (matches)
-		output_set_bytes(task->row, "payload_match", excerpt.data, excerpt.len);
+		set_excerpt(r, task->row, "payload_match", buf_span(&excerpt));
 	buf_free(&excerpt);
 	return matches ? MATCHES : DIFFERS;
 }
@@ -95,7 +121,7 @@ static enum finding examine(struct reading *r, struct listed_task *task, const s
 	}
 
 	const struct span start = payload_start(info->payload, PREVIEW_BYTES);
-	output_set_bytes(task->row, "payload", start.data, start.len);
+	set_excerpt(r, task->row, "payload", start);
 	if (start.len < info->size)
 		cli_set(task->row, "payload_truncated", json_true());
 
@@ -150,10 +176,13 @@ static int read_batch(struct reading *r, uint32_t from, uint32_t most)
 	if (code == HLK_TOO_BIG && count > 1)
 		return read_batch(r, from, count / 2);
 
-	/* If none of the tasks is left, the reply is the refusal for the first. */
+	/* If none of the tasks is left, the reply is the refusal for the first. It stands for them all. */
 	if (code != HLK_NOT_FOUND && code != HLK_PERMISSION && code != HLK_DAMAGED)
 		return code;
-	r->page[from].finding = code == HLK_DAMAGED ? UNREADABLE : NOT_KEPT;
+
+	for (uint32_t i = from; i < r->batch_to; i++)
+		if (r->page[i].finding == NOT_ASKED)
+			r->page[i].finding = code == HLK_DAMAGED ? UNREADABLE : NOT_KEPT;
 	return HLK_OK;
 }
 
@@ -178,8 +207,7 @@ static int read_whole(struct reading *r, struct listed_task *task)
 
 static bool is_at_bound(const struct reading *r)
 {
-	/* Every answer gets further, however slow the broker is. */
-	if (!served || r->tasks_read == 0)
+	if (!served)
 		return false;
 
 	const bool is_late = clock_ms() - r->began_ms >= BOUND_MS;
@@ -199,12 +227,13 @@ static void count_and_output(struct reading *r, struct listed_task *task)
 		output_row(&r->cli->out, json_incref(task->row));
 }
 
-/* If a search ends within the page, *cursor becomes the first task that is left. */
+/* If the answer ends within the page, *cursor becomes the first task that is left. */
 static int read_page(struct reading *r, uint64_t *cursor)
 {
 	for (uint32_t i = 0; i < r->count; i++) {
 		struct listed_task *task = &r->page[i];
-		if (r->text.len > 0 && (rows_more(r->cli) == 0 || is_at_bound(r))) {
+		const bool has_advanced = r->tasks_read > 0; /* every answer gets further, however slow the broker is */
+		if (r->may_end_within_page && (rows_more(r->cli) == 0 || (has_advanced && is_at_bound(r)))) {
 			*cursor = task->id;
 			break;
 		}
@@ -247,13 +276,15 @@ static int output_with_payloads(struct cli *cli, const struct task_pages *pages)
 		{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
 		{ "submitted_ms", "SUBMITTED", COLUMN_TIME | COLUMN_SECONDARY }, { "payload_match", "MATCH", COLUMN_LONG },
 	};
-	struct reading r = { .cli = cli, .text = span_str(pages->contains), .tally.is_made = true, .began_ms = clock_ms() };
+	struct reading r = { .cli = cli, .text = span_str(pages->contains), .may_end_within_page = pages->has_id_cursors,
+			     .tally.is_made = true, .began_ms = clock_ms() };
+	const uint32_t page_tasks = served && !pages->has_id_cursors ? SMALL_PAGE_TASKS : PAGE_TASKS;
 	uint64_t cursor = pages->contains ? rows_begin(cli, of_matches, COUNT_OF(of_matches))
 					  : rows_begin(cli, of_previews, COUNT_OF(of_previews));
 	int code;
 
 	do {
-		const uint32_t limit = pages->contains ? PAGE_TASKS : MIN_OF(rows_more(cli), (uint32_t)PAGE_TASKS);
+		const uint32_t limit = pages->contains ? page_tasks : MIN_OF(rows_more(cli), page_tasks);
 		code = pages->next(cli->client, pages->list, limit, &cursor, hold_row, &r);
 		if (code == HLK_OK)
 			code = read_page(&r, &cursor);

@@ -58,7 +58,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
 	{ AS(GET, "activity", queue_activity), .takes = "last", OWN(MAY("queue", "NAME", "only this queue; default: the sum of all")) },
 
-	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|contains|preview|counts|" FILTER_NAMES, OWN(PAGES) },
+	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|cause|contains|preview|counts|" FILTER_NAMES, OWN(PAGES) },
 	{ AS(GET, "tasks/{id}", task_show), .takes = "steps" }, /* for /v1/live; requests go to the one that can wait */
 	{ AS(GET, "tasks/{id}/why", task_why), OWN(SORTED) },
 	{ AS(GET, "tasks/{id}/tree", task_tree), .takes = "preview", OWN(PAGES) },

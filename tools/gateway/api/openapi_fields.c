@@ -182,7 +182,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "attempts?", "[]Attempt", "Its last failed attempts." },
 	{ "result?", "payload", "The result, or its beginning." },
 	{ "result_kept?", "boolean", "False if the result was not stored." },
-	{ "result_bytes?", "integer", "The full size of the result, if `result` is only its beginning." },
+	{ "result_bytes?", "integer", "The full size of the result, if `result` is only its beginning or the list has previews." },
 	{ "result_truncated?", "boolean", "True if `result` is only the first 64 KiB. /v1/tasks/{id}/result has all of it." },
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
 	{ "payload_truncated?", "boolean", "True if `payload` is only its beginning. /v1/tasks/{id}/payload has all of it." },

@@ -1,0 +1,9 @@
+/* clientlib/client/admin/find.h: a list of tasks that includes the history even without a filter. Private. */
+#pragma once
+
+#include "clientlib/client/admin/ask.h"
+
+/* Like hlk_task_find, which leaves the history out of a list that has neither a filter nor an order. A filter that every type matches
+ * is no substitute, because the broker then skips the finished tasks whose type it no longer knows. Ignores `filter->cause`. */
+int find_with_history(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+		      void *ctx) MUST_CHECK;
