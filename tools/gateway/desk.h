@@ -13,6 +13,7 @@ struct errand {
 	struct request *request; /* may be NULL. Held until behind `done`; once it is over or expired the errand is not begun */
 	bool of_nodes;           /* it asks single nodes, which may be silent. Such errands have desks of their own */
 	bool bounded;            /* the request keeps its deadline. Otherwise the errand, once begun, may last while the broker answers */
+	bool abandoned;          /* the loop may set it at any time. The errand is then not begun */
 	struct served served;    /* the outcome: code, said, shut_out */
 
 	void (*run)(struct errand *e, struct cli *cli); /* in the place of `work`: it connects by itself */

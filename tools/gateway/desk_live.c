@@ -1,7 +1,8 @@
 /* tools/gateway/desk_live.c: /v1/live: views of the administration, asked again and again, and sent when they have changed.
  *
  * 1. A view has at most one order under way, and none while its reader is behind.
- * 2. A view whose order takes longer than --timeout gets a 504 in the meantime: old data must not pass for current. */
+ * 2. A view whose order takes longer than --timeout gets a 504 in the meantime: old data must not pass for current.
+ * 3. An order that still waits for a desk when its view ends is not run. */
 #include "clients.h"
 #include "desk.h"
 #include "ws.h"
@@ -34,8 +35,10 @@ struct view {
 static void view_end(struct view *v)
 {
 	/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
-	if (v->order)
+	if (v->order) {
 		v->order->ctx = NULL;
+		v->order->errand.abandoned = true;
+	}
 	((struct tab *)v->request->ctx)->count--;
 	timer_stop(v->request->g, &v->again);
 	chain_leave(&v->node);
