@@ -5,6 +5,8 @@ import { PollingSocket } from './polling.js';
 const EVERY_MS = 2000, RATE_MS = 10000, REFUSED_MS = 60000;
 // A document is old without a sign of life for OLD_MS. The connection is given up after SILENT_MS, which exceeds the gateway's deadline.
 const HEARTBEAT_MS = 2000, OLD_MS = 8000, SILENT_MS = 15000;
+// For a preview the broker sends up to PEEK_BYTES each of payload and result. A list with previews rests 1 ms for each BYTES_PER_MS.
+const PEEK_BYTES = 65536, BYTES_PER_MS = 256;
 const vnetOfPage = () => new URLSearchParams(location.search).get('vnet') ?? '';
 export let vnet = vnetOfPage();
 // who: undefined until the gateway has said it; null: somebody must log in.
@@ -138,6 +140,8 @@ function heartbeat({ broker }) {
 // The broker answers, but does not serve the user's own namespace.
 export const isOfOtherCell = error => error?.reason === 'other_cell';
 
+const peekedBytes = rows => rows.reduce((all, t) => all + Math.min(t.size, PEEK_BYTES) + Math.min(t.result_bytes ?? 0, PEEK_BYTES), 0);
+
 function receive({ id, status, body, next, history_from_ms: reach, incomplete, search }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
@@ -153,7 +157,8 @@ function receive({ id, status, body, next, history_from_ms: reach, incomplete, s
     if (last?.id === id && at - last.at > 1.5 * watch.every) watch.past.push({ ...last, at: at - watch.every });
     watch.past = [...watch.past.filter((one, i, all) => at - one.at < RATE_MS || i === all.length - 1), { id, at, body }];
   }
-  const every = status === 403 ? REFUSED_MS : body.length; // a long list is asked for less often
+  const previewsMs = watch.previews && body.length ? Math.ceil(peekedBytes(body) / BYTES_PER_MS) : 0;
+  const every = status === 403 ? REFUSED_MS : body.length + previewsMs; // a long or heavy list is asked for less often
   if (every > 2 * watch.every) stop(Object.assign(watch, { every }));
   redraw();
 }
@@ -177,7 +182,7 @@ function subscribe() {
 // there.
 export function live(parts, options, slot = url(parts), every = EVERY_MS) {
   const get = url(parts, options), watch = watches.get(slot) ?? {};
-  if (watch.get !== get) stop(Object.assign(watch, { get, loading: true, every, past: [] }));
+  if (watch.get !== get) stop(Object.assign(watch, { get, loading: true, every, past: [], previews: options?.preview }));
   watch.read = true;
   watches.set(slot, watch);
   return watch;

@@ -2,7 +2,9 @@
 import { ask, root } from './api.js';
 import { ROW_FIELDS, canMoveSome, canRetry, eachPage, isStopping, looksMovable, moveTest } from './obstacles.js';
 import { action, dialog, field, tell } from './parts.js';
+import { tallyOf } from './polling.js';
 import { may } from './rights.js';
+import { notSearched } from './search.js';
 import { count, number } from './words.js';
 
 const TASKS_MAX = 10000, AT_ONCE = 4;
@@ -14,16 +16,17 @@ const CHANGES = {
   Move: [looksMovable, 'moved', () => field('Target queue', 'target', { required: true })],
 };
 
-// Returns the tasks to change, and the number of all tasks that the search finds.
+// Returns the tasks to change, the number of all tasks that the search finds, and a sentence on the payloads that it has left out.
 async function find(verb, chosen) {
-  const tasks = [];
+  const tasks = [], tallies = [];
   let found = 0;
-  await eachPage({ ...chosen, fields: ROW_FIELDS }, rows => {
+  await eachPage({ ...chosen, fields: ROW_FIELDS }, (rows, page) => {
+    if (chosen.contains) tallies.push(tallyOf(page));
     found += rows.length;
     tasks.push(...rows.filter(CHANGES[verb][0]));
     if (tasks.length > TASKS_MAX) throw new Error(`The search finds more than ${number(TASKS_MAX)} tasks. Narrow it.`);
   });
-  return [verb === 'Move' && tasks.length > 0 ? await movable(tasks) : tasks, found];
+  return [verb === 'Move' && tasks.length > 0 ? await movable(tasks) : tasks, found, notSearched(tallies)];
 }
 
 async function movable(tasks) {
@@ -66,11 +69,13 @@ async function change(verb, ids, values) {
 }
 
 async function confirm(verb, chosen) {
-  const [, result, fields] = CHANGES[verb], [tasks, found] = await find(verb, chosen), ids = tasks.map(task => task.id);
-  if (!ids.length) throw new Error(`The search finds no task that can be ${result}.`);
+  const [, result, fields] = CHANGES[verb], [tasks, found, left] = await find(verb, chosen);
+  const ids = tasks.map(task => task.id);
+  if (!ids.length) throw new Error(`The search finds no task that can be ${result}. ${left}`);
   dialog({
     title: `${verb} ${count(ids.length, 'task')}?`, verb, danger: verb === 'Cancel', fields: fields?.(),
-    text: ['This covers all pages of the search. Keep the tab open until it is done.',
+    text: [left ? `This covers only the matches in the payloads that were searched. ${left}` : 'This covers all pages of the search. ',
+      'Keep the tab open until it is done.',
       found > ids.length && ` It leaves out ${count(found - ids.length, 'task')} that cannot be ${result}.`],
     run: values => change(verb, ids, values),
     done: errors => `${count(ids.length - errors.length, 'task')} ${result}.` +

@@ -134,7 +134,7 @@ export function deadLetters({ query: { queue, type, code, text, cause, cursor } 
       ], filtered ? empty('No matching dead letters', 'Names must match exactly. A type may end in *.')
         : empty('No dead letters', 'A task comes here when its attempts are used up, or a worker rejects it.')))]),
     some && card('One by one', loaded(list, rows => [taskTable(rows, null, ['Actions', dropOne, 'actions']), byCursor(list)]),
-      jump('Search their payloads', 'tasks', { state: 'dead', queue, type, code })),
+      jump('Search their payloads', 'tasks', { state: 'dead', ...chosen })),
     jobTable('Earlier redrives', jobs.filter(job => job.ended_ms).slice(0, 5)),
   ];
 }

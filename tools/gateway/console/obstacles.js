@@ -49,11 +49,11 @@ export function canMoveSome(rows) {
   });
 }
 
-// Calls take(rows) for each page of a search, until it returns false.
+// Calls take(rows, response) for each page of a search, until it returns false.
 export async function eachPage(options, take) {
   for (let cursor = ''; cursor !== null;) {
     const page = await request('GET', 'tasks', { ...options, cursor, limit: PAGE_MAX });
-    if (await take(await page.json()) === false) return;
+    if (await take(await page.json(), page) === false) return;
     cursor = page.headers.get('X-Next-Cursor');
   }
 }

@@ -1,4 +1,11 @@
 // Stands in for the WebSocket of /v1/live where a proxy passes none on: it takes the same messages, and repeats plain GET requests.
+
+// The `search` of a live document, from the response to a plain request.
+export function tallyOf({ headers }) {
+  const pairs = headers.get('X-Payload-Search')?.split(', ').map(pair => pair.split('='));
+  return pairs && Object.fromEntries(pairs.map(([name, n]) => [name, +n]));
+}
+
 export class PollingSocket {
   // get(path) fetches a path below the gateway's root.
   constructor(get) {
@@ -31,9 +38,8 @@ export class PollingSocket {
     const answer = await this.get(`v1/${get}`), body = await answer.json();
     if (!answer.ok && !(body.error && body.error.text)) throw new Error('A proxy has answered.');
     const header = name => Number(answer.headers.get(name)) || undefined;
-    const tally = answer.headers.get('X-Payload-Search')?.split(', ').map(pair => pair.split('='));
     return { id, status: answer.status, body, next: header('X-Next-Cursor'), history_from_ms: header('X-History-From'),
-      incomplete: answer.headers.has('X-Unreached-Namespaces'), search: tally && Object.fromEntries(tally.map(([name, n]) => [name, +n])) };
+      incomplete: answer.headers.has('X-Unreached-Namespaces'), search: tallyOf(answer) };
   }
 
   // A job has at most one request under way, and a slow one rests as long as it took.

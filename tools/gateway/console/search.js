@@ -1,8 +1,11 @@
 // Payloads in lists of tasks: the start of each, what a search has found in it, and what the search has left out.
 import { h } from './dom.js';
-import { dim } from './parts.js';
+import { dim, empty } from './parts.js';
 import { contentOf } from './payload.js';
-import { count, number, size, textOf } from './words.js';
+import { count, number, size, sum, textOf } from './words.js';
+
+const LEFT_OUT = { blobs: 'stored as a blob or reference', unreadable: 'that the broker could not read',
+  not_kept: 'erased or no longer kept (see the queue’s setting “History payload”)' };
 
 // Each byte of binary data stands for itself, so that a text in it can be read.
 const readable = bytes => textOf(bytes) ?? String.fromCharCode(...bytes).replace(/[^ -~]/g, '·');
@@ -31,18 +34,26 @@ export function preview(t, wanted) {
   return h('code', !start.startsWith(match) && '…', marked(match, wanted));
 }
 
+// Of the pages of a search, or '' if they have left out nothing.
+export function notSearched(tallies) {
+  const left = Object.entries(LEFT_OUT).flatMap(([name, why]) => {
+    const tasks = sum(tallies, tally => tally[name]);
+    return tasks ? `${number(tasks)} ${why}` : [];
+  }).join('; ');
+  return left && `Not searched: ${left}. `;
+}
+
 // Of one page of a search.
 export function coverage({ search, next }, cursor) {
-  const { searched, blobs, not_kept: notKept, unreadable } = search;
-  const left = [
-    blobs > 0 && `${number(blobs)} stored as a blob or reference`,
-    notKept > 0 && `${number(notKept)} erased or no longer kept (see the queue’s setting “History payload”)`,
-    unreadable > 0 && `${number(unreadable)} that the broker could not read`,
-  ].filter(Boolean);
-  return h(`p.note.${next || left.length ? 'warn' : 'good'}`, { role: 'status' },
-    h('strong', `Searched ${count(searched, 'payload')}${cursor ? `, starting at task ${cursor}` : ''}. `),
-    left.length > 0 && `Not searched: ${left.join('; ')}. `,
+  const left = notSearched([search]);
+  return h(`p.note.${next || left ? 'warn' : cursor ? 'busy' : 'good'}`, { role: 'status' },
+    h('strong', `Searched ${count(search.searched, 'payload')}${cursor ? `, starting at task ${cursor}` : ''}. `), left,
     next ? `Task ${next} and those beyond it are not searched yet: choose Search further. `
       + 'One page covers up to 10,000 tasks, 32 MiB or 3 s.'
       : 'That was the end of the list.');
 }
+
+// For a last page without rows. It says nothing of earlier pages, or of payloads that were left out.
+export const noMatch = ({ searched }, cursor) => cursor ? empty('No more matches', 'Earlier pages are not counted here.')
+  : empty(searched ? `No match in the ${count(searched, 'payload')} that ${searched > 1 ? 'were' : 'was'} searched`
+    : 'No payload was searched');

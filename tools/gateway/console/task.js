@@ -252,7 +252,9 @@ function actions(t) {
 
 export function task({ name, state }) {
   const one = live(['tasks', name], { steps: STEPS }), t = one.body;
-  const below = live(['tasks', name, 'tree'], { preview: true, limit: PAGE + 1 }).body?.slice(1) ?? [];
+  // The first row of the tree is the task itself, so previews are asked for only if there are more.
+  const tree = ['tasks', name, 'tree'], hasSubtasks = live(tree, { limit: 1 }, `root ${name}`).next;
+  const below = hasSubtasks && live(tree, { preview: true, limit: PAGE + 1 }).body?.slice(1) || [];
   return [head([`Task ${name} `, t?.type && `· ${t.type} `, t && [badge(t.state), ' ', t.phase && badge(t.phase), stepBadges(t)]],
     link('All tasks', 'tasks'), t && actions(t)),
     loaded(one, () => {

@@ -7,7 +7,7 @@ import {
   time,
 } from './parts.js';
 import { may } from './rights.js';
-import { coverage, preview } from './search.js';
+import { coverage, noMatch, preview } from './search.js';
 import { ago, date, number, span } from './words.js';
 
 const OPEN = ['scheduled', 'ready', 'leased', 'started'];
@@ -47,14 +47,19 @@ export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id
 const reach = ms => h('div.foot', dim(ms ? `History reaches back to ${date(ms)} (${ago(ms)}). ` : 'No history was searched. ',
   'A finished task is found only while its queue keeps its result or its history.'));
 
-// The gateway counts only so far. Beyond that, a queue's own counters have some states, unless another filter applies.
-function stateCounts(others) {
-  if (others.contains || others.failing) return () => '';
+// The gateway counts only so far. Beyond that, a queue's own counters have some states, unless another filter applies. They
+// include types that the user may not see, so they come from the document of the queue's page, and need its permission.
+function stateCounts(others, list, state) {
+  const options = { ...others, counts: true, newest: true }, slot = url('tasks', options);
 
-  const counts = live('tasks', { ...others, counts: true, newest: true }, 'counts', COUNTS_MS);
+  // Counts wait for the list, so that typing in a filter does not start them for each key. They stay while only the list changes.
+  if (!list.loading) state.counted = slot;
+  if (others.contains || others.failing || state.counted !== slot) return () => '';
+
+  const counts = live('tasks', options, slot, COUNTS_MS);
   const isWholeQueue = others.queue && Object.values(others).filter(Boolean).length === 1;
   return name => {
-    const counted = !counts.loading && counts.body?.find(one => one.state === name);
+    const counted = counts.body?.find(one => one.state === name);
     if (!counted || counted.complete) return counted && number(counted.count);
 
     const hasCounter = isWholeQueue && ['scheduled', 'ready', 'dead'].includes(name) && may('monitor', others.queue);
@@ -66,11 +71,11 @@ function stateCounts(others) {
 // A search of payloads is too much work for every key, so its fields count once you press Enter or leave them.
 const onChange = { oninput: undefined, onchange: ({ target }) => refine({ [target.name]: target.value }) };
 
-export function tasks({ query }) {
-  const { queue, state, type, code, key, flow_key: flowKey, header, worker, group, from, to, contains, cursor } = query;
-  const seconds = text => text && Date.parse(text) / 1000, oldest = query.order === 'oldest';
-  const chosen = { queue, state, type, code, key, 'flow-key': flowKey, header, worker, group, from: seconds(from), to: seconds(to),
-    contains, failing: query.steps === 'failing' };
+export function tasks({ query, state: pageState }) {
+  const { queue, state, type, code, text, cause, key, flow_key: flowKey, header, worker, group, from, to, contains, cursor } = query;
+  const seconds = moment => moment && Date.parse(moment) / 1000, oldest = query.order === 'oldest';
+  const chosen = { queue, state, type, code, text, cause, key, 'flow-key': flowKey, header, worker, group, from: seconds(from),
+    to: seconds(to), contains, failing: query.steps === 'failing' };
   const options = { ...chosen, newest: !oldest, preview: true, cursor, limit: PAGE }, filtered = Object.values(chosen).some(Boolean);
 
   // Each search has a slot of its own, or the result of the one before would pass for its result.
@@ -87,17 +92,19 @@ export function tasks({ query }) {
     card('', [
       filters(filter('Payload contains', 'contains', { placeholder: 'Any text, then Enter', ...onChange }),
         typed('Queue', 'queue'), typed('Type', 'type'), filter('Steps', 'steps', { choices: ['', 'failing'] }),
-        classFilter(), typed('Idempotency key', 'key'), typed('Flow key', 'flow_key'),
+        classFilter(), typed('Error message', 'text'), cause && typed('Cause', 'cause'),
+        typed('Idempotency key', 'key'), typed('Flow key', 'flow_key'),
         typed('Header', 'header', { placeholder: 'order=17' }), typed('Worker', 'worker'), typed('Group', 'group'),
         typed('Submitted from', 'from', { type: 'datetime-local' }), typed('Submitted until', 'to', { type: 'datetime-local' })),
-      stateFilter([...OPEN, ...FINAL], stateCounts({ ...chosen, state: '' })),
-      h('div.top', row(Object.entries(RECENT).map(([text, ms]) => button(text, () => since(ms)))),
+      stateFilter([...OPEN, ...FINAL], stateCounts({ ...chosen, state: '' }, list, pageState)),
+      h('div.top', row(Object.entries(RECENT).map(([label, ms]) => button(label, () => since(ms)))),
         tabs(['Newest first', 'Oldest first'], oldest ? 'Oldest first' : 'Newest first',
           name => refine({ order: name === 'Oldest first' && 'oldest' }))),
       loaded(list, rows => [list.search && coverage(list, cursor),
         taskTable(rows, list.next ? empty('None so far', `The search has not reached the end. Go on with ${onward}.`)
-          : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
-            : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list, onward),
+          : list.search ? noMatch(list.search, cursor)
+            : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
+              : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list, onward),
         !OPEN.includes(state) && !chosen.failing && reach(list.reach),
         list.incomplete && h('div.foot', 'Namespaces that are paused or belong to another cell were not searched.')]),
     ]),
