@@ -101,8 +101,7 @@ static enum err load_certificates(WOLFSSL_CTX *wolf, const struct tls_settings *
 	buf_free(&all);
 
 	/* Releases up to 0.5.0 load such a file, and a broker may never need it. A handshake that does is refused with the cause. */
-	const bool requires_certificates = k->server && k->verify == TLS_VERIFY_REQUIRED;
-	if (!good && has_large_key && !requires_certificates) {
+	if (!good && has_large_key) {
 		anchors->warning = "no certificate is trusted, because wolfSSL cannot use an RSA key of over " WC_STRINGIFY(RSA_MAX_SIZE)
 				   " bits: use a CA with a smaller key";
 		return ERR_OK;

@@ -346,7 +346,7 @@ def a_certificate_has_the_same_name_with_each_key(scratch: pathlib.Path) -> None
             contains(done.stdout, "owner-of-b")
 
 
-def a_server_that_needs_no_client_certificates_starts_with_only_a_large_root(scratch: pathlib.Path) -> None:
+def a_server_starts_with_only_a_large_root(scratch: pathlib.Path) -> None:
     site = Site(scratch)
     root = site.factory.ca(key="RSA-4608")
     client = site.factory.leaf(root)
@@ -375,8 +375,9 @@ def a_server_that_needs_no_client_certificates_starts_with_only_a_large_root(scr
         contains(gateway.text, warning)
 
     with site.strict_broker("tls", site.plain, root.file) as (strict, port):
-        equal(port, 0, "the port of a broker that no client could use")
-        contains(strict.text, LARGE_KEY)
+        assert port, strict.text  # it may have other listeners
+        contains(strict.text, warning)
+        assert command(port, "--tls-ca", site.plain.ca) != WORKS
 
 
 def every_public_root_can_be_trusted(scratch: pathlib.Path) -> None:
@@ -400,5 +401,5 @@ if __name__ == "__main__":
     main([each_client_gets_a_whole_document_with_each_group, the_broker_and_the_command_work_with_each_group,
           a_caller_without_tls_13_gets_the_alert_and_is_logged, each_key_type_works_or_is_refused_with_its_cause,
           a_curve_that_tls_13_lacks_is_not_taken_for_a_wrong_key, each_chain_works_or_is_refused_with_its_cause,
-          a_certificate_has_the_same_name_with_each_key, a_server_that_needs_no_client_certificates_starts_with_only_a_large_root,
+          a_certificate_has_the_same_name_with_each_key, a_server_starts_with_only_a_large_root,
           every_public_root_can_be_trusted])
