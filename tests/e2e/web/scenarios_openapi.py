@@ -43,12 +43,22 @@ def the_document_is_complete_and_open(_: pathlib.Path) -> None:
     equal(document["paths"]["/api/v1/jobs/{id}"]["post"]["operationId"], "post_api_v1_jobs_type", "a released id")
 
 
-def options_have_their_usual_names_and_the_released_ones_come_last(_: pathlib.Path) -> None:
+def options_have_their_usual_names_and_the_released_ones(_: pathlib.Path) -> None:
     parameters = openapi.document()["paths"]["/v1/submit/{type}"]["post"]["parameters"]
     usual = {one["name"] for one in parameters if not one.get("deprecated")}
     assert {"attempt-timeout", "total-timeout", "at-most-once", "at-least-once", "namespace"} <= usual, usual
-    equal([(one["name"], one["deprecated"]) for one in parameters[len(usual):]],
+    equal([(one["name"], one["deprecated"]) for one in parameters if "deprecated" in one],
           [(name, True) for name in ("execution", "close", "never-again", "again", "vnet")], "the released names")
+
+
+def parameters_keep_the_positions_of_version_0_5(_: pathlib.Path) -> None:
+    """Generated clients pass them by position. List a new one in added_parameters, in tools/gateway/api/route_openapi.c."""
+    usual = {"execution": "attempt-timeout", "close": "total-timeout", "never-again": "at-most-once", "again": "at-least-once",
+             "vnet": "namespace", "vnets": "namespaces"}
+    for line in (GOLDEN.parent / "openapi_parameters_0.5.0.txt").read_text().splitlines():
+        method, path, *released = line.split()
+        names = [one["name"] for one in openapi.document()["paths"][path][method]["parameters"]]
+        equal([usual.get(name, name) for name in names[:len(released)]], [usual.get(name, name) for name in released], f"{method} {path}")
 
 
 def undescribed_answers_are_noticed(_: pathlib.Path) -> None:
@@ -244,4 +254,5 @@ def every_operation_answers_as_described(folder: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     main([the_document_is_complete_and_open, undescribed_answers_are_noticed, recorded_rxon_requests_fit,
-          options_have_their_usual_names_and_the_released_ones_come_last, every_operation_answers_as_described])
+          options_have_their_usual_names_and_the_released_ones, parameters_keep_the_positions_of_version_0_5,
+          every_operation_answers_as_described])

@@ -93,6 +93,42 @@ static void named_parameters_add(json_t *all, const char *names, const char *whe
 	json_decref(words);
 }
 
+/* Parameters that an operation has gained since version 0.5.0, oldest first. Add a new one at the end of its row. */
+static const struct { const char *path, *names; } added_parameters[] = {
+	{ "/v1/submit/{type}", "parent" },
+	{ "/v1/tasks/send", "unique|queue" },
+	{ "/v1/queues/{name}", "scratch" },
+	{ "/v1/tasks", "contains|preview|counts|cause" },
+	{ "/v1/tasks/{id}/tree", "preview" },
+	{ "/v1/tasks/{id}/rerun", "force" },
+	{ "/v1/dlq", "held|preview" },
+	{ "/v1/groups/{name}", "preview" },
+};
+
+static void move_to_end(json_t *all, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(all); i++) {
+		json_t *one = json_array_get(all, i);
+		if (strcmp(json_string_value(json_object_get(one, "name")), name) == 0) {
+			ENSURE(json_array_append(all, one) == 0 && json_array_remove(all, i) == 0);
+			return;
+		}
+	}
+}
+
+static void move_added_to_end(json_t *all, const char *path)
+{
+	for (size_t row = 0; row < COUNT_OF(added_parameters); row++) {
+		if (strcmp(added_parameters[row].path, path) != 0)
+			continue;
+
+		json_t *names = words_of(added_parameters[row].names);
+		for (size_t i = 0; i < json_array_size(names); i++)
+			move_to_end(all, word_at(names, i));
+		json_decref(names);
+	}
+}
+
 static json_t *parameters_of(const struct route *route, const char *path, const struct openapi_request *request)
 {
 	json_t *all = json_array(), *released = json_array();
@@ -111,9 +147,10 @@ static json_t *parameters_of(const struct route *route, const char *path, const 
 	if (route->flags & ROUTE_CLIENT || route->command)
 		named_parameters_add(all, "X-Hillock-Principal", "header");
 
-	/* They come last, because generated clients pass parameters by position. */
+	/* Earlier names and new parameters come last, because generated clients pass parameters by position. */
 	ENSURE(json_array_extend(all, released) == 0);
 	json_decref(released);
+	move_added_to_end(all, path);
 	return all;
 }
 
