@@ -189,9 +189,10 @@ def classes_count_without_their_suffix_and_headers_arrive(scratch: pathlib.Path)
         w = Worker(site, dialect, dialect).register()
         for said, code in (("CONTRACT_VIOLATION", "PERMANENT"), ("PERMANENT", "PERMANENT"), ("INVALID_INPUT", "INVALID_INPUT"),
                            ("LIMIT_EXCEEDED", "RESOURCE_EXHAUSTED"), ("PERMANENTLY_BUSY", "TRANSIENT")):
-            number = site.submit("--max-attempts", 1, "--header", "tenant=acme", "--header", "rxon-metadata={}")
+            number = site.submit("--max-attempts", 1, "--header", "tenant=acme", "--header", "rxon-metadata={}",
+                                 "--header", "tenant=other")
             task = w.ask("poll")
-            equal(task["tracing_context"], {"tenant": "acme"}, "the headers")
+            equal(task["tracing_context"], {"tenant": "acme, other"}, "the headers")
             w.settle(task, "failure", error={"code": said, "message": "declined"})
             site.until(number, code=code, failed=1)
     site.gateway.stop()

@@ -19,14 +19,13 @@ static void set_flag(json_t *object, const char *key, bool flag)
 		cli_set(object, key, json_true());
 }
 
-/* The values of all headers that have the name of header `first`, joined with commas as in HTTP. */
-static void join_values(const struct hlk_submit_options *o, size_t first, struct buf *out)
+void task_headers_join(const struct hlk_header *headers, size_t count, size_t first, struct buf *out)
 {
-	for (size_t i = first; i < o->header_count; i++) {
-		if (strcmp(o->headers[i].name, o->headers[first].name) != 0)
+	for (size_t i = first; i < count; i++) {
+		if (strcmp(headers[i].name, headers[first].name) != 0)
 			continue;
 		buf_append(out, ", ", i > first ? 2 : 0);
-		buf_append(out, o->headers[i].value, strlen(o->headers[i].value));
+		buf_append(out, headers[i].value, strlen(headers[i].value));
 	}
 }
 
@@ -39,7 +38,7 @@ static json_t *headers_json(const struct hlk_submit_options *o)
 			name = output_base64((const uint8_t *)o->headers[i].name, strlen(o->headers[i].name));
 		if (!json_object_get(headers, json_string_value(name))) {
 			struct buf value = { NULL, 0, 0 };
-			join_values(o, i, &value);
+			task_headers_join(o->headers, o->header_count, i, &value);
 			output_set_bytes(headers, json_string_value(name), value.len ? (const char *)value.data : "", value.len);
 			buf_free(&value);
 		}

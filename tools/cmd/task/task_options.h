@@ -6,6 +6,8 @@
 /* Adds a field for each option that is set. Type, queue, key, priority, max_attempts, parent and groups are left to the caller.
  * `options` may be NULL. */
 void task_options_set(json_t *object, const struct hlk_submit_options *options);
+/* Appends the values of all headers that have the name of header `first`, joined with commas as in HTTP. */
+void task_headers_join(const struct hlk_header *headers, size_t count, size_t first, struct buf *out);
 
 /* The rows of a table for these fields. */
 #define TASK_OPTION_FIELDS \

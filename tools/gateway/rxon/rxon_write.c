@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "rxon_text.h"
+#include "tools/cmd/task/task_options.h"
 #include "wire/base/json_escape.h"
 
 void rxon_put(struct buf *out, const char *text) { buf_append(out, text, strlen(text)); }
@@ -124,6 +125,14 @@ static void put_metadata(struct buf *out, const struct hlk_task_info *task)
 	buf_free(&text);
 }
 
+static bool repeats_a_name(const struct hlk_task_info *task, size_t index)
+{
+	for (size_t i = 0; i < index; i++)
+		if (strcmp(task->headers[i].name, task->headers[index].name) == 0)
+			return true;
+	return false;
+}
+
 /* The members of tracing_context. It is the only map of texts that every version of RXON has, so the task's headers go there. */
 static void put_context(struct buf *out, const struct hlk_task_info *task)
 {
@@ -134,11 +143,15 @@ static void put_context(struct buf *out, const struct hlk_task_info *task)
 	for (size_t i = 0; i < task->header_count; i++) {
 		const struct hlk_header *header = &task->headers[i];
 		const bool hides_trace = task->trace[0] && strcmp(header->name, "traceparent") == 0;
-		if (hides_trace || rxon_is_metadata_header(header->name))
+		if (hides_trace || rxon_is_metadata_header(header->name) || repeats_a_name(task, i))
 			continue;
 
+		struct buf values = { 0 };
+		task_headers_join(task->headers, task->header_count, i, &values);
 		put_field(out, out->len > empty ? "," : "", header->name);
-		put_field(out, ":", header->value);
+		rxon_put(out, ":");
+		rxon_put_string(out, buf_span(&values));
+		buf_free(&values);
 	}
 }
 
