@@ -10,6 +10,7 @@
 #include "broker/activity/activity.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/detached/detached.h"
+#include "broker/work/detached.h"
 #include "broker/permit/own_task.h"
 #include "broker/session/door/admission.h"
 #include "broker/session/feature.h"
@@ -631,7 +632,7 @@ static enum err ask_queue_list(struct ask *a)
 			continue; /* removed, or another's */
 		infos[count].name = vnet_short(infos[count].name);
 		infos[count].oldest_ready_ms = tasks_oldest_ready_ms(a->s->tasks, id, a->s->clock.wall_ms);
-		infos[count++].workers = deliver_workers(a->s, id);
+		infos[count++].workers = workers_serving(a->s, id);
 	}
 	reply(a, &(struct msg_reply){ .count = count, .next = id < total ? id : 0, .queues = infos, .queue_count = count });
 	free(infos);
@@ -650,7 +651,7 @@ static enum err ask_queue_show(struct ask *a)
 	tasks_queue_weights(a->s->tasks, queue, &weights);
 	info.weights = buf_span(&weights);
 	info.oldest_ready_ms = tasks_oldest_ready_ms(a->s->tasks, queue, a->s->clock.wall_ms);
-	info.workers = deliver_workers(a->s, queue);
+	info.workers = workers_serving(a->s, queue);
 	reply(a, &(struct msg_reply){ .count = 1, .queues = &info, .queue_count = 1 });
 	buf_free(&weights);
 	return ERR_OK;

@@ -6,8 +6,10 @@
 
 #include "broker/permit/objects.h"
 #include "broker/work/restricted.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/steps/steps.h"
+#include "broker/work/detached.h"
 #include "broker/work/outlet.h"
 #include "wire/base/predicate.h"
 
@@ -80,7 +82,8 @@ static void add_delivery(struct page *p, const struct session *caller, uint32_t 
 	if (!p->taken)
 		p->taken = find_takers(s);
 	if (!p->taken[id]) {
-		fact(p, "no_taker", 1);
+		if (tasks_detached_count(s->tasks, id) == 0) /* an HTTP worker has no credit while it is busy */
+			fact(p, "no_taker", 1);
 		return;
 	}
 	tasks_each_front(s->tasks, id, match_front, &m);
@@ -110,7 +113,7 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 	if (q->ready + q->leased + q->scheduled + q->dead == 0 && outcomes.failed == 0 && unreached.count == 0)
 		return;
 	q->oldest_ready_ms = tasks_oldest_ready_ms(s->tasks, id, s->clock.wall_ms);
-	q->workers = deliver_workers(s, id);
+	q->workers = workers_serving(s, id);
 	fact(p, "row", p->row_count);
 	p->rows[p->row_count++] = *q;
 	if (outcomes.failed != 0) {

@@ -116,7 +116,14 @@ static void say_entries(struct why *w, uint32_t queue, struct span requires)
 			seen++;
 			say_entry(w, x, requires);
 		}
-	if (seen == 0)
+	if (seen > 0)
+		return;
+
+	/* A busy HTTP worker may have no registration. So it is not known which types of a queue with several it serves. */
+	const struct holder *busy = tasks_detached_first(w->s->tasks, queue);
+	if (busy)
+		say(w, &(struct why_reason){ .kind = WHY_NO_CREDIT, .worker = tasks_holder_name(busy) });
+	if (!busy || tasks_mixed_from(w->s->tasks, queue) != UINT64_MAX)
 		say(w, &(struct why_reason){ .kind = WHY_NO_ENTRY });
 }
 

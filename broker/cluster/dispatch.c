@@ -1,6 +1,7 @@
 /* broker/cluster/dispatch.c: see dispatch.h. */
 #include "broker/session/memory.h"
 #include "node_impl.h"
+#include "wire/msg/detached.h"
 
 enum {
 	QUEUED_BYTES = 4 << 20,  /* of entries in one link, plus one entry */
@@ -113,12 +114,21 @@ static uint64_t backlog_limit(const struct node *n)
 	return MAX_OF(limit, (uint64_t)BACKLOG_MIN);
 }
 
+/* A pause of this connection would hold up renewals. Its outcomes are bounded by the leases, and taking new ones does wait. */
+static bool reports_on_detached_leases(const struct request *r)
+{
+	const struct session *session = r->c->session;
+	return r->frame->kind == FRAME_REPORT && session && session->features & FEATURE_DETACHED && !session->works;
+}
+
 /* Small frames pass large ones, but cannot fill the backlog alone: it is at most the next batch and two uncommitted ones. */
 enum err dispatch_admit(struct node *n, const struct request *r)
 {
 	const struct frame *f = r->frame;
 	struct dispatch *d = &n->dispatch;
 	if (f->kind != FRAME_SUBMIT && f->kind != FRAME_PUBLISH && f->kind != FRAME_REPORT)
+		return ERR_OK;
+	if (reports_on_detached_leases(r))
 		return ERR_OK;
 	const struct log_backlog backlog = log_backlog(n->log);
 	uint64_t bytes = backlog.pending + backlog.uncommitted, turn = n->shard->counters.turns_total;

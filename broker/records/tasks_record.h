@@ -225,7 +225,10 @@ struct rec_lease_item { /* version 1: of a task that is handed out once */
 /* FIRST: of version 1. ONCE: the task is never handed out again. SOFT: it is, where its holder does not come back. OVER: that lease has
  * ended, and no other record says so. */
 enum lease_kind { LEASE_FIRST, LEASE_ONCE, LEASE_SOFT, LEASE_OVER };
-enum { LEASE_DETACHED = 2 }; /* a value of awaits_start: no session has the lease (broker/tasks/detached) */
+enum {
+	LEASE_DETACHED = 2,     /* a value of awaits_start: no session has the lease (broker/tasks/detached) */
+	REC_LEASE_DETACHED = 3, /* the version of a record that has such a note */
+};
 struct rec_lease_note {
 	uint64_t task, key;                /* key: of the session, its principal and its vnet */
 	uint32_t attempt, epoch;

@@ -14,6 +14,7 @@
 #include "broker/state/types.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/loss.h"
@@ -109,7 +110,14 @@ static enum err taken_get(struct state *x, struct span section, char text[256]) 
 
 static bool leases_there(const struct state *x) { return tasks_has_leases(x->tasks); }
 static void leases_put(const struct state *x, struct buf *out) { leases_checkpoint(x->tasks, out); }
-static enum err leases_get(struct state *x, struct span section, char text[256]) { return leases_restore(x->tasks, section, text); }
+
+static enum err leases_get(struct state *x, struct span section, char text[256])
+{
+	const enum err e = leases_restore(x->tasks, section, text);
+	if (e == ERR_OK && tasks_notes_any_detached(x->tasks))
+		x->format = MAX_OF(x->format, (uint32_t)FORMAT_DETACHED);
+	return e;
+}
 
 static bool roster_there(const struct state *x) { return tasks_has_roster(x->tasks); }
 static void roster_put(const struct state *x, struct buf *out) { roster_checkpoint(x->tasks, out); }

@@ -63,6 +63,7 @@ struct traffic {
 	struct chain_node at_door; /* admission.c: among those without a session */
 	uint64_t deadline_ms;    /* of the handshake, or of the close */
 	uint64_t slow_until_ms;
+	uint64_t reports_wait_ms; /* until when reports on detached leases may pause it: work/detached.c */
 	uint64_t acks_due_ms;    /* when delayed acknowledgements in `reported` are sent at the latest; 0 = none are delayed */
 	uint64_t confirm_producer;
 	size_t in_need;

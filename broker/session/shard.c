@@ -9,6 +9,7 @@
 #include <stdarg.h>
 
 #include "broker/history/history.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/tasks/edit/edit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"
@@ -198,7 +199,7 @@ static void on_signal(void *ctx, struct holder *holder, const struct signal_item
 		struct sys_text worker;
 		sys_event(ctx, "lease.lost", "\"task\":%llu,\"attempt\":%u,\"worker\":\"%s\",\"code\":\"%s\"",
 			  (unsigned long long)item->ref.task, item->ref.attempt,
-			  sys_quote(&worker, span_str(session ? session->client : "")), err_name(item->code));
+			  sys_quote(&worker, session ? span_str(session->client) : tasks_holder_name(holder)), err_name(item->code));
 	}
 	if (!c || c->closing || (item->signal == SIGNAL_POSTPONED && !(session->features & FEATURE_LATER_VALUES)))
 		return;

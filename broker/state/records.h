@@ -24,7 +24,7 @@
 	OF_STATE(TYPE, 7, "type", FORMATS(1, 2), OPERATION_AT(1, 2), types_apply(x->types, entry, record, out)) \
 	OF_TASKS(TOPIC, 8, "topic", FORMATS(1, 3), OPERATION_AT(1, TOPIC_OP_REMOVE), apply_topic(t, record, out)) \
 	OF_TASKS(EVENT, 9, "event", FORMATS(1, 2), FLAGS_AT(1, EVENT_BLOB), apply_event(t, entry, record, live, out)) \
-	OF_TASKS(LEASE, 10, "lease", FORMATS(1, 2), FLAGS_AT(1, LEASE_LEAVES), apply_lease(t, record, live)) \
+	OF_TASKS(LEASE, 10, "lease", FORMATS(1, 2, 6), FLAGS_AT(1, LEASE_LEAVES), apply_lease(t, record, live)) \
 	OF_TASKS(YIELD, 11, "yield", FORMATS(1, 1), NO_OPERATION, apply_yield(t, record, live, out)) \
 	OF_STATE(SCHEDULE, 12, "schedule", FORMATS(1, 2), OPERATION_AT(1, SCHEDULE_FIRE), \
 		 schedules_apply(x->schedules, x->tasks, entry, record, out)) \
@@ -79,6 +79,7 @@ enum {
 	FORMAT_STEPS_3 = 6,      /* flags of entries, and what follows from them */
 	FORMAT_KEPT_KEYS = 6,    /* a redrive whose apply leaves out a task if another one has its unique key */
 	FORMAT_ROSTER = 6,       /* the workers that a new leader waits for */
+	FORMAT_DETACHED = 6,     /* leases that no session holds */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

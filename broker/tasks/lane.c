@@ -141,6 +141,7 @@ void view_take(struct tasks *t, struct hot *h)
 			flow_lease_abandoned(t, h);
 		hot_unlink(&h->holder->held, h);
 		h->holder->leases--;
+		q->detached -= h->holder->detached;
 		h->holder = NULL;
 		break;
 	case PLACE_LIMBO: break;

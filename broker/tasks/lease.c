@@ -211,9 +211,18 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 	return more;
 }
 
+/* Version 0.5.0 would take the note of a detached lease for that of a task which has not started. */
+static uint8_t version_of(const struct rec_lease_note *notes, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		if (notes[i].awaits_start == LEASE_DETACHED)
+			return REC_LEASE_DETACHED;
+	return REC_LEASE_NOTES;
+}
+
 static bool notes_append(struct log *log, const struct rec_lease_note *notes, uint32_t count, uint8_t flags, uint64_t *addr)
 {
-	const struct rec_lease head = { .version = REC_LEASE_NOTES, .flags = flags, .count = count };
+	const struct rec_lease head = { .version = version_of(notes, count), .flags = flags, .count = count };
 	uint8_t *body = log_append(log, REC_LEASE, sizeof head + count * sizeof *notes, addr);
 	if (!body)
 		return false;
@@ -429,11 +438,11 @@ void apply_lease(struct tasks *t, const struct log_record *record, bool live)
 	struct reader r = { .rest = record->body };
 	struct rec_lease head;
 	read_into(&r, &head, sizeof head);
-	ENSURE(!r.failed && head.version <= REC_LEASE_NOTES);
+	ENSURE(!r.failed && head.version <= REC_LEASE_DETACHED);
 	for (uint32_t i = 0; i < head.count; i++) {
 		struct rec_lease_note note;
 		struct rec_lease_item item;
-		if (head.version == REC_LEASE_NOTES) {
+		if (head.version >= REC_LEASE_NOTES) {
 			read_into(&r, &note, sizeof note);
 			ENSURE(!r.failed && note.kind > LEASE_FIRST && note.kind <= LEASE_OVER);
 			apply_note(t, &note);

@@ -47,5 +47,6 @@ void leases_thawed(struct tasks *t);
 /* ---- detached.c ---- */
 
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms); /* takes the task out of limbo */
+void detached_excuse_silence(struct tasks *t, struct hot *h, uint64_t now_ms); /* of a lease whose worker still waits for it */
 void detached_free(struct tasks *t, struct holder *holder);
 void detached_free_all(struct tasks *t); /* only when the tasks are freed too */

@@ -238,6 +238,7 @@ struct queue {
 	uint64_t kept;                  /* final ones that are not dead letters and still have an object, or are packed */
 	/* (v) */
 	uint64_t ready, leased, scheduled, dead, proposed;
+	uint64_t detached;              /* of the leased ones: see detached.h */
 	uint64_t failures;              /* attempts that were added to the history of a task */
 	struct { uint64_t done, failures, unreached, unreached_ms; uint32_t failing; } steps; /* see steps/watch.c */
 	struct queue_waits waits;

@@ -39,8 +39,10 @@ uint64_t tasks_next_ms(const struct tasks *t)
 static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
 {
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
-	if (held)
+	if (held) {
+		detached_excuse_silence(t, h, now_ms);
 		return held_over(t, h, now_ms, item);
+	}
 	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling) {
 		item->ready_ms = h->superseded && !h->cancel_noted ? SETTLE_SUPERSEDED : 0;

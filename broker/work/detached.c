@@ -3,14 +3,19 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/refusals/refuse.h"
+#include "broker/session/feature.h"
 #include "broker/session/permit.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/detached/detached.h"
 #include "work.h"
 
+/* Reports that have to wait pause their connection for at most PAUSE_MS in each PAUSE_EVERY_MS. */
+enum { PAUSE_MS = 50, PAUSE_EVERY_MS = 1000 };
+
 /* A frame whose REPLY waits for the REC_LEASE at `addr`. */
 struct lease_reply {
-	uint64_t addr, task;
+	uint64_t addr, key;
+	struct task_ref lease;
 	struct session_ref session;
 	struct io_conn conn;
 	uint32_t correlation;
@@ -26,6 +31,12 @@ const struct holder *detached_holder(const struct session *session, uint64_t tas
 {
 	const struct holder *holder = tasks_detached_holder(session->shard->tasks, task, key_of(session, secret));
 	return holder && session_may(session, ACCESS_SERVE, task) ? holder : NULL;
+}
+
+uint32_t workers_serving(const struct shard *s, uint32_t queue)
+{
+	const uint32_t registered = deliver_workers(s, queue);
+	return registered == 0 && tasks_detached_count(s->tasks, queue) > 0 ? 1 : registered;
 }
 
 /* ---- replies ---- */
@@ -52,6 +63,15 @@ static void reply_refused(struct conn *c, uint32_t correlation, enum err code)
 		admin_reply(c, correlation, code, code == ERR_NOT_FOUND ? "the result's blob does not exist" : err_text(code), 0);
 }
 
+static void reply_denied(struct conn *c, uint32_t correlation, uint64_t task)
+{
+	char name[32], why[256];
+	(void)snprintf(name, sizeof name, "task %llu", (unsigned long long)task);
+	(void)snprintf(why, sizeof why, "principal %s may no longer serve %s", c->session->who.name, name);
+	permit_audit_refusal(c->session, ACCESS_SERVE, span_str(name));
+	admin_reply(c, correlation, ERR_PERMISSION, why, 0);
+}
+
 static void outcome_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
 	(void)s;
@@ -73,9 +93,19 @@ void detached_lease_applied(struct shard *s, uint64_t addr)
 		return;
 	buf_consume(waiting, sizeof first);
 
+	/* The time that the record took is not the worker's. */
+	struct holder *holder = tasks_detached_holder(s->tasks, first.lease.task, first.key);
+	const bool is_held = tasks_holds(holder, &first.lease);
+	if (is_held)
+		tasks_detached_renew(holder, 0, s->clock.wall_ms);
+
 	const struct session *session = session_get(s, first.session);
-	if (session && session->conn && memcmp(&session->conn->io, &first.conn, sizeof first.conn) == 0)
-		reply_held(session->conn, first.correlation, first.task);
+	if (!session || !session->conn || memcmp(&session->conn->io, &first.conn, sizeof first.conn) != 0)
+		return;
+	if (is_held)
+		reply_held(session->conn, first.correlation, first.lease.task);
+	else
+		reply_stale(session->conn, first.correlation);
 }
 
 /* ---- the report ---- */
@@ -92,6 +122,42 @@ static bool is_well_formed(const struct msg_report *m)
 	const bool is_allowed = item->verb == REPORT_COMPLETE || item->verb == REPORT_FAIL || item->verb == REPORT_RELEASE ||
 				item->verb == REPORT_EXTEND || item->verb == REPORT_PROGRESS;
 	return is_same_lease && is_allowed && !(item->flags & REPORT_FLAG_SUSPEND);
+}
+
+static uint64_t key_in(const struct request *r)
+{
+	uint64_t secret;
+	memcpy(&secret, r->frame->payload.data, sizeof secret);
+	return key_of(r->c->session, secret);
+}
+
+/* Of an Extend or a Progress that leaves all times as they are. */
+static bool writes_nothing(const struct msg_report *m)
+{
+	if (m->count == 1 || (m->items[0].flags | m->items[1].flags) & REPORT_FLAG_DELAY)
+		return false;
+	return m->items[1].verb == REPORT_EXTEND || m->items[1].verb == REPORT_PROGRESS;
+}
+
+/* See invariant 3. A session that takes tasks carries no renewals of the gateway, so it simply waits. */
+static enum err wait_briefly(const struct request *r)
+{
+	struct conn *c = r->c;
+	if (c->session->consumer_count > 0)
+		return ERR_AGAIN;
+
+	struct traffic *traffic = traffic_of(c);
+	const uint64_t now_ms = c->s->clock.now_ms;
+	if (traffic->retries == 0 && now_ms >= traffic->reports_wait_ms + PAUSE_EVERY_MS)
+		traffic->reports_wait_ms = now_ms + PAUSE_MS;
+
+	if (now_ms < traffic->reports_wait_ms) {
+		timer_sooner(c->s, &c->timer, traffic->reports_wait_ms); /* paused connections are tried in each turn */
+		return ERR_AGAIN;
+	}
+
+	admin_reply(c, r->frame->correlation, ERR_AGAIN, "the broker is busy; send the report again", 0);
+	return ERR_OK;
 }
 
 /* The lease stays detached even if it cannot be logged, so it runs out by itself should this Release find no room either. */
@@ -114,12 +180,13 @@ static void keep(const struct request *r, struct holder *holder, bool is_new)
 	tasks_detached_renew(holder, start->flags & REPORT_FLAG_DELAY ? start->delay_ms : 0, s->clock.wall_ms);
 
 	/* A Start without another item may repeat one whose record is still on its way, so it always waits for a record of its own. */
-	if (m->count > 1 && tasks_detached_is_logged(holder)) {
+	if (m->count > 1 && !is_new && (writes_nothing(m) || tasks_detached_is_logged(holder))) {
 		reply_held(c, r->frame->correlation, start->ref.task);
 		return;
 	}
 
-	struct lease_reply reply = { .task = start->ref.task, .session = c->session->ref, .conn = c->io, .correlation = r->frame->correlation };
+	struct lease_reply reply = { .key = key_in(r), .lease = start->ref, .session = c->session->ref, .conn = c->io,
+				     .correlation = r->frame->correlation };
 	if (tasks_detached_log(holder, s->log, &reply.addr)) {
 		buf_append(&s->work->lease_replies, &reply, sizeof reply);
 		hold_urgent(s);
@@ -163,6 +230,35 @@ static void propose(const struct request *r, struct holder *holder, bool is_new)
 		admin_reply(c, r->frame->correlation, ERR_OK, "", 0); /* a Release that needs no record */
 }
 
+/* For a lease that the session holds. */
+static enum err detach(const struct request *r)
+{
+	struct conn *c = r->c;
+	struct shard *s = c->s;
+	struct holder *holder = c->session->holder;
+	const struct task_ref lease = r->msg->report.items[0].ref;
+	if (!report_has_room(r))
+		return ERR_AGAIN;
+
+	hold_answered(c);
+	if (!tasks_may_detach(s->tasks)) {
+		admin_reply(c, r->frame->correlation, ERR_UNAVAILABLE, "the broker is stopping", 0);
+		return ERR_OK;
+	}
+	if (shard_may_write(s, FORMAT_DETACHED)) {
+		propose(r, tasks_detach(holder, lease.task, key_in(r), s->clock.wall_ms), true);
+		return ERR_OK;
+	}
+
+	give_back_unrun(c, holder, lease);
+	const bool knows_all_versions = s->config.cluster->format(s) != 0;
+	if (knows_all_versions)
+		admin_reply(c, r->frame->correlation, ERR_UNSUPPORTED, "HTTP workers need version 0.6.0 or later on every node of the cluster", 0);
+	else
+		admin_reply(c, r->frame->correlation, ERR_UNAVAILABLE, "HTTP workers can start once every node has announced its version", 0);
+	return ERR_OK;
+}
+
 enum err detached_report(const struct request *r)
 {
 	struct conn *c = r->c;
@@ -174,23 +270,17 @@ enum err detached_report(const struct request *r)
 	if (!is_well_formed(m))
 		return request_refuse(r, ERR_INVALID_INPUT, "REPORT.items: expected a Start with 8 bytes, and at most one report on the same lease");
 
-	uint64_t secret;
-	memcpy(&secret, r->frame->payload.data, sizeof secret);
-	const uint64_t key = key_of(session, secret);
+	const uint64_t key = key_in(r);
 	struct holder *holder = tasks_detached_holder(tasks, lease->task, key);
 
-	/* A repeated report must be told the outcome of the first one. The permission may depend on the task's type. */
-	if ((holder && tasks_holder_settles(holder)) || tasks_end_is_pending(tasks, lease) || permit_waits(session))
+	/* A repeated report must be told the outcome of the first one. */
+	if ((holder && tasks_holder_settles(holder)) || tasks_end_is_pending(tasks, lease))
+		return wait_briefly(r);
+	if (permit_waits(session)) /* the permission may depend on the task's type */
 		return ERR_AGAIN;
 
-	if (tasks_holds(session->holder, lease)) {
-		hold_answered(c);
-		if (tasks_may_detach(tasks))
-			propose(r, tasks_detach(session->holder, lease->task, key, c->s->clock.wall_ms), true);
-		else
-			admin_reply(c, correlation, ERR_UNAVAILABLE, "the broker is stopping", 0);
-		return ERR_OK;
-	}
+	if (tasks_holds(session->holder, lease))
+		return detach(r);
 
 	if (!tasks_holds(holder, lease)) {
 		if (m->count == 2 && tasks_detached_was_reported(tasks, key, &m->items[1]))
@@ -200,15 +290,16 @@ enum err detached_report(const struct request *r)
 		return ERR_OK;
 	}
 
-	if (session_may(session, ACCESS_SERVE, lease->task)) {
-		propose(r, holder, false);
+	if (!session_may(session, ACCESS_SERVE, lease->task)) {
+		reply_denied(c, correlation, lease->task);
 		return ERR_OK;
 	}
 
-	char task[32], why[256];
-	(void)snprintf(task, sizeof task, "task %llu", (unsigned long long)lease->task);
-	(void)snprintf(why, sizeof why, "principal %s may no longer serve %s", session->who.name, task);
-	permit_audit_refusal(session, ACCESS_SERVE, span_str(task));
-	admin_reply(c, correlation, ERR_PERMISSION, why, 0);
+	if (!writes_nothing(m) && !report_has_room(r)) {
+		tasks_detached_renew(holder, 0, c->s->clock.wall_ms);
+		return wait_briefly(r);
+	}
+
+	propose(r, holder, false);
 	return ERR_OK;
 }

@@ -2,7 +2,9 @@
  * ... applied -> REPLY.
  *
  * 1. Each frame gets one REPLY, when all that it has changed is durable. Renewing a lease changes nothing in the log.
- * 2. A wrong secret, principal or namespace gets the same answer as a lease that has ended. */
+ * 2. A wrong secret, principal or namespace gets the same answer as a lease that has ended.
+ * 3. Back pressure ends no lease. A renewal needs no room in the log. A report that has to wait renews its lease, and pauses its
+ *    connection only for a moment, because the renewals of other workers come behind it. Then it gets AGAIN. */
 #pragma once
 
 #include "broker/session/session.h"
@@ -15,6 +17,9 @@ static inline bool report_is_detached(const struct msg_report *m)
 
 enum err detached_report(const struct request *r);
 void detached_lease_applied(struct shard *s, uint64_t addr); /* of each REC_LEASE */
+
+/* The registrations that serve the queue, for people and metrics. A busy HTTP worker may have none, so a detached lease counts for one. */
+uint32_t workers_serving(const struct shard *s, uint32_t queue);
 
 /* The holder of the task's detached lease, if it has this secret and the session may report on it. Otherwise NULL. */
 const struct holder *detached_holder(const struct session *session, uint64_t task, uint64_t secret);

@@ -213,6 +213,15 @@ uint32_t report_propose(struct conn *c, struct holder *holder, const struct msg_
 	return records;
 }
 
+bool report_has_room(const struct request *r)
+{
+	struct shard *s = r->c->s;
+	const struct msg_report *m = &r->msg->report;
+	const size_t item_bytes = 64 * (size_t)m->count + STORED_CAUSE_BYTES_MAX * (size_t)m->causes.count;
+	return !history_is_behind(s->history) &&
+	       log_has_room(s, 4096 + item_bytes + r->frame->payload.len + flow_prepare_report(s->tasks, s->log, m));
+}
+
 enum err on_report(const struct request *r)
 {
 	struct conn *c = r->c;
@@ -223,12 +232,10 @@ enum err on_report(const struct request *r)
 			return request_refuse_at(r, ERR_TOO_BIG, REFUSED_payload_max, "the result is larger than the broker's payload_max");
 	if (c->session->repeats && awaits_earlier_reports(c->session))
 		return ERR_AGAIN;
-	const size_t item_bytes = 64 * (size_t)m->count + STORED_CAUSE_BYTES_MAX * (size_t)m->causes.count;
-	if (history_is_behind(s->history) ||
-	    !log_has_room(s, 4096 + item_bytes + r->frame->payload.len + flow_prepare_report(s->tasks, s->log, m)))
-		return ERR_AGAIN;
 	if (report_is_detached(m))
 		return detached_report(r);
+	if (!report_has_room(r))
+		return ERR_AGAIN;
 
 	uint32_t refused = 0;
 	struct holder *holder = session_holder(s, c->session);

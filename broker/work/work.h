@@ -106,6 +106,7 @@ enum err repeat_fence(struct conn *c, const struct msg_request *m, uint32_t corr
 
 /* Handlers of frames: submit.c, serve.c. */
 frame_handler on_submit, on_await, on_forget, on_serve, on_credit, on_report;
+bool report_has_room(const struct request *r); /* serve.c: in the log and in the history's backlog */
 /* serve.c: tasks_propose_report, within the permissions of the connection's session. The refusals are in work.refused. */
 uint32_t report_propose(struct conn *c, struct holder *holder, const struct msg_report *m, struct span payload, uint32_t *refused);
 

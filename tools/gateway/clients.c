@@ -364,11 +364,12 @@ static struct client *shared_client(struct request *r, bool any_node)
 	struct map64 *shared = &r->g->clients->shared;
 	struct hlk_error error;
 	uint8_t key[SHA256_BYTES];
-	char whose[FROM_BYTES + sizeof r->own_vnet + sizeof r->principal + 4];
+	char whose[FROM_BYTES + sizeof r->own_vnet + sizeof r->principal + 5];
+	const bool for_leases = r->route && r->route->flags & ROUTE_LEASE;
 	struct hlk_options options = client_options_for(r);
 	options.this_node = any_node;
-	(void)snprintf(whose, sizeof whose, "%d%d%.*s/%s/%s", r->far, any_node, (int)(strrchr(r->from, ':') - r->from), r->from, r->own_vnet,
-		       r->principal);
+	(void)snprintf(whose, sizeof whose, "%d%d%d%.*s/%s/%s", r->far, any_node, for_leases, (int)(strrchr(r->from, ':') - r->from), r->from,
+		       r->own_vnet, r->principal);
 	hmac_sha256(span_str(whose), span_str(options.token), key);
 	struct client *c = ids_get(shared, id_of(key)), *found = c;
 	if (token_end_ms(options.token) / 1000 < (uint64_t)time(NULL)) { /* a client that it has made lives on: the library renews it */

@@ -68,7 +68,9 @@ struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, ui
 	hot_push_back(&holder->held, h);
 	holder->leases++;
 
-	const int64_t lease_ms = queue_at(t, class_queue(h->class))->settings.lease_ms;
+	struct queue *q = queue_at(t, class_queue(h->class));
+	q->detached++;
+	const int64_t lease_ms = q->settings.lease_ms;
 	tasks_renewed_by_task(t, task, 1, (uint64_t)MIN_OF(lease_ms, (int64_t)UINT32_MAX), now_ms);
 	lease_changed(t, h, now_ms);
 	lease_given(t, now_ms);
@@ -123,6 +125,37 @@ uint64_t tasks_silence_allowed_ms(const struct tasks *t, uint64_t task)
 	return heartbeat_is_shorter ? l->heartbeat_ms : l->silence_ms;
 }
 
+void detached_excuse_silence(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	if (!h->holder || !h->holder->detached)
+		return;
+
+	const struct lease *logged = h->life->lease;
+	if (!logged || logged->note.key != h->holder->key)
+		beat(t, h, now_ms);
+}
+
+uint64_t tasks_detached_count(const struct tasks *t, uint32_t queue)
+{
+	return t->queues[queue - 1]->detached;
+}
+
+const struct holder *tasks_detached_first(const struct tasks *t, uint32_t queue)
+{
+	for (const struct holder *holder = t->leases.first; holder; holder = holder->behind)
+		if (holder->detached && holder->held.first && class_queue(holder->held.first->class) == queue)
+			return holder;
+	return NULL;
+}
+
+bool tasks_notes_any_detached(const struct tasks *t)
+{
+	const struct lease *lease = t->leases.all;
+	while (lease && lease->note.awaits_start != LEASE_DETACHED)
+		lease = lease->next;
+	return lease != NULL;
+}
+
 struct span tasks_holder_name(const struct holder *holder)
 {
 	return span_str(holder->name);
@@ -145,6 +178,7 @@ void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 	struct holder *holder = holder_new(t, note->key, span_str("(unknown)")); /* the log does not have its name */
 	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
 	ENSURE(h->holder == holder);
+	queue_at(t, class_queue(h->class))->detached++;
 	flow_holder_back(t, holder);
 	h->life->noted = NOTE_RIGHT;
 

@@ -6,7 +6,8 @@
  *  1. Each has a holder of its own, which has no context, and whose key stands for the secret, the principal and the namespace.
  *  2. It has started, and only a report about its task renews it.
  *  3. Its worker runs the task only after the log has the lease. So a new leader restores it, and waits for no claim.
- *  4. A holder whose lease has ended is freed by the next look at the leases (lease.c). */
+ *  4. A holder whose lease has ended is freed by the next look at the leases (lease.c).
+ *  5. It does not run out while its first note is on the way to the log, because its worker cannot renew it yet. */
 #pragma once
 
 #include "broker/tasks/tasks.h"
@@ -32,6 +33,10 @@ bool tasks_detached_log(struct holder *holder, struct log *log, uint64_t *addr) 
 
 /* How long the worker of a running task may be silent, by its lease and by the task's heartbeat timeout. 0: there is no such limit. */
 uint64_t tasks_silence_allowed_ms(const struct tasks *t, uint64_t task);
+
+uint64_t tasks_detached_count(const struct tasks *t, uint32_t queue);
+const struct holder *tasks_detached_first(const struct tasks *t, uint32_t queue); /* NULL: the queue has no such lease */
+bool tasks_notes_any_detached(const struct tasks *t);                             /* in the state that the log has built */
 
 /* For people. They borrow from the holder. */
 struct span tasks_holder_name(const struct holder *holder);

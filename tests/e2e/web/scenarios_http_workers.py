@@ -13,6 +13,7 @@ from cells import Cell, ask, moves
 from cluster import Cluster
 from gateway import Gateway
 from http_workers import TwoGateways
+from prometheus import HTTP, scrape
 from proxy import Proxy
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -340,9 +341,44 @@ def operators_drain_and_block_workers_and_a_gateway_stops_cleanly(scratch: pathl
     equal(poll.getresponse().status, 204, "a poll at a gateway that stops")
 
 
+def a_queue_whose_workers_are_all_busy_is_served(scratch: pathlib.Path) -> None:
+    def problems() -> list[str]:
+        return [one["problem"] for row in site.ask("doctor", "--queues") for one in row.get("findings", [])]
+
+    site = TwoGateways(scratch)
+    site.submit()
+    task, waiting = site.take("type=echo&name=w1&lease=1h"), site.submit()
+    wait_until(lambda: site.ask("queue", "show", "echo")["oldest_ready_ms"] > 2000, "a task that is old enough for the doctor")
+    equal(problems(), [], "with a registration that has no credit")
+
+    site.gateway.stop()
+    wait_until(lambda: not site.ask("worker", "ls"), "the end of the registration")
+    equal((problems(), site.ask("queue", "show", "echo")["workers"]), ([], 1), "without a registration")
+    equal([fields(row, "reason worker") for row in site.ask("task", "why", waiting)], [("no_credit", "w1")], "why the task waits")
+
+    site.broker.kill_group()
+    site.broker = Broker(scratch / "data", port=site.broker.port, flags=HTTP, **site.settings)
+    equal(scrape(site.broker)['hillock_queue_workers{vnet="default",queue="echo"}'], 1, "the metric of the alert, after a restart")
+    site.report(task, "complete")
+    equal(problems(), ["no_worker"], "after the lease")
+    site.other.stop()
+
+
+def the_event_of_a_lost_lease_names_its_worker(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    events = site.other.begin("GET", "/v1/events?type=hillock.sys.lease.lost").getresponse()
+    site.submit()
+    site.take("type=echo&name=w1&lease=100ms")
+    line = next(line for line in iter(events.readline, b"") if b"attempt" in line)
+    contains(line.decode().replace("\\", ""), '"worker":"w1"')
+    events.close()
+    site.stop()
+
+
 main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_failure_decides_what_follows,
       a_silent_worker_loses_its_task_and_cannot_settle_it, renewals_keep_the_lease_but_not_the_attempt,
       only_the_principal_with_the_lease_settles_a_task, bad_requests_name_their_cause, payloads_and_results_have_any_size_and_any_bytes,
       limits_ordering_keys_and_requirements_hold, a_cancellation_reaches_the_worker_and_its_children, an_erased_task_takes_no_result,
       a_poll_whose_client_has_gone_takes_no_task, a_lost_reply_is_asked_for_again, leases_outlast_the_broker_and_the_gateways,
-      leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly])
+      leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly,
+      a_queue_whose_workers_are_all_busy_is_served, the_event_of_a_lost_lease_names_its_worker])

@@ -1,16 +1,56 @@
 /* tools/gateway/api/api_lease.c: the routes of an HTTP worker. A request about a lease is one report, and gets the broker's reply. */
 #include "lease.h"
+#include "tools/gateway/clients.h"
 #include "tools/gateway/visit.h"
 #include "wire/msg/failure_text.h"
 
 struct reporting {
 	struct visit v;
 	struct lease_report report;
+
+	/* The worker cannot renew while it sends its result, and the upload of a blob may have to wait for the log. */
+	struct client *renewer; /* held while the gateway renews the lease in its place */
+	struct lease_report renewal;
+	struct timer renew;
 };
 
-static void on_reply(struct question *q, const struct msg_reply *m)
+static void on_renew(struct gateway *g, struct timer *timer)
 {
-	struct reporting *x = CONTAINER_OF(q, struct reporting, report.question);
+	struct reporting *x = CONTAINER_OF(timer, struct reporting, renew);
+	lease_report_send(&x->renewal, g, x->renewer->hlk, span_of(NULL, 0));
+}
+
+/* After a refusal, the report of the result gets the same one. */
+static void on_renewed(struct lease_report *renewal, const struct msg_reply *m)
+{
+	struct reporting *x = CONTAINER_OF(renewal, struct reporting, renewal);
+	if (m->code == HLK_OK)
+		timer_set(renewal->g, &x->renew, MAX_OF((int64_t)(m->count / 3), (int64_t)LEASE_MIN_MS / 3));
+}
+
+static void renewals_begin(struct reporting *x)
+{
+	x->renewer = x->v.r->client;
+	client_hold(x->renewer);
+	x->renewal = (struct lease_report){ .replied = on_renewed, .lease = x->report.lease, .item.verb = REPORT_EXTEND };
+	x->renew.due = on_renew;
+	timer_set(x->v.r->g, &x->renew, LEASE_MIN_MS / 3);
+}
+
+static void renewals_end(struct reporting *x)
+{
+	if (!x->renewer)
+		return;
+
+	timer_stop(x->v.r->g, &x->renew);
+	lease_report_end(&x->renewal);
+	client_release(x->renewer);
+	x->renewer = NULL;
+}
+
+static void on_reply(struct lease_report *report, const struct msg_reply *m)
+{
+	struct reporting *x = CONTAINER_OF(report, struct reporting, report);
 	struct request *r = x->v.r;
 	const bool lease_goes_on = x->report.item.verb == REPORT_EXTEND || x->report.item.verb == REPORT_PROGRESS;
 	r->doubt = NULL;
@@ -27,6 +67,7 @@ static void on_reply(struct question *q, const struct msg_reply *m)
 
 static void on_leave(struct visit *v)
 {
+	renewals_end((struct reporting *)v);
 	lease_report_end(&((struct reporting *)v)->report);
 }
 
@@ -38,7 +79,7 @@ static struct reporting *reporting_new(struct request *r)
 		return NULL;
 
 	x->v.leave = on_leave;
-	x->report.question.replied = on_reply;
+	x->report.replied = on_reply;
 	return x;
 }
 
@@ -93,6 +134,7 @@ static void progress(struct request *r)
 static void send_result(struct visit *v, const struct hlk_payload *result)
 {
 	struct reporting *x = (struct reporting *)v;
+	renewals_end(x);
 	if (result->kind == HLK_INLINE) {
 		report(x, (struct report_item){ .verb = REPORT_COMPLETE }, span_of(result->data, (size_t)result->size));
 		return;
@@ -110,6 +152,7 @@ static void complete(struct request *r)
 		return;
 
 	x->v.inline_max = (uint32_t)MIN_OF(hlk_blob_above(x->v.hlk), (uint64_t)LIMIT_PAYLOAD_BYTES);
+	renewals_begin(x);
 	payload_receive(&x->v, send_result);
 }
 
@@ -170,19 +213,21 @@ static const struct option release_options[] = {
 	{ 0 },
 };
 
+enum { OF_LEASE = ROUTE_CLIENT | ROUTE_LEASE };
+
 const struct route worker_routes[] = {
 	{ "POST", "/v1/take", take_post, ROUTE_CLIENT, "waits for a task, and leases it to the caller", .options = take_options },
-	{ "POST", "/v1/leases/{lease}/extend", extend, ROUTE_CLIENT, "renews a lease, and tells whether its task is being cancelled",
+	{ "POST", "/v1/leases/{lease}/extend", extend, OF_LEASE, "renews a lease, and tells whether its task is being cancelled",
 	  .options = extend_options },
-	{ "POST", "/v1/leases/{lease}/progress", progress, ROUTE_CLIENT, "reports progress, with the body as its text, and renews the lease",
+	{ "POST", "/v1/leases/{lease}/progress", progress, OF_LEASE, "reports progress, with the body as its text, and renews the lease",
 	  .options = progress_options, .body = "text/plain" },
-	{ "POST", "/v1/leases/{lease}/complete", complete, ROUTE_CLIENT | ROUTE_PIECES, "ends the task as done, with the body as its result",
+	{ "POST", "/v1/leases/{lease}/complete", complete, OF_LEASE | ROUTE_PIECES, "ends the task as done, with the body as its result",
 	  .options = (const struct option[]){ { "blob", OPTION_TEXT, 0, "DIGEST", NULL, 0, 0, "use this blob as the result, instead of a body" },
 					      { 0 } },
 	  .body = TYPE_BYTES },
-	{ "POST", "/v1/leases/{lease}/fail", fail, ROUTE_CLIENT, "fails the attempt, with the body as its error message",
+	{ "POST", "/v1/leases/{lease}/fail", fail, OF_LEASE, "fails the attempt, with the body as its error message",
 	  .options = fail_options, .body = "text/plain" },
-	{ "POST", "/v1/leases/{lease}/release", release, ROUTE_CLIENT, "returns the task without using an attempt, or confirms its cancellation",
+	{ "POST", "/v1/leases/{lease}/release", release, OF_LEASE, "returns the task without using an attempt, or confirms its cancellation",
 	  .options = release_options },
 	{ 0 },
 };

@@ -19,6 +19,7 @@
 enum {
 	WAIT_MIN_MS = 100,      /* for the credit to reach the broker, and a waiting task to come back */
 	LINGER_MS = 60000,      /* a worker stays registered for so long after its last poll */
+	DRAINED_MS = 3600000,   /* and for so long if it is drained, because only its next poll can tell it */
 	CREDIT_MAX = 1024,
 	INLINE_BYTES = 1 << 20, /* a blob up to this size is passed like an inline payload */
 	NAME_MAX_BYTES = 63,
@@ -121,9 +122,9 @@ static void release_unrun(struct poll *p)
 	drop_task(p);
 }
 
-static void on_detached(struct question *q, const struct msg_reply *m)
+static void on_detached(struct lease_report *report, const struct msg_reply *m)
 {
-	struct poll *p = CONTAINER_OF(q, struct poll, report.question);
+	struct poll *p = CONTAINER_OF(report, struct poll, report);
 	const bool is_cancelled = m->asked > 0;
 
 	if (m->code == HLK_OK && !is_cancelled && !p->r->status) {
@@ -234,7 +235,8 @@ static void on_changed(struct client *c) { timer_set(c->g, &((struct taker *)c->
 static void on_linger(struct gateway *g, struct timer *timer)
 {
 	struct taker *t = CONTAINER_OF(timer, struct taker, linger);
-	const int64_t left_ms = t->polls.first ? LINGER_MS : t->polled_ms + LINGER_MS - g->now_ms;
+	const int64_t linger_ms = deputy_is_drained(t->client->hlk) ? DRAINED_MS : LINGER_MS;
+	const int64_t left_ms = t->polls.first ? LINGER_MS : t->polled_ms + linger_ms - g->now_ms;
 	if (left_ms > 0)
 		timer_set(g, timer, left_ms);
 	else
@@ -416,7 +418,7 @@ static void poll_begin(struct request *r, struct taker *t, const struct args *ar
 {
 	struct poll *p = r->ctx = zeros_new(sizeof *p);
 	*p = (struct poll){ .r = r, .taker = t, .timer.due = on_run_out };
-	p->report.question.replied = on_detached;
+	p->report.replied = on_detached;
 	p->report.lease_ms = (uint32_t)args_number(args, "lease");
 
 	r->over = on_over;

@@ -5,6 +5,10 @@
 
 #include "wire/msg/detached.h"
 
+enum { AGAIN_MS = 30 }; /* each repetition of a report renews its lease, so this is well below LEASE_MIN_MS */
+
+static const char too_old[] = "this broker is too old for HTTP workers; upgrade it to version 0.6.0 or later";
+
 struct lease lease_new(struct task_ref ref)
 {
 	struct lease lease = { .ref = ref };
@@ -50,13 +54,23 @@ bool lease_is_supported(struct request *r, const struct hlk *hlk)
 {
 	if (deputy_may_detach(hlk))
 		return true;
-	request_refuse(r, 0, HLK_UNSUPPORTED, "this broker is too old for HTTP workers; upgrade it to version 0.6.0 or later");
+	request_refuse(r, 0, HLK_UNSUPPORTED, "%s", too_old);
 	return false;
+}
+
+static bool has_old_broker(const struct hlk *hlk)
+{
+	return hlk_connected(hlk) && !deputy_may_detach(hlk);
 }
 
 static void send_frame(struct question *q)
 {
 	struct lease_report *report = CONTAINER_OF(q, struct lease_report, question);
+	if (has_old_broker(q->hlk)) { /* it has taken over. The refusal must not come from within a callback of the library */
+		timer_set(report->g, &report->again, 0);
+		return;
+	}
+
 	const uint8_t flags = REPORT_FLAG_DETACHED | (report->lease_ms ? REPORT_FLAG_DELAY : 0);
 	const struct report_item items[] = {
 		{ .ref = report->lease.ref, .verb = REPORT_START, .flags = flags, .size = LEASE_SECRET_BYTES, .delay_ms = report->lease_ms },
@@ -64,6 +78,28 @@ static void send_frame(struct question *q)
 	};
 	const struct msg_report m = { .items = items, .count = report->item.verb == REPORT_NONE ? 1 : 2 };
 	question_await(report->g, q, q->hlk, deputy_report(q->hlk, &m, buf_span(&report->bytes), questions_take_reply, report->g));
+}
+
+static void on_again(struct gateway *g, struct timer *timer)
+{
+	struct lease_report *report = CONTAINER_OF(timer, struct lease_report, again);
+	(void)g;
+	if (!has_old_broker(report->question.hlk)) {
+		send_frame(&report->question);
+		return;
+	}
+
+	question_end(&report->question);
+	report->replied(report, &(struct msg_reply){ .code = HLK_UNSUPPORTED, .text = span_str(too_old) });
+}
+
+static void on_replied(struct question *q, const struct msg_reply *m)
+{
+	struct lease_report *report = CONTAINER_OF(q, struct lease_report, question);
+	if (m->code == HLK_AGAIN)
+		timer_set(report->g, &report->again, AGAIN_MS);
+	else
+		report->replied(report, m);
 }
 
 void lease_report_send(struct lease_report *report, struct gateway *g, struct hlk *hlk, struct span data)
@@ -77,12 +113,16 @@ void lease_report_send(struct lease_report *report, struct gateway *g, struct hl
 	buf_append(&report->bytes, data.data, data.len);
 
 	report->question.hlk = hlk;
+	report->question.replied = on_replied;
 	report->question.repeat = send_frame;
+	report->again.due = on_again;
 	send_frame(&report->question);
 }
 
 void lease_report_end(struct lease_report *report)
 {
+	if (report->g)
+		timer_stop(report->g, &report->again);
 	question_end(&report->question);
 	buf_free(&report->bytes);
 }

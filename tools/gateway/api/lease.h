@@ -20,10 +20,12 @@ void lease_write(struct lease lease, char out[LEASE_TEXT_BYTES]);
 bool lease_read(struct request *r, const char *text, struct lease *out); /* false: the request has its answer */
 bool lease_is_supported(struct request *r, const struct hlk *hlk);       /* by the broker. False: the request has its answer */
 
-/* Begin with zeros, and set question.replied. In a REPLY with OK, `count` is how long the worker may be silent, in milliseconds, and
+/* Begin with zeros, and set `replied`. In a REPLY with OK, `count` is how long the worker may be silent, in milliseconds, and
  * `asked` is 1 if the task is being cancelled. */
 struct lease_report {
+	void (*replied)(struct lease_report *report, const struct msg_reply *m);
 	struct question question;
+	struct timer again;
 	struct gateway *g;
 	struct lease lease;
 	uint32_t lease_ms;       /* 0: as long as before */
@@ -31,7 +33,7 @@ struct lease_report {
 	struct buf bytes;
 };
 
-/* Copies the item's data, and sends the report again after each reconnect. */
+/* Copies the item's data, and sends the report again after each reconnect, and while the broker is too busy for it. */
 void lease_report_send(struct lease_report *report, struct gateway *g, struct hlk *hlk, struct span data);
 void lease_report_end(struct lease_report *report); /* also before its reply, and if it was never sent */
 /* A Release that is logged, and puts the task back in its old place. */
