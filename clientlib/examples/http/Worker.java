@@ -8,27 +8,24 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
 
 public class Worker {
     static final String[] GATEWAYS = System.getenv().getOrDefault("HILLOCK_GATEWAYS", "http://127.0.0.1:4336").split(",");
     static final String TOKEN = System.getenv("HILLOCK_TOKEN");
     static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
-    static final ExecutorService JOBS = Executors.newSingleThreadExecutor();
     static final AtomicInteger FAILURES = new AtomicInteger();
 
     /** Your work goes here. The payload is {"text": "hello", "seconds": 1}. A cancellation interrupts the thread. */
-    static String handle(String payload) throws Exception {
-        JsonElement parsed = JsonParser.parseString(payload);
+    static String handle(byte[] payload) throws Exception {
+        JsonElement parsed = JsonParser.parseString(text(payload));
         if (!parsed.isJsonObject() || !parsed.getAsJsonObject().has("text")) {
             throw new JsonParseException("the payload has no text");
         }
@@ -40,11 +37,11 @@ public class Worker {
         return result.toString();
     }
 
-    /** Every request is safe to repeat, at any gateway. Without a body, it is a GET. */
-    static HttpResponse<String> request(String path, String body) throws InterruptedException {
+    /** Repeats the request until a gateway answers, so /v1/submit would need an idempotency key. Without a body, it is a GET. */
+    static HttpResponse<byte[]> request(String path, Duration timeout, String body) throws InterruptedException {
         while (true) {
             URI url = URI.create(GATEWAYS[Math.floorMod(FAILURES.get(), GATEWAYS.length)] + path);
-            HttpRequest.Builder request = HttpRequest.newBuilder(url).timeout(Duration.ofSeconds(60));
+            HttpRequest.Builder request = HttpRequest.newBuilder(url).timeout(timeout);
             if (body != null) {
                 request.POST(HttpRequest.BodyPublishers.ofString(body));
             }
@@ -53,7 +50,7 @@ public class Worker {
             }
 
             try {
-                HttpResponse<String> response = HTTP.send(request.build(), HttpResponse.BodyHandlers.ofString());
+                HttpResponse<byte[]> response = HTTP.send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
                 if (!Set.of(429, 502, 503, 504, 507).contains(response.statusCode())) {
                     return response;
                 }
@@ -65,56 +62,72 @@ public class Worker {
         }
     }
 
-    static JsonObject json(HttpResponse<String> response) {
-        return JsonParser.parseString(response.body()).getAsJsonObject();
+    static String text(byte[] bytes) {
+        return new String(bytes, StandardCharsets.UTF_8);
     }
 
-    static String payloadOf(JsonObject task) throws Exception {
-        if (!task.get("payload").isJsonObject()) {
-            return task.get("payload").getAsString();
+    static JsonObject json(HttpResponse<byte[]> response) {
+        return JsonParser.parseString(text(response.body())).getAsJsonObject();
+    }
+
+    static byte[] payloadOf(JsonObject task, Duration timeout) throws Exception {
+        JsonElement payload = task.get("payload");
+        if (!payload.isJsonObject()) {
+            boolean isBase64 = task.has("payload_base64") && task.get("payload_base64").getAsBoolean();
+            return isBase64 ? Base64.getDecoder().decode(payload.getAsString()) : payload.getAsString().getBytes(StandardCharsets.UTF_8);
         }
-        HttpResponse<String> blob = request("/v1/blobs/" + task.getAsJsonObject("payload").get("blob").getAsString() + "/get", null);
+
+        HttpResponse<byte[]> blob = request("/v1/blobs/" + payload.getAsJsonObject().get("blob").getAsString() + "/get", timeout, null);
         if (blob.statusCode() != 200) {
-            throw new IOException(blob.body());
+            throw new IOException(text(blob.body()));
         }
         return blob.body();
     }
 
-    /** Renews the lease while the task runs, and returns the response to the request that ends the attempt. */
-    static HttpResponse<String> attempt(JsonObject task) throws InterruptedException {
+    /** Renews the lease until the handler has returned, also after a cancellation, and then reports the outcome. */
+    static void run(JsonObject task) throws InterruptedException {
         String lease = "/v1/leases/" + task.get("lease").getAsString();
-        Future<String> job = JOBS.submit(() -> handle(payloadOf(task)));
-        while (true) {
-            try {
-                return request(lease + "/complete", job.get(task.get("lease_ms").getAsLong() / 3, TimeUnit.MILLISECONDS));
-            } catch (ExecutionException failure) {
-                String code = failure.getCause() instanceof JsonParseException ? "INVALID_INPUT" : "TRANSIENT";
-                return request(lease + "/fail?code=" + code, failure.getCause().toString());
-            } catch (TimeoutException stillRunning) {
-                HttpResponse<String> renewal = request(lease + "/extend", "");
-                if (renewal.statusCode() != 200 || json(renewal).get("cancelled").getAsBoolean()) {
-                    job.cancel(true);
-                    return request(lease + "/release", "");
-                }
+        Duration interval = Duration.ofMillis(task.get("lease_ms").getAsLong() / 3);
+        FutureTask<String> job = new FutureTask<>(() -> handle(payloadOf(task, interval)));
+        Thread thread = new Thread(job);
+        thread.start();
+
+        boolean isCancelled = false;
+        for (thread.join(interval.toMillis()); thread.isAlive(); thread.join(interval.toMillis())) {
+            HttpResponse<byte[]> renewal = request(lease + "/extend", interval, "");
+            if (renewal.statusCode() == 409) { // the lease has ended
+                thread.interrupt();
+                thread.join();
+                return;
             }
+            if (renewal.statusCode() == 200 && json(renewal).get("cancelled").getAsBoolean() && !isCancelled) {
+                isCancelled = true;
+                thread.interrupt();
+            }
+        }
+
+        HttpResponse<byte[]> ended;
+        try {
+            ended = request(lease + "/complete", interval, job.get());
+        } catch (ExecutionException failure) {
+            String code = failure.getCause() instanceof JsonParseException ? "INVALID_INPUT" : "TRANSIENT";
+            ended = isCancelled ? request(lease + "/release", interval, "")
+                                : request(lease + "/fail?code=" + code, interval, failure.getCause().toString());
+        }
+        if (ended.statusCode() != 200) {
+            System.err.print("task " + task.get("id") + ": " + text(ended.body()));
         }
     }
 
     public static void main(String[] args) throws InterruptedException {
+        String take = "/v1/take?type=demo.v1.Upper&name=java-" + ProcessHandle.current().pid();
         while (true) {
-            HttpResponse<String> taken = request("/v1/take?type=demo.v1.Upper&name=java-" + ProcessHandle.current().pid(), "");
-            if (taken.statusCode() == 204) {
-                continue;
-            }
-            if (taken.statusCode() != 200) {
-                System.err.print(taken.body());
+            HttpResponse<byte[]> taken = request(take, Duration.ofSeconds(60), "");
+            if (taken.statusCode() == 200) {
+                run(json(taken));
+            } else if (taken.statusCode() != 204) {
+                System.err.print(text(taken.body()));
                 System.exit(1);
-            }
-
-            JsonObject task = json(taken);
-            HttpResponse<String> ended = attempt(task);
-            if (ended.statusCode() != 200) {
-                System.err.print("task " + task.get("id") + ": " + ended.body());
             }
         }
     }

@@ -1,7 +1,8 @@
 <?php
 // A worker for the type demo.v1.Upper. It needs PHP 8, and no extension. Run: php worker.php
 
-class Stopped extends Exception {}
+class Cancelled extends Exception {}
+class LeaseEnded extends Exception {}
 
 // Your work goes here. The payload is {"text": "hello", "seconds": 1}.
 // PHP has no threads, so call $keepAlive often: at least once in each third of the lease.
@@ -18,8 +19,9 @@ function handle(string $payload, callable $keepAlive): string
     return json_encode(['text' => strtoupper($text)], JSON_THROW_ON_ERROR);
 }
 
-// Returns the status and the body. Every request is safe to repeat, at any gateway. Without a body, it is a GET.
-function request(string $path, ?string $body = ''): array
+// Returns the status and the body. Without a body, it is a GET.
+// It repeats the request until a gateway answers, so /v1/submit would need an idempotency key.
+function request(string $path, float $timeout, ?string $body = ''): array
 {
     static $failures = 0;
     $gateways = explode(',', getenv('HILLOCK_GATEWAYS') ?: 'http://127.0.0.1:4336');
@@ -29,7 +31,7 @@ function request(string $path, ?string $body = ''): array
     }
     $context = stream_context_create(['http' => [
         'method' => $body === null ? 'GET' : 'POST', 'header' => $headers, 'content' => $body ?? '',
-        'timeout' => 60, 'ignore_errors' => true,
+        'timeout' => $timeout, 'ignore_errors' => true,
     ]]);
 
     while (true) {
@@ -48,31 +50,36 @@ function request(string $path, ?string $body = ''): array
     }
 }
 
-// Returns the route that ends the attempt, and its body.
-function attempt(array $task): array
+// Returns the route that ends the attempt, and its body. Throws LeaseEnded if there is nothing to report.
+function attempt(array $task, float $interval): array
 {
     $renewed = hrtime(true);
-    $keepAlive = function () use ($task, &$renewed): void {
-        if (hrtime(true) - $renewed < $task['lease_ms'] * 1e6 / 3) {
+    $keepAlive = function () use ($task, $interval, &$renewed): void {
+        if (hrtime(true) - $renewed < $interval * 1e9) {
             return;
         }
         $renewed = hrtime(true);
-        [$status, $answer] = request("/v1/leases/{$task['lease']}/extend");
-        if ($status !== 200 || json_decode($answer)->cancelled) {
-            throw new Stopped();
+        [$status, $answer] = request("/v1/leases/{$task['lease']}/extend", $interval);
+        if ($status === 409) {
+            throw new LeaseEnded();
+        }
+        if ($status === 200 && json_decode($answer)->cancelled) {
+            throw new Cancelled();
         }
     };
 
     try {
-        $payload = $task['payload'];
+        $payload = empty($task['payload_base64']) ? $task['payload'] : base64_decode($task['payload']);
         if (is_array($payload)) {
-            [$status, $payload] = request("/v1/blobs/{$payload['blob']}/get", null);
+            [$status, $payload] = request("/v1/blobs/{$payload['blob']}/get", $interval, null);
             if ($status !== 200) {
                 throw new RuntimeException($payload);
             }
         }
         return ['complete', handle($payload, $keepAlive)];
-    } catch (Stopped) {
+    } catch (LeaseEnded $ended) {
+        throw $ended;
+    } catch (Cancelled) {
         return ['release', ''];
     } catch (JsonException | InvalidArgumentException $error) {
         return ['fail?code=INVALID_INPUT', $error->getMessage()];
@@ -82,7 +89,7 @@ function attempt(array $task): array
 }
 
 while (true) {
-    [$status, $answer] = request('/v1/take?type=demo.v1.Upper&name=php-' . getmypid());
+    [$status, $answer] = request('/v1/take?type=demo.v1.Upper&name=php-' . getmypid(), 60);
     if ($status === 204) {
         continue;
     }
@@ -92,8 +99,14 @@ while (true) {
     }
 
     $task = json_decode($answer, true);
-    [$route, $body] = attempt($task);
-    [$status, $answer] = request("/v1/leases/{$task['lease']}/$route", $body);
+    $interval = $task['lease_ms'] / 3000;
+    try {
+        [$route, $body] = attempt($task, $interval);
+    } catch (LeaseEnded) {
+        continue;
+    }
+
+    [$status, $answer] = request("/v1/leases/{$task['lease']}/$route", $interval, $body);
     if ($status !== 200) {
         fwrite(STDERR, "task {$task['id']}: $answer");
     }

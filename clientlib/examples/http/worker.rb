@@ -13,25 +13,25 @@ def handle(payload)
   JSON.generate(text: input.fetch("text").upcase)
 end
 
-# Every request is safe to repeat, at any gateway. Without a body, it is a GET.
-def request(path, body = "")
-  loop do
-    begin
-      url = URI(GATEWAYS.first + path)
-      response = body ? Net::HTTP.post(url, body, HEADERS) : Net::HTTP.get_response(url, HEADERS)
-      cut_off = response.body.to_s.bytesize < response.content_length.to_i
-      return response unless cut_off || %w[429 502 503 504 507].include?(response.code)
-    rescue SystemCallError, IOError, SocketError, Timeout::Error, OpenSSL::SSL::SSLError => error
-      warn error.message
-    end
-    GATEWAYS.rotate!
-    sleep 0.2
-  end
+# Repeats the request until a gateway answers, so /v1/submit would need an idempotency key. Without a body, it is a GET.
+def request(path, timeout, body = "")
+  url = URI(GATEWAYS.first + path)
+  options = { use_ssl: url.scheme == "https", open_timeout: timeout, read_timeout: timeout, write_timeout: timeout, max_retries: 0 }
+  response = Net::HTTP.start(url.hostname, url.port, options) { |http| body ? http.post(url, body, HEADERS) : http.get(url, HEADERS) }
+  raise IOError, "the response was cut off" if response.body.to_s.bytesize < response.content_length.to_i
+  raise IOError, response.body if %w[429 502 503 504 507].include?(response.code)
+  response
+rescue SystemCallError, IOError, SocketError, Timeout::Error, OpenSSL::SSL::SSLError => error
+  warn error.message
+  GATEWAYS.rotate!
+  sleep 0.2
+  retry
 end
 
 # Returns the route that ends the attempt, and its body.
-def attempt(payload)
-  payload = request("/v1/blobs/#{payload.fetch("blob")}/get", nil).tap(&:value).body if payload.is_a?(Hash)
+def attempt(task, timeout)
+  payload = task["payload_base64"] ? task["payload"].unpack1("m") : task["payload"]
+  payload = request("/v1/blobs/#{payload.fetch("blob")}/get", timeout, nil).tap(&:value).body if payload.is_a?(Hash)
   ["complete", handle(payload)]
 rescue JSON::ParserError, KeyError => error
   ["fail?code=INVALID_INPUT", error.message]
@@ -39,20 +39,21 @@ rescue StandardError => error
   ["fail?code=TRANSIENT", error.full_message(highlight: false)]
 end
 
-loop do
-  response = request("/v1/take?type=demo.v1.Upper&name=ruby-#{Process.pid}")
-  next if response.code == "204"
-  abort response.body if response.code != "200"
-
-  task = JSON.parse(response.body)
-  lease = "/v1/leases/#{task["lease"]}"
-  job = Thread.new { attempt(task["payload"]) }
-  until job.join(task["lease_ms"] / 3000.0)
-    renewal = request("#{lease}/extend")
-    job.kill if renewal.code != "200" || JSON.parse(renewal.body)["cancelled"]
+def run(task)
+  lease, interval = "/v1/leases/#{task["lease"]}", task["lease_ms"] / 3000.0
+  job = Thread.new { attempt(task, interval) }
+  until job.join(interval)
+    renewal = request("#{lease}/extend", interval)
+    return job.kill.join if renewal.code == "409" # the lease has ended
+    job.kill if renewal.code == "200" && JSON.parse(renewal.body)["cancelled"]
   end
-
   route, body = job.value || ["release", ""]
-  response = request("#{lease}/#{route}", body)
+  response = request("#{lease}/#{route}", interval, body)
   warn "task #{task["id"]}: #{response.body}" if response.code != "200"
+end
+
+loop do
+  response = request("/v1/take?type=demo.v1.Upper&name=ruby-#{Process.pid}", 60)
+  abort response.body unless %w[200 204].include?(response.code)
+  run JSON.parse(response.body) if response.code == "200"
 end
