@@ -49,6 +49,7 @@ class Pulse:
         """stall_timeout: the most seconds for which the standby covers a loop that gets no turn."""
         self.leases = leases
         self.link = leases.link
+        self.has_warned = False
 
         reader, writer = os.pipe()
         self.pipe = open(writer, "wb", buffering=0)
@@ -68,15 +69,16 @@ class Pulse:
         os.set_blocking(writer, False)
         self.link.loop.call_soon_threadsafe(self.beat)
 
-    def write(self, message: dict[str, Any]) -> None:
-        """For any thread: a pipe takes a short line whole or not at all."""
+    def write(self, message: dict[str, Any]) -> bool:
+        """For any thread: a pipe takes a short line whole or not at all. False if a living standby has missed the line."""
         try:
-            self.pipe.write(json.dumps(message).encode() + b"\n")
+            return self.pipe.write(json.dumps(message).encode() + b"\n") is not None
         except BrokenPipeError:
             self.pipe.close()
             log.warning("the standby process has exited, so a task that keeps the GIL for long can now lose its lease")
         except ValueError:  # the pipe is closed
             pass
+        return True
 
     def row(self, ref: Ref, lease: Lease | None) -> tuple[int, int, int, float | None]:
         """The lease, and the seconds until the time limit of its task, or None if that has ended."""
@@ -84,16 +86,19 @@ class Pulse:
             return (*ref, None)
         return (*ref, round(lease.time_limit_at - self.link.loop.time(), 3))
 
-    def note(self, lease: Lease) -> None:
+    def note(self, lease: Lease) -> bool:
         """At a task's start and end. Its own thread calls this, because the loop may get no turn before the next long call."""
-        if ref := lease.ref:
-            self.write({"started": [self.row(ref, lease)]})
+        ref = lease.ref
+        return not ref or self.write({"started": [self.row(ref, lease)]})
 
     def protects(self, lease: Lease) -> bool:
         """Notes a start. False if the standby may have given the task back. The order of the steps is rule 3 of _standby.py."""
         ref = lease.ref
-        self.note(lease)
-        return bool(ref) and self.leases.confirmed() and lease.ref == ref
+        is_noted = self.note(lease)
+        if not (is_noted or self.has_warned):
+            self.has_warned = True
+            log.warning("the standby process %d does not read its pipe, so tasks go back to the broker until it does", self.process.pid)
+        return is_noted and bool(ref) and self.leases.confirmed() and lease.ref == ref
 
     def beat(self, on_time_until: float = float("inf")) -> None:
         if self.link.over or self.pipe.closed:
@@ -111,7 +116,8 @@ class Pulse:
     def send_pulse(self) -> None:
         started = [self.row(ref, lease) for ref, lease in self.leases.started().items()]
         for at in range(0, len(started), REFS_PER_LINE):
-            self.write({"started": started[at:at + REFS_PER_LINE]})
+            if not self.write({"started": started[at:at + REFS_PER_LINE]}):
+                return  # a pulse says that the list before it is complete
 
         # The broker drops a connection after three heartbeats, and a session without one after its grace period.
         welcome = self.link.welcome
