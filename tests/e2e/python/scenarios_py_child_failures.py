@@ -4,13 +4,14 @@ Usage: run.py scenarios_py_child_failures BUILD_DIR [TEST...]"""
 
 import pathlib
 import signal
+import time
 
 from broker import WAIT_S, Broker, Process, equal, main, wait_until
 from package import hillock
 from pooled import command, notes, with_broker
 
 PROGRAM = """
-import hillock, logging, os, threading, time
+import hillock, logging, os, threading, time, weakref
 app = hillock.App("app", grace=0.5)
 events = []
 
@@ -55,6 +56,8 @@ def in_time():
 
 @app.register(max_attempts=3)
 def late():
+    logging.getLogger("hillock").addFilter(lambda record: note(f"logged-{record.hillock_attempt}") or True)
+    weakref.finalize(local := Local(), note, "freed")
     note("begun")
     wait_for("go")
     raise ValueError("late")
@@ -104,5 +107,33 @@ def stop_hooks_run_although_the_retry_policy_waits_for_the_broker(broker: Broker
     supervisor.wait_for("(?s)failed: ValueError: late.*in late")
 
 
+@with_broker()
+def the_child_keeps_the_exception_while_a_connected_broker_is_slow(broker: Broker) -> None:
+    supervisor = start()
+    remote.late.submit()
+    child = notes("begun", 1)[0]
+
+    broker.process.send_signal(signal.SIGSTOP)
+    try:
+        pathlib.Path("go").touch()
+        time.sleep(2)  # the slowness itself
+    finally:
+        broker.process.send_signal(signal.SIGCONT)
+    supervisor.wait_for("attempt 1, failed: ValueError: late")
+    equal(notes("logged-1"), [child], "the process that has logged it")
+
+
+@with_broker()
+def the_child_forgets_the_exception_while_the_broker_is_away(broker: Broker) -> None:
+    start()
+    remote.late.submit()
+    child = notes("begun", 1)[0]
+
+    broker.kill_group()
+    pathlib.Path("go").touch()
+    equal(notes("freed", 1), [child], "the process that has freed the locals")
+
+
 main([locals_are_freed_in_their_thread_before_the_next_task, a_slow_log_handler_does_not_use_up_the_time_of_the_next_task,
-      stop_hooks_run_although_the_retry_policy_waits_for_the_broker])
+      stop_hooks_run_although_the_retry_policy_waits_for_the_broker, the_child_keeps_the_exception_while_a_connected_broker_is_slow,
+      the_child_forgets_the_exception_while_the_broker_is_away])

@@ -38,7 +38,7 @@ EXIT_MIN = 1.5  # seconds that a child gets for its stop hooks, even if the grac
 class Child:
     def __init__(self, pool: Pool) -> None:
         self.pool = pool
-        self.loop = pool.loop
+        self.loop: asyncio.AbstractEventLoop = pool.loop
         self.buffer = bytearray()
         self.jobs: dict[int, Delivery] = {}  # by ticket, oldest first
         self.ready = self.retiring = self.shared = self.killed = self.quitting = self.is_dismissed = False
@@ -316,6 +316,7 @@ class Child:
         self.retiring = True
         self.is_dismissed = True
         self.let_exit()
+        self.exceptions.limit_wait(grace / 2)  # the rest is for its stop hooks
         if self.exceptions.lines:
             grace += PATIENCE
         self.kill_after(grace, 0, f"a child process has not exited after {grace:.3g} s (a slow stop hook, or code that holds the GIL)")

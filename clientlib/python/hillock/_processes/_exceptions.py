@@ -2,12 +2,12 @@
 
 Only the supervisor knows whether a failure is logged, and what becomes of the task. It may have to ask the broker first. It then sends the
 child the line, or tells it to forget the exception. If the child dies before it has confirmed a line, the supervisor logs that itself.
-So it does if the decision takes longer than PATIENCE, because the child's next job and its stop hooks wait for it."""
+So it does if the broker is away, or if a dismissed child runs out of time, because the child's next job and its stop hooks wait for it."""
 
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING, NamedTuple, Optional
+import math
+from typing import TYPE_CHECKING, Optional
 
 from .._worker._delivery import Delivery
 from .._worker._failure_log import Line, write
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ._child import Child
 
 Key = tuple[int, Optional[int]]  # the ticket of a job, and the place of a member in its batch
-PATIENCE = 1.0  # seconds
+PATIENCE = 1.0  # seconds between two checks whether an exception can wait any longer
 
 
 class KeptByChild:
@@ -24,16 +24,15 @@ class KeptByChild:
         self.child = child
         self.lines: dict[Key, Line | None] = {}  # None until the worker has decided
         self.has_exited = False
+        self.deadline = math.inf  # for decisions, in loop time
 
     def add(self, job: Delivery, ticket: int, place: int | None) -> None:
         self.lines[ticket, place] = None
         failed = job if place is None else job.batch[place]
-        failed.raised_elsewhere = _Kept(self, (ticket, place), failed.worker.link.loop.call_later(PATIENCE, self.give_up, failed))
+        failed.raised_elsewhere = _Kept(self, (ticket, place), failed)
 
-    def give_up(self, job: Delivery) -> None:
-        if job.raised_elsewhere:
-            job.raised_elsewhere.forget()
-            job.raised_elsewhere = None
+    def limit_wait(self, seconds: float) -> None:
+        self.deadline = min(self.deadline, self.child.loop.time() + seconds)
 
     def remove(self, key: Key) -> None:
         del self.lines[key]
@@ -47,10 +46,19 @@ class KeptByChild:
                 write(line)
 
 
-class _Kept(NamedTuple):
-    keeper: KeptByChild
-    key: Key
-    timer: asyncio.TimerHandle
+class _Kept:
+    def __init__(self, keeper: KeptByChild, key: Key, job: Delivery) -> None:
+        self.keeper = keeper
+        self.key = key
+        self.timer = keeper.child.loop.call_later(PATIENCE, self.check, job)
+
+    def check(self, job: Delivery) -> None:
+        loop = self.keeper.child.loop
+        if job.worker.link.connection and loop.time() < self.keeper.deadline:
+            self.timer = loop.call_later(PATIENCE, self.check, job)
+        else:
+            job.raised_elsewhere = None
+            self.forget()
 
     def log(self, line: Line) -> None:
         self.timer.cancel()
