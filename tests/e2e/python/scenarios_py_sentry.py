@@ -190,15 +190,17 @@ def check_users(python: str) -> None:
         pathlib.Path("events").unlink(missing_ok=True)
         worker = start(*options, python=python, program=later)
         worker.wait_for("shop serves " if options else "shop has a user")
-        for user in "alice", "bob":
-            hillock.find("shop", "pay").submit(user, together=not options)
+        tasks = [hillock.find("shop", "pay").submit(user, together=not options) for user in ("alice", "bob")]
         events(2)
         for count, (name, user) in enumerate([("pay", ""), ("refund", "carol"), ("refund", "")], 3):
-            hillock.find("shop", name).submit(user)
+            tasks.append(hillock.find("shop", name).submit(user))
             events(count)
 
         wanted = [(user, user, [f"card of {user}"] if user else []) for user in ("", "", "alice", "bob", "carol")]
         equal(sorted(map(user_data, events(5))), wanted, f"the events with {options}")
+
+        # A failure is logged before it is reported. The next worker would get a task that this one has not reported, and log it again.
+        wait_until(lambda tasks=tasks: all(task.state == "dead" for task in tasks), "the reports")
         worker.end(signal.SIGTERM)
 
 
