@@ -79,6 +79,10 @@ class Job:
         raise NotImplementedError
 
     @property
+    def can_take_steps(self) -> bool:
+        return bool(self.task) and not (self.is_member or self.batch)
+
+    @property
     def is_member(self) -> bool:
         """True if it runs as part of a batch."""
         raise NotImplementedError
@@ -191,7 +195,7 @@ class Context:
         """The task's durable steps. A call and a batch have none."""
         job = self._job
         if job.steps is None:
-            if not job.task or job.is_member:
+            if not job.can_take_steps:
                 raise final(Permanent(f"{job.type}: steps need a task of their own, so a call or a batch handler cannot use them"))
             vars(job).setdefault("steps", job.client()._new_steps(job))  # threads may race for it
         return cast("Steps", job.steps)

@@ -8,17 +8,20 @@ import contextlib
 import contextvars
 import dataclasses
 import functools
+import gc
 import importlib.util
 import inspect
+import io
 import sys
 import threading
 import time
+import weakref
 from asyncio import gather as imported_gather
 from asyncio import shield as imported_shield
 from asyncio import wait as imported_wait
 from unittest import mock
 
-from broker import WAIT_S, Skip, equal, main
+from broker import WAIT_S, Skip, equal, main, wait_until
 from package import hillock, raises, refused
 from step_support import DAY, on_broker, suspended_in
 
@@ -75,6 +78,13 @@ def outside_future():
     return future
 
 
+@functools.cache
+def other_loop():
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop
+
+
 async def beside_a_group(ctx):
     if sys.version_info >= (3, 11):
         async with asyncio.TaskGroup() as group:
@@ -91,6 +101,8 @@ WORKING = {
     "foreign": lambda ctx: contextvars.Context().run(asyncio.ensure_future, asyncio.sleep(SLOW)),
     "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, time.sleep, SLOW),
     "body": beside_a_group,
+    "by hand": lambda ctx: asyncio.Task(asyncio.sleep(SLOW)),
+    "other loop": lambda ctx: asyncio.wrap_future(asyncio.run_coroutine_threadsafe(asyncio.sleep(SLOW), other_loop())),
 }
 
 
@@ -107,7 +119,7 @@ def check_forms(app, run=None):
     def register(handler):
         def plain(form: str, ctx: Context):
             run(handler(form, ctx))
-        return app.register(plain if run else handler, name=handler.__name__, concurrency=len(RESTING))
+        return app.register(plain if run else handler, name=handler.__name__, concurrency=len(RESTING) + len(WORKING))
     functions = [(register(resting), RESTING), (register(working), WORKING)]
 
     with app:
@@ -169,17 +181,53 @@ def each_kind_of_handler_is_a_branch(app, _):
 
 @on_broker
 def forms_without_notes_suspend_and_end(app, _):
-    async def made_by_hand(ctx):
-        await asyncio.Task(asyncio.wait_for(asyncio.gather(asyncio.Task(receive(ctx))), DAY))
+    forms = {
+        "kept": lambda ctx: kept_gather(receive(ctx)),
+        "gather": lambda ctx: asyncio.gather(receive(ctx), receive(ctx, "b")),
+        "by hand": lambda ctx: asyncio.Task(receive(ctx)),
+        "joined by hand": lambda ctx: asyncio.wait_for(asyncio.gather(asyncio.Task(receive(ctx))), DAY),
+        **{name: RESTING[name] for name in ("task", "group", "thread")},
+    }
+
+    @app.register(concurrency=2 * len(forms))
+    async def waits(form: str, by_hand: bool, ctx: Context):
+        async def branch():
+            await forms[form](ctx)
+        await (asyncio.Task(branch()) if by_hand else branch())
+    with app:
+        tasks = [waits.submit(form, by_hand) for form in forms for by_hand in (True, False)]
+        for task in tasks:
+            suspended_in(task, "go")
+            task.send("b")
+            task.send("go")
+        for task in tasks:
+            task.result(WAIT_S)
+
+
+@on_broker
+def a_member_of_an_eager_group_of_anyio_is_not_cut_off(app, _):
+    """anyio makes those with `asyncio.Task(...)`."""
+    if sys.version_info < (3, 12) or not importlib.util.find_spec("anyio"):
+        raise Skip("it needs Python 3.12 and anyio")
+    anyio = importlib.import_module("anyio")
 
     @app.register
-    async def waits(by_hand: bool, ctx: Context):
-        await (made_by_hand(ctx) if by_hand else kept_gather(receive(ctx)))
+    def eager(in_body: bool, ctx: Context):
+        async def slow():
+            await asyncio.sleep(SLOW)
+            await outside_future()
+            await receive(ctx)
+
+        async def group():
+            asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+            async with anyio.create_task_group() as members:
+                members.start_soon(slow)
+                await receive(ctx, "b") if in_body else members.start_soon(receive, ctx, "b")
+        asyncio.run(group())
     with app:
-        for task in [waits.submit(True), waits.submit(False)]:
+        for task in [eager.submit(False), eager.submit(True)]:
             suspended_in(task, "go")
-            task.send("go")
-            task.result(WAIT_S)
+            equal(task.show().deliveries, 1, "the deliveries")
 
 
 LIBRARY = """
@@ -198,13 +246,16 @@ def a_task_that_was_taken_for_no_branch_is_replayed_for(app, _):
     kept = []
 
     @app.register
-    async def asks(by_hand: bool, ctx: Context):
-        async def ask():
+    async def asks(by_hand: bool, depth: int, ctx: Context):
+        async def ask(depth=depth):
+            if depth:
+                return await asyncio.gather(ask(depth - 1))
             await ctx.step.run("ask", lambda: asks.task(ctx.task).asend("answer", 42))
         kept.append((asyncio.Task if by_hand else asyncio.create_task)(library["later"](SLOW, ask)))
         return await ctx.step.receive("answer")
     with app:
-        equal([task.result(WAIT_S) for task in [asks.submit(True), asks.submit(False)]], [42, 42], "the results")
+        tasks = [asks.submit(by_hand, depth) for by_hand in (True, False) for depth in range(3)]
+        equal([task.result(WAIT_S) for task in tasks], [42] * 6, "the results")
 
 
 @on_broker
@@ -220,18 +271,39 @@ def tasks_that_are_made_by_hand_get_the_cancellation(app, _):
                 await ctx.step.run(f"pay-{number}", lambda: ran.append(number))
 
         async def slow():
-            await asyncio.sleep(SLOW / 2)
+            await asyncio.sleep(SLOW)
             await branch(1)
         await ctx.step.run("cancel", book.task(ctx.task).acancel)
         tasks = [asyncio.Task(work) for work in ([slow()] if detached else map(branch, range(1, 5)))]
         with contextlib.suppress(hillock.Cancelled):
             await ctx.step.run("first", int)
         raise (await asyncio.gather(*tasks, return_exceptions=True))[-1] or hillock.Permanent("it has paid")
-    with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", 2 * SLOW):
-        for detached in (False, sys.version_info >= (3, 12)):
+    with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY):
+        for detached in (False, True):
             with raises("CANCELLED"):
                 book.submit(detached).result(WAIT_S)
     equal(ran, [], "the steps after the cancellation")
+
+
+@on_broker
+def tasks_of_the_application_do_not_delay_a_cancellation(app, _):
+    """It runs first, so that one task is older than the wrappers."""
+    @app.register
+    async def book(ctx: Context):
+        await ctx.step.run("cancel", book.task(ctx.task).acancel)
+        await ctx.step.run("pay", int)
+
+    async def background():
+        await asyncio.sleep(DAY)
+
+    async def serve():
+        kept = [asyncio.Task(background()), asyncio.create_task(background())]
+        async with app:
+            kept.append(asyncio.create_task(background()))
+            with raises("CANCELLED"):
+                await (await book.asubmit()).aresult(WAIT_S)
+    with mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY):
+        asyncio.run(serve())
 
 
 @dataclasses.dataclass(frozen=True)
@@ -254,6 +326,10 @@ def the_wrappers_change_nothing_for_a_handler(app, _):
         equal(inspect.getcoroutinestate(sleeper.get_coro()), inspect.CORO_CREATED, "the state")
         await asyncio.sleep(0)
         assert "coro=<sleep()" in repr(sleeper) and sleeper.get_stack()[0].f_code.co_name == "sleep", sleeper
+        assert inspect.iscoroutine(sleeper.get_coro()) and repr(sleeper.get_coro()).startswith("<coroutine object sleep"), sleeper
+        assert weakref.ref(sleeper.get_coro())() is sleeper.get_coro()
+        sleeper.print_stack(file=(printed := io.StringIO()))
+        assert "in sleep" in printed.getvalue() and "_tracking" not in printed.getvalue(), printed.getvalue()
         sleeper.cancel()
         await asyncio.wait(iter([sleeper]))
         assert sleeper.cancelled()
@@ -286,7 +362,64 @@ def the_notes_of_a_long_handler_do_not_grow(app, _):
         equal(busy.submit().result(WAIT_S), [1, 0, 0], "the tasks, joins and sources")
 
 
-main([each_form_suspends_once_and_only_at_rest, the_forms_hold_on_a_loop_of_the_handler,
+@on_broker
+def calls_and_batches_get_no_notes(app, _):
+    async def is_untouched():
+        work = asyncio.sleep(0)
+        task = asyncio.create_task(work)
+        is_same = task.get_coro() is work
+        await asyncio.gather(task)
+        return is_same and hillock.current_task()._job.notes is None
+
+    @app.register
+    async def single():
+        return await is_untouched()
+
+    @app.batch(1)
+    async def several(number: list[int]):
+        return [await is_untouched()]
+    with app:
+        equal((single.call(), several.submit(1).result(WAIT_S)), (True, True), "the results")
+
+
+class Value:
+    pass
+
+
+@on_broker
+def the_first_future_of_a_handler_is_not_kept(app, _):
+    values = weakref.WeakSet()
+
+    async def make(fails=False):
+        values.add(value := Value())
+        if fails:
+            raise hillock.Permanent("no")
+        return value
+
+    @app.register
+    async def drops():
+        await asyncio.create_task(make())
+        await asyncio.sleep(0)
+        return len(values)
+
+    @app.register
+    async def fails():
+        await asyncio.create_task(make(fails=True))
+    gc.disable()
+    try:
+        with app:
+            equal(drops.submit().result(WAIT_S), 0, "the values that are kept")
+            with raises("PERMANENT"):
+                fails.submit().result(WAIT_S)
+            wait_until(lambda: not values, "the locals are freed without a collection")
+    finally:
+        gc.enable()
+
+
+main([tasks_of_the_application_do_not_delay_a_cancellation,
+      each_form_suspends_once_and_only_at_rest, the_forms_hold_on_a_loop_of_the_handler,
       the_forms_hold_with_the_task_factory_of_the_application, the_forms_hold_on_uvloop, forms_without_notes_suspend_and_end,
       a_task_that_was_taken_for_no_branch_is_replayed_for, tasks_that_are_made_by_hand_get_the_cancellation,
-      each_kind_of_handler_is_a_branch, the_wrappers_change_nothing_for_a_handler, the_notes_of_a_long_handler_do_not_grow])
+      each_kind_of_handler_is_a_branch, the_wrappers_change_nothing_for_a_handler, the_notes_of_a_long_handler_do_not_grow,
+      a_member_of_an_eager_group_of_anyio_is_not_cut_off,
+      calls_and_batches_get_no_notes, the_first_future_of_a_handler_is_not_kept])

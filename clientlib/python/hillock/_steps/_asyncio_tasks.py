@@ -5,7 +5,6 @@ A task is idle if all that it waits for is a step or another branch, because tho
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import inspect
 import sys
 from collections.abc import Collection, Iterable
@@ -13,13 +12,14 @@ from types import CodeType
 from typing import Any, NamedTuple
 
 from .._job import Job
-from .._tracking._tasks import INSIDE, Notes, Tracked, TrackedHandler, notes_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, TrackedHandler, notes_of
+from .._tracking._threads import is_work_of_pool
 from .._waits import RUNNING
-from ._libraries import is_branch, serves_steps
+from ._libraries import is_branch, is_installed, serves_steps
 
 IDLE = 0
 UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on a step or not
-UNSEEN = 2  # a thread is alive outside of steps
+UNSEEN = 2  # a thread is alive outside of steps, or a task that may be the job's
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
 
@@ -45,6 +45,7 @@ ACQUIRING = _codes_of([asyncio.Lock.acquire, asyncio.Semaphore.acquire])
 SIGNALLED = _codes_of([asyncio.Event.wait, asyncio.Condition.wait, asyncio.Queue.get, asyncio.Queue.put, asyncio.Queue.join])
 if sys.version_info >= (3, 11):
     SIGNALLED |= _codes_of([asyncio.Barrier.wait])
+SLEEPING = _codes_of([asyncio.sleep])
 WAITING = _codes_of([asyncio.wait])
 
 
@@ -73,37 +74,61 @@ def _is_from_gather(future: object) -> bool:
     return type(future) is kind and kind is not type(member)
 
 
-def has_untracked_branch(job: Job, own_packages: set[str]) -> bool:
-    """`asyncio.Task(...)` makes one without asking the loop. The search is slow in a large worker, and needs Python 3.12."""
-    if sys.version_info >= (3, 12):
-        for task in asyncio.all_tasks() - {one.task for one in notes_of(job).tasks.copy()}:
-            variables = task.get_context()
-            if variables.get(RUNNING) is job and not variables.get(INSIDE) and is_branch(_running_codes(task.get_coro()), own_packages):
-                return True
-    return False
+def hides_tasks(loop: asyncio.AbstractEventLoop) -> bool:
+    """With an eager task factory, anyio makes the members of its groups with `asyncio.Task(...)`."""
+    eager = _codes_of([getattr(asyncio, "eager_task_factory", None)])
+    return "anyio" in sys.modules and getattr(loop.get_task_factory(), "__code__", None) in eager
 
 
 class Survey:
-    def __init__(self, notes: Notes, in_steps: InSteps, own_packages: set[str], has_untracked: bool) -> None:
-        self.notes = notes
+    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], has_untracked: bool, must_search: bool) -> None:
+        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one."""
+        self.job = job
+        self.notes = notes_of(job)
         self.in_steps = in_steps
-        self.has_untracked = has_untracked
         self.states: dict[asyncio.Task[Any], int] = {}
 
         loop = asyncio.get_running_loop()
-        self.tracked = {task: one for one in notes.tasks.copy()
-                        if (task := one.task) and task.get_loop() is loop and not task.done() and task not in in_steps.branches}
+        self.on_loop = {task: one for one in self.notes.tasks.copy() if (task := one.task) and task.get_loop() is loop and not task.done()}
+        self.tracked = {task: one for task, one in self.on_loop.items() if task not in in_steps.branches}
         self.codes = {task: _running_codes(one.coroutine) for task, one in self.tracked.items()}
         self.branches = {task for task, one in self.tracked.items()
                          if isinstance(one, TrackedHandler) or (not one.is_apart and is_branch(self.codes[task], own_packages))}
 
+        self.untracked = self.search() if must_search or has_untracked or self.awaits_untracked() else set()
+        self.codes |= {task: _running_codes(task.get_coro()) for task in self.untracked if task not in in_steps.branches}
+        found = {task for task in self.untracked & self.codes.keys() if is_branch(self.codes[task], own_packages)}
+        self.possible_branches = set() if SHOWS_VARIABLES else found  # nothing shows whose they are
+        self.branches |= found - self.possible_branches
+
+        # Before Python 3.12, the search misses the tasks of a loop that had no wrapper when they began.
+        stepping = {task for task in in_steps.branches if isinstance(task, asyncio.Task) and task.get_loop() is loop}
+        self.misses_tasks = has_untracked and not SHOWS_VARIABLES and not stepping <= self.untracked | self.on_loop.keys()
+
         # The handler has started them, but they are no branches.
-        self.others = {task for task in self.tracked.keys() - self.branches if not serves_steps(self.codes[task])}
+        self.others = {task for task in self.codes.keys() - self.branches if not serves_steps(self.codes[task])}
+
+    def awaits_untracked(self) -> bool:
+        joined = [future for futures in (*self.notes.joins.copy().values(), *self.notes.sources.copy().values()) for future in (*futures,)]
+        awaited = [one.awaited for one in self.tracked.values()]
+        return any(isinstance(future, asyncio.Task) and not future.done() and future not in self.on_loop for future in joined + awaited)
+
+    def search(self) -> set[asyncio.Task[Any]]:
+        """The job's tasks from `asyncio.Task(...)`, which does not ask the loop. This is slow in a large worker."""
+        tasks = asyncio.all_tasks() - self.on_loop.keys()
+        if sys.version_info >= (3, 12):
+            return {task for task in tasks if task.get_context().get(RUNNING) is self.job and not task.get_context().get(INSIDE)}
+        return set(filter(self.notes.may_have_made, tasks))
+
+    def mark_judged(self) -> None:
+        for task, one in self.on_loop.items():
+            one.is_judged = task not in self.others
 
     def busiest(self) -> Finding:
         found = [Finding(self.of_task(task), task.get_name()) for task in self.branches]
-        codes = {task: self.codes[task] for task in self.branches}
-        if self.has_untracked:
+        found += [Finding(min(self.of_task(task), UNSEEN), task.get_name()) for task in self.possible_branches]
+        codes = {task: self.codes[task] for task in self.branches | self.possible_branches}
+        if self.misses_tasks:
             found.append(Finding(UNTRACKED))
             codes = {task: _running_codes(task.get_coro()) for task in asyncio.all_tasks()} | codes
 
@@ -117,8 +142,8 @@ class Survey:
         return self.states[task]
 
     def judge(self, task: asyncio.Task[Any]) -> int:
-        awaited = self.tracked[task].awaited
-        if not asyncio.isfuture(awaited) or awaited.done():
+        one = self.tracked.get(task)
+        if one and (not asyncio.isfuture(one.awaited) or one.awaited.done()):
             return BUSY
         if task in self.notes.joins:
             return self.of_all(self.notes.joins[task])
@@ -131,8 +156,25 @@ class Survey:
         if not _anyio_group_exits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
             return UNTRACKED if self.others else IDLE
         if not _anyio_thread_calls().isdisjoint(codes):
-            return IDLE if self.tracked[task] in self.in_steps.lenders else BUSY
-        return self.of_future(awaited)
+            if not one:  # its thread cannot be told from others
+                return UNTRACKED if any(self.in_steps.lenders) else BUSY
+            return IDLE if one in self.in_steps.lenders else BUSY
+        return self.of_future(one.awaited) if one else self.of_untracked(task)
+
+    def of_untracked(self, task: asyncio.Task[Any]) -> int:
+        """The future that it awaits is unknown. It is at work, unless there is a join or a task that it may be waiting for."""
+        codes = self.codes[task]
+        if not SLEEPING.isdisjoint(codes):
+            return BUSY
+
+        joins = [future for future, maker in self.notes.makers.copy().items() if maker is task]
+        if joins:
+            return max(self.of_all(joins), UNTRACKED)
+
+        # A library does not await the application's tasks directly, and does not hand out its own.
+        has_started_one = any(one.maker is task for one in self.on_loop.values())
+        has_sibling = any(not is_installed(_running_codes(other.get_coro())[:1]) for other in self.untracked - {task})
+        return UNTRACKED if has_started_one or (has_sibling and not is_installed(codes[-1:])) else BUSY
 
     def of_all(self, futures: Iterable[Any]) -> int:
         """If all are done, whoever waits for them is about to go on."""
@@ -143,12 +185,14 @@ class Survey:
             return IDLE
         if future in self.notes.sources:
             return self.of_all(self.notes.sources[future])
-        if future in self.tracked:
+        if future in self.possible_branches:  # a branch awaits it, so it is one
+            return self.of_task(future)
+        if future in self.codes:
             return IDLE if self.of_task(future) == IDLE else BUSY
 
         # The work of an executor may wait for a thread that a step occupies, or for other threads that it has started.
-        if isinstance(future, concurrent.futures.Future):
+        if is_work_of_pool(future):
             return UNSURE if not future.running() or self.in_steps.has_lone_thread else BUSY
         if isinstance(future, asyncio.Task):
-            return UNTRACKED if self.has_untracked else BUSY
+            return UNTRACKED if self.misses_tasks else BUSY
         return UNTRACKED if _is_from_gather(future) else BUSY

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from .._loop import Loop, hop, running_loop
@@ -17,7 +17,7 @@ from .._tracking import start_tracking
 from .._tracking._tasks import CURRENT, Tracked, notes_of
 from .._tracking._threads import Pool, Work, running_work, shows_its_end
 from .._waits import RUNNING
-from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Survey, has_untracked_branch
+from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Survey, hides_tasks
 from ._libraries import packages_of_caller
 
 if TYPE_CHECKING:
@@ -52,16 +52,14 @@ class Branches:
         self.has_threads = False  # in a thread without those, which no task is known to await
         self.threads: set[Work | threading.Thread] = set()  # those of them that have not ended
 
-        # What the last examination of each loop could not judge.
-        self.left_out: dict[Loop, Collection[object]] = {}
-        self.has_judged_all = True
+        self.has_judged_all = True  # in the last examination
 
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its branch."""
         if loop := running_loop():
             self.step_loops.add(loop)
             task = asyncio.current_task()
-            if RUNNING.get() is self.job and loop not in self.untracked_loops and not self.is_tracked(task):
+            if RUNNING.get() is self.job and loop not in self.untracked_loops and not self.tracked(task):
                 loop.call_soon(self.check_tracked, loop, task)  # the handler's own task is tracked only from its first wait
             return task
 
@@ -79,14 +77,14 @@ class Branches:
                 self.threads.add(branch)
         return branch
 
-    def is_tracked(self, task: object) -> bool:
+    def tracked(self, task: object) -> Tracked | None:
         current = CURRENT.get()
         if current is not None and current.task is task:
-            return current.notes is self.notes
-        return any(one.task is task for one in self.notes.tasks.copy())
+            return current if current.notes is self.notes else None
+        return next((one for one in self.notes.tasks.copy() if one.task is task), None)
 
     def check_tracked(self, loop: Loop, task: object) -> None:
-        if not self.is_tracked(task):
+        if not self.tracked(task):
             self.untracked_loops.add(loop)
             start_tracking()  # the handler may have imported another kind of loop
 
@@ -96,8 +94,8 @@ class Branches:
         if loop is None or loop not in self.loops():
             return False
 
-        task = asyncio.current_task()
-        return self.has_judged_all and self.is_tracked(task) and task not in self.left_out.get(loop, ())
+        caller = self.tracked(asyncio.current_task())
+        return self.has_judged_all and caller is not None and caller.is_judged
 
     @contextlib.contextmanager
     def hold(self) -> Iterator[None]:
@@ -138,14 +136,13 @@ class Branches:
     async def survey(self, in_steps: InSteps, is_final: bool) -> Finding:
         """Runs on the loop whose tasks are examined."""
         loop = asyncio.get_running_loop()
-        if is_final and loop not in self.untracked_loops and has_untracked_branch(self.job, self.packages):
-            self.untracked_loops.add(loop)
+        must_search = is_final or hides_tasks(loop)
 
         # A join learns that one of its members has ended only in the next turn of the loop.
         findings = []
         for _ in range(2):
             await asyncio.sleep(0)
-            survey = Survey(self.notes, in_steps, self.packages, loop in self.untracked_loops)
+            survey = Survey(self.job, in_steps, self.packages, loop in self.untracked_loops, must_search)
             findings.append(survey.busiest())
-        self.left_out[loop] = survey.others
+        survey.mark_judged()
         return max(reversed(findings), key=lambda finding: finding.state)

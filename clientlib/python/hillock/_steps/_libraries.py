@@ -45,6 +45,11 @@ def is_branch(codes: list[CodeType], own_packages: set[str]) -> bool:
     return not beyond_asyncio or any(not package or package in own_packages for package in packages)
 
 
+def is_installed(codes: list[CodeType]) -> bool:
+    """True if one of these belongs to an installed library other than this one."""
+    return any(_installed_package(code.co_filename) for code in codes if not code.co_filename.startswith(PACKAGE))
+
+
 def serves_steps(codes: Iterable[CodeType]) -> bool:
     """True for a task of this folder, which may share a loop with the handler."""
     return any(code.co_filename.startswith(STEPS) for code in codes)

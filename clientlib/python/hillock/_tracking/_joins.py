@@ -10,8 +10,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from .._loop import running_loop
-from .._waits import RUNNING
-from ._tasks import notes_of
+from ._tasks import noted_job, notes_of
 from ._wrapping import Decorator, Function, wrap_in_asyncio, wrap_in_loops, wrap_method
 
 _members: weakref.WeakKeyDictionary[object, set[Any]] = weakref.WeakKeyDictionary()  # the unfinished tasks of each TaskGroup
@@ -25,7 +24,7 @@ class _Joining:
     """Inside it, the caller's task waits for these futures. The tasks that it makes, and the work that it gives to pools, are added."""
 
     def __init__(self, joined: set[Any]) -> None:
-        job = RUNNING.get()
+        job = noted_job()
         self.joined = joined
         self.task = asyncio.current_task() if running_loop() else None
         self.joins = notes_of(job).joins if job and self.task else {}
@@ -46,17 +45,21 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
     """For a function that returns a future."""
     def decorate(function: Function) -> Function:
         def wrapper(*args: Any, **named: Any) -> Any:
-            if (job := RUNNING.get()) is None:
+            if (job := noted_job()) is None:
                 return function(*args, **named)
 
             sources = _futures_among((*args, *named.values())) if joins_arguments else set()
-            with _Joining(sources):
+            with (joining := _Joining(sources)):
                 future = function(*args, **named)
 
-            noted = notes_of(job).sources
-            if asyncio.isfuture(future) and not (future.done() or future in sources or future in noted):
-                noted[future] = sources
-                future.add_done_callback(noted.pop)
+            if joins_arguments and not sources:  # `create_task` of this loop has no wrapper yet
+                return future
+
+            notes = notes_of(job)
+            if asyncio.isfuture(future) and not (future.done() or future in sources or future in notes.sources):
+                notes.sources[future] = sources
+                notes.makers[future] = joining.task
+                future.add_done_callback(notes.forget_sources)
             return future
         return wrapper
     return decorate
@@ -65,7 +68,7 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
 def _noting_wait(wait: Function) -> Function:
     async def wrapper(fs: Any, *args: Any, **named: Any) -> Any:
         is_collection = isinstance(fs, Iterable) and not asyncio.isfuture(fs) and not asyncio.iscoroutine(fs)  # or `wait` refuses it
-        if RUNNING.get() is None or not is_collection:
+        if noted_job() is None or not is_collection:
             return await wait(fs, *args, **named)
 
         fs = list(fs)
@@ -76,7 +79,7 @@ def _noting_wait(wait: Function) -> Function:
 
 def _noting_wait_for(wait_for: Function) -> Function:
     async def wrapper(fut: Any, timeout: float | None, *args: Any, **named: Any) -> Any:
-        if RUNNING.get() is None or timeout is None:  # without a timeout, the caller's own task runs the coroutine
+        if noted_job() is None or timeout is None:  # without a timeout, the caller's own task runs the coroutine
             return await wait_for(fut, timeout, *args, **named)
 
         with _Joining(_futures_among([fut])):
@@ -87,7 +90,7 @@ def _noting_wait_for(wait_for: Function) -> Function:
 def _noting_member(create_task: Function) -> Function:
     def wrapper(group: object, /, *args: Any, **named: Any) -> Any:
         task = create_task(group, *args, **named)
-        if RUNNING.get() is not None and not task.done():
+        if noted_job() is not None and not task.done():
             members = _members.setdefault(group, set())
             members.add(task)
             task.add_done_callback(members.discard)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import itertools
+import sys
 import types
+import weakref
 from collections.abc import Awaitable, Coroutine
 from typing import TYPE_CHECKING, Any, cast
 
@@ -20,21 +23,42 @@ INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextV
 # The task that runs this code, or that has passed its context variables to this thread.
 CURRENT: contextvars.ContextVar[Tracked | None] = contextvars.ContextVar("hillock_task", default=None)
 
+# Before Python 3.12, a task does not show its context variables, so one from `asyncio.Task(...)` is found by exclusion.
+SHOWS_VARIABLES = sys.version_info >= (3, 12)
+_clock = itertools.count(1)
+_first_seen: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()  # by task; 0 unless it was made in that way
+_listed_loops: weakref.WeakSet[Loop] = weakref.WeakSet()
+
 
 class Notes:
     """Of one job."""
 
-    __slots__ = ("joins", "sources", "tasks")
+    __slots__ = ("began_at", "joins", "makers", "sources", "tasks")
 
     def __init__(self) -> None:
+        self.began_at = next(_clock)
         self.tasks: set[Tracked] = set()  # those that have not ended
         self.joins: dict[object, set[Any]] = {}  # by a task that is inside a call such as `asyncio.wait`: the futures of that call
         self.sources: dict[object, set[Any]] = {}  # by a pending future, such as that of `gather`: the futures that will complete it
+        self.makers: dict[object, object] = {}  # by such a future: the task that has asked for it
+
+    def forget_sources(self, future: object) -> None:
+        del self.sources[future], self.makers[future]
+
+    def may_have_made(self, task: asyncio.Task[Any]) -> bool:
+        """Before Python 3.12: true if the task comes from `asyncio.Task(...)`, and is not known to be older than the job."""
+        return _first_seen.setdefault(task, next(_clock)) > self.began_at
 
     def add_to_join(self, future: object) -> None:
         """A call such as `gather` makes a task for each coroutine, and shows those to nobody."""
         if self.joins and running_loop() and (joined := self.joins.get(asyncio.current_task())) is not None:
             joined.add(future)
+
+
+def noted_job() -> Job | None:
+    """The caller's job, if it needs notes."""
+    job = RUNNING.get()
+    return job if job is not None and job.can_take_steps else None
 
 
 def notes_of(job: Job) -> Notes:
@@ -44,7 +68,7 @@ def notes_of(job: Job) -> Notes:
 class Tracked(Coroutine[Any, Any, Any]):
     """Stands between a task and its coroutine, and so sees each future that the coroutine yields. Its attributes are the coroutine's."""
 
-    __slots__ = ("awaited", "coroutine", "has_begun", "is_apart", "notes", "task")
+    __slots__ = ("__weakref__", "awaited", "coroutine", "has_begun", "is_apart", "is_judged", "maker", "notes", "task")
 
     def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False) -> None:
         self.coroutine = coroutine
@@ -53,7 +77,17 @@ class Tracked(Coroutine[Any, Any, Any]):
         self.task: asyncio.Task[Any] | None = None
         self.awaited: object = None  # None while it runs or is ready to
         self.has_begun = False
+        self.is_judged = False  # the last examination has covered it, or else the task that has started it since
+        self.maker: object = None  # the task that has started it, if that one has no notes
         notes.tasks.add(self)
+
+    def note_maker(self) -> None:
+        maker = asyncio.current_task() if running_loop() else None
+        current = CURRENT.get()
+        if maker is not None and current is not None and current.task is maker:
+            self.is_judged = current.is_judged
+        else:
+            self.maker = maker
 
     def send(self, value: Any = None, /) -> Any:
         if not self.has_begun:
@@ -86,7 +120,7 @@ class Tracked(Coroutine[Any, Any, Any]):
 
     def forget(self) -> None:
         self.notes.tasks.discard(self)
-        self.task = None
+        self.task = self.maker = None
 
     def __await__(self) -> Any:
         """The application's task factory may await it in a coroutine of its own."""
@@ -99,6 +133,14 @@ class Tracked(Coroutine[Any, Any, Any]):
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.coroutine, name)
+
+    def __repr__(self) -> str:
+        return repr(self.coroutine)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        """For `inspect.iscoroutine`."""
+        return self.coroutine.__class__
 
 
 class TrackedHandler(Tracked):
@@ -124,6 +166,9 @@ async def _as_coroutine(work: Awaitable[T]) -> T:
 
 async def tracked(work: Awaitable[T], job: Job) -> Any:
     """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
+    if not job.can_take_steps:
+        return await work
+
     coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
     try:
         awaited = coroutine.send(None)
@@ -132,6 +177,7 @@ async def tracked(work: Awaitable[T], job: Job) -> Any:
 
     handler = TrackedHandler(coroutine, notes_of(job))
     handler.awaited = awaited
+    del awaited  # this frame lasts as long as the handler, or as the traceback of its exception
     return await handler
 
 
@@ -140,11 +186,12 @@ def _noting_task(create_task: Function) -> Function:
         variables: contextvars.Context | None = named.get("context")
         own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
         job = own_job or RUNNING.get()
-        if job is None or type(coro) is Tracked or not asyncio.iscoroutine(coro):
+        if job is None or not job.can_take_steps or type(coro) is Tracked or not asyncio.iscoroutine(coro):
             return create_task(loop, coro, *args, **named)
 
         step = INSIDE.get() if variables is None else variables.get(INSIDE)
         work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
+        work.note_maker()
         try:
             task = create_task(loop, work, *args, **named)
         except BaseException:
@@ -158,5 +205,21 @@ def _noting_task(create_task: Function) -> Function:
     return wrapper
 
 
+def _remembering_task(create_task: Function) -> Function:
+    noting = _noting_task(create_task)
+
+    def wrapper(loop: Loop, /, *args: Any, **named: Any) -> Any:
+        if loop not in _listed_loops:
+            _listed_loops.add(loop)
+            is_new_loop_of_job = RUNNING.get() is not None and not loop.is_running()
+            if not is_new_loop_of_job:  # its tasks are older than the wrapper
+                _first_seen.update(dict.fromkeys(asyncio.all_tasks(loop), 0))
+
+        task = noting(loop, *args, **named)
+        _first_seen[task] = 0
+        return task
+    return wrapper
+
+
 def track_tasks() -> None:
-    wrap_in_loops("create_task", _noting_task)
+    wrap_in_loops("create_task", _noting_task if SHOWS_VARIABLES else _remembering_task)

@@ -1,7 +1,7 @@
 """Keeps work that a worker has given up from holding up the end of its process.
 
 At exit the interpreter joins the threads of every concurrent.futures pool, daemons too, and then all other threads that are no daemons.
-1. Nothing happens before the main thread has reached its end. _owners.py knows which work belongs to an abandoned function.
+1. Nothing happens before the main thread has reached its end. _owners.py and _tracking know which job each piece of work has.
 2. The process pools that have such work are then broken, which ends their joins.
 3. Once no thread does work that may be the program's own, a signal interrupts the join, as Ctrl-C would. So atexit handlers and
    finalizers run, and the exit status is kept."""
@@ -27,6 +27,7 @@ from .._job import describe
 from .._loops._clock import monotonic
 from .._loops._green import native_queue, patched, spawn
 from .._net._link import log
+from .._tracking._threads import pool_threads_of
 from ._delivery import Delivery
 from ._owners import owners
 
@@ -81,14 +82,14 @@ class Leftovers:
         self.until = 0.0
 
     def jobs(self) -> set[Delivery]:
-        busy = {job for job in self.coroutines.copy() if owners.threads_of([job]) or owners.process_pools_of([job])}
+        busy = {job for job in self.coroutines.copy() if pool_threads_of([job]) or owners.process_pools_of([job])}
         return self.given_up or busy | {job for job in self.functions.copy() if not job.has_returned}
 
     def exist(self) -> bool:
         return self.pid == os.getpid() and bool(self.everything or self.jobs())
 
     def programs_own(self) -> set[threading.Thread]:
-        return set() if self.everything else _awaited_threads() - owners.threads_of(self.given_up)
+        return set() if self.everything else _awaited_threads() - pool_threads_of(self.given_up)
 
     def give_up(self) -> None:
         self.given_up = self.jobs()
@@ -179,7 +180,7 @@ def abandon_coroutine(job: Delivery) -> None:
 
 def abandon_helpers(loop: asyncio.AbstractEventLoop) -> None:
     """For the worker's own loop. `asyncio.run` would wait for the threads in which cancelled coroutines have left work."""
-    if owners.threads_of(_leftovers.coroutines):
+    if pool_threads_of(_leftovers.coroutines):
         loop.set_default_executor(concurrent.futures.ThreadPoolExecutor())
     if _leftovers.jobs():
         _leftovers.expect()

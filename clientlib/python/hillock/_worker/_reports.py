@@ -60,7 +60,7 @@ class Reports:
         if not job.task:
             return self.answer(job.ref[0], data, kind=kind)
 
-        # What `report` does, for the commonest case.
+        # What `add` does, for the commonest case.
         report = self.kept[job.ref, COMPLETE, 0] = (*job.ref, len(data), 0, 0, COMPLETE, kind << 1 | LATE_ACK, 0), data
         if self.link.connection:
             self.pending.append(report)
