@@ -10,7 +10,9 @@
 #include "sysevent.h"
 #include "quota.h"
 
+#include "broker/tasks/detached/detached.h"
 #include "broker/typeindex/type_index.h"
+#include "wire/base/map64.h"
 #include "wire/base/sha256.h"
 
 enum { OUTAGE_LOOK_MS = 5000, EVICTED_RETRY_MS = 200 };
@@ -319,12 +321,42 @@ static void look_at(struct shard *s, struct session *session)
 			return;
 }
 
+/* The tags of the principals that may log in. They are collected when the first one is looked for. */
+struct enabled_principals {
+	const struct access *access;
+	struct map64 tags;
+	bool is_collected;
+};
+
+static bool is_enabled(void *ctx, uint32_t principal)
+{
+	struct enabled_principals *x = ctx;
+	for (uint32_t i = 0; !x->is_collected && i < access_counts(x->access).principals; i++) {
+		struct access_info info;
+		access_principal(x->access, i, &info);
+		if (!info.disabled && !map64_find(&x->tags, tasks_principal_tag(info.name)))
+			map64_add(&x->tags, tasks_principal_tag(info.name), 1, NULL);
+	}
+	x->is_collected = true;
+	return map64_find(&x->tags, principal) != NULL;
+}
+
+/* They have no session that could end. */
+static void look_at_detached_leases(struct shard *s)
+{
+	struct enabled_principals enabled = { .access = s->state.access };
+	tasks_detached_review(s->tasks, s->log, is_enabled, &enabled, s->clock.wall_ms);
+	map64_free(&enabled.tags, NULL);
+}
+
 void permits_run(struct shard *s)
 {
 	bool all = s->permits_due;
 	uint64_t ended = s->logins_ended;
 	s->permits_due = false;
 	s->logins_ended = 0;
+	if (all && !s->idle)
+		look_at_detached_leases(s);
 	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
 		struct session *session = s->sessions.slots[i];
 		if (!session)

@@ -75,6 +75,7 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 		.execution_ms = h->execution_ms, .overrun_ms = h->overrun_ms, .heartbeat_ms = l ? l->heartbeat_ms : 0,
 		.silence_ms = l ? l->silence_ms : 0, .cancel_ms = h->cancelling ? h->cancel_ms : 0, .kind = (uint8_t)kind,
 		.unsure = h->unsure, .awaits_start = h->holder && h->holder->detached ? LEASE_DETACHED : 0,
+		.stopped_epoch = h->holder ? h->holder->principal : 0, /* a detached lease has no other use for this field */
 	};
 }
 

@@ -289,6 +289,7 @@ struct holder {
 	uint64_t key, old_key;          /* say which session it is, after a restart, too; old_key: in records of version 1 */
 	bool keeps;                     /* its client comes back with what it holds */
 	bool detached;                  /* it has one lease and no session: see detached.h */
+	uint32_t principal;             /* of a detached one: see tasks_principal_tag */
 	bool has_reported;              /* until then, no library defers a start */
 	uint8_t heard;                  /* enum holder_heard */
 	uint64_t asked_ms;              /* when the latest PING that it has answered was sent */

@@ -66,12 +66,24 @@ static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec
 	return false;
 }
 
+/* Of the items in the scratch buffers, for which there is room. */
+static void propose_settles(struct tasks *t, struct log *log, uint32_t count, const char *worker)
+{
+	struct buf *details = &t->details.scratch;
+	buf_append(&t->scratch_texts, details->data, details->len);
+	bool appended = settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, count,
+					     buf_span(&t->scratch_texts), worker);
+	ENSURE(appended);
+	t->scratch_items.len = t->scratch_texts.len = details->len = 0;
+}
+
 static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 {
 	size_t room = log_append_room(log), fixed = sizeof(struct rec_settle) + LOG_RECORD_HEADER + 64;
 	size_t each = sizeof(struct rec_settle_item) + END_TEXT_MAX;
 	struct buf *details = &t->details.scratch;
 	uint32_t settles = 0;
+	const char *worker = "";
 	t->scratch_items.len = t->scratch_texts.len = details->len = 0;
 	for (uint32_t n = 0; n < TICK_ITEMS_MAX && t->timers.count > 0 && t->timers.items[0].due <= now_ms; n++) {
 		struct hot *h = t->timers.items[0].hot;
@@ -95,6 +107,16 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 		struct attempt_detail detail = detail_of(h->holder, h, &item);
 		if (follows_failure)
 			detail.log = after_cause(t, h->task, cause);
+
+		/* This is how the death of an HTTP worker shows, so the record names it. A record has one name. */
+		const char *name = h->holder && h->holder->detached ? h->holder->name : "";
+		if (settles > 0 && strcmp(name, worker) != 0) {
+			propose_settles(t, log, settles, worker);
+			settles = 0;
+			room = log_append_room(log);
+		}
+		worker = name;
+
 		if (fixed + (settles + 1) * each + details->len + rec_detail_size(&detail) > room) {
 			t->retry_ms = now_ms + 10;
 			break;
@@ -113,12 +135,8 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 		buf_append(&t->scratch_items, &item, sizeof item);
 		settles++;
 	}
-	if (settles == 0)
-		return;
-	buf_append(&t->scratch_texts, details->data, details->len);
-	bool appended = settle_propose_texts(log, APPLIED_INTERNAL, (const void *)t->scratch_items.data, settles,
-					     buf_span(&t->scratch_texts), "");
-	ENSURE(appended); /* there was room for all of them */
+	if (settles > 0)
+		propose_settles(t, log, settles, worker);
 }
 
 void tasks_tick(struct tasks *t, struct log *log, uint64_t now_ms)

@@ -246,7 +246,9 @@ static enum err detach(const struct request *r)
 		return ERR_OK;
 	}
 	if (shard_may_write(s, FORMAT_DETACHED)) {
-		propose(r, tasks_detach(holder, lease.task, key_in(r), s->clock.wall_ms), true);
+		const struct who *who = &c->session->who;
+		const uint32_t principal = who->kind == WHO_PRINCIPAL ? tasks_principal_tag(span_str(who->name)) : 0;
+		propose(r, tasks_detach(holder, lease.task, key_in(r), principal, s->clock.wall_ms), true);
 		return ERR_OK;
 	}
 

@@ -6,6 +6,7 @@
 #include "claim.h"
 #include "detached.h"
 #include "broker/tasks/claims/claims.h"
+#include "broker/tasks/detached/detached.h"
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
 #include "broker/records/tasks_record.h"
@@ -128,6 +129,8 @@ static enum err work_begin(struct shard *s, char text[256])
 {
 	(void)text;
 	idle_watch(s);
+	if (tasks_notes_any_detached(s->tasks)) /* the last leader may have ended between a change of a principal and the end of its leases */
+		s->permits_due = true;
 	return ERR_OK;
 }
 

@@ -45,7 +45,7 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		{ "no_entry", "no worker serves its queue" },
 		{ "share", "the queue is fair, and it is another principal's turn" },
 		{ "denied", "a rule does not let this worker serve the task's type" },
-		{ "no_credit", "matches, but already has as many tasks as it asked for" },
+		{ "no_credit", "matches, but is busy or is not asking for a task" },
 		{ "away", "matches, but is disconnected or is not reading fast enough" },
 		{ "in_line", "matches and is free, so the task will be delivered soon" },
 	};

@@ -9,10 +9,11 @@
  * is gone, and by the next leader. */
 static uint32_t number_of(uint64_t key) { return (uint32_t)(key >> 32) | 1u << 31; }
 
-static struct holder *holder_new(struct tasks *t, uint64_t key, struct span name)
+static struct holder *holder_new(struct tasks *t, uint64_t key, uint32_t principal, struct span name)
 {
 	struct holder *holder = tasks_holder_new(t, NULL);
 	holder->detached = true;
+	holder->principal = principal;
 	holder->number = number_of(key);
 	tasks_holder_known(holder, key, key, name);
 	tasks_holder_keeps(holder);
@@ -48,11 +49,11 @@ bool tasks_may_detach(const struct tasks *t)
 	return lease_may_start(t);
 }
 
-struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint64_t now_ms)
+struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint32_t principal, uint64_t now_ms)
 {
 	struct tasks *t = from->tasks;
 	struct hot *h = hot_find(t, task);
-	struct holder *holder = holder_new(t, key, tasks_holder_name(from));
+	struct holder *holder = holder_new(t, key, principal, tasks_holder_name(from));
 
 	/* The session may end before the lease does. */
 	const struct span host = from->process.host;
@@ -75,6 +76,26 @@ struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, ui
 	lease_changed(t, h, now_ms);
 	lease_given(t, now_ms);
 	return holder;
+}
+
+uint32_t tasks_principal_tag(struct span name)
+{
+	return (uint32_t)bytes_hash_keyed(name, &(struct hash_key){ 0 }, 0) | 1;
+}
+
+void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void *ctx, uint32_t principal), void *ctx, uint64_t now_ms)
+{
+	for (struct holder *holder = t->leases.first, *next; holder; holder = next) {
+		next = holder->behind;
+		const bool is_running = holder->detached && holder->held.first && !holder->held.first->settling;
+		if (!is_running || holder->principal == 0 || stays(ctx, holder->principal))
+			continue;
+
+		void *host = (void *)(uintptr_t)holder->process.host.data;
+		tasks_holder_why(holder, "its principal was disabled or removed");
+		tasks_holder_lost(t, log, holder, now_ms);
+		free(host);
+	}
 }
 
 struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key)
@@ -175,7 +196,7 @@ static void keep_until(uint64_t *deadline_ms, uint64_t at_least_ms)
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	const struct rec_lease_note *note = &h->life->lease->note;
-	struct holder *holder = holder_new(t, note->key, span_str("(unknown)")); /* the log does not have its name */
+	struct holder *holder = holder_new(t, note->key, note->stopped_epoch, span_str("(unknown)")); /* the log does not have its name */
 	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
 	ENSURE(h->holder == holder);
 	queue_at(t, class_queue(h->class))->detached++;

@@ -16,7 +16,12 @@
 bool tasks_holds(const struct holder *holder, const struct task_ref *ref);
 bool tasks_may_detach(const struct tasks *t); /* false during a planned stop */
 /* Moves a lease of `from` to a new holder, which takes over its name and host. The lease lasts for the queue's setting `lease`. */
-struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint64_t now_ms);
+struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, uint32_t principal, uint64_t now_ms);
+
+/* What the log keeps of the principal of a lease. Never 0, which stands for a session without a principal. */
+uint32_t tasks_principal_tag(struct span name);
+/* Ends the leases for whose principal `stays` returns false, as those of a lost worker. */
+void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void *ctx, uint32_t principal), void *ctx, uint64_t now_ms);
 
 /* The holder of the task's detached lease, if that has this key. Otherwise NULL. */
 struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key);

@@ -6,6 +6,7 @@ import base64
 import json
 import pathlib
 import signal
+import time
 from typing import Any
 
 from broker import Broker, contains, equal, main, offline, wait_until
@@ -77,6 +78,7 @@ def a_silent_worker_loses_its_task_and_cannot_settle_it(scratch: pathlib.Path) -
     second = site.take()
     equal(fields(second, "id attempt lease_ms"), (number, 2, 60_000), "the next attempt, with the queue's lease")
     contains(str(site.ask("task", "show", number)["attempts"]), "worker w1 sent no heartbeat for 100 ms")
+    equal(site.ask("task", "show", number)["attempts"][0]["worker"], "w1", "the worker of the failed attempt")
     for route in "complete", "fail?code=PERMANENT", "release", "extend", "progress?done=1":
         site.report(first, route, status=409)
     site.report(second, "complete")
@@ -375,10 +377,55 @@ def the_event_of_a_lost_lease_names_its_worker(scratch: pathlib.Path) -> None:
     site.stop()
 
 
+def leases_that_run_out_together_name_their_own_workers(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    names = {site.submit("--max-attempts", 1): name for name in ("w1", "w1", "w2", "w3")}
+    tasks = [site.take(f"type=echo&lease=1h&name={name}") for name in names.values()]
+    for task in tasks:
+        site.report(task, "extend?lease=500ms")
+    site.broker.process.send_signal(signal.SIGSTOP)
+    time.sleep(0.6)
+    site.broker.process.send_signal(signal.SIGCONT)
+
+    equal({number: site.until(number, state="dead")["attempts"][0]["worker"] for number in names}, names, "the workers")
+    equal(len(site.ask("task", "ls", "--worker", "w1")), 2, "the tasks of one worker")
+    site.stop()
+
+
+def the_leases_of_a_disabled_or_removed_principal_end(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch, closed=True)
+    tokens = {name: site.ask("principal", "add", name, "--with-token")["secret"] for name in ("ann", "bob", "eve")}
+    tasks = {}
+    for name, token in tokens.items():
+        site.submit(kind=name)
+        tasks[name] = site.take(f"type={name}&lease=1h", token)
+
+    site.ask("principal", "set", "ann", "--disable")
+    contains(str(site.until(tasks["ann"]["id"], failed=1)["attempts"]), "its principal was disabled or removed")
+    site.new_broker()
+    site.ask("principal", "rm", "bob", "--yes")
+    site.until(tasks["bob"]["id"], failed=1)
+    site.report(tasks["eve"], "complete", token=tokens["eve"])
+    site.stop()
+
+
+def an_open_poll_is_told_why_it_is_refused(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch, closed=True)
+    token = site.ask("principal", "add", "ann", "--with-token")["secret"]
+    for kind, change, status in ("a", "acl add deny ann serve a", 403), ("b", "principal set ann --disable", 401):
+        poll = site.gateway.begin("POST", f"/v1/take?type={kind}", token=token)
+        site.credit(1)
+        site.ask(*change.split())
+        equal(poll.getresponse().status, status, change)
+    site.stop()
+
+
 main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_failure_decides_what_follows,
       a_silent_worker_loses_its_task_and_cannot_settle_it, renewals_keep_the_lease_but_not_the_attempt,
       only_the_principal_with_the_lease_settles_a_task, bad_requests_name_their_cause, payloads_and_results_have_any_size_and_any_bytes,
       limits_ordering_keys_and_requirements_hold, a_cancellation_reaches_the_worker_and_its_children, an_erased_task_takes_no_result,
       a_poll_whose_client_has_gone_takes_no_task, a_lost_reply_is_asked_for_again, leases_outlast_the_broker_and_the_gateways,
       leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly,
-      a_queue_whose_workers_are_all_busy_is_served, the_event_of_a_lost_lease_names_its_worker])
+      a_queue_whose_workers_are_all_busy_is_served, the_event_of_a_lost_lease_names_its_worker,
+      leases_that_run_out_together_name_their_own_workers, the_leases_of_a_disabled_or_removed_principal_end,
+      an_open_poll_is_told_why_it_is_refused])

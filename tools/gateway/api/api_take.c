@@ -208,6 +208,24 @@ static void taker_refuse(struct gateway *g, struct taker *t, int code, const cha
 	taker_end(g, t);
 }
 
+static void poll_again(struct poll *p);
+
+/* The broker ends a session in the same way if its credentials are revoked or if it may no longer serve. A new login tells them apart. */
+static void taker_replace(struct gateway *g, struct taker *t)
+{
+	struct chain polls = { 0 };
+	for (struct poll *p; (p = first_poll(t));) {
+		stop_waiting(p);
+		chain_append(&polls, &p->node);
+	}
+	taker_end(g, t);
+
+	for (struct chain_node *n; (n = polls.first);) {
+		chain_leave(n);
+		poll_again(CONTAINER_OF(n, struct poll, node));
+	}
+}
+
 static void on_look(struct gateway *g, struct timer *timer)
 {
 	struct taker *t = CONTAINER_OF(timer, struct taker, look);
@@ -215,7 +233,9 @@ static void on_look(struct gateway *g, struct timer *timer)
 	const char *text;
 	const int served = deputy_served(c, &text);
 
-	if (t->client->refused) {
+	if (t->client->refused == HLK_PERMISSION && t->registered_ms != 0) {
+		taker_replace(g, t);
+	} else if (t->client->refused) {
 		taker_refuse(g, t, t->client->refused, hlk_last_error(c)->text);
 	} else if (served != HLK_OK && served != HLK_AGAIN) {
 		taker_refuse(g, t, served, text);
@@ -414,10 +434,36 @@ static void on_run_out(struct gateway *g, struct timer *timer)
 		deadline_expire(p->r, HLK_UNAVAILABLE, "the broker is unreachable");
 }
 
+static void poll_wait(struct poll *p, struct taker *t, int64_t wait_ms)
+{
+	p->taker = t;
+	timer_set(p->r->g, &p->timer, MAX_OF(wait_ms, WAIT_MIN_MS));
+	chain_append(&t->polls, &p->node);
+	t->poll_count++;
+	timer_set(p->r->g, &t->look, 0);
+}
+
+/* If the broker accepts the new taker, the poll ends early. */
+static void poll_again(struct poll *p)
+{
+	struct request *r = p->r;
+	if (r->status)
+		return;
+
+	struct query query;
+	struct offer offer = { 0 };
+	struct taker *t = query_of(r, &query) && offer_read(r, &query.args, &offer) ? taker_for(r, &offer) : NULL;
+	if (t)
+		poll_wait(p, t, 0);
+
+	buf_free(&offer.params);
+	query_free(&query);
+}
+
 static void poll_begin(struct request *r, struct taker *t, const struct args *args)
 {
 	struct poll *p = r->ctx = zeros_new(sizeof *p);
-	*p = (struct poll){ .r = r, .taker = t, .timer.due = on_run_out };
+	*p = (struct poll){ .r = r, .timer.due = on_run_out };
 	p->report.replied = on_detached;
 	p->report.lease_ms = (uint32_t)args_number(args, "lease");
 
@@ -425,11 +471,7 @@ static void poll_begin(struct request *r, struct taker *t, const struct args *ar
 	r->hurry = on_hurry;
 	r->deadline.expire = on_expired;
 	r->deadline.lifted = true;
-	timer_set(r->g, &p->timer, MAX_OF((int64_t)args_number(args, "wait"), WAIT_MIN_MS));
-
-	chain_append(&t->polls, &p->node);
-	t->poll_count++;
-	timer_set(r->g, &t->look, 0);
+	poll_wait(p, t, (int64_t)args_number(args, "wait"));
 }
 
 void take_post(struct request *r)
