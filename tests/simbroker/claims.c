@@ -44,6 +44,9 @@ static bool is_idle(void *state)
 	for (uint32_t i = 0; i < CLAIMS_WORKERS; i++)
 		if (!claims_worker_idle(p->all.workers[i]))
 			return false;
+	for (uint32_t i = 0; i < CLAIMS_DETACHED; i++)
+		if (p->all.detached[i] && !detached_worker_idle(p->all.detached[i]))
+			return false;
 	return p->results == p->all.task_count;
 }
 
@@ -138,6 +141,10 @@ static void *open_claims(struct scene *scene)
 	p->all.loses_workers = scene_one_in(scene, 3);
 	for (uint32_t i = 0; i < CLAIMS_WORKERS; i++)
 		p->all.workers[i] = claims_worker_new(&p->all, i);
+
+	const bool has_http_workers = p->producer % 3 == 0;
+	for (uint32_t i = 0; i < CLAIMS_DETACHED && has_http_workers; i++)
+		p->all.detached[i] = detached_worker_new(&p->all, i == 0 ? CLAIMS_LIMITED_QUEUE : CLAIMS_QUEUE);
 
 	link_open(&p->link, scene, "claims-producer", p);
 	tick(p);

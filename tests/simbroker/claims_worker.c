@@ -70,6 +70,10 @@ static bool is_safe(const struct lease_held *h) { return !h->is_unsafe && h->rep
 
 static void check_delivery(struct claims *all, const struct lease_held *new)
 {
+	if (is_safe(new) && claims_is_renewed(all, new->task))
+		scene_violate(all->scene, "A5: task %llu is delivered in epoch %u, while its detached lease from epoch %u is renewed",
+			      (unsigned long long)new->ref.task, new->ref.epoch, new->task->renewed.ref.epoch);
+
 	uint32_t same_kind = 0;
 	for (uint32_t i = 0; i < CLAIMS_WORKERS; i++) {
 		for (const struct lease_held *h = all->workers[i]->held; h < all->workers[i]->held + all->workers[i]->count; h++) {
@@ -86,6 +90,12 @@ static void check_delivery(struct claims *all, const struct lease_held *new)
 	if (same_kind >= limit)
 		scene_violate(all->scene, "A4: task %llu is delivered in epoch %u, while %u others with its %s are held",
 			      (unsigned long long)new->ref.task, new->ref.epoch, same_kind, limit == 1 ? "ordering key" : "limit");
+}
+
+void claims_check_delivery(struct claims *all, struct claims_task *task, struct task_ref ref)
+{
+	claims_note_late_workers(all);
+	check_delivery(all, &(struct lease_held){ .ref = ref, .task = task });
 }
 
 static void lose(struct claims_worker *w, struct lease_held *h, const char *how)

@@ -29,6 +29,8 @@
 	M(LONG_KEPT, "long tasks that their worker went on with over a restart")               \
 	M(CLAIMED, "young tasks that their worker kept over a restart")                      \
 	M(EXPIRING_CLAIMED, "young tasks with an expiry that their worker kept")             \
+	M(DETACHED_KEPT, "detached leases that were completed after a restart")              \
+	M(DETACHED_DIED, "workers that died with a detached lease")                          \
 	M(TIMEOUT_EXPIRES, "tasks that nobody started in time")                              \
 	M(TIMEOUT_CLOSE, "tasks that were not final in time")                                \
 	M(TIMEOUT_EXECUTION, "attempts that overran")                                        \
