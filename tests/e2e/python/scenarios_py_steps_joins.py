@@ -12,6 +12,7 @@ import gc
 import importlib.util
 import inspect
 import io
+import pickle
 import sys
 import threading
 import time
@@ -230,6 +231,26 @@ def a_member_of_an_eager_group_of_anyio_is_not_cut_off(app, _):
             equal(task.show().deliveries, 1, "the deliveries")
 
 
+@on_broker
+def a_step_before_the_start_of_a_member_of_anyio_suspends(app, _):
+    if not importlib.util.find_spec("anyio"):
+        raise Skip("anyio is not installed")
+    anyio = importlib.import_module("anyio")
+
+    @app.register
+    async def starts(ctx: Context):
+        async def member(task_status):
+            await asyncio.sleep(SLOW)
+            task_status.started(await receive(ctx))
+        async with anyio.create_task_group() as members:
+            return await members.start(member)
+    with app:
+        suspended_in(task := starts.submit(), "go")
+        equal(task.show().deliveries, 1, "the deliveries")
+        task.send("go", 7)
+        equal(task.result(WAIT_S), 7, "the result")
+
+
 LIBRARY = """
 import asyncio
 
@@ -348,6 +369,56 @@ def the_wrappers_change_nothing_for_a_handler(app, _):
         equal(ordinary.submit().result(WAIT_S), True, "the result")
 
 
+def in_a_handler(test):
+    @functools.wraps(test)
+    def run(app, _):
+        function = app.register(test)
+        with app:
+            function.submit().result(WAIT_S)
+    return on_broker(run)
+
+
+@in_a_handler
+async def the_proxy_stands_for_its_coroutine():
+    work = asyncio.sleep(0)
+    task = asyncio.create_task(work)
+    assert task.get_coro() == work and work == task.get_coro() and task.get_coro() in {work}
+    task.get_coro().__qualname__ = "renamed"
+    equal(work.__qualname__, "renamed", "the name")
+    await task
+
+
+@in_a_handler
+async def wrapped_functions_can_be_pickled():
+    for function in kept_gather.func, asyncio.gather, imported_shield, asyncio.wait:
+        assert pickle.loads(pickle.dumps(function)) is function
+
+
+@in_a_handler
+async def a_context_of_the_application_stays_empty():
+    if sys.version_info >= (3, 11):
+        await asyncio.create_task(asyncio.sleep(0), context=(variables := contextvars.Context()))
+        equal(list(variables), [], "its variables")
+
+
+@in_a_handler
+async def the_default_executor_gets_the_name_and_the_arguments():
+    class Executor(concurrent.futures.ThreadPoolExecutor):
+        def submit(self, function, *args):
+            return super().submit(lambda: (function.__name__, args, function(*args)))
+
+    loop = asyncio.get_running_loop()
+    loop.set_default_executor(Executor())
+    try:
+        equal(await loop.run_in_executor(None, abs, -1), ("abs", (-1,), 1), "what it has got")
+        loop.set_debug(True)
+        with refused(TypeError):
+            loop.run_in_executor(None, asyncio.sleep, 0)
+    finally:
+        loop.set_debug(False)
+        loop.set_default_executor(concurrent.futures.ThreadPoolExecutor())
+
+
 @on_broker
 def the_notes_of_a_long_handler_do_not_grow(app, _):
     @app.register
@@ -422,4 +493,6 @@ main([tasks_of_the_application_do_not_delay_a_cancellation,
       a_task_that_was_taken_for_no_branch_is_replayed_for, tasks_that_are_made_by_hand_get_the_cancellation,
       each_kind_of_handler_is_a_branch, the_wrappers_change_nothing_for_a_handler, the_notes_of_a_long_handler_do_not_grow,
       a_member_of_an_eager_group_of_anyio_is_not_cut_off,
-      calls_and_batches_get_no_notes, the_first_future_of_a_handler_is_not_kept])
+      calls_and_batches_get_no_notes, the_first_future_of_a_handler_is_not_kept, a_step_before_the_start_of_a_member_of_anyio_suspends,
+      the_proxy_stands_for_its_coroutine, wrapped_functions_can_be_pickled, a_context_of_the_application_stays_empty,
+      the_default_executor_gets_the_name_and_the_arguments])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import inspect
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -65,24 +66,28 @@ def fall_back_on_helpers(loop: asyncio.AbstractEventLoop, make_helpers: Callable
     usual = vars(loop).get("run_in_executor") or (lambda *args: type(loop).run_in_executor(loop, *args))
 
     def run_in_executor(executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        if executor is not None:
+        is_refused = loop.get_debug() and (inspect.iscoroutinefunction(func) or inspect.iscoroutine(func))
+        if executor is not None or is_refused:
             return usual(executor, func, *args)
 
         # A pool that cannot start a thread raises, but keeps the work in its queue, where another thread may have found it already.
         submitting = threading.RLock()
         was_accepted = True
 
-        def work_if_accepted() -> Any:
+        def work_if_accepted(*arguments: Any) -> Any:
             with submitting:
                 if not was_accepted:
                     return None
-            return func(*args)
+            return func(*arguments)
+
+        if inspect.isroutine(func):  # the application's executor may look at its name
+            functools.update_wrapper(work_if_accepted, func, updated=())
 
         # Under gevent, the pool's threads would be greenlets of the loop's thread. The application's sockets belong to the main thread.
         if not patched():
             with submitting:
                 try:
-                    return usual(None, work_if_accepted)
+                    return usual(None, work_if_accepted, *args)
                 except RuntimeError:
                     was_accepted = False
         return helpers().run(functools.partial(func, *args))

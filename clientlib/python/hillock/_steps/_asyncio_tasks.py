@@ -12,7 +12,7 @@ from types import CodeType
 from typing import Any, NamedTuple
 
 from .._job import Job
-from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, TrackedHandler, notes_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, notes_of
 from .._tracking._threads import is_work_of_pool
 from .._waits import RUNNING
 from ._libraries import is_branch, is_installed, serves_steps
@@ -49,9 +49,9 @@ SLEEPING = _codes_of([asyncio.sleep])
 WAITING = _codes_of([asyncio.wait])
 
 
-def _anyio_group_exits() -> frozenset[CodeType]:
+def _anyio_group_waits() -> frozenset[CodeType]:
     base = getattr(sys.modules.get("anyio.abc"), "TaskGroup", None)
-    return _codes_of(kind.__aexit__ for kind in base.__subclasses__()) if base else frozenset()
+    return _codes_of(method for kind in base.__subclasses__() for method in (kind.__aexit__, kind.start)) if base else frozenset()
 
 
 def _anyio_thread_calls() -> frozenset[CodeType]:
@@ -93,7 +93,7 @@ class Survey:
         self.tracked = {task: one for task, one in self.on_loop.items() if task not in in_steps.branches}
         self.codes = {task: _running_codes(one.coroutine) for task, one in self.tracked.items()}
         self.branches = {task for task, one in self.tracked.items()
-                         if isinstance(one, TrackedHandler) or (not one.is_apart and is_branch(self.codes[task], own_packages))}
+                         if one.is_handler or (not one.is_apart and is_branch(self.codes[task], own_packages))}
 
         self.untracked = self.search() if must_search or has_untracked or self.awaits_untracked() else set()
         self.codes |= {task: _running_codes(task.get_coro()) for task in self.untracked if task not in in_steps.branches}
@@ -153,7 +153,7 @@ class Survey:
             return UNSURE
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
             return UNTRACKED
-        if not _anyio_group_exits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
+        if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
             return UNTRACKED if self.others else IDLE
         if not _anyio_thread_calls().isdisjoint(codes):
             if not one:  # its thread cannot be told from others

@@ -65,14 +65,15 @@ def notes_of(job: Job) -> Notes:
     return job.notes or vars(job).setdefault("notes", Notes())  # one operation, because two threads may ask at once
 
 
-class Tracked(Coroutine[Any, Any, Any]):
-    """Stands between a task and its coroutine, and so sees each future that the coroutine yields. Its attributes are the coroutine's."""
+class Tracked:
+    """The notes on one task. Its Proxy keeps them up to date."""
 
-    __slots__ = ("__weakref__", "awaited", "coroutine", "has_begun", "is_apart", "is_judged", "maker", "notes", "task")
+    __slots__ = ("awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "maker", "notes", "task")
 
-    def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False) -> None:
+    def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False, is_handler: bool = False) -> None:
         self.coroutine = coroutine
         self.notes = notes
+        self.is_handler = is_handler
         self.is_apart = is_apart  # the function of a step has started it, or it has got other context variables than the job's
         self.task: asyncio.Task[Any] | None = None
         self.awaited: object = None  # None while it runs or is ready to
@@ -89,38 +90,51 @@ class Tracked(Coroutine[Any, Any, Any]):
         else:
             self.maker = maker
 
-    def send(self, value: Any = None, /) -> Any:
-        if not self.has_begun:
-            self.has_begun = True
-            self.task = self.task or asyncio.current_task()
-            CURRENT.set(self)
-
-        self.awaited = None
-        try:
-            self.awaited = self.coroutine.send(value)
-        except BaseException:
-            self.forget()
-            raise
-        return self.awaited
-
-    def throw(self, *error: Any) -> Any:
-        self.awaited = None
-        try:
-            self.awaited = self.coroutine.throw(*error)
-        except BaseException:
-            self.forget()
-            raise
-        finally:
-            del error  # the exception's traceback refers to this frame
-        return self.awaited
-
-    def close(self) -> None:
-        self.forget()
-        self.coroutine.close()
-
     def forget(self) -> None:
         self.notes.tasks.discard(self)
         self.task = self.maker = None
+
+
+class Proxy(Coroutine[Any, Any, Any]):
+    """Stands between a task and its coroutine, and so sees each future that the coroutine yields. In all else it is the coroutine."""
+
+    __slots__ = ("__weakref__", "tracked")
+    tracked: Tracked
+
+    def __init__(self, tracked: Tracked) -> None:
+        object.__setattr__(self, "tracked", tracked)
+
+    def send(self, value: Any = None, /) -> Any:
+        one = self.tracked
+        if not one.has_begun:
+            one.has_begun = True
+            one.task = one.task or asyncio.current_task()
+            if RUNNING.get() is not None:  # otherwise the context is the application's
+                CURRENT.set(one)
+
+        one.awaited = None
+        try:
+            one.awaited = one.coroutine.send(value)
+        except BaseException:
+            one.forget()
+            raise
+        return one.awaited
+
+    def throw(self, *error: Any) -> Any:
+        one = self.tracked
+        one.awaited = None
+        try:
+            one.awaited = one.coroutine.throw(*error)
+        except BaseException:
+            one.forget()
+            raise
+        finally:
+            del error  # the exception's traceback refers to this frame
+        return one.awaited
+
+    def close(self) -> None:
+        self.tracked.forget()
+        self.tracked.coroutine.close()
 
     def __await__(self) -> Any:
         """The application's task factory may await it in a coroutine of its own."""
@@ -132,32 +146,42 @@ class Tracked(Coroutine[Any, Any, Any]):
     __iter__ = __await__
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.coroutine, name)
+        return getattr(self.tracked.coroutine, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self.tracked.coroutine, name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return other is self or other is self.tracked.coroutine
+
+    def __hash__(self) -> int:
+        return hash(self.tracked.coroutine)
 
     def __repr__(self) -> str:
-        return repr(self.coroutine)
+        return repr(self.tracked.coroutine)
 
     @property  # type: ignore[misc]
     def __class__(self) -> Any:
         """For `inspect.iscoroutine`."""
-        return self.coroutine.__class__
+        return self.tracked.coroutine.__class__
 
 
-class TrackedHandler(Tracked):
-    """The handler's own coroutine, which has yielded its first future already."""
+class HandlerProxy(Proxy):
+    """For the handler's own coroutine, which has yielded its first future already."""
 
     __slots__ = ()
 
     def send(self, value: Any = None, /) -> Any:
-        if self.has_begun:
+        one = self.tracked
+        if one.has_begun:
             return super().send(value)
 
-        self.has_begun = True
-        self.task = asyncio.current_task()
-        if (outer := CURRENT.get()) and outer.task is self.task:  # a plain function has returned the coroutine
+        one.has_begun = True
+        one.task = asyncio.current_task()
+        if (outer := CURRENT.get()) and outer.task is one.task:  # a plain function has returned the coroutine
             outer.forget()
-        CURRENT.set(self)
-        return self.awaited
+        CURRENT.set(one)
+        return one.awaited
 
 
 async def _as_coroutine(work: Awaitable[T]) -> T:
@@ -175,10 +199,10 @@ async def tracked(work: Awaitable[T], job: Job) -> Any:
     except StopIteration as end:
         return end.value
 
-    handler = TrackedHandler(coroutine, notes_of(job))
+    handler = Tracked(coroutine, notes_of(job), is_handler=True)
     handler.awaited = awaited
     del awaited  # this frame lasts as long as the handler, or as the traceback of its exception
-    return await handler
+    return await HandlerProxy(handler)
 
 
 def _noting_task(create_task: Function) -> Function:
@@ -186,14 +210,14 @@ def _noting_task(create_task: Function) -> Function:
         variables: contextvars.Context | None = named.get("context")
         own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
         job = own_job or RUNNING.get()
-        if job is None or not job.can_take_steps or type(coro) is Tracked or not asyncio.iscoroutine(coro):
+        if job is None or not job.can_take_steps or type(coro) is Proxy or not asyncio.iscoroutine(coro):
             return create_task(loop, coro, *args, **named)
 
         step = INSIDE.get() if variables is None else variables.get(INSIDE)
         work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
         work.note_maker()
         try:
-            task = create_task(loop, work, *args, **named)
+            task = create_task(loop, Proxy(work), *args, **named)
         except BaseException:
             work.forget()
             raise
