@@ -73,7 +73,8 @@ MANY_NAMES = HERE + "".join(f",DNS:node-{number}.of-many.localhost" for number i
 KEY_ROWS = {
     **{key: leaf_with(key) for key in ("P-256", "P-384", "P-521", "RSA-2048", "RSA-4096", "Ed25519")},
     "RSA-PSS": Row(lambda f: f.direct(f.ca(), key="RSA-PSS"), serves=PSS, accepts=PSS, dials=PSS),
-    "Ed448": Row(lambda f: f.direct(f.ca(), key="Ed448"), ED448, accepts="it sent no certificate", dials="the type of its key", own=ED448),
+    "Ed448": Row(lambda f: f.direct(f.ca(), key="Ed448"), ED448, accepts="it sent no certificate", dials="the type of its key", own=ED448,
+                 newer={"accepts": WORKS, "dials": WORKS}),
     "RSA-4608": refused_by_wolfssl(lambda f: f.direct(f.ca(), key="RSA-4608"), LARGE_KEY, serves=LARGE_KEY),
     "self-signed Ed25519": Row(lambda f: f.self_signed(key="Ed25519")),
     "P-384 root": Row(lambda f: f.direct(f.ca(key="P-384"), "-sha384")),
