@@ -181,7 +181,8 @@ bool tls_cert_read(struct span der, struct tls_cert *out)
 bool tls_cert_is_root(const struct tls_cert *cert)
 {
 	/* A CA that changes its key certifies the new one with the old one, under the same name. */
-	const bool has_other_signer = cert->authority_key_id.len > 0 && !span_eq(cert->authority_key_id, cert->key_id);
+	const bool has_both_ids = cert->authority_key_id.len > 0 && cert->key_id.len > 0;
+	const bool has_other_signer = has_both_ids && !span_eq(cert->authority_key_id, cert->key_id);
 	return span_eq(cert->issuer, cert->subject) && !has_other_signer;
 }
 
