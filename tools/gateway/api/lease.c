@@ -6,6 +6,7 @@
 #include "wire/msg/detached.h"
 
 enum { AGAIN_MS = 30 }; /* each repetition of a report renews its lease, so this is well below LEASE_MIN_MS */
+enum { REPEATED_BYTES = 4096, RENEWALS_MAX = 32 }; /* a report that waits is replaced by one plain renewal for every so many of its bytes */
 
 static const char too_old[] = "this broker is too old for HTTP workers; upgrade it to version 0.6.0 or later";
 
@@ -71,13 +72,17 @@ static void send_frame(struct question *q)
 		return;
 	}
 
-	const uint8_t flags = REPORT_FLAG_DETACHED | (report->lease_ms ? REPORT_FLAG_DELAY : 0);
+	const bool only_renews = report->renewals_due > 0;
+	const struct report_item renewal = { .ref = report->lease.ref, .verb = REPORT_EXTEND };
+	const struct span bytes = span_of(report->bytes.data, only_renews ? LEASE_SECRET_BYTES : report->bytes.len);
+
+	const uint8_t flags = REPORT_FLAG_DETACHED | (report->lease_ms && !only_renews ? REPORT_FLAG_DELAY : 0);
 	const struct report_item items[] = {
 		{ .ref = report->lease.ref, .verb = REPORT_START, .flags = flags, .size = LEASE_SECRET_BYTES, .delay_ms = report->lease_ms },
-		report->item,
+		only_renews ? renewal : report->item,
 	};
 	const struct msg_report m = { .items = items, .count = report->item.verb == REPORT_NONE ? 1 : 2 };
-	question_await(report->g, q, q->hlk, deputy_report(q->hlk, &m, buf_span(&report->bytes), questions_take_reply, report->g));
+	question_await(report->g, q, q->hlk, deputy_report(q->hlk, &m, bytes, questions_take_reply, report->g));
 }
 
 static void on_again(struct gateway *g, struct timer *timer)
@@ -96,15 +101,24 @@ static void on_again(struct gateway *g, struct timer *timer)
 static void on_replied(struct question *q, const struct msg_reply *m)
 {
 	struct lease_report *report = CONTAINER_OF(q, struct lease_report, question);
-	if (m->code == HLK_AGAIN)
-		timer_set(report->g, &report->again, AGAIN_MS);
-	else
+	const bool was_renewal = report->renewals_due > 0;
+	if (!was_renewal && m->code != HLK_AGAIN) {
 		report->replied(report, m);
+		return;
+	}
+
+	/* If a renewal is refused, the report itself will learn why. */
+	if (was_renewal)
+		report->renewals_due = m->code == HLK_OK ? report->renewals_due - 1 : 0;
+	else
+		report->renewals_due = (uint32_t)MIN_OF(report->bytes.len / REPEATED_BYTES, (size_t)RENEWALS_MAX);
+	timer_set(report->g, &report->again, AGAIN_MS);
 }
 
 void lease_report_send(struct lease_report *report, struct gateway *g, struct hlk *hlk, struct span data)
 {
 	report->g = g;
+	report->renewals_due = 0;
 	report->item.ref = report->lease.ref;
 	report->item.size = (uint32_t)data.len;
 

@@ -31,6 +31,7 @@ struct lease_report {
 	uint32_t lease_ms;       /* 0: as long as before */
 	struct report_item item; /* without a verb, the report only detaches or renews the lease */
 	struct buf bytes;
+	uint32_t renewals_due;   /* before a large report is sent again; while it is not 0, the frame under way is such a renewal */
 };
 
 /* Copies the item's data, and sends the report again after each reconnect, and while the broker is too busy for it. */
