@@ -192,6 +192,8 @@ export function live(parts, options, slot = url(parts), every = EVERY_MS) {
 export const stale = watch => session.away || watch.away || (session.leaderless && watch.get !== 'cluster' && 'No leader answers.')
   || (!session.frozen && watch.confirmed && !within(OLD_MS, watch.confirmed) && 'No new data is arriving.') || '';
 
+export const anyStale = () => [...watches.values()].map(stale).find(Boolean);
+
 // After a page was described: ends what it no longer reads, and says how it is with the rest.
 export function settle() {
   for (const [slot, watch] of watches) {
@@ -201,7 +203,7 @@ export function settle() {
   subscribe();
   const all = [...watches.values()];
   const silent = socket && !session.frozen && !within(OLD_MS, heard) && 'The gateway does not answer.';
-  const away = session.away || silent || all.map(stale).find(Boolean) || (session.leaderless && 'No leader answers.');
+  const away = session.away || silent || anyStale() || (session.leaderless && 'No leader answers.');
   const times = all.filter(watch => watch.body && !watch.aside && stale(watch)).map(watch => watch.confirmed);
   return { loading: all.some(watch => watch.loading), away, since: times.length > 0 && Math.min(...times),
     connected: socket?.readyState === WebSocket.OPEN && !all.some(watch => !watch.confirmed) };

@@ -1,5 +1,5 @@
 // The first page: what needs somebody, and how much is going on.
-import { isOfOtherCell, live, rates, session, stale } from './api.js';
+import { anyStale, isOfOtherCell, live, rates, session, stale } from './api.js';
 import { charts } from './charts.js';
 import { clusterTrouble } from './cluster.js';
 import { h, url } from './dom.js';
@@ -100,6 +100,7 @@ export function overview({ query, state }) {
   const needs = [...stats ? brokerNeeds(stats, nodes.body) : [], ...doctorNeeds(doctor.body ?? []), ...scheduleNeeds(schedules.body ?? []),
     ...unchecked({ 'Queues and workers': doctor, 'Disk, memory, certificate': broker, 'Runs of schedules': schedules, Nodes: nodes }),
     ...session.frozen ? [['not checked', 'Anything new', 'The page is frozen.']] : []];
+  if (!needs.length && anyStale()) needs.push(['not checked', 'Anything new', anyStale()]);
   const attention = card('Needs attention', needs.length ? h('ul.list', needs.map(([level, what, detail, remedy]) =>
     h('li', { key: what }, badge(level), h('div', h('strong', what), h('p.dim', detail)), remedy)))
     : h('p', h('span.badge.good', 'all is well'), ' Nothing needs you now.'));
