@@ -277,6 +277,9 @@ def a_failed_login_of_the_command_saves_nothing(scratch):
     site.set(code_life=2, device={"user_code": "A\x1b[2J\u009bB"})
     login = site.begin_login()
     equal((login.end(), "not confirmed in time" in login.text, "code A?[2J??B\n" in login.text), (4, True, True), login.text)
+    site.set(code_life=1, device={"expires_in": 600})  # the provider is the first to notice
+    login = site.begin_login()
+    equal((login.end(), "not confirmed in time" in login.text), (4, True), login.text)
     site.set(code_life=600, slow_down=True)
     login = site.begin_login()
     times = site.provider.wait_for(r"slow_down (\d+)\n.* authorization_pending (\d+)\n")

@@ -47,6 +47,8 @@ static struct provider_answer await_approval(const struct cli *cli, json_t *logi
 		struct provider_answer a = provider_post(login, "token_endpoint", form);
 		if (a.passing || strcmp(a.error, "slow_down") == 0)
 			interval += SLOW_DOWN_S;
+		else if (strcmp(a.error, "expired_token") == 0) /* the provider's time for the code began before ours */
+			break;
 		else if (strcmp(a.error, "authorization_pending") != 0)
 			return a;
 	}
