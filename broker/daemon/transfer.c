@@ -3,8 +3,8 @@
 
 #include "args.h"
 #include "backend.h"
+#include "broker/settings/aws_endpoint.h"
 #include "early_log.h"
-#include "storage/blob/aws_endpoint.h"
 #include "storage/blob/blob_s3_object.h"
 #include "storage/io/io_os.h"
 
@@ -182,7 +182,7 @@ int transfer_run(const struct config *c, const char *command, const char *url)
 	if (!key)
 		return report(url, EXIT_USAGE, "expected s3://BUCKET/KEY, where KEY has at most 1024 bytes and does not end with a slash");
 
-	const struct aws_endpoint named = aws_endpoint_find();
+	const struct aws_endpoint named = aws_endpoint_find(c);
 	if (!s3.endpoint && named.url) {
 		s3.endpoint = named.url;
 		(void)snprintf(text, sizeof text, "using the endpoint in %s", named.variable);

@@ -7,8 +7,8 @@
 #include "broker/session/defaults.h"
 #include "broker/session/feature.h"
 #include "broker/ownership/cells.h"
+#include "aws_endpoint.h"
 #include "config_override.h"
-#include "storage/blob/aws_endpoint.h"
 #include "storage/blob/blob_s3_built.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
@@ -478,7 +478,7 @@ static void tell_idle(struct config *c)
 /* If the blob store obeyed the variable, a change of the environment would move it away from its blobs. */
 static void warn_of_ignored_endpoint(struct config *c)
 {
-	const struct aws_endpoint named = aws_endpoint_find();
+	const struct aws_endpoint named = aws_endpoint_find(c);
 	if (c->blob_backend == CONFIG_BLOBS_S3 && named.url && strcmp(named.url, c->blob_s3_endpoint) != 0)
 		config_warn(c, "%s is ignored for blobs, which are kept at %s; set blob_s3_endpoint to choose the service", named.variable,
 			    c->blob_s3_endpoint[0] ? c->blob_s3_endpoint : "AWS");
