@@ -618,7 +618,7 @@ static bool is_of(const struct hot *h, const struct holder *holder)
 void lease_adopt(struct tasks *t, struct holder *holder, const struct task_ref *ref, uint64_t now_ms)
 {
 	struct hot *h = in_limbo(t, ref->task);
-	if (h && h->acquired == ref->attempt && h->epoch == ref->epoch && is_of(h, holder))
+	if (h && has_token(h, ref) && is_of(h, holder))
 		adopt(t, holder, h, now_ms);
 }
 

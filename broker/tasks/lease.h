@@ -44,6 +44,11 @@ void leases_free(struct tasks *t);
 void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms);
 void leases_thawed(struct tasks *t);
 
+static inline bool has_token(const struct hot *h, const struct task_ref *ref)
+{
+	return h->acquired == ref->attempt && h->epoch == ref->epoch;
+}
+
 /* ---- detached.c ---- */
 
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms); /* takes the task out of limbo */

@@ -645,7 +645,7 @@ static void tell_void(const struct tasks *t, struct holder *holder, const struct
 	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
 	const struct recent *r = &t->recent[ref->task & t->recent_mask];
 	bool same = r->task == ref->task && r->attempt == ref->attempt && r->epoch == ref->epoch;
-	if ((h && h->holder == holder && h->acquired == ref->attempt && h->epoch == ref->epoch) ||
+	if ((h && h->holder == holder && has_token(h, ref)) ||
 	    (same && r->verb != REPORT_NONE && r->verb != REPORT_FAIL) || !t->config.hooks.signal)
 		return;
 	const struct signal_item item = { .ref = *ref, .signal = SIGNAL_LEASE_LOST, .code = ERR_STALE_LEASE };

@@ -194,7 +194,8 @@ static void step(struct gateway *g, struct timer *t)
 		c->waiting--;
 		x->waiting--;
 		struct request *r = e->request; /* asked only now: wrong tokens that wait in line are not all tried */
-		if (g->stopping || e->abandoned || (r && (!r->peer || r->deadline.expired || (!r->client && !guard_may_log_in(r)))))
+		const bool is_unwanted = g->stopping || e->abandoned || (r && (!r->peer || r->deadline.expired));
+		if (is_unwanted || (r && !r->client && !guard_may_log_in(r)))
 			turn_away(x, e, HLK_CLOSED, "the request was not started");
 		else
 			begin(g, c, e);

@@ -9,11 +9,6 @@ enum { UNLOGGED_ATTEMPTS_MAX = 1 << 16 }; /* deliveries of one task that workers
 static bool is_leased(const struct hot *h) { return h && (h->state == TASK_LEASED || h->state == TASK_STARTED); }
 static bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
 
-static bool has_token(const struct hot *h, const struct task_ref *ref)
-{
-	return h->acquired == ref->attempt && h->epoch == ref->epoch;
-}
-
 static bool is_newer(const struct task_ref *ref, const struct hot *h)
 {
 	const bool has_ended = ref->attempt <= h->attempts; /* a record says so */

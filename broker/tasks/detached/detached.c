@@ -41,7 +41,7 @@ void detached_free_all(struct tasks *t)
 bool tasks_holds(const struct holder *holder, const struct task_ref *ref)
 {
 	const struct hot *h = holder && ref->task ? hot_find(holder->tasks, ref->task) : NULL;
-	return h && h->holder == holder && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
+	return h && h->holder == holder && !h->settling && has_token(h, ref);
 }
 
 bool tasks_may_detach(const struct tasks *t)
@@ -101,7 +101,8 @@ void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void 
 struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key)
 {
 	const struct hot *h = task ? hot_find(t, task) : NULL;
-	return h && h->holder && h->holder->detached && h->holder->key == key ? h->holder : NULL;
+	const bool is_detached = h && h->holder && h->holder->detached;
+	return is_detached && h->holder->key == key ? h->holder : NULL;
 }
 
 bool tasks_detached_was_reported(const struct tasks *t, uint64_t key, const struct report_item *item)
