@@ -1,7 +1,6 @@
 /* storage/io/pages.c: see pages.h.
  *
- * 1. Huge pages where the system has them: a write is one piece for the disk then, not one for each 4 KiB.
- * 2. A second process does not get them: after each fork every page would fault again. */
+ * A second process does not get these pages, because each of them would fault again after each fork. */
 #include "pages.h"
 
 #include <sys/mman.h>
@@ -11,16 +10,15 @@
 
 enum { HUGE_BYTES = 2 << 20, MAPPED_FROM = 2 * HUGE_BYTES };
 
-uint8_t *pages_new(size_t bytes, bool sparing)
+uint8_t *pages_new(size_t bytes, bool huge)
 {
 	uint8_t *data = bytes < MAPPED_FROM ? aligned_alloc(DISK_BLOCK, bytes)
 					    : mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	size_t plain = sparing ? HUGE_BYTES / 8 : 0;
 
 	ENSURE(data != NULL && data != MAP_FAILED);
 	if (bytes >= MAPPED_FROM) {
 		(void)madvise(data, bytes, MADV_DONTFORK);
-		(void)madvise(data + plain, bytes - plain, MADV_HUGEPAGE);
+		(void)madvise(data, bytes, huge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
 	}
 	return data;
 }

@@ -17,6 +17,7 @@
 #include "storage/io/pages.h"
 #include "member.h"
 
+enum { HUGE_PAGES_FROM = 32 << 10 }; /* bytes of an average batch */
 enum { CHUNKS_AHEAD = 8, SCATTERED_BYTES = 8 << 10, SCATTERED_FROM = 16, SCATTERED_MAX = 32 };
 
 /* Most chunks that were dropped lately had served a single fetch, so reading more than a record is a waste. */
@@ -101,7 +102,7 @@ static void drop_oldest(struct cache *c)
 	c->first += slab->batches;
 	c->bytes -= slab->used;
 	if (!c->spare && slab->size == c->slab_bytes) {
-		*slab = (struct slab){ .data = slab->data, .size = slab->size };
+		*slab = (struct slab){ .data = slab->data, .size = slab->size, .has_huge_pages = slab->has_huge_pages };
 		c->spare = slab;
 	} else {
 		slab_free(slab);
@@ -129,15 +130,21 @@ uint8_t *cache_reserve(struct log *log, size_t bytes)
 		return c->newest->data + c->newest->used;
 	while (c->oldest && c->bytes + c->slab_bytes > log->config.cache_bytes && slab_droppable(log))
 		drop_oldest(c);
-	if (bytes > c->slab_bytes) /* of a leader with other settings */
+
+	/* The first touch of a huge page stops the loop for as long as many small batches take, and only large ones gain from it. */
+	const bool wants_huge_pages = log->segments.batch_mean >= HUGE_PAGES_FROM;
+	const bool is_oversized = bytes > c->slab_bytes; /* of a leader with other settings */
+	if (is_oversized || (wants_huge_pages && c->spare && !c->spare->has_huge_pages))
 		cache_spare_free(log);
+
 	struct slab *slab = c->spare;
 	c->spare = NULL;
 	if (!slab) {
 		slab = (struct slab *)calloc(1, sizeof *slab);
 		ENSURE(slab != NULL);
 		slab->size = MAX_OF(c->slab_bytes, bytes);
-		slab->data = pages_new(slab->size, !c->newest);
+		slab->has_huge_pages = wants_huge_pages;
+		slab->data = pages_new(slab->size, wants_huge_pages);
 	}
 	if (c->newest)
 		c->newest->next = slab;

@@ -25,6 +25,7 @@ struct slab {
 	size_t used, size;
 	uint64_t pinned;             /* the turn it was last looked at by log_fetch */
 	uint32_t batches;
+	bool has_huge_pages;
 };
 
 struct cached {
