@@ -8,8 +8,8 @@
  *    does is written before the next of them.
  * 3. Zeros never reach a sealed segment: it is sealed after they are back (segments_zeroing), or they would make it grow.
  * 4. A file with a read in flight is not closed.
- * 5. Zeros are paced by the batches, because a synced write also waits for all zeros that the disk has accepted before it. Each byte
- *    of a batch allows SEGMENT_ZERO_RATIO bytes of zeros, and at most one piece is saved up (docs/adr/0073). */
+ * 5. A synced write also waits for all zeros that the disk has accepted before it. So they come no faster than the batches use them, and
+ *    each piece has its own sync (docs/adr/0073). */
 #include "segment.h"
 
 #include <errno.h>
@@ -246,7 +246,7 @@ int segments_reuse(struct segments *s, const struct segment *dead)
 	}
 	close_file(s, &s->next_file);
 	s->next_file = file;
-	s->next = NEXT_READY;
+	s->next = NEXT_REUSED;
 	res = io->v->sync_dir(io);
 	return res < 0 ? res : 1;
 }
@@ -273,7 +273,6 @@ void segments_wrote(struct segments *s, uint64_t len)
 {
 	s->end += len;
 	s->batch_waits = false;
-	s->zero_debt -= MIN_OF(s->zero_debt, len * SEGMENT_ZERO_RATIO);
 	s->batch_mean = (s->batch_mean * (SEGMENT_ZERO_WEIGHT - 1) + len) / SEGMENT_ZERO_WEIGHT;
 }
 
@@ -285,6 +284,7 @@ static bool zeros_pay(const struct segments *s)
 void segments_zero_later(struct segments *s)
 {
 	s->zero_at = s->end + SEGMENT_ZERO_GAP;
+	s->zero_end = 0;
 }
 
 bool segments_zeroing(const struct segments *s, uint32_t number)
@@ -334,23 +334,13 @@ static void zeros_grow(struct segments *s, size_t len)
 	s->zeros_len = len;
 }
 
-static void zero_submit(struct segments *s)
+static void zero_submit(struct segments *s, enum io_op_kind kind, uint64_t offset, size_t len)
 {
-	bool write = s->zero_end < zero_limit(s);
-	uint64_t left = write ? zero_limit(s) - s->zero_end : 0;
-	uint64_t piece = align_up(MAX_OF(s->batch_mean, (uint64_t)DISK_BLOCK) * SEGMENT_ZERO_PIECE, DISK_BLOCK);
-	size_t len = (size_t)MIN_OF(left, MIN_OF(piece, (uint64_t)SEGMENT_ZERO_BYTES));
-
-	if (len > s->zeros_len)
-		zeros_grow(s, len);
-	s->zero_debt = len;
 	s->zero_op = (struct io_op){
-		.kind = write ? IO_WRITE : IO_SYNC, .file = s->zero_file, .data = write ? s->zeros : NULL,
-		.len = len, .offset = write ? s->zero_end : 0,
+		.kind = kind, .file = s->zero_file, .data = len > 0 ? s->zeros : NULL, .len = len, .offset = offset,
 		.done = zero_completed, .ctx = s,
 	};
 	s->zero_busy = true;
-	s->zero_done = false;
 	io_submit(s->config->io, &s->zero_op);
 }
 
@@ -360,95 +350,89 @@ static void zero_stop(struct segments *s)
 	free(s->zeros);
 	s->zeros = NULL;
 	s->zeros_len = 0;
-	s->zero_done = false;
 }
 
-static int zero_start(struct segments *s, uint32_t number, uint64_t from)
+static int zero_open(struct segments *s)
 {
 	char name[SEGMENT_NAME_MAX];
 
-	segment_name(name, number, "log");
+	segment_name(name, s->active, "log");
 	int file = s->config->io->v->open(s->config->io, name, IO_DIRECT);
 	if (file < 0)
 		return file;
+
 	s->zero_file = file;
-	s->zero_segment = number;
-	s->zero_end = from;
-	zero_submit(s);
+	s->zero_segment = s->active;
 	return 0;
 }
 
-/* Batches are large now: what is not zeroed yet stays so until they are small again. */
-static void zero_give_up(struct segments *s)
+static int zero_begin_piece(struct segments *s)
 {
-	zero_stop(s);
-	if (s->zero_segment == s->active)
-		segments_zero_later(s);
-	else
-		s->next = NEXT_ALLOCATED;
+	const uint64_t from = MAX_OF(s->zero_end, s->end + SEGMENT_ZERO_GAP);
+	if (from >= zero_limit(s)) {
+		s->zero_at = UINT64_MAX;
+		return 0;
+	}
+
+	int res = s->zero_file < 0 ? zero_open(s) : 0;
+	if (res < 0)
+		return res;
+
+	const uint64_t piece = align_up(MAX_OF(s->batch_mean, (uint64_t)DISK_BLOCK) * SEGMENT_ZERO_PIECE, DISK_BLOCK);
+	const size_t len = (size_t)MIN_OF(zero_limit(s) - from, MIN_OF(piece, (uint64_t)SEGMENT_ZERO_BYTES));
+	if (len > s->zeros_len)
+		zeros_grow(s, len);
+
+	/* The next piece begins when the batches reach this one, so that none of them has to wait for it. */
+	s->zero_at = from;
+	s->zero_end = from + len;
+	zero_submit(s, IO_WRITE, from, len);
+	return 0;
 }
 
-static int zero_continue(struct segments *s)
+/* Zeros that are left out only cost speed, so a short or interrupted write is not continued. */
+static int zero_finish_operation(struct segments *s)
 {
-	if (s->batch_waits && s->zero_segment == s->active)
-		return 0;
+	const bool wrote = s->zero_op.kind == IO_WRITE;
+	const bool was_interrupted = wrote && (s->zero_result == -EINTR || s->zero_result == -EAGAIN);
+
 	s->zero_done = false;
-	bool again = s->zero_op.kind == IO_WRITE && (s->zero_result == -EINTR || s->zero_result == -EAGAIN);
-	if (again)
-		s->zero_result = 0;
-	else if (s->zero_result < 0)
+	if (s->zero_result < 0 && !was_interrupted)
 		return (int)s->zero_result;
-	else if (s->zero_result == 0 && s->zero_op.kind == IO_WRITE)
-		return -EIO;
-	if (s->zero_segment < s->active) { /* full sooner than filled with zeros */
-		zero_stop(s);
-		return 0;
-	}
-	if (s->zero_op.kind == IO_WRITE) {
-		s->zero_end += (uint64_t)s->zero_result / DISK_BLOCK * DISK_BLOCK;
-		if (s->zero_segment == s->active)
-			s->zero_end = MAX_OF(s->zero_end, s->end + SEGMENT_ZERO_GAP);
-		if (zeros_pay(s))
-			zero_submit(s);
-		else
-			zero_give_up(s);
-		return 0;
-	}
-	zero_stop(s);
-	if (s->zero_segment > s->active)
-		s->next = NEXT_READY;
+
+	/* Without this sync, the next batch would have to write out the zeros and the inode. */
+	if (wrote && s->zero_segment == s->active)
+		zero_submit(s, IO_SYNC, 0, 0);
 	return 0;
 }
 
-/* A piece is complete, and the next one has to wait for more batches. Errors, the final sync and a full segment do not wait. */
-static bool zero_paused(const struct segments *s)
+static bool zero_file_is_stale(const struct segments *s)
 {
-	return s->zero_debt > 0 && s->zero_result == (int64_t)s->zero_op.len && s->zero_segment >= s->active &&
-	       s->zero_end + s->zero_op.len < zero_limit(s);
+	return s->zero_file >= 0 && s->zero_segment != s->active;
 }
 
 bool segments_due(const struct segments *s)
 {
-	bool next = s->next == NEXT_ALLOCATED && s->end >= s->config->segment_bytes / 2;
+	if (s->zero_busy)
+		return false;
 
-	if (s->zero_done)
-		return !zero_paused(s);
-	return s->zero_file < 0 && zeros_pay(s) && (s->end >= s->zero_at || next);
+	const bool piece_is_due = s->end >= s->zero_at && zeros_pay(s) && !s->batch_waits;
+	return s->zero_done || zero_file_is_stale(s) || piece_is_due;
 }
 
 int segments_drive(struct segments *s)
 {
-	if (!segments_due(s))
-		return 0;
-	if (s->zero_done)
-		return zero_continue(s);
-	if (s->end >= s->zero_at) {
-		uint64_t from = s->end + SEGMENT_ZERO_GAP;
-		s->zero_at = UINT64_MAX;
-		return from < zero_limit(s) ? zero_start(s, s->active, from) : 0;
+	int res = 0;
+
+	while (res == 0 && segments_due(s)) {
+		if (s->zero_done)
+			res = zero_finish_operation(s);
+		else if (zero_file_is_stale(s))
+			zero_stop(s);
+		else
+			res = zero_begin_piece(s);
 	}
-	s->next = NEXT_ZEROING;
-	return zero_start(s, s->active + 1, s->zero_segment > s->active ? s->zero_end : 0); /* on from where it was given up */
+	return res;
 }
 
 bool segments_may_write(const struct segments *s, uint32_t number, uint64_t offset, uint64_t len)

@@ -1,11 +1,11 @@
 /* storage/log/segment.h: the segment files: their names, the active one, the one prepared next, readers, deletion.
  *
- * Segments are numbered from 1; no number comes twice. The highest two exist ahead of their use: `active` takes writes, `next`
- * is allocated at rotation and, when the active one is half full, filled with zeros in the background, because a
- * durable write into written blocks costs half of one into merely reserved blocks: the file system has to write the inode,
- * too. What is left of a segment that becomes active without that, as the one at a start, is filled once it is written to.
- * Only while batches are small, though: for large ones the inode costs little, and zeros would take half of the disk.
- * The file of a dead segment is written already, and takes the place of a `next` that is not (docs/adr/0020). */
+ * Segments are numbered from 1; no number comes twice. The highest two exist ahead of their use: `active` takes writes, and `next` is
+ * allocated at rotation. The file of a dead segment takes the place of a `next` that is only allocated (docs/adr/0020).
+ *
+ * A durable write into written blocks costs half as much as one into reserved blocks, where the file system must also write the inode.
+ * So an active segment that has no such file is filled with zeros, a little ahead of the batches. That happens only while batches are
+ * small. For large ones the inode costs little, and zeros would take half of the disk's bandwidth. */
 #pragma once
 
 #include "log.h"
@@ -13,8 +13,7 @@
 enum { SEGMENT_NAME_MAX = 24, SEGMENT_READERS_MAX = 64, SEGMENT_ZERO_BYTES = 1 << 20,
        SEGMENT_TAIL_PARTS = 8, /* a segment is full when less than one part in so many is left, and less than the largest batch */
        SEGMENT_ZERO_GAP = 64 << 10,
-       SEGMENT_ZERO_RATIO = 3, /* bytes of zeros for each byte of a batch: enough to finish the next segment before it is needed */
-       SEGMENT_ZERO_PIECE = 16, /* one write of zeros is as large as this many average batches, up to SEGMENT_ZERO_BYTES */
+       SEGMENT_ZERO_PIECE = 32, /* one write of zeros is as large as this many average batches, up to SEGMENT_ZERO_BYTES */
        SEGMENT_ZERO_BATCHES = 64, /* no zeros where, on average, fewer batches fill a segment */
        SEGMENT_ZERO_MEAN = 128 << 10, /* nor where they are larger: the bytes cost more then than the journal does */
        SEGMENT_ZERO_WEIGHT = 8 }; /* a batch counts one part in so many in that average */
@@ -41,7 +40,7 @@ struct segment {
 	uint64_t failing_since_ms, failed_ms; /* the first and the last of the recent reads that have failed */
 };
 
-enum next_state { NEXT_NONE, NEXT_ALLOCATED, NEXT_ZEROING, NEXT_READY };
+enum next_state { NEXT_NONE, NEXT_ALLOCATED, NEXT_REUSED };
 
 struct segments {
 	const struct log_config *config;
@@ -59,13 +58,12 @@ struct segments {
 	struct io_op zero_op;
 	int zero_file;
 	uint32_t zero_segment;
-	uint64_t zero_end;
-	uint64_t zero_debt;  /* bytes of the last piece that batches have not yet allowed; the next piece waits for 0 */
+	uint64_t zero_end;   /* the active segment has its zeros up to here, or they are on their way */
 	uint8_t *zeros;
 	size_t zeros_len;
 	int64_t zero_result;
 	bool zero_busy, zero_done;
-	uint64_t zero_at;    /* the rest of the active one is to be zeroed when `end` gets here; UINT64_MAX: it is, or will be */
+	uint64_t zero_at;    /* the next piece is due when `end` gets here; UINT64_MAX: the active segment needs no more */
 	uint64_t batch_mean; /* bytes of a batch */
 	bool batch_waits;    /* for zeros that are on their way: no more of them before it is written */
 

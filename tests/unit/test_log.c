@@ -391,19 +391,6 @@ static void put_singly(struct world *w, uint64_t count, uint32_t size)
 		put_all(w, 1, size);
 }
 
-static void test_the_next_segment_is_zeroed_ahead(void **state)
-{
-	struct world *w = *state;
-
-	open_log(w);
-	uint64_t syncs = sim_calls_of(w->sim, SIM_SYNC);
-	put_singly(w, 50, 3000);
-	for (int i = 0; i < 20; i++)
-		model_turn(&w->m, 1000000);
-	assert_int_equal(w->m.log->segments.next, NEXT_READY);
-	assert_true(sim_calls_of(w->sim, SIM_SYNC) > syncs);
-}
-
 static void test_large_batches_get_no_zeros_until_they_are_small_again(void **state)
 {
 	struct world *w = *state;
@@ -417,9 +404,9 @@ static void test_large_batches_get_no_zeros_until_they_are_small_again(void **st
 	while (s->active < number + 3) {
 		put_all(w, 40, 1000);
 		assert_false(s->zero_busy);
-		assert_int_not_equal(s->next, NEXT_READY);
+		assert_int_equal(s->zero_end, 0);
 	}
-	for (int i = 0; s->next != NEXT_READY; i++) {
+	for (int i = 0; s->zero_end == 0; i++) {
 		assert_true(i < 200);
 		put_singly(w, 1, 3000);
 	}
@@ -433,7 +420,7 @@ static void test_what_is_left_of_a_segment_is_zeroed_when_it_takes_writes_after_
 	struct world *w = *state;
 	struct log_stats before, after;
 
-	w->m.config.segment_bytes = 1 << 20; /* so that the next one is not due for its zeros */
+	w->m.config.segment_bytes = 1 << 20; /* so that both starts write into one segment */
 	for (int start = 0; start < 2; start++) {
 		open_log(w);
 		w->m.log->reach.next_ms = UINT64_MAX; /* its writes are not counted here */
@@ -448,7 +435,7 @@ static void test_what_is_left_of_a_segment_is_zeroed_when_it_takes_writes_after_
 		log_get_stats(w->m.log, &after);
 		assert_int_equal(sim_calls_of(w->sim, SIM_WRITE) - writes, after.batches - before.batches + 1);
 		assert_int_equal(w->m.log->segments.zero_segment, w->m.log->segments.active);
-		assert_int_equal(sim_calls_of(w->sim, SIM_SYNC), syncs); /* the other pieces and their sync wait for more batches */
+		assert_int_equal(sim_calls_of(w->sim, SIM_SYNC), syncs + 1); /* the other pieces wait for more batches */
 		check_items(w, 0, w->m.count);
 		stop(w);
 	}
@@ -514,12 +501,12 @@ static void test_a_large_batch_that_waits_for_zeros_is_written_before_the_next_o
 	w->m.config.batch_bytes = 2 << 20;
 	open_and_zero(w, 100 * SIM_MS);
 	struct segments *s = &w->m.log->segments;
-	const uint64_t zeros_at = s->zero_op.offset;
+	const uint64_t zeros_end = s->zero_end;
 	uint64_t count = w->m.count;
 	for (int i = 0; i < 30; i++)
 		assert_true(model_put(&w->m, 50000)); /* more than one write of zeros, so that it would meet the next one, too */
 	for (const uint64_t end = s->end; s->end == end; model_turn(&w->m, 1000000))
-		assert_int_equal(s->zero_op.offset, zeros_at);
+		assert_int_equal(s->zero_end, zeros_end);
 	model_settle_down(&w->m);
 	assert_int_equal(w->m.count, count + 30);
 	reopen(w);
@@ -737,7 +724,6 @@ int main(void)
 		TEST(test_what_could_not_be_read_ahead_is_read_when_it_is_asked_for),
 		TEST(test_a_cold_record_bigger_than_a_chunk_is_read_whole),
 		TEST(test_the_cache_keeps_to_its_size_and_gives_back_its_memory),
-		TEST(test_the_next_segment_is_zeroed_ahead),
 		TEST(test_large_batches_get_no_zeros_until_they_are_small_again),
 		TEST(test_what_is_left_of_a_segment_is_zeroed_when_it_takes_writes_after_a_start),
 		TEST(test_a_batch_waits_for_the_zeros_where_it_goes_and_for_no_others),

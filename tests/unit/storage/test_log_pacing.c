@@ -4,14 +4,15 @@
 #include "storage/log/log_internal.h"
 #include "wire/base/crc32c.h"
 
-enum { SEGMENT_BYTES = 4 << 20, PIECE_BYTES = 64 << 10, ITEM_BYTES = 3000, SEGMENTS_MAX = 16 };
+enum { SEGMENT_BYTES = 4 << 20, PIECE_BYTES = 64 << 10, ZERO_BYTES = 128 << 10, ITEM_BYTES = 3000, SEGMENTS_MAX = 16 };
 
 /* What the log has submitted to the simulated disk. */
 static struct {
 	const struct io_vtable *real;
 	struct io_vtable vtable;
 	struct log *log;
-	uint64_t zeros_since_batch, most_zeros_between_batches, largest_file_piece, batches_without_zeros, syncs_of_zeros;
+	uint64_t zeros_since_batch, most_zeros_between_batches, largest_file_piece, batches_without_zeros;
+	uint64_t batches, writes_of_zeros, syncs_of_zeros;
 	struct { uint64_t from, to; } zeroed[SEGMENTS_MAX];
 } seen;
 
@@ -20,6 +21,7 @@ static void note_zeros(uint32_t segment, const struct io_op *op)
 	if (seen.zeroed[segment].to != op->offset)
 		seen.zeroed[segment].from = op->offset;
 	seen.zeroed[segment].to = op->offset + op->len;
+	seen.writes_of_zeros++;
 	seen.zeros_since_batch += op->len;
 	seen.most_zeros_between_batches = MAX_OF(seen.most_zeros_between_batches, seen.zeros_since_batch);
 }
@@ -36,6 +38,7 @@ static void note_and_submit(struct io *io, struct io_op *op)
 	} else if (op == &seen.log->replace.op) {
 		seen.largest_file_piece = MAX_OF(seen.largest_file_piece, (uint64_t)op->len);
 	} else if (op == &seen.log->op) {
+		seen.batches++;
 		seen.zeros_since_batch = 0;
 		seen.batches_without_zeros += op->offset < seen.zeroed[s->active].from || op->offset + op->len > seen.zeroed[s->active].to;
 	}
@@ -80,10 +83,39 @@ static void write_until_segment(struct world *w, uint32_t segment, bool settle)
 static void test_zeros_come_in_small_pieces_and_still_stay_ahead_of_the_batches(void **state)
 {
 	write_until_segment(*state, 4, false);
-	/* Two pieces are adjacent where the zeros of one file end and those of the next begin. */
-	assert_in_range(seen.most_zeros_between_batches, PIECE_BYTES, 2 * PIECE_BYTES);
-	assert_in_range(seen.batches_without_zeros, 0, 2 * SEGMENT_ZERO_GAP / DISK_BLOCK); /* the first ones after the start */
-	assert_in_range(seen.syncs_of_zeros, 3, 4);
+	assert_int_equal(seen.most_zeros_between_batches, ZERO_BYTES);
+	assert_in_range(seen.batches_without_zeros, 0, 4 * 2 * SEGMENT_ZERO_GAP / DISK_BLOCK); /* the first ones of each segment */
+}
+
+static void test_few_batches_have_zeros_in_front_of_them_and_none_has_to_sync_those(void **state)
+{
+	write_until_segment(*state, 4, false);
+	assert_in_range(seen.writes_of_zeros, 1, seen.batches / 25);
+	assert_int_equal(seen.syncs_of_zeros, seen.writes_of_zeros);
+}
+
+static void test_a_reused_file_gets_no_zeros(void **state)
+{
+	write_until_segment(*state, 7, true);
+	assert_true(seen.zeroed[2].to > 0);
+	assert_int_equal(seen.zeroed[5].to + seen.zeroed[6].to, 0);
+}
+
+static void test_only_large_batches_get_huge_pages(void **state)
+{
+	struct world *w = *state;
+	const struct cache *cache = &w->m.log->cache;
+
+	write_until_segment(w, 3, true);
+	for (const struct slab *slab = cache->oldest; slab; slab = slab->next)
+		assert_false(slab->has_huge_pages);
+
+	while (w->m.log->segments.active < 7) {
+		assert_true(model_put(&w->m, 100 * ITEM_BYTES));
+		model_settle_down(&w->m);
+	}
+	for (const struct slab *slab = cache->oldest; slab; slab = slab->next)
+		assert_true(slab->has_huge_pages);
 }
 
 static void test_the_end_of_a_segment_that_sealing_cuts_off_gets_no_zeros(void **state)
@@ -193,6 +225,9 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_zeros_come_in_small_pieces_and_still_stay_ahead_of_the_batches),
+		TEST(test_few_batches_have_zeros_in_front_of_them_and_none_has_to_sync_those),
+		TEST(test_a_reused_file_gets_no_zeros),
+		TEST(test_only_large_batches_get_huge_pages),
 		TEST(test_the_end_of_a_segment_that_sealing_cuts_off_gets_no_zeros),
 		TEST(test_a_small_checkpoint_is_written_and_verified_in_small_pieces),
 		TEST(test_the_empty_pieces_of_a_gap_take_many_turns),
