@@ -421,8 +421,8 @@ def bench_task_measures_and_checks():
     done = data("bench", "task", "--producers", 2, "--workers", 2, "--size", 128, "--count", 5000, "--window", 500, "--prefetch", 300)
     has_keys(done, "tasks seconds tasks_per_s confirm_us e2e_us broker_cpu_s_per_million durable")
     for key in ("confirm_us", "e2e_us"):
-        has_keys(done[key], "p50 p99 p999 max")
-        equal(0 < done[key]["p50"] <= done[key]["p99"] <= done[key]["p999"] <= done[key]["max"] * 1.01, True, key)
+        has_keys(done[key], "p50 p90 p99 p999 max")
+        equal(0 < done[key]["p50"] <= done[key]["p90"] <= done[key]["p99"] <= done[key]["p999"] <= done[key]["max"] * 1.01, True, key)
     equal((done["tasks"], done["durable"], done["missing"], done["duplicates"], done["corrupt"]), (5000, "synced", 0, 0, 0))
     equal(done["broker_cpu_s_per_million"] > 0, True)
     equal([row["name"] for row in data("queue", "ls") if row["name"].startswith("bench-")], [], "its queue is removed")

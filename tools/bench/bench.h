@@ -10,7 +10,7 @@
 
 #include "bench_measure.h"
 
-enum { BENCH_THREADS = 256, BENCH_ERROR = 512 };
+enum { BENCH_THREADS = 256, BENCH_ERROR = 512, BENCH_RESULT_MAX = 64 << 10 };
 
 struct bench_plan {
 	struct bench_watch *watch;
@@ -23,6 +23,9 @@ struct bench_plan {
 	uint64_t count;                       /* tasks to submit; without producers: tasks to settle */
 	uint64_t rate;                        /* per second over all producers; 0: as fast as the window allows */
 	uint64_t retention_ms;                /* of each task's result; 0: the queue's setting */
+	uint32_t result_size;                 /* bytes with which a worker completes each task */
+	bool keyed;                           /* each task has an idempotency key of its own */
+	bool histogram;                       /* the output has all latencies, not only their quantiles */
 	enum hlk_confirm confirm;
 	int timeout_ms;
 	uint32_t lanes, first_lane, stretch;  /* kinds of tasks (0 = one), the number of the first; tasks of a kind in a row */

@@ -87,6 +87,7 @@ struct bench {
 	pthread_mutex_t marking; /* for bench_mark */
 	uint64_t start_ns;
 	struct bench_payloads expected;
+	char *result; /* of every task */
 	_Atomic uint64_t *seen;
 	struct hlk_head **heads; /* one for each kind of tasks */
 	uint32_t head_count;
@@ -232,6 +233,19 @@ static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void
 		alarm_set(&lane->fills, &actor->fill, 0);
 }
 
+/* The key has the run's id, because the broker still remembers the keys of earlier runs. */
+static int submit_next(struct actor *actor, struct hlk_head *head, const void *payload, struct pending *pending)
+{
+	const struct bench *b = actor->bench;
+	if (!b->plan->keyed)
+		return hlk_submit(actor->client, head, payload, b->plan->size, confirmed, pending);
+
+	const uint64_t unique[2] = { b->scope->id, bench_mix(actor->next) };
+	char key[2 * sizeof unique + 1];
+	hex_print((const uint8_t *)unique, sizeof unique, key);
+	return hlk_submit_keyed(actor->client, head, key, payload, b->plan->size, confirmed, pending);
+}
+
 /* Submits what is due and fits into the window. Returns when the next one is due, 0 where it waits for a confirm. */
 static uint64_t producer_fill(struct actor *actor)
 {
@@ -249,7 +263,7 @@ static uint64_t producer_fill(struct actor *actor)
 		const struct bench_stamp stamp = { actor->next, due,
 						   b->scope->id | (uint16_t)(actor->next % actor->step + kind * actor->step) };
 		const void *payload = bench_payload_make(&actor->lane->payloads, stamp);
-		int code = hlk_submit(actor->client, b->heads[kind], payload, b->plan->size, confirmed, pending);
+		int code = submit_next(actor, b->heads[kind], payload, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
 				(void)snprintf(actor->lane->error, sizeof actor->lane->error, "%s: %.200s", hlk_error_name(code),
@@ -337,7 +351,7 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 		bench_pause_note(&lane->arrivals, MAX_OF(stamp.due_ns, b->start_ns), now);
 	lane->redelivered += info->attempt > 1;
 	flight_add(&actor->flights, (struct flight){ .task = info->id, .due_ns = stamp.due_ns, .received_ns = now, .index = stamp.index });
-	(void)hlk_complete(task, NULL, 0);
+	(void)hlk_complete(task, b->result, plan->result_size);
 	lane->open++;
 	lane->counts[COMPLETED]++;
 }
@@ -545,6 +559,9 @@ static void bench_init(struct bench *b, const struct bench_plan *plan)
 	ENSURE(b->actors != NULL && b->finished >= 0);
 	memset(b->actors, 0, b->actor_count * sizeof *b->actors);
 	bench_payloads_init(&b->expected, plan->size);
+	b->result = malloc(plan->result_size + 1);
+	ENSURE(b->result != NULL);
+	memset(b->result, 'r', plan->result_size);
 	if (plan->producers > 0 && plan->workers > 0) {
 		b->seen = calloc(plan->count / 64 + 1, sizeof *b->seen);
 		ENSURE(b->seen != NULL);
@@ -584,6 +601,7 @@ static void bench_free(struct bench *b)
 	free(b->lanes);
 	free(b->actors);
 	free(b->expected.bytes);
+	free(b->result);
 	free(b->seen);
 }
 

@@ -127,10 +127,26 @@ void bench_set_quantiles(json_t *object, const char *key, const struct hist *his
 		return;
 	json_t *quantiles = json_object();
 	cli_set(quantiles, "p50", json_real((double)hist_quantile(hist, 0.5) / 1e3));
+	cli_set(quantiles, "p90", json_real((double)hist_quantile(hist, 0.9) / 1e3));
 	cli_set(quantiles, "p99", json_real((double)hist_quantile(hist, 0.99) / 1e3));
 	cli_set(quantiles, "p999", json_real((double)hist_quantile(hist, 0.999) / 1e3));
 	cli_set(quantiles, "max", json_real((double)hist->max / 1e3));
 	cli_set(object, key, quantiles);
+}
+
+void bench_set_histogram(json_t *object, const char *key, const struct hist *hist)
+{
+	if (hist->count == 0)
+		return;
+
+	json_t *pairs = json_array();
+	for (uint32_t i = 0; i < HIST_BUCKETS; i++) {
+		if (hist->buckets[i] == 0)
+			continue;
+		const double us = (double)MIN_OF(hist_bucket_middle(i), hist->max) / 1e3;
+		ENSURE(json_array_append_new(pairs, json_pack("[fI]", us, (json_int_t)hist->buckets[i])) == 0);
+	}
+	cli_set(json_object_get(object, key), "histogram", pairs);
 }
 
 void bench_set_rate(json_t *object, const char *key, uint64_t count, double seconds)

@@ -66,8 +66,10 @@ void bench_watch_stop(struct bench_watch *watch);
 
 /* Sets `reconnects`. If there were any and the run was not cut short, it also sets `pause_ms`. */
 void bench_set_failover(json_t *object, const struct bench_watch *watch, uint64_t pause_ns);
-/* Sets p50, p99, p999 and max in microseconds, if there is a sample. */
+/* Sets p50, p90, p99, p999 and max in microseconds, if there is a sample. */
 void bench_set_quantiles(json_t *object, const char *key, const struct hist *hist);
+/* Adds `histogram` to those quantiles: pairs of microseconds and a count, in ascending order. */
+void bench_set_histogram(json_t *object, const char *key, const struct hist *hist);
 /* Sets a whole number per second, if anything was counted. */
 void bench_set_rate(json_t *object, const char *key, uint64_t count, double seconds);
 /* Sets seconds per million, which is microseconds for each, or null if that is unknown. */

@@ -29,6 +29,9 @@ enum { RETENTION_MAX_MS = 3600000 }; /* the results outlast the run */
 #define OPTION_RETENTION                                                                                     \
 	{ "retention", OPTION_DURATION, 0, "D", "0", 0, RETENTION_MAX_MS,                                    \
 	  "Store each result for this long, at most 1h. The libraries for Python, TypeScript and Go use 10m" }
+#define OPTION_RESULT_SIZE { "result-size", OPTION_SIZE, 0, "BYTES", "0", 0, BENCH_RESULT_MAX, "Size of each result, at most 64KiB" }
+#define OPTION_HISTOGRAM                                                                                     \
+	{ "histogram", OPTION_FLAG, 0, NULL, NULL, 0, 0, "In JSON, also list each latency as pairs of microseconds and a count, to combine runs" }
 #define OPTIONS_LOAD                                                                                         \
 	OPTION_PAYLOAD,                                                                                      \
 	{ "window", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_PRODUCER_WINDOW, "Number of unconfirmed tasks per producer" }, \
@@ -49,6 +52,7 @@ static const struct option task_options[] = {
 	{ "count", OPTION_COUNT, 'n', "N", "100k", 1, 1ull << 34, "Total number of tasks" },
 	OPTIONS_LOAD,
 	OPTION_PREFETCH,
+	{ "keys", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Give each task an idempotency key. The keys stay for the broker's key_window" },
 	OPTIONS_LANES,
 	{ "queues", OPTION_COUNT, 0, "N", "0", 0, BENCH_QUEUES_MAX,
 	  "Use this many queues, one for each task kind, instead of lanes. 0 means one queue for all" },
@@ -57,6 +61,8 @@ static const struct option task_options[] = {
 	OPTION_OWN_QUEUE,
 	OPTION_HISTORY,
 	OPTION_RETENTION,
+	OPTION_RESULT_SIZE,
+	OPTION_HISTOGRAM,
 	OPTION_NO_SCRATCH,
 	{ "acks", OPTION_CHOICE, 0, "auto|late|prompt", "auto", 0, 0,
 	  "When completions are acknowledged, as in bench fleet. auto means late for several workers with --prefetch 1 and no --rate" },
@@ -74,6 +80,8 @@ static const struct option fleet_options[] = {
 	OPTION_OWN_QUEUE,
 	OPTION_HISTORY,
 	OPTION_RETENTION,
+	OPTION_RESULT_SIZE,
+	OPTION_HISTOGRAM,
 	OPTION_NO_SCRATCH,
 	{ "acks", OPTION_CHOICE, 0, "late|prompt", "late", 0, 0, "Whether the acknowledgement of a completion may wait for the next task" },
 	{ "spread", OPTION_FLAG, 0, NULL, NULL, 0, 0,
@@ -161,6 +169,9 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 	cli_set(object, "prefetch", json_integer(plan->prefetch));
 	cli_set(object, "rate", cli_integer(plan->rate));
 	cli_set(object, "retention_ms", cli_integer(plan->retention_ms));
+	cli_set(object, "result_size", json_integer(plan->result_size));
+	cli_set(object, "keys", json_boolean(plan->keyed));
+	cli_set(object, "blob_threshold", cli_integer(plan->watch->scope->blob_above));
 	cli_set(object, "lanes", json_integer(plan->lanes));
 	cli_set(object, "flow_keys", json_integer(plan->flow_keys));
 	cli_set(object, "entries", json_integer(plan->entries));
@@ -177,6 +188,13 @@ static bool result_good(const struct bench_plan *plan, const struct bench_result
 	return ran_to_end(plan, r) && r->missing + r->unknown + r->duplicates + r->corrupt + r->disorder + r->refused == 0;
 }
 
+static void latency_set(json_t *object, const struct bench_plan *plan, const char *key, const struct hist *hist)
+{
+	bench_set_quantiles(object, key, hist);
+	if (plan->histogram)
+		bench_set_histogram(object, key, hist);
+}
+
 static json_t *result_json(const struct bench_plan *plan, const struct bench_result *r)
 {
 	json_t *object = json_object();
@@ -186,10 +204,10 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	if (r->seconds > 0)
 		cli_set(object, "seconds", json_real(r->seconds));
 	bench_set_rate(object, "tasks_per_s", tasks, r->seconds);
-	bench_set_quantiles(object, "confirm_us", &r->confirm);
-	bench_set_quantiles(object, "deliver_us", &r->deliver);
-	bench_set_quantiles(object, "e2e_us", &r->e2e);
-	bench_set_quantiles(object, "settle_us", &r->settle);
+	latency_set(object, plan, "confirm_us", &r->confirm);
+	latency_set(object, plan, "deliver_us", &r->deliver);
+	latency_set(object, plan, "e2e_us", &r->e2e);
+	latency_set(object, plan, "settle_us", &r->settle);
 	if (plan->workers > 0)
 		cli_set(object, "acks", json_string(plan->late_acks ? "late" : "prompt"));
 	bench_set_cpu(object, "broker_cpu_s_per_million", plan->watch->cpu.all_s, tasks);
@@ -320,6 +338,8 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 	plan.retention_ms = plan.workers > 0 ? args_number(&cli->args, "retention") : 0;
 	if (plan.retention_ms > 0 && (plan.named || mock))
 		return cli_usage(cli, "--retention needs a real broker and a temporary queue, so leave out --queue");
+	plan.result_size = plan.workers > 0 ? (uint32_t)args_number(&cli->args, "result-size") : 0;
+	plan.histogram = plan.workers > 0 && args_number(&cli->args, "histogram");
 	int code = cli_connect(cli);
 	if (code == CLI_OK && plan.retention_ms > 0)
 		code = bench_check_results(cli);
@@ -349,6 +369,7 @@ static int bench_task(struct cli *cli)
 	plan.workers = (uint32_t)args_number(args, "workers");
 	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
 	plan.shared = args_number(args, "shared");
+	plan.keyed = args_number(args, "keys");
 	plan.late_acks = strcmp(acks, "auto") == 0 ? plan.workers > 1 && plan.prefetch == 1 && plan.rate == 0 : strcmp(acks, "late") == 0;
 	plan.entries = (uint32_t)args_number(args, "entries");
 	plan.alike = args_number(args, "alike");
@@ -381,7 +402,8 @@ const struct command bench_task_command = {
 	"With --retention, the results stay until it has passed, and count toward retained_max. They can push out other results, so the "
 	"command asks first if the broker stores any.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
-	"hillock bench task --history 1d --retention 10m --count 1M\tMeasure it with the defaults of hillock up and the libraries\n"
+	"hillock bench task --history 1d --retention 10m --result-size 16 --count 1M\t"
+	"Measure it with the defaults of hillock up and the libraries\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
 	"hillock bench task --lanes 100 --entries 250 --workers 4\t"
 	"Measure 1,000 registrations with 100 requirements. Add --alike to compare without them\n"

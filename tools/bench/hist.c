@@ -18,7 +18,7 @@ static uint32_t bucket_of(uint64_t value)
 	return index;
 }
 
-static uint64_t bucket_middle(uint32_t index)
+uint64_t hist_bucket_middle(uint32_t index)
 {
 	if (index < 1 << HIST_BITS)
 		return index;
@@ -52,7 +52,7 @@ uint64_t hist_quantile(const struct hist *hist, double q)
 	for (uint32_t i = 0; i < HIST_BUCKETS; i++) {
 		seen += hist->buckets[i];
 		if (seen >= rank)
-			return MIN_OF(bucket_middle(i), hist->max);
+			return MIN_OF(hist_bucket_middle(i), hist->max);
 	}
 	ENSURE(seen >= rank); /* invariant 3: the rank is within the count */
 	return hist->max;

@@ -17,5 +17,7 @@ struct hist {
 /* Zero-initialise before use. */
 void hist_record(struct hist *hist, uint64_t value);
 void hist_merge(struct hist *into, const struct hist *from);
+/* The value that stands for all those in buckets[index]. */
+uint64_t hist_bucket_middle(uint32_t index);
 /* The smallest value that at least the share q (0..1) of the recorded values do not exceed; 0 where there are none. */
 uint64_t hist_quantile(const struct hist *hist, double q);

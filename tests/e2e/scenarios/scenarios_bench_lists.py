@@ -108,6 +108,21 @@ def a_run_with_a_retention_leaves_only_its_results(scratch: pathlib.Path) -> Non
     wait_until(lambda: broker.ask("stats")["tasks_retained"] == 50, "the results of a removed queue expire")
 
 
+def a_run_can_have_keys_results_and_a_histogram(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS)
+    for runs in 1, 2:
+        done = broker.ask("bench", "task", "-P", 2, "-n", 30, "--keys", "--histogram")
+        equal((done["tasks"], broker.ask("stats")["tasks_keys"]), (30, 30 * runs), "each task has a new key")
+
+    times, counts = zip(*done["deliver_us"]["histogram"])
+    equal((sum(counts), list(times)), (30, sorted(times)), "the histogram")
+    equal(done["deliver_us"]["p90"] in times, True, "a quantile is a time of the histogram")
+
+    for form in "task", "fleet":
+        bench(broker, form, "-P", 1, "-W", 1, "-n", 1, "--result-size", 16, "--retention", "10m", "--no-scratch", "--yes")
+    equal([broker.ask("task", "wait", row["id"])["result"] for row in broker.ask("task", "ls")], ["r" * 16] * 2, "the results")
+
+
 def a_retention_is_refused_where_it_could_push_out_a_result(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", history="0", queue_retention="10m", retained_max="100")
     task = finish_a_task(broker)
@@ -155,5 +170,6 @@ main([a_filter_finds_its_tasks_and_a_named_queue_stays_ordinary,
       no_form_changes_the_lists, a_run_that_is_cut_short_leaves_nothing_in_the_lists, the_history_keeps_an_outcome_over_a_large_benchmark,
       a_stored_result_outlasts_a_large_benchmark, it_warns_if_an_outcome_is_only_in_memory,
       a_run_with_a_retention_leaves_only_its_results, a_retention_is_refused_where_it_could_push_out_a_result,
+      a_run_can_have_keys_results_and_a_histogram,
       it_warns_if_a_result_is_stored_only_for_its_waiting_submitter,
       a_search_for_their_type_finds_the_tasks_of_a_benchmark, a_users_queue_named_bench_is_listed])
