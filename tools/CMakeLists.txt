@@ -11,8 +11,9 @@ add_executable(hillock main.c ${client_objects})
 target_link_libraries(hillock PRIVATE hillock_commands)
 set_target_properties(hillock PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
-# bench/peers.sh builds this driver when it needs it.
+# bench/peers.py builds this driver when it needs it.
 add_executable(hillock_fleet EXCLUDE_FROM_ALL bench/hillock_fleet.c bench/peer_fleet.c $<TARGET_OBJECTS:hillock_wire>)
+target_link_libraries(hillock_fleet PRIVATE ssl crypto)
 set_target_properties(hillock_fleet PROPERTIES LINKER_LANGUAGE C RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
 # The C worker of bench/retries.py.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a task costs the broker, as tables of medians. Results are kept for 10 minutes unless a row says otherwise.
+"""What a task costs the broker, as tables of medians. Results have 16 B, and are kept for 10 minutes unless a row says otherwise.
 
 kept     CPU time for a pipelined task while a million results are kept, against a broker that keeps none; memory for each result
 syncs    disk syncs for each task at 500 tasks a second, when nobody waits for a result
@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
 from tools.bench import counters  # noqa: E402
 
-KEEP = "--retention 10m"
+KEEP, RESULT_BYTES = "--retention 10m", 16
 
 
 class Broker(NamedTuple):
@@ -36,7 +36,7 @@ class Broker(NamedTuple):
         return json.loads(subprocess.check_output([self.build / "hillock", "-s", self.url, *words.split(), "-o", "json"], timeout=300))
 
     def bench(self, words: str) -> Any:
-        return self.ask(f"bench {words} --history {os.environ['HILLOCKD_HISTORY']} --no-scratch --yes")
+        return self.ask(f"bench {words} --history {os.environ['HILLOCKD_HISTORY']} --result-size {RESULT_BYTES} --no-scratch --yes")
 
 
 @contextlib.contextmanager
@@ -103,7 +103,7 @@ def workers(options: argparse.Namespace) -> None:
     def run(broker: Broker, size: int, tasks: int) -> tuple[float, float, float]:
         before = counters.segments_sent()
         broker.ask(f"queue create fleet-{size} --selection recent {KEEP}")
-        result = broker.ask(f"bench fleet -P 100 -W {size} -n {tasks} --queue fleet-{size} --yes")
+        result = broker.ask(f"bench fleet -P 100 -W {size} -n {tasks} --queue fleet-{size} --result-size {RESULT_BYTES} --yes")
         counters.wait_until_idle(broker.pid)
         return result["tasks_per_s"], result["broker_cpu_s_per_million"], counters.segments_sent() - before
 

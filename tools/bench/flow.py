@@ -81,7 +81,8 @@ def report(part: str, **figures: object) -> None:
 def rate(options: argparse.Namespace) -> None:
     """Each task has another key than the one before it. Plain and keyed runs alternate, and the medians are compared."""
     keys, count = 100_000 // options.smaller, options.count // options.smaller
-    plain, keyed, settings = [], [], ("--history", os.environ["HILLOCKD_HISTORY"], "--retention", "10m", "--no-scratch", "--yes")
+    plain, keyed = [], []
+    settings = "--history", os.environ["HILLOCKD_HISTORY"], "--retention", "10m", "--result-size", 16, "--no-scratch", "--yes"
     for _ in range(options.runs):
         with new_broker(options) as broker:
             plain.append(broker.call("bench", "task", *settings, "--count", count)["tasks_per_s"])

@@ -4,13 +4,14 @@
  * counts as settled when its Complete is acknowledged. Like the other drivers, it trusts the server and reads only the fields it needs. */
 #include "peer_fleet.h"
 
+#include <err.h>
 #include <sys/random.h>
-#include <sys/socket.h>
 
 #include "wire/msg/late_ack.h"
 #include "wire/msg/later.h"
 
 #define TYPE "fleet.v1.Task"
+#define RESULT "a result of 16 B"
 
 enum { ENTRY = 1, DEFAULT_PRIORITY = 4 };
 enum field { CONFIRMS_RUNS = 1, DELIVER_EPOCH = 1, DELIVER_ITEMS = 5, REPORTED_ITEMS = 0 }; /* their positions in hillock.fbs */
@@ -33,7 +34,7 @@ static void queue_frames(void)
 static void send_message(int fd)
 {
 	msg_encode(&frames, &message, 1, NULL, 0);
-	ENSURE(send(fd, frames.data, frames.len, MSG_NOSIGNAL) == (ssize_t)frames.len);
+	fleet_send(fd, frames.data, frames.len);
 	frames.len = 0;
 }
 
@@ -42,9 +43,9 @@ static void skip_reply(int fd, enum frame_kind expected)
 	struct { uint32_t size; uint16_t kind, flags; uint32_t meta_size, correlation; } header;
 	char body[FLEET_BUFFER_BYTES];
 
-	ENSURE(recv(fd, &header, sizeof header, MSG_WAITALL) == LIMIT_FRAME_HEADER);
+	fleet_receive(fd, &header, sizeof header);
 	ENSURE(header.kind == expected && header.size <= sizeof body);
-	ENSURE(recv(fd, body, header.size, MSG_WAITALL) == (ssize_t)header.size);
+	fleet_receive(fd, body, header.size);
 }
 
 /* The broker creates the queue when it is first used. */
@@ -151,9 +152,12 @@ static void take_task(const struct client *worker, const struct frame *frame)
 		request_acknowledgements();
 
 	const struct task_ref ref = { item->task, item->attempt, u32_at(field_of(frame, DELIVER_EPOCH)) };
-	const struct report_item reports[] = { { .ref = ref, .verb = REPORT_START },
-					       { .ref = ref, .verb = REPORT_COMPLETE, .flags = is_last ? 0 : REPORT_FLAG_LATE_ACK } };
-	msg_encode_report(&frames, &(struct msg_report){ .items = reports, .count = COUNT_OF(reports) }, NULL, 0);
+	const struct span result = span_str(RESULT);
+	const struct report_item reports[] = {
+		{ .ref = ref, .verb = REPORT_START },
+		{ .ref = ref, .verb = REPORT_COMPLETE, .size = (uint32_t)result.len, .flags = is_last ? 0 : REPORT_FLAG_LATE_ACK },
+	};
+	msg_encode_report(&frames, &(struct msg_report){ .items = reports, .count = COUNT_OF(reports) }, &result, 1);
 	msg_encode_credit(&frames, &(struct msg_credit){ &(struct credit_item){ ENTRY, 1 }, 1 });
 	queue_frames();
 	sessions[worker->number].unacknowledged++;
@@ -181,6 +185,15 @@ static void answer_ping(const struct frame *frame)
 	queue_frames();
 }
 
+static void give_up(const struct frame *frame)
+{
+	char text[128];
+
+	if (frame->kind == FRAME_GOODBYE && msg_decode(frame, &message, text) == ERR_OK)
+		errx(1, "the broker has ended a session: %.*s", (int)message.goodbye.text.len, (const char *)message.goodbye.text.data);
+	errx(1, "unexpected frame of kind %u", (unsigned)frame->kind);
+}
+
 size_t peer_receive(struct client *client, const char *in, size_t len)
 {
 	struct frame frame;
@@ -200,8 +213,8 @@ size_t peer_receive(struct client *client, const char *in, size_t len)
 		take_acknowledgements(client, &frame);
 	else if (frame.kind == FRAME_PING)
 		answer_ping(&frame);
-	else
-		ENSURE(frame.kind == FRAME_PONG);
+	else if (frame.kind != FRAME_PONG)
+		give_up(&frame);
 	return used;
 }
 

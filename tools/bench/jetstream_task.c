@@ -15,9 +15,14 @@ static jsCtx *join(void)
 	jsCtx *js = NULL;
 	jsOptions options;
 	char url[32];
+	const char *ca_file = getenv("BENCH_TLS_CA");
 	(void)snprintf(url, sizeof url, "nats://127.0.0.1:%d", plan.port);
 	ENSURE(natsOptions_Create(&how) == NATS_OK && natsOptions_SetURL(how, url) == NATS_OK);
 	ENSURE(natsOptions_SetSendAsap(how, plan.rate || plan.window == 1) == NATS_OK);
+	if (ca_file) {
+		ENSURE(natsOptions_SetSecure(how, true) == NATS_OK && natsOptions_LoadCATrustedCertificates(how, ca_file) == NATS_OK);
+		ENSURE(natsOptions_SetExpectedHostname(how, "localhost") == NATS_OK);
+	}
 	ENSURE(jsOptions_Init(&options) == NATS_OK && natsConnection_Connect(&connection, how) == NATS_OK);
 	options.PublishAsync.MaxPending = (int64_t)plan.window;
 	options.PublishAsync.StallWait = 60000;

@@ -14,7 +14,7 @@ import { freePort, supervise } from "./processes.mjs";
 const CONCURRENCY = 300, BULK = 1000, ROUNDS = Number(process.env.ROUNDS ?? 5);
 const REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"];
 const nothing = defineTask("nothing");
-const handler = async () => {};
+const handler = async () => 1; // an empty result would cost the servers less
 const connection = (port) => ({ host: "127.0.0.1", port: Number(port) });
 
 const SYSTEMS = {

@@ -2,24 +2,80 @@
 #include "peer_fleet.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <stdarg.h>
 #include <sys/epoll.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { STALL_S = 60, EVENTS_MAX = 256 };
+enum { STALL_S = 60, EVENTS_MAX = 256, OTHER_DESCRIPTORS = 64, FIRST_PID_ARGUMENT = 6 };
 
 struct fleet fleet;
 static uint64_t submitted, confirmed, settled;
 static bool *delivered;
 static char out[FLEET_BUFFER_BYTES];
 static size_t out_len;
+static const char *awaited = ""; /* what fleet_exchange has received so far, for an error message */
+static SSL_CTX *tls;
+static SSL **tls_sessions; /* by descriptor */
+static uint32_t descriptors_max;
 
 static _Noreturn void fail(const char *cause, const char *detail)
 {
 	(void)fprintf(stderr, "fleet: %s%s\n", cause, detail);
 	_exit(1);
+}
+
+static void set_up_tls(const char *ca_file)
+{
+	descriptors_max = fleet.producers + fleet.workers + OTHER_DESCRIPTORS;
+	tls_sessions = calloc(descriptors_max, sizeof(SSL *));
+	tls = SSL_CTX_new(TLS_client_method());
+	ENSURE(tls_sessions && tls && SSL_CTX_load_verify_locations(tls, ca_file, NULL) == 1);
+
+	SSL_CTX_set_verify(tls, SSL_VERIFY_PEER, NULL);
+	(void)SSL_CTX_set_read_ahead(tls, 1);               /* one system call for all records that have arrived */
+	(void)SSL_CTX_clear_mode(tls, SSL_MODE_AUTO_RETRY); /* after a session ticket, a read must not wait for data */
+}
+
+static void shake_hands(int fd)
+{
+	SSL *session = SSL_new(tls);
+
+	ENSURE(session && (uint32_t)fd < descriptors_max && SSL_set_fd(session, fd) == 1);
+	if (SSL_connect(session) != 1)
+		fail("the TLS handshake failed", "");
+	tls_sessions[fd] = session;
+}
+
+/* Returns 0 if only a message of TLS itself has arrived. */
+static size_t receive_some(int fd, void *bytes, size_t size)
+{
+	errno = 0;
+	const ssize_t n = tls ? SSL_read(tls_sessions[fd], bytes, (int)size) : recv(fd, bytes, size, 0);
+	if (n > 0)
+		return (size_t)n;
+
+	const bool timed_out = errno == EAGAIN;
+	if (!tls || timed_out || SSL_get_error(tls_sessions[fd], (int)n) != SSL_ERROR_WANT_READ)
+		fail("the broker closed a connection, stopped responding or sent an oversized message. ", awaited);
+	return 0;
+}
+
+void fleet_receive(int fd, void *bytes, size_t len)
+{
+	for (size_t done = 0; done < len;)
+		done += receive_some(fd, (char *)bytes + done, len - done);
+}
+
+void fleet_send(int fd, const void *bytes, size_t len)
+{
+	const ssize_t sent = tls ? SSL_write(tls_sessions[fd], bytes, (int)len) : send(fd, bytes, len, MSG_NOSIGNAL);
+
+	if (sent != (ssize_t)len)
+		fail("the broker closed a connection", "");
 }
 
 int fleet_connect(void)
@@ -33,6 +89,8 @@ int fleet_connect(void)
 		fail("cannot connect; check the broker and ulimit -n", "");
 	ENSURE(setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0);
 	ENSURE(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) == 0);
+	if (tls)
+		shake_hands(fd);
 	return fd;
 }
 
@@ -54,10 +112,10 @@ void fleet_printf(const char *format, ...)
 	out_len += (size_t)len;
 }
 
-static void flush(int fd)
+void fleet_flush(int fd)
 {
-	if (out_len > 0 && send(fd, out, out_len, MSG_NOSIGNAL) != (ssize_t)out_len)
-		fail("the broker closed a connection", "");
+	if (out_len > 0)
+		fleet_send(fd, out, out_len);
 	out_len = 0;
 }
 
@@ -65,13 +123,12 @@ void fleet_exchange(int fd, const char *reply)
 {
 	char in[8 * FLEET_BUFFER_BYTES] = "";
 
-	flush(fd);
+	fleet_flush(fd);
 	for (size_t len = 0; len == 0 || in[len - 1] != '\n' || !strstr(in, reply);) {
-		const ssize_t n = recv(fd, in + len, sizeof in - 1 - len, 0);
-		if (n <= 0)
-			fail("unexpected reply: ", in);
-		len += (size_t)n;
+		awaited = in;
+		len += receive_some(fd, in + len, sizeof in - 1 - len);
 	}
+	awaited = "";
 }
 
 size_t fleet_line(const char *in, size_t len)
@@ -116,18 +173,22 @@ void fleet_settled(void)
 
 static void receive(struct client *c)
 {
-	const ssize_t n = recv(c->fd, c->in + c->received, sizeof c->in - 1 - c->received, 0);
 	size_t used = 0;
 
-	if (n <= 0)
-		fail("the broker closed a connection or sent an oversized message", "");
-	c->received += (size_t)n;
+	c->received += receive_some(c->fd, c->in + c->received, sizeof c->in - 1 - c->received);
 	c->in[c->received] = '\0';
 	for (size_t len = 1; len > 0 && used < c->received; used += len)
 		len = peer_receive(c, c->in + used, c->received - used);
 	c->received -= used;
 	memmove(c->in, c->in + used, c->received);
-	flush(c->fd);
+}
+
+static void serve(struct client *c)
+{
+	receive(c);
+	while (tls && SSL_has_pending(tls_sessions[c->fd])) /* epoll does not know of the records that were read ahead */
+		receive(c);
+	fleet_flush(c->fd);
 }
 
 static void run(int epoll, const struct client *producers)
@@ -136,14 +197,14 @@ static void run(int epoll, const struct client *producers)
 
 	for (uint32_t i = 0; i < fleet.producers; i++) {
 		submit_next(&producers[i]);
-		flush(producers[i].fd);
+		fleet_flush(producers[i].fd);
 	}
 	while (confirmed < fleet.count || settled < fleet.count) {
 		const int ready = epoll_wait(epoll, events, EVENTS_MAX, STALL_S * 1000);
 		if (ready == 0)
 			fail("the broker has stopped responding", "");
 		for (int i = 0; i < ready; i++)
-			receive(events[i].data.ptr);
+			serve(events[i].data.ptr);
 	}
 }
 
@@ -165,16 +226,31 @@ static uint32_t positive(const char *text, uint32_t max)
 	return (uint32_t)value;
 }
 
+/* The sum over a list of process ids that ends with NULL. */
+static double cpu_seconds(char **pids)
+{
+	double sum = 0;
+
+	for (; *pids; pids++) {
+		clockid_t clock;
+		if (clock_getcpuclockid((pid_t)positive(*pids, INT32_MAX), &clock) != 0)
+			fail("no such process: ", *pids);
+		sum += seconds(clock);
+	}
+	return sum;
+}
+
 int main(int argc, char **argv)
 {
-	clockid_t broker_clock;
+	const char *ca_file = getenv("BENCH_TLS_CA");
 
-	if (argc != 7)
-		fail("expected PORT KIND COUNT PRODUCERS WORKERS BROKER-PID", "");
+	if (argc <= FIRST_PID_ARGUMENT)
+		fail("expected PORT KIND COUNT PRODUCERS WORKERS BROKER-PID...", "");
 	fleet = (struct fleet){ (int)positive(argv[1], UINT16_MAX), argv[2], positive(argv[3], INT32_MAX), positive(argv[4], UINT16_MAX),
 				positive(argv[5], UINT16_MAX) };
-	if (clock_getcpuclockid((pid_t)positive(argv[6], INT32_MAX), &broker_clock) != 0)
-		fail("no such process: ", argv[6]);
+	if (ca_file)
+		set_up_tls(ca_file);
+
 	const uint32_t total = fleet.producers + fleet.workers;
 	const int epoll = epoll_create1(EPOLL_CLOEXEC);
 	struct client *clients = calloc(total, sizeof *clients);
@@ -188,9 +264,9 @@ int main(int argc, char **argv)
 		ENSURE(epoll_ctl(epoll, EPOLL_CTL_ADD, clients[i].fd, &event) == 0);
 	}
 
-	const double began = seconds(CLOCK_MONOTONIC), cpu_before = seconds(broker_clock);
+	const double began = seconds(CLOCK_MONOTONIC), cpu_before = cpu_seconds(argv + FIRST_PID_ARGUMENT);
 	run(epoll, clients);
-	const double elapsed = seconds(CLOCK_MONOTONIC) - began, cpu = seconds(broker_clock) - cpu_before;
+	const double elapsed = seconds(CLOCK_MONOTONIC) - began, cpu = cpu_seconds(argv + FIRST_PID_ARGUMENT) - cpu_before;
 	peer_delete_queue();
 	free(clients);
 	return printf("%.0f %.2f\n", (double)fleet.count / elapsed, cpu * 1e6 / (double)fleet.count) < 0;

@@ -1,9 +1,10 @@
 /* tools/bench/peer_fleet.h: the load of `hillock bench fleet` from a thin client. peer_fleet.c and one file for a broker make a program:
  *
- *	PROGRAM PORT KIND COUNT PRODUCERS WORKERS BROKER-PID        prints tasks per second, and the broker's CPU microseconds per task
+ *	PROGRAM PORT KIND COUNT PRODUCERS WORKERS BROKER-PID...     prints tasks per second, and the broker's CPU microseconds per task
  *
  * Each producer and each worker has its own connection, with one task in flight. One thread drives them all, with one read and at most one
- * write for each event. The clocks start when all workers are registered. Every task must be confirmed, and delivered exactly once. */
+ * write for each event. The clocks start when all workers are registered. Every task must be confirmed, and delivered exactly once.
+ * If the variable BENCH_TLS_CA names a CA file, all connections use TLS. */
 #pragma once
 
 #include "wire/base/base.h"
@@ -23,9 +24,13 @@ struct client {
 };
 
 int fleet_connect(void);
-/* Output is collected until the current event has been handled, or until fleet_exchange. */
+/* These two wait until all bytes have been sent or received. */
+void fleet_send(int fd, const void *bytes, size_t len);
+void fleet_receive(int fd, void *bytes, size_t len);
+/* Output is collected until the current event has been handled, or until fleet_flush or fleet_exchange. */
 void fleet_append(const void *bytes, size_t len);
 void fleet_printf(const char *format, ...) __attribute__((format(printf, 1, 2)));
+void fleet_flush(int fd);
 /* For the setup in a text protocol: sends the output, and discards the input up to the end of a line that contains `reply`. */
 void fleet_exchange(int fd, const char *reply);
 /* The length of the first line with its line end, or 0 if it is incomplete. */

@@ -54,16 +54,11 @@ static void produce(uint64_t began_ns, char *payload)
 	}
 }
 
-static int by_size(const void *a, const void *b)
+static void print_times(const uint64_t *times_ns)
 {
-	return (*(const uint64_t *)a > *(const uint64_t *)b) - (*(const uint64_t *)a < *(const uint64_t *)b);
-}
-
-/* The nearest rank in the sorted times, as in hist_quantile. */
-static double quantile_us(const uint64_t *times_ns, uint64_t percent)
-{
-	const uint64_t rank = (plan.count * percent + 99) / 100;
-	return (double)times_ns[rank - 1] / 1000;
+	for (uint64_t i = 0; i < plan.count; i++)
+		(void)printf("%.1f ", (double)times_ns[i] / 1000);
+	(void)putchar('\n');
 }
 
 int main(int argc, char **argv)
@@ -85,8 +80,11 @@ int main(int argc, char **argv)
 	double rate = (double)plan.count * SECOND / (double)(now_ns() - began_ns);
 	peer_close();
 	free(payload);
-	qsort(delivery_ns, plan.count, sizeof *delivery_ns, by_size);
-	qsort(took_ns, plan.count, sizeof *took_ns, by_size);
-	return printf("%.0f %.0f %.0f %.0f %.0f\n", rate, quantile_us(delivery_ns, 50), quantile_us(delivery_ns, 99),
-		      quantile_us(took_ns, 50), quantile_us(took_ns, 99)) < 0;
+
+	(void)printf("%.1f\n", rate);
+	if (plan.rate) {
+		print_times(delivery_ns);
+		print_times(took_ns);
+	}
+	return fflush(stdout) != 0;
 }

@@ -2,7 +2,8 @@
  *
  *	PROGRAM PORT KIND COUNT WINDOW SIZE RATE
  *
- * It prints tasks a second, and then the median and p99 in microseconds, from due to delivered and from due to settled.
+ * It prints tasks a second. With a RATE, two more lines have the microseconds of each task from due to delivered, and from due to settled.
+ * The drivers for RabbitMQ and JetStream use TLS if the variable BENCH_TLS_CA names a CA file.
  * One producer with WINDOW tasks unconfirmed, one worker with as many under way, each in a thread. RATE 0: as fast as it goes. */
 #pragma once
 

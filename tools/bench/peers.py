@@ -1,6 +1,27 @@
-"""Runs the cases of peers.sh, and writes their tables and their picture. Usage: peers.py PEER-LIST NOTES OUT-DIR, or peers.py --check"""
+#!/usr/bin/env python3
+"""peers.py BUILD_DIR [PICTURE]: compares Hillock with Valkey, Redis, NATS JetStream, RabbitMQ and beanstalkd, in turns.
+
+Each peer runs at its durable setting and at its default. Hillock has the settings of `hillock up`, and keeps a result of 16 B for 10
+minutes. Fleets also run on a server that does nothing, which shows the ceiling of this machine. The script prints tables, and draws the
+rates into the SVG file PICTURE. A full run takes over an hour.
+
+  CASES        regular expression for the cases to run, such as 'fleet|5,000/s'. Default: all
+  ONLY         regular expression for the brokers beside Hillock, such as 'Valkey' or 'always|quorum'. Default: all
+  NODES        1 (default), or 3 for clusters of Hillock, RabbitMQ and JetStream, with TLS for clients and between the nodes
+  BASELINE     a checkout of another version, with build/release/hillockd. This build's clients drive its broker too
+  NEIGHBOUR    yes (default): repeat the cases beside an endless loop on each core. no: omit that pass. only: run only that pass
+  ROUNDS       runs for each median of rates. Default: 5
+  RUN_SECONDS  approximate length of such a run. Default: 1
+  SMALLER      divides the sizes, to try the script. Default: 1
+  HILLOCKD_HISTORY  how long Hillock keeps finished tasks. Default: 1d. 0 turns the history off
+
+The servers are found on PATH, or at VALKEY_SERVER, REDIS_SERVER, NATS_SERVER, RABBITMQ_SERVER and BEANSTALKD. Their drivers need
+libssl-dev, libhiredis-dev, libnats-dev and librabbitmq-dev. A peer is skipped if its server or library is missing."""
 
 import collections
+import contextlib
+import functools
+import itertools
 import json
 import os
 import pathlib
@@ -11,268 +32,327 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
-from tools.bench import counters  # noqa: E402
+from tools.bench import counters, servers  # noqa: E402
+from tools.bench.peer_cases import CPU, DELIVERED, QUANTILES, RATE, SEGMENTS, SETTLED, STREAM_RATE, TABLES, Case, Table  # noqa: E402
+from tools.bench.peer_report import CEILING, NOT_DURABLE, OURS, WITH_BENCH, Figures, cell, markdown, picture  # noqa: E402
+from tools.bench.servers import Hillock, Server, Site, count_setting, setting  # noqa: E402
 
 QUIET, BUSY = "quiet", "beside a neighbour"
 PASSES = {"no": [QUIET], "yes": [QUIET, BUSY], "only": [BUSY]}
-RATE, CPU, SEGMENTS = "tasks/s", "broker CPU µs per task", "TCP segments per task"
-DELIVERED, SETTLED = ("delivered, median µs", "delivered, p99 µs"), ("settled, median µs", "settled, p99 µs")
-DECIMALS = {CPU: 1, SEGMENTS: 2}
-OURS, CEILING, WITH_BENCH = "Hillock", "Ceiling", ", with hillock bench"
+NO_RESULTS, ONE_NODE = "Hillock, no results kept", "Hillock, one node"
+RETENTION_MS, RESULT_BYTES, TIMEOUT_S = "600000", 16, 300
+LIBRARIES: dict[str, list[str]] = {"redis": ["hiredis"], "jetstream": ["nats"], "rabbit": ["rabbitmq"], "beanstalk": [], "ceiling": []}
+
+# A turn at a fixed rate lasts a second. Hillock starts anew after a few, because some of its costs arise only after a start.
+LATENCY_TURNS, TURNS_PER_BROKER = 20, 5
+ROUNDS, SMALLER = count_setting("ROUNDS", 5), count_setting("SMALLER", 1)
+RUN_SECONDS = float(setting("RUN_SECONDS", "1", r"(?=.*[1-9])\d*\.?\d+", "a positive number")) / SMALLER
+NODES = int(setting("NODES", "1", "[13]", "1 or 3"))
+Sample = dict[str, float]  # by metric
 
 
 class Peer(NamedTuple):
     name: str
-    pid: int
-    program: str  # the prefix of its drivers, which for Hillock is also its command
-    port: str
-    kind: str  # an argument of its drivers; for Hillock, the retention in milliseconds
+    server: Server
+    driver: pathlib.Path  # the prefix of its programs
+    kind: str  # an argument of those; for Hillock, the retention in milliseconds
 
-    @property
-    def ours(self) -> bool:
-        return self.name.startswith(OURS)
-
-    @property
-    def durable(self) -> bool:
-        return "not durable" not in self.name
-
-    @property
-    def answers_acknowledgements(self) -> bool:
-        return not self.name.startswith(("JetStream", "RabbitMQ"))
+    def takes_part(self, table: Table, case: Case) -> bool:
+        if self.name == WITH_BENCH:  # the client's own cost matters most where all connections are busy
+            return case.producers == case.workers > 0
+        if self.name in (NO_RESULTS, ONE_NODE):
+            return not table.peers and not case.rate
+        if isinstance(self.server, Hillock):
+            return True
+        return bool(re.search(table.peers, self.name)) and os.path.exists(f"{self.driver}_{'fleet' if case.producers else 'task'}")
 
 
-class Case(NamedTuple):
-    title: str
-    metrics: tuple[str, ...]
-    size: int = 128
-    window: int = 256
-    rate: int = 0
-    producers: int = 1
-    workers: int = 1
-    drawn: bool = False
+class Lineup:
+    """Starts the brokers that are selected and installed."""
+
+    def __init__(self, site: Site, build: pathlib.Path) -> None:
+        self.site, self.build = site, build
+        self.peers: list[Peer] = []
+        self.notes: list[str] = []
+        self.add_ours()
+        self.add_others()
+
+    def note(self, text: str) -> None:
+        self.notes.append(f"- {text}\n")
+        print(text, file=sys.stderr)
+
+    def add_hillock(self, name: str, build: pathlib.Path, nodes: int = NODES, retention_ms: str = RETENTION_MS) -> None:
+        server = Hillock(self.site, build / "hillockd", self.build / "hillock", nodes)
+        self.peers.append(Peer(name, server, self.build / "hillock", retention_ms))
+        self.note(f"{name}: version {server.version}, size = auto, history = {os.environ['HILLOCKD_HISTORY']}, "
+                  f"blob_threshold = {server.blob_threshold:,}, retention {int(retention_ms) // 1000} s")
+
+    def add_ours(self) -> None:
+        self.add_hillock(OURS, self.build)
+        self.peers.append(self.peers[0]._replace(name=WITH_BENCH))
+        if checkout := servers.baseline():
+            self.add_hillock("Hillock, baseline", checkout / "build/release")
+        if is_selected(NO_RESULTS):  # kept results would slow the checkpoints of a shared broker down
+            self.add_hillock(NO_RESULTS, self.build, retention_ms="0")
+        if NODES > 1 and is_selected(ONE_NODE):
+            self.add_hillock(ONE_NODE, self.build, nodes=1)
+
+    def add_others(self) -> None:
+        site = self.site
+        rabbit = functools.cache(lambda program: servers.Rabbit(site, program, NODES))  # both types of queue share it
+        self.add("RabbitMQ, quorum queue", "RABBITMQ_SERVER", "rabbit", rabbit, "quorum")
+        for durable in True, False:
+            self.add(f"JetStream{' R3' if NODES > 1 else ''}, {'sync always' if durable else NOT_DURABLE}", "NATS_SERVER", "jetstream",
+                     lambda program: servers.jetstream(site, program, durable, NODES), str(NODES))
+        if NODES > 1:
+            return
+
+        for durable, words in (True, "fsync always"), (False, NOT_DURABLE):
+            self.add(f"Valkey, {words}", "VALKEY_SERVER", "redis", lambda program: servers.redis(site, program, durable))
+            self.add(f"Redis, {words}", "REDIS_SERVER", "redis", lambda program: servers.redis(site, program, durable))
+            self.add(f"beanstalkd, {words}", "BEANSTALKD", "beanstalk", lambda program: servers.beanstalk(site, program, durable))
+        self.add(f"RabbitMQ, {NOT_DURABLE}", "RABBITMQ_SERVER", "rabbit", rabbit, "classic")
+
+        if is_selected(CEILING) and (ceiling := servers.ceiling(site)):
+            self.peers.append(Peer(CEILING, ceiling, self.drivers("ceiling"), "-"))
+            self.note(f"{CEILING}: a server that only syncs each task and passes it on (ceiling_server.c)")
+        elif is_selected(CEILING):
+            self.note(f"{CEILING}: skipped, because it needs io_uring of Linux 6.1 and O_DIRECT")
+
+    def add(self, name: str, variable: str, driver: str, start: Callable[[str], Server], kind: str = "-") -> None:
+        if not is_selected(name):
+            return
+
+        usual_name = variable.lower().replace("_", "-")
+        program = servers.find_program(variable, usual_name)
+        if not program:
+            self.note(f"{name}: skipped, because {os.environ.get(variable, usual_name)} was not found")
+        elif obstacle := obstacle_to(name, program, LIBRARIES[driver]):
+            self.note(f"{name}: skipped, because {obstacle}")
+        else:
+            prefix = self.drivers(driver)
+            self.peers.append(Peer(name, start(program), prefix, kind))
+            self.note(f"{name}: version {self.peers[-1].server.version}")
+
+    def drivers(self, name: str) -> pathlib.Path:
+        for form, libraries in ("task", []), ("fleet", ["ssl", "crypto"]):
+            program = f"{name}_{form}"
+            if (servers.HERE / f"{program}.c").exists() and not (self.site.folder / program).exists():
+                self.site.compile(program, [f"peer_{form}.c", f"{program}.c"], *LIBRARIES[name], *libraries)
+        return self.site.folder / name
 
 
-class Settings(NamedTuple):
-    cases: list[Case]
-    passes: list[str]
-    rounds: int
-    seconds: float
+def is_selected(name: str) -> bool:
+    return bool(re.search(os.environ.get("ONLY", ""), name))
 
 
-PIPELINED = [Case("128 B, window 1", (RATE,), window=1, drawn=True), Case("128 B, window 256", (RATE, CPU)),
-             Case("128 B, window 1,024", (RATE, CPU), window=1024, drawn=True), Case("1 KiB, window 256", (RATE,), size=1024),
-             Case("16 KiB, window 256", (RATE,), size=16384, drawn=True)]
-STEADY = [Case(f"steady {rate:,}/s", DELIVERED + SETTLED, rate=rate) for rate in (1000, 5000)]
-FLEETS = [Case(f"fleet {producers:,} x {workers:,}", (RATE, CPU, SEGMENTS), producers=producers, workers=workers, drawn=True)
-          for producers, workers in ((16, 64), (100, 100), (100, 1000), (1000, 5000))]
-TABLES = {
-    "One producer and one worker, pipelined, through each broker's C library. Valkey and Redis use a stream.": PIPELINED,
-    "Latency from the scheduled submit until a worker has the task, and until the broker has answered its acknowledgement. Hillock's "
-    "worker asks for a prompt answer. JetStream and RabbitMQ send none.": STEADY,
-    "Producers x workers, each with its own connection and one task in flight, from equally thin clients. Valkey and Redis use LPUSH and "
-    "BLMOVE, and answer each completion at once. Hillock sends that answer with the next task, as it does for its libraries, and the "
-    "ceiling sends none. TCP segments are counted for the whole network namespace.": FLEETS,
-}
-Sample = dict[str, float]  # by metric
-Figures = dict[tuple[str, Case, str], dict[Peer, float]]  # by pass, case and metric
+def obstacle_to(name: str, program: str, libraries: list[str]) -> str:
+    for library in libraries:
+        if "/" not in subprocess.check_output(["cc", f"-print-file-name=lib{library}.so"], text=True):
+            return f"lib{library}-dev is not installed"
+    if name.startswith("Redis") and os.path.realpath(program).endswith("/valkey-server"):
+        return f"{program} is a link to Valkey; set REDIS_SERVER"
+    if name.startswith("JetStream") and list(map(int, servers.version_of(program, "-v").split("."))) < [2, 10, 4]:
+        return "it needs NATS 2.10.4 or later"
+    return ""
 
 
-def setting(name: str, default: str, pattern: str, expected: str) -> str:
-    value = os.environ.get(name) or default
-    if not re.fullmatch(pattern, value):
-        sys.exit(f"{name}={value}: expected {expected}")
-    return value
-
-
-def read_settings() -> Settings:
-    # The pipelined cases come last, because they leave millions of results behind.
-    known, pattern = STEADY + FLEETS + PIPELINED, os.environ.get("CASES", "")
+def select_tables() -> list[Table]:
+    pattern = os.environ.get("CASES", "")
     try:
-        cases = [case for case in known if re.search(pattern, case.title)]
+        tables = [table._replace(cases=[case for case in table.cases if re.search(pattern, case.title)]) for table in TABLES]
     except re.error as error:
         sys.exit(f"CASES={pattern}: {error}")
+
+    cases = [case for table in tables for case in table.cases]
     if not cases:
-        sys.exit(f"CASES={pattern} matches none of: {'; '.join(case.title for case in known)}")
-    descriptors = max(case.producers + case.workers for case in cases) + 500
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < descriptors:
+        sys.exit(f"CASES={pattern} matches none of: {'; '.join(case.title for table in TABLES for case in table.cases)}")
+
+    descriptors, limit = max(case.producers + case.workers for case in cases) + 500, resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if limit < descriptors:
         sys.exit(f"these cases need {descriptors} file descriptors; raise ulimit -Hn, or select smaller fleets with CASES")
-    return Settings(cases, PASSES[setting("NEIGHBOUR", "yes", "|".join(PASSES), "yes, no or only")],
-                    int(setting("ROUNDS", "5", r"[1-9]\d*", "a positive integer")),
-                    float(setting("RUN_SECONDS", "1", r"(?=.*[1-9])\d*\.?\d+", "a positive number")))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    return [table for table in tables if table.cases]
 
 
-def output_of(program: str, arguments: str) -> bytes:
-    return subprocess.run([program, *arguments.split()], stdout=subprocess.PIPE, check=True, timeout=300).stdout
-
-
-def bench(peer: Peer, arguments: str) -> Any:
-    settings = f"--history {os.environ['HILLOCKD_HISTORY']} --retention {peer.kind}ms --no-scratch --yes"
-    return json.loads(output_of(peer.program, f"bench {arguments} -s tcp://127.0.0.1:{peer.port} {settings} -o json"))
-
-
-def takes_part(peer: Peer, case: Case) -> bool:
-    if peer.name.endswith(WITH_BENCH):  # the client's own cost matters most where all connections are busy
-        return case in FLEETS and case.producers == case.workers
-    if peer.ours:
-        return peer.name == OURS or CPU in case.metrics
-    return os.path.exists(f"{peer.program}_{'fleet' if case in FLEETS else 'task'}")
-
-
-def run_pair(peer: Peer, case: Case, count: int) -> Sample:
-    before = counters.own_cpu_seconds(peer.pid)
-    if peer.ours:
-        load = f"--window {case.window} --prefetch {case.window} --size {case.size} --rate {case.rate}"
-        result = bench(peer, f"task -n {count} {load} --acks prompt")
-        rate, times = result["tasks_per_s"], [result[end][rank] for end in ("deliver_us", "e2e_us") for rank in ("p50", "p99")]
-    else:
-        arguments = f"{peer.port} {peer.kind} {count} {case.window} {case.size} {case.rate}"
-        rate, *times = map(float, output_of(f"{peer.program}_task", arguments).split())
-
-    latencies = dict(zip(DELIVERED + SETTLED if peer.answers_acknowledgements else DELIVERED, times))
-    return {RATE: rate, CPU: (counters.own_cpu_seconds(peer.pid) - before) / count * 1e6, **latencies}
-
-
-def run_fleet(peer: Peer, case: Case, count: int) -> Sample:
-    """The drivers read the broker's CPU time themselves, to leave out the cost of connecting."""
-    if peer.name.endswith(WITH_BENCH):
-        result = bench(peer, f"fleet -P {case.producers} -W {case.workers} -n {count}")
-        return {RATE: result["tasks_per_s"], CPU: result["broker_cpu_s_per_million"]}
-    rate, cpu = output_of(f"{peer.program}_fleet", f"{peer.port} {peer.kind} {count} {case.producers} {case.workers} {peer.pid}").split()
-    return {RATE: float(rate), CPU: float(cpu)}
+def output_of(*command: object) -> str:
+    return subprocess.check_output(list(map(str, command)), text=True, timeout=TIMEOUT_S)
 
 
 class Series:
-    """The runs of one case on one peer. The first is a short warm-up, and each run's rate sets the length of the next."""
+    """The runs of one case on one peer. After a short warm-up, each run's rate sets the length of the next."""
 
     def __init__(self, peer: Peer, case: Case) -> None:
         self.peer, self.case = peer, case
         self.samples: list[Sample] = []
-        self.warm_up_count = max(500, case.workers) if case in FLEETS else 500 if case.rate else 100 + case.window
-        self.warm_up_segments = 0
-
-    def run(self, seconds: float) -> None:
-        count = max(2 * self.warm_up_count, int(self.samples[-1][RATE] * seconds)) if self.samples else self.warm_up_count
-        os.sync()  # the dirty pages of the previous run
-        before, children_before = counters.segments_sent(), counters.children_cpu_seconds(self.peer.pid)
-        sample = (run_fleet if self.case in FLEETS else run_pair)(self.peer, self.case, count)
-        counters.wait_until_idle(self.peer.pid)
-        if not self.peer.name.endswith(WITH_BENCH):  # its figure includes them
-            sample[CPU] += (counters.children_cpu_seconds(self.peer.pid) - children_before) / count * 1e6
-
-        segments = counters.segments_sent() - before
-        if self.samples:  # connecting and closing cost the same in the warm-up, so the difference leaves them out
-            sample[SEGMENTS] = (segments - self.warm_up_segments) / (count - self.warm_up_count)
+        self.latencies: dict[str, list[float]] = {DELIVERED: [], SETTLED: []}  # of all tasks since the warm-up, in microseconds
+        self.last_rate = self.warm_up_segments = 0.0
+        self.size = case.size + (self.hillock.blob_threshold if case.beyond_threshold else 0)
+        if case.run_bytes:
+            self.warm_up_count = max(1, case.run_bytes // self.size // SMALLER // 4)
         else:
-            self.warm_up_segments = segments
+            self.warm_up_count = max(500, case.workers) if case.producers or case.rate else 100 + case.window
+
+    @property
+    def hillock(self) -> Hillock:
+        assert isinstance(self.peer.server, Hillock)
+        return self.peer.server
+
+    def bench_command(self, words: str) -> list[str]:
+        return self.hillock.arguments(f"bench {words} --history {os.environ['HILLOCKD_HISTORY']} --retention {self.peer.kind}ms "
+                                      f"--result-size {RESULT_BYTES} --no-scratch --yes")
+
+    def bench(self, words: str) -> Any:
+        return json.loads(output_of(*self.bench_command(words)))
+
+    def drive(self, form: str, *arguments: int) -> list[list[float]]:
+        server = self.peer.server
+        lines = output_of(f"{self.peer.driver}_{form}", server.ports[server.leader()], self.peer.kind, *arguments).splitlines()
+        return [list(map(float, line.split())) for line in lines]
+
+    @contextlib.contextmanager
+    def large_stream(self, seconds: float) -> Iterator[None]:
+        margin_s = 0.2
+        command = self.bench_command(f"task --size 1MiB --rate {STREAM_RATE} -n {round((seconds + 2 * margin_s) * STREAM_RATE)}")
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as stream:
+            time.sleep(margin_s)
+            yield
+        if stream.returncode != 0:
+            raise subprocess.CalledProcessError(stream.returncode, command)
+
+    def run_hillock_pair(self, count: int) -> float:
+        case = self.case
+        load = f"--window {case.window} --prefetch {case.window} --size {self.size} --rate {case.rate} {'--keys' if case.keys else ''}"
+        with self.large_stream(count / case.rate) if case.beside_stream else contextlib.nullcontext():
+            result = self.bench(f"task -n {count} {load} --acks prompt --histogram")
+
+        if case.rate:
+            for end, key in (DELIVERED, "deliver_us"), (SETTLED, "e2e_us"):
+                self.latencies[end] += [us for us, tasks in result[key]["histogram"] for _ in range(tasks)]
+        return float(count / result["seconds"])
+
+    def run_peer_pair(self, count: int) -> float:
+        (rate,), *times = self.drive("task", count, self.case.window, self.size, self.case.rate)
+        answers_acknowledgements = not self.peer.name.startswith(("JetStream", "RabbitMQ"))
+        for end, latencies in zip([DELIVERED, SETTLED] if answers_acknowledgements else [DELIVERED], times):
+            self.latencies[end] += latencies
+        return rate
+
+    def run_once(self, count: int) -> Sample:
+        """The drivers of a fleet read the broker's CPU time themselves, to leave out the cost of connecting."""
+        case, pids = self.case, self.peer.server.pids
+        if self.peer.name == WITH_BENCH:
+            result = self.bench(f"fleet -P {case.producers} -W {case.workers} -n {count}")
+            has_all_cpu_time = len(pids) == 1 and result["broker_cpu_s_per_million"]
+            return {RATE: result["tasks_per_s"]} | ({CPU: result["broker_cpu_s_per_million"]} if has_all_cpu_time else {})
+        if case.producers:
+            return dict(zip((RATE, CPU), self.drive("fleet", count, case.producers, case.workers, *pids)[0]))
+
+        before = sum(map(counters.own_cpu_seconds, pids))
+        rate = self.run_hillock_pair(count) if isinstance(self.peer.server, Hillock) else self.run_peer_pair(count)
+        return {RATE: rate, CPU: (sum(map(counters.own_cpu_seconds, pids)) - before) / count * 1e6}
+
+    def run_and_rest(self, count: int) -> Sample:
+        pids = self.peer.server.pids
+        os.sync()  # the dirty pages of the previous run
+        segments_before, children_before = counters.segments_sent(), sum(map(counters.children_cpu_seconds, pids))
+        sample = self.run_once(count)
+        for pid in pids:
+            counters.wait_until_idle(pid)
+
+        if self.peer.name != WITH_BENCH:  # its figure includes them
+            sample[CPU] += (sum(map(counters.children_cpu_seconds, pids)) - children_before) / count * 1e6
+        self.last_rate = sample[RATE]
+        return sample | {SEGMENTS: counters.segments_sent() - segments_before}
+
+    def warm_up(self) -> None:
+        earlier = {end: list(latencies) for end, latencies in self.latencies.items()}
+        self.warm_up_segments = self.run_and_rest(self.warm_up_count)[SEGMENTS]
+        self.latencies = earlier
+
+    def run(self) -> None:
+        planned = self.case.rate or self.case.run_bytes // self.size // SMALLER or int(self.last_rate * RUN_SECONDS)
+        count = max(2 * self.warm_up_count, planned)
+        sample = self.run_and_rest(count)
+
+        # Connecting and closing cost the same in the warm-up, so the difference leaves them out.
+        sample[SEGMENTS] = (sample[SEGMENTS] - self.warm_up_segments) / (count - self.warm_up_count)
         self.samples.append(sample)
-        if self.case.rate and self.peer.name == OURS:
-            time.sleep(4)  # an idle Hillock deletes dead segments within this time, which would stall the disk in the next peer's run
+
+    def figure(self, metric: str) -> float | None:
+        """A quantile is that of all turns together. Any other figure is the median of the runs."""
+        if metric in QUANTILES:
+            end, percent = QUANTILES[metric]
+            ordered = sorted(self.latencies[end])
+            return ordered[(len(ordered) * percent - 1) // 100] if ordered else None
+
+        values = [sample[metric] for sample in self.samples if metric in sample]
+        print(f"  {self.peer.name}, {self.case.title}, {metric}:", *(cell(value, metric) for value in values), file=sys.stderr)
+        return statistics.median(values) if values else None
 
 
-def measure(peers: list[Peer], settings: Settings, load: str, figures: Figures, failures: list[str]) -> None:
-    for case in settings.cases:
-        print(f"{load}: {case.title}", file=sys.stderr)
-        running = [Series(peer, case) for peer in peers if takes_part(peer, case)]
-        for _ in range(1 + settings.rounds):
-            for series in random.sample(running, len(running)):  # the order affects the rates
-                try:
-                    series.run(settings.seconds)
-                except (subprocess.SubprocessError, OSError) as error:
-                    failures.append(f"- {series.peer.name}: FAILED in {case.title}, {load}: {error}\n")
-                    running.remove(series)
-        for series in running:
-            for metric in (metric for metric in case.metrics if metric in series.samples[-1]):
-                values = [sample[metric] for sample in series.samples[1:]]
-                print(f"  {series.peer.name}, {metric}:", *(cell(value, metric) for value in values), file=sys.stderr)
-                figures[load, case, metric][series.peer] = statistics.median(values)
+def measure(peers: list[Peer], table: Table, load: str, figures: Figures, failures: list[str]) -> None:
+    running = [Series(peer, case) for case in table.cases for peer in peers if peer.takes_part(table, case)]
+
+    def take_turns(step: Callable[[Series], None], chosen: list[Series]) -> None:
+        for series in random.sample(chosen, len(chosen)):  # the order affects the rates
+            try:
+                step(series)
+            except (subprocess.SubprocessError, OSError) as error:
+                failures.append(f"- {series.peer.name}: FAILED in {series.case.title}, {load}: {error}\n")
+                running.remove(series)
+
+    is_latency = table.cases[0].rate > 0
+    for turn in range(max(1, LATENCY_TURNS // SMALLER) if is_latency else ROUNDS):
+        if turn == 0 or (is_latency and turn % TURNS_PER_BROKER == 0):
+            ours = [series for series in running if isinstance(series.peer.server, Hillock)]
+            for server in {series.hillock for series in ours}:
+                server.start_empty()
+            take_turns(Series.warm_up, running if turn == 0 else ours)
+        take_turns(Series.run, running)
+
+    for series in running:
+        if is_latency:
+            print(f"  {series.peer.name}: {len(series.latencies[DELIVERED]):,} tasks", file=sys.stderr)
+        for metric in series.case.metrics:
+            if (figure := series.figure(metric)) is not None:
+                figures[load, series.case, metric][series.peer.name] = figure
 
 
-def cell(value: float | None, metric: str) -> str:
-    return "-" if value is None else f"{value:,.{DECIMALS.get(metric, 0)}f}"
+def main(build: pathlib.Path, picture_file: str | None) -> int:
+    tables, passes = select_tables(), PASSES[setting("NEIGHBOUR", "yes", "|".join(PASSES), "yes, no or only")]
+    if any(case.producers for table in tables for case in table.cases):
+        subprocess.run(["cmake", "--build", build, "--target", "hillock_fleet"], stdout=sys.stderr, check=True)
 
-
-def ratio(column: dict[Peer, float], metric: str, ours: Peer, others: list[Peer]) -> str:
-    """Our figure divided by the best of the others."""
-    values = [column[peer] for peer in others if column.get(peer)]
-    return f"**{column[ours] / (max(values) if metric == RATE else min(values)):.2f}**" if values and ours in column else "-"
-
-
-def comparisons(peers: list[Peer]) -> list[tuple[Peer, str, list[Peer]]]:
-    """The rows of ratios: a peer, and the title and the members of the group that it is compared with."""
-    ours, ceiling = [peer for peer in peers if peer.ours], [peer for peer in peers if peer.name == CEILING]
-    others = [peer for peer in peers if peer not in ours + ceiling]
-    groups = {"the best durable peer": [peer for peer in others if peer.durable], **{peer.name: [peer] for peer in others[:1] + ceiling}}
-
-    rows = [(peer, title, group) for peer in ours + ceiling for title, group in groups.items() if group and peer not in group]
-    return rows + [(ours[0], without_results.name, [without_results]) for without_results in ours[1:2]]
-
-
-def table(peers: list[Peer], cases: list[Case], load: str, figures: Figures) -> str:
-    peers = [peer for peer in peers if any(takes_part(peer, case) for case in cases)]
-    columns = [(case, metric) for case in cases for metric in case.metrics]
-
-    rows = [[f"Broker ({load})", *(f"{case.title}: {metric}" for case, metric in columns)], ["---"] + ["---:"] * len(columns)]
-    rows += [[peer.name, *(cell(figures[load, case, metric].get(peer), metric) for case, metric in columns)] for peer in peers]
-    rows += [[f"{peer.name} / {title}", *(ratio(figures[load, case, metric], metric, peer, group) for case, metric in columns)]
-             for peer, title, group in comparisons(peers)]
-    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
-
-
-def picture(peers: list[Peer], settings: Settings, figures: Figures) -> str:
-    parts, y = [], 6
-    peers = [peer for peer in peers if not peer.name.endswith(WITH_BENCH)]
-    for case in (case for case in settings.cases if case.drawn):
-        columns = {210 + 340 * i: figures[load, case, RATE] for i, load in enumerate(settings.passes)}
-        most = max((rate for column in columns.values() for rate in column.values()), default=1)
-        y += 24
-        parts += [f'<text x="{x}" y="{y}" font-weight="bold">{case.title}, {load}</text>' for x, load in zip(columns, settings.passes)]
-        for peer in (peer for peer in peers if all(peer in column for column in columns.values())):
-            y += 19
-            colour = "#1a7f4b" if peer.ours else "#57606a" if peer.durable and peer.name != CEILING else "#c4c9cf"
-            parts.append(f'<text x="200" y="{y}" text-anchor="end">{peer.name}</text>')
-            for x, column in columns.items():
-                width = max(1, round(250 * column[peer] / most))
-                parts.append(f'<rect x="{x}" y="{y - 11}" width="{width}" height="14" fill="{colour}"/>'
-                             f'<text x="{x + width + 5}" y="{y}">{column[peer]:,.0f}/s</text>')
-        y += 14
-    width = 220 + 340 * len(settings.passes)
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{y}" font-family="sans-serif" font-size="12">',
-                      '<title>Tasks a second</title><rect width="100%" height="100%" fill="white"/>', *parts, "</svg>\n"])
-
-
-def read_peers(path: pathlib.Path) -> list[Peer]:
-    peers = [Peer(name, int(pid), *rest) for name, pid, *rest in (line.split("\t") for line in path.read_text().splitlines())]
-    ours = [peer for peer in peers if peer.ours]
-    return ours + [peer._replace(name=peer.name + WITH_BENCH) for peer in ours] + [peer for peer in peers if not peer.ours]
-
-
-def main() -> int:
-    settings = read_settings()
-    if sys.argv[1:] == ["--check"]:
-        return 0
-    peer_list, notes, out = map(pathlib.Path, sys.argv[1:])
-    peers = read_peers(peer_list)
     figures: Figures = collections.defaultdict(dict)
     failures: list[str] = []
-    for load in settings.passes:
-        cores = len(os.sched_getaffinity(0)) if load == BUSY else 0
-        neighbours = [subprocess.Popen(["nice", "-n", "19", "sh", "-c", "while :; do :; done"]) for _ in range(cores)]
-        try:
-            measure(peers, settings, load, figures, failures)
-        finally:
-            for neighbour in neighbours:
-                neighbour.kill()
-    parts = [f"Runs for each median: {settings.rounds}\n", notes.read_text() + "".join(failures)]
-    for caption, group in TABLES.items():
-        if cases := [case for case in group if case in settings.cases]:
-            parts += [f"{caption}\n", *(table(peers, cases, load, figures) for load in settings.passes)]
-    (out / "peers.svg").write_text(picture(peers, settings, figures))
-    (out / "peers.md").write_text("\n".join(parts))
-    print("\n".join(parts), end="")
+    with servers.new_site(tls=NODES > 1) as site:
+        lineup = Lineup(site, build)
+        for load, table in itertools.product(passes, tables):
+            print(f"{load}: {'; '.join(case.title for case in table.cases)}", file=sys.stderr)
+            cores = os.sched_getaffinity(0) if load == BUSY else set()
+            neighbours = [subprocess.Popen(["nice", "-n", "19", "sh", "-c", "while :; do :; done"]) for _ in cores]
+            try:
+                measure(lineup.peers, table, load, figures, failures)
+            finally:
+                for neighbour in neighbours:
+                    neighbour.kill()
+
+    names = [peer.name for peer in lineup.peers]
+    print(f"{'Three nodes with TLS' if NODES > 1 else 'One node'}. Runs for each median: {ROUNDS}. "
+          f"Seconds of load for each quantile: {max(1, LATENCY_TURNS // SMALLER)}.\n\n{''.join(lineup.notes + failures)}")
+    for table in tables:
+        print(f"{table.caption}\n", *(markdown(table, names, load, figures) for load in passes), sep="\n")
+    if picture_file:
+        pathlib.Path(picture_file).write_text(picture([case for table in tables for case in table.cases], names, passes, figures))
     return 1 if failures else 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    if len(sys.argv) not in (2, 3) or sys.argv[1].startswith("-"):
+        sys.exit(__doc__)
+    sys.exit(main(pathlib.Path(sys.argv[1]).resolve(), sys.argv[2] if len(sys.argv) == 3 else None))

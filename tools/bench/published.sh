@@ -2,27 +2,38 @@
 # tools/bench/published.sh BUILD-DIR OUT-DIR [PART...]: measures the figures of the manual in one run, with the settings that users get.
 # Each part writes PART.md and PART.log into OUT-DIR, and run.md describes the run. A part that fails does not stop the others.
 #
-#   TMPDIR   a directory on the disk to measure
-#   ROUNDS   runs for each median. Default: 5
-#   MINUTES  the part that is running after this time is stopped, and the rest are skipped. Default: 60
-#   SMALLER  divides the sizes, to try the script. Default: 1
+#   TMPDIR    a directory on the disk to measure
+#   ROUNDS    runs for each median. Default: 5
+#   MINUTES   the part that is running after this time is stopped, and the rest are skipped. Default: 60
+#   SMALLER   divides the sizes, to try the script. Default: 1
+#   BASELINE  a checkout of another version, with build/release/hillockd. It takes turns in the parts from `cluster` to `peers`
+#   ONLY, CASES  replace the selection of peers or cases in a part that runs peers.py
 #
 # The script of each part says which servers it needs. The part `sizes` needs a build with the tests.
 set -euo pipefail
 build=$(cd "${1:?usage: published.sh BUILD-DIR OUT-DIR [PART...]}" && pwd)
 out=$(realpath -m "${2:?usage: published.sh BUILD-DIR OUT-DIR [PART...]}")
 shift 2
+[ -z "${BASELINE:-}" ] || BASELINE=$(realpath "$BASELINE")
 cd "$(dirname "$0")"
 export HILLOCKD_SIZE=auto HILLOCKD_HISTORY=1d ROUNDS=${ROUNDS:-5} SMALLER=${SMALLER:-1} PATH=$PATH:/usr/sbin
 ulimit -n "$(ulimit -Hn)"
 
+# compare PEERS CASES [VARIABLE=VALUE...]: sets `command` to a run of peers.py.
+compare() {
+	command=(env ONLY="${ONLY:-$1}" CASES="${CASES:-$2}" NEIGHBOUR=no "${@:3}" ./peers.py "$build")
+}
+
 # Sets `command`.
 select_part() {
 	case $1 in
-	peers) command=(env ONLY='always|quorum' CASES='window 1|steady 1,|fleet (16|100) ' NEIGHBOUR=no
-		RUN_SECONDS="$(printf 0.%03d $((600 / SMALLER)))" ./peers.sh "$build" "$out") ;;
+	cluster) compare 'quorum|always|one node' 'steady 1,|fleet 100 x 100$|128 B, window 1' NODES=3 ;;
+	failures) command=(env ROUNDS=$(((ROUNDS + 1) / 2)) ./failures.py "$build") ;;
+	latency) compare 'always|quorum' 'steady 1,' ;;
+	payloads) compare quorum 'large|threshold' ;;
+	keys) compare '^$' keys ;;
+	peers) compare 'always|quorum|Ceiling' '128 B, window 1|fleet (16|100) ' RUN_SECONDS=0.6 && command+=("$out/peers.svg") ;;
 	kept | syncs | workers) command=(./costs.py "$build" --rounds "$ROUNDS" --smaller "$SMALLER" --parts "$1") ;;
-	cluster) command=(env PEERS=no WINDOW=1024 COUNT=$((300000 / SMALLER)) ./cluster_vs_peers.sh "$build") ;;
 	takeover) command=(./takeover.py "$build" --count $((1000000 / SMALLER)) --rounds "$ROUNDS" --watch 1) ;;
 	python) command=(env SMALLER=$((4 * SMALLER)) ./python_vs_peers.py "$build") ;;
 	typescript) command=(./node_vs_bullmq.py "$build" 1) ;;
@@ -60,7 +71,7 @@ run_part() {
 	[ "$1" != sizes ] || { mv "$out/sizes.md" "$out/sizes.json" && sizes_table <"$out/sizes.json" >"$out/sizes.md"; }
 }
 
-parts=(peers kept syncs workers cluster takeover python typescript sizes calls events flow steps outbox)
+parts=(cluster failures latency payloads keys peers kept syncs workers takeover python typescript sizes calls events flow steps outbox)
 [ $# -gt 0 ] || set -- "${parts[@]}"
 for part; do select_part "$part"; done
 trap 'jobs -p | xargs -r kill -INT; wait' EXIT

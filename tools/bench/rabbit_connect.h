@@ -2,17 +2,23 @@
 #pragma once
 
 #include <amqp.h>
+#include <amqp_ssl_socket.h>
 #include <amqp_tcp_socket.h>
 
 #include "wire/base/base.h"
 
-enum { RABBIT_CHANNEL = 1 };
+enum { RABBIT_CHANNEL = 1, RABBIT_FRAME_MAX = 131072 };
 
 static inline amqp_connection_state_t rabbit_connect(int port)
 {
 	amqp_connection_state_t c = amqp_new_connection();
-	ENSURE(amqp_socket_open(amqp_tcp_socket_new(c), "127.0.0.1", port) == 0);
-	ENSURE(amqp_login(c, "/", 0, 131072, 0, AMQP_SASL_METHOD_PLAIN, "guest", "guest").reply_type == AMQP_RESPONSE_NORMAL);
+	const char *ca_file = getenv("BENCH_TLS_CA");
+	amqp_socket_t *socket = ca_file ? amqp_ssl_socket_new(c) : amqp_tcp_socket_new(c);
+
+	if (ca_file)
+		ENSURE(amqp_ssl_socket_set_cacert(socket, ca_file) == 0);
+	ENSURE(amqp_socket_open(socket, "127.0.0.1", port) == 0);
+	ENSURE(amqp_login(c, "/", 0, RABBIT_FRAME_MAX, 0, AMQP_SASL_METHOD_PLAIN, "guest", "guest").reply_type == AMQP_RESPONSE_NORMAL);
 	ENSURE(amqp_channel_open(c, RABBIT_CHANNEL) != NULL);
 	return c;
 }
@@ -24,10 +30,4 @@ static inline uint8_t rabbit_create_queue(amqp_connection_state_t c, amqp_bytes_
 	ENSURE(amqp_queue_delete(c, RABBIT_CHANNEL, queue, false, false));
 	ENSURE(amqp_queue_declare(c, RABBIT_CHANNEL, queue, false, true, false, false, (amqp_table_t){ 1, &type }));
 	return strcmp(kind, "quorum") == 0 ? AMQP_DELIVERY_PERSISTENT : AMQP_DELIVERY_NONPERSISTENT;
-}
-
-static inline void rabbit_consume(amqp_connection_state_t c, amqp_bytes_t queue, uint16_t prefetch)
-{
-	ENSURE(amqp_basic_qos(c, RABBIT_CHANNEL, 0, prefetch, false));
-	ENSURE(amqp_basic_consume(c, RABBIT_CHANNEL, queue, amqp_empty_bytes, false, false, false, amqp_empty_table));
 }

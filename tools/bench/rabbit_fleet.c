@@ -1,8 +1,8 @@
 /* tools/bench/rabbit_fleet.c: peer_fleet.h on RabbitMQ, with publisher confirms and a prefetch of 1. KIND is quorum, or classic with
  * messages that are not persistent. An acknowledgement gets no answer, so a task counts as settled when it is sent.
  *
- * librabbitmq sets up the connections and encodes the methods. The framing is done here, because the library makes a system call for each
- * frame. */
+ * librabbitmq creates the queue and encodes the methods. The framing is done here, because the library makes a system call for each frame,
+ * and keeps its TLS sessions to itself. */
 #include <arpa/inet.h>
 
 #include "peer_fleet.h"
@@ -23,9 +23,9 @@ static uint32_t read_u32(const char *in)
 	return ntohl(value);
 }
 
-static void append_frame(uint8_t type, const void *body, size_t len)
+static void append_frame(uint8_t type, uint8_t channel, const void *body, size_t len)
 {
-	const uint8_t header[FRAME_HEADER] = { type, 0, RABBIT_CHANNEL, 0, 0, (uint8_t)(len >> 8), (uint8_t)len }, end = AMQP_FRAME_END;
+	const uint8_t header[FRAME_HEADER] = { type, 0, channel, 0, 0, (uint8_t)(len >> 8), (uint8_t)len }, end = AMQP_FRAME_END;
 
 	fleet_append(header, sizeof header);
 	fleet_append(body, len);
@@ -36,9 +36,10 @@ static void append_method(amqp_method_number_t id, void *arguments)
 {
 	struct { uint32_t id; char arguments[ENCODED_MAX]; } method = { .id = htonl(id) };
 	const int len = amqp_encode_method(id, arguments, (amqp_bytes_t){ ENCODED_MAX, method.arguments });
+	const bool is_of_connection = id >> 16 == AMQP_CONNECTION_CLASS;
 
 	ENSURE(len >= 0);
-	append_frame(AMQP_FRAME_METHOD, &method, METHOD_ID + (size_t)len);
+	append_frame(AMQP_FRAME_METHOD, is_of_connection ? 0 : RABBIT_CHANNEL, &method, METHOD_ID + (size_t)len);
 }
 
 void peer_create_queue(void)
@@ -49,16 +50,52 @@ void peer_create_queue(void)
 	properties.delivery_mode = rabbit_create_queue(control, queue, fleet.kind);
 }
 
-/* The library's state owns the socket, so it is kept until the process ends. */
+/* Sends the output, and reads the method that answers it. */
+static void expect(int fd, amqp_method_number_t id)
+{
+	char header[FRAME_HEADER], body[FLEET_BUFFER_BYTES];
+
+	fleet_flush(fd);
+	fleet_receive(fd, header, sizeof header);
+	const size_t size_with_end = (size_t)read_u32(header + 3) + 1;
+	ENSURE(size_with_end > METHOD_ID && size_with_end <= sizeof body);
+	fleet_receive(fd, body, size_with_end);
+	ENSURE(read_u32(body) == id);
+}
+
+static void log_in(int fd)
+{
+	static char credentials[] = "\0guest\0guest";
+	amqp_connection_start_ok_t start = { .mechanism = amqp_cstring_bytes("PLAIN"), .response = { sizeof credentials - 1, credentials },
+					     .locale = amqp_cstring_bytes("en_US") };
+
+	fleet_append("AMQP\0\0\x09\x01", 8);
+	expect(fd, AMQP_CONNECTION_START_METHOD);
+	append_method(AMQP_CONNECTION_START_OK_METHOD, &start);
+	expect(fd, AMQP_CONNECTION_TUNE_METHOD);
+
+	append_method(AMQP_CONNECTION_TUNE_OK_METHOD, &(amqp_connection_tune_ok_t){ RABBIT_CHANNEL, RABBIT_FRAME_MAX, 0 });
+	append_method(AMQP_CONNECTION_OPEN_METHOD, &(amqp_connection_open_t){ .virtual_host = amqp_cstring_bytes("/") });
+	expect(fd, AMQP_CONNECTION_OPEN_OK_METHOD);
+	append_method(AMQP_CHANNEL_OPEN_METHOD, &(amqp_channel_open_t){ 0 });
+	expect(fd, AMQP_CHANNEL_OPEN_OK_METHOD);
+}
+
 int peer_connect(const struct client *client)
 {
-	amqp_connection_state_t c = rabbit_connect(fleet.port);
+	const int fd = fleet_connect();
 
-	if (client->is_worker)
-		rabbit_consume(c, queue, 1);
-	else
-		ENSURE(amqp_confirm_select(c, RABBIT_CHANNEL));
-	return amqp_get_sockfd(c);
+	log_in(fd);
+	if (client->is_worker) {
+		append_method(AMQP_BASIC_QOS_METHOD, &(amqp_basic_qos_t){ .prefetch_count = 1 });
+		expect(fd, AMQP_BASIC_QOS_OK_METHOD);
+		append_method(AMQP_BASIC_CONSUME_METHOD, &(amqp_basic_consume_t){ .queue = queue });
+		expect(fd, AMQP_BASIC_CONSUME_OK_METHOD);
+	} else {
+		append_method(AMQP_CONFIRM_SELECT_METHOD, &(amqp_confirm_select_t){ 0 });
+		expect(fd, AMQP_CONFIRM_SELECT_OK_METHOD);
+	}
+	return fd;
 }
 
 void peer_submit(const struct client *producer, const char *payload)
@@ -69,8 +106,8 @@ void peer_submit(const struct client *producer, const char *payload)
 	(void)producer;
 	ENSURE(len >= 0);
 	append_method(AMQP_BASIC_PUBLISH_METHOD, &(amqp_basic_publish_t){ .routing_key = queue });
-	append_frame(AMQP_FRAME_HEADER, header, CONTENT_HEADER + (size_t)len);
-	append_frame(AMQP_FRAME_BODY, payload, FLEET_PAYLOAD_BYTES);
+	append_frame(AMQP_FRAME_HEADER, RABBIT_CHANNEL, header, CONTENT_HEADER + (size_t)len);
+	append_frame(AMQP_FRAME_BODY, RABBIT_CHANNEL, payload, FLEET_PAYLOAD_BYTES);
 }
 
 static void receive_method(struct client *client, const char *body, size_t size)

@@ -15,7 +15,8 @@ void peer_open(void)
 	worker = rabbit_connect(plan.port);
 	properties.delivery_mode = rabbit_create_queue(producer, queue, plan.kind);
 	ENSURE(amqp_confirm_select(producer, RABBIT_CHANNEL));
-	rabbit_consume(worker, queue, (uint16_t)plan.window);
+	ENSURE(amqp_basic_qos(worker, RABBIT_CHANNEL, 0, (uint16_t)plan.window, false));
+	ENSURE(amqp_basic_consume(worker, RABBIT_CHANNEL, queue, amqp_empty_bytes, false, false, false, amqp_empty_table));
 }
 
 void peer_put(char *payload)

@@ -1,0 +1,31 @@
+"""The handler and the producer that the Python programs of ../failures.py share. That file describes what they must do."""
+
+import concurrent.futures
+import os
+import sys
+import time
+from collections.abc import Callable
+
+CONCURRENCY, HANDLER_S, RETRY_S = int(os.environ["CONCURRENCY"]), float(os.environ["HANDLER_S"]), float(os.environ["RETRY_S"])
+journal = os.open("journal", os.O_WRONLY | os.O_APPEND)
+
+
+def record(event: str, number: int) -> None:
+    os.write(journal, f"{event} {number} {time.monotonic()} {os.environ['PROCESS']}\n".encode())
+
+
+def succeeds(number: int) -> bool:
+    time.sleep(HANDLER_S)
+    works = not os.path.exists("outage")
+    record("done" if works else "failed", number)
+    return works
+
+
+def produce(submit: Callable[[int], object]) -> None:
+    def submit_one(number: int) -> None:
+        submit(number)
+        record("confirmed", number)
+
+    with concurrent.futures.ThreadPoolExecutor(CONCURRENCY) as threads:
+        for line in sys.stdin:
+            list(threads.map(submit_one, range(*map(int, line.split()))))

@@ -1,0 +1,40 @@
+// The producer and the worker of ../failures.py with Hillock's TypeScript package.
+
+import { existsSync, openSync, writeSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client, TransientError, defineTask } from "hillock";
+
+const concurrency = Number(process.env.CONCURRENCY);
+const journal = openSync("journal", "a");
+const client = new Client();
+const task = defineTask("typescript.work");
+
+function record(event, number) {
+  writeSync(journal, `${event} ${number} ${Number(process.hrtime.bigint()) / 1e9} ${process.env.PROCESS}\n`);
+}
+
+async function work(number) {
+  await sleep(process.env.HANDLER_S * 1000);
+  const works = !existsSync("outage");
+  record(works ? "done" : "failed", number);
+  if (!works) throw new TransientError("an outage", { retryAfter: process.env.RETRY_S * 1000 });
+  return number;
+}
+
+async function produce(next, end) {
+  async function submitInTurn() {
+    while (next < end) {
+      const number = next++;
+      await client.submit(task, number);
+      record("confirmed", number);
+    }
+  }
+  await Promise.all(Array.from({ length: concurrency }, submitInTurn));
+}
+
+if (process.argv[2] === "work") {
+  await client.work(task, work, { concurrency });
+} else {
+  for await (const line of createInterface({ input: process.stdin })) await produce(...line.split(" ").map(Number));
+}

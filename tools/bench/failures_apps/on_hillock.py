@@ -1,0 +1,21 @@
+"""The producer and the worker of ../failures.py with Hillock's Python package."""
+
+import importlib
+import sys
+
+hillock, job = map(importlib.import_module, ("hillock", "job"))
+app = hillock.App("python")
+
+
+def work(number: int) -> int:
+    if not job.succeeds(number):
+        raise hillock.Transient("an outage", retry_after=job.RETRY_S)
+    return number
+
+
+function = app.register(work, concurrency=job.CONCURRENCY)
+
+if sys.argv[1] == "work":
+    app.run()
+else:
+    job.produce(function.submit)
