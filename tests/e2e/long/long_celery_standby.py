@@ -264,13 +264,26 @@ def the_lease_outlasts_a_crash_of_the_broker_with_tls_and_a_token(scratch: Path)
         equal((result.get(WAIT_S), site.runs("solo")), ("solo", 1), "the result and the runs")
 
 
-def a_task_does_not_start_if_the_standby_cannot_be_told(_: Path) -> None:
+def pulse_for(standby: str) -> tuple[Any, Any]:
+    """With this program as its standby. Also returns a lease."""
     pulses = importlib.import_module("hillock.celery._pulse")
     leases = mock.Mock(link=mock.Mock(hello={"client": "worker"}, given=[], session=b"", loop=mock.Mock(time=lambda: 0)))
-    with mock.patch.object(pulses, "BOOTSTRAP", "import signal; signal.pause()"):  # it reads nothing
+    with mock.patch.object(pulses, "BOOTSTRAP", standby):
         pulse = pulses.Pulse(mock.Mock(options={"tls": None}), leases, 60)
+    return pulse, mock.Mock(ref=(1, 1, 1), has_ended=False, time_limit_at=60)
 
-    lease = mock.Mock(ref=(1, 1, 1), has_ended=False, time_limit_at=60)
+
+def tasks_wait_for_a_standby_that_is_still_starting(_: Path) -> None:
+    pulse, lease = pulse_for("import sys, time; time.sleep(2); sys.stdin.read()")
+    try:
+        assert all(pulse.protects(lease) for _ in range(4000)), "more starts than the pipe can hold"
+    finally:
+        pulse.stop()
+
+
+@mock.patch("hillock.celery._pulse.FULL_PIPE_S", 0)
+def a_task_does_not_start_if_the_standby_cannot_be_told(_: Path) -> None:
+    pulse, lease = pulse_for("import signal; signal.pause()")  # it reads nothing
     try:
         assert pulse.protects(lease)
         while pulse.pipe.write(b"\n" * 16):
@@ -289,4 +302,5 @@ main([a_task_that_keeps_the_gil_keeps_its_lease, commands_for_a_stalled_worker_a
       a_worker_that_hangs_loses_its_tasks_after_the_stall_timeout, a_stall_timeout_of_0_starts_no_standby_and_a_bad_one_is_refused,
       a_worker_that_hangs_between_tasks_is_lost, a_paused_process_is_recognized_without_proc,
       a_stalled_worker_gives_back_what_it_has_prefetched, a_task_does_not_start_if_the_stall_began_after_its_last_check,
-      a_time_limit_ends_the_cover_of_its_task, the_lease_outlasts_failovers, a_task_does_not_start_if_the_standby_cannot_be_told])
+      a_time_limit_ends_the_cover_of_its_task, the_lease_outlasts_failovers, a_task_does_not_start_if_the_standby_cannot_be_told,
+      tasks_wait_for_a_standby_that_is_still_starting])

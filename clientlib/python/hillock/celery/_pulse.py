@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from typing import Any
 
 from .._job import Ref
@@ -19,6 +20,8 @@ from ._leases import Lease, Leases
 
 INTERVAL_S = 0.25
 SILENCE_MIN_S = 1
+FULL_PIPE_S = 10  # for which a start waits for the standby to read its pipe
+FULL_PIPE_POLL_S = 0.01
 REFS_PER_LINE = 6  # such a line is below the smallest PIPE_BUF, 512 bytes
 # A terminal or a service manager may signal every process of the worker, and a warm shutdown still needs the standby.
 BOOTSTRAP = """import signal, sys  # hillock standby
@@ -94,7 +97,12 @@ class Pulse:
     def protects(self, lease: Lease) -> bool:
         """Notes a start. False if the standby may have given the task back. The order of the steps is rule 3 of _standby.py."""
         ref = lease.ref
-        is_noted = self.note(lease)
+
+        # A worker that starts with a backlog fills the pipe while the standby is still importing its modules.
+        until = time.monotonic() + FULL_PIPE_S
+        while not (is_noted := self.note(lease)) and time.monotonic() < until:
+            time.sleep(FULL_PIPE_POLL_S)
+
         if not (is_noted or self.has_warned):
             self.has_warned = True
             log.warning("the standby process %d does not read its pipe, so tasks go back to the broker until it does", self.process.pid)
