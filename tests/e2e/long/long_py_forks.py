@@ -104,6 +104,22 @@ def a_worker_that_uwsgi_starts_later_does_not_hang(scratch):
             equal(request()[1], "True", f"the last answer with {flags}")
 
 
+def an_awaited_call_leaves_no_thread_in_the_master(scratch):
+    """On a busy machine, a thread may lose the processor after it has handed over its result."""
+    source = textwrap.dedent("""
+        import threading, time
+        def slow_to_end(thread, run=threading.Thread.run):
+            run(thread)
+            time.sleep(0.1)
+        threading.Thread.run = slow_to_end
+        async def submit(): await hillock.find("shop", "f").asubmit()
+        asyncio.new_event_loop().run_until_complete(submit())
+        threads = threading.active_count()
+        def view(): return threads""")
+    with uwsgi(scratch, Broker(scratch / "data"), source, MODES[1]) as request:
+        equal(request()[1], "1", "the threads before the fork")
+
+
 def an_app_can_be_served_from_the_master(scratch):
     broker = Broker(scratch / "data")
     source = "app = hillock.App('shop')\napp.register(lambda: uwsgi.worker_id(), name='where')\napp.__enter__()"
@@ -237,4 +253,5 @@ def a_child_of_multiprocessing_warns_of_the_events_that_it_loses(scratch):
 main([workers_of_uwsgi_connect_for_themselves, a_worker_that_uwsgi_starts_later_does_not_hang, an_app_can_be_served_from_the_master,
       celery_sends_and_reads_results_under_uwsgi, a_child_leaves_the_connections_of_its_parent_alone, an_inherited_asyncio_client_is_closed,
       a_child_keeps_its_own_file_with_the_number_of_an_inherited_socket, a_child_of_a_worker_obeys_sigterm,
-      a_child_of_multiprocessing_finishes_its_notifications, a_child_of_multiprocessing_warns_of_the_events_that_it_loses])
+      a_child_of_multiprocessing_finishes_its_notifications, a_child_of_multiprocessing_warns_of_the_events_that_it_loses,
+      an_awaited_call_leaves_no_thread_in_the_master])

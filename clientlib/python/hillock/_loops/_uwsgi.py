@@ -12,11 +12,12 @@ import asyncio
 import contextlib
 import os
 import sys
+import threading
 import time
 import weakref
 from typing import Any
 
-from ._green import Queue, native_queue, new_queue, spawn
+from ._green import Queue, native_queue, new_queue, patched, spawn
 from ._own_loop import CONNECTIONS, TURN_S, Loop, ThreadlessLoop, run_for_good, running_loop
 
 
@@ -64,17 +65,20 @@ class PreforkLoop(ThreadlessLoop):
             super().run_briefly()
 
     def _run_briefly_beside(self) -> None:
-        """A thread cannot run two loops, so another one takes this turn, and then ends."""
+        """A thread cannot run two loops, so another one takes this turn, and then ends.
+
+        It must be gone before this returns. On a busy machine, it could otherwise still be waiting for the GIL at the fork."""
         ended = native_queue()
 
         def run() -> None:
             try:
                 ThreadlessLoop.run_briefly(self)
             finally:
-                ended.put(None)
+                ended.put(None if patched() else threading.current_thread())  # gevent's `threading` does not know this thread
 
         spawn(run, CONNECTIONS)
-        ended.get()
+        if thread := ended.get():
+            thread.join()
 
     def call_soon_threadsafe(self, *args: Any, **more: Any) -> asyncio.Handle:
         has_become_worker = self._pid == os.getpid() and not will_be_forked()
