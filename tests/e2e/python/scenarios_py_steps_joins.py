@@ -182,11 +182,27 @@ def the_forms_hold_with_the_task_factory_of_the_application(app, _):
     check_forms(app, lambda work: asyncio.run(with_factory(work)))
 
 
+async def cancel_other_tasks():
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+
+
 @on_broker
 def the_forms_hold_on_uvloop(app, _):
     if not importlib.util.find_spec("uvloop"):
         raise Skip("uvloop is not installed")
-    check_forms(app, importlib.import_module("uvloop").run)
+    uvloop = importlib.import_module("uvloop")
+
+    def run(work):
+        """`uvloop.run` is new in version 0.18."""
+        with contextlib.closing(uvloop.new_event_loop()) as loop:
+            try:
+                loop.run_until_complete(work)
+            finally:
+                loop.run_until_complete(cancel_other_tasks())
+    check_forms(app, run)
 
 
 @on_broker
