@@ -35,7 +35,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
 from tools.bench import counters, servers  # noqa: E402
 from tools.bench.servers import Hillock, Rabbit, Site, count_setting  # noqa: E402
 
-ROUND_TRIP_US, WORKERS, CONCURRENCY, HANDLER_S, RETRY_S, STALL_S = 2000, 2, 16, 0.02, 1, 4
+ROUND_TRIP_US, WORKERS, CONCURRENCY, HANDLER_S, RETRY_S, STALL_S = 2000, 2, 16, 0.02, 1, 6
 ROUNDS, TASKS = count_setting("ROUNDS", 3), max(200, 2400 // count_setting("SMALLER", 1))
 LOST_AFTER_S, LATE_REPEATS_S = 90, 2
 CELERY, BASELINE = "Celery", ", baseline"

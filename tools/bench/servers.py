@@ -58,6 +58,11 @@ def version_of(*command: str | pathlib.Path) -> str:
     return version_in(subprocess.check_output(command, text=True))
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((NEAR, port)) == 0
+
+
 class Process(subprocess.Popen[bytes]):
     """A process group whose output goes into a log."""
 
@@ -127,9 +132,12 @@ class Site:
     def ports(self, count: int) -> list[int]:
         """For servers that are reached at `host`."""
         ports = [self.port() for _ in range(count)]
+        self.delay(ports)
+        return ports
+
+    def delay(self, ports: list[int]) -> None:
         if self.round_trip_us:
             self.start(f"delay{ports[0]}", [self.folder / "delay_line", self.round_trip_us // 2, *ports]).wait_for("ready")
-        return ports
 
     def start(self, name: str, command: Sequence[object], **environment: str) -> Process:
         process = Process(self.folder / f"{name}.log", command, environment)
@@ -229,9 +237,8 @@ class Rabbit(Server):
         if os.path.realpath(program) == os.path.realpath("/usr/sbin/rabbitmq-server"):
             program = "/usr/lib/rabbitmq/bin/rabbitmq-server"  # Debian's wrapper would switch to the system's user and directories
 
-        ports = site.ports(2 * node_count)
-        super().__init__("", ports[:node_count], [])
-        self.site, self.links = site, ports[node_count:]
+        super().__init__("", site.ports(node_count), [])
+        self.site, self.links = site, [site.port() for _ in range(node_count)]
         self.names = [f"r{number}@{site.host}" for number in range(node_count)]
         shared = {"PATH": f"{os.path.dirname(program)}:{os.environ['PATH']}",  # its Erlang may be installed beside it
                   "HOME": str(site.folder), "ERL_EPMD_ADDRESS": site.host, "ERL_EPMD_PORT": str(site.port())}
@@ -262,6 +269,10 @@ class Rabbit(Server):
                "MNESIA_BASE": base, "LOG_BASE": base, "ENABLED_PLUGINS_FILE": f"{base}.plugins", "PID_FILE": f"{base}.pid",
                "SERVER_ADDITIONAL_ERL_ARGS": erlang}
         node = site.start(base.name, [program], **shared, **{f"RABBITMQ_{name}": str(value) for name, value in own.items()})
+
+        # A node refuses to start if its port for other nodes is in use on any address, so the delay line must come second.
+        node.wait_until(lambda: is_listening(link), "its port for other nodes")
+        site.delay([link])
         node.wait_for("Server startup complete")
         return node
 
