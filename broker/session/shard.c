@@ -16,6 +16,7 @@
 #include "broker/ownership/cells.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/loss.h"
+#include "broker/tasks/segment/sparse.h"
 #include "broker/tasks/topics.h"
 #include "storage/blob/blob_s3_built.h"
 #include "storage/log/group.h"
@@ -501,7 +502,7 @@ static void compact_timer(struct shard *s, struct timer *t)
 {
 	struct log_stats stats;
 	log_get_stats(s->log, &stats);
-	s->compaction.again = s->compaction.again || stats.batches != s->compaction.batches;
+	s->compaction.again = s->compaction.again || stats.batches != s->compaction.batches || sparse_waits(s->tasks);
 	s->compaction.dating = true;
 	s->compaction.batches = stats.batches;
 	s->compaction.reclaim_due = true;

@@ -126,7 +126,7 @@ static enum err keep_result(struct tasks *t, struct log *log, const struct keep_
 	enum err e = log_fetch(log, i->from, &from);
 	if (e != ERR_OK)
 		return e;
-	struct span result = settle_record_result(&from, i->task, &kind);
+	struct span result = settle_record_next(&from, i->task, &kind, &t->kept_last);
 	if (result.len != h->result_size)
 		return ERR_DAMAGED;
 	const struct rec_settle_item item = { .task = i->task, .attempt = h->attempts, .size = h->result_size, .app_code = h->app_code,
@@ -248,11 +248,11 @@ enum err tasks_get_pace(struct tasks *t, struct span section, char text[256])
 
 static void result_moved(struct tasks *t, struct hot *h, uint64_t addr, uint64_t bytes)
 {
-	pin_drop(t, h->result_addr);
+	pin_drop_result(t, h);
 	h->result_addr = addr;
 	if (h->packed)
 		packed_find(t, h->task)->result_addr = addr;
-	pin_add(t, addr, bytes);
+	pin_add(t, addr, h->final == TASK_DONE ? (uint64_t)PIN_BYTES + h->result_size : bytes); /* as pin_drop_result counts it */
 }
 
 void apply_keep(struct tasks *t, const struct log_record *record, bool live)

@@ -42,7 +42,7 @@ static void pinned_resize(struct tasks *t, uint32_t cap)
 	t->pinned_cap = cap;
 }
 
-void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes)
+static struct pinned *add(struct tasks *t, uint64_t addr, uint64_t bytes)
 {
 	uint32_t id = log_addr_segment(addr), i = pinned_position(t, id);
 	if (i == t->pinned_count || t->pinned[i].id != id) {
@@ -54,7 +54,21 @@ void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes)
 	}
 	t->pinned[i].count++;
 	t->pinned[i].ever++;
+	t->pinned[i].weighed++;
 	t->pinned[i].bytes += bytes;
+	return &t->pinned[i];
+}
+
+void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes)
+{
+	(void)add(t, addr, bytes);
+}
+
+static uint64_t result_bytes(const struct hot *h) { return (uint64_t)PIN_BYTES + h->result_size; }
+
+void pin_add_new_result(struct tasks *t, const struct hot *h)
+{
+	add(t, h->result_addr, result_bytes(h))->new_bytes += result_bytes(h);
 }
 
 void pin_grow(struct tasks *t, uint64_t addr, uint64_t bytes)
@@ -64,15 +78,39 @@ void pin_grow(struct tasks *t, uint64_t addr, uint64_t bytes)
 	p->bytes += bytes;
 }
 
-void pin_drop(struct tasks *t, uint64_t addr)
+static void drop(struct tasks *t, struct pinned *p)
 {
-	struct pinned *p = pinned_find(t, log_addr_segment(addr));
 	ENSURE(p && p->count > 0);
 	if (--p->count > 0)
 		return;
 	uint32_t i = (uint32_t)(p - t->pinned);
 	memmove(p, p + 1, (t->pinned_count - i - 1) * sizeof *p);
 	t->pinned_count--;
+}
+
+void pin_drop(struct tasks *t, uint64_t addr)
+{
+	drop(t, pinned_find(t, log_addr_segment(addr)));
+}
+
+void pin_drop_result(struct tasks *t, const struct hot *h)
+{
+	struct pinned *p = pinned_find(t, log_addr_segment(h->result_addr));
+	ENSURE(p != NULL);
+	p->new_bytes -= MIN_OF(p->new_bytes, result_bytes(h));
+
+	/* Large results that have expired must not make the remaining ones look large. A failure also has log lines, whose size only its
+	 * record knows. */
+	if (h->final == TASK_DONE) {
+		p->weighed--;
+		p->bytes -= MIN_OF(p->bytes, result_bytes(h));
+	}
+	drop(t, p);
+}
+
+uint64_t pinned_bytes(const struct pinned *p)
+{
+	return p->count * (p->bytes / p->weighed);
 }
 
 void pins_free(struct tasks *t)

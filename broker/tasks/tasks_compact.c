@@ -3,11 +3,9 @@
  *
  *   loop -> COMPACT: look for sparse segments -> walk over what lives -> keep_propose -> log ... commit -> apply_keep
  *
- * A round first looks at all segments that are sealed. Sparse is one of which less than an eighth is needed: of its payloads (that of an
- * event counts once, however many queues have it), and of its bytes by whatever else is pinned there. Results mostly end by
- * themselves: where a segment has many of them, they are moved only if the log takes up more than half of what it could have. Then
- * one walk over the payloads, the moved payloads and the objects of tasks finds all that is in those segments. When the disk is filling
- * up, reclaim.c chooses the segments instead.
+ * A round first looks at all segments that are sealed. sparse.c chooses among them, or reclaim.c when the disk is filling up. Then one walk
+ * over the payloads, the moved payloads and the objects of tasks finds all that is in those segments. That walk goes in no order, so it
+ * only notes which tasks have results there. They are then copied by ascending id, which reads each segment about once.
  *
  * Invariants
  *  1. Nothing here decides what apply does, and nothing here is durable: a round that ends early, or misses something because a table was
@@ -21,15 +19,21 @@
 #include "segment/reclaim.h"
 #include "steps/journal.h"
 
-enum { SPARSE_DIVISOR = 8, VICTIMS_MAX = RECLAIM_SEGMENTS_MAX, ITEMS_MAX = 16, PINS_FEW = 1024, TRIES_MAX = 16 };
+enum { WALK_DIVISOR = 8, VICTIMS_MAX = RECLAIM_SEGMENTS_MAX, ITEMS_MAX = 16, TRIES_MAX = 16 };
+enum { RANGE_TASKS = 64, RANGES_MAX = 16384 };
 enum { LOOKS_MAX = 4096, COMPACT_BYTES = 1 << 20, KEEP_JOURNAL = 0 /* a keep_item that needs no REC_KEEP */ };
 
 struct compaction {
-	enum { STEP_LOOK, STEP_PAYLOADS, STEP_MOVED, STEP_OBJECTS, STEP_PACKED, STEP_END } step;
+	enum { STEP_LOOK, STEP_PAYLOADS, STEP_MOVED, STEP_OBJECTS, STEP_PACKED, STEP_RESULTS, STEP_END } step;
 	uint32_t victims[VICTIMS_MAX], victim_count; /* segments, ascending */
 	uint32_t from;      /* LOOK: the next segment; PAYLOADS: the next victim */
 	uint64_t at;        /* place in the table that is walked over */
 	uint64_t yields_of; /* a task that has more runs of yields than there was room for */
+	struct ranges {     /* of RANGE_TASKS ids each, in which the walk has found results */
+		uint64_t *first;
+		uint32_t count, cap;
+		uint32_t done; /* ids that walk_results has looked at */
+	} ranges;
 	struct keep_item items[ITEMS_MAX]; /* found, and not appended yet */
 	uint32_t item_count;
 	uint64_t gain, written; /* bytes of the victims; of what was moved */
@@ -58,75 +62,7 @@ static struct task_segment *segment_by_id(const struct tasks *t, uint32_t id)
 	return i < t->segment_count && t->segments[i]->id == id ? t->segments[i] : NULL;
 }
 
-static uint32_t here(const struct task_segment *s)
-{
-	return s ? s->live_count - s->moved : 0;
-}
-
 /* ---- look ---- */
-
-/* Numbers [first, end) are of one record; `copies` runs of the segment have part of it: an event has a number for each of its queues. Adds
- * its payloads, and those of them that are needed. */
-static void count_payloads(const struct task_segment *s, uint32_t first, uint32_t end, uint32_t copies, uint32_t *total, uint32_t *needed)
-{
-	uint32_t items = (end - first) / copies;
-	if (copies == 1 || items * copies != end - first) { /* an event has as many for each queue */
-		*total += end - first;
-		*needed += segment_count_live(s, first, end - first);
-		return;
-	}
-	*total += items;
-	for (uint32_t i = 0; i < items; i++) {
-		bool live = false;
-		for (uint32_t k = 0; k < copies && !live; k++)
-			live = segment_is_live(s, first + k * items + i);
-		*needed += live;
-	}
-}
-
-static bool payloads_sparse(const struct task_segment *s)
-{
-	uint32_t total = 0, needed = 0, run = 0;
-	for (uint32_t first = 0, end; s->offsets && first < s->count; first = end) {
-		for (end = first + 1; end < s->count && s->offsets[end] == s->offsets[first];)
-			end++;
-		while (run + 1 < s->run_count && s->runs[run + 1].first <= first)
-			run++;
-		uint32_t last = run;
-		while (last + 1 < s->run_count && s->runs[last + 1].first < end)
-			last++;
-		count_payloads(s, first, end, last - run + 1, &total, &needed);
-	}
-	return (uint64_t)needed * SPARSE_DIVISOR < total;
-}
-
-/* Was it found dense, and is nearly all of that still there? */
-static bool still_dense(uint32_t dense, uint32_t count)
-{
-	return dense > 0 && count > dense - dense / SPARSE_DIVISOR;
-}
-
-static bool is_sparse(struct task_segment *s, struct pinned *p, uint64_t bytes, bool pressed, uint32_t *looks)
-{
-	if (here(s) == 0 && !p)
-		return false; /* it can go as it is */
-	if ((here(s) > 0 && still_dense(s->dense_live, s->live_count)) || (p && still_dense(p->dense, p->count)))
-		return false;
-	bool few = !p || p->count <= PINS_FEW || pressed;
-	if (!few || (p && p->count * (p->bytes / p->ever) * SPARSE_DIVISOR >= bytes)) {
-		p->dense = few ? p->count : 0; /* how hard pressed the disk is can change */
-		return false;
-	}
-	if (here(s) == 0)
-		return true;
-	if ((uint64_t)here(s) * SPARSE_DIVISOR >= s->count)
-		return false;
-	*looks += s->count;
-	if (payloads_sparse(s))
-		return true;
-	s->dense_live = s->live_count;
-	return false;
-}
 
 /* The next segment from `from` on that holds something; 0 = none. */
 static uint32_t next_held(const struct tasks *t, uint32_t from)
@@ -140,27 +76,34 @@ static uint32_t next_held(const struct tasks *t, uint32_t from)
 static bool look(struct tasks *t, struct log *log, const struct log_stats *stats)
 {
 	struct compaction *c = t->compaction;
-	bool pressed = stats->disk_free_bytes < stats->segment_bytes_on_disk;
+	const bool pressed = stats->disk_free_bytes < stats->segment_bytes_on_disk || log_room(log) != LOG_ROOM_OK;
 	uint32_t id, looks = 0;
+	if (c->from == 0 && c->reclaim.budget == 0 && !c->below)
+		t->sparse.waits = false;
+
 	while ((id = next_held(t, c->from)) != 0 && c->victim_count < VICTIMS_MAX) {
 		if (looks >= LOOKS_MAX)
 			return false;
 		c->from = id + 1;
 		looks++;
 		uint64_t bytes = log_sealed_bytes(log, id);
-		if (bytes > 0 && c->reclaim.budget > 0) {
+		if (bytes == 0)
+			continue;
+
+		if (c->reclaim.budget > 0) {
 			looks += reclaim_consider(&c->reclaim, id, bytes, segment_by_id(t, id), pinned_find(t, id));
-			continue;
+		} else if (!c->below) {
+			looks += sparse_consider(t, &c->reclaim, bytes, segment_by_id(t, id), pinned_find(t, id));
+		} else if (id < c->below && tasks_segment_live(t, id)) {
+			c->victims[c->victim_count++] = id;
+			c->gain += bytes;
 		}
-		if (bytes == 0 || (c->below ? id >= c->below || !tasks_segment_live(t, id)
-					    : !is_sparse(segment_by_id(t, id), pinned_find(t, id), bytes, pressed, &looks)))
-			continue;
-		c->victims[c->victim_count++] = id;
-		c->gain += bytes;
 	}
 
 	if (c->reclaim.budget > 0)
 		c->victim_count = reclaim_choose(&c->reclaim, c->victims, &c->gain);
+	else if (!c->below)
+		c->victim_count = sparse_choose(t, &c->reclaim, pressed, c->victims, &c->gain);
 	return true;
 }
 
@@ -188,12 +131,58 @@ static void found(struct compaction *c, enum keep_what what, uint64_t task, uint
 	c->items[c->item_count++] = (struct keep_item){ .task = task, .from = from, .what = (uint8_t)what };
 }
 
+static bool is_full(const struct ranges *r) { return r->count == r->cap; }
+
+static void note_result(struct ranges *r, uint64_t task)
+{
+	const uint64_t first = task - task % RANGE_TASKS;
+	if (r->count == 0 || r->first[r->count - 1] != first)
+		r->first[r->count++] = first;
+}
+
+static bool result_leaves(const struct compaction *c, const struct hot *h)
+{
+	return h && h->final != TASK_UNKNOWN && h->result_addr && is_victim(c, h->result_addr);
+}
+
+static int by_id(const void *a, const void *b)
+{
+	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+	return (x > y) - (x < y);
+}
+
+/* The results in the ranges that were noted. True: that was the last one, and the list is empty again. */
+static bool walk_results(const struct tasks *t, struct compaction *c, uint32_t *looks)
+{
+	struct ranges *r = &c->ranges;
+	if (*looks >= LOOKS_MAX || !has_room(c))
+		return false;
+	if (r->done == 0)
+		qsort(r->first, r->count, sizeof *r->first, by_id);
+
+	for (; r->done < r->count * RANGE_TASKS; r->done++, ++*looks) {
+		if (*looks >= LOOKS_MAX || !has_room(c))
+			return false;
+
+		const uint32_t i = r->done / RANGE_TASKS;
+		if (i > 0 && r->first[i] == r->first[i - 1]) /* it has both objects and packed results */
+			continue;
+
+		HOT_COPY(copy);
+		const struct hot *h = task_find(t, r->first[i] + r->done % RANGE_TASKS, &copy);
+		if (result_leaves(c, h))
+			found(c, KEEP_RESULT, h->task, h->result_addr);
+	}
+	r->count = r->done = 0;
+	return true;
+}
+
 /* Payloads where they were submitted. True: that was the last victim. */
 static bool walk_payloads(struct tasks *t, struct compaction *c, uint32_t *looks)
 {
 	for (; c->from < c->victim_count; c->from++, c->at = 0) {
 		const struct task_segment *s = segment_by_id(t, c->victims[c->from]);
-		for (; here(s) > 0 && c->at < s->count; c->at++) {
+		for (; payload_count(s) > 0 && c->at < s->count; c->at++) {
 			uint32_t i = (uint32_t)c->at;
 			if (*looks >= LOOKS_MAX || !has_room(c))
 				return false;
@@ -248,13 +237,13 @@ static bool walk_objects(const struct tasks *t, struct compaction *c, uint32_t *
 	uint64_t task;
 	if (c->yields_of != 0 && !find_yields(t, c, hot_find(t, c->yields_of)))
 		return false;
-	while (*looks < LOOKS_MAX && has_room(c)) {
+	while (*looks < LOOKS_MAX && has_room(c) && !is_full(&c->ranges)) {
 		const struct hot *h = hots_next(t, &c->at, &task);
 		++*looks;
 		if (!h)
 			return true;
-		if (h->final != TASK_UNKNOWN && h->result_addr && is_victim(c, h->result_addr))
-			found(c, KEEP_RESULT, h->task, h->result_addr);
+		if (result_leaves(c, h))
+			note_result(&c->ranges, h->task);
 		if ((h->has_journal || (h->life && h->life->run_count > 0)) && !find_yields(t, c, h))
 			return false;
 	}
@@ -263,14 +252,14 @@ static bool walk_objects(const struct tasks *t, struct compaction *c, uint32_t *
 
 static bool walk_packed(const struct tasks *t, struct compaction *c, uint32_t *looks)
 {
-	for (; *looks < LOOKS_MAX && has_room(c); ++*looks) {
+	for (; *looks < LOOKS_MAX && !is_full(&c->ranges); ++*looks) {
 		const uint64_t task = packed_next(t, &c->at);
 		if (task == 0)
 			return true;
 
 		const uint64_t addr = packed_find(t, task)->result_addr;
 		if (addr && is_victim(c, addr))
-			found(c, KEEP_RESULT, task, addr);
+			note_result(&c->ranges, task);
 	}
 	return false;
 }
@@ -280,15 +269,34 @@ static void walk(struct tasks *t, struct compaction *c)
 	uint32_t looks = 0;
 	bool over = true;
 	while (over && c->step != STEP_END) {
+		if (is_full(&c->ranges) && !walk_results(t, c, &looks))
+			return;
+
 		over = c->step == STEP_PAYLOADS ? walk_payloads(t, c, &looks)
 		       : c->step == STEP_MOVED	? walk_moved(t, c, &looks)
 		       : c->step == STEP_OBJECTS ? walk_objects(t, c, &looks)
-						: walk_packed(t, c, &looks);
+		       : c->step == STEP_PACKED	? walk_packed(t, c, &looks)
+						: walk_results(t, c, &looks);
 		if (over) {
 			c->step++;
 			c->at = 0;
 		}
 	}
+}
+
+static void begin_walk(struct tasks *t, struct compaction *c)
+{
+	uint64_t pins = 0;
+	for (uint32_t i = 0; i < c->victim_count; i++) {
+		const struct pinned *p = pinned_find(t, c->victims[i]);
+		pins += p ? p->count : 0;
+	}
+	sparse_spend(t, pins);
+
+	c->ranges.cap = (uint32_t)MIN_OF(pins + 1, (uint64_t)RANGES_MAX);
+	c->ranges.first = mem_resize(t, NULL, 0, c->ranges.cap * sizeof *c->ranges.first);
+	c->from = 0;
+	c->step = STEP_PAYLOADS;
 }
 
 /* ---- move ---- */
@@ -352,21 +360,25 @@ bool compaction_is_walking(const struct tasks *t)
 
 void compaction_free(struct tasks *t)
 {
-	if (t->compaction)
-		t->compaction = mem_resize(t, t->compaction, sizeof *t->compaction, 0);
+	struct compaction *c = t->compaction;
+	if (!c)
+		return;
+
+	(void)mem_resize(t, c->ranges.first, c->ranges.cap * sizeof *c->ranges.first, 0);
+	t->compaction = mem_resize(t, c, sizeof *c, 0);
 }
 
 /* Is what would go worth a walk over all that lives? */
 static bool is_worth_it(const struct log_stats *stats, uint64_t gain, bool low)
 {
-	return gain > 0 && (low || gain * SPARSE_DIVISOR >= stats->segment_bytes_on_disk);
+	return gain > 0 && (low || gain * WALK_DIVISOR >= stats->segment_bytes_on_disk);
 }
 
 uint64_t tasks_held_below(const struct tasks *t, uint32_t segment)
 {
 	uint64_t held = 0;
 	for (uint32_t i = 0; i < t->segment_count && t->segments[i]->id < segment; i++)
-		held += here(t->segments[i]);
+		held += payload_count(t->segments[i]);
 	for (uint32_t i = 0; i < t->pinned_count && t->pinned[i].id < segment; i++)
 		held += t->pinned[i].count;
 	return held;
@@ -405,9 +417,12 @@ enum compacting tasks_compact(struct tasks *t, struct log *log)
 		log_get_stats(log, &stats);
 		if (!look(t, log, &stats))
 			return COMPACT_MORE;
-		c->from = 0;
+
 		const bool urgent = c->below || c->reclaim.budget > 0 || log_room(log) != LOG_ROOM_OK;
-		c->step = is_worth_it(&stats, c->gain, urgent) ? STEP_PAYLOADS : STEP_END;
+		if (is_worth_it(&stats, c->gain, urgent))
+			begin_walk(t, c);
+		else
+			c->step = STEP_END;
 	}
 	walk(t, c);
 	move(t, log, c);

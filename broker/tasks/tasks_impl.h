@@ -29,6 +29,7 @@
 #include "loss.h"
 #include "owner.h"
 #include "segment/segment.h"
+#include "segment/sparse.h"
 #include "tasks.h"
 #include "broker/records/tasks_record.h"
 
@@ -382,6 +383,7 @@ struct tasks {
 	struct map64 moved;        /* task -> address of its REC_MOVE or REC_KEEP record */
 	struct pinned *pinned;     /* ascending by segment */
 	uint32_t pinned_count, pinned_cap;
+	struct result_place kept_last; /* (v) where keep.c found the last result, so that it need not search a large record from its start */
 	bool paced;                /* what time takes away goes in pieces */
 	bool pacing;               /* (v) that was proposed */
 	struct map64 indexed;      /* (v) segment + 1: has an index file, but its tasks are still to be replayed */
@@ -456,6 +458,7 @@ struct tasks {
 	char group_room[LIMIT_NAME_BYTES + 1], after_group_room[LIMIT_NAME_BYTES + 1]; /* of one proposal */
 	struct buf scratch_items, scratch_sources, scratch_yields, scratch_texts; /* of one proposal */
 	struct compaction *compaction;
+	struct sparse_pace sparse;
 	struct task_segment *reindexed; /* being made from its records */
 	struct task_times times;
 	struct archive archive;
@@ -603,15 +606,22 @@ enum err keep_propose(struct tasks *t, struct log *log, struct keep_item *i, siz
 /* pins.c */
 struct pinned {
 	uint32_t id, count; /* so many things in this segment are needed */
-	uint32_t ever;      /* (v) so many have been, of so many bytes together */
+	uint32_t ever;      /* (v) so many have been */
+	uint32_t weighed;   /* (v) those of them that `bytes` includes: all but the dropped ones whose size was known */
+	uint32_t seen;      /* (v) `count` when sparse.c last looked */
 	uint32_t dense;     /* (v) so many were left when it was last found not to be worth moving; 0 = not looked at */
 	uint64_t bytes;
+	uint64_t new_bytes; /* (v) at least so many are results that have never been copied */
 	struct burden burden;
 };
 enum { PIN_BYTES = 64 /* of a result or yield besides its payload */, PIN_GUESS = 1024 /* of one that is not known */ };
 void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes);
 void pin_grow(struct tasks *t, uint64_t addr, uint64_t bytes); /* what is pinned there already is larger by so much */
 void pin_drop(struct tasks *t, uint64_t addr);
+/* Both are for a final task that has a result_addr. */
+void pin_add_new_result(struct tasks *t, const struct hot *h);
+void pin_drop_result(struct tasks *t, const struct hot *h);
+uint64_t pinned_bytes(const struct pinned *p); /* exact if only the results of successes were pinned */
 struct pinned *pinned_find(const struct tasks *t, uint32_t id);
 const struct pinned *pinned_from(const struct tasks *t, uint32_t id); /* the first from this segment on; NULL = none */
 void pins_free(struct tasks *t);

@@ -130,7 +130,7 @@ void task_forget(struct tasks *t, struct hot *h)
 		archive_forgotten(t, h);
 	owner_let_go(t, h);
 	if (h->result_addr)
-		pin_drop(t, h->result_addr);
+		pin_drop_result(t, h);
 	blobs_drop_task(t->blobs, BLOB_OF_RESULT, h->task, t->time_ms);
 	if (h->final == TASK_DEAD) {
 		struct queue *q = queue_at(t, class_queue(h->class));
@@ -179,7 +179,7 @@ static void retain(struct tasks *t, struct hot *h, const struct settlement *s, u
 	h->ready_ms = h->expires_ms = 0;
 	h->cancelling = h->cancel_noted = false;
 	if (h->result_addr)
-		pin_add(t, h->result_addr, PIN_BYTES + h->result_size);
+		pin_add_new_result(t, h);
 	h->owner = owner;
 	owner_kept(t, h);
 	if (s->kind == PAYLOAD_BLOB)

@@ -7,9 +7,6 @@ enum {
 	RESTING_PARTS = 64,
 };
 
-static uint32_t payload_count(const struct task_segment *s) { return s ? s->live_count - s->moved : 0; }
-static uint32_t capped(uint64_t bytes) { return (uint32_t)MIN_OF(bytes, (uint64_t)UINT32_MAX); }
-
 /* Only the offsets of records are known. So a record is taken to reach to the next one with tasks, and its tasks to be equally large. */
 static uint64_t payload_bytes(const struct task_segment *s, uint64_t segment_bytes)
 {
@@ -44,7 +41,7 @@ static bool is_cheaper(struct reclaim_candidate a, struct reclaim_candidate b)
 	return (uint64_t)a.cost * b.bytes < (uint64_t)b.cost * a.bytes;
 }
 
-static void add_candidate(struct reclaim *r, struct reclaim_candidate candidate)
+void reclaim_add(struct reclaim *r, struct reclaim_candidate candidate)
 {
 	if (r->count == RECLAIM_SEGMENTS_MAX && !is_cheaper(candidate, r->best[r->count - 1]))
 		return;
@@ -74,13 +71,14 @@ uint32_t reclaim_consider(struct reclaim *r, uint32_t id, uint64_t bytes, struct
 	}
 	if (p && p->burden.weighed != p->count) {
 		p->burden.weighed = p->count;
-		p->burden.bytes = capped(MIN_OF(p->count * (p->bytes / p->ever), pins_most));
+		p->burden.bytes = capped(MIN_OF(pinned_bytes(p), pins_most));
 	}
 
 	const uint64_t cost = (payloads > 0 ? cost_of(&s->burden) : 0) + (p ? cost_of(&p->burden) : 0);
 	const uint64_t cost_max = r->urgent ? bytes - bytes / GAIN_PARTS : bytes / 2;
 	if (cost <= cost_max && cost <= r->budget)
-		add_candidate(r, (struct reclaim_candidate){ id, capped(bytes), capped(cost), capped(MAX_OF(cost, pins_most)) });
+		reclaim_add(r, (struct reclaim_candidate){ .id = id, .bytes = capped(bytes), .cost = capped(cost),
+							   .worst_cost = capped(MAX_OF(cost, pins_most)) });
 	return looks;
 }
 
@@ -90,23 +88,28 @@ static int by_number(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
+void reclaim_take(const struct reclaim *r, uint32_t count, uint32_t *ids, uint64_t *gain)
+{
+	for (uint32_t i = 0; i < count; i++) {
+		ids[i] = r->best[i].id;
+		*gain += r->best[i].bytes;
+	}
+	qsort(ids, count, sizeof *ids, by_number);
+}
+
 /* A round that exceeds the budget may free nothing, and the costs are estimates. So only a single segment may use over half of it. */
 uint32_t reclaim_choose(const struct reclaim *r, uint32_t *ids, uint64_t *gain)
 {
-	uint64_t planned = 0, cost = 0;
+	uint64_t planned = 0, freed = 0;
 	uint32_t count = 0;
 	for (; count < r->count && (count == 0 || planned + r->best[count].worst_cost <= r->budget / 2); count++) {
 		planned += r->best[count].worst_cost;
-		cost += r->best[count].cost;
-		*gain += r->best[count].bytes;
-		ids[count] = r->best[count].id;
+		freed += r->best[count].bytes - r->best[count].cost;
 	}
-	if (*gain < cost + r->least_gain) {
-		*gain = 0;
+	if (freed < r->least_gain)
 		return 0;
-	}
 
-	qsort(ids, count, sizeof *ids, by_number);
+	reclaim_take(r, count, ids, gain);
 	return count;
 }
 

@@ -16,8 +16,16 @@ struct reclaim {
 	bool urgent;
 	bool misjudged; /* a copy had more overhead than the plan allows for */
 	uint32_t count;
-	struct reclaim_candidate { uint32_t id, bytes, cost, worst_cost; } best[RECLAIM_SEGMENTS_MAX]; /* by cost per byte, ascending */
+	struct reclaim_candidate { uint32_t id, bytes, cost, worst_cost, pins; } best[RECLAIM_SEGMENTS_MAX]; /* by cost per byte, ascending */
 };
+
+/* The list of candidates, which sparse.c uses too. A full list drops its most expensive one. */
+void reclaim_add(struct reclaim *r, struct reclaim_candidate candidate);
+/* Writes the numbers of the first `count` candidates, ascending, and adds their sizes to *gain. */
+void reclaim_take(const struct reclaim *r, uint32_t count, uint32_t *ids, uint64_t *gain);
+
+static inline uint32_t payload_count(const struct task_segment *s) { return s ? s->live_count - s->moved : 0; }
+static inline uint32_t capped(uint64_t bytes) { return (uint32_t)MIN_OF(bytes, (uint64_t)UINT32_MAX); }
 
 /* In these functions, `s` and `p` are the payloads and the pins of one sealed segment, and either may be NULL. */
 
