@@ -226,7 +226,7 @@ struct rec_lease_item { /* version 1: of a task that is handed out once */
  * ended, and no other record says so. */
 enum lease_kind { LEASE_FIRST, LEASE_ONCE, LEASE_SOFT, LEASE_OVER };
 enum {
-	LEASE_DETACHED = 2,     /* a value of awaits_start: no session has the lease (broker/tasks/detached) */
+	LEASE_DETACHED = 2,     /* a holder_kind: no session has the lease (broker/tasks/detached) */
 	REC_LEASE_DETACHED = 3, /* the version of a record that has such a note */
 };
 struct rec_lease_note {
@@ -238,10 +238,17 @@ struct rec_lease_note {
 	uint8_t kind;
 	/* Hints. Earlier versions write zeros for those that they do not know, and store them without reading them. */
 	uint8_t unstarted;                 /* the worker had not reported a start */
-	uint8_t awaits_start;              /* with that: it does not run the task before the start is answered */
+	union {
+		uint8_t awaits_start;      /* with that: it does not run the task before the start is answered */
+		uint8_t holder_kind;       /* LEASE_DETACHED; 0 and 1 are the values of awaits_start for a session's lease */
+	};
 	uint8_t unsure;                    /* an earlier run has used an attempt without a failure. With key 0, the task has no lease */
-	uint32_t stopped_epoch;            /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
+	union {
+		uint32_t stopped_epoch;    /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
+		uint32_t principal;        /* of a detached lease: see tasks_principal_tag */
+	};
 };
+static inline bool lease_note_is_detached(const struct rec_lease_note *note) { return note->holder_kind == LEASE_DETACHED; }
 
 struct rec_roster { /* its items follow */
 	uint8_t version, pad[3];

@@ -65,6 +65,15 @@ void holder_gone(struct tasks *t, struct holder *holder)
 		holder_unlink(&t->leases, holder);
 }
 
+void holder_free(struct tasks *t, struct holder *holder)
+{
+	free(holder->name);
+	free(holder->lost);
+	free(holder->own_host);
+	(void)mem_resize(t, holder, sizeof *holder, 0);
+	t->holders--;
+}
+
 /* ---- notes ---- */
 
 static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
@@ -74,8 +83,8 @@ static struct rec_lease_note note_of(const struct hot *h, enum lease_kind kind)
 		.task = h->task, .key = h->holder ? h->holder->key : 0, .attempt = h->acquired, .epoch = h->epoch,
 		.execution_ms = h->execution_ms, .overrun_ms = h->overrun_ms, .heartbeat_ms = l ? l->heartbeat_ms : 0,
 		.silence_ms = l ? l->silence_ms : 0, .cancel_ms = h->cancelling ? h->cancel_ms : 0, .kind = (uint8_t)kind,
-		.unsure = h->unsure, .awaits_start = h->holder && h->holder->detached ? LEASE_DETACHED : 0,
-		.stopped_epoch = h->holder ? h->holder->principal : 0, /* a detached lease has no other use for this field */
+		.unsure = h->unsure, .holder_kind = h->holder && h->holder->detached ? LEASE_DETACHED : 0,
+		.principal = h->holder ? h->holder->principal : 0,
 	};
 }
 
@@ -216,7 +225,7 @@ static bool holder_look(struct tasks *t, struct holder *holder, uint64_t now_ms,
 static uint8_t version_of(const struct rec_lease_note *notes, uint32_t count)
 {
 	for (uint32_t i = 0; i < count; i++)
-		if (notes[i].awaits_start == LEASE_DETACHED)
+		if (lease_note_is_detached(&notes[i]))
 			return REC_LEASE_DETACHED;
 	return REC_LEASE_NOTES;
 }
@@ -483,7 +492,7 @@ static void limbo_enter(struct tasks *t, struct hot *h, uint64_t now_ms)
 	if (q->flow)
 		flow_lease_restored(t, q, h, now_ms);
 	view_timer(t, h);
-	if (note->awaits_start == LEASE_DETACHED) { /* no session will come for it */
+	if (lease_note_is_detached(note)) { /* no session will come for it */
 		detached_restore(t, h, now_ms);
 		return;
 	}

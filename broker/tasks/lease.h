@@ -34,6 +34,7 @@ void lease_given(struct tasks *t, uint64_t now_ms); /* to a holder that keeps it
 /* A planned stop notes which tasks await their start. The next epoch relies on that, so no such start is answered afterwards. */
 static inline bool lease_may_start(const struct tasks *t) { return !t->leases.hands_over; }
 void holder_gone(struct tasks *t, struct holder *holder);
+void holder_free(struct tasks *t, struct holder *holder); /* after holder_gone */
 void leases_begin(struct tasks *t); /* behind the last lease_restore */
 void leases_tick(struct tasks *t, struct log *log, uint64_t now_ms);
 void apply_lease(struct tasks *t, const struct log_record *record, bool live);

@@ -298,7 +298,8 @@ struct holder {
 	uint64_t first_loss;            /* see tasks_losses_are_pending; 0 = none */
 	struct holder *before, *behind; /* of those: see struct leases */
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
-	struct process_info process;    /* borrowed: where its client runs */
+	struct process_info process;    /* where its client runs. The host is borrowed from the session, or is own_host */
+	char *own_host;                 /* of a detached one, which outlives the session */
 	struct hot_list held;
 };
 

@@ -161,7 +161,7 @@ static enum err foreign_reason(struct tasks *t, const struct holder *holder, con
 	if (!task_open(t, i->ref.task, &class, &open))
 		return ERR_LATE_RESULT;
 	*state = h ? h->state : TASK_READY;
-	bool same_lease = h && h->holder == holder && h->acquired == i->ref.attempt && i->ref.epoch == h->epoch;
+	bool same_lease = h && h->holder == holder && has_token(h, &i->ref);
 	return same_lease ? ERR_LATE_RESULT : ERR_STALE_LEASE; /* its own lease, then: settling */
 }
 
@@ -633,10 +633,7 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
 	ENSURE(holder->leases == 0);
 	holder_gone(t, holder);
 	orphans_propose(t, log, own ? holder : NULL, said(own ? holder->lost : NULL), now_ms);
-	free(holder->name);
-	free(holder->lost);
-	(void)mem_resize(t, holder, sizeof *holder, 0);
-	t->holders--;
+	holder_free(t, holder);
 }
 
 /* It speaks of a lease that it has not, or not any more. What it has reported itself is answered by that report. */

@@ -23,10 +23,7 @@ static struct holder *holder_new(struct tasks *t, uint64_t key, uint32_t princip
 void detached_free(struct tasks *t, struct holder *holder)
 {
 	holder_gone(t, holder);
-	free((void *)(uintptr_t)holder->process.host.data);
-	free(holder->name);
-	(void)mem_resize(t, holder, sizeof *holder, 0);
-	t->holders--;
+	holder_free(t, holder);
 }
 
 void detached_free_all(struct tasks *t)
@@ -58,9 +55,9 @@ struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, ui
 	/* The session may end before the lease does. */
 	const struct span host = from->process.host;
 	if (host.len > 0) {
-		char *copy = strndup((const char *)host.data, host.len);
-		ENSURE(copy != NULL);
-		holder->process = (struct process_info){ span_str(copy), from->process.pid };
+		holder->own_host = strndup((const char *)host.data, host.len);
+		ENSURE(holder->own_host != NULL);
+		holder->process = (struct process_info){ span_str(holder->own_host), from->process.pid };
 	}
 
 	hot_unlink(&from->held, h);
@@ -91,10 +88,8 @@ void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void 
 		if (!is_running || holder->principal == 0 || stays(ctx, holder->principal))
 			continue;
 
-		void *host = (void *)(uintptr_t)holder->process.host.data;
 		tasks_holder_why(holder, "its principal was disabled or removed");
 		tasks_holder_lost(t, log, holder, now_ms);
-		free(host);
 	}
 }
 
@@ -173,7 +168,7 @@ const struct holder *tasks_detached_first(const struct tasks *t, uint32_t queue)
 bool tasks_notes_any_detached(const struct tasks *t)
 {
 	const struct lease *lease = t->leases.all;
-	while (lease && lease->note.awaits_start != LEASE_DETACHED)
+	while (lease && !lease_note_is_detached(&lease->note))
 		lease = lease->next;
 	return lease != NULL;
 }
@@ -197,7 +192,7 @@ static void keep_until(uint64_t *deadline_ms, uint64_t at_least_ms)
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	const struct rec_lease_note *note = &h->life->lease->note;
-	struct holder *holder = holder_new(t, note->key, note->stopped_epoch, span_str("(unknown)")); /* the log does not have its name */
+	struct holder *holder = holder_new(t, note->key, note->principal, span_str("(unknown)")); /* the log does not have its name */
 	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
 	ENSURE(h->holder == holder);
 	queue_at(t, class_queue(h->class))->detached++;

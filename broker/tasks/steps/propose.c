@@ -5,6 +5,7 @@
 #include "broker/state/blob_index.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/keys.h"
+#include "broker/tasks/lease.h"
 #include "broker/tasks/start/start.h"
 
 enum { DOMAIN_RUN_KEY = 0x73746570, DOMAIN_MESSAGE_KEY };
@@ -41,7 +42,7 @@ enum err step_propose(struct tasks *t, struct log *log, struct rec_step rec, str
 enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256])
 {
 	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
-	const bool current = h && !h->settling && h->acquired == ref->attempt && h->epoch == ref->epoch;
+	const bool current = h && !h->settling && has_token(h, ref);
 	const bool may_be_claimed = ref->epoch < t->config.epoch && tasks_is_withheld(t, ref->task);
 	if (tasks_end_is_pending(t, ref))
 		return refuse_with(text, ERR_UNAVAILABLE, "the lease of the task is ending; try again");
