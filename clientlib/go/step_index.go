@@ -97,6 +97,8 @@ type journalIndex struct {
 	attempted map[string]int // where each Run with a failed attempt began
 	outcomes  map[string]int // the position of each outcome but a Cancelled one, whose step may never have started
 
+	cancelledBegan int // the latest position at which a step with a Cancelled outcome began, or 0
+
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
 	hadCancel   bool         // there is a Cancel, so a replay can meet a cancelled step even after a Redrive
@@ -170,6 +172,13 @@ func (x *journalIndex) redrive() {
 		}
 	}
 	x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
+
+	x.cancelledBegan = 0
+	for _, state := range x.states {
+		if orZero(state.outcome).State == wire.TaskStateCancelled {
+			x.cancelledBegan = max(x.cancelledBegan, state.began)
+		}
+	}
 }
 
 func (x *journalIndex) reset(name string, generation uint64) {
@@ -300,7 +309,9 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 		x.redrivable = append(x.redrivable, state)
 	}
 
-	if entry.State != wire.TaskStateCancelled {
+	if entry.State == wire.TaskStateCancelled {
+		x.cancelledBegan = max(x.cancelledBegan, state.began)
+	} else {
 		x.outcomes[state.name] = x.position
 	}
 

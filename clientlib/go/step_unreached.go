@@ -125,10 +125,25 @@ func (s *steps) passesCompensation(state *stepState) bool {
 	return !state.compensation && s.missing.compensations.hasAfter(s.attempted[state.name])
 }
 
+// knownAt returns the position up to which a step is not new to the finished steps.
+func (s *steps) knownAt(state *stepState) int {
+	// A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it.
+	position, known := s.outcomes[state.name], s.outcomes[state.name]
+	if !state.isNew {
+		position, known = state.began, math.MaxInt
+	}
+
+	// A later step that was cancelled has passed no check, so changed code may have come here through that one.
+	if state.hasAttempts() && s.cancelledBegan > position {
+		return 0
+	}
+	return known
+}
+
 // isBlocked reports whether a step must not start yet.
 func (s *steps) isBlocked(state *stepState) bool {
-	// A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it.
-	passesFinishedStep := state.isNew && !s.hasWarned && s.missing.finished.hasAfter(s.outcomes[state.name])
+	known := s.knownAt(state)
+	passesFinishedStep := known < math.MaxInt && !s.hasWarned && s.missing.finished.hasAfter(known)
 	return passesFinishedStep || s.passesCompensation(state)
 }
 
@@ -176,7 +191,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 		return err
 	}
 
-	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.firstAfter(s.outcomes[state.name])
+	instead, finished := fmt.Sprintf("goes on to step %q", state.name), s.missing.finished.firstAfter(s.knownAt(state))
 	switch {
 	case s.passesCompensation(state):
 		return s.refuse(missedCompensation(s.missing.compensations.firstAfter(s.attempted[state.name]), instead))

@@ -91,7 +91,9 @@ class Play:
             kind, name, state = words
             value = name.encode() if kind == "Receive" else {"Done": b"null", "Failed": b"it has failed"}.get(state, b"")
             failure = {"Failed": CODES["PERMANENT"], "Cancelled": CODES["CANCELLED"]}.get(state, 0)
-            entry = step_entry(kind, name, value, state, NO_DEADLINE if state == "Scheduled" else 0, attempt=kind == "Run", code=failure)
+            is_open_wait = state == "Scheduled" and kind != "Run"
+            has_run = state != "Scheduled" and kind == "Run"
+            entry = step_entry(kind, name, value, state, NO_DEADLINE if is_open_wait else 0, attempt=has_run, code=failure)
             same(code(record(old_worker, ref, entry)), "OK")
 
     def act(self, action: str, name: str = "", text: str = "") -> None:

@@ -115,7 +115,7 @@ static int start(const struct step_call *call)
 	if (call->step->has_started)
 		return HLK_OK;
 	call->step->has_started = true;
-	return unreached_check_start(call->replay, call->step);
+	return unreached_check_start(call->replay, call->step, (enum step_kind)call->kind);
 }
 
 bool call_is_pending(const struct step_call *call, int *code)

@@ -79,7 +79,7 @@ static int round_end(const struct step_call *call, struct span value)
 	if (code != HLK_OK || call->replay->journal.has_cancel)
 		return code;
 
-	code = unreached_check_start(call->replay, NULL);
+	code = unreached_check_start(call->replay, NULL, STEP_CONTINUE);
 	return code == HLK_OK ? replay_continue(call->replay, value) : code;
 }
 

@@ -79,7 +79,23 @@ static void warn(struct replay *r, const char *finished, const char *starting)
 	}
 }
 
-int unreached_check_start(struct replay *r, const struct journal_step *step)
+/* The finished step that this one would start without. `step` is NULL for a Continue. */
+static const struct journal_step *finished_before(const struct replay *r, const struct journal_step *step, enum step_kind kind)
+{
+	if (!step)
+		return unreached_first(r, UNREACHED_FINISHED);
+
+	/* A later step that was cancelled has passed no check, so changed code may have come here through that one. */
+	const bool is_stored = step->history.kind != STEP_NONE;
+	const uint32_t position = is_stored ? step->history.first : step->ended_at;
+	if (step_kind_has_effect(kind) && r->journal.cancelled_began > position)
+		return unreached_first(r, UNREACHED_FINISHED);
+
+	/* A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
+	return is_stored ? NULL : first_after(r, UNREACHED_FINISHED, position);
+}
+
+int unreached_check_start(struct replay *r, const struct journal_step *step, enum step_kind kind)
 {
 	struct hlk *c = r->task->client;
 	const char *starting = step ? step->name : "continue";
@@ -93,10 +109,8 @@ int unreached_check_start(struct replay *r, const struct journal_step *step)
 		return replay_stop_because(r, REASON_COMPENSATION_UNREACHED, marked);
 	}
 
-	/* A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
-	const bool is_new = !step || step->history.kind == STEP_NONE;
-	const bool matters = is_new && (r->unreached.is_strict || !r->unreached.has_warned);
-	const struct journal_step *finished = matters ? first_after(r, UNREACHED_FINISHED, step ? step->ended_at : 0) : NULL;
+	const bool matters = r->unreached.is_strict || !r->unreached.has_warned;
+	const struct journal_step *finished = matters ? finished_before(r, step, kind) : NULL;
 	if (!finished)
 		return HLK_OK;
 

@@ -26,7 +26,7 @@ void unreached_reach(struct replay *r, struct journal_step *step);
 const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort);
 
 /* Before a step starts. `step` is NULL for a Continue. It may warn, or stop the delivery and return the code. */
-int unreached_check_start(struct replay *r, const struct journal_step *step);
+int unreached_check_start(struct replay *r, const struct journal_step *step, enum step_kind kind);
 /* The handler has succeeded. Stops the delivery if it has left out a compensation. */
 void unreached_check_return(struct replay *r);
 

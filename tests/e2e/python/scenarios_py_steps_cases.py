@@ -62,8 +62,10 @@ class Play:
         if kind == "cancel":
             return self.act("cancel")
         value = name.encode() if kind == "Receive" else {"Done": b"null", "Failed": b"it has failed"}.get(state, b"")
-        self.journal.entries.append(entries.Entry(kind, name, state, entries.NO_DEADLINE * (state == "Scheduled"), value,
-                                                  code=hillock.Permanent.code * (state == "Failed"), attempt=kind == "Run"))
+        is_open_wait = state == "Scheduled" and kind != "Run"
+        has_run = state != "Scheduled" and kind == "Run"
+        self.journal.entries.append(entries.Entry(kind, name, state, entries.NO_DEADLINE * is_open_wait, value,
+                                                  code=hillock.Permanent.code * (state == "Failed"), attempt=has_run))
 
     def child(self, name: str) -> int:
         return next(child.id for child in reversed(self.stored.children) if child.payload == TEXT.encode(name))

@@ -111,7 +111,8 @@ static void write_entry(char **words, void *task)
 
 	if (is_word(words[2], "Scheduled")) {
 		entry.state = TASK_SCHEDULED;
-		entry.ref = STEP_NO_DEADLINE;
+		entry.ref = entry.kind == STEP_RUN ? 0 : STEP_NO_DEADLINE; /* such a Run is only listed */
+		entry.attempt = 0;
 	} else if (!is_word(words[2], "Done")) {
 		entry.state = is_word(words[2], "Failed") ? TASK_FAILED : TASK_CANCELLED;
 		entry.code = entry.state == TASK_FAILED ? ERR_PERMANENT : ERR_CANCELLED;

@@ -61,6 +61,8 @@ export class History {
   cancelled = false;
   /** It has not been redriven since, so the Cancel is in force. */
   cancelling = false;
+  /** The latest position at which a step with a Cancelled outcome began, or 0. */
+  cancelledBegan = 0;
   inboxClosed = false;
   generation = 0;
   /** The Continue with which this round began. */
@@ -203,7 +205,7 @@ export class History {
     const { kind, state } = entry;
     [step.outcome, step.ended] = [entry, this.#position];
     if (state === TaskState.Failed || state === TaskState.Cancelled) this.#redrivable.push(entry.name);
-    if (state === TaskState.Cancelled) this.#firstCancelled ??= this.#position;
+    if (state === TaskState.Cancelled) this.#noteCancelled(step);
     else this.ended.set(entry.name, this.#position);
     if (kind === StepKind.Wait) this.#waited = this.arrivals;
     if (state !== TaskState.Done) return;
@@ -216,6 +218,11 @@ export class History {
     } else if (kind === StepKind.Close) {
       this.inboxClosed = true;
     }
+  }
+
+  #noteCancelled({ began, ended }: StepState): void {
+    this.#firstCancelled = Math.min(this.#firstCancelled ?? Infinity, ended!);
+    this.cancelledBegan = Math.max(this.cancelledBegan, began);
   }
 
   #reset({ name: from, ref }: Entry): void {
@@ -266,8 +273,7 @@ export class History {
     this.childEnds.redrive(this.#acted);
 
     this.#firstCancelled = undefined;
-    for (const { outcome, ended } of this.steps.values()) {
-      if (outcome?.state === TaskState.Cancelled) this.#firstCancelled = Math.min(this.#firstCancelled ?? Infinity, ended!);
-    }
+    this.cancelledBegan = 0;
+    for (const step of this.steps.values()) if (step.outcome?.state === TaskState.Cancelled) this.#noteCancelled(step);
   }
 }

@@ -4,7 +4,7 @@
 import type { HillockError } from "../errors.js";
 import type { Step } from "./cancellation.js";
 import { stopAt } from "./errors.js";
-import type { History } from "./history.js";
+import { hasAttempts, type History } from "./history.js";
 
 /** A version marker is stored as a Run with this prefix. Code may drop a marker, so it is never missed. */
 export const MARKER_PREFIX = "patched:";
@@ -86,9 +86,17 @@ export class UnreachedSteps {
     return compensates ? undefined : firstAfter(this.#compensations, this.history.attempted.get(name) ?? 0);
   }
 
-  /** A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
-  #finishedFor({ name }: Step): string | undefined {
-    return this.#stored.has(name) ? undefined : firstAfter(this.#finished, this.history.ended.get(name) ?? 0);
+  /**
+   * A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. A later step that
+   * was cancelled has passed no check, so changed code may have come here through that one.
+   */
+  #finishedFor({ name, kind }: Step): string | undefined {
+    const { history } = this;
+    const stored = this.#stored.has(name) ? history.steps.get(name) : undefined;
+    const position = stored?.began ?? history.ended.get(name) ?? 0;
+    if (hasAttempts(kind) && history.cancelledBegan > position) return firstAfter(this.#finished, 0);
+
+    return stored ? undefined : firstAfter(this.#finished, position);
   }
 
   /** Undefined if the step can start now. */

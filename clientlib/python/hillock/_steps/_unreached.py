@@ -3,6 +3,7 @@ replays"."""
 
 from __future__ import annotations
 
+import math
 from typing import NamedTuple
 
 from ._cancellation import Call
@@ -36,7 +37,7 @@ def last_place(places: dict[str, int]) -> int:
     return next(reversed(places.values()), 0)
 
 
-def first_after(places: dict[str, int], place: int) -> str:
+def first_after(places: dict[str, int], place: float) -> str:
     return next(name for name, began in places.items() if began > place)
 
 
@@ -81,15 +82,22 @@ class Unreached:
         """An earlier delivery has reached the marked steps before this place, and has then gone on to an attempt of this step."""
         return self.journal.attempted.get(call.name, 0)
 
-    def known_at(self, call: Call) -> int:
-        """A step that a repair has removed is not new to the steps before this place, which may have been open beside it."""
-        return self.journal.ended.get(call.name, 0)
+    def known_at(self, call: Call) -> float:
+        """The step is not new to the finished steps up to this place.
+
+        If a repair has removed it, the steps before its outcome may have been open beside it. A later step that was cancelled has passed
+        no check, so changed code may have come here through that one."""
+        is_stored = call.name in self.stored
+        place = self.journal.steps[call.name].place if is_stored else self.journal.ended.get(call.name, 0)
+        if call.kind in ("Run", "Child") and self.journal.cancelled_began > place:
+            return 0
+        return math.inf if is_stored else place
 
     def misses_compensation(self, call: Call) -> bool:
         return not call.compensates and last_place(self.marked) > self.tried_at(call)
 
     def misses_finished(self, call: Call) -> bool:
-        matters = call.name not in self.stored and (self.strict or not self.has_warned)
+        matters = self.strict or not self.has_warned
         return matters and last_place(self.finished) > self.known_at(call)
 
     def first_finished(self, call: Call) -> str:
