@@ -29,6 +29,7 @@ class Office:
         self.has_crashes = has_crashes
         self.orders: list[Order] = []
         self.counts: collections.Counter[str] = collections.Counter()  # what has happened how often
+        self.held_until_deploy: list[Account] = []
 
         self.bank = Bank()
         self.start_broker(0)
@@ -157,5 +158,7 @@ class Office:
             for order in self.orders:
                 wait_until(lambda: is_stored(order), f"the first entry of {order.name}", pause_s=0.1)
 
+        while self.held_until_deploy:
+            self.held_until_deploy.pop().released.set()
         self.fleet.deploy(release, how)
         self.note(f"deploy of {release} by {how.name}")

@@ -6,7 +6,7 @@ import random
 import time
 from collections.abc import Callable, Iterator
 
-from bank import DECLINED, LOST, SLOW, Account
+from bank import BUSY, DECLINED, LOST, SLOW, Account
 from office import Office
 from orders import Order, Shape
 from rules import code
@@ -116,6 +116,22 @@ def between_attempts(office: Office, language: str, draw: random.Random) -> Stor
     """The debit has had its effect, and waits for its second attempt when it is renamed."""
     order = approved(office, language, "renamed between attempts", Shape(strict=True), debit=[SLOW])
     yield lambda: order.account.requests["debit"]
+
+
+def refund_under_way(office: Office, language: str, draw: random.Random) -> Story:
+    """The order is cancelled, and its refund fails just as the debit is renamed. The next attempt would void the key of the new name."""
+    order = office.transfer(language, Shape(strict=True), {"refund": [BUSY]}, "renamed during its refund")
+    order.account.held = "refund"
+    yield lambda: "approval" in office.steps(order) or office.has_ended(order.task)
+
+    office.cancel(order)
+    office.held_until_deploy.append(order.account)
+    yield lambda: order.account.requests["refund"] or office.has_ended(order.task)
+
+
+def refund_after_rename(office: Office, language: str, draw: random.Random) -> Story:
+    order = begun_in(office, language, "renamed during its refund")
+    yield lambda: office.has_ended(order.task)
 
 
 def before_rename(office: Office, language: str, draw: random.Random) -> Story:

@@ -3,14 +3,17 @@
 
 Beside cancellations and failures of the bank, each seed has a faulty release and one with a renamed step, both rolled back, deadlines
 around steps, and repairs without --force. Odd seeds also kill workers and the broker. No transfer may be both refunded and credited, or
-be paid twice, and each unfinished one must be a dead letter that says what to do. A seed fixes the orders, but not the timing."""
+be paid twice, and each unfinished one must be a dead letter that says what to do. A seed fixes the orders, but not the timing.
+So a seed that fails keeps all its faults and the logs in a file, which its last line names."""
 
 import argparse
 import pathlib
 import random
 import signal
 import sys
+import tempfile
 import time
+import traceback
 from collections.abc import Callable, Sequence
 
 parser = argparse.ArgumentParser(description=__doc__)
@@ -140,9 +143,10 @@ class Run:
         self.play(stories.after_rollback, stories.eager_retry)
 
     def rename(self) -> None:
+        self.play(stories.refund_under_way, count=0)
         self.play(stories.between_attempts, count=0)
         self.office.deploy("renamed")
-        self.play(stories.after_rename, stories.eager_retry)
+        self.play(stories.after_rename, stories.refund_after_rename, stories.eager_retry)
         self.office.deploy("good")
         self.play(stories.eager_retry)
 
@@ -200,13 +204,18 @@ def report(office: Office, order: Order, faults: list[str]) -> str:
     return "; ".join(faults) + "".join(f"\n    {line}" for line in lines)
 
 
-def run_seed(seed: int, scratch: pathlib.Path, commands: workers.Commands) -> bool:
-    folder = scratch / f"seed-{seed}"
-    folder.mkdir()
-    run = Run(seed, folder, commands)
-    run.act()
+def keep_report(seed: int, office: Office, problems: list[str]) -> str:
+    """Returns the path of a new file, which outlasts the scratch directory and later runs."""
+    histories = ["\n    ".join([f"{order.name}, task {order.task}:", *order.account.history]) for order in office.orders]
+    logs = [f"the log of {' '.join(process.process.args)}:\n{process.output()}{process.text}" for process in started]
 
-    office = run.office
+    with tempfile.NamedTemporaryFile("w", prefix=f"hillock-transfers-seed-{seed}-", suffix=".txt", delete=False) as file:
+        print(*problems, *histories, *logs, sep="\n\n", file=file)
+    return file.name
+
+
+def judge(seed: int, office: Office) -> list[str]:
+    """Returns a report for each problem."""
     faulty: list[tuple[Order, list[str]]] = []
     for order in office.orders:
         task = office.show(order)
@@ -222,14 +231,29 @@ def run_seed(seed: int, scratch: pathlib.Path, commands: workers.Commands) -> bo
         problems = [report(office, order, [f"not found: {fault}"]) for story, language, fault in sorted(expected - found)
                     for order in office.orders if (order.story, order.language) == (story, language)]
     else:
-        problems = [report(office, order, faults) for order, faults in faulty[:REPORTS_SHOWN]]
+        problems = [report(office, order, faults) for order, faults in faulty]
         if missing := [name for name in MUST_OCCUR if not office.counts[name]]:
             problems.append(f"it proves too little, because these have not occurred: {', '.join(missing)}")
 
-    for problem in problems:
-        print(f"FAILED  seed {seed}: {problem}\n")
     summary = ", ".join(f"{name} {count}" for name, count in sorted(office.counts.items()))
     print(f"seed {seed}, {len(office.orders)} orders, {len(faulty)} with faults: {summary}", flush=True)
+    return problems
+
+
+def run_seed(seed: int, scratch: pathlib.Path, commands: workers.Commands) -> bool:
+    folder = scratch / f"seed-{seed}"
+    folder.mkdir()
+    run = Run(seed, folder, commands)
+    try:
+        run.act()
+        problems = judge(seed, run.office)
+    except Exception:
+        problems = [traceback.format_exc()]
+
+    for problem in problems[:REPORTS_SHOWN]:
+        print(f"FAILED  seed {seed}: {problem}\n")
+    if problems:
+        print(f"FAILED  seed {seed}: the full report is in {keep_report(seed, run.office, problems)}", flush=True)
     return not problems
 
 
