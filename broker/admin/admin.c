@@ -106,13 +106,19 @@ static void cut_bodies(const struct ask *a, struct task_info *info)
 	info->result.len = a->offset > 0 ? 0 : MIN_OF(info->result.len, (size_t)PEEK_BYTES);
 }
 
-/* A head cannot be shown in part, so it is left out if it names a queue or group that the caller may not see. */
-static bool shows_head(const struct ask *a, struct span bytes)
+/* Lists have no heads, except where the preview of a redrive needs the unique key of a dead letter. A head cannot be shown in part, so it
+ * is left out if it names a queue or group that the caller may not see. */
+static bool shows_head(const struct ask *a, const struct task_info *info)
 {
 	const struct session *session = a->c->session;
+	const bool is_named = (a->m->verb == VERB_TASK_SHOW || a->m->verb == VERB_TASK_PEEK) && a->m->tasks.count <= HEADS_MAX;
+	const bool is_found_dead = (a->m->verb == VERB_TASK_LIST || a->m->verb == VERB_TASK_FIND) && a->m->state == TASK_DEAD;
 	struct task_head head;
 	char text[128];
-	return a->m->tasks.count <= HEADS_MAX && bytes.len > 0 && task_head_decode(bytes, &head, text) == ERR_OK &&
+	if (!(is_named || is_found_dead) || info->head.len == 0 || task_head_decode(info->head, &head, text) != ERR_OK)
+		return false;
+
+	return (is_named || head.dedup == DEDUP_UNIQUE) &&
 	       !permit_denied_by_name(session, ACCESS_SEE, head.queue) && !permit_denied_by_name(session, ACCESS_SEE, head.group) &&
 	       !permit_denied_by_name(session, ACCESS_SEE, head.after_group);
 }
@@ -331,7 +337,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
 		const bool is_of_other_namespace = confined && infos[found].vnet.len > 0;
 		bool fits = matches && !is_of_other_namespace && !task_is_left_out(a->c->session, a->m, &infos[found]);
-		if ((a->m->verb != VERB_TASK_SHOW && a->m->verb != VERB_TASK_PEEK) || !shows_head(a, infos[found].head))
+		if (!shows_head(a, &infos[found]))
 			infos[found].head = span_of(NULL, 0);
 		if (!shows_attempts(a))
 			infos[found].attempt_count = 0;

@@ -8,6 +8,7 @@
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/detached/detached.h"
+#include "broker/tasks/steps/repairs.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/work/outlet.h"
 #include "task_search.h"
@@ -219,6 +220,14 @@ static void say_steps(struct why *w, const struct steps_view *steps)
 	}
 }
 
+/* Why run-now would be refused for a delayed task, or NULL. */
+static const char *why_delay_stays(const struct why *w, bool is_blocked)
+{
+	if (is_blocked)
+		return "it waits for other tasks";
+	return session_may_see_steps(w->caller) ? repair_hold_of_waiting(w->s->tasks, w->task).text : NULL;
+}
+
 static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 {
 	const struct session *holder = v->holder ? tasks_holder_ctx(v->holder) : NULL;
@@ -237,14 +246,15 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 		w->limited = true;
 	}
 	struct blocked_info blocked;
-	if (tasks_blocked(w->s->tasks, task, &blocked))
+	const bool is_blocked = tasks_blocked(w->s->tasks, task, &blocked);
+	if (is_blocked)
 		say_blocked(w, &blocked);
 	const struct steps_view steps = steps_show(w->s->tasks, task);
 	if (steps.suspended)
 		say_steps(w, &steps);
 	if (v->state == TASK_SCHEDULED && v->ready_ms > w->s->clock.wall_ms)
 		say(w, &(struct why_reason){ .kind = steps.suspended ? WHY_STEP : WHY_DELAYED, .at_ms = v->ready_ms,
-					     .text = span_str(steps.suspended ? "it goes on by itself" : NULL) });
+					     .text = span_str(steps.suspended ? "it goes on by itself" : why_delay_stays(w, is_blocked)) });
 	uint64_t before = tasks_waits_for(w->s->tasks, task);
 	if (before)
 		say(w, &(struct why_reason){ .kind = WHY_ORDER, .task = before });

@@ -282,7 +282,7 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 		code = filter_read_cause(cli, &filter.cause);
 	if (code == CLI_OK)
 		code = wanted_read(cli, &chosen);
-	if (code == CLI_OK)
+	if (code == CLI_OK && !cli->client)
 		code = cli_connect(cli);
 	if (code != CLI_OK) {
 		free(chosen.wanted);
@@ -307,13 +307,13 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	free(chosen.tasks);
 	free(chosen.wanted);
 	if (code != HLK_OK) {
-		json_decref(chosen.skipped.first);
+		skipped_free(&chosen.skipped);
 		return cli_failed(cli, code, "redrive of queue %s", queue);
 	}
 	if (dry)
 		return dlq_would(cli, "redrive", chosen.count, &chosen.skipped);
 
-	/* Of several dead letters with one unique key, the broker takes only the first. */
+	/* The broker leaves out those that have got a hold since the search. */
 	chosen.skipped.count += chosen.count - MIN_OF(done, (uint64_t)chosen.count);
 	return dlq_done(cli, "redriven", done, &chosen.skipped);
 }
@@ -343,10 +343,8 @@ static int dlq_redrive(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 
-	if (dry) {
-		skipped_find(cli, &skipped, queue, NULL, 0);
-		return dlq_would(cli, "redrive", MIN_OF(limit, dead - MIN_OF(dead, skipped.count)), &skipped);
-	}
+	if (dry) /* only the rows show which dead letters share a unique key */
+		return redrive_chosen(cli, args_number(args, "limit"));
 	if (rate)
 		return redrive_in_broker(cli, dead);
 

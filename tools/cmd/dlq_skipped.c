@@ -2,20 +2,47 @@
 #include "dlq_skipped.h"
 
 #include "served.h"
+#include "wire/base/cause.h"
+#include "wire/base/limits.h"
 
 enum { LISTED_MAX = 100, SAID_MAX = 20, PAGE_TASKS = 1000 };
 
-bool skipped_take(struct skipped *skipped, const struct hlk_task_row *row)
+static void add(struct skipped *skipped, uint64_t task, const char *reason, const char *text)
 {
-	if (!row->hold_reason[0])
-		return false;
-
 	skipped->count++;
 	if (!skipped->first)
 		skipped->first = json_array();
 	if (json_array_size(skipped->first) < LISTED_MAX)
-		(void)json_array_append_new(skipped->first, json_pack("{sossss}", "id", cli_integer(row->task), "hold_reason",
-								      row->hold_reason, "hold_text", row->hold_text));
+		(void)json_array_append_new(skipped->first,
+					    json_pack("{sossss}", "id", cli_integer(task), "hold_reason", reason, "hold_text", text));
+}
+
+/* Notes the unique key of the row. Returns true if an earlier row had it. */
+static bool repeats_unique_key(struct skipped *skipped, const struct hlk_task_row *row)
+{
+	if (!row->options || !row->options->unique)
+		return false;
+
+	/* A key belongs to a submitter and a type, whose names have no spaces. */
+	char name[3 * (LIMIT_NAME_BYTES + 1)];
+	(void)snprintf(name, sizeof name, "%s %s %s", row->principal, row->type, row->options->unique);
+	if (json_object_get(skipped->unique_keys, name))
+		return true;
+
+	if (!skipped->unique_keys)
+		skipped->unique_keys = json_object();
+	(void)json_object_set_new_nocheck(skipped->unique_keys, name, json_true());
+	return false;
+}
+
+bool skipped_take(struct skipped *skipped, const struct hlk_task_row *row)
+{
+	if (row->hold_reason[0])
+		add(skipped, row->task, row->hold_reason, row->hold_text);
+	else if (repeats_unique_key(skipped, row))
+		add(skipped, row->task, reason_name(REASON_UNIQUE_KEY_TAKEN), "another dead letter with its unique key goes first");
+	else
+		return false;
 	return true;
 }
 
@@ -70,6 +97,12 @@ void skipped_report(struct skipped *skipped, const char *queue, json_t *answer)
 		cli_set(answer, "skipped_tasks", skipped->first ? json_incref(skipped->first) : json_array());
 	}
 
+	skipped_free(skipped);
+}
+
+void skipped_free(struct skipped *skipped)
+{
 	json_decref(skipped->first);
+	json_decref(skipped->unique_keys);
 	*skipped = (struct skipped){ .count = 0 };
 }

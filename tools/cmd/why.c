@@ -73,8 +73,13 @@ static void explain(const struct hlk_why_row *row, char out[1024])
 		explain_time("it goes on by itself at", row->at_ms, out);
 	else if (strcmp(row->reason, "delayed") == 0 || strcmp(row->reason, "expires") == 0)
 		explain_time(strcmp(row->reason, "delayed") == 0 ? "until" : "at", row->at_ms, out);
-	if (strcmp(row->reason, "delayed") == 0)
-		(void)snprintf(out + strlen(out), 1024 - strlen(out), "; hillock task run-now ends the wait");
+
+	const bool is_delayed = strcmp(row->reason, "delayed") == 0;
+	const size_t used = strlen(out);
+	if (is_delayed && *row->text)
+		(void)snprintf(out + used, 1024 - used, "; hillock task run-now cannot end the wait, because %.600s", row->text);
+	else if (is_delayed)
+		(void)snprintf(out + used, 1024 - used, "; hillock task run-now ends the wait");
 }
 
 static void why_row(const struct hlk_why_row *row, void *ctx)

@@ -75,6 +75,33 @@ def a_cause_is_listed_redriven_and_dropped_exactly(scratch: pathlib.Path) -> Non
     c.gateway.stop()
 
 
+def a_redrive_announces_only_the_dead_letters_that_it_takes(scratch: pathlib.Path) -> None:
+    with Console(scratch) as c:
+        def fail(queue: str, *options: str) -> None:
+            c.broker.run("submit", queue, "--payload", "no stock", *options)
+            c.broker.worker(queue, "cat >&2; exit 100", "--count", 1, "--quiet").end()
+
+        # In each queue, an open task has the unique key of the oldest dead letter.
+        for queue in "pay", "mail":
+            fail(queue, "--unique", "ann")
+        for _ in range(4):
+            fail("pay")
+        for queue in "pay", "mail":
+            c.broker.run("submit", queue, "--payload", "x", "--unique", "ann", "--delay", "1h")
+
+        for place, where in ("dead", "The redrive continues if you close the tab"), ("dead?text=stock", "the tab must stay open"):
+            c.go(place)
+            c.sees("Left alone by a redrive")
+            c.press("Redrive what is shown…")
+            c.sees(where, "dialog")
+            c.sees("Redrive 4 dead letters?", "dialog")
+            c.press("Redrive")
+            wait_until(lambda: len(dead_messages(c)) == 2, "only the held dead letters")
+            c.broker.worker("pay", "cat >&2; exit 100", "--count", 4, "--quiet").end()
+        equal(c.log(), [], "the browser's log")
+    c.gateway.stop()
+
+
 def offers(c: Console, place: str) -> set[str]:
     c.go("try")
     c.go(place)
@@ -189,5 +216,6 @@ def an_administrator_sees_claims_and_the_causes_of_other_namespaces(scratch: pat
 
 
 if __name__ == "__main__":
-    main([a_cause_is_listed_redriven_and_dropped_exactly, move_is_offered_where_the_broker_accepts_it,
-          retry_pause_and_cancel_are_offered_where_they_work, an_administrator_sees_claims_and_the_causes_of_other_namespaces])
+    main([a_cause_is_listed_redriven_and_dropped_exactly, a_redrive_announces_only_the_dead_letters_that_it_takes,
+          move_is_offered_where_the_broker_accepts_it, retry_pause_and_cancel_are_offered_where_they_work,
+          an_administrator_sees_claims_and_the_causes_of_other_namespaces])

@@ -234,6 +234,47 @@ def the_waiting_child_of_a_refunded_parent_is_started_only_with_force(scratch: p
     equal(fact(w, late, "state"), "ready", "the forced child")
 
 
+def why_advises_run_now_only_where_it_is_accepted(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    order = Order(w, CHARGE)
+    child = order.worker.put("ship", parent=order.id, key=f"{0:016}-{order.id}-ship", delay_ms=HOUR_MS)
+    order.store(step_entry("Child", "ship", ref=child), REFUND).dies()
+    delayed = w.client().put("mail", delay_ms=HOUR_MS)
+    follower = w.broker.ask("submit", "mail", "--payload", "x", "--delay", "1h", "--after", delayed)["id"]
+
+    def sentence(task: int) -> str:
+        return next(row["sentence"] for row in w.broker.ask("task", "why", task) if row["reason"] == "delayed")
+
+    for task, cause in (child, "its parent or an ancestor has run a compensation step"), (follower, "it waits for other tasks"):
+        refused(w, "run-now", task)
+        contains(sentence(task), f"run-now cannot end the wait, because {cause}")
+
+    contains(sentence(delayed), "run-now ends the wait")
+    w.broker.run("task", "run-now", delayed)
+
+
+def a_dry_run_counts_what_the_redrive_then_takes(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    gateway = Gateway(w.broker.url)
+
+    for queue in "all", "rate", "code", "limit", "cause":
+        refunded = Order(w, CHARGE, REFUND, queue=queue).dies()
+        _, twin, _ = (Order(w, CHARGE, queue=queue, dedup=DEDUP["Unique"], dedup_key=key).dies() for key in ("ann", "ann", "bob"))
+        Order(w, CHARGE, queue=queue).dies()
+
+        values = {"rate": 100, "code": "PERMANENT", "limit": 4, "cause": w.broker.ask("dlq", "ls", queue, "--causes")[0]["cause"]}
+        options = {queue: values[queue]} if queue in values else {}
+        flags = [f"--{name}={value}" for name, value in options.items()]
+
+        contains(w.broker.run("dlq", "redrive", queue, "--dry-run", *flags, status=None).stderr, "would redrive 3 ")
+        would = gateway.ask("POST", f"/v1/dlq/{queue}/redrive?{urllib.parse.urlencode({'dry-run': 'true', **options})}").json
+        equal((would["would"], skipped(would)), (3, {refunded: "compensated", twin: "unique_key_taken"}), f"a dry run with {options}")
+
+        equal(w.broker.ask("dlq", "redrive", queue, *flags)["redriven"], 3, f"a redrive with {options}")
+        equal({row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", queue)}, skipped(would), f"the rest with {options}")
+    gateway.stop()
+
+
 def holds(w):
     return {row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", "--held")}
 
@@ -634,7 +675,8 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
-      the_waiting_child_of_a_refunded_parent_is_started_only_with_force,
+      the_waiting_child_of_a_refunded_parent_is_started_only_with_force, why_advises_run_now_only_where_it_is_accepted,
+      a_dry_run_counts_what_the_redrive_then_takes,
       a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
       a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
       each_marked_step_holds_the_children_since_the_last,

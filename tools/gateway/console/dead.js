@@ -7,7 +7,7 @@ import {
 } from './parts.js';
 import { may } from './rights.js';
 import { classFilter, taskLink, taskTable } from './tasks.js';
-import { count, number, sum } from './words.js';
+import { count, number } from './words.js';
 
 const BATCH_MAX = 100, HELD_SHOWN = 20, ownJobs = [];
 
@@ -18,12 +18,11 @@ async function pace(queue, chosen, limit, rate) {
   ownJobs.unshift(job);
   addEventListener('beforeunload', warn);
   try {
-    for (let cursor = '', left = limit; cursor !== null && left > 0 && job.state === 'running';) {
+    for (let cursor = '', left = limit; cursor !== null && left > 0 && job.state === 'running'; left = limit - job.redriven) {
       const page = await request('GET', 'dlq', { ...chosen, queue, cursor, fields: 'id', limit: Math.min(rate, left, BATCH_MAX) });
       const id = (await page.json()).map(task => task.id);
       if (id.length) job.redriven += (await (await request('POST', ['dlq', queue, 'redrive'], { id })).json()).redriven;
       cursor = page.headers.get('X-Next-Cursor');
-      left -= id.length;
       await new Promise(go => setTimeout(go, 1000 * id.length / rate));
     }
     if (job.state === 'running') job.state = 'done';
@@ -52,9 +51,18 @@ async function redrive(causes, chosen) {
   const { type, code, text } = chosen, queues = new Map();
   const inTab = text || type?.endsWith('*') || chosen.cause && !await isOnlyCause(causes[0]);
   for (const cause of causes) queues.set(cause.queue, (queues.get(cause.queue) ?? 0) + cause.count);
+
+  // The causes also count the dead letters that a redrive leaves alone.
+  let total = 0;
+  for (const [queue, limit] of queues) {
+    const { would } = await ask('POST', ['dlq', queue, 'redrive'], { type, code, text, cause: chosen.cause, limit, dry_run: true });
+    if (would) queues.set(queue, would);
+    else queues.delete(queue);
+    total += would;
+  }
   dialog({
-    title: `Redrive ${count(sum(causes, cause => cause.count), 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has started.',
-    text: [`They go back into ${queues.size === 1 ? causes[0].queue : count(queues.size, 'queue')}, with their attempt counts reset.`,
+    title: `Redrive ${count(total, 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has started.',
+    text: [`They go back into ${queues.size === 1 ? [...queues.keys()] : count(queues.size, 'queue')}, with their attempt counts reset.`,
       ' Those that a retry could harm stay, and are listed on this page.',
       inTab ? ' With this filter, the tab must stay open until that is done.' : ' The redrive continues if you close the tab.'],
     fields: field('Tasks per second, for each queue', 'rate', { type: 'number', min: 1, value: 100, required: true }),
