@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from broker import Broker, contains, equal, main
+from broker import Broker, Skip, contains, equal, main
 from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu, raises, tasks
 from cluster import Cluster
 
@@ -173,6 +173,24 @@ def a_worker_does_not_search_for_a_revoked_callback(scratch: Path) -> None:
         equal((site.queue()["cancelled_total"], site.runs("callback")), (0, 0), "cancelled tasks, and runs of the callback")
 
 
+def a_failed_chord_does_not_search_for_the_members_of_its_body(scratch: Path) -> None:
+    """The search would delay their FAILURE, so the caller would get the REVOKED that a worker stores meanwhile."""
+    if not hasattr(importlib.import_module("celery.backends.base").Backend, "_handle_group_chord_error"):
+        raise Skip("this Celery does not revoke the body of a failed chord")
+
+    with Site(scratch) as site:
+        later("bait", task_id="member")  # a search would cancel it
+        body = celery.group([tasks.echo.s().set(task_id="member"), tasks.echo.s()])
+        try:
+            raise LookupError("in the header")
+        except LookupError as error:
+            site.app.backend.chord_error_from_stack(body, error)
+        equal((site.queue()["cancelled_total"], site.app.AsyncResult("member").state), (0, "FAILURE"), "cancelled tasks, and the state")
+
+        site.app.control.revoke("member")
+        equal(site.queue()["cancelled_total"], 1, "cancelled tasks after an ordinary revoke")
+
+
 def a_notice_does_not_revoke_a_later_task_with_its_id(scratch: Path) -> None:
     with Site(scratch) as site:
         later("revoked", task_id="same").revoke()
@@ -289,4 +307,4 @@ main([revoked_tasks_do_not_run_on_a_worker_that_never_heard_of_it, an_id_need_no
       a_notice_does_not_revoke_a_later_task_with_its_id, an_interrupted_revoke_can_be_repeated,
       a_task_that_escapes_its_cancellation_is_not_announced_as_revoked, a_notice_fits_into_a_full_queue,
       a_revoke_stays_within_its_namespace_and_permissions, a_revoke_outlasts_a_failover,
-      repeated_revokes_do_not_search_the_same_tasks_again])
+      repeated_revokes_do_not_search_the_same_tasks_again, a_failed_chord_does_not_search_for_the_members_of_its_body])

@@ -12,6 +12,7 @@ from __future__ import annotations
 from celery import signals
 from celery.app.backends import BACKEND_ALIASES
 from celery.app.control import Control
+from celery.backends.base import Backend as _Backend
 from kombu.transport import TRANSPORT_ALIASES
 
 from . import _control, _flower, _lifecycle, _outage
@@ -19,6 +20,8 @@ from . import _control, _flower, _lifecycle, _outage
 TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"{__name__}._transport:TlsTransport")
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
 Control.broadcast = _control.with_cancellation(Control.broadcast)
+if hasattr(_Backend, "_handle_group_chord_error"):  # older versions of Celery do not revoke such a group
+    _Backend._handle_group_chord_error = _control.without_cancellation(_Backend._handle_group_chord_error)
 
 
 def _extend_worker(**_: object) -> None:
