@@ -139,10 +139,10 @@ class Lineup:
             self.note(f"{name}: version {self.peers[-1].server.version}")
 
     def drivers(self, name: str) -> pathlib.Path:
-        for form, libraries in ("task", []), ("fleet", ["ssl", "crypto"]):
+        for form, libraries in ("task", ""), ("fleet", "ssl crypto"):
             program = f"{name}_{form}"
             if (servers.HERE / f"{program}.c").exists() and not (self.site.folder / program).exists():
-                self.site.compile(program, [f"peer_{form}.c", f"{program}.c"], *LIBRARIES[name], *libraries)
+                self.site.compile(program, [f"peer_{form}.c", f"{program}.c"], *LIBRARIES[name], *libraries.split())
         return self.site.folder / name
 
 
