@@ -6,6 +6,7 @@
 #include "broker/state/hash.h"
 #include "wire/base/memo.h"
 #include "wire/msg/filter.h"
+#include "wire/msg/submit_keys.h"
 
 enum { KEY_BYTES = 4 * CHUNK_ROWS, TERM_BYTES = 8 * CHUNK_ROWS, FILTER_BYTES_MIN = 8, PROBES = 6, RANGE_GAP = 4096 };
 enum { SET_PERCENT_MAX = 33 }; /* of a filter's bits. Then one chunk in 800 is read in vain */
@@ -103,6 +104,38 @@ __attribute__((always_inline)) static inline bool is_new(struct buf *last, struc
 	return true;
 }
 
+/* The idempotency key of a head that has nothing behind it, and begins with the first `key_at` bytes of `earlier`. Otherwise empty. */
+static struct span key_after_same_bytes(struct span head, struct span earlier, size_t key_at)
+{
+	uint32_t length;
+	if (head.len < key_at + sizeof length || memcmp(head.data, earlier.data, key_at) != 0)
+		return span_of(NULL, 0);
+
+	memcpy(&length, head.data + key_at, sizeof length);
+	const bool is_last = length <= LIMIT_KEY_BYTES && head.len - key_at == align_up(sizeof length + length + 1, 8);
+	return is_last ? span_sub(head, key_at + sizeof length, length) : span_of(NULL, 0);
+}
+
+/* The tasks of a frame with idempotency keys have heads that differ only in the key, so only the first is decoded. Returns false if the
+ * head is not like c->head in this way. The proof of the form is costly, so it waits until several heads have looked alike. */
+static bool add_only_key(struct open_chunk *c, uint64_t seed, struct span head)
+{
+	enum { ALIKE_BEFORE_PROOF = 8 };
+	const struct span key = key_after_same_bytes(head, buf_span(&c->head), c->key_at);
+	if (key.len == 0) {
+		c->alike = 0;
+		return false;
+	}
+
+	if (++c->alike == ALIKE_BEFORE_PROOF)
+		c->has_keyed_form = head_has_keyed_form(head, c->key_at, false);
+	if (c->alike < ALIKE_BEFORE_PROOF || !c->has_keyed_form)
+		return false;
+
+	filter_add(c->summary->filters, KEY_BYTES, term_hash(seed, TERM_KEY, key));
+	return true;
+}
+
 /* Adds the terms of the row's head, unless the chunk has them. Tasks of a few types usually take turns. */
 __attribute__((noinline)) static void add_head_terms(struct open_chunk *c, uint64_t seed, struct history_row *row)
 {
@@ -110,6 +143,7 @@ __attribute__((noinline)) static void add_head_terms(struct open_chunk *c, uint6
 		c->heads = calloc(1, sizeof *c->heads);
 		ENSURE(c->heads != NULL);
 	}
+	c->key_at = 0;
 	struct memo_slot *slot = c->heads ? memo_slot_for(c->heads, row->info.head) : NULL;
 	if (memo_has(slot, row->info.head))
 		return;
@@ -123,6 +157,8 @@ __attribute__((noinline)) static void add_head_terms(struct open_chunk *c, uint6
 			filter_add(terms, TERM_BYTES, header_hash(seed, head.headers[i].name, head.headers[i].value));
 		if (head.key.len + head.trace.len == 0) /* else it will not come again */
 			memo_add(slot, row->info.head);
+		if (head.key.len > 0)
+			c->key_at = (uint32_t)(head.key.data - row->info.head.data) - (uint32_t)sizeof(uint32_t);
 	}
 	if (is_new(&c->type, row->info.type))
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_TYPE, row->info.type));
@@ -138,6 +174,8 @@ static void add_terms(struct open_chunk *c, uint64_t seed, struct history_row *r
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_QUEUE, row->queue));
 	if (is_new(&c->worker, row->info.worker))
 		filter_add(terms, TERM_BYTES, term_hash(seed, TERM_WORKER, row->info.worker));
+	if (c->key_at > 0 && add_only_key(c, seed, row->info.head))
+		return;
 	if (is_new(&c->head, row->info.head) || row->info.head.len == 0)
 		add_head_terms(c, seed, row);
 }
@@ -206,6 +244,7 @@ void chunk_free(struct open_chunk *c)
 	c->summary = NULL;
 	free(c->heads);
 	c->heads = NULL;
+	c->key_at = c->alike = 0;
 	buf_free(&c->head);
 	buf_free(&c->type);
 	buf_free(&c->queue);

@@ -27,6 +27,9 @@ struct open_chunk {
 	struct summary *summary; /* NULL = there is none */
 	struct buf head, type, queue, worker; /* of the last row, whose terms the next row often repeats */
 	struct memo *heads;      /* earlier heads of this chunk; NULL until the head changes */
+	uint32_t key_at;         /* where `head` has its idempotency key; 0 = it has none */
+	uint32_t alike;          /* how many heads in a row have differed from the one before only behind key_at */
+	bool has_keyed_form;     /* they have, see head_has_keyed_form. Only set once there were enough of them */
 };
 
 /* Adds the row that takes `size` bytes at `offset`. A NULL row stands for padding. */

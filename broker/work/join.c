@@ -19,23 +19,14 @@ struct joined {
 	bool keyed_form;      /* and its answer */
 };
 
-/* In a head from another encoder, other fields could lie in or behind the flow key, and differ between the tasks. */
 static bool has_keyed_form(struct joined *j, struct span head)
 {
 	const struct span before = span_sub(head, 0, j->key_at);
-	struct task_head fields;
-	char text[128];
 	if (span_eq(before, buf_span(&j->checked)))
 		return j->keyed_form;
 	j->checked.len = 0;
 	buf_append(&j->checked, before.data, before.len);
-	j->keyed_form = false;
-	if (task_head_decode(head, &fields, text) != ERR_OK)
-		return false;
-	struct keyed_head again = keyed_head_of(fields, false, true);
-	const struct span bytes = keyed_head_with_both(&again, span_of(NULL, 0), fields.flow_key);
-	j->keyed_form = span_eq(span_sub(bytes, 0, again.key_at), before);
-	buf_free(&again.bytes);
+	j->keyed_form = head_has_keyed_form(head, j->key_at, true);
 	return j->keyed_form;
 }
 

@@ -93,6 +93,20 @@ struct span keyed_head_with_both(struct keyed_head *head, struct span key, struc
 	return buf_span(&head->bytes);
 }
 
+bool head_has_keyed_form(struct span head, size_t key_at, bool flow)
+{
+	struct task_head fields;
+	char text[128];
+	if (task_head_decode(head, &fields, text) != ERR_OK || (flow ? fields.flow_key : fields.key).len == 0)
+		return false;
+
+	struct keyed_head again = keyed_head_of(fields, !flow, flow);
+	const struct span bytes = keyed_head_with_both(&again, fields.key, fields.flow_key);
+	const bool is_same = span_eq(span_sub(bytes, 0, again.key_at), span_sub(head, 0, key_at));
+	buf_free(&again.bytes);
+	return is_same;
+}
+
 struct submit_parts submit_parts_of(const struct msg_submit *m, struct span payload)
 {
 	struct submit_parts out = { .rest = *m, .rest_payload = payload };

@@ -64,6 +64,10 @@ static inline struct span keyed_head_with(struct keyed_head *head, struct span k
 	return keyed_head_with_both(head, key, span_of(NULL, 0));
 }
 
+/* Does struct keyed_head give this head, with only its key at the end, or with `flow` only its flow key? `key_at` is where that begins.
+ * In a head from another encoder, other fields could lie in or behind the key. It costs a decoding and an encoding. */
+bool head_has_keyed_form(struct span head, size_t key_at, bool flow);
+
 /* Splits a decoded SUBMIT into the frames without lists that it stands for. Neighbours without idempotency keys stay together if they
  * have the same flow key. */
 struct submit_parts {

@@ -3,6 +3,7 @@
 
 #include "broker/history/summary.h"
 #include "broker/tasks/tasks_impl.h"
+#include "wire/msg/submit_keys.h"
 
 static void times_of_every_size_survive_a_row(void **state)
 {
@@ -25,6 +26,14 @@ static void times_of_every_size_survive_a_row(void **state)
 	buf_free(&bytes);
 }
 
+static bool may_have(const struct buf *summary, struct msg_request filter)
+{
+	struct selector x = { .high = UINT64_MAX };
+	struct id_range wanted;
+	selector_filter(&x, &filter);
+	return summary_selected((const void *)summary->data, &x, &wanted);
+}
+
 static void heads_that_take_turns_are_found_in_every_chunk(void **state)
 {
 	(void)state;
@@ -42,14 +51,72 @@ static void heads_that_take_turns_are_found_in_every_chunk(void **state)
 		summary.len = 0;
 		chunk_close(&chunk, &summary);
 
-		for (size_t i = 0; i < COUNT_OF(types); i++) {
-			struct selector x = { .high = UINT64_MAX };
-			struct id_range wanted;
-			selector_filter(&x, &(struct msg_request){ .type = span_str(types[i]) });
-			assert_true(summary_selected((const void *)summary.data, &x, &wanted));
-		}
+		for (size_t i = 0; i < COUNT_OF(types); i++)
+			assert_true(may_have(&summary, (struct msg_request){ .type = span_str(types[i]) }));
 	}
 	buf_free(&head);
+	buf_free(&summary);
+}
+
+static void add_head(struct open_chunk *chunk, struct span head)
+{
+	struct history_row row = { .info = { .task = 1, .state = TASK_DONE, .head = head }, .until_ms = 1 };
+	chunk_add(chunk, 0, 0, ROW_BYTES_MIN, &row);
+}
+
+static struct span key_of_number(uint32_t number, char text[32])
+{
+	(void)snprintf(text, 32, "%0*u", 1 + (int)(number % 20), number);
+	return span_str(text);
+}
+
+static void every_key_and_type_of_frames_with_keys_is_found_in_every_chunk(void **state)
+{
+	(void)state;
+	enum { FRAME = 30 };
+	static const char *const types[] = { "shop.Bill", "shop.Ship", "shop.Bill" };
+	struct open_chunk chunk = { .summary = NULL };
+	struct buf summary = { NULL, 0, 0 };
+	char text[32];
+
+	for (int round = 0; round < 2; round++) {
+		for (uint32_t frame = 0; frame < COUNT_OF(types); frame++) {
+			struct keyed_head head = keyed_head_of((struct task_head){ .type = span_str(types[frame]) }, true, false);
+			for (uint32_t i = 0; i < FRAME; i++)
+				add_head(&chunk, keyed_head_with(&head, key_of_number(frame * FRAME + i, text)));
+			assert_true(chunk.has_keyed_form);
+			buf_free(&head.bytes);
+		}
+		summary.len = 0;
+		chunk_close(&chunk, &summary);
+
+		for (uint32_t i = 0; i < COUNT_OF(types) * FRAME; i++)
+			assert_true(may_have(&summary, (struct msg_request){ .type = span_str(types[i / FRAME]), .key = key_of_number(i, text) }));
+		assert_false(may_have(&summary, (struct msg_request){ .key = span_str("another") }));
+	}
+	buf_free(&summary);
+}
+
+/* An encoder may store equal strings once. Then heads that differ only in the bytes of the key also differ in another field. */
+static void a_flow_key_that_shares_the_bytes_of_the_key_is_found(void **state)
+{
+	(void)state;
+	enum { COUNT = 30 };
+	struct open_chunk chunk = { .summary = NULL };
+	struct buf summary = { NULL, 0, 0 };
+	struct keyed_head head = keyed_head_of((struct task_head){ .type = span_str("t"), .flow_key = span_str("f") }, true, false);
+	const size_t flow_field = codec_head_key_field(buf_span(&head.bytes), true);
+	const uint32_t to_key = (uint32_t)(head.key_at - flow_field);
+	char text[32];
+	memcpy(head.bytes.data + flow_field, &to_key, sizeof to_key);
+
+	for (uint32_t i = 0; i < COUNT; i++)
+		add_head(&chunk, keyed_head_with(&head, key_of_number(i, text)));
+	chunk_close(&chunk, &summary);
+
+	for (uint32_t i = 0; i < COUNT; i++)
+		assert_true(may_have(&summary, (struct msg_request){ .flow_key = key_of_number(i, text) }));
+	buf_free(&head.bytes);
 	buf_free(&summary);
 }
 
@@ -104,6 +171,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(times_of_every_size_survive_a_row),
 		cmocka_unit_test(heads_that_take_turns_are_found_in_every_chunk),
+		cmocka_unit_test(every_key_and_type_of_frames_with_keys_is_found_in_every_chunk),
+		cmocka_unit_test(a_flow_key_that_shares_the_bytes_of_the_key_is_found),
 		cmocka_unit_test(a_plain_success_has_the_row_of_its_full_description),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
