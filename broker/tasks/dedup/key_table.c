@@ -2,8 +2,9 @@
 #include "key_table.h"
 
 #include "broker/tasks/tasks_impl.h"
+#include "wire/base/prefetch.h"
 
-enum { ROWS = 256, CHUNK_BUCKETS = 4096, ROWS_PER_BUCKET = 3 };
+enum { ROWS = 256, CHUNK_BUCKETS = 2048, ROWS_PER_BUCKET = 3, SPLITS_AHEAD = 32 };
 enum column { COLUMN_TASK, COLUMN_TIME, COLUMN_SIZE, COLUMN_OWNER, COLUMNS };
 
 /* A row is referred to by its block's id * ROWS + its position. Ids start at 1, so 0 ends a chain. */
@@ -22,6 +23,12 @@ struct block {
 	uint32_t ring;
 	struct row rows[ROWS];
 };
+
+/* Each row of the chain sets two bits of `marks`. Most keys are new, and these bits usually show that without a cache miss for each row. */
+struct bucket {
+	uint32_t first;
+	uint16_t marks;
+} __attribute__((packed));
 
 struct ring {
 	struct block *first, *last; /* none of them is without a row that is still in the ring */
@@ -44,7 +51,7 @@ struct key_table {
 	struct slots blocks;           /* value: the block */
 	struct slots owners;           /* value: whose; count: its keys */
 	struct map64 owner_numbers;
-	uint32_t **chunks;             /* the heads of the chains */
+	struct bucket **chunks;
 	uint32_t chunk_cap, buckets;
 };
 
@@ -217,7 +224,7 @@ static struct row *row_of(const struct key_table *k, uint32_t ref)
 	return &block_of(k, ref)->rows[ref % ROWS];
 }
 
-static uint32_t *bucket_at(const struct key_table *k, uint32_t index)
+static struct bucket *bucket_at(const struct key_table *k, uint32_t index)
 {
 	return &k->chunks[index / CHUNK_BUCKETS][index % CHUNK_BUCKETS];
 }
@@ -227,7 +234,7 @@ static uint32_t top_bit(uint32_t value)
 	return 1u << (31 - __builtin_clz(value));
 }
 
-static uint32_t *bucket_of(const struct key_table *k, struct key_name name)
+static struct bucket *bucket_of(const struct key_table *k, struct key_name name)
 {
 	uint64_t hash = (name.at[0] ^ k->seed) * 0x9e3779b97f4a7c15u;
 	hash = (hash ^ hash >> 32 ^ name.at[1]) * 0xbf58476d1ce4e5b9u;
@@ -235,35 +242,89 @@ static uint32_t *bucket_of(const struct key_table *k, struct key_name name)
 	return bucket_at(k, index < k->buckets ? index : index - top);
 }
 
+static uint16_t marks_of(struct key_name name)
+{
+	return (uint16_t)(1u << name.at[1] % 16 | 1u << name.at[1] / 16 % 16);
+}
+
+void key_table_prefetch(const struct key_table *k, struct key_name name)
+{
+	if (k->buckets > 0)
+		prefetch(bucket_of(k, name), sizeof(struct bucket));
+}
+
 static void chain_in(struct key_table *k, uint32_t ref)
 {
 	struct row *row = row_of(k, ref);
-	uint32_t *head = bucket_of(k, row->name);
-	row->next = *head;
-	*head = ref;
+	struct bucket *bucket = bucket_of(k, row->name);
+	row->next = bucket->first;
+	bucket->first = ref;
+	bucket->marks |= marks_of(row->name);
+}
+
+static void chain_out(struct key_table *k, uint32_t ref)
+{
+	const struct row *gone = row_of(k, ref);
+	struct bucket *bucket = bucket_of(k, gone->name);
+	if (bucket->first == ref)
+		bucket->first = gone->next;
+
+	bucket->marks = 0;
+	for (uint32_t at = bucket->first; at != 0;) {
+		struct row *row = row_of(k, at);
+		bucket->marks |= marks_of(row->name);
+		if (row->next == ref)
+			row->next = gone->next;
+		at = row->next;
+	}
 }
 
 /* After the number of buckets has changed: moves the rows of this one to where they belong now. */
 static void rechain(struct key_table *k, uint32_t index)
 {
-	uint32_t ref = *bucket_at(k, index);
-	*bucket_at(k, index) = 0;
+	uint32_t ref = bucket_at(k, index)->first;
+	*bucket_at(k, index) = (struct bucket){ 0 };
 	for (uint32_t next; ref != 0; ref = next) {
 		next = row_of(k, ref)->next;
 		chain_in(k, ref);
 	}
 }
 
+/* Loads the chains of the buckets that are split next. Walking them side by side lets the cache misses of their rows overlap. */
+static void prefetch_splits(const struct key_table *k, uint32_t first)
+{
+	uint32_t refs[SPLITS_AHEAD], count = 0;
+	for (uint32_t i = 0; i < SPLITS_AHEAD; i++) {
+		refs[count] = bucket_at(k, first + i)->first;
+		count += refs[count] != 0;
+	}
+
+	while (count > 0) {
+		for (uint32_t i = 0; i < count; i++)
+			prefetch(row_of(k, refs[i]), sizeof(struct row));
+
+		uint32_t left = 0;
+		for (uint32_t i = 0; i < count; i++) {
+			refs[left] = row_of(k, refs[i])->next;
+			left += refs[left] != 0;
+		}
+		count = left;
+	}
+}
+
 static void bucket_add(struct key_table *k)
 {
 	uint32_t index = k->buckets++, chunk = index / CHUNK_BUCKETS;
+	if (index >= CHUNK_BUCKETS && index % SPLITS_AHEAD == 0)
+		prefetch_splits(k, index - top_bit(index));
+
 	if (chunk == k->chunk_cap) {
 		k->chunk_cap = 2 * chunk + 1;
-		k->chunks = mem_resize(k->t, k->chunks, chunk * sizeof *k->chunks, k->chunk_cap * sizeof *k->chunks);
+		k->chunks = mem_resize(k->t, k->chunks, chunk * sizeof(void *), k->chunk_cap * sizeof(void *));
 	}
 	if (index % CHUNK_BUCKETS == 0)
 		k->chunks[chunk] = mem_resize(k->t, NULL, 0, CHUNK_BUCKETS * sizeof **k->chunks);
-	*bucket_at(k, index) = 0;
+	*bucket_at(k, index) = (struct bucket){ 0 };
 	if (index > 0)
 		rechain(k, index - top_bit(index));
 }
@@ -285,7 +346,11 @@ void key_table_reserve(struct key_table *k, uint64_t count)
 struct key_entry key_table_find(const struct key_table *k, struct key_name name)
 {
 	struct key_entry found = { .task = 0 };
-	for (uint32_t ref = k->buckets ? *bucket_of(k, name) : 0; ref != 0; ref = row_of(k, ref)->next) {
+	const struct bucket *bucket = k->buckets ? bucket_of(k, name) : NULL;
+	if (!bucket || (marks_of(name) & ~bucket->marks) != 0)
+		return found;
+
+	for (uint32_t ref = bucket->first; ref != 0; ref = row_of(k, ref)->next) {
 		const struct block *b = block_of(k, ref);
 		const struct key_name *other = &b->rows[ref % ROWS].name;
 		if (other->at[0] != name.at[0] || other->at[1] != name.at[1] || ref % ROWS < b->first || is_forgotten(k->owners.at, b, ref % ROWS))
@@ -421,10 +486,7 @@ bool key_table_sweep(struct key_table *k, uint32_t blocks)
 		struct block *b = k->spent;
 		k->spent = b->next_spent;
 		for (uint32_t row = 0; row < b->count; row++) {
-			uint32_t *link = bucket_of(k, b->rows[row].name);
-			while (*link != b->id * ROWS + row)
-				link = &row_of(k, *link)->next;
-			*link = b->rows[row].next;
+			chain_out(k, b->id * ROWS + row);
 			if (--k->chained + ROWS < (uint64_t)(k->buckets - 1) * ROWS_PER_BUCKET / 8 * 7)
 				bucket_remove(k);
 		}
@@ -536,7 +598,7 @@ void key_table_free(struct key_table *k)
 		chain_leave(k->snapshots.first);
 	for (uint32_t chunk = 0; chunk * CHUNK_BUCKETS < k->buckets; chunk++)
 		(void)mem_resize(k->t, k->chunks[chunk], CHUNK_BUCKETS * sizeof **k->chunks, 0);
-	(void)mem_resize(k->t, k->chunks, k->chunk_cap * sizeof *k->chunks, 0);
+	(void)mem_resize(k->t, k->chunks, k->chunk_cap * sizeof(void *), 0);
 	(void)mem_resize(k->t, k->blocks.at, k->blocks.cap * sizeof *k->blocks.at, 0);
 	(void)mem_resize(k->t, k->owners.at, k->owners.cap * sizeof *k->owners.at, 0);
 	map64_free(&k->owner_numbers, &k->t->memory);

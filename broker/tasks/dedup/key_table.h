@@ -37,6 +37,7 @@ void key_table_reserve(struct key_table *k, uint64_t count); /* makes adding so 
 void key_table_add(struct key_table *k, const struct key_entry *e);
 /* Of several entries with this name, the one with the highest task. */
 struct key_entry key_table_find(const struct key_table *k, struct key_name name);
+void key_table_prefetch(const struct key_table *k, struct key_name name); /* the name will soon be looked for */
 
 uint64_t key_table_count(const struct key_table *k); /* without KEY_RING_GROUPS */
 uint64_t key_table_ring_count(const struct key_table *k, uint32_t ring); /* with the rows of forgotten owners */
