@@ -22,6 +22,7 @@
 #include "steps/journal.h"
 #include "topics.h"
 #include "broker/refusals/refusals.h"
+#include "wire/msg/submit_keys.h"
 
 /* ---- propose ---- */
 
@@ -43,6 +44,7 @@ struct submission {
 	uint8_t kind;               /* what the payloads are */
 	uint32_t done;              /* items answered or in records */
 	struct rec_once once;
+	const struct key_name *name; /* of its key, in the scope of its head; NULL = not computed yet */
 	uint64_t replaces;          /* the task that is purged if this one is proposed */
 };
 
@@ -362,6 +364,12 @@ static void submit_same(const struct tasks *t, struct log *log, struct submissio
 		answer(out, s, 1, ERR_OK, same->task, differs ? DUPLICATE_DIFFERS : DUPLICATE);
 }
 
+/* An alias shares the keys of its type. */
+static struct span type_for_keys(const struct submitter *from, const struct task_head *head)
+{
+	return from->type.len ? from->type : head->type;
+}
+
 /* True: it is answered. */
 static bool submit_key(const struct tasks *t, struct log *log, struct submission *s, const struct task_head *head,
 		       struct submit_answer *out)
@@ -373,7 +381,8 @@ static bool submit_key(const struct tasks *t, struct log *log, struct submission
 	if (known)
 		return false;
 	const uint64_t whose = steps_is_child_key(t, head->parent, head->key) ? ~head->parent : head->scope;
-	s->once.key = key_name(whose, s->from->type.len ? s->from->type : head->type, head->key);
+	const bool is_named = s->name && whose == head->scope;
+	s->once.key = is_named ? *s->name : key_name(t, whose, type_for_keys(s->from, head), head->key);
 	s->once.payload = payload_sum(head->payload, s->payload);
 	struct key_entry same = submission_same(t, s, head);
 	if (same.task) {
@@ -400,7 +409,7 @@ static bool submit_exclusive(struct tasks *t, struct log *log, struct submission
 		s->after_code = ERR_UNSUPPORTED;
 		(void)snprintf(s->after_text, sizeof s->after_text, "unique, debounce and latest need version 0.3.0 on every node of the cluster");
 	}
-	exclusive_prepare(t, head, s->from->type.len ? s->from->type : head->type, s->payload, &s->record);
+	exclusive_prepare(t, head, type_for_keys(s->from, head), s->payload, &s->record);
 	const struct exclusive *same = exclusive_holder(t, &s->record);
 	(void)producer_stretch(s->producer, s->m->first_seq, 1, &known, &task);
 	if (same && head->replaces == same->first && s->from != &nobody && exclusive_is_waiting(t, same)) {
@@ -444,8 +453,7 @@ static void submit_steps(const struct tasks *t, struct submission *s, uint64_t f
 		s->after_code = submitted_room(t, &s->record, same->first, s->after_text);
 }
 
-void tasks_propose_checked(struct tasks *t, struct log *log, const struct submitter *from, const struct msg_submit *m,
-			   const struct task_head *head, struct span payload, uint64_t now_ms, const struct submit_check *check, struct submit_answer *out)
+static void answer_clear(struct submit_answer *out)
 {
 	out->run_count = out->records = 0;
 	out->wait_ms = 0;
@@ -454,8 +462,15 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	out->text[0] = 0;
 	out->code = ERR_OK;
 	out->cause = no_cause();
+}
+
+/* Adds to `out`. `name` is as in struct submission. */
+static void submit_frame(struct tasks *t, struct log *log, const struct submitter *from, const struct msg_submit *m,
+			 const struct task_head *head, const struct key_name *name, struct span payload, uint64_t now_ms,
+			 const struct submit_check *check, struct submit_answer *out)
+{
 	struct submission s = { .from = from ? from : &nobody, .m = m, .payload = payload, .now_ms = now_ms, .kind = head->payload,
-				.vnet = head->vnet };
+				.vnet = head->vnet, .name = name };
 	char text[256] = "";
 	enum err code = ERR_INVALID_INPUT;
 	uint32_t count = m->sizes.count;
@@ -515,6 +530,35 @@ void tasks_propose_checked(struct tasks *t, struct log *log, const struct submit
 	}
 	if (head->dedup && out->records > 0)
 		exclusive_proposed(t, &s.record);
+}
+
+void tasks_propose_checked(struct tasks *t, struct log *log, const struct submitter *from, const struct msg_submit *m,
+			   const struct task_head *head, struct span payload, uint64_t now_ms, const struct submit_check *check, struct submit_answer *out)
+{
+	answer_clear(out);
+	submit_frame(t, log, from, m, head, NULL, payload, now_ms, check, out);
+}
+
+void tasks_propose_keyed(struct tasks *t, struct log *log, const struct submitter *from, struct submit_parts *parts, struct task_head *head,
+			 uint64_t now_ms, struct submit_answer *out)
+{
+	enum { STRETCH_MAX = 32 };
+	_Static_assert((int)STRETCH_MAX < APPLIED_RUNS_MAX - 2, "an answer holds a run or a record for each task");
+	struct key_name names[STRETCH_MAX];
+	const uint32_t count = MIN_OF(parts->rest.sizes.count, (uint32_t)STRETCH_MAX);
+	struct span keys = parts->rest.keys;
+	for (uint32_t i = 0; i < count; i++) {
+		names[i] = key_name(t, head->scope, type_for_keys(from, head), submit_keys_next(&keys));
+		key_table_prefetch(t->keys->table, names[i]);
+	}
+
+	answer_clear(out);
+	for (uint32_t i = 0; i < count && out->code == ERR_OK; i++) {
+		const bool has_part = submit_parts_next(parts);
+		ENSURE(has_part);
+		head->key = parts->key;
+		submit_frame(t, log, from, &parts->one, head, &names[i], parts->payload, now_ms, NULL, out);
+	}
 }
 
 uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task_copy *copy, struct span section, uint64_t now_ms,

@@ -3,6 +3,7 @@
  * 1. What is refused for one item is answered for that item; what is refused for the broker as a whole, for all of them.
  * 2. Every check comes before the record, and is made once for each frame where its items do not differ. */
 #include "broker/lookup/task_lookup.h"
+#include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/edit/edit.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/blobs/blob_check.h"
@@ -353,17 +354,10 @@ static enum err refuse_all(struct conn *c, const struct msg_submit *m, enum err 
 	return ERR_OK;
 }
 
-static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
-		    struct span payload, const struct submit_check *refused)
+/* Counts and answers the tasks of `m`, for which the task machine has filled work->answer. */
+static void answer_proposed(struct conn *c, const struct msg_submit *m, const struct task_head *head)
 {
 	struct shard *s = c->s;
-	struct msg_submit own; /* copied only where it differs */
-	if (c->session->scope != 0) {
-		own = *m;
-		own.producer = own_producer(c->session, m->producer);
-	}
-	tasks_propose_checked(s->tasks, s->log, from, c->session->scope ? &own : m, head, payload, s->clock.wall_ms, refused,
-			      &s->work->answer);
 	if (s->work->answer.replaced)
 		confirm_push(s, &(struct pending){ .origin = APPLIED_ADMIN, .records = 1 });
 
@@ -375,6 +369,42 @@ static void propose(struct conn *c, const struct submitter *from, const struct m
 	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
 }
 
+static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
+		    struct span payload, const struct submit_check *refused)
+{
+	struct shard *s = c->s;
+	struct msg_submit own; /* copied only where it differs */
+	if (c->session->scope != 0) {
+		own = *m;
+		own.producer = own_producer(c->session, m->producer);
+	}
+	tasks_propose_checked(s->tasks, s->log, from, c->session->scope ? &own : m, head, payload, s->clock.wall_ms, refused,
+			      &s->work->answer);
+	answer_proposed(c, m, head);
+}
+
+/* Has the frame several tasks that differ only in their idempotency keys, and of which none can be too large? */
+static bool suits_stretches(const struct shard *s, const struct submit_parts *parts)
+{
+	const struct msg_submit *m = &parts->rest;
+	const bool any_key_fits = parts->head.key_at + LIMIT_KEY_BYTES + KEYED_HEAD_EXTRA <= LIMIT_HEAD_BYTES;
+	return m->sizes.count > 1 && m->flow_keys.len == 0 && any_key_fits && !exceeds_payload_max(s, m);
+}
+
+/* Takes tasks from `parts`, several at a time, until one is refused or none is left. */
+static void propose_stretches(struct conn *c, const struct submitter *from, struct submit_parts *parts, struct task_head *head)
+{
+	struct shard *s = c->s;
+	parts->one.producer = own_producer(c->session, parts->rest.producer);
+	do {
+		struct msg_submit stretch = parts->rest;
+		tasks_propose_keyed(s->tasks, s->log, from, parts, head, s->clock.wall_ms, &s->work->answer);
+		stretch.sizes.count -= parts->rest.sizes.count;
+		answer_proposed(c, &stretch, head);
+	} while (parts->rest.sizes.count > 0 && s->work->answer.code == ERR_OK);
+	parts->one.producer = parts->rest.producer;
+}
+
 /* Each part is proposed and answered as if it had come alone, with its keys in the head. So if check_submit has refused any task of the
  * frame, it is asked again for each part. `holder`, `so_far` and `text` are as for that function. */
 static void propose_keyed(struct conn *c, struct submitter *from, const struct msg_submit *m, struct span payload, bool any_refused,
@@ -382,7 +412,11 @@ static void propose_keyed(struct conn *c, struct submitter *from, const struct m
 {
 	struct task_head head = c->traffic->cache->head;
 	struct submit_check check;
-	for (struct submit_parts part = submit_parts_of(m, payload); submit_parts_next(&part);) {
+	struct submit_parts part = submit_parts_of(m, payload);
+	if (!any_refused && suits_stretches(c->s, &part))
+		propose_stretches(c, from, &part, &head);
+
+	while (submit_parts_next(&part)) {
 		head.key = m->keys.len > 0 ? part.key : head.key;
 		head.flow_key = m->flow_keys.len > 0 ? part.flow_key : head.flow_key;
 		if (part.one.head.len > LIMIT_HEAD_BYTES)

@@ -1,4 +1,4 @@
-/* wire/base/sha256_x86.h: whole blocks of SHA-256 by the SHA instructions of x86. Only sha256.c and its test include it. */
+/* wire/base/sha256_x86.h: whole blocks of SHA-256 by the SHA instructions of x86. */
 #pragma once
 
 #include "base.h"

@@ -11,6 +11,13 @@
 /* Do the task's other options fit its unique, debounce or latest key? If not, `text` has the reason. */
 bool exclusive_head_ok(const struct task_head *head, char text[256]);
 
+/* Takes the next few tasks from a frame with a list of idempotency keys, and proposes each as tasks_propose_checked would. The cache misses
+ * of their keys overlap, and they share one answer. It stops after a task that is refused, since an answer has only one text.
+ * `parts` must have a task left, and no flow keys. `head` is the frame's head, whose `key` it overwrites. */
+struct submit_parts;
+void tasks_propose_keyed(struct tasks *t, struct log *log, const struct submitter *from, struct submit_parts *parts, struct task_head *head,
+			 uint64_t now_ms, struct submit_answer *out);
+
 /* The open task that has the head's unique key, or 0. The head's type has its alias resolved, and `queue` includes the namespace. */
 uint64_t tasks_unique_holder(const struct tasks *t, const struct task_head *head, struct span queue);
 /* The task that replaced this one; 0 = none, or it is not remembered any more. */

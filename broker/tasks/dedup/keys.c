@@ -6,6 +6,7 @@
 #include "dedup.h"
 #include "wire/base/crc32c.h"
 #include "wire/base/sha256.h"
+#include "wire/base/sha256_x86.h"
 
 enum { NAME_OF_OLD_KEY, NAME_OF_KEY, NAME_OF_GROUP };
 enum { PAYLOAD_SIZE_SHIFT = 32, PAYLOAD_KNOWN_SHIFT = 61, PAYLOAD_KIND_SHIFT = 62 };
@@ -28,11 +29,12 @@ static void name_begin(struct sha256 *s, uint8_t kind)
 	sha256_add(s, span_of(&kind, 1));
 }
 
-struct key_name key_name(uint64_t whose, struct span type, struct span key)
+struct key_name key_name(const struct tasks *t, uint64_t whose, struct span type, struct span key)
 {
 	const uint64_t head[2] = { whose, type.len };
 	struct sha256 s;
 	name_begin(&s, NAME_OF_KEY);
+	s.path = t->keys->has_sha_instructions ? SHA256_X86 : SHA256_PLAIN;
 	sha256_add(&s, span_of(head, sizeof head));
 	sha256_add(&s, type);
 	sha256_add(&s, key);
@@ -260,7 +262,7 @@ void apply_keys(struct tasks *t, const struct log_record *record, struct applied
 void keys_new(struct tasks *t)
 {
 	t->keys = mem_resize(t, NULL, 0, sizeof *t->keys);
-	*t->keys = (struct keys){ .table = key_table_new(t, t->config.seed), .due_ms = NEVER };
+	*t->keys = (struct keys){ .table = key_table_new(t, t->config.seed), .due_ms = NEVER, .has_sha_instructions = sha256_x86_has() };
 }
 
 void keys_free(struct tasks *t)

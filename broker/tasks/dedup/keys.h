@@ -33,12 +33,13 @@ struct keys {
 	bool large;
 	/* volatile */
 	bool proposed;      /* the REC_KEYS */
+	bool has_sha_instructions; /* asked once, because sha256.c does not ask for input as short as a key */
 	void (*release)(struct span bytes); /* see tasks_keys_on_read */
 };
 
 void keys_new(struct tasks *t);
 void keys_free(struct tasks *t);
-struct key_name key_name(uint64_t whose, struct span type, struct span key);
+struct key_name key_name(const struct tasks *t, uint64_t whose, struct span type, struct span key);
 struct key_entry key_find(const struct tasks *t, struct key_name name, uint64_t now_ms); /* within its window */
 void key_add(struct tasks *t, struct key_entry entry, uint64_t window_ms);               /* now; window 0: the broker's */
 uint64_t keys_wait(const struct tasks *t, uint64_t whose, uint64_t now_ms);              /* as producers_wait */

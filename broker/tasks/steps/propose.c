@@ -232,7 +232,7 @@ uint64_t steps_key(const struct tasks *t, struct span vnet, struct span principa
 
 uint64_t steps_find(const struct tasks *t, uint64_t scope, struct span type, struct span key, uint64_t index_key, uint64_t now_ms)
 {
-	const uint64_t recent = key_find(t, key_name(scope, type, key), now_ms).task;
+	const uint64_t recent = key_find(t, key_name(t, scope, type, key), now_ms).task;
 	const struct map64_slot *slot = map64_find(&t->steps.by_key, index_key);
 	return recent || !slot ? recent : slot->value;
 }
