@@ -19,6 +19,7 @@
 #include "broker/tasks/loss.h"
 #include "broker/typeindex/type_index.h"
 #include "claim.h"
+#include "companions/companions.h"
 #include "join.h"
 #include "restricted.h"
 #include "wire/base/prefetch.h"
@@ -633,7 +634,13 @@ static void wait_for_slot(struct shard *s, struct consumer *x)
 	} while (y != x);
 }
 
-/* One frame. False: nothing can be handed out from this queue now. */
+/* May later tasks leave with the one that was chosen for `x`, without being looked at one by one? */
+static bool takes_companions(const struct shard *s, const struct outlet *o, const struct consumer *x, const struct terms *terms)
+{
+	return !terms->never && !o->batchers && !restricted_applies(s, o) && !once_is_pending(s, x);
+}
+
+/* One frame, and those of its companions. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
 	struct ready_run run;
@@ -709,6 +716,16 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		s->work->log_full = true;
 		return false; /* tried again in the next turn */
 	}
+
+	struct companions companions __attribute__((uninitialized));
+	const uint32_t most = MIN_OF(portion, x->credit);
+	companions.count = 0;
+	if (r.count == 1 && most > 1 && takes_companions(s, o, x, &terms)) {
+		companions_find(s, &record, most - 1, &companions);
+		count += companions.count;
+		bytes += companions.bytes;
+	}
+
 	tasks_lease(s->tasks, o->queue, count, session_holder(s, x->session), o->execution_ms, s->clock.wall_ms);
 	if (terms.heartbeat_ms)
 		tasks_heartbeat(s->tasks, run.first_task, count, terms.heartbeat_ms);
@@ -729,6 +746,8 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 			join_deliver(s, c, &m, payload);
 		else
 			msg_encode_deliver(conn_out(c), &m, &payload, 1);
+		if (companions.count > 0)
+			companions_send(c, &companions, &m, start.last);
 	}
 	if (o->batchers)
 		batch_sent(s, run.first_task, count);
@@ -742,7 +761,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		conn_account(c); /* for conns_are_pressed */
 	hold_delivered(c);
 	s->counters.delivered_total += terms.never ? 0 : count; /* once.c counts those when it sends them */
-	s->counters.deliver_frames_total++;
+	s->counters.deliver_frames_total += 1 + companions.count;
 	*sent_bytes += bytes;
 	return true;
 }

@@ -1,6 +1,9 @@
 /* tests/unit/broker/test_shard_keyed.c: frames whose tasks have one idempotency key each. */
-#include "tests/unit/shard_world.h"
+#include "tests/unit/access_world.h"
 
+#include "broker/session/session.h"
+#include "broker/tasks/tasks_impl.h"
+#include "wire/msg/later.h"
 #include "wire/msg/submit_keys.h"
 
 enum { KEYS_MAX = 700, TASKS_MAX = SUBMIT_KEYS_MAX };
@@ -151,6 +154,75 @@ static void a_full_queue_refuses_the_new_tasks_of_a_frame_and_keeps_no_key_of_th
 	client_free(&c);
 }
 
+static void log_in(struct client *c, struct world *w, uint8_t id, const char *token)
+{
+	hello_with(c, w, id, token, "");
+	(void)client_expect(c, FRAME_WELCOME);
+}
+
+/* The keys of a list are hashed ahead, by other code than a single key. */
+static void a_key_is_the_same_alone_and_in_a_list_but_only_for_its_principal(void **state)
+{
+	enum { COUNT = 70 };
+	char ops[TOKEN_TEXT], ann[TOKEN_TEXT];
+	struct client c;
+	client_open(&c, *state, 1);
+	make(&c, "ops", "*", true, ops);
+	client_expect_closed(&c);
+	client_free(&c);
+
+	log_in(&c, *state, 2, ops);
+	make(&c, "ann", "a", false, ann);
+	number_items(0);
+	submit(&c, (struct task_head){ .priority = 4 }, 1, COUNT);
+	client_free(&c);
+
+	log_in(&c, *state, 3, ann);
+	for (uint32_t round = 0; round < 2; round++) { /* the second time it is the producer's resend */
+		submit(&c, (struct task_head){ .priority = 4 }, 1, COUNT);
+		for (uint32_t i = 0; i < COUNT; i++)
+			assert_true(answers[i].task == COUNT + 1 + i && answers[i].duplicate == (round == 1));
+	}
+	for (uint32_t i = 0; i < COUNT; i++) {
+		items[0].key = i;
+		submit(&c, (struct task_head){ .priority = 4 }, 1 + COUNT + i, 1);
+		assert_true(answers[0].duplicate && answers[0].task == COUNT + 1 + i);
+	}
+	client_free(&c);
+}
+
+/* Neighbours share an answer, which has only one text. */
+static void each_refusal_in_a_frame_has_its_own_text(void **state)
+{
+	static const uint32_t sizes[] = { 0, 0, 0, 0 };
+	static const char keys[] = "\1a\1\0\1b\1c";
+	struct msg_request request = { .verb = VERB_QUEUE_CREATE, .name = span_str("t"), .settings = QUEUE_SETTINGS_UNSET };
+	struct buf head = { NULL, 0, 0 };
+	struct client c;
+	client_open(&c, *state, 1);
+	request.settings.length_max = 2;
+	assert_int_equal(client_ask(&c, request)->code, ERR_OK);
+
+	struct msg m = { .kind = FRAME_SUBMIT };
+	task_head_encode(&head, &(struct task_head){ .type = span_str("t") });
+	m.submit = (struct msg_submit){ .producer = 1, .first_seq = 1, .head = buf_span(&head), .sizes = { sizes, COUNT_OF(sizes) },
+					.keys = span_of(keys, sizeof keys - 1) };
+	client_send(&c, &m, 0, span_of(NULL, 0));
+
+	const struct msg_confirms *got = &client_expect(&c, FRAME_CONFIRMS)->confirms;
+	assert_true(got->run_count == 1 && got->runs[0].first_seq == 2 && got->runs[0].code == ERR_INVALID_INPUT);
+	assert_true(span_eq(got->text, span_str("an idempotency key cannot start with a zero byte")));
+
+	got = &client_expect(&c, FRAME_CONFIRMS)->confirms;
+	assert_true(got->run_count == 1 && got->runs[0].first_seq == 4 && got->runs[0].code == ERR_QUEUE_FULL);
+	assert_true(span_eq(got->text, span_str("queue \"t\" is full: its limit is 2 tasks")));
+
+	got = &client_expect(&c, FRAME_CONFIRMS)->confirms;
+	assert_true(got->run_count == 2 && got->runs[0].first_task == 1 && got->runs[1].first_task == 2 && got->runs[1].first_seq == 3);
+	client_free(&c);
+	buf_free(&head);
+}
+
 /* The records of this frame take over a hundred times its size. */
 static void the_worker_gets_each_key_with_all_other_options(void **state)
 {
@@ -175,6 +247,118 @@ static void the_worker_gets_each_key_with_all_other_options(void **state)
 	}
 	client_free(&c);
 	client_free(&worker);
+}
+
+/* Expects the task of items[index], which the last `submit` has sent. */
+static const struct msg_deliver *expect_item(struct client *worker, uint32_t index)
+{
+	const struct msg_deliver *m = &client_expect(worker, FRAME_DELIVER)->deliver;
+	struct task_head head;
+	char text[128];
+	assert_int_equal(task_head_receive(m->head, &head, text), ERR_OK);
+	(void)snprintf(text, sizeof text, "key %u", items[index].key);
+
+	assert_true(m->count == 1 && m->items[0].task == answers[index].task && span_eq(head.key, span_str(text)));
+	assert_int_equal(worker->frame.payload.data[0], items[index].payload);
+	return m;
+}
+
+static void keyed_tasks_leave_in_order_within_the_credit_and_without_those_that_have_ended(void **state)
+{
+	enum { COUNT = 100, CREDIT = 45, DUPLICATE_AT = 20, CANCELLED_AT = 60 };
+	struct world *w = *state;
+	struct client c, worker;
+	client_open(&c, w, 1);
+	client_open(&worker, w, 2);
+	for (uint32_t i = 0; i < COUNT; i++)
+		items[i] = (struct item){ i == DUPLICATE_AT ? 0 : i, (char)i };
+	submit(&c, (struct task_head){ .priority = 4 }, 1, COUNT);
+	const struct msg_request cancel = { .verb = VERB_TASK_CANCEL, .tasks = { &answers[CANCELLED_AT].task, 1 },
+					    .settings = QUEUE_SETTINGS_UNSET };
+	assert_int_equal(client_ask(&c, cancel)->code, ERR_OK);
+
+	client_serve(&worker, "t", CREDIT);
+	world_run(w, SIM_S);
+	assert_int_equal(w->shard->counters.delivered_total, CREDIT);
+
+	client_credit(&worker, COUNT);
+	for (uint32_t i = 0; i < COUNT; i++) {
+		if (i == DUPLICATE_AT || i == CANCELLED_AT)
+			continue;
+		const struct msg_deliver *m = expect_item(&worker, i);
+		assert_true(m->items[0].attempt == 1 && !m->last_attempt);
+	}
+	assert_int_equal(w->shard->counters.delivered_total, COUNT - 2);
+	assert_int_equal(w->shard->counters.deliver_frames_total, COUNT - 2);
+	client_free(&c);
+	client_free(&worker);
+}
+
+/* The tasks of a frame without keys are dealt in the same way. */
+static void the_tasks_of_a_frame_are_dealt_out_in_equal_portions(void **state)
+{
+	enum { WORKERS = 2, PORTION = 10 };
+	struct client c, workers[WORKERS];
+	client_open(&c, *state, 1);
+	number_items(0);
+	submit(&c, (struct task_head){ .priority = 4 }, 1, 1);
+	for (uint32_t i = 0; i < WORKERS; i++) {
+		client_open(&workers[i], *state, (uint8_t)(2 + i));
+		client_serve(&workers[i], "t", 100);
+		world_run(*state, SIM_S);
+	}
+	(void)expect_item(&workers[0], 0);
+
+	number_items(1);
+	submit(&c, (struct task_head){ .priority = 4 }, 2, WORKERS * PORTION);
+	for (uint32_t i = 0; i < WORKERS * PORTION; i++)
+		(void)expect_item(&workers[i / PORTION], i);
+	client_free(&c);
+	for (uint32_t i = 0; i < WORKERS; i++)
+		client_free(&workers[i]);
+}
+
+/* They are neighbours in the queue, of one producer and one moment, and only their heads differ. */
+static void keyed_neighbours_keep_their_own_terms(void **state)
+{
+	static const struct task_head heads[] = {
+		{ .max_attempts = 3 }, { .max_attempts = 1 }, { .max_attempts = 1, .sender_retries = true }, { .max_attempts = 3 },
+		{ .max_attempts = 3, .execution_ms = 100 }, { .max_attempts = 3 }, { .max_attempts = 3, .redelivery = REDELIVERY_NEVER },
+	};
+	enum { COUNT = COUNT_OF(heads), TIMED = 4, ONCE = 6 };
+	struct world *w = *state;
+	struct buf frames = { NULL, 0, 0 }, bytes = { NULL, 0, 0 };
+	struct client c, worker;
+	client_open(&c, w, 1);
+	for (uint32_t i = 0; i < COUNT; i++) {
+		const char key = (char)('a' + i);
+		struct task_head head = heads[i];
+		head.type = span_str("t");
+		head.key = span_of(&key, 1);
+		bytes.len = 0;
+		task_head_encode(&bytes, &head);
+		const struct msg_submit m = { .producer = 1, .first_seq = 1 + i, .head = buf_span(&bytes), .sizes = { &(uint32_t){ 0 }, 1 } };
+		msg_encode_submit(&frames, &m, NULL, 0);
+	}
+	sim_peer_send(c.peer, buf_span(&frames));
+	collect_answers(&c, 1, COUNT);
+
+	client_dial(&worker, w);
+	worker.features = FEATURE_START_FIRST;
+	client_hello(&worker, 2);
+	(void)client_expect(&worker, FRAME_WELCOME);
+	client_serve(&worker, "t", COUNT);
+	for (uint32_t i = 0; i < COUNT; i++) {
+		const struct msg_deliver *m = &client_expect(&worker, FRAME_DELIVER)->deliver;
+		assert_int_equal(m->items[0].task, 1 + i);
+		assert_int_equal(m->once, i == ONCE);
+		assert_int_equal(m->last_attempt, i == ONCE || (heads[i].max_attempts == 1 && !heads[i].sender_retries));
+		assert_int_equal(hot_find(w->shard->tasks, 1 + i)->execution_ms, i == TIMED ? 100 : 0);
+	}
+	client_free(&c);
+	client_free(&worker);
+	buf_free(&frames);
+	buf_free(&bytes);
 }
 
 static void a_head_takes_a_key_of_any_length(void **state)
@@ -232,7 +416,12 @@ int main(void)
 		TEST(each_task_of_a_frame_is_new_or_a_duplicate_by_itself),
 		TEST(keys_max_is_reached_within_a_frame_and_short_windows_make_room),
 		TEST(a_full_queue_refuses_the_new_tasks_of_a_frame_and_keeps_no_key_of_them),
+		TEST(a_key_is_the_same_alone_and_in_a_list_but_only_for_its_principal),
+		TEST(each_refusal_in_a_frame_has_its_own_text),
 		TEST(the_worker_gets_each_key_with_all_other_options),
+		TEST(keyed_tasks_leave_in_order_within_the_credit_and_without_those_that_have_ended),
+		TEST(the_tasks_of_a_frame_are_dealt_out_in_equal_portions),
+		TEST(keyed_neighbours_keep_their_own_terms),
 		TEST(the_forecast_counts_the_window_of_each_task_for_five_minutes),
 		cmocka_unit_test(a_head_takes_a_key_of_any_length),
 	};
