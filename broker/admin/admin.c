@@ -324,15 +324,23 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	char (*reasons)[REASON_BYTES] = NULL; /* the shortened ones, by row */
 	uint32_t found = 0;
 	bool filters = a->m->verb == VERB_TASK_FIND, confined = a->c->session->confined && a->m->tasks.count == 0;
-	size_t bytes = 0;
+	size_t bytes = 0, payload_bytes = 0;
 	enum err e = ERR_OK;
 	for (uint32_t i = 0; i < count; i++) {
 		a->missing = false;
 		e = fill_task(a, tasks[i], bodies, &infos[found]);
+
+		/* A page needs all its records in the log's cache at once, and large ones would push each other out. */
+		if (e == ERR_AGAIN && some && payload_bytes >= a->s->config.cache_bytes / 16) {
+			e = ERR_OK;
+			next = place == NO_PLACE ? tasks[i] : place + i;
+			break;
+		}
 		if (e == ERR_AGAIN)
 			break;
 		if (e != ERR_OK)
 			continue;
+		payload_bytes += infos[found].size;
 		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
 		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
 		const bool is_of_other_namespace = confined && infos[found].vnet.len > 0;

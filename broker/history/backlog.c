@@ -10,7 +10,7 @@
 #include "history_impl.h"
 
 enum { BEHIND_BYTES = 16 << 20, BACKLOG_BYTES_MAX = 128 << 20, KEPT_BYTES = 256 << 10 };
-enum { ERROR_BYTES_MAX = 4096, READ_AHEAD = 64, STUCK_MS = 5000, LASTING_MS = 2 * 24 * 3600 * 1000 };
+enum { ERROR_BYTES_MAX = 4096, READ_AHEAD = 64, READ_AHEAD_BYTES = 1 << 20, STUCK_MS = 5000, LASTING_MS = 2 * 24 * 3600 * 1000 };
 enum { STEPS_BYTES_MAX = 64 << 10, STEPS_PAGE_BYTES = 256 << 10 };
 
 static size_t entry_bytes(const struct waiting *w)
@@ -154,6 +154,12 @@ static uint64_t behind_bytes(const struct history *h)
 	return h->config.memory_cap ? MIN_OF((uint64_t)BEHIND_BYTES, h->config.memory_cap / 32) : BEHIND_BYTES;
 }
 
+void history_note_delivery(struct history *h, uint64_t addr, const struct submit_record *record)
+{
+	if (h)
+		delivered_add(&h->delivered, addr, record, behind_bytes(h) / 8);
+}
+
 bool history_is_behind(const struct history *h)
 {
 	return h && backlog_bytes(h) > behind_bytes(h);
@@ -201,14 +207,23 @@ void backlog_pop(struct history *h, uint32_t tasks)
 		buf_free(&h->backlog);
 }
 
-/* Starts the reads for the next entries, so that scattered records do not cost one turn each. */
+/* The entry's submission if it need not be read from the log, or else NULL. */
+static const struct submit_record *known_submission(const struct history *h, const struct waiting *w)
+{
+	return w->keeps_payload ? NULL : delivered_find(&h->delivered, w->addr);
+}
+
+/* Starts the reads for the next entries, so that scattered records do not cost one turn each. Too many large ones would push each
+ * other out of the log's cache before their turn. */
 static void read_ahead(struct history *h)
 {
 	struct log_record record;
 	uint64_t last = 0;
-	for (size_t at = h->backlog_at, i = 0; at < h->backlog.len && i < READ_AHEAD; i++) {
+	const size_t most = MIN_OF((size_t)READ_AHEAD, READ_AHEAD_BYTES / (h->record_bytes + 1));
+	for (size_t at = h->backlog_at, i = 0; at < h->backlog.len && i < most; i++) {
 		const struct waiting *w = (const void *)(h->backlog.data + at);
-		if (i > 0 && !is_erasure(w) && w->addr && w->addr != last && log_fetch(h->log, w->addr, &record) == ERR_RESOURCE_EXHAUSTED)
+		const bool needs_read = i > 0 && !is_erasure(w) && w->addr && w->addr != last && !known_submission(h, w);
+		if (needs_read && log_fetch(h->log, w->addr, &record) == ERR_RESOURCE_EXHAUSTED)
 			return;
 		last = w->addr;
 		at += entry_bytes(w);
@@ -320,14 +335,21 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	struct log_record submitted, settled;
 	if (w->has_steps && !h->steps.done && !fold_journal(h, w))
 		return false;
-	enum err head = w->addr ? log_fetch(h->log, w->addr, &submitted) : ERR_NOT_FOUND;
+	const struct submit_record *known = known_submission(h, w);
+	enum err head = known ? ERR_OK : w->addr ? log_fetch(h->log, w->addr, &submitted) : ERR_NOT_FOUND;
 	enum err result = w->result_addr ? log_fetch(h->log, w->result_addr, &settled) : ERR_OK;
 	if ((head != ERR_OK || result != ERR_OK) && waits_for_records(h, head, result))
 		return false;
 	struct history_row *row = begin_row(h, w);
 	struct submit_record r;
 	struct span payload;
-	if (head == ERR_OK && submit_record_reopen(&submitted, &r) == ERR_OK && find_payload(h, &r, w, &payload)) {
+	if (known) {
+		r = *known;
+	} else if (head == ERR_OK) {
+		h->record_bytes = submitted.body.len;
+		head = submit_record_reopen(&submitted, &r);
+	}
+	if (head == ERR_OK && find_payload(h, &r, w, &payload)) {
 		row->info.head = r.head;
 		row->info.principal = r.submitter;
 		row->info.submitted_ms = dates_shown(h->config.dates, r.submitted_ms);

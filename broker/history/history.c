@@ -249,7 +249,7 @@ void history_set_size_max(struct history *h, uint64_t bytes)
 uint64_t history_memory(const struct history *h)
 {
 	const size_t bytes_per_file = sizeof(struct history_file) + sizeof(void *);
-	uint64_t bytes = h->summary_memory + h->file_count * bytes_per_file + h->backlog.cap;
+	uint64_t bytes = h->summary_memory + h->file_count * bytes_per_file + h->backlog.cap + h->delivered.memory;
 	for (const struct stream *s = h->streams; s < h->streams + STREAMS; s++)
 		bytes += s->out.cap + (s->file ? s->file->summaries.cap : 0);
 	return bytes;
@@ -292,6 +292,7 @@ void history_free(struct history *h)
 	buf_free(&h->raises);
 	buf_free(&h->copy.list);
 	buf_free(&h->backlog);
+	delivered_free(&h->delivered);
 	step_fold_free(&h->steps.fold);
 	buf_free(&h->commit.bytes);
 	free(h);

@@ -16,6 +16,7 @@
 struct dates;
 struct history;
 struct limit_uses;
+struct submit_record;
 struct type_index;
 
 struct history_config {
@@ -38,6 +39,8 @@ struct history *history_load(const struct history_config *config, struct log *lo
 void history_start(struct history *h);
 /* Waits for the I/O that is under way. All searches must have been freed. `h` may be NULL. */
 void history_free(struct history *h);
+/* A task of the record at `addr` is being delivered, so its row will soon be needed. `h` may be NULL. */
+void history_note_delivery(struct history *h, uint64_t addr, const struct submit_record *record);
 void history_set_size_max(struct history *h, uint64_t bytes);
 void history_set_spans(struct history *h, uint64_t success_ms, uint64_t failure_ms);
 /* Frees about so many bytes, by dropping the filters of the oldest files. Searches then read more of those files, and find the same. */

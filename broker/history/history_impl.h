@@ -1,6 +1,7 @@
 /* broker/history/history_impl.h: the state of the history, shared by the files of this folder. */
 #pragma once
 
+#include "delivered.h"
 #include "history.h"
 #include "summary.h"
 #include "wire/msg/step_fold.h"
@@ -181,6 +182,8 @@ struct history {
 	uint64_t overdue;          /* until `taken` has reached this, no entry waits for a repair of the log */
 	struct { uint64_t addr, offset; uint32_t item; } payload_place;
 	struct result_place result_place;
+	struct delivered delivered;
+	size_t record_bytes;       /* of the last submission that was fetched from the log */
 	struct { struct step_fold fold; uint32_t read; bool done; } steps; /* of the first entry; `read` counts its journal_bytes */
 
 	/* The writer. It has one transfer under way at a time. */

@@ -14,6 +14,7 @@
  * 6. No at-most-once task is leased against the credit of an automatic prefetch, because a crash would lose all that it holds. */
 #include "batch.h"
 #include "broker/directory/directory.h"
+#include "broker/history/history.h"
 #include "broker/permit/task_sieve.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/loss.h"
@@ -455,6 +456,8 @@ static void see_record(struct shard *s, struct outlet *o, const struct submit_re
 		o->last_item = run->item;
 		return;
 	}
+	history_note_delivery(s->history, run->addr, r);
+
 	const struct head_terms head = task_head_terms(r->head);
 	o->last_addr = run->addr;
 	o->last_item = run->item;

@@ -199,6 +199,7 @@ struct log_stats {
 	struct histogram sync_times; /* by histogram_short_ns */
 	uint64_t segments, segments_reused, segment_bytes_on_disk, disk_free_bytes;
 	uint64_t checkpoints, checkpoint_bytes, cache_bytes, cache_hits, cache_misses;
+	uint64_t bytes_read;    /* from the disk, for fetches */
 	uint64_t bytes_checked; /* of records that were fetched from the disk */
 	uint64_t recovered_entries, recovered_ms;
 	uint64_t time_ms; /* of the newest entry: no later one is below it */

@@ -7,7 +7,8 @@
  * touched pages of a slab cost memory.
  *
  * Who goes on where a chunk ended, as a backlog that is worked off does, gets a chunk of twice the size, up to CHUNKS_AHEAD times the
- * first and a quarter of what chunks may take; once it looks into such a one, the next is read.
+ * first and a quarter of what chunks may take; once it looks into such a one, the next is read. Chunks overlap, because a record must
+ * lie whole in one of them. What another chunk has already is copied from there, and not read again.
  *
  * 1. A slab is dropped only when all its batches are durable and applied, and log_fetch has not lent from it in this turn.
  * 2. A chunk with a read in flight is neither moved nor freed.
@@ -304,6 +305,31 @@ static enum err chunk_wait(struct chunk *chunk, uint64_t addr)
 	return ERR_AGAIN;
 }
 
+/* A chunk of the segment that has the byte at `offset`, or is reading it. */
+static struct chunk *chunk_at(const struct cache *c, uint32_t segment, uint64_t offset, enum chunk_state state)
+{
+	for (uint32_t i = c->chunk_count; i-- > 0;) {
+		struct chunk *chunk = c->chunks[i];
+		if (chunk->segment == segment && chunk->state == state && offset >= chunk->offset && offset < chunk->offset + chunk->len)
+			return chunk;
+	}
+	return NULL;
+}
+
+/* Fills the start of a new chunk from others. The last block is always left for the read, whose completion wakes the waiters. */
+static void copy_overlap(const struct cache *c, struct chunk *chunk)
+{
+	const size_t most = chunk->len - DISK_BLOCK;
+	const struct chunk *source;
+
+	while (chunk->filled < most && (source = chunk_at(c, chunk->segment, chunk->offset + chunk->filled, CHUNK_READY)) != NULL) {
+		const size_t from = (size_t)(chunk->offset + chunk->filled - source->offset);
+		const size_t bytes = MIN_OF(source->len - from, most - chunk->filled);
+		memcpy(chunk->data + chunk->filled, source->data + from, bytes);
+		chunk->filled += bytes;
+	}
+}
+
 static enum err chunk_begin(struct log *log, struct segment *segment, uint64_t from, size_t len, struct chunk **out)
 {
 	struct cache *c = &log->cache;
@@ -321,6 +347,8 @@ static enum err chunk_begin(struct log *log, struct segment *segment, uint64_t f
 		chunk->data = (uint8_t *)aligned_alloc(DISK_BLOCK, len);
 		ENSURE(chunk->data != NULL);
 	}
+	if (!segment->wary)
+		copy_overlap(c, chunk);
 	c->chunks = (struct chunk **)realloc(c->chunks, (c->chunk_count + 1) * sizeof(struct chunk *));
 	ENSURE(c->chunks != NULL);
 	c->chunks[c->chunk_count++] = chunk;
@@ -358,20 +386,26 @@ static enum err chunk_read(struct log *log, struct segment *segment, uint64_t ad
 	return chunk_wait(chunk, addr);
 }
 
-/* Begins to read what lies behind the chunk, and the end of it once more: a record like this one may begin there. Half of the reads
- * stay for what is asked for. */
-static void read_ahead(struct log *log, struct segment *segment, struct chunk *chunk, size_t record)
+/* Begins to read what lies behind the chunk, in which a record of `record` bytes at `offset` was fetched. The next records are probably
+ * like it, so the new chunk starts where one of them could cross the end, and has room for it. Half of the reads stay for
+ * what is asked for. */
+static void read_ahead(struct log *log, struct segment *segment, struct chunk *chunk, uint64_t offset, size_t record)
 {
 	struct cache *c = &log->cache;
-	uint64_t end = chunk->offset + chunk->len;
-	size_t again = MIN_OF(align_up(record, DISK_BLOCK), chunk->len / 2 / DISK_BLOCK * DISK_BLOCK);
+	const uint64_t end = chunk->offset + chunk->len;
 	struct chunk *next;
 
 	if (segment->wary || end >= segment->bytes || c->reading >= LOG_READS_MAX / 2)
 		return;
 	chunk->followed = true;
-	uint64_t len = MIN_OF((uint64_t)c->chunk_most, segment->bytes - (end - again));
-	(void)chunk_begin(log, segment, end - again, (size_t)len, &next);
+	if (chunk_at(c, segment->number, end, CHUNK_READY) || chunk_at(c, segment->number, end, CHUNK_READING))
+		return;
+
+	const uint64_t from = MAX_OF(offset + record, end - record) / DISK_BLOCK * DISK_BLOCK;
+	const size_t for_record = MIN_OF(align_up(record, DISK_BLOCK) + c->chunk_bytes, chunks_limit(log) / 2 / DISK_BLOCK * DISK_BLOCK);
+	const uint64_t len = MIN_OF((uint64_t)MAX_OF(c->chunk_most, for_record), segment->bytes - from);
+	if (from + len > end)
+		(void)chunk_begin(log, segment, from, (size_t)len, &next);
 }
 
 /* One read came back. True when the chunk is finished. */
@@ -382,8 +416,10 @@ static bool chunk_advance(struct chunk *chunk)
 
 	chunk->completed = false;
 	segments_read_done(&log->segments, chunk->segment);
-	if (chunk->result > 0)
+	if (chunk->result > 0) {
 		chunk->filled += (size_t)chunk->result / DISK_BLOCK * DISK_BLOCK;
+		log->stats.bytes_read += (uint64_t)chunk->result;
+	}
 	struct segment *segment = segments_find(&log->segments, chunk->segment);
 	bool partial = chunk->result >= DISK_BLOCK && chunk->filled < chunk->len;
 	if (segment && (again || partial) && chunk_submit(chunk))
@@ -478,15 +514,17 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 		}
 		struct span bytes = { chunk->data + (offset - chunk->offset), (size_t)(chunk->offset + chunk->len - offset) };
 		enum err e = chunk_record(chunk, bytes, addr, &need, out);
-		if (e == ERR_AGAIN)
-			continue; /* its end is not in this chunk */
+		if (e == ERR_AGAIN) { /* its end is not in this chunk, but may be on its way into the next */
+			reading = reading ? reading : chunk_at(c, segment->number, chunk->offset + chunk->len, CHUNK_READING);
+			continue;
+		}
 		chunk->used = log->turn;
 		if (e != ERR_OK)
 			return e;
 		log->stats.cache_hits++;
 		chunk->hits++;
 		if (!chunk->followed && chunk->len > c->chunk_bytes)
-			read_ahead(log, segment, chunk, need);
+			read_ahead(log, segment, chunk, offset, need);
 		return ERR_OK;
 	}
 	return reading ? chunk_wait(reading, addr) : chunk_read(log, segment, addr, need, ahead);

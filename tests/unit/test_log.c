@@ -349,6 +349,33 @@ static void test_a_backlog_that_is_worked_off_is_read_ahead(void **state)
 	assert_true(stats.cache_bytes <= 2 * w->m.config.cache_bytes);
 }
 
+static void test_a_backlog_of_large_records_is_read_once(void **state)
+{
+	static const uint32_t sizes[] = { 3000, 9000, 20000, 40000, 60000 }; /* chunks have 16 to 64 KiB here */
+	struct world *w = *state;
+	struct log_stats before, after;
+
+	w->m.config.segment_bytes = 24 << 20; /* one has them all */
+	w->m.config.cache_bytes = 1 << 20;
+	open_log(w);
+	for (size_t i = 0; i < COUNT_OF(sizes); i++) {
+		const uint64_t first = w->m.count, count = (2 << 20) / sizes[i];
+		put_all(w, count, sizes[i]);
+		put_all(w, 30, 50000); /* pushes them out of the cache */
+
+		log_get_stats(w->m.log, &before);
+		for (uint64_t k = first; k < first + count; k++) {
+			assert_true(model_item_right(&w->m, k));
+			if (k % 2) /* sometimes the next is wanted while it is being read ahead */
+				model_turn(&w->m, 1000000);
+		}
+		log_get_stats(w->m.log, &after);
+
+		const uint64_t stored = log_addr_offset(w->m.items[first + count].addr) - log_addr_offset(w->m.items[first].addr);
+		assert_in_range(after.bytes_read - before.bytes_read, count * sizes[i], stored / 10 * 11);
+	}
+}
+
 static void test_what_could_not_be_read_ahead_is_read_when_it_is_asked_for(void **state)
 {
 	struct world *w = *state;
@@ -721,6 +748,7 @@ int main(void)
 		TEST(test_a_large_cold_record_is_checked_once_however_often_it_is_fetched),
 		TEST(test_more_cold_fetches_than_reads_are_put_off_and_then_served),
 		TEST(test_a_backlog_that_is_worked_off_is_read_ahead),
+		TEST(test_a_backlog_of_large_records_is_read_once),
 		TEST(test_what_could_not_be_read_ahead_is_read_when_it_is_asked_for),
 		TEST(test_a_cold_record_bigger_than_a_chunk_is_read_whole),
 		TEST(test_the_cache_keeps_to_its_size_and_gives_back_its_memory),
