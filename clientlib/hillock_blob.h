@@ -145,7 +145,8 @@ HLK_API int hlk_blob_put_url(struct hlk *c, const struct hlk_blob *blob, const c
 			     uint32_t *transfer_out);
 HLK_API int hlk_blob_put_end(struct hlk *c, uint32_t transfer, int timeout_ms);
 
-/* Payloads of more bytes than this travel as blobs, as the broker last said; 0: it keeps none, or no connection was there yet. */
+/* Results, events and calls of more bytes than this travel as blobs, as the broker last said. The threshold for tasks can be higher.
+ * 0: the broker keeps no blobs, or no connection was there yet. */
 HLK_API uint64_t hlk_blob_above(const struct hlk *c);
 
 /* A digest as hexadecimal text and back. `sha256:` in front is read over. HLK_INVALID_INPUT: it is none. */

@@ -150,7 +150,8 @@ static inline bool welcome_equal(const struct msg_welcome *a, const struct msg_w
 	       a->grace_ms == b->grace_ms && a->payload_max == b->payload_max &&
 	       a->frame_payload_max == b->frame_payload_max && a->window_max == b->window_max &&
 	       span_eq(a->broker, b->broker) && a->address == b->address && a->blob_above == b->blob_above &&
-	       a->blob_max == b->blob_max && a->blob_chunk == b->blob_chunk && a->store == b->store && a->copy == b->copy;
+	       a->blob_max == b->blob_max && a->blob_chunk == b->blob_chunk && a->store == b->store && a->copy == b->copy &&
+	       a->task_blob_above == b->task_blob_above;
 }
 
 static inline bool names_equal(const struct span *a, uint32_t a_count, const struct span *b, uint32_t b_count)

@@ -64,6 +64,7 @@ static void blobs_welcome(const struct shard *s, struct msg_welcome *m)
 	if (!s->blobs)
 		return;
 	m->blob_above = s->config.blob_above;
+	m->task_blob_above = s->config.task_blob_above;
 	m->blob_max = s->config.blob_max;
 	m->blob_chunk = LIMIT_BLOB_CHUNK;
 }

@@ -10,7 +10,8 @@
  * 2. A hold ends when all have answered, else HOLD_FACTOR usual gaps after the confirms; at the latest after one write and a half.
  * 3. What is usual is learned for each connection from every gap, held or not. One that still owes an answer is not waited for.
  * 4. Nothing is answered earlier for it: a hold only moves the start of a write.
- * 5. While submissions keep coming, settlements that nothing waits for are deferred: they start no write for DEFER_NS. */
+ * 5. While submissions keep coming, settlements that nothing waits for are deferred: they start no write for DEFER_NS.
+ * 6. A batch has one large submission, or several of at most 1 MiB in all, so that its small tasks are not kept long (docs/adr/0108). */
 #include "session.h"
 #include "wire/msg/late_ack.h"
 
@@ -126,6 +127,33 @@ void hold_end_deferral(struct shard *s)
 	s->deferral.records = s->deferral.tasks = 0;
 }
 
+static bool is_large_submit(const struct frame *frame)
+{
+	return frame->payload.len > LIMIT_SMALL_SUBMIT && frame->kind == FRAME_SUBMIT;
+}
+
+bool hold_admits(struct conn *c, const struct frame *frame)
+{
+	struct large_submits *large = &c->s->large;
+	if (!is_large_submit(frame))
+		return true;
+
+	const bool fits = large->bytes == 0 || large->bytes + frame->payload.len <= LIMIT_PAYLOAD_BYTES;
+	const bool would_overtake = large->waiting && c->traffic->retries == 0;
+	large->waiting = !fits || would_overtake;
+	if (!fits)
+		hold_urgent(c->s);
+	else if (would_overtake)
+		c->s->more = true; /* the other connection may be gone */
+	return !large->waiting;
+}
+
+void hold_admitted(struct shard *s, const struct frame *frame)
+{
+	if (is_large_submit(frame))
+		s->large.bytes += frame->payload.len;
+}
+
 static bool is_deferred(const struct shard *s)
 {
 	const struct deferral *d = &s->deferral;
@@ -149,6 +177,11 @@ void hold_or_flush(struct shard *s)
 	if (log_waiting(s->log))
 		hold->urgent = false;
 	log_flush(s->log, s->clock.wall_ms, hold->alone && hold->in_step && hold->awaited == 0 && until_ns > s->clock.now_ns);
+
+	if (s->large.bytes > 0 && log_pending_records(s->log) == 0) {
+		s->large.bytes = 0;
+		s->more = s->more || s->large.waiting; /* the next batch fills during this write */
+	}
 }
 
 /* To deliver many tasks takes about as long as their producer needs to send the next ones. So the confirms leave first, and the next

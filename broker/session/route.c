@@ -168,6 +168,15 @@ __attribute__((noinline)) static bool turns_visitor_away(struct conn *c, const s
 	return true;
 }
 
+static enum err handle(const struct request *r)
+{
+	struct shard *s = r->c->s;
+	const enum err e = s->handlers[r->frame->kind](r);
+	if (e == ERR_OK)
+		hold_admitted(s, r->frame);
+	return e;
+}
+
 enum err route_frame(struct conn *c, const struct frame *frame, struct kept_cause *cause, char text[256])
 {
 	struct shard *s = c->s;
@@ -183,6 +192,9 @@ enum err route_frame(struct conn *c, const struct frame *frame, struct kept_caus
 			       frame_kind_name(frame->kind));
 		return ERR_UNKNOWN_KIND;
 	}
+	if (!hold_admits(c, frame))
+		return ERR_AGAIN;
+
 	/* Decoding checks the whole payload, and a cluster may have a frame wait for many turns. */
 	bool admit_first = s->config.cluster && frame->kind != FRAME_HELLO && frame->kind != FRAME_REQUEST && c->traffic->retries > 0;
 	enum err e = admit_first ? s->config.cluster->admit(&r) : ERR_OK;
@@ -196,7 +208,7 @@ enum err route_frame(struct conn *c, const struct frame *frame, struct kept_caus
 	if (e == ERR_OK && c->session && waits_for_types(c, (uint16_t)frame->kind))
 		return ERR_AGAIN;
 	if (e == ERR_OK)
-		return c->closing || conn_relayed_out(c) ? ERR_OK : s->handlers[frame->kind](&r);
+		return c->closing || conn_relayed_out(c) ? ERR_OK : handle(&r);
 	if (frame->kind != FRAME_REQUEST || e == ERR_MALFORMED || e == ERR_AGAIN)
 		return e;
 

@@ -372,6 +372,15 @@ bool hold_may_defer(const struct shard *s, uint32_t tasks); /* the last record, 
 void hold_defer(struct shard *s, uint32_t tasks);
 void hold_end_deferral(struct shard *s); /* a client may now be waiting for one of them */
 
+/* The large submissions of the pending batch. */
+struct large_submits {
+	size_t bytes; /* of their payloads */
+	bool waiting; /* one has been put off, and comes before new ones */
+};
+/* False: the frame is a large SUBMIT, and has to wait for the next batch. */
+bool hold_admits(struct conn *c, const struct frame *frame);
+void hold_admitted(struct shard *s, const struct frame *frame); /* its handler has taken it */
+
 void hold_confirmed(struct conn *c, uint32_t tasks); /* a durable confirm is on its way to it */
 void hold_delivered(struct conn *c);  /* tasks are */
 void hold_submitted(struct conn *c);  /* its submit was proposed, and is not counted as unanswered yet */
@@ -459,6 +468,7 @@ struct shard {
 	struct { struct timer timer; uint64_t batches; bool again, dating, reclaim_due; } compaction;
 	struct hold hold;
 	struct deferral deferral;
+	struct large_submits large;
 
 	struct conns conns;
 	struct shard_tls tls;

@@ -251,6 +251,7 @@ static void fill_defaults(struct shard_config *k)
 	DEFAULT(batch_bytes, LIMIT_BATCH_BYTES);
 	DEFAULT(cache_bytes, DEFAULT_CACHE_BYTES);
 	DEFAULT(reserve_segments, DEFAULT_RESERVE_SEGMENTS);
+	DEFAULT(task_blob_above, k->blob_above ? k->blob_above : MIN_OF((uint32_t)DEFAULT_TASK_BLOB_ABOVE, k->payload_max));
 	DEFAULT(blob_above, DEFAULT_BLOB_ABOVE);
 	DEFAULT(blob_max, DEFAULT_BLOB_MAX);
 	DEFAULT(blob_memory, DEFAULT_BLOB_MEMORY);

@@ -89,6 +89,7 @@ struct shard_config {
 	struct tasks_config tasks;
 
 	uint32_t blob_above;          /* said in WELCOME: larger payloads are to travel as blobs (256 KiB) */
+	uint32_t task_blob_above;     /* the same for those of tasks (1 MiB, or blob_above if that is given) */
 	uint64_t blob_max;            /* bytes of one (64 GiB) */
 	uint64_t blob_store_max;      /* bytes of all; 0 = no limit */
 	uint64_t blob_principal_max;  /* bytes of all that one principal has uploaded; 0 = no limit */

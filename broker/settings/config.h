@@ -77,6 +77,7 @@ enum err config_set(struct config *c, const char *key, const char *value, bool r
 uint64_t config_memory_budget(const struct config *c);
 /* Does size = auto choose this setting? */
 bool config_is_automatic(const struct config *c, const char *name);
+bool config_is_set(const struct config *c, const char *name); /* by the operator, even to its default */
 enum { CONFIG_AUTO_KEY_WINDOW_MS = 3600 * 1000 }; /* the key_window that it gives a new store */
 /* For io_os_config.socket_bytes: the kernel's buffers count against a container's limit, too. */
 uint32_t config_socket_bytes(const struct config *c);

@@ -357,13 +357,40 @@ static void settle_batch(struct config *c)
 		    segment.text, payload.text, as_size(room, used));
 }
 
+/* A blob_threshold that was set has always applied to everything. Without one, tasks of up to 1 MiB go through the log, unless the
+ * operator has put large payloads on S3, or the broker lacks the memory to buffer many of them. */
+static void default_thresholds(struct config *c)
+{
+	const uint64_t budget = config_memory_budget(c);
+	const bool lacks_memory = budget > 0 && budget < 512 * MIB;
+
+	if (config_is_set(c, "blob_threshold") && !config_is_set(c, "blob_message_threshold"))
+		c->blob_message_threshold_bytes = c->blob_threshold_bytes;
+	else if (!config_is_set(c, "blob_threshold") && (c->blob_backend == CONFIG_BLOBS_S3 || lacks_memory))
+		c->blob_threshold_bytes = DEFAULT_BLOB_ABOVE;
+}
+
 /* Between what a message may carry and where blobs begin there must be no gap. */
+static void settle_threshold(struct config *c, const char *name, uint64_t *threshold)
+{
+	struct said one, two;
+	char used[32];
+	const uint64_t from = c->blob_max_bytes < c->payload_max_bytes ? c->payload_max_bytes : MIN_OF(*threshold, c->payload_max_bytes);
+
+	/* A file that was printed by any version has its defaults. */
+	const bool was_chosen = config_is_set(c, name) && !is_default(c, name) && *threshold != DEFAULT_BLOB_ABOVE;
+	if (from != *threshold && was_chosen)
+		config_warn(c, "%s conflicts with %s and %s, so payloads above %s are sent as blobs",
+			    said(c, name, &one), said(c, "payload_max", &two),
+			    said(c, "blob_max", &(struct said){ "" }), as_size(from, used));
+	*threshold = from;
+}
+
 static void settle_blobs(struct config *c)
 {
 	static const char *const all[] = { "blob_store_max", "blob_principal_max" };
 	const uint64_t most[] = { c->blob_store_max_bytes, c->blob_principal_max_bytes };
 	struct said one, two;
-	char used[32];
 	if (c->blob_backend == CONFIG_BLOBS_NONE)
 		return;
 
@@ -376,16 +403,9 @@ static void settle_blobs(struct config *c)
 		c->blob_max_bytes = most[i];
 	}
 
-	uint64_t from = MIN_OF(c->blob_threshold_bytes, c->payload_max_bytes);
-	if (c->blob_max_bytes < c->payload_max_bytes)
-		from = c->payload_max_bytes;
-	if (from == c->blob_threshold_bytes)
-		return;
-	if (!is_default(c, "blob_threshold"))
-		config_warn(c, "%s conflicts with %s and %s, so payloads above %s are sent as blobs",
-			    said(c, "blob_threshold", &one), said(c, "payload_max", &two),
-			    said(c, "blob_max", &(struct said){ "" }), as_size(from, used));
-	c->blob_threshold_bytes = from;
+	default_thresholds(c);
+	settle_threshold(c, "blob_threshold", &c->blob_threshold_bytes);
+	settle_threshold(c, "blob_message_threshold", &c->blob_message_threshold_bytes);
 }
 
 /* A connection with one message in it is no slow reader. */

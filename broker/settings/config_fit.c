@@ -34,14 +34,14 @@ static const struct share automatic_counts[] = {
 	{ "retained_max", 1024 }, { "keys_max", 256 }, { "producers_max", 2048 }, { "watches_max", 512 }, { "groups_max", 4096 },
 };
 
-static bool is_set(const struct config *c, const char *name)
+bool config_is_set(const struct config *c, const char *name)
 {
 	return c->lines[config_key_find(name) - config_keys] != 0;
 }
 
 bool config_is_automatic(const struct config *c, const char *name)
 {
-	return c->size_auto && !is_set(c, name);
+	return c->size_auto && !config_is_set(c, name);
 }
 
 static void derive(struct config *c, const char *name, uint64_t value, enum config_fit why)
@@ -55,7 +55,7 @@ static void shrink(struct config *c, const char *name, uint64_t most, enum confi
 {
 	const struct config_key *k = config_key_find(name);
 	most = MAX_OF(k->type == CONFIG_SIZE ? most / MIB * MIB : most, k->min);
-	if (!is_set(c, name) && most < *config_number(c, k))
+	if (!config_is_set(c, name) && most < *config_number(c, k))
 		derive(c, name, most, why);
 }
 
@@ -71,7 +71,7 @@ static void grow(struct config *c, const char *name, uint64_t least, enum config
 static uint64_t memory_limit(const struct config *c)
 {
 	const uint64_t container = c->container.memory_bytes, machine = c->machine_bytes / (64 * MIB) * (64 * MIB);
-	const bool has_cap = is_set(c, "memory_cap") && c->memory_cap_bytes > 0;
+	const bool has_cap = config_is_set(c, "memory_cap") && c->memory_cap_bytes > 0;
 	return c->size_auto && !has_cap && machine > 0 && (container == 0 || machine < container) ? machine : container;
 }
 
@@ -149,7 +149,8 @@ static uint64_t tls_sessions(const struct config *c)
 static void fit_connections(struct config *c, uint64_t budget, enum config_fit why)
 {
 	/* Half of the descriptors are left for files and other listeners. */
-	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX), why);
+	const uint64_t sessions = config_is_set(c, "sessions_max") ? c->sessions_max : UINT64_MAX;
+	grow(c, "conns_max", MIN_OF(MIN_OF(budget / (32 * KIB), c->files_max / 2), sessions), why);
 	if (c->tls_cert[0])
 		grow(c, "tls_memory_max", budget / 2, why);
 	if (clients_use_tls(c)) /* a client of a follower counts at the leader too, but takes no TLS memory there */
@@ -193,7 +194,7 @@ static void fit_memory(struct config *c)
 	shrink(c, "sessions_max", 2 * c->conns_max, why);
 	if (c->size_auto)
 		fit_automatic(c, budget, why);
-	if (is_set(c, "memory_cap"))
+	if (config_is_set(c, "memory_cap"))
 		return;
 	derive(c, "memory_cap", MIN_OF(budget, 1024 * GIB), source);
 	while (c->memory_cap_bytes < 2 * config_memory_base(c)) /* a tiny limit, or large buffers that were set: config_warn_unfit */
@@ -205,9 +206,9 @@ static void fit_volume(struct config *c)
 {
 	if (c->volume_bytes == 0)
 		return;
-	uint64_t least = is_set(c, "batch_size") ? align_up(2 * c->batch_bytes, MIB) : 2 * BATCH_LEAST;
+	uint64_t least = config_is_set(c, "batch_size") ? align_up(2 * c->batch_bytes, MIB) : 2 * BATCH_LEAST;
 	shrink(c, "segment_size", MAX_OF(power_of_two_below(c->volume_bytes / 48), least), FIT_VOLUME);
-	if (!is_set(c, "segment_size"))
+	if (!config_is_set(c, "segment_size"))
 		shrink(c, "batch_size", c->segment_bytes / 2, FIT_VOLUME);
 	if (c->cluster_count > 0)
 		shrink(c, "cluster_keep", c->volume_bytes / 4, FIT_VOLUME);
@@ -233,7 +234,7 @@ static void fit_claim_wait(struct config *c)
 {
 	enum { RECONNECT_MS = 3000 };
 	const uint64_t needed_ms = MIN_OF(frozen_leader_ms(c) + RECONNECT_MS, config_key_find("claim_wait")->max);
-	if (!is_set(c, "claim_wait") && needed_ms > c->claim_wait_ms)
+	if (!config_is_set(c, "claim_wait") && needed_ms > c->claim_wait_ms)
 		derive(c, "claim_wait", needed_ms, FIT_ELECTION);
 }
 
@@ -268,10 +269,10 @@ void config_warn_unfit(struct config *c)
 	else if (cap > limit - limit / 4)
 		config_warn(c, "memory_cap = %s does not fit the container's memory limit of %s, so the broker can be killed; %s",
 			    size_text(cap, text), limit_text,
-			    is_set(c, "memory_cap") ? "half of the limit is safe" : "raise the limit, or lower batch_size and recv_buffers");
+			    config_is_set(c, "memory_cap") ? "half of the limit is safe" : "raise the limit, or lower batch_size and recv_buffers");
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) {
 		uint64_t bytes = *config_number(c, config_key_find(buffers[i].name));
-		if (is_set(c, buffers[i].name) && bytes > limit / 2)
+		if (config_is_set(c, buffers[i].name) && bytes > limit / 2)
 			config_warn(c, "%s = %s does not fit the container's memory limit of %s; remove the setting to derive it from the limit",
 				    buffers[i].name, size_text(bytes, text), limit_text);
 	}

@@ -347,16 +347,22 @@ void deliver_credit(struct session *session, const struct msg_credit *m)
 	}
 }
 
+/* NULL if the session has no entry. */
+static struct consumer *served_last(const struct session *session)
+{
+	struct consumer *last = session->consumers;
+	for (struct consumer *x = last; x; x = x->session_next)
+		last = x->sent_at > last->sent_at ? x : last;
+	shard_looks(session->shard, session->consumer_count / 16);
+	return last;
+}
+
 void deliver_warm(struct session *session)
 {
 	session->warm = true;
 
 	/* The credit for those tasks may have come before their report. */
-	struct consumer *last = session->consumers;
-	for (struct consumer *x = last; x; x = x->session_next)
-		last = x->sent_at > last->sent_at ? x : last;
-	shard_looks(session->shard, session->consumer_count / 16);
-
+	struct consumer *last = served_last(session);
 	if (last && last->link && goes_first(session->shard, last))
 		link_consumer(session->shard, last);
 }
@@ -371,14 +377,20 @@ void deliver_refund(struct session *session, uint32_t entry)
 	session->shard->more = true;
 }
 
+/* The entry that was served last comes last. Otherwise a queue of large payloads would fill the connection each time, before the others. */
 void deliver_unblock(struct conn *c)
 {
 	c->starved = false;
-	if (!c->session)
+	if (!c->session || !c->session->consumers)
 		return;
-	for (struct consumer *x = c->session->consumers; x; x = x->session_next)
+
+	struct consumer *const last = served_last(c->session);
+	struct consumer *x = last;
+	do {
+		x = x->session_next ? x->session_next : c->session->consumers;
 		if (x->queue > 0 && !x->link)
 			link_consumer(c->s, x);
+	} while (x != last);
 }
 
 /* ---- what the task machine and the log say ---- */

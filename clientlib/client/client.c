@@ -404,6 +404,8 @@ void client_flush(struct hlk *c)
 	probe_first_transmission(c);
 	if (c->producer.head)
 		producer_flush(c);
+	if (c->producer.large_held > 0)
+		producer_release_large(c);
 	report_flush_due(c);
 	entries_flush(c);
 	if (c->results.ask.count > 0 || c->results.forget.count > 0)

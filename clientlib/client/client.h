@@ -143,6 +143,7 @@ struct session {
 	char last_text[MAP_ERROR_TEXT];
 	struct kept_cause *last_cause;   /* see cause_hold */
 	uint32_t heartbeat_ms, payload_max, frame_payload_max;
+	uint32_t task_blob_above;        /* as blob_above, for the payloads of tasks */
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
 	char *node, *broker, *principal, *person, *principals;
@@ -180,13 +181,15 @@ struct submit_frame {
 	struct hlk_head *head;
 	struct spilled_task *spilled;    /* its payload goes up first, or went; NULL: it is in the frame */
 	bool held;                       /* not ready to be sent, and nor is what is behind it */
+	uint32_t large_bytes;            /* of its payload if that is large and inline; otherwise 0 */
 	struct buf bytes;
 };
 struct slot { hlk_submit_fn *fn; void *ctx; };
 struct producer {
 	uint64_t id, next_seq, resolved_below;
 	uint32_t window, window_now, mask, unresolved, none_frames, frame_count, spare_count, held_count;
-	uint64_t spilled_bytes;
+	uint32_t large_held, large_sent; /* frames with large_bytes that wait for their turn, and that have it */
+	uint64_t spilled_bytes;          /* of the payloads that are uploaded, or large */
 	struct slot *slots;              /* by sequence & mask */
 	uint8_t *resolved;
 	struct submit_frame *first, *last, *cursor, *spare;
@@ -633,6 +636,7 @@ void session_send(struct hlk *c, const struct msg *msg, uint32_t correlation);
 
 /* ---- producer.c ---- */
 void producer_flush(struct hlk *c);
+void producer_release_large(struct hlk *c); /* lets large frames go whose turn has come */
 void producer_up(struct hlk *c);       /* a connection: nothing of it has been sent there; producer_more follows */
 void producer_ahead(struct hlk *c); /* before a report: queues what was submitted, room or not */
 struct hlk_head *head_with_key(const struct hlk_head *head, struct span key); /* a copy; free it with hlk_head_free */

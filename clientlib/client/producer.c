@@ -10,11 +10,14 @@
  * 4. But not reports: a task must not be over while what its handler has submitted is still here. Only for parts of a task, which are
  *    refused once it is not held any more, its end also waits for uploads (5).
  * 5. What is too big for a frame goes up first (producer_spill.c); its frame keeps its place, and those behind it wait.
+ *    A large inline payload waits in the same way while LARGE_SENT_MAX others have no answer, so that they cannot clog the connection.
  * 6. next_seq - resolved_below never exceeds the window, so a slot is free when its number comes round. */
 #include "blob_impl.h"
 
 #include "flow_options.h"
 #include "wire/msg/submit_keys.h"
+
+enum { LARGE_SENT_MAX = 2 }; /* one is being written to the log, and the next is ready to follow it */
 
 /* ---- frames ---- */
 
@@ -46,6 +49,18 @@ static void spares_trim(struct producer *p)
 	}
 }
 
+static void large_frame_ends(struct hlk *c, const struct submit_frame *f)
+{
+	struct producer *p = &c->producer;
+
+	p->spilled_bytes -= f->large_bytes;
+	if (f->held)
+		p->large_held--;
+	else
+		p->large_sent--;
+	c->due = c->due || p->large_held > 0;
+}
+
 static void frame_free(struct hlk *c, struct submit_frame *f)
 {
 	struct producer *p = &c->producer;
@@ -57,6 +72,8 @@ static void frame_free(struct hlk *c, struct submit_frame *f)
 		p->unsent = f->next;
 	p->frame_count--;
 	p->held_count -= f->held;
+	if (f->large_bytes > 0)
+		large_frame_ends(c, f);
 	producer_spill_free(c, f);
 	hlk_head_free(f->head);
 	f->head = NULL;
@@ -249,11 +266,25 @@ static void slots_grow(struct producer *p)
 	p->mask = mask;
 }
 
+static bool must_spill(const struct hlk *c, const struct hlk_head *head, size_t size)
+{
+	const uint32_t of_queue = atomic_load_explicit(&head->above, memory_order_relaxed);
+	if (c->session.task_blob_above == 0)
+		return spill_needed(c, size, of_queue);
+	return size > c->session.task_blob_above || (of_queue > 0 && size > of_queue);
+}
+
+/* Does such a payload wait for something other than room in the connection? */
+static bool is_held_back(const struct hlk *c, const struct hlk_head *head, size_t size)
+{
+	return must_spill(c, head, size) || (size > LIMIT_SMALL_SUBMIT && size > c->session.blob_above && c->session.blob_above > 0);
+}
+
 static bool is_full(const struct hlk *c, const struct hlk_head *head, size_t size)
 {
 	const struct producer *p = &c->producer;
 	return p->next_seq - p->resolved_below >= MIN_OF(p->window_now, (uint32_t)LIMIT_PRODUCER_WINDOW - p->reach) ||
-	       (p->spilled_bytes > 0 && p->spilled_bytes + size > SPILL_BYTES_MAX && spill_needed(c, size, atomic_load(&head->above)));
+	       (p->spilled_bytes > 0 && p->spilled_bytes + size > SPILL_BYTES_MAX && is_held_back(c, head, size));
 }
 
 /* Why the broker that the client last connected to cannot take tasks of this head, or NULL. It would skip the fields. */
@@ -384,9 +415,40 @@ static inline int collect(struct hlk *c, struct hlk_head *head, struct span key,
 }
 _Static_assert((int)BATCH_TASKS <= (int)SUBMIT_KEYS_MAX && (int)BATCH_BYTES <= (int)SUBMIT_KEYS_HEAD_BYTES, "a batch with keys fits");
 
-static bool must_spill(const struct hlk *c, const struct hlk_head *head, size_t size)
+void producer_release_large(struct hlk *c)
 {
-	return spill_needed(c, size, atomic_load_explicit(&head->above, memory_order_relaxed));
+	struct producer *p = &c->producer;
+	const uint32_t held_before = p->large_held;
+
+	for (struct submit_frame *f = p->first; f && p->large_held > 0 && p->large_sent < LARGE_SENT_MAX; f = f->next) {
+		if (!f->held || f->large_bytes == 0)
+			continue;
+		f->held = false;
+		p->held_count--;
+		p->large_held--;
+		p->large_sent++;
+	}
+
+	if (p->large_held == held_before)
+		return;
+	(void)producer_more(c);
+	report_spill_drain(c);
+}
+
+/* Takes an admitted task that is_held_back. */
+static int hold_back(struct hlk *c, struct hlk_head *head, struct span payload, hlk_submit_fn *fn, void *ctx)
+{
+	if (must_spill(c, head, payload.len))
+		return producer_spill(c, head, payload.data, payload.len, fn, ctx);
+
+	struct producer *p = &c->producer;
+	struct submit_frame *f = producer_frame(c, head, fn, ctx);
+	f->large_bytes = (uint32_t)payload.len;
+	encode(c, f, (struct msg_submit){ .head = buf_span(&head->bytes), .sizes = { &f->large_bytes, 1 } }, payload);
+	p->spilled_bytes += f->large_bytes;
+	p->large_held++;
+	producer_release_large(c);
+	return HLK_OK;
 }
 
 int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t size, hlk_submit_fn *fn, void *ctx)
@@ -394,8 +456,8 @@ int hlk_submit(struct hlk *c, struct hlk_head *head, const void *payload, size_t
 	int code = producer_check(c, head, size);
 	if (code != HLK_OK)
 		return code;
-	if (must_spill(c, head, size))
-		return producer_spill(c, head, payload, size, fn, ctx);
+	if (is_held_back(c, head, size))
+		return hold_back(c, head, span_of(payload, size), fn, ctx);
 	return collect(c, head, span_of(NULL, 0), span_of(payload, size), fn, ctx);
 }
 
@@ -411,10 +473,10 @@ int hlk_submit_keyed(struct hlk *c, struct hlk_head *head, const char *key, cons
 	int code = admit(c, head, size);
 	if (code != HLK_OK)
 		return code;
-	if (!must_spill(c, head, size))
+	if (!is_held_back(c, head, size))
 		return collect(c, head, name, span_of(payload, size), fn, ctx);
 	struct hlk_head *own = head_with_key(head, name);
-	code = producer_spill(c, own, payload, size, fn, ctx);
+	code = hold_back(c, own, span_of(payload, size), fn, ctx);
 	hlk_head_free(own);
 	return code;
 }

@@ -168,6 +168,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	s->frame_payload_max = m->frame_payload_max ? MIN_OF(m->frame_payload_max, (uint32_t)LIMIT_FRAME_PAYLOAD)
 						    : LIMIT_FRAME_PAYLOAD;
 	s->blob_above = m->blob_above;
+	s->task_blob_above = m->task_blob_above ? m->task_blob_above : m->blob_above;
 	s->blob_chunk = m->blob_chunk;
 	s->blob_max = m->blob_max;
 	c->producer.window_now = m->window_max ? MIN_OF(m->window_max, c->producer.window) : c->producer.window;

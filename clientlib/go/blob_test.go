@@ -155,6 +155,23 @@ func TestManyLargeCallsTravelAsBlobs(t *testing.T) {
 	}
 }
 
+func TestLargeTasksTravelInlineAndAFullQueueHoldsUpNoOthers(t *testing.T) {
+	ctx, _, c := withBroker(t)
+	full, large, content := Define[Raw, Raw]("full"), Define[Raw, Raw]("large"), Raw(noise(1<<20+1))
+	succeeds(t, c.Request(ctx, "queue create", map[string]any{"Name": "full", "Settings": map[string]int{"LengthMax": 1}}, nil))
+	for i := 0; i < 2+largeSentMax; i++ {
+		got(full.SubmitAsync(ctx, c, content[1:]))(t)
+	}
+	got(large.SubmitMany(ctx, c, []Raw{content[1:], content[2:], content[3:], content}))(t)
+
+	var reply struct{ Specs []struct{ Size int } }
+	if succeeds(t, c.Request(ctx, "blob list", nil, &reply)); len(reply.Specs) != 1 || reply.Specs[0].Size != len(content) {
+		t.Errorf("the broker has the blobs %v", reply.Specs)
+	}
+	succeeds(t, c.Request(ctx, "queue set", map[string]any{"Name": "full", "Settings": map[string]int{"LengthMax": 9}}, nil))
+	succeeds(t, c.Flush(ctx))
+}
+
 func TestWrongBlobFramesGiveErrors(t *testing.T) {
 	ctx, blob, reported := testContext(t), blobOf([]byte("right")), make(chan bool, 1)
 	for want, data := range map[Code]wire.BlobData{

@@ -41,9 +41,10 @@ type Client struct {
 	goroutines sync.WaitGroup
 	warnings   chan func()
 
-	inlineMax atomic.Int64 // the largest payload that is sent without a blob; 0 before the first WELCOME
-	drained   atomic.Bool  // by an operator
-	lateTasks lateTasks
+	inlineMax     atomic.Int64 // the largest payload that is sent without a blob; 0 before the first WELCOME
+	taskInlineMax atomic.Int64 // the same for the input of a task
+	drained       atomic.Bool  // by an operator
+	lateTasks     lateTasks
 
 	mu        sync.Mutex
 	parts     []part

@@ -86,7 +86,9 @@ func (c *Client) up(conn *connection, m *wire.Welcome) {
 	c.conn, c.welcome, c.connected, c.out, c.woken = conn, *m, true, nil, false
 	c.move = wire.MoveStageNone
 	c.probe = newProbe(c, time.Duration(m.HeartbeatMs)*time.Millisecond)
-	c.inlineMax.Store(int64(min(orDefault(m.BlobAbove, m.PayloadMax), m.PayloadMax)))
+	inlineMax := min(orDefault(m.BlobAbove, m.PayloadMax), m.PayloadMax)
+	c.taskInlineMax.Store(int64(orDefault(m.TaskBlobAbove, inlineMax))) // first, because firstWelcome looks at the other
+	c.inlineMax.Store(int64(inlineMax))
 	for _, p := range c.parts {
 		p.up(moved)
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"sync/atomic"
 
 	"hillock.invalid/hillock/internal/wire"
 )
@@ -82,10 +83,15 @@ func encodeValue(v any) (payload, error) { return encodeWith(marshalValue, v) }
 
 // pack uploads a payload that is too large to travel inline. It is called without c.mu.
 func (c *Client) pack(ctx context.Context, p payload) (payload, error) {
+	return c.packAbove(ctx, p, &c.inlineMax)
+}
+
+// packAbove is pack with a limit that is known after the first WELCOME.
+func (c *Client) packAbove(ctx context.Context, p payload, limit *atomic.Int64) (payload, error) {
 	if err := c.firstWelcome(ctx); err != nil {
 		return p, err
 	}
-	if p.kind != wire.PayloadKindInline || int64(len(p.data)) <= c.inlineMax.Load() {
+	if p.kind != wire.PayloadKindInline || int64(len(p.data)) <= limit.Load() {
 		return p, nil
 	}
 	blob, err := c.storeBlob(ctx, p.data)

@@ -18,6 +18,7 @@ const (
 	sequenceSpan    = 65536 // the broker refuses a sequence that is this far above the lowest unresolved one
 	pendingBytesMax = 64 << 20
 	uploadersMax    = 4
+	largeSentMax    = 2       // unanswered payloads above frameBytes. More would clog the connection, and not be written sooner
 	smallPayload    = 1 << 10 // the copy of a payload up to this size is reused
 	spareBytesMax   = 2 << 20
 )
@@ -45,10 +46,13 @@ type submission struct {
 	copies     int32  // how often it was sent without being refused
 	state      submissionState
 	reusable   bool // data goes to producer.spare afterwards
+	hasTurn    bool // it is one of the largeSentMax
 }
 
 // size is the number of bytes that the submission keeps.
 func (s *submission) size() int { return len(s.data) + len(orZero(s.content)) }
+
+func (s *submission) isLarge() bool { return len(s.data) > frameBytes }
 
 // submissionGroup is the submissions of one method call.
 type submissionGroup struct {
@@ -75,6 +79,7 @@ type producer struct {
 	lanes   map[lane]*submission
 
 	inFlight, pending, pendingBytes int
+	largeSent                       int
 	asyncErr                        *Error // the first failure of SubmitAsync since the last Flush
 
 	tookNothing bool // the broker's GOODBYE has said that it accepted no task of that connection
@@ -107,31 +112,38 @@ func (p *producer) at(sequence uint64) *submission {
 	return p.open[sequence-p.lowest]
 }
 
-func (p *producer) hasRoom() bool {
-	return p.pending < p.c.config.MaxPending && p.pendingBytes < pendingBytesMax
+func (p *producer) hasRoom(s *submission) bool {
+	return p.pending < p.c.config.MaxPending && p.pendingBytes < pendingBytesMax && (!s.isLarge() || p.largeSent < largeSentMax)
 }
 
-// admit waits until there is room for another submission.
-func (p *producer) admit(ctx context.Context) *Error {
+func (p *producer) endTurn(s *submission) {
+	if s.hasTurn {
+		s.hasTurn = false
+		p.largeSent--
+	}
+}
+
+// admit waits until there is room for the submission.
+func (p *producer) admit(ctx context.Context, s *submission) *Error {
 	c := p.c
 	switch {
 	case c.over != nil:
 		return c.over
 	case ctx.Err() != nil:
 		return c.interrupted(ctx, "a confirm")
-	case p.hasRoom():
+	case p.hasRoom(s):
 		return nil
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool { return p.hasRoom() && c.over == nil })
+	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool { return p.hasRoom(s) && c.over == nil })
 }
 
 // offer queues the submissions in order. If it cannot, it fails those that are left and returns the reason.
 func (p *producer) offer(ctx context.Context, group *submissionGroup, list []submission) *Error {
 	for i := range list {
-		if i == 0 || !p.hasRoom() {
-			if err := p.admit(ctx); err != nil {
+		if i == 0 || !p.hasRoom(&list[i]) {
+			if err := p.admit(ctx, &list[i]); err != nil {
 				err = err.withOutcome(false)
 				for ; i < len(list); i++ {
 					list[i].state, list[i].err = resolved, err
@@ -145,6 +157,9 @@ func (p *producer) offer(ctx context.Context, group *submissionGroup, list []sub
 		p.push(s)
 		p.pending++
 		p.pendingBytes += s.size()
+		if s.hasTurn = s.isLarge(); s.hasTurn {
+			p.largeSent++
+		}
 		if s.head.lane.key != "" {
 			if s.prev = p.lanes[s.head.lane]; s.prev != nil {
 				s.prev.next = s
@@ -214,6 +229,7 @@ func (p *producer) resolve(s *submission, id uint64, err *Error) {
 	if s.state == inFlight {
 		p.inFlight--
 	}
+	p.endTurn(s)
 	p.pending--
 	p.pendingBytes -= s.size()
 	if s.reusable && p.spareBytes < spareBytesMax {
@@ -410,6 +426,7 @@ func (p *producer) refuse(s *submission, err *Error) {
 	s.state, s.err = deferred, err
 	s.copies-- // a copy in an earlier connection still counts
 	p.inFlight--
+	p.endTurn(s) // a full queue must not hold up the large tasks of others
 	pause := orDefault(err.RetryAfter, 100*time.Millisecond)
 	switch {
 	case err.Code == ErrSpill && s.head.fields.Payload == wire.PayloadKindInline, err.Code == ErrNotFound && s.content != nil:

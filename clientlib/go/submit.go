@@ -108,7 +108,7 @@ type Pending[Out any] struct {
 }
 
 // SubmitAsync queues a task for submission and returns without waiting for the confirm, so one goroutine can keep many submissions
-// in flight. It blocks only to upload a large input, or while Config.MaxPending submissions are unconfirmed.
+// in flight. It blocks only for an input above 256 KiB, or while Config.MaxPending submissions are unconfirmed.
 //
 // The submission continues after ctx has ended. To learn its outcome, call Pending.Wait or Client.Flush.
 func (t *TaskType[In, Out]) SubmitAsync(ctx context.Context, c *Client, input In, options ...Option) (*Pending[Out], error) {
@@ -172,7 +172,7 @@ func (t *TaskType[In, Out]) prepare(ctx context.Context, c *Client, inputs []In,
 		if err != nil {
 			return err
 		}
-		packed, err := c.pack(ctx, plain)
+		packed, err := c.packAbove(ctx, plain, &c.taskInlineMax)
 		if err != nil {
 			return err
 		}

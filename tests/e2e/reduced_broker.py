@@ -24,13 +24,13 @@ def ordinary_broker(data, **settings):
 
 
 def submit_blob(server, scratch):
-    (scratch / "payload").write_bytes(random.Random(1).randbytes(400_000))
+    (scratch / "payload").write_bytes(random.Random(1).randbytes(1_100_000))
     return server.ask("submit", "size", "--file", scratch / "payload")["id"]
 
 
 def check_blob_is_worked_on(server, task):
     equal(server.worker("size", "wc -c", "--count", "1").end(), 0, "the worker's exit code")
-    equal(server.run("task", "wait", task, "-o", "raw").strip(), "400000", "the result")
+    equal(server.run("task", "wait", task, "-o", "raw").strip(), "1100000", "the result")
 
 
 def check_start_is_refused(data, remedy, **settings):

@@ -67,7 +67,7 @@ def standard_input_and_output_are_as_good(scratch):
 
 def many_blobs_are_worked_on_and_collected_without_a_trace(scratch):
     """HILLOCK_E2E_LONG=1: a thousand of them."""
-    broker = Broker(scratch / "data", blob_grace="1s", queue_retention="1s")
+    broker = Broker(scratch / "data", blob_grace="1s", queue_retention="1s", blob_threshold="256KiB")
     worker = broker.worker("t.Sum", "sha256sum", "--concurrency", 4, "--count", COUNT)
     done = subprocess.run([str(DRIVER), broker.url, "submit", "t.Sum", str(COUNT), str(300 << 10)], capture_output=True, text=True,
                           timeout=10 * WAIT_S, check=False)

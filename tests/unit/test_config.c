@@ -1,6 +1,7 @@
 /* broker/settings/config.c and config_value.c: what a config file may say, and what is refused with which words. */
 #include "broker/settings/config.h"
 #include "broker/settings/config_value.h"
+#include "storage/blob/blob_s3_built.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -162,6 +163,33 @@ static const char *settled(struct fixture *f, const char *content)
 	config_settle(&f->config);
 	buf_append(&f->config.warnings, "", 1);
 	return (const char *)f->config.warnings.data;
+}
+
+static void the_thresholds_for_blobs_follow_what_was_set(void **state)
+{
+	static const struct { const char *file; uint32_t task_kib, message_kib; } cases[] = {
+		{ "", 1024, 256 },
+		{ "blob_threshold = 16KiB\n", 16, 16 },
+		{ "blob_threshold = 1MiB\n", 1024, 1024 },
+		{ "blob_threshold = 1MiB\nblob_message_threshold = 256KiB\n", 1024, 256 },
+		{ "blob_message_threshold = 4KiB\n", 1024, 4 },
+		{ "payload_max = 500KiB\n", 500, 256 },
+		{ "payload_max = 100KiB\nblob_threshold = 256KiB\n", 100, 100 },
+		{ "blob_max = 8KiB\n", 1024, 1024 },
+		{ "memory_cap = 256MiB\n", 256, 256 },
+		{ "memory_cap = 256MiB\npayload_max = 100KiB\n", 100, 100 },
+		{ "memory_cap = 512MiB\n", 1024, 256 },
+		{ "blob_backend = s3\nblob_s3_bucket = b\n", 256, 256 },
+	};
+	struct fixture *f = *state;
+
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		if (strstr(cases[i].file, "s3") && !blob_s3_built())
+			continue;
+		assert_string_equal(settled(f, cases[i].file), "");
+		assert_int_equal(f->config.blob_threshold_bytes, cases[i].task_kib << 10);
+		assert_int_equal(f->config.blob_message_threshold_bytes, cases[i].message_kib << 10);
+	}
 }
 
 static void what_would_leave_something_without_effect_is_changed_and_said(void **state)
@@ -360,6 +388,7 @@ int main(void)
 		T(a_key_of_an_earlier_version_is_a_warning),
 		T(values_that_contradict_each_other_are_refused),
 		T(a_default_gives_way_to_what_was_set),
+		T(the_thresholds_for_blobs_follow_what_was_set),
 		T(what_would_leave_something_without_effect_is_changed_and_said),
 		T(a_file_is_read_as_people_write_it),
 		T(a_list_that_is_set_twice_is_told),

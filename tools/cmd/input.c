@@ -91,7 +91,7 @@ int input_send(struct cli *cli, struct input *in)
 {
 	uint64_t above = MIN_OF(hlk_blob_above(cli->client), in->inline_max ? in->inline_max : UINT64_MAX);
 	in->payload = (struct hlk_payload){ .kind = HLK_INLINE, .data = in->small.data, .size = in->small.len };
-	if (!in->more && (above == 0 || in->small.len <= above))
+	if (!in->more && (in->is_task || above == 0 || in->small.len <= above))
 		return CLI_OK;
 	if (above == 0)
 		return cli_usage(cli, "%s is larger than %d bytes, the payload limit of a broker without blob storage", in->file, LIMIT_PAYLOAD_BYTES);

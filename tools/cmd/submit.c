@@ -201,6 +201,7 @@ static int submit_input(struct cli *cli, const struct request *request, struct i
 	int code = cli_connect(cli);
 	if (code == CLI_OK && request->options.want_updates)
 		hlk_on_update(cli->client, update_print, cli);
+	in->is_task = true;
 	if (code == CLI_OK)
 		code = input_send(cli, in);
 	if (code == CLI_UNAVAILABLE)

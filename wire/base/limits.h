@@ -9,6 +9,7 @@ enum {
 	LIMIT_META_BYTES = 1 << 20,       /* one FlatBuffer */
 	LIMIT_PAYLOAD_BYTES = 1 << 20,    /* one task's payload or result; larger ones travel as blobs */
 	LIMIT_BLOB_CHUNK = 256 << 10,     /* bytes of a blob in one frame */
+	LIMIT_SMALL_SUBMIT = 256 << 10,   /* payload bytes of a SUBMIT; a *large* one has more, and is paced (docs/adr/0108) */
 	LIMIT_URL_BYTES = 4096,
 	LIMIT_REFERENCE_BYTES = 4096,     /* a reference to what is kept elsewhere */
 	LIMIT_FRAME_PAYLOAD = 4 << 20,    /* all payload bytes of one frame */

@@ -12,6 +12,8 @@ import * as wire from "./wire/index.js";
 
 export const FRAME_ITEMS = 1024;
 export const FRAME_BYTES = 256 << 10;
+/** How many payloads above FRAME_BYTES may be unanswered. More would clog the connection, and not be written sooner. */
+const LARGE_SENT_MAX = 2;
 /** Limits the copies of unconfirmed payloads that wait in the thread and the socket. */
 const WINDOW_BYTES = 32 << 20;
 /** A refused submission is not repeated this close to its deadline, so that its outcome is known. */
@@ -69,6 +71,8 @@ export class Producer implements Part {
   /** Those without a sequence number, in the order of their calls. */
   readonly #waiting = new Set<Submission>();
   readonly #open = new Map<number, Submission>();
+  /** The large ones among them, unless they were refused: a full queue must not hold up the tasks of others. */
+  readonly #large = new Set<Submission>();
   #openBytes = 0;
   #lowest = 1;
   #next = 1;
@@ -95,6 +99,11 @@ export class Producer implements Part {
   remove(one: Submission): void {
     if (one.sequence === 0) this.#waiting.delete(one);
     else if (this.#open.delete(one.sequence)) this.#openBytes -= one.bytes.length;
+    this.#endTurn(one);
+  }
+
+  #endTurn(one: Submission): void {
+    if (one.bytes.length > FRAME_BYTES) this.#large.delete(one);
     if (this.#waiting.size > 0) this.link.touch();
   }
 
@@ -119,6 +128,10 @@ export class Producer implements Part {
     const end = this.#lowest + Math.min(this.link.welcome?.windowMax ?? 0, 65535);
     for (const one of this.#waiting) {
       if (this.#next >= end || this.#openBytes >= WINDOW_BYTES) break;
+      if (one.bytes.length > FRAME_BYTES) {
+        if (this.#large.size >= LARGE_SENT_MAX) continue;
+        this.#large.add(one);
+      }
       this.#waiting.delete(one);
       this.#open.set((one.sequence = this.#next++), one);
       this.#openBytes += one.bytes.length;
@@ -197,6 +210,7 @@ export class Producer implements Part {
     if (one.frame === 0) return;
     one.frame = 0;
     one.copies--; // a copy in an earlier connection still counts
+    this.#endTurn(one);
     const pause = Math.min(message.retryAfterMs || 100, 60_000);
     if (!isTemporary(code) || performance.now() + pause + LAST_TRY_MS > one.deadline) {
       one.fail(refusal({ ...message, code }));

@@ -66,9 +66,14 @@ function encodedNow(definition: AnyDefinition, input: unknown): Uint8Array | und
   return undefined;
 }
 
-/** The largest payload that is sent inline. */
+/** The largest result or value that is sent inline. */
 export function inlineMax({ blobAbove, payloadMax }: wire.Welcome): number {
   return Math.min(blobAbove || Infinity, payloadMax, 1 << 20);
+}
+
+/** The same for the payload of a task. */
+function taskInlineMax(welcome: wire.Welcome): number {
+  return welcome.taskBlobAbove || inlineMax(welcome);
 }
 
 /** @internal */
@@ -171,7 +176,7 @@ export class Submitter {
     const deadline = performance.now() + timeoutOf(options.timeout, this.link.timeout);
     const left = (): WaitOptions => ({ timeout: Math.max(deadline - performance.now(), 0), signal });
     try {
-      const sizeMax = inlineMax(this.link.welcome ?? (await this.link.ready(left())));
+      const sizeMax = taskInlineMax(this.link.welcome ?? (await this.link.ready(left())));
       await this.link.wait<void>("a confirm", left(), (resolve) => {
         const settle = (at: number, outcome: Outcome | undefined): void => {
           this.#producer.remove(offers.get(at)!);
@@ -211,7 +216,7 @@ export class Submitter {
     const { key, afterGroup, after, dedup } = head.fields;
     const alone = Boolean((key && !head.key) || afterGroup || after?.length || dedup);
     for (let again = false; ; again = true) {
-      const inline = !again && content instanceof Uint8Array && content.length <= inlineMax(welcome);
+      const inline = !again && content instanceof Uint8Array && content.length <= taskInlineMax(welcome);
       const bytes = content instanceof BlobRef ? content.toBytes() : inline ? content : await this.blobs.store(content, left());
       const headBytes = inline ? head.bytes : encodeHead({ ...head.fields, payload: wire.PayloadKind.Blob });
       try {

@@ -56,6 +56,24 @@ test("keyed tasks fit a broker with small log batches", async (t) => {
   assert.equal((await client.admin("Stats")).stats.find(({ name }) => name === "submits_total")?.value, 1000);
 });
 
+test("large tasks travel inline, a small one overtakes them, and a full queue holds up no others", async (t) => {
+  const client = clientFor(t, { url: (await brokerFor(t)).url });
+  const text = (bytes: number): string => "x".repeat(bytes - '{"$args":[""]}'.length);
+  await client.admin("QueueCreate", { name: "full", settings: { lengthMax: 1n } });
+  await client.submit("full", "");
+  const stop = new AbortController();
+  const refused = range(3).map(() => assert.rejects(client.submit("full", text(1 << 20), { signal: stop.signal })));
+
+  const large = range(6).map(() => client.submit("large", text(1 << 20)));
+  const small = await client.submit("large", "");
+  assert.ok((await Promise.all(large)).filter(({ id }) => id < small.id).length <= 2);
+  stop.abort();
+  await Promise.all(refused);
+
+  await client.submit("large", text((1 << 20) + 1));
+  assert.equal((await client.admin("Stats")).stats.find(({ name }) => name === "blob_uploads_total")?.value, 1);
+});
+
 test("a task for a paused default namespace is not in doubt", async (t) => {
   const { url } = await brokerFor(t), control = clientFor(t, { url, namespace: "other" });
   await control.admin("VnetMove", { name: "default", text: "pause", target: "b" });

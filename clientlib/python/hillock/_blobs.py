@@ -52,7 +52,12 @@ class Blobs(Part):
         size, limits = len(data), self.link.welcome
         return not (size > limits["payload_max"] or size > limits["blob_above"] > 0)
 
-    async def pack(self, payload: Payload, timeout: float | None, spill: bool = False) -> tuple[int, bytes]:
+    def fits_task(self, data: bytes) -> bool:
+        """Whether the data travels inline as the payload of a task."""
+        limits = self.link.welcome
+        return len(data) <= limits["task_blob_above"] if limits["task_blob_above"] else self.is_small(data)
+
+    async def pack(self, payload: Payload, timeout: float | None, spill: bool = False, *, for_task: bool = False) -> tuple[int, bytes]:
         """Its kind and its bytes, for a message."""
         if not self.link.welcome:
             await self.link.ready(timeout)
@@ -61,7 +66,7 @@ class Blobs(Part):
                 payload = await self.put(file, "", timeout)
         if not isinstance(payload, Blob):
             data = payload.encode() if isinstance(payload, str) else bytes(memoryview(payload))
-            if not spill and self.is_small(data):
+            if not spill and (self.fits_task(data) if for_task else self.is_small(data)):
                 return INLINE, data
             payload = await self.put(io.BytesIO(data), "", timeout)
         return BLOB, NAME.pack(bytes.fromhex(payload.digest), payload.size)

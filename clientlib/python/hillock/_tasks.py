@@ -28,6 +28,7 @@ from ._waits import OutcomeInbox, note_use
 from .errors import Error, NotFound, Timeout, because, before_sending, error_of, item_cause, remote_error, with_outcome
 
 FRAME_ITEMS, FRAME_BYTES = 1024, 256 << 10
+LARGE_SENT_MAX = 2  # unanswered payloads above FRAME_BYTES. More would clog the connection, and not be written sooner
 YIELD = 3
 ALL_OPTIONS = FLOW | KEYS | STEPS2  # a broker with these features needs none of the checks in Producer.flush
 MAY_EXIST = "the task may exist; submit with a key to make a repeat safe"
@@ -47,6 +48,7 @@ class Submission:
     frame: int = 0
     copies: int = 0  # how often it was sent and not refused; above 0, an error leaves the outcome unknown
     withdrawn: bool = False  # by a thread that could not wait for the loop
+    has_turn: bool = False  # it is one of the LARGE_SENT_MAX
 
 
 class Producer(Part):
@@ -59,6 +61,12 @@ class Producer(Part):
         self.frames = 0  # sent so far
         self.deadlines: list[tuple[float, int]] = []  # a heap of times and sequences, which share one timer
         self.timer: asyncio.TimerHandle | None = None
+        self.large_turns = asyncio.Semaphore(LARGE_SENT_MAX)
+
+    def end_turn(self, one: Submission) -> None:
+        if one.has_turn:
+            one.has_turn = False
+            self.large_turns.release()
 
     def offer(self, one: Submission) -> None:
         note_use("TaskHead", one.head)
@@ -77,17 +85,26 @@ class Producer(Part):
     async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None, *,
                      key: bytes = b"", flow_key: bytes = b"") -> int:
         """After an error or a cancellation the submission is not sent again."""
-        with before_sending():
-            box = self.link.inbox("a confirm")
-        self.offer(one := Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key, flow_key))
-        self.link.touch()
+        has_turn = len(payload) > FRAME_BYTES and await self.large_turns.acquire()  # as for an upload, the timeout starts afterwards
         try:
+            with before_sending():
+                box = self.link.inbox("a confirm")
+        except BaseException:
+            if has_turn:
+                self.large_turns.release()
+            raise
+
+        one = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key, flow_key, has_turn=has_turn)
+        try:
+            self.offer(one)
+            self.link.touch()
             with contextlib.suppress(Timeout):
                 return int(await box.get(timeout))
             self.settle(one, self.link.late("a confirm"))
             return int(await box.get(None))
         finally:
             self.settle(one, 0)
+            self.end_turn(one)
 
     def submit_from_thread(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None,
                            key: bytes = b"", flow_key: bytes = b"") -> int:
@@ -259,6 +276,7 @@ class Producer(Part):
         one, pause = self.open.get(sequence), error.retry_after or 0.1
         if one:
             one.frame, one.copies = 0, one.copies - 1  # a copy in an earlier connection still counts
+            self.end_turn(one)  # a full queue must not hold up the large tasks of others
         if one and (error.name not in PASSING or self.link.loop.time() + pause + 0.5 > one.until):
             self.settle(one, error)
         elif one:

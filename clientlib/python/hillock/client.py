@@ -259,7 +259,7 @@ class Client(TaskAdmin):
         options, flow_key = split_key(options, "flow_key")
         while True:
             try:
-                kind, data = await self._blobs.pack(payload, timeout, spill)
+                kind, data = await self._blobs.pack(payload, timeout, spill, for_task=True)
             except Error as error:
                 raise with_outcome(error, False) from None
             head, alone = task_head(type, kind, inherit(self._link, options), bool(key))

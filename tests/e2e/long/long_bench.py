@@ -138,7 +138,7 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
     def token(name: str, *words: str) -> pathlib.Path:
         (scratch / name).write_text(ask("principal", "add", name, "--with-token", *words)["secret"])
         return scratch / name
-    broker = Broker(scratch / "data")
+    broker = Broker(scratch / "data", blob_threshold="256KiB")
     ask = asker(broker.url)
     ask = asker(broker.url, "--token-file", token("ops", "--admin", "--namespaces", "*"), "--namespace", "shop")
     as_ann = ["--token-file", token("ann", "--namespaces", "shop"), "--namespace", "shop"]

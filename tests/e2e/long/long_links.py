@@ -80,7 +80,7 @@ def python_waits_while_a_blob_moves_between_nodes(scratch: pathlib.Path) -> None
 
 def payloads_that_become_blobs_wait_behind_large_ones(scratch: pathlib.Path) -> None:
     """A follower copies four blobs at a time, so the small ones are last."""
-    cluster = slow_cluster(scratch)
+    cluster = slow_cluster(scratch, blob_threshold="256KiB")
     gateway = Gateway(cluster.urls(), "--timeout", "2s")
     large = [gateway.begin("POST", "/v1/blobs", os.urandom(BLOB_BYTES // 4)) for _ in range(4)]
     blobs = scratch / cluster.leader() / "blobs"

@@ -9,7 +9,7 @@ from scenarios_payloads import document, register
 
 
 def a_new_leader_validates_blobs_that_it_did_not_receive(scratch):
-    cluster = Cluster(scratch).start()
+    cluster = Cluster(scratch, blob_threshold="256KiB").start()
     cluster.whole()
     register(cluster, scratch)
     absent = cluster.followers()[0]
@@ -25,7 +25,7 @@ def a_new_leader_validates_blobs_that_it_did_not_receive(scratch):
 
 
 def the_broker_behind_a_bridge_validates_blobs(scratch):
-    below, above = Broker(scratch / "below"), Broker(scratch / "above")
+    below, above = (Broker(scratch / name, blob_threshold="256KiB") for name in ("below", "above"))
     register(below, scratch)
     below.worker("doc.Index", "wc -c")
     Process([HILLOCK, "bridge", "--from", below.url, "--to", above.url, "--tasks", "doc.*"]).wait_for("joined")

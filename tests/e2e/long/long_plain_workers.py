@@ -102,7 +102,7 @@ def check_worker(scratch: pathlib.Path, command: list[object]) -> None:
     broker = Broker(scratch / "data", heartbeat="30s")
     env = os.environ | {"HILLOCK_URL": broker.url, "PYTHONPATH": str(toolchains.ROOT / "clientlib/python")}
     worker = Process(command, cwd=scratch, env=env)
-    for size in 0, 300 << 10:
+    for size in 0, 300 << 10, 1100 << 10:
         (scratch / "payload").write_text(json.dumps({"text": "x" * size}))
         task = broker.ask("--timeout", "25s", "submit", "plain.parent", "--file", scratch / "payload", "--wait")
         equal(task["result"], str(2 * size), f"the result for {size} bytes")

@@ -169,6 +169,31 @@ def a_reader_that_is_cancelled_in_a_download_gets_that_event_later(scratch: path
     asyncio.run(run())
 
 
+def large_tasks_travel_inline_and_hold_up_no_others(scratch: pathlib.Path) -> None:
+    broker, payload = Broker(scratch / "data"), bytes(1 << 20)
+
+    async def run() -> None:
+        async with hillock.Client(broker.url) as c:
+            await c.request("queue create", "t.Full", settings={"length_max": 1})
+            await c.submit("t.Full")
+            refused = [asyncio.ensure_future(c.submit("t.Full", payload)) for _ in range(3)]
+
+            *large, small = await asyncio.gather(*(c.submit("t.Large", payload) for _ in range(6)), c.submit("t.Large"))
+            equal(sum(task < small for task in large) <= 2, True, "the small task has overtaken those that waited for their turn")
+            equal([one.done() for one in refused], [False] * 3, "those for the full queue still wait")
+            for one in refused:
+                one.cancel()
+            await asyncio.wait(refused)
+
+            await c.submit("t.Large", payload + b"!")
+            await c.publish("large.event", payload[:300_000])
+    asyncio.run(run())
+
+    (scratch / "payload").write_bytes(payload)
+    broker.ask("submit", "t.Large", "--file", scratch / "payload")
+    equal(broker.ask("stats")["blob_uploaded_bytes_total"], 300_000 + len(payload) + 1, "the bytes that went as blobs")
+
+
 def refusals_are_exceptions_and_cost_nothing_else(scratch: pathlib.Path) -> None:
     with raises("INVALID_INPUT", "expected tcp://"):
         Client("amqp://x")
@@ -329,4 +354,4 @@ main([every_golden_frame_is_read_and_written_and_damage_is_an_error, over_cuts_e
       tokens_are_shown_and_renewed_and_certificates_checked, a_file_goes_through_a_task_and_is_never_in_memory,
       a_reader_that_is_cancelled_in_a_download_gets_that_event_later, tls_settings_with_a_tcp_url_refuse_a_token_or_warn,
       specs_that_are_no_tables_come_as_bytes, journals_and_namespaces_come_with_all_their_pages,
-      a_frame_with_keys_has_as_many_tasks_as_the_table_says])
+      a_frame_with_keys_has_as_many_tasks_as_the_table_says, large_tasks_travel_inline_and_hold_up_no_others])

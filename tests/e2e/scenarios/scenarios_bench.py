@@ -51,7 +51,7 @@ def asker(url: str, *options: object) -> Ask:
 
 
 def live_broker(scratch: pathlib.Path) -> tuple[Broker, Ask]:
-    broker = Broker(scratch / "data", session_grace="10m", heartbeat="30s")
+    broker = Broker(scratch / "data", session_grace="10m", heartbeat="30s", blob_threshold="256KiB")
     ask = asker(broker.url)
     add_real_work(ask, scratch)
     return broker, ask

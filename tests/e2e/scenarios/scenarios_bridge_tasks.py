@@ -143,7 +143,7 @@ def the_last_attempt_is_that_of_the_broker_above(w: World) -> None:
 
 @world
 def large_things_cross_as_blobs(w: World) -> None:
-    folder, data = w.scratch / "tmp", os.urandom(1 << 20)
+    folder, data = w.scratch / "tmp", os.urandom((1 << 20) + 1)
     link = bridge(w.below, w.above, env={**os.environ, "TMPDIR": str(folder)})
     task = w.find("items").submit(70, first=2 << 20, size=20000)
     link.wait_for("refused lab.items .*TMPDIR")

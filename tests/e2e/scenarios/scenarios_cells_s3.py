@@ -57,7 +57,7 @@ def objects_in_s3_move_although_the_copy_has_a_directory_for_blobs(scratch: path
 def a_store_that_has_switched_to_s3_is_backed_up_restored_and_moved(scratch: pathlib.Path) -> None:
     """One blob is only in the data directory, and one is only in S3."""
     bucket = Bucket(scratch)
-    a, b = Cell(scratch / "a").start(), Cell(scratch / "b", **bucket.settings)
+    a, b = Cell(scratch / "a", blob_threshold="256KiB").start(), Cell(scratch / "b", **bucket.settings)
     for name, size in ("Old", 400000), ("New", 500000):
         (scratch / name).write_bytes(os.urandom(size))
         run(a.url, "--namespace", "shop", "submit", f"t.{name}", "--file", scratch / name)
@@ -93,7 +93,7 @@ def files_from_before_the_switch_go_with_their_blobs_on_every_node(scratch: path
     def files(*folders: pathlib.Path) -> list[set[str]]:
         return [{path.name.partition("-")[0] for path in folder.glob("blobs/??/*")} for folder in folders]
 
-    bucket, cluster, nodes = Bucket(scratch), Cluster(scratch).start(), [scratch / name for name in "abc"]
+    bucket, cluster, nodes = Bucket(scratch), Cluster(scratch, blob_threshold="256KiB").start(), [scratch / name for name in "abc"]
     cluster.whole()
     tasks, digests = {}, {}
     for name, vnet in ("moved", "shop"), ("kept", "other"), ("erased", "other"):

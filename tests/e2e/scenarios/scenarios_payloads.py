@@ -26,7 +26,7 @@ def register(broker, scratch):
 
 
 def every_client_gets_large_payloads_validated(scratch):
-    broker = Broker(scratch / "data")
+    broker = Broker(scratch / "data", blob_threshold="256KiB")
     gateway = Gateway(broker.url)
     client = hillock.blocking.Client(broker.url)  # connected before the type has a schema
     register(broker, scratch)

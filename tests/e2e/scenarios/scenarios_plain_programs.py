@@ -9,7 +9,7 @@ import manual_page
 from broker import Broker, Process, contains, equal, main, wait_until
 from c_programs import Dialogue, compile_program
 
-SIZES = 0, 300 << 10, 50 << 20
+SIZES = 0, 1100 << 10, 50 << 20
 DEFAULTS = {"heartbeat": "5s", "session_grace": "30s", "queue_retention": "0s"}  # the tests' usual settings would help these programs
 TYPES = "doc.Count", "doc.Upper", "doc.Poster"
 FORGETFUL = """

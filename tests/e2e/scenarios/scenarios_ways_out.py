@@ -183,7 +183,7 @@ def only_groups_without_a_task_left_are_forgotten(scratch):
 # ---- blobs ----
 
 def blobs_of_purged_tasks_make_room_but_all_others_keep_their_grace(scratch):
-    broker = Broker(scratch / "data", **SETTINGS, blob_store_max="4MiB")
+    broker = Broker(scratch / "data", **SETTINGS, blob_store_max="4MiB", blob_threshold="256KiB")
 
     def new_file():
         (scratch / "large").write_bytes(os.urandom(400_000))

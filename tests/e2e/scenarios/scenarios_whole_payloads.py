@@ -155,7 +155,7 @@ def rerun_refuses_a_copy_of_the_shown_part(scratch: pathlib.Path) -> None:
         task = json.loads(run(broker, "task", "rerun", task, "--file", "-", "-o", "json", *options, stdin=payload)[0])["id"]
         equal(run(broker, "task", "payload", task)[0] == payload, True, f"a corrected payload of {len(payload)} bytes")
     run(broker, "task", "rerun", submit(broker, "t.Same", b"x" * 70_000), "--file", "-", stdin=b"x" * SHOWN, status=1)
-    task = dead_letter(broker, "t.Large", b"x" * 300_000)
+    task = dead_letter(broker, "t.Large", b"x" * 1_100_000)
     contains(run(broker, "dlq", "show", task)[1], f"is a blob, so its digest and size are shown; hillock task payload {task}")
     run(broker, "task", "rerun", task, "--file", "-", stdin=json.dumps(broker.ask("dlq", "show", task)["payload"]).encode(), status=1)
     gateway.stop()

@@ -173,7 +173,7 @@ def submissions_are_not_misread(scratch: pathlib.Path) -> None:
         last = gateway.ask("POST", "/v1/submit/t.E?key=e&key-window=1h", b"a\nb\n", 202, headers=LINES).json["last"]
         equal([broker.ask("task", "show", last)[field] for field in ("key", "key_window_ms")], ["e:2", 3600000], "the key and its window")
         broker.run("queue", "create", "t.F", "--inline-max", "100")
-        sizes = b"a\n" * 200 + b"b" * 200 + b"\n" + b"c" * 400000 + b"\nd\n"  # the queue wants one as a blob, the library another
+        sizes = b"a\n" * 200 + b"b" * 200 + b"\n" + b"c" * 1100000 + b"\nd\n"  # the queue wants one as a blob, the library another
         equal([gateway.ask("POST", "/v1/submit/t.F?key=f", sizes, 202, headers=LINES).json["duplicates"] for _ in range(2)], [0, 203],
               "lines that become blobs keep their keys")
         for query in ("key-window=1h", "key=e&key-window=366d", "key=" + "k" * 235):

@@ -62,6 +62,7 @@ type Welcome struct {
 	LifetimeMs      uint64
 	Person          string
 	Principals      string
+	TaskBlobAbove   uint32
 }
 
 func (m *Welcome) visit(c *codec) {
@@ -85,6 +86,7 @@ func (m *Welcome) visit(c *codec) {
 	text(c, 17, &m.Principal, optional)
 	text(c, 21, &m.Person, optional)
 	text(c, 22, &m.Principals, optional)
+	integer(c, 23, &m.TaskBlobAbove, 4, 0)
 	integer(c, 0, &m.Version, 2, 0)
 	boolean(c, 4, &m.Resumed)
 	boolean(c, 18, &m.Open)

@@ -25,7 +25,7 @@ table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string;
 table Welcome { version:ushort; features:ulong; node:string; epoch:uint; resumed:bool; heartbeat_ms:uint;
   grace_ms:uint; payload_max:uint; frame_payload_max:uint; window_max:uint; broker:string; address:ulong;
   blob_above:uint; blob_max:ulong; blob_chunk:uint; store:ulong; nodes:string; principal:string; open:bool;
-  copy:ulong; lifetime_ms:ulong; person:string; principals:string; }
+  copy:ulong; lifetime_ms:ulong; person:string; principals:string; task_blob_above:uint; }
 table Error { code:ushort; text:string; kind:ushort; fatal:bool; retry_after_ms:uint; item:uint; nodes:string;
   store:ulong; reason:string; subject:string; }
 table Ping { echo:ulong; }

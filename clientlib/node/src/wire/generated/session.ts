@@ -62,6 +62,7 @@ export interface Welcome {
   lifetimeMs: number;
   person: string;
   principals: string;
+  taskBlobAbove: number;
 }
 export type WelcomeInit = fb.Init<Welcome, never>;
 export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
@@ -88,6 +89,7 @@ export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
   fb.scalar("lifetimeMs", fb.u64Number, 0),
   fb.optional("person", fb.text),
   fb.optional("principals", fb.text),
+  fb.scalar("taskBlobAbove", fb.u32, 0),
 ]);
 
 export interface Error {
