@@ -54,8 +54,8 @@ class Blobs(Part):
 
     def fits_task(self, data: bytes) -> bool:
         """Whether the data travels inline as the payload of a task."""
-        limits = self.link.welcome
-        return len(data) <= limits["task_blob_above"] if limits["task_blob_above"] else self.is_small(data)
+        most: int = self.link.welcome["task_blob_above"]
+        return len(data) <= most if most else self.is_small(data)
 
     async def pack(self, payload: Payload, timeout: float | None, spill: bool = False, *, for_task: bool = False) -> tuple[int, bytes]:
         """Its kind and its bytes, for a message."""

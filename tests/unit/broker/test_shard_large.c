@@ -85,7 +85,7 @@ static uint64_t work_off_backlog(struct realm *r, struct task_info *first)
 	assert_int_equal(peek(r, held[0].task, first), ERR_OK);
 	assert_int_equal(first->size, SIZE);
 	assert_text(first->type, "shop.Bill");
-	return bytes_read / (COUNT * SIZE / 100);
+	return 100 * bytes_read / COUNT / SIZE;
 }
 
 static void test_a_backlog_is_read_once_for_its_worker_and_its_history(void **state)
@@ -119,7 +119,8 @@ static void test_a_list_of_large_tasks_on_the_disk_reads_each_once(void **state)
 	store_tasks(r, "shop.Bill", COUNT, SIZE);
 	store_tasks(r, "shop.Other", 2 * COUNT, SIZE);
 	assert_int_equal(FIND(r, .verb = VERB_TASK_LIST, .name = span_str("shop.Bill")), COUNT);
-	assert_in_range(log_stats_of(r).bytes_read, COUNT * SIZE, COUNT * SIZE / 10 * 11);
+	const uint64_t stored = (uint64_t)COUNT * SIZE;
+	assert_in_range(log_stats_of(r).bytes_read, stored, stored / 10 * 11);
 	realm_free(r);
 }
 
@@ -133,8 +134,8 @@ static void test_a_batch_has_one_large_task_and_a_small_one_overtakes_the_others
 	(void)state;
 
 	store_tasks(r, "shop.Bill", 1, 8);
-	for (uint8_t i = 0; i < PRODUCERS; i++)
-		client_open(&large[i], &r->w, 10 + i);
+	for (uint32_t i = 0; i < PRODUCERS; i++)
+		client_open(&large[i], &r->w, (uint8_t)(10 + i));
 
 	const uint64_t batches_before = log_stats_of(r).batches, bytes_in_before = r->w.shard->counters.bytes_in_total;
 	const struct sim_latency slow = { SIM_S, SIM_S }, quick = { SIM_US, SIM_US };
@@ -142,7 +143,7 @@ static void test_a_batch_has_one_large_task_and_a_small_one_overtakes_the_others
 	for (uint32_t i = 0; i < PRODUCERS; i++)
 		send_task(&large[i], "shop.Bill", 10 + i, 1, MIB_BYTES);
 	world_run(&r->w, 500 * SIM_MS);
-	assert_true(r->w.shard->counters.bytes_in_total - bytes_in_before > PRODUCERS * MIB_BYTES);
+	assert_true(r->w.shard->counters.bytes_in_total - bytes_in_before > (uint64_t)PRODUCERS * MIB_BYTES);
 
 	send_task(&r->c, "shop.Bill", 9, ++r->seq, 8);
 	assert_in_range(confirmed_task(&r->c), 2, 4); /* behind the one that is being written, and the one in its own batch */
