@@ -818,9 +818,16 @@ bool deliver_run(struct shard *s)
 			s->work->runnable_tail = &s->work->runnable;
 		uint32_t share = 64; /* then it is another queue's turn */
 		bool more = true;
+		uint32_t portions_left = 0;
 		o->yields = false;
-		o->portion = o->linked > 1 ? portion_each(s, o) : DELIVER_TASKS_MAX;
 		while (share-- > 0 && more && bytes < BYTES_PER_TURN) {
+			/* Once each worker has had its portion, the remainder is dealt out in smaller ones. */
+			if (portions_left == 0) {
+				o->portion = o->linked > 1 ? portion_each(s, o) : DELIVER_TASKS_MAX;
+				portions_left = MAX_OF(o->linked, 1u);
+			}
+			portions_left--;
+
 			more = deliver_one(s, o, &bytes);
 			frames++;
 		}

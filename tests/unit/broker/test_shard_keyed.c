@@ -297,7 +297,7 @@ static void keyed_tasks_leave_in_order_within_the_credit_and_without_those_that_
 /* The tasks of a frame without keys are dealt in the same way. */
 static void the_tasks_of_a_frame_are_dealt_out_in_equal_portions(void **state)
 {
-	enum { WORKERS = 2, PORTION = 10 };
+	enum { WORKERS = 3, PORTION = 10, LEFT_OVER = 2 };
 	struct client c, workers[WORKERS];
 	client_open(&c, *state, 1);
 	number_items(0);
@@ -310,9 +310,11 @@ static void the_tasks_of_a_frame_are_dealt_out_in_equal_portions(void **state)
 	(void)expect_item(&workers[0], 0);
 
 	number_items(1);
-	submit(&c, (struct task_head){ .priority = 4 }, 2, WORKERS * PORTION);
+	submit(&c, (struct task_head){ .priority = 4 }, 2, WORKERS * PORTION + LEFT_OVER);
 	for (uint32_t i = 0; i < WORKERS * PORTION; i++)
 		(void)expect_item(&workers[i / PORTION], i);
+	for (uint32_t i = 0; i < LEFT_OVER; i++)
+		(void)expect_item(&workers[i], WORKERS * PORTION + i);
 	client_free(&c);
 	for (uint32_t i = 0; i < WORKERS; i++)
 		client_free(&workers[i]);
