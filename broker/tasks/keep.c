@@ -252,7 +252,7 @@ static void result_moved(struct tasks *t, struct hot *h, uint64_t addr, uint64_t
 	h->result_addr = addr;
 	if (h->packed)
 		packed_find(t, h->task)->result_addr = addr;
-	pin_add(t, addr, h->final == TASK_DONE ? (uint64_t)PIN_BYTES + h->result_size : bytes); /* as pin_drop_result counts it */
+	pin_add_copied_result(t, h, bytes);
 }
 
 void apply_keep(struct tasks *t, const struct log_record *record, bool live)

@@ -71,6 +71,11 @@ void pin_add_new_result(struct tasks *t, const struct hot *h)
 	add(t, h->result_addr, result_bytes(h))->new_bytes += result_bytes(h);
 }
 
+void pin_add_copied_result(struct tasks *t, const struct hot *h, uint64_t record_bytes)
+{
+	add(t, h->result_addr, h->final == TASK_DONE ? result_bytes(h) : record_bytes)->copies++; /* as pin_drop_result counts it */
+}
+
 void pin_grow(struct tasks *t, uint64_t addr, uint64_t bytes)
 {
 	struct pinned *p = pinned_find(t, log_addr_segment(addr));

@@ -93,7 +93,7 @@ static bool look(struct tasks *t, struct log *log, const struct log_stats *stats
 		if (c->reclaim.budget > 0) {
 			looks += reclaim_consider(&c->reclaim, id, bytes, segment_by_id(t, id), pinned_find(t, id));
 		} else if (!c->below) {
-			looks += sparse_consider(t, &c->reclaim, bytes, segment_by_id(t, id), pinned_find(t, id));
+			looks += sparse_consider(t, &c->reclaim, bytes, pressed, segment_by_id(t, id), pinned_find(t, id));
 		} else if (id < c->below && tasks_segment_live(t, id)) {
 			c->victims[c->victim_count++] = id;
 			c->gain += bytes;
@@ -419,7 +419,8 @@ enum compacting tasks_compact(struct tasks *t, struct log *log)
 			return COMPACT_MORE;
 
 		const bool urgent = c->below || c->reclaim.budget > 0 || log_room(log) != LOG_ROOM_OK;
-		if (is_worth_it(&stats, c->gain, urgent))
+		const bool takes_all_it_can = c->victim_count == VICTIMS_MAX; /* in a huge log, that is still a small part */
+		if (is_worth_it(&stats, c->gain, urgent || takes_all_it_can))
 			begin_walk(t, c);
 		else
 			c->step = STEP_END;

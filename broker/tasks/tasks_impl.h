@@ -609,6 +609,7 @@ struct pinned {
 	uint32_t id, count; /* so many things in this segment are needed */
 	uint32_t ever;      /* (v) so many have been */
 	uint32_t weighed;   /* (v) those of them that `bytes` includes: all but the dropped ones whose size was known */
+	uint32_t copies;    /* (v) so many results have been copied to here */
 	uint32_t seen;      /* (v) `count` when sparse.c last looked */
 	uint32_t dense;     /* (v) so many were left when it was last found not to be worth moving; 0 = not looked at */
 	uint64_t bytes;
@@ -619,7 +620,8 @@ enum { PIN_BYTES = 64 /* of a result or yield besides its payload */, PIN_GUESS 
 void pin_add(struct tasks *t, uint64_t addr, uint64_t bytes);
 void pin_grow(struct tasks *t, uint64_t addr, uint64_t bytes); /* what is pinned there already is larger by so much */
 void pin_drop(struct tasks *t, uint64_t addr);
-/* Both are for a final task that has a result_addr. */
+/* These are for a final task that has a result_addr. `record_bytes` is the size of the copy. */
+void pin_add_copied_result(struct tasks *t, const struct hot *h, uint64_t record_bytes);
 void pin_add_new_result(struct tasks *t, const struct hot *h);
 void pin_drop_result(struct tasks *t, const struct hot *h);
 uint64_t pinned_bytes(const struct pinned *p); /* exact if only the results of successes were pinned */

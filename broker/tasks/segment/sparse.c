@@ -3,7 +3,7 @@
 
 #include "reclaim.h"
 
-enum { SPARSE_DIVISOR = 8, NEW_DIVISOR = 8 };
+enum { SPARSE_DIVISOR = 8, NEW_DIVISOR = 8, COPIES_FEW = 1024 };
 
 /* ---- one segment ---- */
 
@@ -65,7 +65,7 @@ static bool is_sparse(const struct reclaim_candidate *c)
 	return (uint64_t)c->cost * SPARSE_DIVISOR < c->bytes;
 }
 
-uint32_t sparse_consider(struct tasks *t, struct reclaim *r, uint64_t bytes, struct task_segment *s, struct pinned *p)
+uint32_t sparse_consider(struct tasks *t, struct reclaim *r, uint64_t bytes, bool pressed, struct task_segment *s, struct pinned *p)
 {
 	const uint32_t payloads = payload_count(s), pins = p ? p->count : 0;
 	if ((payloads == 0 && !p) || (p && still_dense(p->dense, pins)))
@@ -76,8 +76,12 @@ uint32_t sparse_consider(struct tasks *t, struct reclaim *r, uint64_t bytes, str
 	const uint64_t pin_cost = p ? pinned_bytes(p) : 0, cost = MAX_OF(pin_cost, payload_share);
 	const struct reclaim_candidate candidate = { .id = p ? p->id : s->id, .bytes = capped(bytes), .cost = capped(cost), .pins = pins };
 
+	const bool has_new_results = p && p->new_bytes * NEW_DIVISOR >= cost;
+	const bool has_many_copies = p && MIN_OF(p->copies, pins) > COPIES_FEW;
+	if (has_many_copies && !has_new_results && !pressed)
+		return 0;
+
 	if (!is_sparse(&candidate)) {
-		const bool has_new_results = p && p->new_bytes * NEW_DIVISOR >= cost;
 		if (!has_new_results || pin_cost + payload_share > bytes / 2)
 			return 0;
 

@@ -208,45 +208,55 @@ static void a_busy_broker_copies_at_a_bounded_rate_and_catches_up_when_it_is_idl
 	scene_free(s);
 }
 
-static void results_that_were_copied_are_not_carried_from_segment_to_segment(void **state)
+static void expect_one_copy_each(uint32_t kept, uint32_t size)
 {
-	enum { KEPT = 1200, LATER = 300 };
-	(void)state;
+	enum { LATER = 300 };
 	struct scene *s = scene_new();
-	run(s, single(1024), KEPT);
+	run(s, single(size), kept);
 
 	const uint64_t records = stats_of(s).records;
 	for (uint32_t i = 0; i < 10; i++) {
 		run(s, (struct load){ .at_once = 1, .payload_size = 100000, .result_size = 4, .retention_ms = 1 }, LATER / 10);
 		world_run(&s->w, 2 * SIM_S);
 	}
-	assert_in_range(stats_of(s).records - records, KEPT, KEPT + 3 * LATER);
-	assert_results(s, 1, KEPT, 1024);
+	assert_in_range(stats_of(s).records - records, kept, kept + 3 * LATER);
+	assert_results(s, 1, kept, size);
 	scene_free(s);
 }
 
-static void a_kill_among_the_copies_loses_no_result(void **state)
+static void results_that_were_copied_are_not_carried_from_segment_to_segment(void **state)
+{
+	(void)state;
+	expect_one_copy_each(1200, 1024);
+	expect_one_copy_each(1200, 4); /* their segment stays sparse */
+}
+
+static void kill_after_copies(uint32_t copies)
 {
 	enum { FEW = 2000 };
-	(void)state;
 	struct scene *s = scene_new();
 	run(s, (struct load){ .at_once = AT_ONCE_MAX, .result_size = 4, .retention_ms = DAY_MS }, FEW);
 	run(s, (struct load){ .at_once = 1, .payload_size = 200000, .retention_ms = 1 }, 40);
 
-	for (uint32_t kills = 0; kills < 3; kills++) {
-		const uint64_t records = stats_of(s).records;
-		for (uint32_t i = 0; stats_of(s).records < records + 100; i++) {
-			assert_in_range(i, 0, 100000);
-			shard_turn_until(s->w.shard, io_now_ns(s->w.io) + SIM_MS);
-		}
-		world_stop_and_start(&s->w, true);
-		assert_results(s, 1, FEW, 4);
+	const uint64_t records = stats_of(s).records;
+	for (uint32_t i = 0; stats_of(s).records < records + copies; i++) {
+		assert_in_range(i, 0, 100000);
+		shard_turn_until(s->w.shard, io_now_ns(s->w.io) + SIM_MS);
 	}
+	world_stop_and_start(&s->w, true);
+	assert_results(s, 1, FEW, 4);
 
 	world_run(&s->w, 100 * SIM_S);
 	assert_true(log_segments(shard_log(s->w.shard)).oldest > 1);
 	assert_results(s, 1, FEW, 4);
 	scene_free(s);
+}
+
+static void a_kill_among_the_copies_loses_no_result(void **state)
+{
+	(void)state;
+	for (uint32_t copies = 100; copies < 2000; copies += 800)
+		kill_after_copies(copies);
 }
 
 int main(void)
