@@ -19,7 +19,7 @@ from ._waits import RUNNING
 from .errors import Cancelled, Permanent, final
 
 if TYPE_CHECKING:
-    from ._tracking._joins import Notes
+    from ._tracking._tasks import Notes
     from .client import Client
     from .steps import Steps
 
@@ -67,8 +67,7 @@ class Job:
     handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
     yielded = 0
     steps: Steps | None = None
-    handler_task: asyncio.Task[Any] | None = None  # while it awaits the handler
-    notes: Notes | None = None  # on what its asyncio tasks have joined
+    notes: Notes | None = None  # on its asyncio tasks
     outcome: Any = None  # of a member of a batch: its result, or Failed
     value_notes: str | None = None  # the header about the types of its arguments, once it is taken out of `headers`
     progress = "", 0  # the latest text, and the finished part in millionths

@@ -207,7 +207,7 @@ def other_threads_are_neither_disturbed_nor_awaited(app, _):
 
 
 @on_broker
-def tasks_that_suspend_together_share_the_search_for_branches(app, _):
+def a_suspension_does_not_list_the_tasks_of_other_handlers(app, _):
     count, arrived = 100, []
 
     @app.register(concurrency=count)
@@ -219,7 +219,7 @@ def tasks_that_suspend_together_share_the_search_for_branches(app, _):
     with app, mock.patch("asyncio.all_tasks", wraps=asyncio.all_tasks) as search:
         for task in [plain.submit() for _ in range(count)]:
             suspended_in(task, "go")
-        assert search.call_count < count, search.call_count
+        assert search.call_count < 10, search.call_count  # before Python 3.12, each loop is listed once
 
 
 @on_both
@@ -279,5 +279,5 @@ def a_suspension_reads_no_other_thread_and_leaves_the_collector_alone(app, _):
 main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
-      tasks_that_suspend_together_share_the_search_for_branches, a_thread_that_is_slower_than_any_patience_is_replayed_for,
+      a_suspension_does_not_list_the_tasks_of_other_handlers, a_thread_that_is_slower_than_any_patience_is_replayed_for,
       work_behind_waiting_threads_is_not_replayed_for_without_end, a_suspension_reads_no_other_thread_and_leaves_the_collector_alone])

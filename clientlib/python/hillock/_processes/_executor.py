@@ -33,6 +33,7 @@ from .._shared import Shared
 from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
 from .._tracking import start_tracking
+from .._tracking._tasks import tracked
 from .._waits import RUNNING, interrupt_waits
 from .._worker._failure_log import Line, shows_exception, write
 from .._worker._health import VARIABLE
@@ -322,19 +323,19 @@ class Executor:
 
     async def arun(self, call: Callable[[], Any], job: ChildJob) -> None:
         began = time.perf_counter()
-        job.running = job.handler_task = asyncio.current_task()
+        job.running = asyncio.current_task()
         result = b""
         try:
             job.check()
             if inspect.isasyncgen(out := call()):
-                await self.emit_all(out, job)
+                await tracked(self.emit_all(out, job), job)
             else:
-                result = await out
+                result = await tracked(out, job)
         except BaseException as error:
             stopped = job.cancelled and isinstance(error, asyncio.CancelledError)
             return self.finish(job, began, None, Cancelled("the function was stopped") if stopped else error)
         finally:
-            job.running = job.handler_task = job.task_to_keep = None
+            job.running = job.task_to_keep = None
         self.finish(job, began, result, None)
 
     async def share(self, batch: list[Any]) -> None:

@@ -5,7 +5,6 @@ A task is idle if all that it waits for is a step or another branch, because tho
 from __future__ import annotations
 
 import asyncio
-import functools
 import inspect
 import sys
 from collections.abc import Collection, Iterable
@@ -13,15 +12,14 @@ from types import CodeType
 from typing import Any, NamedTuple
 
 from .._job import Job
-from .._tracking._joins import Join, notes_of
-from .._tracking._tasks import Task, is_inside_step, newest_task_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, notes_of
 from .._tracking._threads import is_work_of_pool
-from ._libraries import is_branch, serves_steps
-from ._waiters import Waiters, is_iterator_of_future
+from .._waits import RUNNING
+from ._libraries import is_branch, is_installed, serves_steps
 
 IDLE = 0
 UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on a step or not
-UNSEEN = 2  # a thread is alive outside of steps
+UNSEEN = 2  # a thread is alive outside of steps, or a task that may be the job's
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
 
@@ -35,6 +33,7 @@ class Finding(NamedTuple):
 class InSteps(NamedTuple):
     """The branches that are in a step."""
     branches: Collection[object]  # with the futures of those that are work in a pool
+    lenders: Collection[Tracked | None]  # the tasks that have passed their context variables to one of those threads
     has_lone_thread: bool  # one of them is a thread without the job's context variables
 
 
@@ -59,74 +58,97 @@ def _anyio_thread_calls() -> frozenset[CodeType]:
     return _codes_of([getattr(sys.modules.get("anyio.to_thread"), "run_sync", None)])
 
 
-def _awaited_chain(task: Task) -> list[Any]:
-    """Its coroutine, the one that this awaits, and so on. The last is no coroutine: the iterator of a future, or what hides the rest."""
-    chain: list[Any] = [task.get_coro()]
-    while hasattr(chain[-1], "cr_code"):
-        chain.append(chain[-1].cr_await)
-    return chain
+def _running_codes(coroutine: object) -> list[CodeType]:
+    """Of this coroutine, of the one that it awaits, and so on."""
+    codes = []
+    while code := getattr(coroutine, "cr_code", None):
+        codes.append(code)
+        coroutine = getattr(coroutine, "cr_await", None)
+    return codes
+
+
+def _is_from_gather(future: object) -> bool:
+    member = asyncio.get_running_loop().create_future()
+    kind = type(asyncio.gather(member))
+    member.set_result(None)
+    return type(future) is kind and kind is not type(member)
+
+
+def hides_tasks(loop: asyncio.AbstractEventLoop) -> bool:
+    """With an eager task factory, anyio makes the members of its groups with `asyncio.Task(...)`."""
+    eager = _codes_of([getattr(asyncio, "eager_task_factory", None)])
+    return "anyio" in sys.modules and getattr(loop.get_task_factory(), "__code__", None) in eager
 
 
 class Survey:
-    def __init__(self, job: Job, tasks: Collection[Task], in_steps: InSteps, own_packages: set[str], misses_tasks: bool) -> None:
-        """`tasks`: those with the job's context variables. `misses_tasks`: the loop may have more, which do not show their variables."""
+    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], has_untracked: bool, must_search: bool) -> None:
+        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one."""
+        self.job = job
+        self.notes = notes_of(job)
         self.in_steps = in_steps
-        self.misses_tasks = misses_tasks
-        self.states: dict[Task, int] = {}
-        self.unexplained: set[Task] = set()  # they await a future that the notes do not know
+        self.states: dict[asyncio.Task[Any], int] = {}
 
         loop = asyncio.get_running_loop()
-        notes = notes_of(job)
-        own = {task for task in (*tasks, job.handler_task) if task and task.get_loop() is loop and not task.done()}
-        self.sources = {future: sources for future, sources in notes.pending_sources().items() if future.get_loop() is loop}
-        self.joins = notes.open_joins()
+        self.on_loop = {task: one for one in self.notes.tasks.copy() if (task := one.task) and task.get_loop() is loop and not task.done()}
+        self.tracked = {task: one for task, one in self.on_loop.items() if task not in in_steps.branches}
+        self.codes = {task: _running_codes(one.coroutine) for task, one in self.tracked.items()}
+        self.branches = {task for task, one in self.tracked.items()
+                         if one.is_handler or (not one.is_apart and is_branch(self.codes[task], own_packages))}
 
-        known = {*own, *in_steps.branches, *self.sources}.union(*self.sources.values(), *(join.futures for join in self.joins.values()))
-        self.waiters = Waiters(future for future in known if asyncio.isfuture(future) and future.get_loop() is loop)
-        self.gathers = self.waiters.gathers_beyond(self.sources.values())
+        self.untracked = self.search() if must_search or has_untracked or self.awaits_untracked() else set()
+        self.codes |= {task: _running_codes(task.get_coro()) for task in self.untracked if task not in in_steps.branches}
+        found = {task for task in self.untracked & self.codes.keys() if is_branch(self.codes[task], own_packages)}
+        self.possible_branches = set() if SHOWS_VARIABLES else found  # nothing shows whose they are
+        self.branches |= found - self.possible_branches
 
-        judged = (own | self.waiters.awaited.keys()).difference(in_steps.branches)
-        self.chains = {task: _awaited_chain(task) for task in own | judged}
-        self.codes = {task: [coroutine.cr_code for coroutine in self.chains[task][:-1]] for task in judged}
-        self.task_of = {id(coroutine): task for task, chain in self.chains.items() for coroutine in chain[:-1]}
-
-        self.branches = {task for task in own & judged
-                         if task is job.handler_task or (not is_inside_step(task) and is_branch(self.codes[task], own_packages))}
+        # Before Python 3.12, the search misses the tasks of a loop that had no wrapper when they began.
+        stepping = {task for task in in_steps.branches if isinstance(task, asyncio.Task) and task.get_loop() is loop}
+        self.misses_tasks = has_untracked and not SHOWS_VARIABLES and not stepping <= self.untracked | self.on_loop.keys()
 
         # The handler has started them, but they are no branches.
-        self.others = {task for task in (own & judged) - self.branches if not serves_steps(self.codes[task])}
-        self.covered = own - self.others
+        self.others = {task for task in self.codes.keys() - self.branches if not serves_steps(self.codes[task])}
 
-    def moved_branch(self) -> Task | None:
-        """One that has run since this survey."""
-        return next((task for task in self.branches if task.done() or _awaited_chain(task)[-1] is not self.chains[task][-1]), None)
+    def awaits_untracked(self) -> bool:
+        joined = [future for futures in (*self.notes.joins.copy().values(), *self.notes.sources.copy().values()) for future in (*futures,)]
+        awaited = [one.awaited for one in self.tracked.values()]
+        return any(isinstance(future, asyncio.Task) and not future.done() and future not in self.on_loop for future in joined + awaited)
+
+    def search(self) -> set[asyncio.Task[Any]]:
+        """The job's tasks from `asyncio.Task(...)`, which does not ask the loop. This is slow in a large worker."""
+        tasks = asyncio.all_tasks() - self.on_loop.keys()
+        if sys.version_info >= (3, 12):
+            return {task for task in tasks if task.get_context().get(RUNNING) is self.job and not task.get_context().get(INSIDE)}
+        return set(filter(self.notes.may_have_made, tasks))
+
+    def mark_judged(self) -> None:
+        for task, one in self.on_loop.items():
+            one.is_judged = task not in self.others
 
     def busiest(self) -> Finding:
         found = [Finding(self.of_task(task), task.get_name()) for task in self.branches]
-        if len(self.unexplained) > self.gathers:  # not all of them can be waiting for a `gather` without notes
-            found += [Finding(BUSY, task.get_name()) for task in self.unexplained & self.branches]
-
-        codes = {task: self.codes[task] for task in self.branches}
+        found += [Finding(min(self.of_task(task), UNSEEN), task.get_name()) for task in self.possible_branches]
+        codes = {task: self.codes[task] for task in self.branches | self.possible_branches}
         if self.misses_tasks:
             found.append(Finding(UNTRACKED))
-            codes = {task: [coroutine.cr_code for coroutine in _awaited_chain(task)[:-1]] for task in asyncio.all_tasks()}
+            codes = {task: _running_codes(task.get_coro()) for task in asyncio.all_tasks()} | codes
 
         queued = tuple(task for task, running in codes.items() if not ACQUIRING.isdisjoint(running[-1:]))
         return max(found, default=Finding())._replace(queued=queued)
 
-    def of_task(self, task: Task) -> int:
+    def of_task(self, task: asyncio.Task[Any]) -> int:
         if task not in self.states:
             self.states[task] = BUSY  # for tasks that await each other
             self.states[task] = self.judge(task)
         return self.states[task]
 
-    def judge(self, task: Task) -> int:
-        codes = self.codes[task]
-        if join := self.join_of(task):
-            return self.of_join(task, join)
-        if task in self.waiters.awaited:
-            return self.of_future(self.waiters.awaited[task])
+    def judge(self, task: asyncio.Task[Any]) -> int:
+        one = self.tracked.get(task)
+        if one and (not asyncio.isfuture(one.awaited) or one.awaited.done()):
+            return BUSY
+        if task in self.notes.joins:
+            return self.of_all(self.notes.joins[task])
 
+        codes = self.codes[task]
         if codes and (codes[-1] in ACQUIRING or codes[-1] in SIGNALLED):
             return UNSURE
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
@@ -134,45 +156,25 @@ class Survey:
         if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
             return UNTRACKED if self.others else IDLE
         if not _anyio_thread_calls().isdisjoint(codes):
-            return self.of_anyio_threads
-        if not SLEEPING.isdisjoint(codes) or self.chains[task][-1] is None:  # None: it has not begun
+            if not one:  # its thread cannot be told from others
+                return UNTRACKED if any(self.in_steps.lenders) else BUSY
+            return IDLE if one in self.in_steps.lenders else BUSY
+        return self.of_future(one.awaited) if one else self.of_untracked(task)
+
+    def of_untracked(self, task: asyncio.Task[Any]) -> int:
+        """The future that it awaits is unknown. It is at work, unless there is a join or a task that it may be waiting for."""
+        codes = self.codes[task]
+        if not SLEEPING.isdisjoint(codes):
             return BUSY
 
-        if self.misses_tasks:
-            return UNTRACKED
-        self.unexplained.add(task)
-        return UNTRACKED if self.gathers else BUSY
+        joins = [future for future, maker in self.notes.makers.copy().items() if maker is task]
+        if joins:
+            return max(self.of_all(joins), UNTRACKED)
 
-    def join_of(self, task: Task) -> Join | None:
-        """The call such as `asyncio.wait` that it is in."""
-        *coroutines, last = self.chains[task]
-        if visible := [self.joins[id(coroutine)] for coroutine in coroutines if id(coroutine) in self.joins]:
-            return visible[-1]
-        if last is None or is_iterator_of_future(last):
-            return None
-
-        # An asynchronous generator, for example, does not show what it awaits.
-        hidden = (join for key, join in self.joins.items() if key not in self.task_of)
-        return next((join for join in hidden if join.caller and join.caller() is task), None)
-
-    def of_join(self, task: Task, join: Join) -> int:
-        if join.makes_task:
-            return self.of_all(filter(None, [newest_task_of(task)]))
-
-        # Before Python 3.11, `wait` also takes coroutines.
-        tasks = {self.task_of.get(id(coroutine)) for coroutine in join.coroutines if coroutine.cr_frame}
-        if None in tasks:
-            return UNTRACKED
-        return self.of_all({*join.futures, *tasks})
-
-    @functools.cached_property
-    def of_anyio_threads(self) -> int:
-        """Nothing shows which thread works for which task, so they are counted."""
-        threads = sum(type(branch).__module__.startswith("anyio.") for branch in self.in_steps.branches)
-        callers = {task for task, codes in self.codes.items() if not _anyio_thread_calls().isdisjoint(codes)}
-        if len(callers) <= threads:
-            return IDLE
-        return UNTRACKED if len(callers & self.branches) <= threads else BUSY
+        # A library does not await the application's tasks directly, and does not hand out its own.
+        has_started_one = any(one.maker is task for one in self.on_loop.values())
+        has_sibling = any(not is_installed(_running_codes(other.get_coro())[:1]) for other in self.untracked - {task})
+        return UNTRACKED if has_started_one or (has_sibling and not is_installed(codes[-1:])) else BUSY
 
     def of_all(self, futures: Iterable[Any]) -> int:
         """If all are done, whoever waits for them is about to go on."""
@@ -181,8 +183,10 @@ class Survey:
     def of_future(self, future: Any) -> int:
         if future in self.in_steps.branches or future in self.branches:
             return IDLE
-        if future in self.sources:
-            return self.of_all(self.sources[future])
+        if future in self.notes.sources:
+            return self.of_all(self.notes.sources[future])
+        if future in self.possible_branches:  # a branch awaits it, so it is one
+            return self.of_task(future)
         if future in self.codes:
             return IDLE if self.of_task(future) == IDLE else BUSY
 
@@ -191,4 +195,4 @@ class Survey:
             return UNSURE if not future.running() or self.in_steps.has_lone_thread else BUSY
         if isinstance(future, asyncio.Task):
             return UNTRACKED if self.misses_tasks else BUSY
-        return UNTRACKED if self.waiters.is_from_gather(future) else BUSY
+        return UNTRACKED if _is_from_gather(future) else BUSY

@@ -8,29 +8,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from .._loop import Loop, hop, running_loop
 from .._tracking import start_tracking
-from .._tracking._tasks import variables_of
+from .._tracking._tasks import CURRENT, Tracked, notes_of
 from .._tracking._threads import Pool, Work, running_work, shows_its_end
 from .._waits import RUNNING
-from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Survey
-from ._census import tasks_of
+from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Survey, hides_tasks
 from ._libraries import packages_of_caller
 
 if TYPE_CHECKING:
     from .._job import Job
 
 ANSWER_WITHIN = 1.0  # seconds after which a loop that has not answered counts as busy; it may also have ended meanwhile
-
-# The last examination that has covered this task, or the task that has started it since.
-JUDGED_BY: contextvars.ContextVar[object] = contextvars.ContextVar("hillock_examination", default=None)
-
-_tracked_kinds: set[type] = set()
 
 
 def running_branch() -> object:
@@ -44,27 +37,21 @@ def _has_ended(branch: Work | threading.Thread) -> bool:
     return branch.has_ended if isinstance(branch, Work) else not branch.is_alive()
 
 
-def _track_kind_of(loop: Loop) -> None:
-    """A handler may import another class of loop after the worker has started."""
-    if type(loop) not in _tracked_kinds:
-        _tracked_kinds.add(type(loop))
-        start_tracking()
-
-
 class Branches:
     def __init__(self, job: Job) -> None:
         self.job = job
+        self.notes = notes_of(job)
         self.packages = packages_of_caller()
         self.holds: set[object] = set()  # one for each `Steps.hold` that has not ended
 
         # Where steps were taken.
         self.step_loops: set[Loop] = set()
-        self.untracked_loops: set[Loop] = set()  # by a task that does not show its job, so there may be more of those
+        self.untracked_loops: set[Loop] = set()  # by a task of the job that has no notes, so there may be more of those
         self.pools: set[Pool] = set()
-        self.has_threads = False  # in a thread without the job's context variables, which no task is known to await
+        self.lenders: dict[object, Tracked | None] = {}  # by a thread with the job's context variables: the task that has passed them on
+        self.has_threads = False  # in a thread without those, which no task is known to await
         self.threads: set[Work | threading.Thread] = set()  # those of them that have not ended
 
-        self.examination = object()  # stands for the last one
         self.has_judged_all = True  # in the last examination
 
     def enter(self) -> object:
@@ -72,9 +59,8 @@ class Branches:
         if loop := running_loop():
             self.step_loops.add(loop)
             task = asyncio.current_task()
-            if task and RUNNING.get() is self.job and variables_of(task) is None:
-                self.untracked_loops.add(loop)
-            _track_kind_of(loop)
+            if RUNNING.get() is self.job and loop not in self.untracked_loops and not self.tracked(task):
+                loop.call_soon(self.check_tracked, loop, task)  # the handler's own task is tracked only from its first wait
             return task
 
         thread = threading.current_thread()
@@ -83,16 +69,33 @@ class Branches:
             self.pools.add(work.pool)
 
         branch = work or thread
-        if RUNNING.get() is not self.job:
+        if RUNNING.get() is self.job:
+            self.lenders[branch] = CURRENT.get()
+        else:
             self.has_threads = True
             if work or shows_its_end(thread):
                 self.threads.add(branch)
         return branch
 
+    def tracked(self, task: object) -> Tracked | None:
+        current = CURRENT.get()
+        if current is not None and current.task is task:
+            return current if current.notes is self.notes else None
+        return next((one for one in self.notes.tasks.copy() if one.task is task), None)
+
+    def check_tracked(self, loop: Loop, task: object) -> None:
+        if not self.tracked(task):
+            self.untracked_loops.add(loop)
+            start_tracking()  # the handler may have imported another kind of loop
+
     def has_judged_caller(self) -> bool:
         """True if the last examination would have noticed that the caller is on its way to a step."""
         loop = running_loop()
-        return loop in self.loops() and self.has_judged_all and JUDGED_BY.get() is self.examination
+        if loop is None or loop not in self.loops():
+            return False
+
+        caller = self.tracked(asyncio.current_task())
+        return self.has_judged_all and caller is not None and caller.is_judged
 
     @contextlib.contextmanager
     def hold(self) -> Iterator[None]:
@@ -107,12 +110,11 @@ class Branches:
         loops = {*self.step_loops.copy(), self.job.running and self.job.running.get_loop()}
         return [loop for loop in loops if loop and loop.is_running()]
 
-    async def examine(self, stepping: set[object]) -> Finding:
-        """Returns the busiest branch. `stepping`: those that are in a step."""
+    async def examine(self, stepping: set[object], is_final: bool) -> Finding:
+        """Returns the busiest branch. `stepping`: those that are in a step. `is_final`: no replay could make up for a missed one."""
         futures = {future for pool in self.pools.copy() for future, work in pool.unfinished.copy().items() if work in stepping}
-        in_steps = InSteps(stepping | futures, not stepping.isdisjoint(self.threads))
-        self.examination = object()
-        found = [await self.examine_loop(loop, in_steps) for loop in self.loops()]
+        in_steps = InSteps(stepping | futures, {self.lenders.get(branch) for branch in stepping}, not stepping.isdisjoint(self.threads))
+        found = [await self.examine_loop(loop, in_steps, is_final) for loop in self.loops()]
         self.has_judged_all = all(finding.state != UNTRACKED for finding in found)
 
         self.threads -= {branch for branch in self.threads.copy() if _has_ended(branch)}
@@ -125,28 +127,22 @@ class Branches:
         queued += [work for pool in self.pools.copy() for work in pool.unfinished.copy().values() if not work.has_begun]
         return max(found, key=lambda finding: finding.state, default=Finding())._replace(queued=tuple(queued))
 
-    async def examine_loop(self, loop: Loop, in_steps: InSteps) -> Finding:
+    async def examine_loop(self, loop: Loop, in_steps: InSteps, is_final: bool) -> Finding:
         try:
-            return await asyncio.wait_for(hop(loop, self.survey(in_steps)), ANSWER_WITHIN)
+            return await asyncio.wait_for(hop(loop, self.survey(in_steps, is_final)), ANSWER_WITHIN)
         except (asyncio.TimeoutError, RuntimeError):  # RuntimeError: the loop has been closed
             return Finding(BUSY, "an event loop")
 
-    async def survey(self, in_steps: InSteps) -> Finding:
+    async def survey(self, in_steps: InSteps, is_final: bool) -> Finding:
         """Runs on the loop whose tasks are examined."""
-        misses_tasks = asyncio.get_running_loop() in self.untracked_loops
+        loop = asyncio.get_running_loop()
+        must_search = is_final or hides_tasks(loop)
 
         # A join learns that one of its members has ended only in the next turn of the loop.
-        surveys, findings = [], []
+        findings = []
         for _ in range(2):
-            surveys.append(Survey(self.job, await tasks_of(self.job), in_steps, self.packages, misses_tasks))
-            findings.append(surveys[-1].busiest())
-
-        for task in surveys[-1].covered:
-            if (variables := variables_of(task)) is not None:
-                variables.run(JUDGED_BY.set, self.examination)
-
-        # Nothing shows that a task is about to run, but by now it has.
-        await asyncio.sleep(0)
-        if moved := surveys[0].moved_branch():
-            findings.append(findings[-1]._replace(state=BUSY, branch=moved.get_name()))
+            await asyncio.sleep(0)
+            survey = Survey(self.job, in_steps, self.packages, loop in self.untracked_loops, must_search)
+            findings.append(survey.busiest())
+        survey.mark_judged()
         return max(reversed(findings), key=lambda finding: finding.state)

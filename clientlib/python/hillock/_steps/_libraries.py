@@ -23,7 +23,7 @@ def _folder(code: CodeType) -> str:
 
 STEPS = os.path.join(_folder(_folder.__code__), "")
 PACKAGE = os.path.join(os.path.dirname(_folder(_folder.__code__)), "")
-ASYNCIO = os.path.join(_folder(asyncio.AbstractEventLoop.close.__code__), "")
+ASYNCIO = os.path.join(_folder(asyncio.AbstractEventLoop.close.__code__), ""), os.path.join(PACKAGE, "_tracking", "")  # with its wrappers
 
 
 @functools.lru_cache(1024)
@@ -43,6 +43,11 @@ def is_branch(codes: list[CodeType], own_packages: set[str]) -> bool:
     beyond_asyncio = [code.co_filename for code in codes if not code.co_filename.startswith(ASYNCIO)]
     packages = (_installed_package(file) for file in beyond_asyncio if not file.startswith(PACKAGE))
     return not beyond_asyncio or any(not package or package in own_packages for package in packages)
+
+
+def is_installed(codes: list[CodeType]) -> bool:
+    """True if one of these belongs to an installed library other than this one."""
+    return any(_installed_package(code.co_filename) for code in codes if not code.co_filename.startswith(PACKAGE))
 
 
 def serves_steps(codes: Iterable[CodeType]) -> bool:

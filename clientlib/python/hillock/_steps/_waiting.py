@@ -274,7 +274,7 @@ class Waiting:
             elif await self.stays_quiet(pause) and self.has_work():
                 before, asked = self.activity, self.loop.time()
                 stepping = set(self.active.copy().values())
-                finding = await self.branches.examine(stepping)
+                finding = await self.branches.examine(stepping, is_final=bool(self.cancellation.held or self.starting))
                 quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.has_work() else 0
                 if quiet:
                     self.act_if_idle(quiet, finding)

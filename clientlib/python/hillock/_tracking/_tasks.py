@@ -1,67 +1,249 @@
-"""The context variables of an asyncio task, which show whose it is.
-
-`Task.get_context` is new in Python 3.12. Before that, they show only when the task passes them to `call_soon` with its first step."""
+"""The asyncio tasks of each job, and the future that each of them awaits."""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
+import itertools
 import sys
+import types
 import weakref
-from typing import Any
+from collections.abc import Awaitable, Coroutine
+from typing import TYPE_CHECKING, Any, cast
 
-from .._loop import Loop, running_loop
-from .._loops._frames import hidden_frame
+from .._loop import Loop, T, running_loop
 from .._waits import RUNNING
 from ._wrapping import Function, wrap_in_loops
 
-Task = asyncio.Task[Any]
+if TYPE_CHECKING:
+    from .._job import Job
 
 INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Replay and the name
 
-# The values are weak too, because they can refer to their keys.
-_variables: weakref.WeakKeyDictionary[Any, weakref.ref[contextvars.Context]] = weakref.WeakKeyDictionary()
-_newest: weakref.WeakKeyDictionary[Any, weakref.ref[Any]] = weakref.WeakKeyDictionary()  # by the task that has made it
+# The task that runs this code, or that has passed its context variables to this thread.
+CURRENT: contextvars.ContextVar[Tracked | None] = contextvars.ContextVar("hillock_task", default=None)
+
+# Before Python 3.12, a task does not show its context variables, so one from `asyncio.Task(...)` is found by exclusion.
+SHOWS_VARIABLES = sys.version_info >= (3, 12)
+_clock = itertools.count(1)
+_first_seen: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()  # by task; 0 unless it was made in that way
+_listed_loops: weakref.WeakSet[Loop] = weakref.WeakSet()
 
 
-def variables_of(task: Task) -> contextvars.Context | None:
-    """None if the task is older than the wrapper of its loop."""
-    if sys.version_info >= (3, 12):
-        return task.get_context()
-    known = _variables.get(task)
-    return known() if known else None
+class Notes:
+    """Of one job."""
+
+    __slots__ = ("began_at", "joins", "makers", "sources", "tasks")
+
+    def __init__(self) -> None:
+        self.began_at = next(_clock)
+        self.tasks: set[Tracked] = set()  # those that have not ended
+        self.joins: dict[object, set[Any]] = {}  # by a task that is inside a call such as `asyncio.wait`: the futures of that call
+        self.sources: dict[object, set[Any]] = {}  # by a pending future, such as that of `gather`: the futures that will complete it
+        self.makers: dict[object, object] = {}  # by such a future: the task that has asked for it
+
+    def forget_sources(self, future: object) -> None:
+        del self.sources[future], self.makers[future]
+
+    def may_have_made(self, task: asyncio.Task[Any]) -> bool:
+        """Before Python 3.12: true if the task comes from `asyncio.Task(...)`, and is not known to be older than the job."""
+        return _first_seen.setdefault(task, next(_clock)) > self.began_at
+
+    def add_to_join(self, future: object) -> None:
+        """A call such as `gather` makes a task for each coroutine, and shows those to nobody."""
+        if self.joins and running_loop() and (joined := self.joins.get(asyncio.current_task())) is not None:
+            joined.add(future)
 
 
-def is_inside_step(task: Task) -> bool:
-    """True if the function of a step has started it."""
-    variables = variables_of(task)
-    return variables is not None and variables.get(INSIDE) is not None
+def noted_job() -> Job | None:
+    """The caller's job, if it needs notes."""
+    job = RUNNING.get()
+    return job if job is not None and job.can_take_steps else None
 
 
-def newest_task_of(maker: Task) -> Task | None:
-    """Before Python 3.12, where `wait_for` makes a task and shows it to nobody."""
-    known = _newest.get(maker)
-    return known() if known else None
+def notes_of(job: Job) -> Notes:
+    return job.notes or vars(job).setdefault("notes", Notes())  # one operation, because two threads may ask at once
 
 
-def _note(task: Any, variables: contextvars.Context) -> None:
-    if asyncio.isfuture(task) and task not in _variables:
-        _variables[task] = weakref.ref(variables)
-        if RUNNING.get() is not None and running_loop() and (maker := asyncio.current_task()):
-            _newest[maker] = weakref.ref(task)
+class Tracked:
+    """The notes on one task. Its Proxy keeps them up to date."""
+
+    __slots__ = ("awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "maker", "notes", "task")
+
+    def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False, is_handler: bool = False) -> None:
+        self.coroutine = coroutine
+        self.notes = notes
+        self.is_handler = is_handler
+        self.is_apart = is_apart  # the function of a step has started it, or it has got other context variables than the job's
+        self.task: asyncio.Task[Any] | None = None
+        self.awaited: object = None  # None while it runs or is ready to
+        self.has_begun = False
+        self.is_judged = False  # the last examination has covered it, or else the task that has started it since
+        self.maker: object = None  # the task that has started it, if that one has no notes
+        notes.tasks.add(self)
+
+    def note_maker(self) -> None:
+        maker = asyncio.current_task() if running_loop() else None
+        current = CURRENT.get()
+        if maker is not None and current is not None and current.task is maker:
+            self.is_judged = current.is_judged
+        else:
+            self.maker = maker
+
+    def forget(self) -> None:
+        self.notes.tasks.discard(self)
+        self.task = self.maker = None
 
 
-def _noting_variables(call_soon: Function) -> Function:
+class Proxy(Coroutine[Any, Any, Any]):
+    """Stands between a task and its coroutine, and so sees each future that the coroutine yields. In all else it is the coroutine."""
+
+    __slots__ = ("__weakref__", "tracked")
+    tracked: Tracked
+
+    def __init__(self, tracked: Tracked) -> None:
+        object.__setattr__(self, "tracked", tracked)
+
+    def send(self, value: Any = None, /) -> Any:
+        one = self.tracked
+        if not one.has_begun:
+            one.has_begun = True
+            one.task = one.task or asyncio.current_task()
+            if RUNNING.get() is not None:  # otherwise the context is the application's
+                CURRENT.set(one)
+
+        one.awaited = None
+        try:
+            one.awaited = one.coroutine.send(value)
+        except BaseException:
+            one.forget()
+            raise
+        return one.awaited
+
+    def throw(self, *error: Any) -> Any:
+        one = self.tracked
+        one.awaited = None
+        try:
+            one.awaited = one.coroutine.throw(*error)
+        except BaseException:
+            one.forget()
+            raise
+        finally:
+            del error  # the exception's traceback refers to this frame
+        return one.awaited
+
+    def close(self) -> None:
+        self.tracked.forget()
+        self.tracked.coroutine.close()
+
+    def __await__(self) -> Any:
+        """The application's task factory may await it in a coroutine of its own."""
+        return self
+
+    def __next__(self) -> Any:
+        return self.send()
+
+    __iter__ = __await__
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.tracked.coroutine, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self.tracked.coroutine, name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return other is self or other is self.tracked.coroutine
+
+    def __hash__(self) -> int:
+        return hash(self.tracked.coroutine)
+
+    def __repr__(self) -> str:
+        return repr(self.tracked.coroutine)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        """For `inspect.iscoroutine`."""
+        return self.tracked.coroutine.__class__
+
+
+class HandlerProxy(Proxy):
+    """For the handler's own coroutine, which has yielded its first future already."""
+
+    __slots__ = ()
+
+    def send(self, value: Any = None, /) -> Any:
+        one = self.tracked
+        if one.has_begun:
+            return super().send(value)
+
+        one.has_begun = True
+        one.task = asyncio.current_task()
+        if (outer := CURRENT.get()) and outer.task is one.task:  # a plain function has returned the coroutine
+            outer.forget()
+        CURRENT.set(one)
+        return one.awaited
+
+
+async def _as_coroutine(work: Awaitable[T]) -> T:
+    return await work
+
+
+async def tracked(work: Awaitable[T], job: Job) -> Any:
+    """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
+    if not job.can_take_steps:
+        return await work
+
+    coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
+    try:
+        awaited = coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+
+    handler = Tracked(coroutine, notes_of(job), is_handler=True)
+    handler.awaited = awaited
+    del awaited  # this frame lasts as long as the handler, or as the traceback of its exception
+    return await HandlerProxy(handler)
+
+
+def _noting_task(create_task: Function) -> Function:
+    def wrapper(loop: Loop, coro: Any, *args: Any, **named: Any) -> Any:
+        variables: contextvars.Context | None = named.get("context")
+        own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
+        job = own_job or RUNNING.get()
+        if job is None or not job.can_take_steps or type(coro) is Proxy or not asyncio.iscoroutine(coro):
+            return create_task(loop, coro, *args, **named)
+
+        step = INSIDE.get() if variables is None else variables.get(INSIDE)
+        work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
+        work.note_maker()
+        try:
+            task = create_task(loop, Proxy(work), *args, **named)
+        except BaseException:
+            work.forget()
+            raise
+
+        if not task.done():  # an eager one may be
+            work.task = cast("asyncio.Task[Any]", task)
+            work.notes.add_to_join(task)
+        return task
+    return wrapper
+
+
+def _remembering_task(create_task: Function) -> Function:
+    noting = _noting_task(create_task)
+
     def wrapper(loop: Loop, /, *args: Any, **named: Any) -> Any:
-        with hidden_frame:
-            handle = call_soon(loop, *args, **named)
+        if loop not in _listed_loops:
+            _listed_loops.add(loop)
+            is_new_loop_of_job = RUNNING.get() is not None and not loop.is_running()
+            if not is_new_loop_of_job:  # its tasks are older than the wrapper
+                _first_seen.update(dict.fromkeys(asyncio.all_tasks(loop), 0))
 
-        if len(args) == 1 and (variables := named.get("context")) is not None:  # the callback of a future has an argument
-            _note(getattr(args[0], "__self__", None), variables)
-        return handle
+        task = noting(loop, *args, **named)
+        _first_seen[task] = 0
+        return task
     return wrapper
 
 
 def track_tasks() -> None:
-    if sys.version_info < (3, 12):
-        wrap_in_loops("call_soon", _noting_variables)
+    wrap_in_loops("create_task", _noting_task if SHOWS_VARIABLES else _remembering_task)

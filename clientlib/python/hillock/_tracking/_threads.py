@@ -12,9 +12,7 @@ import weakref
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from .._loops._frames import hidden_frame
 from .._waits import RUNNING
-from ._joins import add_to_call
 from ._wrapping import Function, wrap_method
 
 SUBMITTING_TO: contextvars.ContextVar[object] = contextvars.ContextVar("hillock_pool", default=None)  # the pool of a `submit`
@@ -58,8 +56,7 @@ class Work:
         self.has_begun = True
         _working[thread] = self
         try:
-            with hidden_frame:
-                return function(*args, **named)
+            return function(*args, **named)
         finally:
             self.has_ended = True
             _working.pop(thread, None)
@@ -95,17 +92,18 @@ def shows_its_end(thread: threading.Thread) -> bool:
 
 
 def _noting_work(submit: Function) -> Function:
-    def wrapper(executor: object, fn: Function, /, *args: Any, **named: Any) -> Any:
+    def wrapper(executor: object, function: Function, /, *args: Any, **named: Any) -> Any:
         if isinstance(executor, getattr(concurrent.futures, "InterpreterPoolExecutor", None) or ()):  # it pickles its work
-            return submit(executor, fn, *args, **named)
+            return submit(executor, function, *args, **named)
 
         pool = _pools.get(executor) or _pools.setdefault(executor, Pool())
         work = Work(pool, owning_job())
-        with hidden_frame, submitting_to(executor):
-            future = submit(executor, work.do, fn, *args, **named)
-
+        with submitting_to(executor):
+            future = submit(executor, work.do, function, *args, **named)
         pool.add(future, work)
-        add_to_call(future)
+
+        if (job := RUNNING.get()) and job.notes:
+            job.notes.add_to_join(future)
         return future
     return wrapper
 
@@ -113,8 +111,7 @@ def _noting_work(submit: Function) -> Function:
 def _noting_start(start: Function) -> Function:
     def wrapper(thread: threading.Thread, /, *args: Any, **named: Any) -> Any:
         _started[thread] = None if SUBMITTING_TO.get() else owning_job()
-        with hidden_frame:
-            return start(thread, *args, **named)
+        return start(thread, *args, **named)
     return wrapper
 
 

@@ -11,60 +11,11 @@ import types
 from collections.abc import Callable
 from typing import Any
 
-from .._loops._frames import hidden_frame
-
 Function = Callable[..., Any]
 Decorator = Callable[[Function], Function]
 
 _wrappers: list[Function] = []
 _methods: set[tuple[type, str]] = set()  # those that are wrapped, perhaps below the wrapper of another library
-
-
-class CoroutineFunction:
-    """Lets a plain function that returns the original's coroutine pass for the original, as in `inspect.iscoroutinefunction`.
-
-    A wrapper with `async def` would show in the stack and the repr of each task that awaits it."""
-
-    def __init__(self, original: Function, call: Function) -> None:
-        self._original = original
-        self._call = functools.wraps(original)(call)
-
-    def __call__(self, /, *args: Any, **named: Any) -> Any:
-        with hidden_frame:
-            return self._call(*args, **named)
-
-    def __get__(self, instance: object, kind: object = None) -> Any:
-        return self if instance is None else types.MethodType(self, instance)
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._original, name)
-
-    def __reduce__(self) -> str:
-        return self._original.__qualname__
-
-    def __repr__(self) -> str:
-        return repr(self._original)
-
-    @property  # type: ignore[misc]
-    def __class__(self) -> Any:
-        return types.FunctionType
-
-
-class OnlyIf:
-    """A method that has its wrapper only while `is_needed()`. At other times the caller gets the original, and so no further frame."""
-
-    def __init__(self, is_needed: Callable[[], bool], original: Function, wrapper: Function) -> None:
-        self.is_needed = is_needed
-        self.original = original
-        self.wrapper = wrapper
-
-    def __call__(self, /, *args: Any, **named: Any) -> Any:
-        return self.wrapper(*args, **named)
-
-    def __get__(self, instance: object, kind: object = None) -> Function:
-        if instance is None:
-            return self
-        return types.MethodType(self.wrapper if self.is_needed() else self.original, instance)
 
 
 def _is_wrapper(function: object) -> bool:

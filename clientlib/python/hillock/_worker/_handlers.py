@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from .._failure import Failed, failure_of
 from .._job import enter
 from .._loop import block, hop
+from .._tracking._tasks import tracked
 from ._delivery import Delivery
 
 
@@ -74,14 +75,12 @@ async def _emit_all(items: Any, job: Delivery) -> None:
 async def await_handler(work: Any, job: Delivery) -> Any:
     """On the entry's loop. `work` is a coroutine or an asynchronous generator."""
     job.handler_ended = False  # a plain function may have returned it
-    job.handler_task = asyncio.current_task()
     try:
-        return _result(await (_emit_all(work, job) if inspect.isasyncgen(work) else work))
+        return _result(await tracked(_emit_all(work, job) if inspect.isasyncgen(work) else work, job))
     except BaseException as error:  # unwrapped, some would end the loop or be false
         if _comes_from_outside(error, job):
             raise
         raise Failed(failure_of(error), error) from None
     finally:
         _keep_variables(job)
-        job.handler_task = None
         job.handler_ended = True
