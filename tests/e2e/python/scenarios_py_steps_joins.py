@@ -56,6 +56,10 @@ async def in_pool(ctx):
         await asyncio.wrap_future(pool.submit(contextvars.copy_context().run, ctx.step.receive, "go"))
 
 
+async def joining(join, work):
+    await join(work)
+
+
 RESTING = {
     "task": lambda ctx: asyncio.create_task(receive(ctx)),
     "nested": lambda ctx: asyncio.gather(asyncio.gather(receive(ctx), asyncio.sleep(0)), receive(ctx, "b")),
@@ -405,6 +409,24 @@ async def the_proxy_stands_for_its_coroutine():
 
 
 @in_a_handler
+async def a_task_that_nothing_refers_to_is_collected():
+    loop = asyncio.get_running_loop()
+
+    async def wait(join):
+        loop.call_later(DAY, int)  # it keeps a copy of the task's context variables
+        await join(loop.create_future())
+
+    joins = [lambda future: future, asyncio.gather, asyncio.shield, lambda future: asyncio.wait([future]),
+             lambda future: asyncio.wait_for(future, None), lambda future: in_group(joining(asyncio.shield, future))]
+    tasks = weakref.WeakSet([make(wait(join)) for join in joins for make in (asyncio.create_task, asyncio.Task)])
+    for _ in range(2):
+        await asyncio.sleep(0)
+    with mock.patch.object(loop, "call_exception_handler"):  # it would log each of them
+        gc.collect()
+    equal(list(tasks), [], "the tasks")
+
+
+@in_a_handler
 async def wrapped_functions_can_be_pickled():
     for function in kept_gather.func, asyncio.gather, imported_shield, asyncio.wait:
         assert pickle.loads(pickle.dumps(function)) is function
@@ -511,4 +533,5 @@ main([tasks_of_the_application_do_not_delay_a_cancellation,
       a_member_of_an_eager_group_of_anyio_is_not_cut_off,
       calls_and_batches_get_no_notes, the_first_future_of_a_handler_is_not_kept, a_step_before_the_start_of_a_member_of_anyio_suspends,
       the_proxy_stands_for_its_coroutine, wrapped_functions_can_be_pickled, a_context_of_the_application_stays_empty,
+      a_task_that_nothing_refers_to_is_collected,
       the_default_executor_gets_the_name_and_the_arguments])

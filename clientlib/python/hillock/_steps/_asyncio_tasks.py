@@ -7,12 +7,13 @@ from __future__ import annotations
 import asyncio
 import inspect
 import sys
+import weakref
 from collections.abc import Collection, Iterable
 from types import CodeType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Optional
 
 from .._job import Job
-from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, notes_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, items_on, notes_of
 from .._tracking._threads import is_work_of_pool
 from .._waits import RUNNING
 from ._libraries import is_branch, is_installed, serves_steps
@@ -22,6 +23,8 @@ UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on 
 UNSEEN = 2  # a thread is alive outside of steps, or a task that may be the job's
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
+
+Lender = Optional["weakref.ref[Tracked]"]
 
 
 class Finding(NamedTuple):
@@ -33,7 +36,7 @@ class Finding(NamedTuple):
 class InSteps(NamedTuple):
     """The branches that are in a step."""
     branches: Collection[object]  # with the futures of those that are work in a pool
-    lenders: Collection[Tracked | None]  # the tasks that have passed their context variables to one of those threads
+    lenders: Collection[Lender]  # the tasks that have passed their context variables to one of those threads
     has_lone_thread: bool  # one of them is a thread without the job's context variables
 
 
@@ -88,8 +91,8 @@ class Survey:
         self.in_steps = in_steps
         self.states: dict[asyncio.Task[Any], int] = {}
 
-        loop = asyncio.get_running_loop()
-        self.on_loop = {task: one for one in self.notes.tasks.copy() if (task := one.task) and task.get_loop() is loop and not task.done()}
+        self.loop = loop = asyncio.get_running_loop()
+        self.on_loop = {task: one for one in self.notes.unfinished() if (task := one.task) and task.get_loop() is loop and not task.done()}
         self.tracked = {task: one for task, one in self.on_loop.items() if task not in in_steps.branches}
         self.codes = {task: _running_codes(one.coroutine) for task, one in self.tracked.items()}
         self.branches = {task for task, one in self.tracked.items()
@@ -109,7 +112,8 @@ class Survey:
         self.others = {task for task in self.codes.keys() - self.branches if not serves_steps(self.codes[task])}
 
     def awaits_untracked(self) -> bool:
-        joined = [future for futures in (*self.notes.joins.copy().values(), *self.notes.sources.copy().values()) for future in (*futures,)]
+        joins = items_on(self.loop, self.notes.joins) + items_on(self.loop, self.notes.sources)
+        joined = [future for _, futures in joins for future in futures]
         awaited = [one.awaited for one in self.tracked.values()]
         return any(isinstance(future, asyncio.Task) and not future.done() and future not in self.on_loop for future in joined + awaited)
 
@@ -158,7 +162,7 @@ class Survey:
         if not _anyio_thread_calls().isdisjoint(codes):
             if not one:  # its thread cannot be told from others
                 return UNTRACKED if any(self.in_steps.lenders) else BUSY
-            return IDLE if one in self.in_steps.lenders else BUSY
+            return IDLE if weakref.ref(one) in self.in_steps.lenders else BUSY
         return self.of_future(one.awaited) if one else self.of_untracked(task)
 
     def of_untracked(self, task: asyncio.Task[Any]) -> int:
@@ -167,12 +171,12 @@ class Survey:
         if not SLEEPING.isdisjoint(codes):
             return BUSY
 
-        joins = [future for future, maker in self.notes.makers.copy().items() if maker is task]
+        joins = [future for future, maker in items_on(self.loop, self.notes.makers) if maker() is task]
         if joins:
             return max(self.of_all(joins), UNTRACKED)
 
         # A library does not await the application's tasks directly, and does not hand out its own.
-        has_started_one = any(one.maker is task for one in self.on_loop.values())
+        has_started_one = any(one.maker and one.maker() is task for one in self.on_loop.values())
         has_sibling = any(not is_installed(_running_codes(other.get_coro())[:1]) for other in self.untracked - {task})
         return UNTRACKED if has_started_one or (has_sibling and not is_installed(codes[-1:])) else BUSY
 

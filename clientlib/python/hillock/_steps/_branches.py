@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 
 from .._loop import Loop, hop, running_loop
 from .._tracking import start_tracking
-from .._tracking._tasks import CURRENT, Tracked, notes_of
+from .._tracking._tasks import CURRENT, Tracked, current_tracked, notes_of
 from .._tracking._threads import Pool, Work, running_work, shows_its_end
 from .._waits import RUNNING
-from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Survey, hides_tasks
+from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
 from ._libraries import packages_of_caller
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class Branches:
         self.step_loops: set[Loop] = set()
         self.untracked_loops: set[Loop] = set()  # by a task of the job that has no notes, so there may be more of those
         self.pools: set[Pool] = set()
-        self.lenders: dict[object, Tracked | None] = {}  # by a thread with the job's context variables: the task that has passed them on
+        self.lenders: dict[object, Lender] = {}  # by a thread with the job's context variables: the task that has passed them on
         self.has_threads = False  # in a thread without those, which no task is known to await
         self.threads: set[Work | threading.Thread] = set()  # those of them that have not ended
 
@@ -78,10 +78,10 @@ class Branches:
         return branch
 
     def tracked(self, task: object) -> Tracked | None:
-        current = CURRENT.get()
+        current = current_tracked()
         if current is not None and current.task is task:
             return current if current.notes is self.notes else None
-        return next((one for one in self.notes.tasks.copy() if one.task is task), None)
+        return next((one for one in self.notes.unfinished() if one.task is task), None)
 
     def check_tracked(self, loop: Loop, task: object) -> None:
         if not self.tracked(task):
@@ -113,7 +113,7 @@ class Branches:
     async def examine(self, stepping: set[object], is_final: bool) -> Finding:
         """Returns the busiest branch. `stepping`: those that are in a step. `is_final`: no replay could make up for a missed one."""
         futures = {future for pool in self.pools.copy() for future, work in pool.unfinished.copy().items() if work in stepping}
-        in_steps = InSteps(stepping | futures, {self.lenders.get(branch) for branch in stepping}, not stepping.isdisjoint(self.threads))
+        in_steps = InSteps(stepping | futures, [self.lenders.get(branch) for branch in stepping], not stepping.isdisjoint(self.threads))
         found = [await self.examine_loop(loop, in_steps, is_final) for loop in self.loops()]
         self.has_judged_all = all(finding.state != UNTRACKED for finding in found)
 

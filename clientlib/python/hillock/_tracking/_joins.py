@@ -6,28 +6,29 @@ import asyncio
 import concurrent.futures
 import sys
 import weakref
-from collections.abc import Iterable
+from collections.abc import Iterable, MutableMapping
 from typing import Any
 
-from .._loop import running_loop
-from ._tasks import noted_job, notes_of
+from ._tasks import noted_job, notes_of, running_task
 from ._wrapping import Decorator, Function, wrap_in_asyncio, wrap_in_loops, wrap_method
 
-_members: weakref.WeakKeyDictionary[object, set[Any]] = weakref.WeakKeyDictionary()  # the unfinished tasks of each TaskGroup
+_members: weakref.WeakKeyDictionary[object, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()  # the tasks of each TaskGroup
 
 
-def _futures_among(values: Iterable[object]) -> set[Any]:
-    return {value for value in values if asyncio.isfuture(value) or isinstance(value, concurrent.futures.Future)}
+def _futures_among(values: Iterable[object]) -> weakref.WeakSet[Any]:
+    return weakref.WeakSet(value for value in values if asyncio.isfuture(value) or isinstance(value, concurrent.futures.Future))
 
 
 class _Joining:
     """Inside it, the caller's task waits for these futures. The tasks that it makes, and the work that it gives to pools, are added."""
 
-    def __init__(self, joined: set[Any]) -> None:
+    def __init__(self, joined: weakref.WeakSet[Any]) -> None:
         job = noted_job()
         self.joined = joined
-        self.task = asyncio.current_task() if running_loop() else None
-        self.joins = notes_of(job).joins if job and self.task else {}
+        self.task = running_task()
+        self.joins: MutableMapping[Any, weakref.WeakSet[Any]] = {}
+        if job and self.task:
+            self.joins = notes_of(job).joins
         self.outer = self.joins.get(self.task)  # one of these functions may call another
 
     def __enter__(self) -> None:
@@ -35,7 +36,7 @@ class _Joining:
 
     def __exit__(self, *_: object) -> None:
         if self.outer is None:
-            del self.joins[self.task]
+            self.joins.pop(self.task, None)  # it is gone already if the task is being collected
         else:
             self.joins[self.task] = self.outer
             self.outer.update(self.joined)
@@ -48,7 +49,7 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
             if (job := noted_job()) is None:
                 return function(*args, **named)
 
-            sources = _futures_among((*args, *named.values())) if joins_arguments else set()
+            sources = _futures_among((*args, *named.values()) if joins_arguments else ())
             with (joining := _Joining(sources)):
                 future = function(*args, **named)
 
@@ -58,7 +59,8 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
             notes = notes_of(job)
             if asyncio.isfuture(future) and not (future.done() or future in sources or future in notes.sources):
                 notes.sources[future] = sources
-                notes.makers[future] = joining.task
+                if joining.task:
+                    notes.makers[future] = weakref.ref(joining.task)
                 future.add_done_callback(notes.forget_sources)
             return future
         return wrapper
@@ -91,9 +93,7 @@ def _noting_member(create_task: Function) -> Function:
     def wrapper(group: object, /, *args: Any, **named: Any) -> Any:
         task = create_task(group, *args, **named)
         if noted_job() is not None and not task.done():
-            members = _members.setdefault(group, set())
-            members.add(task)
-            task.add_done_callback(members.discard)
+            _members.setdefault(group, weakref.WeakSet()).add(task)
         return task
     return wrapper
 
@@ -101,7 +101,7 @@ def _noting_member(create_task: Function) -> Function:
 def _noting_exit(leave: Function) -> Function:
     async def wrapper(group: object, /, *error: Any) -> Any:
         try:
-            with _Joining(_members.setdefault(group, set())):
+            with _Joining(_members.setdefault(group, weakref.WeakSet())):
                 return await leave(group, *error)
         finally:
             del error  # the exception's traceback refers to this frame

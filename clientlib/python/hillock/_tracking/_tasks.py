@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextVar("hillock_step", default=None)  # the Replay and the name
 
 # The task that runs this code, or that has passed its context variables to this thread.
-CURRENT: contextvars.ContextVar[Tracked | None] = contextvars.ContextVar("hillock_task", default=None)
+CURRENT: contextvars.ContextVar[weakref.ref[Tracked] | None] = contextvars.ContextVar("hillock_task", default=None)
 
 # Before Python 3.12, a task does not show its context variables, so one from `asyncio.Task(...)` is found by exclusion.
 SHOWS_VARIABLES = sys.version_info >= (3, 12)
@@ -31,19 +31,27 @@ _listed_loops: weakref.WeakSet[Loop] = weakref.WeakSet()
 
 
 class Notes:
-    """Of one job."""
+    """Of one job. They are weak, so that a task that nothing else refers to is collected. Any thread of the job may add to them."""
 
     __slots__ = ("began_at", "joins", "makers", "sources", "tasks")
 
     def __init__(self) -> None:
         self.began_at = next(_clock)
-        self.tasks: set[Tracked] = set()  # those that have not ended
-        self.joins: dict[object, set[Any]] = {}  # by a task that is inside a call such as `asyncio.wait`: the futures of that call
-        self.sources: dict[object, set[Any]] = {}  # by a pending future, such as that of `gather`: the futures that will complete it
-        self.makers: dict[object, object] = {}  # by such a future: the task that has asked for it
+        self.tasks: set[weakref.ref[Tracked]] = set()  # those that have not ended
+
+        # By a task that is inside a call such as `asyncio.wait`: the futures of that call.
+        self.joins: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()
+
+        # By a pending future, such as that of `gather`: the futures that will complete it, and the task that has asked for it.
+        self.sources: weakref.WeakKeyDictionary[Any, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()
+        self.makers: weakref.WeakKeyDictionary[Any, weakref.ref[Any]] = weakref.WeakKeyDictionary()
+
+    def unfinished(self) -> list[Tracked]:
+        return [one for known in self.tasks.copy() if (one := known())]
 
     def forget_sources(self, future: object) -> None:
-        del self.sources[future], self.makers[future]
+        self.sources.pop(future, None)
+        self.makers.pop(future, None)
 
     def may_have_made(self, task: asyncio.Task[Any]) -> bool:
         """Before Python 3.12: true if the task comes from `asyncio.Task(...)`, and is not known to be older than the job."""
@@ -51,8 +59,23 @@ class Notes:
 
     def add_to_join(self, future: object) -> None:
         """A call such as `gather` makes a task for each coroutine, and shows those to nobody."""
-        if self.joins and running_loop() and (joined := self.joins.get(asyncio.current_task())) is not None:
+        if self.joins and (task := running_task()) and (joined := self.joins.get(task)) is not None:
             joined.add(future)
+
+
+def items_on(loop: Loop, notes: weakref.WeakKeyDictionary[Any, T]) -> list[tuple[Any, T]]:
+    """The notes on the futures of this loop. Another thread may change the others meanwhile."""
+    futures = [future for known in notes.keyrefs() if (future := known()) is not None]
+    return [(future, notes[future]) for future in futures if future.get_loop() is loop]
+
+
+def running_task() -> asyncio.Task[Any] | None:
+    return asyncio.current_task() if running_loop() else None
+
+
+def current_tracked() -> Tracked | None:
+    known = CURRENT.get()
+    return known() if known else None
 
 
 def noted_job() -> Job | None:
@@ -66,9 +89,9 @@ def notes_of(job: Job) -> Notes:
 
 
 class Tracked:
-    """The notes on one task. Its Proxy keeps them up to date."""
+    """The notes on one task. Its Proxy keeps them alive and up to date."""
 
-    __slots__ = ("awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "maker", "notes", "task")
+    __slots__ = ("__weakref__", "awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "maker", "notes", "task")
 
     def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False, is_handler: bool = False) -> None:
         self.coroutine = coroutine
@@ -79,19 +102,21 @@ class Tracked:
         self.awaited: object = None  # None while it runs or is ready to
         self.has_begun = False
         self.is_judged = False  # the last examination has covered it, or else the task that has started it since
-        self.maker: object = None  # the task that has started it, if that one has no notes
-        notes.tasks.add(self)
+        self.maker: weakref.ref[Any] | None = None  # the task that has started it, if that one has no notes
+        notes.tasks.add(weakref.ref(self, notes.tasks.discard))
 
     def note_maker(self) -> None:
-        maker = asyncio.current_task() if running_loop() else None
-        current = CURRENT.get()
-        if maker is not None and current is not None and current.task is maker:
+        if (maker := running_task()) is None:
+            return
+
+        current = current_tracked()
+        if current is not None and current.task is maker:
             self.is_judged = current.is_judged
         else:
-            self.maker = maker
+            self.maker = weakref.ref(maker)
 
     def forget(self) -> None:
-        self.notes.tasks.discard(self)
+        self.notes.tasks.discard(weakref.ref(self))
         self.task = self.maker = None
 
 
@@ -110,7 +135,7 @@ class Proxy(Coroutine[Any, Any, Any]):
             one.has_begun = True
             one.task = one.task or asyncio.current_task()
             if RUNNING.get() is not None:  # otherwise the context is the application's
-                CURRENT.set(one)
+                CURRENT.set(weakref.ref(one))
 
         one.awaited = None
         try:
@@ -178,9 +203,9 @@ class HandlerProxy(Proxy):
 
         one.has_begun = True
         one.task = asyncio.current_task()
-        if (outer := CURRENT.get()) and outer.task is one.task:  # a plain function has returned the coroutine
+        if (outer := current_tracked()) and outer.task is one.task:  # a plain function has returned the coroutine
             outer.forget()
-        CURRENT.set(one)
+        CURRENT.set(weakref.ref(one))
         return one.awaited
 
 
