@@ -181,6 +181,21 @@ def the_forms_hold_on_uvloop(app, _):
 
 
 @on_broker
+def a_task_of_uvloop_shows_its_own_coroutine(app, _):
+    if not importlib.util.find_spec("uvloop"):
+        raise Skip("uvloop is not installed")
+    uvloop = importlib.import_module("uvloop")
+
+    @app.register
+    def shows():
+        with contextlib.closing(uvloop.new_event_loop()) as loop:
+            loop.run_until_complete(task := loop.create_task(work := asyncio.sleep(0)))
+        return task.get_coro() is work
+    with app:
+        equal(shows.submit().result(WAIT_S), True, "the result")
+
+
+@on_broker
 def each_kind_of_handler_is_a_branch(app, _):
     async def work(ctx):
         rest = asyncio.ensure_future(ctx.step.sleep("rest", DAY))
@@ -402,8 +417,10 @@ def in_a_handler(test):
 async def the_proxy_stands_for_its_coroutine():
     work = asyncio.sleep(0)
     task = asyncio.create_task(work)
-    assert task.get_coro() == work and work == task.get_coro() and task.get_coro() in {work}
-    task.get_coro().__qualname__ = "renamed"
+    proxy = asyncio.Task.get_coro(task)  # as a task factory gets it
+    assert proxy == work and work == proxy and proxy in {work}
+    assert inspect.iscoroutine(proxy) and repr(proxy) == repr(work) and weakref.ref(proxy)() is proxy
+    proxy.__qualname__ = "renamed"
     equal(work.__qualname__, "renamed", "the name")
     await task
 
@@ -424,6 +441,33 @@ async def a_task_that_nothing_refers_to_is_collected():
     with mock.patch.object(loop, "call_exception_handler"):  # it would log each of them
         gc.collect()
     equal(list(tasks), [], "the tasks")
+
+
+@in_a_handler
+async def a_task_shows_only_its_own_coroutine():
+    loop = asyncio.get_running_loop()
+    never = loop.create_future()
+    works = [asyncio.sleep(DAY), asyncio.wait([never]), asyncio.wait_for(asyncio.shield(never), DAY), in_group(asyncio.sleep(DAY))]
+    tasks = [loop.create_task(work) for work in works]
+
+    await asyncio.sleep(0)
+    for task, work in zip(tasks, works):
+        assert task.get_coro() is work, task
+        task.cancel()
+
+
+@in_a_handler
+async def a_finished_task_is_freed_without_a_collection():
+    gc.disable()
+    try:
+        task = asyncio.create_task(asyncio.sleep(0))
+        kept = weakref.WeakSet([task, task.get_coro()])
+        await task
+        del task
+        await asyncio.sleep(0)
+        equal(list(kept), [], "what is kept")
+    finally:
+        gc.enable()
 
 
 @in_a_handler
@@ -476,7 +520,7 @@ def calls_and_batches_get_no_notes(app, _):
     async def is_untouched():
         work = asyncio.sleep(0)
         task = asyncio.create_task(work)
-        is_same = task.get_coro() is work
+        is_same = asyncio.Task.get_coro(task) is work
         await asyncio.gather(task)
         return is_same and hillock.current_task()._job.notes is None
 
@@ -534,4 +578,5 @@ main([tasks_of_the_application_do_not_delay_a_cancellation,
       calls_and_batches_get_no_notes, the_first_future_of_a_handler_is_not_kept, a_step_before_the_start_of_a_member_of_anyio_suspends,
       the_proxy_stands_for_its_coroutine, wrapped_functions_can_be_pickled, a_context_of_the_application_stays_empty,
       a_task_that_nothing_refers_to_is_collected,
-      the_default_executor_gets_the_name_and_the_arguments])
+      a_task_shows_only_its_own_coroutine, a_finished_task_is_freed_without_a_collection,
+      a_task_of_uvloop_shows_its_own_coroutine, the_default_executor_gets_the_name_and_the_arguments])

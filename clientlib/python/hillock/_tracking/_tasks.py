@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import itertools
 import sys
@@ -230,6 +231,14 @@ async def tracked(work: Awaitable[T], job: Job) -> Any:
     return await HandlerProxy(handler)
 
 
+def _show_coroutine(task: Any, proxy: Proxy) -> None:
+    """Lets `get_coro` of this task return the application's coroutine. The attribute must not refer to the task, or it makes a cycle."""
+    coroutine = proxy.tracked.coroutine
+    with contextlib.suppress(AttributeError):  # a task factory may return any future
+        if task.get_coro() is proxy:  # or a factory has put its own coroutine around it
+            task.get_coro = lambda: coroutine
+
+
 def _noting_task(create_task: Function) -> Function:
     def wrapper(loop: Loop, coro: Any, *args: Any, **named: Any) -> Any:
         variables: contextvars.Context | None = named.get("context")
@@ -241,8 +250,9 @@ def _noting_task(create_task: Function) -> Function:
         step = INSIDE.get() if variables is None else variables.get(INSIDE)
         work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
         work.note_maker()
+        proxy = Proxy(work)
         try:
-            task = create_task(loop, Proxy(work), *args, **named)
+            task = create_task(loop, proxy, *args, **named)
         except BaseException:
             work.forget()
             raise
@@ -250,6 +260,7 @@ def _noting_task(create_task: Function) -> Function:
         if not task.done():  # an eager one may be
             work.task = cast("asyncio.Task[Any]", task)
             work.notes.add_to_join(task)
+            _show_coroutine(task, proxy)
         return task
     return wrapper
 
