@@ -16,6 +16,7 @@ import pickle
 import sys
 import threading
 import time
+import traceback
 import weakref
 from asyncio import gather as imported_gather
 from asyncio import shield as imported_shield
@@ -28,6 +29,7 @@ from step_support import DAY, on_broker, suspended_in
 
 Context = hillock.Context
 SLOW = 0.6  # seconds; longer than the first patience for a branch that cannot be judged
+PACKAGE = hillock.__path__[0]
 kept_gather = functools.partial(asyncio.gather)  # no wrapper reaches it
 
 
@@ -413,6 +415,15 @@ def in_a_handler(test):
     return on_broker(run)
 
 
+def from_python_3_11(test):
+    @functools.wraps(test)
+    def run(directory):
+        if sys.version_info < (3, 11):
+            raise Skip("it needs Python 3.11")
+        test(directory)
+    return run
+
+
 @in_a_handler
 async def the_proxy_stands_for_its_coroutine():
     work = asyncio.sleep(0)
@@ -453,6 +464,8 @@ async def a_task_shows_only_its_own_coroutine():
     await asyncio.sleep(0)
     for task, work in zip(tasks, works):
         assert task.get_coro() is work, task
+        task.print_stack(file=(printed := io.StringIO()))
+        assert PACKAGE not in printed.getvalue() and f"in {work.__name__}" in printed.getvalue(), printed.getvalue()
         task.cancel()
 
 
@@ -468,6 +481,38 @@ async def a_finished_task_is_freed_without_a_collection():
         equal(list(kept), [], "what is kept")
     finally:
         gc.enable()
+
+
+@from_python_3_11
+@in_a_handler
+async def a_traceback_shows_no_wrapper():
+    async def fail():
+        raise LookupError
+
+    async def fail_when_cancelled():
+        try:
+            asyncio.current_task().cancel()
+            await asyncio.sleep(DAY)
+        finally:
+            await fail()
+
+    loop = asyncio.get_running_loop()
+    forms = [lambda: asyncio.create_task(fail()), lambda: asyncio.gather(fail()), lambda: asyncio.wait([]), lambda: in_group(fail()),
+             lambda: asyncio.wait_for(fail(), DAY), lambda: asyncio.wait_for(asyncio.sleep(DAY), 0), lambda: asyncio.wait_for(fail(), None),
+             lambda: asyncio.to_thread(int, "x"), lambda: asyncio.gather(7), lambda: asyncio.wait_for(7), lambda: asyncio.wait(7),
+             lambda: asyncio.create_task(fail_when_cancelled()), lambda: loop.create_task(7), lambda: asyncio.TaskGroup().create_task(7),
+             threading.main_thread().start]
+
+    printed = []
+    for form in forms:
+        try:
+            await form()
+        except Exception:
+            printed.append(traceback.format_exc())
+    equal((len(printed), [text for text in printed if PACKAGE in text]), (len(forms), []), "the tracebacks, and those with a wrapper")
+
+    await asyncio.wait([failed := asyncio.create_task(fail())])
+    equal([frame.f_code.co_name for frame in failed.get_stack()], ["fail"], f"the stack of {failed.exception()!r}")
 
 
 @in_a_handler
@@ -579,4 +624,5 @@ main([tasks_of_the_application_do_not_delay_a_cancellation,
       the_proxy_stands_for_its_coroutine, wrapped_functions_can_be_pickled, a_context_of_the_application_stays_empty,
       a_task_that_nothing_refers_to_is_collected,
       a_task_shows_only_its_own_coroutine, a_finished_task_is_freed_without_a_collection,
-      a_task_of_uvloop_shows_its_own_coroutine, the_default_executor_gets_the_name_and_the_arguments])
+      a_task_of_uvloop_shows_its_own_coroutine, the_default_executor_gets_the_name_and_the_arguments,
+      a_traceback_shows_no_wrapper])

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from ._frames import hidden_frame
 from ._green import Queue, StartThread, native_queue, patched
 
 HELPERS_MAX = 32
@@ -61,14 +62,16 @@ class Helpers:
 def fall_back_on_helpers(loop: asyncio.AbstractEventLoop, make_helpers: Callable[[], Helpers]) -> None:
     """The loop keeps its default executor wherever that one works."""
     helpers = functools.cache(make_helpers)
-
-    # The method of the class is looked up at each call, because a worker wraps it later.
-    usual = vars(loop).get("run_in_executor") or (lambda *args: type(loop).run_in_executor(loop, *args))
+    own_method = vars(loop).get("run_in_executor")
 
     def run_in_executor(executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
+        # The method of the class is looked up at each call, because a worker wraps it later.
+        usual: Callable[..., asyncio.Future[Any]] = own_method or functools.partial(type(loop).run_in_executor, loop)
+
         is_refused = loop.get_debug() and (inspect.iscoroutinefunction(func) or inspect.iscoroutine(func))
         if executor is not None or is_refused:
-            return usual(executor, func, *args)
+            with hidden_frame:
+                return usual(executor, func, *args)
 
         # A pool that cannot start a thread raises, but keeps the work in its queue, where another thread may have found it already.
         submitting = threading.RLock()
@@ -78,7 +81,8 @@ def fall_back_on_helpers(loop: asyncio.AbstractEventLoop, make_helpers: Callable
             with submitting:
                 if not was_accepted:
                     return None
-            return func(*arguments)
+            with hidden_frame:
+                return func(*arguments)
 
         if inspect.isroutine(func):  # the application's executor may look at its name
             functools.update_wrapper(work_if_accepted, func, updated=())

@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Iterable, MutableMapping
 from typing import Any
 
+from .._loops._frames import hidden_frame
 from ._tasks import noted_job, notes_of, running_task
 from ._wrapping import Decorator, Function, wrap_in_asyncio, wrap_in_loops, wrap_method
 
@@ -47,10 +48,11 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
     def decorate(function: Function) -> Function:
         def wrapper(*args: Any, **named: Any) -> Any:
             if (job := noted_job()) is None:
-                return function(*args, **named)
+                with hidden_frame:
+                    return function(*args, **named)
 
             sources = _futures_among((*args, *named.values()) if joins_arguments else ())
-            with (joining := _Joining(sources)):
+            with hidden_frame, (joining := _Joining(sources)):
                 future = function(*args, **named)
 
             if joins_arguments and not sources:  # `create_task` of this loop has no wrapper yet
@@ -70,28 +72,32 @@ def _noting_sources(joins_arguments: bool) -> Decorator:
 def _noting_wait(wait: Function) -> Function:
     async def wrapper(fs: Any, *args: Any, **named: Any) -> Any:
         is_collection = isinstance(fs, Iterable) and not asyncio.isfuture(fs) and not asyncio.iscoroutine(fs)  # or `wait` refuses it
-        if noted_job() is None or not is_collection:
-            return await wait(fs, *args, **named)
+        with hidden_frame:
+            if noted_job() is None or not is_collection:
+                return await wait(fs, *args, **named)
 
-        fs = list(fs)
-        with _Joining(_futures_among(fs)):
-            return await wait(fs, *args, **named)
+            fs = list(fs)
+            with _Joining(_futures_among(fs)):
+                return await wait(fs, *args, **named)
     return wrapper
 
 
 def _noting_wait_for(wait_for: Function) -> Function:
     async def wrapper(fut: Any, timeout: float | None, *args: Any, **named: Any) -> Any:
-        if noted_job() is None or timeout is None:  # without a timeout, the caller's own task runs the coroutine
-            return await wait_for(fut, timeout, *args, **named)
+        with hidden_frame:
+            if noted_job() is None or timeout is None:  # without a timeout, the caller's own task runs the coroutine
+                return await wait_for(fut, timeout, *args, **named)
 
-        with _Joining(_futures_among([fut])):
-            return await wait_for(fut, timeout, *args, **named)
+            with _Joining(_futures_among([fut])):
+                return await wait_for(fut, timeout, *args, **named)
     return wrapper
 
 
 def _noting_member(create_task: Function) -> Function:
     def wrapper(group: object, /, *args: Any, **named: Any) -> Any:
-        task = create_task(group, *args, **named)
+        with hidden_frame:
+            task = create_task(group, *args, **named)
+
         if noted_job() is not None and not task.done():
             _members.setdefault(group, weakref.WeakSet()).add(task)
         return task
@@ -101,7 +107,7 @@ def _noting_member(create_task: Function) -> Function:
 def _noting_exit(leave: Function) -> Function:
     async def wrapper(group: object, /, *error: Any) -> Any:
         try:
-            with _Joining(_members.setdefault(group, weakref.WeakSet())):
+            with hidden_frame, _Joining(_members.setdefault(group, weakref.WeakSet())):
                 return await leave(group, *error)
         finally:
             del error  # the exception's traceback refers to this frame

@@ -13,8 +13,9 @@ from collections.abc import Awaitable, Coroutine
 from typing import TYPE_CHECKING, Any, cast
 
 from .._loop import Loop, T, running_loop
+from .._loops._frames import drop_frame, hidden_frame
 from .._waits import RUNNING
-from ._wrapping import Function, wrap_in_loops
+from ._wrapping import Function, without_wrappers, wrap_in_loops
 
 if TYPE_CHECKING:
     from .._job import Job
@@ -141,18 +142,22 @@ class Proxy(Coroutine[Any, Any, Any]):
         one.awaited = None
         try:
             one.awaited = one.coroutine.send(value)
-        except BaseException:
+        except BaseException as error:
             one.forget()
+            drop_frame(error)
             raise
         return one.awaited
+
+    __next__ = send  # a task calls this one
 
     def throw(self, *error: Any) -> Any:
         one = self.tracked
         one.awaited = None
         try:
             one.awaited = one.coroutine.throw(*error)
-        except BaseException:
+        except BaseException as raised:
             one.forget()
+            drop_frame(raised)
             raise
         finally:
             del error  # the exception's traceback refers to this frame
@@ -160,19 +165,19 @@ class Proxy(Coroutine[Any, Any, Any]):
 
     def close(self) -> None:
         self.tracked.forget()
-        self.tracked.coroutine.close()
+        with hidden_frame:
+            self.tracked.coroutine.close()
 
     def __await__(self) -> Any:
         """The application's task factory may await it in a coroutine of its own."""
         return self
 
-    def __next__(self) -> Any:
-        return self.send()
-
     __iter__ = __await__
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.tracked.coroutine, name)
+        coroutine = self.tracked.coroutine
+        is_for_stack = name in ("cr_await", "cr_code", "cr_frame")  # as in `Task.get_stack`
+        return getattr(without_wrappers(coroutine) if is_for_stack else coroutine, name)
 
     def __setattr__(self, name: str, value: object) -> None:
         setattr(self.tracked.coroutine, name, value)
@@ -200,7 +205,11 @@ class HandlerProxy(Proxy):
     def send(self, value: Any = None, /) -> Any:
         one = self.tracked
         if one.has_begun:
-            return super().send(value)
+            try:
+                return super().send(value)
+            except BaseException as error:
+                drop_frame(error)
+                raise
 
         one.has_begun = True
         one.task = asyncio.current_task()
@@ -208,6 +217,8 @@ class HandlerProxy(Proxy):
             outer.forget()
         CURRENT.set(weakref.ref(one))
         return one.awaited
+
+    __next__ = send
 
 
 async def _as_coroutine(work: Awaitable[T]) -> T:
@@ -245,7 +256,11 @@ def _noting_task(create_task: Function) -> Function:
         own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
         job = own_job or RUNNING.get()
         if job is None or not job.can_take_steps or type(coro) is Proxy or not asyncio.iscoroutine(coro):
-            return create_task(loop, coro, *args, **named)
+            try:
+                return create_task(loop, coro, *args, **named)
+            except BaseException as error:
+                drop_frame(error)
+                raise
 
         step = INSIDE.get() if variables is None else variables.get(INSIDE)
         work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
@@ -253,8 +268,9 @@ def _noting_task(create_task: Function) -> Function:
         proxy = Proxy(work)
         try:
             task = create_task(loop, proxy, *args, **named)
-        except BaseException:
+        except BaseException as error:
             work.forget()
+            drop_frame(error)
             raise
 
         if not task.done():  # an eager one may be
@@ -275,7 +291,8 @@ def _remembering_task(create_task: Function) -> Function:
             if not is_new_loop_of_job:  # its tasks are older than the wrapper
                 _first_seen.update(dict.fromkeys(asyncio.all_tasks(loop), 0))
 
-        task = noting(loop, *args, **named)
+        with hidden_frame:
+            task = noting(loop, *args, **named)
         _first_seen[task] = 0
         return task
     return wrapper

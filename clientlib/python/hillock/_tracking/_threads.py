@@ -12,6 +12,7 @@ import weakref
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from .._loops._frames import hidden_frame
 from .._waits import RUNNING
 from ._wrapping import Function, wrap_method
 
@@ -56,7 +57,8 @@ class Work:
         self.has_begun = True
         _working[thread] = self
         try:
-            return function(*args, **named)
+            with hidden_frame:
+                return function(*args, **named)
         finally:
             self.has_ended = True
             _working.pop(thread, None)
@@ -94,11 +96,12 @@ def shows_its_end(thread: threading.Thread) -> bool:
 def _noting_work(submit: Function) -> Function:
     def wrapper(executor: object, function: Function, /, *args: Any, **named: Any) -> Any:
         if isinstance(executor, getattr(concurrent.futures, "InterpreterPoolExecutor", None) or ()):  # it pickles its work
-            return submit(executor, function, *args, **named)
+            with hidden_frame:
+                return submit(executor, function, *args, **named)
 
         pool = _pools.get(executor) or _pools.setdefault(executor, Pool())
         work = Work(pool, owning_job())
-        with submitting_to(executor):
+        with hidden_frame, submitting_to(executor):
             future = submit(executor, work.do, function, *args, **named)
         pool.add(future, work)
 
@@ -111,7 +114,8 @@ def _noting_work(submit: Function) -> Function:
 def _noting_start(start: Function) -> Function:
     def wrapper(thread: threading.Thread, /, *args: Any, **named: Any) -> Any:
         _started[thread] = None if SUBMITTING_TO.get() else owning_job()
-        return start(thread, *args, **named)
+        with hidden_frame:
+            return start(thread, *args, **named)
     return wrapper
 
 

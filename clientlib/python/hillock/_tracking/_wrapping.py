@@ -22,6 +22,14 @@ def _is_wrapper(function: object) -> bool:
     return any(function is wrapper for wrapper in _wrappers)
 
 
+def without_wrappers(coroutine: Any) -> Any:
+    """If this is the coroutine of a wrapper, and awaits that of the original, returns the latter."""
+    codes = {wrapper.__code__ for wrapper in _wrappers}
+    while getattr(coroutine, "cr_code", None) in codes and inspect.iscoroutine(coroutine.cr_await):
+        coroutine = coroutine.cr_await
+    return coroutine
+
+
 def _wrapped(original: Function, decorate: Decorator) -> Function:
     wrapper = functools.wraps(original)(decorate(original))
     _wrappers.append(wrapper)

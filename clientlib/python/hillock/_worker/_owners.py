@@ -11,6 +11,7 @@ import weakref
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
+from .._loops._frames import hidden_frame
 from .._tracking._threads import SUBMITTING_TO, owning_job, submitting_to
 from .._tracking._wrapping import Function, wrap_method
 
@@ -36,12 +37,13 @@ class Owners:
             self.starters[process] = None if pool else owning_job()
             if pool:
                 self.pools[process] = weakref.ref(pool)
-            start(process)
+            with hidden_frame:
+                start(process)
         return wrapper
 
     def noting_work(self, submit: Function) -> Function:
         def wrapper(pool: object, /, *args: Any, **named: Any) -> Any:
-            with submitting_to(pool):
+            with hidden_frame, submitting_to(pool):
                 future = submit(pool, *args, **named)
 
             if job := owning_job():
