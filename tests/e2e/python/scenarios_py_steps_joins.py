@@ -346,8 +346,12 @@ def tasks_that_are_made_by_hand_get_the_cancellation(app, _):
 @on_broker
 def tasks_of_the_application_do_not_delay_a_cancellation(app, _):
     """It runs first, so that one task is older than the wrappers."""
+    kept = []
+
     @app.register
     async def book(ctx: Context):
+        await asyncio.sleep(0)
+        kept.append(contextvars.Context().run(asyncio.Task, background()))
         await ctx.step.run("cancel", book.task(ctx.task).acancel)
         await ctx.step.run("pay", int)
 
@@ -355,7 +359,7 @@ def tasks_of_the_application_do_not_delay_a_cancellation(app, _):
         await asyncio.sleep(DAY)
 
     async def serve():
-        kept = [asyncio.Task(background()), asyncio.create_task(background())]
+        kept.extend([asyncio.Task(background()), asyncio.create_task(background())])
         async with app:
             kept.append(asyncio.create_task(background()))
             with raises("CANCELLED"):

@@ -13,14 +13,14 @@ from types import CodeType
 from typing import Any, NamedTuple, Optional
 
 from .._job import Job
-from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, items_on, notes_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, items_on, notes_of, variables_of
 from .._tracking._threads import is_work_of_pool
 from .._waits import RUNNING
 from ._libraries import is_branch, is_installed, serves_steps
 
 IDLE = 0
 UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on a step or not
-UNSEEN = 2  # a thread is alive outside of steps, or a task that may be the job's
+UNSEEN = 2  # a thread is alive outside of steps
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
 
@@ -100,9 +100,7 @@ class Survey:
 
         self.untracked = self.search() if must_search or has_untracked or self.awaits_untracked() else set()
         self.codes |= {task: _running_codes(task.get_coro()) for task in self.untracked if task not in in_steps.branches}
-        found = {task for task in self.untracked & self.codes.keys() if is_branch(self.codes[task], own_packages)}
-        self.possible_branches = set() if SHOWS_VARIABLES else found  # nothing shows whose they are
-        self.branches |= found - self.possible_branches
+        self.branches |= {task for task in self.untracked & self.codes.keys() if is_branch(self.codes[task], own_packages)}
 
         # Before Python 3.12, the search misses the tasks of a loop that had no wrapper when they began.
         stepping = {task for task in in_steps.branches if isinstance(task, asyncio.Task) and task.get_loop() is loop}
@@ -119,10 +117,8 @@ class Survey:
 
     def search(self) -> set[asyncio.Task[Any]]:
         """The job's tasks from `asyncio.Task(...)`, which does not ask the loop. This is slow in a large worker."""
-        tasks = asyncio.all_tasks() - self.on_loop.keys()
-        if sys.version_info >= (3, 12):
-            return {task for task in tasks if task.get_context().get(RUNNING) is self.job and not task.get_context().get(INSIDE)}
-        return set(filter(self.notes.may_have_made, tasks))
+        return {task for task in asyncio.all_tasks() - self.on_loop.keys()
+                if (variables := variables_of(task)) and variables.get(RUNNING) is self.job and not variables.get(INSIDE)}
 
     def mark_judged(self) -> None:
         for task, one in self.on_loop.items():
@@ -130,8 +126,7 @@ class Survey:
 
     def busiest(self) -> Finding:
         found = [Finding(self.of_task(task), task.get_name()) for task in self.branches]
-        found += [Finding(min(self.of_task(task), UNSEEN), task.get_name()) for task in self.possible_branches]
-        codes = {task: self.codes[task] for task in self.branches | self.possible_branches}
+        codes = {task: self.codes[task] for task in self.branches}
         if self.misses_tasks:
             found.append(Finding(UNTRACKED))
             codes = {task: _running_codes(task.get_coro()) for task in asyncio.all_tasks()} | codes
@@ -189,8 +184,6 @@ class Survey:
             return IDLE
         if future in self.notes.sources:
             return self.of_all(self.notes.sources[future])
-        if future in self.possible_branches:  # a branch awaits it, so it is one
-            return self.of_task(future)
         if future in self.codes:
             return IDLE if self.of_task(future) == IDLE else BUSY
 

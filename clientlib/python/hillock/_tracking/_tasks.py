@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import itertools
 import sys
 import types
 import weakref
@@ -25,20 +24,17 @@ INSIDE: contextvars.ContextVar[tuple[object, str] | None] = contextvars.ContextV
 # The task that runs this code, or that has passed its context variables to this thread.
 CURRENT: contextvars.ContextVar[weakref.ref[Tracked] | None] = contextvars.ContextVar("hillock_task", default=None)
 
-# Before Python 3.12, a task does not show its context variables, so one from `asyncio.Task(...)` is found by exclusion.
+# Before Python 3.12, a task shows its context variables only when it passes them to `call_soon` with its first step.
 SHOWS_VARIABLES = sys.version_info >= (3, 12)
-_clock = itertools.count(1)
-_first_seen: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()  # by task; 0 unless it was made in that way
-_listed_loops: weakref.WeakSet[Loop] = weakref.WeakSet()
+_variables: weakref.WeakKeyDictionary[Any, weakref.ref[contextvars.Context]] = weakref.WeakKeyDictionary()  # they may refer to their task
 
 
 class Notes:
     """Of one job. They are weak, so that a task that nothing else refers to is collected. Any thread of the job may add to them."""
 
-    __slots__ = ("began_at", "joins", "makers", "sources", "tasks")
+    __slots__ = ("joins", "makers", "sources", "tasks")
 
     def __init__(self) -> None:
-        self.began_at = next(_clock)
         self.tasks: set[weakref.ref[Tracked]] = set()  # those that have not ended
 
         # By a task that is inside a call such as `asyncio.wait`: the futures of that call.
@@ -55,10 +51,6 @@ class Notes:
         self.sources.pop(future, None)
         self.makers.pop(future, None)
 
-    def may_have_made(self, task: asyncio.Task[Any]) -> bool:
-        """Before Python 3.12: true if the task comes from `asyncio.Task(...)`, and is not known to be older than the job."""
-        return _first_seen.setdefault(task, next(_clock)) > self.began_at
-
     def add_to_join(self, future: object) -> None:
         """A call such as `gather` makes a task for each coroutine, and shows those to nobody."""
         if self.joins and (task := running_task()) and (joined := self.joins.get(task)) is not None:
@@ -73,6 +65,14 @@ def items_on(loop: Loop, notes: weakref.WeakKeyDictionary[Any, T]) -> list[tuple
 
 def running_task() -> asyncio.Task[Any] | None:
     return asyncio.current_task() if running_loop() else None
+
+
+def variables_of(task: asyncio.Task[Any]) -> contextvars.Context | None:
+    """None if the task is older than the wrapper of its loop."""
+    if sys.version_info >= (3, 12):
+        return task.get_context()
+    known = _variables.get(task)
+    return known() if known else None
 
 
 def current_tracked() -> Tracked | None:
@@ -281,22 +281,25 @@ def _noting_task(create_task: Function) -> Function:
     return wrapper
 
 
-def _remembering_task(create_task: Function) -> Function:
-    noting = _noting_task(create_task)
+def _noting_variables(call_soon: Function) -> Function:
+    """Every callback of the process pays for this wrapper."""
+    def wrapper(loop: Loop, callback: Function, *args: Any, context: contextvars.Context | None = None) -> Any:
+        if context is not None and not args:  # the callback of a future has an argument
+            task: Any = getattr(callback, "__self__", None)
 
-    def wrapper(loop: Loop, /, *args: Any, **named: Any) -> Any:
-        if loop not in _listed_loops:
-            _listed_loops.add(loop)
-            is_new_loop_of_job = RUNNING.get() is not None and not loop.is_running()
-            if not is_new_loop_of_job:  # its tasks are older than the wrapper
-                _first_seen.update(dict.fromkeys(asyncio.all_tasks(loop), 0))
+            # A running task is past its first step, and so older than the wrapper. `Survey.misses_tasks` relies on not knowing it.
+            if asyncio.isfuture(task) and task not in _variables and task is not asyncio.current_task(loop):
+                _variables[task] = weakref.ref(context)
 
-        with hidden_frame:
-            task = noting(loop, *args, **named)
-        _first_seen[task] = 0
-        return task
+        try:
+            return call_soon(loop, callback, *args, context=context)
+        except BaseException as error:
+            drop_frame(error)
+            raise
     return wrapper
 
 
 def track_tasks() -> None:
-    wrap_in_loops("create_task", _noting_task if SHOWS_VARIABLES else _remembering_task)
+    wrap_in_loops("create_task", _noting_task)
+    if not SHOWS_VARIABLES:
+        wrap_in_loops("call_soon", _noting_variables)
