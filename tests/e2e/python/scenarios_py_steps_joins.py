@@ -62,6 +62,10 @@ async def joining(join, work):
     await join(work)
 
 
+async def limited_in_generator(ctx):
+    yield await asyncio.wait_for(receive(ctx), DAY)
+
+
 RESTING = {
     "task": lambda ctx: asyncio.create_task(receive(ctx)),
     "nested": lambda ctx: asyncio.gather(asyncio.gather(receive(ctx), asyncio.sleep(0)), receive(ctx, "b")),
@@ -74,6 +78,7 @@ RESTING = {
     "thread": lambda ctx: asyncio.to_thread(ctx.step.receive, "go"),
     "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, ctx.step.receive, "go"),
     "pool": in_pool,
+    "generator": lambda ctx: limited_in_generator(ctx).__anext__(),
 }
 
 
@@ -100,6 +105,21 @@ async def beside_a_group(ctx):
             await receive(ctx)
 
 
+async def through_queues(_):
+    """Whenever one looks, both tasks are in `Queue.get`."""
+    there, back = asyncio.Queue(), asyncio.Queue()
+
+    async def echo():
+        while True:
+            back.put_nowait(await there.get())
+
+    other, until = asyncio.create_task(echo()), time.monotonic() + SLOW
+    while time.monotonic() < until:
+        there.put_nowait(None)
+        await back.get()
+    other.cancel()
+
+
 WORKING = {
     "gathered": lambda ctx: asyncio.gather(outside_future(), asyncio.sleep(0)),
     "raced": lambda ctx: asyncio.wait([outside_future(), asyncio.create_task(receive(ctx, "b"))], return_when="FIRST_COMPLETED"),
@@ -108,6 +128,7 @@ WORKING = {
     "foreign": lambda ctx: contextvars.Context().run(asyncio.ensure_future, asyncio.sleep(SLOW)),
     "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, time.sleep, SLOW),
     "body": beside_a_group,
+    "queues": through_queues,
     "by hand": lambda ctx: asyncio.Task(asyncio.sleep(SLOW)),
     "other loop": lambda ctx: asyncio.wrap_future(asyncio.run_coroutine_threadsafe(asyncio.sleep(SLOW), other_loop())),
 }
@@ -198,6 +219,24 @@ def a_task_of_uvloop_shows_its_own_coroutine(app, _):
 
 
 @on_broker
+def a_handler_is_at_work_after_a_failed_gather(app, _):
+    """The other member goes on waiting in its step, but the handler no longer waits for it."""
+    async def failing():
+        raise KeyError
+
+    @app.register
+    async def recovers(ctx: Context):
+        try:
+            await asyncio.gather(ctx.step.receive("go"), failing())
+        except KeyError:
+            await outside_future()
+        return "recovered"
+    with app:
+        equal((task := recovers.submit()).result(WAIT_S), "recovered", "the result")
+        equal(task.show().deliveries, 1, "the deliveries")
+
+
+@on_broker
 def each_kind_of_handler_is_a_branch(app, _):
     async def work(ctx):
         rest = asyncio.ensure_future(ctx.step.sleep("rest", DAY))
@@ -223,6 +262,7 @@ def forms_without_notes_suspend_and_end(app, _):
         "kept": lambda ctx: kept_gather(receive(ctx)),
         "gather": lambda ctx: asyncio.gather(receive(ctx), receive(ctx, "b")),
         "by hand": lambda ctx: asyncio.Task(receive(ctx)),
+        "gathered by hand": lambda ctx: asyncio.Task(joining(asyncio.gather, asyncio.Task(receive(ctx)))),
         "joined by hand": lambda ctx: asyncio.wait_for(asyncio.gather(asyncio.Task(receive(ctx))), DAY),
         **{name: RESTING[name] for name in ("task", "group", "thread")},
     }
@@ -584,6 +624,28 @@ def calls_and_batches_get_no_notes(app, _):
         equal((single.call(), several.submit(1).result(WAIT_S)), (True, True), "the results")
 
 
+@from_python_3_11
+@on_broker
+def the_traceback_of_a_handler_shows_no_proxy(app, _):
+    files = []
+
+    class Traced(hillock.Permanent):
+        def __str__(self):
+            files.extend(frame.f_code.co_filename for frame, _ in traceback.walk_tb(self.__traceback__))
+            return "no"
+
+    @app.register
+    async def fails(waits: bool):
+        if waits:
+            await asyncio.sleep(0)
+        raise Traced("no")
+    with app:
+        for waits in (False, True):
+            with raises("PERMANENT"):
+                fails.submit(waits).result(WAIT_S)
+    assert __file__ in files and not [file for file in files if file.startswith(f"{PACKAGE}/_tracking")], files
+
+
 class Value:
     pass
 
@@ -629,4 +691,5 @@ main([tasks_of_the_application_do_not_delay_a_cancellation,
       a_task_that_nothing_refers_to_is_collected,
       a_task_shows_only_its_own_coroutine, a_finished_task_is_freed_without_a_collection,
       a_task_of_uvloop_shows_its_own_coroutine, the_default_executor_gets_the_name_and_the_arguments,
-      a_traceback_shows_no_wrapper])
+      a_traceback_shows_no_wrapper,
+      a_handler_is_at_work_after_a_failed_gather, the_traceback_of_a_handler_shows_no_proxy])

@@ -227,19 +227,23 @@ async def _as_coroutine(work: Awaitable[T]) -> T:
 
 async def tracked(work: Awaitable[T], job: Job) -> Any:
     """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
-    if not job.can_take_steps:
-        return await work
-
-    coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
     try:
-        awaited = coroutine.send(None)
-    except StopIteration as end:
-        return end.value
+        if not job.can_take_steps:
+            return await work
 
-    handler = Tracked(coroutine, notes_of(job), is_handler=True)
-    handler.awaited = awaited
-    del awaited  # this frame lasts as long as the handler, or as the traceback of its exception
-    return await HandlerProxy(handler)
+        coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
+        try:
+            awaited = coroutine.send(None)
+        except StopIteration as end:
+            return end.value
+
+        handler = Tracked(coroutine, notes_of(job), is_handler=True)
+        handler.awaited = awaited
+        del awaited  # this frame lasts as long as the handler
+        return await HandlerProxy(handler)
+    except BaseException as error:
+        drop_frame(error)
+        raise
 
 
 def _show_coroutine(task: Any, proxy: Proxy) -> None:
