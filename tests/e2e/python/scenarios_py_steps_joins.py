@@ -78,6 +78,7 @@ RESTING = {
     "thread": lambda ctx: asyncio.to_thread(ctx.step.receive, "go"),
     "executor": lambda ctx: asyncio.get_running_loop().run_in_executor(None, ctx.step.receive, "go"),
     "pool": in_pool,
+    "stranger": lambda ctx: contextvars.Context().run(asyncio.create_task, joining(asyncio.create_task, receive(ctx))),
     "generator": lambda ctx: limited_in_generator(ctx).__anext__(),
 }
 

@@ -107,7 +107,8 @@ class Survey:
         self.misses_tasks = has_untracked and not SHOWS_VARIABLES and not stepping <= self.untracked | self.on_loop.keys()
 
         # The handler has started them, but they are no branches.
-        self.others = {task for task in self.codes.keys() - self.branches if not serves_steps(self.codes[task])}
+        self.strangers = {task for task, one in self.on_loop.items() if one.is_stranger}
+        self.others = {task for task in self.codes.keys() - self.branches - self.strangers if not serves_steps(self.codes[task])}
 
     def awaits_untracked(self) -> bool:
         joins = items_on(self.loop, self.notes.joins) + items_on(self.loop, self.notes.sources)
@@ -122,7 +123,7 @@ class Survey:
 
     def mark_judged(self) -> None:
         for task, one in self.on_loop.items():
-            one.is_judged = task not in self.others
+            one.is_judged = task not in self.others and task not in self.strangers
 
     def busiest(self) -> Finding:
         found = [Finding(self.of_task(task), task.get_name()) for task in self.branches]
@@ -153,7 +154,7 @@ class Survey:
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
             return UNTRACKED
         if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
-            return UNTRACKED if self.others else IDLE
+            return UNTRACKED if self.others or task in self.strangers else IDLE
         if not _anyio_thread_calls().isdisjoint(codes):
             if not one:  # its thread cannot be told from others
                 return UNTRACKED if any(self.in_steps.lenders) else BUSY

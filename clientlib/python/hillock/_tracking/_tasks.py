@@ -93,13 +93,15 @@ def notes_of(job: Job) -> Notes:
 class Tracked:
     """The notes on one task. Its Proxy keeps them alive and up to date."""
 
-    __slots__ = ("__weakref__", "awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "maker", "notes", "task")
+    __slots__ = ("__weakref__", "awaited", "coroutine", "has_begun", "is_apart", "is_handler", "is_judged", "is_stranger", "maker", "notes",
+                 "task")
 
     def __init__(self, coroutine: Any, notes: Notes, is_apart: bool = False, is_handler: bool = False) -> None:
         self.coroutine = coroutine
         self.notes = notes
         self.is_handler = is_handler
         self.is_apart = is_apart  # the function of a step has started it, or it has got other context variables than the job's
+        self.is_stranger = False  # only the task that has started it links it to the job, so it counts only if a branch awaits it
         self.task: asyncio.Task[Any] | None = None
         self.awaited: object = None  # None while it runs or is ready to
         self.has_begun = False
@@ -108,7 +110,7 @@ class Tracked:
         notes.tasks.add(weakref.ref(self, notes.tasks.discard))
 
     def note_maker(self) -> None:
-        if (maker := running_task()) is None:
+        if self.is_stranger or (maker := running_task()) is None:
             return
 
         current = current_tracked()
@@ -254,11 +256,19 @@ def _show_coroutine(task: Any, proxy: Proxy) -> None:
             task.get_coro = lambda: coroutine
 
 
+def _job_of_running_task() -> Job | None:
+    """For a caller that has entered other context variables, as with `Context().run`."""
+    task = running_task()
+    variables = variables_of(task) if task else None
+    job = variables.get(RUNNING) if variables else None
+    return job if job is not None and not job.handler_ended else None
+
+
 def _noting_task(create_task: Function) -> Function:
     def wrapper(loop: Loop, coro: Any, *args: Any, **named: Any) -> Any:
         variables: contextvars.Context | None = named.get("context")
         own_job = RUNNING.get() if variables is None else variables.get(RUNNING)
-        job = own_job or RUNNING.get()
+        job = own_job or RUNNING.get() or _job_of_running_task()
         if job is None or not job.can_take_steps or type(coro) is Proxy or not asyncio.iscoroutine(coro):
             try:
                 return create_task(loop, coro, *args, **named)
@@ -268,6 +278,7 @@ def _noting_task(create_task: Function) -> Function:
 
         step = INSIDE.get() if variables is None else variables.get(INSIDE)
         work = Tracked(coro, notes_of(job), is_apart=own_job is None or step is not None)
+        work.is_stranger = own_job is None and RUNNING.get() is None
         work.note_maker()
         proxy = Proxy(work)
         try:
