@@ -104,7 +104,7 @@ def a_cluster_comes_back_from_a_follower_by_cloud_identity(scratch):
 
 def the_chart_passes_on_the_encryption(scratch):
     cloud = Cloud(scratch)
-    broker, web = filled_broker(scratch, MIB)
+    broker, web = filled_broker(scratch, MIB + 1)
     cloud.store.required_headers = {s3_server.ENCRYPTION: "aws:kms", s3_server.KMS_KEY: "alias/backups"}
     values = BACKUP | {"endpoint": cloud.endpoint, "encryption": "aws:kms", "kmsKey": "alias/backups"}
     job = render(backup=values)["CronJob", "hillock-backup"]["spec"]["jobTemplate"]

@@ -84,7 +84,7 @@ class Uploads(threading.Thread):
     def run(self) -> None:
         path = self.cluster.scratch / "upload"
         for number in range(2000):
-            path.write_bytes(content := random.Random(number).randbytes(300000))
+            path.write_bytes(content := random.Random(number).randbytes(1_100_000))
             done = subprocess.run([self.commands[number % 2], "--server", self.cluster.urls(), "submit", "t.Blob", "--file", path],
                                   capture_output=True, check=False)
             if done.returncode == 0:

@@ -67,7 +67,7 @@ def a_namespace_moves_with_all_that_it_has_and_each_side_drops_the_rest(scratch:
     a, b, kept = Cell(scratch / "a", history="1h").start(), Cell(scratch / "b", history="1h"), {}
     for vnet in "shop", "default":
         fill(a.url, vnet, 10000)
-        (scratch / vnet).write_bytes(f"{vnet}-secret".encode() * 40000)
+        (scratch / vnet).write_bytes(f"{vnet}-secret".encode() * 100000)
         secret = "-p", f"{vnet}-secret"
         kept[vnet] = {name: ask(a.url, vnet, "submit", *args)["id"] for name, args in {
             "keyed": ("t.Key", "--key", "k", *secret), "late": ("t.Key", "--delay", "1h", *secret), "done": ("t.Done", *secret),
