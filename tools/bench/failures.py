@@ -11,8 +11,8 @@ has two workers that each run 16 handlers of 20 ms, and a producer that has 16 s
   SMALLER          divides the number of tasks, to try the script. Default: 1
 
 A program in failures_apps is a worker or a producer. A producer reads lines "FIRST END", and submits the numbers in that range. A handler
-fails while the file `outage` exists. Both append lines "EVENT NUMBER MONOTONIC-SECONDS PROCESS" to the file `journal`, where an event is
-confirmed, failed or done."""
+fails while the file `outage` exists, and asks for a retry at the monotonic time that is in that file. Both append lines
+"EVENT NUMBER MONOTONIC-SECONDS PROCESS" to the file `journal`, where an event is confirmed, failed or done."""
 
 import collections
 import itertools
@@ -60,6 +60,7 @@ class Application:
         self.times: dict[str, dict[int, list[float]]] = {event: {} for event in ("confirmed", "failed", "done")}  # by task
         self.seen_processes: set[str] = set()
         self.submitted = 0
+        self.steady_s = 0.0  # how long its last steady run took
 
         environment |= {"CONCURRENCY": str(CONCURRENCY), "HANDLER_S": str(HANDLER_S), "RETRY_S": str(RETRY_S)}
         self.site, self.command, self.environment = site, command, environment
@@ -125,18 +126,20 @@ def leader_pid(server: Hillock | Rabbit) -> int:
 
 def steady(app: Application) -> Run:
     began = time.monotonic()
-    return app.finish(app.submit(TASKS), began)
+    run = app.finish(app.submit(TASKS), began)
+    app.steady_s = TASKS / run.rate
+    return run
 
 
 def retries(app: Application) -> Run:
-    """The clock starts when the outage ends, which is when every task has failed at least once."""
-    outage = app.folder / "outage"
-    outage.touch()
+    """The outage is long enough for every task to fail once. The clock starts at its end, when all retries are due."""
+    outage, ends = app.folder / "outage", time.monotonic() + 1.5 * app.steady_s + 2 * RETRY_S
+    outage.write_text(str(ends))
     numbers = app.submit(TASKS)
     app.wait_for("failed", numbers)
-
-    began = time.monotonic()
     outage.unlink()
+
+    began = max(ends, time.monotonic())
     return app.finish(numbers, began)
 
 

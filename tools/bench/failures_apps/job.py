@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import os
+import pathlib
 import sys
 import time
 from collections.abc import Callable
@@ -14,11 +15,17 @@ def record(event: str, number: int) -> None:
     os.write(journal, f"{event} {number} {time.monotonic()} {os.environ['PROCESS']}\n".encode())
 
 
-def succeeds(number: int) -> bool:
+def attempt(number: int) -> float | None:
+    """If it fails, it returns the seconds until its retry."""
     time.sleep(HANDLER_S)
-    works = not os.path.exists("outage")
-    record("done" if works else "failed", number)
-    return works
+    try:
+        outage_ends = float(pathlib.Path("outage").read_text())
+    except FileNotFoundError:
+        record("done", number)
+        return None
+
+    record("failed", number)
+    return max(outage_ends - time.monotonic(), RETRY_S)
 
 
 def produce(submit: Callable[[int], object]) -> None:

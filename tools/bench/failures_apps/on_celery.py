@@ -16,8 +16,8 @@ app.conf.update(task_default_queue="work", task_default_queue_type="quorum", tas
 
 
 def work(task: Any, number: int) -> int:
-    if not job.succeeds(number):
-        raise task.retry(countdown=job.RETRY_S)
+    if delay := job.attempt(number):
+        raise task.retry(countdown=delay)
     return number
 
 

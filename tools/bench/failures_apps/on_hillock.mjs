@@ -1,6 +1,6 @@
 // The producer and the worker of ../failures.py with Hillock's TypeScript package.
 
-import { existsSync, openSync, writeSync } from "node:fs";
+import { openSync, readFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, TransientError, defineTask } from "hillock";
@@ -10,16 +10,28 @@ const journal = openSync("journal", "a");
 const client = new Client();
 const task = defineTask("typescript.work");
 
+const now = () => Number(process.hrtime.bigint()) / 1e9;
+
 function record(event, number) {
-  writeSync(journal, `${event} ${number} ${Number(process.hrtime.bigint()) / 1e9} ${process.env.PROCESS}\n`);
+  writeSync(journal, `${event} ${number} ${now()} ${process.env.PROCESS}\n`);
+}
+
+function outageEnds() {
+  try {
+    return Number(readFileSync("outage", "utf8"));
+  } catch (error) {
+    if (error.code === "ENOENT") return undefined;
+    throw error;
+  }
 }
 
 async function work(number) {
   await sleep(process.env.HANDLER_S * 1000);
-  const works = !existsSync("outage");
-  record(works ? "done" : "failed", number);
-  if (!works) throw new TransientError("an outage", { retryAfter: process.env.RETRY_S * 1000 });
-  return number;
+  const ends = outageEnds();
+  record(ends === undefined ? "done" : "failed", number);
+  if (ends === undefined) return number;
+
+  throw new TransientError("an outage", { retryAfter: Math.ceil(Math.max(ends - now(), process.env.RETRY_S) * 1000) });
 }
 
 async function produce(next, end) {

@@ -8,8 +8,8 @@ app = hillock.App("python")
 
 
 def work(number: int) -> int:
-    if not job.succeeds(number):
-        raise hillock.Transient("an outage", retry_after=job.RETRY_S)
+    if delay := job.attempt(number):
+        raise hillock.Transient("an outage", retry_after=delay)
     return number
 
 
