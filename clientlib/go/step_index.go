@@ -37,6 +37,8 @@ type stepState struct {
 	compensation bool // its context comes from Job.Compensation
 	owed         bool // it may have been cut off, and has had no attempt since
 	spared       bool // the cancellation has been found not to end it
+
+	cancelledBefore int // the value of cancelledBegan at that call
 }
 
 func (state *stepState) hasAttempts() bool {
@@ -96,8 +98,6 @@ type journalIndex struct {
 	// These also have the steps that a repair has removed.
 	attempted map[string]int // where each Run with a failed attempt began
 	outcomes  map[string]int // the position of each outcome but a Cancelled one, whose step may never have started
-
-	cancelledBegan int // the latest position at which a step with a Cancelled outcome began, or 0
 
 	position    int          // counts the entries of workers
 	cancelling  bool         // there is a Cancel, and no Redrive after it
@@ -172,13 +172,6 @@ func (x *journalIndex) redrive() {
 		}
 	}
 	x.cancelling, x.cancelledAt, x.redrivable = false, 0, nil
-
-	x.cancelledBegan = 0
-	for _, state := range x.states {
-		if orZero(state.outcome).State == wire.TaskStateCancelled {
-			x.cancelledBegan = max(x.cancelledBegan, state.began)
-		}
-	}
 }
 
 func (x *journalIndex) reset(name string, generation uint64) {
@@ -309,9 +302,7 @@ func (x *journalIndex) add(state *stepState, entry *wire.Step, now time.Time) {
 		x.redrivable = append(x.redrivable, state)
 	}
 
-	if entry.State == wire.TaskStateCancelled {
-		x.cancelledBegan = max(x.cancelledBegan, state.began)
-	} else {
+	if entry.State != wire.TaskStateCancelled {
 		x.outcomes[state.name] = x.position
 	}
 

@@ -255,7 +255,7 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, name
 			strings.ToLower(state.kind.String()), strings.ToLower(kind.String()), guardAdvice)
 	}
 	delete(s.unreached, state)
-	s.reach(name)
+	s.reach(state)
 	state.used, state.compensation = true, s.marked && ctx.Value(compensationKey{}) == s
 	return state, s.refusal()
 }
@@ -365,6 +365,7 @@ func (s *steps) storesMark(state *stepState) bool {
 func (s *steps) store(state *stepState, entry wire.Step) (err error) {
 	s.label(&entry, state)
 	s.add(state, &entry, s.now())
+	s.noteOutcome(state)
 	if entry.State == wire.TaskStateFailed || entry.State == wire.TaskStateCancelled {
 		err = s.listOthers(state)
 	}

@@ -120,7 +120,7 @@ func (s *steps) claimRefusedRound() (*stepState, error) {
 	}
 
 	s.hasCalledContinue, state.used = true, true
-	s.reach(refusedRoundName)
+	s.reach(state)
 	return state, s.refusal()
 }
 

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"math"
 	"time"
+
+	"hillock.invalid/hillock/internal/wire"
 )
 
 const (
@@ -46,6 +48,8 @@ type changedCode struct {
 	missing   struct{ all, finished, compensations, dropped stepSet } // the unreached steps
 	strict    bool
 	hasWarned bool
+
+	cancelledBegan int // the latest position at which a reached step with a Cancelled outcome began, or 0
 
 	wasCutOff     bool // an earlier delivery may have ended in the middle of a step
 	hasStoredStep bool // this one has added an entry other than a version marker
@@ -89,8 +93,11 @@ func (s *steps) listUnreached() {
 }
 
 // reach notes the call of a step.
-func (s *steps) reach(name string) {
+func (s *steps) reach(state *stepState) {
+	name := state.name
 	delete(s.missing.dropped, name) // no call waits for these
+	state.cancelledBefore = s.cancelledBegan
+	s.noteOutcome(state)
 
 	wasLast := false
 	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {
@@ -107,6 +114,13 @@ func (s *steps) reach(name string) {
 			defer s.mu.Unlock()
 			s.wakeBlocked()
 		})
+	}
+}
+
+// noteOutcome is for a reached step. If it is cancelled, it has passed no check, so changed code may go on from it.
+func (s *steps) noteOutcome(state *stepState) {
+	if orZero(state.outcome).State == wire.TaskStateCancelled {
+		s.cancelledBegan = max(s.cancelledBegan, state.began)
 	}
 }
 
@@ -133,8 +147,8 @@ func (s *steps) knownAt(state *stepState) int {
 		position, known = state.began, math.MaxInt
 	}
 
-	// A later step that was cancelled has passed no check, so changed code may have come here through that one.
-	if state.hasAttempts() && s.cancelledBegan > position {
+	// Changed code may have come here through a cancelled step that began later.
+	if state.hasAttempts() && state.cancelledBefore > position {
 		return 0
 	}
 	return known

@@ -107,7 +107,9 @@ int call_store(const struct step_call *call, enum task_state state, uint64_t ref
 					  .attempt = call->step->history.attempt,
 					  .code =
 					      state == TASK_CANCELLED ? ERR_CANCELLED : ERR_OK };
-	return replay_store(call->replay, call->step, entry, value);
+	const int code = replay_store(call->replay, call->step, entry, value);
+	unreached_note_outcome(call->replay, call->step);
+	return code;
 }
 
 static int start(const struct step_call *call)

@@ -109,8 +109,6 @@ static void outcome_add(struct journal *j, struct step_history *h, const struct 
 		j->failed_at = j->written;
 	if (e->state == TASK_CANCELLED && j->cancelled_at == 0)
 		j->cancelled_at = j->written;
-	if (e->state == TASK_CANCELLED)
-		j->cancelled_began = MAX_OF(j->cancelled_began, h->first);
 }
 
 static bool is_failed_attempt(const struct step_entry *e)
@@ -196,7 +194,7 @@ static void replace_failed_ends(struct journal *j)
 static void redrive(struct journal *j, bool is_forced)
 {
 	j->has_cancel = false;
-	j->cancelled_at = j->cancelled_began = j->failed_at = 0;
+	j->cancelled_at = j->failed_at = 0;
 	replace_failed_ends(j);
 
 	for (uint32_t i = 0; i < j->step_count; i++) {
@@ -214,8 +212,6 @@ static void redrive(struct journal *j, bool is_forced)
 		if (h->state == TASK_CANCELLED &&
 		    (j->cancelled_at == 0 || h->last < j->cancelled_at))
 			j->cancelled_at = h->last;
-		if (h->state == TASK_CANCELLED)
-			j->cancelled_began = MAX_OF(j->cancelled_began, h->first);
 	}
 }
 

@@ -101,7 +101,6 @@ struct journal {
 				   for the last one that a step has followed */
 	bool has_cancel;        /* a Cancel is in force: no Redrive has followed it */
 	uint32_t cancelled_at;  /* `written` at the first Cancelled outcome; 0: none */
-	uint32_t cancelled_began; /* the latest history.first of a step with a Cancelled outcome; 0: none */
 	uint64_t generation;    /* of the task */
 	uint64_t other_keys;    /* the generation in the keys of steps that have none of their own */
 	struct journal_value carried; /* the value of the Continue */

@@ -34,6 +34,13 @@ void unreached_reach(struct replay *r, struct journal_step *step)
 		r->unreached.count[sort] -= is_unreached(step, sort);
 	step->used = true;
 	step->call_number = ++r->unreached.calls;
+	unreached_note_outcome(r, step);
+}
+
+void unreached_note_outcome(struct replay *r, const struct journal_step *step)
+{
+	if (step->history.state == TASK_CANCELLED)
+		r->unreached.cancelled_began = MAX_OF(r->unreached.cancelled_began, step->history.first);
 }
 
 static uint32_t began_at(const struct journal_step *step)
@@ -85,10 +92,10 @@ static const struct journal_step *finished_before(const struct replay *r, const 
 	if (!step)
 		return unreached_first(r, UNREACHED_FINISHED);
 
-	/* A later step that was cancelled has passed no check, so changed code may have come here through that one. */
+	/* Changed code may have come here through a cancelled step that began later. */
 	const bool is_stored = step->history.kind != STEP_NONE;
 	const uint32_t position = is_stored ? step->history.first : step->ended_at;
-	if (step_kind_has_effect(kind) && r->journal.cancelled_began > position)
+	if (step_kind_has_effect(kind) && r->unreached.cancelled_began > position)
 		return unreached_first(r, UNREACHED_FINISHED);
 
 	/* A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */

@@ -15,6 +15,7 @@ enum unreached_sort { UNREACHED_ANY, UNREACHED_MARKED, UNREACHED_FINISHED, UNREA
 struct unreached {
 	bool is_strict, has_warned;
 	uint32_t calls; /* of steps, so far */
+	uint32_t cancelled_began; /* the latest history.first of a reached step with a Cancelled outcome; 0: none */
 	uint32_t count[UNREACHED_SORTS];
 };
 
@@ -22,6 +23,8 @@ struct unreached {
 void unreached_load(struct replay *r);
 /* The handler has called this step. */
 void unreached_reach(struct replay *r, struct journal_step *step);
+/* For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it. */
+void unreached_note_outcome(struct replay *r, const struct journal_step *step);
 /* The unreached step of this sort that began first, or NULL. */
 const struct journal_step *unreached_first(const struct replay *r, enum unreached_sort sort);
 

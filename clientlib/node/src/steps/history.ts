@@ -61,8 +61,6 @@ export class History {
   cancelled = false;
   /** It has not been redriven since, so the Cancel is in force. */
   cancelling = false;
-  /** The latest position at which a step with a Cancelled outcome began, or 0. */
-  cancelledBegan = 0;
   inboxClosed = false;
   generation = 0;
   /** The Continue with which this round began. */
@@ -205,7 +203,7 @@ export class History {
     const { kind, state } = entry;
     [step.outcome, step.ended] = [entry, this.#position];
     if (state === TaskState.Failed || state === TaskState.Cancelled) this.#redrivable.push(entry.name);
-    if (state === TaskState.Cancelled) this.#noteCancelled(step);
+    if (state === TaskState.Cancelled) this.#firstCancelled ??= this.#position;
     else this.ended.set(entry.name, this.#position);
     if (kind === StepKind.Wait) this.#waited = this.arrivals;
     if (state !== TaskState.Done) return;
@@ -218,11 +216,6 @@ export class History {
     } else if (kind === StepKind.Close) {
       this.inboxClosed = true;
     }
-  }
-
-  #noteCancelled({ began, ended }: StepState): void {
-    this.#firstCancelled = Math.min(this.#firstCancelled ?? Infinity, ended!);
-    this.cancelledBegan = Math.max(this.cancelledBegan, began);
   }
 
   #reset({ name: from, ref }: Entry): void {
@@ -273,7 +266,8 @@ export class History {
     this.childEnds.redrive(this.#acted);
 
     this.#firstCancelled = undefined;
-    this.cancelledBegan = 0;
-    for (const step of this.steps.values()) if (step.outcome?.state === TaskState.Cancelled) this.#noteCancelled(step);
+    for (const { outcome, ended } of this.steps.values()) {
+      if (outcome?.state === TaskState.Cancelled) this.#firstCancelled = Math.min(this.#firstCancelled ?? Infinity, ended!);
+    }
   }
 }

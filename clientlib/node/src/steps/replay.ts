@@ -361,7 +361,10 @@ export class Replay {
   write(entry: Entry, began?: number): Promise<void> {
     if (this.halted) this.checkOpen();
     if (entry.state === Failed || entry.state === Cancelled) this.#listOthers(entry.name);
-    return this.orAbort(this.journal.write(this.#withMark(entry), began));
+
+    const written = this.journal.write(this.#withMark(entry), began);
+    this.unreached.noteOutcome(entry.name);
+    return this.orAbort(written);
   }
 
   /** Like `write`, but it resolves to false if the broker refuses the entry with the code `refusal`. */

@@ -2,6 +2,7 @@
 // than an earlier delivery did. It would then ship an order that was refunded, or repeat a step that was renamed.
 
 import type { HillockError } from "../errors.js";
+import { TaskState } from "../wire/index.js";
 import type { Step } from "./cancellation.js";
 import { stopAt } from "./errors.js";
 import { hasAttempts, type History } from "./history.js";
@@ -33,6 +34,10 @@ export class UnreachedSteps {
   /** It also has the steps that may have had their effect. */
   #finished: Positions = new Map();
   #compensations: Positions = new Map();
+  /** The latest position at which a reached step with a Cancelled outcome began, or 0. */
+  #cancelledBegan = 0;
+  /** The steps that were called after such a step, although that one began later. */
+  #newAgain = new Set<string>();
 
   constructor(private readonly history: History) {}
 
@@ -58,6 +63,8 @@ export class UnreachedSteps {
   /** Returns true if this was the last step that another one can be waiting for. */
   reach(name: string): boolean {
     this.#dropped.delete(name);
+    if (this.#cancelledBegan > this.#positionOf(name)) this.#newAgain.add(name);
+    this.noteOutcome(name);
 
     let wasLast = false;
     for (const positions of [this.#all, this.#finished, this.#compensations]) {
@@ -65,6 +72,18 @@ export class UnreachedSteps {
       if (positions.delete(name)) wasLast ||= firstAfter(positions, began) === undefined;
     }
     return wasLast;
+  }
+
+  /** For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it. */
+  noteOutcome(name: string): void {
+    const step = this.history.steps.get(name);
+    if (step?.outcome?.state === TaskState.Cancelled) this.#cancelledBegan = Math.max(this.#cancelledBegan, step.began);
+  }
+
+  /** Where an earlier delivery began the step, or else where the outcome was that a repair has removed. 0 for a new step. */
+  #positionOf(name: string): number {
+    const stored = this.#stored.has(name) ? this.history.steps.get(name) : undefined;
+    return stored?.began ?? this.history.ended.get(name) ?? 0;
   }
 
   /** The one that began first. */
@@ -86,17 +105,11 @@ export class UnreachedSteps {
     return compensates ? undefined : firstAfter(this.#compensations, this.history.attempted.get(name) ?? 0);
   }
 
-  /**
-   * A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. A later step that
-   * was cancelled has passed no check, so changed code may have come here through that one.
-   */
+  /** A step that a repair has removed is not new to the steps before its outcome, which may have been open beside it. */
   #finishedFor({ name, kind }: Step): string | undefined {
-    const { history } = this;
-    const stored = this.#stored.has(name) ? history.steps.get(name) : undefined;
-    const position = stored?.began ?? history.ended.get(name) ?? 0;
-    if (hasAttempts(kind) && history.cancelledBegan > position) return firstAfter(this.#finished, 0);
+    if (hasAttempts(kind) && this.#newAgain.has(name)) return firstAfter(this.#finished, 0);
 
-    return stored ? undefined : firstAfter(this.#finished, position);
+    return this.#stored.has(name) ? undefined : firstAfter(this.#finished, this.#positionOf(name));
   }
 
   /** Undefined if the step can start now. */

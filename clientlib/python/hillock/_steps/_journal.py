@@ -103,7 +103,6 @@ class Journal:
         self.children = Children()
         self.cancelling = self.had_cancel = False  # a Redrive ends only the first
         self.cancelled_at = 0  # the place of the first Cancelled outcome, or 0
-        self.cancelled_began = 0  # the latest place at which a step with a Cancelled outcome began, or 0
         self.marked: dict[str, int] = {}  # the places of the marked work that a replay must reach, even if a Redrive has removed it
         self.uncertain: dict[str, int] = {}  # the same for the Runs that have not succeeded, but may have had their effect
         self.dropped: set[str] = set()  # the uncertain Runs that a Reset has removed, until they succeed
@@ -176,7 +175,6 @@ class Journal:
             self.failed_at = self.added
         if outcome.state == "Cancelled":
             self.cancelled_at = self.cancelled_at or self.added
-            self.cancelled_began = max(self.cancelled_began, step.place)
         else:
             self.ended[outcome.name] = self.added
 
@@ -190,9 +188,8 @@ class Journal:
         for name in names:
             del self.steps[name]
             self.scheduled.discard(name)
-        cancelled = [step for step in self.steps.values() if step.outcome and step.outcome.state == "Cancelled"]
+        cancelled = (step for step in self.steps.values() if step.outcome and step.outcome.state == "Cancelled")
         self.cancelled_at = min((step.outcome_place for step in cancelled), default=0)
-        self.cancelled_began = max((step.place for step in cancelled), default=0)
 
     def redrive(self, is_forced: bool) -> None:
         self.cancelling, self.failed_at = False, 0

@@ -214,6 +214,7 @@ class Lease:
             self.called.clear()
         for one in entries:
             self.journal.add(one, self.link.loop.time())
+        self.unreached.note_outcome(entry.name)
         await self.record(entries)
         await self.after_store(entry)
         return entry

@@ -48,6 +48,8 @@ class Unreached:
         self.has_warned = False
         self.stored: frozenset[str] = frozenset()  # the steps with an entry of an earlier delivery
         self.dropped: set[str] = set()  # only markers look at these
+        self.cancelled_began = 0  # the latest place at which a reached step with a Cancelled outcome began, or 0
+        self.new_again: set[str] = set()  # the steps that were called after such a step, although that one began later
 
         # Each has the places at which its steps began, in ascending order.
         self.steps: dict[str, int] = {}
@@ -67,12 +69,25 @@ class Unreached:
     def reach(self, name: str) -> bool:
         """Returns True if that may let a held step go on."""
         self.dropped.discard(name)
+        if self.cancelled_began > self.place_of(name):
+            self.new_again.add(name)
+        self.note_outcome(name)
 
         was_last = False
         for places in (self.steps, self.marked, self.finished):
             if name in places:
                 was_last |= places.pop(name) >= last_place(places)
         return was_last
+
+    def note_outcome(self, name: str) -> None:
+        """For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it."""
+        step = self.journal.steps.get(name)
+        if step and step.outcome and step.outcome.state == "Cancelled":
+            self.cancelled_began = max(self.cancelled_began, step.place)
+
+    def place_of(self, name: str) -> int:
+        """Where an earlier delivery began the step, or else where the outcome was that a repair has removed. 0 for a new step."""
+        return self.journal.steps[name].place if name in self.stored else self.journal.ended.get(name, 0)
 
     def may_replace_dropped(self, marker: str) -> bool:
         """The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could."""
@@ -85,13 +100,10 @@ class Unreached:
     def known_at(self, call: Call) -> float:
         """The step is not new to the finished steps up to this place.
 
-        If a repair has removed it, the steps before its outcome may have been open beside it. A later step that was cancelled has passed
-        no check, so changed code may have come here through that one."""
-        is_stored = call.name in self.stored
-        place = self.journal.steps[call.name].place if is_stored else self.journal.ended.get(call.name, 0)
-        if call.kind in ("Run", "Child") and self.journal.cancelled_began > place:
+        If a repair has removed it, the steps before its outcome may have been open beside it."""
+        if call.kind in ("Run", "Child") and call.name in self.new_again:
             return 0
-        return math.inf if is_stored else place
+        return math.inf if call.name in self.stored else self.place_of(call.name)
 
     def misses_compensation(self, call: Call) -> bool:
         return not call.compensates and last_place(self.marked) > self.tried_at(call)
