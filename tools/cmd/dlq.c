@@ -200,9 +200,9 @@ static int dead_look(struct cli *cli, uint64_t *count_out)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "queue %s", queue);
 }
 
-static int dlq_would(struct cli *cli, const char *verb, uint64_t count, struct skipped *skipped)
+static int dlq_would(struct cli *cli, const char *verb, uint64_t count, const char *caveat, struct skipped *skipped)
 {
-	cli_say("would %s %llu dead letters of queue %s", verb, (unsigned long long)count, cli->args.plain[0]);
+	cli_say("would %s %llu dead letters of queue %s%s", verb, (unsigned long long)count, cli->args.plain[0], caveat);
 	served_would(count);
 	skipped_report(skipped, cli->args.plain[0], served ? served->document : NULL);
 	return CLI_OK;
@@ -282,7 +282,7 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 		code = filter_read_cause(cli, &filter.cause);
 	if (code == CLI_OK)
 		code = wanted_read(cli, &chosen);
-	if (code == CLI_OK && !cli->client)
+	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code != CLI_OK) {
 		free(chosen.wanted);
@@ -311,11 +311,22 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 		return cli_failed(cli, code, "redrive of queue %s", queue);
 	}
 	if (dry)
-		return dlq_would(cli, "redrive", chosen.count, &chosen.skipped);
+		return dlq_would(cli, "redrive", chosen.count, "", &chosen.skipped);
 
 	/* The broker leaves out those that have got a hold since the search. */
 	chosen.skipped.count += chosen.count - MIN_OF(done, (uint64_t)chosen.count);
 	return dlq_done(cli, "redriven", done, &chosen.skipped);
+}
+
+/* The count is an upper bound. To see which dead letters share a unique key, the broker would have to read all their records. */
+static int preview_unfiltered(struct cli *cli, uint64_t dead, uint64_t limit)
+{
+	struct skipped skipped = { .count = 0 };
+	skipped_find(cli, &skipped, cli->args.plain[0], NULL, 0);
+
+	const uint64_t count = MIN_OF(limit, dead - MIN_OF(dead, skipped.count));
+	const char *caveat = count > 1 ? " at most; of several with the same unique key, a redrive takes only one" : "";
+	return dlq_would(cli, "redrive", count, caveat, &skipped);
 }
 
 static int dlq_redrive(struct cli *cli)
@@ -343,8 +354,8 @@ static int dlq_redrive(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 
-	if (dry) /* only the rows show which dead letters share a unique key */
-		return redrive_chosen(cli, args_number(args, "limit"));
+	if (dry)
+		return preview_unfiltered(cli, dead, limit);
 	if (rate)
 		return redrive_in_broker(cli, dead);
 
@@ -369,7 +380,7 @@ static int dlq_purge(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	if (args_number(&cli->args, "dry-run"))
-		return dlq_would(cli, "drop", count, &none);
+		return dlq_would(cli, "drop", count, "", &none);
 	code = cli_sure(cli, "Deleting %llu dead letters of queue %s", (unsigned long long)count, cli->args.plain[0]);
 	if (code != CLI_OK)
 		return code;

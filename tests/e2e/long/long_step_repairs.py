@@ -253,7 +253,7 @@ def why_advises_run_now_only_where_it_is_accepted(scratch: pathlib.Path) -> None
     w.broker.run("task", "run-now", delayed)
 
 
-def a_dry_run_counts_what_the_redrive_then_takes(scratch: pathlib.Path) -> None:
+def a_dry_run_is_exact_or_says_that_it_is_an_upper_bound(scratch: pathlib.Path) -> None:
     w = World(scratch, {})
     gateway = Gateway(w.broker.url)
 
@@ -266,12 +266,19 @@ def a_dry_run_counts_what_the_redrive_then_takes(scratch: pathlib.Path) -> None:
         options = {queue: values[queue]} if queue in values else {}
         flags = [f"--{name}={value}" for name, value in options.items()]
 
-        contains(w.broker.run("dlq", "redrive", queue, "--dry-run", *flags, status=None).stderr, "would redrive 3 ")
+        # Only a filter makes a dry run read the dead letters, and with them their unique keys.
+        left = {refunded: "compensated", twin: "unique_key_taken"}
+        is_filtered = queue in ("code", "cause")
+        count, listed = (3, left) if is_filtered else (4, {refunded: "compensated"})
+
+        said = w.broker.run("dlq", "redrive", queue, "--dry-run", *flags, status=None).stderr
+        contains(said, f"would redrive {count} ")
         would = gateway.ask("POST", f"/v1/dlq/{queue}/redrive?{urllib.parse.urlencode({'dry-run': 'true', **options})}").json
-        equal((would["would"], skipped(would)), (3, {refunded: "compensated", twin: "unique_key_taken"}), f"a dry run with {options}")
+        equal((would["would"], skipped(would)), (count, listed), f"a dry run with {options}")
+        equal(["at most" in text for text in (said, would["note"])], [not is_filtered] * 2, f"an upper bound with {options}")
 
         equal(w.broker.ask("dlq", "redrive", queue, *flags)["redriven"], 3, f"a redrive with {options}")
-        equal({row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", queue)}, skipped(would), f"the rest with {options}")
+        equal({row["id"]: row["hold_reason"] for row in w.broker.ask("dlq", "ls", queue)}, left, f"the rest with {options}")
     gateway.stop()
 
 
@@ -676,7 +683,7 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
       the_waiting_child_of_a_refunded_parent_is_started_only_with_force, why_advises_run_now_only_where_it_is_accepted,
-      a_dry_run_counts_what_the_redrive_then_takes,
+      a_dry_run_is_exact_or_says_that_it_is_an_upper_bound,
       a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
       a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
       each_marked_step_holds_the_children_since_the_last,

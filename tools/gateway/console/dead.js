@@ -60,8 +60,9 @@ async function redrive(causes, chosen) {
     else queues.delete(queue);
     total += would;
   }
+  if (!total) throw new Error('Nothing to redrive. Dead letters that a retry could harm stay, and are listed on this page.');
   dialog({
-    title: `Redrive ${count(total, 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has started.',
+    title: `Redrive up to ${count(total, 'dead letter')}?`, verb: 'Redrive', done: 'The redrive has started.',
     text: [`They go back into ${queues.size === 1 ? [...queues.keys()] : count(queues.size, 'queue')}, with their attempt counts reset.`,
       ' Those that a retry could harm stay, and are listed on this page.',
       inTab ? ' With this filter, the tab must stay open until that is done.' : ' The redrive continues if you close the tab.'],
