@@ -406,6 +406,8 @@ void client_flush(struct hlk *c)
 		producer_flush(c);
 	if (c->producer.large_held > 0)
 		producer_release_large(c);
+	if (c->worker.spills)
+		report_spill_drain(c); /* a parent's outcome may have waited for the answer to a large child */
 	report_flush_due(c);
 	entries_flush(c);
 	if (c->results.ask.count > 0 || c->results.forget.count > 0)

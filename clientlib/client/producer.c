@@ -11,10 +11,12 @@
  *    refused once it is not held any more, its end also waits for uploads (5).
  * 5. What is too big for a frame goes up first (producer_spill.c); its frame keeps its place, and those behind it wait.
  *    A large inline payload waits in the same way while LARGE_SENT_MAX others have no answer, so that they cannot clog the connection.
+ *    Its queue may still want it as a blob. So it counts in held_count until its answer, and what could overtake it then waits for that.
  * 6. next_seq - resolved_below never exceeds the window, so a slot is free when its number comes round. */
 #include "blob_impl.h"
 
 #include "flow_options.h"
+#include "producer_large.h"
 #include "wire/msg/submit_keys.h"
 
 enum { LARGE_SENT_MAX = 2 }; /* one is being written to the log, and the next is ready to follow it */
@@ -49,16 +51,19 @@ static void spares_trim(struct producer *p)
 	}
 }
 
-static void large_frame_ends(struct hlk *c, const struct submit_frame *f)
+void producer_large_ends(struct hlk *c, struct submit_frame *f)
 {
 	struct producer *p = &c->producer;
 
 	p->spilled_bytes -= f->large_bytes;
-	if (f->held)
+	f->large_bytes = 0;
+	if (f->held) {
 		p->large_held--;
-	else
+	} else {
 		p->large_sent--;
-	c->due = c->due || p->large_held > 0;
+		p->held_count--;
+	}
+	c->due = true;
 }
 
 static void frame_free(struct hlk *c, struct submit_frame *f)
@@ -73,7 +78,7 @@ static void frame_free(struct hlk *c, struct submit_frame *f)
 	p->frame_count--;
 	p->held_count -= f->held;
 	if (f->large_bytes > 0)
-		large_frame_ends(c, f);
+		producer_large_ends(c, f);
 	producer_spill_free(c, f);
 	hlk_head_free(f->head);
 	f->head = NULL;
@@ -152,9 +157,34 @@ static void queue_frame(struct hlk *c, struct submit_frame *f)
 		f->end = net_queue(c, buf_span(&f->bytes));
 }
 
+/* Does a task of `head` go to the queue of `before`, without depending on earlier tasks? */
+static bool follows_into_same_queue(const struct hlk_head *before, const struct hlk_head *head)
+{
+	struct task_head first, second;
+	char why[128];
+	if (task_head_decode(buf_span(&before->bytes), &first, why) != ERR_OK ||
+	    task_head_decode(buf_span(&head->bytes), &second, why) != ERR_OK)
+		return false;
+
+	const bool is_dependent = head->reach > 0 || second.after_group.len > 0;
+	return !is_dependent && span_eq(first.type, second.type) && span_eq(first.queue, second.queue);
+}
+
+/* Could the broker accept this frame, and answer the one before it with SPILL? Not if it has to answer both in that way. */
+static bool could_overtake(const struct submit_frame *f)
+{
+	const struct submit_frame *before = f->prev;
+	if (!before || before->large_bytes == 0)
+		return false;
+
+	const bool shares_its_fate = f->large_bytes >= before->large_bytes && follows_into_same_queue(before->head, f->head);
+	return !shares_its_fate;
+}
+
 static bool next_is_ready(const struct hlk *c)
 {
-	return c->producer.unsent && !c->producer.unsent->held && net_ready(c);
+	const struct submit_frame *f = c->producer.unsent;
+	return f && !f->held && !could_overtake(f) && net_ready(c);
 }
 
 static void queue_next(struct hlk *c)
@@ -266,10 +296,16 @@ static void slots_grow(struct producer *p)
 	p->mask = mask;
 }
 
+uint64_t producer_blob_above(const struct hlk *c)
+{
+	return c->session.task_blob_above;
+}
+
 static bool must_spill(const struct hlk *c, const struct hlk_head *head, size_t size)
 {
 	const uint32_t of_queue = atomic_load_explicit(&head->above, memory_order_relaxed);
-	if (c->session.task_blob_above == 0)
+	const bool would_miss_spill = head->confirm == HLK_CONFIRM_NONE; /* nothing is kept that could be sent again */
+	if (c->session.task_blob_above == 0 || would_miss_spill)
 		return spill_needed(c, size, of_queue);
 	return size > c->session.task_blob_above || (of_queue > 0 && size > of_queue);
 }
@@ -424,15 +460,12 @@ void producer_release_large(struct hlk *c)
 		if (!f->held || f->large_bytes == 0)
 			continue;
 		f->held = false;
-		p->held_count--;
 		p->large_held--;
 		p->large_sent++;
 	}
 
-	if (p->large_held == held_before)
-		return;
-	(void)producer_more(c);
-	report_spill_drain(c);
+	if (p->large_held < held_before)
+		(void)producer_more(c);
 }
 
 /* Takes an admitted task that is_held_back. */

@@ -3,9 +3,10 @@
  *
  * 1. The copy of a payload is kept until its task is confirmed: a blob that was collected before is uploaded again, once or twice.
  * 2. A broker that wants it as a blob though it would fit in a frame (SPILL: the queue says so) gets it as a new submission; the head
- *    remembers the size. */
+ *    remembers the size. A large one keeps its number and its place, because nothing has overtaken it. */
 #include "blob_impl.h"
 
+#include "producer_large.h"
 #include "wire/msg/submit_keys.h"
 
 enum { SPILL_TRIES = 3 };
@@ -132,11 +133,38 @@ static bool spill_one(struct hlk *c, struct submit_frame *f, uint64_t seq)
 	return good;
 }
 
+/* The frame goes back to those that are not sent yet, and waits there for its upload. */
+static bool spill_large(struct hlk *c, struct submit_frame *f)
+{
+	struct producer *p = &c->producer;
+	struct msg *msg = calloc(1, sizeof *msg);
+	struct span payload;
+	ENSURE(msg != NULL);
+	const bool good = c->session.blob_above > 0 && find_task(f, f->first_seq, msg, &payload);
+	free(msg);
+	if (!good)
+		return false;
+
+	const uint32_t above = atomic_load(&f->head->above);
+	if (above == 0 || above > c->session.blob_above)
+		atomic_store(&f->head->above, c->session.blob_above);
+
+	producer_large_ends(c, f);
+	f->queued = false;
+	f->held = true;
+	p->held_count++;
+	if (!p->unsent || p->unsent->first_seq > f->first_seq)
+		p->unsent = f;
+
+	spill(c, f, payload);
+	return true;
+}
+
 bool producer_spill_again(struct hlk *c, struct submit_frame *f, uint64_t seq, const struct confirm_run *run)
 {
 	struct spilled_task *s = f->spilled;
 	if (run->code == ERR_SPILL && !s)
-		return spill_one(c, f, seq);
+		return f->large_bytes > 0 ? spill_large(c, f) : spill_one(c, f, seq);
 	if (run->code != ERR_NOT_FOUND || !s || s->transfer || s->tries >= SPILL_TRIES)
 		return false;
 	f->held = true; /* what is behind it has been sent: only new ones wait */

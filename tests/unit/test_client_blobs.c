@@ -336,17 +336,28 @@ static void test_what_is_too_big_goes_up_first_and_the_order_stays(void **test)
 	free(bytes);
 }
 
+enum { LARGE = 300000 };
+
+static void welcome_large(struct broker *b, struct hlk *c)
+{
+	hear(b, c, FRAME_HELLO);
+	const struct msg hello = { .kind = FRAME_WELCOME, .welcome = { .version = 1, .epoch = 1, .heartbeat_ms = 60000, .window_max = 4096,
+		.blob_above = ABOVE, .task_blob_above = LARGE, .blob_chunk = CHUNK } };
+	say(b, &hello, 0, NULL);
+	UNTIL(c, hlk_connected(c));
+}
+
 /* The next SUBMIT, which must be the last frame that the client has sent. */
 static void hear_last_submit(struct broker *b, struct hlk *c, uint64_t seq, uint32_t size)
 {
 	hear(b, c, FRAME_SUBMIT);
 	assert_true(b->msg.submit.first_seq == seq && b->msg.submit.sizes.at[0] == size && submitted_kind(b) == PAYLOAD_INLINE);
-	assert_true(c->producer.unsent == NULL || c->producer.unsent->held);
+	assert_true(c->producer.unsent == NULL || c->producer.unsent->first_seq == seq + 1);
+	assert_false(producer_more(c));
 }
 
 static void test_two_large_inline_payloads_are_under_way_and_the_order_stays(void **test)
 {
-	enum { LARGE = 300000 };
 	struct broker *b = broker_tcp();
 	struct hlk *c = open_client(b->url);
 	struct hlk_head *head = plain_head();
@@ -354,12 +365,7 @@ static void test_two_large_inline_payloads_are_under_way_and_the_order_stays(voi
 	struct log log = { .confirms = 0 };
 	(void)test;
 
-	hear(b, c, FRAME_HELLO);
-	const struct msg hello = { .kind = FRAME_WELCOME, .welcome = { .version = 1, .epoch = 1, .heartbeat_ms = 60000, .window_max = 4096,
-		.blob_above = ABOVE, .task_blob_above = LARGE, .blob_chunk = CHUNK } };
-	say(b, &hello, 0, NULL);
-	UNTIL(c, hlk_connected(c));
-
+	welcome_large(b, c);
 	for (int i = 0; i < 3; i++)
 		assert_int_equal(hlk_submit(c, head, bytes, LARGE, on_confirm, &log), HLK_OK);
 	assert_int_equal(hlk_submit_keyed(c, head, "k", bytes, LARGE, on_confirm, &log), HLK_OK);
@@ -372,15 +378,64 @@ static void test_two_large_inline_payloads_are_under_way_and_the_order_stays(voi
 	confirm(b, producer, (struct confirm_run){ 1, 51, 1, ERR_OK, 0, 0 }, NULL);
 	hear_last_submit(b, c, 3, LARGE);
 	confirm(b, producer, (struct confirm_run){ 2, 0, 1, ERR_QUEUE_FULL, 0, 0 }, NULL); /* a refusal ends a turn too */
-	hear(b, c, FRAME_SUBMIT);
-	assert_int_equal(b->msg.submit.first_seq, 4);
+	hear_last_submit(b, c, 4, LARGE);
+	confirm(b, producer, (struct confirm_run){ 3, 52, 2, ERR_OK, 0, 0 }, NULL);
 	hear_last_submit(b, c, 5, 1);
-	confirm(b, producer, (struct confirm_run){ 3, 52, 3, ERR_OK, 0, 0 }, NULL);
+	confirm(b, producer, (struct confirm_run){ 5, 54, 1, ERR_OK, 0, 0 }, NULL);
 	UNTIL(c, hlk_unconfirmed(c) == 0);
-	assert_true(c->producer.spilled_bytes == 0 && c->producer.large_sent == 0);
+	assert_true(c->producer.spilled_bytes == 0 && c->producer.large_sent == 0 && c->producer.held_count == 0);
 
 	assert_int_equal(hlk_submit(c, head, bytes, LARGE + 1, on_confirm, &log), HLK_OK);
 	hear(b, c, FRAME_BLOB_PUT);
+	hlk_head_free(head);
+	hlk_close(c, 0);
+	broker_free(b);
+	free(bytes);
+}
+
+static void test_a_large_payload_that_its_queue_wants_as_a_blob_keeps_its_place(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct hlk_head *head = plain_head();
+	uint8_t *bytes = content(LARGE);
+	struct log log = { .confirms = 0 };
+	(void)test;
+
+	welcome_large(b, c);
+	assert_int_equal(hlk_submit(c, head, bytes, LARGE, on_confirm, &log), HLK_OK);
+	assert_int_equal(hlk_submit(c, head, "a", 1, on_confirm, &log), HLK_OK);
+	hear_last_submit(b, c, 1, LARGE);
+	assert_int_equal(c->producer.held_count, 1); /* so the outcome of a parent waits too */
+
+	const uint64_t producer = b->msg.submit.producer;
+	confirm(b, producer, (struct confirm_run){ 1, 0, 1, ERR_SPILL, 0, 0 }, "over 400 bytes");
+	take_upload(b, c, bytes, LARGE);
+	hear(b, c, FRAME_SUBMIT);
+	assert_true(b->msg.submit.first_seq == 1 && submitted_kind(b) == PAYLOAD_BLOB);
+	hear_last_submit(b, c, 2, 1);
+	confirm(b, producer, (struct confirm_run){ 1, 51, 2, ERR_OK, 0, 0 }, NULL);
+	UNTIL(c, log.confirms == 2);
+	assert_true(log.refusals == 0 && c->producer.spilled_bytes == 0 && c->producer.large_sent == 0 && c->producer.held_count == 0);
+
+	hlk_head_free(head);
+	hlk_close(c, 0);
+	broker_free(b);
+	free(bytes);
+}
+
+static void test_a_large_payload_without_a_confirm_is_a_blob(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = "t.A", .confirm = HLK_CONFIRM_NONE }, NULL);
+	uint8_t *bytes = content(LARGE);
+	(void)test;
+
+	welcome_large(b, c);
+	assert_int_equal(hlk_submit(c, head, bytes, LARGE, NULL, NULL), HLK_OK);
+	hear(b, c, FRAME_BLOB_PUT);
+
 	hlk_head_free(head);
 	hlk_close(c, 0);
 	broker_free(b);
@@ -612,6 +667,8 @@ int main(void)
 		cmocka_unit_test(test_four_uploads_are_under_way_and_the_fifth_waits_until_one_is_cancelled),
 		cmocka_unit_test(test_what_is_too_big_goes_up_first_and_the_order_stays),
 		cmocka_unit_test(test_two_large_inline_payloads_are_under_way_and_the_order_stays),
+		cmocka_unit_test(test_a_large_payload_that_its_queue_wants_as_a_blob_keeps_its_place),
+		cmocka_unit_test(test_a_large_payload_without_a_confirm_is_a_blob),
 		cmocka_unit_test(test_an_upload_that_fails_refuses_its_submission_alone),
 		cmocka_unit_test(test_a_queue_that_wants_a_blob_gets_one_and_is_remembered),
 		cmocka_unit_test(test_a_blob_that_was_collected_before_its_submission_goes_up_again),
