@@ -248,6 +248,13 @@ static struct session *session_new(struct shard *s, const uint8_t id[16])
 	return session;
 }
 
+static bool has_stored_bytes_limit(const struct session *session)
+{
+	struct submitter submitter = { .guest = false };
+	usage_submits(session, &submitter);
+	return submitter.limits.stored_bytes > 0;
+}
+
 static void welcome(struct conn *c, const struct login_report *report, bool resumed, bool forwarded, uint32_t correlation)
 {
 	struct shard *s = c->s;
@@ -279,6 +286,9 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 		.nodes = k->cluster ? k->cluster->nodes(c) : span_of(NULL, 0),
 	};
 	FEATURES_CALL(s, welcome, s, &s->answer.welcome);
+	if (has_stored_bytes_limit(c->session)) /* it counts an inline payload in full, and a blob only as its name */
+		s->answer.welcome.task_blob_above = MIN_OF(s->answer.welcome.task_blob_above, s->answer.welcome.blob_above);
+
 	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
 }

@@ -42,6 +42,7 @@ struct submission {
 	uint64_t addr;              /* of its last record */
 	uint64_t payload_offset;    /* of item `done` */
 	uint8_t kind;               /* what the payloads are */
+	bool is_stored;             /* they are those of tasks that are moved or rerun */
 	uint32_t done;              /* items answered or in records */
 	struct rec_once once;
 	const struct key_name *name; /* of its key, in the scope of its head; NULL = not computed yet */
@@ -200,7 +201,9 @@ static enum err payload_refusal(const struct tasks *t, const struct submission *
 	if (s->kind == PAYLOAD_BLOB)
 		return blobs_named(t->blobs, queue_vnet(q), payload, &b, text);
 	uint64_t max = (uint64_t)q->settings.inline_max;
-	if (s->kind != PAYLOAD_INLINE || max == 0 || payload.len <= max)
+	/* The broker cannot make a blob of a stored payload. With a lower blob_threshold, this one would be a blob already. */
+	const bool stands_for_blob = s->is_stored && payload.len > LIMIT_SMALL_SUBMIT;
+	if (s->kind != PAYLOAD_INLINE || max == 0 || payload.len <= max || stands_for_blob)
 		return ERR_OK;
 	(void)snprintf(text, 256, "the payload of %zu bytes is too large for queue \"%.*s\" (inline_max is %llu); send it as a blob", payload.len,
 		       (int)q->name_size, (const char *)q->name, (unsigned long long)max);
@@ -566,7 +569,7 @@ uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task
 {
 	const struct msg_submit m = { .first_seq = copy->source, .head = copy->head_bytes, .sizes = copy->sizes };
 	struct submission s = { .from = &copy->from, .m = &m, .payload = copy->payload, .now_ms = now_ms, .kind = copy->head->payload,
-				.resolved_below = copy->source };
+				.resolved_below = copy->source, .is_stored = !copy->corrected };
 	enum err code = ERR_OK;
 	char text[256] = "";
 	*out = (struct submit_answer){ .records = 0 };

@@ -369,6 +369,18 @@ static void answer_proposed(struct conn *c, const struct msg_submit *m, const st
 	answer_submit(c, m, head->want_result || head->want_updates, head->want_updates);
 }
 
+/* Has a stored-bytes limit refused a payload that would have been a blob, had the session begun under that limit? */
+static bool would_fit_as_blob(const struct shard *s, const struct submitter *from, const struct msg_submit *m, const struct task_head *head)
+{
+	const struct submit_answer *answer = &s->work->answer;
+	if (from->limits.stored_bytes == 0 || !s->blobs || m->sizes.count != 1 || head->payload != PAYLOAD_INLINE || answer->replaced)
+		return false;
+
+	const uint32_t size = m->sizes.at[0];
+	const bool never_fits = answer->code == ERR_TOO_BIG && size + m->head.len > from->limits.stored_bytes;
+	return size > s->config.blob_above && size <= s->config.task_blob_above && (never_fits || answer->limit == OWNER_LIMIT_STORED);
+}
+
 static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
 		    struct span payload, const struct submit_check *refused)
 {
@@ -380,7 +392,10 @@ static void propose(struct conn *c, const struct submitter *from, const struct m
 	}
 	tasks_propose_checked(s->tasks, s->log, from, c->session->scope ? &own : m, head, payload, s->clock.wall_ms, refused,
 			      &s->work->answer);
-	answer_proposed(c, m, head);
+	if (would_fit_as_blob(s, from, m, head))
+		(void)refuse_all(c, m, ERR_SPILL, no_cause(), "the payload does not fit the stored-bytes limit; send it as a blob");
+	else
+		answer_proposed(c, m, head);
 }
 
 /* Has the frame several tasks that differ only in their idempotency keys, and of which none can be too large? */

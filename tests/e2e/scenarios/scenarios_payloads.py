@@ -4,6 +4,7 @@ Usage: run.py scenarios_payloads BUILD_DIR [TEST...]"""
 
 import json
 import os
+import pathlib
 import stat
 import subprocess
 
@@ -67,6 +68,40 @@ def a_queue_that_wants_blobs_takes_a_type_with_a_schema(scratch):
     contains(broker.run("submit", "doc.Index", "-p", document(100, "other").decode(), status=5).stderr, "SCHEMA_MISMATCH")
 
 
+def a_queue_that_wants_blobs_keeps_the_order_and_takes_moved_large_tasks(scratch: pathlib.Path) -> None:
+    broker, sizes = Broker(scratch / "data"), [300_000, 1, 400_000, 350_000, 2]
+    broker.run("queue", "create", "t.Blobs", "--inline-max", "16KiB")
+    (scratch / "lines").write_text("".join("x" * size + "\n" for size in sizes))
+    broker.run("submit", "t.Blobs", "--file", scratch / "lines", "--lines", "--chain")
+    broker.run("work", "t.Blobs", "--exec", f"wc -c >>{scratch}/sizes", "--count", len(sizes))
+    equal([int(size) for size in (scratch / "sizes").read_text().split()], sizes, "the order")
+
+    for size, is_moved in (300_000, True), (20_000, False):
+        (scratch / "payload").write_bytes(bytes(size))
+        task = broker.ask("submit", "t.Other", "--file", scratch / "payload")["id"]
+        equal(broker.run("task", "move", task, "--target", "t.Blobs", status=None).returncode == 0, is_moved, f"the move of {size} bytes")
+
+
+def large_tasks_count_as_blobs_against_a_limit_of_stored_bytes(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    token = broker.ask("principal", "add", "ann", "--with-token", "--admin")["secret"]
+    (scratch / "token").write_text(token)
+    as_ann = "--token-file", scratch / "token"
+
+    with hillock.blocking.Client(broker.url, token=token) as earlier:
+        earlier.submit("t.Small")
+        for limit in "100KiB", "500KiB":  # it never fits, and it does not fit beside another
+            broker.run(*as_ann, "principal", "set", "ann", "--limit", f"stored-bytes={limit}")
+            for _ in range(2):
+                earlier.submit("t.Large", os.urandom(300_000))
+    equal(len(broker.ask(*as_ann, "blob", "ls")), 3, "the blobs of a session from before the limit")
+
+    broker.run(*as_ann, "principal", "set", "ann", "--limit", "stored-bytes=10MiB")
+    with hillock.blocking.Client(broker.url, token=token) as later:
+        later.submit("t.Large", os.urandom(300_000))
+    equal(len(broker.ask(*as_ann, "blob", "ls")), 4, "the blobs after a payload that would have fitted")
+
+
 def without_a_result_nothing_is_written_and_the_command_fails(scratch):
     broker = Broker(scratch / "data", queue_retention=0)
     worker = Connection(broker.port)
@@ -103,4 +138,5 @@ def without_a_result_nothing_is_written_and_the_command_fails(scratch):
 
 if __name__ == "__main__":
     main([every_client_gets_large_payloads_validated, a_queue_that_wants_blobs_takes_a_type_with_a_schema,
+          a_queue_that_wants_blobs_keeps_the_order_and_takes_moved_large_tasks, large_tasks_count_as_blobs_against_a_limit_of_stored_bytes,
           without_a_result_nothing_is_written_and_the_command_fails])
