@@ -15,8 +15,8 @@ import (
 // less than 1 ms for each task. If a slow task holds up the prefetched tasks, they return to their queue in about 0.2 s. That is no
 // failure, but Job.Attempt counts deliveries and goes up by one. Prefetched tasks start by priority, and then in the order of arrival.
 //
-// It grows only on inline tasks that have no time limit and can be retried, and only with a broker of version 0.6.0 or later. It never
-// holds an at-most-once task. A batch handler cannot use it.
+// It grows only on inline tasks of at most 256 KiB that have no time limit and can be retried, and only with a broker of version 0.6.0 or
+// later. It never holds an at-most-once task. A batch handler cannot use it.
 const AutoPrefetch = math.MinInt32
 
 const (
@@ -53,7 +53,8 @@ func (l *leases) adaptPrefetch(r *registration, last *Job) {
 	}
 
 	h, from := r.handler, last.from
-	isPlain := from.handler == h && h.isOrdinary(last) && !from.last && from.head.Payload == wire.PayloadKindInline
+	isSmall := from.head.Payload == wire.PayloadKindInline && len(last.input) <= frameBytes
+	isPlain := from.handler == h && h.isOrdinary(last) && !from.last && isSmall
 	if isPlain && h.score == scoreMax && r.granted == 0 && r.auto.extra < autoPrefetchMax && l.c.hasIsolation() {
 		r.auto.grows = true
 		l.declare()

@@ -58,6 +58,22 @@ func TestAutoPrefetch(t *testing.T) {
 		same(t, got(Results(ctx, got(kind.SubmitMany(ctx, c, sequence(100), WithMaxAttempts(1)))(t)))(t), make([]int, 100))
 	})
 
+	t.Run("it_does_not_grow_for_large_payloads", func(t *testing.T) {
+		kind, inputs := typeOf[Raw, int](t), make([]Raw, 100)
+		for i := range inputs {
+			inputs[i] = make(Raw, frameBytes+1)
+		}
+		tasks := got(kind.SubmitMany(ctx, c, inputs))(t)
+
+		options := HandlerOptions{Concurrency: 1, Prefetch: AutoPrefetch}
+		serveWith(t, c, kind, options, func(_ context.Context, job *Job, _ Raw) (int, error) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return job.from.registration.auto.extra, nil
+		})
+		same(t, got(Results(ctx, tasks))(t), make([]int, 100))
+	})
+
 	t.Run("it_holds_no_at_most_once_task", func(t *testing.T) {
 		kind := typeOf[int, [2]int](t)
 		sizeAndHeld := func(_ context.Context, job *Job, _ int) ([2]int, error) {

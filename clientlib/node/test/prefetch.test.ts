@@ -11,7 +11,8 @@ import { script, until } from "./support.js";
 const the = shared();
 const ignore = (): void => undefined;
 const idleHost = { addCredit: ignore, declare: ignore, brokerKnowsIt: () => true, waiting: () => [], watch: ignore };
-const plainJob = { delivery: { payloadKind: PayloadKind.Inline } } as never;
+const jobOf = (size: number): never => ({ delivery: { payloadKind: PayloadKind.Inline }, bytes: new Uint8Array(size) }) as never;
+const plainJob = jobOf(0);
 
 async function runAll(type: string, count: number, options?: SubmitOptions): Promise<void> {
   await Promise.all((await the.client.submitMany(type, range(count), options)).map((task) => task.result()));
@@ -56,6 +57,19 @@ test("one pause that delays many tasks counts as one slow task", () => {
     return size > 0;
   };
   assert.deepEqual([growsAfter([100, 100, 100]), growsAfter([100, 110, 120])], [true, false]);
+});
+
+test("it does not grow for payloads above 256 KiB", () => {
+  const sizeAfter = (bytes: number): number => {
+    const prefetch = new AutoPrefetch(idleHost);
+    for (const at of range(64)) prefetch.count(at, at);
+
+    prefetch.delivered(jobOf(bytes), 0, 0);
+    const size = prefetch.resize();
+    prefetch.stop();
+    return size;
+  };
+  assert.deepEqual([sizeAfter(256 << 10), sizeAfter((256 << 10) + 1)], [1, 0]);
 });
 
 test("prefetched tasks behind a slow handler go to another worker without a failure", async (t) => {

@@ -191,6 +191,22 @@ def an_automatic_prefetch_holds_no_at_most_once_task(scratch: pathlib.Path) -> N
         equal({row(broker, task)["acquired"] for task in once}, {1}, "their deliveries")
 
 
+@mock.patch.object(entries, "EXTRA_CHECK", WAIT_S)
+@mock.patch.object(entries, "SCORE_MAX", 2)
+def an_automatic_prefetch_does_not_grow_for_large_payloads(scratch: pathlib.Path) -> None:
+    broker, states = Broker(scratch / "data"), []
+    with app_on(broker.url) as app:
+        @app.register
+        def step(text: str) -> None:
+            if text[0] == "8":
+                states.append(row(broker, tasks[9])["state"])
+
+        tasks = [step.submit(digit * 300_000) for digit in "0123456789"]
+        with app:
+            tasks[-1].result(WAIT_S)
+        equal(states, ["ready"], "the last task, while the one before it runs")
+
+
 def a_task_that_crashes_its_worker_in_a_batch_is_charged_alone(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", session_grace="100ms")
     source = f"""
@@ -404,4 +420,5 @@ main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot, a_worker_whose_threads_are_all_stuck_gives_up,
       a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun, an_automatic_prefetch_holds_no_at_most_once_task,
+      an_automatic_prefetch_does_not_grow_for_large_payloads,
       a_slot_is_lent_for_another_worker_only_after_a_stall, map_takes_blobs_and_withdraws_what_is_not_confirmed])

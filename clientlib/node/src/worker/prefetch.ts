@@ -4,6 +4,7 @@
 //
 // It changes only with a SERVE, which tells the broker its size. The broker then keeps at-most-once tasks out of it.
 
+import { FRAME_BYTES } from "../producer.js";
 import { clearTimeout, setTimeout } from "../timing.js";
 import { PayloadKind } from "../wire/index.js";
 import type { Job } from "./job.js";
@@ -29,10 +30,11 @@ export interface PrefetchHost {
   watch(active: boolean): void;
 }
 
-/** True for an inline task that has no time limit, can be retried, and has lost no worker. */
+/** True for a small inline task that has no time limit, can be retried, and has lost no worker. */
 function isPlain(job: Job): boolean {
   const { startAlone, startFirst, payloadKind } = job.delivery;
-  return !startAlone && !startFirst && !job.lastAttempt && !job.timeLimit && payloadKind === PayloadKind.Inline;
+  const isSmall = payloadKind === PayloadKind.Inline && job.bytes.length <= FRAME_BYTES;
+  return !startAlone && !startFirst && !job.lastAttempt && !job.timeLimit && isSmall;
 }
 
 /** @internal */

@@ -75,7 +75,7 @@ class Delivery(Job):
 
     # How it may start.
     is_deferrable = False  # it may run before its Start is sent, if that follows at once
-    is_plain = False  # its Start may also be left out. Unlike a deferrable task, it has no time limit and no blob
+    is_plain = False  # its Start may also be left out. Unlike a deferrable task, it has no time limit, and a small inline payload
     needs_connection = False  # it starts only on a live connection
     needs_start_answer = False  # it runs only after the broker has answered its Start, which is yet to happen
     start_by = 0.0  # when it expires, in loop time; 0: never

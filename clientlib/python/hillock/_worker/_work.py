@@ -20,6 +20,7 @@ from .._net import _wire
 from .._net._link import Part
 from .._net._wire import Table
 from .._producer._keys import split_delivery
+from .._tasks import FRAME_BYTES
 from ..errors import Cancelled, Error, Internal, InvalidInput, Permanent, Timeout, error_of
 from ._delivery import Delivery, rank
 from ._entry import Entry as Entry
@@ -160,7 +161,7 @@ class Worker(Part):
                 self.failures.mark_last(job, m["last_attempt"])
             elif not m["start_first"] and not job.starts_alone and not (entry.retry and self.failures.must_admit(job)):
                 job.is_deferrable = True
-                job.is_plain = not (job.execution_ms or job.blob)
+                job.is_plain = not (job.execution_ms or job.blob or len(payload) > FRAME_BYTES)
             jobs.append(job)
         return jobs
 
