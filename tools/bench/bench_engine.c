@@ -292,14 +292,14 @@ static void producer_run(struct actor *actor)
 static void drained_check(struct lane *lane, const struct hlk_task_info *info, struct bench_stamp stamp)
 {
 	struct bench *b = lane->bench;
-	bool known = stamp.sender >> 48 == BENCH_MAGIC, blob = b->scope->blob_above > 0 && info->size > b->scope->blob_above;
+	bool known = stamp.sender >> 48 == BENCH_MAGIC, blob = b->scope->task_blob_above > 0 && info->size > b->scope->task_blob_above;
 	lane->unordered |= !known || blob || info->flow_key[0];
 	if (!known)
 		return;
 	lane->corrupt += !bench_payload_intact(&b->expected, info->payload, info->size);
 	lane->disorder += stamp.sender == lane->previous.sender && stamp.index <= lane->previous.index && info->attempt <= 1;
 	lane->previous = stamp;
-	if (blob) {
+	if (b->scope->blob_above > 0 && info->size > b->scope->blob_above) {
 		(void)pthread_mutex_lock(&b->marking);
 		bench_mark(b->scope, stamp.sender, info->size);
 		(void)pthread_mutex_unlock(&b->marking);

@@ -12,6 +12,7 @@
 
 #include "bench_payload.h"
 #include "clientlib/client/admin/ask.h"
+#include "clientlib/client/producer_large.h"
 #include "tools/cmd/progress.h"
 #include "wire/base/queue_settings.h"
 #include "wire/base/sha256.h"
@@ -444,6 +445,7 @@ struct bench_scope *bench_begin(struct cli *cli)
 	(void)snprintf(scope->media_type, sizeof scope->media_type, "application/x-%s", scope->name);
 	scope->mock = strncmp(cli->url, "mock:", 5) == 0;
 	scope->blob_above = hlk_blob_above(cli->client);
+	scope->task_blob_above = producer_blob_above(cli->client);
 	scope->stop_fd = cli_stop_fd();
 	scope->guard_fd = -1;
 	if (!scope->mock)

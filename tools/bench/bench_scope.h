@@ -37,7 +37,8 @@ struct bench_scope {
 		uint64_t id, size;
 	} marks[BENCH_MARKS]; /* payloads that may have become blobs */
 	uint32_t mark_count;
-	uint64_t blob_above; /* as hlk_blob_above */
+	uint64_t blob_above;      /* as hlk_blob_above. A queue can want the payloads of tasks above it as blobs too */
+	uint64_t task_blob_above; /* above it, they always are */
 
 	int stop_fd, guard_fd;
 	pid_t guard;

@@ -171,7 +171,7 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 	cli_set(object, "retention_ms", cli_integer(plan->retention_ms));
 	cli_set(object, "result_size", json_integer(plan->result_size));
 	cli_set(object, "keys", json_boolean(plan->keyed));
-	cli_set(object, "blob_threshold", cli_integer(plan->watch->scope->blob_above));
+	cli_set(object, "blob_threshold", cli_integer(plan->watch->scope->task_blob_above));
 	cli_set(object, "lanes", json_integer(plan->lanes));
 	cli_set(object, "flow_keys", json_integer(plan->flow_keys));
 	cli_set(object, "entries", json_integer(plan->entries));

@@ -13,7 +13,7 @@ from long_upgrade import release
 from scenarios_bench import FORMS, SIZES, Ask, add_real_work, asker, check_figures, live_broker, run_every_form, state
 
 # How many messages a run over a failover starts with, by size. The test doubles that if the run was over before the leader's death.
-COUNTS = {"0": 20000, "128": 20000, "300k": 50, "8M": 3}
+COUNTS = {"0": 20000, "128": 20000, "300k": 50, "1100k": 15, "8M": 3}
 
 
 def every_form_runs_with_every_size_on_one_node(scratch: pathlib.Path) -> None:
@@ -118,7 +118,7 @@ def blobs_are_removed_after_a_signal(scratch: pathlib.Path) -> None:
     for words, _ in FORMS:
         for number in (signal.SIGTERM, signal.SIGKILL) if words != ["drain"] else ():
             before = blobs()
-            run = Process([HILLOCK, "--server", broker.url, "bench", *words, "--size", "300k", "-n", "100k"])
+            run = Process([HILLOCK, "--server", broker.url, "bench", *words, "--size", "1100k", "-n", "100k"])
             made = wait_until(lambda before=before: blobs() - before, "its blobs")
             equal(run.end(number), -number if number == signal.SIGKILL else 3, run.text)
             left = blobs()
@@ -138,13 +138,13 @@ def a_principal_that_is_no_admin_measures_in_its_namespace(scratch: pathlib.Path
     def token(name: str, *words: str) -> pathlib.Path:
         (scratch / name).write_text(ask("principal", "add", name, "--with-token", *words)["secret"])
         return scratch / name
-    broker = Broker(scratch / "data", blob_threshold="256KiB")
+    broker = Broker(scratch / "data")
     ask = asker(broker.url)
     ask = asker(broker.url, "--token-file", token("ops", "--admin", "--namespaces", "*"), "--namespace", "shop")
     as_ann = ["--token-file", token("ann", "--namespaces", "shop"), "--namespace", "shop"]
     ann = asker(broker.url, *as_ann)
     for words, field in FORMS:
-        report = ann("bench", *words, *([] if words == ["drain"] else ["--size", "300k", "-n", 2]))
+        report = ann("bench", *words, *([] if words == ["drain"] else ["--size", "1100k", "-n", 2]))
         equal((report[field], broker_figures(report)), (2, []), words)
     equal(([(row["name"], row["ready"]) for row in ask("queue", "ls")], ask("blob", "ls")), ([("bench", 0)], []), "what is left")
     ask("queue", "rm", "bench", "--yes")

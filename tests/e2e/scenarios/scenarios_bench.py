@@ -14,7 +14,7 @@ from typing import Any
 from broker import HILLOCK, WAIT_S, Broker, Process, contains, equal, main, wait_until
 
 Ask = Callable[..., Any]
-SIZES = ("0", "300k", "8M")
+SIZES = ("0", "1100k", "300k", "8M")
 # The words of each form that sends messages, and the field with their number. A drain takes the backlog of the form before it.
 FORMS = [(["task"], "tasks"), (["fleet", "-P", 2, "-W", 3], "tasks"), (["submit"], "tasks"), (["drain"], "tasks"),
          (["publish", "-S", 2], "events"), (["call"], "calls"), (["blob"], "blobs")]
@@ -51,7 +51,7 @@ def asker(url: str, *options: object) -> Ask:
 
 
 def live_broker(scratch: pathlib.Path) -> tuple[Broker, Ask]:
-    broker = Broker(scratch / "data", session_grace="10m", heartbeat="30s", blob_threshold="256KiB")
+    broker = Broker(scratch / "data", session_grace="10m", heartbeat="30s")
     ask = asker(broker.url)
     add_real_work(ask, scratch)
     return broker, ask
@@ -82,6 +82,7 @@ def every_form_runs_with_empty_and_large_payloads(scratch: pathlib.Path) -> None
 
 def a_figure_is_measured_or_left_out(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
+    equal(broker.ask("bench", "task", "-n", 1)["blob_threshold"], 1 << 20, "the threshold of tasks")
     equal(broker.ask("bench", "publish", "-n", 1)["latency_us"]["p50"] > 0, True, "the latency of one event")
     equal("latency" in broker.run("bench", "publish", "-n", 1, "--size", 0), False, "an empty event has no time in it")
     equal(sorted(name for name in broker.ask("bench", "task", "-n", 1, "--size", 0) if name.endswith("_us")), ["confirm_us", "settle_us"],
