@@ -31,7 +31,7 @@ static void test_buckets_grow_with_the_value_and_hold_their_middle(void **state)
 			uint64_t base = (uint64_t)1 << shift, value = base + (uint64_t)((__uint128_t)base * step / 64);
 			uint32_t bucket = bucket_of(value);
 			assert_true(bucket >= before);
-			assert_int_equal(bucket_of(bucket_middle(bucket)), bucket);
+			assert_int_equal(bucket_of(hist_bucket_middle(bucket)), bucket);
 			before = bucket;
 		}
 	assert_int_equal(bucket_of(UINT64_MAX), HIST_BUCKETS - 1);
