@@ -166,7 +166,7 @@ static bool follows_into_same_queue(const struct hlk_head *before, const struct 
 	    task_head_decode(buf_span(&head->bytes), &second, why) != ERR_OK)
 		return false;
 
-	const bool is_dependent = head->reach > 0 || second.after_group.len > 0;
+	const bool is_dependent = head->reach > 0 || second.after_group.len > 0 || second.order_key.len > 0;
 	return !is_dependent && span_eq(first.type, second.type) && span_eq(first.queue, second.queue);
 }
 
@@ -305,7 +305,8 @@ static bool must_spill(const struct hlk *c, const struct hlk_head *head, size_t 
 {
 	const uint32_t of_queue = atomic_load_explicit(&head->above, memory_order_relaxed);
 	const bool would_miss_spill = head->confirm == HLK_CONFIRM_NONE; /* nothing is kept that could be sent again */
-	if (c->session.task_blob_above == 0 || would_miss_spill)
+	const bool is_worker = c->worker.entry_count > 0; /* its reports may overtake only what waits for an upload (4) */
+	if (c->session.task_blob_above == 0 || would_miss_spill || is_worker)
 		return spill_needed(c, size, of_queue);
 	return size > c->session.task_blob_above || (of_queue > 0 && size > of_queue);
 }

@@ -442,6 +442,46 @@ static void test_a_large_payload_without_a_confirm_is_a_blob(void **test)
 	free(bytes);
 }
 
+/* Inline, it would hold back later tasks, and the outcome of a handler that has submitted those could overtake them. */
+static void test_a_large_payload_of_a_worker_is_a_blob(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct hlk_head *head = plain_head();
+	uint8_t *bytes = content(LARGE);
+	(void)test;
+
+	welcome_large(b, c);
+	assert_int_equal(hlk_serve(c, &(struct hlk_serve_options){ .type = "t.X", .task = on_task }, NULL), HLK_OK);
+	assert_int_equal(hlk_submit(c, head, bytes, LARGE, NULL, NULL), HLK_OK);
+	assert_true(c->producer.held_count == 1 && c->producer.large_sent == 0);
+
+	hlk_head_free(head);
+	hlk_close(c, 0);
+	broker_free(b);
+	free(bytes);
+}
+
+static void test_large_payloads_with_an_ordering_key_go_one_at_a_time(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = "t.A", .order_key = "k" }, NULL);
+	uint8_t *bytes = content(LARGE);
+	(void)test;
+
+	welcome_large(b, c);
+	for (int i = 0; i < 2; i++)
+		assert_int_equal(hlk_submit(c, head, bytes, LARGE, NULL, NULL), HLK_OK);
+	hear_last_submit(b, c, 1, LARGE);
+	assert_non_null(c->producer.unsent);
+
+	hlk_head_free(head);
+	hlk_close(c, 0);
+	broker_free(b);
+	free(bytes);
+}
+
 static void test_an_upload_that_fails_refuses_its_submission_alone(void **test)
 {
 	struct broker *b = broker_tcp();
@@ -669,6 +709,8 @@ int main(void)
 		cmocka_unit_test(test_two_large_inline_payloads_are_under_way_and_the_order_stays),
 		cmocka_unit_test(test_a_large_payload_that_its_queue_wants_as_a_blob_keeps_its_place),
 		cmocka_unit_test(test_a_large_payload_without_a_confirm_is_a_blob),
+		cmocka_unit_test(test_a_large_payload_of_a_worker_is_a_blob),
+		cmocka_unit_test(test_large_payloads_with_an_ordering_key_go_one_at_a_time),
 		cmocka_unit_test(test_an_upload_that_fails_refuses_its_submission_alone),
 		cmocka_unit_test(test_a_queue_that_wants_a_blob_gets_one_and_is_remembered),
 		cmocka_unit_test(test_a_blob_that_was_collected_before_its_submission_goes_up_again),
