@@ -191,7 +191,7 @@ export class Submitter {
             head: head.bytes, fields: head.fields, key: head.key, flowKey: head.flowKey, bytes, alone: false, deadline,
             copies: 0, sequence: 0, frame: 0,
             confirm: (id) => settle(at, id),
-            fail: (error) => settle(at, error.code === "SPILL" && !one.copies ? undefined : { reason: reasonOf(error, signal, one) }),
+            fail: (error) => settle(at, error.code === "SPILL" ? undefined : { reason: reasonOf(error, signal, one) }),
           };
           offers.set(at, one);
           this.#producer.offer(one);
@@ -230,8 +230,10 @@ export class Submitter {
         });
       } catch (error) {
         // The queue wants a blob, or the blob was collected before the task arrived.
+        // SPILL also shows that no earlier copy was accepted, because the broker would have answered with that task.
         const needsUpload = error instanceof HillockError && error.code === (inline ? "SPILL" : "NOT_FOUND");
-        if (again || !needsUpload || content instanceof BlobRef || progress.offer?.copies) throw error;
+        const mayExist = !inline && Boolean(progress.offer?.copies);
+        if (again || !needsUpload || content instanceof BlobRef || mayExist) throw error;
       }
     }
   }

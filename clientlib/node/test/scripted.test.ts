@@ -84,6 +84,20 @@ test("a refusal is final only for the first copy, and an old broker gets no flow
   assert.equal(submits, 3);
 });
 
+test("a payload is uploaded if the queue asks for that after a reconnect", async (t) => {
+  let submits = 0;
+  const outcome = latch<string>();
+  const client = clientFor(t, { url: await peer(t, (frame, socket) => {
+    if (frame.kind === FrameKind.Hello) socket.write(welcome({ blobAbove: 1000, blobMax: 1000n, blobChunk: 1000 }));
+    if (frame.kind === FrameKind.BlobPut) outcome.open("upload");
+    if (frame.kind === FrameKind.Submit) return ++submits === 1 ? socket.destroy() : socket.write(confirm(frame, ErrorCode.Spill));
+    return undefined;
+  }) });
+  client.submit("a", 1).catch((error: HillockError) => outcome.open(error.code));
+  assert.equal(await outcome, "upload");
+  await client.close({ grace: 0 });
+});
+
 test("submitMany reports the outcome of each task when the client is closed halfway", async (t) => {
   const client: TestClient = clientFor(t, { url: await peer(t, (frame, socket) => {
     if (frame.kind === FrameKind.Hello) socket.write(welcome({ windowMax: 1 }));
