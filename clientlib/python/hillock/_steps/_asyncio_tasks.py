@@ -154,7 +154,7 @@ class Survey:
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
             return UNTRACKED
         if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
-            return UNTRACKED if self.others or task in self.strangers else IDLE
+            return UNTRACKED if self.others or self.strangers else IDLE
         if not _anyio_thread_calls().isdisjoint(codes):
             if not one:  # its thread cannot be told from others
                 return UNTRACKED if any(self.in_steps.lenders) else BUSY
