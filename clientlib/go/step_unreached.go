@@ -161,9 +161,14 @@ func (s *steps) isBlocked(state *stepState) bool {
 	return passesFinishedStep || s.passesCompensation(state)
 }
 
-// giveWay lets the other branches reach their compensations before an open wait ends, whose branch might take a lock that they need.
+// missesDecisiveStep reports whether a step is unreached that would stop the task if a new one started now.
+func (s *steps) missesDecisiveStep() bool {
+	return len(s.missing.compensations) > 0 || (s.strict && len(s.missing.finished) > 0)
+}
+
+// giveWay lets the other branches reach such steps before an open wait ends, whose branch might take a lock that they need.
 func (s *steps) giveWay(ctx context.Context, state *stepState) error {
-	for state.outcome == nil && len(s.missing.compensations) > 0 && ctx.Err() == nil {
+	for state.outcome == nil && s.missesDecisiveStep() && ctx.Err() == nil {
 		call := &heldCall{turn: turnOfOpenWaits, position: math.MaxInt, stopping: s.stopping}
 		if err := s.hold(ctx, state.name, call); err != nil {
 			return err
