@@ -299,6 +299,7 @@ struct hlk_task {
 	uint32_t epoch;
 	bool started, lost, paused, known; /* known: to its handler */
 	bool cancelled, aborted;         /* by the broker; by a second hlk_stop */
+	bool recalled;                   /* `cancelled` only because the broker wants it back unstarted */
 	bool taken;                      /* lost before its handler settled it: see stuck.c */
 	bool in_signal, ended;           /* ended: settled, and freed when its last user returns */
 	uint8_t start_answer;            /* enum start_answer */

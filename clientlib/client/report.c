@@ -495,6 +495,10 @@ int hlk_confirm_cancel(struct hlk_task *task)
 	if (task->aborted && !task->cancelled)
 		return give_back_interrupted(task);
 
+	/* A new leader knows of no recall, and would take Cancelled for a task that may have run. */
+	if (task->recalled && !task->started)
+		return task->info.never_again ? release(task, 0, HLK_CANCELLED) : hlk_release(task, -1);
+
 	const struct report_item item = { .verb = REPORT_CANCELLED };
 	return settle(task, &item, (struct span){ NULL, 0 });
 }

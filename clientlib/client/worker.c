@@ -247,6 +247,7 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->ctx = NULL;
 	task->epoch = epoch;
 	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = task->taken = false;
+	task->recalled = false;
 	task->start_answer = START_NOT_ASKED;
 	task->signals = 0;
 	task->progress = 0;

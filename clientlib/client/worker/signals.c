@@ -129,6 +129,10 @@ void worker_signals(struct hlk *c, const struct msg_signals *m)
 		const bool is_recall = task && item->signal == SIGNAL_CANCEL && item->code == ERR_EXPIRED;
 		if (is_recall && task->started)
 			continue; /* the broker only wanted it back if it had not started */
+
+		if (task && (item->signal == SIGNAL_CANCEL || item->signal == SIGNAL_INTERRUPT))
+			task->recalled = is_recall && (task->recalled || !task->cancelled);
+
 		if (is_recall && !task->known)
 			give_back_task(task);
 		else if (item->signal == SIGNAL_LEASE_LOST)

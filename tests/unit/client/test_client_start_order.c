@@ -204,6 +204,35 @@ static void a_recalled_task_that_waits_is_released(void **state)
 	expect_reports(w, REPORT_RELEASE, "2 ");
 }
 
+static void confirm_cancel(struct hlk *c, struct hlk_task *task, const char *signal, void *ctx)
+{
+	(void)c, (void)ctx;
+	assert_string_equal(signal, "cancel");
+	assert_int_equal(hlk_confirm_cancel(task), HLK_OK);
+}
+
+/* A program cannot tell a recall from a cancellation. */
+static void so_is_one_that_waits_in_the_program(void **state)
+{
+	struct world *w = *state;
+	uint32_t entry;
+	const struct hlk_serve_options options = { .type = "t.X", .credit = 8, .ctx = &w->log, .task = on_task, .signal = confirm_cancel,
+						   .manual_start = true };
+	assert_int_equal(hlk_serve(w->client, &options, &entry), HLK_OK);
+	hear(w->broker, w->client, FRAME_SERVE);
+	deliver_run(w, entry, 1, 2, 1, false);
+	UNTIL(w->client, w->log.tasks == 2);
+
+	struct signal_item item = { .ref = { 2, 1, 1 }, .signal = SIGNAL_CANCEL, .code = ERR_EXPIRED };
+	const struct msg signals = { .kind = FRAME_SIGNALS, .signals = { .items = &item, .count = 1 } };
+	say(w->broker, &signals, 0, NULL);
+	expect_reports(w, REPORT_RELEASE, "2 ");
+
+	item = (struct signal_item){ .ref = { 1, 1, 1 }, .signal = SIGNAL_CANCEL };
+	say(w->broker, &signals, 0, NULL);
+	expect_reports(w, REPORT_CANCELLED, "1 ");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -216,6 +245,7 @@ int main(void)
 		TEST(tasks_of_a_removed_registration_go_back_last_first),
 		TEST(a_waiting_batch_goes_back_last_first),
 		TEST(a_recalled_task_that_waits_is_released),
+		TEST(so_is_one_that_waits_in_the_program),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
