@@ -119,9 +119,10 @@ class Unreached:
         return self.misses_compensation(call) or self.misses_finished(call)
 
     def holds_up_wait(self, call: Call) -> bool:
-        """An open wait lets the other branches reach their marked steps first, because its branch might take a lock that they need."""
+        """An open wait lets the other branches reach the steps that could stop the task, because its branch might take their lock."""
         is_open_wait = call.name in self.stored and call.kind not in ("Run", "Child", "Marker")
-        return is_open_wait and bool(self.marked) and not call.has_started
+        misses_decisive_step = bool(self.marked or (self.strict and self.finished))
+        return is_open_wait and misses_decisive_step and not call.has_started
 
     def verdict(self, call: Call) -> Verdict | None:
         """For a step that is held up while all branches are at rest. None if a warning is enough."""
