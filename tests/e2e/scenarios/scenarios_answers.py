@@ -159,13 +159,14 @@ def the_recipes_of_the_help_work_at_any_size(scratch):
         run(line.replace("failed", "cancelled"))
         equal(states(broker, "mail")[0], 2 * MANY, line)
     broker.run("submit", "shop.Bill", "-p", "x", "--key", "order-17", "--header", "customer=acme")  # a search that finds nothing says so
+    broker.run("submit", "mail", "-p", "ann@example.com")
     for command in ("queue ls", "task ls", "dlq ls", "task tree"):
         for line in examples(command):
             run(line.replace("4711", "1"))
     ids = "".join(f"{row['id']}\n" for row in broker.ask("task", "ls", "-q", "mail"))
     done = subprocess.run([str(HILLOCK), "--server", broker.url, "task", "cancel", "-", "-o", "json"], input=ids, capture_output=True,
                           text=True, check=False)
-    equal((json.loads(done.stdout)["cancelled"], done.returncode), (2 * MANY, 0), "ids from standard input")
+    equal((json.loads(done.stdout)["cancelled"], done.returncode), (2 * MANY + 1, 0), "ids from standard input")
     done = subprocess.run([str(HILLOCK), "--server", broker.url, "task", "cancel", "-"], input='{"name": "x"}', capture_output=True,
                           text=True, check=False)
     equal(done.returncode, 1, "what has no id")

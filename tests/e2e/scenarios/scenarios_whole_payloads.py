@@ -87,7 +87,7 @@ def see_is_enough_in_any_namespace(scratch: pathlib.Path) -> None:
         broker.run("acl", "add", "deny", name, "submit,serve,publish,subscribe,call,control,see", "*", "--namespace", "shop", *as_ops)
     broker.run("acl", "add", "allow", "reader", "see", "t.Order", "--namespace", "shop", *as_ops)
     gateway = Gateway(broker.url)
-    for payload in (DOCUMENT, DOCUMENT * 5):
+    for payload in (DOCUMENT, DOCUMENT * 11):
         task = submit(broker, "t.Order", payload, "--namespace", "shop", *as_ops)
         for name in ("reader", "ops"):
             equal(run(broker, "task", "payload", task, "--token-file", scratch / name)[0] == payload, True, f"what {name} reads")
