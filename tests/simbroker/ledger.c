@@ -476,6 +476,11 @@ void ledger_state(struct ledger *l, uint64_t serial, enum task_state state)
 	uint64_t task = l->tasks[serial].task;
 	uint64_t owner = serial_of(l, task) ? serial_of(l, task) : serial; /* of one key, one stands for all */
 	bool lost_answer = l->tasks[owner].may_be_done && (state == TASK_DONE || state == TASK_UNKNOWN);
+
+	/* The answer to a final report was lost, and the broker has forgotten the task since. TASK_UNKNOWN would mean "not asked yet". */
+	if (state == TASK_UNKNOWN && l->tasks[owner].ended)
+		l->tasks[serial].final = TASK_DONE;
+
 	bool cancelled = state == TASK_CANCELLED && may_be_cancelled(l, &l->tasks[serial]);
 	if (state != TASK_DEAD && state != TASK_FAILED && !lost_answer && !cancelled)
 		violate(l, "C6: task %llu (serial %llu) was confirmed, never settled, and is now %s",
