@@ -67,8 +67,8 @@ def the_gateway_takes_each_task_option(scratch: pathlib.Path) -> None:
     lease = gateway.ask("POST", "/v1/take?type=parent", b"", 200).json["lease"]
     values = {"on-failure": f"run&after={first}", "after": first, "header": "a=b", "require": "a>1", "fingerprint": "0123456789abcdef",
               "after-group": "one&group-size=1", "group-size": "1&after-group=two", "priority": 1, "max-attempts": 1,
-              "key-window": "1h&key=w", "topic": "go&unique=a", "message": "1&topic=go&unique=b",
-              "parent": lease, "cost": 2, "cancel-running": "true&latest=k", "debounce": "k&delay=1h", "debounce-max": "1h&debounce=k&delay=1m"}
+              "key-window": "1h&key=w", "topic": "go&unique=a", "message": "1&topic=go&unique=b", "parent": lease,
+              "cost": 2, "cancel-running": "true&latest=k", "debounce": "k&delay=1h", "debounce-max": "1h&debounce=k&delay=1m"}
     for name in sorted(names(TASKS, "HTTP")):
         answer = gateway.ask("POST", f"/v1/submit/t?{name}={'true' if name in flags else values.get(name, '1h')}", b"", None)
         outcome = "accepted" if answer.status == 202 else answer.json["error"]["code"]
