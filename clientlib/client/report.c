@@ -455,6 +455,11 @@ void give_back_sorted(struct hlk_task *task)
 	(void)release(task, 0, HLK_CANCELLED);
 }
 
+int give_back_unstarted(struct hlk_task *task)
+{
+	return task->info.never_again ? release(task, 0, HLK_CANCELLED) : hlk_release(task, -1);
+}
+
 int give_back_interrupted(struct hlk_task *task)
 {
 	if (task->info.never_again)
@@ -497,7 +502,7 @@ int hlk_confirm_cancel(struct hlk_task *task)
 
 	/* A new leader knows of no recall, and would take Cancelled for a task that may have run. */
 	if (task->recalled && !task->started)
-		return task->info.never_again ? release(task, 0, HLK_CANCELLED) : hlk_release(task, -1);
+		return give_back_unstarted(task);
 
 	const struct report_item item = { .verb = REPORT_CANCELLED };
 	return settle(task, &item, (struct span){ NULL, 0 });

@@ -22,19 +22,11 @@ static void move_before_other_releases(struct worker *w, uint64_t task)
 	w->items[at] = release;
 }
 
-static void release_unstarted(struct hlk_task *task)
-{
-	if (task->info.never_again)
-		give_back_sorted(task);
-	else
-		(void)hlk_release(task, -1);
-}
-
 void give_back_task(struct hlk_task *task)
 {
 	struct worker *w = &task->client->worker;
 	const uint64_t id = task->info.id;
-	release_unstarted(task);
+	(void)give_back_unstarted(task);
 	move_before_other_releases(w, id);
 }
 
@@ -51,7 +43,7 @@ static void release_if_waiting(struct hlk_task *task, const struct entry *e, boo
 	if (task->entry != e || task->known || task->info.never_again != at_most_once)
 		return;
 
-	release_unstarted(task);
+	(void)give_back_unstarted(task);
 }
 
 void worker_give_back(struct hlk *c, const struct entry *e)

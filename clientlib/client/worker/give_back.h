@@ -14,6 +14,8 @@ struct task_ref;
 
 /* For tasks that are given back at different times, or were interrupted. It costs a log record. */
 void give_back_sorted(struct hlk_task *task);
+/* For a task that has not begun. An at-most-once task is given back sorted. */
+int give_back_unstarted(struct hlk_task *task);
 /* For a task whose handler the library has interrupted. An at-most-once task fails instead, because a part of it has run. */
 int give_back_interrupted(struct hlk_task *task);
 /* For tasks that are given back in the order of their delivery. */
