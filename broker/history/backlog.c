@@ -222,7 +222,8 @@ static void read_ahead(struct history *h)
 	const size_t most = MIN_OF((size_t)READ_AHEAD, READ_AHEAD_BYTES / (h->record_bytes + 1));
 	for (size_t at = h->backlog_at, i = 0; at < h->backlog.len && i < most; i++) {
 		const struct waiting *w = (const void *)(h->backlog.data + at);
-		const bool needs_read = i > 0 && !is_erasure(w) && w->addr && w->addr != last && !known_submission(h, w);
+		const bool has_another_record = !is_erasure(w) && w->addr && w->addr != last;
+		const bool needs_read = i > 0 && has_another_record && !known_submission(h, w);
 		if (needs_read && log_fetch(h->log, w->addr, &record) == ERR_RESOURCE_EXHAUSTED)
 			return;
 		last = w->addr;

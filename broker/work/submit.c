@@ -373,7 +373,8 @@ static void answer_proposed(struct conn *c, const struct msg_submit *m, const st
 static bool would_fit_as_blob(const struct shard *s, const struct submitter *from, const struct msg_submit *m, const struct task_head *head)
 {
 	const struct submit_answer *answer = &s->work->answer;
-	if (from->limits.stored_bytes == 0 || !s->blobs || m->sizes.count != 1 || head->payload != PAYLOAD_INLINE || answer->replaced)
+	const bool could_be_blob = s->blobs && m->sizes.count == 1 && head->payload == PAYLOAD_INLINE;
+	if (from->limits.stored_bytes == 0 || !could_be_blob || answer->replaced)
 		return false;
 
 	const uint32_t size = m->sizes.at[0];
