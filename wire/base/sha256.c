@@ -22,31 +22,47 @@ static uint32_t turn(uint32_t x, unsigned n)
 	return x >> n | x << (32 - n);
 }
 
-static void block(uint32_t h[8], const uint8_t *in)
+/* FIPS 180-4 shifts its eight variables by one place in each round. Here they stay, and round `i` finds the first one `i` places earlier.
+ * Once the rounds are unrolled, every index is a constant, so the variables live in registers. */
+static inline void round_of(uint32_t v[8], unsigned i, uint32_t input)
 {
-	uint32_t w[64], v[8];
-	for (int i = 0; i < 16; i++)
-		w[i] = (uint32_t)in[4 * i] << 24 | (uint32_t)in[4 * i + 1] << 16 | (uint32_t)in[4 * i + 2] << 8 | in[4 * i + 3];
-	for (int i = 16; i < 64; i++) {
-		uint32_t a = w[i - 15], b = w[i - 2];
-		w[i] = w[i - 16] + (turn(a, 7) ^ turn(a, 18) ^ a >> 3) + w[i - 7] + (turn(b, 17) ^ turn(b, 19) ^ b >> 10);
+	const uint32_t a = v[(0 - i) % 8], b = v[(1 - i) % 8], c = v[(2 - i) % 8];
+	const uint32_t e = v[(4 - i) % 8], f = v[(5 - i) % 8], g = v[(6 - i) % 8];
+	uint32_t *d = &v[(3 - i) % 8], *h = &v[(7 - i) % 8];
+
+	const uint32_t choice = g ^ (e & (f ^ g)), majority = b ^ ((a ^ b) & (b ^ c));
+	*h += input + choice + turn(e ^ turn(e ^ turn(e, 14), 5), 6);
+	*d += *h;
+	*h += majority + turn(a ^ turn(a ^ turn(a, 9), 11), 2);
+}
+
+/* `w` has the last 16 words of the message schedule. */
+static inline uint32_t next_word(uint32_t w[16], unsigned i)
+{
+	const uint32_t x = w[(i + 1) % 16], y = w[(i + 14) % 16];
+	w[i] += w[(i + 9) % 16] + (turn(x ^ turn(x, 11), 7) ^ x >> 3) + (turn(y ^ turn(y, 2), 17) ^ y >> 10);
+	return w[i];
+}
+
+static void plain_blocks(uint32_t h[8], const uint8_t *in, size_t count)
+{
+	uint32_t w[16];
+	for (; count > 0; count--) {
+		uint32_t v[8] = { h[0], h[1], h[2], h[3], h[4], h[5], h[6], h[7] };
+#pragma GCC unroll 16
+		for (unsigned i = 0; i < 16; i++, in += 4) {
+			w[i] = (uint32_t)in[0] << 24 | (uint32_t)in[1] << 16 | (uint32_t)in[2] << 8 | in[3];
+			round_of(v, i, sha256_k[i] + w[i]);
+		}
+		for (unsigned done = 16; done < 64; done += 16) {
+#pragma GCC unroll 16
+			for (unsigned i = 0; i < 16; i++)
+				round_of(v, i, sha256_k[done + i] + next_word(w, i));
+		}
+#pragma GCC unroll 8
+		for (unsigned i = 0; i < 8; i++)
+			h[i] += v[i];
 	}
-	memcpy(v, h, sizeof v);
-	for (int i = 0; i < 64; i++) {
-		uint32_t e = v[4], a = v[0];
-		uint32_t one = v[7] + (turn(e, 6) ^ turn(e, 11) ^ turn(e, 25)) + ((e & v[5]) ^ (~e & v[6])) + sha256_k[i] + w[i];
-		uint32_t two = (turn(a, 2) ^ turn(a, 13) ^ turn(a, 22)) + ((a & v[1]) ^ (a & v[2]) ^ (v[1] & v[2]));
-		v[7] = v[6];
-		v[6] = v[5];
-		v[5] = e;
-		v[4] = v[3] + one;
-		v[3] = v[2];
-		v[2] = v[1];
-		v[1] = a;
-		v[0] = one + two;
-	}
-	for (int i = 0; i < 8; i++)
-		h[i] += v[i];
 	explicit_bzero(w, sizeof w);
 }
 
@@ -62,8 +78,7 @@ static void add_blocks(struct sha256 *s, const uint8_t *in, size_t count)
 	if (s->path == SHA256_X86)
 		sha256_x86(s->h, in, count);
 	else
-		for (size_t i = 0; i < count; i++)
-			block(s->h, in + i * SHA256_BLOCK);
+		plain_blocks(s->h, in, count);
 }
 
 void sha256_add(struct sha256 *s, struct span bytes)
