@@ -29,8 +29,16 @@ bool roster_may_vote(const struct node *n, const char *name)
 	return !n->log || (named && named->votes);
 }
 
-/* A new store serves only once all its members vote, so that its first confirm is replicated. A store that has served before does not
- * wait. */
+static bool has_heard_all_members(const struct node *n)
+{
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++)
+		if (roster_named(n, p->address.name) && p->last.id == 0)
+			return false;
+	return true;
+}
+
+/* A new store serves only once all its members vote, so that its first confirm is replicated. This node must also know their formats, so
+ * that its first batch raises that of the store (claim_raise_format). A store that has served before does not wait. */
 bool roster_may_serve(const struct node *n)
 {
 	const struct raft_members *members = log_members(n->log);
@@ -40,7 +48,9 @@ bool roster_may_serve(const struct node *n)
 
 	if (!founding_lets_serve(n))
 		return false;
-	return all_vote || tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0;
+
+	const bool has_served = tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0;
+	return has_served || (all_vote && has_heard_all_members(n));
 }
 
 static bool can_lead(const struct node *n, const struct node_state *node)

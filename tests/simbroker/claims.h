@@ -2,7 +2,6 @@
  *
  * The workers behave like the libraries. Each measures for itself whether it is *in time*: the broker waits 1.5 s for a worker, and
  * cannot have begun to wait before the worker sent the last PING that was answered. A lease is *safe* until its worker is late.
- * If its leader could not write the roster (guarantee 2), it is safe only until the next leader begins.
  *
  *  A1  a task is not delivered again while it has a safe lease, and an at-most-once task never starts twice
  *  A2  a safe lease is not taken away, and its result is accepted

@@ -26,24 +26,9 @@ struct claims_worker {
 
 static uint32_t entry_of(const struct lease_held *h) { return h->task->kind == CLAIMS_LIMITED ? 2 : 1; }
 
-/* A leader that may not write the roster delivers without it, so the next leader does not wait for its workers. */
-static void note_unrostered_leases(struct claims *all)
-{
-	const struct scene *sc = all->scene;
-	if (sc->ended_unrostered == 0)
-		return;
-
-	all->was_any_late = true;
-	for (uint32_t i = 0; i < CLAIMS_WORKERS && all->workers[i]; i++)
-		for (struct lease_held *h = all->workers[i]->held; h < all->workers[i]->held + all->workers[i]->count; h++)
-			h->is_unsafe = h->is_unsafe || h->ref.epoch <= sc->ended_unrostered;
-}
-
 /* A broker that accepts a loss forgets its workers. */
 void claims_note_late_workers(struct claims *all)
 {
-	note_unrostered_leases(all);
-
 	for (uint32_t i = 0; i < CLAIMS_WORKERS && all->workers[i]; i++) {
 		struct claims_worker *w = all->workers[i];
 		const bool is_late = scene_now(all->scene) - w->vouched_ns > LATE_MS * SIM_MS;

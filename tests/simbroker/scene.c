@@ -1,7 +1,6 @@
 /* tests/simbroker/scene.c: see scene.h. */
 #include "scene.h"
 
-#include "broker/session/feature.h"
 #include "broker/session/session.h"
 #include "broker/tasks/check/hot_check.h"
 
@@ -43,24 +42,12 @@ static void check_objects(struct scene *sc, int node, struct shard *shard)
 		scene_violate(sc, "H1: %s", text);
 }
 
-static void note_epoch(struct scene *sc, const struct shard *shard)
-{
-	if (!shard->leads)
-		return;
-
-	if (shard->epoch > sc->unrostered_epoch)
-		sc->ended_unrostered = sc->unrostered_epoch;
-	if (!shard_may_write(shard, FORMAT_ROSTER))
-		sc->unrostered_epoch = MAX_OF(sc->unrostered_epoch, shard->epoch);
-}
-
 uint64_t scene_turned(struct scene *sc, int node, struct shard *shard, bool served)
 {
 	struct log_stats stats = { .segments_reused = 0 };
 	if (shard) {
 		log_get_stats(shard_log(shard), &stats);
 		check_objects(sc, node, shard);
-		note_epoch(sc, shard);
 	}
 	sc->marks[MARK_FILE_REUSED] += stats.segments_reused > sc->reused[node];
 	sc->reused[node] = stats.segments_reused;

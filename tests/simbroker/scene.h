@@ -155,8 +155,6 @@ struct scene {
 	uint64_t killed_ns;         /* the broker, once more, with nothing else going wrong; 0 = not yet */
 	uint64_t restarts;          /* of the broker so far */
 	uint64_t jumped_ms;         /* jumps of the wall clock, either way, that starts may have taken for time that passed; nobody else does */
-	uint32_t unrostered_epoch;  /* the newest whose leader could not write the roster, because a member had not announced its format */
-	uint32_t ended_unrostered;  /* the newest such epoch that another one has followed; 0 = none */
 	uint64_t marks[MARK_COUNT];
 	uint64_t reused[8], looks[8]; /* by node, as last seen */
 	uint64_t checked[8];        /* by node: the cursor of tasks_check_objects */

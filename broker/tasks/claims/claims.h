@@ -23,6 +23,8 @@ void tasks_unenrol(struct tasks *t, uint64_t key);
 /* If not, its session must stay on the roster. */
 bool tasks_holder_is_logged(const struct holder *holder);
 
+/* Changes no entry, but gives the store the roster's format. Returns false if the log has no room. */
+bool tasks_propose_empty_roster(const struct tasks *t, struct log *log);
 /* Appends the changes that have collected, as far as the log has room. */
 void tasks_propose_roster(struct tasks *t, struct log *log);
 uint64_t tasks_roster_next_ms(const struct tasks *t, uint64_t now_ms); /* when to call that again; UINT64_MAX = nothing waits */

@@ -128,6 +128,24 @@ uint64_t tasks_roster_next_ms(const struct tasks *t, uint64_t now_ms)
 	return t->leases.roster->lacks_room ? now_ms + RETRY_MS : 0;
 }
 
+/* Returns the place of the items, or NULL if the log has no room. */
+static uint8_t *append_record(const struct tasks *t, struct log *log, size_t count)
+{
+	const struct rec_roster head = { .version = REC_VERSION, .epoch = t->config.epoch };
+	uint64_t addr;
+	uint8_t *body = log_append(log, REC_ROSTER, sizeof head + count * sizeof(struct rec_roster_item), &addr);
+	if (!body)
+		return NULL;
+
+	memcpy(body, &head, sizeof head);
+	return body + sizeof head;
+}
+
+bool tasks_propose_empty_roster(const struct tasks *t, struct log *log)
+{
+	return append_record(t, log, 0) != NULL;
+}
+
 void tasks_propose_roster(struct tasks *t, struct log *log)
 {
 	while (has_changes(t)) {
@@ -136,14 +154,11 @@ void tasks_propose_roster(struct tasks *t, struct log *log)
 		const size_t fitting = room > sizeof(struct rec_roster) ? (room - sizeof(struct rec_roster)) / each : 0;
 		const size_t count = MIN_OF(MIN_OF(changes->len / each, MAX_OF(fitting, (size_t)1)), (size_t)CHANGES_PER_RECORD);
 
-		const struct rec_roster head = { .version = REC_VERSION, .epoch = t->config.epoch };
-		uint64_t addr;
-		uint8_t *body = log_append(log, REC_ROSTER, sizeof head + count * each, &addr);
-		t->leases.roster->lacks_room = !body;
-		if (!body)
+		uint8_t *items = append_record(t, log, count);
+		t->leases.roster->lacks_room = !items;
+		if (!items)
 			return;
-		memcpy(body, &head, sizeof head);
-		memcpy(body + sizeof head, changes->data, count * each);
+		memcpy(items, changes->data, count * each);
 		buf_consume(changes, count * each);
 	}
 }
