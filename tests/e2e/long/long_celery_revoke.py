@@ -175,20 +175,27 @@ def a_worker_does_not_search_for_a_revoked_callback(scratch: Path) -> None:
 
 def a_failed_chord_does_not_search_for_the_members_of_its_body(scratch: Path) -> None:
     """The search would delay their FAILURE, so the caller would get the REVOKED that a worker stores meanwhile."""
-    if not hasattr(importlib.import_module("celery.backends.base").Backend, "_handle_group_chord_error"):
+    if celery.version_info < (5, 6):
         raise Skip("this Celery does not revoke the body of a failed chord")
 
     with Site(scratch) as site:
         later("bait", task_id="member")  # a search would cancel it
-        body = celery.group([tasks.echo.s().set(task_id="member"), tasks.echo.s()])
+        reminder = later("reminder")
+
+        @site.app.task
+        def revoke_reminder(request: Any, error: Any, traceback: Any) -> None:
+            reminder.revoke()
+
+        body = celery.group([tasks.echo.s().set(task_id="member"), tasks.echo.s()], link_error=[revoke_reminder.s()])
         try:
             raise LookupError("in the header")
         except LookupError as error:
             site.app.backend.chord_error_from_stack(body, error)
-        equal((site.queue()["cancelled_total"], site.app.AsyncResult("member").state), (0, "FAILURE"), "cancelled tasks, and the state")
+        equal((site.app.AsyncResult("member").state, reminder.state), ("FAILURE", "REVOKED"), "the member, and what its errback has revoked")
+        equal(site.queue()["cancelled_total"], 1, "cancelled tasks")
 
         site.app.control.revoke("member")
-        equal(site.queue()["cancelled_total"], 1, "cancelled tasks after an ordinary revoke")
+        equal(site.queue()["cancelled_total"], 2, "cancelled tasks after an ordinary revoke")
 
 
 def a_notice_does_not_revoke_a_later_task_with_its_id(scratch: Path) -> None:

@@ -20,8 +20,7 @@ from . import _control, _flower, _lifecycle, _outage
 TRANSPORT_ALIASES.update(hillock=f"{__name__}._transport:Transport", hillocks=f"{__name__}._transport:TlsTransport")
 BACKEND_ALIASES.update(hillock=f"{__name__}._backend:Backend", hillocks=f"{__name__}._backend:Backend")
 Control.broadcast = _control.with_cancellation(Control.broadcast)
-if hasattr(_Backend, "_handle_group_chord_error"):  # older versions of Celery do not revoke such a group
-    _Backend._handle_group_chord_error = _control.without_cancellation(_Backend._handle_group_chord_error)
+_Backend.chord_error_from_stack = _control.sparing_the_body(_Backend.chord_error_from_stack)
 
 
 def _extend_worker(**_: object) -> None:

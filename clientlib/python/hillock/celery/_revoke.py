@@ -18,7 +18,6 @@ from collections.abc import Collection
 from typing import Any
 
 from celery.backends.rpc import RPCBackend
-from celery.utils.functional import maybe_list
 from kombu.exceptions import OperationalError
 
 from .._net._link import log
@@ -129,10 +128,8 @@ def _store_states(app: Any, cancelled: list[Table]) -> None:
         log.warning("cannot store the state of the revoked tasks: %s", error)
 
 
-def revoke_ids(app: Any, session: Session, task_ids: Any) -> None:
-    """task_ids: one id or several."""
-    ids = {str(one) for one in maybe_list(task_ids) or ()}
-    if not ids or not (app.conf.broker_transport_options or {}).get("cancel_revoked", True):
+def revoke_ids(app: Any, session: Session, ids: set[str]) -> None:
+    if not (app.conf.broker_transport_options or {}).get("cancel_revoked", True):
         return
 
     cancelled: list[Table] = []
