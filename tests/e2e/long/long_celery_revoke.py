@@ -191,7 +191,7 @@ def a_failed_chord_does_not_search_for_the_members_of_its_body(scratch: Path) ->
             raise LookupError("in the header")
         except LookupError as error:
             site.app.backend.chord_error_from_stack(body, error)
-        equal((site.app.AsyncResult("member").state, reminder.state), ("FAILURE", "REVOKED"), "the member, and what its errback has revoked")
+        equal((site.app.AsyncResult("member").state, reminder.state), ("FAILURE", "REVOKED"), "the member, and the task of its errback")
         equal(site.queue()["cancelled_total"], 1, "cancelled tasks")
 
         site.app.control.revoke("member")
