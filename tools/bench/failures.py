@@ -105,6 +105,7 @@ class Application:
         self.wait_for("done", numbers)
         self.wait_for("confirmed", numbers)
         ends = sorted(self.times["done"][number][0] for number in numbers)
+        began = min(began, ends[0])  # Celery rounds the delay of a retry down to whole seconds
         pause_s = max(later - earlier for earlier, later in itertools.pairwise([began, *ends]))
         return Run(numbers, len(numbers) / (ends[-1] - began), pause_s)
 

@@ -72,6 +72,11 @@ int main(int argc, char **argv)
 	delivery_ns = calloc(plan.count, sizeof *delivery_ns);
 	took_ns = calloc(plan.count, sizeof *took_ns);
 	ENSURE(payload && due_ns && delivery_ns && took_ns && plan.size >= sizeof(uint64_t));
+
+	/* As in `hillock bench`. A disk or a broker might treat zeros more cheaply. */
+	for (uint64_t i = 0; i < plan.size; i++)
+		payload[i] = (char)random();
+
 	peer_open();
 	uint64_t began_ns = now_ns();
 	ENSURE(pthread_create(&worker, NULL, work, NULL) == 0);

@@ -27,7 +27,7 @@ compare() {
 # Sets `command`.
 select_part() {
 	case $1 in
-	cluster) compare 'quorum|always|one node' 'steady 1,|fleet 100 x 100$|128 B, window 1' NODES=3 ;;
+	cluster) compare 'quorum|always|one node' 'steady 1,|fleet 100 x 100$|128 B, window 1' NODES=3 RUN_SECONDS=4 ;;
 	failures) command=(env ROUNDS=$(((ROUNDS + 1) / 2)) ./failures.py "$build") ;;
 	latency) compare 'always|quorum' 'steady 1,' ;;
 	payloads) compare quorum 'large|threshold' ;;

@@ -147,7 +147,8 @@ class Site:
 
 @contextlib.contextmanager
 def new_site(tls: bool, round_trip_us: int = 0) -> Iterator[Site]:
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # the servers are in sessions of their own, and must be ended here
+    for number in signal.SIGTERM, signal.SIGHUP:  # the servers are in sessions of their own, and must be ended here
+        signal.signal(number, signal.default_int_handler)
     os.environ.setdefault("HILLOCKD_HISTORY", "1d")  # as `hillock up` sets it
     with contextlib.ExitStack() as stack:
         yield Site(stack, tls, round_trip_us)
