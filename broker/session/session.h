@@ -54,6 +54,7 @@ struct head_cache {
 	struct buf bytes;
 	const struct type *type;   /* NULL = a plain name */
 	uint64_t types_generation; /* what is here is as of */
+	uint64_t proposed_before;  /* the newest task that was proposed before this cache was made */
 };
 
 /* What a connection has only while something is on its way. Idle ones share one, which is blank. */

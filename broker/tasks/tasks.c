@@ -424,6 +424,11 @@ uint64_t tasks_newest(const struct tasks *t)
 	return t->next_task - 1;
 }
 
+uint64_t tasks_newest_proposed(const struct tasks *t)
+{
+	return tasks_next_number(t) - 1;
+}
+
 void tasks_get_stats(const struct tasks *t, struct tasks_stats *out)
 {
 	*out = (struct tasks_stats){ .retained = t->retained.count + t->inputs.count, .producers = t->producers.count,

@@ -491,6 +491,7 @@ enum err tasks_get_pace(struct tasks *t, struct span section, char text[256]) MU
 uint64_t tasks_forget_ms(const struct tasks *t);
 /* The highest number so far. */
 uint64_t tasks_newest(const struct tasks *t);
+uint64_t tasks_newest_proposed(const struct tasks *t);
 uint64_t tasks_time_ms(const struct tasks *t); /* the latest time of an applied record; keys expire by it, and it never goes back */
 uint32_t tasks_queue_count(const struct tasks *t);           /* ids are 1..count; removed ones have an empty name */
 uint32_t tasks_queue_find(const struct tasks *t, struct span name); /* 0 = none */

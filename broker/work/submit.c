@@ -32,8 +32,10 @@ const struct type *submit_resolve(const struct session *session, struct task_hea
 
 static const struct task_head *head_of(struct conn *c, struct span bytes)
 {
-	if (!c->traffic->cache)
+	if (!c->traffic->cache) {
 		traffic_of(c)->cache = zalloc(sizeof *c->traffic->cache);
+		c->traffic->cache->proposed_before = tasks_newest_proposed(c->s->tasks);
+	}
 	struct head_cache *cache = c->traffic->cache;
 	if (cache->bytes.len > 0 && cache->types_generation == types_generation(c->s->state.types) &&
 	    span_eq(buf_span(&cache->bytes), bytes))
@@ -382,6 +384,20 @@ static bool would_fit_as_blob(const struct shard *s, const struct submitter *fro
 	return size > s->config.blob_above && size <= s->config.task_blob_above && (never_fits || answer->limit == OWNER_LIMIT_STORED);
 }
 
+/* A client that gets SPILL may submit the task again under a new sequence. So that answer must wait for the copies from its earlier
+ * connections, whose sequences are known only once they are applied. */
+static bool could_spill_too_early(const struct conn *c, const struct submitter *from, const struct task_head *head)
+{
+	const struct tasks *tasks = c->s->tasks;
+	if (tasks_newest(tasks) >= c->traffic->cache->proposed_before)
+		return false;
+
+	struct span name;
+	char room[LIMIT_NAME_BYTES + 2];
+	const uint32_t queue = tasks_submit_queue(tasks, head, &name, room);
+	return from->limits.stored_bytes > 0 || (queue != 0 && tasks_queue_settings(tasks, queue)->inline_max > 0);
+}
+
 static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
 		    struct span payload, const struct submit_check *refused)
 {
@@ -511,6 +527,8 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (e == ERR_AGAIN)
 		return e;
 	usage_submits(c->session, &from);
+	if (could_spill_too_early(c, &from, head))
+		return ERR_AGAIN;
 	if (head->subject_task && e == ERR_OK)
 		e = check_subject(c->session, head->subject_task, &from.subject, why);
 	const struct verdict_so_far so_far = { e, cause };

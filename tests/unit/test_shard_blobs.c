@@ -612,6 +612,38 @@ static void a_queue_can_ask_for_blobs(void **unused)
 	world_close(&w);
 }
 
+/* The libraries take SPILL as proof that no task exists, and some then submit under a new sequence. The larger copy stands for a limit
+ * that was lowered between the two. */
+static void a_resent_task_is_not_spilled_while_its_first_copy_is_being_written(void **unused)
+{
+	struct world w;
+	struct client first, second;
+	(void)unused;
+	world_init(&w);
+	world_open(&w);
+	client_open(&first, &w, 1);
+	client_open(&second, &w, 2);
+	struct msg_request create = { .verb = VERB_QUEUE_CREATE, .name = span_str("small"), .settings = QUEUE_SETTINGS_UNSET };
+	create.settings.inline_max = 100;
+	assert_int_equal(client_ask(&first, create)->code, ERR_OK);
+
+	const struct sim_latency slow = { 100 * SIM_MS, 100 * SIM_MS };
+	sim_disk_speed(w.sim, 0, (struct sim_disk_speed){ slow, slow, slow });
+	struct submit_args copy = { .type = "small", .producer = 1, .first_seq = 1, .count = 1, .size = 100, .confirm = CONFIRM_ACCEPTED };
+	client_submit(&first, copy);
+	(void)client_expect(&first, FRAME_CONFIRMS);
+	copy.size = 101;
+	copy.confirm = CONFIRM_DURABLE;
+	client_submit(&second, copy);
+
+	const struct confirm_run *run = &client_expect(&second, FRAME_CONFIRMS)->confirms.runs[0];
+	assert_int_equal(run->code, ERR_OK);
+	assert_true(run->duplicate);
+	client_free(&first);
+	client_free(&second);
+	world_close(&w);
+}
+
 /* ---- verbs ---- */
 
 static struct msg_reply *ask_blob(struct client *c, enum verb verb, const struct content *content, const char *pin)
@@ -776,6 +808,7 @@ int main(void)
 		cmocka_unit_test(tasks_results_and_yields_hold_their_blobs),
 		cmocka_unit_test(a_collection_behind_a_submission_takes_nothing),
 		cmocka_unit_test(a_queue_can_ask_for_blobs),
+		cmocka_unit_test(a_resent_task_is_not_spilled_while_its_first_copy_is_being_written),
 		cmocka_unit_test(verbs_list_pin_remove_and_collect),
 		cmocka_unit_test(a_damaged_blob_is_an_error_and_the_same_content_takes_its_place),
 		cmocka_unit_test(after_a_restart_blobs_are_there_and_what_nobody_has_is_removed),

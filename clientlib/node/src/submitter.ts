@@ -230,7 +230,7 @@ export class Submitter {
         });
       } catch (error) {
         // The queue wants a blob, or the blob was collected before the task arrived.
-        // SPILL also shows that no earlier copy was accepted, because the broker would have answered with that task.
+        // SPILL also shows that no earlier copy was accepted (rule 5.10 of the protocol).
         const needsUpload = error instanceof HillockError && error.code === (inline ? "SPILL" : "NOT_FOUND");
         const mayExist = !inline && Boolean(progress.offer?.copies);
         if (again || !needsUpload || content instanceof BlobRef || mayExist) throw error;
