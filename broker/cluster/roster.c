@@ -38,7 +38,7 @@ static bool has_heard_all_members(const struct node *n)
 }
 
 /* A new store serves only once all its members vote, so that its first confirm is replicated. This node must also know their formats, so
- * that its first batch raises that of the store (claim_raise_format). A store that has served before does not wait. */
+ * that its first batch raises that of the store (claim_begin_roster). A store that has served before does not wait. */
 bool roster_may_serve(const struct node *n)
 {
 	const struct raft_members *members = log_members(n->log);
@@ -50,7 +50,8 @@ bool roster_may_serve(const struct node *n)
 		return false;
 
 	const bool has_served = tasks_has_rules(n->shard->tasks) || tasks_newest(n->shard->tasks) > 0;
-	return has_served || (all_vote && has_heard_all_members(n));
+	const bool knows_formats = n->shard->config.tasks.claim_wait_ms == 0 || has_heard_all_members(n);
+	return has_served || (all_vote && knows_formats);
 }
 
 static bool can_lead(const struct node *n, const struct node_state *node)

@@ -270,20 +270,20 @@ static void log_takeover(struct shard *s)
 		   count.missed > 0 ? ": the tasks that the missing workers held may run again" : "");
 }
 
-/* A node forgets the formats of the others when it restarts. If a cluster waited for its first worker, a leader that cannot reach one
- * member might take it for an old one by then, and deliver without the roster. */
-void claim_raise_format(struct shard *s)
+/* The roster's first record raises the store's format. A node forgets the formats of the others when it restarts. So if a cluster waited
+ * for its first worker, a leader that cannot reach one member might take it for an old one by then, and deliver without the roster. */
+void claim_begin_roster(struct shard *s)
 {
 	struct claiming *all = &s->work->claiming;
 	const bool needs_roster = s->config.cluster && s->config.tasks.claim_wait_ms > 0;
-	const bool has_format = s->state.format >= FORMAT_ROSTER || all->is_format_proposed;
-	if (needs_roster && !has_format && shard_may_write(s, FORMAT_ROSTER))
-		all->is_format_proposed = tasks_propose_empty_roster(s->tasks, s->log);
+	const bool has_roster = tasks_has_roster(s->tasks) || all->is_roster_proposed;
+	if (needs_roster && !has_roster && shard_may_write(s, FORMAT_ROSTER))
+		all->is_roster_proposed = tasks_propose_empty_roster(s->tasks, s->log);
 }
 
 void claim_run(struct shard *s)
 {
-	claim_raise_format(s);
+	claim_begin_roster(s);
 	tasks_propose_roster(s->tasks, s->log);
 	log_takeover(s);
 }

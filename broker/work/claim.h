@@ -21,6 +21,6 @@ enum err claim_leases(struct conn *c, const struct msg_serve *m) MUST_CHECK;
 /* Could a longer list give the session a lease from before the takeover? */
 bool claim_is_open(struct session *session);
 
-void claim_raise_format(struct shard *s); /* when a node begins to lead, so that the record is in its first batch */
+void claim_begin_roster(struct shard *s); /* when a node begins to lead, so that the record is in its first batch */
 void claim_run(struct shard *s); /* in each turn */
 void claim_close(struct shard *s);

@@ -129,7 +129,7 @@ static enum err work_begin(struct shard *s, char text[256])
 {
 	(void)text;
 	idle_watch(s);
-	claim_raise_format(s);
+	claim_begin_roster(s);
 	if (tasks_notes_any_detached(s->tasks)) /* the last leader may have ended between a change of a principal and the end of its leases */
 		s->permits_due = true;
 	return ERR_OK;

@@ -39,7 +39,7 @@ struct watch { uint64_t task; struct session_ref session; };
 struct claiming { /* claim.c */
 	struct buf enrolling, in_review; /* struct session_ref */
 	struct timer review;
-	bool is_format_proposed;
+	bool is_roster_proposed;
 	bool is_waiting; /* for the workers from before the takeover, */
 	uint64_t since_ms;
 };

@@ -33,8 +33,6 @@ def keeps_its_number(cluster: Cluster, name: str, identity: str) -> None:
 
 def a_segment_that_the_others_have_deleted_is_covered_by_a_snapshot(scratch: pathlib.Path) -> None:
     cluster = filled(Cluster(scratch, "abc", "tcp", cluster_keep="0", queue_retention="0", **SMALL).start(), WORDS)
-    cluster.run("submit", "t.First")
-    cluster.run("work", "t.First", "--exec", "true", "--count", 1)  # the first worker raises the format, which is in the identity
     cluster.whole()
     cluster.end("c")
     flip(cluster, "c", "w1")

@@ -6,7 +6,7 @@ import pathlib
 import signal
 import time
 
-from broker import contains, equal, main, wait_until
+from broker import contains, equal, main, offline, wait_until
 from cluster import Cluster
 from rules import Client, World, code, spec, specs
 from wire import SIGNALS
@@ -212,15 +212,16 @@ def without_a_wait_the_format_stays(scratch: pathlib.Path) -> None:
     wait_until(lambda: store_format(w) == "format 6", "the first worker raises the format")
 
 
-def a_cluster_keeps_a_roster_although_its_leader_has_never_heard_one_node(scratch: pathlib.Path) -> None:
-    cluster = Cluster(scratch, **PATIENT).start()
+def keeps_a_roster_without_one_node(cluster: Cluster) -> None:
+    """The leader has not heard from that node since its own start, so it cannot know its version."""
+    began = cluster.scratch / "began"
     cluster.whole()
     cluster.fill("t.Long", 1)
     cluster.end("abc")
 
     cluster.start("ab")
-    worker = cluster.beside("work", "t.Long", "--exec", f"touch {scratch}/began; exec sleep 600")
-    wait_until((scratch / "began").exists, "the task runs")
+    worker = cluster.beside("work", "t.Long", "--exec", f"touch {began}; exec sleep 600")
+    wait_until(began.exists, "the task runs")
     worker.process.send_signal(signal.SIGSTOP)
     cluster.end("ab")
 
@@ -228,6 +229,21 @@ def a_cluster_keeps_a_roster_although_its_leader_has_never_heard_one_node(scratc
     wait_until(lambda: "withheld" in cluster.said("a") + cluster.said("b"), "the new leader waits for the worker")
     worker.process.send_signal(signal.SIGCONT)
     wait_until(lambda: "missing_workers=0" in cluster.said("a") + cluster.said("b"), "the worker is back")
+
+
+def a_new_cluster_keeps_a_roster_without_one_node(scratch: pathlib.Path) -> None:
+    keeps_a_roster_without_one_node(Cluster(scratch, **PATIENT).start())
+
+
+def a_recovered_cluster_keeps_a_roster_without_one_node(scratch: pathlib.Path) -> None:
+    cluster = Cluster(scratch, **PATIENT).start()
+    cluster.whole()
+    cluster.fill("t.Kept", 1)
+    cluster.end("abc")
+
+    cluster.wipe("bc")
+    equal(offline("recover", scratch / "a").returncode, 0, "the recovery")
+    keeps_a_roster_without_one_node(cluster.start())
 
 
 def a_namespace_is_paused_only_after_the_wait_for_its_workers(scratch: pathlib.Path) -> None:
@@ -295,5 +311,6 @@ main([a_young_task_stays_with_its_worker_also_after_a_checkpoint, a_claimed_task
       an_at_most_once_task_that_never_arrived_is_delivered, without_a_wait_the_format_stays,
       a_namespace_is_paused_only_after_the_wait_for_its_workers, a_lost_task_does_not_name_a_worker_that_returned_beside_its_own,
       an_at_most_once_task_without_a_logged_lease_cannot_be_claimed,
-      a_task_that_the_session_may_not_serve_cannot_be_its_parent, a_cluster_keeps_a_roster_although_its_leader_has_never_heard_one_node,
+      a_task_that_the_session_may_not_serve_cannot_be_its_parent,
+      a_new_cluster_keeps_a_roster_without_one_node, a_recovered_cluster_keeps_a_roster_without_one_node,
       an_at_most_once_queue_is_withheld_only_after_it_has_delivered_another_kind_of_task])
