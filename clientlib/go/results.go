@@ -309,7 +309,8 @@ var endings = map[State]string{
 func resultError(item wire.ResultItem, text []byte, gone bool) *Error {
 	switch {
 	case item.Code == wire.ErrorCodeOk && gone:
-		return newError(ErrNotFound, "task %d is done, but its result is no longer stored; submit with a longer retention", item.Task)
+		return newError(ErrNotFound, "task %d is done, but its result is no longer stored: it was erased, or needed a longer retention",
+			item.Task)
 	case item.Code == wire.ErrorCodeOk:
 		return nil
 	case item.State == wire.TaskStateUnknown && len(text) > 0:

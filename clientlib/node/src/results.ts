@@ -153,7 +153,7 @@ export class Results implements Part {
         if (item.code) {
           watcher.fail(because(failureOf(item, bytes), itemCause(message, place)));
         } else if (lacksYields || message.gone[place]) {
-          const text = `task ${task} is done, but its result is no longer stored; submit with a longer retention`;
+          const text = `task ${task} is done, but its result is no longer stored: it was erased, or needed a longer retention`;
           watcher.fail(errorOf(ErrorCode.NotFound, text));
         } else {
           watcher.done({ kind: message.kinds[place] ?? wire.PayloadKind.Inline, bytes });

@@ -12,6 +12,7 @@ from typing import IO, Union
 
 from ._loop import Inbox
 from ._net._link import Link, Part, refusal
+from ._net._turns import Turns
 from ._net._wire import Table
 from ._sink import is_stream, open_stream, replacing
 from .errors import Error, Network, Transient, error_of
@@ -36,10 +37,12 @@ class Blobs(Part):
     def __init__(self, link: Link) -> None:
         super().__init__(link)
         self.boxes: dict[int, Inbox] = {}
-        self.uploads, self.reads = asyncio.Semaphore(4), asyncio.Semaphore(16)
+        self.uploads, self.reads = Turns(link, 4, "earlier uploads"), Turns(link, 16, "earlier downloads")
 
     def on_blobstate(self, m: Table) -> None:
         if box := self.boxes.get(m.get("upload") or m.get("read") or m["correlation"]):
+            self.uploads.note_progress()
+            self.reads.note_progress()
             box.put(refusal(m) if m["code"] else m)
 
     on_blobdata = refused_blobput = refused_blobget = on_blobstate
@@ -93,7 +96,7 @@ class Blobs(Part):
 
     async def put(self, source: IO[bytes], media_type: str, timeout: float | None) -> Blob:
         upload = Upload(self.link, source)
-        async with self.uploads:
+        async with self.uploads.turn(timeout):
             try:
                 while True:
                     await self.link.ready(timeout)
@@ -110,7 +113,7 @@ class Blobs(Part):
 
     async def get(self, digest: bytes, sink: IO[bytes], timeout: float | None) -> None:
         seen, offset, m = hashlib.sha256(), 0, {"end": False}
-        async with self.reads:
+        async with self.reads.turn(timeout):
             while not m["end"]:
                 await self.link.ready(timeout)
                 read = next(self.link.numbers)

@@ -20,6 +20,7 @@ from ._loops._mailbox import Mailbox
 from ._loops._own_loop import inbox_for
 from ._net import _frames
 from ._net._link import PASSING, Link, Part, refusal
+from ._net._turns import Turns
 from ._net._wire import NAMES, Table
 from ._old_wordings import old_failure_cause
 from ._producer._flow import FLOW, STEPS2, flow_option_in, has_flow, has_message, has_steps2, too_old
@@ -61,12 +62,12 @@ class Producer(Part):
         self.frames = 0  # sent so far
         self.deadlines: list[tuple[float, int]] = []  # a heap of times and sequences, which share one timer
         self.timer: asyncio.TimerHandle | None = None
-        self.large_turns = asyncio.Semaphore(LARGE_SENT_MAX)
+        self.large_turns = Turns(link, LARGE_SENT_MAX, "earlier large tasks")
 
-    def end_turn(self, one: Submission) -> None:
+    def end_turn(self, one: Submission, has_timed_out: bool = False) -> None:
         if one.has_turn:
             one.has_turn = False
-            self.large_turns.release()
+            self.large_turns.release(has_timed_out)
 
     def offer(self, one: Submission) -> None:
         note_use("TaskHead", one.head)
@@ -85,7 +86,9 @@ class Producer(Part):
     async def submit(self, head: bytes, payload: bytes, alone: bool, timeout: float, duplicates: list[int] | None = None, *,
                      key: bytes = b"", flow_key: bytes = b"") -> int:
         """After an error or a cancellation the submission is not sent again."""
-        has_turn = len(payload) > FRAME_BYTES and await self.large_turns.acquire()  # as for an upload, the timeout starts afterwards
+        if has_turn := len(payload) > FRAME_BYTES:
+            with before_sending():
+                timeout -= await self.large_turns.take(timeout)
         try:
             with before_sending():
                 box = self.link.inbox("a confirm")
@@ -100,6 +103,7 @@ class Producer(Part):
             self.link.touch()
             with contextlib.suppress(Timeout):
                 return int(await box.get(timeout))
+            self.end_turn(one, has_timed_out=True)
             self.settle(one, self.link.late("a confirm"))
             return int(await box.get(None))
         finally:
@@ -474,6 +478,7 @@ class Results(Part):
                         reason, subject = old_failure_cause(code, data)
                     watcher.box.put(because(remote_error(code, data, app_code, task, ended), reason, subject))
                 elif short or any(m["gone"][place:place + 1]):
-                    watcher.box.put(NotFound(f"task {task} is done, but its result is no longer stored; submit with a longer retention"))
+                    watcher.box.put(NotFound(f"task {task} is done, but its result is no longer stored: it was erased, or needed a "
+                                             "longer retention"))
                 else:
                     watcher.box.put((sum(m["kinds"][place:place + 1]), Update("result", data)))

@@ -2,9 +2,11 @@
 
 Usage: run.py scenarios_payloads BUILD_DIR [TEST...]"""
 
+import asyncio
 import json
 import os
 import pathlib
+import signal
 import stat
 import subprocess
 
@@ -102,6 +104,26 @@ def large_tasks_count_as_blobs_against_a_limit_of_stored_bytes(scratch: pathlib.
     equal(len(broker.ask(*as_ann, "blob", "ls")), 4, "the blobs after a payload that would have fitted")
 
 
+def large_submissions_do_not_time_out_one_after_the_other(scratch: pathlib.Path) -> None:
+    """Only a few are under way at a time. If each began its timeout afterwards, all would be sent to the frozen broker."""
+    broker = Broker(scratch / "data")
+
+    async def failures(size: int) -> list[hillock.Error]:
+        async with hillock.Client(broker.url) as client:
+            await client.submit("t.Small")
+            broker.process.send_signal(signal.SIGSTOP)
+            submissions = [client.submit("t.Large", bytes(size), timeout=seconds) for seconds in [1.5] * 4 + [0.1] * 8]
+            errors = await asyncio.gather(*submissions, return_exceptions=True)
+            broker.process.send_signal(signal.SIGCONT)
+            return errors
+
+    for size, ahead in (300_000, "earlier large tasks"), (LIMIT + 1, "earlier uploads"):
+        errors = asyncio.run(failures(size))
+        equal({type(error) for error in errors}, {hillock.Timeout}, "the errors")
+        contains(str(errors[-1]), ahead)
+        equal(errors[-1].outcome_unknown, False, "the outcome of the last one")
+
+
 def without_a_result_nothing_is_written_and_the_command_fails(scratch):
     broker = Broker(scratch / "data", queue_retention=0)
     worker = Connection(broker.port)
@@ -139,4 +161,4 @@ def without_a_result_nothing_is_written_and_the_command_fails(scratch):
 if __name__ == "__main__":
     main([every_client_gets_large_payloads_validated, a_queue_that_wants_blobs_takes_a_type_with_a_schema,
           a_queue_that_wants_blobs_keeps_the_order_and_takes_moved_large_tasks, large_tasks_count_as_blobs_against_a_limit_of_stored_bytes,
-          without_a_result_nothing_is_written_and_the_command_fails])
+          large_submissions_do_not_time_out_one_after_the_other, without_a_result_nothing_is_written_and_the_command_fails])
