@@ -122,7 +122,8 @@ static void finish_stalled(struct shard *s, const struct compact_job *job)
 	if (log_room(s->log) != LOG_ROOM_OK)
 		finish(s, ERR_DISK_FULL, "the disk is too full to rewrite the log");
 	else if (job->step == STEP_COPY)
-		finish(s, ERR_DAMAGED, "some records that are still needed cannot be copied, so their log files stay; see hillock doctor");
+		finish(s, ERR_DAMAGED, "some records that are still needed cannot be copied, so their log files stay: they are damaged "
+				       "(see hillock doctor), or too large for the present batch_size");
 	else if (job->step == STEP_HISTORY)
 		finish(s, ERR_TIMEOUT, "the history has not overwritten the erased tasks yet; see the broker's log");
 	else
