@@ -590,11 +590,22 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 	return ERR_OK;
 }
 
+/* all_tasks cannot wait in the middle of a list. */
+static bool is_reading_cancellations(const struct ask *a)
+{
+	bool is_reading = false;
+	for (uint32_t i = 0; i < a->m->tasks.count; i++)
+		is_reading |= repair_cancellation_read(a->s->tasks, a->s->log, a->m->tasks.at[i]) == ERR_AGAIN;
+	return is_reading;
+}
+
 static enum err each_task(struct ask *a)
 {
 	bool family = a->m->verb == VERB_TASK_INTERRUPT || (a->m->verb == VERB_TASK_CANCEL && a->m->tree);
 	if (a->m->tasks.count == 0)
 		return fail(a, ERR_INVALID_INPUT, "a task id is required");
+	if (a->m->verb == VERB_TASK_RETRY && is_reading_cancellations(a))
+		return wait_for_holds(a);
 	if (!family)
 		return all_tasks(a, a->m->tasks.at, a->m->tasks.count);
 	if (a->m->tasks.count > 1)
@@ -704,7 +715,7 @@ static enum err ask_dlq_redrive_queue(struct ask *a)
 /* A task with a hold is left out without an error, as in the redrive of a queue. One that the caller may not control gets its refusal. */
 static enum err ask_dlq_redrive_tasks(struct ask *a)
 {
-	struct repair_batch batch = { .has_keys = false };
+	struct repair_batch batch = { .needs_format_6 = false };
 	uint64_t *tasks = zalloc(size_mul(a->m->tasks.count, sizeof *tasks));
 	uint32_t count = 0;
 	bool is_reading = false;

@@ -275,7 +275,9 @@ struct rec_yield_item {
 
 enum { REC_REDRIVE_KEYS = 2 }; /* the version that leaves out a task if another one has its unique key */
 struct rec_redrive {
-	uint8_t version, pad[3];
+	uint8_t version;
+	uint8_t keeps_cancellations; /* only in version 2; see repair_redrive_cancelled */
+	uint8_t pad[2];
 	uint32_t count;
 };
 

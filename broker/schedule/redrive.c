@@ -15,7 +15,7 @@
 #include "storage/log/rewind.h"
 
 enum { REC_REDRIVES_VERSION = 1, REC_REDRIVES_OWNED = 2, SECTION_VERSION = 1 };
-enum { REC_REDRIVES_KEYS = 3 }; /* a STEP that leaves out a letter if another task has its unique key */
+enum { REC_REDRIVES_KEYS = 3 }; /* a STEP that leaves out a letter if another task has its unique key, and keeps cancellations */
 enum { SUSPENDED_RETRY_MS = 200 };
 enum redrive_op { REDRIVE_START = 1, REDRIVE_STEP, REDRIVE_STOP, REDRIVE_OP_DONE };
 #define NEVER UINT64_MAX
@@ -253,7 +253,7 @@ static void step(const struct redrives *r, struct redrive *x, struct tasks *t, s
 	}
 	uint32_t most = over ? 0 : allowed(x, now_ms), count = 0;
 	x->next_ms = now_ms + MAX_OF(100, (1000 - MIN_OF(x->tokens, 999u) + x->f.rate - 1) / x->f.rate);
-	struct repair_batch batch = { .has_keys = false };
+	struct repair_batch batch = { .needs_format_6 = false };
 	if (most > 0)
 		count = collect(r, x, t, log, most, looks, tasks, &batch, &over);
 	map64_free(&batch.keys, NULL);
@@ -261,8 +261,8 @@ static void step(const struct redrives *r, struct redrive *x, struct tasks *t, s
 		x->next_ms = most > 0 ? now_ms + 10 : x->next_ms; /* more to look at, or to read */
 		return;
 	}
-	const bool checks_keys = batch.has_keys && tasks_may_write(t, FORMAT_KEPT_KEYS);
-	const struct rec_redrives rec = { .version = checks_keys ? REC_REDRIVES_KEYS : REC_REDRIVES_VERSION,
+	const bool uses_format_6 = batch.needs_format_6 && tasks_may_write(t, FORMAT_KEPT_KEYS);
+	const struct rec_redrives rec = { .version = uses_format_6 ? REC_REDRIVES_KEYS : REC_REDRIVES_VERSION,
 					  .op = count ? REDRIVE_STEP : REDRIVE_OP_DONE, .count = count, .number = x->f.number };
 	if (append(log, rec, span_of(tasks, count * sizeof tasks[0]), span_of(NULL, 0), NULL)) {
 		x->proposed = true;
@@ -349,9 +349,9 @@ void redrives_apply(struct redrives *r, struct tasks *t, const struct log_entry 
 	for (uint32_t i = 0; rec.op == REDRIVE_STEP && i < rec.count; i++) {
 		uint64_t task = read_u64(&bytes);
 		ENSURE(!bytes.failed);
-		const bool has_lost_key = rec.version == REC_REDRIVES_KEYS && tasks_unique_rival(t, task);
+		const bool is_format_6 = rec.version == REC_REDRIVES_KEYS, has_lost_key = is_format_6 && tasks_unique_rival(t, task);
 		if (x->f.state == REDRIVE_RUNNING && !has_lost_key)
-			x->f.done += tasks_redrive_dead(t, task, x->f.queue, x->f.before_ms, entry->time_ms);
+			x->f.done += tasks_redrive_dead(t, task, x->f.queue, x->f.before_ms, entry->time_ms, is_format_6);
 	}
 	if (rec.op == REDRIVE_STOP)
 		end(x, REDRIVE_STOPPED, entry->time_ms);

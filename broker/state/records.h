@@ -77,7 +77,7 @@ enum {
 	FORMAT_STEPS_2 = 5,      /* what FEATURE_STEPS_2 adds */
 	FORMAT_QUEUES = 6,       /* the queue setting `scratch`, and the selection `recent` */
 	FORMAT_STEPS_3 = 6,      /* flags of entries, and what follows from them */
-	FORMAT_KEPT_KEYS = 6,    /* a redrive whose apply leaves out a task if another one has its unique key */
+	FORMAT_KEPT_KEYS = 6,    /* a redrive that leaves out a task if another one has its unique key, or keeps a cancellation */
 	FORMAT_ROSTER = 6,       /* the workers that a new leader waits for */
 	FORMAT_DETACHED = 6,     /* leases that no session holds */
 };

@@ -271,7 +271,7 @@ uint64_t tasks_dead_next(const struct tasks *t, uint32_t queue, uint64_t task);
 /* The open task that has the unique key of this finished one, or 0. */
 uint64_t tasks_unique_rival(const struct tasks *t, uint64_t task);
 /* In apply: back to ready, if it is a dead letter of this queue that died by `before_ms`. */
-bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms);
+bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms, bool keeps_cancellation);
 /* Waiting: settles as CANCELLED. Leased: the holder gets SIGNAL_CANCEL at once and has cancel_grace_ms to confirm; the record keeps the
  * wish over a restart (*records = 1 in both cases). Cancelled twice is fine (*records = 0). `reason` is kept with the task. */
 enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,

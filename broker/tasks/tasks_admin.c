@@ -129,10 +129,15 @@ enum err tasks_propose_remove(struct tasks *t, struct log *log, struct span name
 
 /* ---- redrive, retry, cancel ---- */
 
-static bool redrive_append(const struct tasks *t, struct log *log, const uint64_t *tasks, uint32_t count, bool has_unique_keys)
+static bool redrive_append(const struct tasks *t, struct log *log, const uint64_t *tasks, uint32_t count, bool checks_keys,
+			   bool keeps_cancellations)
 {
-	const bool checks_keys = has_unique_keys && tasks_may_write(t, FORMAT_KEPT_KEYS);
-	struct rec_redrive rec = { .version = checks_keys ? REC_REDRIVE_KEYS : REC_VERSION, .count = count };
+	struct rec_redrive rec = { .version = REC_VERSION, .count = count };
+	if ((checks_keys || keeps_cancellations) && tasks_may_write(t, FORMAT_KEPT_KEYS)) {
+		rec.version = REC_REDRIVE_KEYS;
+		rec.keeps_cancellations = keeps_cancellations;
+	}
+
 	uint64_t addr;
 	uint8_t *body = log_append(log, REC_REDRIVE, sizeof rec + count * sizeof *tasks, &addr);
 	if (!body)
@@ -188,7 +193,7 @@ static enum err propose_retry(struct tasks *t, struct log *log, uint64_t task, b
 		*records = e == ERR_OK;
 		return e;
 	}
-	if (!redrive_append(t, log, &task, 1, kept && exclusive_parked_hash(t, task)))
+	if (!redrive_append(t, log, &task, 1, kept && exclusive_parked_hash(t, task), repair_keeps_cancellation(t, task)))
 		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
@@ -291,6 +296,8 @@ void apply_redrive(struct tasks *t, const struct log_entry *entry, const struct 
 		ENSURE(!r.failed);
 		if (rec.version == REC_REDRIVE_KEYS && tasks_unique_rival(t, task))
 			out->code = rec.count == 1 ? ERR_WRONG_STATE : ERR_OK;
+		else if (rec.keeps_cancellations)
+			out->affected += repair_redrive_cancelled(t, task, entry->time_ms);
 		else
 			out->affected += redrive_task(t, task, entry->time_ms);
 	}
@@ -307,12 +314,12 @@ uint64_t tasks_dead_next(const struct tasks *t, uint32_t queue, uint64_t task)
 	return h ? h->task : 0;
 }
 
-bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms)
+bool tasks_redrive_dead(struct tasks *t, uint64_t task, uint32_t queue, uint64_t before_ms, uint64_t now_ms, bool keeps_cancellation)
 {
 	const struct hot *h = task ? hot_find(t, task) : NULL;
 	if (!h || h->final != TASK_DEAD || class_queue(h->class) != queue || h->settled_ms > before_ms)
 		return false;
-	return redrive_task(t, task, now_ms);
+	return keeps_cancellation ? repair_redrive_cancelled(t, task, now_ms) : redrive_task(t, task, now_ms);
 }
 
 enum err tasks_propose_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, uint32_t *records,
@@ -464,7 +471,7 @@ enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct s
 	if (!q)
 		return no_queue(name, text);
 	t->scratch_items.len = 0;
-	struct repair_batch batch = { .has_keys = false };
+	struct repair_batch batch = { .needs_format_6 = false };
 	uint32_t count = 0, reading = 0;
 	for (const struct hot *h = q->dead_letters.first; h && count < MIN_OF(limit, LIMIT_FRAME_ITEMS) && reading < READS_MAX; h = h->next) {
 		if ((code != 0 && h->code != code) || (spared.spares && spared.spares(spared.ctx, h->task)))
@@ -483,7 +490,7 @@ enum err tasks_propose_redrive_except(struct tasks *t, struct log *log, struct s
 		return ERR_AGAIN;
 	if (count == 0)
 		return ERR_OK;
-	if (!redrive_append(t, log, (const void *)t->scratch_items.data, count, batch.has_keys))
+	if (!redrive_append(t, log, (const void *)t->scratch_items.data, count, batch.needs_format_6, batch.needs_format_6))
 		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;

@@ -47,12 +47,17 @@ func (t TestTask[Out]) AddEntry(kind, name, state string) {
 // Retry runs a finished task again, with a Reset if fromStep is not empty.
 func (t TestTask[Out]) Retry(fromStep string) {
 	task := t.task
+	hasFinishedCancellation := task.end.State == wire.TaskStateCancelled || causeOf(task.err).Reason == "cancelled_after_failure"
+	staysCancelled := task.cancelled && fromStep == "" && !hasFinishedCancellation
 	if fromStep != "" {
 		task.closed = false
 		task.arrive(arrival(wire.StepKindReset, fromStep, t.journalIndex().generation+1))
 	}
 	task.arrive(arrival(wire.StepKindRedrive, "", 0))
-	task.end, task.err, task.cancelled, task.wakeAt = nil, nil, false, task.worker.elapsed
+	if staysCancelled {
+		task.arrive(arrival(wire.StepKindCancel, "", 0))
+	}
+	task.end, task.err, task.cancelled, task.wakeAt = nil, nil, staysCancelled, task.worker.elapsed
 	if task.parent != nil {
 		task.parent.arrive(arrival(wire.StepKindChildRetry, "", task.id))
 	}
@@ -60,6 +65,7 @@ func (t TestTask[Out]) Retry(fromStep string) {
 
 // Force is a plain Retry with the option force.
 func (t TestTask[Out]) Force() {
+	t.task.cancelled = false
 	t.Retry("")
 	t.task.entries[len(t.task.entries)-1].Flags = wire.StepFlagForced
 }

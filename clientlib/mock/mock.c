@@ -198,7 +198,9 @@ static void report(struct mock *m, const struct msg_report *r, struct span paylo
 	for (uint32_t i = 0; i < r->count; i++) {
 		const struct report_item *item = &r->items[i];
 		enum err code = mock_task_report(m, item, span_sub(payload, at, item->size));
-		const struct mock_task *t = mock_task_find(m, item->ref.task);
+		struct mock_task *t = mock_task_find(m, item->ref.task);
+		if (code == ERR_OK && mock_steps_begun(t) && mock_final(t->state))
+			mock_steps_failed(t, item_cause_find(&r->causes, i));
 		at += item->size;
 		if (is_answered(item, code))
 			items[reported.count++] = (struct reported_item){ item->ref, (uint16_t)code, item->verb, t ? t->state : 0,

@@ -158,6 +158,11 @@ bool mock_steps_compensates(struct mock *m, const struct mock_task *t, const str
 	return false;
 }
 
+void mock_steps_failed(struct mock_task *t, struct cause cause)
+{
+	t->journal->retry_ends_cancellation = cause_is(cause, REASON_CANCELLED_AFTER_FAILURE);
+}
+
 void mock_steps_redriven(struct mock *m, struct mock_task *t)
 {
 	if (!mock_final(t->state)) /* it only runs earlier */
@@ -169,12 +174,17 @@ void mock_steps_redriven(struct mock *m, struct mock_task *t)
 		    m, parent->journal,
 		    (struct step){ .e = { .kind = STEP_CHILD_RETRY, .ref = t->id } });
 
-	if (mock_steps_begun(t)) {
-		t->journal->cancelled = false;
-		mock_journal_append(m, t->journal,
-				    (struct step){ .e.kind = STEP_REDRIVE, .flags = t->journal->redrive_flags });
-		t->journal->redrive_flags = 0;
-	}
+	if (!mock_steps_begun(t))
+		return;
+
+	struct mock_journal *j = t->journal;
+	if (t->state == TASK_CANCELLED || j->redrive_flags & STEP_FLAG_FORCED || j->retry_ends_cancellation)
+		j->cancelled = false;
+	mock_journal_append(m, j, (struct step){ .e.kind = STEP_REDRIVE, .flags = j->redrive_flags });
+	if (j->cancelled)
+		mock_journal_append(m, j, (struct step){ .e.kind = STEP_CANCEL });
+	j->redrive_flags = 0;
+	j->retry_ends_cancellation = false;
 }
 
 void mock_steps_reset(struct mock *m, struct mock_task *t, struct span step)
@@ -183,6 +193,7 @@ void mock_steps_reset(struct mock *m, struct mock_task *t, struct span step)
 	const struct step_entry reset = { .kind = STEP_RESET,
 					  .state = TASK_DONE,
 					  .ref = ++j->generation };
+	j->retry_ends_cancellation = true;
 	j->closed = false;
 	mock_journal_append(m, j, (struct step){ .e = reset, .name = step });
 }

@@ -233,6 +233,7 @@ void mock_steps_ended(struct mock *m, const struct mock_task *child); /* adds it
 enum err mock_steps_cancel(struct mock *m, struct mock_task *t, struct span reason); /* mock_task_cancel, if it has no steps */
 /* Is the task, or one between it and its ancestor `root`, a compensation? */
 bool mock_steps_compensates(struct mock *m, const struct mock_task *t, const struct mock_task *root);
+void mock_steps_failed(struct mock_task *t, struct cause cause);
 void mock_steps_redriven(struct mock *m, struct mock_task *t);
 void mock_steps_reset(struct mock *m, struct mock_task *t, struct span step); /* of a task that has begun its steps */
 

@@ -131,6 +131,27 @@ enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struc
 	return ERR_OK;
 }
 
+static bool has_unfinished_cancellation(const struct tasks *t, uint64_t task)
+{
+	const struct journal *j = journal_of(t, task);
+	if (!j || !j->cancelled)
+		return false;
+
+	const enum task_state end = hot_find(t, task)->final;
+	return end == TASK_DEAD || end == TASK_FAILED || end == TASK_LOST;
+}
+
+enum err repair_cancellation_read(struct tasks *t, struct log *log, uint64_t task)
+{
+	struct journal *j = journal_of(t, task);
+	return has_unfinished_cancellation(t, task) && j->stop == STOP_UNREAD ? read_stop(log, hot_find(t, task), j) : ERR_OK;
+}
+
+bool repair_keeps_cancellation(const struct tasks *t, uint64_t task)
+{
+	return has_unfinished_cancellation(t, task) && journal_of(t, task)->stop != STOP_CANCELLED_AFTER_FAILURE;
+}
+
 enum err repair_batch_add(struct tasks *t, struct log *log, struct repair_batch *batch, uint64_t task)
 {
 	struct repair_hold hold;
@@ -140,10 +161,9 @@ enum err repair_batch_add(struct tasks *t, struct log *log, struct repair_batch 
 	const uint64_t key = exclusive_parked_hash(t, task);
 	if (hold.strength != HOLD_NONE || (key && map64_find(&batch->keys, key)))
 		return ERR_WRONG_STATE;
-	if (key) {
+	if (key)
 		map64_add(&batch->keys, key, task, NULL);
-		batch->has_keys = true;
-	}
+	batch->needs_format_6 = batch->needs_format_6 || key || has_unfinished_cancellation(t, task);
 	return ERR_OK;
 }
 
@@ -174,7 +194,9 @@ bool steps_is_child_of(const struct tasks *t, uint64_t parent, uint64_t task)
 
 enum err steps_propose_forced_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
 {
-	if (!steps_begun(t, task) || !journal_of(t, task)->has_marks || !task_can_redrive(t, task))
+	const bool has_marks = steps_begun(t, task) && journal_of(t, task)->has_marks;
+	const bool ends_cancellation = repair_keeps_cancellation(t, task) && tasks_may_write(t, FORMAT_STEPS_3);
+	if (!(has_marks || ends_cancellation) || !task_can_redrive(t, task))
 		return tasks_propose_retry(t, log, task, records, text);
 
 	const struct rec_step rec = { .version = REC_STEP_3, .op = STEP_OP_FORCE, .task = task };
@@ -251,6 +273,17 @@ enum err steps_propose_reset(struct tasks *t, struct log *log, uint64_t task, st
 }
 
 /* ---- apply ---- */
+
+bool repair_redrive_cancelled(struct tasks *t, uint64_t task, uint64_t now_ms)
+{
+	const bool was_cancelled = has_unfinished_cancellation(t, task);
+	if (!redrive_task(t, task, now_ms))
+		return false;
+
+	if (was_cancelled)
+		steps_cancel(t, hot_find(t, task));
+	return true;
+}
 
 static enum err redrive(struct tasks *t, uint64_t task, bool is_forced)
 {

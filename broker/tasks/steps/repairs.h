@@ -29,10 +29,17 @@ enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struc
 /* Of an open task that waits for a time, which a retry would cut short. */
 struct repair_hold repair_hold_of_waiting(struct tasks *t, uint64_t task);
 
+/* A task that has failed while it was being cancelled stays cancelled when it is retried, or it would go forward instead of compensating.
+ * The exception is an error with the reason cancelled_after_failure, so read that first. ERR_AGAIN as above. */
+enum err repair_cancellation_read(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK;
+bool repair_keeps_cancellation(const struct tasks *t, uint64_t task);
+/* In apply, which knows no error: redrive_task, and a cancellation that the task has not finished is in force again. */
+bool repair_redrive_cancelled(struct tasks *t, uint64_t task, uint64_t now_ms);
+
 /* The tasks of one bulk redrive. Start with zeros, and free it with map64_free(&keys, NULL). */
 struct repair_batch {
-	struct map64 keys; /* their unique keys */
-	bool has_keys;     /* and so its record must check them again */
+	struct map64 keys;   /* their unique keys */
+	bool needs_format_6; /* its record must check those again, or keep a cancellation */
 };
 /* Adds a dead letter. ERR_WRONG_STATE: it has a hold, or the key of another task of the batch. ERR_AGAIN as above. */
 enum err repair_batch_add(struct tasks *t, struct log *log, struct repair_batch *batch, uint64_t task) MUST_CHECK;
@@ -47,7 +54,7 @@ uint64_t steps_stand_in(const struct tasks *t, uint64_t parent, uint64_t child);
 
 /* ---- proposals. Each appends one record with the origin APPLIED_ADMIN, whose `affected` is 1 if it has changed the task. ---- */
 
-/* As tasks_propose_retry, but the task may then go forward past its compensation. */
+/* As tasks_propose_retry, but the task may then go forward past its compensation, and its cancellation ends. */
 enum err steps_propose_forced_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256]) MUST_CHECK;
 
 struct reset {

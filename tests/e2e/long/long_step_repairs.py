@@ -187,6 +187,35 @@ def a_redrive_leaves_alone_what_a_retry_could_harm(scratch: pathlib.Path) -> Non
     equal(w.broker.ask("task", "retry", *list(held)[1:])["retried"], 2, "retries of those that only a redrive skips")
 
 
+def a_cancellation_outlasts_the_repair_of_a_task_that_has_failed(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+
+    def dies_while_cancelled(reason: str = "", **head: object) -> int:
+        order = Order(w, CHARGE, **head)
+        w.broker.run("task", "cancel", order.id)
+        return order.dies(reason)
+
+    def is_cancelled(task: int) -> bool:
+        return bool(journal(w.client(features=STEPS3), task)[-1].kind == "Cancel")
+
+    task = dies_while_cancelled()
+    redrive = ["dlq", "redrive", "order"]
+    for repair in ["task", "retry", task], redrive, [*redrive, "--rate", 100], [*redrive, "--id", task]:
+        w.broker.run(*repair)
+        for how in restarts(w):
+            equal(is_cancelled(task), True, f"the cancellation after {repair}, {how}")
+        Order(w, task=task).dies()
+
+    # The broker must read the errors again after a restart, and the unique key needs the same version of the record.
+    in_doubt = dies_while_cancelled("cancelled_after_failure", queue="doubt", dedup=DEDUP["Unique"], dedup_key="account")
+    forced, reset = dies_while_cancelled(queue="forced"), dies_while_cancelled(queue="reset")
+    w.restart(signal.SIGTERM)
+    w.broker.run("task", "retry", task, in_doubt)
+    w.broker.run("task", "retry", forced, "--force")
+    w.broker.run("task", "retry", reset, "--from", "charge", "--force")
+    equal(list(map(is_cancelled, (task, in_doubt, forced, reset))), [True, False, False, False], "the cancellations")
+
+
 def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pathlib.Path) -> None:
     w = World(scratch, {})
     order = Order(w, CHARGE)
@@ -683,7 +712,7 @@ def a_cluster_stores_marks_once_its_last_node_is_upgraded(scratch: pathlib.Path)
 main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is_shown, a_redrive_leaves_alone_what_a_retry_could_harm,
       the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone, a_retry_from_a_step_repeats_no_effect_unasked,
       the_waiting_child_of_a_refunded_parent_is_started_only_with_force, why_advises_run_now_only_where_it_is_accepted,
-      a_dry_run_is_exact_or_says_that_it_is_an_upper_bound,
+      a_dry_run_is_exact_or_says_that_it_is_an_upper_bound, a_cancellation_outlasts_the_repair_of_a_task_that_has_failed,
       a_failed_child_is_held_while_its_parent_may_be_deciding, a_hold_reaches_every_descendant,
       a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
       each_marked_step_holds_the_children_since_the_last,

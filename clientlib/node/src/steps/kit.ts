@@ -13,6 +13,7 @@ import { isGenerator } from "../worker/run.js";
 import type { Handler } from "../worker/types.js";
 import { stepsOf } from "./api.js";
 import { checkName, entryOf, type Entry, type Suspension } from "./entries.js";
+import { blameOf } from "./errors.js";
 import { unreachedWarning, type StepHost } from "./host.js";
 import { MemoryJournal } from "./memory_journal.js";
 import { addMessage, encodeMessage } from "./messages.js";
@@ -141,7 +142,7 @@ class MemoryTask implements TestTask {
   cancel(options: { tree?: boolean } = {}): void {
     checkOptions("cancel", options, ["tree"]);
 
-    this.#cancelled = true;
+    if (!this.outcome) this.#cancelled = true;
     if (!this.outcome && this.deliveries > 0) this.#arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
     else if (!this.outcome) this.#end({ error: errorOf(ErrorCode.Cancelled, `task ${this.id} was cancelled`), cancelled: true });
 
@@ -161,7 +162,11 @@ class MemoryTask implements TestTask {
     }
     this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done, { flags: options.force ? StepFlag.Forced : 0 }));
 
-    [this.outcome, this.#cancelled, this.due] = [undefined, false, this.world.now()];
+    const hasFinishedCancellation = this.outcome.cancelled || blameOf(this.outcome.error)?.reason === "cancelled_after_failure";
+    if (hasFinishedCancellation || options.force || options.fromStep !== undefined) this.#cancelled = false;
+    if (this.#cancelled) this.journal.arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
+
+    [this.outcome, this.due] = [undefined, this.world.now()];
     this.world.reopen(this);
     this.#tellParent(StepKind.ChildRetry);
   }

@@ -26,7 +26,7 @@ from .._loop import background, hop
 from .._net._wire import ENUMS, KINDS, NAMES, Table, decode, frame, frames
 from .._producer._keys import KEYS, head_with_key, unpack_keys
 from .._queue_defaults import QUEUE_DEFAULTS
-from ..errors import Error, error_of
+from ..errors import Error, error_of, item_cause
 from . import _repair, _rules, _search
 from ._dedup import Dedup
 from ._flows import Flows
@@ -77,6 +77,7 @@ class Task:
     failures: list[Table] = dataclasses.field(default_factory=list)
     holder: Session | None = None
     outcome: tuple[int, int, int, bytes] | None = None  # the worker's code, code, state, bytes
+    reason: str = ""  # of the last failure
     yields: list[bytes] = dataclasses.field(default_factory=list)
     watchers: set[Session] = dataclasses.field(default_factory=set)
     at_end: list[Callable[[], object]] = dataclasses.field(default_factory=list)
@@ -399,7 +400,7 @@ class Session(asyncio.Protocol):
             member["credit"] += count
 
     def on_report(self, m: Table) -> None:
-        for (id, attempt, epoch, _, number, delay_ms, verb, flags, code), data in zip(m["items"], m["parts"]):
+        for item, ((id, attempt, epoch, _, number, delay_ms, verb, flags, code), data) in enumerate(zip(m["items"], m["parts"])):
             task, name = self.broker.tasks[id], NAMES["ReportVerb"][verb]
             if task.holder is not self or task.attempt != attempt:
                 self.send("Reported", items=[(id, attempt, epoch, CODES["StaleLease"], verb, 0, number * (name == "Yield"))])
@@ -408,6 +409,7 @@ class Session(asyncio.Protocol):
             task.state = "Started" if name == "Start" else task.state
             if name in ("Fail", "Reject"):
                 task.failed += 1
+                task.reason, _ = item_cause(m, item)
                 task.failures.append({"attempt": attempt, "code": code, "text": data.decode(errors="replace")})
             task.yields += [data] * (name == "Yield")
             for watcher in task.watchers if name in ENUMS["UpdateKind"] else ():

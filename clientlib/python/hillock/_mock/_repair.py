@@ -51,8 +51,9 @@ def retry(broker: Broker, m: Table) -> Table:
         if m["from_step"] and not broker.journals.has_steps(task):
             raise error_of("WrongState", f"task {number} has no steps")
 
-        task.outcome, task.failed, task.cancelling = None, 0, False
-        broker.journals.redrive(task, m["from_step"], m["force"])
+        was_cancelled = task.outcome[2] == ENUMS["TaskState"]["Cancelled"] or task.reason == "cancelled_after_failure"
+        task.outcome, task.failed, task.cancelling, task.reason = None, 0, False, ""
+        broker.journals.redrive(task, m["from_step"], m["force"], was_cancelled)
         broker.journals.child_retried(task)
         broker.times.add(task)
         broker.dedup.add(task)

@@ -198,11 +198,12 @@ class Journals:
             self.of(task).cancelled = True
             self.arrive(task, Entry("Cancel", ""))
 
-    def redrive(self, task: Task, from_step: str, is_forced: bool) -> None:
+    def redrive(self, task: Task, from_step: str, is_forced: bool, has_finished_cancellation: bool) -> None:
         if not self.has_steps(task):
             return
 
         journal = self.of(task)
+        stays_cancelled = journal.cancelled and not (from_step or is_forced or has_finished_cancellation)
         journal.cancelled, journal.lines = False, None
         if from_step:
             journal.generation, journal.closed = journal.generation + 1, False
@@ -210,6 +211,8 @@ class Journals:
 
         has_marks = any(entry.flags & ENUMS["StepFlag"]["Compensation"] for entry in journal.entries)  # only then does a broker store that
         self.arrive(task, Entry("Redrive", "", flags=ENUMS["StepFlag"]["Forced"] if is_forced and has_marks else 0))
+        if stays_cancelled:
+            self.cancel(task)
 
     def child_retried(self, child: Task) -> None:
         if child.parent and child.known_as and self.has_steps(child.parent):
