@@ -386,7 +386,7 @@ static bool would_fit_as_blob(const struct shard *s, const struct submitter *fro
 
 /* A client that gets SPILL may submit the task again under a new sequence. So that answer must wait for the copies from its earlier
  * connections, whose sequences are known only once they are applied. */
-static bool could_spill_too_early(const struct conn *c, const struct submitter *from, const struct task_head *head)
+static bool could_spill_too_early(const struct conn *c, const struct submitter *from, const struct task_head *head, size_t bytes)
 {
 	const struct tasks *tasks = c->s->tasks;
 	if (tasks_newest(tasks) >= c->traffic->cache->proposed_before)
@@ -395,7 +395,8 @@ static bool could_spill_too_early(const struct conn *c, const struct submitter *
 	struct span name;
 	char room[LIMIT_NAME_BYTES + 2];
 	const uint32_t queue = tasks_submit_queue(tasks, head, &name, room);
-	return from->limits.stored_bytes > 0 || (queue != 0 && tasks_queue_settings(tasks, queue)->inline_max > 0);
+	const uint64_t inline_max = queue != 0 ? (uint64_t)tasks_queue_settings(tasks, queue)->inline_max : 0;
+	return (inline_max > 0 && bytes > inline_max) || (from->limits.stored_bytes > 0 && bytes > c->s->config.blob_above);
 }
 
 static void propose(struct conn *c, const struct submitter *from, const struct msg_submit *m, const struct task_head *head,
@@ -527,7 +528,7 @@ static enum err submit(const struct request *r, const struct msg_submit *m, cons
 	if (e == ERR_AGAIN)
 		return e;
 	usage_submits(c->session, &from);
-	if (could_spill_too_early(c, &from, head))
+	if (could_spill_too_early(c, &from, head, r->frame->payload.len))
 		return ERR_AGAIN;
 	if (head->subject_task && e == ERR_OK)
 		e = check_subject(c->session, head->subject_task, &from.subject, why);
