@@ -167,7 +167,7 @@ static enum err settled_reason(struct tasks *t, uint64_t task, char text[256])
 	return ERR_WRONG_STATE;
 }
 
-static enum err propose_retry(struct tasks *t, struct log *log, uint64_t task, bool ends_step_backoff, uint32_t *records, char text[256])
+enum err task_propose_retry(struct tasks *t, struct log *log, uint64_t task, enum retry_kind kind, uint32_t *records, char text[256])
 {
 	const struct hot *h = hot_find(t, task);
 	uint32_t class;
@@ -188,12 +188,14 @@ static enum err propose_retry(struct tasks *t, struct log *log, uint64_t task, b
 		(void)snprintf(text, 256, "the payload or the queue of task %llu no longer exists", (unsigned long long)task);
 		return ERR_WRONG_STATE;
 	}
-	if (delayed && ends_step_backoff && steps_waits_for_attempt(t, h) && tasks_may_write(t, FORMAT_STEPS_3)) {
+	if (delayed && kind != RETRY_WAKE && steps_waits_for_attempt(t, h) && tasks_may_write(t, FORMAT_STEPS_3)) {
 		const enum err e = steps_propose_run_now(t, log, task, text);
 		*records = e == ERR_OK;
 		return e;
 	}
-	if (!redrive_append(t, log, &task, 1, kept && exclusive_parked_hash(t, task), repair_keeps_cancellation(t, task)))
+
+	const bool keeps_cancellation = kind != RETRY_FORCED && repair_keeps_cancellation(t, task);
+	if (!redrive_append(t, log, &task, 1, kept && exclusive_parked_hash(t, task), keeps_cancellation))
 		return refuse_batch_full(text);
 	*records = 1;
 	return ERR_OK;
@@ -201,7 +203,7 @@ static enum err propose_retry(struct tasks *t, struct log *log, uint64_t task, b
 
 enum err tasks_propose_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
 {
-	return propose_retry(t, log, task, true, records, text);
+	return task_propose_retry(t, log, task, RETRY_PLAIN, records, text);
 }
 
 enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, bool ends_step_backoff, uint32_t *records, char text[256])
@@ -211,7 +213,7 @@ enum err tasks_propose_run_now(struct tasks *t, struct log *log, uint64_t task, 
 	*records = 0;
 	if (!task_open(t, task, &class, &h))
 		return settled_reason(t, task, text);
-	return propose_retry(t, log, task, ends_step_backoff, records, text);
+	return task_propose_retry(t, log, task, ends_step_backoff ? RETRY_PLAIN : RETRY_WAKE, records, text);
 }
 
 bool task_can_redrive(struct tasks *t, uint64_t task)

@@ -761,6 +761,8 @@ void apply_submit(struct tasks *t, const struct log_entry *entry, const struct l
 void apply_settle(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
 		  struct applied *out);
 bool task_can_redrive(struct tasks *t, uint64_t task); /* it has ended without success, and still has its payload and queue */
+enum retry_kind { RETRY_WAKE /* leaves the backoff of a step */, RETRY_PLAIN, RETRY_FORCED /* ends a cancellation */ };
+enum err task_propose_retry(struct tasks *t, struct log *log, uint64_t task, enum retry_kind kind, uint32_t *records, char text[256]);
 bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms);
 void apply_redrive(struct tasks *t, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void apply_purge(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,

@@ -56,6 +56,7 @@ func (t TestTask[Out]) Retry(fromStep string) {
 	task.arrive(arrival(wire.StepKindRedrive, "", 0))
 	if staysCancelled {
 		task.arrive(arrival(wire.StepKindCancel, "", 0))
+		task.cutOff = false
 	}
 	task.end, task.err, task.cancelled, task.wakeAt = nil, nil, staysCancelled, task.worker.elapsed
 	if task.parent != nil {

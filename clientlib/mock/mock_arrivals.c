@@ -183,6 +183,7 @@ void mock_steps_redriven(struct mock *m, struct mock_task *t)
 	mock_journal_append(m, j, (struct step){ .e.kind = STEP_REDRIVE, .flags = j->redrive_flags });
 	if (j->cancelled)
 		mock_journal_append(m, j, (struct step){ .e.kind = STEP_CANCEL });
+	j->cancelled_again = j->cancelled;
 	j->redrive_flags = 0;
 	j->retry_ends_cancellation = false;
 }

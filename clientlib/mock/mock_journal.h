@@ -15,6 +15,7 @@ struct mock_journal {
 	struct journal_usage written, messages;
 	struct buf keys; /* of messages, each with a zero byte */
 	bool begun, cancelled, closed;
+	bool cancelled_again;         /* by a retry */
 	bool retry_ends_cancellation; /* after the reason cancelled_after_failure, and for a reset */
 	uint8_t redrive_flags; /* for the Redrive of the retry that is being made */
 	uint64_t generation;

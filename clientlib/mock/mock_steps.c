@@ -98,7 +98,8 @@ static enum err journal_read(struct mock *m, struct steps_answer *a, struct mock
 
 	if (j->first_reader == 0)
 		j->first_reader = t->attempt;
-	a->reply.cut_off = j->first_reader != t->attempt && !mock_is_last_attempt(t);
+	a->reply.cut_off =
+	    j->first_reader != t->attempt && !j->cancelled_again && !mock_is_last_attempt(t);
 	return ERR_OK;
 }
 

@@ -359,8 +359,10 @@ enum err repair_retry(const struct repair *r, uint32_t *records)
 		*records = e == ERR_OK;
 		return e;
 	}
-	if (is_in_the_way(r, hold))
-		return refuse_held(r, hold);
+
+	const struct repair_hold of_retry = repair_hold_of_retry(s->tasks, r->task);
+	if (is_in_the_way(r, of_retry))
+		return refuse_held(r, of_retry);
 
 	const struct repair_hold of_waiting = repair_hold_of_waiting(s->tasks, r->task);
 	if (is_in_the_way(r, of_waiting))

@@ -256,6 +256,8 @@ void steps_redriven(struct tasks *t, struct hot *h)
 {
 	struct journal *j = journal_of(t, h->task);
 	j->cancelled = h->compensates = h->suspended = false;
+	if (j->has_marks)
+		journal_marks(j)->cancelled_again = 0;
 	journal_arrive(t, j, (struct journal_part){ .ref = t->time_ms, .what = PART_REDRIVE });
 	compensation_redriven(j, false);
 }

@@ -82,7 +82,7 @@ struct journal_marks {
 	uint64_t wait_acted_ms; /* the same for the last one that another entry of a worker has followed */
 	uint64_t visited_child; /* its newest child when a marked step last looked for those of earlier rounds */
 	uint32_t due_below;     /* an operator has ended the backoff of the Run entries below this number */
-	uint32_t zero;
+	uint32_t cancelled_again; /* 1: a retry has kept the cancellation that is in force */
 };
 _Static_assert(sizeof(struct journal_marks) == 32, "on disk");
 

@@ -59,7 +59,8 @@ void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
 	beat(t, hot_find(t, task), now_ms);
 }
 
-/* The last attempt is left to the compensation, in case it is the step that hangs or kills its workers. */
+/* The last attempt is left to the compensation, in case it is the step that hangs or kills its workers. So are all attempts after a retry
+ * that has kept the cancellation. Its Redrive removes the last Cancelled outcome, so that step would look like one that was cut off. */
 bool steps_may_be_cut_off(struct tasks *t, uint64_t task)
 {
 	const struct hot *h = hot_find(t, task);
@@ -68,7 +69,8 @@ bool steps_may_be_cut_off(struct tasks *t, uint64_t task)
 		j->first_reader = h->acquired;
 
 	const bool follows_rest = j->rests && j->first_reader == h->acquired;
-	return !follows_rest && !is_last_attempt(t, h);
+	const bool is_cancelled_again = j->has_marks && journal_marks(j)->cancelled_again;
+	return !follows_rest && !is_cancelled_again && !is_last_attempt(t, h);
 }
 
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256])

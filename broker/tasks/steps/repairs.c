@@ -109,28 +109,6 @@ static enum err read_stop(struct log *log, const struct hot *h, struct journal *
 	return ERR_OK;
 }
 
-enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out)
-{
-	*out = repair_hold_of(t, task);
-	if (out->strength != HOLD_NONE || !steps_begun(t, task) || hot_find(t, task)->final != TASK_DEAD)
-		return ERR_OK;
-
-	struct journal *j = journal_of(t, task);
-	if (j->stop == STOP_UNREAD && read_stop(log, hot_find(t, task), j) == ERR_AGAIN)
-		return ERR_AGAIN;
-
-	if (j->stop == STOP_CANCELLED_AFTER_FAILURE)
-		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_CANCELLED_AFTER_FAILURE, 0,
-					     "it was cancelled after a failure, and a retry runs all its remaining steps" };
-	else if (j->stop == STOP_COMPENSATION_UNREACHED)
-		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_COMPENSATION_UNREACHED, 0,
-					     "its code no longer reaches a stored compensation step, so a retry would stop again" };
-	else if (j->stop == STOP_UNREAD)
-		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_ERROR_UNREADABLE, 0,
-					     "its error cannot be read from the disk, so it is unknown whether a retry is safe" };
-	return ERR_OK;
-}
-
 static bool has_unfinished_cancellation(const struct tasks *t, uint64_t task)
 {
 	const struct journal *j = journal_of(t, task);
@@ -150,6 +128,40 @@ enum err repair_cancellation_read(struct tasks *t, struct log *log, uint64_t tas
 bool repair_keeps_cancellation(const struct tasks *t, uint64_t task)
 {
 	return has_unfinished_cancellation(t, task) && journal_of(t, task)->stop != STOP_CANCELLED_AFTER_FAILURE;
+}
+
+/* A task that stays cancelled can do no more than it could before it failed. A hold would leave only force, which ends the cancellation. */
+struct repair_hold repair_hold_of_retry(struct tasks *t, uint64_t task)
+{
+	const struct repair_hold hold = repair_hold_of(t, task);
+	const bool stays_cancelled = repair_keeps_cancellation(t, task) && journal_of(t, task)->stop != STOP_UNREAD &&
+				     tasks_may_write(t, FORMAT_KEPT_KEYS);
+	return hold.strength == HOLD_UNLESS_FORCED && stays_cancelled ? no_hold : hold;
+}
+
+enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out)
+{
+	const enum err e = repair_cancellation_read(t, log, task);
+	*out = repair_hold_of_retry(t, task);
+	if (e == ERR_AGAIN)
+		return e;
+	if (out->strength != HOLD_NONE || !steps_begun(t, task) || hot_find(t, task)->final != TASK_DEAD)
+		return ERR_OK;
+
+	struct journal *j = journal_of(t, task);
+	if (j->stop == STOP_UNREAD && read_stop(log, hot_find(t, task), j) == ERR_AGAIN)
+		return ERR_AGAIN;
+
+	if (j->stop == STOP_CANCELLED_AFTER_FAILURE)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_CANCELLED_AFTER_FAILURE, 0,
+					     "it was cancelled after a failure, and a retry runs all its remaining steps" };
+	else if (j->stop == STOP_COMPENSATION_UNREACHED)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_COMPENSATION_UNREACHED, 0,
+					     "its code no longer reaches a stored compensation step, so a retry would stop again" };
+	else if (j->stop == STOP_UNREAD)
+		*out = (struct repair_hold){ HOLD_IN_BULK, REASON_ERROR_UNREADABLE, 0,
+					     "its error cannot be read from the disk, so it is unknown whether a retry is safe" };
+	return ERR_OK;
 }
 
 enum err repair_batch_add(struct tasks *t, struct log *log, struct repair_batch *batch, uint64_t task)
@@ -194,10 +206,8 @@ bool steps_is_child_of(const struct tasks *t, uint64_t parent, uint64_t task)
 
 enum err steps_propose_forced_retry(struct tasks *t, struct log *log, uint64_t task, uint32_t *records, char text[256])
 {
-	const bool has_marks = steps_begun(t, task) && journal_of(t, task)->has_marks;
-	const bool ends_cancellation = repair_keeps_cancellation(t, task) && tasks_may_write(t, FORMAT_STEPS_3);
-	if (!(has_marks || ends_cancellation) || !task_can_redrive(t, task))
-		return tasks_propose_retry(t, log, task, records, text);
+	if (!steps_begun(t, task) || !journal_of(t, task)->has_marks || !task_can_redrive(t, task))
+		return task_propose_retry(t, log, task, RETRY_FORCED, records, text);
 
 	const struct rec_step rec = { .version = REC_STEP_3, .op = STEP_OP_FORCE, .task = task };
 	const enum err e = step_propose(t, log, rec, span_of(NULL, 0), text);
@@ -280,8 +290,12 @@ bool repair_redrive_cancelled(struct tasks *t, uint64_t task, uint64_t now_ms)
 	if (!redrive_task(t, task, now_ms))
 		return false;
 
-	if (was_cancelled)
+	if (was_cancelled) {
+		struct journal *j = journal_of(t, task);
 		steps_cancel(t, hot_find(t, task));
+		journal_mark(t, j);
+		journal_marks(j)->cancelled_again = 1;
+	}
 	return true;
 }
 

@@ -24,6 +24,8 @@ struct repair_hold {
 
 /* The strongest hold that memory knows of. A task that cannot be retried has none. */
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task);
+/* The same for a retry that is no reset, and so may keep a cancellation. Call repair_cancellation_read first. */
+struct repair_hold repair_hold_of_retry(struct tasks *t, uint64_t task);
 /* The same, but it also reads the error of a dead letter. ERR_AGAIN: that is being read. */
 enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out) MUST_CHECK;
 /* Of an open task that waits for a time, which a retry would cut short. */

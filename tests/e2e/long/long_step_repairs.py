@@ -198,13 +198,19 @@ def a_cancellation_outlasts_the_repair_of_a_task_that_has_failed(scratch: pathli
     def is_cancelled(task: int) -> bool:
         return bool(journal(w.client(features=STEPS3), task)[-1].kind == "Cancel")
 
+    def next_delivery_may_be_cut_off(task: int) -> bool:
+        order = Order(w, task=task)
+        cut_off = order.worker.do("TaskJournal", **lease(order.ref))["cut_off"]
+        order.dies()
+        return bool(cut_off)
+
     task = dies_while_cancelled()
     redrive = ["dlq", "redrive", "order"]
     for repair in ["task", "retry", task], redrive, [*redrive, "--rate", 100], [*redrive, "--id", task]:
         w.broker.run(*repair)
         for how in restarts(w):
             equal(is_cancelled(task), True, f"the cancellation after {repair}, {how}")
-        Order(w, task=task).dies()
+        equal(next_delivery_may_be_cut_off(task), False, "an attempt in spite of the cancellation")
 
     # The broker must read the errors again after a restart, and the unique key needs the same version of the record.
     in_doubt = dies_while_cancelled("cancelled_after_failure", queue="doubt", dedup=DEDUP["Unique"], dedup_key="account")
@@ -214,6 +220,21 @@ def a_cancellation_outlasts_the_repair_of_a_task_that_has_failed(scratch: pathli
     w.broker.run("task", "retry", forced, "--force")
     w.broker.run("task", "retry", reset, "--from", "charge", "--force")
     equal(list(map(is_cancelled, (task, in_doubt, forced, reset))), [True, False, False, False], "the cancellations")
+
+
+def a_cancelled_task_is_not_held_from_its_refund(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    parent = Order(w, CHARGE)
+    children = [Order(w, CHARGE, queue="ship", task=parent.submit(step)) for step in ("first", "second")]
+    w.broker.run("task", "cancel", parent.id, "--tree")
+    parent.store(REFUND)
+    unfinished, in_doubt = children[0].dies(), children[1].dies("cancelled_after_failure")
+    w.restart(signal.SIGTERM)
+
+    equal(refused(w, "retry", in_doubt)["reason"], "parent_compensated", "a retry that would end the cancellation")
+    equal(refused(w, "retry", unfinished, "--from", "charge")["reason"], "repeats_step", "a reset")
+    answer = w.broker.ask("dlq", "redrive", "ship")
+    equal((answer["redriven"], skipped(answer)), (1, {in_doubt: "parent_compensated"}), "a redrive")
 
 
 def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pathlib.Path) -> None:
@@ -717,7 +738,7 @@ main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is
       a_child_is_held_once_its_parent_has_acted_on_its_failure, a_refund_holds_the_children_of_earlier_rounds,
       each_marked_step_holds_the_children_since_the_last,
       many_refunds_do_not_each_visit_all_children, a_rerun_repeats_no_attempt_that_the_journal_lacks,
-      a_refusal_names_the_refund_that_force_would_pass,
+      a_refusal_names_the_refund_that_force_would_pass, a_cancelled_task_is_not_held_from_its_refund,
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
       a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
       changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])

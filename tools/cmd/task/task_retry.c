@@ -8,7 +8,7 @@
 #include "wire/msg/failure_text.h"
 #include "wire/msg/step_retry.h"
 
-enum { TEXT_BYTES = 760, CAUSE_BYTES = 224, WARNING_BYTES = 176, NAME_SHOWN_BYTES = 60 };
+enum { TEXT_BYTES = 800, CAUSE_BYTES = 224, WARNING_BYTES = 176, NAME_SHOWN_BYTES = 60 };
 
 static bool broker_is_gone(int code)
 {
@@ -155,9 +155,10 @@ static void describe(struct verdict *v, const struct hlk_task_row *row,
 	(void)snprintf(
 	    v->text, sizeof v->text,
 	    "task %llu would end in the same way: %s; %sgive the first step that must run "
-	    "again with %s, start over with %s, or use %s if new code handles this%s",
+	    "again with %s, start over with %s, or use %s if new code handles this%s%s",
 	    (unsigned long long)row->task, cause, child_first, served ? "from=STEP" : "--from STEP",
-	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force", warning);
+	    served ? "rerun" : "hillock task rerun", served ? "force=true" : "--force", warning,
+	    v->fold.cancelled_ms ? "; each also ends its cancellation" : "");
 }
 
 static void judge_row(const struct hlk_task_row *row, void *ctx)

@@ -164,7 +164,10 @@ class MemoryTask implements TestTask {
 
     const hasFinishedCancellation = this.outcome.cancelled || blameOf(this.outcome.error)?.reason === "cancelled_after_failure";
     if (hasFinishedCancellation || options.force || options.fromStep !== undefined) this.#cancelled = false;
-    if (this.#cancelled) this.journal.arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
+    if (this.#cancelled) {
+      this.journal.arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
+      this.journal.cutOff = false;
+    }
 
     [this.outcome, this.due] = [undefined, this.world.now()];
     this.world.reopen(this);

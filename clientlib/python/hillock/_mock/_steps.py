@@ -26,6 +26,7 @@ class Journal:
     waiting: set[str] = dataclasses.field(default_factory=set)  # those that have a timeout and no outcome
     begun: bool = False
     cancelled: bool = False
+    cancelled_again: bool = False  # by a retry
     closed: bool = False
     first_reader: int = 0  # the first attempt that has had the journal since the last suspension
     arrivals: int = 0
@@ -89,7 +90,7 @@ class Journals:
     def may_be_cut_off(self, task: Task) -> bool:
         journal = self.of(task)
         journal.first_reader = journal.first_reader or task.attempt
-        return journal.first_reader != task.attempt and not task.is_last_attempt
+        return journal.first_reader != task.attempt and not journal.cancelled_again and not task.is_last_attempt
 
     def without_entries(self, task: Task, m: Table) -> Table:
         if m["unreached"]:  # the library has logged it
@@ -203,7 +204,7 @@ class Journals:
             return
 
         journal = self.of(task)
-        stays_cancelled = journal.cancelled and not (from_step or is_forced or has_finished_cancellation)
+        journal.cancelled_again = journal.cancelled and not (from_step or is_forced or has_finished_cancellation)
         journal.cancelled, journal.lines = False, None
         if from_step:
             journal.generation, journal.closed = journal.generation + 1, False
@@ -211,7 +212,7 @@ class Journals:
 
         has_marks = any(entry.flags & ENUMS["StepFlag"]["Compensation"] for entry in journal.entries)  # only then does a broker store that
         self.arrive(task, Entry("Redrive", "", flags=ENUMS["StepFlag"]["Forced"] if is_forced and has_marks else 0))
-        if stays_cancelled:
+        if journal.cancelled_again:
             self.cancel(task)
 
     def child_retried(self, child: Task) -> None:
