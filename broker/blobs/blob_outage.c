@@ -35,7 +35,7 @@ static void watch(struct shard *s, struct timer *t)
 	reads_watch(d);
 	uploads_watch(d);
 	map64_free(&o->extended, NULL);
-	if (d->reads || d->uploads)
+	if (d->reads.first || d->uploads)
 		timer_set(s, t, s->clock.now_ms + WATCH_MS);
 }
 

@@ -17,7 +17,7 @@
 enum { READ_PRESIGN_S = 900 };
 
 struct blob_read {
-	struct blob_read *next, *prev;
+	struct chain_node node;
 	struct blob_read *session_next;
 	struct session *session;    /* NULL: over */
 	struct blob_desk *desk;
@@ -36,6 +36,11 @@ struct blob_read {
 	bool fetching;              /* this node is copying the blob from another; the backend has not been asked yet */
 	char media[BLOB_MEDIA_BYTES + 1];
 };
+
+static struct blob_read *read_at(struct chain_node *node)
+{
+	return node ? CONTAINER_OF(node, struct blob_read, node) : NULL;
+}
 
 /* ---- answers ---- */
 
@@ -117,12 +122,7 @@ static void read_free(struct blob_read *r)
 	room_free(r);
 	if (r->reader)
 		d->backend->v->close(r->reader);
-	if (r->prev)
-		r->prev->next = r->next;
-	else
-		d->reads = r->next;
-	if (r->next)
-		r->next->prev = r->prev;
+	chain_leave(&r->node);
 	d->read_count--;
 	d->fetching -= r->fetching;
 	free(r);
@@ -171,6 +171,16 @@ static void failed(struct blob_read *r, enum err code, const char *text)
 		unavailable(r, code, text); /* another node's copy is being fetched */
 	else
 		give_up(r, code, text);
+}
+
+/* The others come first now. Otherwise a stream of new reads could keep one waiting until its client gives up. */
+static void note_sent(struct blob_read *r, uint32_t bytes)
+{
+	struct blob_desk *d = r->desk;
+	d->turn_bytes += bytes;
+	d->totals.read_bytes += bytes;
+	r->offset += bytes;
+	chain_append(&d->reads, &r->node);
 }
 
 /* ---- through memory ---- */
@@ -258,9 +268,7 @@ static void emit(struct blob_read *r)
 	const struct span bytes = span_of(r->room, r->filled);
 	msg_encode_blob_data(conn_out(c), &m, &bytes, r->filled > 0);
 	conn_touch(c);
-	r->desk->turn_bytes += r->filled;
-	r->desk->totals.read_bytes += r->filled;
-	r->offset += r->filled;
+	note_sent(r, r->filled);
 	r->hashed = false;
 	room_free(r);
 	if (last)
@@ -310,16 +318,13 @@ static void spliced(void *ctx, enum conn_file_how how)
 /* A whole chunk: it is a multiple of 8, so that nothing follows it. */
 static void splice(struct blob_read *r, struct conn *c, int file)
 {
-	struct blob_desk *d = r->desk;
 	const struct msg_blob_data m = { .read = r->id, .size = LIMIT_BLOB_CHUNK, .end = r->offset + LIMIT_BLOB_CHUNK == r->end,
 					 .offset = r->offset, .total = r->size, .media_type = media_of(r) };
 	msg_begin_blob_data(conn_out(c), &m);
 	r->whole = false; /* whoever gets it compares */
 	r->splicing = true;
 	conn_file_put(c, file, r->offset, LIMIT_BLOB_CHUNK, spliced, r);
-	d->turn_bytes += LIMIT_BLOB_CHUNK;
-	d->totals.read_bytes += LIMIT_BLOB_CHUNK;
-	r->offset += LIMIT_BLOB_CHUNK;
+	note_sent(r, LIMIT_BLOB_CHUNK);
 }
 
 /* ---- from another node ---- */
@@ -356,7 +361,7 @@ static void await_copy(struct blob_read *r)
 
 void reads_copying(struct blob_desk *d)
 {
-	for (struct blob_read *r = d->reads; r && d->fetching > 0; r = r->next)
+	for (struct blob_read *r = read_at(d->reads.first); r && d->fetching > 0; r = read_at(r->node.next))
 		if (r->fetching && !r->over)
 			say(conn_of(r), &(struct msg_blob_data){ .read = r->id, .offset = r->offset, .total = r->size, .media_type = span_str(r->media) });
 }
@@ -407,8 +412,9 @@ static void step(struct blob_read *r)
 
 void reads_run(struct blob_desk *d)
 {
-	for (struct blob_read *r = d->reads, *next; r; r = next) {
-		next = r->next;
+	uint32_t left = d->read_count; /* one that sends goes to the end */
+	for (struct blob_read *r = read_at(d->reads.first), *next; r && left > 0; r = next, left--) {
+		next = read_at(r->node.next);
 		step(r);
 	}
 }
@@ -424,7 +430,7 @@ static void retry(struct blob_read *r)
 
 void reads_watch(struct blob_desk *d)
 {
-	for (struct blob_read *r = d->reads; r; r = r->next) {
+	for (struct blob_read *r = read_at(d->reads.first); r; r = read_at(r->node.next)) {
 		if (r->over || r->wait_ms == 0)
 			continue;
 		if (outage_read_waits(d, r->session, r->key.number, waited(r), !r->first)) {
@@ -484,10 +490,7 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b, 
 	b->users++;
 	b->touched_ms = c->s->clock.wall_ms;
 	sha256_begin(&r->hash);
-	r->next = d->reads;
-	if (r->next)
-		r->next->prev = r;
-	d->reads = r;
+	chain_append(&d->reads, &r->node);
 	d->read_count++;
 	d->totals.reads++;
 	r->session_next = c->session->errands->reads;
@@ -589,8 +592,8 @@ void blob_reads_end(struct session *session)
 
 void reads_forget(struct blob_desk *d)
 {
-	while (d->reads) {
-		struct blob_read *r = d->reads;
+	while (d->reads.first) {
+		struct blob_read *r = read_at(d->reads.first);
 		r->reader = NULL; /* gone with its backend */
 		session_leave(r);
 		read_free(r);

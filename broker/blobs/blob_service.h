@@ -63,7 +63,7 @@ struct blob_desk {
 	uint64_t turn_bytes;          /* started in this turn */
 	struct upload *uploads, *next_grant; /* next_grant: whose turn it is to get credit */
 	uint32_t upload_count;
-	struct blob_read *reads;
+	struct chain reads;            /* the one that has sent a chunk last is at the end */
 	uint32_t read_count, fetching; /* fetching: reads that wait for a copy from another node */
 	struct removal *removals, **removals_last; /* that wait */
 	uint32_t removal_count, removals_busy;

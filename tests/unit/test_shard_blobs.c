@@ -64,6 +64,33 @@ static void what_cannot_go_from_file_to_socket_goes_through_memory(void **unused
 	world_close(&w);
 }
 
+static void downloads_take_turns(void **unused)
+{
+	enum { READS = 16 };
+	struct world w;
+	struct client c;
+	(void)unused;
+	world_init(&w);
+	world_open(&w);
+	client_open(&c, &w, 1);
+	struct content content = content_of(8 * CHUNK, 1);
+	(void)store(&c, 1, &content);
+
+	sim_peer_pause(c.peer, true); /* until all of them are ready to send */
+	for (uint32_t read = 0; read < READS; read++)
+		send_get(&c, 1 + read, &content, 0, 0, UINT64_MAX);
+	world_run(&w, 100 * SIM_MS);
+	sim_peer_pause(c.peer, false);
+
+	uint32_t begun = 0;
+	for (const struct msg_blob_data *d; !(d = &client_expect(&c, FRAME_BLOB_DATA)->blob_data)->end;)
+		begun += d->offset == 0;
+	assert_int_equal(begun, READS);
+	free(content.bytes);
+	client_free(&c);
+	world_close(&w);
+}
+
 static void a_part_of_a_blob_is_what_was_asked_for(void **unused)
 {
 	struct world w;
@@ -794,6 +821,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(what_goes_in_comes_out),
 		cmocka_unit_test(what_cannot_go_from_file_to_socket_goes_through_memory),
+		cmocka_unit_test(downloads_take_turns),
 		cmocka_unit_test(a_part_of_a_blob_is_what_was_asked_for),
 		cmocka_unit_test(a_store_without_urls_says_so),
 		cmocka_unit_test(what_is_there_is_not_sent_again),
