@@ -202,6 +202,7 @@ struct producer {
 	bool batch_sent_before;          /* the batch is a repeat */
 	uint64_t failed_seq;             /* during the callback of a failed submission: its number, and the error text without the outcome */
 	const char *failed_cause;
+	struct map64 withdrawn;          /* sequences with want_result that were sent and given up; their CONFIRMS is still to come */
 	struct repeatable *repeatable;   /* submit_wait.c; NULL = none */
 	uint32_t batch_count, sizes_cap;
 	uint32_t *sizes;
@@ -666,6 +667,7 @@ void producer_close(struct hlk *c, bool tell);
 void results_flush(struct hlk *c);
 void results_up(struct hlk *c);
 void results_expect(struct hlk *c, uint64_t task, bool ask, bool updates);
+void results_decline(struct hlk *c, uint64_t task); /* the broker may forget it, unless it is awaited or expected */
 void results_updates(struct hlk *c, const struct msg_updates *m, struct span payload);
 void results_frame(struct hlk *c, const struct msg_results *m, struct span payload);
 bool results_refused(struct hlk *c, uint32_t correlation, int code, struct cause cause, struct span text);

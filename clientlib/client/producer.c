@@ -575,6 +575,22 @@ static void resolve(struct hlk *c, struct submit_frame *f, uint64_t seq, const s
 		report_failure(c, slot, seq, *answer, sent_before);
 }
 
+/* The broker has begun to watch these tasks for us, and would go on until they end. */
+static void decline_withdrawn(struct hlk *c, const struct confirm_run *run)
+{
+	struct producer *p = &c->producer;
+	const uint64_t end = MIN_OF(run->first_seq + run->count, p->next_seq);
+	for (uint64_t seq = MAX_OF(run->first_seq, 1u); seq < end && p->withdrawn.count > 0; seq++) {
+		struct map64_slot *slot = map64_find(&p->withdrawn, seq);
+		if (!slot)
+			continue;
+
+		map64_remove(&p->withdrawn, slot);
+		if (run->code == ERR_OK && run->first_task)
+			results_decline(c, run->first_task + (seq - run->first_seq));
+	}
+}
+
 void producer_confirms(struct hlk *c, const struct msg_confirms *m)
 {
 	struct producer *p = &c->producer;
@@ -607,6 +623,7 @@ void producer_confirms(struct hlk *c, const struct msg_confirms *m)
 			answer.task = run.code == ERR_OK && run.first_task ? run.first_task + (seq - run.first_seq) : 0;
 			resolve(c, f, seq, &answer);
 		}
+		decline_withdrawn(c, &run);
 	}
 }
 
@@ -681,6 +698,7 @@ void producer_up(struct hlk *c)
 void producer_down(struct hlk *c)
 {
 	c->producer.unsent = NULL; /* all of them, once there is a connection: producer_up */
+	map64_free(&c->producer.withdrawn, NULL);
 	for (struct submit_frame *f = c->producer.first; f; f = f->next) {
 		f->sent_before = f->sent_before || (f->queued && !f->held && !c->link.took_nothing);
 		f->queued = false;
@@ -752,8 +770,11 @@ void producer_withdraw(struct hlk *c, const void *ctx, int code, const char *cau
 		batch_to_frame(c);
 	struct submit_frame *f = find_frame(p, seq);
 	ENSURE(f != NULL && f->count == 1);
-	if (f->queued && !f->held && !outcome_unqueue(c, f->end, f->bytes.len))
+	if (f->queued && !f->held && !outcome_unqueue(c, f->end, f->bytes.len)) {
 		f->sent_before = true;
+		if (f->want_result && f->confirm == HLK_CONFIRM_DURABLE)
+			map64_add(&p->withdrawn, seq, 0, NULL);
+	}
 	resolve(c, f, seq, &(struct hlk_confirmed){ .code = code, .text = cause });
 	(void)producer_more(c); /* what waited behind its upload */
 	report_spill_drain(c);

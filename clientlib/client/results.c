@@ -400,6 +400,12 @@ static void forget_unwanted(struct results *r, uint64_t task)
 	unwatch(r, task);
 }
 
+void results_decline(struct hlk *c, uint64_t task)
+{
+	forget_unwanted(&c->results, task);
+	client_touch(c);
+}
+
 static void await_unlink(struct results *r, struct await *a)
 {
 	if (a->next)

@@ -296,6 +296,17 @@ def callers_that_leave_cost_nothing(scratch: pathlib.Path) -> None:
     equal((outcome(staying[0])[0], outcome(staying[5])[1]["confirmed"]), (202, 1), "a gateway that stops tells what is confirmed")
 
 
+def a_wait_that_ends_before_its_confirm_leaves_no_watch(scratch: pathlib.Path) -> None:
+    with door(scratch, "--timeout", "300ms") as (broker, gateway), Connection(broker.port) as me:
+        wait_until(lambda: gateway.ask("POST", "/v1/submit/t.A", status=None).status == 202, "a client")
+        broker.process.send_signal(signal.SIGSTOP)
+        equal(outcome(gateway.begin("POST", "/v1/submit/t.B?wait=1h"))[1]["error"]["in_doubt"], True, "the outcome")
+        broker.process.send_signal(signal.SIGCONT)
+
+        wait_until(lambda: "t.B" in broker.run("task", "ls"), "the task exists")
+        wait_until(lambda: me.round_trip()["watches"] == 0, "nobody waits for it")
+
+
 def a_small_body_max_bounds_memory_and_no_payload(scratch: pathlib.Path) -> None:
     with door(scratch, "--body-max", "1k") as (broker, gateway):
         gateway.ask("POST", "/v1/submit/t.A", bytes(200000), 202)
@@ -337,4 +348,5 @@ main([a_task_has_its_options_and_keeps_its_result, bad_requests_are_told_why, ca
       submissions_are_not_misread,
       large_bytes_go_through_in_little_memory, yields_are_complete_for_a_reader_that_lags, events_come_or_are_counted,
       calls_are_answered_whole_or_in_parts, callers_that_leave_cost_nothing, a_small_body_max_bounds_memory_and_no_payload,
+      a_wait_that_ends_before_its_confirm_leaves_no_watch,
       no_confirm_is_no_success, requests_outlast_their_leader])
