@@ -31,12 +31,12 @@ app, journal = hillock.App("saga"), os.open(sys.argv[1], os.O_WRONLY | os.O_APPE
 def note(*words):
     os.write(journal, (" ".join(map(str, words)) + "\\n").encode())
 
-@app.register(concurrency=16, max_attempts=1000)
+@app.register(concurrency=16)
 async def child(run: int, ctx: hillock.Context) -> int:
     note("child", run, ctx.task)
     return run * 7
 
-@app.register(concurrency=32, max_attempts=1000)
+@app.register(concurrency=32)
 async def flow(run: int, ctx: hillock.Context) -> list[int]:
     step, values = ctx.step, []
     async def work(name):
@@ -71,7 +71,8 @@ def judge(lines, results):
 
 
 def runs_end_right_while_workers_and_leaders_are_killed(scratch: pathlib.Path) -> None:
-    cluster = Cluster(scratch, cluster_election="1s", session_grace="1s", queue_backoff_min="10ms", queue_backoff_max="50ms").start()
+    cluster = Cluster(scratch, cluster_election="1s", session_grace="1s", queue_backoff_min="10ms", queue_backoff_max="50ms",
+                      queue_max_attempts="1000").start()  # `register` cannot raise that of a task with steps
     cluster.whole()
     journal, chance, kills, over = scratch / "journal", random.Random(SEED), collections.Counter(), threading.Event()
     (scratch / "worker.py").write_text(WORKER)
