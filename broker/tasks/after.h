@@ -32,6 +32,11 @@ struct edge {
 	uint32_t own_prev, own_next; /* of `task` */
 };
 
+static inline uint64_t submit_edges(const struct submit_view *v, uint32_t count)
+{
+	return v->fixed.flags & SUBMIT_AFTER ? (uint64_t)count * (v->after.count + v->after.back_count) : 0;
+}
+
 struct group {
 	uint64_t number, members, size, open; /* size: 0 until it has a callback */
 	uint64_t done, failed, cancelled, expired, lost, dead;
