@@ -37,7 +37,7 @@ NO_PEERS = "^$"
 LATENCY = ("Latency from the scheduled submit until a worker has the task, and until the broker has answered its acknowledgement. "
            "Hillock's worker asks for a prompt answer. JetStream and RabbitMQ send none.")
 TABLES = [
-    *(Table(LATENCY, [Case(f"steady {rate:,}/s", tuple(QUANTILES), rate=rate)], peers="^(?!JetStream R3)")  # it cannot keep up
+    *(Table(LATENCY, [Case(f"steady {rate:,}/s", tuple(QUANTILES), rate=rate)], peers="^(?!JetStream R3)")  # 2.10 cannot keep up
       for rate in (1000, 5000)),
     Table("Producers x workers, each with its own connection and one task in flight, from equally thin clients. Valkey and Redis use LPUSH "
           "and BLMOVE, and answer each completion at once. Hillock sends that answer with the next task, as it does for its libraries, "
