@@ -755,7 +755,7 @@ bool submit_run_add(struct confirm_run *runs, uint32_t *run_count, struct confir
 uint32_t submit_queue(struct tasks *t, struct log *log, const struct task_head *head, const struct submit_check *check,
 		      enum err *code, struct cause *cause, char text[256]);
 
-/* tasks_submit_apply.c, tasks_settle.c, tasks_admin.c, tasks_compact.c: one apply each */
+/* submit/apply.c, tasks_settle.c, tasks_admin.c, tasks_compact.c: one apply each */
 void apply_submit(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
 		  struct applied *out);
 void apply_settle(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
@@ -781,7 +781,7 @@ void apply_event(struct tasks *t, const struct log_entry *entry, const struct lo
 		 struct applied *out);
 void topics_event_append(struct tasks *t, struct task_segment *s, const struct event_view *v, uint64_t addr);
 void tasks_arrive(struct tasks *t, const struct log_entry *entry, uint32_t class, uint64_t expires_ms, uint64_t first,
-		  uint32_t count); /* tasks_submit_apply.c */
+		  uint32_t count); /* submit/apply.c */
 /* Terminal state for an open task (h may be NULL). Keeps it where it is to be retained. */
 struct settlement {
 	uint64_t time_ms, result_addr; /* address of the record */

@@ -4,7 +4,7 @@
 #include "broker/records/tasks_record.h"
 #include "edit.h"
 
-/* tasks_submit.c: proposes a REC_SUBMIT with SUBMIT_COPY, without a producer or an idempotency key. `section` is submit_view.copy.
+/* submit/propose.c: proposes a REC_SUBMIT with SUBMIT_COPY, without a producer or an idempotency key. `section` is submit_view.copy.
  * Returns how many of the items it has; 0: out->runs[0] has the refusal. */
 uint32_t submit_propose_copy(struct tasks *t, struct log *log, const struct task_copy *copy, struct span section, uint64_t now_ms,
 			     struct submit_answer *out, uint64_t *addr);

@@ -1,14 +1,14 @@
-/* broker/tasks/tasks_submit_apply.c: from a committed REC_SUBMIT to numbered tasks. The invariants are in tasks_submit.c. */
-#include "after.h"
+/* broker/tasks/submit/apply.c: from a committed REC_SUBMIT to numbered tasks. The invariants are in propose.c. */
 #include "broker/state/blob_index.h"
-#include "dedup/exclusive.h"
-#include "dedup/keys.h"
-#include "edit/edit_apply.h"
-#include "flow/hooks.h"
-#include "life.h"
-#include "limits/rules.h"
-#include "steps/journal.h"
-#include "topics.h"
+#include "broker/tasks/after.h"
+#include "broker/tasks/dedup/exclusive.h"
+#include "broker/tasks/dedup/keys.h"
+#include "broker/tasks/edit/edit_apply.h"
+#include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/life.h"
+#include "broker/tasks/limits/rules.h"
+#include "broker/tasks/steps/journal.h"
+#include "broker/tasks/topics.h"
 
 struct arrival {
 	const struct log_entry *entry;

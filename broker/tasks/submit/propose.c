@@ -1,4 +1,4 @@
-/* broker/tasks/tasks_submit.c: from a frame of equal tasks to REC_SUBMIT records. tasks_submit_apply.c applies them.
+/* broker/tasks/submit/propose.c: from a frame of equal tasks to REC_SUBMIT records. apply.c applies them.
  *
  *   route -> TASKS_SUBMIT propose -> log ... commit -> TASKS_SUBMIT apply -> confirm, lanes
  *
@@ -10,18 +10,18 @@
  *  2. The runs of an answer cover its sequences without gap, in order.
  *  3. An item is accepted at most once per (producer, sequence) within the window, and at most once per key. One that repeats a key gets a
  *     record that lets its sequence stand for the task of that key, so that others can come after it. */
-#include "after.h"
+#include "broker/refusals/refusals.h"
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
-#include "dedup/exclusive.h"
-#include "dedup/keys.h"
-#include "edit/edit_apply.h"
-#include "flow/hooks.h"
-#include "life.h"
-#include "limits/rules.h"
-#include "steps/journal.h"
-#include "topics.h"
-#include "broker/refusals/refusals.h"
+#include "broker/tasks/after.h"
+#include "broker/tasks/dedup/exclusive.h"
+#include "broker/tasks/dedup/keys.h"
+#include "broker/tasks/edit/edit_apply.h"
+#include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/life.h"
+#include "broker/tasks/limits/rules.h"
+#include "broker/tasks/steps/journal.h"
+#include "broker/tasks/topics.h"
 #include "wire/msg/submit_keys.h"
 
 static const struct submitter nobody;
