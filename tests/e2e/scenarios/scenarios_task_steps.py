@@ -114,7 +114,7 @@ def a_cancellation_and_a_redrive_are_shown_as_the_handler_sees_them(scratch: pat
     equal(steps_of(w.broker.ask("dlq", "show", task), "name", "state"), [("rest", "cancelled"), ("refund", "failed")], "a dead letter")
     w.broker.run("task", "retry", task)
     shown = w.broker.ask("task", "show", task)
-    equal((steps_of(shown, "name"), "cancel_requested_ms" in shown), ([("rest",)], False), "after the redrive")
+    equal((steps_of(shown, "name"), "cancel_requested_ms" in shown), ([("rest",)], True), "after the retry, which keeps it")
     store(worker, begin(worker), step_entry("Run", "refund", b"1"))
     equal(steps_of(w.broker.ask("task", "show", task), "state", "error"), [("cancelled", None), ("done", None)], "the step, run again")
     plain = w.client().put("plain")
