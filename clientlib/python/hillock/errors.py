@@ -89,7 +89,7 @@ def blamed(error: Error, reason: str, subject: str) -> Error:
 
 
 def item_cause(message: Table, item: int) -> tuple[str, str]:
-    """The reason and the subject of one item of RESULTS or ANSWER."""
+    """The reason and the subject of one item of RESULTS, ANSWER or REPORT."""
     return next(((one["reason"], one["subject"]) for one in message["causes"] if one["item"] == item), ("", ""))
 
 

@@ -101,7 +101,7 @@ class Times:
             if (holder := task.holder) and task.attempt == attempt:
                 self.revoke(task)
                 holder.on_report({"items": [(task.id, attempt, 1, 0, 0, 0, ENUMS["ReportVerb"]["Fail"], 0, CODES["Timeout"])],
-                                  "parts": [text.encode()]})
+                                  "causes": [], "parts": [text.encode()]})
         self.set(task, name, after_ms, overrun)
 
     def revoke(self, task: Task) -> None:
