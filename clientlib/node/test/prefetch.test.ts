@@ -135,9 +135,13 @@ for (const [kind, handler] of Object.entries({ slow: "new Promise(() => undefine
 
 test("it does not grow for tasks with one attempt", async (t) => {
   const client = clientFor(t, { url: the.broker.url });
-  let run = 0;
+  let deliveries = 0;
   let mostAhead = 0;
-  await client.work("once", () => void (mostAhead = Math.max(mostAhead, client.session.claims.last - ++run)), { prefetch: "auto" });
+  await client.work("once", (_, context) => {
+    deliveries += context.attempt; // a process that pauses before the call gives its task back, and gets it again
+    mostAhead = Math.max(mostAhead, client.session.claims.last - deliveries);
+  }, { prefetch: "auto" });
+
   await runAll("once", 100, { maxAttempts: 1 });
   assert.equal(mostAhead, 0);
 });
