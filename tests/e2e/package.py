@@ -10,9 +10,9 @@ import subprocess
 import sys
 import textwrap
 import types
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
-from broker import Process, contains, equal
+from broker import RUN, Process, Skip, contains, equal
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 os.environ["PYTHONPATH"] = str(ROOT / "clientlib/python")
@@ -50,6 +50,18 @@ def python_with(*modules: str) -> str:
         if os.path.exists(python) and subprocess.run([python, "-c", check], check=False).returncode == 0:
             return python
     raise AssertionError(f"no Python has {', '.join(modules)}: run tools/setup.sh full")
+
+
+def continue_with(find_python: Callable[[], object]) -> None:
+    """Runs this test program in another interpreter, or skips it if there is none."""
+    try:
+        python = str(find_python())
+    except Skip as why:
+        print(f"skipped {pathlib.Path(sys.argv[0]).stem}: {why}")
+        sys.exit(77)
+
+    if python not in (sys.executable, os.environ.get("CONTINUED_WITH")):
+        os.execve(python, [python, "-B", str(RUN), *sys.argv], {**os.environ, "CONTINUED_WITH": python})
 
 
 def context_with(payload: bytes, headers: dict[str, str]) -> object:

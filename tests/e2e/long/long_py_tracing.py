@@ -1,23 +1,16 @@
 """Traces of Python tasks, with the real OpenTelemetry SDK, in threads, coroutines and child processes.
 
-Usage: run.py long_py_tracing BUILD_DIR [TEST...]. Debian does not have the SDK, so run it with a Python that does, for example after
-`micromamba create -p DIR -c conda-forge opentelemetry-sdk`."""
+Usage: run.py long_py_tracing BUILD_DIR [TEST...]. The SDK comes from conda-forge. Without micromamba, the tests are skipped."""
 
 import contextlib
 import importlib
 import json
 import pathlib
 
-from broker import WAIT_S, Skip, equal, main, wait_until
-from package import hillock
+from broker import WAIT_S, equal, main, wait_until
+from conda_python import conda_python
+from package import continue_with, hillock
 from pooled import command, with_broker
-
-
-def load():
-    try:
-        return importlib.import_module("traced_app")
-    except ModuleNotFoundError as error:
-        raise Skip(f"this Python lacks the package opentelemetry-sdk ({error})") from None
 
 
 def spans(**wanted):
@@ -55,16 +48,17 @@ def check(module):
 
 @with_broker()
 def each_attempt_has_a_span_in_threads_and_coroutines(_):
-    with (module := load()).app:
+    with (module := importlib.import_module("traced_app")).app:
         check(module)
 
 
 @with_broker()
 def each_attempt_has_a_span_in_child_processes(_):
-    module = load()
+    module = importlib.import_module("traced_app")
     command("traced_app", "--processes", 2).wait_for("traced serves ")
     check(module)
 
 
 if __name__ == "__main__":
+    continue_with(lambda: conda_python("3.12", "opentelemetry-sdk"))
     main([each_attempt_has_a_span_in_threads_and_coroutines, each_attempt_has_a_span_in_child_processes])

@@ -1,5 +1,6 @@
 """Interpreters from conda-forge. They are not in package.py, because a test that uses `toolchains` depends on all libraries."""
 
+import os
 import pathlib
 import shutil
 import subprocess
@@ -16,9 +17,15 @@ def conda_python(version: str, *packages: str) -> pathlib.Path:
             if not shutil.which("micromamba"):
                 raise Skip(f"micromamba is needed to install Python {version}")
             shutil.rmtree(folder, ignore_errors=True)
-            done = subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, "--override-channels", "--channel",
-                                   "conda-forge", f"python={version}", *packages], capture_output=True, text=True, check=False)
+            done = subprocess.run(["micromamba", "create", "--yes", "--prefix", folder, "--override-channels", "--channel", "conda-forge",
+                                   f"python={version}", *packages], capture_output=True, text=True, check=False)
             if done.returncode:
                 raise Skip(f"micromamba could not install Python {version}: {' '.join(done.stderr.split())[-300:]}")
             (folder / "complete").touch()
     return folder / "bin/python"
+
+
+def django_6() -> str:
+    """Debian has an older Django, without connection pools and django.tasks."""
+    packages = ("django", "psycopg", "psycopg-pool", "psycopg2", "asyncpg", "sqlalchemy", "greenlet")
+    return os.environ.get("HILLOCK_DJANGO6_PYTHON") or str(conda_python("3.13", *packages))

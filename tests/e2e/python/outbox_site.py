@@ -5,18 +5,11 @@ import functools
 import os
 import pathlib
 import subprocess
-import sys
 from collections.abc import Callable
 
-from broker import HILLOCK, RUN, Broker, Process, wait_until
+from broker import HILLOCK, Broker, Process, wait_until
 from package import hillock
 from postgres import Postgres
-
-
-def continue_with(python: str) -> None:
-    """Runs this test program in another interpreter."""
-    if python not in (sys.executable, os.environ.get("CONTINUED_WITH")):
-        os.execve(python, [python, "-B", str(RUN), *sys.argv], {**os.environ, "CONTINUED_WITH": python})
 
 
 @functools.cache

@@ -1,7 +1,6 @@
 """A restart of PostgreSQL costs a Django worker no attempt, however Django keeps its connections.
 
-Usage: run.py scenarios_py_django_restart BUILD_DIR [TEST...]. Pools and django.tasks need the Django 6 of HILLOCK_DJANGO6_PYTHON; see
-tests/README.md. Without it, those tests are skipped."""
+Usage: run.py scenarios_py_django_restart BUILD_DIR [TEST...]. Pools and django.tasks need Django 6; see tests/README.md."""
 
 import os
 import pathlib
@@ -9,7 +8,8 @@ import signal
 import subprocess
 from typing import Any
 
-from broker import WAIT_S, Broker, Process, Skip, equal, main
+from broker import WAIT_S, Broker, Process, equal, main
+from conda_python import django_6
 from outbox_site import database
 from package import python_with
 
@@ -80,12 +80,6 @@ from jobs import run
 name, *aliases = sys.argv[1:]
 print(*(alias for alias in aliases if run(name, alias) == run(name, alias)))
 """
-
-
-def django_6() -> str:
-    if not (python := os.environ.get("HILLOCK_DJANGO6_PYTHON")):
-        raise Skip("HILLOCK_DJANGO6_PYTHON does not name a Python with Django 6")
-    return python
 
 
 def check_restarts(scratch: pathlib.Path, python: str, aliases: dict[str, dict[str, Any]], jobs: str, worker: list[str]) -> None:

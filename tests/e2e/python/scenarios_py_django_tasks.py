@@ -1,7 +1,6 @@
 """The backend of django.tasks in a real Django 6 project, with PostgreSQL, the relay and `manage.py hillock_worker`.
 
-Usage: run.py scenarios_py_django_tasks BUILD_DIR [TEST...]. HILLOCK_DJANGO6_PYTHON names an interpreter that has Django 6; see
-tests/README.md. Without it, the tests are skipped."""
+Usage: run.py scenarios_py_django_tasks BUILD_DIR [TEST...]. tests/README.md says where Django 6 comes from."""
 
 import asyncio
 import datetime
@@ -18,14 +17,12 @@ import urllib.request
 import uuid
 
 from broker import BUILD, RUN, WAIT_S, Process, contains, equal, main, wait_until
-from outbox_site import continue_with, database, with_site
-from package import hillock
+from conda_python import django_6
+from outbox_site import database, with_site
+from package import continue_with, hillock
 from postgres import free_port
 
-if not os.environ.get("HILLOCK_DJANGO6_PYTHON"):
-    print("skipped django_tasks: HILLOCK_DJANGO6_PYTHON does not name a Python with Django 6")
-    sys.exit(77)
-continue_with(os.environ["HILLOCK_DJANGO6_PYTHON"])
+continue_with(django_6)
 PROJECT = pathlib.Path(__file__).resolve().with_name("django_project")
 os.environ.update(DJANGO_SETTINGS_MODULE="shop.settings", SHOP_PORT=str(database().port), PYTHONDONTWRITEBYTECODE="1")
 sys.path.insert(0, str(PROJECT))

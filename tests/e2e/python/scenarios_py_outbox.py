@@ -18,11 +18,11 @@ import unittest.mock
 import uuid
 
 from broker import WAIT_S, Skip, equal, main, wait_until
-from outbox_site import continue_with, database, with_site
-from package import hillock, program, python_with, raises, refused
+from outbox_site import database, with_site
+from package import continue_with, hillock, program, python_with, raises, refused
 
 MODULES = ("psycopg", "psycopg_pool", "psycopg2", "asyncpg", "sqlalchemy", "django")
-continue_with(python_with(*MODULES))
+continue_with(lambda: python_with(*MODULES))
 psycopg, psycopg_pool, psycopg2, asyncpg, sqlalchemy, django = map(importlib.import_module, MODULES)
 extras, pool2, orm, aio, db, conf, testing = map(importlib.import_module, (
     "psycopg2.extras", "psycopg2.pool", "sqlalchemy.orm", "sqlalchemy.ext.asyncio", "django.db", "django.conf", "hillock.testing"))

@@ -9,10 +9,10 @@ import logging.handlers
 from collections.abc import Iterator
 
 from broker import equal, main
-from outbox_site import Site, continue_with, database, with_site
-from package import hillock, python_with, refused
+from outbox_site import Site, database, with_site
+from package import continue_with, hillock, python_with, refused
 
-continue_with(python_with("psycopg2", "asyncpg", "sqlalchemy", "django"))
+continue_with(lambda: python_with("psycopg2", "asyncpg", "sqlalchemy", "django"))
 sqlalchemy, orm, aio, django, conf, transaction = map(importlib.import_module, (
     "sqlalchemy", "sqlalchemy.orm", "sqlalchemy.ext.asyncio", "django", "django.conf", "django.db.transaction"))
 
