@@ -575,6 +575,16 @@ static void resolve(struct hlk *c, struct submit_frame *f, uint64_t seq, const s
 		report_failure(c, slot, seq, *answer, sent_before);
 }
 
+/* A repeat has the sequence number of the first attempt, and gets a CONFIRMS of its own. */
+static void note_withdrawn(struct producer *p, uint64_t seq)
+{
+	struct map64_slot *slot = map64_find(&p->withdrawn, seq);
+	if (slot)
+		slot->value++;
+	else
+		map64_add(&p->withdrawn, seq, 1, NULL);
+}
+
 /* The broker has begun to watch these tasks for us, and would go on until they end. */
 static void decline_withdrawn(struct hlk *c, const struct confirm_run *run)
 {
@@ -585,7 +595,8 @@ static void decline_withdrawn(struct hlk *c, const struct confirm_run *run)
 		if (!slot)
 			continue;
 
-		map64_remove(&p->withdrawn, slot);
+		if (--slot->value == 0)
+			map64_remove(&p->withdrawn, slot);
 		if (run->code == ERR_OK && run->first_task)
 			results_decline(c, run->first_task + (seq - run->first_seq));
 	}
@@ -773,7 +784,7 @@ void producer_withdraw(struct hlk *c, const void *ctx, int code, const char *cau
 	if (f->queued && !f->held && !outcome_unqueue(c, f->end, f->bytes.len)) {
 		f->sent_before = true;
 		if (f->want_result && f->confirm == HLK_CONFIRM_DURABLE)
-			map64_add(&p->withdrawn, seq, 0, NULL);
+			note_withdrawn(p, seq);
 	}
 	resolve(c, f, seq, &(struct hlk_confirmed){ .code = code, .text = cause });
 	(void)producer_more(c); /* what waited behind its upload */

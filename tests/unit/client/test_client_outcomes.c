@@ -186,6 +186,28 @@ static void test_a_repeat_has_the_sequence_number_of_the_first_attempt(void **st
 	finish(b, c);
 }
 
+static void test_a_submission_with_a_result_can_be_given_up_twice(void **state)
+{
+	const struct hlk_submit_options awaited = { .type = "t.X", .want_result = true };
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	(void)state;
+	welcome(b, c, false, 60000);
+
+	assert_int_equal(hlk_submit_wait(c, &awaited, "1", 1, 100, NULL, NULL), HLK_TIMEOUT);
+	hear(b, c, FRAME_SUBMIT);
+	assert_int_equal(hlk_submit_repeat_wait(c, 100, NULL, NULL), HLK_TIMEOUT);
+	hear(b, c, FRAME_SUBMIT);
+
+	/* Each copy can start a watch. */
+	const uint64_t producer = b->msg.submit.producer;
+	for (uint8_t is_duplicate = 0; is_duplicate < 2; is_duplicate++) {
+		confirm(b, producer, (struct confirm_run){ 1, 51, 1, ERR_OK, 0, is_duplicate }, NULL);
+		hear(b, c, FRAME_FORGET);
+	}
+	finish(b, c);
+}
+
 struct outcomes { uint32_t known, unknown; };
 
 static void count_outcome(struct hlk *c, const struct hlk_confirmed *confirmed, void *ctx)
@@ -238,6 +260,7 @@ int main(void)
 		cmocka_unit_test(test_a_failed_event_does_not_leave_with_its_batch),
 		cmocka_unit_test(test_what_was_sent_is_unknown_and_is_not_sent_again),
 		cmocka_unit_test(test_a_repeat_has_the_sequence_number_of_the_first_attempt),
+		cmocka_unit_test(test_a_submission_with_a_result_can_be_given_up_twice),
 		cmocka_unit_test(test_a_refused_task_is_not_sent_again_with_its_frame),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
