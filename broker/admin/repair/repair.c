@@ -1,6 +1,7 @@
 /* broker/admin/repair/repair.c: see repair.h.
  *
- * A plain retry repeats nothing, so the holds in memory decide it. A reset and a rerun give steps new keys, and need the journal. */
+ * A plain retry repeats nothing, so the holds in memory decide it, except for a cancelled child. A reset and a rerun give steps new keys,
+ * and need the journal. */
 #include "repair.h"
 
 #include "broker/admin/admin.h"
@@ -347,6 +348,33 @@ static enum err reset(const struct repair *r, struct repair_hold hold)
 	return e;
 }
 
+static bool has_gone_past_cancellation(const struct step_fold *fold)
+{
+	uint32_t cancelled_at = UINT32_MAX;
+	for (size_t i = 0; i < step_count(&fold->steps); i++) {
+		const struct step_summary *s = step_at(&fold->steps, i);
+		const bool is_exempt = s->is_compensation || s->kind == STEP_CLOSE || is_version_marker(fold, s);
+		if (s->state == TASK_CANCELLED)
+			cancelled_at = MIN_OF(cancelled_at, s->last);
+		else if (s->first > cancelled_at && !is_exempt)
+			return true;
+	}
+	return false;
+}
+
+/* A function that has caught its cancellation goes on from there, so `hold` applies although the retry keeps the cancellation. */
+static enum err check_stays_cancelled(const struct repair *r, struct repair_hold hold)
+{
+	struct step_fold fold;
+	enum err e = read_journal(r, &fold);
+	if (e != ERR_OK)
+		return e;
+
+	e = has_gone_past_cancellation(&fold) ? refuse_held(r, hold) : check_complete(r, &fold);
+	step_fold_free(&fold);
+	return e;
+}
+
 enum err repair_retry(const struct repair *r, uint32_t *records)
 {
 	struct shard *s = r->c->s;
@@ -363,6 +391,13 @@ enum err repair_retry(const struct repair *r, uint32_t *records)
 	const struct repair_hold of_retry = repair_hold_of_retry(s->tasks, r->task);
 	if (is_in_the_way(r, of_retry))
 		return refuse_held(r, of_retry);
+
+	/* As with a reset, only a request for one task can wait for the disk. */
+	if (of_retry.reason == REASON_CANCELLATION_UNPROVEN && must_ask(r)) {
+		const enum err e = r->m->tasks.count == 1 ? check_stays_cancelled(r, hold) : refuse_held(r, of_retry);
+		if (e != ERR_OK)
+			return e;
+	}
 
 	const struct repair_hold of_waiting = repair_hold_of_waiting(s->tasks, r->task);
 	if (is_in_the_way(r, of_waiting))

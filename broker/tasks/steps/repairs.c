@@ -130,13 +130,20 @@ bool repair_keeps_cancellation(const struct tasks *t, uint64_t task)
 	return has_unfinished_cancellation(t, task) && journal_of(t, task)->stop != STOP_CANCELLED_AFTER_FAILURE;
 }
 
-/* A task that stays cancelled can do no more than it could before it failed. A hold would leave only force, which ends the cancellation. */
+/* Force ends a cancellation, so a task that stays cancelled must be able to pass a hold without it. Once it has stored a marked step, it
+ * can only compensate. Until then its function may be one without marks, which can catch the cancellation and go forward. */
 struct repair_hold repair_hold_of_retry(struct tasks *t, uint64_t task)
 {
 	const struct repair_hold hold = repair_hold_of(t, task);
 	const bool stays_cancelled = repair_keeps_cancellation(t, task) && journal_of(t, task)->stop != STOP_UNREAD &&
 				     tasks_may_write(t, FORMAT_KEPT_KEYS);
-	return hold.strength == HOLD_UNLESS_FORCED && stays_cancelled ? no_hold : hold;
+	if (hold.strength != HOLD_UNLESS_FORCED || !stays_cancelled)
+		return hold;
+
+	if (steps_compensation(t, task) != COMPENSATION_NONE)
+		return no_hold;
+	return (struct repair_hold){ HOLD_IN_BULK, REASON_CANCELLATION_UNPROVEN, hold.other,
+				     "its parent may not count on it, and its function might catch its cancellation; check that, and retry it alone" };
 }
 
 enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out)

@@ -223,18 +223,32 @@ def a_cancellation_outlasts_the_repair_of_a_task_that_has_failed(scratch: pathli
 
 
 def a_cancelled_task_is_not_held_from_its_refund(scratch: pathlib.Path) -> None:
+    """Only the marks of its function prove that it will not go forward, since a function without marks can catch the cancellation."""
     w = World(scratch, {})
     parent = Order(w, CHARGE)
-    children = [Order(w, CHARGE, queue="ship", task=parent.submit(step)) for step in ("first", "second")]
+    children = [Order(w, CHARGE, queue="ship", task=parent.submit(f"child{number}")) for number in range(4)]
     w.broker.run("task", "cancel", parent.id, "--tree")
     parent.store(REFUND)
-    unfinished, in_doubt = children[0].dies(), children[1].dies("cancelled_after_failure")
-    w.restart(signal.SIGTERM)
 
-    equal(refused(w, "retry", in_doubt)["reason"], "parent_compensated", "a retry that would end the cancellation")
-    equal(refused(w, "retry", unfinished, "--from", "charge")["reason"], "repeats_step", "a reset")
+    cancelled = step_entry("Run", "approve", state="Cancelled")
+    refunding = children[0].store(cancelled, REFUND_FAILS).dies()
+    before_refund = children[1].store(cancelled).dies()
+    shipping = children[2].store(cancelled, SHIP_FAILS).dies()
+    in_doubt = children[3].dies("cancelled_after_failure")
+
+    for how in restarts(w):
+        for task in shipping, in_doubt:
+            equal(refused(w, "retry", task)["reason"], "parent_compensated", f"a retry that could ship, {how}")
+    equal(refused(w, "retry", before_refund, "--from", "charge")["reason"], "repeats_step", "a reset")
+    equal(w.client(features=STEPS3).ask("TaskRetry", tasks=[shipping, before_refund])["count"], 0, "a retry of several tasks")
+
     answer = w.broker.ask("dlq", "redrive", "ship")
-    equal((answer["redriven"], skipped(answer)), (1, {in_doubt: "parent_compensated"}), "a redrive")
+    held = {before_refund: "cancellation_unproven", shipping: "cancellation_unproven", in_doubt: "parent_compensated"}
+    equal((answer["redriven"], skipped(answer)), (1, held), "a redrive")
+
+    w.broker.run("task", "retry", before_refund)
+    for task in refunding, before_refund:
+        equal(journal(w.client(features=STEPS3), task)[-1].kind, "Cancel", "the last entry")
 
 
 def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pathlib.Path) -> None:

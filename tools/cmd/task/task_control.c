@@ -208,7 +208,7 @@ const struct command task_retry_command = {
 	"do it anyway. With --from, that also cancels the open children of the steps that run again. A task is never retried while another "
 	"open task has its unique key.\n"
 	"A task with steps that has failed during its cancellation stays cancelled, and goes on to its refund. --force and --from end the "
-	"cancellation.\n"
+	"cancellation. So does the retry after the reason cancelled_after_failure, which runs all remaining steps.\n"
 	"With --payload or --file, this is hillock task rerun: a new task with a new id takes the place of a dead letter. Use that command "
 	"also for a task that is done, or is only in the history.",
 	"hillock task retry 4711\tRequeue a task, and reset its attempts\n"
