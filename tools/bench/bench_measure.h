@@ -12,8 +12,8 @@
 		"stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress"                         \
 	}
 #define BENCH_LARGE_HELP                                                                                                                   \
-	"Payloads above 256 KiB lower the defaults, so that a run sends about 1 GiB and has about 64 MiB in flight. Payloads above the "   \
-	"broker's blob_threshold travel as blobs."
+	"Payloads above 256 KiB lower the defaults, so that a run sends about 1 GiB and has about 64 MiB in flight. The payload of a "     \
+	"task is a blob above blob_threshold, and that of an event or a call above blob_message_threshold."
 #define BENCH_FAILOVER_COLUMNS                                                                                                             \
 	{ "reconnects", "reconnects", COLUMN_NUMBER },                                                                                     \
 	{                                                                                                                                  \
