@@ -175,8 +175,9 @@ step "A short benchmark: submit, sync, confirm, push, start, complete, settle sy
 say "hillock bench task --producers 1 --workers 1 --size 128 --count $bench"
 "$hillock" bench task --producers 1 --workers 1 --size 128 --count "$bench" --disk "$dir" -o jsonl >"$dir/bench" ||
 	die "the benchmark found something wrong: $(cat "$dir/bench")"
-sed -E 's/^\{"tasks":([0-9]+).*"tasks_per_s":([0-9]+).*"confirm_us":\{"p50":([0-9.]+),"p99":([0-9.]+).*"e2e_us":\{"p50":([0-9.]+),"p99":([0-9.]+).*"durable":"([a-z]+)".*$/   \1 tasks, \2 tasks\/s; confirm p50 \3 us, p99 \4 us; whole cycle p50 \5 us, p99 \6 us; a confirm meant: \7/' "$dir/bench"
-say "$(cat "$dir/bench")"
+jq -r 'def times: "p50 \(.p50 | round) us, p99 \(.p99 | round) us";
+	"   \(.tasks) tasks, \(.tasks_per_s) tasks/s; confirm \(.confirm_us | times); whole cycle \(.e2e_us | times); a confirm meant: \(.durable)"' \
+	"$dir/bench"
 
 step "The broker stops in good order"
 kill "$broker"
