@@ -32,7 +32,8 @@ static bool spec_has_effect(uint64_t task, const char *effect)
 
 	FILE *file = effects_open("a+e");
 	bool found = false;
-	rewind(file);
+	if (fseek(file, 0, SEEK_SET) != 0)
+		abort();
 	while (!found && fgets(line, sizeof line, file))
 		found = is_word(line, wanted);
 	(void)fclose(file);

@@ -16,7 +16,7 @@ import enum
 import functools
 import itertools
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .._blobs import BLOB, Blob, File
 from .._job import Job, Ref, clip, describe
@@ -273,7 +273,7 @@ class Delivery(Job):
             self.is_progress_due = True
             tell_later(self.worker.link.loop, self.send_progress)
 
-    def say(self, verb: str, text: str, **more: int) -> None:
+    def say(self, verb: str, text: str, **more: Any) -> None:
         if self.task and not self.is_lost:
             tell(self.worker.link.loop, functools.partial(self.worker.reports.add, self.ref, verb, clip(text), **more))
 
