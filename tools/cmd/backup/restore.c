@@ -131,7 +131,8 @@ static bool restore_stream(struct copying *c, bool *whole)
 	uint64_t files = 0;
 	if (!stream_unpack(c, &files))
 		return false;
-	rewind(c->manifest);
+	if (fseek(c->manifest, 0, SEEK_SET) != 0)
+		return copy_failed("the manifest", "seek");
 	if (!restore_all(c, whole))
 		return false;
 	if (files != c->files)
