@@ -82,9 +82,9 @@ def mistakes_in_the_configuration_name_file_and_line(scratch):
     contains(run("--config", path, "--print-config").stdout, "heartbeat = 10s")
 
 
-def certificate(scratch, name, days=90, hosts=0):
+def certificate(scratch, name, days=90, hosts=0, domain="example.org"):
     """A self-signed one with its key, which only its owner may read."""
-    names = ["-addext", "subjectAltName=" + ",".join(f"DNS:node-{n:05}.hillock.example.org" for n in range(hosts))] if hosts else []
+    names = ["-addext", "subjectAltName=" + ",".join(f"DNS:node-{n:05}.hillock.{domain}" for n in range(hosts))] if hosts else []
     subprocess.run(["openssl", "req", *names, "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", str(days),
                     "-subj", f"/CN={name}", "-keyout", scratch / f"{name}.key", "-out", scratch / f"{name}.pem"], check=True,
                    capture_output=True)
@@ -120,11 +120,16 @@ def check_config_looks_at_what_the_settings_name(scratch):
     check(OK, "")
     check(OK, "expires in", tls_cert=scratch / "two.pem", tls_key=scratch / "two.key")
     check(USAGE, "written.conf:4: tls_key: private key: it does not match the certificate", tls_key=scratch / "two.key")
-    certificate(scratch, "large", hosts=500)
-    certificate(scratch, "huge", hosts=600)
+    long_domain = "subdomain." * 13 + "example"  # newer versions of wolfSSL limit the number of names
+    certificate(scratch, "large", hosts=100, domain=long_domain)
+    certificate(scratch, "huge", hosts=120, domain=long_domain)
     check(OK, "", tls_cert=scratch / "large.pem", tls_key=scratch / "large.key")
     check(USAGE, "tls_key: private key: it does not match the certificate", tls_cert=scratch / "large.pem")
     check(USAGE, "written.conf:3: tls_cert: certificate: it is too large", tls_cert=scratch / "huge.pem", tls_key=scratch / "huge.key")
+    certificate(scratch, "many", hosts=200)
+    many = run("--config", write(scratch, f"data = {scratch}/data\ntls_cert = {scratch}/many.pem\ntls_key = {scratch}/many.key"),
+               "--check-config")
+    equal(many.returncode == OK or "alternative names, which this wolfSSL cannot read" in many.stderr, True, many.stderr)
     check(USAGE, f"written.conf:3: tls_cert: {scratch}/none.pem: No such file", tls_cert=scratch / "none.pem")
     check(USAGE, f"tls_ca: {scratch}/bad: it contains no PEM", tls_ca=scratch / "bad", tls_verify="required")
     check(USAGE, "listen: directory /nonexistent: No such file", listen="unix:///nonexistent/socket")

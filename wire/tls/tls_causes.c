@@ -53,6 +53,11 @@ const char *tls_cert_fault(const struct tls_cert *cert)
 		return "has a critical extension that wolfSSL does not know: issue it without that extension";
 	case KEYUSAGE_E:
 		return "has the key usage keyCertSign without being a CA: issue it without that usage";
+#ifdef WOLFSSL_MAX_ALT_NAMES
+	case ASN_ALT_NAME_E:
+		return "has over " WC_STRINGIFY(WOLFSSL_MAX_ALT_NAMES) " alternative names, which this wolfSSL cannot read, or a malformed one: "
+		       "issue it with fewer names";
+#endif
 	default:
 		return "has a field or algorithm that wolfSSL cannot read: issue it again with a usual key and fewer extensions";
 	}
