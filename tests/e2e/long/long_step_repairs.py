@@ -381,8 +381,11 @@ def a_hold_reaches_every_descendant(scratch: pathlib.Path) -> None:
             ends(w, queue)
         want |= dict.fromkeys((top, lower.id, deep, orphan, late), reason)
 
+    # The forced reset has cancelled the second `top`, so a retry can only finish its refund. A rerun would start over.
+    del want[top]
     for how in restarts(w):
         equal(holds(w), want, how)
+        equal(refused(w, "rerun", top)["reason"], "child_replaced", f"a rerun, {how}")
     equal([w.broker.ask("dlq", "redrive", queue)["redriven"] for queue in ("ship", "refund")], [0, 4], "the redrives")
 
 
