@@ -134,16 +134,12 @@ for (const [kind, handler] of Object.entries({ slow: "new Promise(() => undefine
 }
 
 test("it does not grow for tasks with one attempt", async (t) => {
-  const client = clientFor(t, { url: the.broker.url });
-  let deliveries = 0;
-  let mostAhead = 0;
-  await client.work("once", (_, context) => {
-    deliveries += context.attempt; // a process that pauses before the call gives its task back, and gets it again
-    mostAhead = Math.max(mostAhead, client.session.claims.last - deliveries);
-  }, { prefetch: "auto" });
+  // Counting deliveries would not show this, because a process that pauses before a call gives its task back, and gets another.
+  const resize = t.mock.method(AutoPrefetch.prototype, "resize");
+  await clientFor(t, { url: the.broker.url }).work("once", ignore, { prefetch: "auto" });
 
-  await runAll("once", 100, { maxAttempts: 1 });
-  assert.equal(mostAhead, 0);
+  await runAll("once", 300, { maxAttempts: 1 });
+  assert.deepEqual(new Set(resize.mock.calls.map(({ result }) => result)), new Set([0]));
 });
 
 test("a batch handler and other words are refused", async () => {
