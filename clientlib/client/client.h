@@ -202,7 +202,7 @@ struct producer {
 	bool batch_sent_before;          /* the batch is a repeat */
 	uint64_t failed_seq;             /* during the callback of a failed submission: its number, and the error text without the outcome */
 	const char *failed_cause;
-	struct map64 withdrawn;          /* sequences with want_result that were sent and given up, to the CONFIRMS still to come */
+	struct map64 withdrawn;          /* by sequence: the CONFIRMS still to come for given-up submissions with want_result */
 	struct repeatable *repeatable;   /* submit_wait.c; NULL = none */
 	uint32_t batch_count, sizes_cap;
 	uint32_t *sizes;
