@@ -126,7 +126,7 @@ def check_config_looks_at_what_the_settings_name(scratch):
     check(OK, "", tls_cert=scratch / "large.pem", tls_key=scratch / "large.key")
     check(USAGE, "tls_key: private key: it does not match the certificate", tls_cert=scratch / "large.pem")
     check(USAGE, "written.conf:3: tls_cert: certificate: it is too large", tls_cert=scratch / "huge.pem", tls_key=scratch / "huge.key")
-    certificate(scratch, "many", hosts=200)
+    certificate(scratch, "many", hosts=500)  # only a build with a limit on names has that message; any other must accept these
     many = run("--config", write(scratch, f"data = {scratch}/data\ntls_cert = {scratch}/many.pem\ntls_key = {scratch}/many.key"),
                "--check-config")
     equal(many.returncode == OK or "alternative names, which this wolfSSL cannot read" in many.stderr, True, many.stderr)
