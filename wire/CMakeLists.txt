@@ -9,19 +9,17 @@ add_custom_command(
 file(GLOB sources CONFIGURE_DEPENDS */*.c */*.cc)
 list(FILTER sources EXCLUDE REGEX "/wire/tls/[^/]+$|/schema_json_[a-z]+\\.c$")
 file(GLOB codec_sources CONFIGURE_DEPENDS msg/codec*.cc)
-# Each file of the codec parses the same large header, so sanitized builds compile them as one. They all define read_kind and write_kind.
-if(HILLOCK_SANITIZE)
-  set(whole "")
-  foreach(source ${codec_sources})
-    get_filename_component(name ${source} NAME_WE)
-    string(APPEND whole "#define read_kind ${name}_read_kind\n#define write_kind ${name}_write_kind\n"
-      "#include \"wire/msg/${name}.cc\"\n#undef read_kind\n#undef write_kind\n")
-  endforeach()
-  list(REMOVE_ITEM sources ${codec_sources})
-  set(codec_sources ${CMAKE_CURRENT_BINARY_DIR}/codec_whole.cc)
-  file(CONFIGURE OUTPUT ${codec_sources} CONTENT "${whole}")
-  list(APPEND sources ${codec_sources})
-endif()
+# Each file of the codec parses the same large header, so they are compiled as one. They all define read_kind and write_kind.
+set(whole "")
+foreach(source ${codec_sources})
+  get_filename_component(name ${source} NAME_WE)
+  string(APPEND whole "#define read_kind ${name}_read_kind\n#define write_kind ${name}_write_kind\n"
+    "#include \"wire/msg/${name}.cc\"\n#undef read_kind\n#undef write_kind\n")
+endforeach()
+list(REMOVE_ITEM sources ${codec_sources})
+set(codec_sources ${CMAKE_CURRENT_BINARY_DIR}/codec_whole.cc)
+file(CONFIGURE OUTPUT ${codec_sources} CONTENT "${whole}")
+list(PREPEND sources ${codec_sources}) # it takes longest, so it starts first
 add_library(hillock_wire OBJECT ${sources} ${generated}/hillock_generated.h ${generated}/node_generated.h)
 set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libhillock.so exports its own interface only
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})

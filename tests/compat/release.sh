@@ -7,7 +7,7 @@ kept=${XDG_CACHE_HOME:-$HOME/.cache}/hillock/$1
 mkdir -p "$kept"
 exec 9>"$kept/lock"
 flock 9
-if [ ! -e "$kept/done" ]; then
+if [ ! -e "$kept/optimized" ]; then
 	git cat-file -e "$1^{commit}" 2>/dev/null || {
 		echo "release.sh: this clone does not have commit $1, which old programs are built from" >&2
 		exit 77
@@ -15,9 +15,9 @@ if [ ! -e "$kept/done" ]; then
 	T=$(mktemp -d)
 	trap 'rm -rf "$T"' EXIT
 	git archive "$1" | tar -x -C "$T"
-	# Quickly built, and whatever compilers of later times have to say about it.
+	# Optimized like the preset release, so that a benchmark can compare the two. Warnings of later compilers do not matter here.
 	{
-		cmake -S "$T" -B "$T/build" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS='-O1 -w' -DCMAKE_CXX_FLAGS='-O1 -w' \
+		cmake -S "$T" -B "$T/build" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS='-O2 -DNDEBUG -w' -DCMAKE_CXX_FLAGS='-O2 -DNDEBUG -w' \
 			-DHILLOCK_TLS=OFF -DHILLOCK_CLIENT_TLS=OFF &&
 			cmake --build "$T/build" --target hillock_shared hillock_static hillock hillockd &&
 			cmake --install "$T/build" --prefix "$kept/prefix"
@@ -29,6 +29,6 @@ if [ ! -e "$kept/done" ]; then
 		cp -r "$T/clientlib/python" "$kept/prefix"
 		cp "$T/wire/schema/hillock.fbs" "$kept/prefix/python/hillock"
 	fi
-	touch "$kept/done"
+	touch "$kept/optimized"
 fi
 echo "$kept/prefix"

@@ -52,7 +52,8 @@ class Copy:
         script = program.endswith(".py")
         if not (self.build / "build.ninja").exists():
             launchers = [f"-DCMAKE_{language}_COMPILER_LAUNCHER=ccache" for language in ("C", "CXX") if shutil.which("ccache")]
-            subprocess.run(["cmake", "--preset", "release", "-DHILLOCK_TESTS=ON", *launchers], cwd=self.source, check=True)
+            subprocess.run(["cmake", "--preset", "release", "-DHILLOCK_TESTS=ON", "-DHILLOCK_WERROR=ON", *launchers],
+                           cwd=self.source, check=True)
         # The folders lie as in the checkout, so ccache finds the objects of its build.
         subprocess.run(["ninja", "--quiet", "-C", self.build, *(["hillockd", "hillock"] if script else [program])],
                        env=os.environ | {"CCACHE_BASEDIR": str(self.source), "CCACHE_NOHASHDIR": "1"}, check=True)

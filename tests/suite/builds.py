@@ -32,7 +32,7 @@ class Build:
 
 
 BUILDS = {
-    "release": Build("release", ["-DHILLOCK_TESTS=ON"]),
+    "release": Build("release", ["-DHILLOCK_TESTS=ON", "-DHILLOCK_WERROR=ON"]),
     "asan": Build("asan", []),
     "tsan": Build("tsan", [], "thread_tests hillock-gateway"),
     "fuzz": Build("fuzz", [], "fuzzers"),
