@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(hillock VERSION 0.6.0 LANGUAGES C CXX)
+project(hillock VERSION 0.7.0 LANGUAGES C CXX)
 
 # One file, one target per folder; link order is include order: wire <- storage <- broker, wire <- clientlib <- tools.
 # Another project may add this folder to its own (add_subdirectory, FetchContent): it gets the client library as Hillock::hillock and

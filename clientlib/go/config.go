@@ -18,7 +18,7 @@ import (
 )
 
 // Version is the release of this library.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 // Config holds the settings of a Client. The zero value takes them from the environment.
 type Config struct {

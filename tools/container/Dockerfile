@@ -35,7 +35,7 @@ RUN apt-get update \
  && install -d -m 1777 -o 10001 -g 10001 /var/lib/hillock
 LABEL org.opencontainers.image.title="Hillock" \
       org.opencontainers.image.description="A durable task broker, with its HTTP gateway and console" \
-      org.opencontainers.image.version="0.6.0" \
+      org.opencontainers.image.version="0.7.0" \
       org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-or-later"
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     HILLOCKD_CONFIG=-/var/lib/hillock/hillockd.conf \

@@ -11,7 +11,7 @@ import { Credentials, PEM_NAMES, tokenProblem, type CredentialSettings } from ".
 import type { Settings } from "./thread/messages.js";
 import { ErrorCode } from "./wire/index.js";
 
-const RELEASE = "hillock for Node 0.6.0";
+const RELEASE = "hillock for Node 0.7.0";
 const NAMES = [
   "url", "token", "tokenFile", "principal", "namespace", "name", "identity", "force", "tls", "timeout", "stuckTimeout", "killTimeout",
   "logger", "hooks",

@@ -53,7 +53,7 @@ from .errors import Closed, Error, InvalidInput, NotDelivered, Timeout, before_s
 from .steps import Steps
 from .values import JSON, Codec
 
-VERSION = "0.6.0"
+VERSION = "0.7.0"
 Where = Union[str, Mapping[str, object]]  # a predicate, or parameters that must be equal
 TIMES = "delay expires execution heartbeat close retention key_window".split()
 AS_THEY_ARE = "queue key order_key max_attempts fail_fast group after_group group_size hot sticky trace fingerprint".split()
