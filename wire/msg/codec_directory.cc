@@ -6,10 +6,10 @@ static_assert(int(hw::ChangeKind_MAX) == int(CHANGE_KINDS) - 1, "the same values
 
 // ---------------------------------------------------------------- entries
 
-typedef fb::Vector<fb::Offset<fb::String>> names;
+typedef fb::Vector<fb::Offset<fb::String>> name_list;
 
 // The names of one list into what is left of `texts`. False where they have no room.
-static bool read_names(const names *from, struct span *texts, uint32_t *used, const struct span **at, uint32_t *count)
+static bool read_names(const name_list *from, struct span *texts, uint32_t *used, const struct span **at, uint32_t *count)
 {
 	*at = texts + *used;
 	*count = from ? from->size() : 0;
@@ -41,10 +41,10 @@ bool codec_entry_read(const hw::Entry *from, struct wire_entry *to, struct span 
 	       read_names(from->hot(), texts, used, &to->hot, &to->hot_count);
 }
 
-static fb::Offset<names> put_names(builder &b, const struct span *at, uint32_t count)
+static fb::Offset<name_list> put_names(builder &b, const struct span *at, uint32_t count)
 {
 	if (count == 0)
-		return fb::Offset<names>();
+		return fb::Offset<name_list>();
 	ENSURE(count <= LIMIT_ENTRY_TEXTS);
 	text_at made[LIMIT_ENTRY_TEXTS];
 	for (uint32_t i = 0; i < count; i++)
