@@ -64,9 +64,12 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 step "Packages and build"
-tools/setup.sh build >"$dir/setup.log" 2>&1 || die "the packages could not be installed"
+tools/setup.sh build | sed -u 's/^/   /' || die "the packages could not be installed"
+# Adding ccache to a folder that is already built would compile everything again.
 launchers=()
-command -v ccache >/dev/null && launchers=(-DCMAKE_C_COMPILER_LAUNCHER=ccache -DCMAKE_CXX_COMPILER_LAUNCHER=ccache)
+if [ ! -e build/release/CMakeCache.txt ] && command -v ccache >/dev/null; then
+	launchers=(-DCMAKE_C_COMPILER_LAUNCHER=ccache -DCMAKE_CXX_COMPILER_LAUNCHER=ccache)
+fi
 cmake --preset release "${launchers[@]}" >"$dir/build.log" 2>&1 || die "cmake failed"
 cmake --build build/release --target hillockd hillock >>"$dir/build.log" 2>&1 || die "the build failed"
 hillock=$PWD/build/release/hillock

@@ -1,9 +1,10 @@
 #!/bin/sh
-# tools/setup.sh [runtime|build|test|full|package|release]: installs the Debian packages that are missing, and nothing else.
+# tools/setup.sh [runtime|build|test|ci|full|package|release]: installs the Debian packages that are missing, and nothing else.
 #
 #   runtime  what an installed hillockd, hillock, hillock-gateway and hillock-outbox need
 #   build    what compiles them (the default)
 #   test     what ./tools/check.sh needs on top of that
+#   ci       the linters and sanitizers that .ci/run needs on top of that
 #   full     what ./tools/check.sh --full and --release need on top of that
 #   package  what tools/debian/build.sh needs
 #   release  what tools/release.sh needs
@@ -13,9 +14,10 @@
 # On a system without apt it lists what is needed, and exits 1.
 # No mirror is named here: the machine's own apt sources decide.
 #
-# The tests need Go 1.21, and libraft 0.22.1 to build the first release. Debian 12 has both in its backports. They are added from
-# the mirror that serves main, and nothing else comes from there.
-# The tests start their own PostgreSQL and PgBouncer, so installing these leaves no server running.
+# It says how much it will download before it installs anything. It starts, stops and enables no service: the tests run their own servers.
+#
+# The tests need Go 1.21, and the full suite needs libraft 0.22.1 to build the first release. Debian 12 has both in its backports. They are
+# added from the mirror that serves main, and nothing else comes from there.
 set -eu
 
 LIBRAFT_MIN=0.22.1
@@ -29,13 +31,14 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 	libcurl4-openssl-dev libexpat1-dev libmicrohttpd-dev libwslay-dev nettle-dev libpq-dev jq curl" # the last two: for the lines of README.md
 # AES-GCM for TLS, some 50 times faster; looked for at run time.
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
-packages_test="$packages_build ca-certificates ccache openssl gnutls-bin libcmocka-dev python3 procps util-linux file patch systemd git debootstrap
-	musl-dev iproute2 nftables faketime clang-tidy shellcheck flake8 mypy python3-pip python3-pydantic python3-flatbuffers libraft-dev
-	xz-utils python3-hypothesis python3-jsonschema python3-numpy python3-gevent python3-django python3-celery gunicorn postgresql
-	chromium chromium-headless-shell chromium-driver promtool eslint npm golang-go nginx-light haproxy libhiredis-dev librabbitmq-dev libnats-dev
-	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-attr golang-github-lib-pq-dev"
+packages_test="$packages_build ca-certificates git xz-utils procps util-linux openssl gnutls-bin faketime lld libcmocka-dev
+	npm golang-go golang-github-lib-pq-dev postgresql python3 python3-pydantic python3-django python3-celery python3-attr
+	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg"
+packages_ci="$packages_test ccache patch systemd clang-tidy shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
-packages_full="$packages_test strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user
+packages_full="$packages_ci debootstrap musl-dev libraft-dev iproute2 nftables nginx-light haproxy promtool gunicorn
+	chromium chromium-headless-shell chromium-driver python3-pip python3-flatbuffers python3-hypothesis python3-jsonschema
+	python3-numpy python3-gevent strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user
 	netavark aardvark-dns iptables zsh fish ruby python3-pandas python3-freezegun python3-pytest-django
 	pgbouncer python3-psycopg-pool python3-greenlet python3-anyio python3-alembic python3-sentry-sdk
 	python3-uvloop uwsgi-core uwsgi-plugin-python3
@@ -43,7 +46,7 @@ packages_full="$packages_test strace btrfs-progs testssl.sh podman runc docker-c
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_full="$packages_full g++-aarch64-linux-gnu"
 
 usage() {
-	sed -n '2,9s/^# \{0,1\}//p' "$0"
+	sed -n '2,10s/^# \{0,1\}//p' "$0"
 	exit "$1"
 }
 
@@ -55,10 +58,13 @@ as_root() {
 }
 may_install() { [ "$(id -u)" = 0 ] || { command -v sudo >/dev/null && sudo true; }; }
 
+# apt ARGUMENT...: shows its output only if it fails. Thousands of lines would bury what this script says.
 apt() {
-	# env, because sudo drops the caller's environment.
-	as_root env DEBIAN_FRONTEND=noninteractive apt-get -q -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=300 \
-		-o Acquire::Retries=3 "$@" </dev/null
+	# env, because sudo drops the caller's environment. needrestart would restart the user's services after a library's upgrade.
+	output=$(as_root env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -q -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=300 \
+		-o Acquire::Retries=3 "$@" </dev/null 2>&1) && return 0
+	printf '%s\n' "$output" | tail -n 40 >&2
+	die "apt-get failed"
 }
 
 installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null || true)" = installed ]; }
@@ -70,9 +76,9 @@ libraft_good() {
 # clang 14 is the reference; a release without it gets its default clang.
 clang_packages() {
 	if installed clang-14 || apt-cache show clang-14 >/dev/null 2>&1; then
-		echo "clang-14 libclang-rt-14-dev llvm-14 lld-14 lld clang-format-14"
+		echo "clang-14 libclang-rt-14-dev llvm-14 lld-14 clang-format-14"
 	else
-		echo "clang libclang-rt-dev llvm lld clang-format"
+		echo "clang libclang-rt-dev llvm clang-format"
 	fi
 }
 
@@ -145,20 +151,32 @@ source_text() {
 		/usr/share/keyrings/debian-archive-keyring.gpg
 }
 
-# Whether apt offers the libraft and the Go that the tests need.
-candidates_good() { libraft_candidate_good && apt-cache show "$go_package" >/dev/null 2>&1; }
+# needs_backports PACKAGE...: whether one of them is the libraft or the Go that the tests need, and apt does not offer that version.
+needs_backports() {
+	case " $* " in *" libraft-dev "*) libraft_candidate_good || return 0 ;; esac
+	case " $* " in *" golang-go "*) apt-cache show "$go_package" >/dev/null 2>&1 || return 0 ;; esac
+	return 1
+}
 
+# offer_backports PACKAGE...
 offer_backports() {
-	candidates_good && return 0
+	needs_backports "$@" || return 0
 	[ -n "$codename" ] || die "cannot tell which Debian this is (/etc/os-release has no VERSION_CODENAME)"
-	say "libraft $LIBRAFT_MIN and Go $GO_MIN come from $suite; nothing else does"
-	pin_text | as_root tee "$pin_file" >/dev/null
-	candidates_good && return 0
+
+	case " $* " in
+	*" libraft-dev "*)
+		say "writing $pin_file, so that libraft $LIBRAFT_MIN comes from $suite"
+		pin_text | as_root tee "$pin_file" >/dev/null
+		needs_backports "$@" || return 0
+		;;
+	esac
+
 	mirror=$(main_mirror "$codename")
 	[ -n "$mirror" ] || die "apt knows no mirror of $codename main to derive $suite from"
+	say "writing $source_file, for the tests' Go or libraft; apt takes nothing else from $suite"
 	source_text "$mirror" | as_root tee "$source_file" >/dev/null
 	apt update
-	candidates_good || die "$mirror does not offer both libraft-dev >= $LIBRAFT_MIN and $go_package in $suite"
+	! needs_backports "$@" || die "$mirror does not offer $go_package, or libraft-dev >= $LIBRAFT_MIN, in $suite"
 }
 
 # Debian 12 has promtool only inside the package of the server, which would start. So that one file is taken out of it.
@@ -166,16 +184,66 @@ offer_backports() {
 unpack_promtool='(cd "$(mktemp -d)" && chown _apt . && apt-get -q download prometheus && dpkg-deb -x prometheus_*.deb . &&
 	install usr/bin/promtool /usr/local/bin && rm -r "$PWD")'
 
-# Commands for root, before and after these packages are installed. Otherwise postgresql would create a cluster and start it, and
-# pgbouncer would listen on port 6432. A server that the machine already had is not among the packages, and stays as it is.
+# Commands for root, before and after these packages are installed. Otherwise postgresql would create a cluster. A server that the
+# machine already had is not among the packages, and stays as it is.
 no_cluster_file=/etc/postgresql-common/createcluster.d/hillock.conf
 before_install() {
 	case " $* " in *" postgresql "*) echo "mkdir -p ${no_cluster_file%/*} && echo 'create_main_cluster = false' >$no_cluster_file" ;; esac
 }
 after_install() {
 	case " $* " in *" postgresql "*) echo "rm $no_cluster_file" ;; esac
-	case " $* " in *" pgbouncer "*) echo "invoke-rc.d pgbouncer stop; systemctl disable pgbouncer" ;; esac
 }
+
+# Debian's packages enable and start their services through these four programs, which they find on the PATH that apt gives them. So
+# this installation gets a folder with stand-ins in front of that PATH. No setting of the machine changes, and its own services keep
+# running even if one of their packages is upgraded. A new service is recorded as disabled, so a later upgrade does not start it either.
+write_stand_ins() {
+	for name in invoke-rc.d deb-systemd-invoke; do
+		printf '#!/bin/sh\n' | as_root tee "$1/$name" >/dev/null
+	done
+	replacing /usr/sbin/update-rc.d defaults defaults-disabled | as_root tee "$1/update-rc.d" >/dev/null
+	replacing /usr/bin/deb-systemd-helper enable update-state | as_root tee "$1/deb-systemd-helper" >/dev/null
+	as_root chmod -R 755 "$1"
+}
+
+# replacing PROGRAM OLD NEW: prints a script that runs the program with the argument NEW in place of OLD.
+replacing() {
+	cat <<-END
+		#!/bin/sh
+		for word; do
+			shift
+			[ "\$word" != $2 ] || word=$3
+			set -- "\$@" "\$word"
+		done
+		exec $1 "\$@"
+	END
+}
+
+# announce PACKAGE...: what apt is going to install for these, with their dependencies.
+announce() {
+	chosen=$(LC_ALL=C apt-get --simulate install --no-install-recommends "$@" 2>/dev/null | awk '$1 == "Inst" { print $2 }')
+	[ -n "$chosen" ] || return 0 # apt cannot install them, and will say why
+
+	# shellcheck disable=SC2086
+	say "$(LC_ALL=C apt-cache show --no-all-versions $chosen | awk '
+		$1 == "Size:" { count++; download += $2 }
+		$1 == "Installed-Size:" { disk += $2 * 1024 }
+		END { printf "installing %d packages: %.0f MB to download, %.0f MB on disk", count, download / 1e6, disk / 1e6 }')"
+}
+
+# install_packages PACKAGE...
+install_packages() (
+	# Not in /tmp, which may forbid running programs.
+	stand_ins=$(as_root mktemp -d /var/lib/hillock-setup.XXXXXX)
+	cleanup="rm -r $stand_ins; $(after_install "$@")"
+	trap 'as_root sh -c "$cleanup" || say "this failed, so run it yourself as root: $cleanup"' EXIT
+	trap 'exit 130' HUP INT TERM
+
+	write_stand_ins "$stand_ins"
+	as_root sh -ec "$(before_install "$@")"
+	# shellcheck disable=SC2046
+	apt -o "DPkg::Path=$stand_ins:/usr/sbin:/usr/bin:/sbin:/bin" install -y --no-install-recommends $(packaged "$@")
+)
 
 # packaged NAME...: those that are packages in this release, by their names in it.
 packaged() {
@@ -189,20 +257,19 @@ packaged() {
 ask_administrator() {
 	{
 		say "packages are missing, and this needs root. An administrator can run the same script, or this:"
-		case " $* " in
-		*" libraft-dev "* | *" golang-go "*)
-			if ! candidates_good; then
-				mirror=$(main_mirror "$codename")
-				printf '\n# Debian 12 has libraft %s and Go %s in its backports; nothing else is taken from there.\n' "$LIBRAFT_MIN" "$GO_MIN"
-				printf 'cat >%s <<END\n%s\nEND\n' "$pin_file" "$(pin_text)"
-				printf 'cat >%s <<END\n%s\nEND' "$source_file" "$(source_text "${mirror:-the mirror of $codename}")"
-			fi
-			;;
-		esac
+		if needs_backports "$@"; then
+			mirror=$(main_mirror "$codename")
+			printf '\n# Debian 12 has libraft %s and Go %s in its backports; nothing else is taken from there.\n' "$LIBRAFT_MIN" "$GO_MIN"
+			case " $* " in *" libraft-dev "*) printf 'cat >%s <<END\n%s\nEND\n' "$pin_file" "$(pin_text)" ;; esac
+			printf 'cat >%s <<END\n%s\nEND' "$source_file" "$(source_text "${mirror:-the mirror of $codename}")"
+		fi
 		printf '\napt-get update\n'
 		before_install "$@"
 		printf 'apt-get install --no-install-recommends%s\n' "$(packaged "$@")"
 		after_install "$@"
+		for package in "$@"; do
+			case $package in postgresql | pgbouncer | haproxy | nginx-light) echo "systemctl disable --now ${package%-light}" ;; esac
+		done
 		case "$codename $* " in bookworm*" promtool "*) echo "$unpack_promtool" ;; esac
 	} >&2
 	exit 1
@@ -223,13 +290,16 @@ list_needs() {
 		"  for single sign-on: libjose 11 or later, and libcurl (optional)" "  for faster TLS on amd64: intel-ipsec-mb (optional)" \
 		"  for the outbox relay: libpq 14 or later, and libmicrohttpd (optional)"
 	case $1 in
-	test | full) printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ') clang" ;;
+	test | ci | full)
+		printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ')" \
+			"For the linters and sanitizers of .ci/run:" "  $(printf '%s' "${packages_ci#"$packages_test" }" | tr -s '\n\t' '  ') clang"
+		;;
 	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;
 	esac
 }
 
 case ${1:-build} in
-runtime | build | test | full | package | release)
+runtime | build | test | ci | full | package | release)
 	if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
 		list_needs "${1:-build}" >&2
 		exit 1
@@ -240,6 +310,7 @@ case ${1:-build} in
 runtime) wanted="$packages_runtime $(wolfssl_runtime) $(t64 libcurl4 libmicrohttpd12 libnettle8) $(ipsec_runtime)" ;;
 build) wanted=$packages_build ;;
 test) wanted=$packages_test ;;
+ci) wanted=$packages_ci ;;
 full) wanted=$packages_full ;;
 package) wanted=$packages_package ;;
 release) wanted="$packages_package ca-certificates npm" ;;
@@ -249,7 +320,7 @@ esac
 
 updated=
 need_clang=
-case ${1:-build} in test | full) need_clang=yes ;; esac
+case ${1:-build} in ci | full) need_clang=yes ;; esac
 # Word splitting is meant: the sets are lists of package names.
 # shellcheck disable=SC2046,SC2086
 {
@@ -269,13 +340,9 @@ case ${1:-build} in test | full) need_clang=yes ;; esac
 		say "apt-get update"
 		apt update
 	fi
-	case " $(echo $todo) " in *" libraft-dev "* | *" golang-go "*) offer_backports ;; esac
-	say "installing:" $todo
-	as_root sh -ec "$(before_install $todo)"
-	status=0
-	apt install -y --no-install-recommends $(packaged $todo) || status=$?
-	as_root sh -c "$(after_install $todo)" || say "this failed, so run it yourself as root: $(after_install $todo)"
-	[ "$status" = 0 ] || exit "$status"
+	offer_backports $todo
+	announce $(packaged $todo)
+	install_packages $todo
 	[ "$(missing $wanted)" != promtool ] || as_root sh -c "$unpack_promtool"
 	todo=$(missing $wanted)
 	[ -z "$todo" ] || die "still missing after the install:" $todo

@@ -17,7 +17,7 @@ set -euo pipefail
 skip() { echo "fresh root: skipped: $*" >&2; exit 77; }
 [ "$(id -u)" = 0 ] || skip "only root can make one"
 for program in debootstrap ip setpriv; do
-	command -v "$program" >/dev/null || skip "$program is not installed (./tools/setup.sh test)"
+	command -v "$program" >/dev/null || skip "$program is not installed (./tools/setup.sh full)"
 done
 unshare --mount --pid --net --fork true 2>/dev/null || skip "no namespaces here"
 suite=$1

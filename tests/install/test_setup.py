@@ -43,18 +43,26 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
     if "libcmocka-dev" in said or "backports" in said:
         sys.exit("only tests need cmocka and backports")
     said = setup(folder, "test")
-    if not re.search(r"(?s)hillock-libraft <<END\nPackage: libraft-dev.*URIs: http://mirror\.example/debian\nSuites: \w+-backports", said):
-        sys.exit(f"where libraft comes from is not said:\n{said}")
+    if not re.search(r"(?s)URIs: http://mirror\.example/debian\nSuites: \w+-backports", said):
+        sys.exit(f"where Go comes from is not said:\n{said}")
     if "libcmocka-dev" not in said:
         sys.exit("tests need cmocka")
     if not re.search(r"apt-get install .* golang-(1\.21-)?go\b", said) or ("golang-1.21-go" in said) != ("bookworm-backports" in said):
         sys.exit(f"tests need Go, which Debian 12 has under another name:\n{said}")
+    if not re.search(r"create_main_cluster = false' >(\S+)\napt-get install .* postgresql .*\nrm \1\n.* disable --now postgresql", said):
+        sys.exit(f"tests need PostgreSQL's programs, and no cluster or service:\n{said}")
+    if unused := re.findall("nginx|haproxy|pgbouncer|chromium|promtool|clang|hillock-libraft|libraft-dev", said):
+        sys.exit(f"the plain suite does not use {unused}:\n{said}")
+    if "clang-tidy" not in (said := setup(folder, "ci")) or re.search("nginx|haproxy|chromium", said):
+        sys.exit(f".ci/run needs the linters, and no other server:\n{said}")
+    said = setup(folder, "full")
+    if not re.search(r"(?s)hillock-libraft <<END\nPackage: libraft-dev.*URIs: http://mirror\.example/debian\nSuites: \w+-backports", said):
+        sys.exit(f"where libraft comes from is not said:\n{said}")
     if "promtool" not in said or re.search(r"apt-get install .*prometheus", said):
-        sys.exit(f"tests need promtool, and no server:\n{said}")
-    if not re.search(r"create_main_cluster = false' >(\S+)\napt-get install .* postgresql .*\nrm \1\n", said) or "pgbouncer" in said:
-        sys.exit(f"tests need PostgreSQL's programs, and no cluster:\n{said}")
-    if not re.search(r"(?s)apt-get install .* pgbouncer .*pgbouncer stop; systemctl disable pgbouncer", said := setup(folder, "full")):
-        sys.exit(f"the full suite needs PgBouncer, and no service:\n{said}")
+        sys.exit(f"the full suite needs promtool, and no server:\n{said}")
+    for server in "pgbouncer", "nginx", "haproxy":
+        if not re.search(rf"(?s)apt-get install .* {server}\b.*systemctl disable --now {server}\n", said):
+            sys.exit(f"the full suite needs {server}, and no service:\n{said}")
     (folder / "dpkg-query").write_text('#!/bin/sh\ncase $4 in pgbouncer | postgresql-*) echo installed ;; *) exit 1 ;; esac\n')
     if re.search("postgresql|pgbouncer", said := setup(folder, "full")):
         sys.exit(f"servers that the machine already has must be left alone:\n{said}")

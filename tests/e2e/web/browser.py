@@ -41,7 +41,7 @@ class Browser(Process):
         if os.environ.get("HILLOCK_SANITIZE"):
             raise Skip("sanitizers do not see into the browser")
         if not (CHROMIUM and shutil.which("chromedriver")):
-            raise Skip("no chromium or chromedriver: tools/setup.sh test brings them")
+            raise Skip("no chromium or chromedriver: tools/setup.sh full brings them")
         with socket.socket() as reserved:  # left to itself it may choose a port that is free in IPv6 alone
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             reserved.bind(("127.0.0.1", 0))

@@ -25,7 +25,7 @@ def free_port() -> int:
 def program(name: str) -> str:
     path = shutil.which(name) or shutil.which(name, path="/usr/sbin")
     if not path or not (CERTS / "done").exists():
-        raise Skip(f"needs {name} (tools/setup.sh test) and a build with TLS")
+        raise Skip(f"needs {name} (tools/setup.sh full) and a build with TLS")
     return path
 
 
