@@ -16,6 +16,7 @@ import fcntl
 import functools
 import glob
 import hashlib
+import json
 import os
 import pathlib
 import re
@@ -53,12 +54,28 @@ def locked(name: str) -> Iterator[None]:
         yield
 
 
+def npm_folder() -> pathlib.Path:
+    return CACHE / "npm" / hashlib.sha256((NODE / "package-lock.json").read_bytes()).hexdigest()[:16]
+
+
+def has_own_node_modules() -> bool:
+    return (NODE / "node_modules").is_dir() and not (NODE / "node_modules").is_symlink()
+
+
+def announcement() -> str:
+    """What the first test of TypeScript is going to install, if anything. Optional packages are those for other platforms."""
+    if has_own_node_modules() or (npm_folder() / "done").exists():
+        return ""
+    packages = json.loads((NODE / "package-lock.json").read_text())["packages"]
+    count = sum(not package.get("optional") for path, package in packages.items() if path)
+    return f"the tests of TypeScript will install {count} packages from the npm registry in {CACHE}"
+
+
 def link_node_modules() -> None:
     """Installs the packages of the lock file once for each version of that file. A folder from your own `npm ci` is left alone."""
-    link = NODE / "node_modules"
-    if link.is_dir() and not link.is_symlink():
+    if has_own_node_modules():
         return
-    kept = CACHE / "npm" / hashlib.sha256((NODE / "package-lock.json").read_bytes()).hexdigest()[:16]
+    link, kept = NODE / "node_modules", npm_folder()
     if not (kept / "done").exists():
         kept.mkdir(parents=True, exist_ok=True)
         for name in "package.json", "package-lock.json":
@@ -130,7 +147,7 @@ def go_failures(output: str) -> str:
     """A line for each failed test, with its first message. The output mixes parallel tests, and ends with packages that have passed."""
     messages = re.findall(r"(?m)^=== \w+ +(\S+)\n +(\S+\.go:\d+:.*)", output)
     first_messages = dict(reversed(messages))
-    return "".join(f"FAILED {name}: {first_messages.get(name, '')}\n" for name in re.findall(r"(?m)^ *--- FAIL: (\S+)", output))
+    return "".join(f"FAILED  {name}: {first_messages.get(name, '')}\n" for name in re.findall(r"(?m)^ *--- FAIL: (\S+)", output))
 
 
 def go_tests(folder: pathlib.Path, env: dict[str, str], only: Sequence[str] = ()) -> str:
@@ -149,8 +166,12 @@ def go_tests(folder: pathlib.Path, env: dict[str, str], only: Sequence[str] = ()
 def node_tests(folder: pathlib.Path, files: list[str], env: dict[str, str]) -> str:
     """A test marked as todo counts as skipped, because its failure is ignored."""
     with tempfile.NamedTemporaryFile("r") as tap:
-        output = run(["node", "--test", "--test-reporter=spec", "--test-reporter-destination=stdout", "--test-reporter=tap",
-                      f"--test-reporter-destination={tap.name}", *files], folder, env)
+        try:
+            output = run(["node", "--test", "--test-reporter=spec", "--test-reporter-destination=stdout", "--test-reporter=tap",
+                          f"--test-reporter-destination={tap.name}", *files], folder, env)
+        except AssertionError as error:
+            failed = re.findall(r"(?m)^ *not ok \d+ - (?!.* # TODO)(.*)", tap.read())
+            raise AssertionError(str(error) + "".join(f"FAILED  {name}\n" for name in failed)) from None
         return output + skip_lines(re.findall(r"(?m)^ *(?:not )?ok \d+ - (.*) # (?:SKIP|TODO) ?(.*)", tap.read()))
 
 

@@ -3,7 +3,7 @@
 
 Usage: run.py WORK_DIR NAME...
 
-COMMAND is a target of the build or an end-to-end program, with its arguments. Variables can stand before it, as in a shell.
+COMMAND is a target of the build, an end-to-end program or the worker table, with its arguments. Variables can stand before it.
 The patch is applied to a copy of the tree in WORK_DIR. The bug is caught only if the test reports a failure of its own with the patch,
 and passes without it. A test that is skipped gives exit status 77."""
 
@@ -20,7 +20,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 SKIPPED = 77
 TIMEOUT_S = 600
-# A failed case of cmocka or of an end-to-end program, a failed seed of the simulator, or a broken invariant of the product.
+# A failed case of cmocka or of a script, a failed seed of the simulator, or a broken invariant of the product.
 OWN_FAILURE = re.compile(r"(?m)^(?:\[  FAILED  \] |FAILED  |seed \d+: |hillock: invariant broken: ).*")
 SKIP_LINE = re.compile(r"(?m)^(?:skipped |\[  SKIPPED \] ).*")
 
@@ -35,30 +35,40 @@ class Copy:
         self.digest = hashlib.sha256(b"".join(self.files.values()))
 
     def restore(self) -> None:
-        for path in self.source.glob("*"):
-            for file in [] if path.name == "build" else [path, *path.rglob("*")]:
-                if file.is_file() and str(file.relative_to(self.source)) not in self.files:
+        for folder, subfolders, names in os.walk(self.source):
+            subfolders[:] = [name for name in subfolders if name not in ("build", "node_modules")]
+            for file in (pathlib.Path(folder, name) for name in names):
+                if str(file.relative_to(self.source)) not in self.files:
                     file.unlink()
+
         for name, content in self.files.items():
             path = self.source / name
             if not path.exists() or path.read_bytes() != content:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(ROOT / name, path)
 
+    def program(self, name: str) -> tuple[list[str], list[str | pathlib.Path]]:
+        """The targets that a test needs, and the words that start it."""
+        if name == "table.py":
+            return ["hillockd", "hillock", "table_worker"], [sys.executable, self.source / "tests/workers/table.py", self.build]
+        if name.endswith(".py"):
+            return ["hillockd", "hillock"], [sys.executable, self.source / "tests/e2e/run.py", name, self.build]
+        return [name], [self.build / "tests" / name]
+
     def run(self, command: list[str]) -> subprocess.CompletedProcess[str]:
         """Builds the program and runs it. Raises an error if the build fails or the time is up, because that proves nothing."""
         variables = dict(word.split("=", 1) for word in itertools.takewhile(lambda word: "=" in word, command))
         program, *arguments = command[len(variables):]
-        script = program.endswith(".py")
+        targets, start = self.program(program)
+
         if not (self.build / "build.ninja").exists():
             launchers = [f"-DCMAKE_{language}_COMPILER_LAUNCHER=ccache" for language in ("C", "CXX") if shutil.which("ccache")]
             subprocess.run(["cmake", "--preset", "release", "-DHILLOCK_TESTS=ON", "-DHILLOCK_WERROR=ON", *launchers],
                            cwd=self.source, check=True)
         # The folders lie as in the checkout, so ccache finds the objects of its build.
-        subprocess.run(["ninja", "--quiet", "-C", self.build, *(["hillockd", "hillock"] if script else [program])],
+        subprocess.run(["ninja", "--quiet", "-C", self.build, *targets],
                        env=os.environ | {"CCACHE_BASEDIR": str(self.source), "CCACHE_NOHASHDIR": "1"}, check=True)
 
-        start = [sys.executable, self.source / "tests/e2e/run.py", program, self.build] if script else [self.build / "tests" / program]
         return subprocess.run([*start, *arguments], cwd=self.work, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                               env=os.environ | variables, errors="replace", timeout=TIMEOUT_S, check=False)
 

@@ -21,6 +21,10 @@ def sources_of_test(patch_text: str) -> list[str]:
 
     if program == "sim_broker":
         return tree.files("tests/simbroker")
+    if program == "table.py":
+        return tree.files("tests/workers")
+    if program == "toolchains.py":
+        return tree.files("clientlib/go/*_test.go" if "go_tests" in words else "clientlib/node/test")
     if program.endswith(".py"):
         return sorted(inputs.reached_from([scripts_by_name()[program.removesuffix(".py")]]))
     return [file for file in tree.files("tests/unit") if file.endswith(f"/{program}.c")]

@@ -14,12 +14,14 @@ import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Iterable
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory with hillockd and hillock; it must be the first argument")
 parser.add_argument("cells", nargs="*", metavar="SITUATION[/COLUMN]", help="shell patterns, such as cancel/python or '*/c_*'; default: all")
 parser.add_argument("--c-worker", type=pathlib.Path, help="the program of the C columns; default: BUILD/tests/table_worker")
-parser.add_argument("--part", choices=["commit", "rest"], help="only the cells of the commit suite, or only the others")
+parser.add_argument("--part", choices=["usual", "rest", "sample"],
+                    help="only the usual cells, only the others, or the quarter of the usual ones that the plain suite runs")
 arguments = parser.parse_intermixed_args()
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
@@ -32,9 +34,10 @@ from package import ROOT  # noqa: E402
 from row import Row  # noqa: E402
 from situations import SITUATIONS, Situation  # noqa: E402
 
-# These cells are left to the full suite, to save processor time.
+# These cells cost much processor time, so they are a test of their own, and the sample has none of them.
 REST = ["order_at_stop*", "last_attempt/*", "fatal_job/*", "health/*", "distant_*", "early_crash/c_*", "early_crash/[!c]*",
         "token_*/py_command", "token_*/celery", "cut_connection/py_command", "cut_connection/celery"]
+SAMPLE_STEP = 4
 
 
 def describe(error: Exception) -> str:
@@ -72,9 +75,26 @@ def run_row(folder: pathlib.Path, chosen: list[Column]) -> dict[str, str]:
         while started:  # this process goes on to another row
             started.pop().kill_group()
     if any(verdicts.values()):
-        print("".join([f"FAILED {folder.name}/{name}: {why}" for name, why in verdicts.items() if why] +
+        print("".join([f"FAILED  {folder.name}/{name}: {why}" for name, why in verdicts.items() if why] +
                       [f"--- {folder.name}: broker {node}\n{row.brokers.said(node)[-3000:]}" for node in situation.nodes]), flush=True)
     return verdicts
+
+
+def usual_cells(cells: Iterable[str]) -> set[str]:
+    return {cell for cell in cells if not any(fnmatch.fnmatch(cell, pattern) for pattern in REST)}
+
+
+def sample_cells(known: list[Column]) -> set[str]:
+    """Every fourth usual cell of each row. Each row starts one column further on, so that the sample has every column too."""
+    sample: set[str] = set()
+    for number, (name, situation) in enumerate(SITUATIONS.items()):
+        applying = [f"{name}/{column.name}" for column in known if not situation.obstacle(column)]
+        if row := sorted(usual_cells(applying), key=applying.index):
+            sample.update(row[number % min(SAMPLE_STEP, len(row))::SAMPLE_STEP])
+
+    if missing := {column.name for column in known} - {cell.partition("/")[2] for cell in sample}:
+        sys.exit(f"the sample has no cell of {', '.join(sorted(missing))}; change the order of the columns")
+    return sample
 
 
 def choose(known: list[Column]) -> dict[str, list[Column]]:
@@ -86,10 +106,10 @@ def choose(known: list[Column]) -> dict[str, list[Column]]:
         wanted.update(found)
 
     if arguments.part:
-        rest = {cell for pattern in REST for cell in fnmatch.filter(cells, pattern)}
-        wanted = wanted & rest if arguments.part == "rest" else wanted - rest
+        parts = {"usual": usual_cells(cells), "rest": cells.keys() - usual_cells(cells), "sample": sample_cells(known)}
+        wanted &= parts[arguments.part]
         if not wanted:
-            parser.error(f"none of these cells is in the part {arguments.part}; worker_table and worker_table_rest each have one part")
+            parser.error(f"none of these cells is in the part {arguments.part}; worker_table and worker_table_rest together have all")
 
     rows: dict[str, list[Column]] = {}
     for name, column in (cells[cell] for cell in cells if cell in wanted):
