@@ -135,10 +135,11 @@ foreach(rule pinned_wordings include_layers kernel_calls text_rules public_heade
   set_tests_properties(tidy_${rule} PROPERTIES LABELS tidy)
 endforeach()
 add_test(NAME tidy_generated COMMAND Python3::Interpreter -B ${PROJECT_SOURCE_DIR}/tools/generate.py --check ${PROJECT_BINARY_DIR})
-add_test(NAME suite_verdicts COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_verdicts.py)
-add_test(NAME suite_selection COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_selection.py)
-add_test(NAME suite_memory COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_memory.py)
-set_tests_properties(tidy_generated suite_verdicts suite_selection suite_memory PROPERTIES LABELS tidy)
+set_tests_properties(tidy_generated PROPERTIES LABELS tidy)
+foreach(name verdicts selection memory release_record)
+  add_test(NAME suite_${name} COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_${name}.py)
+  set_tests_properties(suite_${name} PROPERTIES LABELS tidy)
+endforeach()
 
 # What a user builds asks for nothing that only tests need.
 add_test(NAME user_build COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_user_build.py ${PROJECT_SOURCE_DIR})
@@ -309,9 +310,13 @@ if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of th
   set(table_arguments ${PROJECT_SOURCE_DIR}/build/release --c-worker $<TARGET_FILE:table_worker> "*/c_*")
 endif()
 set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
-add_test(NAME worker_table COMMAND ${table} --part commit) # it runs forty workers at a time
+add_test(NAME worker_table COMMAND ${table} --part usual) # it runs forty workers at a time
 add_test(NAME worker_table_rest COMMAND ${table} --part rest)
 set_tests_properties(worker_table worker_table_rest PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
+if(NOT HILLOCK_SANITIZE)
+  add_test(NAME worker_table_sample COMMAND ${table} --part sample)
+  set_tests_properties(worker_table_sample PROPERTIES LABELS e2e TIMEOUT 600 COST 100)
+endif()
 # The shared cases for steps, in each library against a real broker.
 add_executable(steps_c_worker steps/c_worker.c)
 target_link_libraries(steps_c_worker PRIVATE hillock_static)

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Installs the packages that the tests need, and runs the commit suite. `tools/check.sh --help` lists the other forms.
+# Installs the packages that the tests need, and runs the plain suite in the build of tools/demo.sh.
+# `tools/check.sh --help` lists the other forms.
 set -eu
 cd -P "$(dirname "$0")/.."
 exec </dev/null

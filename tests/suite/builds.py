@@ -28,11 +28,11 @@ SETTINGS = "CMakeCache.txt"
 class Build:
     preset: str
     options: list[str]
-    targets: str = ""  # by default all, or those that the commit suite needs
+    targets: str = ""  # by default all
 
 
 BUILDS = {
-    "release": Build("release", ["-DHILLOCK_TESTS=ON", "-DHILLOCK_WERROR=ON"]),
+    "release": Build("release", ["-DHILLOCK_TESTS=ON"]),
     "asan": Build("asan", []),
     "tsan": Build("tsan", [], "thread_tests hillock-gateway"),
     "fuzz": Build("fuzz", [], "fuzzers"),
@@ -42,10 +42,16 @@ BUILDS = {
 }
 
 
-def configure_command(name: str) -> str:
+def configure_command(name: str, strict: bool) -> str:
+    """Unless the build is strict, this changes nothing that would compile the product of tools/demo.sh again."""
     options = [*BUILDS[name].options, f"-DPython3_EXECUTABLE={sys.executable}"]
-    if shutil.which("ccache"):
+    if strict:
+        options.append("-DHILLOCK_WERROR=ON")
+
+    is_new = not (ROOT / "build" / name / SETTINGS).exists()
+    if shutil.which("ccache") and (is_new or strict):
         options += ["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]
+
     uses_clang = BUILDS[name].preset not in ("release", "minimal")
     if uses_clang and not shutil.which("clang-14"):  # the presets name clang 14, which Debian 13 does not have
         options += ["-DCMAKE_C_COMPILER=clang", "-DCMAKE_CXX_COMPILER=clang++"]
@@ -56,17 +62,17 @@ def compile_command(name: str, targets: Iterable[str]) -> str:
     return shlex.join(["cmake", "--build", f"build/{name}", "--parallel", str(CORES), "--target", *targets])
 
 
-def build_whole(name: str, commit_only: bool) -> Job:
-    """Configures and builds build/NAME. A run that has only parts of the commit suite needs fewer programs."""
-    targets = BUILDS[name].targets.split() or ["commit_suite" if commit_only else "all"]
-    return Job(name, ["sh", "-c", f"{configure_command(name)} && {compile_command(name, targets)}"], timeout=HOUR)
+def build_whole(name: str, commit_only: bool, strict: bool) -> Job:
+    """Configures and builds build/NAME. The commit suite needs only a part of the ASan build."""
+    targets = BUILDS[name].targets.split() or ["sanitized_unit_tests" if name == "asan" and commit_only else "all"]
+    return Job(name, ["sh", "-c", f"{configure_command(name, strict)} && {compile_command(name, targets)}"], timeout=HOUR)
 
 
 def configure_release() -> Job:
     """Configuring takes seconds, so it is repeated only after the settings or the presets have changed. Ninja notices all else."""
     stamp = "build/release/configured.sha256"
     script = (f"sha256sum --status --check {stamp} 2>/dev/null || "
-              f"{{ {configure_command('release')} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
+              f"{{ {configure_command('release', strict=False)} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
               "ninja -C build/release build.ninja")
     return Job("configure", ["sh", "-c", script], timeout=HOUR)
 
@@ -75,12 +81,6 @@ def build_for(jobs: Iterable[Job]) -> Job:
     """Builds only the programs of these jobs, which all belong to the release build."""
     targets = {str(program.relative_to(RELEASE)) for job in jobs for program in job.programs}
     return Job("programs", ["sh", "-c", compile_command("release", sorted(targets) or ["build.ninja"])], timeout=HOUR)
-
-
-def in_idle_time(job: Job) -> Job:
-    """A job has a session of its own, and the kernel may share the processors between sessions, so both priorities are lowered."""
-    script = 'echo 19 >/proc/self/autogroup; exec chrt --idle 0 "$@"'
-    return dataclasses.replace(job, command=["sh", "-c", script, "sh", *job.command])
 
 
 @functools.cache

@@ -1,13 +1,13 @@
-"""The tests that check each guarantee of docs/concepts/guarantees.md in the commit suite. guarantees.txt lists the others.
+"""The tests that check each guarantee of docs/concepts/guarantees.md in the plain suite. guarantees.txt lists the others.
 
-"PROGRAM: CASE" adds one case of a program that is too slow to run whole. A name alone is a program that the commit suite runs whole.
-test_selection.py checks that no guarantee is missing, and that the commit suite runs each of these."""
+"PROGRAM: CASE" adds one case of a program that is too slow to run whole. A name alone is a program that the plain suite runs whole.
+test_selection.py checks that no guarantee is missing, and that the plain suite runs each of these."""
 
 import pathlib
 
 GUARANTEES = {
     "1": ["kill9", "e2e_scenarios_backup: what_was_confirmed_before_is_in_a_copy_that_starts"],
-    "2": ["kill9", "worker_table"],
+    "2": ["kill9", "worker_table_sample"],
     "3": ["e2e_scenarios_life: rekuest_05_a_worker_that_dies_safe_runs_again_never_is_lost",
           "e2e_scenarios_life: rekuest_05_never_over_a_restart_the_same_session_goes_on_and_another_does_not"],
     "4": ["e2e_workers", "e2e_scenarios_outcomes: python_tells_the_outcome_and_sends_nothing_later"],
@@ -21,7 +21,7 @@ GUARANTEES = {
            "e2e_scenarios_groups: a_callback_runs_once_when_the_last_member_is_done_over_kill_9"],
     "7b": ["test_shard_schedule", "e2e_scenarios_schedule: no_time_is_fired_twice_over_a_kill"],
     "8": ["e2e_workers", "e2e_scenarios_life: rekuest_07_split_brain_one_identity_one_session"],
-    "9": ["ledger", "worker_table", "e2e_scenarios_directory: vlm_v10_a_holder_that_dies_with_the_call_in_work"],
+    "9": ["ledger", "worker_table_sample", "e2e_scenarios_directory: vlm_v10_a_holder_that_dies_with_the_call_in_work"],
     "9a": ["e2e_scenarios_py_steps", "compat_store"],
     "10": ["test_shard_memory", "e2e_attack: memory_stays_under_its_cap_while_tasks_are_settled"],
     "10a": ["test_log_space", "e2e_store"],

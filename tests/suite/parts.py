@@ -1,4 +1,4 @@
-"""The parts of the three suites. What a part runs depends only on the files of the tree.
+"""The parts of the four suites. What a part runs depends only on the files of the tree.
 
 tests/CMakeLists.txt defines and labels the test programs. This file selects them, and adds the jobs that are not ctest tests."""
 
@@ -19,7 +19,7 @@ from tree import ROOT
 # One program for each main use and language. The full suite has all the others.
 MAIN_SCENARIOS = """daemon cli manual install e2e_workers e2e_store e2e_scenarios_cluster
     e2e_scenarios_blobs e2e_scenarios_events e2e_scenarios_tls e2e_scenarios_permissions e2e_scenarios_http e2e_scenarios_rxon
-    worker_table e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
+    worker_table_sample e2e_scenarios_functions e2e_scenarios_py_package e2e_scenarios_celery node_tests go_tests
     compat_store compat_programs ledger e2e_scenarios_py_steps e2e_scenarios_py_tokens e2e_scenarios_outbox step_cases""".split()
 FAULT_SCENARIOS = """kill9 e2e_cluster_faults e2e_blobs_kill9 e2e_attack e2e_hostile e2e_scenarios_tls e2e_workers_tls
     e2e_scenarios_relay""".split()
@@ -159,7 +159,9 @@ def releases() -> list[Job]:
 def fresh() -> list[Job]:
     pages = [Job(suite, ["tests/fresh/root.sh", suite, "tests/fresh/readme.sh"], timeout=HOUR, test="install")
              for suite in ("bookworm", "trixie")]
-    return [*pages, Job("trixie_tls", ["tests/fresh/tls.sh", "trixie"], timeout=HOUR, test="tls_table")]
+    services = Job("services", ["tests/fresh/root.sh", "trixie", "tests/fresh/services.sh"], {"FRESH_PACKAGES": "test"}, timeout=HOUR,
+                   test="setup")
+    return [*pages, services, Job("trixie_tls", ["tests/fresh/tls.sh", "trixie"], timeout=HOUR, test="tls_table")]
 
 
 @dataclasses.dataclass
@@ -172,17 +174,19 @@ class Part:
 
 WAITING = 2 * CORES  # end-to-end tests wait about as long as they compute
 MOSTLY_WAITING = 3 * CORES  # the scenarios outside the commit suite wait about twice as long
-COMMIT = {
-    "style": Part("linters, type checkers and style rules", "release", lambda: linters() + tests("release", "tidy")),
+PLAIN = {
     "main": Part("each guarantee, main use and language, the manual, and released programs and data", "release", main_scenarios, WAITING),
+    "unit": Part("unit tests and the fuzzers' corpora", "release",
+                 lambda: tests("release", "unit", "corpus", but=["large"]), WAITING),
     "crashes": Part("a few simulator seeds, the large unit tests, and kill -9 on both I/O back ends", "release", crashes),
+}
+COMMIT = PLAIN | {
+    "style": Part("linters, type checkers and style rules", "release", lambda: linters() + tests("release", "tidy")),
     "asan-unit": Part("unit tests, corpora and protocol conformance under ASan and UBSan", "asan",
                       lambda: under({"LOG_FAULTS_STRIDE": "11"}, tests("asan", "unit", "corpus", "e2e_conformance", but=["large"])),
                       WAITING),
 }
 FULL = COMMIT | {
-    "unit": Part("unit tests and the fuzzers' corpora without sanitizers", "release",
-                 lambda: tests("release", "unit", "corpus", but=["large"]), WAITING),
     "scenarios": Part("all other scenarios and installation tests", "release", remaining, MOSTLY_WAITING),
     "epoll": Part("the scenarios that depend on I/O, on epoll", "release", lambda: under(EPOLL, back_end_scenarios()), MOSTLY_WAITING),
     "io-threads": Part("the same with I/O threads, and those with faults also on epoll", "release", io_threads, MOSTLY_WAITING),
@@ -198,7 +202,7 @@ FULL = COMMIT | {
 EVERYTHING = FULL | {
     "planted": Part("each planted bug must fail its test", "", planted_bugs.jobs),
     "platforms": Part("reduced builds, inside another project, musl and arm64", "release without-tls minimal", platforms),
-    "fresh": Part("the README and the tutorials on a new Debian 12 and 13, and the TLS table on 13", "", fresh),
+    "fresh": Part("the README and the tutorials on a new Debian 12 and 13, and the tests' packages and the TLS table on 13", "", fresh),
     "seldom": Part("containers, the chart, the release's files, and more seeds of the ledger", "release",
                    lambda: serial_ones_last(tests("release", *RELEASE_ONLY)), WAITING),
 }

@@ -1,27 +1,27 @@
 """Runs what selection.py has chosen, and reports each failure and each skip. tools/check.sh starts it, and docs/testing.md describes it."""
 
 import collections
-import contextlib
 import dataclasses
 import fcntl
 import os
 import pathlib
 import re
+import runpy
 import shlex
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 
 import planted_bugs
 import selection
 import tree
-from builds import RELEASE, build_for, build_whole, configure_release, in_idle_time, registered
-from jobs import Job, Outcome, Running, run_jobs
-from memory import Memory
-from parts import COMMIT, EVERYTHING, WAITING
+from builds import RELEASE, build_for, build_whole, configure_release, registered
+from jobs import Job, Outcome, run_jobs
+from memory import Inputs, Memory
+from parts import EVERYTHING, WAITING
+from release_record import ReleaseRecord
 from selection import Selection
 from tree import ROOT
 
@@ -63,6 +63,11 @@ def describe_postgres() -> str:
     return subprocess.check_output([sys.executable, ROOT / "tests/e2e/postgres.py"], text=True).strip()
 
 
+def announce_npm_packages() -> None:
+    if announcement := runpy.run_path(str(ROOT / "tests/e2e/toolchains.py"))["announcement"]():
+        print(announcement)
+
+
 def minutes(seconds: float) -> str:
     return f"{int(seconds) // 60} min {int(seconds) % 60} s"
 
@@ -83,6 +88,13 @@ def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
           *(f"  | {line[:300]}" for line in excerpt), sep="\n")
 
 
+def open_release_record() -> ReleaseRecord | None:
+    if commit := tree.clean_commit():
+        return ReleaseRecord(LOGS, commit)
+    print("the checkout has uncommitted changes, so this run is not recorded, and cannot be resumed")
+    return None
+
+
 class Run:
     """A job that has passed with the same inputs does not run again.
 
@@ -93,6 +105,7 @@ class Run:
         self.memory = Memory(LOGS / "passed")
         self.tree, self.tree_name = self.tree_digest(), tree.describe()
         self.new_files = tree.NewFiles()
+        self.record = open_release_record() if chosen.is_release else None
 
         self.outcomes: dict[str, Outcome] = {}
         self.remembered: set[str] = set()    # the outcomes that are from earlier runs
@@ -118,20 +131,7 @@ class Run:
         return self.built[job.name]
 
     def whole_build(self, name: str) -> Job:
-        return build_whole(name, self.chosen.needs_only_the_commit_suite())
-
-    @contextlib.contextmanager
-    def building_ahead(self, part: str, later_parts: list[str]) -> Iterator[None]:
-        """Tests often wait. The next build that is needed uses that time, and prepare() finishes it."""
-        later = [needed for name in later_parts for needed in EVERYTHING[name].builds.split()
-                 if needed not in self.built and needed not in EVERYTHING[part].builds.split()]
-        (LOGS / "build").mkdir(exist_ok=True)
-        ahead = Running(in_idle_time(self.whole_build(later[0])), LOGS / "build" / f"{later[0]}-ahead.log") if later else None
-        try:
-            yield
-        finally:
-            if ahead:
-                ahead.stop()
+        return build_whole(name, self.chosen.needs_only_the_commit_suite(), self.chosen.is_strict())
 
     def everything_chosen(self) -> None:
         # A wrong name is refused before the long builds.
@@ -142,17 +142,12 @@ class Run:
 
         if self.chosen.is_quick():
             self.quick()
-        else:
-            self.parts()
+        for name in self.chosen.parts:
+            self.part(name)
 
         if all(self.built.values()):
             for name in sorted(self.chosen.tests.keys() - self.tried):
                 self.outcomes[name] = Outcome("failed", 0, [], "it has not run: it was skipped, or these parts do not have it")
-
-    def parts(self) -> None:
-        for index, name in enumerate(self.chosen.parts):
-            with self.building_ahead(name, self.chosen.parts[index + 1:] if name in COMMIT else []):
-                self.part(name)
 
     def part(self, name: str) -> None:
         part = EVERYTHING[name]
@@ -174,6 +169,11 @@ class Run:
         if self.chosen.changed_since is not None:
             self.stage("planted", planted_bugs.touched_by(self.chosen.changed_files()), 1)
 
+    def recall(self, stage: str, job: Job, inputs: Inputs) -> Outcome | None:
+        if self.record and not self.chosen.rerun:
+            return self.record.recall(f"{stage}/{job.name}", job)
+        return self.memory.recall(job, inputs) if self.chosen.remembers() else None
+
     def stage(self, name: str, jobs: list[Job], slots: int) -> None:
         if not jobs:
             return
@@ -182,7 +182,7 @@ class Run:
 
         inputs = {job.name: self.memory.inputs_of(job) for job in jobs}
         failure_logs = {job.name: logs / f"{job.name}.failed-{inputs[job.name].digest[:8]}.log" for job in jobs}
-        outcomes = {job.name: outcome for job in jobs if self.chosen.remembers and (outcome := self.memory.recall(job, inputs[job.name]))}
+        outcomes = {job.name: outcome for job in jobs if (outcome := self.recall(name, job, inputs[job.name]))}
         remembered = set(outcomes)
 
         for job, outcome in run_jobs([job for job in jobs if job.name not in remembered], slots, logs):
@@ -190,6 +190,10 @@ class Run:
             self.memory.forget(job)
             if outcome.verdict == "failed":
                 show_failure(name, job, outcome)
+
+            if self.record:
+                outcomes[job.name] = self.record.failure(f"{name}/{job.name}") or outcome
+                self.record.add(f"{name}/{job.name}", job, outcome)
 
             # If a file has changed meanwhile, nobody knows which version has passed or failed.
             if self.new_files.have_appeared() or self.memory.inputs_of(job) != inputs[job.name]:
@@ -207,6 +211,13 @@ class Run:
         cpu_seconds = sum(outcome.cpu_seconds for job_name, outcome in outcomes.items() if job_name not in remembered)
         print(f"{name:18} {time.monotonic() - start:5.0f} s, CPU {cpu_seconds:5.0f} s  {counts(outcomes)}")
 
+    def report_record(self, record: ReleaseRecord) -> None:
+        runs = record.seconds_of_runs()
+        for (start, machine), seconds in sorted(runs.items()):
+            print(f"run of {start} on {machine}: {minutes(seconds)}")
+        print(f"{len(self.remembered)} of these results are from earlier runs, and all runs took {minutes(sum(runs.values()))}; "
+              f"the record is {record.path.relative_to(ROOT)}")
+
     def report(self, seconds: float) -> None:
         ran = [(name, outcome) for name, outcome in self.outcomes.items() if name not in self.remembered and outcome.seconds >= 1]
         for name, outcome in sorted(ran, key=lambda one: -one[1].seconds)[:SLOWEST_SHOWN]:
@@ -223,7 +234,9 @@ class Run:
 
         if not self.outcomes:
             print("these parts have no test of these subjects")
-        if self.remembered:
+        if self.record:
+            self.report_record(self.record)
+        elif self.remembered:
             print(f"remembered from earlier runs with the same inputs: {len(self.remembered)}; --rerun repeats those")
         if self.tree_digest() != self.tree:
             print("the tree changed during this run, so the results are not those of one commit")
@@ -251,11 +264,12 @@ def main() -> int:
 
     # Not a job, because sudo may have to ask for a password on the terminal.
     start = time.monotonic()
-    if subprocess.call([ROOT / "tools/setup.sh", "test" if chosen.needs_only_the_commit_suite() else "full"]) != 0:
+    if subprocess.call([ROOT / "tools/setup.sh", chosen.packages()]) != 0:
         return 1
+    announce_npm_packages()
     print("database:", describe_postgres())
 
-    if not chosen.remembers:
+    if not chosen.remembers():
         forget_passes_of_single_files()
 
     run = Run(chosen)

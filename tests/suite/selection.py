@@ -12,7 +12,7 @@ import planted_bugs
 import tree
 from builds import RELEASE, SCRIPT_PROGRAMS, registered, scripts_of
 from jobs import Job
-from parts import COMMIT, EVERYTHING, FULL, with_arguments, with_cases
+from parts import COMMIT, EVERYTHING, FULL, PLAIN, with_arguments, with_cases
 from subjects import SUBJECTS, quick_tests, subject_of_file, subject_of_test, subjects_that_run, test_in
 
 # The scripts that take the names of cases as their last arguments. The others would ignore them, or read them as something else.
@@ -26,7 +26,9 @@ class Selection:
     parts: list[str]
     subjects: list[str]
     tests: dict[str, list[str]]  # each with the cases to run, or with none for all
-    remembers: bool              # whether a remembered pass counts
+    is_release: bool
+    rerun: bool   # no earlier pass counts
+    werror: bool  # asked for; is_strict() has the rule
     changed_since: str | None
     only_list: bool
 
@@ -35,6 +37,23 @@ class Selection:
 
     def needs_only_the_commit_suite(self) -> bool:
         return set(self.parts) <= set(COMMIT)
+
+    def needs_only_the_plain_suite(self) -> bool:
+        return not self.is_quick() and set(self.parts) <= set(PLAIN)
+
+    def is_strict(self) -> bool:
+        """Whether a compiler's warning fails the release build. That build then stays strict."""
+        return self.werror or not set(self.parts) <= set(PLAIN)
+
+    def packages(self) -> str:
+        """The argument for tools/setup.sh. Subjects and single tests also lint the files that have changed."""
+        if self.needs_only_the_plain_suite():
+            return "test"
+        return "ci" if self.needs_only_the_commit_suite() else "full"
+
+    def remembers(self) -> bool:
+        """Whether a remembered pass counts. A release has a record of its own."""
+        return not (self.rerun or self.is_release)
 
     def describe(self) -> str:
         kinds = {"parts": self.parts, "subjects": self.subjects, "tests": list(self.tests)}
@@ -129,13 +148,14 @@ def linters_for(changed: list[str], known: dict[str, Job]) -> list[Job]:
 
 def make_parser() -> argparse.ArgumentParser:
     def suite_of(part: str) -> str:
-        return "commit" if part in COMMIT else "full" if part in FULL else "release"
+        suites = {"plain": PLAIN, "commit": COMMIT, "full": FULL, "release": EVERYTHING}
+        return next(name for name, parts in suites.items() if part in parts)
 
     parts = [f"  {name:12}{suite_of(name):9}{part.about}" for name, part in EVERYTHING.items()]
     subjects = textwrap.wrap(" ".join(sorted(SUBJECTS)), 100, initial_indent="  ", subsequent_indent="  ")
     parser = argparse.ArgumentParser(
         "tools/check.sh", formatter_class=argparse.RawDescriptionHelpFormatter,
-        description="Builds Hillock and tests it. By default it runs the commit suite.\n"
+        description="Builds Hillock and tests it. By default it runs the plain suite. .ci/run adds the rest of the commit suite.\n"
                     "A test that has passed runs again only if something that it uses has changed since.",
         epilog="\n".join(["subjects (see tests/README.md):", *subjects, "", "parts, with the first suite that has them:", *parts]))
 
@@ -144,13 +164,14 @@ def make_parser() -> argparse.ArgumentParser:
                              "Together with parts or a suite, subjects and tests narrow those")
     suites = parser.add_mutually_exclusive_group()
     suites.add_argument("--full", action="store_true", help="run the full suite")
-    suites.add_argument("--release", action="store_true", help="run every test, and use no remembered pass")
+    suites.add_argument("--release", action="store_true", help="run every test, or those that have not ended yet on this clean commit")
     suites.add_argument("--changed", metavar="COMMIT",
                         help="run the subjects of the files that differ from COMMIT, and the bugs that are planted in those files")
 
     passes = parser.add_mutually_exclusive_group()
-    passes.add_argument("--rerun", action="store_true", help="use no remembered pass")
+    passes.add_argument("--rerun", action="store_true", help="use no pass of an earlier run")
     passes.add_argument("--resume", action="store_true", help=argparse.SUPPRESS)  # every run resumes now
+    parser.add_argument("--werror", action="store_true", help="fail on a compiler's warning, as every part outside the plain suite does")
     parser.add_argument("--list", action="store_true", help="print the chosen parts and subjects, and run nothing")
     parser.add_argument("--quick", dest="short", action="append_const", const="unit", help=argparse.SUPPRESS)
     parser.add_argument("--long", dest="short", action="append_const", const="long", help=argparse.SUPPRESS)
@@ -174,14 +195,16 @@ def parse(words: list[str]) -> Selection:
     has_suite = arguments.full or arguments.release
     if parts and (has_suite or arguments.changed is not None):
         parser.error("choose the parts in one way: by name, or with --full, --release or --changed")
-    if arguments.release and arguments.resume:
-        parser.error("a release uses no remembered pass; to continue, name the parts that remain")
+    if arguments.release and any(tests.values()):
+        parser.error("a release records whole tests; run single cases without --release")
 
     if has_suite:
         parts = list(EVERYTHING if arguments.release else FULL)
     elif arguments.changed is not None:
         subjects = list(dict.fromkeys(subjects + sorted(map(subject_of_file, tree.changed_files(arguments.changed)))))
     elif not names:
-        parts = list(COMMIT)
+        parts = list(PLAIN)
 
-    return Selection(parts, subjects, tests, not (arguments.rerun or arguments.release), arguments.changed, arguments.list)
+    if arguments.werror and not parts:
+        parser.error("--werror needs a suite or a part")
+    return Selection(parts, subjects, tests, arguments.release, arguments.rerun, arguments.werror, arguments.changed, arguments.list)

@@ -3,10 +3,10 @@
 # script_programs is what a test script can start: all but the unit tests, the corpus replays and the simulator. Its file has the
 # digests of those programs, so it changes exactly if one of them does.
 #
-# commit_suite is what the commit suite needs of this build. With sanitizers, that is the unit tests except the large ones, the corpus
-# replays, and the programs of the conformance test. Without, it is all the rest.
-add_custom_target(commit_suite)
-add_dependencies(commit_suite hillockd hillock schemas certs every_call)
+# sanitized_unit_tests is what the commit suite needs of the ASan build: the unit tests except the large ones, the corpus replays, and
+# the programs of the conformance test.
+add_custom_target(sanitized_unit_tests)
+add_dependencies(sanitized_unit_tests hillockd hillock schemas certs every_call)
 
 set(script_targets schemas certs)
 set(script_files "")
@@ -17,16 +17,10 @@ foreach(folder ${folders})
     get_target_property(excluded ${target} EXCLUDE_FROM_ALL)
     get_target_property(type ${target} TYPE)
 
-    if(excluded)
+    if(excluded OR target IN_LIST large_unit_tests OR target MATCHES "^(sim|sim_broker|broker_cost)$")
       continue()
-    elseif(target IN_LIST large_unit_tests OR target MATCHES "^(sim|sim_broker|broker_cost)$")
-      if(NOT HILLOCK_SANITIZE)
-        add_dependencies(commit_suite ${target})
-      endif()
     elseif(target MATCHES "^(test|replay|fuzz)_")
-      if(HILLOCK_SANITIZE)
-        add_dependencies(commit_suite ${target})
-      endif()
+      add_dependencies(sanitized_unit_tests ${target})
     else()
       list(APPEND script_targets ${target})
       if(type MATCHES "^(EXECUTABLE|(SHARED|MODULE|STATIC)_LIBRARY)$")
@@ -40,6 +34,3 @@ add_custom_command(OUTPUT script_programs.sha256
   COMMAND ${CMAKE_COMMAND} -E sha256sum ${script_files} > script_programs.sha256
   DEPENDS ${script_targets} ${script_files})
 add_custom_target(script_programs ALL DEPENDS script_programs.sha256)
-if(NOT HILLOCK_SANITIZE)
-  add_dependencies(commit_suite script_programs)
-endif()

@@ -29,7 +29,7 @@ class Passes(unittest.TestCase):
             return [f"corpus/{name}" for name in os.listdir(self.folder / "corpus")]
 
         self.enterContext(mock.patch.multiple(tree, ROOT=self.folder, files=lambda: [*checkout(), "corpus/old"], list_files=checkout,
-                                              describe=str))
+                                              describe=str, clean_commit=str))
 
         (self.folder / "corpus").mkdir()
         self.write("input", "first")

@@ -17,7 +17,7 @@ import subjects
 import tree
 from builds import registered, tests
 from guarantees import GUARANTEES
-from parts import COMMIT, EVERYTHING, FULL
+from parts import COMMIT, EVERYTHING, FULL, PLAIN
 from subjects import SUBJECTS
 from tree import ROOT
 
@@ -29,9 +29,8 @@ class Guarantees(unittest.TestCase):
         numbers = re.findall(r"(?m)^## (\d+[a-z]?)\. ", (ROOT / "docs/concepts/guarantees.md").read_text())
         self.assertEqual([number for number, entries in GUARANTEES.items() if entries], numbers)
 
-    def test_the_commit_suite_runs_these_tests(self):
-        """The parts `crashes` and `asan-unit` run kill9 and every unit test. The ASan build may not exist yet."""
-        jobs = COMMIT["main"].jobs() + tests("release", "unit", "kill9")
+    def test_the_plain_suite_runs_these_tests(self):
+        jobs = [job for part in PLAIN.values() for job in part.jobs() if job.name in TEST_NAMES]
         whole = {job.name: job.command for job in tests("release", *(job.name for job in jobs))}
         running = set()
         for job in jobs:
@@ -98,13 +97,23 @@ class Suites(unittest.TestCase):
         self.assertEqual(set(TEST_NAMES) - running, set())
 
     def test_only_the_plain_forms_use_remembered_passes(self):
-        for words, parts, remembers in (([], COMMIT, True), (["--full"], FULL, True), (["--full", "--rerun"], FULL, False),
+        for words, parts, remembers in (([], PLAIN, True), (["--full"], FULL, True), (["--full", "--rerun"], FULL, False),
                                         (["--release"], EVERYTHING, False), (["steps"], [], True)):
             chosen = selection.parse(words)
-            self.assertEqual((chosen.parts, chosen.remembers), (list(parts), remembers), words)
+            self.assertEqual((chosen.parts, chosen.remembers()), (list(parts), remembers), words)
 
-        words = (ROOT / ".ci/run").read_text().partition("check.sh")[2].split()
-        self.assertEqual((selection.parse(words).parts, selection.parse(words).remembers), (list(COMMIT), False))
+    def test_ci_runs_the_whole_commit_suite_strictly_and_remembers_nothing(self):
+        calls = [selection.parse(words.split()) for words in re.findall(r"check\.sh([^|\n]*)", (ROOT / ".ci/run").read_text())]
+        self.assertEqual([part for chosen in calls for part in chosen.parts], list(COMMIT))
+        self.assertEqual({(chosen.is_strict(), chosen.remembers()) for chosen in calls}, {(True, False)})
+
+    def test_each_form_installs_only_its_own_packages(self):
+        for words, packages in ([], "test"), (["unit"], "test"), (["steps"], "ci"), (["style"], "ci"), (["--full", "steps"], "full"):
+            self.assertEqual(selection.parse(words).packages(), packages, words)
+
+    def test_the_sample_of_the_worker_table_has_a_planted_bug_to_catch_in_each_library(self):
+        of_the_sample = [job for job in planted_bugs.jobs() if "Caught-by: table.py --part sample " in job.inputs()[0].read_text()]
+        self.assertEqual({subject for job in of_the_sample for subject in job.subjects}, {"c", "python", "typescript", "go"})
 
     def test_subjects_and_tests_narrow_a_part(self):
         chosen = selection.parse(["io-threads", "tls", "e2e_store:a_case"])
@@ -122,7 +131,7 @@ class Suites(unittest.TestCase):
 
     def test_a_named_case_replaces_those_of_the_part(self):
         [job] = selection.parse(["epoll", "worker_table:cancel/go"]).narrow(FULL["epoll"].jobs())
-        self.assertEqual(job.command[-3:], ["--part", "commit", "cancel/go"])
+        self.assertEqual(job.command[-3:], ["--part", "usual", "cancel/go"])
 
     def test_the_back_ends_run_the_scenarios_that_catch_their_planted_bugs(self):
         patches = "".join(path.read_text() for path in ROOT.glob("tests/planted/*.patch"))
@@ -188,7 +197,8 @@ class Changed(unittest.TestCase):
     def test_wrong_arguments_are_refused(self):
         for arguments, cause in ((["--changed", "nothing"], "not a commit"), (["--changed", ""], "not a commit"),
                                  (["--changed", "tests"], "not a commit"), (["--changed", "HEAD", "--full"], "not allowed with"),
-                                 (["--full", "asan"], "in one way"), (["--release", "--resume"], "no remembered pass")):
+                                 (["--full", "asan"], "in one way"), (["--release", "e2e_store:a_case"], "whole tests"),
+                                 (["--werror", "steps"], "needs a suite or a part")):
             done = self.check(*arguments)
             self.assertNotEqual(done.returncode, 0, arguments)
             self.assertIn(cause, done.stderr)

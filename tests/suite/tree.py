@@ -59,6 +59,11 @@ def changed_files(commit: str) -> list[str]:
     return file_names("diff", "-z", "--name-only", "--no-renames", found, "--") + file_names("ls-files", "-z", "-o", "--exclude-standard")
 
 
+def clean_commit() -> str | None:
+    """The commit of the checkout, unless a file differs from it."""
+    return None if git("status", "--porcelain", "--untracked-files=normal") else git("rev-parse", "HEAD").strip()
+
+
 def describe() -> str:
     commit = git("rev-parse", "--short=8", "HEAD").strip()
-    return f"commit {commit}" + (" with uncommitted changes" if git("status", "--porcelain") else "")
+    return f"commit {commit}" + ("" if clean_commit() else " with uncommitted changes")

@@ -7,7 +7,6 @@ A PATH is a file, a folder or a git pathspec. The files in before_lint.txt are e
 is not installed is a finding. The static analyzer takes seconds for each file, so it runs only with --analyzer, and then on its own.
 --built says that the build is up to date. A C file that has passed is then left out until it, its object file or the rules change."""
 
-import functools
 import hashlib
 import json
 import os
@@ -52,18 +51,12 @@ def run(tool: str, arguments: list[str], names: list[str]) -> None:
     if not names:
         return
     if not shutil.which(tool):
-        findings.append(f"{tool} is not installed: tools/setup.sh test brings it")
+        findings.append(f"{tool} is not installed: tools/setup.sh ci brings it")
         return
     done = subprocess.run([tool, *arguments, *names], cwd=tidy.ROOT, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         lines = [line for line in (done.stdout + done.stderr).splitlines() if line.strip() and not PROGRESS.search(line)]
         findings.extend(lines or [f"{tool} ended with status {done.returncode}"])
-
-
-@functools.cache
-def newest_header() -> pathlib.Path:
-    names = subprocess.check_output(["git", "ls-files", "*.h", "*.def", "*.fbs", "*CMakeLists.txt"], cwd=tidy.ROOT, text=True).splitlines()
-    return max((path for name in names if (path := tidy.ROOT / name).exists()), key=lambda path: path.stat().st_mtime_ns)
 
 
 def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None:
@@ -72,8 +65,6 @@ def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None
     objects = [pathlib.Path(command["directory"], output) for command in commands if command["file"] == str(source)
                for output in re.findall(r" -o (\S+)", command.get("command", ""))]
     inputs = [path for path in objects if path.exists()]
-    if source.name.startswith(("test_", "fuzz_")):  # the commit suite does not compile most of these, so any header counts
-        inputs.append(newest_header())
     if not inputs or "--built" not in sys.argv:
         return None
     inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which("clang-tidy") or __file__)]
@@ -88,7 +79,7 @@ def lint_c() -> None:
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
     built = {pathlib.Path(command["file"]).resolve() for command in commands}
-    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
+    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", f"-isystem{build.resolve()}/wire/generated", "-c"]
     commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
                  for name in names if tidy.ROOT / name not in built]
 
