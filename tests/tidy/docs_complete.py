@@ -54,6 +54,16 @@ for state in states.lower().split(", "):
     if f"| `{state}` |" not in life_cycle or f">{state}<" not in diagram:
         findings.append(f"docs/concepts/task-life-cycle.md: the table or the diagram lacks the state {state}")
 
+# The page of system events has each type that the broker publishes, and no other. Some calls take the type from a table or a suffix.
+broker_code = "".join(path.read_text() for path in tidy.files(("broker",), (".c",)))
+published = {*re.findall(r'(?:\bsys_event\([^,]+,|\[QUEUE_OP_\w+\] =) "(\w+\.\w+)"', broker_code),
+             *(f"limit.{name}" for name in re.findall(r'\blimit_reached\([^,]+, \w+, "(\w+)"', broker_code))}
+first_cells = re.findall(r"(?m)^\| (`.*?) \|", (docs / "reference/system-events.md").read_text())
+described = set(re.findall(r"`(.*?)`", " ".join(first_cells)))
+looked_at += len(published)
+findings += [f"docs/reference/system-events.md: the event {name} is missing" for name in sorted(published - described)]
+findings += [f"docs/reference/system-events.md: the broker has no event {name}" for name in sorted(described - published)]
+
 # The manual page of the library says what its header says.
 looked_at += 1
 if (docs / "man/hillock.3").read_text() != runpy.run_path(str(docs / "man/make_hillock_3.py"))["page"]():
