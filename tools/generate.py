@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Writes every generated file that is committed. Run it after you change a table, a public header or the options of a command.
+"""Writes every generated file that is committed. Run it after you change a table, a library's API or the options of a command.
 
     tools/generate.py [--check] [BUILD_DIR]
 
 With BUILD_DIR it also builds hillockd and hillock there, and writes the files that are made from their output. With --check it builds
-and writes nothing, and fails if a file is out of date. The test tidy_generated runs that check."""
+and writes nothing, and fails if a file is out of date. The test tidy_generated runs that check.
+
+The references of the Go and TypeScript libraries need Go, Node.js and npm, which `tools/setup.sh test` installs."""
 
 import argparse
 import pathlib
@@ -12,7 +14,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from tools.generators import codecs, library, npm, options, programs, reasons, sources, task_option_lists, verbs  # noqa: E402
+from tools.generators import api_pages, codecs, library, npm, options, programs, reasons, sources, task_option_lists, verbs  # noqa: E402
 from tools.generators.tables import ROOT  # noqa: E402
 
 
@@ -34,6 +36,7 @@ def main() -> int:
     from_tables = task_option_lists.files(sources.files())
     stale = update(from_tables | library.files() | options.files() | verbs.files() | reasons.files() | codecs.files() | npm.files(),
                    args.check)
+    stale += update(api_pages.files(), args.check)  # after the codecs, which are a part of those libraries
     if args.build:
         if not args.check and subprocess.run(["cmake", "--build", args.build, "--target", "hillockd", "hillock"], check=False).returncode:
             return 1
