@@ -46,4 +46,25 @@ def a_copy_of_the_folder_alone_can_be_installed(scratch: pathlib.Path) -> None:
     equal((scratch / "site/hillock/client.py").read_text(), (ROOT / "clientlib/python/hillock/client.py").read_text(), "the module")
 
 
-main([the_pages_run_with_wheel_sdist_and_git_url, a_copy_of_the_folder_alone_can_be_installed])
+def the_lines_of_the_main_readme_work_on_debian(scratch: pathlib.Path) -> None:
+    if not importlib.util.find_spec("ensurepip"):
+        raise Skip("python3-venv is not installed")
+    readme = (ROOT / "README.md").read_text()
+    lines = re.findall(r"```sh\napt-get install -y python3-venv\n(.*?)```", readme, re.S)[0]
+    serving, using = re.findall(r"```python\n(.*?)```", readme, re.S)
+    shutil.copytree(ROOT / "clientlib/python", scratch / "clientlib/python", ignore=shutil.ignore_patterns("__pycache__"))
+
+    # Without PYTHONPATH, the programs can only find the package that pip has installed.
+    env = {"PATH": "/usr/bin:/bin", "HOME": str(scratch), "PIP_NO_INDEX": "1"}
+    subprocess.run(["bash", "-ec", lines], cwd=scratch, env=env, stdout=subprocess.DEVNULL, check=True)
+
+    broker = Broker(scratch / "data")
+    python, place = scratch / "build/venv/bin/python3", {"cwd": scratch, "env": env | {"HILLOCK_URL": broker.url}}
+    worker = Process([python, "-c", serving], **place)
+    worker.wait_for(" serves ")
+    user = Process([python, "-c", using], **place)
+    equal((user.end(), user.text, worker.end(signal.SIGINT)), (0, "", 0), "the programs of the README")
+
+
+main([the_pages_run_with_wheel_sdist_and_git_url, a_copy_of_the_folder_alone_can_be_installed,
+      the_lines_of_the_main_readme_work_on_debian])
