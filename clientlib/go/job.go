@@ -208,7 +208,7 @@ func (j *Job) Trace() (traceparent, tracestate string) {
 // handler. Its Progress, Log and Extend apply to all these tasks.
 func (j *Job) Batch() []*Job { return append([]*Job(nil), j.from.members...) }
 
-// Context returns a context that ends when this job is stopped. In a batch handler, it tells you about a single task.
+// Context returns a context that ends when this job is stopped. In a batch handler, it ends when this single task is stopped.
 func (j *Job) Context() context.Context { return (*jobContext)(j) }
 
 // each calls do for the job, or for each task of a batch.

@@ -40,9 +40,6 @@ JARGON = {
     r"judg(?:e|es|ed|ing)": "authorize, validate or check",
     r"as ever|whoever|somebody": "a noun, or 'you'",
 }
-# The references show these doc comments as they are. Remove an entry when you reword its comment.
-IN_DOC_COMMENTS = {"docs/reference/go-api.md": "it tells you about a single task",
-                   "docs/reference/typescript-api.md": "If it has begun its steps|Once such a step has begun"}
 CODE = (r"`[^`\n]*(?:\n[^`\n]*)?`"  # a code span
         r"|\]\([^)\s]*\)|https?://\S+"  # the target of a link
         r"|(?<!\w)--[\w-]+|\w+_\w+|\b[A-Z]{2,}\b|\"\w+\"|'\w+'|\w+=|\.\w+")  # an option, identifier, placeholder, quoted name or field
@@ -63,7 +60,6 @@ def help_of(command: tuple[str, ...]) -> str:
 assert jargon_in("It is handed\nout to a holder.") and not jargon_in("Pass `vnet` or --vnet to log entry 5.")
 build = pathlib.Path(sys.argv[1]).resolve()
 texts = {tidy.name(page): pages.without_fences(page) for page in pages.ALL if page.parent.name != "adr" and page.name != "glossary.md"}
-texts |= {name: pages.without(phrases, texts[name]) for name, phrases in IN_DOC_COMMENTS.items()}
 # The manual page has a section for each command.
 names = re.findall(r"(?m)^\.SS hillock((?: [a-z][a-z\\-]*(?= |$))+)", (build / "tools/hillock.1").read_text())
 assert len(names) > 100, "the commands were not found in hillock.1"

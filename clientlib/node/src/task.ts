@@ -55,7 +55,7 @@ export interface Task<Output = unknown, Yield = unknown> {
   yields(options?: WaitOptions): AsyncGenerator<Yield, void, undefined>;
   /** Asks the broker for the task's current state. */
   state(options?: WaitOptions): Promise<TaskState>;
-  /** Cancels the task. If it is running, its handler's signal aborts. If it has begun its steps, a step rejects instead. */
+  /** Cancels the task. If it is running, its handler's signal aborts. If it has started a step, a step rejects instead. */
   cancel(options?: CancelOptions): Promise<void>;
   /** Gives the task a message for `step.receive`, and resolves once that is durable. It is kept until a step takes it. */
   send(topic: string, value?: unknown, options?: SendOptions): Promise<void>;

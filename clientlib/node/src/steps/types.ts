@@ -144,7 +144,7 @@ export interface Steps {
    * Returns the same methods for steps that undo earlier ones. Call it at the top of the handler. From then on, a cancellation ends
    * every other step and none of these. Without this call, it ends the next step of each branch, even if that is a refund.
    *
-   * Once such a step has begun, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
+   * Once such a step has started, a replay must reach it before it starts any other step. Otherwise the task becomes a dead letter.
    */
   compensation(): Steps;
   /** Call it as `strict(ctx.step)`. It is optional only so that your own implementation can do without it. */
