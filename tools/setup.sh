@@ -33,11 +33,11 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_build="$packages_build libipsec-mb-dev"
 packages_test="$packages_build ca-certificates git xz-utils procps util-linux openssl gnutls-bin faketime lld libcmocka-dev
 	npm golang-go golang-github-lib-pq-dev postgresql python3 python3-pydantic python3-django python3-celery python3-attr
-	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg"
-packages_ci="$packages_test ccache patch systemd clang-tidy shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
+	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-jsonschema python3-flatbuffers tzdata"
+packages_ci="$packages_test ccache patch clang-tidy shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
-packages_full="$packages_ci debootstrap musl-dev libraft-dev iproute2 nftables nginx-light haproxy promtool gunicorn
-	chromium chromium-headless-shell chromium-driver python3-pip python3-flatbuffers python3-hypothesis python3-jsonschema
+packages_full="$packages_ci systemd debootstrap musl-dev libraft-dev iproute2 nftables nginx-light haproxy promtool gunicorn
+	chromium chromium-headless-shell chromium-driver python3-pip python3-venv python3-hypothesis
 	python3-numpy python3-gevent strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user
 	netavark aardvark-dns iptables zsh fish ruby python3-pandas python3-freezegun python3-pytest-django
 	pgbouncer python3-psycopg-pool python3-greenlet python3-anyio python3-alembic python3-sentry-sdk

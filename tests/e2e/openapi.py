@@ -61,7 +61,7 @@ def strict(schema: Any, partial: bool = False) -> Any:
 @functools.cache
 def validator_class() -> Any:
     """Imported late: the build imports this module through permissions_rows.py, and must not need the package."""
-    sys.path.append("/usr/lib/python3/dist-packages")  # a Python other than Debian's can use what tools/setup.sh full installs
+    sys.path.append("/usr/lib/python3/dist-packages")  # a Python other than Debian's can use what tools/setup.sh test installs
     try:
         return importlib.import_module("jsonschema").Draft4Validator
     finally:

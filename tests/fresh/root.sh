@@ -7,7 +7,7 @@
 #
 #   HILLOCK_CACHE    keeps what is slow to get, outside the tree: roots, packages, compiled objects; some 500 MB for each suite
 #                    (default: ~/.cache/hillock)
-#   FRESH_PACKAGES   test: what ./tools/check.sh needs is there as well
+#   FRESH_PACKAGES   the argument for tools/setup.sh, such as test (default: build)
 #   FRESH_EXTRA      further packages to install
 #
 # The mirrors are those of the machine's own apt sources. Mounts and processes have namespaces of their own and end with the command.

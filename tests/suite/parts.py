@@ -159,7 +159,7 @@ def releases() -> list[Job]:
 def fresh() -> list[Job]:
     pages = [Job(suite, ["tests/fresh/root.sh", suite, "tests/fresh/readme.sh"], timeout=HOUR, test="install")
              for suite in ("bookworm", "trixie")]
-    services = Job("services", ["tests/fresh/root.sh", "trixie", "tests/fresh/services.sh"], {"FRESH_PACKAGES": "test"}, timeout=HOUR,
+    services = Job("services", ["tests/fresh/root.sh", "trixie", "tests/fresh/services.sh"], {"FRESH_PACKAGES": "full"}, timeout=HOUR,
                    test="setup")
     return [*pages, services, Job("trixie_tls", ["tests/fresh/tls.sh", "trixie"], timeout=HOUR, test="tls_table")]
 
