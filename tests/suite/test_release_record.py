@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import os
 import pathlib
 import shutil
 import subprocess
@@ -100,6 +101,17 @@ class Resuming(unittest.TestCase):
     def test_a_shortened_job_does_not_stand_for_the_whole_one(self):
         self.here.release(simulation=": --seeds 1..3")
         self.assertEqual(self.here.release(simulation=": --seeds 1..300"), ["simulation"])
+
+    def test_a_variable_that_a_test_reads_makes_another_job_and_others_do_not(self):
+        (self.here.top / "tests").mkdir()
+        (self.here.top / "tests/long.sh").write_text('seq "${TRIAL_ROUNDS:-1000}"')
+        self.here.commit("second")
+
+        for variables, expected in (({"TRIAL_ROUNDS": "1"}, ["job"]), ({}, ["job"]), ({"UNRELATED": "1", "KUBECONFIG": "k"}, []),
+                                    ({"HILLOCKD_IO_BACKEND": "a secret"}, ["job"])):
+            with mock.patch.dict(os.environ, variables):
+                self.assertEqual(self.here.release(job="true"), expected, variables)
+        self.assertNotIn("a secret", self.here.record().read_text())
 
     def test_another_commit_starts_anew_and_refuses_this_record(self):
         self.here.release(job="true")
