@@ -42,14 +42,17 @@ BUILDS = {
 }
 
 
+def is_new(name: str) -> bool:
+    return not (ROOT / "build" / name / SETTINGS).exists()
+
+
 def configure_command(name: str, strict: bool) -> str:
     """Unless the build is strict, this changes nothing that would compile the product of tools/demo.sh again."""
     options = [*BUILDS[name].options, f"-DPython3_EXECUTABLE={sys.executable}"]
     if strict:
         options.append("-DHILLOCK_WERROR=ON")
 
-    is_new = not (ROOT / "build" / name / SETTINGS).exists()
-    if shutil.which("ccache") and (is_new or strict):
+    if shutil.which("ccache") and (is_new(name) or strict):
         options += ["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]
 
     uses_clang = BUILDS[name].preset not in ("release", "minimal")
@@ -69,10 +72,12 @@ def build_whole(name: str, commit_only: bool, strict: bool) -> Job:
 
 
 def configure_release() -> Job:
-    """Configuring takes seconds, so it is repeated only after the settings or the presets have changed. Ninja notices all else."""
+    """Configuring takes seconds, so it is repeated only after the settings or the presets have changed. Ninja notices all else.
+
+    This is for contributors, so the build is strict unless that would cost them an existing one."""
     stamp = "build/release/configured.sha256"
     script = (f"sha256sum --status --check {stamp} 2>/dev/null || "
-              f"{{ {configure_command('release', strict=False)} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
+              f"{{ {configure_command('release', strict=is_new('release'))} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
               "ninja -C build/release build.ninja")
     return Job("configure", ["sh", "-c", script], timeout=HOUR)
 

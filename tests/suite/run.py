@@ -32,7 +32,6 @@ DEFAULTS = {
     "UBSAN_OPTIONS": "print_stacktrace=1",
     "CCACHE_BASEDIR": str(ROOT), "CCACHE_NOHASHDIR": "1",  # a clone in another folder finds the same objects
     "CCACHE_DEPEND": "1",  # without this, ccache preprocesses each new file once more, which adds a fifth to a cold build
-    "CMAKE_COLOR_DIAGNOSTICS": "OFF",
 }
 FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error|DATA RACE|^panic:|^FAIL")
 
@@ -89,10 +88,14 @@ def show_failure(stage: str, job: Job, outcome: Outcome) -> None:
 
 
 def open_release_record() -> ReleaseRecord | None:
-    if commit := tree.clean_commit():
-        return ReleaseRecord(LOGS, commit)
-    print("the checkout has uncommitted changes, so this run is not recorded, and cannot be resumed")
-    return None
+    commit = tree.clean_commit()
+    if not commit:
+        print("the checkout has uncommitted changes, so this run is not recorded, and cannot be resumed")
+        return None
+
+    record = ReleaseRecord(LOGS, commit)
+    print(f"an earlier pass counts only if these variables were the same: {' '.join(sorted(record.settings))}")
+    return record
 
 
 class Run:

@@ -72,14 +72,22 @@ def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None
     return build / "linted" / hashlib.sha256(state.encode()).hexdigest()
 
 
+def codec_commands(commands: list[dict[str, str]]) -> list[dict[str, str]]:
+    """The build compiles the files of the codec as one, so each gets the command of that one."""
+    [whole] = [command for command in commands if command["file"].endswith("/codec_whole.cc")]
+    return [whole | {"file": str(path), "command": whole["command"].replace(whole["file"], str(path))}
+            for path in tidy.ROOT.glob("wire/msg/codec*.cc")]
+
+
 def lint_c() -> None:
     """A file that the build does not compile, such as the driver of another broker's benchmark, gets the usual flags."""
     names = [name for name in files if name.endswith((".c", ".cc"))]
     commands = json.loads((build / "compile_commands.json").read_text())
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
+    commands += codec_commands(commands)
     built = {pathlib.Path(command["file"]).resolve() for command in commands}
-    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", f"-isystem{build.resolve()}/wire/generated", "-c"]
+    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
     commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
                  for name in names if tidy.ROOT / name not in built]
 

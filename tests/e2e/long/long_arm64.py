@@ -51,7 +51,8 @@ def unpack_libraries() -> bool:
 
 def build() -> None:
     libraries = f"{ROOT}/usr/lib/{TRIPLE}"
-    settings = {"CMAKE_SYSTEM_NAME": "Linux", "CMAKE_SYSTEM_PROCESSOR": "aarch64", "CMAKE_SYSROOT": ROOT, "HILLOCK_TESTS": "ON",
+    settings = {"CMAKE_SYSTEM_NAME": "Linux", "CMAKE_SYSTEM_PROCESSOR": "aarch64", "CMAKE_SYSROOT": ROOT,
+                "HILLOCK_TESTS": "ON", "HILLOCK_WERROR": "ON",
                 "CMAKE_C_COMPILER": f"{TRIPLE}-gcc", "CMAKE_CXX_COMPILER": f"{TRIPLE}-g++", "CMAKE_CROSSCOMPILING_EMULATOR": ";".join(QEMU),
                 "CMAKE_C_FLAGS_RELWITHDEBINFO": "-O1 -DNDEBUG -Wno-format-truncation", "CMAKE_CXX_FLAGS_RELWITHDEBINFO": "-O1 -DNDEBUG",
                 "CMAKE_EXE_LINKER_FLAGS": f"-Wl,-rpath-link,{libraries}:{ROOT}/lib/{TRIPLE}", "CMAKE_FIND_ROOT_PATH_MODE_PROGRAM": "NEVER",
