@@ -5,7 +5,9 @@ Usage: libraries.py record|check PREFIX COMMIT FOLDER...
 
 The programs (*.ts, *.go) use the broker at HILLOCK_URL, and names that begin with PREFIX. They get the libraries of COMMIT, or those of
 this checkout if COMMIT is empty. record writes released.typescript and released.golang into FOLDER, once. check fails if a line of those
-files is no longer true. Both print the number of checks. All folders share one run of the TypeScript compiler, which takes seconds."""
+files is no longer true. Both print the number of checks. All folders share one run of the TypeScript compiler, which takes seconds.
+
+A program runs from a copy, so the variable FOLDER tells it where its own folder is."""
 
 import importlib
 import pathlib
@@ -125,7 +127,8 @@ def main(mode: str, prefix: str, commit: str, *releases: str) -> None:
 
             api, commands = build(project, list(sources), commit)
             for copy, command in zip(sources, commands):
-                checks += int(subprocess.run([*command, f"{prefix}.{copy}"], stdout=subprocess.PIPE, timeout=300, check=True).stdout)
+                in_folder = ["env", f"FOLDER={sources[copy].parent.absolute()}", *command]
+                checks += int(subprocess.run([*in_folder, f"{prefix}.{copy}"], stdout=subprocess.PIPE, timeout=300, check=True).stdout)
 
         facts = set(api.splitlines())
         for path in (folder / f"released.{build.__name__}" for folder in folders):
