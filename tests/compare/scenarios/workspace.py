@@ -23,8 +23,9 @@ from collections.abc import Callable, Iterable, Iterator
 from release import ROOT, Driver, Refusal, Release, locked, output_of
 
 # Tests, the pages and examples that they run, and the schemas from which the tests' own client learns the protocol.
-SCENARIO_FILES = ("tests/*", "fuzz/*", "docs/*", "*README.md", "wire/schema/*.fbs", "clientlib/examples/*", "clientlib/node/test/*",
-                  "clientlib/go/*_test.go", "clientlib/go/internal/interpreter/*", "clientlib/go/internal/tableworker/*")
+SCENARIO_FILES = ("tests/*", "fuzz/*", "docs/*", "README.md", "wire/schema/*.fbs", "clientlib/examples/*", "clientlib/node/test/*",
+                  "clientlib/go/README.md", "clientlib/go/*_test.go", "clientlib/go/internal/interpreter/*",
+                  "clientlib/go/internal/tableworker/*")
 # The library's build also compiles its folder `test`. One type error there would stop every scenario that uses TypeScript.
 NODE_TESTS_IN_RELEASE, NODE_TESTS_IN_WORKSPACE = "clientlib/node/test/", "clientlib/node/released_test/"
 NODE = "clientlib/node/"
