@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 KB, MB = 1000, 1000_000
 SMALL = 100  # bytes
+WAITING_WEIGHT_MAX = 6  # where tasks mostly wait, even dear ones can be many
 # A cache of the default size would need eight times the data before anything is read from the disk.
 SMALL_CACHE = {"cache_size": "8MiB"}
 
@@ -16,7 +17,7 @@ class Workload(NamedTuple):
     kind: str = "plain"     # see programs/README.md
     size: int = SMALL       # of a payload
     result: int = 0         # the size of a result, which the producer then fetches
-    weight: int = 1         # one of its tasks stands for this many plain ones
+    weight: int = 1         # one of its tasks costs as much as this many plain ones
     lists: bool = False     # an operator lists a queue of waiting tasks meanwhile
     settings: dict[str, str] = {}
 
@@ -34,6 +35,11 @@ class Condition(NamedTuple):
     balancer: bool = False
     computes: bool = False  # it keeps a processor busy, so few such cells run at a time
     settings: dict[str, str] = {}
+    chance: dict[str, float] = {}  # added to the absolute margins of figures that vary by so much from run to run
+
+    def is_flat_out(self) -> bool:
+        """The workload runs as fast as the machine allows."""
+        return self.computes and not self.seconds
 
 
 # The thresholds are 256 KiB (262 kB) for results and for older clients, and 1 MiB (1,049 kB) for tasks.
@@ -47,30 +53,37 @@ WORKLOADS = {
     "result-250k": Workload(result=250 * KB),
     "result-270k": Workload(result=270 * KB),
     "retries": Workload("retry", weight=2),
-    "steps": Workload("steps", weight=8),
+    "steps": Workload("steps", weight=32),
     "lists": Workload(weight=8, lists=True, settings=SMALL_CACHE),
 }
 
 SLOW_LINE = 25 * KB  # a megabyte then takes longer than every default timeout
+# At a limit of memory, the order of arrival decides whose request is refused, and whose connection is closed.
+AT_A_LIMIT = {"unfinished tasks": 60, "failed requests": 60, "reconnects": 5, "closed by broker": 5, "broker refusals": 2,
+              "bystander refusals": 1}
+# The winner of an election decides who is relayed, and which part of the log a node reads again.
+ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2}
+
 CONDITIONS = {
     "calm": Condition(4000, 24 * MB, computes=True),
     "calm-cluster": Condition(2000, 16 * MB, nodes=3, computes=True),
     "slow-uplink": Condition(1000, 1100 * KB, uplink=SLOW_LINE),
     "slow-downlink": Condition(1000, 1100 * KB, downlink=SLOW_LINE),
     "slow-nodes": Condition(1000, 26 * MB, nodes=3, producers=3, between_nodes=4 * MB),
-    "burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "32MiB"}),
+    "burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "32MiB"},
+                       chance=AT_A_LIMIT | {"broker refusals": 80, "bystander refusals": 3}),
     # With a lower cap, the broker would lower the threshold of blobs.
-    "large-burst": Condition(200, 8 * MB, seconds=4, nodes=3, computes=True, settings={"memory_cap": "512MiB"}),
+    "large-burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "512MiB"}, chance=AT_A_LIMIT),
     "backlog": Condition(4000, 16 * MB, computes=True, settings=SMALL_CACHE),
-    "stalled-leader": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3),
-    "stalled-behind-balancer": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3, balancer=True,
+    "stalled-leader": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3, chance=ELECTIONS),
+    "stalled-behind-balancer": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3, balancer=True, chance=ELECTIONS,
                                          settings={"cluster_advertise": '"none"'}),
-    "repeated-stalls": Condition(600, 16 * MB, seconds=18, nodes=3, workers=3),
+    "repeated-stalls": Condition(600, 16 * MB, seconds=18, nodes=3, workers=3, chance=ELECTIONS),
     "dead-worker": Condition(400, 16 * MB, seconds=8, workers=2),
-    "dead-machine": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3),
+    "dead-machine": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3, chance=ELECTIONS),
     "sigterm-workers": Condition(400, 16 * MB, seconds=10, workers=2),
     "sigterm-broker": Condition(400, 16 * MB, seconds=8, workers=2),
-    "sigterm-nodes": Condition(400, 16 * MB, seconds=12, nodes=3, workers=2),
+    "sigterm-nodes": Condition(400, 16 * MB, seconds=12, nodes=3, workers=2, chance=ELECTIONS),
     "cancellations": Condition(400, 16 * MB),
 }
 
@@ -99,8 +112,12 @@ class Cell(NamedTuple):
 
     def task_count(self) -> int:
         workload, condition = WORKLOADS[self.workload], CONDITIONS[self.condition]
-        pace = CLIENTS[self.client] if condition.computes and not condition.seconds else 1
-        count = min(int(condition.tasks * pace) // workload.weight, condition.volume // max(workload.size, workload.result))
+        if condition.is_flat_out():
+            count = int(condition.tasks * (1 if workload.kind == "steps" else CLIENTS[self.client])) // workload.weight
+        else:
+            count = condition.tasks // min(workload.weight, WAITING_WEIGHT_MAX)
+
+        count = min(count, condition.volume // max(workload.size, workload.result))
         return max(count, 6 * condition.workers if condition.seconds else 1)
 
 

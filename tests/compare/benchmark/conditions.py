@@ -12,7 +12,7 @@ from trial import TYPE, Trial
 STALL_S, HEALTH_CHECK_S = 8, 10  # a balancer notices a frozen node after HEALTH_CHECK_S
 SHORT_STALLS, SHORT_STALL_S, SERVING_S = 5, 1.5, 3
 OTHER_QUEUES, BACKLOG_SLICES, BACKLOG_FILLER_BYTES = 3, 40, 500
-CANCELLED_TASKS, HOUR_MS = 400, 3600_000
+CANCELLED_TASKS, HOUR_MS = 160, 3600_000
 
 
 def calm(trial: Trial) -> None:
@@ -50,7 +50,7 @@ def burst_at_the_cap(trial: Trial) -> None:
 
 
 def large_burst(trial: Trial) -> None:
-    burst(trial, 240, 1, MB)
+    burst(trial, 200, 1, MB)
 
 
 def backlog(trial: Trial) -> None:

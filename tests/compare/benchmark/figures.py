@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 KB, MB = 1000, 1000_000
-ROUNDS_TO_MARK, ROUNDS_MAX = 3, 5
+ROUNDS_TO_MARK, ROUNDS_MAX = 4, 6
 Figures = dict[str, float]
 
 
@@ -32,7 +32,7 @@ FIGURES = {
     "bytes stored": Figure("B", 0.25, 100 * KB),
     "bytes read from disk": Figure("B", 0.3, 2 * MB),
     **{f"{role} memory": Figure("B", 0.3, 3 * MB) for role in ("broker", "gateway", "producer", "worker")},
-    **{f"{role} CPU": Figure("s", 0.4, 0.04) for role in ("broker", "gateway", "producer", "worker")},
+    **{f"{role} CPU": Figure("s", 0.3, 0.03) for role in ("broker", "gateway", "producer", "worker")},
     "longest pause": Figure("s", 0.4, 1),
     "duration": Figure("s", 0.4, 2),
     "bystander refusals": Figure("", 0.5, 0, is_cost=False),
@@ -46,18 +46,15 @@ FIGURES = {
 class Round(NamedTuple):
     release: Figures
     build: Figures
-
-
-def exceeds(name: str, release: float, build: float) -> bool:
-    figure = FIGURES[name]
-    return build > release * (1 + figure.relative) + figure.absolute
+    chance: Figures = {}  # what the condition adds to the absolute margins
 
 
 def is_worse(name: str, one: Round) -> bool:
     """A release that gives up early is cheap, so costs are not compared if the build has finished more."""
-    if FIGURES[name].is_cost and one.build["unfinished tasks"] < one.release["unfinished tasks"]:
+    figure = FIGURES[name]
+    if figure.is_cost and one.build["unfinished tasks"] < one.release["unfinished tasks"]:
         return False
-    return exceeds(name, one.release[name], one.build[name])
+    return one.build[name] > one.release[name] * (1 + figure.relative) + figure.absolute + one.chance.get(name, 0)
 
 
 def is_suspected(name: str, rounds: list[Round]) -> bool:
@@ -71,7 +68,7 @@ def is_marked(name: str, rounds: list[Round]) -> bool:
         return False
 
     always_worse = all(is_worse(name, one) for one in rounds)
-    apart = exceeds(name, max(one.release[name] for one in rounds), min(one.build[name] for one in rounds))
+    apart = min(one.build[name] for one in rounds) > max(one.release[name] for one in rounds)
     return (always_worse and apart) or len(rounds) >= ROUNDS_MAX
 
 

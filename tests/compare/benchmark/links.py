@@ -10,6 +10,7 @@ from tests.workers.proxy import DelayLine
 Address = tuple[str, int]
 ETHERNET_SEGMENT_BYTES, WINDOW_BYTES = 1448, 64 << 10
 SLICE_S = 0.01  # a limited line carries this much at a time, so that connections share it
+CATCH_UP_S = 0.2
 
 
 class Line:
@@ -23,12 +24,13 @@ class Line:
         return max(ETHERNET_SEGMENT_BYTES, int(self.rate * SLICE_S)) if self.rate else 1 << 18
 
     def carry(self, size: int) -> None:
-        """A thread that wakes up late may catch up a little, so that a busy machine does not lower the rate."""
+        """A thread that wakes up late catches up, so that a busy machine does not lower the rate."""
         with self.lock:
             self.bytes += size
             if not self.rate:
                 return
-            due = self.free_at = max(self.free_at, time.monotonic() - 2 * SLICE_S) + size / self.rate
+            earliest = time.monotonic() - min(CATCH_UP_S, 2 * WINDOW_BYTES / self.rate)
+            due = self.free_at = max(self.free_at, earliest) + size / self.rate
         time.sleep(max(0, due - time.monotonic()))
 
 

@@ -124,6 +124,13 @@ class Nodes(Cluster):
             with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
+    def blob_bytes(self) -> int:
+        total = 0
+        for path in (path for name in self.names for path in (self.scratch / name / "blobs").rglob("*") if path.is_file()):
+            with contextlib.suppress(FileNotFoundError):  # an upload has just ended
+                total += path.stat().st_size
+        return total
+
     def total(self, *names: str) -> float:
         """The sum of these metrics over all labels and all processes, when they were last read."""
         return sum(value for metrics in self.last_metrics.values() for series, value in metrics.items() if series.partition("{")[0] in names)
@@ -142,7 +149,7 @@ class Nodes(Cluster):
                   "closed by broker": self.total("hillock_connections_closed_total"),
                   "bytes sent": sum(link.up.bytes for link in self.links),
                   "bytes received": sum(link.down.bytes for link in self.links),
-                  "bytes stored": self.total("hillock_log_appended_bytes_total", "hillock_blob_uploaded_bytes_total")}
+                  "bytes stored": self.total("hillock_log_appended_bytes_total") + self.blob_bytes()}
         if self.node_links:
             totals["bytes between nodes"] = sum(link.up.bytes + link.down.bytes for link in self.node_links.values())
         return totals

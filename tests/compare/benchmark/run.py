@@ -32,7 +32,7 @@ from cells import Cell  # noqa: E402
 FINE, MARKED, UNKNOWN, NOT_APPLICABLE = "fine", "MARKED", "UNKNOWN", "n/a"
 FIXED_CHOICE_S, TRIAL_S, TRIES = 15 * 60 - 10, 400, 3
 CORES = len(os.sched_getaffinity(0))
-WAITING_AT_ONCE, COMPUTING_AT_ONCE = min(12 * CORES, 48), max(2, CORES // 2)
+WAITING_AT_ONCE, COMPUTING_AT_ONCE = min(16 * CORES, 48), max(3, CORES // 2)
 START_GAP_S = 1 / CORES  # starting the programs is most of a waiting trial's CPU time
 
 
@@ -63,7 +63,8 @@ class Outcome:
     def text(self) -> str:
         lines = [f"{self.verdict:8}{self.cell!s:42}{'; '.join(self.remarks())}".rstrip()]
         for name in self.marked():
-            release, build = (", ".join(figures.show(name, side[name]) for side in column) for column in zip(*self.rounds))
+            release = ", ".join(figures.show(name, one.release[name]) for one in self.rounds)
+            build = ", ".join(figures.show(name, one.build[name]) for one in self.rounds)
             lines.append(f"{'':10}{name}: release {release}; build {build}")
         return "\n".join(lines)
 
@@ -124,7 +125,8 @@ class Comparison:
             while not figures.is_decided(outcome.rounds):
                 number = len(outcome.rounds) + 1
                 order = ("release", "build") if (position + number) % 2 else ("build", "release")
-                outcome.rounds.append(figures.Round(**{side: self.measure(cell, side, number) for side in order}))
+                measured = {side: self.measure(cell, side, number) for side in order}
+                outcome.rounds.append(figures.Round(**measured, chance=cells.CONDITIONS[cell.condition].chance))
             outcome.verdict = MARKED if outcome.marked() else FINE
         except NotMeasured as error:
             suspects = figures.suspected(outcome.rounds) if outcome.rounds else []
@@ -168,7 +170,7 @@ def prepare_sides(arguments: argparse.Namespace, chosen: list[Cell]) -> pathlib.
 
 def write_json(arguments: argparse.Namespace, outcomes: list[Outcome]) -> None:
     rows = [{"cell": str(outcome.cell), "verdict": outcome.verdict.lower(), "marked": outcome.marked(), "remarks": outcome.remarks(),
-             "rounds": [one._asdict() for one in outcome.rounds]} for outcome in outcomes]
+             "rounds": [{"release": one.release, "build": one.build} for one in outcome.rounds]} for outcome in outcomes]
     json.dump({"release": arguments.release, "build": arguments.build, "cells": rows}, arguments.json, indent=1)
     arguments.json.close()
 

@@ -26,33 +26,38 @@ class Marking(unittest.TestCase):
             self.assertEqual(decide(name, (0, 0)), ([], 1), name)
             self.assertEqual(decide(name, (1e9, 1)), ([], 1), name)
 
-    def test_a_doubling_of_cpu_time_memory_or_bytes_is_marked_after_three_rounds(self) -> None:
+    def test_a_doubling_of_cpu_time_memory_or_bytes_is_marked_after_four_rounds(self) -> None:
         for name, usual in ("broker CPU", 0.1), ("worker CPU", 3), ("worker memory", 5e6), ("bytes sent", 50e3):
-            self.assertEqual(decide(name, *[(usual, 2 * usual)] * 3), ([name], 3))
+            self.assertEqual(decide(name, *[(usual, 2 * usual)] * 4), ([name], 4))
 
     def test_a_single_bad_outcome_is_marked(self) -> None:
         for name in "unfinished tasks", "failed requests", "repeats", "reconnects", "crashes":
-            self.assertEqual(decide(name, *[(0, 1)] * 3), ([name], 3))
+            self.assertEqual(decide(name, *[(0, 1)] * 4), ([name], 4))
 
     def test_each_margin_alone_hides_noise(self) -> None:
         self.assertEqual(decide("broker CPU", (10, 12)), ([], 1))
         self.assertEqual(decide("broker CPU", (0.01, 0.04)), ([], 1))
 
+    def test_a_condition_can_widen_a_margin(self) -> None:
+        one, = rounds_of("reconnects", (0, 3))
+        self.assertFalse(figures.is_worse("reconnects", one._replace(chance={"reconnects": 3})))
+        self.assertTrue(figures.is_worse("reconnects", one._replace(chance={"reconnects": 2, "repeats": 9})))
+
     def test_two_good_rounds_clear_a_suspicion(self) -> None:
         self.assertEqual(decide("repeats", (0, 9), (0, 0), (0, 0)), ([], 3))
-        self.assertEqual(decide("repeats", (0, 9), (0, 9), (0, 0), (0, 9), (9, 0)), ([], 5))
+        self.assertEqual(decide("repeats", (0, 9), (0, 9), (0, 0), (0, 9), (0, 9), (9, 0)), ([], 6))
 
     def test_one_disturbed_round_does_not_hide_a_regression(self) -> None:
-        self.assertEqual(decide("longest pause", (1, 6), (7, 6), (1, 6), (1, 6), (1, 6)), (["longest pause"], 5))
+        self.assertEqual(decide("longest pause", (1, 6), (7, 6), *[(1, 6)] * 4), (["longest pause"], 6))
 
-    def test_ranges_that_overlap_need_five_rounds(self) -> None:
-        self.assertEqual(decide("broker CPU", (1, 2), (2, 4), (1, 2), (1, 1), (2, 2)), ([], 5))
-        self.assertEqual(decide("broker CPU", (1, 2), (2, 4), (1, 2), (1, 2), (1, 2)), (["broker CPU"], 5))
+    def test_ranges_that_overlap_need_six_rounds(self) -> None:
+        self.assertEqual(decide("broker CPU", (2, 4), *[(1, 2)] * 3, (1, 1), (2, 2)), ([], 6))
+        self.assertEqual(decide("broker CPU", (2, 4), *[(1, 2)] * 5), (["broker CPU"], 6))
 
     def test_a_build_that_finishes_more_may_cost_more_but_not_crash(self) -> None:
         one = figures.Round({"unfinished tasks": 1, "bytes sent": 1e5, "crashes": 0},
                             {"unfinished tasks": 0, "bytes sent": 1e6, "crashes": 1})
-        self.assertEqual(figures.marked([one] * 3), ["crashes"])
+        self.assertEqual(figures.marked([one] * 4), ["crashes"])
 
 
 class Choice(unittest.TestCase):

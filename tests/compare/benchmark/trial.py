@@ -14,7 +14,7 @@ from processes import Process, Processes
 
 TYPE, SIDE_TYPE, STOCK_TYPE = "bench.work", "bench.side", "bench.stock"
 OTHER_NUMBERS = 1_000_000  # tasks that are not the workload's have numbers from here
-SETUP_S, LIMIT_S, COMPUTING_LIMIT_S, TICK_S = 90, 70, 150, 0.1
+SETUP_S, LIMIT_S, COMPUTING_LIMIT_S, TICK_S = 90, 65, 150, 0.1
 BATCH, PACED_BATCHES = 200, 10
 STOCK, LISTS = {1_000_000: 20, 5_000_000: 1, SMALL: 400}, 5  # the count of each size in the queue that is listed, and how often it is
 
@@ -28,7 +28,7 @@ class Trial:
 
         self.count = cell.task_count()
         self.concurrency = 1 if self.condition.seconds and self.count < 50 else 4
-        self.prefetch = 32 if self.condition.computes and not self.condition.seconds and self.workload.size == SMALL else 2
+        self.prefetch = 32 if self.condition.is_flat_out() and self.workload.size == SMALL else 2
         self.handler_ms = int(1000 * self.condition.seconds * self.condition.workers * self.concurrency / self.count)
 
         self.gateway_url = ""
@@ -192,9 +192,9 @@ class Trial:
         return all_answered and self.journal.done_count[self.workload.kind] >= sum(good for good, _ in self.answers(self.producers))
 
     def totals(self) -> dict[str, float]:
-        """Each command has a connection of its own, which is no reconnect."""
+        """The first connection of a program or a command is no reconnect."""
         totals = self.processes.totals() | self.nodes.totals()
-        totals["reconnects"] -= len(self.journal.commands)
+        totals["reconnects"] -= len(self.journal.commands) + sum(process.role == "worker" for process in self.processes)
         if self.cell.client == "command":
             totals["producer CPU"] = sum(cpu_s for cpu_s, _ in self.journal.commands)
         return totals
