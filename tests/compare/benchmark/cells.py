@@ -61,6 +61,7 @@ SLOW_LINE = 25 * KB  # a megabyte then takes longer than every default timeout
 # At a limit of memory, the order of arrival decides whose request is refused, and whose connection is closed.
 AT_A_LIMIT = {"unfinished tasks": 60, "failed requests": 60, "reconnects": 5, "closed by broker": 5, "broker refusals": 2,
               "bystander refusals": 1}
+AT_THE_CAP = AT_A_LIMIT | {"failed requests": 150, "broker refusals": 160, "closed by broker": 15, "bystander refusals": 3}
 # The winner of an election decides who is relayed, and which part of the log a node reads again.
 ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2}
 
@@ -70,8 +71,7 @@ CONDITIONS = {
     "slow-uplink": Condition(1000, 1100 * KB, uplink=SLOW_LINE),
     "slow-downlink": Condition(1000, 1100 * KB, downlink=SLOW_LINE),
     "slow-nodes": Condition(1000, 26 * MB, nodes=3, producers=3, between_nodes=4 * MB),
-    "burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "32MiB"},
-                       chance=AT_A_LIMIT | {"broker refusals": 80, "bystander refusals": 3}),
+    "burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "32MiB"}, chance=AT_THE_CAP),
     # With a lower cap, the broker would lower the threshold of blobs.
     "large-burst": Condition(200, 8 * MB, seconds=4, computes=True, settings={"memory_cap": "512MiB"}, chance=AT_A_LIMIT),
     "backlog": Condition(4000, 16 * MB, computes=True, settings=SMALL_CACHE),

@@ -133,7 +133,8 @@ class Nodes(Cluster):
 
     def total(self, *names: str) -> float:
         """The sum of these metrics over all labels and all processes, when they were last read."""
-        return sum(value for metrics in self.last_metrics.values() for series, value in metrics.items() if series.partition("{")[0] in names)
+        return sum(value for metrics in self.last_metrics.values() for series, value in metrics.items()
+                   if series.partition("{")[0] in names)
 
     def implausible(self) -> Metrics:
         return {series: value for metrics in self.last_metrics.values() for series, value in metrics.items()

@@ -30,6 +30,7 @@ import sides  # noqa: E402
 from cells import Cell  # noqa: E402
 
 FINE, MARKED, UNKNOWN, NOT_APPLICABLE = "fine", "MARKED", "UNKNOWN", "n/a"
+FAILURES = ("unfinished tasks", "unsettled tasks", "crashes")
 FIXED_CHOICE_S, TRIAL_S, TRIES = 15 * 60 - 10, 400, 3
 CORES = len(os.sched_getaffinity(0))
 WAITING_AT_ONCE, COMPUTING_AT_ONCE = min(16 * CORES, 48), max(3, CORES // 2)
@@ -50,12 +51,16 @@ class Outcome:
     def marked(self) -> list[str]:
         return figures.marked(self.rounds) if self.rounds else []
 
+    def keeps_logs(self) -> bool:
+        """Even a single crash or lost task is worth a look."""
+        return self.verdict in (MARKED, UNKNOWN) or any(figures.is_worse(name, one) for name in FAILURES for one in self.rounds)
+
     def remarks(self) -> list[str]:
         """A comparison says less if the release itself fails."""
         remarks = [self.reason] if self.reason else []
         if len(self.rounds) > 1 and self.verdict == FINE:
             remarks.append(f"not confirmed in {len(self.rounds)} rounds: {', '.join(figures.suspected(self.rounds[:1]))}")
-        for name in "unfinished tasks", "crashes":
+        for name in FAILURES:
             if self.rounds and all(one.release[name] for one in self.rounds):
                 remarks.append(f"the release has {name}")
         return remarks
@@ -132,7 +137,7 @@ class Comparison:
             suspects = figures.suspected(outcome.rounds) if outcome.rounds else []
             outcome.reason = f"{error}; suspected: {', '.join(suspects)}" if suspects else str(error)
 
-        if outcome.verdict == FINE:
+        if not outcome.keeps_logs():
             shutil.rmtree(self.logs_of(cell))
         return outcome
 
@@ -204,8 +209,8 @@ def main() -> int:
     verdicts = [outcome.verdict for outcome in outcomes]
     for side in "release", "build":
         shutil.rmtree(folder / side)
-    if MARKED in verdicts or UNKNOWN in verdicts:
-        print(f"The logs of the marked and unknown cells are in {folder}")
+    if any(outcome.keeps_logs() for outcome in outcomes):
+        print(f"Logs are in {folder}")
     else:
         folder.rmdir()
 

@@ -106,8 +106,8 @@ def build_typescript(origin: Origin, folder: pathlib.Path) -> list[object]:
 
 def build_go(origin: Origin, folder: pathlib.Path) -> list[object]:
     """The race detector of the other tests would multiply CPU time and memory."""
-    module = "hillock.invalid/hillock"
-    (folder / "go.mod").write_text(f'module example\ngo 1.21\nrequire {module} v0.0.0\nreplace {module} => "{origin.checkout}/clientlib/go"\n')
+    module, source = "hillock.invalid/hillock", origin.checkout / "clientlib/go"
+    (folder / "go.mod").write_text(f'module example\ngo 1.21\nrequire {module} v0.0.0\nreplace {module} => "{source}"\n')
     environment = toolchains.go_environment() | {"CGO_ENABLED": "0"}
     environment["GOFLAGS"] = environment["GOFLAGS"].replace(" -race", "")
     toolchains.run(["go", "build", "-o", "with_go", "program.go"], folder, environment)

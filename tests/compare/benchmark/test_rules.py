@@ -27,7 +27,7 @@ class Marking(unittest.TestCase):
             self.assertEqual(decide(name, (1e9, 1)), ([], 1), name)
 
     def test_a_doubling_of_cpu_time_memory_or_bytes_is_marked_after_four_rounds(self) -> None:
-        for name, usual in ("broker CPU", 0.1), ("worker CPU", 3), ("worker memory", 5e6), ("bytes sent", 50e3):
+        for name, usual in ("broker CPU", 0.1), ("worker CPU", 3), ("producer CPU", 0.03), ("worker memory", 3e6), ("bytes sent", 50e3):
             self.assertEqual(decide(name, *[(usual, 2 * usual)] * 4), ([name], 4))
 
     def test_a_single_bad_outcome_is_marked(self) -> None:

@@ -14,7 +14,8 @@ from processes import Process, Processes
 
 TYPE, SIDE_TYPE, STOCK_TYPE = "bench.work", "bench.side", "bench.stock"
 OTHER_NUMBERS = 1_000_000  # tasks that are not the workload's have numbers from here
-SETUP_S, LIMIT_S, COMPUTING_LIMIT_S, TICK_S = 90, 65, 150, 0.1
+SETUP_S, LIMIT_S, TICK_S, BYSTANDER_STOP_S = 90, 65, 0.1, 5
+PROGRESS_S = 30  # a trial goes on for this long after each finished task, so that a busy machine does not end it
 BATCH, PACED_BATCHES = 200, 10
 STOCK, LISTS = {1_000_000: 20, 5_000_000: 1, SMALL: 400}, 5  # the count of each size in the queue that is listed, and how often it is
 
@@ -46,10 +47,17 @@ class Trial:
 
     # ------------------------------------------------------------ waiting
 
+    def allow(self, seconds: float) -> None:
+        self.deadline = max(self.deadline, time.monotonic() + seconds)
+
     def wait(self, holds: Callable[[], object], pause_s: float = TICK_S) -> bool:
         """False if the trial's time is over, or a process has crashed."""
         while True:
+            done_before = self.journal.done_count[self.workload.kind]
             self.journal.read()
+            if self.journal.done_count[self.workload.kind] > done_before:
+                self.allow(PROGRESS_S)
+
             if holds():
                 return True
             if time.monotonic() > self.deadline or any(process.has_crashed() for process in self.processes):
@@ -175,7 +183,7 @@ class Trial:
     def begin(self, submit: bool = True) -> None:
         """Starts the clock, the bystander and the workload."""
         self.began = time.time()
-        self.deadline = time.monotonic() + (COMPUTING_LIMIT_S if self.condition.computes else LIMIT_S)
+        self.deadline = time.monotonic() + LIMIT_S + self.condition.seconds
         self.bystander = self.start_helper("bystander", "bystand", TYPE)
 
         jobs = [self.feed] * submit + [self.keep_listing] * self.workload.lists
@@ -206,6 +214,7 @@ class Trial:
         assert self.bystander
         self.bystander.was_stopped = True
         self.bystander.order("stop")
+        self.allow(BYSTANDER_STOP_S)
         self.wait(lambda: self.journal.stopped)
         self.wait(lambda: self.open_tasks("ready", "leased", "scheduled") == 0, 0.5)
         self.journal.read()
