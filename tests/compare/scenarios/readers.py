@@ -66,14 +66,14 @@ def last_match(pattern: str, text: str) -> Sequence[str] | None:
 
 
 def read_lines(text: str, **patterns: str) -> list[Case]:
-    """Each pattern finds the name of a case with that result. The text up to the next case is the detail of a failure."""
+    """Each pattern finds the name of a case with that result. The text up to the next case or the totals is the detail of a failure."""
     found = sorted(((match, result) for result, pattern in patterns.items() for match in re.finditer(pattern, text, re.M)),
                    key=lambda pair: pair[0].start())
     ends = [match.start() for match, _ in found[1:]] + [len(text)]
 
     cases = []
     for (match, result), end in zip(found, ends):
-        rest = text[match.end():end]
+        rest = re.sub(r"(?m)^\d+ passed, \d+ failed.*\n\Z", "", text[match.end():end])
         cases.append(Case(match[1], result, {PASSED: "", FAILED: rest.strip(), SKIPPED: rest.partition("\n")[0]}[result]))
     return cases
 

@@ -1,4 +1,4 @@
-"""A release's files and its list of test programs. The list comes from the release's own CMake files, which are configured but not built."""
+"""A release's files and its list of test programs. The list comes from its own CMake files, which are configured but not built."""
 
 import contextlib
 import dataclasses
@@ -94,7 +94,8 @@ class Release:
             self.configure()
 
         known = [version for version, commit in commits.items() if self.commit.startswith(commit)]
-        self.version = known[0] if known else re.findall(r"project\(hillock VERSION ([\d.]+)", (self.source / "CMakeLists.txt").read_text())[0]
+        declared = re.findall(r"project\(hillock VERSION ([\d.]+)", (self.source / "CMakeLists.txt").read_text())
+        self.version = [*known, *declared][0]  # release 0.2.0 declares a wrong version
 
     def configure(self) -> None:
         """The results contain these two paths, so they are made again if one changes."""
@@ -114,7 +115,8 @@ class Release:
         query = self.build / ".cmake/api/v1/query/codemodel-v2"
         query.parent.mkdir(parents=True)
         query.touch()
-        output_of("cmake", "-S", self.source, "-B", self.build, "-G", "Ninja", "-DHILLOCK_TESTS=ON", f"-DPython3_EXECUTABLE={sys.executable}")
+        output_of("cmake", "-S", self.source, "-B", self.build, "-G", "Ninja", "-DHILLOCK_TESTS=ON",
+                  f"-DPython3_EXECUTABLE={sys.executable}")
         listing = output_of("ctest", "--test-dir", self.build, "-C", "Long", "--show-only=json-v1")
         (self.build / "tests.json").write_text(listing[listing.index("{"):])
         stamp.write_text(state)
@@ -146,7 +148,8 @@ class Release:
     def library_tests(self, whole: Program, folder: str, suffix: str) -> Iterator[Program]:
         for path in sorted((self.source / folder).rglob(f"*{suffix}")):
             parts = str(path.relative_to(self.source / folder)).removesuffix(suffix).split("/")
-            yield Program(".".join([whole.name, *parts]), [], timeout=whole.timeout, left_out=LEFT_OUT["long"] if "long" in parts[:-1] else "",
+            left_out = LEFT_OUT["long"] if "long" in parts[:-1] else ""
+            yield Program(".".join([whole.name, *parts]), [], timeout=whole.timeout, left_out=left_out,
                           library_test=str(path.relative_to(self.source)))
 
     def drivers(self) -> list[Driver]:

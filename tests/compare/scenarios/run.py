@@ -109,7 +109,8 @@ def conclude(run: Run, outcome: Outcome, differences: list[Difference], again: l
         for suffix in ".out", ".log", ".status":
             run.file(suffix).unlink()
 
-    print(*lines, f"ended   {run.program.name} after {outcome.seconds:.0f} s, with {outcome.cpu_seconds:.0f} s of CPU time", sep="\n", flush=True)
+    lines.append(f"ended   {run.program.name} after {outcome.seconds:.0f} s, with {outcome.cpu_seconds:.0f} s of CPU time")
+    print("\n".join(lines), flush=True)
     return verdict.counts
 
 
