@@ -563,7 +563,7 @@ many_results() {
 more=$T/more
 cc -std=gnu11 -Wall -Wextra -I"$PREFIX/include" make_store.c "$(find "$PREFIX" -name libhillock.so | head -1)" -Wl,-rpath,"$(dirname "$(find "$PREFIX" -name libhillock.so | head -1)")" -o "$more"
 
-touch "$T"/{due,ids,keys,orders,retained,held,repeats,views,probes}
+touch "$T"/{due,ids,keys,orders,retained,held,repeats,views,probes,leases}
 basename "$FOLDER" >"$T/release"
 if [ "${3:-}" = cluster ]; then
 	three_nodes
@@ -573,6 +573,7 @@ clock -4h
 start 256KiB 128KiB
 principals
 accepted_loss
+HILLOCK_TOKEN_FILE=$T/team.token waits owned 'far from any flow key' # so that the index of its segment has version 2
 many_results
 short_lived_groups
 bulk

@@ -5,6 +5,7 @@
 format_6() { # format_6 PHASE
 	scratch_queues "$1"
 	redrives_with_unique_keys "$1"
+	http_lease "$1"
 }
 
 scratch_queues() {
@@ -14,8 +15,24 @@ scratch_queues() {
 	work "$p.scratch" 1 cat
 	waits "$p.scratch" 'in a scratch queue'
 
+	h queue create "$p.recent" --selection recent
 	h queue create "$p.scratched" --scratch on
 	h queue rm "$p.scratched" --yes
+}
+
+# An HTTP worker holds this task while the broker is replaced. store.py completes it with the same lease.
+http_lease() {
+	local p=$1 url lease=''
+	id=$(submit "$p.http" --payload 'leased over HTTP' --retention "$LONG")
+	"$HILLOCK" gateway --listen http://127.0.0.1:0 2>"$T/$p.gateway.log" &
+	jobs+=($!)
+	until url=$(grep -sm1 -oP 'on \Khttp://127\.0\.0\.1:\d+$' "$T/$p.gateway.log"); do kill -0 $!; sleep 0.05; done
+
+	until [ -n "$lease" ]; do
+		lease=$(curl -fsS -X POST -H "Authorization: Bearer $(cat "$T/ops.token")" "$url/v1/take?queue=$p.http&lease=1d" | jq -r .lease)
+	done
+	echo "$id $lease" >>"$T/leases"
+	end "${jobs[-1]}"
 }
 
 # A retry, and a redrive inside the broker. One dead letter stays, because another task has taken its key.

@@ -4,6 +4,8 @@
   store.py tear DATA              appends a REC_KEYS, and then the beginning of a batch, as a power cut leaves it
   store.py look WORK > JSON       what the broker at HILLOCK_URL shows, and, from make_store.sh's WORK, what has to come out of queues
   store.py check EXPECTED OUT     compares that, reads blobs, uses tokens and keys, works off all that waits; files go to OUT
+  store.py show > JSON            what the broker shows in all of its namespaces, for a store that make_store.sh has not made
+  store.py same JSON              compares that with what it shows now
 
 Rows and fields that are there must be there ever after, with the same values. A later release may show more fields, never more rows."""
 
@@ -31,6 +33,7 @@ WAIT_S = 300
 MOVING = ("due", "late.redrive.running")
 # Of now, or moved on by the calendar: not stored.
 FLEETING = {"next_ms", "skipped_total", "workers", "oldest_ready_ms"}
+FOR_PEOPLE = {"hold_text"}  # a later release may word these differently
 YEAR_9999_MS = 253370764800000  # an operator's pause of a flow key ends in that year
 
 
@@ -53,7 +56,7 @@ def gateway() -> http.client.HTTPConnection:
 
 def from_gateway(path: str, vnet: str) -> Row | None:
     """The gateway shows what the command does, without a process for each of thousands of rows. None: ask the command instead."""
-    if not os.environ.get("GATEWAY"):
+    if not os.environ.get("GATEWAY") or os.environ["HOW"] == "grown":  # so that one way reads everything with the command
         return None
 
     try:
@@ -72,7 +75,8 @@ def from_gateway(path: str, vnet: str) -> Row | None:
 def stable(thing: Any, key: str | None = None) -> Any:
     """Without what is fleeting; lists of rows in the order of a key."""
     if isinstance(thing, dict):
-        return {k: stable(v) for k, v in thing.items() if k not in FLEETING and not (k == "last_ms" and thing.get("cron"))}
+        left_out = FLEETING | FOR_PEOPLE | ({"last_ms"} if thing.get("cron") else set())
+        return {k: stable(v) for k, v in thing.items() if k not in left_out}
     if isinstance(thing, list):
         rows = [stable(row) for row in thing]
         return sorted(rows, key=lambda row: json.dumps(row[key])) if key else rows
@@ -103,6 +107,8 @@ def task(number: int, vnet: str) -> Row:
             if row["state"] == "done" else []
     for key in ("leased_ms", "started_ms"):  # not stored: only the process that has delivered the task knows them
         row.pop(key, None)
+    if row["state"] == "started":  # the name of an HTTP worker is not stored either
+        row.pop("worker", None)
     if row["queue"].endswith(".once"):  # was in work: lost by the start
         row["attempts"] = [{k: v for k, v in attempt.items() if k != "time_ms"} for attempt in row.get("attempts", [])]
         del row["settled_ms"]
@@ -139,8 +145,9 @@ def principals() -> list[Row]:
 
 
 def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
-    seen = {vnet: look_at(vnet, ids[vnet]) for vnet in VNETS}
-    for vnet in VNETS:
+    """Both arguments have an entry for each namespace to look at."""
+    seen = {vnet: look_at(vnet, ids[vnet]) for vnet in ids}
+    for vnet in ids:
         seen[vnet]["retained"] = retained(vnet, retained_counts[vnet])
     types = [row["name"] for row in stable(ask("type", "ls"), "name")]
     return seen | {
@@ -153,6 +160,11 @@ def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
         "identities": stable(ask("identity", "ls")),
         "moves": stable(ask("namespace", "ls"), "vnet"),
     }
+
+
+def look_everywhere() -> Row:
+    vnets = [row["vnet"] for row in ask("namespace", "ls", "--all")]
+    return look({vnet: [] for vnet in vnets}, dict.fromkeys(vnets, 0))
 
 
 # ---- comparing
@@ -228,7 +240,8 @@ def check_state(expected: Row) -> None:
                     row.update(held="", paused_until_ms=0)
 
     # A look takes hundreds of commands, so it is not started while it must fail.
-    wait_until(lambda: ask("stats", "tasks_leased")["tasks_leased"] == 0, "the end of the stored leases")
+    over_http = len(expected.get("leases", []))
+    wait_until(lambda: ask("stats", "tasks_leased")["tasks_leased"] == over_http, "the end of the stored leases")
     end = time.monotonic() + 20
     counts = {vnet: len(expected["state"][vnet]["retained"]) for vnet in VNETS}
     while True:
@@ -238,6 +251,11 @@ def check_state(expected: Row) -> None:
             return
         if last:
             raise SystemExit("\n".join(["not as it was stored:", *found[:20], f"{len(found)} differences"]))
+
+
+def check_same(path: str) -> None:
+    if found := list(differences(json.loads(pathlib.Path(path).read_text()), look_everywhere())):
+        raise SystemExit("\n".join(["not as it was shown:", *found[:20], f"{len(found)} differences"]))
 
 
 def check_blobs(expected: Row, out: pathlib.Path) -> int:
@@ -288,6 +306,17 @@ def check_probes(expected: Row) -> None:
     for when, status, *args in expected.get("probes", []):
         if when == "always" or not is_a_day_old(expected):
             hillock(*args, want=int(status))
+
+
+def complete_leases(expected: Row) -> None:
+    """The lease of an HTTP worker outlasts the broker that has granted it."""
+    for number, lease in expected.get("leases", []):
+        gateway().close()  # it may have been idle for too long
+        gateway().request("POST", f"/v1/leases/{lease}/complete", "late", {"Authorization": f"Bearer {os.environ['GATEWAY_TOKEN']}"})
+        answer = gateway().getresponse()
+        text = answer.read()
+        if answer.status != 200 or ask("task", "wait", number).get("result") != "late":
+            raise SystemExit(f"task {number} was not completed with its stored lease: {answer.status} {text!r}")
 
 
 # It starts only one process, because it runs for thousands of tasks. The line comes last, so it means that the payload's file is complete.
@@ -357,6 +386,7 @@ def check(expected_path: str, to: str) -> None:
     keys = check_keys(expected)
     check_repeats(expected)
     check_probes(expected)
+    complete_leases(expected)
     blobs = check_blobs(expected, out)
     drained = drain(expected, out)
     state = expected["state"]
@@ -372,14 +402,14 @@ def expect(notes: str) -> Row:
     """From make_store.sh's notes: what it was told, not what the broker shows now."""
     work = pathlib.Path(notes)
     lines = {name: (work / name).read_text().splitlines()
-             for name in ("due", "ids", "keys", "orders", "retained", "held", "repeats", "views", "probes")}
+             for name in ("due", "ids", "keys", "orders", "retained", "held", "repeats", "views", "probes", "leases")}
     ids = {vnet: sorted(int(line.split()[1]) for line in lines["ids"] if line.split()[0] == vnet) for vnet in VNETS}
     counts = {vnet: sum(line == vnet for line in lines["retained"]) for vnet in VNETS}
     return {
         "release": (work / "release").read_text().strip(), "made_ms": int(time.time() * 1000), "ids": ids, "due": lines["due"],
         "orders": lines["orders"], "held": lines["held"],
         "repeats": [line.split() for line in lines["repeats"]], "views": [line.split() for line in lines["views"]],
-        "probes": [line.split() for line in lines["probes"]],
+        "probes": [line.split() for line in lines["probes"]], "leases": [line.split() for line in lines["leases"]],
         "keys": [[name, queue, int(number)] for name, queue, number in map(str.split, lines["keys"])],
         "secrets": {path.stem: [path.read_text().strip(), 5 if path.stem.endswith(".off") else 0] for path in sorted(work.glob("*.token"))},
         "state": look(ids, counts),
@@ -420,5 +450,9 @@ if __name__ == "__main__":
         tear(sys.argv[2])
     elif sys.argv[1] == "look":
         json.dump(expect(sys.argv[2]), sys.stdout, indent=1, ensure_ascii=False, sort_keys=True)
+    elif sys.argv[1] == "show":
+        json.dump(look_everywhere(), sys.stdout)
+    elif sys.argv[1] == "same":
+        check_same(sys.argv[2])
     else:
         check(*sys.argv[2:])

@@ -89,7 +89,7 @@ start() {
 	done
 	fail "the new node does not lead: $(tail -3 "$T/said" "$T/log")"
 }
-start_gateway() { # store.py reads tasks and queues through it, as the store's administrator
+start_gateway() { # store.py reads tasks and queues through it, and completes HTTP workers' tasks, as the store's administrator
 	"$HILLOCK" gateway --server "$HILLOCK_TCP" --listen http://127.0.0.1:0 2>"$T/gateway.log" &
 	until GATEWAY=$(grep -sm1 -oP 'on http://\K127\.0\.0\.1:\d+$' "$T/gateway.log"); do
 		kill -0 $! 2>/dev/null || fail "the gateway does not start: $(tail -3 "$T/gateway.log")"
@@ -163,7 +163,7 @@ if [ "$HOW" != alone ]; then
 	own=(--node b --data "$T/data-b")
 fi
 start
-[ "$HOW" = grown ] || start_gateway # so that one way reads everything with the command
+start_gateway
 saw=$(python3 "$here/store.py" check "$expected" "$T/out") || fail 'see above'
 if [ -d "$FIXTURE/workers" ]; then
 	saw+="; $(python3 "$here/suspended.py" finish "$suspended" "$T/out")" || fail 'see above'

@@ -1,5 +1,6 @@
 // A program for what release 0.6.0 added to the Go library: strict mode, version markers, replays of a saved journal, the reasons of
-// errors, queue settings, and a worker that ends with its queue. changes PREFIX, with HILLOCK_URL and FOLDER. Prints the number of its checks.
+// errors, queue settings, and a worker that ends with its queue. changes PREFIX, with HILLOCK_URL and FOLDER.
+// Prints the number of its checks.
 //
 // It also leaves the row that outbox_upgrade.py expects of this library, in the PostgreSQL server DATABASE.
 package main

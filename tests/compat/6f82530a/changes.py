@@ -130,7 +130,7 @@ def until_empty(client):
     """Each task starts with the worker's context variables."""
     app = hillock.App(f"{PREFIX}_batch", timeout=WAIT_S)
     swapping = app.register(swap_tenant)
-    client.set_queue(f"{PREFIX}_batch.swap_tenant", scratch=True, selection="recent")
+    client.set_queue(f"{PREFIX}_batch.swap_tenant", scratch=True)
     tasks = [swapping.submit(name) for name in ("acme", "globex", "initech")]
     app.run(until_empty=True)
     same([task.result(WAIT_S) for task in tasks], 3 * ["none"])

@@ -1,6 +1,6 @@
 // A program for what release 0.6.0 added to the TypeScript library: strict mode, version markers, replays of a saved journal, the reasons
-// of errors, repairs that need force, queue settings, and a worker that ends with its queue. changes.js PREFIX, with HILLOCK_URL and FOLDER.
-// Prints the number of its checks.
+// of errors, repairs that need force, queue settings, and a worker that ends with its queue. changes.js PREFIX, with HILLOCK_URL and
+// FOLDER. Prints the number of its checks.
 //
 // It also leaves the row that outbox_upgrade.py expects of this library, in the PostgreSQL server DATABASE.
 import assert from "node:assert/strict";
@@ -15,6 +15,7 @@ const prefix = process.argv[2];
 const fulfil = defineTask<object, string>(`${prefix}.fulfil`);
 const refund = defineTask<null, void>(`${prefix}.refund`);
 const stamp = defineTask<null, string>(`${prefix}.stamp`);
+const unserved = defineTask<number>("frozen.typescript");
 const options = { timeout: 280_000, logger: { debug() {}, info() {}, warn() {}, error() {} } };
 const runs: string[] = [];
 let code: "old" | "guarded" | "unguarded" = "old"; // the code that is deployed; the last two have a renamed step
@@ -122,7 +123,7 @@ async function leaveARow(): Promise<void> {
   const db = new pg.Client({ connectionString: process.env.DATABASE });
   await db.connect();
   await db.query("BEGIN");
-  const row = await submitIn(db, defineTask<number>("frozen.typescript"), 17, { priority: 9, flowKey: "acme", headers: { customer: "17" } });
+  const row = await submitIn(db, unserved, 17, { priority: 9, flowKey: "acme", headers: { customer: "17" } });
   await db.query("COMMIT");
   expect((await db.query("SELECT state FROM hillock.status($1)", [row.id])).rows, [{ state: "waiting" }]);
   await db.end();

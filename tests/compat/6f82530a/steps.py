@@ -82,16 +82,17 @@ def repairs(site):
     site.values["refunded"] = site.request("POST /v1/submit/python.fulfil?retention=1h&unique=ann", order, record=False)["id"]
     site.request("POST /v1/tasks/send?topic=approval&type=python.fulfil&unique=ann", '"damaged"')
     wait_for_step(site, site.values["refunded"], "refunded")
-    site.command("task send --type python.fulfil --unique ann refunded --payload true")
+    site.request("POST /v1/tasks/{refunded}/send?topic=refunded", "true", record=False)
     wait_for_state(site, "refunded", "dead")
 
     task = site.request("GET /v1/tasks/{refunded}")
     same((task["error_reason"], task["error_subject"], task["compensation"]), ("step_failed", "pack", "done"))
     same(site.request("POST /v1/tasks/{refunded}/retry?from=pack")["error"]["reason"], "compensated")
+    same(site.request("POST /v1/tasks/{refunded}/rerun", record=False)["error"]["code"], "WRONG_STATE")
     lines(site, """
-        POST /v1/tasks/{refunded}/rerun
         GET /v1/dlq?queue=python.fulfil&held
-        hillock dlq ls python.fulfil --held --preview
+        hillock dlq ls python.fulfil --held
+        hillock dlq ls python.fulfil --preview
         hillock dlq redrive python.fulfil
         hillock task rerun {refunded}
         POST /v1/tasks/{refunded}/retry?from=charge&force
