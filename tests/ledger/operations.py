@@ -6,7 +6,6 @@ seed the clients stay refused for over 20 s, and `doctor` and an alert must name
 
 import argparse
 import contextlib
-import os
 import pathlib
 import random
 import re
@@ -24,7 +23,7 @@ arguments = parser.parse_args()
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]
 import audit  # noqa: E402
 import procedures  # noqa: E402
-from broker import Skip, keep_store_format, main  # noqa: E402
+from broker import Skip, main  # noqa: E402
 from console import Console  # noqa: E402
 from on_call import OnCall  # noqa: E402
 from outbox import require_outbox  # noqa: E402
@@ -99,9 +98,6 @@ def play(seed: int, scratch: pathlib.Path) -> None:
         raise Skip("promtool is not installed")
     isolate()
     plan = plan_of(seed)
-    os.environ.pop("HILLOCKD_CLAIM_WAIT", None)
-    if procedures.upgrade in plan[1:]:  # the cell goes back to the release first
-        keep_store_format()
 
     with contextlib.ExitStack() as stack:
         premises = stack.enter_context(contextlib.closing(Premises(scratch)))

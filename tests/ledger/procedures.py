@@ -11,13 +11,13 @@ from collections.abc import Callable
 import audit
 from broker import equal, offline
 from console import Console
-from long_upgrade import release
+from long_upgrade import COMMITS, release
 from machines import Cell
 from package import hillock
 from premises import slow_network
 from tenant import REPORT, RETRY_S, Tenant
 
-RELEASE = "0.5.0"
+RELEASE = list(COMMITS)[-1]
 RUNAWAY = "runaway.Task"
 ROOM_BYTES = 6 << 20  # with this much free space a disk is not nearly full, so the history must lose nothing more
 HISTORY_RESUMES_S = 2  # its writer looks at the disk once a second, and pauses for a second when it finds no space
@@ -315,7 +315,7 @@ def roll(console: Console, cell: Cell, program: pathlib.Path | None) -> None:
 
 
 def upgrade(console: Console) -> None:
-    """A cell that runs this build first goes back, so that an upgrade can follow any procedure. Both have the same store format."""
+    """A cell that runs this build first goes back, so that an upgrade can follow any procedure. The release opens all that they store."""
     cell = any_cell(console)
     must_hold, console.must_hold = console.must_hold, False
     if not cell.programs:

@@ -34,7 +34,8 @@ def each_released_benchmark_runs_and_cleans_up(scratch: pathlib.Path) -> None:
         with unittest.mock.patch("broker.HILLOCK", release(version) / "bin/hillock"):
             run_benchmarks(broker)
         broker.run("queue", "rm", "bench", "--yes")
-    assert store_format(broker.data) < 6
+        if version == PREVIOUS:  # the benchmarks of later releases ask for scratch queues
+            assert store_format(broker.data) < 6
 
 
 def a_released_command_erases_the_tasks_of_a_scratch_queue(scratch: pathlib.Path) -> None:
