@@ -151,7 +151,7 @@ def close_the_broker(site: Site) -> None:
         token.write_text(json.loads(site.hillock("principal", "add", name, "--with-token", *options, "-o", "json"))["secret"])
         return str(token)
 
-    os.environ["HILLOCK_TOKEN_FILE"] = add("ops", "--admin")
+    os.environ["HILLOCK_TOKEN_FILE"] = add("ops", "--admin", "--vnets", "*")
     add("team", "--vnets", "shop", "--limit", "stored-bytes=10M")
 
 
