@@ -62,8 +62,9 @@ SLOW_LINE = 25 * KB  # a megabyte then takes longer than every default timeout
 AT_A_LIMIT = {"unfinished tasks": 60, "failed requests": 60, "reconnects": 5, "closed by broker": 5, "broker refusals": 2,
               "bystander refusals": 1}
 AT_THE_CAP = AT_A_LIMIT | {"failed requests": 150, "broker refusals": 160, "closed by broker": 15, "bystander refusals": 3}
-# The winner of an election decides who is relayed, and which part of the log a node reads again.
-ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2}
+# The winner and the moment of an election decide who is relayed, which part of the log a node reads again, and whether a prefetched task
+# is adopted. Version 0.6.0 adds a date to two metrics for such a task.
+ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2, "implausible metrics": 2}
 
 CONDITIONS = {
     "calm": Condition(4000, 24 * MB, computes=True),
@@ -82,7 +83,8 @@ CONDITIONS = {
     "dead-worker": Condition(400, 16 * MB, seconds=8, workers=2),
     "dead-machine": Condition(400, 16 * MB, seconds=12, nodes=3, workers=3, chance=ELECTIONS),
     "sigterm-workers": Condition(400, 16 * MB, seconds=10, workers=2),
-    "sigterm-broker": Condition(400, 16 * MB, seconds=8, workers=2),
+    # Its tasks take longer than the restart, so that running and prefetched ones both outlast it.
+    "sigterm-broker": Condition(12, 16 * MB, seconds=18, workers=2),
     "sigterm-nodes": Condition(400, 16 * MB, seconds=12, nodes=3, workers=2, chance=ELECTIONS),
     "cancellations": Condition(400, 16 * MB),
 }
