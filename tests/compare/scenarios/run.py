@@ -166,6 +166,9 @@ def main() -> int:
     except Refusal as why:
         print(f"run.py: {why}", file=sys.stderr)
         return 1
+    except KeyboardInterrupt:
+        print("run.py: interrupted before all programs had run", file=sys.stderr)
+        return 1
 
 
 if __name__ == "__main__":
