@@ -64,7 +64,8 @@ AT_A_LIMIT = {"unfinished tasks": 60, "failed requests": 60, "reconnects": 5, "c
 AT_THE_CAP = AT_A_LIMIT | {"failed requests": 150, "broker refusals": 160, "closed by broker": 15, "bystander refusals": 3}
 # The winner and the moment of an election decide who is relayed, which part of the log a node reads again, and whether a prefetched task
 # is adopted. Version 0.6.0 adds a date to two metrics for such a task.
-ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2, "implausible metrics": 2}
+ELECTIONS = {"reconnects": 3, "closed by broker": 2, "bytes read from disk": 20 * MB, "bystander missed tasks": 2,
+             "implausible metrics": 2}
 
 CONDITIONS = {
     "calm": Condition(4000, 24 * MB, computes=True),

@@ -35,6 +35,7 @@ FIGURES = {
     **{f"{role} CPU": Figure("s", 0.3, 0.03) for role in ("broker", "gateway", "worker")},
     "producer CPU": Figure("s", 0.3, 0.015),
     "longest pause": Figure("s", 0.4, 1),
+    "task time": Figure("s", 0.4, 0.3),
     "duration": Figure("s", 0.4, 2),
     "bystander refusals": Figure("", 0.5, 0, is_cost=False),
     "bystander missed tasks": Figure("", 0.5, 1, is_cost=False),

@@ -48,13 +48,20 @@ class Journal:
         units = [unit for unit, worker in self.starts if worker not in killed]
         return len(units) - len(set(units))
 
-    def workload_times(self, event: str, count: int) -> list[float]:
-        """The workload's tasks have the numbers below `count`."""
-        return sorted(moment for (kind, number), moment in self.first[event].items() if number < count and kind not in BYSTANDER_KINDS)
+    def of_workload(self, event: str, count: int) -> list[tuple[float, int]]:
+        """The times and task numbers, oldest first. The workload's tasks have the numbers below `count`."""
+        return sorted((moment, number) for (kind, number), moment in self.first[event].items()
+                      if number < count and kind not in BYSTANDER_KINDS)
 
     def longest_pause(self, count: int, began: float, ended: float) -> float:
-        starts = self.workload_times("began", count) or [ended]
+        starts = [moment for moment, _ in self.of_workload("began", count)] or [ended]
         return max(later - earlier for earlier, later in itertools.pairwise([began, *starts[:math.ceil(PAUSE_SHARE * len(starts))]]))
+
+    def task_time(self, count: int) -> float:
+        """From a task's first start to its end, with its retries and sleeps. The quickest tenth has not waited for a free worker."""
+        first_starts = {number: moment for moment, number in reversed(self.of_workload("began", count))}
+        times = sorted(moment - first_starts[number] for moment, number in self.of_workload("done", count))
+        return times[len(times) // 10] if times else 0
 
     def bystander(self) -> dict[str, float]:
         """The lower quartile of the confirms shows a delay that all of them have, even if a busy machine delays many."""

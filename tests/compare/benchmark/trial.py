@@ -235,4 +235,5 @@ class Trial:
                 "implausible metrics": len(self.nodes.implausible()),
                 "repeats": self.journal.repeats({process.name for process in self.processes if process.was_killed}),
                 "longest pause": self.journal.longest_pause(self.count, self.began, ended),
+                "task time": self.journal.task_time(self.count),
                 "duration": ended - self.began} | figures | self.journal.bystander()
