@@ -140,6 +140,10 @@ foreach(name verdicts selection memory release_record demo_build)
   add_test(NAME suite_${name} COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_${name}.py)
   set_tests_properties(suite_${name} PROPERTIES LABELS tidy)
 endforeach()
+# The rules by which tools/compare.sh judges.
+add_test(NAME compare_verdicts COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/compare/scenarios/test_verdict.py)
+add_test(NAME compare_marks COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/compare/benchmark/test_rules.py)
+set_tests_properties(compare_verdicts compare_marks PROPERTIES LABELS tidy)
 
 # What a user builds asks for nothing that only tests need.
 add_test(NAME user_build COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_user_build.py ${PROJECT_SOURCE_DIR})

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterable
 
 import planted_bugs
+import released_scenarios
 import tree
 from builds import ALONE, CORES, HOUR, RELEASE, SETTINGS, registered, tests
 from guarantees import named_cases
@@ -197,6 +198,7 @@ FULL = COMMIT | {
     "fuzz": Part(f"each fuzzer for {FUZZ_SECONDS} s", "fuzz", fuzzers),
     "simulation": Part("many simulator seeds with 1, 3 and 5 nodes, and more kill -9", "release", simulation),
     "releases": Part("the binaries of each release against this build", "release", releases),
+    "compare": Part("the newest release's own scenarios against this build", "release", released_scenarios.jobs, MOSTLY_WAITING),
     "long": Part("long scenarios: upgrades, limits, large sizes, other people's software", "release", long, WAITING),
 }
 EVERYTHING = FULL | {

@@ -67,7 +67,7 @@ class Subjects(unittest.TestCase):
 
     def test_each_entry_of_the_table_names_something(self):
         names = [*TEST_NAMES, "long_races", "without_tls", "reduced_broker", "minimal_library", "grown_structs", "lint",
-                 "planted_bug"]  # not in the release build
+                 "planted_bug", "compare_release"]  # not in the release build
         for name, subject in SUBJECTS.items():
             own = [test for test in names if subjects.subject_of_test(test) == name]
             self.assertEqual([one for one in subject.tests if not any(subjects.names_test(one, test) for test in own)], [], name)
