@@ -139,9 +139,9 @@ def look_at(vnet: str, ids: list[int]) -> Row:
 
 
 def principals() -> list[Row]:
-    """The sessions of the administrator are those of `from_gateway`, and not stored."""
+    """The sessions and registrations of the administrator are those of `from_gateway` and of killed workers, and not stored."""
     rows = stable(ask("principal", "ls"), "name")
-    return [row | {"used": re.sub(r"sessions=\d+", "sessions=0", row["used"])} if row["name"] == "ops" else row for row in rows]
+    return [row | {"used": re.sub(r"(sessions|entries)=\d+", r"\1=0", row["used"])} if row["name"] == "ops" else row for row in rows]
 
 
 def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
@@ -163,8 +163,15 @@ def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
 
 
 def look_everywhere() -> Row:
+    """Unlike a fixture, the store may be that of the broker that has run its tasks, which knows more than it has stored."""
     vnets = [row["vnet"] for row in ask("namespace", "ls", "--all")]
-    return look({vnet: [] for vnet in vnets}, dict.fromkeys(vnets, 0))
+    seen = look({vnet: [] for vnet in vnets}, dict.fromkeys(vnets, 0))
+    for vnet in vnets:
+        for row in seen[vnet]["dead"]:
+            del row["leased_ms"], row["started_ms"]
+        for step in (step for row in seen[vnet]["tasks"] if row["state"] == "ready" for step in row.get("steps", [])):
+            step.pop("due_ms", None)  # after `task run-now`, the broker shows the present time
+    return seen
 
 
 # ---- comparing
