@@ -99,8 +99,15 @@ def build_python(origin: Origin, folder: pathlib.Path) -> list[object]:
 
 
 def build_typescript(origin: Origin, folder: pathlib.Path) -> list[object]:
+    """The folder needs a package.json. The nearest one would be the checkout's, which is named hillock, so Node would import that."""
+    package = node_package(origin).resolve()
+    (folder / "package.json").write_text('{"type": "module"}\n')
     (folder / "node_modules").mkdir()
-    (folder / "node_modules/hillock").symlink_to(node_package(origin))
+    (folder / "node_modules/hillock").symlink_to(package)
+
+    found = toolchains.run(["node", "--print", "require.resolve('hillock')"], folder).strip()
+    if not pathlib.Path(found).is_relative_to(package):
+        raise ValueError(f"Node imports {found} instead of the library in {package}")
     return ["node", folder / "program.mjs"]
 
 
