@@ -42,6 +42,7 @@ fi
 # Paths in the arguments are relative to the caller's folder.
 cd "$caller"
 status=0
+trap 'exit 130' INT # a part handles it too, and bash would then go on to the next
 for part in "${parts[@]}"; do
 	/usr/bin/python3 -B "$top/tests/compare/$part/run.py" "$@" || status=$?
 done

@@ -29,6 +29,7 @@ if [ ! -e "$kept/optimized" ]; then
 		cp -r "$T/clientlib/python" "$kept/prefix"
 		cp "$T/wire/schema/hillock.fbs" "$kept/prefix/python/hillock"
 	fi
-	touch "$kept/optimized"
+	# The scenarios of a release have their own copy of this script, which would otherwise replace this build.
+	touch "$kept/optimized" "$kept/done"
 fi
 echo "$kept/prefix"

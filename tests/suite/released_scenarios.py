@@ -9,6 +9,7 @@ from jobs import Job
 from subjects import subject_of_test
 from tree import ROOT
 
+TEST = "compare_release"
 COMMAND = [sys.executable, "-B", "tests/compare/scenarios/run.py"]
 
 
@@ -21,7 +22,7 @@ def programs() -> list[str]:
 
 def job_for(name: str, *arguments: str) -> Job:
     """If this checkout still has that test, the job takes its subject and its share of the processors."""
-    job = Job(name, [*COMMAND, *arguments], timeout=HOUR, test="compare_release", programs=[RELEASE / SCRIPT_PROGRAMS])
+    job = Job(name, [*COMMAND, *arguments], timeout=HOUR, test=TEST, programs=[RELEASE / SCRIPT_PROGRAMS])
     for own, _ in registered("release"):
         if own.name == name.partition(".")[0]:
             job.subjects, job.slots = frozenset([subject_of_test(own.name)]), own.slots

@@ -9,6 +9,7 @@ import sys
 import textwrap
 
 import planted_bugs
+import released_scenarios
 import tree
 from builds import RELEASE, SCRIPT_PROGRAMS, registered, scripts_of
 from jobs import Job
@@ -78,6 +79,8 @@ class Selection:
             named = self.tests.get(job.test, self.tests.get(job.name))
             if (job.subjects | subjects_that_run(job.test)) & set(self.subjects):
                 chosen.append(job)
+            elif named and job.test == released_scenarios.TEST:
+                continue  # the release may not have these cases; tools/compare.sh runs single ones
             elif named is not None:
                 chosen.append(only_cases(job, named))
         return chosen

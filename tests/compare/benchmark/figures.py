@@ -51,10 +51,15 @@ class Round(NamedTuple):
     chance: Figures = {}  # what the condition adds to the absolute margins
 
 
+def has_finished_more(one: Round) -> bool:
+    """By more than chance."""
+    return one.build["unfinished tasks"] + one.chance.get("unfinished tasks", 0) < one.release["unfinished tasks"]
+
+
 def is_worse(name: str, one: Round) -> bool:
     """A release that gives up early is cheap, so costs are not compared if the build has finished more."""
     figure = FIGURES[name]
-    if figure.is_cost and one.build["unfinished tasks"] < one.release["unfinished tasks"]:
+    if figure.is_cost and has_finished_more(one):
         return False
     return one.build[name] > one.release[name] * (1 + figure.relative) + figure.absolute + one.chance.get(name, 0)
 
@@ -66,6 +71,10 @@ def is_suspected(name: str, rounds: list[Round]) -> bool:
 
 
 def is_marked(name: str, rounds: list[Round]) -> bool:
+    only_the_build_crashes = name == "crashes" and not any(one.release[name] for one in rounds)
+    if only_the_build_crashes:  # no noise explains even one
+        return any(one.build[name] for one in rounds)
+
     if len(rounds) < ROUNDS_TO_MARK or not is_suspected(name, rounds):
         return False
 

@@ -32,6 +32,7 @@ def main(side: str, cell: Cell, folder: pathlib.Path) -> None:
         (folder / "result.json").write_text(json.dumps(result, indent=1))
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        (folder / "crashed.txt").write_text(" and ".join(process.name for process in trial.processes if process.has_crashed()))
         trial.processes.end()
         for name in trial.nodes.names:
             shutil.rmtree(folder / name, ignore_errors=True)

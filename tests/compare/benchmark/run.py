@@ -41,6 +41,10 @@ class NotMeasured(Exception):
     pass
 
 
+class BuildCrashed(Exception):
+    """Before the trial had any figures. Another try could hide that."""
+
+
 @dataclasses.dataclass
 class Outcome:
     cell: Cell
@@ -63,6 +67,8 @@ class Outcome:
         for name in FAILURES:
             if self.rounds and all(one.release[name] for one in self.rounds):
                 remarks.append(f"the release has {name}")
+        if self.rounds and figures.has_finished_more(self.rounds[0]):
+            remarks.append("the build has finished more, so costs are not compared")
         return remarks
 
     def text(self) -> str:
@@ -104,6 +110,9 @@ class Comparison:
 
         if process.returncode != 0:
             self.check_time()
+            crashed = folder / "crashed.txt"
+            if side == "build" and crashed.exists() and crashed.read_text():
+                raise BuildCrashed(f"{crashed.read_text()} of the build crashed")
             raise NotMeasured(f"{side}: {' '.join((folder / 'trial.log').read_text().strip().splitlines()[-1:])[:300]}")
 
         # The build may avoid a condition by being better, but then the release must have met it.
@@ -133,6 +142,8 @@ class Comparison:
                 measured = {side: self.measure(cell, side, number) for side in order}
                 outcome.rounds.append(figures.Round(**measured, chance=cells.CONDITIONS[cell.condition].chance))
             outcome.verdict = MARKED if outcome.marked() else FINE
+        except BuildCrashed as error:
+            outcome.verdict, outcome.reason = MARKED, str(error)
         except NotMeasured as error:
             suspects = figures.suspected(outcome.rounds) if outcome.rounds else []
             outcome.reason = f"{error}; suspected: {', '.join(suspects)}" if suspects else str(error)
@@ -221,7 +232,8 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, signal.default_int_handler)
     try:
         sys.exit(main())
     except (ValueError, AssertionError, KeyboardInterrupt) as error:  # bad arguments, or a tool that has failed

@@ -31,8 +31,18 @@ class Marking(unittest.TestCase):
             self.assertEqual(decide(name, *[(usual, 2 * usual)] * 4), ([name], 4))
 
     def test_a_single_bad_outcome_is_marked(self) -> None:
-        for name in "unfinished tasks", "failed requests", "repeats", "reconnects", "crashes":
+        for name in "unfinished tasks", "failed requests", "repeats", "reconnects":
             self.assertEqual(decide(name, *[(0, 1)] * 4), ([name], 4))
+
+    def test_one_crash_in_any_round_is_marked_unless_the_release_crashes_too(self) -> None:
+        self.assertEqual(decide("crashes", (0, 1)), (["crashes"], 1))
+        self.assertEqual(figures.marked(rounds_of("crashes", (0, 0), (0, 1), (0, 0))), ["crashes"])
+        self.assertEqual(figures.marked(rounds_of("crashes", (1, 0), (0, 1), (0, 0))), [])
+
+    def test_finishing_more_by_chance_excuses_no_cost(self) -> None:
+        one = figures.Round({"unfinished tasks": 9, "broker memory": 1e8}, {"unfinished tasks": 0, "broker memory": 2e8})
+        self.assertFalse(figures.is_worse("broker memory", one))
+        self.assertTrue(figures.is_worse("broker memory", one._replace(chance={"unfinished tasks": 60})))
 
     def test_each_margin_alone_hides_noise(self) -> None:
         self.assertEqual(decide("broker CPU", (10, 12)), ([], 1))

@@ -27,6 +27,7 @@ sys.path.append(str(ROOT / "tests/suite"))
 from jobs import Job, Outcome, run_jobs  # noqa: E402
 
 DIFFERENCES = ROOT / "tests/compare/differences.txt"
+DEFAULT_BUILD = ROOT / "build/release"
 TIMEOUT_FACTOR = 3  # a program may first have to compile the libraries, or to wait for another one that does
 # A job's log has both outputs, but some programs send the cases of another program to stderr. So stdout and the status get files.
 WRAPPER = 'trap : INT; "$@" >"$0.out"; echo $? >"$0.status"'
@@ -57,7 +58,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="PROGRAM[:CASE]", help="default: all that --list prints")
     parser.add_argument("--release", metavar="VERSION", help="a version or a commit; default: the last in tests/compat/releases")
-    parser.add_argument("--build", type=pathlib.Path, default=ROOT / "build/release", metavar="BUILD_DIR", help="default: build/release")
+    parser.add_argument("--build", type=pathlib.Path, default=DEFAULT_BUILD, metavar="BUILD_DIR", help="default: build/release")
     parser.add_argument("--jobs", type=int, default=2 * len(os.sched_getaffinity(0)), help="programs at a time; default: %(default)s")
     listings = parser.add_mutually_exclusive_group()
     listings.add_argument("--list", action="store_true", help="print the programs that run by default; this needs no build")
@@ -119,7 +120,9 @@ def compare(arguments: argparse.Namespace, release: Release, programs: dict[str,
     if unknown := {entry.program for entry in differences} - set(programs):
         raise Refusal(f"differences.txt is stale: release {release.version} has no program {', '.join(sorted(unknown))}")
     chosen = choose(arguments.names, programs)
-    again = [os.path.relpath(__file__), "--release", release.name, "--build", os.path.relpath(arguments.build)]
+    again = [os.path.relpath(ROOT / "tools/compare.sh"), "scenarios", "--release", release.name]
+    if arguments.build != DEFAULT_BUILD:  # without this option, the command builds first
+        again += ["--build", os.path.relpath(arguments.build)]
 
     # These would lead a scenario to other libraries or programs than the workspace's.
     for variable in "PYTHONPATH", "NODE_PATH", "LD_LIBRARY_PATH", "HILLOCKD", "HILLOCK_BUILD_DIR":
@@ -149,7 +152,11 @@ def compare(arguments: argparse.Namespace, release: Release, programs: dict[str,
 
 def main() -> int:
     arguments = parse_arguments()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # the programs have sessions of their own, so they must be stopped from here
+
+    # The programs have sessions of their own, so they must be stopped from here.
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, signal.default_int_handler)
+
     try:
         release = Release(arguments.release)
         programs = release.programs()
