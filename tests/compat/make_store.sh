@@ -545,6 +545,15 @@ bulk() {
 	h queue purge bulk --yes
 }
 
+# A task index has version 2 if its segment has tasks with an owner, and none with a flow key. These tasks fill more than two segments, so
+# one has nothing else, and is too full to be compacted.
+owned_segment() {
+	local n
+	for n in $(seq 20); do
+		HILLOCK_TOKEN_FILE=$T/team.token submit owned --payload "$(printf '%30000d' "$n")" --delay $LONG >/dev/null
+	done
+}
+
 # From 4,096 kept results on, a store deletes results in steps, which checkpoint part 19 records. These have expired by the next start.
 many_results() {
 	local -x HILLOCK_VNET=shop
@@ -573,10 +582,10 @@ clock -4h
 start 256KiB 128KiB
 principals
 accepted_loss
-HILLOCK_TOKEN_FILE=$T/team.token waits owned 'far from any flow key' # so that the index of its segment has version 2
 many_results
 short_lived_groups
 bulk
+owned_segment
 clock -1h # one correction of the clock is in the checkpoint, and one in the log
 everything early
 format_4 early "$T/data"
