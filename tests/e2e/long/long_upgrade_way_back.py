@@ -21,6 +21,7 @@ import unittest.mock
 from collections.abc import Callable
 
 from broker import BUILD, HILLOCK, HILLOCKD, equal, main, wait_until
+from gateway import Gateway
 from long_upgrade import COMMITS, ROOT, Mixed, Upgrade, release
 
 VERSION, COMMIT = list(COMMITS.items())[-1]
@@ -155,6 +156,16 @@ def close_the_broker(site: Site) -> None:
     add("team", "--vnets", "shop", "--limit", "stored-bytes=10M")
 
 
+def work_over_http(site: Site) -> None:
+    """The frozen requests start brokers of their own, so they leave nothing in this store."""
+    gateway = Gateway(site.urls())
+    site.hillock("submit", "over.Http", "--payload", "a", "--retention", "1d")
+    lease = gateway.ask("POST", "/v1/take?type=over.Http&wait=20s").json["lease"]
+    for verb in "extend", "complete":
+        gateway.ask("POST", f"/v1/leases/{lease}/{verb}", status=200)
+    gateway.stop()
+
+
 def set_the_clock_forward(site: Site) -> None:
     library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     before = ["env", f"LD_PRELOAD={library}", f"FAKETIME=+{SLEEP_MS // 1000}", "DONT_FAKE_MONOTONIC=1"]
@@ -171,7 +182,8 @@ def there_and_back(site: Site) -> None:
     site.switch(released=False, number=signal.SIGTERM)
     checkpoints = [path.read_bytes() for path in site.files("checkpoint")]
     site.leave_tasks()
-    print(run(COMPAT / "programs.sh", BUILD, VERSION, AT=site.urls()), end="")
+    print(run(COMPAT / "programs.sh", BUILD, AT=site.urls()), end="")  # those of earlier releases are programs of this one too
+    work_over_http(site)
     close_the_broker(site)
     site.script("suspended.py", "make", notes, "upgraded", SLEEP_MS, command=HILLOCK, WORKERS=step_workers(released=False))
     suspended.write_text(site.script("suspended.py", "look", notes))
