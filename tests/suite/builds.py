@@ -76,8 +76,9 @@ def configure_release() -> Job:
 
     This is for contributors, so the build is strict unless that would cost them an existing one."""
     stamp = "build/release/configured.sha256"
+    configure = configure_command("release", strict=is_new("release"))
     script = (f"sha256sum --status --check {stamp} 2>/dev/null || "
-              f"{{ {configure_command('release', strict=is_new('release'))} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
+              f"{{ {configure} && sha256sum build/release/{SETTINGS} CMakePresets.json >{stamp}; }} && "
               "ninja -C build/release build.ninja")
     return Job("configure", ["sh", "-c", script], timeout=HOUR)
 
