@@ -28,6 +28,11 @@ for word; do
 done
 
 if [ -n "$runs" ]; then
+	# A wrong option or cell is refused before the installation and the build. Listing the scenarios would need their packages.
+	if [ "${parts[0]}" = benchmark ] && [ -x /usr/bin/python3 ]; then
+		(cd "$caller" && /usr/bin/python3 -B "$top/tests/compare/benchmark/run.py" --list "$@" >/dev/null)
+	fi
+
 	if [ "${parts[0]}" = scenarios ]; then tools/setup.sh full; else tools/setup.sh test; fi
 fi
 if [ -n "$builds" ]; then

@@ -187,16 +187,24 @@ def prepare_sides(arguments: argparse.Namespace, chosen: list[Cell]) -> pathlib.
 def write_json(arguments: argparse.Namespace, outcomes: list[Outcome]) -> None:
     rows = [{"cell": str(outcome.cell), "verdict": outcome.verdict.lower(), "marked": outcome.marked(), "remarks": outcome.remarks(),
              "rounds": [{"release": one.release, "build": one.build} for one in outcome.rounds]} for outcome in outcomes]
-    json.dump({"release": arguments.release, "build": arguments.build, "cells": rows}, arguments.json, indent=1)
-    arguments.json.close()
+    arguments.json.write_text(json.dumps({"release": arguments.release, "build": arguments.build, "cells": rows}, indent=1))
+
+
+def writable_file(name: str) -> pathlib.Path:
+    """It is checked before the long run, and an earlier file stays until the run has ended."""
+    path = pathlib.Path(name)
+    if path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK):
+        raise argparse.ArgumentTypeError(f"cannot write {name}")
+    return path
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser("tools/compare.sh benchmark", description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--release", default=list(sides.releases())[-1], metavar="VERSION|BUILD_DIR", help="default: the newest release")
     parser.add_argument("--build", default=str(sides.ROOT / "build/release"), metavar="VERSION|BUILD_DIR", help="default: build/release")
     parser.add_argument("--list", action="store_true", help="print the cells, and run nothing")
-    parser.add_argument("--json", type=argparse.FileType("w"), metavar="FILE", help="write all figures of all rounds to this file")
+    parser.add_argument("--json", type=writable_file, metavar="FILE", help="write all figures of all rounds to this file")
     parser.add_argument("patterns", nargs="*", metavar="PATTERN")
     return parser.parse_args()
 

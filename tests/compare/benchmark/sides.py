@@ -56,17 +56,25 @@ def of_release(commit: str) -> Origin:
     return Origin(prefix / "sbin/hillockd", prefix / "bin/hillock", next(prefix.rglob("libhillock.so")), checkout, commit)
 
 
+def check_version(name: str, version: tuple[int, ...]) -> None:
+    if version < OLDEST:
+        raise ValueError("{}: the programs of the benchmark need version {}.{}.0 or later".format(name, *OLDEST))
+
+
 def find(name: str) -> Origin:
     """name: a build directory, a version or a commit."""
+    if name in releases():  # before the minutes that its build takes
+        check_version(name, tuple(map(int, name.split("."))))
+
     if pathlib.Path(name, "CMakeCache.txt").exists():
         origin = of_build(pathlib.Path(name).resolve())
     elif name in releases() or re.fullmatch(r"[0-9a-f]{7,40}", name):
+        print(f"preparing {name}; the first time, that takes a few minutes", flush=True)
         origin = of_release(releases().get(name, name))
     else:
         raise ValueError(f"{name} is not a build directory, a commit or one of the versions {', '.join(releases())}")
 
-    if origin.version() < OLDEST:
-        raise ValueError("{}: the programs of the benchmark need version {}.{}.0 or later".format(name, *OLDEST))
+    check_version(name, origin.version())
     return origin
 
 

@@ -55,7 +55,7 @@ class Run:
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser("tools/compare.sh scenarios", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="PROGRAM[:CASE]", help="default: all that --list prints")
     parser.add_argument("--release", metavar="VERSION", help="a version or a commit; default: the last in tests/compat/releases")
     parser.add_argument("--build", type=pathlib.Path, default=DEFAULT_BUILD, metavar="BUILD_DIR", help="default: build/release")
@@ -171,7 +171,7 @@ def main() -> int:
         print(f"skipped scenarios: {why}", file=sys.stderr)
         return SKIP_STATUS
     except Refusal as why:
-        print(f"run.py: {why}", file=sys.stderr)
+        print(f"scenarios: {why}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("run.py: interrupted before all programs had run", file=sys.stderr)
