@@ -169,6 +169,9 @@ def look_everywhere() -> Row:
     for vnet in vnets:
         for row in seen[vnet]["dead"]:
             del row["leased_ms"], row["started_ms"]
+        for row in seen[vnet]["tasks"]:
+            for field in "progress", "progress_text", "phase":  # what a worker reports of a running attempt is only kept in memory
+                row.pop(field, None)
         for step in (step for row in seen[vnet]["tasks"] if row["state"] == "ready" for step in row.get("steps", [])):
             step.pop("due_ms", None)  # after `task run-now`, the broker shows the present time
     return seen

@@ -82,6 +82,12 @@ class Site(Mixed):
         in_cluster = {"cluster_key": self.settings["cluster_key"], "cluster_election": "2s"} if len(names) > 1 else {"cluster": "{}"}
         self.settings = {"segment_size": "64MiB", "stop_timeout": "2s", **in_cluster, **settings}
 
+    def socket(self, name: str) -> str:
+        return f"unix://{self.scratch}/{name}.socket"
+
+    def command(self, name: str, **settings: str) -> list[object]:
+        return [*super().command(name, **settings), "--listen", self.socket(name)]
+
     def switch(self, released: bool, number: int = signal.SIGKILL) -> None:
         """Stops all nodes, and starts them with that version. The same node leads, because each has its own history."""
         self.end("".join(self.nodes), number)
@@ -145,11 +151,15 @@ class Site(Mixed):
 
 
 def close_the_broker(site: Site) -> None:
-    """suspended.py submits as the principal "team", and finds its token beside the notes."""
+    """suspended.py submits as the principal "team", and finds its token beside the notes.
+
+    The programs may have left principals. Then only the Unix socket needs no token."""
     def add(name: str, *options: str) -> str:
         token = site.scratch / f"{name}.token"
         token.touch(0o600)
-        token.write_text(json.loads(site.hillock("principal", "add", name, "--with-token", *options, "-o", "json"))["secret"])
+        added = run(HILLOCK, "--server", site.socket("a"), "--timeout", "120s", "principal", "add", name, "--with-token", *options,
+                    "-o", "json")
+        token.write_text(json.loads(added)["secret"])
         return str(token)
 
     os.environ["HILLOCK_TOKEN_FILE"] = add("ops", "--admin", "--vnets", "*")
@@ -182,8 +192,8 @@ def there_and_back(site: Site) -> None:
     site.switch(released=False, number=signal.SIGTERM)
     checkpoints = [path.read_bytes() for path in site.files("checkpoint")]
     site.leave_tasks()
-    print(run(COMPAT / "programs.sh", BUILD, AT=site.urls()), end="")  # those of earlier releases are programs of this one too
     work_over_http(site)
+    print(run(COMPAT / "programs.sh", BUILD, VERSION, AT=site.urls()), end="")
     close_the_broker(site)
     site.script("suspended.py", "make", notes, "upgraded", SLEEP_MS, command=HILLOCK, WORKERS=step_workers(released=False))
     suspended.write_text(site.script("suspended.py", "look", notes))
@@ -206,6 +216,20 @@ def one_node_goes_back_from_the_log_and_from_a_checkpoint(scratch: pathlib.Path)
 
 def three_nodes_go_back_from_the_log_and_from_a_checkpoint(scratch: pathlib.Path) -> None:
     there_and_back(Site(scratch, "abc"))
+
+
+@unittest.mock.patch.dict(os.environ)
+def one_node_goes_back_after_the_programs_of_every_release(scratch: pathlib.Path) -> None:
+    """Those count for the newest release too. They need the Unix socket of a single broker, and some of them write checkpoints."""
+    site = Site(scratch, "a")
+    site.switch(released=True)
+    site.leave_tasks()
+
+    site.switch(released=False, number=signal.SIGTERM)
+    print(run(COMPAT / "programs.sh", BUILD, AT=site.socket("a")), end="")
+    close_the_broker(site)
+    site.go_back(signal.SIGKILL)
+    site.finish_tasks()
 
 
 # ---- every kind of record
@@ -306,5 +330,6 @@ def three_nodes_go_there_and_back_one_at_a_time_under_load(scratch: pathlib.Path
 
 
 main([one_node_goes_back_from_the_log_and_from_a_checkpoint, three_nodes_go_back_from_the_log_and_from_a_checkpoint,
-      the_release_opens_every_kind_of_record_that_this_broker_stores, an_earlier_format_rises_only_where_the_release_raises_it,
-      a_worker_leaves_a_format_that_the_release_opens, three_nodes_go_there_and_back_one_at_a_time_under_load])
+      one_node_goes_back_after_the_programs_of_every_release, the_release_opens_every_kind_of_record_that_this_broker_stores,
+      an_earlier_format_rises_only_where_the_release_raises_it, a_worker_leaves_a_format_that_the_release_opens,
+      three_nodes_go_there_and_back_one_at_a_time_under_load])
