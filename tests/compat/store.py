@@ -167,8 +167,10 @@ def look_everywhere() -> Row:
     vnets = [row["vnet"] for row in ask("namespace", "ls", "--all")]
     seen = look({vnet: [] for vnet in vnets}, dict.fromkeys(vnets, 0))
     for vnet in vnets:
-        for row in seen[vnet]["dead"]:
-            del row["leased_ms"], row["started_ms"]
+        members = [row for group in seen[vnet]["groups"] for row in group["members"]]
+        for row in *seen[vnet]["dead"], *members:
+            for field in "leased_ms", "started_ms":  # these are not stored for an attempt that has ended
+                row.pop(field, None)
         for row in seen[vnet]["tasks"]:
             for field in "progress", "progress_text", "phase":  # what a worker reports of a running attempt is only kept in memory
                 row.pop(field, None)
