@@ -139,9 +139,9 @@ def look_at(vnet: str, ids: list[int]) -> Row:
 
 
 def principals() -> list[Row]:
-    """The sessions and registrations of the administrator are those of `from_gateway` and of killed workers, and not stored."""
+    """The sessions of the administrator are those of `from_gateway`, and not stored."""
     rows = stable(ask("principal", "ls"), "name")
-    return [row | {"used": re.sub(r"(sessions|entries)=\d+", r"\1=0", row["used"])} if row["name"] == "ops" else row for row in rows]
+    return [row | {"used": re.sub(r"sessions=\d+", "sessions=0", row["used"])} if row["name"] == "ops" else row for row in rows]
 
 
 def look(ids: dict[str, list[int]], retained_counts: dict[str, int]) -> Row:
@@ -166,6 +166,10 @@ def look_everywhere() -> Row:
     """Unlike a fixture, the store may be that of the broker that has run its tasks, which knows more than it has stored."""
     vnets = [row["vnet"] for row in ask("namespace", "ls", "--all")]
     seen = look({vnet: [] for vnet in vnets}, dict.fromkeys(vnets, 0))
+    for row in seen["principals"]:
+        if row["name"] == "ops":  # the registrations of its killed workers are not stored
+            row["used"] = re.sub(r"entries=\d+", "entries=0", row["used"])
+
     for vnet in vnets:
         members = [row for group in seen[vnet]["groups"] for row in group["members"]]
         for row in *seen[vnet]["dead"], *members:
