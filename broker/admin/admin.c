@@ -4,7 +4,8 @@
  *
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
  *    A TaskPeek with a cursor gets a later part of the payload. In lists, long reasons end with an ellipsis at REASON_BYTES.
- * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times. */
+ * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times.
+ * 3. A reply without payloads and results reads only the heads of records (records/heads.h). */
 #include "admin.h"
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
@@ -31,11 +32,13 @@
 #include "broker/tasks/steps/repairs.h"
 #include "broker/tasks/finished/finished.h"
 #include "task_search.h"
+#include "broker/records/heads.h"
 #include "broker/records/stored_cause.h"
 #include "broker/permit/verbs.h"
 
 enum { PEEK_BYTES = 64 << 10, REASON_BYTES = 1024, REPLY_BYTES = 768 << 10, LIST_MAX = 1000, READ_RETRIES = 64 };
 enum { HEADS_MAX = 16 }; /* a request for more ids than this gets no heads, so that its rows still fit into one reply */
+enum { PAGE_ROWS_MIN = 16 }; /* that a page looks at, even if other lists have filled the log's cache of heads */
 #define NO_PLACE UINT64_MAX
 
 struct ask {
@@ -45,6 +48,8 @@ struct ask {
 	uint32_t correlation;
 	uint32_t found; /* tasks so far, those that a filter has left out included */
 	bool missing;   /* of the last one something could not be read in time */
+	uint32_t more_retries; /* for a reply that cannot leave rows to a next page, each of which may need a read of its own */
+	size_t loaded_bytes; /* payloads of the tasks so far whose records are in memory as a whole */
 	struct task_search *search; /* what the history knows of the tasks; may be NULL */
 	uint64_t history_from_ms;
 	uint32_t offset; /* of a TaskPeek: where in the payload to begin */
@@ -96,7 +101,10 @@ static enum err fetch_again(struct ask *a, enum err e)
 	if (e != ERR_AGAIN && e != ERR_RESOURCE_EXHAUSTED)
 		return ERR_OK;
 	a->missing = true;
-	return a->c->traffic->retries < (a->found ? READ_RETRIES : 2 * READ_RETRIES) ? ERR_AGAIN : ERR_OK;
+
+	/* ERR_RESOURCE_EXHAUSTED may be a repair, which can take any time. */
+	const uint32_t retries = (a->found ? READ_RETRIES : 2 * READ_RETRIES) + (e == ERR_AGAIN ? a->more_retries : 0);
+	return a->c->traffic->retries < retries ? ERR_AGAIN : ERR_OK;
 }
 
 static void cut_bodies(const struct ask *a, struct task_info *info)
@@ -123,16 +131,35 @@ static bool shows_head(const struct ask *a, const struct task_info *info)
 	       !permit_denied_by_name(session, ACCESS_SEE, head.after_group);
 }
 
-static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodies, struct task_info *out)
+/* A payload is shown only from a record that is verified. */
+static enum err fetch_with_payload(struct log *log, const struct task_view *v, struct submission *out, struct span *payload)
 {
 	struct log_record record;
 	struct submit_record r;
-	struct span payload;
-	enum err e = v->addr ? log_fetch(a->s->log, v->addr, &record) : ERR_NOT_FOUND;
+	enum err e = log_fetch(log, v->addr, &record);
 	if (e == ERR_OK)
 		e = submit_record_open(&record, &r);
-	if (e != ERR_OK || !submit_record_payload(&r, v->item, &payload))
+	if (e != ERR_OK)
+		return e;
+	if (!submit_record_payload(&r, v->item, payload))
+		return ERR_DAMAGED;
+
+	*out = (struct submission){ .head = r.head, .submitter = r.submitter, .submitted_ms = r.submitted_ms, .size = (uint32_t)payload->len,
+				    .blob_size = payload_blob_size(r.head, *payload), .is_whole = true };
+	return ERR_OK;
+}
+
+static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodies, struct task_info *out)
+{
+	struct submission r;
+	struct span payload = span_of(NULL, 0);
+	if (v->addr == 0)
+		return ERR_OK;
+
+	const enum err e = bodies ? fetch_with_payload(a->s->log, v, &r, &payload) : submission_fetch(a->s->log, out->task, v->addr, v->item, &r);
+	if (e != ERR_OK)
 		return fetch_again(a, e);
+
 	struct task_head head;
 	char text[128];
 	if (task_head_decode(r.head, &head, text) == ERR_OK) {
@@ -143,12 +170,13 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 		out->head = r.head;
 		bodies = bodies && (head.subject_type.len == 0 || v->state < TASK_DONE || v->state == TASK_DEAD); /* no erase would find it */
 	}
-	out->size = (uint32_t)payload.len;
+	out->size = r.size;
 	out->principal = r.submitter;
 	if (out->submitted_ms == 0)
 		out->submitted_ms = r.submitted_ms;
 	if (bodies)
 		out->payload = payload;
+	a->loaded_bytes += r.is_whole ? r.size : 0;
 	return ERR_OK;
 }
 
@@ -160,7 +188,10 @@ static enum err fill_result(struct ask *a, const struct task_view *v, bool bodie
 	out->result_size = v->state == TASK_DONE ? v->result_size : 0;
 	if (v->result_addr == 0)
 		return ERR_OK;
-	enum err e = log_fetch(a->s->log, v->result_addr, &record);
+	if (v->state == TASK_DONE && !bodies)
+		return fetch_again(a, result_kind_fetch(a->s->log, out->task, v->result_addr, &out->result_kind));
+
+	const enum err e = bodies ? log_fetch(a->s->log, v->result_addr, &record) : lone_record_fetch(a->s->log, v->result_addr, &record);
 	if (e != ERR_OK)
 		return fetch_again(a, e);
 	struct span bytes = settle_record_result(&record, out->task, &out->result_kind);
@@ -170,10 +201,26 @@ static enum err fill_result(struct ask *a, const struct task_view *v, bool bodie
 		out->reason = failure_shown(bytes, shows_details);
 		out->cause = failure_cause_for(a->c->session, log);
 		out->log = shows_details ? stored_log_lines(log) : span_of(NULL, 0);
-	} else if (bodies) {
+	} else {
 		out->result = bytes;
 	}
 	return ERR_OK;
+}
+
+/* Starts the reads for these rows, which would otherwise wait one after the other. */
+static void want_heads(struct ask *a, const uint64_t *tasks, uint32_t count)
+{
+	struct log *log = a->s->log;
+	for (uint32_t i = 0; i < count && !log_heads_are_crowded(log); i++) {
+		struct task_view v;
+		if (!tasks_show(a->s->tasks, tasks[i], &v) || !session_may(a->c->session, ACCESS_SEE, tasks[i]))
+			continue;
+
+		if (v.addr != 0)
+			log_want_head(log, v.addr);
+		if (v.result_addr != 0)
+			log_want_head(log, v.result_addr);
+	}
 }
 
 /* A REPLY has a limited number of tables. */
@@ -324,14 +371,18 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	char (*reasons)[REASON_BYTES] = NULL; /* the shortened ones, by row */
 	uint32_t found = 0;
 	bool filters = a->m->verb == VERB_TASK_FIND, confined = a->c->session->confined && a->m->tasks.count == 0;
-	size_t bytes = 0, payload_bytes = 0;
+	size_t bytes = 0;
 	enum err e = ERR_OK;
+	a->more_retries = some || bodies ? 0 : count;
 	for (uint32_t i = 0; i < count; i++) {
 		a->missing = false;
-		e = fill_task(a, tasks[i], bodies, &infos[found]);
+		const bool lacks_room = some && !bodies && i >= PAGE_ROWS_MIN && log_heads_are_crowded(a->s->log);
+		e = lacks_room ? ERR_OK : fill_task(a, tasks[i], bodies, &infos[found]);
+		if (e == ERR_AGAIN && !bodies)
+			want_heads(a, tasks + i, count - i);
 
 		/* A page needs all its records in the log's cache at once, and large ones would push each other out. */
-		if (e == ERR_AGAIN && some && payload_bytes >= a->s->config.cache_bytes / 16) {
+		if (lacks_room || (e == ERR_AGAIN && some && a->loaded_bytes >= a->s->config.cache_bytes / 16)) {
 			e = ERR_OK;
 			next = place == NO_PLACE ? tasks[i] : place + i;
 			break;
@@ -340,7 +391,6 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 			break;
 		if (e != ERR_OK)
 			continue;
-		payload_bytes += infos[found].size;
 		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
 		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
 		const bool is_of_other_namespace = confined && infos[found].vnet.len > 0;

@@ -5,6 +5,7 @@
  *    on. */
 #include "admin_flow.h"
 #include "broker/permit/objects.h"
+#include "broker/records/heads.h"
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/detached/detached.h"
@@ -154,7 +155,7 @@ static enum err say_settled(struct why *w, uint64_t task, const struct task_view
 		reason.value = span_str(replaced);
 	if (v->state == TASK_DEAD || v->state == TASK_FAILED || v->state == TASK_LOST) {
 		uint32_t count = tasks_history(w->s->tasks, task, attempts);
-		enum err e = v->result_addr ? log_fetch(w->s->log, v->result_addr, &record) : ERR_NOT_FOUND;
+		enum err e = v->result_addr ? lone_record_fetch(w->s->log, v->result_addr, &record) : ERR_NOT_FOUND;
 		if (e == ERR_AGAIN && patient)
 			return e;
 		reason.at_ms = v->settled_ms;

@@ -295,6 +295,11 @@ enum err rec_move_read(struct span body, struct move_view *out)
 
 enum err rec_keep_read(struct span body, struct keep_view *out)
 {
+	return rec_keep_read_start(body, 0, out);
+}
+
+enum err rec_keep_read_start(struct span body, size_t missing, struct keep_view *out)
+{
 	struct reader r = { .rest = body };
 	*out = (struct keep_view){ .size = NULL };
 	read_into(&r, &out->fixed, sizeof out->fixed);
@@ -310,7 +315,7 @@ enum err rec_keep_read(struct span body, struct keep_view *out)
 	out->submitter = read_submitter(&r, read_u32(&r));
 	out->head = read_padded(&r, out->fixed.head_size);
 	out->payload = r.rest;
-	return r.failed || *out->size != r.rest.len ? ERR_DAMAGED : ERR_OK;
+	return r.failed || *out->size != r.rest.len + missing ? ERR_DAMAGED : ERR_OK;
 }
 
 struct log_record keep_opened(const struct log_record *record)

@@ -356,6 +356,8 @@ struct keep_view {
 };
 /* Opens the body of a REC_KEEP. ERR_DAMAGED where it does not parse. Borrows. */
 enum err rec_keep_read(struct span body, struct keep_view *out) MUST_CHECK;
+/* The same for a body whose last `missing` bytes are not there. */
+enum err rec_keep_read_start(struct span body, size_t missing, struct keep_view *out) MUST_CHECK;
 /* The record as its readers know it: a REC_SETTLE or REC_YIELD that was kept is one again. */
 struct log_record keep_opened(const struct log_record *record);
 

@@ -4,6 +4,7 @@
  *
  * 1. Marks are thinned with age: they make a task older than it is by at most a 32nd.
  * 2. Tasks of the checkpoint are before the first mark. They count as old as the first such task of their queue, whose record is read. */
+#include "broker/records/heads.h"
 #include "flow/hooks.h"
 
 enum { PRECISION = 32, DATED_A_TURN = 128 };
@@ -115,15 +116,14 @@ static bool date_front(struct tasks *t, struct log *log, struct queue *q)
 {
 	uint64_t task = fronts(t, q).task, addr;
 	uint32_t item;
-	struct log_record record;
-	struct submit_record submitted;
+	struct submission submitted;
 	if (task >= t->ages.restored.task || task == q->dated.task || !task_locate(t, task, &addr, &item))
 		return true;
-	enum err e = log_fetch(log, addr, &record);
+	enum err e = submission_fetch(log, task, addr, item, &submitted);
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return false;
 	q->dated.task = task;
-	if (e == ERR_OK && submit_record_open(&record, &submitted) == ERR_OK)
+	if (e == ERR_OK)
 		q->dated.ms = submitted.submitted_ms;
 	return true;
 }

@@ -151,6 +151,7 @@ void damage_tidy(struct log *log)
 		if (s->rewritten && s->reads == 0) {
 			segments_close_reader(&log->segments, s);
 			cache_forget(log, s->number);
+			heads_forget(log, s->number);
 			s->rewritten = s->wary = false;
 		}
 		/* They take turns, so that one which cannot be repaired yet holds up no other. */

@@ -551,6 +551,8 @@ void log_drive(struct log *log)
 		damage_refetch(log);
 	if (log->cache.completed > 0)
 		cache_drive(log);
+	if (log->heads.completed > 0)
+		heads_drive(log);
 	if (log->applied_segment < log->segments.active || log->checkpoint_wanted || log->checkpoint_forced || log->held.data)
 		checkpoint_drive(log);
 	if (files_due(log))
@@ -559,6 +561,8 @@ void log_drive(struct log *log)
 		discard_drive(log);
 	if (log->cache.bytes > log->config.cache_bytes || log->cache.chunk_count > 0)
 		cache_trim(log);
+	if (log->heads.memory > 0)
+		heads_trim(log);
 }
 
 bool log_waiting(const struct log *log)
@@ -687,7 +691,7 @@ void log_get_stats(const struct log *log, struct log_stats *out)
 	out->segment_bytes_on_disk = log->segments.next != NEXT_NONE ? log->config.segment_bytes : 0;
 	for (uint32_t i = 0; i < log->segments.count; i++)
 		out->segment_bytes_on_disk += log->segments.at[i].file_bytes;
-	out->cache_bytes = log->cache.bytes + log->cache.chunk_total;
+	out->cache_bytes = log->cache.bytes + log->cache.chunk_total + log->heads.memory;
 }
 
 uint64_t log_sealed_bytes(struct log *log, uint32_t number)
@@ -710,7 +714,7 @@ void log_stop_reuse(struct log *log)
 uint64_t log_memory(const struct log *log)
 {
 	const struct cache *c = &log->cache;
-	return c->bytes + c->chunk_total + (c->spare ? c->slab_bytes : 0) + (c->chunk_spare ? c->chunk_most : 0);
+	return c->bytes + c->chunk_total + log->heads.memory + (c->spare ? c->slab_bytes : 0) + (c->chunk_spare ? c->chunk_most : 0);
 }
 
 void log_checkpoint_now(struct log *log)
@@ -727,7 +731,8 @@ void log_close(struct log *log)
 		io->v->image_cancel(io, &log->image);
 	/* Zeros, reads and background files may still be on their way, and own memory of ours. */
 	for (int idle = 0; idle < 64 && (log->flying || log->cache.reading > log->cache.completed || log->replace.busy ||
-					 log->segments.zero_busy || log->discard.busy || log->reach.busy);
+					 log->heads.reading > log->heads.completed || log->segments.zero_busy || log->discard.busy ||
+					 log->reach.busy);
 	     idle += !log->member) { /* the process of a member goes on */
 		(void)io_reap(io, io_now_ns(io) + 1000000000ull);
 		if (log->landed)
@@ -745,6 +750,7 @@ void log_close(struct log *log)
 	if (log->reach.file >= 0)
 		io->v->close(io, log->reach.file);
 	cache_free(log);
+	heads_free(log);
 	replace_free(&log->replace);
 	checkpoint_close_gap(log);
 	segments_free(&log->segments);

@@ -29,6 +29,7 @@ struct log;
 /* Formats of a store (docs/diskformat.md). A new store has LOG_FORMAT_FIRST. A member of a cluster, and a store in which loss was accepted,
  * have at least LOG_FORMAT. This version reads formats up to LOG_FORMAT_NEWEST. */
 enum { LOG_RECORD_HEADER = 16, LOG_FORMAT_FIRST = 1, LOG_FORMAT = 2, LOG_FORMAT_NEWEST = 6 };
+enum { LOG_SKIP_BYTES = 32 << 10 };  /* fewer unwanted bytes between two records cost less to read than a second read does */
 enum { LOG_IMAGE_ABOVE = 1 << 20 }; /* bytes of state; making less takes no longer than a second process does */
 
 static inline uint64_t log_addr(uint32_t segment, uint64_t offset)
@@ -164,6 +165,18 @@ bool log_busy(const struct log *log); /* the same, or a requested checkpoint is 
  * another member; try after the next `fetched`. ERR_IO: a call has failed, and the next may not. ERR_DAMAGED,
  * ERR_NOT_FOUND (deleted segment). */
 enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out) MUST_CHECK;
+
+/* The start of a record. If `missing` is 0 it is the whole record, and verified. Otherwise its bytes may be damaged. */
+struct log_head {
+	struct log_record record;
+	size_t missing; /* bytes of the body that follow record.body */
+};
+/* As log_fetch, but it need not read more than the first `body_bytes` bytes of the body, and gives nearly a block if that is more. */
+enum err log_fetch_head(struct log *log, uint64_t addr, size_t body_bytes, struct log_head *out) MUST_CHECK;
+/* Starts to read the head of a record that log_fetch_head will be asked for. Heads that are wanted together share their reads. */
+void log_want_head(struct log *log, uint64_t addr);
+/* The heads that were asked for in this turn fill their part of the cache. With many more, whole records would be read in their place. */
+bool log_heads_are_crowded(const struct log *log);
 
 enum log_room {
 	LOG_ROOM_OK,       /* take everything */

@@ -184,6 +184,12 @@ static bool batch_has(const struct batch_head *head, uint64_t addr)
 	return addr >= log_addr(head->segment, head->offset) && addr < log_addr(head->segment, head->offset + BATCH_HEADER + head->body_len);
 }
 
+bool cache_is_recent(struct log *log, uint64_t addr)
+{
+	const struct batch_head *oldest = log->cache.first < log->cache.next ? &cache_at(log, log->cache.first)->head : NULL;
+	return oldest && addr >= log_addr(oldest->segment, oldest->offset);
+}
+
 static struct cached *find_batch(struct log *log, uint64_t addr)
 {
 	struct cache *c = &log->cache;
@@ -482,6 +488,21 @@ static enum err chunk_record(struct chunk *chunk, struct span bytes, uint64_t ad
 	if (*need >= DISK_BLOCK)
 		*checked = addr;
 	return ERR_OK;
+}
+
+bool cache_lend(struct log *log, uint64_t addr, struct log_record *out)
+{
+	const uint64_t offset = log_addr_offset(addr);
+	struct chunk *chunk = chunk_at(&log->cache, log_addr_segment(addr), offset, CHUNK_READY);
+	size_t need;
+	if (!chunk)
+		return false;
+
+	const struct span bytes = { chunk->data + (offset - chunk->offset), (size_t)(chunk->offset + chunk->len - offset) };
+	if (chunk_record(chunk, bytes, addr, &need, out) != ERR_OK)
+		return false;
+	chunk->used = log->turn;
+	return true;
 }
 
 static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint64_t addr, struct log_record *out)

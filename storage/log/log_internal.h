@@ -6,6 +6,8 @@
 #include "record.h"
 #include "replace.h"
 #include "segment.h"
+#include "wire/base/chain.h"
+#include "wire/base/map64.h"
 
 enum {
 	LOG_READS_MAX = 16,          /* fetches under way */
@@ -68,6 +70,18 @@ struct cache {
 	uint32_t scattered; /* rises with each dropped chunk that served at most one fetch, and falls with the others */
 	uint64_t chunk_total;        /* allocated */
 	uint8_t *chunk_spare;        /* of the largest size that is read ahead; NULL: none */
+};
+
+/* ---- log_heads.c ---- */
+
+struct heads {
+	struct map64 by_addr;        /* -> struct head */
+	struct chain by_use;         /* the least recently used first */
+	struct buf wanted;           /* struct head *: those that wait for a read, oldest first */
+	struct chain reads;
+	uint32_t reading, completed; /* of those reads */
+	uint64_t memory;
+	uint64_t turn, used_memory;  /* of the heads that were used in that turn */
 };
 
 /* ---- identity.c ---- */
@@ -142,6 +156,7 @@ struct log {
 	struct log_config config;
 	struct segments segments;
 	struct cache cache;
+	struct heads heads;
 	struct replace replace;
 	struct raft_node *raft;
 	struct member *member;       /* member.h; NULL: it is alone */
@@ -239,6 +254,14 @@ void cache_trim(struct log *log);
 void cache_forget(struct log *log, uint32_t segment); /* its chunks; none is being read */
 /* Completed reads: tells who waits. */
 void cache_drive(struct log *log);
+bool cache_is_recent(struct log *log, uint64_t addr); /* not older than the batches in memory */
+bool cache_lend(struct log *log, uint64_t addr, struct log_record *out); /* if a chunk has all of it, and intact. Reads nothing */
+
+/* log_heads.c: as those of the cache */
+void heads_free(struct log *log);
+void heads_trim(struct log *log);
+void heads_forget(struct log *log, uint32_t segment);
+void heads_drive(struct log *log);
 
 /* checkpoint_file.c: the bytes of checkpoints and indexes */
 enum { JOB_INDEX = 1, JOB_CHECKPOINT = 2, JOB_IDENTITY = 3 }; /* of struct replace */

@@ -175,6 +175,17 @@ size_t record_view(struct span bytes, uint64_t addr, struct log_record *out)
 	return record_bytes(record.size);
 }
 
+size_t record_view_start(struct span bytes, uint64_t addr, struct log_record *out)
+{
+	struct disk_record record;
+
+	ENSURE(bytes.len >= sizeof record);
+	memcpy(&record, bytes.data, sizeof record);
+	const size_t present = MIN_OF((size_t)record.size, bytes.len - sizeof record);
+	*out = (struct log_record){ .addr = addr, .kind = record.kind, .body = { bytes.data + sizeof record, present }, .crc = record.crc };
+	return record.size - present;
+}
+
 enum err record_decode(struct span bytes, uint64_t addr, size_t *need, struct log_record *out)
 {
 	struct disk_record record;

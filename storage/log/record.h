@@ -77,6 +77,8 @@ bool batch_next_record(const struct batch_head *head, struct span body, size_t *
 enum err record_decode(struct span bytes, uint64_t addr, size_t *need, struct log_record *out) MUST_CHECK;
 /* The same for one that is known to be intact; returns its bytes. */
 size_t record_view(struct span bytes, uint64_t addr, struct log_record *out);
+/* The same for its first bytes, which include the header. Returns how many bytes of the body follow them. */
+size_t record_view_start(struct span bytes, uint64_t addr, struct log_record *out);
 
 /* What is at a place where the next batch is looked for. */
 enum batch_verdict {

@@ -117,6 +117,13 @@ enum err log_fetch(struct log *log, uint64_t addr, struct log_record *out)
 	return ERR_NOT_FOUND;
 }
 
+enum err log_fetch_head(struct log *log, uint64_t addr, size_t body_bytes, struct log_head *out)
+{
+	(void)body_bytes;
+	out->missing = 0;
+	return log_fetch(log, addr, &out->record);
+}
+
 uint64_t log_sealed_bytes(struct log *log, uint32_t segment)
 {
 	const struct world *w = world_of(log);

@@ -1,6 +1,7 @@
 /* broker/tasks/steps/repairs.c: see repairs.h. */
 #include "journal.h"
 
+#include "broker/records/heads.h"
 #include "broker/records/stored_cause.h"
 #include "broker/refusals/refuse.h"
 #include "broker/tasks/dedup/exclusive.h"
@@ -95,7 +96,7 @@ struct repair_hold repair_hold_of(struct tasks *t, uint64_t task)
 static enum err read_stop(struct log *log, const struct hot *h, struct journal *j)
 {
 	struct log_record record;
-	const enum err e = h->result_addr ? log_fetch(log, h->result_addr, &record) : ERR_NOT_FOUND;
+	const enum err e = h->result_addr ? lone_record_fetch(log, h->result_addr, &record) : ERR_NOT_FOUND;
 	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
 		return ERR_AGAIN;
 

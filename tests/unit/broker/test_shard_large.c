@@ -1,51 +1,7 @@
 /* Large inline payloads: what they cost in reads, and how long small tasks wait behind them. */
-#include "history_world.h"
+#include <errno.h>
 
-enum { MIB_BYTES = 1 << 20 };
-
-static struct realm *large_realm(void)
-{
-	struct realm *r = calloc(1, sizeof *r);
-	assert_non_null(r);
-
-	world_init(&r->w);
-	r->w.config.cache_bytes = 8 << 20;
-	r->w.config.history_max = 64 << 20;
-	r->w.config.history_ms = HOUR_MS;
-	r->w.config.tasks.recent_max = 4;
-	r->w.config.tasks.defaults.retention_ms = 0;
-	world_open(&r->w);
-	client_open(&r->c, &r->w, ++r->sessions);
-	return r;
-}
-
-static void send_task(struct client *c, const char *type, uint64_t producer, uint64_t seq, uint32_t size)
-{
-	client_submit(c, (struct submit_args){ .type = type, .producer = producer, .first_seq = seq, .count = 1, .size = size,
-					       .confirm = CONFIRM_DURABLE });
-}
-
-static uint64_t confirmed_task(struct client *c)
-{
-	const struct confirm_run *run = client_expect(c, FRAME_CONFIRMS)->confirms.runs;
-	assert_int_equal(run->code, ERR_OK);
-	return run->first_task;
-}
-
-static void store_tasks(struct realm *r, const char *type, uint32_t count, uint32_t size)
-{
-	for (uint32_t i = 0; i < count; i++) {
-		send_task(&r->c, type, 9, ++r->seq, size);
-		(void)confirmed_task(&r->c);
-	}
-}
-
-static struct log_stats log_stats_of(const struct realm *r)
-{
-	struct log_stats out;
-	log_get_stats(r->w.shard->log, &out);
-	return out;
-}
+#include "large_world.h"
 
 static void test_only_the_payloads_of_tasks_are_inline_up_to_a_mebibyte(void **state)
 {
@@ -110,19 +66,232 @@ static void test_a_history_that_keeps_payloads_reads_them_once_more(void **state
 	realm_free(r);
 }
 
-static void test_a_list_of_large_tasks_on_the_disk_reads_each_once(void **state)
+/* ---- lists ---- */
+
+enum { ROW_READ_BYTES = 10 << 10 }; /* the most that a list may read for one large task */
+
+/* Follows the pages of a list, whose rows must all be complete. */
+static uint32_t count_rows(struct realm *r, struct msg_request m)
 {
-	enum { COUNT = 40, SIZE = 300 << 10 };
+	uint32_t count = 0;
+	m.limit = 1000;
+	do {
+		const struct msg_reply *reply = client_ask(&r->c, m);
+		assert_int_equal(reply->code, ERR_OK);
+		for (uint32_t i = 0; i < reply->task_count; i++, count++) {
+			struct task_info info;
+			msg_reply_task(reply, i, &info);
+			assert_text(info.type, "shop.Bill");
+			assert_true(info.size > 0 && info.submitted_ms > 0);
+		}
+		m.cursor = reply->next;
+	} while (m.cursor != 0);
+	return count;
+}
+
+static void test_no_list_or_lookup_reads_payloads(void **state)
+{
+	enum { COUNT = 24 };
+	static const uint32_t sizes[] = { 40 << 10, 100 << 10, 900 << 10 };
+	uint64_t ids[2 * COUNT];
+	(void)state;
+
+	for (uint32_t i = 0; i < COUNT_OF(ids); i++)
+		ids[i] = i + 1;
+	const struct msg_request requests[] = {
+		{ .verb = VERB_TASK_LIST },
+		{ .verb = VERB_TASK_LIST, .name = span_str("shop.Bill"), .newest_first = true },
+		{ .verb = VERB_TASK_FIND, .type = span_str("shop.*") },
+		{ .verb = VERB_TASK_SHOW, .tasks = { ids, COUNT_OF(ids) } },
+	};
+
+	for (size_t i = 0; i < COUNT_OF(sizes); i++) {
+		struct realm *r = large_realm();
+		for (uint32_t k = 0; k < COUNT; k++) {
+			store_tasks(r, "shop.Bill", 1, sizes[i]);
+			store_tasks(r, "shop.Bill", 1, 100);
+		}
+		for (size_t k = 0; k < COUNT_OF(requests); k++) {
+			start_cold(r);
+			assert_int_equal(count_rows(r, requests[k]), 2 * COUNT);
+			assert_in_range(disk.bytes, 1, COUNT * (16 << 10));
+		}
+		realm_free(r);
+	}
+}
+
+static void test_lists_of_finished_tasks_read_neither_payloads_nor_results(void **state)
+{
+	enum { COUNT = 12, SIZE = 200 << 10 };
 	struct realm *r = large_realm();
 	(void)state;
 
-	store_tasks(r, "shop.Bill", COUNT, SIZE);
-	store_tasks(r, "shop.Other", 2 * COUNT, SIZE);
-	assert_int_equal(FIND(r, .verb = VERB_TASK_LIST, .name = span_str("shop.Bill")), COUNT);
-	const uint64_t stored = (uint64_t)COUNT * SIZE;
-	assert_in_range(log_stats_of(r).bytes_read, stored, stored / 10 * 11);
+	struct msg_request create = { .verb = VERB_QUEUE_CREATE, .name = span_str("shop.Bill"), .settings = QUEUE_SETTINGS_UNSET };
+	create.settings.length_max = 1000;
+	create.settings.retention_ms = HOUR_MS;
+	create.settings.max_attempts = 1;
+	assert_int_equal(client_ask(&r->c, create)->code, ERR_OK);
+	for (uint32_t i = 0; i < 2 * COUNT; i++) {
+		store_tasks(r, "shop.Bill", 1, SIZE);
+		work_off(r, "shop.Bill", 1, i % 2 ? REPORT_FAIL : REPORT_COMPLETE, i % 2 ? 20 : SIZE);
+	}
+
+	start_cold(r);
+	assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_DLQ_LIST }), COUNT);
+	assert_in_range(disk.bytes, 1, COUNT * 2 * ROW_READ_BYTES);
+	assert_int_equal(shown_task(r, 2).reason.len, 20);
+
+	start_cold(r);
+	assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_TASK_LIST }), 2 * COUNT);
+	assert_in_range(disk.bytes, 1, COUNT * 4 * ROW_READ_BYTES);
+	assert_int_equal(shown_task(r, 1).result_size, SIZE);
 	realm_free(r);
 }
+
+static void test_small_tasks_share_the_reads_of_a_list(void **state)
+{
+	enum { COUNT = 600 };
+	struct realm *r = large_realm();
+	(void)state;
+
+	store_tasks(r, "shop.Bill", COUNT, 100);
+	start_cold(r);
+	const struct msg_reply *reply = client_ask(&r->c, (struct msg_request){ .verb = VERB_TASK_LIST, .limit = 1000 });
+	assert_int_equal(reply->task_count, COUNT);
+	assert_in_range(disk.reads, 1, COUNT / 16);
+	realm_free(r);
+}
+
+static void test_a_list_whose_heads_exceed_the_cache_goes_on_in_pages(void **state)
+{
+	enum { COUNT = 400, SIZE = 40 << 10 };
+	struct realm *r = large_realm();
+	uint64_t ids[COUNT];
+	(void)state;
+
+	store_tasks(r, "shop.Bill", COUNT, SIZE);
+	start_cold(r);
+	assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_TASK_LIST }), COUNT);
+	assert_in_range(disk.bytes, 1, COUNT * ROW_READ_BYTES);
+
+	/* A lookup has no next page. */
+	for (uint32_t i = 0; i < COUNT; i++)
+		ids[i] = i + 1;
+	start_cold(r);
+	assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_TASK_SHOW, .tasks = { ids, COUNT } }), COUNT);
+	assert_in_range(disk.bytes, 1, COUNT * ROW_READ_BYTES);
+	realm_free(r);
+}
+
+static void test_a_head_may_be_longer_than_a_block(void **state)
+{
+	enum { COUNT = 2000, SIZE = 400 };
+	struct realm *r = large_realm();
+	(void)state;
+
+	store_tasks(r, "shop.Bill", 1, 8); /* the start reads the first task, for the age of its queue */
+	client_submit(&r->c, (struct submit_args){ .type = "shop.Bill", .producer = 9, .first_seq = 2, .count = COUNT, .size = SIZE,
+						   .confirm = CONFIRM_DURABLE });
+	(void)confirmed_task(&r->c);
+	start_cold(r);
+	assert_int_equal(shown_task(r, COUNT).size, SIZE);
+	assert_in_range(disk.bytes, 1, 32 << 10);
+	realm_free(r);
+}
+
+static void flip_in_record(struct realm *r, uint64_t addr, uint64_t at, uint8_t mask)
+{
+	char name[32];
+	(void)snprintf(name, sizeof name, "seg-%08x.log", log_addr_segment(addr));
+	assert_int_equal(sim_flip(r->w.sim, 0, name, log_addr_offset(addr) + at, mask), 0);
+}
+
+static void test_a_listed_task_with_a_damaged_payload_is_neither_shown_nor_moved_nor_delivered(void **state)
+{
+	enum { SIZE = 100 << 10 };
+	struct realm *r = large_realm();
+	struct task_info info;
+	const uint64_t task = 1;
+	(void)state;
+
+	store_tasks(r, "shop.Bill", 2, SIZE);
+	start_cold(r);
+	flip_in_record(r, address_of(r, task), 1000, 1); /* a byte that is read along with the head */
+	assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_TASK_LIST }), 2);
+
+	assert_int_equal(peek(r, task, &info), ERR_OK);
+	assert_int_equal(info.payload.len, 0);
+
+	const struct msg_request move = { .verb = VERB_TASK_MOVE, .tasks = { &task, 1 }, .target = span_str("shop.Other") };
+	msg_reply_task(client_ask(&r->c, move), 0, &info);
+	assert_int_not_equal(info.code, ERR_OK);
+
+	client_serve(&r->c, "shop.Bill", 2);
+	assert_int_equal(client_expect(&r->c, FRAME_DELIVER)->deliver.items[0].task, 2);
+	realm_free(r);
+}
+
+/* A flipped bit may show in a name. But no length may change, or bytes of the payload would be shown as something else. */
+static void test_a_damaged_head_shows_no_payload_and_no_wrong_size(void **state)
+{
+	enum { SIZE = 40 << 10, HEAD_BYTES = 200 };
+	struct realm *r = large_realm();
+	uint32_t refused = 0;
+	(void)state;
+
+	store_tasks(r, "shop.Bill", HEAD_BYTES, SIZE);
+	start_cold(r);
+	for (uint64_t task = 2; task <= HEAD_BYTES; task++) /* the start has read the first, for the age of its queue */
+		flip_in_record(r, address_of(r, task), task - 2, (uint8_t)(1u << task % 8));
+
+	for (uint64_t task = 2; task <= HEAD_BYTES; task++) {
+		const struct task_info info = shown_task(r, task);
+		assert_int_equal(info.size, info.type.len > 0 ? SIZE : 0);
+		assert_true(info.type.len <= strlen("shop.Bill") && info.head.len < HEAD_BYTES && info.principal.len == 0);
+		refused += info.type.len == 0;
+	}
+	assert_in_range(refused, 21, HEAD_BYTES);
+	realm_free(r);
+}
+
+static void test_a_list_survives_failed_and_short_reads(void **state)
+{
+	enum { COUNT = 20 };
+	struct realm *r = large_realm();
+	(void)state;
+
+	store_tasks(r, "shop.Bill", COUNT, 40 << 10);
+	for (uint64_t nth = 0; nth < 4; nth++) {
+		start_cold(r);
+		sim_fail_kind(r->w.sim, SIM_READ, nth, EIO, false);
+		sim_short_io(r->w.sim, nth % 2 ? 500 : 0);
+		assert_int_equal(count_rows(r, (struct msg_request){ .verb = VERB_TASK_LIST }), COUNT);
+		assert_true(sim_fault_fired(r->w.sim));
+		sim_fail_none(r->w.sim);
+		sim_short_io(r->w.sim, 0);
+	}
+	realm_free(r);
+}
+
+static void test_an_erased_task_is_not_shown_from_the_cache_of_heads(void **state)
+{
+	struct realm *r = large_realm();
+	(void)state;
+
+	client_submit(&r->c, (struct submit_args){ .type = "shop.Bill", .producer = 9, .first_seq = ++r->seq, .count = 1, .size = 100 << 10,
+						   .confirm = CONFIRM_DURABLE, .key = "secret" });
+	(void)confirmed_task(&r->c);
+	store_tasks(r, "shop.Bill", 1, 8); /* keeps the segment */
+	start_cold(r);
+	assert_text(shown_task(r, 1).key, "secret");
+
+	assert_int_equal(ask_about(r, VERB_TASK_ERASE, 1)->count, 1);
+	const struct task_info info = shown_task(r, 1);
+	assert_true(info.erased && info.key.len == 0 && info.head.len == 0 && info.size == 0);
+	realm_free(r);
+}
+
+/* ---- small tasks beside large ones ---- */
 
 /* Ids count the tasks in the order of the log. */
 static void test_a_batch_has_one_large_task_and_a_small_one_overtakes_the_others(void **state)
@@ -192,7 +361,15 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_only_the_payloads_of_tasks_are_inline_up_to_a_mebibyte),
 		cmocka_unit_test(test_a_backlog_is_read_once_for_its_worker_and_its_history),
-		cmocka_unit_test(test_a_list_of_large_tasks_on_the_disk_reads_each_once),
+		cmocka_unit_test(test_no_list_or_lookup_reads_payloads),
+		cmocka_unit_test(test_lists_of_finished_tasks_read_neither_payloads_nor_results),
+		cmocka_unit_test(test_small_tasks_share_the_reads_of_a_list),
+		cmocka_unit_test(test_a_list_whose_heads_exceed_the_cache_goes_on_in_pages),
+		cmocka_unit_test(test_a_head_may_be_longer_than_a_block),
+		cmocka_unit_test(test_a_listed_task_with_a_damaged_payload_is_neither_shown_nor_moved_nor_delivered),
+		cmocka_unit_test(test_a_damaged_head_shows_no_payload_and_no_wrong_size),
+		cmocka_unit_test(test_a_list_survives_failed_and_short_reads),
+		cmocka_unit_test(test_an_erased_task_is_not_shown_from_the_cache_of_heads),
 		cmocka_unit_test(test_a_history_that_keeps_payloads_reads_them_once_more),
 		cmocka_unit_test(test_a_batch_has_one_large_task_and_a_small_one_overtakes_the_others),
 		cmocka_unit_test(test_a_queue_of_large_tasks_leaves_the_connection_to_another_queue_in_turn),
