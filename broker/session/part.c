@@ -496,6 +496,7 @@ static uint32_t on_state_sum(void *ctx, struct span state) { return parts_checkp
 static struct gap *on_gap_open(void *ctx) { return tasks_keys_gap(tasks_of(ctx)); }
 static uint64_t on_checkpoint_size(void *ctx) { return parts_checkpoint_size(ctx); }
 static bool on_segment_live(void *ctx, uint32_t segment) { return tasks_segment_live(tasks_of(ctx), segment); }
+static struct log_stretch on_stretch(void *ctx, uint64_t addr, uint64_t limit) { return tasks_stretch(tasks_of(ctx), addr, limit); }
 static void on_lost(void *ctx, const struct log_loss *loss) { tasks_lost(tasks_of(ctx), loss); }
 static uint64_t on_numbered(void *ctx) { return tasks_newest(tasks_of(ctx)); }
 
@@ -551,6 +552,7 @@ void state_attach(struct state *x, struct log_config *config)
 	config->checkpoint_around = on_checkpoint_around;
 	config->checkpoint_size = on_checkpoint_size;
 	config->segment_live = on_segment_live;
+	config->stretch = on_stretch;
 	config->lost = on_lost;
 	config->numbered = on_numbered;
 	config->rewound = on_rewound;

@@ -98,6 +98,7 @@ enum err tasks_verify(struct tasks *t, uint32_t segment, char text[256]) MUST_CH
 /* What tasks_seal gave, made again from the records of the segment; see log_config.reindex. */
 void tasks_reindex(struct tasks *t, uint32_t segment, const struct log_record *record, struct buf *out);
 bool tasks_segment_live(const struct tasks *t, uint32_t segment);
+struct log_stretch tasks_stretch(const struct tasks *t, uint64_t addr, uint64_t limit); /* see log_config.stretch */
 /* The epoch is the term of the log, which is known only when the log is open. Call it before tasks_begin. */
 void tasks_set_epoch(struct tasks *t, uint32_t epoch);
 /* What queues made from now on get, and whether a submission makes them; the rest of the configuration stays. */

@@ -570,6 +570,8 @@ void segment_append_extra(struct tasks *t, struct task_segment *s, uint32_t coun
 const struct segment_extra *segment_extra(struct task_segment *s, uint32_t index); /* of a task with class_extra */
 struct task_segment *segment_of(struct tasks *t, uint64_t task, uint32_t *index); /* NULL = freed or never there */
 uint32_t segment_position(const struct tasks *t, uint64_t task); /* index in t->segments of the first that ends behind task */
+/* The first index from `low` on whose record is not before this one of s->offsets; s->count if there is none. */
+uint32_t segment_first_from(const struct task_segment *s, uint32_t low, uint32_t offset);
 bool segment_is_live(const struct task_segment *s, uint32_t index);
 uint32_t segment_count_live(const struct task_segment *s, uint32_t first, uint32_t count);
 uint32_t segment_class(const struct task_segment *s, uint32_t index);

@@ -168,6 +168,19 @@ uint32_t segment_position(const struct tasks *t, uint64_t task)
 	return low;
 }
 
+uint32_t segment_first_from(const struct task_segment *s, uint32_t low, uint32_t offset)
+{
+	uint32_t high = s->count;
+	while (low < high) {
+		const uint32_t middle = low + (high - low) / 2;
+		if (s->offsets[middle] < offset)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
 struct task_segment *segment_of(struct tasks *t, uint64_t task, uint32_t *index)
 {
 	uint32_t i = t->segment_hint;

@@ -64,6 +64,13 @@ struct log_loss {
 };
 typedef bool log_readable(void *ctx, uint64_t addr);
 
+/* Neighbouring records that one reader will fetch, as addresses. All 0: they go on, or nothing is known. */
+struct log_stretch {
+	uint64_t last; /* the last of them */
+	uint64_t end;  /* the first record behind it that is better not read */
+	uint64_t next; /* the first record of the reader's next stretch in this segment; 0 = none is known */
+};
+
 struct gap;
 
 struct log_config {
@@ -118,6 +125,8 @@ struct log_config {
 	uint64_t (*numbered)(void *ctx);
 	/* History may have gone further than this log: every counter of ids skips ahead by rewind_skip (rewind.h). May be NULL. */
 	void (*rewound)(void *ctx, uint64_t position);
+	/* The stretch that begins with the record at `addr`, if it ends before the address `limit`. Asked before reads. May be NULL. */
+	struct log_stretch (*stretch)(void *ctx, uint64_t addr, uint64_t limit);
 	/* A fetch that answered ERR_AGAIN may be tried again now. Called from log_drive. */
 	void (*fetched)(void *ctx, uint64_t addr);
 	/* Storage is lost or lies. Must not return. */

@@ -10,6 +10,9 @@
  * first and a quarter of what chunks may take; once it looks into such a one, the next is read. Chunks overlap, because a record must
  * lie whole in one of them. What another chunk has already is copied from there, and not read again.
  *
+ * Where large records of several readers alternate, config.stretch says where those of one reader end. No read goes beyond that, and
+ * reading ahead leaps to the reader's next stretches.
+ *
  * 1. A slab is dropped only when all its batches are durable and applied, and log_fetch has not lent from it in this turn.
  * 2. A chunk with a read in flight is neither moved nor freed.
  * 3. Bytes from disk are handed out only after their checksum, which includes their address, was verified. */
@@ -20,6 +23,7 @@
 
 enum { HUGE_PAGES_FROM = 32 << 10 }; /* bytes of an average batch */
 enum { CHUNKS_AHEAD = 8, SCATTERED_BYTES = 8 << 10, SCATTERED_FROM = 16, SCATTERED_MAX = 32 };
+enum { LEAPS_AHEAD = 8, LEAPS_PAUSED = 256 };
 
 /* Most chunks that were dropped lately had served a single fetch, so reading more than a record is a waste. */
 static bool is_scattered(const struct cache *c)
@@ -250,6 +254,8 @@ static void trim_chunks(struct log *log)
 		}
 		if (oldest == UINT32_MAX)
 			return;
+		if (c->chunks[oldest]->is_leap && c->chunks[oldest]->hits == 0)
+			c->leaps_paused = LEAPS_PAUSED;
 		if (c->chunks[oldest]->hits <= 1)
 			c->scattered += c->scattered < SCATTERED_MAX;
 		else
@@ -373,29 +379,104 @@ static enum err chunk_begin(struct log *log, struct segment *segment, uint64_t f
 	return ERR_OK;
 }
 
-/* Reads from the block that holds addr, at least `need` bytes of the record, and `ahead` bytes where there are so many. */
+/* The stretch that begins at `addr`, if it ends before the offset `to` or shortly after. */
+static struct log_stretch stretch_at(const struct log *log, uint64_t addr, uint64_t to)
+{
+	const uint64_t limit = log_addr(log_addr_segment(addr), to + LOG_SKIP_BYTES);
+	return log->config.stretch ? log->config.stretch(log->config.ctx, addr, limit) : (struct log_stretch){ 0 };
+}
+
+/* The offset at which a read of the stretch ends. The header of a batch is not worth another block. */
+static uint64_t stretch_end(struct log_stretch stretch)
+{
+	if (stretch.end == 0)
+		return UINT64_MAX;
+
+	const uint64_t end = log_addr_offset(stretch.end);
+	return end % DISK_BLOCK == BATCH_HEADER ? end - BATCH_HEADER : align_up(end, DISK_BLOCK);
+}
+
+/* Reads from the block that holds addr, at least `need` bytes of the record, and `ahead` bytes where its stretch has so many. */
 static enum err chunk_read(struct log *log, struct segment *segment, uint64_t addr, size_t need, size_t ahead)
 {
+	struct cache *c = &log->cache;
 	uint64_t from = log_addr_offset(addr) / DISK_BLOCK * DISK_BLOCK;
 	uint64_t least = align_up((size_t)(log_addr_offset(addr) - from) + need, DISK_BLOCK);
 
 	if (from + least > segment->bytes)
 		return ERR_DAMAGED; /* its header promises more than was ever written */
-	if (log->cache.reading >= LOG_READS_MAX)
+	if (c->reading >= LOG_READS_MAX)
 		return ERR_RESOURCE_EXHAUSTED;
-	uint64_t len = MIN_OF(MAX_OF(least, segment->wary ? 0 : (uint64_t)ahead), segment->bytes - from);
+
+	bool continues = false;
+	for (uint32_t i = 0; i < c->chunk_count; i++)
+		continues = continues || c->chunks[i]->next_stretch == addr;
+
+	const struct log_stretch stretch = stretch_at(log, addr, from + MAX_OF(least, (uint64_t)ahead));
+	const uint64_t useful = segment->wary ? 0 : MIN_OF((uint64_t)ahead, stretch_end(stretch) - from);
+	uint64_t len = MIN_OF(MAX_OF(least, useful), segment->bytes - from);
 	struct chunk *chunk;
 	enum err e = chunk_begin(log, segment, from, (size_t)len, &chunk);
 	if (e != ERR_OK)
 		return e;
 	chunk->only = len == least ? addr : 0;
+	chunk->continues = continues;
+	chunk->next_stretch = stretch.next;
 	return chunk_wait(chunk, addr);
 }
 
-/* Begins to read what lies behind the chunk, in which a record of `record` bytes at `offset` was fetched. The next records are probably
+static bool has_bytes_at(const struct cache *c, uint32_t segment, uint64_t offset)
+{
+	return chunk_at(c, segment, offset, CHUNK_READY) || chunk_at(c, segment, offset, CHUNK_READING);
+}
+
+/* Leaps that wait for their readers may take a quarter of what chunks may. With many queues they would otherwise push each other out. */
+static bool has_room_for_leap(const struct log *log, uint64_t len)
+{
+	const struct cache *c = &log->cache;
+	uint64_t bytes = MAX_OF(len, (uint64_t)c->chunk_bytes);
+
+	for (uint32_t i = 0; i < c->chunk_count; i++)
+		if (c->chunks[i]->is_leap && c->chunks[i]->hits == 0)
+			bytes += MAX_OF(c->chunks[i]->len, c->chunk_bytes);
+	return bytes <= chunks_limit(log) / 4 && c->reading < LOG_READS_MAX / 2;
+}
+
+/* Begins to read the stretches from `addr` on, for a reader whose last record had `record` bytes. Of each it reads about as much as two
+ * such records take, because the end of a stretch may also be results or steps. */
+static void leap_ahead(struct log *log, struct segment *segment, uint64_t addr, size_t record)
+{
+	struct cache *c = &log->cache;
+	const uint64_t most = align_up(2 * record, DISK_BLOCK) + DISK_BLOCK;
+	uint64_t ahead = 0;
+
+	if (c->leaps_paused > 0) {
+		c->leaps_paused--;
+		return;
+	}
+	for (uint32_t leaps = 0; addr != 0 && leaps < LEAPS_AHEAD && ahead < c->chunk_most; leaps++) {
+		const uint64_t from = log_addr_offset(addr) / DISK_BLOCK * DISK_BLOCK;
+		const struct log_stretch stretch = stretch_at(log, addr, from + most);
+		const uint64_t to = MIN_OF(MIN_OF(from + most, stretch_end(stretch)), segment->bytes);
+		if (to <= from || cache_is_recent(log, addr))
+			return;
+
+		if (!has_bytes_at(c, segment->number, from) || !has_bytes_at(c, segment->number, to - 1)) {
+			struct chunk *chunk;
+			if (!has_room_for_leap(log, to - from) || chunk_begin(log, segment, from, (size_t)(to - from), &chunk) != ERR_OK)
+				return;
+			chunk->continues = chunk->is_leap = true;
+			chunk->next_stretch = stretch.next;
+		}
+		ahead += to - from;
+		addr = stretch.next;
+	}
+}
+
+/* Begins to read what lies behind the chunk, in which a record of `record` bytes at `addr` was fetched. The next records are probably
  * like it, so the new chunk starts where one of them could cross the end, and has room for it. Half of the reads stay for
  * what is asked for. */
-static void read_ahead(struct log *log, struct segment *segment, struct chunk *chunk, uint64_t offset, size_t record)
+static void read_ahead(struct log *log, struct segment *segment, struct chunk *chunk, uint64_t addr, size_t record)
 {
 	struct cache *c = &log->cache;
 	const uint64_t end = chunk->offset + chunk->len;
@@ -404,14 +485,23 @@ static void read_ahead(struct log *log, struct segment *segment, struct chunk *c
 	if (segment->wary || end >= segment->bytes || c->reading >= LOG_READS_MAX / 2)
 		return;
 	chunk->followed = true;
-	if (chunk_at(c, segment->number, end, CHUNK_READY) || chunk_at(c, segment->number, end, CHUNK_READING))
-		return;
 
-	const uint64_t from = MAX_OF(offset + record, end - record) / DISK_BLOCK * DISK_BLOCK;
+	const uint64_t from = MAX_OF(log_addr_offset(addr) + record, end - record) / DISK_BLOCK * DISK_BLOCK;
 	const size_t for_record = MIN_OF(align_up(record, DISK_BLOCK) + c->chunk_bytes, chunks_limit(log) / 2 / DISK_BLOCK * DISK_BLOCK);
-	const uint64_t len = MIN_OF((uint64_t)MAX_OF(c->chunk_most, for_record), segment->bytes - from);
-	if (from + len > end)
-		(void)chunk_begin(log, segment, from, (size_t)len, &next);
+	const uint64_t most = MIN_OF(from + MAX_OF(c->chunk_most, for_record), segment->bytes);
+	const struct log_stretch stretch = stretch_at(log, addr, most);
+	if (stretch.last == addr || stretch_end(stretch) <= end) {
+		leap_ahead(log, segment, stretch.next, record);
+		return;
+	}
+
+	const uint64_t to = MIN_OF(most, stretch_end(stretch));
+	if (chunk->len <= c->chunk_bytes || to <= end || has_bytes_at(c, segment->number, end))
+		return;
+	if (chunk_begin(log, segment, from, (size_t)(to - from), &next) == ERR_OK) {
+		next->continues = stretch.end != 0;
+		next->next_stretch = stretch.next;
+	}
 }
 
 /* One read came back. True when the chunk is finished. */
@@ -544,8 +634,8 @@ static enum err fetch_from_chunks(struct log *log, struct segment *segment, uint
 			return e;
 		log->stats.cache_hits++;
 		chunk->hits++;
-		if (!chunk->followed && chunk->len > c->chunk_bytes)
-			read_ahead(log, segment, chunk, offset, need);
+		if (!chunk->followed && (chunk->len > c->chunk_bytes || chunk->continues))
+			read_ahead(log, segment, chunk, addr, need);
 		return ERR_OK;
 	}
 	return reading ? chunk_wait(reading, addr) : chunk_read(log, segment, addr, need, ahead);

@@ -50,6 +50,9 @@ struct chunk {
 	bool completed;
 	uint64_t only;               /* the record that needs every block of it; 0: more was read */
 	bool followed;               /* the one behind it was read ahead */
+	bool continues;              /* its reader has come from the stretch before, and will probably go on to the next */
+	bool is_leap;                /* it was read ahead across records of others */
+	uint64_t next_stretch;       /* where its reader goes on, if a stretch ends in it; else 0 */
 	uint64_t *waiters;
 	uint32_t waiting, waiters_cap;
 	uint64_t hits; /* fetches that it has served */
@@ -68,6 +71,7 @@ struct cache {
 	uint32_t chunk_count, reading, completed;
 	size_t chunk_bytes, chunk_most; /* the first chunk of somebody; the largest that is read ahead */
 	uint32_t scattered; /* rises with each dropped chunk that served at most one fetch, and falls with the others */
+	uint32_t leaps_paused; /* so many stretches are not read ahead, because one was dropped before its use */
 	uint64_t chunk_total;        /* allocated */
 	uint8_t *chunk_spare;        /* of the largest size that is read ahead; NULL: none */
 };

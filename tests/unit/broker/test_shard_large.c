@@ -66,6 +66,94 @@ static void test_a_history_that_keeps_payloads_reads_them_once_more(void **state
 	realm_free(r);
 }
 
+/* Stores `rounds` times a run of tasks for each of four queues, and then works off the first. Returns the bytes that were read. */
+static uint64_t work_off_one_of_four(uint32_t rounds, uint32_t run, uint32_t size, uint32_t others_size)
+{
+	static const char *const types[] = { "shop.Bill", "shop.Pack", "shop.Ship", "shop.Mail" };
+	struct realm *r = large_realm();
+
+	r->w.config.cache_bytes = 32 << 20;
+	for (uint32_t i = 0; i < rounds * COUNT_OF(types); i++)
+		store_tasks(r, types[i % COUNT_OF(types)], run, i % COUNT_OF(types) == 0 ? size : others_size);
+	start_cold(r);
+	work_off(r, types[0], rounds * run, REPORT_COMPLETE, 0);
+	world_run(&r->w, 2 * SIM_S);
+
+	const uint64_t bytes = disk.bytes;
+	realm_free(r);
+	return bytes;
+}
+
+static void test_a_backlog_is_read_once_although_other_queues_lie_between_its_tasks(void **state)
+{
+	static const struct { uint32_t rounds, run, size; } cases[] = {
+		{ 10, 1, 900 << 10 }, { 24, 1, 200 << 10 }, { 60, 1, 48 << 10 }, { 5, 3, 300 << 10 }, { 6, 10, 64 << 10 },
+	};
+	(void)state;
+
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		const uint64_t delivered = (uint64_t)cases[i].rounds * cases[i].run * cases[i].size;
+		assert_in_range(100 * work_off_one_of_four(cases[i].rounds, cases[i].run, cases[i].size, cases[i].size) / delivered, 100, 120);
+	}
+}
+
+static void test_small_tasks_do_not_read_the_large_ones_between_them(void **state)
+{
+	enum { COUNT = 40 };
+	(void)state;
+
+	assert_in_range(work_off_one_of_four(COUNT, 1, 100, 60 << 10), 1, COUNT * (16 << 10));
+}
+
+static void test_small_tasks_of_several_queues_still_share_their_reads(void **state)
+{
+	enum { COUNT = 200 };
+	(void)state;
+
+	(void)work_off_one_of_four(COUNT, 1, 100, 100);
+	assert_in_range(disk.reads, 1, COUNT / 4);
+}
+
+static void test_the_next_tasks_of_a_queue_are_read_ahead_across_those_of_others(void **state)
+{
+	enum { COUNT = 8, SIZE = 100 << 10 };
+	struct realm *r = large_realm();
+	struct log_record record;
+	(void)state;
+
+	r->w.config.cache_bytes = 64 << 20;
+	for (uint32_t i = 0; i < 2 * COUNT; i++)
+		store_tasks(r, i % 2 ? "shop.Pack" : "shop.Bill", 1, SIZE);
+	start_cold(r);
+	work_off(r, "shop.Bill", 2, REPORT_COMPLETE, 0);
+	world_run(&r->w, SIM_S);
+
+	assert_int_equal(log_fetch(r->w.shard->log, address_of(r, 2 * COUNT - 1), &record), ERR_OK);
+	assert_int_equal(log_fetch(r->w.shard->log, address_of(r, 2 * COUNT - 2), &record), ERR_AGAIN);
+	realm_free(r);
+}
+
+/* What is read ahead for one queue must not be pushed out by the others before its turn. */
+static void test_many_queues_that_take_turns_read_their_backlog_once(void **state)
+{
+	enum { QUEUES = 40, ROUNDS = 6, SIZE = 100 << 10 };
+	struct realm *r = large_realm();
+	char type[32];
+	(void)state;
+
+	for (uint32_t i = 0; i < 2 * QUEUES * ROUNDS; i++) {
+		(void)snprintf(type, sizeof type, "shop.Kind%u", i % QUEUES);
+		if (i == QUEUES * ROUNDS)
+			start_cold(r);
+		if (i < QUEUES * ROUNDS)
+			store_tasks(r, type, 1, SIZE);
+		else
+			work_off(r, type, 1, REPORT_COMPLETE, 0);
+	}
+	assert_in_range(100 * disk.bytes / QUEUES / ROUNDS / SIZE, 100, 125);
+	realm_free(r);
+}
+
 /* ---- lists ---- */
 
 enum { ROW_READ_BYTES = 10 << 10 }; /* the most that a list may read for one large task */
@@ -361,6 +449,11 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_only_the_payloads_of_tasks_are_inline_up_to_a_mebibyte),
 		cmocka_unit_test(test_a_backlog_is_read_once_for_its_worker_and_its_history),
+		cmocka_unit_test(test_a_backlog_is_read_once_although_other_queues_lie_between_its_tasks),
+		cmocka_unit_test(test_small_tasks_do_not_read_the_large_ones_between_them),
+		cmocka_unit_test(test_small_tasks_of_several_queues_still_share_their_reads),
+		cmocka_unit_test(test_the_next_tasks_of_a_queue_are_read_ahead_across_those_of_others),
+		cmocka_unit_test(test_many_queues_that_take_turns_read_their_backlog_once),
 		cmocka_unit_test(test_no_list_or_lookup_reads_payloads),
 		cmocka_unit_test(test_lists_of_finished_tasks_read_neither_payloads_nor_results),
 		cmocka_unit_test(test_small_tasks_share_the_reads_of_a_list),
