@@ -338,6 +338,7 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 		.descending = m->newest_first,
 		.skips_scratch = listing.skips_scratch,
 		.limit = MIN_OF(limit, (uint32_t)PAGE_ROWS_MAX),
+		.only_shows = true,
 		.time_ms = s->clock.wall_ms,
 	};
 	if (m->newest_first) {
@@ -478,6 +479,7 @@ enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uin
 		.low = MAX_OF(*cursor, 1u),
 		.high = UINT64_MAX,
 		.limit = PAGE_ROWS_MAX,
+		.only_shows = true,
 		.time_ms = c->s->clock.wall_ms,
 	};
 	if (x && !x->rows.search)

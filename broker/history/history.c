@@ -146,6 +146,7 @@ static void select_chunk(const struct history_file *f, const struct summary *s, 
 		.file = f->e.number,
 		.offset = s->offset,
 		.bytes = MIN_OF(s->bytes, f->e.bytes - s->offset),
+		.rows = s->rows,
 	};
 	buf_append(out, &place, sizeof place);
 }

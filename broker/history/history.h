@@ -97,6 +97,7 @@ struct history_query {
 	bool skips_scratch;               /* leave out the tasks of scratch queues */
 	uint32_t limit;
 	enum history_bodies bodies;
+	bool only_shows;                  /* nothing is changed by what it finds. With BODIES_NONE, large rows are then not verified */
 	uint64_t time_ms;                 /* log time: rows that have expired by then are left out */
 };
 

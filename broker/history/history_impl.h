@@ -56,6 +56,7 @@ struct history_file {
 	struct buf summaries; /* of its closed chunks */
 	uint64_t until_low;   /* no row that has data expires before this */
 	bool bare;            /* its summaries have lost their filters */
+	bool has_failed;      /* a search could not read all rows of a chunk in it */
 };
 
 struct stream {
@@ -104,7 +105,7 @@ struct transfer {
 struct chunk_place {
 	uint64_t rank;       /* of a search: none of its wanted rows comes before this */
 	uint64_t settled_high;
-	uint32_t file, offset, bytes;
+	uint32_t file, offset, bytes, rows;
 };
 
 struct erasure {

@@ -303,11 +303,18 @@ void row_clear_submission(struct history_row *row)
 
 bool row_read(struct span row, struct history_row *out)
 {
+	struct row_frame frame;
+	read_into(&(struct reader){ .rest = row }, &frame, sizeof frame);
+	return row.len >= sizeof frame && frame.crc == crc_of(row) && row_read_unverified(row, out);
+}
+
+bool row_read_unverified(struct span row, struct history_row *out)
+{
 	struct reader reader = { .rest = row }, *r = &reader;
 	struct history_row *x = out;
 	struct row_frame frame;
 	read_into(r, &frame, sizeof frame);
-	if (r->failed || frame.crc != crc_of(row))
+	if (r->failed)
 		return false;
 	*x = (struct history_row){ .info.task = frame.task };
 	OUTCOME_NUMBERS(GET_NUMBER)
@@ -326,6 +333,38 @@ bool row_read(struct span row, struct history_row *out)
 	GET_TEXT(info.log)
 	GET_TEXT(steps)
 	return true;
+}
+
+bool row_find_bulk(struct span start, size_t size, size_t *end)
+{
+	enum { BULK_BYTES_MIN = 4096 }; /* above the name of a blob, and above all that an erased row keeps */
+	struct reader reader = { .rest = start }, *r = &reader;
+	struct history_row row = { .info.task = 0 }, *x = &row;
+	(void)read_bytes(r, sizeof(struct row_frame));
+	OUTCOME_NUMBERS(GET_NUMBER)
+	if (!get_outcome_texts(r, x))
+		return false;
+
+	*end = 0;
+	if (row.info.erased || row.until_ms == 0) {
+		*end = start.len < size ? size : 0;
+		return start.len >= BULK_BYTES_MIN;
+	}
+
+	SUBMISSION_NUMBERS(GET_NUMBER)
+	GET_TEXT(info.type)
+	GET_TEXT(info.principal)
+	const uint32_t texts = row.info.state == TASK_DONE ? 2 : 1; /* the payload, and then the result. A list shows an error */
+	for (uint32_t i = 0; i < texts; i++) {
+		const uint64_t len = get_number(r);
+		const size_t at = start.len - r->rest.len;
+		if (!r->failed && len > r->rest.len && len >= BULK_BYTES_MIN && len <= size - at) {
+			*end = at + len;
+			return true;
+		}
+		(void)read_bytes(r, len);
+	}
+	return !r->failed;
 }
 
 bool row_read_head(struct history_row *row, struct task_head *head)

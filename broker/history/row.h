@@ -48,6 +48,10 @@ void row_seal(uint8_t *row, size_t size, uint64_t task);
 bool row_next(struct span *rest, struct span *row, uint64_t *task);
 /* False if the row is damaged. *out borrows `row`. It lacks what only the head has: see row_read_head. */
 bool row_read(struct span row, struct history_row *out);
+bool row_read_unverified(struct span row, struct history_row *out); /* the same without a look at its checksum */
+/* Bulk is what a list does not show: a payload, the result of a success, or the zeros behind an erased row. `start` is the beginning of a
+ * row of `size` bytes. If it breaks off in bulk, *end is where that ends. If no bulk follows, *end is 0. False: it is too short to tell. */
+bool row_find_bulk(struct span start, size_t size, size_t *end);
 /* Reads the texts that row_put_outcome has written, and out->info.attempt_count attempts. The other fields stay as they are. */
 bool row_read_outcome_texts(struct span texts, struct history_row *out);
 /* Empties the fields that row_put_submission and row_put_log write. */

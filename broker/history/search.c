@@ -7,6 +7,7 @@
 
 #include "broker/state/sort.h"
 #include "history_impl.h"
+#include "skim.h"
 #include "wire/base/heap.h"
 #include "wire/msg/filter.h"
 #include "broker/records/stored_cause.h"
@@ -23,7 +24,7 @@ struct history_search {
 	struct buf ids;
 	struct buf in_head;      /* a text that the head of every wanted row contains; looking for it costs much less than decoding a head */
 	bool descending, collected, abandoned;
-	bool skips_scratch;
+	bool skips_scratch, may_skim;
 	enum history_bodies bodies;
 	uint32_t limit, next_file, reads;
 	uint64_t ticket;         /* history.visible must reach this */
@@ -32,6 +33,8 @@ struct history_search {
 	struct buf heap;         /* struct chunk_place, the lowest rank first */
 	struct chunk_place at;   /* that is being read, or in `bytes` */
 	struct buf bytes;
+	bool skims;              /* that chunk */
+	struct skim skim;
 	int fd, res;
 	uint64_t rewrites;       /* of the history when the read began */
 	uint64_t copies;         /* that the history had finished when the chunks were collected */
@@ -57,6 +60,7 @@ struct history_search *history_search_new(struct history *h, const struct histor
 	x->first = rank_of(x, q->descending ? q->high : q->low);
 	x->last = rank_of(x, q->descending ? q->low : q->high);
 	x->skips_scratch = q->skips_scratch;
+	x->may_skim = q->only_shows && q->bodies == BODIES_NONE;
 	if (q->filter) {
 		struct span name, text = q->filter->key.len ? q->filter->key : q->filter->flow_key;
 		selector_filter(&x->selector, q->filter);
@@ -140,13 +144,35 @@ static void heap_pop(struct history_search *x)
 	x->heap.len -= sizeof *heap;
 }
 
+static void chunk_read(struct transfer *t, int res);
+
+/* False: the chunk needs no more. */
+static bool read_piece(struct history_search *x)
+{
+	size_t at;
+	const size_t bytes = skim_next(&x->skim, &x->bytes, &at);
+	if (bytes > 0)
+		transfer_start(&x->transfer, IO_READ, x->fd, x->bytes.data + at, bytes, x->at.offset + at, chunk_read);
+	return bytes > 0;
+}
+
 static void chunk_read(struct transfer *t, int res)
 {
 	struct history_search *x = CONTAINER_OF(t, struct history_search, transfer);
+	if (x->skims && res == 0 && !x->abandoned && read_piece(x))
+		return;
+
 	x->h->config.io->v->close(x->h->config.io, x->fd);
 	x->res = res;
 	if (x->abandoned)
 		history_search_free(x);
+}
+
+/* Where damage is known, every row is verified. Otherwise a list would go on showing a row that cannot even be erased. */
+static bool is_suspect(const struct history *h, const struct chunk_place *at)
+{
+	const struct history_file *f = file_from(h, at->file);
+	return !f || f->has_failed || (f->e.stream < STREAMS_PROMISED && h->m.complete_ms[f->e.stream] > at->settled_high);
 }
 
 static void read_chunk(struct history_search *x)
@@ -160,7 +186,11 @@ static void read_chunk(struct history_search *x)
 	x->reads++;
 	h->stats.reads_total++;
 	x->res = x->fd = h->config.io->v->open(h->config.io, name, IO_READONLY);
-	if (x->fd >= 0)
+	x->skims = x->may_skim && skim_pays(x->at.bytes, x->at.rows) && !is_suspect(h, &x->at);
+	x->skim = (struct skim){ 0 };
+	if (x->fd >= 0 && x->skims)
+		(void)read_piece(x);
+	else if (x->fd >= 0)
 		transfer_start(&x->transfer, IO_READ, x->fd, x->bytes.data, x->bytes.len, x->at.offset, chunk_read);
 }
 
@@ -219,10 +249,11 @@ static void keep(struct history_search *x, struct history_row *row)
 }
 
 /* A failed read may succeed next time. Wrong bytes stay wrong, so the history as a whole reports them. */
-static void report_unread(struct history_search *x, const struct history_file *f)
+static void report_unread(struct history_search *x, struct history_file *f)
 {
 	struct history *h = x->h;
 	char name[FILE_NAME_BYTES];
+	f->has_failed = true;
 	if (f->e.stream >= STREAMS_PROMISED)
 		return;
 	x->unread_ms = MAX_OF(x->unread_ms, x->at.settled_high + 1);
@@ -240,7 +271,7 @@ static void report_unread(struct history_search *x, const struct history_file *f
 
 static void scan(struct history_search *x, history_accept *wants, void *ctx, uint64_t *looks)
 {
-	const struct history_file *f = file_from(x->h, x->at.file);
+	struct history_file *f = file_from(x->h, x->at.file);
 	struct { struct span bytes; uint64_t task; } rows[CHUNK_ROWS];
 	struct span rest = buf_span(&x->bytes);
 	uint32_t count = 0;
@@ -254,7 +285,7 @@ static void scan(struct history_search *x, history_accept *wants, void *ctx, uin
 		uint32_t i = x->descending ? count - 1 - k : k;
 		struct history_row row;
 		struct task_head head;
-		if (!row_read(rows[i].bytes, &row)) {
+		if (!(x->skims ? skim_row_read(&x->skim, rows[i].bytes, &row) : row_read(rows[i].bytes, &row))) {
 			intact = false;
 			continue;
 		}

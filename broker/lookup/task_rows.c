@@ -41,6 +41,7 @@ struct task_rows task_rows_begin(struct shard *s, const uint64_t *tasks, uint32_
 {
 	struct history_query query = {
 		.ids = tasks, .id_count = count, .low = UINT64_MAX, .limit = count, .bodies = bodies, .time_ms = s->clock.wall_ms,
+		.only_shows = verb == ACCESS_SEE,
 	};
 	for (uint32_t i = 0; i < count; i++) {
 		if (!history_may_have(s, tasks[i]))
