@@ -47,6 +47,7 @@ struct hlk_queue_row {
 	uint64_t blocked; /* how many of the scheduled tasks wait for other tasks */
 	const char *weights; /* PATTERN=WEIGHT lines; filled only by hlk_queue_show */
 	uint64_t oldest_ready_ms; /* the age of its oldest ready task; 0 = there is none */
+	int64_t payload_bytes;    /* an estimate of the payloads that it keeps, blobs included; -1: not reported (a broker before 0.7.0) */
 };
 /* Where a worker runs. For a library before 0.4.0 the host is its network address. host "" and pid 0: not known. */
 struct hlk_process_row { const char *host; uint64_t pid; };
@@ -80,6 +81,7 @@ struct hlk_task_row {
 	const char *compensation;  /* it has not succeeded, and its marked compensation is "done", "failed" or "unfinished"; "" = none */
 	const char *hold_reason, *hold_text; /* why a redrive of its queue leaves it alone, as a reason and for people; "" = it does not */
 	const char *unreached_step; /* a finished step that a replay has left out, because the code has changed; "" = none */
+	int64_t payload_bytes;      /* the size of its payload. For a blob it is that of the content, and `size` is 48. -1: not known */
 };
 struct hlk_worker_row {
 	const char *name, *address;

@@ -69,7 +69,7 @@ static inline bool task_info_equal(const struct task_info *a, const struct task_
 	       a->payload_kind == b->payload_kind && a->result_kind == b->result_kind && process_equal(a->process, b->process) &&
 	       span_eq(a->log, b->log) && span_eq(a->vnet, b->vnet) && span_eq(a->running_steps, b->running_steps) &&
 	       span_eq(a->failing_step, b->failing_step) && a->compensation == b->compensation && span_eq(a->hold_reason, b->hold_reason) &&
-	       span_eq(a->hold_text, b->hold_text) && span_eq(a->unreached_step, b->unreached_step);
+	       span_eq(a->hold_text, b->hold_text) && span_eq(a->unreached_step, b->unreached_step) && a->blob_size == b->blob_size;
 }
 
 static inline bool queue_info_equal(const struct queue_info *a, const struct queue_info *b)
@@ -80,7 +80,7 @@ static inline bool queue_info_equal(const struct queue_info *a, const struct que
 	       a->submitted_total == b->submitted_total && a->done_total == b->done_total &&
 	       a->failed_total == b->failed_total && a->expired_total == b->expired_total &&
 	       a->cancelled_total == b->cancelled_total && a->dead_total == b->dead_total &&
-	       a->workers == b->workers;
+	       a->workers == b->workers && a->payload_bytes == b->payload_bytes && a->has_payload_bytes == b->has_payload_bytes;
 }
 
 static inline bool worker_info_equal(const struct worker_info *a, const struct worker_info *b)

@@ -171,6 +171,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 		bodies = bodies && (head.subject_type.len == 0 || v->state < TASK_DONE || v->state == TASK_DEAD); /* no erase would find it */
 	}
 	out->size = r.size;
+	out->blob_size = r.blob_size;
 	out->principal = r.submitter;
 	if (out->submitted_ms == 0)
 		out->submitted_ms = r.submitted_ms;

@@ -115,6 +115,7 @@ void task_info_add_row(const struct session *session, const struct found_task *t
 
 	if (uses_memory) {
 		fill_text(&stored.payload, info->payload);
+		stored.blob_size = MAX_OF(stored.blob_size, info->blob_size);
 		fill_text(&stored.reason, info->reason);
 		fill_text(&stored.log, info->log);
 		if (stored.cause.reason.len == 0)

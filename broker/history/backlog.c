@@ -1,6 +1,7 @@
 /* broker/history/backlog.c: finished tasks and erasures that wait for the writer, and the rows that are made of them.
  *
  * Apply adds to the backlog without any I/O. An entry has the addresses of the task's records, which the writer reads from the log. */
+#include "broker/records/heads.h"
 #include "broker/schedule/dates.h"
 #include "broker/state/portion.h"
 #include "broker/state/vnet.h"
@@ -254,6 +255,14 @@ static bool find_payload(struct history *h, const struct submit_record *r, const
 	return true;
 }
 
+/* If one payload of a record names a blob, all do. */
+static uint64_t blob_size_of(const struct submit_record *r, const struct waiting *w)
+{
+	if (r->payload.len != (size_t)r->count * BLOB_REF_BYTES)
+		return 0;
+	return payload_blob_size(r->head, span_sub(r->payload, (size_t)submit_record_item(r, w->item) * BLOB_REF_BYTES, BLOB_REF_BYTES));
+}
+
 /* Should the first entry wait for records whose fetches have returned this? A repair of the log can take any time, and checkpoints wait
  * for the backlog. So once one entry has waited in vain, those that have piled up behind it wait only for plain reads. */
 static bool waits_for_records(struct history *h, enum err head, enum err result)
@@ -303,7 +312,7 @@ static bool fold_journal(struct history *h, const struct waiting *w)
 /* Ends a row that has `used` bytes. Its steps get only the room that is left, because no version reads a larger row. */
 static void put_log_and_steps(const struct history *h, struct history_row *row, size_t used, struct buf *out)
 {
-	enum { LENGTHS_AND_PADDING = 16 };
+	enum { LENGTHS_AND_PADDING = 24 };
 	struct buf steps = { NULL, 0, 0 };
 	const size_t room = ROW_BYTES_MAX - MIN_OF(used + row->info.log.len + LENGTHS_AND_PADDING, (size_t)ROW_BYTES_MAX);
 	step_fold_put(&h->steps.fold, MIN_OF(room, (size_t)STEPS_BYTES_MAX), &steps);
@@ -355,9 +364,10 @@ bool backlog_build_row(struct history *h, struct buf *out)
 		row->info.principal = r.submitter;
 		row->info.submitted_ms = dates_shown(h->config.dates, r.submitted_ms);
 		row->info.size = (uint32_t)payload.len;
+		row->info.blob_size = blob_size_of(&r, w);
 		row->has_payload = w->keeps_payload && !head_has_subject(r.head); /* erasing the subject would not find this row */
 		row->info.payload = row->has_payload ? payload : span_of(NULL, 0);
-		if (!w->keeps_payload && !w->result_addr && w->followers > 0) {
+		if (!w->keeps_payload && !w->result_addr && w->followers > 0 && row->info.blob_size == 0) {
 			const uint32_t next = submit_record_item(&r, w->item) + 1;
 			h->copyable.sizes = r.sizes + next;
 			h->copyable.count = MIN_OF(w->followers, r.count - next);
@@ -377,6 +387,8 @@ bool backlog_build_row(struct history *h, struct buf *out)
 	buf_append(out, w + 1, w->outcome_bytes);
 	row_put_submission(out, row);
 	buf_append(out, (const uint8_t *)(w + 1) + w->outcome_bytes, w->extra_bytes - w->outcome_bytes);
+	if (row->info.blob_size > 0 && w->extra_bytes == w->outcome_bytes)
+		row_put_no_processes(out, w->attempt_count);
 	if (w->has_steps)
 		put_log_and_steps(h, row, out->len - start, out);
 	else

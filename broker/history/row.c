@@ -170,14 +170,24 @@ void row_put_processes(struct buf *out, const struct finished *f, bool log_may_f
 		put_process(out, &f->info.attempts[i].process);
 }
 
+void row_put_no_processes(struct buf *out, uint32_t attempt_count)
+{
+	for (uint32_t i = 0; i <= attempt_count; i++)
+		put_process(out, &(struct process_info){ .pid = 0 });
+}
+
 void row_put_log(struct buf *out, const struct history_row *row)
 {
 	const struct history_row *x = row;
-	if (x->info.log.len + x->steps.len > 0) {
+	const bool has_blob = x->info.blob_size > 0;
+	if (x->info.log.len + x->steps.len > 0 || has_blob) {
 		PUT_TEXT(info.log)
 	}
-	if (x->steps.len > 0) {
+	if (x->steps.len > 0 || has_blob) {
 		PUT_TEXT(steps)
+	}
+	if (has_blob) {
+		PUT_NUMBER(info.blob_size)
 	}
 	put_padding(out);
 }
@@ -207,7 +217,7 @@ void row_put(struct buf *out, const struct history_row *row)
 	(void)buf_extend(out, sizeof(struct row_frame));
 	(void)row_put_outcome(out, &f);
 	row_put_submission(out, row);
-	row_put_processes(out, &f, row->info.log.len + row->steps.len > 0);
+	row_put_processes(out, &f, row->info.log.len + row->steps.len > 0 || row->info.blob_size > 0);
 	row_put_log(out, row);
 	row_seal(out->data + start, out->len - start, row->info.task);
 }
@@ -299,6 +309,7 @@ void row_clear_submission(struct history_row *row)
 	SUBMISSION_NUMBERS(CLEAR_NUMBER)
 	SUBMISSION_TEXTS(CLEAR_TEXT)
 	x->info.head = x->info.log = x->steps = span_of(NULL, 0);
+	x->info.blob_size = 0;
 }
 
 bool row_read(struct span row, struct history_row *out)
@@ -332,6 +343,7 @@ bool row_read_unverified(struct span row, struct history_row *out)
 		get_process(r, i == 0 ? &x->info.process : &x->info.attempts[i - 1].process);
 	GET_TEXT(info.log)
 	GET_TEXT(steps)
+	x->info.blob_size = r->failed ? 0 : get_number(r);
 	return true;
 }
 

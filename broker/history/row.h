@@ -34,7 +34,9 @@ uint8_t row_put_outcome(struct buf *out, const struct finished *f);
 void row_put_submission(struct buf *out, const struct history_row *row);
 /* Appends nothing if no process is known and neither log lines nor steps can follow. */
 void row_put_processes(struct buf *out, const struct finished *f, bool log_may_follow);
-/* Appends the log lines and the steps, which ends the row. */
+/* In place of those, if row_put_processes has appended nothing and the row goes on after all. */
+void row_put_no_processes(struct buf *out, uint32_t attempt_count);
+/* Appends the log lines, the steps and the size of a blob, which ends the row. */
 void row_put_log(struct buf *out, const struct history_row *row);
 /* Appends a whole row. */
 void row_put(struct buf *out, const struct history_row *row);

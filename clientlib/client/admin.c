@@ -231,11 +231,24 @@ static void queue_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.failed_total = q.failed_total, .expired_total = q.expired_total,
 			.cancelled_total = q.cancelled_total, .dead_total = q.dead_total, .workers = q.workers, .blocked = q.blocked,
 			.weights = text_of(q.weights), .oldest_ready_ms = q.oldest_ready_ms,
+			.payload_bytes = q.has_payload_bytes ? (int64_t)q.payload_bytes : -1,
 		};
 		memcpy(&row.settings, &q.settings, sizeof row.settings);
 		const struct whole_queue_row whole = { row, q.settings };
 		rows->each(&whole.row, rows->ctx);
 	}
+}
+
+/* An older broker tells the size of a blob only with the blob's name. A task without a type has lost its record. */
+static int64_t payload_bytes_of(const struct task_info *t)
+{
+	if (t->payload_kind != PAYLOAD_BLOB)
+		return t->type.len > 0 && !t->erased ? (int64_t)t->size : -1;
+
+	struct blob_ref ref = { .size = t->blob_size };
+	if (t->payload.len == sizeof ref)
+		memcpy(&ref, t->payload.data, sizeof ref);
+	return ref.size > 0 ? (int64_t)ref.size : -1;
 }
 
 struct task_rows { hlk_task_row_fn *each; void *ctx; uint64_t *cursor, *history_from_ms; char *unreached; };
@@ -281,7 +294,7 @@ static void task_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.error_reason = text_of(t.cause.reason), .error_subject = text_of(t.cause.subject),
 			.has_steps = c->session.features & FEATURE_FACTS ? t.has_steps : -1, .unread = t.unread,
 			.compensation = compensation_name(t.compensation), .hold_reason = text_of(t.hold_reason),
-			.hold_text = text_of(t.hold_text), .unreached_step = text_of(t.unreached_step),
+			.hold_text = text_of(t.hold_text), .unreached_step = text_of(t.unreached_step), .payload_bytes = payload_bytes_of(&t),
 		};
 		rows->each(&row, rows->ctx);
 	}

@@ -43,6 +43,21 @@ type TaskInfo struct {
 	Compensation string
 	// Why a redrive of its queue leaves it alone, as the Reason of an [Error]. Empty if it does not.
 	HoldReason string
+
+	// The size of its payload, for a blob that of the content. It is nil if that is not known.
+	PayloadBytes *int64
+}
+
+// payloadBytes is nil for a blob whose size an older broker has not sent, and for a task without a type, which has lost its record.
+func payloadBytes(m *wire.TaskInfo) *int64 {
+	size, known := int64(m.Size), m.Type != "" && !m.Erased
+	if m.PayloadKind == wire.PayloadKindBlob {
+		size, known = int64(m.BlobSize), m.BlobSize > 0
+	}
+	if !known {
+		return nil
+	}
+	return &size
 }
 
 var compensations = map[wire.Compensation]string{
@@ -74,7 +89,7 @@ func (c *Client) ShowTask(ctx context.Context, id uint64) (TaskInfo, error) {
 		SubmittedAt: moment(m.SubmittedMs), StartedAt: moment(m.StartedMs), EndedAt: moment(m.SettledMs),
 		Progress: float64(m.Progress) / 1e6, ProgressText: m.ProgressText, Deliveries: int(m.Acquired),
 		ReplacedBy: m.ReplacedBy, Erased: m.Erased, Archived: m.Archived,
-		Compensation: compensations[m.Compensation], HoldReason: m.HoldReason}
+		Compensation: compensations[m.Compensation], HoldReason: m.HoldReason, PayloadBytes: payloadBytes(m)}
 	if c.reportsFacts() {
 		hasSteps, unread := m.HasSteps, int(m.Unread)
 		info.HasSteps, info.UnreadCount = &hasSteps, &unread

@@ -257,7 +257,7 @@ static int queue_peek(struct cli *cli)
 	static const struct column peek[] = {
 		{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
 		{ "priority", "PRIO", COLUMN_NUMBER | COLUMN_MINOR }, { "failed", "FAILED", COLUMN_NUMBER | COLUMN_MINOR },
-		{ "size", "SIZE", COLUMN_NUMBER }, { "payload", "PAYLOAD", COLUMN_LONG },
+		{ "payload_bytes", "SIZE", COLUMN_NUMBER }, { "payload", "PAYLOAD", COLUMN_LONG },
 	};
 	int code = cli_connect(cli);
 	if (code != CLI_OK)

@@ -165,6 +165,7 @@ extern "C" void msg_reply_task(const struct msg_reply *reply, uint32_t index, st
 	out->hold_reason = text_of(t->hold_reason());
 	out->hold_text = text_of(t->hold_text());
 	out->unreached_step = text_of(t->unreached_step());
+	out->blob_size = t->blob_size();
 	uint32_t count = t->attempts() ? t->attempts()->size() : 0;
 	out->attempt_count = MIN_OF(count, (uint32_t)COUNT_OF(out->attempts));
 	for (uint32_t i = 0; i < out->attempt_count; i++) {
@@ -195,6 +196,8 @@ extern "C" void msg_reply_queue(const struct msg_reply *reply, uint32_t index, s
 	out->workers = q->workers();
 	out->blocked = q->blocked();
 	out->oldest_ready_ms = q->oldest_ready_ms();
+	out->payload_bytes = q->payload_bytes();
+	out->has_payload_bytes = q->has_payload_bytes();
 }
 
 extern "C" void msg_reply_topic(const struct msg_reply *reply, uint32_t index, struct topic_info *out)
@@ -356,7 +359,7 @@ static fb::Offset<hw::TaskInfo> put(builder &b, const struct task_info *t)
 				  t->result_size, t->gone, put_text(b, t->principal), t->leased_ms, t->started_ms, head,
 				  t->replaced_by, t->erased, t->archived, vnet, host, t->process.pid, lines, running_steps, failing_step,
 				  error_reason, error_subject, t->has_steps, t->unread, static_cast<hw::Compensation>(t->compensation),
-				  hold_reason, hold_text, unreached_step);
+				  hold_reason, hold_text, unreached_step, t->blob_size);
 }
 
 static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)
@@ -366,7 +369,8 @@ static fb::Offset<hw::QueueInfo> put(builder &b, const struct queue_info *q)
 	auto weights = put_text(b, q->weights);
 	return hw::CreateQueueInfo(b, name, q->paused, settings, q->ready, q->leased, q->scheduled, q->dead,
 				   q->submitted_total, q->done_total, q->failed_total, q->expired_total,
-				   q->cancelled_total, q->dead_total, q->workers, q->blocked, weights, q->oldest_ready_ms);
+				   q->cancelled_total, q->dead_total, q->workers, q->blocked, weights, q->oldest_ready_ms,
+				   q->payload_bytes, q->has_payload_bytes);
 }
 
 static fb::Offset<hw::WorkerInfo> put(builder &b, const struct worker_info *w)

@@ -220,6 +220,7 @@ struct task_info {
 	struct span running_steps, failing_step;
 	struct cause cause; bool has_steps; uint32_t unread;
 	uint8_t compensation; struct span hold_reason, hold_text, unreached_step;
+	uint64_t blob_size;
 };
 /* Does it pass the filters of a VERB_TASK_FIND, but for queue and state? */
 bool task_info_fits(const struct task_info *task, const struct msg_request *filter);
@@ -231,6 +232,7 @@ struct queue_info {
 	uint64_t blocked;
 	struct span weights; /* PATTERN=WEIGHT lines; only of VERB_QUEUE_SHOW */
 	uint64_t oldest_ready_ms; /* an age */
+	uint64_t payload_bytes; bool has_payload_bytes;
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;

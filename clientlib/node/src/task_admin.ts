@@ -63,6 +63,8 @@ export interface TaskRecord {
   /** Its encoded input and result, if you asked for its data and the broker still has them. */
   payload: Uint8Array | BlobRef | undefined;
   result: Uint8Array | BlobRef | undefined;
+  /** The size of its payload, for a blob that of the content. Absent if it is not known. */
+  payloadBytes?: number;
   /** True if `payload` or `result` has only the start of the data. */
   truncated: boolean;
   /** The task that took its place. */
@@ -156,6 +158,12 @@ function causeOf({ errorReason: reason, errorSubject: subject }: wire.TaskInfo):
   return { ...(reason ? { reason } : {}), ...(subject ? { subject } : {}) };
 }
 
+/** An older broker tells the size of a blob only with the blob's name. A task without a type has lost its record. */
+function payloadBytesOf(info: wire.TaskInfo): number | undefined {
+  if (info.payloadKind !== PayloadKind.Blob) return info.type && !info.erased ? info.size : undefined;
+  return info.payload.length ? BlobRef.fromBytes(info.payload).size : Number(info.blobSize) || undefined;
+}
+
 function recordOf(link: Link, info: wire.TaskInfo, withData = false): TaskRecord {
   const head = info.head.length ? wire.decode(wire.TaskHead, info.head) : undefined;
   const state = STATES[info.state] ?? "unknown", code = codeName(info.code), readable = withData && !info.erased;
@@ -163,6 +171,7 @@ function recordOf(link: Link, info: wire.TaskInfo, withData = false): TaskRecord
   const payload = readable && (info.payload.length || (info.type && !info.size)) ? data(info.payloadKind, info.payload) : undefined;
   const result = readable && state === "done" && !info.gone ? data(info.resultKind, info.result) : undefined;
   const isCut = (part: unknown, size: number): boolean => part instanceof Uint8Array && part.length < size;
+  const payloadBytes = payloadBytesOf(info);
   return {
     id: String(info.task), state, type: info.type, queue: info.queue, priority: info.priority, key: info.key, flowKey: head?.flowKey,
     headers: head && headersOf(head), parent: idOf(info.parent), principal: info.principal, worker: info.worker,
@@ -179,6 +188,7 @@ function recordOf(link: Link, info: wire.TaskInfo, withData = false): TaskRecord
     ...(link.hasFacts ? { hasSteps: info.hasSteps, unreadCount: info.unread } : {}),
     ...(COMPENSATIONS[info.compensation] ? { compensation: COMPENSATIONS[info.compensation] } : {}),
     ...(info.holdReason ? { holdReason: info.holdReason } : {}),
+    ...(payloadBytes === undefined ? {} : { payloadBytes }),
   };
 }
 

@@ -86,7 +86,8 @@ class TaskRecord:
     has_steps: True if it has steps or messages. None if the broker is older than 0.6.0, and does not report it.
     unread_count: the number of its messages that no step has received. None if `has_steps` is None.
     compensation: "done", "failed" or "unfinished" if it has not succeeded and its last steps are marked as compensation, and else "".
-    hold_reason: why a redrive of its queue leaves it alone, as the `reason` of an Error. Empty if it does not."""
+    hold_reason: why a redrive of its queue leaves it alone, as the `reason` of an Error. Empty if it does not.
+    payload_bytes: the size of its payload, for a blob that of the content. None if it is not known."""
     id: int
     state: str
     type: str
@@ -116,6 +117,15 @@ class TaskRecord:
     unread_count: int | None = None
     compensation: str = ""
     hold_reason: str = ""
+    payload_bytes: int | None = None
+
+
+def _payload_bytes(info: Table) -> int | None:
+    """An older broker tells the size of a blob only with the blob's name. A task without a type has lost its record."""
+    if info["payload_kind"] != BLOB:
+        return info["size"] if info["type"] and not info["erased"] else None
+    blob = _data(BLOB, info["payload"])
+    return blob.size if isinstance(blob, Blob) else info["blob_size"] or None
 
 
 def task_record(info: Table, welcome: Table, data: bool = False) -> TaskRecord:
@@ -133,7 +143,8 @@ def task_record(info: Table, welcome: Table, data: bool = False) -> TaskRecord:
         _code(info["code"]), info["reason"].partition(DETAILS)[0], options_of(decode("TaskHead", info["head"])) if info["head"] else None,
         payload, result, truncated, info["replaced_by"], info["erased"], info["archived"], info["error_reason"], info["error_subject"],
         info["has_steps"] if has_facts else None, info["unread"] if has_facts else None,
-        NAMES["Compensation"].get(info["compensation"], "").lower() if info["compensation"] else "", info["hold_reason"])
+        NAMES["Compensation"].get(info["compensation"], "").lower() if info["compensation"] else "", info["hold_reason"],
+        _payload_bytes(info))
 
 
 @dataclasses.dataclass(frozen=True)

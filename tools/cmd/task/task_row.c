@@ -105,6 +105,8 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 	cli_set(object, "failed", json_integer(row->failed));
 	cli_set(object, "max_attempts", json_integer(row->max_attempts));
 	cli_set(object, "size", json_integer(row->size));
+	if (row->payload_bytes >= 0)
+		cli_set(object, "payload_bytes", json_integer(row->payload_bytes));
 	cli_set(object, "code", json_string(hlk_error_name(row->code)));
 	cli_set(object, "app_code", json_integer(row->app_code));
 	if (row->key && row->key[0])
@@ -184,7 +186,7 @@ json_t *cli_task_json(struct cli *cli, const struct hlk_task_row *row)
 const struct column cli_task_columns[] = {
 	{ "id", "ID", COLUMN_NUMBER }, { "state", "STATE", COLUMN_STATE }, { "type", "TYPE", COLUMN_TEXT },
 	{ "queue", "QUEUE", COLUMN_TEXT }, { "priority", "PRIO", COLUMN_NUMBER | COLUMN_MINOR },
-	{ "failed", "FAILED", COLUMN_NUMBER | COLUMN_MINOR }, { "size", "SIZE", COLUMN_NUMBER | COLUMN_MINOR },
+	{ "failed", "FAILED", COLUMN_NUMBER | COLUMN_MINOR }, { "payload_bytes", "SIZE", COLUMN_NUMBER | COLUMN_MINOR },
 	{ "submitted_ms", "SUBMITTED", COLUMN_TIME | COLUMN_SECONDARY }, { "reason", "REASON", COLUMN_LONG },
 };
 const uint32_t cli_task_column_count = COUNT_OF(cli_task_columns);
@@ -232,7 +234,7 @@ const struct column cli_task_fields[] = {
 	{ "code", "code", COLUMN_TEXT },
 	{ "app_code", "app code", COLUMN_NUMBER },
 	{ "reason", "reason", COLUMN_TEXT },
-	{ "size", "payload bytes", COLUMN_NUMBER },
+	{ "payload_bytes", "payload bytes", COLUMN_NUMBER },
 	{ "payload", "payload", COLUMN_TEXT },
 	{ "result", "result", COLUMN_TEXT },
 	{ "exception", "exception", COLUMN_TEXT },

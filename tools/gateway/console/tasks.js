@@ -8,7 +8,7 @@ import {
 } from './parts.js';
 import { may } from './rights.js';
 import { coverage, noMatch, preview } from './search.js';
-import { ago, date, number, span } from './words.js';
+import { ago, date, number, size, span } from './words.js';
 
 const OPEN = ['scheduled', 'ready', 'leased', 'started'];
 export const FINAL = ['done', 'failed', 'cancelled', 'expired', 'lost', 'dead'];
@@ -40,6 +40,7 @@ export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id
   ['Task', t => taskLink(t.id), 'short'], ['State', t => [badge(t.state), t.failing_step && badge('failing'), stepBadges(t)], 'short'],
   ['Type', t => [t.type, t.queue !== t.type && h('small', `in ${t.queue}`)]],
   ['Payload and note', t => [preview(t, here().query.contains), note(t) && h('span.clamp.dim', note(t))], 'payload'],
+  ['Size', t => t.payload_bytes === undefined ? dim('–') : size(t.payload_bytes), 'number'],
   ['Failures', t => t.failed ? `${t.failed} of ${t.max_attempts}` : dim(0), 'number'], ['Run time', runTime, 'number'],
   ['Submitted', submitted, 'number'], ...more,
 ], none);

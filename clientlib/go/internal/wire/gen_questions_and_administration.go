@@ -470,23 +470,25 @@ func (m *Request) visit(c *codec) {
 }
 
 type QueueInfo struct {
-	Name           string
-	Paused         bool
-	Settings       *QueueSettings
-	Ready          uint64
-	Leased         uint64
-	Scheduled      uint64
-	Dead           uint64
-	SubmittedTotal uint64
-	DoneTotal      uint64
-	FailedTotal    uint64
-	ExpiredTotal   uint64
-	CancelledTotal uint64
-	DeadTotal      uint64
-	Workers        uint32
-	Blocked        uint64
-	Weights        string
-	OldestReadyMs  uint64
+	Name            string
+	Paused          bool
+	Settings        *QueueSettings
+	Ready           uint64
+	Leased          uint64
+	Scheduled       uint64
+	Dead            uint64
+	SubmittedTotal  uint64
+	DoneTotal       uint64
+	FailedTotal     uint64
+	ExpiredTotal    uint64
+	CancelledTotal  uint64
+	DeadTotal       uint64
+	Workers         uint32
+	Blocked         uint64
+	Weights         string
+	OldestReadyMs   uint64
+	PayloadBytes    uint64
+	HasPayloadBytes bool
 }
 
 func (m *QueueInfo) visit(c *codec) {
@@ -502,11 +504,13 @@ func (m *QueueInfo) visit(c *codec) {
 	integer(c, 12, &m.DeadTotal, 8, 0)
 	integer(c, 14, &m.Blocked, 8, 0)
 	integer(c, 16, &m.OldestReadyMs, 8, 0)
+	integer(c, 17, &m.PayloadBytes, 8, 0)
 	text(c, 0, &m.Name, optional)
 	table(c, 2, &m.Settings, optional)
 	integer(c, 13, &m.Workers, 4, 0)
 	text(c, 15, &m.Weights, optional)
 	boolean(c, 1, &m.Paused)
+	boolean(c, 18, &m.HasPayloadBytes)
 }
 
 type TaskInfo struct {
@@ -566,6 +570,7 @@ type TaskInfo struct {
 	HoldReason    string
 	HoldText      string
 	UnreachedStep string
+	BlobSize      uint64
 }
 
 func (m *TaskInfo) visit(c *codec) {
@@ -580,6 +585,7 @@ func (m *TaskInfo) visit(c *codec) {
 	integer(c, 36, &m.LeasedMs, 8, 0)
 	integer(c, 37, &m.StartedMs, 8, 0)
 	integer(c, 39, &m.ReplacedBy, 8, 0)
+	integer(c, 56, &m.BlobSize, 8, 0)
 	text(c, 2, &m.Type, optional)
 	text(c, 3, &m.Queue, optional)
 	integer(c, 9, &m.Acquired, 4, 0)

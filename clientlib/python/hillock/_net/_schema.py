@@ -156,11 +156,11 @@ table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priorit
   leased_ms:ulong; started_ms:ulong; head:[ubyte]; replaced_by:ulong; erased:bool; archived:bool; vnet:string;
   host:string; pid:uint; log:string; running_steps:string; failing_step:string; error_reason:string;
   error_subject:string; has_steps:bool; unread:uint; compensation:Compensation; hold_reason:string;
-  hold_text:string; unreached_step:string; }
+  hold_text:string; unreached_step:string; blob_size:ulong; }
 table QueueInfo { name:string; paused:bool; settings:QueueSettings; ready:ulong; leased:ulong;
   scheduled:ulong; dead:ulong; submitted_total:ulong; done_total:ulong; failed_total:ulong;
   expired_total:ulong; cancelled_total:ulong; dead_total:ulong; workers:uint; blocked:ulong; weights:string;
-  oldest_ready_ms:ulong; }
+  oldest_ready_ms:ulong; payload_bytes:ulong; has_payload_bytes:bool; }
 table WorkerInfo { name:string; address:string; entries:[string]; credit:ulong; leased:ulong;
   connected_ms:ulong; session:ulong; vnet:string; calls:uint; away:bool; draining:bool; stuck:bool;
   host:string; pid:uint; blocked:bool; }

@@ -441,6 +441,8 @@ export interface QueueInfo {
   blocked: bigint;
   weights: string;
   oldestReadyMs: number;
+  payloadBytes: bigint;
+  hasPayloadBytes: boolean;
 }
 export type QueueInfoInit = fb.Init<QueueInfo, never, {
   settings: QueueSettingsInit;
@@ -463,6 +465,8 @@ export const QueueInfo = new fb.Table<QueueInfo, QueueInfoInit>("QueueInfo", [
   fb.scalar("blocked", fb.u64, 0n),
   fb.optional("weights", fb.text),
   fb.scalar("oldestReadyMs", fb.u64Number, 0),
+  fb.scalar("payloadBytes", fb.u64, 0n),
+  fb.scalar("hasPayloadBytes", fb.bool, false),
 ]);
 
 export interface TaskInfo {
@@ -522,6 +526,7 @@ export interface TaskInfo {
   holdReason: string;
   holdText: string;
   unreachedStep: string;
+  blobSize: bigint;
 }
 export type TaskInfoInit = fb.Init<TaskInfo, never, {
   attempts: AttemptInfoInit[];
@@ -583,6 +588,7 @@ export const TaskInfo = new fb.Table<TaskInfo, TaskInfoInit>("TaskInfo", [
   fb.optional("holdReason", fb.text),
   fb.optional("holdText", fb.text),
   fb.optional("unreachedStep", fb.text),
+  fb.scalar("blobSize", fb.u64, 0n),
 ]);
 
 export interface ScheduleInfo {
