@@ -17,6 +17,7 @@
 #include "broker/tasks/detached/detached.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/tasks/limits/queue_bytes.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/records/tasks_record.h"
@@ -206,6 +207,17 @@ static enum err redrive_owners_get(struct state *x, struct span section, char te
 	return redrives_owners_get(x->redrives, section, text);
 }
 
+/* A store that 0.4.0 may still open does without this part. */
+static bool queue_bytes_there(const struct state *x) { return x->format >= FORMAT_OPTIONAL_PARTS; }
+static void queue_bytes_section(const struct state *x, struct buf *out) { queue_bytes_put(x->tasks, out); }
+static enum err queue_bytes_read(struct state *x, struct span section, char text[256])
+{
+	(void)text;
+	x->format = MAX_OF(x->format, (uint32_t)FORMAT_OPTIONAL_PARTS);
+	queue_bytes_get(x->tasks, section);
+	return ERR_OK;
+}
+
 static uint64_t blobs_bytes(const struct state *x)
 {
 	struct blobs_stats stats;
@@ -264,6 +276,7 @@ static const struct part parts[] = {
 	PART(22, REQUIRED, "owners of topics", owners_there, owners_put, owners_get, SMALL, BY(QUEUES)),
 	PART(24, REQUIRED, "owners of redrives", owners_there, redrive_owners_put, redrive_owners_get, SMALL, BY(SCHEDULES)),
 	PART(PART_TASK_TYPES, REQUIRED, "task types", task_types_there, task_types_put, task_types_get, task_types_bytes, BY(OBJECTS)),
+	PART(32, OPTIONAL, "bytes of queues", queue_bytes_there, queue_bytes_section, queue_bytes_read, IN_TASKS, BY(WAITING) | BY(OBJECTS)),
 };
 
 bool parts_need_drop_step(enum drop_step step)

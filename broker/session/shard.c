@@ -15,6 +15,7 @@
 #include "broker/state/blocks.h"
 #include "broker/ownership/cells.h"
 #include "broker/tasks/finished/finished.h"
+#include "broker/tasks/limits/queue_bytes.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/segment/sparse.h"
 #include "broker/tasks/topics.h"
@@ -149,6 +150,7 @@ static void on_replaying(void *ctx, struct log *log)
 					       .success_ms = s->config.history_ms, .failure_ms = s->config.failure_history_ms,
 					       .memory_cap = s->config.memory_cap, .disk_margin = s->config.segment_bytes,
 					       .is_alone = !s->config.cluster, .ctx = s, .note = on_history_note };
+	queue_bytes_complete(s->tasks, log);
 	archive_set_defaults(s->tasks, s->config.history_ms, s->config.failure_history_ms);
 	s->history = s->config.history_max > 0 ? history_load(&config, log) : NULL;
 }

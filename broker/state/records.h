@@ -73,6 +73,7 @@ enum {
 	FORMAT_KEY_WINDOWS = 4,  /* of single tasks, and automatic ones */
 	FORMAT_STEPS = 4,
 	FORMAT_CLAIMS_2 = 5,     /* claims with a domain or several parts, and access tokens that name a person */
+	FORMAT_OPTIONAL_PARTS = 5, /* a version that opens only earlier formats refuses a checkpoint with an optional part */
 	FORMAT_RETIRE = 5,       /* a group that is forgotten early */
 	FORMAT_STEPS_2 = 5,      /* what FEATURE_STEPS_2 adds */
 	FORMAT_QUEUES = 6,       /* the queue setting `scratch`, and the selection `recent` */

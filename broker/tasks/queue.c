@@ -15,6 +15,7 @@
 #include "topics.h"
 #include "wire/base/queue_settings_released.h"
 #include "broker/refusals/refusals.h"
+#include "broker/tasks/limits/queue_bytes.h"
 
 #include <inttypes.h>
 
@@ -491,4 +492,6 @@ void tasks_queue_info(const struct tasks *t, uint32_t queue, struct queue_info *
 	out->expired_total = q->expired;
 	out->cancelled_total = q->cancelled;
 	out->dead_total = q->dead_total;
+	out->payload_bytes = queue_bytes_of(t, queue);
+	out->has_payload_bytes = true;
 }

@@ -8,6 +8,7 @@
 #include "edit/edit.h"
 #include "after.h"
 #include "broker/state/blob_index.h"
+#include "broker/tasks/limits/queue_bytes.h"
 #include "claims/roster.h"
 #include "dedup/exclusive.h"
 #include "dedup/keys.h"
@@ -81,6 +82,7 @@ void tasks_free(struct tasks *t)
 	after_free(t);
 	groups_free(t);
 	owners_free(t);
+	queue_bytes_free(t);
 	(void)mem_resize(t, t->recent, (t->recent_mask + 1) * sizeof *t->recent, 0);
 	(void)mem_resize(t, t->reported, t->reported_cap * sizeof *t->reported, 0);
 	map64_free(&t->yield_portions, &t->memory);

@@ -449,6 +449,7 @@ struct tasks {
 	uint64_t retry_ms;         /* the log had no room: not before this */
 	uint64_t applies, tick_applies; /* records applied; and so many before the next tick */
 	struct owners owners;
+	struct { struct queue_lots *of_queue; uint32_t queue_cap; uint64_t tasks; } lots; /* limits/queue_bytes.h; by queue id - 1 */
 	uint32_t holder_numbers, holders;
 	uint64_t stale_total, cancelled_total, dead_total;
 	struct { uint32_t queue, count, slot, priority; bool returned, borrows, out_of_turn; uint64_t first; struct lane *lane; } peeked;

@@ -15,6 +15,7 @@
 #include "broker/state/blob_index.h"
 #include "flow/hooks.h"
 #include "broker/records/topics_record.h"
+#include "broker/tasks/limits/queue_bytes.h"
 
 static uint32_t words(uint32_t bits) { return (bits + 63) / 64; }
 static bool bit_get(const uint64_t *bits, uint32_t i) { return bits[i / 64] >> (i % 64) & 1; }
@@ -471,6 +472,8 @@ void task_drop_payload(struct tasks *t, uint64_t task)
 	uint32_t lane = lane_of(t, s, index);
 	if (s->owner_count > 0)
 		owner_dropped(t, s, index, 1);
+	if (s->run_count > 0)
+		queue_bytes_drop(t, class_queue(segment_class(s, index)), task);
 	s->live[index / 64] &= ~(1ull << (index % 64));
 	s->special[index / 64] &= ~(1ull << (index % 64));
 	s->live_count--;

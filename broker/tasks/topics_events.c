@@ -10,6 +10,7 @@
 #include "tasks_impl.h"
 #include "topics.h"
 #include "broker/records/topics_record.h"
+#include "broker/tasks/limits/queue_bytes.h"
 
 enum { EVENT_PRIORITY = 4 };
 
@@ -82,6 +83,7 @@ void apply_event(struct tasks *t, const struct log_entry *entry, const struct lo
 		for (uint32_t k = 0; blobs && k < count; k++)
 			blobs_hold_task(t->blobs, BLOB_OF_PAYLOAD, first + k,
 					task_blob(t, class, span_sub(v.payload, k * (size_t)BLOB_REF_BYTES, BLOB_REF_BYTES)));
+		queue_bytes_add(t, queue, first, v.sizes, count, blobs);
 		tasks_arrive(t, entry, class, expires ? entry->time_ms + expires : 0, first, count);
 		out->affected += count;
 	}

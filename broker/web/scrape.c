@@ -219,7 +219,7 @@ static void take_queue(struct scrape *x, struct shard *s, uint32_t id, const str
 		[VALUE_RUNS_CANCELLED] = waits.ended[RUN_CANCELLED], [VALUE_RAN] = waits.run_ms,
 		[VALUE_STEPS_DONE] = tasks_queue_steps_done(s->tasks, id), [VALUE_STEPS_FAILED] = tasks_queue_step_failures(s->tasks, id),
 		[VALUE_FAILING_STEPS] = tasks_queue_failing_steps(s->tasks, id),
-		[VALUE_UNREACHED_STEPS] = tasks_queue_unreached_steps(s->tasks, id).count,
+		[VALUE_UNREACHED_STEPS] = tasks_queue_unreached_steps(s->tasks, id).count, [VALUE_PAYLOAD_BYTES] = q->payload_bytes,
 	} };
 	flow_held_ms(s->tasks, id, s->clock.wall_ms, &row.values[VALUE_HELD]);
 	scrape_label(&x->labels, "{vnet", vnet_of(q->name));

@@ -280,6 +280,7 @@ const struct series series_table[] = {
 	OF_QUEUE(LEASED, "tasks", NULL, LABEL(state, leased)),
 	OF_QUEUE(SCHEDULED, "tasks", NULL, LABEL(state, scheduled)),
 	OF_QUEUE(DEAD, "tasks", NULL, LABEL(state, dead)),
+	OF_QUEUE(PAYLOAD_BYTES, "payload_bytes", "Estimated size of the payloads that the queue keeps, blobs included."),
 	OF_QUEUE(DEMAND, "demand", "Tasks that could start now, plus those that workers hold."),
 	OWN(LEAD, REQUIREMENT, "queue_requirement_demand", "The demand of the tasks with the requirement in the label require."),
 	OF_QUEUE(UNLISTED_DEMAND, "unlisted_demand", "The demand of the requirements that have no series of their own."),

@@ -48,6 +48,8 @@ type QueueInfo struct {
 	SubmittedTotal, DoneTotal, FailedTotal, ExpiredTotal, CancelledTotal, DeadTotal uint64
 	// OldestReady is the age of the oldest ready task, or 0.
 	OldestReady time.Duration
+	// PayloadBytes is an estimate of the payloads that it keeps, blobs included. It is nil if the broker is older than 0.7.0.
+	PayloadBytes *int64
 }
 
 // Queue returns the state of a queue, or fails with ErrNotFound.
@@ -63,6 +65,10 @@ func (c *Client) Queue(ctx context.Context, queue string) (QueueInfo, error) {
 	info := QueueInfo{Name: m.Name, Paused: m.Paused, Workers: int(m.Workers), Ready: m.Ready, Leased: m.Leased, Scheduled: m.Scheduled,
 		Dead: m.Dead, SubmittedTotal: m.SubmittedTotal, DoneTotal: m.DoneTotal, FailedTotal: m.FailedTotal, ExpiredTotal: m.ExpiredTotal,
 		CancelledTotal: m.CancelledTotal, DeadTotal: m.DeadTotal, OldestReady: fromMilliseconds(m.OldestReadyMs)}
+	if m.HasPayloadBytes {
+		size := int64(m.PayloadBytes)
+		info.PayloadBytes = &size
+	}
 	info.Settings.convert(&converter{}, m.Settings)
 	return info, nil
 }

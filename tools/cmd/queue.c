@@ -31,6 +31,8 @@ static json_t *queue_json(const struct hlk_queue_row *row)
 	cli_set(object, "blocked", cli_integer(row->blocked));
 	cli_set(object, "dead", cli_integer(row->dead));
 	cli_set(object, "oldest_ready_ms", cli_integer(row->oldest_ready_ms));
+	if (row->payload_bytes >= 0)
+		cli_set(object, "payload_bytes", json_integer(row->payload_bytes));
 	cli_set(object, "workers", json_integer(row->workers));
 	cli_set(object, "submitted_total", cli_integer(row->submitted_total));
 	cli_set(object, "done_total", cli_integer(row->done_total));
@@ -47,7 +49,7 @@ static const struct column columns[] = {
 	{ "scheduled", "SCHEDULED", COLUMN_NUMBER | COLUMN_SECONDARY }, { "dead", "DEAD", COLUMN_NUMBER },
 	{ "done_total", "DONE", COLUMN_NUMBER | COLUMN_MINOR }, { "failed_total", "FAILED", COLUMN_NUMBER | COLUMN_MINOR },
 	{ "workers", "WORKERS", COLUMN_NUMBER }, { "paused", "PAUSED", COLUMN_TEXT },
-	{ "oldest_ready_ms", "OLDEST", COLUMN_DURATION | COLUMN_SECONDARY },
+	{ "oldest_ready_ms", "OLDEST", COLUMN_DURATION | COLUMN_SECONDARY }, { "payload_bytes", "BYTES", COLUMN_NUMBER | COLUMN_MINOR },
 };
 
 static const struct column fields[] = {
@@ -59,6 +61,7 @@ static const struct column fields[] = {
 	{ "scheduled", "scheduled", COLUMN_NUMBER },
 	{ "blocked", "blocked", COLUMN_NUMBER },
 	{ "dead", "dead", COLUMN_NUMBER },
+	{ "payload_bytes", "payload bytes", COLUMN_NUMBER },
 	{ "workers", "workers", COLUMN_NUMBER },
 	{ "submitted_total", "submitted total", COLUMN_NUMBER },
 	{ "done_total", "done total", COLUMN_NUMBER },

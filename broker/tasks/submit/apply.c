@@ -6,6 +6,7 @@
 #include "broker/tasks/edit/edit_apply.h"
 #include "broker/tasks/flow/hooks.h"
 #include "broker/tasks/life.h"
+#include "broker/tasks/limits/queue_bytes.h"
 #include "broker/tasks/limits/rules.h"
 #include "broker/tasks/steps/journal.h"
 #include "broker/tasks/topics.h"
@@ -50,6 +51,8 @@ static void arrive(struct tasks *t, const struct arrival *a, uint32_t count)
 	t->submitted_total += count;
 	for (uint32_t i = 0; a->v.fixed.flags & SUBMIT_BLOB && i < count; i++)
 		blobs_hold_task(t->blobs, BLOB_OF_PAYLOAD, first + i, arrival_blob(t, a, a->done + i));
+	if (a->v.sizes) /* those of an event are counted by its apply */
+		queue_bytes_add(t, class_queue(a->class), first, a->v.sizes + a->done, count, a->v.fixed.flags & SUBMIT_BLOB);
 	bool life = a->v.life.parent || a->v.life.close_ms;
 	for (uint32_t i = 0; (later || o->expires_ms || fixed || life || a->dependency) && i < count; i++) {
 		struct hot *h = hot_new(t, first + i, a->class);

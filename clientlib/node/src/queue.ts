@@ -86,6 +86,8 @@ export interface QueueInfo {
   totals: Record<"submitted" | "done" | "failed" | "expired" | "cancelled" | "dead", number>;
   /** The age of the oldest ready task in milliseconds, or 0. */
   oldestReady: number;
+  /** An estimate of the payloads that it keeps, blobs included. Absent if the broker is older than 0.7.0, and does not report it. */
+  payloadBytes?: number;
 }
 
 /** The limits of a flow key. What is undefined comes from a less specific pattern, or else from the queue. */
@@ -207,6 +209,7 @@ export class Queue {
       settings: decodeSettings(only(row.settings ? [row.settings] : [])),
       counts: Object.fromEntries(states.map((name) => [name, Number(row[name])])) as QueueInfo["counts"],
       totals: Object.fromEntries(ends.map((name) => [name, Number(row[`${name}Total`])])) as QueueInfo["totals"],
+      ...(row.hasPayloadBytes ? { payloadBytes: Number(row.payloadBytes) } : {}),
     };
   }
 

@@ -13,6 +13,7 @@
 #include "broker/state/access.h"
 #include "broker/state/blocks.h"
 #include "broker/state/types.h"
+#include "broker/tasks/limits/queue_bytes.h"
 
 struct history {
 	struct world *w;         /* the log; its machine is that of `live` */
@@ -134,6 +135,15 @@ static inline void history_compare(struct history *h, const struct state *other,
 	buf_free(&bytes);
 }
 
+/* A checkpoint of an early format lacks the bytes of queues, and a start estimates them. Here they must stay comparable. */
+static inline void history_copy_queue_bytes(struct history *h)
+{
+	struct buf part = { NULL, 0, 0 };
+	queue_bytes_put(h->live.tasks, &part);
+	queue_bytes_get(h->restored.tasks, buf_span(&part));
+	buf_free(&part);
+}
+
 /* A checkpoint of this moment is read back as a start would read it. */
 static inline void history_restore(struct history *h)
 {
@@ -150,6 +160,8 @@ static inline void history_restore(struct history *h)
 		e = tasks_verify(h->restored.tasks, w->segment, text);
 	if (e != ERR_OK)
 		fail_msg("seed %llu, step %u: a start would refuse what a stop has written: %s", (unsigned long long)h->seed, h->step, text);
+	if (h->live.format < FORMAT_OPTIONAL_PARTS)
+		history_copy_queue_bytes(h);
 }
 
 /* What a checkpoint would be now is the same for all three, and can be opened. */

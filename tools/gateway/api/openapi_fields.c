@@ -437,6 +437,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "blocked", "integer", "The scheduled tasks that wait for other tasks." },
 	{ "dead", "integer", "Dead letters." },
 	{ "oldest_ready_ms", "integer", "How long the oldest ready task has waited, in milliseconds." },
+	{ "payload_bytes?", "integer", "An estimate of the payloads that it keeps, blobs included. Absent with a broker before 0.7.0." },
 	{ "workers", "integer", "Workers that serve it." },
 	{ "submitted_total", "integer", "Tasks ever submitted." },
 	{ "done_total", "integer", "Tasks that ever succeeded." },

@@ -8,7 +8,7 @@ import {
   paged, stateFilter, tiles,
 } from './parts.js';
 import { may, namespace } from './rights.js';
-import { commandLine, count, duration, holds, number, rateText, span } from './words.js';
+import { commandLine, count, duration, holds, number, rateText, size, span } from './words.js';
 
 const STATES = ['served', 'failing', 'no worker', 'late', 'paused', 'idle'];
 const LATE_MS = 300000, FINDINGS_MAX = 10;
@@ -44,7 +44,8 @@ const SETTINGS = Object.entries({
 
 export const allQueues = () => live('queues',
   { sort: 'name',
-    fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,failed_total,dead_total' });
+    fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,failed_total,dead_total,'
+      + 'payload_bytes' });
 
 // Returns a function that gives a queue's state. Whether a queue is failing is a finding of `hillock doctor`.
 function queueStates() {
@@ -65,12 +66,14 @@ function serviceState(q) {
 }
 
 const oldest = q => q.ready && q.oldest_ready_ms ? span(q.oldest_ready_ms) : dim('–');
+const payloadBytes = q => q.payload_bytes === undefined ? dim('–') : size(q.payload_bytes);
 
 export const queueColumns = (rate, queueState = queueStates()) => [
   ['Queue', q => link(q.name, ['queues', q.name]), '', q => q.name],
   ['State', q => badge(queueState(q)), 'short', queueState],
   numbers('Ready', q => q.ready), numbers('Oldest', q => q.oldest_ready_ms, oldest), numbers('Running', q => q.leased),
   numbers('Scheduled', q => q.scheduled), numbers('Failed', q => q.failed_total), numbers('Dead', q => q.dead),
+  numbers('Size', q => q.payload_bytes ?? 0, payloadBytes),
   numbers('Workers', q => q.workers), numbers('In/s', q => rate(q, 'submitted_total')), numbers('Done/s', q => rate(q, 'done_total')),
 ];
 
@@ -165,7 +168,7 @@ export function queue({ name, query, state: pageState }) {
     loaded(one, () => [
       tiles({ Ready: tasks(q.ready, 'ready'), Oldest: oldest(q), 'Running': tasks(q.leased, 'started'),
         Scheduled: tasks(q.scheduled, 'scheduled'), 'Dead letters': link(number(q.dead), 'dead', { queue: name }),
-        Workers: number(q.workers) }),
+        Size: payloadBytes(q), Workers: number(q.workers) }),
       ['no worker', 'late'].includes(state) && advice(q),
       charts(name, query, pageState),
       h('div.halves', settings(q, true), demand(name)), may('see', name) && [busiestKeys(name), exceptions(q)],
