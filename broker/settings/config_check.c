@@ -10,6 +10,7 @@
 #include "aws_endpoint.h"
 #include "config_override.h"
 #include "storage/blob/blob_s3_built.h"
+#include "wire/msg/steps.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
 
@@ -386,6 +387,20 @@ static void settle_threshold(struct config *c, const char *name, uint64_t *thres
 	*threshold = from;
 }
 
+/* Whether a result enters the journal of its parent is decided when its record is applied, and all versions must decide alike. */
+static void warn_of_large_results(struct config *c)
+{
+	struct said one;
+	char limit[32];
+	const bool can_be_blobs = c->blob_max_bytes >= c->payload_max_bytes;
+	if (c->blob_message_threshold_bytes <= LIMIT_STEP_VALUE || !can_be_blobs)
+		return;
+
+	const char *cause = config_is_set(c, "blob_message_threshold") ? "blob_message_threshold" : "blob_threshold";
+	config_warn(c, "with %s, results above %s are sent inline, and a parent with steps fails on such a result of its child; "
+		    "set blob_message_threshold to %s or less", said(c, cause, &one), as_size(LIMIT_STEP_VALUE, limit), limit);
+}
+
 static void settle_blobs(struct config *c)
 {
 	static const char *const all[] = { "blob_store_max", "blob_principal_max" };
@@ -406,6 +421,7 @@ static void settle_blobs(struct config *c)
 	default_thresholds(c);
 	settle_threshold(c, "blob_threshold", &c->blob_threshold_bytes);
 	settle_threshold(c, "blob_message_threshold", &c->blob_message_threshold_bytes);
+	warn_of_large_results(c);
 }
 
 /* A connection with one message in it is no slow reader. */

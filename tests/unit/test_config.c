@@ -167,26 +167,32 @@ static const char *settled(struct fixture *f, const char *content)
 
 static void the_thresholds_for_blobs_follow_what_was_set(void **state)
 {
-	static const struct { const char *file; uint32_t task_kib, message_kib; } cases[] = {
-		{ "", 1024, 256 },
-		{ "blob_threshold = 16KiB\n", 16, 16 },
-		{ "blob_threshold = 1MiB\n", 1024, 1024 },
-		{ "blob_threshold = 1MiB\nblob_message_threshold = 256KiB\n", 1024, 256 },
-		{ "blob_message_threshold = 4KiB\n", 1024, 4 },
-		{ "payload_max = 500KiB\n", 500, 256 },
-		{ "payload_max = 100KiB\nblob_threshold = 256KiB\n", 100, 100 },
-		{ "blob_max = 8KiB\n", 1024, 1024 },
-		{ "memory_cap = 256MiB\n", 256, 256 },
-		{ "memory_cap = 256MiB\npayload_max = 100KiB\n", 100, 100 },
-		{ "memory_cap = 512MiB\n", 1024, 256 },
-		{ "blob_backend = s3\nblob_s3_bucket = b\n", 256, 256 },
+	static const struct { const char *file; uint32_t task_kib, message_kib; bool warns; } cases[] = {
+		{ "", 1024, 256, false },
+		{ "blob_threshold = 16KiB\n", 16, 16, false },
+		{ "blob_threshold = 1MiB\n", 1024, 1024, true },
+		{ "blob_threshold = 512KiB\n", 512, 512, false },
+		{ "blob_message_threshold = 600KiB\n", 1024, 600, true },
+		{ "blob_threshold = 1MiB\nblob_message_threshold = 256KiB\n", 1024, 256, false },
+		{ "blob_message_threshold = 4KiB\n", 1024, 4, false },
+		{ "payload_max = 500KiB\n", 500, 256, false },
+		{ "payload_max = 100KiB\nblob_threshold = 256KiB\n", 100, 100, false },
+		{ "blob_max = 8KiB\n", 1024, 1024, false },
+		{ "memory_cap = 256MiB\n", 256, 256, false },
+		{ "memory_cap = 256MiB\npayload_max = 100KiB\n", 100, 100, false },
+		{ "memory_cap = 512MiB\n", 1024, 256, false },
+		{ "blob_backend = s3\nblob_s3_bucket = b\n", 256, 256, false },
 	};
 	struct fixture *f = *state;
 
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		if (strstr(cases[i].file, "s3") && !blob_s3_built())
 			continue;
-		assert_string_equal(settled(f, cases[i].file), "");
+		const char *warnings = settled(f, cases[i].file);
+		if (cases[i].warns)
+			assert_non_null(strstr(warnings, "set blob_message_threshold to 512KiB or less"));
+		else
+			assert_string_equal(warnings, "");
 		assert_int_equal(f->config.blob_threshold_bytes, cases[i].task_kib << 10);
 		assert_int_equal(f->config.blob_message_threshold_bytes, cases[i].message_kib << 10);
 	}

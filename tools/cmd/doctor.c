@@ -17,6 +17,7 @@
 #include "tools/cmd/doctor/nodes.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
+#include "wire/msg/steps.h"
 
 enum { DAMAGE_DAYS = 30 };
 
@@ -224,6 +225,15 @@ static void look_s3_credentials(struct doctor *d, double now)
 		row(d, "S3 identity", "fail", "no valid credentials: STS or the container endpoint has given none for %.0f s; %s", failing, hint);
 	else if (left > 0)
 		row(d, "S3 identity", "ok", "the credentials are valid for %.0f s, and are renewed automatically", left);
+}
+
+/* It has a row only if something is wrong. */
+static void look_inline_results(struct doctor *d)
+{
+	const uint64_t inline_max = hlk_blob_above(d->cli->client);
+	if (inline_max > LIMIT_STEP_VALUE)
+		row(d, "results", "warn", "results of up to %" PRIu64 " KiB are sent inline, and a parent with steps fails on a child's inline result "
+		    "above %d KiB; set blob_message_threshold to %dKiB or less", inline_max >> 10, LIMIT_STEP_VALUE >> 10, LIMIT_STEP_VALUE >> 10);
 }
 
 static void look_blob_store(struct doctor *d)
@@ -617,6 +627,7 @@ static void look_broker(struct doctor *d)
 	look_clock(d);
 	look_disk(d);
 	look_blob_store(d);
+	look_inline_results(d);
 	look_io(d);
 	look_cluster(d);
 	if (!served && !d->no_admin)
