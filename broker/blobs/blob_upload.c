@@ -394,6 +394,15 @@ void uploads_run(struct blob_desk *d)
 	}
 }
 
+/* On a slow link, the next chunk may be the frame that is arriving, or wait behind it. That counts for BLOB_IDLE_MS at most, so that other
+ * frames cannot keep an abandoned upload alive. */
+static uint64_t last_active_ms(const struct upload *u)
+{
+	const struct conn *c = conn_of(u);
+	const bool may_be_arriving = c && u->desk->s->clock.now_ms < u->active_ms + BLOB_IDLE_MS;
+	return may_be_arriving ? MAX_OF(u->active_ms, conn_frame_progress_ms(c)) : u->active_ms;
+}
+
 void uploads_tick(struct blob_desk *d)
 {
 	uint64_t now = d->s->clock.now_ms;
@@ -406,7 +415,7 @@ void uploads_tick(struct blob_desk *d)
 			     with_cause(d, "S3 does not accept uploads at present", (char[EXPLAINED_TEXT]){ 0 }));
 		if (u->over || u->first || u->job_busy || u->hashing || u->stage > UPLOAD_DIRECT)
 			continue;
-		uint64_t idle = now - MIN_OF(now, u->active_ms);
+		uint64_t idle = now - MIN_OF(now, last_active_ms(u));
 		/* It holds memory that others wait for. */
 		bool holds = (u->credit > u->offset && short_of) || (u->done > 0 && parts_short && !failing);
 		if (idle >= (holds ? BLOB_SLOW_MS : u->stage == UPLOAD_DIRECT ? UPLOAD_PRESIGN_S * 1000 : BLOB_IDLE_MS))

@@ -6,7 +6,8 @@
  * 2. The buffer of a partial frame grows with what has come of it, up to the size that the header declares, which was judged before;
  *    it is given back when empty, to the shard, which keeps one.
  * 3. At most one send is in flight, of `sending`; new frames go to `out`. What is queued above out_buffer_max ends it.
- * 4. Every wait has an end: the handshake, a partial frame, silence and a close each have a deadline. */
+ * 4. Every wait has an end: the handshake, silence and a close each have a deadline.
+ * 5. A partial frame has frame_ms for each FRAME_STEP_BYTES. While it grows, its sender gets receipts (wire/msg/receipt.h). */
 #include <errno.h>
 
 #include "audit.h"
@@ -17,11 +18,14 @@
 #include "feature.h"
 #include "quota.h"
 #include "storage/log/group.h"
+#include "wire/msg/receipt.h"
 
 enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        EARLY_BYTES = 64 << 10, /* so much does not wait for the end of the turn once the socket is free */
        SPARE_BYTES = 512 << 10, /* the largest memory for frames that is kept */
        SPARE_LEAST = 8 << 10 }; /* and given to one of which so much has come at once */
+
+enum { FRAME_STEP_BYTES = 16 << 10, RECEIPT_MS = 250 };
 
 static struct io *io_of(const struct conn *c) { return conn_relayed_in(c) ? &c->s->config.cluster->relay->io : c->s->io; }
 static void set_paused(struct conn *c, bool paused) { io_of(c)->v->pause(io_of(c), c->io, paused); }
@@ -137,13 +141,47 @@ void conn_error(struct conn *c, enum err code, const char *text, uint16_t kind, 
 
 /* ---- time ---- */
 
-void conn_ping(struct conn *c)
+static void send_ping(struct conn *c, uint32_t correlation)
 {
 	struct shard *s = c->s;
 	s->answer.kind = FRAME_PING;
 	s->answer.ping.echo = c->out_ms = s->clock.now_ms;
-	msg_encode(conn_out(c), &s->answer, 0, NULL, 0);
+	msg_encode(conn_out(c), &s->answer, correlation, NULL, 0);
 	conn_touch(c);
+}
+
+void conn_ping(struct conn *c)
+{
+	send_ping(c, 0);
+}
+
+/* Input has just arrived. If it ends inside a frame, the client's own PINGs wait behind that frame, so it needs to hear from us. */
+static void plan_receipt(struct conn *c)
+{
+	struct shard *s = c->s;
+	if (conn_frame_progress_ms(c) == 0) {
+		if (c->traffic->receipt_ms != 0)
+			traffic_of(c)->receipt_ms = 0;
+		return;
+	}
+
+	const bool wants_receipt = c->session->features & FEATURE_RECEIPTS && frame_takes_receipts(buf_span(&c->traffic->in));
+	if (!wants_receipt) {
+		timer_sooner(s, &c->timer, c->out_ms + s->config.heartbeat_ms);
+	} else if (c->traffic->receipt_ms == 0) {
+		traffic_of(c)->receipt_ms = s->clock.now_ms + MIN_OF((uint32_t)RECEIPT_MS, s->config.heartbeat_ms / 2);
+		timer_sooner(s, &c->timer, c->traffic->receipt_ms);
+	}
+}
+
+static void send_due_receipt(struct conn *c)
+{
+	if (c->traffic->receipt_ms == 0 || c->traffic->receipt_ms > c->s->clock.now_ms)
+		return;
+
+	traffic_of(c)->receipt_ms = 0;
+	if (frame_takes_receipts(buf_span(&c->traffic->in)))
+		send_ping(c, RECEIPT_CORRELATION);
 }
 
 /* Says what is overdue, or PINGs a silent peer, and arms the timer for the next look. */
@@ -192,6 +230,7 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_error(c, ERR_TIMEOUT, "missed three heartbeats", 0, 0, true);
 		return;
 	}
+	send_due_receipt(c);
 	if (now - c->in_ms >= beat || now - c->out_ms >= beat)
 		conn_ping(c);
 	if (c->in_ms + 1000 < now)
@@ -203,6 +242,10 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_touch(c);
 	if (c->traffic->frame_ms)
 		next = MIN_OF(next, c->traffic->frame_ms + s->config.frame_ms);
+	if (conn_frame_progress_ms(c) != 0) /* a client's probe allows a heartbeat only one second of delay */
+		next = MIN_OF(next, c->out_ms + beat);
+	if (c->traffic->receipt_ms)
+		next = MIN_OF(next, c->traffic->receipt_ms);
 	if (c->slowed)
 		next = MIN_OF(next, c->traffic->slow_until_ms);
 	timer_set(s, t, next);
@@ -364,11 +407,13 @@ static void partial_reserve(struct conn *c)
 	conn_account(c);
 }
 
-/* More has come of the partial frame in traffic.in: it may be whole now. */
-static void partial_grown(struct conn *c)
+/* The partial frame in traffic.in has grown by `added` bytes: it may be whole now. */
+static void partial_grown(struct conn *c, size_t added)
 {
 	struct traffic *tr = traffic_of(c);
 	if (tr->in.len < tr->in_need) {
+		if (tr->in.len / FRAME_STEP_BYTES > (tr->in.len - added) / FRAME_STEP_BYTES)
+			tr->frame_ms = c->s->clock.now_ms;
 		partial_reserve(c);
 		return;
 	}
@@ -389,7 +434,7 @@ static size_t complete_partial(struct conn *c, struct span bytes)
 {
 	size_t take = MIN_OF(c->traffic->in_need - c->traffic->in.len, bytes.len);
 	keep(c, span_of(bytes.data, take));
-	partial_grown(c);
+	partial_grown(c, take);
 	return take;
 }
 
@@ -405,7 +450,7 @@ uint8_t *conn_room(struct conn *c, size_t *room)
 void conn_room_used(struct conn *c, size_t bytes)
 {
 	traffic_of(c)->in.len += bytes;
-	partial_grown(c);
+	partial_grown(c, bytes);
 }
 
 static void feed(struct conn *c, struct span bytes)
@@ -492,8 +537,10 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 		conn_tls_received(c, bytes);
 	else
 		conn_plain(c, bytes);
-	if (c->session && !c->closing)
+	if (c->session && !c->closing) {
 		slow_down(c, usage_received(c->session, bytes.len, (uint32_t)(s->counters.frames_in_total - frames)));
+		plan_receipt(c);
+	}
 	traffic_rest(c);
 	if (s->conns.buffer_bytes > s->config.memory_max + s->config.memory_max / 2) /* one turn can bring input for thousands */
 		conn_shed(s);

@@ -84,7 +84,8 @@ struct traffic {
 	struct chain until_room; /* chores that wait until it takes more */
 	uint32_t accounted_in;   /* the part of `accounted` that is input */
 	size_t accounted;        /* bytes counted in shard.buffer_bytes */
-	uint64_t frame_ms;       /* when the partial frame was begun; 0 = none */
+	uint64_t frame_ms;       /* when the partial frame was begun, or last grew by FRAME_STEP_BYTES; 0 = none */
+	uint64_t receipt_ms;     /* when the client is told that more of it has arrived; 0 = nothing is to be told */
 	uint64_t held_ms;        /* since when its frame waits for memory, or its HELLO for a provider; 0 = it does not */
 	uint32_t items_done;     /* of the frame that is held, where its handler does it in pieces */
 	uint32_t unanswered;     /* submissions in the log that it waits for */
@@ -170,6 +171,8 @@ void conn_close_slowly(struct conn *c);
 /* A connection that this node has relayed begins anew, with the HELLO that its leader has given back. */
 void conn_greet_again(struct conn *c, struct span hello);
 void conn_ping(struct conn *c);
+/* When the frame that is arriving last made progress; 0 = no frame is. */
+static inline uint64_t conn_frame_progress_ms(const struct conn *c) { return c->paused ? 0 : c->traffic->frame_ms; }
 /* At once; nothing more is sent. */
 void conn_abort(struct conn *c, const char *why);
 void conn_unref(struct conn *c);

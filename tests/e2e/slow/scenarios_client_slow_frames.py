@@ -1,0 +1,62 @@
+"""scenarios_client_slow_frames.py BUILD_DIR [TEST...]: what the broker does while a frame arrives slowly."""
+
+import time
+
+from broker import Broker, equal, main
+from wire import SCHEMA, Connection, crc32c, encode, frame
+
+RECEIPTS, RECEIPT, NO_RECEIPTS = 1 << 29, 1, 1
+STEP = 16 << 10
+
+
+def submit_frame(size):
+    body = bytes(size)
+    fields = {"producer": 1, "first_seq": 1, "resolved_below": 1, "sizes": [size], "crc": crc32c(body)}
+    return frame("SUBMIT", {**fields, "head": encode(SCHEMA, "TaskHead", {"type": "slow.Frame"})}, body)
+
+
+def send_slowly(client, raw, piece, pause_s):
+    """Returns what the broker has sent meanwhile. It stops at an ERROR."""
+    heard = []
+    for at in range(0, len(raw), piece):
+        client.socket.sendall(raw[at:at + piece])
+        until = time.monotonic() + pause_s
+        while (message := client.read(until)) is not None:
+            heard.append(message)
+            if message.kind == "ERROR":
+                return heard
+    return heard
+
+
+def a_frame_may_take_longer_than_frame_timeout_while_it_grows(scratch):
+    with Connection(Broker(scratch / "data", frame_timeout="4s", heartbeat="1m").port) as client:
+        client.waiting += send_slowly(client, submit_frame(25 * STEP), STEP, 0.2)
+        client.expect("CONFIRMS")
+
+
+def a_frame_below_the_lowest_rate_ends_its_connection(scratch):
+    with Connection(Broker(scratch / "data", frame_timeout="500ms", heartbeat="1m").port, features=RECEIPTS) as client:
+        raw = submit_frame(20 * STEP)
+        client.socket.sendall(raw[:10 * STEP])  # a fast start earns no time for later
+        last = send_slowly(client, raw[10 * STEP:], 256, 0.1)[-1]
+        equal((last.kind, last["text"]), ("ERROR", "timed out in the middle of a frame"), "the broker's last frame")
+
+
+def receipts_follow_the_bytes_of_those_who_want_them(scratch):
+    broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(STEP)
+    declining = raw[:6] + bytes([NO_RECEIPTS]) + raw[7:]
+    old, unawaited, wanting = (Connection(broker.port, features=features) for features in (0, RECEIPTS, RECEIPTS))
+    old.socket.sendall(raw[:1000])
+    unawaited.socket.sendall(declining[:1000])
+
+    for at in range(0, 3000, 1000):
+        wanting.socket.sendall(raw[at:at + 1000])
+        receipt = wanting.read(time.monotonic() + 30)
+        equal((receipt.kind, receipt.correlation), ("PING", RECEIPT), "the answer to a piece")
+
+    equal(wanting.read(time.monotonic() + 1), None, "a receipt without new bytes")
+    equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
+
+
+main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
+      receipts_follow_the_bytes_of_those_who_want_them])

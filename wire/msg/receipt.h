@@ -1,0 +1,15 @@
+/* wire/msg/receipt.h: the broker tells a client that a slow frame is arriving. See (3.6) in docs/protocol.md, and ADR 111.
+ *
+ * A receipt is a PING with a fixed correlation. Input makes a closed socket discard what it has yet to send, so a frame whose sender may
+ * close without waiting gets no receipts. */
+#pragma once
+
+#include "wire/base/span.h"
+
+enum {
+	FEATURE_RECEIPTS = 1 << 29, /* of HELLO: the client wants receipts */
+	RECEIPT_CORRELATION = 1,
+};
+
+void frame_decline_receipts(struct buf *frame); /* for a frame that asks for no answer */
+bool frame_takes_receipts(struct span start);   /* `start`: as much of the frame as has arrived */
