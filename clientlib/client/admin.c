@@ -90,10 +90,10 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 	struct admin *a = &c->admin;
 	bool was_sent = false;
 	uint64_t store = c->session.store;
-	int64_t deadline = client_deadline(c, c->timeout_ms);
+	struct transit_timer timer = transit_timer_of_client(c);
 	int code = client_may_wait(c);
 	while (code == HLK_OK && a->in_handler)
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 	if (code != HLK_OK)
 		return code;
 	free(a->text);
@@ -115,7 +115,7 @@ static int call_wait(struct hlk *c, struct call *call, const char *what)
 			session_send(c, &call->msg, a->correlation);
 			a->sent = was_sent = true;
 		}
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 		if (a->reply.len > 0)
 			run_kept_reply(c);
 	}

@@ -375,25 +375,25 @@ static uint64_t notices_of(const struct hlk *c, uint32_t transfer)
 
 uint64_t blob_spill_notices(const struct hlk *c) { return notices_of(c, 0); }
 
-int blob_wait_step(struct hlk *c, uint32_t transfer, int64_t *deadline, int64_t timeout_ms)
+int blob_wait_step(struct hlk *c, uint32_t transfer, struct transit_timer *timer)
 {
 	uint64_t before = notices_of(c, transfer);
-	int code = client_wait(c, *deadline);
-	if (*deadline != INT64_MAX && notices_of(c, transfer) != before)
-		*deadline = client_now(c) + timeout_ms;
+	int code = transit_wait(c, timer);
+	transit_follow_blob(c, timer, transfer);
+	if (notices_of(c, transfer) != before)
+		transit_restart(timer, client_now(c));
 	return code;
 }
 
-int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, int64_t deadline, const char *what)
+int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, struct transit_timer *timer, const char *what)
 {
 	int code = HLK_OK;
-	const int64_t timeout_ms = deadline - client_now(c);
 	w->lent = lent_of(c, LENT_BLOB);
 	for (struct transfer *t = c->blobs.first; t && loop_in_callback(c->loop); t = t->next) /* also one that is over */
 		t->fetches = t->fetches || t->id == transfer;
 
 	while (!w->done && code == HLK_OK)
-		code = blob_wait_step(c, transfer, &deadline, timeout_ms);
+		code = blob_wait_step(c, transfer, timer);
 	if (!w->done) {
 		blob_forget(c, transfer);
 		return code;

@@ -316,12 +316,12 @@ int hlk_blob_get_wait(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], con
 {
 	struct blob_waited w = { .done = false };
 	uint32_t transfer = 0;
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = sink->write ? client_may_block(c) : client_may_wait(c); /* `write` is a callback, and waits for handlers */
 	if (code == HLK_OK)
 		code = hlk_blob_get(c, digest, sink, blob_wait_done, &w, &transfer);
 	if (code == HLK_OK)
-		code = blob_wait(c, transfer, &w, deadline, "blob get");
+		code = blob_wait(c, transfer, &w, &timer, "blob get");
 	if (code == HLK_OK && out) {
 		*out = w.result;
 		out->text = "";
@@ -359,14 +359,14 @@ int hlk_blob_locate(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], hlk_b
 int hlk_blob_url(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], int timeout_ms, char *out, size_t room)
 {
 	struct blob_waited w = { .done = false };
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = client_may_block(c);
 	*out = 0;
 	uint32_t transfer = 0;
 	if (code == HLK_OK)
 		code = hlk_blob_locate(c, digest, blob_wait_done, &w, &transfer);
 	if (code == HLK_OK)
-		code = blob_wait(c, transfer, &w, deadline, "blob url");
+		code = blob_wait(c, transfer, &w, &timer, "blob url");
 	if (code == HLK_OK && strlen(w.url) >= room)
 		code = error_set(c, HLK_TOO_BIG, "the blob URL of %zu bytes does not fit into the buffer", strlen(w.url));
 	if (code == HLK_OK)

@@ -41,6 +41,8 @@ struct transfer {
 	uint64_t notices;                /* how often the broker has said that blobs are moving between nodes */
 	uint64_t told;                   /* of progress */
 	uint64_t offset, credit, total;  /* offset: next byte to send or to come; total BLOB_SIZE_UNKNOWN: not known yet */
+	uint64_t furthest;               /* the highest offset that transit_follow_blob has seen, */
+	int64_t advanced_ms;             /* and when */
 	struct hlk_blob blob;
 	struct sha256 sha;
 	uint64_t hashed;                 /* bytes that sha has seen */
@@ -92,8 +94,8 @@ struct buf blob_take(struct hlk *c); /* in a callback: what was downloaded to me
 bool blob_can_send(const struct hlk *c); /* is there room in front of the socket? */
 struct blob_waited { bool done; struct lent *lent; struct hlk_blob_done result; char text[MAP_ERROR_TEXT], url[LIMIT_URL_BYTES + 1]; };
 void blob_wait_done(struct hlk *c, const struct hlk_blob_done *done, void *ctx); /* hlk_blob_fn; ctx: struct blob_waited */
-/* Runs until it is done; what is not done by the deadline is forgotten. */
-int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, int64_t deadline, const char *what);
+/* Runs until it is done; what is not done in time is forgotten. */
+int blob_wait(struct hlk *c, uint32_t transfer, struct blob_waited *w, struct transit_timer *timer, const char *what);
 
 /* ---- blob_put.c ---- */
 void put_ask(struct hlk *c, struct transfer *t);

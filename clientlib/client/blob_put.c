@@ -286,22 +286,27 @@ int hlk_blob_put(struct hlk *c, const struct hlk_blob_source *s, hlk_blob_fn *fn
 	return HLK_OK;
 }
 
-int hlk_blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, int timeout_ms, struct hlk_blob *out, bool *known_out)
+int blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, struct transit_timer *timer, struct hlk_blob *out, bool *known_out)
 {
 	struct blob_waited w = { .done = false };
 	uint32_t transfer = 0;
-	int64_t deadline = client_deadline(c, timeout_ms);
 	int code = client_may_wait(c);
 	if (code == HLK_OK)
 		code = hlk_blob_put(c, source, blob_wait_done, &w, &transfer);
 	if (code == HLK_OK)
-		code = blob_wait(c, transfer, &w, deadline, "blob put");
+		code = blob_wait(c, transfer, &w, timer, "blob put");
 	if (code != HLK_OK)
 		return code;
 	*out = w.result.blob;
 	if (known_out)
 		*known_out = w.result.known;
 	return HLK_OK;
+}
+
+int hlk_blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, int timeout_ms, struct hlk_blob *out, bool *known_out)
+{
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
+	return blob_put_wait(c, source, &timer, out, known_out);
 }
 
 int hlk_blob_put_url(struct hlk *c, const struct hlk_blob *blob, const char *media_type, int timeout_ms, char *out, size_t room,
@@ -340,7 +345,7 @@ int hlk_blob_put_end(struct hlk *c, uint32_t transfer, int timeout_ms)
 {
 	struct blob_waited *w = c->blobs.direct;
 	struct transfer *t = blob_find(c, transfer);
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = client_may_block(c);
 	if (code != HLK_OK)
 		return code;
@@ -351,7 +356,7 @@ int hlk_blob_put_end(struct hlk *c, uint32_t transfer, int timeout_ms)
 	} else if (!w || !w->done || w->result.transfer != transfer) {
 		return error_set(c, HLK_NOT_FOUND, "blob transfer %u not found, or it does not use a URL", transfer);
 	}
-	return blob_wait(c, transfer, w, deadline, "blob put");
+	return blob_wait(c, transfer, w, &timer, "blob put");
 }
 
 int hlk_blob_name(const struct hlk_blob_source *s, struct hlk_blob *out, struct hlk_error *error)

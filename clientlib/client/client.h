@@ -37,6 +37,7 @@
 #include "fork.h"
 #include "interrupt.h"
 #include "refusal.h"
+#include "transit.h"
 #include "session_renewal.h"
 #include "clientlib/client/worker/handlers.h"
 #include "clientlib/client/worker/health.h"
@@ -516,6 +517,7 @@ struct hlk {
 	bool touched, flushing;          /* touched: something was put aside since the last flush */
 	bool closing;                    /* takes nothing new any more */
 	struct link link;
+	struct transit transit;
 	struct session session;
 	struct producer producer;
 	struct results results;
@@ -828,9 +830,10 @@ bool zone_rule_changes(struct span text, int64_t after_s, int64_t now_s, struct 
 
 /* ---- blob.c ---- */
 void blob_flush(struct hlk *c);
-/* client_wait, but the timeout starts again whenever the broker reports that this transfer is being copied between nodes.
+/* transit_wait, but even a deadline starts again whenever the broker reports that this transfer is being copied between nodes.
  * Transfer 0: the upload of any payload that was too large for a frame. */
-int blob_wait_step(struct hlk *c, uint32_t transfer, int64_t *deadline, int64_t timeout_ms);
+int blob_wait_step(struct hlk *c, uint32_t transfer, struct transit_timer *timer);
+int blob_put_wait(struct hlk *c, const struct hlk_blob_source *source, struct transit_timer *timer, struct hlk_blob *out, bool *known_out);
 void blob_step(struct hlk *c);
 void blob_up(struct hlk *c, bool resumed);
 void blob_down(struct hlk *c);

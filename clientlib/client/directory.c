@@ -199,10 +199,10 @@ int hlk_directory_list(struct hlk *c, const char *service, const char *where, hl
 {
 	struct listing listing = { each, ctx };
 	struct watch *w;
-	int64_t deadline = client_deadline(c, c->timeout_ms);
+	struct transit_timer timer = transit_timer_of_client(c);
 	int code = client_may_block(c);
 	if (code == HLK_OK)
-		code = wait_for_probe(c, deadline);
+		code = wait_for_probe(c, &timer);
 	if (code == HLK_OK)
 		code = watch_new(c, service, where, &w);
 	if (code != HLK_OK)
@@ -211,7 +211,7 @@ int hlk_directory_list(struct hlk *c, const char *service, const char *where, hl
 	w->fn = list_row;
 	w->ctx = &listing;
 	while (code == HLK_OK && !w->done)
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 	if (w->code)
 		code = error_set(c, w->code, "%s", w->text);
 	watch_free(c, w);

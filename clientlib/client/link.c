@@ -46,6 +46,12 @@ void link_ping(struct hlk *c)
 	client_touch(c);
 }
 
+bool link_has_large_reports(const struct hlk *c)
+{
+	enum { LARGE_BYTES = 4 << 10 };
+	return c->worker.spills || c->worker.kept_bytes + c->worker.payload.len > LARGE_BYTES;
+}
+
 uint32_t link_drops(const struct hlk *c) { return c->link.drops; }
 void link_stay(struct hlk *c) { c->link.stays = true; }
 

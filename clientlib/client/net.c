@@ -564,6 +564,8 @@ static void read_all(struct hlk *c)
 		probe_heard(c);
 		l->last_heard_ms = c->now_ms;
 		need = parse(c);
+		if (l->in_from < l->in.len)
+			transit_moved(c);
 		if (!c->mock && got < READ_BYTES / 2)
 			return; /* most likely all there was; if not, the descriptor says so */
 	}

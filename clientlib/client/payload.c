@@ -155,11 +155,11 @@ int hlk_payload_get(struct hlk *c, const struct hlk_payload *p, const struct hlk
 static int get_wait(struct hlk *c, const struct hlk_payload *p, const struct hlk_blob_sink *sink, int timeout_ms, struct blob_waited *w)
 {
 	uint32_t transfer = 0;
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = client_may_wait(c);
 	if (code == HLK_OK)
 		code = hlk_payload_get(c, p, sink, blob_wait_done, w, &transfer);
-	return code == HLK_OK ? blob_wait(c, transfer, w, deadline, "payload") : code;
+	return code == HLK_OK ? blob_wait(c, transfer, w, &timer, "payload") : code;
 }
 
 int hlk_payload_read_wait(struct hlk *c, const struct hlk_payload *payload, size_t max, int timeout_ms, const void **data_out,

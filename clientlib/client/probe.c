@@ -74,8 +74,9 @@ void probe_pong(struct hlk *c, uint64_t echo)
 int64_t probe_due_ms(const struct hlk *c)
 {
 	const struct link *l = &c->link;
+	const int64_t in_transit_until_ms = c->transit.moved_ms + c->session.heartbeat_ms; /* the PING or its PONG waits behind a transfer */
 	if (l->probe.ping_ms != 0)
-		return MAX_OF(l->probe.since_ms, l->last_heard_ms) + PROBE_MS;
+		return MAX_OF(MAX_OF(l->probe.since_ms, l->last_heard_ms), in_transit_until_ms) + PROBE_MS;
 
 	/* The broker would not let the session resume on a new connection any sooner. */
 	return l->probe.in_doubt ? 0 : l->last_heard_ms + c->session.heartbeat_ms;

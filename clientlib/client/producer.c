@@ -17,6 +17,7 @@
 
 #include "flow_options.h"
 #include "producer_large.h"
+#include "wire/msg/receipt.h"
 #include "wire/msg/submit_keys.h"
 
 enum { LARGE_SENT_MAX = 2 }; /* one is being written to the log, and the next is ready to follow it */
@@ -217,6 +218,8 @@ static void encode(struct hlk *c, struct submit_frame *f, struct msg_submit m, s
 	msg_encode_submit(&f->bytes, &m, &payload, 1);
 	f->correlation = client_correlation(c);
 	frame_set_correlation(&f->bytes, 0, f->correlation);
+	if (f->confirm == HLK_CONFIRM_NONE)
+		frame_decline_receipts(&f->bytes);
 }
 
 /* Takes over one reference to the head. */
@@ -625,6 +628,7 @@ void producer_confirms(struct hlk *c, const struct msg_confirms *m)
 		}
 		first_refusal = first_refusal && run.code == ERR_OK;
 		uint64_t end = MIN_OF(run.first_seq + run.count, p->next_seq);
+		transit_confirmed(c, end - 1);
 		for (uint64_t seq = MAX_OF(run.first_seq, p->resolved_below); seq < end; seq++) {
 			struct submit_frame *f = find_frame(p, seq);
 			if (!f || f->held)

@@ -9,6 +9,7 @@
  * 4. An event that is too big for a frame goes up first; it keeps its place, and what was published behind it waits. */
 #include "blob_impl.h"
 #include "move.h"
+#include "wire/msg/receipt.h"
 
 enum { WINDOW_EVENTS = 16384, WINDOW_BYTES = 32 << 20, BATCH_EVENTS = 1024, DEPTH_MAX = 16, NUMBER_BITS = 20 };
 
@@ -216,6 +217,8 @@ static void batch_encode(struct hlk *c)
 	const struct span payload = buf_span(&e->payload);
 	msg_encode_publish(&f->bytes, &m, &payload, 1);
 	frame_set_correlation(&f->bytes, 0, f->correlation);
+	if (!f->confirm)
+		frame_decline_receipts(&f->bytes);
 	e->next_id += e->relayed ? 0 : e->count;
 	frame_add(c, f, f->bytes.len);
 	e->count = 0;
@@ -416,6 +419,8 @@ static void single_encode(struct hlk *c, struct publish_frame *f, uint8_t kind, 
 				       .interest = !f->topic->always, .head = buf_span(&head), .sizes = { &size, 1 } };
 	msg_encode_publish(&f->bytes, &m, &payload, 1);
 	frame_set_correlation(&f->bytes, 0, f->correlation);
+	if (!f->confirm)
+		frame_decline_receipts(&f->bytes);
 	buf_free(&head);
 	buf_free(&f->data);
 	f->held = false;
@@ -650,16 +655,16 @@ int hlk_publish_wait(struct hlk *c, struct hlk_topic *topic, const void *payload
 		     struct hlk_published *published)
 {
 	struct waiting w = { .lent = lent_of(c, LENT_PUBLISHED) };
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = client_may_wait(c);
 	if (code == HLK_OK)
-		code = wait_for_probe(c, deadline);
+		code = wait_for_probe(c, &timer);
 	while (code == HLK_OK && (code = hlk_publish(c, topic, payload, size, publish_wait_done, &w)) == HLK_AGAIN)
-		code = blob_wait_step(c, 0, &deadline, timeout_ms);
+		code = blob_wait_step(c, 0, &timer);
 	if (code != HLK_OK)
 		return outcome_error(c, NULL);
 	while (!w.done && code == HLK_OK)
-		code = blob_wait_step(c, 0, &deadline, timeout_ms);
+		code = blob_wait_step(c, 0, &timer);
 	bool answered = w.done;
 	if (!answered)
 		publish_withdraw(c, &w, code, c->error.text);

@@ -11,6 +11,7 @@
 #include "client.h"
 #include "steps/hooks.h"
 #include "wire/msg/detached.h"
+#include "wire/msg/receipt.h"
 
 enum { TOKEN_MAX_OF_0_4 = 3072 };
 
@@ -42,7 +43,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.version_count = 1;
 	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_STEPS_2 |
 			     FEATURE_KEYS | FEATURE_REASONS | FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_REPAIRS |
-			     FEATURE_STEPS_3 | FEATURE_ISOLATION | (c->this_node ? FEATURE_THIS_NODE : 0) |
+			     FEATURE_STEPS_3 | FEATURE_ISOLATION | FEATURE_RECEIPTS | (c->this_node ? FEATURE_THIS_NODE : 0) |
 			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0);
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
@@ -177,6 +178,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 		producer_refuse_unsupported(c);
 	c->link.state = LINK_READY;
 	c->link.probe = (struct probe){ .was_sending = c->link.probe.was_sending };
+	transit_connection_changed(c);
 	c->link.attempts = c->link.round = c->link.refused_by = 0;
 	c->link.stays = c->link.trial = c->link.took_nothing = false;
 	bool resumed = m->resumed;
@@ -306,11 +308,24 @@ void session_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
 	session_send(c, &msg, 0);
 }
 
+static void pinged(struct hlk *c, uint32_t correlation, uint64_t echo)
+{
+	session_echo(c, FRAME_PONG, echo);
+	if (correlation != RECEIPT_CORRELATION)
+		return;
+
+	transit_moved(c);
+	probe_expect(c); /* a receipt is no answer, so the probe still has to notice a broker that freezes now */
+}
+
 static void ready_frame(struct hlk *c, const struct frame *frame, const struct msg *m)
 {
 	switch (m->kind) {
-	case FRAME_PING: session_echo(c, FRAME_PONG, m->ping.echo); return;
-	case FRAME_PONG: probe_pong(c, m->ping.echo); return;
+	case FRAME_PING: pinged(c, frame->correlation, m->ping.echo); return;
+	case FRAME_PONG:
+		probe_pong(c, m->ping.echo);
+		transit_pong(c, frame->correlation);
+		return;
 	case FRAME_MOVE:
 		c->session.move = m->move.stage;
 		session_send(c, m, 0);
@@ -428,6 +443,7 @@ void session_handled(struct hlk *c, const struct frame *frame)
 
 void session_down(struct hlk *c)
 {
+	transit_connection_changed(c);
 	producer_down(c);
 	blob_down(c);
 	publish_down(c);

@@ -99,14 +99,14 @@ static int submit_and_wait(struct hlk *c, const struct submission *s, uint64_t r
 			   bool *duplicate_out)
 {
 	struct waited w = { .done = false };
-	int64_t deadline = client_deadline(c, timeout_ms);
-	int code = wait_for_probe(c, deadline);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
+	int code = wait_for_probe(c, &timer);
 	while (code == HLK_OK && (code = repeat_seq ? offer_again(c, s, repeat_seq, &w) : offer(c, s, &w)) == HLK_AGAIN)
-		code = blob_wait_step(c, 0, &deadline, timeout_ms);
+		code = blob_wait_step(c, 0, &timer);
 	if (code != HLK_OK)
 		return outcome_error(c, repeat_seq ? OUTCOME_UNKNOWN_TASK : NULL);
 	while (!w.done && code == HLK_OK)
-		code = blob_wait_step(c, 0, &deadline, timeout_ms);
+		code = blob_wait_step(c, 0, &timer);
 	if (!w.done) {
 		const struct hlk_error cause = c->error;
 		producer_withdraw(c, &w, code, cause.text);

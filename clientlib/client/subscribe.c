@@ -325,17 +325,17 @@ int hlk_subscribe(struct hlk *c, const struct hlk_subscribe_options *o, uint32_t
 int hlk_subscribe_wait(struct hlk *c, const struct hlk_subscribe_options *options, int timeout_ms, uint32_t *id_out)
 {
 	uint32_t id;
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	int code = client_may_block(c);
 	if (code == HLK_OK)
-		code = wait_for_probe(c, deadline);
+		code = wait_for_probe(c, &timer);
 	if (code == HLK_OK)
 		code = hlk_subscribe(c, options, &id);
 	if (code != HLK_OK)
 		return code;
 	struct subscription *x = find(c, id);
 	while (x && !x->stands && code == HLK_OK) {
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 		x = find(c, id);
 		if (code == HLK_OK && x && x->code != HLK_OK)
 			code = x->code; /* the text is set */

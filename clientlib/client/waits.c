@@ -76,11 +76,11 @@ int wait_in_handler(struct hlk *c, int64_t deadline_ms)
 	return HLK_OK;
 }
 
-int wait_for_probe(struct hlk *c, int64_t deadline_ms)
+int wait_for_probe(struct hlk *c, struct transit_timer *timer)
 {
 	int code = HLK_OK;
 	while (code == HLK_OK && !probe_passed(c))
-		code = client_wait(c, deadline_ms);
+		code = transit_wait(c, timer);
 	return code;
 }
 

@@ -11,6 +11,7 @@
 #include "wire/msg/msg.h"
 
 struct hlk;
+struct transit_timer;
 
 /* What a blocking call lends to the program until the next one of its kind. */
 enum lent_kind { LENT_RESULT, LENT_ANSWER, LENT_BLOB, LENT_PUBLISHED, LENT_KINDS };
@@ -27,7 +28,7 @@ void lent_free(struct lent all[LENT_KINDS]);
 int client_may_wait(struct hlk *c);
 int wait_refused(struct hlk *c); /* sets the error of a blocking call in a callback that cannot make it */
 int wait_in_handler(struct hlk *c, int64_t deadline_ms); /* client_wait there */
-int wait_for_probe(struct hlk *c, int64_t deadline_ms);  /* until probe_passed */
+int wait_for_probe(struct hlk *c, struct transit_timer *timer); /* until probe_passed */
 
 /* Gives waiting handlers what the frame has for them. True: it has nothing else. */
 bool waits_take(struct hlk *c, const struct frame *frame, struct span bytes);

@@ -108,16 +108,16 @@ void worker_wind_down(struct hlk *c)
 }
 
 /* While handlers run in a pool, a refusal of the session ends nothing: as under a blocking handler, a new token may still lift it. */
-static int wait_once(struct hlk *c, const struct entry *e, int64_t deadline_ms)
+static int wait_once(struct hlk *c, const struct entry *e, struct transit_timer *timer)
 {
-	return pool_busy(e->threads) ? loop_run(c, HLK_FOREVER) : client_turn(c, deadline_ms);
+	return pool_busy(e->threads) ? loop_run(c, HLK_FOREVER) : transit_turn(c, timer);
 }
 
 /* No more tasks; what is in work is finished and acknowledged. The broker has the client's timeout for its part, or IDLE_STOP_MS
  * if nothing was in work. A second hlk_stop, or an interrupt, does not wait. */
 static void drain(struct hlk *c, struct entry *e)
 {
-	int64_t deadline = INT64_MAX;
+	struct transit_timer timer = transit_deadline(c, HLK_FOREVER);
 	bool has_results = c->worker.undone > 0; /* a handler may have returned since the stop was asked for */
 	c->worker.stops_all = told_to_end(c) || c->worker.stop_asked;
 	atomic_store(&c->worker.stop, false);
@@ -134,12 +134,13 @@ static void drain(struct hlk *c, struct entry *e)
 	while (!told_to_end(c) && (!entry_leave(c, e->id) || others_are_busy(c) || (e->calls > 0 && !e->gone) || e->held > 0 ||
 				   c->worker.spills || c->worker.undone > 0 || c->worker.item_count > 0)) {
 		if (in_work(&c->worker, e)) {
-			deadline = INT64_MAX;
+			timer.timeout_ms = HLK_FOREVER;
 			idle = false;
-		} else if (deadline == INT64_MAX) {
-			deadline = client_deadline(c, idle ? IDLE_STOP_MS : c->timeout_ms);
+		} else if (timer.timeout_ms < 0) {
+			timer = idle ? transit_deadline(c, IDLE_STOP_MS) : transit_timer_of_client(c);
 		}
-		if (wait_once(c, e, deadline) != HLK_OK) {
+		transit_follow_blob(c, &timer, 0);
+		if (wait_once(c, e, &timer) != HLK_OK) {
 			c->worker.gave_up = idle;
 			break;
 		}
@@ -166,8 +167,9 @@ static int run(struct hlk *c, const struct hlk_serve_options *options, uint32_t 
 	shared_begin(c);
 	if (threads > 0)
 		code = pool_start(c, e, threads);
+	struct transit_timer unlimited = transit_deadline(c, HLK_FOREVER);
 	while (code == HLK_OK && !told_to_end(c) && !c->worker.stop_asked && (e->taken < e->max || e->held > 0)) {
-		code = wait_once(c, e, INT64_MAX);
+		code = wait_once(c, e, &unlimited);
 		if (code == HLK_OK && !pool_busy(e->threads))
 			code = final_error(c);
 	}

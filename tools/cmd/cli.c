@@ -18,6 +18,7 @@
 #include "tools/cmd/output/say.h"
 #include "served.h"
 #include "clientlib/client/refusal.h"
+#include "clientlib/client/transit.h"
 
 _Thread_local struct served *served;
 
@@ -172,11 +173,18 @@ static int wait_for_login(struct cli *cli)
 	return code;
 }
 
+/* A --timeout that was given is a deadline. The default does not end a transfer that makes progress. */
+static void set_transit_scope(const struct cli *cli)
+{
+	transit_set_scope(cli->client, args_given(&cli->args, "timeout") ? TRANSIT_NO_TIMEOUT : TRANSIT_ALL_TIMEOUTS);
+}
+
 int cli_ready(struct cli *cli)
 {
 	int all = cli->patient ? HLK_FOREVER : cli->timeout_ms;
 	int first = cli->patient ? SAY_AFTER_MS : MIN_OF(all, SAY_AFTER_MS);
 	uint64_t begun = cli->dialed_ns = clock_ns();
+	set_transit_scope(cli);
 	if (served)
 		return hlk_ready_wait(cli->client, all);
 	end_by_signals();
@@ -241,8 +249,10 @@ int cli_connect_vnet(struct cli *cli, const char *name, const char *vnet)
 	struct hlk_error error = { 0 };
 	struct hlk_options options = cli->connect;
 	bool usual = served && !options.this_node && (!vnet || vnet == options.vnet);
-	if (usual && (cli->client = served->kept))
+	if (usual && (cli->client = served->kept)) {
+		set_transit_scope(cli);
 		return CLI_OK;
+	}
 	options.name = served ? options.name : name;
 	if (vnet)
 		options.vnet = vnet;

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "clientlib/client/blob_patient.h"
+#include "clientlib/client/transit.h"
 
 enum {
 	OPEN_MAX = 4096,
@@ -64,7 +65,6 @@ void feed_answered(struct feed_line *line, int code, const char *text)
 	line->answered = true;
 	f->unanswered--;
 	f->bytes -= line->size;
-	f->answered_ns = clock_ns();
 	if (f->given_up)
 		text = line->in_doubt ? "there was no answer; outcome unknown: it may or may not have arrived" :
 			"not submitted: the command gave up waiting for the broker";
@@ -273,6 +273,33 @@ static int stopped_say(const struct feed *f)
 	return !f->lines.ended && fstat(f->lines.fd, &st) == 0 && S_ISREG(st.st_mode) ? CLI_PARTIAL : CLI_OK;
 }
 
+static bool has_open_lines(const struct feed *f)
+{
+	return !f->given_up && (f->stopped ? f->unanswered : f->open) > 0;
+}
+
+/* After the input has ended. The timeout starts again with each answer, and with each sign that a blob is on its way. */
+static void wait_for_answers(struct feed *f)
+{
+	if (!has_open_lines(f))
+		return;
+
+	struct hlk *c = f->cli->client;
+	struct transit_timer timer = transit_timer_of_call(c, f->cli->timeout_ms);
+	while (has_open_lines(f)) {
+		const uint64_t notices = blob_spill_notices(c), unanswered = f->unanswered;
+		(void)turn(f, false, 100);
+		if (f->given_up || !f->impatient)
+			continue;
+
+		if (f->unanswered != unanswered || blob_spill_notices(c) != notices)
+			timer = transit_timer_of_call(c, f->cli->timeout_ms);
+		transit_follow_blob(c, &timer, 0);
+		if (transit_left_ms(c, &timer) == 0)
+			give_up(f);
+	}
+}
+
 int feed_run(struct feed *f)
 {
 	sigset_t before;
@@ -285,15 +312,7 @@ int feed_run(struct feed *f)
 	int code = lines_send(f);
 	if (f->cli->client)
 		(void)hlk_flush(f->cli->client);
-	f->answered_ns = clock_ns();
-	while (!f->given_up && (f->stopped ? f->unanswered : f->open) > 0) {
-		uint64_t notices = blob_spill_notices(f->cli->client);
-		(void)turn(f, false, 100);
-		if (!f->given_up && blob_spill_notices(f->cli->client) != notices)
-			f->answered_ns = clock_ns();
-		if (f->impatient && !f->given_up && clock_ns() - f->answered_ns > (uint64_t)f->cli->timeout_ms * 1000000)
-			give_up(f);
-	}
+	wait_for_answers(f);
 	if (f->stopped && f->open > 0) { /* they go on without us */
 		hlk_close(f->cli->client, f->cli->timeout_ms);
 		f->cli->client = NULL;

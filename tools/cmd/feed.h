@@ -41,7 +41,7 @@ struct feed {
 	size_t bytes;             /* of lines without an answer */
 	uint32_t unanswered;
 	int signals;
-	uint64_t turn_ns, away_ns, answered_ns, input_ns, flushed_ns;
+	uint64_t turn_ns, away_ns, input_ns, flushed_ns;
 	struct refused client_refused;
 	int refused_exit;         /* the exit code after a final refusal; else CLI_OK */
 	bool live, away_told, given_up, deaf;

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "clientlib/client/outcome.h"
+#include "clientlib/client/transit.h"
 #include "wire/base/limits.h"
 #include "feed.h"
 #include "input.h"
@@ -133,13 +134,13 @@ static int publish_whole(struct publishing *run, struct input *in)
 	int code = input_send(cli, in);
 	if (code != CLI_OK)
 		return code;
-	uint64_t deadline = clock_ms() + (uint64_t)cli_left_ms(cli, cli->timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(cli->client, cli_left_ms(cli, cli->timeout_ms));
 	while ((code = hlk_publish_payload(cli->client, run->topic, &in->payload, was_published, run)) == HLK_AGAIN)
 		(void)hlk_run(cli->client, 100);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "event");
 	run->published = 1;
-	while (run->answered == 0 && clock_ms() < deadline && (code = hlk_refused(cli->client)) == HLK_OK)
+	while (run->answered == 0 && transit_left_ms(cli->client, &timer) > 0 && (code = hlk_refused(cli->client)) == HLK_OK)
 		(void)hlk_run(cli->client, 100);
 	run->late = run->answered == 0;
 	if (run->late && code == HLK_OK && !hlk_connected(cli->client) && hlk_ready_wait(cli->client, 0) != HLK_OK)

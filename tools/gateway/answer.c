@@ -197,6 +197,10 @@ void request_late(struct peer *p)
 		request_refuse(p->request, 408, HLK_TIMEOUT, "timed out reading the request body; see --read-timeout");
 		return;
 	}
+	if (p->request && p->request->status && !p->request->lingers && !p->ws && peer_is_reading(p)) {
+		peer_limit(p, READER_MS);
+		return;
+	}
 	if (!p->request && p->mhd && !p->served)
 		refuse_on(p->watch.fd, 408, HLK_TIMEOUT, "timed out reading the request headers; see --read-timeout");
 	peer_cut(p);

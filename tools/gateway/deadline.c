@@ -43,7 +43,9 @@ static void on_tick(struct gateway *g, struct timer *t)
 	bool lifted = d->lifted && r->client;
 	if (r->status && (!r->streams || r->ends))
 		return;
-	if (lifted)
+	if (d->in_transit)
+		d->due_ms = g->now_ms + transit_left_ms(d->in_transit, &d->transit);
+	else if (lifted)
 		d->due_ms = g->now_ms + timeout_ms - client_silent_ms(r->client, tick_ms);
 	else if (!r->read && !r->waiting.in && !r->full)
 		d->due_ms = g->now_ms + tick_ms + limit_of(r);
@@ -60,8 +62,16 @@ static void on_tick(struct gateway *g, struct timer *t)
 void deadline_set(struct request *r, int64_t in_ms)
 {
 	r->deadline.due_ms = r->g->now_ms + in_ms;
+	r->deadline.in_transit = NULL;
 	r->deadline.timer.due = on_tick;
 	timer_set(r->g, &r->deadline.timer, in_ms / TICKS + 1);
+}
+
+void deadline_set_in_transit(struct request *r, struct hlk *c, int64_t in_ms)
+{
+	deadline_set(r, in_ms);
+	r->deadline.in_transit = c;
+	r->deadline.transit = transit_timer_new(c, in_ms);
 }
 
 void deadline_start(struct request *r)

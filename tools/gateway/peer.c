@@ -10,6 +10,7 @@
  * 4. Waking costs more than a heartbeat does. While a crowd of workers only waits, its instances are looked at every LULL_MS. */
 #include "peer.h"
 
+#include <linux/tcp.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -83,6 +84,19 @@ void peer_limit(struct peer *p, int64_t ms)
 		timer_set(p->g, &p->limit, ms);
 	else
 		timer_stop(p->g, &p->limit);
+}
+
+bool peer_is_reading(struct peer *p)
+{
+	enum { STEP_BYTES = 16 << 10 };
+	struct tcp_info info = { 0 };
+	socklen_t size = sizeof info;
+	if (getsockopt(peer_socket(p), IPPROTO_TCP, TCP_INFO, &info, &size) != 0)
+		return false;
+
+	const uint64_t taken = info.tcpi_bytes_acked - p->acknowledged;
+	p->acknowledged = info.tcpi_bytes_acked;
+	return taken >= STEP_BYTES && info.tcpi_last_data_sent < READER_MS / 2;
 }
 
 void peer_suspend(struct peer *p)

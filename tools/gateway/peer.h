@@ -6,7 +6,7 @@
 
 #include "gateway.h"
 
-enum { READER_MS = 60000 }; /* for taking an answer, or a piece of one */
+enum { READER_MS = 60000 }; /* for taking an answer, or the next 16 KiB of one */
 
 #define NO_SOCKETS "too many connections: see --sockets-max, and the limit of open files"
 
@@ -25,6 +25,7 @@ struct peer {
 	struct ws *ws;
 	struct source *source;
 	struct tunnel *tunnel; /* of https:// */
+	uint64_t acknowledged; /* bytes that it had taken when peer_is_reading last looked */
 	bool suspended, served, ended;
 	bool proxy;     /* its address is named by --trust-proxy */
 	bool old, head; /* its request is of HTTP/1.0; is HEAD */
@@ -36,6 +37,7 @@ struct peer *peer_adopt(struct gateway *g, int fd, const union ip *from);
 /* It is cut off unless this is called again in time; 0: no limit. */
 void peer_limit(struct peer *p, int64_t ms);
 void peer_cut(struct peer *p);
+bool peer_is_reading(struct peer *p); /* has it taken 16 KiB since the last call, and not stopped? */
 void peer_suspend(struct peer *p); /* inside a callback of libmicrohttpd */
 void peer_resume(struct peer *p);
 void peer_idle(struct peer *p, bool idle);  /* an idle one is cut where sockets run out */

@@ -61,7 +61,7 @@ void sse_begin(struct visit *v)
 	if (v->r->status)
 		return;
 	v->events = true;
-	v->due_ms = 0;
+	v->expects = false;
 	v->r->drained = on_drained;
 	request_add_header(v->r, "Cache-Control", "no-store");
 	request_add_header(v->r, "X-Accel-Buffering", "no");

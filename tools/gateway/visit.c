@@ -72,10 +72,11 @@ static void on_tick(struct gateway *g, struct timer *t)
 		return;
 	timer_set(g, t, MIN_OF(TICK_MS, g->cli->timeout_ms));
 	uint64_t notices = blob_spill_notices(v->hlk);
-	if (v->due_ms && notices != v->notices) /* its payload, or one ahead of it, is being copied between nodes */
+	if (v->expects && notices != v->notices) /* its payload, or one ahead of it, is being copied between nodes */
 		visit_expect(v);
 	v->notices = notices;
-	bool late = v->due_ms && g->now_ms >= v->due_ms;
+	const bool is_timed = v->expects && (!v->at_desk || v->r->deadline.queued);
+	const bool late = is_timed && transit_left_ms(v->hlk, &v->answer_timer) == 0;
 	if (late && !hlk_connected(v->hlk))
 		deadline_expire(v->r, HLK_UNAVAILABLE, "the broker is unreachable");
 	else if (late)
@@ -112,7 +113,14 @@ bool visit_began(struct visit *v, int code)
 	return false;
 }
 
-void visit_expect(struct visit *v) { v->due_ms = v->r->g->now_ms + v->r->g->cli->timeout_ms; }
+void visit_expect(struct visit *v)
+{
+	if (!v->hlk)
+		return;
+
+	v->expects = true;
+	v->answer_timer = transit_timer_new(v->hlk, v->r->g->cli->timeout_ms);
+}
 
 bool visit_alone(struct visit *v)
 {
@@ -130,6 +138,8 @@ bool visit_alone(struct visit *v)
 	own->far = r->far;
 	chain_append(&own->requests, &r->of_client);
 	v->hlk = own->hlk;
+	if (v->expects) /* a timer belongs to one client */
+		visit_expect(v);
 	return v->alone = true;
 }
 

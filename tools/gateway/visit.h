@@ -2,11 +2,13 @@
  *
  * 1. A visit outlives its request for as long as a callback is owed to it: each of them holds it.
  * 2. When the request is over the visit has no client any more. One of its own is closed, which ends all that it has begun.
- * 3. A visit may last while the broker answers (deadline.h). After visit_expect, it must be answered within --timeout.
+ * 3. A visit may last while the broker answers (deadline.h). After visit_expect, it must be answered within --timeout,
+ *    which allows for a slow link to the broker (transit.h).
  * 4. A task or an event that has no answer when its request fails or is over is withdrawn, and is not sent later. */
 #pragma once
 
 #include "clientlib/client/outcome.h"
+#include "clientlib/client/transit.h"
 #include "clients.h"
 #include "route.h"
 
@@ -19,7 +21,7 @@ struct visit {
 	struct request *r;
 	struct hlk *hlk; /* NULL: the request is over */
 	struct query query;
-	int64_t due_ms;    /* of the broker's answer; 0: it may take any time */
+	struct transit_timer answer_timer; /* runs while `expects` */
 	void (*withdraw)(struct hlk *c, const void *v, int code, const char *cause); /* ends what the broker has not answered: outcome.h */
 	void (*leave)(struct visit *v);                            /* the request is over: the last use of `hlk` */
 	void (*fail)(struct visit *v, int code, const char *text); /* visit_refuse, or what knows better */
@@ -32,6 +34,8 @@ struct visit {
 	uint64_t moved; /* bytes of a blob that went up, or whose credit is owed */
 	uint32_t holds, transfer;
 	uint32_t inline_max; /* a body above this becomes a blob; 0 = the usual limit */
+	bool expects;  /* an answer of the broker. Otherwise the visit may take any time */
+	bool at_desk;  /* that answer comes to a desk's client, which has its own timeout once the errand has begun */
 	bool alone, stalled, events, browser;
 };
 
@@ -42,7 +46,7 @@ void visit_release(struct visit *v);
 static inline bool visit_open(const struct visit *v) { return v->hlk && (!v->r->status || (v->r->streams && !v->r->ends)); }
 /* Of a call of the library: HLK_OK holds the visit for the callback, all else fails it. */
 bool visit_began(struct visit *v, int code);
-void visit_expect(struct visit *v); /* sets due_ms */
+void visit_expect(struct visit *v); /* starts answer_timer */
 /* From here on with a client that nobody shares: what is slow delays nobody else. False: the request has its answer. */
 bool visit_alone(struct visit *v);
 /* Adds to the body, within the share of its sender. False: the request has its answer. */

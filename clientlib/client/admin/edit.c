@@ -76,7 +76,8 @@ static int set_payload(struct hlk *c, const struct hlk_payload *payload, struct 
 	if (payload->kind != HLK_INLINE && payload->kind != HLK_BLOB)
 		return error_set(c, HLK_UNSUPPORTED, "a corrected payload must be inline or a blob");
 	const struct hlk_blob_source source = { .data = payload->data, .size = payload->size };
-	int code = payload->kind == HLK_INLINE ? hlk_blob_put_wait(c, &source, c->timeout_ms, &blob, NULL) : HLK_OK;
+	struct transit_timer timer = transit_timer_of_client(c);
+	int code = payload->kind == HLK_INLINE ? blob_put_wait(c, &source, &timer, &blob, NULL) : HLK_OK;
 	if (code != HLK_OK)
 		return code;
 	blob_info_encode(spec, &(struct blob_info){ .digest = span_of(blob.digest, sizeof blob.digest), .size = blob.size });

@@ -48,10 +48,10 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 {
 	struct many window = { .count = count, .each = each, .ctx = ctx }, *x = &window;
 	ENSURE(count <= MANY_WINDOW);
-	int64_t deadline = client_deadline(c, c->timeout_ms);
+	struct transit_timer timer = transit_timer_of_client(c);
 	int code = hlk_ready_wait(c, c->timeout_ms);
 	while (code == HLK_OK && !(move_allows_requests(c) && probe_passed(c)))
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 	for (uint32_t i = 0; i < count && code == HLK_OK; i++)
 		code = request_supported(c, &requests[i]);
 	if (code != HLK_OK)
@@ -70,7 +70,7 @@ int many_ask(struct hlk *c, const struct msg_request *requests, uint32_t count, 
 	}
 	free(msg);
 	while (x->left > 0 && !x->broken && code == HLK_OK)
-		code = client_wait(c, deadline);
+		code = transit_wait(c, &timer);
 	bool complete = x->left == 0; /* the last request may have ended the session */
 	char why[MAP_ERROR_TEXT];
 	outcome_text(why, sizeof why, x->broken ? "the connection was lost before the broker replied" : hlk_error_text(code),

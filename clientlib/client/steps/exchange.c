@@ -35,10 +35,10 @@ int exchange_turn(struct exchange *x)
 {
 	struct hlk *c = x->client;
 	if (!loop_in_callback(c->loop))
-		return client_wait(c, x->deadline_ms);
+		return transit_wait(c, &x->timer);
 	if (lease_check(x) != HLK_OK)
 		return HLK_STALE_LEASE;
-	if (x->deadline_ms != INT64_MAX && client_clock_ms() >= x->deadline_ms)
+	if (transit_left_ms(c, &x->timer) == 0)
 		return error_set(c, HLK_TIMEOUT, "timed out");
 	hlk_pause_reading(c, false);
 	x->wait.must = true;
@@ -186,12 +186,16 @@ static int transfer_wait(struct exchange *x, uint32_t transfer, struct pending_t
 			 const char *what)
 {
 	int code = HLK_OK;
-	while (code == HLK_OK && !p->done)
+	while (code == HLK_OK && !p->done) {
+		transit_follow_blob(x->client, &x->timer, transfer);
 		code = exchange_turn(x);
+	}
 	if (!p->done) {
 		blob_forget(x->client, transfer);
 		return code;
 	}
+	if (!x->timer.is_deadline) /* for the request that follows */
+		transit_restart(&x->timer, client_now(x->client));
 	if (p->error.code == HLK_OK)
 		return HLK_OK;
 	buf_free(&p->content);

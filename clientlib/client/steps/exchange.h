@@ -11,7 +11,7 @@
 struct exchange {
 	struct hlk *client;
 	const struct hlk_task *task; /* the wait ends when its lease does; NULL: there is none */
-	int64_t deadline_ms;         /* INT64_MAX: none */
+	struct transit_timer timer;
 	bool unanswered; /* a copy of the last request was sent, and has got no answer */
 	struct handler_wait wait;
 };

@@ -116,5 +116,5 @@ static inline struct exchange replay_exchange(const struct replay *r)
 {
 	return (struct exchange){ .client = r->task->client,
 				  .task = r->task,
-				  .deadline_ms = INT64_MAX };
+				  .timer.timeout_ms = HLK_FOREVER };
 }

@@ -49,7 +49,7 @@ static int unique_key_supported(struct hlk *c)
 int message_send(struct hlk *c, const struct hlk_message *message, const struct hlk_blob *blob,
 		 uint64_t *task_out, char warning[256])
 {
-	struct exchange x = { .client = c, .deadline_ms = client_deadline(c, c->timeout_ms) };
+	struct exchange x = { .client = c, .timer = transit_timer_of_client(c) };
 	struct exchange_reply reply = { .count = 0 };
 	struct step entry = { .value = span_of(message->data, message->size) };
 	struct blob_ref ref;

@@ -163,9 +163,15 @@ static bool waited_too_long(struct hlk *c, struct handler_wait *w)
 	const struct worker *worker = c->loop->shared.on ? &c->loop->shared.client->worker : &c->worker;
 	if (worker->draining && atomic_load(&worker->stop))
 		return true;
-	if (w->until_ms == 0 && (atomic_load(&worker->stop) || worker->draining || c->session.refused_code))
-		w->until_ms = client_deadline(c, c->timeout_ms);
-	return w->until_ms != 0 && w->until_ms < client_now(c);
+	if (w->is_ending) {
+		transit_follow_blob(c, &w->timer, 0);
+		return transit_left_ms(c, &w->timer) == 0;
+	}
+
+	w->is_ending = atomic_load(&worker->stop) || worker->draining || c->session.refused_code;
+	if (w->is_ending)
+		w->timer = transit_timer_of_client(c);
+	return false;
 }
 
 /* An event loop may want to come back to it later, so the first attempt of each handler is refused. */

@@ -4,6 +4,7 @@
  * (confirms, acknowledgements, changes of state) may run under a handler, but only on the owner's thread: see shared.h. */
 #pragma once
 
+#include "clientlib/client/transit.h"
 #include "wire/base/span.h"
 #include "wire/base/chain.h"
 #include "wire/msg/msg.h"
@@ -33,7 +34,13 @@ bool handlers_backlog(const struct hlk *c); /* so much waits that the keeper sto
 void handlers_close(struct hlk *c);    /* runs the callbacks of what has been received */
 /* There is no room for what the program says. True: the client has taken a step; look again. False: return interrupt_error if
  * `interrupted` is set, or else HLK_AGAIN. */
-struct handler_wait { bool must, interrupted; uint32_t steps; int64_t until_ms; }; /* must: wait, also in an event loop */
+struct handler_wait {
+	bool must;      /* wait, also in an event loop */
+	bool interrupted;
+	bool is_ending; /* the worker is, so `timer` runs */
+	uint32_t steps;
+	struct transit_timer timer;
+};
 bool handler_wait(struct hlk *c, struct handler_wait *w);
 bool handler_may_block(struct hlk *c); /* can handler_wait take steps here, with `must`? */
 

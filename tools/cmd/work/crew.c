@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "clientlib/client/link.h"
+#include "clientlib/client/transit.h"
 #include "clientlib/client/worker/stopping.h"
 #include "tools/cmd/progress.h"
 
@@ -221,6 +222,31 @@ int64_t crew_wait(struct crew *crew, struct hlk *client)
 bool crew_step(struct crew *crew, struct job *job)
 {
 	return job_step(job, &crew->fds[CREW_FDS + (job - crew->jobs) * JOB_PIPES], clock_ns());
+}
+
+bool crew_deliver_results(struct crew *crew, struct hlk *client, int timeout_ms)
+{
+	if (!link_has_large_reports(client))
+		return true;
+
+	crew->worked_late = crew->worked_late || !crew->stop_ns; /* a signal during this wait starts the whole grace period */
+	struct transit_timer timer = transit_timer_of_call(client, timeout_ms);
+	if (hlk_connected(client))
+		link_ping(client); /* the broker then does not delay its acknowledgements */
+
+	while (!crew->over && link_has_large_reports(client) && hlk_refused(client) == HLK_OK) {
+		const int64_t left_ms = transit_left_ms(client, &timer);
+		if (left_ms == 0)
+			return false;
+
+		crew->due_ns = clock_ns() + (uint64_t)left_ms * MS;
+		if (crew_wait(crew, client) >= 0) /* the grace period is over */
+			break;
+
+		(void)hlk_process(client);
+		transit_follow_blob(client, &timer, 0);
+	}
+	return true;
 }
 
 int crew_goodbye_ms(const struct crew *crew, int timeout_ms)

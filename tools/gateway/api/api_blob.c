@@ -190,7 +190,7 @@ static void download(struct visit *v, const uint8_t digest[HLK_DIGEST_BYTES])
 {
 	const struct hlk_blob_sink sink = { .write = on_write, .write_ctx = v, .progress = on_progress, .progress_ctx = v,
 					    .window = WINDOW_BYTES, .manual_credit = true };
-	v->due_ms = 0;
+	v->expects = false;
 	visit_drop_body(v);
 	if (visit_alone(v))
 		(void)visit_began(v, hlk_blob_get(v->hlk, digest, &sink, on_fetched, v, &v->transfer));

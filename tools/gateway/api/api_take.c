@@ -170,7 +170,7 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 	deputy_forget(task);
 	lease_report_send(&p->report, client->g, c, span_of(NULL, 0));
 	p->r->deadline.lifted = false;
-	deadline_set(p->r, client->g->cli->timeout_ms);
+	deadline_set_in_transit(p->r, c, client->g->cli->timeout_ms);
 }
 
 /* ---- takers ---- */

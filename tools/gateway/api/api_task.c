@@ -238,7 +238,7 @@ static void submit_awaited(struct following *f, const struct hlk_result *result)
 static void submit_confirmed(struct following *f, const struct hlk_confirmed *confirmed)
 {
 	f->task = confirmed->task;
-	f->v.due_ms = 0;
+	f->v.expects = false;
 	f->v.fail = submit_anyway;
 	f->v.leave = task_leave;
 	const char *state = submitted_state(&f->v, confirmed->duplicate, false);
@@ -414,8 +414,11 @@ static void payload_read(struct following *f)
 static void payload_get(struct request *r)
 {
 	struct following *f = following_new(r);
-	if (f)
-		ask_desk(f, payload_work, payload_read);
+	if (!f)
+		return;
+
+	f->v.at_desk = true;
+	ask_desk(f, payload_work, payload_read);
 }
 
 /* ---- updates ---- */

@@ -243,7 +243,7 @@ static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, v
 		return;
 	}
 	b->flight_bytes -= l->size;
-	b->v.due_ms = 0;
+	b->v.expects = false;
 	if (confirmed->code != HLK_OK) {
 		refusal_add(b, l->number, confirmed);
 	} else if (confirmed->payload_differs) {
@@ -360,11 +360,11 @@ static void go_on(struct batch *b)
 	struct request *r = b->v.r;
 	if (r->read && r->body.len > 0 && !b->stopped)
 		(void)line_end(b);
-	if (b->v.stalled && !b->v.due_ms && !b->stopped) {
+	if (b->v.stalled && !b->v.expects && !b->stopped) {
 		b->v.stalled = false;
 		request_read_on(r);
 	}
-	if (unanswered(b) && !b->v.due_ms)
+	if (unanswered(b) && !b->v.expects)
 		visit_expect(&b->v);
 	if (unanswered(b) || !(r->read || b->stopped))
 		return;

@@ -1,0 +1,123 @@
+"""A link of limited speed in front of a broker, and a server that only pretends to be one."""
+
+import contextlib
+import math
+import queue
+import socket
+import threading
+import time
+from collections.abc import Callable
+from typing import Optional
+
+from wire import CODES, KINDS, Closed, Connection, frame
+
+RECEIPTS = 1 << 29
+RECEIPT, MARKER = 1, 0xFFFFFFFF
+
+
+def in_background(work: Callable[..., None], *args: object) -> None:
+    def run() -> None:
+        with contextlib.suppress(OSError, Closed):
+            work(*args)
+    threading.Thread(target=run, daemon=True).start()
+
+
+class Server:
+    def __init__(self) -> None:
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.sockets = [self.listener]
+        self.dials = 0
+        in_background(self.accept)
+
+    def accept(self) -> None:
+        while True:
+            client = self.listener.accept()[0]
+            self.sockets.append(client)
+            self.dials += 1
+            in_background(self.serve, client)
+
+    def serve(self, client: socket.socket) -> None:
+        raise NotImplementedError
+
+    def close(self) -> None:
+        for one in self.sockets:
+            with contextlib.suppress(OSError):
+                one.shutdown(socket.SHUT_RDWR)
+            one.close()
+
+
+class SlowLink(Server):
+    """Passes `rate` bytes a second each way. A `buffered` one takes all that it is offered at once, as some balancers do.
+
+    After `trouble_at` bytes towards the broker it stalls once for `stall_s` seconds, or else breaks the connection."""
+
+    def __init__(self, port: int, rate: float, buffered: bool = False, trouble_at: Optional[int] = None, stall_s: float = 0,
+                 host: str = "127.0.0.1") -> None:
+        self.host = host
+        self.port, self.rate, self.buffered, self.trouble_at, self.stall_s = port, rate, buffered, trouble_at, stall_s
+        self.passed = {"up": 0, "down": 0}
+        super().__init__()
+
+    def serve(self, client: socket.socket) -> None:
+        broker = socket.create_connection((self.host, self.port))
+        self.sockets.append(broker)
+        for source, sink, way in (client, broker, "up"), (broker, client, "down"):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            pieces: queue.Queue[bytes] = queue.Queue(0 if self.buffered else 1)
+            in_background(self.read, source, pieces)
+            in_background(self.write, pieces, source, sink, way)
+
+    def read(self, source: socket.socket, pieces: "queue.Queue[bytes]") -> None:
+        with contextlib.suppress(OSError):
+            while piece := source.recv(int(self.rate / 20) + 1):
+                pieces.put(piece)
+        pieces.put(b"")
+
+    def write(self, pieces: "queue.Queue[bytes]", source: socket.socket, sink: socket.socket, way: str) -> None:
+        while piece := pieces.get():
+            if way == "up" and self.trouble_at is not None and self.passed[way] >= self.trouble_at:
+                self.trouble_at = None
+                if not self.stall_s:
+                    source.shutdown(socket.SHUT_RDWR)
+                    break
+                time.sleep(self.stall_s)
+            time.sleep(len(piece) / self.rate)
+            self.passed[way] += len(piece)
+            sink.sendall(piece)
+        sink.shutdown(socket.SHUT_WR)
+
+
+class Pretender(Server):
+    """Welcomes clients, and answers none of their requests. It sends `receipts` receipts, and PONGs if `pongs` is set.
+
+    It refuses a second connection for good."""
+
+    def __init__(self, receipts: float, pongs: bool, heartbeat_ms: int = 600_000) -> None:
+        self.receipts, self.pongs, self.heartbeat_ms = receipts, pongs, heartbeat_ms
+        self.markers = 0
+        self.receipt_at = self.redialled_at = math.inf
+        super().__init__()
+
+    def serve(self, client: socket.socket) -> None:
+        peer = Connection.__new__(Connection)
+        peer.socket, peer.buffer = client, bytearray()
+        peer.read(time.monotonic() + 600)
+        if self.dials > 1:
+            self.redialled_at = min(self.redialled_at, time.monotonic())
+            return client.sendall(frame("ERROR", {"code": CODES["VERSION"], "kind": KINDS["HELLO"], "fatal": True}))
+
+        client.sendall(frame("WELCOME", {"version": 1, "features": 16384, "epoch": 1, "heartbeat_ms": self.heartbeat_ms, "window_max": 100,
+                                         "payload_max": 1 << 20, "frame_payload_max": 4 << 20, "blob_above": 1 << 18}))
+        while True:
+            message = peer.read(time.monotonic() + 0.05)
+            if message is None and self.receipts > 0:
+                self.receipts -= 1
+                peer.send("PING", correlation=RECEIPT)
+                self.receipt_at = time.monotonic()
+            elif message is not None and message.kind == "GOODBYE":
+                return client.shutdown(socket.SHUT_RDWR)
+            elif message is not None and message.kind == "PING":
+                self.markers += message.correlation == MARKER
+                if self.pongs:
+                    peer.send("PONG", echo=message["echo"], correlation=message.correlation)
