@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Generic, cast
 
 from ._loops._background import Loop, T, background, block, hop, running_loop, runs_on, tell, tell_later
+from ._net._transit import TransitTimer
 from ._values._awaiting import awaiting
 from .errors import Error, Timeout
 
@@ -40,10 +41,18 @@ class Inbox:
             resolve(waiter)
 
     async def filled(self, timeout: float | None) -> None:
+        def expire(seconds: float, transit_timer: TransitTimer | None = None) -> None:
+            nonlocal timer
+            transit_timer = transit_timer or TransitTimer(seconds, loop.time() - seconds)
+            if left := transit_timer.left():
+                timer = loop.call_later(left, expire, seconds, transit_timer)
+            else:
+                resolve(waiter, self.late())
+
         while not self.items:
             loop = asyncio.get_running_loop()
             waiter = loop.create_future()
-            timer = None if timeout is None else loop.call_later(timeout, lambda: resolve(waiter, self.late()))
+            timer = None if timeout is None else loop.call_later(timeout, expire, timeout)
             self.waiters.append(waiter)
             try:
                 await waiter

@@ -8,6 +8,7 @@ from collections.abc import Hashable
 from ._live import Live
 from ._loop import Inbox
 from ._net._link import log
+from ._net._transit import same_kind
 from ._waits import RUNNING
 from .errors import Error, Timeout
 
@@ -31,7 +32,7 @@ class Notifications:
         async def await_answer() -> None:
             RUNNING.set(None)  # a handler that has sent it does not wait, so it must not lend its slot
             try:
-                error = (await box.get(timeout + 1))[0]  # the broker's word goes first
+                error = (await box.get(same_kind(timeout, timeout + 1)))[0]  # the broker's word goes first
             except Error as lost:
                 error = lost
             finally:

@@ -20,6 +20,7 @@ from ._loops._mailbox import Mailbox
 from ._loops._own_loop import inbox_for
 from ._net import _frames
 from ._net._link import PASSING, Link, Part, refusal
+from ._net._transit import TransitTimer, same_kind
 from ._net._turns import Turns
 from ._net._wire import NAMES, Table
 from ._old_wordings import old_failure_cause
@@ -50,6 +51,13 @@ class Submission:
     copies: int = 0  # how often it was sent and not refused; above 0, an error leaves the outcome unknown
     withdrawn: bool = False  # by a thread that could not wait for the loop
     has_turn: bool = False  # it is one of the LARGE_SENT_MAX
+    timeout: float = 0  # that `until` comes from
+    timer: TransitTimer | None = None
+
+    def overtime(self) -> float:
+        """Once `until` has passed: the seconds until this has to be asked again, or 0 if the submission has timed out."""
+        self.timer = self.timer or TransitTimer(self.timeout, self.until - self.timeout)
+        return self.timer.left()
 
 
 class Producer(Part):
@@ -88,7 +96,7 @@ class Producer(Part):
         """After an error or a cancellation the submission is not sent again."""
         if has_turn := len(payload) > FRAME_BYTES:
             with before_sending():
-                timeout -= await self.large_turns.take(timeout)
+                timeout = same_kind(timeout, timeout - await self.large_turns.take(timeout))
         try:
             with before_sending():
                 box = self.link.inbox("a confirm")
@@ -115,12 +123,12 @@ class Producer(Part):
         """The same in two turns of the loop: one sends, one reads the confirm."""
         loop, outcome = self.link.loop, None
         box = inbox_for(loop)
-        one = Submission(head, payload, alone, box.put, loop.time() + timeout, duplicates, key, flow_key)
+        one = Submission(head, payload, alone, box.put, loop.time() + timeout, duplicates, key, flow_key, timeout=timeout)
         try:
             loop.call_soon_threadsafe(self.send_now, one)
             outcome = box.get(timeout=min(max(timeout, 0), threading.TIMEOUT_MAX))
         except queue.Empty:
-            outcome = self.withdraw_from_thread(one, box)
+            outcome = self.wait_overtime(one, box)
         finally:
             if outcome is None:
                 loop.call_soon_threadsafe(self.settle, one, 0)
@@ -131,7 +139,8 @@ class Producer(Part):
     async def submit_from_other_loop(self, head: bytes, payload: bytes, alone: bool, timeout: float, key: bytes, flow_key: bytes) -> int:
         """As `submit_from_thread`, for a coroutine."""
         loop, box = self.link.loop, Mailbox()
-        one = Submission(head, payload, alone, box.put, loop.time() + max(0, timeout), None, key, flow_key)  # NaN becomes 0
+        until = loop.time() + max(0, timeout)  # NaN becomes 0
+        one = Submission(head, payload, alone, box.put, until, None, key, flow_key, timeout=timeout)
         try:
             loop.call_soon_threadsafe(self.send_with_deadline, one)
             outcome: int | Error = await box.outcome
@@ -184,9 +193,18 @@ class Producer(Part):
     def expire(self) -> None:
         self.timer, now = None, self.link.loop.time()
         while self.deadlines and self.deadlines[0][0] <= now:
-            if one := self.open.get(heapq.heappop(self.deadlines)[1]):
+            one = self.open.get(heapq.heappop(self.deadlines)[1])
+            if one and (left := one.overtime()):
+                heapq.heappush(self.deadlines, (self.link.loop.time() + max(left, 0.001), one.sequence))
+            elif one:
                 self.settle(one, self.link.late("a confirm"))
         self.watch_deadlines()
+
+    def wait_overtime(self, one: Submission, box: Queue) -> int | Error:
+        while left := one.overtime():
+            with contextlib.suppress(queue.Empty):
+                return cast("int | Error", box.get(timeout=left))
+        return self.withdraw_from_thread(one, box)
 
     def withdraw_from_thread(self, one: Submission, box: Queue) -> int | Error:
         """Only the loop knows whether it was sent. If the loop is blocked, the outcome is unknown."""

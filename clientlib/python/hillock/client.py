@@ -25,6 +25,7 @@ from ._net import _wire
 from ._net._link import MOVE_CALLS, MOVE_EVERYTHING, Link, log, ms
 from ._net._renewal import Renewal
 from ._net._tokens import Tokens
+from ._net._transit import ClientTimeout, same_kind
 from ._net._wire import Table
 from ._notifications import Notifications
 from ._policy import RetryPolicy
@@ -131,7 +132,8 @@ class Client(TaskAdmin):
     force: take the identity from the session that has it (default False).
     tls: an ssl.SSLContext for tls:// URLs (default: built from the HILLOCK_TLS_* variables). With a token and a tcp:// URL it
         raises InvalidInput, because the token would be sent in clear text.
-    timeout: seconds that an operation waits for the broker, unless it has its own timeout (default 30)."""
+    timeout: seconds that an operation waits for the broker, unless it has its own timeout (default 30). It does not end
+        a transfer that makes progress."""
 
     def __init__(self, url: str = "", *, token: str = "", vnet: str = "", name: str = "", identity: str = "", force: bool = False,
                  tls: ssl.SSLContext | None = None, timeout: Seconds = 30, namespace: str | None = None, principal: str = "") -> None:
@@ -415,6 +417,8 @@ class Client(TaskAdmin):
         until = self._link.loop.time() + timeout
         with before_sending():
             kind, data = await self._blobs.pack(payload, timeout)
+            if kind and isinstance(timeout, ClientTimeout):  # the upload does not count
+                until = self._link.loop.time() + timeout
             await self._link.ready(timeout, MOVE_EVERYTHING if self._link.move and self._serves_a_call() else MOVE_CALLS)
         whom: Table = ({"service": to, "where": _predicate(require)} if isinstance(to, str) else
                        {"binding": to.number} if isinstance(to, Reservation) else dict(zip(("session", "entry"), to.address)))
@@ -426,7 +430,7 @@ class Client(TaskAdmin):
         return self._live.call({**whom, **values, "head": head, "deadline_ms": deadline_ms}, data, callee)
 
     async def _answer(self, box: Inbox, timeout: float | None, stream: bool = False) -> bytes:
-        error, more, kind, data = await box.get(timeout and timeout + 1)  # the broker's word goes first
+        error, more, kind, data = await box.get(timeout and same_kind(timeout, timeout + 1))  # the broker's word goes first
         if error or (stream and not more and not data):
             raise error or End()
         return await self._load(kind, data, timeout, box, (error, more, kind, data))

@@ -8,6 +8,7 @@ import asyncio
 import collections
 import contextvars
 import functools
+import math
 from collections.abc import Callable, Coroutine
 from typing import Any, Union, cast
 
@@ -103,7 +104,7 @@ class Batch:
         if link.over or not inline or options.get("order_key"):
             return self.submit_slowly(item, payload)
         item.submission = Submission(self.head, payload, self.alone, item.confirmed, link.loop.time() + self.timeout, key=key,
-                                     flow_key=flow_key)
+                                     flow_key=flow_key, timeout=self.timeout)
         self.client._producer.offer(item.submission)
         self.unconfirmed.append(item.submission)
         self.timer = self.timer or link.loop.call_at(item.submission.until, self.expire)
@@ -137,10 +138,20 @@ class Batch:
             self.unconfirmed.popleft()
 
     def expire(self) -> None:
-        while self.unconfirmed and self.unconfirmed[0].until <= self.link.loop.time():
-            self.client._producer.settle(self.unconfirmed.popleft(), self.link.late("a confirm"))
+        producer, now, next_look = self.client._producer, self.link.loop.time(), math.inf
+        for one in list(self.unconfirmed):
+            if one.sequence not in producer.open:
+                continue
+            if one.until > now:
+                next_look = min(next_look, one.until)
+                break
+            if left := one.overtime():
+                next_look = min(next_look, now + max(left, one.timeout / 16))  # many items share one look
+            else:
+                producer.settle(one, self.link.late("a confirm"))
+
         self.drop_confirmed()
-        self.timer = self.link.loop.call_at(self.unconfirmed[0].until, self.expire) if self.unconfirmed else None
+        self.timer = self.link.loop.call_at(next_look, self.expire) if next_look < math.inf else None
 
     def submit_slowly(self, item: Item, payload: bytes) -> None:
         self.context.copy().run(self.spawn, self.client.submit(self.service, payload, **item.options), item.confirmed)

@@ -25,6 +25,7 @@ from ._jitter import unseeded
 from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
+from ._transit import FEATURE_RECEIPTS, MARKER, RECEIPT, ClientTimeout, Transit
 from ._wire import Table
 
 log = logging.getLogger("hillock")
@@ -32,7 +33,7 @@ log.addFilter(log_errors_in_main_thread)
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew",
-                                                        "Facts", "Scratch", "Repairs", "Steps3", "Isolation"))
+                                                        "Facts", "Scratch", "Repairs", "Steps3", "Isolation")) | FEATURE_RECEIPTS
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts
 READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and once a read has filled that
@@ -138,6 +139,8 @@ class Connection(asyncio.BufferedProtocol):
                     self.link.take(self, kind, m)
         except ValueError as error:
             self.fail(error_of("Malformed", str(error)))
+        if self.buffer:
+            self.link.transit.moved()
 
     def fail(self, why: Error) -> None:
         self.why = self.why or why
@@ -157,7 +160,9 @@ class Link:
         _forks.release_inherited()
         self.dial_mock = dial_mock  # the mock broker uses this folder, so it ranks above it
         self.pid = os.getpid()
-        self.loop, self.timeout, self.tokens = asyncio.get_running_loop(), timeout, tokens
+        self.loop, self.tokens = asyncio.get_running_loop(), tokens
+        self.transit = Transit(self)
+        self.timeout: float = ClientTimeout(timeout, self.transit) if isinstance(timeout, (int, float)) else timeout
         self.on_own_loop = is_own(self.loop)
         self.searches, urls = not urls, urls or _local.DEFAULT_URL  # until its first session, it may turn to `hillock up`
         self.given = [url.strip() for url in urls.split(",")]
@@ -337,7 +342,12 @@ class Link:
             self.took_nothing = m.get("refused", False)
             connection.fail(refusal(m))
         elif kind == "Ping":
+            if m["correlation"] == RECEIPT:
+                self.transit.moved()
+                self.probe.expect()  # a receipt is no answer, so the probe still has to notice a broker that freezes now
             self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
+        elif kind == "Pong" and m["correlation"] == MARKER:
+            self.transit.marker_returned()
         elif kind == "Pong" and m["echo"] == self.probe.last_echo:
             self.probe.pong()
         else:
@@ -366,6 +376,7 @@ class Link:
         self.refused.count = self.move = 0
         self.took_nothing = False
         self.out.clear()
+        self.transit.connection_changed()
         self.probe.begin(math.inf if self.url.startswith("mock://") else m["heartbeat_ms"] / 1000)
         log.info("connected to %s", self.url)
         for part in self.parts:
@@ -493,6 +504,7 @@ class Link:
 
     def down(self, error: Error) -> None:
         self.connection, self.forgetful = None, self.forgetful or bool(self.over)
+        self.transit.connection_changed()
         self.probe.begin(math.inf)
         while self.requests:
             self.requests.popitem()[1](error)

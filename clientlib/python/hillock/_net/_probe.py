@@ -83,7 +83,8 @@ class Probe:
 
     def due(self) -> float:
         if self.pinged_at is not None:
-            return max(self.pinged_at, self.heard_at) + PROBE_S
+            in_transit_until = self.link.transit.moved_at + self.heartbeat  # the PING or its PONG waits behind a transfer
+            return max(self.pinged_at, self.heard_at, in_transit_until) + PROBE_S
 
         # The broker would not let the session resume on a new connection any sooner.
         return self.heard_at + (0 if self.in_doubt else self.heartbeat)
@@ -95,10 +96,10 @@ class Probe:
 
     def check(self) -> None:
         self.timer = None
-        overdue = self.link.loop.time() - self.due()
         if not self.expecting or not self.link.connection:
             return
 
+        overdue = self.link.loop.time() - self.due()
         if overdue < 0:
             self.start_timer()
         elif self.pinged_at is None:

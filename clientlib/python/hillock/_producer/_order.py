@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator
 
 from .._loop import Inbox
 from .._net._link import Link
+from .._net._transit import TransitTimer, same_kind
 from .._tasks import FRAME_BYTES, FRAME_ITEMS
 from ..errors import Timeout, before_sending, with_outcome
 
@@ -56,6 +57,19 @@ class Order:
         self.link = link
         self.lines: dict[str, Line] = {}
 
+    async def wait(self, line: Line, turn: Turn, since: float, timeout: float) -> float:
+        """Until it is admitted. Returns what is left of the timeout, which is not positive if that has run out."""
+        timer = TransitTimer(timeout, since)
+        while True:
+            if line.confirmed_at > timer.since:
+                timer = TransitTimer(timeout, line.confirmed_at)
+            next_look = timer.left()
+            left = timer.since + timeout - self.link.loop.time()
+            if turn.admitted or left <= 0:
+                return left
+            with contextlib.suppress(Timeout):
+                await turn.box.get(next_look or left)
+
     @contextlib.asynccontextmanager
     async def turn(self, key: str, queue: str, payload: object, timeout: float) -> AsyncIterator[Turn]:
         data, now = payload.encode() if isinstance(payload, str) else payload, self.link.loop.time
@@ -67,12 +81,10 @@ class Order:
         try:
             if not line.active:
                 line.admit()
-            while (left := max(called_at, line.confirmed_at) + timeout - now()) > 0 and not turn.admitted:
-                with contextlib.suppress(Timeout):
-                    await turn.box.get(left)
+            left = await self.wait(line, turn, called_at, timeout)
             if left <= 0:
                 raise with_outcome(self.link.late(f"an earlier task with the ordering key {key!r}"), False)
-            turn.timeout = left
+            turn.timeout = same_kind(timeout, left)
             yield turn
             line.confirmed_at = now()
             if turn.inline and turn.size <= FRAME_BYTES:

@@ -9,6 +9,7 @@ from typing import Union
 
 from .._blobs import Blobs
 from .._net._link import PASSING, Link, log
+from .._net._transit import ClientTimeout, same_kind
 from .._net._wire import ENUMS, Table
 from .._tasks import is_id
 from .._units import TaskId, task_id
@@ -66,11 +67,13 @@ async def send_message(blobs: Blobs, to: Receiver, topic: str, data: bytes, key:
     with before_sending():
         await require_steps(link, timeout)
         kind, data = await pack_value(blobs, data, timeout)
+    if kind and isinstance(timeout, ClientTimeout):  # the upload does not count
+        until = link.loop.time() + timeout
     fields = {**address, "name": topic, "payload": data, "payload_kind": kind, "message_key": key or secrets.token_hex(16)}
     fields.update(code=kind, text=fields["message_key"], worker=address.get("submitter", ""))  # for a broker of version 0.4.0
     while True:
         try:
-            reply = await link.request("TaskSend", fields, max(until - link.loop.time(), 0.001))
+            reply = await link.request("TaskSend", fields, same_kind(timeout, max(until - link.loop.time(), 0.001)))
             break
         except Error as error:
             pause, unknown = error.retry_after or 0.1, unknown or error.outcome_unknown

@@ -88,9 +88,11 @@ class Registrations:
             running = {ref for ref, job in self.worker.jobs.items() if job.entry is entry}
             unsettled = running | (unsettled & self.worker.reports.unacknowledged())
 
-            # Running tasks get the whole grace period. An idle worker waits only briefly for the broker.
+            # Running tasks get the whole grace period. An idle worker waits only briefly for the broker, or for a stalled outcome.
             if running:
                 limit = grace_ends
+            elif unsettled:
+                limit = min(grace_ends, max(limit, self.link.transit.moved_at + IDLE_STOP))
 
             runs_calls = any(not attempt for _, attempt, _ in running)
             expects_calls = entry.taken and not entry.left and not entry.declared["by_queue"] and self.link.connection
