@@ -80,6 +80,9 @@ func (u *upload) run(t transfer) (Blob, error) {
 	c, p := u.c, u.c.blobs
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if timer := c.timerOf(u.ctx); timer != nil {
+		u.isRepeat, timer.hasUploaded = timer.hasUploaded, true
+	}
 	if err := u.acquire(p.uploadSlots, "other uploads to finish"); err != nil {
 		return Blob{}, err
 	}

@@ -167,10 +167,11 @@ func (a answer) decode(ctx context.Context, c *Client, into any) error {
 
 // openCall is a call that its caller still waits for.
 type openCall struct {
-	news    wakeup
-	answers []answer
-	unread  int    // bytes in answers
-	err     *Error // ends the call after the answers
+	news     wakeup
+	deadline time.Time // that the broker has got; it counts from the call's arrival there
+	answers  []answer
+	unread   int    // bytes in answers
+	err      *Error // ends the call after the answers
 }
 
 // calls is the client's part for outgoing calls. Client.mu guards it.
@@ -291,12 +292,12 @@ func (p *calls) send(ctx context.Context, m *wire.Call, data []byte) (*openCall,
 		return nil, c.interrupted(ctx, "the answer")
 	}
 	left := callTimeMax
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline, ok := c.endOf(ctx); ok {
 		left = min(max(time.Until(deadline), time.Millisecond), callTimeMax)
 	}
 	p.last++
 	m.First, m.DeadlineMs = p.last, uint32(toMilliseconds(left))
-	call := &openCall{news: newWakeup()}
+	call := &openCall{news: newWakeup(), deadline: time.Now().Add(left)}
 	p.open[m.First] = call
 	c.send(wire.FrameKindCall, uint32(m.First), m, data)
 	return call, nil
@@ -318,7 +319,12 @@ func (p *calls) next(ctx context.Context, call *openCall) (answer, *Error) {
 	call.answers = call.answers[1:]
 	call.unread -= len(a.body.data) + answerOverhead
 	// The timers of the broker and the worker race with that of ctx. Whichever wins, the error must match context.DeadlineExceeded.
-	if deadline, ok := ctx.Deadline(); ok && a.err != nil && a.err.Code == ErrTimeout && time.Until(deadline) < 100*time.Millisecond {
+	deadline, ok := ctx.Deadline()
+	if c.timerOf(ctx) != nil {
+		deadline, ok = call.deadline, true
+	}
+	if ok && a.err != nil && a.err.Code == ErrTimeout && time.Until(deadline) < 100*time.Millisecond {
+		c.timerOf(ctx).expire()
 		return answer{}, c.await(ctx, call.news, "the answer", func() bool { return false }).withOutcome(true)
 	}
 	return a, nil

@@ -58,6 +58,7 @@ type Client struct {
 	over      *Error         // why all operations fail: the client is closed or displaced, or its credentials are refused
 	trouble   string         // why there is no connection
 	changed   chan struct{}  // closed by notify; nil while nothing waits
+	transit   transit
 	outbox
 
 	producer *producer
@@ -123,6 +124,7 @@ func newClient(config Config) *Client {
 		trouble:   "the broker has not answered",
 		outbox:    outbox{wakeup: make(chan struct{}, 1)},
 	}
+	c.transit.c = c
 	c.closing, c.endClosing = context.WithCancel(context.Background())
 	c.on[wire.FrameKindReply] = func(f wire.Frame) error {
 		m := f.Message.(*wire.Reply)
@@ -224,13 +226,6 @@ func (c *Client) hasIsolation() bool { return c.welcome.Features&wire.FeatureIso
 func (c *Client) nextNumber() uint32 {
 	c.number = max(c.number+1, 1)
 	return c.number
-}
-
-func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, c.config.Timeout)
 }
 
 // interrupted returns the error of a wait whose context has ended.

@@ -53,7 +53,8 @@ type Config struct {
 	// HILLOCK_TLS_SERVER_NAME. Their files are read again for each connection. If you set TLS and have a token, a tcp:// URL is refused.
 	TLS *tls.Config
 
-	// Timeout limits an operation whose context has no deadline. It does not limit the wait for a task's result. Default: 30 s.
+	// Timeout limits an operation whose context has no deadline. It does not limit the wait for a task's result, and does
+	// not end a transfer that makes progress. Default: 30 s.
 	Timeout time.Duration
 
 	// MaxPending is the number of unconfirmed tasks at which further submissions wait. They also wait while the unconfirmed payloads

@@ -85,6 +85,7 @@ func (c *Client) up(conn *connection, m *wire.Welcome) {
 	moved := c.inlineMax.Load() != 0 && c.welcome.Store != m.Store
 	c.conn, c.welcome, c.connected, c.out, c.woken = conn, *m, true, nil, false
 	c.move = wire.MoveStageNone
+	c.transit.connectionChanged()
 	c.probe = newProbe(c, time.Duration(m.HeartbeatMs)*time.Millisecond)
 	inlineMax := min(orDefault(m.BlobAbove, m.PayloadMax), m.PayloadMax)
 	c.taskInlineMax.Store(int64(orDefault(m.TaskBlobAbove, inlineMax))) // first, because firstWelcome looks at the other
@@ -102,6 +103,7 @@ func (c *Client) down(err *Error) {
 		c.probe.stop()
 	}
 	c.connected, err = false, orDefault(c.over, err)
+	c.transit.connectionChanged()
 	for number := range c.requests {
 		c.answer(number, nil, err.withOutcome(true))
 	}
@@ -137,7 +139,7 @@ type connection struct {
 	ctx    context.Context // its cause is the reason why the connection has ended
 	end    context.CancelCauseFunc
 	frames *wire.Reader
-	heard  func()       // called when bytes have arrived; nil during the handshake
+	heard  func(bool)   // called when bytes have arrived, with true if they continue a frame; nil during the handshake
 	silent atomic.Int32 // ticks of half a heartbeat since the last bytes arrived; a suspended process counts none
 	kept   atomic.Bool  // the broker's GOODBYE has asked for a new HELLO on the same socket
 }
@@ -153,7 +155,7 @@ func (conn *connection) Read(p []byte) (int, error) {
 	n, err := conn.Conn.Read(p)
 	conn.silent.Store(0)
 	if n > 0 && conn.heard != nil {
-		conn.heard()
+		conn.heard(conn.frames.InsideFrame())
 	}
 	return n, err
 }
@@ -172,10 +174,13 @@ func connectionError(err error) *Error {
 
 // serve uses the connection until it ends, and returns the reason. learn gets each list of the cluster's nodes.
 func (c *Client) serve(conn *connection, heartbeat time.Duration, learn func(nodes string, leaderFirst bool)) *Error {
-	conn.heard = func() {
+	conn.heard = func(continuesFrame bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.probe.heard()
+		if continuesFrame {
+			c.transit.moved()
+		}
 	}
 
 	var helpers sync.WaitGroup
@@ -208,9 +213,11 @@ func (c *Client) serve(conn *connection, heartbeat time.Duration, learn func(nod
 func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst bool)) error {
 	switch m := f.Message.(type) {
 	case *wire.Ping:
-		if f.Kind == wire.FrameKindPing && len(c.out) < writeBytes {
-			c.send(wire.FrameKindPong, f.Correlation, m)
-		} else if f.Kind == wire.FrameKindPong {
+		if f.Kind == wire.FrameKindPing {
+			c.onPing(f.Correlation, m)
+		} else if f.Correlation == markerCorrelation {
+			c.transit.markerReturned()
+		} else {
 			c.probe.pong(m.Echo)
 		}
 	case *wire.Move:
@@ -244,6 +251,16 @@ func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst boo
 		}
 	}
 	return nil
+}
+
+func (c *Client) onPing(correlation uint32, m *wire.Ping) {
+	if correlation == receiptCorrelation {
+		c.transit.moved()
+		c.probe.expect() // a receipt is no answer, so the probe still has to notice a broker that freezes now
+	}
+	if len(c.out) < writeBytes {
+		c.send(wire.FrameKindPong, correlation, m)
+	}
 }
 
 func (c *Client) writeFrames(conn *connection) {

@@ -22,7 +22,7 @@ const (
 	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit | wire.FeatureRepairs |
 		wire.FeatureFlow | wire.FeatureStartFirst | wire.FeatureMoves | wire.FeatureSteps | wire.FeatureKeys | featureRepeatedWelcome |
 		featureFailureDetails | wire.FeatureReasons | wire.FeatureSteps2 | wire.FeatureSteps3 |
-		wire.FeatureRenew | wire.FeatureFacts | wire.FeatureScratch | wire.FeatureIsolation
+		wire.FeatureRenew | wire.FeatureFacts | wire.FeatureScratch | wire.FeatureIsolation | featureReceipts
 
 	credentialsGrace = 10 * time.Second // how long a refused token or certificate file has to be replaced before operations fail
 	keptTimeout      = 5 * time.Second  // for the WELCOME of a new leader, on a connection that its follower has kept

@@ -93,7 +93,10 @@ func (p *probe) ping() {
 }
 
 func (p *probe) due() time.Time {
+	inTransitUntil := p.c.transit.movedAt.Add(p.heartbeat) // the PING or its PONG waits behind a transfer
 	switch {
+	case !p.pingedAt.IsZero() && inTransitUntil.After(p.pingedAt) && inTransitUntil.After(p.heardAt):
+		return inTransitUntil.Add(pongTimeout)
 	case p.pingedAt.After(p.heardAt):
 		return p.pingedAt.Add(pongTimeout)
 	case !p.pingedAt.IsZero():

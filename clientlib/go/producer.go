@@ -57,13 +57,9 @@ func (s *submission) isLarge() bool { return len(s.data) > frameBytes }
 // submissionGroup is the submissions of one method call.
 type submissionGroup struct {
 	completion
-	deadline time.Duration // of the goroutine that waits, since clockOrigin; 0 until there is one
-	async    bool          // it comes from SubmitAsync
-}
-
-func (g *submissionGroup) setDeadline(ctx context.Context) {
-	deadline, _ := ctx.Deadline()
-	g.deadline = deadline.Sub(clockOrigin)
+	ctx   context.Context // of the goroutine that waits; nil until there is one
+	timer *transitTimer   // of ctx; nil if that has a deadline
+	async bool            // it comes from SubmitAsync
 }
 
 type producer struct {
@@ -81,6 +77,9 @@ type producer struct {
 	inFlight, pending, pendingBytes int
 	largeSent                       int
 	asyncErr                        *Error // the first failure of SubmitAsync since the last Flush
+
+	highestConfirmed              uint64
+	confirmedAt, largeConfirmedAt time.Time
 
 	tookNothing bool // the broker's GOODBYE has said that it accepted no task of that connection
 
@@ -123,6 +122,41 @@ func (p *producer) endTurn(s *submission) {
 	}
 }
 
+// watch ties the group to the context of the goroutine that waits for it.
+func (p *producer) watch(ctx context.Context, group *submissionGroup) {
+	group.ctx, group.timer = ctx, p.c.timerOf(ctx)
+}
+
+// followLine restarts the timeout of ctx with each confirm, until one shows that the sequences below end are not waiting for their turn.
+func (p *producer) followLine(ctx context.Context, end uint64) {
+	p.c.timerOf(ctx).follow(func() (at time.Time) {
+		if p.highestConfirmed < end {
+			at = p.confirmedAt
+		}
+		return at
+	})
+}
+
+// followRoom restarts the timeout of ctx with each confirm that makes room for such a submission.
+func (p *producer) followRoom(ctx context.Context, s *submission) {
+	waitsForTurn := s.isLarge() && p.largeSent >= largeSentMax
+	p.c.timerOf(ctx).follow(func() time.Time {
+		if waitsForTurn {
+			return p.largeConfirmedAt
+		}
+		return p.confirmedAt
+	})
+}
+
+// isNearItsEnd reports whether the goroutine that waits for the group gives up within that time.
+func (p *producer) isNearItsEnd(group *submissionGroup, within time.Duration) bool {
+	if group.ctx == nil {
+		return false
+	}
+	end, _ := p.c.endOf(group.ctx)
+	return time.Until(end) < within
+}
+
 // admit waits until there is room for the submission.
 func (p *producer) admit(ctx context.Context, s *submission) *Error {
 	c := p.c
@@ -136,6 +170,7 @@ func (p *producer) admit(ctx context.Context, s *submission) *Error {
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
+	p.followRoom(ctx, s)
 	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool { return p.hasRoom(s) && c.over == nil })
 }
 
@@ -202,7 +237,8 @@ func (p *producer) wait(ctx context.Context, group *submissionGroup, list []subm
 	}
 	ctx, cancel := p.c.withTimeout(ctx)
 	defer cancel()
-	group.setDeadline(ctx)
+	p.watch(ctx, group)
+	p.followLine(ctx, p.end())
 	if group.wait(ctx, p.c); group.open == 0 {
 		return
 	}
@@ -391,7 +427,7 @@ func (p *producer) sendFrom(first *submission) {
 }
 
 func (p *producer) onConfirms(f wire.Frame) error {
-	m := f.Message.(*wire.Confirms)
+	m, now := f.Message.(*wire.Confirms), time.Now()
 	for _, run := range m.Runs {
 		var err *Error
 		if run.Code != wire.ErrorCodeOk {
@@ -403,12 +439,21 @@ func (p *producer) onConfirms(f wire.Frame) error {
 			} else if err != nil {
 				p.refuse(s, err)
 			} else {
+				p.noteConfirm(s, now)
 				p.resolve(s, run.FirstTask+sequence-run.FirstSeq, nil)
 			}
 		}
 	}
 	p.advance()
 	return nil
+}
+
+func (p *producer) noteConfirm(s *submission, now time.Time) {
+	p.highestConfirmed, p.confirmedAt = max(p.highestConfirmed, s.sequence), now
+	if s.isLarge() {
+		p.largeConfirmedAt = now
+	}
+	s.group.timer.restart(now)
 }
 
 func (p *producer) onRefused(frame uint32, m *wire.Error) {
@@ -435,7 +480,7 @@ func (p *producer) refuse(s *submission, err *Error) {
 			p.c.spawn(p.upload)
 		}
 	// Shortly before the deadline, a clear refusal is better than a retry whose outcome may stay unknown.
-	case !err.Code.temporary(), s.group.deadline != 0 && s.group.deadline-time.Since(clockOrigin) < pause+500*time.Millisecond:
+	case !err.Code.temporary(), p.isNearItsEnd(s.group, pause+500*time.Millisecond):
 		p.fail(s, err)
 	default:
 		if p.refused = append(p.refused, s); len(p.refused) == 1 {
@@ -498,6 +543,7 @@ func (c *Client) Flush(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, end := c.producer, c.producer.end()
+	p.followLine(ctx, end)
 	if err := c.waitUntil(ctx, "confirms", func() bool { return p.lowest >= end }); err != nil {
 		return err
 	}

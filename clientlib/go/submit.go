@@ -84,8 +84,8 @@ func (t *TaskType[In, Out]) SubmitMany(ctx context.Context, c *Client, inputs []
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var group submissionGroup
-	group.setDeadline(ctx)
 	c.mu.Lock()
+	c.producer.watch(ctx, &group)
 	c.producer.offer(ctx, &group, list)
 	c.producer.wait(ctx, &group, list)
 	c.mu.Unlock()

@@ -213,13 +213,30 @@ func (w *Worker) waitForIdle(ctx context.Context) bool {
 	}
 	ctx, cancel := w.c.withTimeout(ctx) // the rest depends on the broker
 	defer cancel()
-	if !w.idleUntil.IsZero() {
-		defer w.c.after(time.Until(w.idleUntil), w.c.notify).Stop()
-	}
-	for !w.idle() && ctx.Err() == nil && (w.idleUntil.IsZero() || time.Now().Before(w.idleUntil)) {
+	for !w.idle() && ctx.Err() == nil {
+		if w.idleUntil.IsZero() {
+			w.c.nextChange(ctx)
+			continue
+		}
+
+		left := w.idleStopLeft()
+		if left <= 0 {
+			break
+		}
+		timer := w.c.after(left, w.c.notify)
 		w.c.nextChange(ctx)
+		timer.Stop()
 	}
 	return w.idle()
+}
+
+// idleStopLeft is how long an idle worker still waits for the broker. An outcome that is on its way over a slow link extends that.
+func (w *Worker) idleStopLeft() time.Duration {
+	left := time.Until(w.idleUntil)
+	if w.leases > 0 {
+		left = max(left, time.Until(w.c.transit.movedAt.Add(idleStop)))
+	}
+	return left
 }
 
 // idle also waits for the reply to the SERVE that withdraws the handlers, so that no task arrives after Stop has returned.

@@ -61,6 +61,7 @@ func AppendFrame(dst []byte, kind FrameKind, correlation uint32, m Table, payloa
 type Reader struct {
 	in     *bufio.Reader
 	header [headerSize]byte
+	inside bool
 }
 
 // NewReader returns a Reader that buffers r.
@@ -68,6 +69,9 @@ func NewReader(r io.Reader) *Reader { return &Reader{in: bufio.NewReaderSize(r, 
 
 // Buffered returns the number of bytes that have arrived and that Next has not consumed.
 func (r *Reader) Buffered() int { return r.in.Buffered() }
+
+// InsideFrame reports whether Next has read a header, and waits for the rest of that frame. Call it from the stream's Read.
+func (r *Reader) InsideFrame() bool { return r.inside }
 
 // Next returns the next frame of a known kind. It fails with io.EOF if the stream ends between frames, with a *ProtocolError if the
 // frame is invalid, or with the error of the stream. Do not use the Reader after an error.
@@ -84,7 +88,9 @@ func (r *Reader) Next() (Frame, error) {
 			return Frame{}, &ProtocolError{ErrorCodeMalformed, fmt.Sprintf("invalid frame header: size %d, meta size %d", size, metaSize)}
 		}
 		body := make([]byte, size)
-		if _, err := io.ReadFull(r.in, body); err == io.EOF {
+		r.inside = true
+		_, err := io.ReadFull(r.in, body)
+		if r.inside = false; err == io.EOF {
 			return Frame{}, io.ErrUnexpectedEOF
 		} else if err != nil {
 			return Frame{}, err
