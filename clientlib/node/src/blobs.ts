@@ -5,6 +5,8 @@ import { shareClass } from "./copies.js";
 import { errorOf, invalid, refusal } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
+import { performance } from "./timing.js";
+import type { TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, PayloadKind } = wire;
@@ -178,6 +180,13 @@ export class Blobs {
   /** Uploads a payload or a result, and returns the bytes of its reference. */
   async store(data: Uint8Array, options: WaitOptions): Promise<Uint8Array> {
     return (await this.put(data, "", options)).toBytes();
+  }
+
+  /** `store` as a part of an operation. Each of its waits gets the client's timeout, or what is left of the operation's deadline. */
+  async storeWithin(data: Uint8Array, timer: TransitTimer, signal: WaitOptions["signal"]): Promise<Uint8Array> {
+    const reference = await this.store(data, { timeout: timer.isDeadline ? timer.remaining : undefined, signal });
+    timer.advance(performance.now());
+    return reference;
   }
 
   /** Downloads a payload or a result into memory. */

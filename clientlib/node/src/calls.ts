@@ -8,6 +8,7 @@ import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, predicate, type SubmitOptions, timeoutOf } from "./options.js";
 import { onAbort, performance } from "./timing.js";
 import { encoded } from "./values.js";
+import { TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind } = wire;
@@ -188,13 +189,16 @@ export class Calls {
     if (!(bufferMax > 0)) throw invalid(`bufferMax must be a positive number of bytes, got ${bufferMax}`);
     const given = timeoutOf(options.timeout, link.timeout), timeout = given === Infinity ? DEADLINE_MAX : given;
     if (timeout > DEADLINE_MAX) throw invalid(`the timeout of a call must be at most one day, got ${timeout} ms`);
-    const deadline = performance.now() + timeout;
+    const isDeadline = options.timeout !== undefined;
+    let deadline = performance.now() + timeout;
     const target = to ? parseAddress(to.address) : { service: definition.name, where: predicate(options.require ?? defaults.require) };
     const { trace, headers } = withTrace(this.hooks, options.trace ?? defaults.trace, { ...defaults.headers, ...options.headers });
     const data = input instanceof BlobRef ? input : await encodeInput(definition, input);
     let payload;
     try {
-      payload = await this.blobs.pack(data, { timeout, signal });
+      payload = await this.blobs.pack(data, { timeout: isDeadline ? timeout : undefined, signal });
+      const wasUploaded = payload.kind === wire.PayloadKind.Blob && !(data instanceof BlobRef);
+      if (wasUploaded && !isDeadline) deadline = performance.now() + timeout;
       while (!link.takesCalls) await link.ready({ timeout: left(deadline), signal }, false);
     } catch (error) {
       throw error instanceof HillockError && error !== signal?.reason ? withOutcome(error, false) : error;
@@ -227,7 +231,9 @@ export class Calls {
         const waitEnds = answers.length ? undefined : running.getStore()?.waitsFor({ type: definition.name, isCall: true });
         try {
           for (; ; answers = send()) { // again if the broker has returned the call before a move
-            const answer = (await answers.take({ signal, timeout: left(deadline) + DEADLINE_SLACK }))!;
+            const timer = new TransitTimer(link.transit, left(deadline) + DEADLINE_SLACK, isDeadline);
+            const answer = (await answers.take({ signal, timer }))!;
+            if (!isDeadline) deadline = Math.max(deadline, timer.end - DEADLINE_SLACK); // the broker counts from the call's arrival
             if (!wait || answer.item.code !== ErrorCode.Unavailable || answer.item.session) return answer;
             while (!link.takesCalls) await link.ready({ timeout: left(deadline), signal }, false);
           }

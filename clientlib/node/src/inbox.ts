@@ -1,5 +1,5 @@
 // A bounded queue between the handlers of incoming frames and the code that awaits them.
-import type { Link, WaitOptions } from "./link.js";
+import type { Limits, Link } from "./link.js";
 
 interface Taker<T> {
   resolve(item: T | undefined): void;
@@ -58,7 +58,7 @@ export class Inbox<T> {
     this.#first = this.#cost = 0;
   }
 
-  async take(options: WaitOptions): Promise<T | undefined> {
+  async take(options: Limits): Promise<T | undefined> {
     options.signal?.throwIfAborted();
     const next = this.#items[this.#first];
     if (next) {

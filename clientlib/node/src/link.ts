@@ -15,6 +15,7 @@ import { Counter, isUrgent, THREAD_CORRELATIONS } from "./thread/messages.js";
 import type { Failure, FromThread, Settings, ShortData, ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
 import { clearImmediate, clearTimeout, onAbort, performance, requireRealTimers, setImmediate, setTimeout, startTimer } from "./timing.js";
+import { MARKER, RECEIPT, Transit, TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
@@ -31,6 +32,11 @@ export interface WaitOptions {
   timeout?: number | undefined;
   /** Ends the wait. The operation then rejects with the signal's reason. */
   signal?: AbortSignal | undefined;
+}
+
+/** The limits of one of several waits of an operation. `timer` replaces `timeout`. */
+export interface Limits extends WaitOptions {
+  timer?: TransitTimer | undefined;
 }
 
 /** A piece of the session's state. */
@@ -79,6 +85,13 @@ export class Link {
   /** As the program has named it, so it is empty for the broker's default. */
   readonly namespace: string;
   readonly claims = new Claims();
+  readonly transit = new Transit({
+    sendMarker: () => {
+      this.send(FrameKind.Ping, {}, [], MARKER);
+      return this.connected;
+    },
+    poll: () => this.poll(),
+  });
 
   readonly #thread: Worker;
   readonly #port: MessagePort;
@@ -300,12 +313,17 @@ export class Link {
     };
   }
 
+  /** Starts the timeout of an operation: its own, or else the client's. */
+  timer(timeout: number | undefined): TransitTimer {
+    return new TransitTimer(this.transit, timeoutOf(timeout, this.timeout), timeout !== undefined);
+  }
+
   /** Runs an operation with a timeout and a signal. The function that `start` returns is called once, when the wait ends in any way. */
-  wait<T>(what: string, { timeout, signal }: WaitOptions, start: Start<T>): Promise<T> {
+  wait<T>(what: string, { timeout, signal, timer }: Limits, start: Start<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (signal && typeof signal.throwIfAborted !== "function") throw invalid("signal must be an AbortSignal");
       signal?.throwIfAborted();
-      const delay = timeoutOf(timeout, this.timeout);
+      const delay = timer ? timer.remaining : timeoutOf(timeout, this.timeout);
       if (this.#mayRetry) {
         [this.ended, this.#mayRetry] = [undefined, false];
         this.#post({ type: "retry" });
@@ -326,9 +344,15 @@ export class Link {
       };
       const fail = end<unknown>(reject);
       const removeListener = signal && onAbort(signal, () => fail(signal.reason));
-      const cancelTimer = startTimer(delay, () => {
+      let cancelTimer = startTimer(delay, () => {
         this.poll(); // the answer may have arrived while the event loop was busy
-        if (!state.over) fail(errorOf(ErrorCode.Timeout, `timed out waiting for ${what}${this.connected ? "" : `: ${this.#trouble}`}`));
+        if (state.over) return;
+
+        const expire = (): void => {
+          fail(errorOf(ErrorCode.Timeout, `timed out waiting for ${what}${this.connected ? "" : `: ${this.#trouble}`}`));
+        };
+        const due = timer ?? new TransitTimer(this.transit, delay, timeout !== undefined, performance.now() - delay);
+        cancelTimer = due.start(expire, true);
       });
       this.#keepAlive(1);
       try {
@@ -341,7 +365,7 @@ export class Link {
   }
 
   /** Resolves at once if `now` is true, and otherwise after the next WELCOME. */
-  ready(options: WaitOptions = {}, now = this.connected): Promise<wire.Welcome> {
+  ready(options: Limits = {}, now = this.connected): Promise<wire.Welcome> {
     return this.wait<wire.Welcome>("a connection", options, (resolve, reject) => {
       const waiter = { resolve, reject };
       if (now && this.welcome) resolve(this.welcome);
@@ -350,15 +374,14 @@ export class Link {
     });
   }
 
-  async request(request: wire.RequestInit, options: WaitOptions = {}): Promise<wire.Reply> {
+  async request(request: wire.RequestInit, options: Limits = {}): Promise<wire.Reply> {
     const what = `the reply to ${wire.enumName(wire.Verb, request.verb ?? 0).toLowerCase().replaceAll("_", " ")}`;
-    const end = performance.now() + timeoutOf(options.timeout, this.timeout);
-    const left = (): WaitOptions => ({ signal: options.signal, timeout: Math.max(end - performance.now(), 0) });
+    const limits = { signal: options.signal, timer: options.timer ?? this.timer(options.timeout) };
     let sent = false;
     let reply: Answer;
     try {
-      while (!this.takesRequests) await this.ready(left(), false);
-      reply = await this.wait<Answer>(what, left(), (resolve, reject) => {
+      while (!this.takesRequests) await this.ready(limits, false);
+      reply = await this.wait<Answer>(what, limits, (resolve, reject) => {
         const correlation = this.ask(FrameKind.Request, request, { resolve, reject });
         sent = true;
         if (this.#out.length >= EARLY_FLUSH_FRAMES && !this.#flushing) this.flush();
@@ -435,6 +458,7 @@ export class Link {
     try {
       this.#reader?.push(Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length));
       for (let frame; (frame = this.#reader?.next()); ) this.#dispatch(frame);
+      if (this.#reader?.isInsideFrame) this.transit.moved();
     } catch (error) {
       this.reconnect({ code: ErrorCode.Malformed, text: `bad frame: ${messageOf(error)}` });
     }
@@ -447,6 +471,10 @@ export class Link {
     } else if (frame.kind === FrameKind.Move) {
       this.move = frame.message.stage;
       this.send(FrameKind.Move, frame.message);
+    } else if (frame.kind === FrameKind.Ping) {
+      if (frame.correlation === RECEIPT) this.#takeReceipt(); // the thread answers every PING
+    } else if (frame.kind === FrameKind.Pong && frame.correlation === MARKER) {
+      this.transit.markerReturned();
     } else if (frame.kind === FrameKind.Pong && this.#probe?.pong(frame.message.echo)) {
       for (const waiter of this.#awaitingConnection) waiter.resolve(this.welcome!);
       this.touch(); // for the events that have waited
@@ -464,6 +492,11 @@ export class Link {
     }
   }
 
+  #takeReceipt(): void {
+    this.transit.moved();
+    this.#probe?.expect(); // a receipt is no answer, so the probe still has to notice a broker that freezes now
+  }
+
   #takeWaiter(correlation: number): Waiter<Answer> | undefined {
     const waiter = this.#replies.get(correlation);
     this.#replies.delete(correlation);
@@ -475,6 +508,7 @@ export class Link {
     const storeChanged = (this.welcome ?? welcome).store !== welcome.store;
     [this.#connection, this.welcome, this.connected, this.#reader] = [connection, welcome, true, new wire.FrameReader()];
     this.move = MoveStage.None;
+    this.transit.connectionChanged();
     this.#probe = this.#newProbe(welcome);
     this.log.info(`connected to ${url}`);
     for (const part of this.#parts) part.up?.(storeChanged);
@@ -486,6 +520,7 @@ export class Link {
     return new Probe(heartbeatMs, {
       ping: (echo) => this.send(FrameKind.Ping, { echo }),
       poll: () => this.poll(),
+      movedAt: () => this.transit.movedAt,
       reconnect: (text) => this.reconnect({ code: ErrorCode.Network, text }),
       reconnectLosesNothing: () => {
         const servesOrSubscribes = Atomics.load(this.#counters, Counter.Standing) > 0;
@@ -497,6 +532,7 @@ export class Link {
   #down(error: HillockError): void {
     this.#probe?.stop();
     this.#probe = undefined;
+    this.transit.connectionChanged();
     [this.connected, this.#reader, this.#out] = [false, undefined, []];
     for (const correlation of this.#replies.keys()) this.#takeWaiter(correlation)?.reject(error);
     for (const part of this.#parts) part.down?.(error);

@@ -7,7 +7,8 @@
 import { errorOf } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
 import { FRAME_BYTES, FRAME_ITEMS } from "./producer.js";
-import { performance, startTimer } from "./timing.js";
+import { performance } from "./timing.js";
+import type { TransitTimer } from "./transit.js";
 import { ErrorCode } from "./wire/index.js";
 
 interface Turn {
@@ -43,24 +44,23 @@ export class Order {
   constructor(private readonly link: Link) {}
 
   /**
-   * Runs `submit` when it is its turn, with the time that is left. The timeout restarts whenever a submission ahead is confirmed.
+   * Runs `submit` when it is its turn. The timer restarts whenever a submission ahead is confirmed.
    * `size` is Infinity if it is not known yet.
    */
   async inTurn<T extends { inline: boolean }>(
-    key: string, head: Buffer, size: number, timeout: number, signal: WaitOptions["signal"], submit: (timeout: number) => Promise<T>,
+    key: string, head: Buffer, size: number, timer: TransitTimer, signal: WaitOptions["signal"], submit: () => Promise<T>,
   ): Promise<T> {
     const line = this.#lines.get(key) ?? { waiting: new Set(), active: 0, confirmedAt: 0 };
     this.#lines.set(key, line);
-    const calledAt = performance.now();
-    const left = (): number => Math.max(Math.max(calledAt, line.confirmedAt) + timeout - performance.now(), 0);
+    timer.restart(performance.now());
     const turn: Turn = { head, size, admitted: false, start: () => undefined };
     try {
       await this.link.wait<void>("its turn", { timeout: Infinity, signal }, (resolve, reject) => {
         const expire = (): void => {
-          if (left() > 0) cancelTimer = startTimer(left(), expire);
-          else reject(errorOf(ErrorCode.Timeout, `timed out waiting for an earlier task with the ordering key "${key}"`));
+          reject(errorOf(ErrorCode.Timeout, `timed out waiting for an earlier task with the ordering key "${key}"`));
         };
-        let cancelTimer = startTimer(timeout, expire);
+        timer.lineAdvancedAt = () => line.confirmedAt;
+        const cancelTimer = timer.start(expire);
         turn.start = () => {
           line.waiting.delete(turn);
           resolve();
@@ -72,7 +72,9 @@ export class Order {
           line.waiting.delete(turn);
         };
       });
-      const outcome = await submit(left());
+      timer.restart(line.confirmedAt);
+      timer.lineAdvancedAt = undefined;
+      const outcome = await submit();
       line.confirmedAt = performance.now();
       if (outcome.inline && size <= FRAME_BYTES && !(line.accepted?.head.equals(head) && line.accepted.size > size)) line.accepted = turn;
       return outcome;

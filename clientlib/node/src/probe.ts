@@ -17,6 +17,8 @@ export interface ProbeHost {
   ping(echo: bigint): void;
   /** Handles what has arrived while the event loop was busy. */
   poll(): void;
+  /** When a transfer has last made progress. */
+  movedAt(): number;
   reconnectLosesNothing(): boolean;
   reconnect(why: string): void;
 }
@@ -75,7 +77,8 @@ export class Probe {
   }
 
   #due(): number {
-    if (this.#pingedAt !== undefined) return Math.max(this.#pingedAt, this.#heardAt) + PROBE_MS;
+    const inTransitUntil = this.host.movedAt() + this.heartbeatMs; // the PING or its PONG waits behind a transfer
+    if (this.#pingedAt !== undefined) return Math.max(this.#pingedAt, this.#heardAt, inTransitUntil) + PROBE_MS;
 
     // The broker would not let the session resume on a new connection any sooner.
     return this.#heardAt + (this.#inDoubt ? 0 : this.heartbeatMs);

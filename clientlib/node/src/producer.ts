@@ -8,6 +8,7 @@ import { isTemporary, refusal, type Cause, type HillockError } from "./errors.js
 import type { Link, Part } from "./link.js";
 import { flowOptionIn, tooOld } from "./options.js";
 import { performance, setTimeout } from "./timing.js";
+import type { TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 export const FRAME_ITEMS = 1024;
@@ -28,7 +29,7 @@ export interface Submission {
   readonly bytes: Uint8Array;
   /** It needs a frame of its own. */
   readonly alone: boolean;
-  readonly deadline: number;
+  readonly timer: TransitTimer;
   confirm(id: bigint): void;
   fail(error: HillockError): void;
   /** How often it was sent and not refused. Above 0, the outcome of an error is unknown. */
@@ -80,6 +81,8 @@ export class Producer implements Part {
   #refused: Submission[] = [];
   /** The broker's GOODBYE has said that it accepted no task of that connection. */
   #tookNothing = false;
+  #confirmedAt = 0;
+  #largeConfirmedAt = 0;
 
   constructor(private readonly link: Link) {
     link.add(this);
@@ -93,6 +96,12 @@ export class Producer implements Part {
   offer(one: Submission): void {
     this.#waiting.add(one);
     this.link.touch();
+  }
+
+  /** When the line in which it waits to be sent has last advanced, or 0 if it does not wait. */
+  lineAdvancedAt(one: Submission | undefined): number {
+    if (!one || !this.#waiting.has(one)) return 0;
+    return one.bytes.length > FRAME_BYTES && this.#large.size >= LARGE_SENT_MAX ? this.#largeConfirmedAt : this.#confirmedAt;
   }
 
   /** Must follow every end of a submission. */
@@ -132,6 +141,7 @@ export class Producer implements Part {
         if (this.#large.size >= LARGE_SENT_MAX) continue;
         this.#large.add(one);
       }
+      one.timer.advance(one.bytes.length > FRAME_BYTES ? this.#largeConfirmedAt : this.#confirmedAt);
       this.#waiting.delete(one);
       this.#open.set((one.sequence = this.#next++), one);
       this.#openBytes += one.bytes.length;
@@ -196,14 +206,22 @@ export class Producer implements Part {
   }
 
   #confirms(message: wire.Confirms): void {
+    const now = performance.now();
     for (const { firstSeq, firstTask, count, code } of message.runs) {
       const first = Number(firstSeq);
       for (let sequence = Math.max(first, this.#lowest); sequence < Math.min(first + count, this.#next); sequence++) {
         const one = this.#open.get(sequence);
         if (one && code) this.#refuse(one, code, message);
-        else one?.confirm(firstTask + BigInt(sequence - first));
+        else if (one) this.#confirm(one, firstTask + BigInt(sequence - first), now);
       }
     }
+  }
+
+  #confirm(one: Submission, id: bigint, now: number): void {
+    this.#confirmedAt = now;
+    if (one.bytes.length > FRAME_BYTES) this.#largeConfirmedAt = now;
+    one.timer.advance(now); // the tasks of a batch share it
+    one.confirm(id);
   }
 
   #refuse(one: Submission, code: number, message: { text: string; retryAfterMs: number } & Cause): void {
@@ -212,7 +230,7 @@ export class Producer implements Part {
     one.copies--; // a copy in an earlier connection still counts
     this.#endTurn(one);
     const pause = Math.min(message.retryAfterMs || 100, 60_000);
-    if (!isTemporary(code) || performance.now() + pause + LAST_TRY_MS > one.deadline) {
+    if (!isTemporary(code) || performance.now() + pause + LAST_TRY_MS > one.timer.end) {
       one.fail(refusal({ ...message, code }));
     } else if (this.#refused.push(one) === 1) {
       setTimeout(() => {

@@ -52,7 +52,7 @@ export interface ClientOptions {
   /** Take the identity from the session that has it. Default false. */
   force?: boolean | undefined;
   tls?: TlsOptions | undefined;
-  /** Milliseconds that an operation waits for the broker, unless it has its own timeout. Default 30,000. */
+  /** Milliseconds that an operation waits for the broker, unless it has its own timeout. A slow transfer gets longer. Default 30,000. */
   timeout?: number | undefined;
   /**
    * Milliseconds for which the event loop may be blocked before this client's workers count as stuck. They then give back the tasks that

@@ -6,11 +6,11 @@ import { encodeInput, type AnyDefinition } from "./definition.js";
 import { HillockError, invalid, messageOf, withOutcome } from "./errors.js";
 import { HeadCache } from "./head_cache.js";
 import type { Link, WaitOptions } from "./link.js";
-import { taskHead, timeoutOf, withDefaults, type SubmitOptions } from "./options.js";
+import { taskHead, withDefaults, type SubmitOptions } from "./options.js";
 import { Order } from "./order.js";
 import { keyBeside, Producer, type Submission } from "./producer.js";
 import { addMessage, LARGE_MESSAGE_ADVICE } from "./steps/messages.js";
-import { performance } from "./timing.js";
+import type { TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const HEAD_MAX = 16 << 10;
@@ -30,7 +30,7 @@ type Content = Uint8Array | BlobRef;
 
 /** What the steps of one submission share. */
 interface Progress {
-  deadline: number;
+  timer: TransitTimer;
   signal: AbortSignal | undefined;
   /** Its latest offer to the producer. */
   offer?: Submission;
@@ -120,22 +120,21 @@ export class Submitter {
     definition: AnyDefinition, input: unknown, options: SubmitOptions<never>, known?: Head, parent = currentParent(),
   ): Promise<bigint> {
     const { signal } = options;
-    const timeout = timeoutOf(options.timeout, this.link.timeout);
-    const progress: Progress = { deadline: performance.now() + timeout, signal };
+    const timer = this.link.timer(options.timeout);
+    const progress: Progress = { timer, signal };
     this.#unconfirmed++;
     try {
       let head = known ?? this.head(definition, input, options, parent);
       const content = input instanceof BlobRef ? input : encodeInput(definition, input, true);
       if (content instanceof Promise) content.catch(() => undefined); // it is awaited later, unless an earlier step fails
       if (this.needsWelcome(parent)) {
-        await this.link.ready({ timeout, signal });
+        await this.link.ready(progress);
         head = this.head(definition, input, options, parent);
       }
       const { orderKey } = head.fields;
       if (!orderKey) return await this.#send(head, content, progress);
       const size = content instanceof Uint8Array ? content.length : Infinity;
-      const { id } = await this.#order.inTurn(orderKey, head.bytes, size, timeout, signal, async (left) => {
-        progress.deadline = performance.now() + left;
+      const { id } = await this.#order.inTurn(orderKey, head.bytes, size, timer, signal, async () => {
         return { id: await this.#send(head, content, progress), inline: progress.offer?.head === head.bytes };
       });
       return id;
@@ -173,11 +172,11 @@ export class Submitter {
     const { signal } = options;
     const outcomes = new Array<Outcome | undefined>(inputs.length).fill(undefined);
     const offers = new Map<number, Submission>();
-    const deadline = performance.now() + timeoutOf(options.timeout, this.link.timeout);
-    const left = (): WaitOptions => ({ timeout: Math.max(deadline - performance.now(), 0), signal });
+    const timer = this.link.timer(options.timeout);
+    timer.advancedAt = () => this.#producer.lineAdvancedAt([...offers.values()].find((one) => one.sequence === 0));
     try {
-      const sizeMax = taskInlineMax(this.link.welcome ?? (await this.link.ready(left())));
-      await this.link.wait<void>("a confirm", left(), (resolve) => {
+      const sizeMax = taskInlineMax(this.link.welcome ?? (await this.link.ready({ timer, signal })));
+      await this.link.wait<void>("a confirm", { timer, signal }, (resolve) => {
         const settle = (at: number, outcome: Outcome | undefined): void => {
           this.#producer.remove(offers.get(at)!);
           offers.delete(at);
@@ -188,7 +187,7 @@ export class Submitter {
           const bytes = encodedNow(definition, input);
           if (!bytes || bytes.length > sizeMax) break; // it and the rest are submitted singly
           const one: Submission = {
-            head: head.bytes, fields: head.fields, key: head.key, flowKey: head.flowKey, bytes, alone: false, deadline,
+            head: head.bytes, fields: head.fields, key: head.key, flowKey: head.flowKey, bytes, alone: false, timer,
             copies: 0, sequence: 0, frame: 0,
             confirm: (id) => settle(at, id),
             fail: (error) => settle(at, error.code === "SPILL" ? undefined : { reason: reasonOf(error, signal, one) }),
@@ -210,20 +209,22 @@ export class Submitter {
   }
 
   async #send(head: Head, pending: Content | Promise<Content>, progress: Progress): Promise<bigint> {
-    const left = (): WaitOptions => ({ timeout: Math.max(progress.deadline - performance.now(), 0), signal: progress.signal });
+    const { timer, signal } = progress;
+    timer.advancedAt = () => this.#producer.lineAdvancedAt(progress.offer);
     const content = pending instanceof Promise ? await pending : pending;
-    const welcome = this.link.welcome ?? (await this.link.ready(left()));
+    const welcome = this.link.welcome ?? (await this.link.ready(progress));
     const { key, afterGroup, after, dedup } = head.fields;
     const alone = Boolean((key && !head.key) || afterGroup || after?.length || dedup);
     for (let again = false; ; again = true) {
       const inline = !again && content instanceof Uint8Array && content.length <= taskInlineMax(welcome);
-      const bytes = content instanceof BlobRef ? content.toBytes() : inline ? content : await this.blobs.store(content, left());
+      const bytes = content instanceof BlobRef ? content.toBytes()
+        : inline ? content : await this.blobs.storeWithin(content, timer, signal);
       const headBytes = inline ? head.bytes : encodeHead({ ...head.fields, payload: wire.PayloadKind.Blob });
       try {
-        return await this.link.wait<bigint>("a confirm", left(), (confirm, fail) => {
+        return await this.link.wait<bigint>("a confirm", progress, (confirm, fail) => {
           const one: Submission = {
             head: headBytes, fields: head.fields, key: inline ? head.key : undefined, flowKey: inline ? head.flowKey : undefined,
-            bytes, alone: alone || !inline, deadline: progress.deadline, confirm, fail, copies: 0, sequence: 0, frame: 0,
+            bytes, alone: alone || !inline, timer, confirm, fail, copies: 0, sequence: 0, frame: 0,
           };
           this.#producer.offer((progress.offer = one));
           return () => this.#producer.remove(one);

@@ -4,10 +4,10 @@ import { randomUUID } from "node:crypto";
 import { BlobRef, type Blobs } from "../blobs.js";
 import type { Payload } from "../definition.js";
 import { codeNumber, errorOf, HillockError, invalid, isTemporary } from "../errors.js";
-import type { Link, WaitOptions } from "../link.js";
-import { checkOptions, keyText, taskId, timeoutOf, type TaskIdLike } from "../options.js";
+import type { Limits, Link } from "../link.js";
+import { checkOptions, keyText, taskId, type TaskIdLike } from "../options.js";
 import { inlineMax } from "../submitter.js";
-import { performance, sleep } from "../timing.js";
+import { sleep } from "../timing.js";
 import * as wire from "../wire/index.js";
 import { VALUE_MAX } from "./entries.js";
 import { encodeMessage } from "./messages.js";
@@ -35,17 +35,17 @@ export function fitsInline(link: Link, data: Uint8Array): boolean {
  * Repeats a request after a lost connection or a temporary refusal, until the timeout. A full inbox is reported at once.
  * @internal
  */
-export async function persist(link: Link, request: wire.RequestInit, { timeout = Infinity, signal }: WaitOptions): Promise<wire.Reply> {
-  const end = performance.now() + timeout;
+export async function persist(link: Link, request: wire.RequestInit, limits: Limits): Promise<wire.Reply> {
+  const { signal, timer = link.timer(limits.timeout ?? Infinity) } = limits;
   for (let outcomeUnknown = false; ; ) {
     try {
-      return await link.request(request, { timeout: Math.max(end - performance.now(), 0), signal });
+      return await link.request(request, { timer, signal });
     } catch (error) {
       if (!(error instanceof HillockError) || signal?.aborted) throw error;
       error.outcomeUnknown = outcomeUnknown ||= error.outcomeUnknown;
       const delay = Math.min(error.retryAfter || 100, 60_000);
       const temporary = error.code === "NETWORK" || (isTemporary(codeNumber(error)) && error.code !== "QUEUE_FULL");
-      if (!temporary || link.ended || performance.now() + delay > end) throw error;
+      if (!temporary || link.ended || delay > timer.remaining) throw error;
       await sleep(delay, signal ?? NEVER);
     }
   }
@@ -68,15 +68,14 @@ export async function send(
 ): Promise<string> {
   const content = encodeMessage(topic, value, options);
   const request = { ...addressOf(task), verb: wire.Verb.TaskSend, name: topic, messageKey: keyText("key", options.key) || randomUUID() };
-  const end = performance.now() + timeoutOf(options.timeout, link.timeout);
-  const left = (): WaitOptions => ({ timeout: Math.max(end - performance.now(), 0), signal: options.signal });
-  await link.ready(left());
+  const timer = link.timer(options.timeout), { signal } = options;
+  await link.ready({ timer, signal });
   requireSteps(link);
   const { kind, bytes }: Payload = content instanceof Uint8Array && fitsInline(link, content)
     ? { kind: PayloadKind.Inline, bytes: content }
-    : { kind: PayloadKind.Blob, bytes: content instanceof BlobRef ? content.toBytes() : await blobs.store(content, left()) };
+    : { kind: PayloadKind.Blob, bytes: content instanceof BlobRef ? content.toBytes() : await blobs.storeWithin(content, timer, signal) };
   const forVersion04 = { code: kind, text: request.messageKey, worker: request.submitter };
-  const reply = await persist(link, { ...request, ...forVersion04, payloadKind: kind, payload: bytes }, left());
+  const reply = await persist(link, { ...request, ...forVersion04, payloadKind: kind, payload: bytes }, { timer, signal });
   if (reply.text) link.log.warn(reply.text);
   return String(reply.count);
 }

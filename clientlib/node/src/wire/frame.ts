@@ -107,6 +107,11 @@ export class FrameReader {
   /** Frames of these kinds are neither verified nor returned. */
   skipped: readonly number[] = [];
 
+  /** After `next` has returned undefined: true if a frame has begun. */
+  get isInsideFrame(): boolean {
+    return this.end > this.start;
+  }
+
   /** Adds received bytes. Afterwards, call `next` until it returns undefined. */
   push(chunk: Buffer): void {
     if (this.start === this.end) {

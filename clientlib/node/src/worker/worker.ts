@@ -9,6 +9,7 @@ import { sharedIntegers, Stage } from "../health/vitals.js";
 import { checkOptions, integer, milliseconds, paramsText, timeoutOf, UINT_MAX, WAIT_OPTIONS } from "../options.js";
 import { LOG_LEVELS } from "../task.js";
 import { clearTimeout, performance, setTimeout, startTimer } from "../timing.js";
+import { TransitTimer } from "../transit.js";
 import * as wire from "../wire/index.js";
 import { Backlog, type Batching } from "./backlog.js";
 import type { Exit } from "./exit.js";
@@ -360,7 +361,10 @@ export class LocalWorker {
       for (const job of this.#jobs) if (!job.isCall) job.recall();
       this.prefetch?.stop();
       this.left ||= !this.accepted || !this.registry.link.connected || this.options.byQueue === true;
-      if (this.#unsettled === 0) this.#graceTimers.push((this.#cancelIdleStop = startTimer(IDLE_STOP_MS, () => this.#giveUp())));
+      if (this.#unsettled === 0) {
+        const idleStop = new TransitTimer(this.registry.link.transit, IDLE_STOP_MS, this.#jobs.size === 0);
+        this.#graceTimers.push((this.#cancelIdleStop = idleStop.start(() => this.#giveUp())));
+      }
     }
     this.#checkClosed();
     if (this.#finish) this.#graceTimers.push(startTimer(grace, () => this.#abandonJobs(grace)));
@@ -388,7 +392,7 @@ export class LocalWorker {
   #limitAcknowledgementWait(): void {
     if (this.#closeIsBounded || this.#unsettled > 0 || !this.#finish) return;
     this.#closeIsBounded = true;
-    this.#graceTimers.push(startTimer(this.registry.link.timeout, () => this.#giveUp()));
+    this.#graceTimers.push(this.registry.link.timer(undefined).start(() => this.#giveUp()));
   }
 
   #giveUp(): void {

@@ -1,0 +1,33 @@
+"""scenarios_node_slow_links.py BUILD_DIR [TEST...]: the TypeScript library on a slow link."""
+
+import pathlib
+import shutil
+
+import toolchains
+from broker import main
+from slow_draws import payloads_arrive_whole_and_travel_once, program, waits_still_end
+
+HERE = pathlib.Path(__file__).resolve().parent
+
+
+def peer(scratch, style=""):
+    toolchains.make_node_project(scratch)
+    return program("env", f"STYLE={style}", "node", shutil.copy(HERE / "slow_peer.mjs", scratch))
+
+
+def slow_transfers_outlast_the_timeout_of_the_client(scratch):
+    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work"])
+
+
+def so_do_tasks_that_wait_behind_others(scratch):
+    for style in "single", "ordered":
+        (scratch / style).mkdir()
+        payloads_arrive_whole_and_travel_once(scratch / style, peer(scratch / style, style), ["batch"])
+
+
+def deadlines_and_unanswered_requests_still_time_out(scratch):
+    waits_still_end(scratch, peer(scratch))
+
+
+main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
+      deadlines_and_unanswered_requests_still_time_out])
