@@ -91,7 +91,7 @@ static bool spec_has_effect(uint64_t task, const char *effect)
 static void spec_cancel(struct hlk *client, uint64_t task)
 {
 	const struct msg_request cancel = { .verb = VERB_TASK_CANCEL, .tasks = { &task, 1 } };
-	struct exchange x = { .client = client, .deadline_ms = INT64_MAX };
+	struct exchange x = { .client = client, .timer.timeout_ms = HLK_FOREVER };
 	struct exchange_reply reply = { .count = 0 };
 	OK(exchange_request(&x, &cancel, &reply));
 	buf_free(&reply.page);
