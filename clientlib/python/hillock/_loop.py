@@ -41,18 +41,10 @@ class Inbox:
             resolve(waiter)
 
     async def filled(self, timeout: float | None) -> None:
-        def expire(seconds: float, transit_timer: TransitTimer | None = None) -> None:
-            nonlocal timer
-            transit_timer = transit_timer or TransitTimer(seconds, loop.time() - seconds)
-            if left := transit_timer.left():
-                timer = loop.call_later(left, expire, seconds, transit_timer)
-            else:
-                resolve(waiter, self.late())
-
         while not self.items:
             loop = asyncio.get_running_loop()
             waiter = loop.create_future()
-            timer = None if timeout is None else loop.call_later(timeout, expire, timeout)
+            timer = None if timeout is None else loop.call_later(timeout, self.expire, waiter, timeout)
             self.waiters.append(waiter)
             try:
                 await waiter
@@ -60,6 +52,18 @@ class Inbox:
                 self.waiters.remove(waiter)
                 if timer:
                     timer.cancel()
+
+    def expire(self, waiter: asyncio.Future[None], timeout: float, overtime: TransitTimer | None = None) -> None:
+        """Ends the wait, unless a slow transfer gives it more time."""
+        if waiter.done():
+            return
+
+        loop = waiter.get_loop()
+        overtime = overtime or TransitTimer(timeout, loop.time() - timeout)
+        if left := overtime.left():
+            loop.call_later(left, self.expire, waiter, timeout, overtime)
+        else:
+            resolve(waiter, self.late())
 
     async def get(self, timeout: float | None) -> Any:
         if not self.items:
