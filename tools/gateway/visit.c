@@ -76,7 +76,10 @@ static void on_tick(struct gateway *g, struct timer *t)
 		visit_expect(v);
 	v->notices = notices;
 	const bool is_timed = v->expects && (!v->at_desk || v->r->deadline.queued);
-	const bool late = is_timed && transit_left_ms(v->hlk, &v->answer_timer) == 0;
+	const int64_t left_ms = is_timed ? transit_left_ms(v->hlk, &v->answer_timer) : INT64_MAX;
+	const bool late = left_ms == 0;
+	if (!late && left_ms < MIN_OF(TICK_MS, g->cli->timeout_ms))
+		timer_set(g, t, left_ms);
 	if (late && !hlk_connected(v->hlk))
 		deadline_expire(v->r, HLK_UNAVAILABLE, "the broker is unreachable");
 	else if (late)
