@@ -167,7 +167,7 @@ func (w *Worker) Done() <-chan struct{} { return w.left }
 //
 // If ctx has no deadline, the broker gets the client's Timeout and those 5 seconds to acknowledge the outcomes, counted from the end
 // of the last handler. If it does not, Stop returns ErrTimeout, and those tasks may run again. A worker that runs no handler when
-// the stop begins waits at most 3.5 seconds for the broker.
+// the stop begins waits at most 3.5 seconds for the broker, unless an outcome is still crossing a slow link.
 //
 // A handler cannot wait for its own worker. With a handler's context, Stop only begins the stop, and returns ErrWrongState.
 func (w *Worker) Stop(ctx context.Context) error {
