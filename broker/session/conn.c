@@ -7,7 +7,7 @@
  *    it is given back when empty, to the shard, which keeps one.
  * 3. At most one send is in flight, of `sending`; new frames go to `out`. What is queued above out_buffer_max ends it.
  * 4. Every wait has an end: the handshake, silence and a close each have a deadline.
- * 5. A partial frame has frame_ms for each FRAME_STEP_BYTES. While it grows, its sender gets receipts (wire/msg/receipt.h). */
+ * 5. A partial frame has frame_ms for each FRAME_STEP_BYTES. While it grows slowly, its sender gets receipts (wire/msg/receipt.h). */
 #include <errno.h>
 
 #include "audit.h"
@@ -25,7 +25,7 @@ enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        SPARE_BYTES = 512 << 10, /* the largest memory for frames that is kept */
        SPARE_LEAST = 8 << 10 }; /* and given to one of which so much has come at once */
 
-enum { FRAME_STEP_BYTES = 16 << 10, RECEIPT_MS = 250 };
+enum { FRAME_STEP_BYTES = 16 << 10 };
 
 static struct io *io_of(const struct conn *c) { return conn_relayed_in(c) ? &c->s->config.cluster->relay->io : c->s->io; }
 static void set_paused(struct conn *c, bool paused) { io_of(c)->v->pause(io_of(c), c->io, paused); }
@@ -155,32 +155,17 @@ void conn_ping(struct conn *c)
 	send_ping(c, 0);
 }
 
-/* Input has just arrived. If it ends inside a frame, the client's own PINGs wait behind that frame, so it needs to hear from us. */
-static void plan_receipt(struct conn *c)
+/* Input has just arrived. If the link is slow, the client's own PINGs wait behind its frame, so it needs to hear from us.
+ * `waited_ms` has no time in which the broker did not read, because `in_ms` starts again after a pause. */
+static void send_receipt_if_due(struct conn *c, bool continues_frame, uint64_t waited_ms)
 {
-	struct shard *s = c->s;
-	if (conn_frame_progress_ms(c) == 0) {
-		if (c->traffic->receipt_ms != 0)
-			traffic_of(c)->receipt_ms = 0;
-		return;
-	}
-
-	const bool wants_receipt = c->session->features & FEATURE_RECEIPTS && frame_takes_receipts(buf_span(&c->traffic->in));
-	if (!wants_receipt) {
-		timer_sooner(s, &c->timer, c->out_ms + s->config.heartbeat_ms);
-	} else if (c->traffic->receipt_ms == 0) {
-		traffic_of(c)->receipt_ms = s->clock.now_ms + MIN_OF((uint32_t)RECEIPT_MS, s->config.heartbeat_ms / 2);
-		timer_sooner(s, &c->timer, c->traffic->receipt_ms);
-	}
-}
-
-static void send_due_receipt(struct conn *c)
-{
-	if (c->traffic->receipt_ms == 0 || c->traffic->receipt_ms > c->s->clock.now_ms)
+	const bool is_counting = continues_frame || c->traffic->arrival_ms > 0;
+	if (!is_counting || !(c->session->features & FEATURE_RECEIPTS))
 		return;
 
-	traffic_of(c)->receipt_ms = 0;
-	if (frame_takes_receipts(buf_span(&c->traffic->in)))
+	const uint32_t slow_ms = MIN_OF((uint32_t)SLOW_ARRIVAL_MS, c->s->config.heartbeat_ms / 2);
+	const bool is_slow = arrival_is_slow(&traffic_of(c)->arrival_ms, continues_frame, waited_ms, slow_ms);
+	if (is_slow && conn_frame_progress_ms(c) != 0 && frame_takes_receipts(buf_span(&c->traffic->in)))
 		send_ping(c, RECEIPT_CORRELATION);
 }
 
@@ -230,7 +215,6 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_error(c, ERR_TIMEOUT, "missed three heartbeats", 0, 0, true);
 		return;
 	}
-	send_due_receipt(c);
 	if (now - c->in_ms >= beat || now - c->out_ms >= beat)
 		conn_ping(c);
 	if (c->in_ms + 1000 < now)
@@ -242,10 +226,6 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_touch(c);
 	if (c->traffic->frame_ms)
 		next = MIN_OF(next, c->traffic->frame_ms + s->config.frame_ms);
-	if (conn_frame_progress_ms(c) != 0) /* a client's probe allows a heartbeat only one second of delay */
-		next = MIN_OF(next, c->out_ms + beat);
-	if (c->traffic->receipt_ms)
-		next = MIN_OF(next, c->traffic->receipt_ms);
 	if (c->slowed)
 		next = MIN_OF(next, c->traffic->slow_until_ms);
 	timer_set(s, t, next);
@@ -529,6 +509,8 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	shard_time(s);
 	if (c->closing)
 		return;
+	const bool continues_frame = conn_frame_progress_ms(c) != 0 && !c->slowed;
+	const uint64_t waited_ms = s->clock.now_ms - c->in_ms;
 	uint64_t frames = s->counters.frames_in_total;
 	c->bursts = bytes.len >= BURST_BYTES || (c->bursts && c->in_ms == s->clock.now_ms);
 	c->in_ms = s->clock.now_ms;
@@ -539,7 +521,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 		conn_plain(c, bytes);
 	if (c->session && !c->closing) {
 		slow_down(c, usage_received(c->session, bytes.len, (uint32_t)(s->counters.frames_in_total - frames)));
-		plan_receipt(c);
+		send_receipt_if_due(c, continues_frame, waited_ms);
 	}
 	traffic_rest(c);
 	if (s->conns.buffer_bytes > s->config.memory_max + s->config.memory_max / 2) /* one turn can bring input for thousands */

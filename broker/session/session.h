@@ -69,6 +69,7 @@ struct traffic {
 	uint64_t confirm_producer;
 	size_t in_need;
 	uint32_t handshake_bytes;
+	uint32_t arrival_ms;     /* the balance of arrival_is_slow */
 	/* It is needed while any byte from here on is not zero. */
 	struct head_cache *cache;
 	struct buf in;           /* the part of a frame that is there; several frames only while paused */
@@ -85,7 +86,6 @@ struct traffic {
 	uint32_t accounted_in;   /* the part of `accounted` that is input */
 	size_t accounted;        /* bytes counted in shard.buffer_bytes */
 	uint64_t frame_ms;       /* when the partial frame was begun, or last grew by FRAME_STEP_BYTES; 0 = none */
-	uint64_t receipt_ms;     /* when the client is told that more of it has arrived; 0 = nothing is to be told */
 	uint64_t held_ms;        /* since when its frame waits for memory, or its HELLO for a provider; 0 = it does not */
 	uint32_t items_done;     /* of the frame that is held, where its handler does it in pieces */
 	uint32_t unanswered;     /* submissions in the log that it waits for */

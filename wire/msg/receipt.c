@@ -5,6 +5,18 @@
 
 enum { FLAG_NO_RECEIPTS = 1 };
 
+bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, uint64_t waited_ms, uint32_t slow_ms)
+{
+	if (!continues_frame) {
+		*balance_ms = waited_ms < *balance_ms ? *balance_ms - (uint32_t)waited_ms : 0;
+		return false;
+	}
+
+	const bool is_slow = *balance_ms + waited_ms >= slow_ms;
+	*balance_ms = is_slow ? 0 : *balance_ms + (uint32_t)waited_ms;
+	return is_slow;
+}
+
 void frame_decline_receipts(struct buf *frame)
 {
 	const uint16_t flags = FLAG_NO_RECEIPTS;

@@ -9,7 +9,12 @@
 enum {
 	FEATURE_RECEIPTS = 1 << 29, /* of HELLO: the client wants receipts */
 	RECEIPT_CORRELATION = 1,
+	SLOW_ARRIVAL_MS = 250,
 };
+
+/* Call it when input arrives, `waited_ms` after the input before. `*balance_ms` gains the time that was spent inside a frame, and loses
+ * the time between frames. True: it has reached `slow_ms`, so the link is what the frames wait for. The balance then starts again. */
+bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, uint64_t waited_ms, uint32_t slow_ms);
 
 void frame_decline_receipts(struct buf *frame); /* for a frame that asks for no answer */
 bool frame_takes_receipts(struct span start);   /* `start`: as much of the frame as has arrived */
