@@ -92,6 +92,7 @@ void arrivals_timers(struct hlk *c)
 		a->progress = progress;
 		a->progress_ms = c->now_ms;
 	}
+	a->progress_ms = MAX_OF(a->progress_ms, c->transit.moved_ms); /* on a slow link, one chunk takes longer than STALL_MS */
 
 	if (arrivals_due_ms(c) > c->looked_ms)
 		return;
@@ -286,6 +287,7 @@ int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct len
 		if (progress != progress_of(c, transfer))
 			deadline_ms = MAX_OF(deadline_ms, client_now(c) + STALL_MS);
 		progress = progress_of(c, transfer);
+		deadline_ms = MAX_OF(deadline_ms, c->transit.moved_ms + STALL_MS);
 		code = client_wait(c, deadline_ms);
 	}
 	if (!w.done) {

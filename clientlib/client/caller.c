@@ -10,12 +10,14 @@
 #include "move.h"
 
 enum { LATE_MS = 100 }; /* the broker tells of the deadline, and knows why; we do where it does not */
+enum { DEFAULT_DEADLINE_MS = 10000 };
 #define SPILLED (1ull << 63)
 
 struct pending_call {
 	hlk_answer_fn *fn;
 	void *ctx;
 	int64_t deadline_ms;
+	struct transit_timer timer;      /* moves deadline_ms, unless the program has given that */
 	struct alarm alarm;
 	bool addressed;
 	bool direct;                     /* a handler waits for it: see waits.h */
@@ -227,7 +229,12 @@ static int batch_open(struct hlk *c, const struct hlk_call_options *o, uint32_t 
 	return error_set(c, (int)e, "%s", text);
 }
 
-static struct pending_call *pending_new(struct hlk *c, uint64_t number, hlk_answer_fn *fn, void *ctx, uint32_t deadline_ms)
+static uint32_t deadline_of(const struct hlk_call_options *o)
+{
+	return o->deadline_ms ? o->deadline_ms : DEFAULT_DEADLINE_MS;
+}
+
+static struct pending_call *pending_new(struct hlk *c, uint64_t number, hlk_answer_fn *fn, void *ctx, const struct hlk_call_options *o)
 {
 	struct caller *w = &c->caller;
 	struct pending_call *p = w->free;
@@ -235,7 +242,8 @@ static struct pending_call *pending_new(struct hlk *c, uint64_t number, hlk_answ
 		w->free = p->free;
 	else
 		ENSURE((p = malloc(sizeof *p)) != NULL);
-	*p = (struct pending_call){ .fn = fn, .ctx = ctx, .deadline_ms = c->now_ms + deadline_ms, .number = number, .told = number };
+	*p = (struct pending_call){ .fn = fn, .ctx = ctx, .deadline_ms = c->now_ms + deadline_of(o), .number = number, .told = number };
+	p->timer = (struct transit_timer){ .timeout_ms = deadline_of(o), .since_ms = c->now_ms, .is_deadline = o->deadline_ms != 0 };
 	map64_add(&w->pending, number, (uint64_t)(uintptr_t)p, &w->map_memory);
 	p->addressed = w->batch.to.session != 0;
 	alarm_set(&w->deadlines, &p->alarm, p->deadline_ms);
@@ -250,7 +258,7 @@ int hlk_call(struct hlk *c, const struct hlk_call_options *o, const void *payloa
 {
 	struct caller *w = &c->caller;
 	struct call_batch *b = &w->batch;
-	uint32_t deadline_ms = o->deadline_ms ? o->deadline_ms : 10000;
+	uint32_t deadline_ms = deadline_of(o);
 	if (c->closing)
 		return error_set(c, HLK_CLOSED, "the client is closing");
 	if (spill_needed(c, size, 0))
@@ -269,7 +277,7 @@ int hlk_call(struct hlk *c, const struct hlk_call_options *o, const void *payloa
 		b->number = client_correlation(c);
 		client_touch(c);
 	}
-	pending_new(c, w->next, fn, ctx, deadline_ms)->correlation = b->number;
+	pending_new(c, w->next, fn, ctx, o)->correlation = b->number;
 	const uint32_t bytes = (uint32_t)size;
 	buf_append(&b->sizes, &bytes, sizeof bytes);
 	buf_append(&b->payload, payload, size);
@@ -423,16 +431,34 @@ static void time_out(struct hlk *c, struct pending_call *p)
 	finish_with(c, p, HLK_TIMEOUT, "no reply before the deadline");
 }
 
+/* For a call whose deadline has passed: the time until it is looked at again, or 0 if no slow transfer gives it more. */
+static int64_t overtime_ms(struct hlk *c, struct pending_call *p)
+{
+	if (p->timer.is_deadline || !(p->spilled || was_sent(c, p)))
+		return 0;
+
+	if (p->spilled && p->spilled->transfer != 0)
+		transit_follow_blob(c, &p->timer, p->spilled->transfer);
+	const int64_t left_ms = transit_left_ms(c, &p->timer);
+	p->deadline_ms = p->timer.since_ms + p->timer.timeout_ms;
+	return left_ms;
+}
+
 void caller_timers(struct hlk *c, int64_t now_ms)
 {
 	struct caller *w = &c->caller;
 	for (struct alarm *due; (due = alarms_take(&w->deadlines, now_ms));) {
 		struct pending_call *p = CONTAINER_OF(due, struct pending_call, alarm);
-		if (was_sent(c, p) && now_ms < p->deadline_ms + LATE_MS) {
+		if (was_sent(c, p) && now_ms < p->deadline_ms + LATE_MS && p->timer.marker == 0) {
 			alarm_set(&w->deadlines, due, p->deadline_ms + LATE_MS);
 			continue;
 		}
-		time_out(c, p);
+
+		const int64_t left_ms = overtime_ms(c, p);
+		if (left_ms > 0)
+			alarm_set(&w->deadlines, due, client_now(c) + left_ms);
+		else
+			time_out(c, p);
 	}
 }
 
@@ -621,6 +647,10 @@ static void uploaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 			upload_failed(c, &f, span_str(done->text));
 		return;
 	}
+	if (!s->call->timer.is_deadline) { /* the upload does not count */
+		transit_restart(&s->call->timer, client_now(c));
+		s->call->deadline_ms = c->now_ms + DEFAULT_DEADLINE_MS;
+	}
 	send_alone(c, s->call, &s->batch, PAYLOAD_BLOB, spill_ref(&done->blob, &ref));
 	spilled_free(c, s->call);
 }
@@ -631,13 +661,12 @@ static struct pending_call *begin_alone(struct hlk *c, const struct hlk_call_opt
 {
 	struct caller *w = &c->caller;
 	struct address to;
-	uint32_t deadline_ms = o->deadline_ms ? o->deadline_ms : 10000;
 	int code = options_check(c, o, MIN_OF(size, (size_t)c->session.payload_max), &to);
 	if (code == HLK_OK)
-		code = batch_open(c, o, deadline_ms, &to);
+		code = batch_open(c, o, deadline_of(o), &to);
 	if (code != HLK_OK)
 		return NULL;
-	struct pending_call *p = pending_new(c, SPILLED | ++w->last_spilled, fn, ctx, deadline_ms);
+	struct pending_call *p = pending_new(c, SPILLED | ++w->last_spilled, fn, ctx, o);
 	*out = w->batch;
 	w->batch = (struct call_batch){ 0 };
 	return p;
@@ -726,12 +755,14 @@ static void lend_answer(const struct waiting *w)
 static int answer_wait_in_handler(struct hlk *c, struct waiting *w, uint64_t number)
 {
 	struct pending_call *p = told_find(&c->caller, number);
-	const int64_t deadline_ms = p->deadline_ms;
+	int64_t deadline_ms = p->deadline_ms; /* a copy, because `p` is free once the call is over */
 	int code = HLK_OK;
 	p->direct = true;
 	c->handlers.waits++;
 	while (!w->done && code == HLK_OK) {
-		if (client_now(c) >= deadline_ms + (was_sent(c, p) ? LATE_MS : 0))
+		const bool is_over = client_now(c) >= deadline_ms + (was_sent(c, p) ? LATE_MS : 0) && overtime_ms(c, p) == 0;
+		deadline_ms = p->deadline_ms;
+		if (is_over)
 			time_out(c, p);
 		else
 			code = client_wait(c, INT64_MAX);

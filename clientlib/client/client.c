@@ -318,12 +318,12 @@ void hlk_close(struct hlk *c, int timeout_ms)
 	c->closing = true;
 	/* An interrupt that came too late for another call must not cost the unconfirmed submissions. */
 	const bool interrupted_before = interrupt_take(c) != HLK_OK;
-	int64_t deadline = client_deadline(c, timeout_ms);
+	struct transit_timer timer = transit_timer_of_call(c, timeout_ms);
 	give_back_asked(c);
 	entries_retire(c);
 	refusal_review(c);
-	while (closing_waits(c) && !interrupt_pending(c) && client_turn(c, deadline) == HLK_OK)
-		;
+	while (closing_waits(c) && !interrupt_pending(c) && transit_turn(c, &timer) == HLK_OK)
+		transit_follow_blob(c, &timer, 0);
 	c->in_step = c->loop->in_step = true;
 	handlers_close(c);
 	close_callbacks(c);

@@ -49,7 +49,7 @@ void link_ping(struct hlk *c)
 bool link_has_large_reports(const struct hlk *c)
 {
 	enum { LARGE_BYTES = 4 << 10 };
-	return c->worker.spills || c->worker.kept_bytes + c->worker.payload.len > LARGE_BYTES;
+	return c->worker.spills || c->worker.kept_bytes + c->worker.payload.len + c->holder.queued > LARGE_BYTES;
 }
 
 uint32_t link_drops(const struct hlk *c) { return c->link.drops; }

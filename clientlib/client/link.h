@@ -18,7 +18,7 @@ void link_follow(struct hlk *c, const char *urls);
 int64_t link_heard_ms(const struct hlk *c);
 void link_ping(struct hlk *c);
 
-/* True while the broker has yet to acknowledge results that can take long on a slow link. */
+/* True while the broker has yet to get or acknowledge results and answers that can take long on a slow link. */
 bool link_has_large_reports(const struct hlk *c);
 
 /* Changes when the connection is lost, but not when a follower keeps it through a change of leader. */

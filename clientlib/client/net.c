@@ -560,12 +560,11 @@ static void read_all(struct hlk *c)
 			net_fail_closed(c, "", got == 0 ? 0 : errno);
 			return;
 		}
+		transit_read(c, l->in_from < l->in.len, c->now_ms - l->last_heard_ms);
 		l->in.len += (size_t)got;
 		probe_heard(c);
 		l->last_heard_ms = c->now_ms;
 		need = parse(c);
-		if (l->in_from < l->in.len)
-			transit_moved(c);
 		if (!c->mock && got < READ_BYTES / 2)
 			return; /* most likely all there was; if not, the descriptor says so */
 	}

@@ -1,5 +1,6 @@
 /* clientlib/client/transit.c: see transit.h. */
 #include "blob_impl.h"
+#include "wire/msg/receipt.h"
 
 enum {
 	MARKERS_HERE_MAX = 2,
@@ -37,6 +38,17 @@ void transit_moved(struct hlk *c)
 		c->transit.moved_ms = c->now_ms;
 }
 
+void transit_read(struct hlk *c, bool continues_frame, int64_t waited_ms)
+{
+	if (arrival_is_slow(&c->transit.arrival_ms, continues_frame, (uint64_t)MAX_OF(waited_ms, (int64_t)0), SLOW_ARRIVAL_MS))
+		transit_moved(c);
+}
+
+int64_t transit_still_ms(struct hlk *c)
+{
+	return c->transit.moved_ms == 0 ? INT64_MAX : client_now(c) - c->transit.moved_ms;
+}
+
 void transit_pong(struct hlk *c, uint32_t correlation)
 {
 	if (correlation != marker_correlation)
@@ -49,7 +61,7 @@ void transit_pong(struct hlk *c, uint32_t correlation)
 void transit_confirmed(struct hlk *c, uint64_t seq)
 {
 	c->transit.confirmed_seq = MAX_OF(c->transit.confirmed_seq, seq);
-	c->transit.confirmed_ms = c->now_ms;
+	c->transit.confirmed_ms = c->transit.moved_ms;
 }
 
 void transit_connection_changed(struct hlk *c)
@@ -80,7 +92,7 @@ struct transit_timer transit_timer_of_client(struct hlk *c)
 
 struct transit_timer transit_timer_of_call(struct hlk *c, int timeout_ms)
 {
-	return timer_or_deadline(c, timeout_ms, c->transit.scope != TRANSIT_ALL_TIMEOUTS);
+	return timer_or_deadline(c, timeout_ms, timeout_ms == 0 || c->transit.scope != TRANSIT_ALL_TIMEOUTS);
 }
 
 struct transit_timer transit_deadline(struct hlk *c, int timeout_ms)
@@ -90,7 +102,7 @@ struct transit_timer transit_deadline(struct hlk *c, int timeout_ms)
 
 void transit_restart(struct transit_timer *t, int64_t at_ms)
 {
-	if (at_ms <= t->since_ms)
+	if (at_ms < t->since_ms)
 		return;
 
 	t->since_ms = at_ms;

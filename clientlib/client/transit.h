@@ -1,11 +1,12 @@
 /* clientlib/client/transit.h: keeps the client's timeout from ending a slow transfer. Private; see ADR 111.
  *
- * 1. The connection *moves* when a receipt of the broker arrives (wire/msg/receipt.h), or a read ends inside a frame. A write shows
- *    nothing, because its bytes may only have reached a buffer.
+ * 1. The connection *moves* when a receipt of the broker arrives, or when a frame of the broker arrives slowly (wire/msg/receipt.h).
+ *    A write shows nothing, because its bytes may only have reached a buffer.
  * 2. If the connection has moved when a timeout runs out, the client sends a *marker*, which is a PING. Until that returns, the timeout
  *    counts from the last movement. The broker then has all that was sent before the marker.
  * 3. The next time, a second marker waits for an answer that is on its way. Its return ends the wait, whatever else is moving.
- * 4. The timeout starts again when an earlier submission is confirmed, because later ones may have waited in the client. */
+ * 4. When an earlier submission is confirmed, the timeout counts from the last movement and has its markers again, because later ones
+ *    may have waited in the client. Without movement a confirm extends nothing. */
 #pragma once
 
 #include <stdbool.h>
@@ -23,10 +24,11 @@ enum transit_scope {
 struct transit {
 	enum transit_scope scope;
 	int64_t moved_ms;
+	uint32_t arrival_ms;             /* the balance of arrival_is_slow */
 	uint32_t wanted, sent, returned; /* numbers of markers; one is under way at a time */
 	uint32_t connection;             /* changes when one begins or ends */
 	uint64_t confirmed_seq;          /* the highest that the broker has answered, */
-	int64_t confirmed_ms;            /* and when */
+	int64_t confirmed_ms;            /* and moved_ms at that time */
 };
 
 struct transit_timer {
@@ -43,9 +45,12 @@ void transit_set_scope(struct hlk *c, enum transit_scope scope);
 
 /* ---- what the connection reports ---- */
 void transit_moved(struct hlk *c);
+void transit_read(struct hlk *c, bool continues_frame, int64_t waited_ms);
 void transit_pong(struct hlk *c, uint32_t correlation);
 void transit_confirmed(struct hlk *c, uint64_t seq);
 void transit_connection_changed(struct hlk *c);
+
+int64_t transit_still_ms(struct hlk *c); /* since the connection has last moved; INT64_MAX: it never has */
 
 /* ---- timers. Each belongs to one client ---- */
 struct transit_timer transit_timer_new(struct hlk *c, int64_t timeout_ms); /* for a timeout that applies to a whole client */
