@@ -178,9 +178,7 @@ func (c *Client) serve(conn *connection, heartbeat time.Duration, learn func(nod
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.probe.heard()
-		if continuesFrame {
-			c.transit.moved()
-		}
+		c.transit.read(continuesFrame)
 	}
 
 	var helpers sync.WaitGroup

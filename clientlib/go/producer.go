@@ -78,8 +78,8 @@ type producer struct {
 	largeSent                       int
 	asyncErr                        *Error // the first failure of SubmitAsync since the last Flush
 
-	highestConfirmed              uint64
-	confirmedAt, largeConfirmedAt time.Time
+	highestConfirmed   uint64
+	movedBeforeConfirm time.Time // transit.movedAt at the last confirm
 
 	tookNothing bool // the broker's GOODBYE has said that it accepted no task of that connection
 
@@ -127,25 +127,18 @@ func (p *producer) watch(ctx context.Context, group *submissionGroup) {
 	group.ctx, group.timer = ctx, p.c.timerOf(ctx)
 }
 
-// followLine restarts the timeout of ctx with each confirm, until one shows that the sequences below end are not waiting for their turn.
+// followLine renews the timeout of ctx with each confirm on a slow link, until one shows that the sequences below end have had their turn.
 func (p *producer) followLine(ctx context.Context, end uint64) {
-	p.c.timerOf(ctx).follow(func() (at time.Time) {
+	timer := p.c.timerOf(ctx)
+	if timer == nil {
+		return
+	}
+	timer.advancedAt = func() (at time.Time) {
 		if p.highestConfirmed < end {
-			at = p.confirmedAt
+			at = p.movedBeforeConfirm
 		}
 		return at
-	})
-}
-
-// followRoom restarts the timeout of ctx with each confirm that makes room for such a submission.
-func (p *producer) followRoom(ctx context.Context, s *submission) {
-	waitsForTurn := s.isLarge() && p.largeSent >= largeSentMax
-	p.c.timerOf(ctx).follow(func() time.Time {
-		if waitsForTurn {
-			return p.largeConfirmedAt
-		}
-		return p.confirmedAt
-	})
+	}
 }
 
 // isNearItsEnd reports whether the goroutine that waits for the group gives up within that time.
@@ -170,7 +163,6 @@ func (p *producer) admit(ctx context.Context, s *submission) *Error {
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	p.followRoom(ctx, s)
 	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool { return p.hasRoom(s) && c.over == nil })
 }
 
@@ -427,7 +419,7 @@ func (p *producer) sendFrom(first *submission) {
 }
 
 func (p *producer) onConfirms(f wire.Frame) error {
-	m, now := f.Message.(*wire.Confirms), time.Now()
+	m := f.Message.(*wire.Confirms)
 	for _, run := range m.Runs {
 		var err *Error
 		if run.Code != wire.ErrorCodeOk {
@@ -439,7 +431,7 @@ func (p *producer) onConfirms(f wire.Frame) error {
 			} else if err != nil {
 				p.refuse(s, err)
 			} else {
-				p.noteConfirm(s, now)
+				p.noteConfirm(s)
 				p.resolve(s, run.FirstTask+sequence-run.FirstSeq, nil)
 			}
 		}
@@ -448,12 +440,9 @@ func (p *producer) onConfirms(f wire.Frame) error {
 	return nil
 }
 
-func (p *producer) noteConfirm(s *submission, now time.Time) {
-	p.highestConfirmed, p.confirmedAt = max(p.highestConfirmed, s.sequence), now
-	if s.isLarge() {
-		p.largeConfirmedAt = now
-	}
-	s.group.timer.restart(now)
+func (p *producer) noteConfirm(s *submission) {
+	p.highestConfirmed, p.movedBeforeConfirm = max(p.highestConfirmed, s.sequence), p.c.transit.movedAt
+	s.group.timer.restart(p.movedBeforeConfirm)
 }
 
 func (p *producer) onRefused(frame uint32, m *wire.Error) {

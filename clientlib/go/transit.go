@@ -1,11 +1,12 @@
 // Keeps Config.Timeout from ending a slow transfer. See ADR 111.
 //
-//  1. The connection moves when a receipt of the broker arrives, or a read ends inside a frame. A write shows nothing, because its bytes
-//     may only have reached a buffer.
+//  1. The connection moves when a receipt of the broker arrives, or when a frame of the broker arrives slowly. A write shows nothing,
+//     because its bytes may only have reached a buffer.
 //  2. If the connection has moved when a timeout runs out, the client sends a marker, which is a PING. Until that returns, the timeout
 //     counts from the last movement. The broker then has all that was sent before the marker.
 //  3. The next time, a second marker waits for an answer that is on its way. Its return ends the wait, whatever else is moving.
-//  4. The timeout starts again when the operation itself advances, for example by one task of a batch.
+//  4. When the operation itself advances, for example by one task of a batch, the timeout counts from the last movement and has its
+//     markers again. Without movement a confirm extends nothing.
 
 package hillock
 
@@ -22,6 +23,7 @@ const (
 	featureReceipts    = 1 << 29
 	receiptCorrelation = 1
 	markerCorrelation  = math.MaxUint32
+	slowArrival        = 250 * time.Millisecond
 	markersHereMax     = 2
 	markersMax         = 6           // so a link that always breaks before the end of a transfer does not keep the operation for ever
 	markerPollMax      = time.Second // between two looks whether a marker has returned
@@ -30,12 +32,26 @@ const (
 // transit is what the client knows of the bytes that are on their way. Client.mu guards it.
 type transit struct {
 	c                      *Client
-	movedAt                time.Time
-	wanted, sent, returned int // numbers of markers; one is under way at a time
-	connection             int // changes when one begins or ends
+	movedAt, readAt        time.Time
+	balance                time.Duration // the time spent inside frames, less the time between them
+	wanted, sent, returned int           // numbers of markers; one is under way at a time
+	connection             int           // changes when one begins or ends
 }
 
 func (x *transit) moved() { x.movedAt = time.Now() }
+
+// read notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement.
+func (x *transit) read(continuesFrame bool) {
+	now := time.Now()
+	if waited := now.Sub(x.readAt); continuesFrame {
+		x.balance += waited
+	} else {
+		x.balance = max(x.balance-waited, 0)
+	}
+	if x.readAt = now; x.balance >= slowArrival {
+		x.movedAt, x.balance = now, 0
+	}
+}
 
 // mark returns the number of a marker that follows all that has been sent.
 func (x *transit) mark() int {
@@ -119,18 +135,10 @@ func (t *transitTimer) Err() error {
 	return err
 }
 
-// restart notes that the operation has advanced at that time. t may be nil.
+// restart makes the timeout count from that time, unless it counts from a later one. t may be nil.
 func (t *transitTimer) restart(at time.Time) {
-	if t != nil && at.After(t.since) {
+	if t != nil && !at.Before(t.since) {
 		t.since, t.marker, t.markers, t.markersHere = at, 0, 0, 0
-	}
-}
-
-// follow replaces the source of the times at which the operation has advanced. t may be nil.
-func (t *transitTimer) follow(advancedAt func() time.Time) {
-	if t != nil {
-		t.end() // counts what the previous source knows
-		t.advancedAt = advancedAt
 	}
 }
 
