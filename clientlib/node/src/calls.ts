@@ -7,8 +7,8 @@ import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, predicate, type SubmitOptions, timeoutOf } from "./options.js";
 import { onAbort, performance } from "./timing.js";
-import { encoded } from "./values.js";
 import { TransitTimer } from "./transit.js";
+import { encoded } from "./values.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind } = wire;

@@ -455,10 +455,10 @@ export class Link {
   #read({ data, at }: { data: Uint8Array; at: number }): void {
     this.#arrived = at;
     this.#probe?.heard();
+    this.transit.read(this.#reader?.isInsideFrame ?? false);
     try {
       this.#reader?.push(Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length));
       for (let frame; (frame = this.#reader?.next()); ) this.#dispatch(frame);
-      if (this.#reader?.isInsideFrame) this.transit.moved();
     } catch (error) {
       this.reconnect({ code: ErrorCode.Malformed, text: `bad frame: ${messageOf(error)}` });
     }

@@ -81,8 +81,8 @@ export class Producer implements Part {
   #refused: Submission[] = [];
   /** The broker's GOODBYE has said that it accepted no task of that connection. */
   #tookNothing = false;
-  #confirmedAt = 0;
-  #largeConfirmedAt = 0;
+  /** `Transit.movedAt` at the last confirm. */
+  #movedBeforeConfirm = -Infinity;
 
   constructor(private readonly link: Link) {
     link.add(this);
@@ -98,10 +98,9 @@ export class Producer implements Part {
     this.link.touch();
   }
 
-  /** When the line in which it waits to be sent has last advanced, or 0 if it does not wait. */
+  /** When a slow link has last advanced the line in which it waits to be sent, or 0 if it does not wait. */
   lineAdvancedAt(one: Submission | undefined): number {
-    if (!one || !this.#waiting.has(one)) return 0;
-    return one.bytes.length > FRAME_BYTES && this.#large.size >= LARGE_SENT_MAX ? this.#largeConfirmedAt : this.#confirmedAt;
+    return one && this.#waiting.has(one) ? this.#movedBeforeConfirm : 0;
   }
 
   /** Must follow every end of a submission. */
@@ -141,7 +140,7 @@ export class Producer implements Part {
         if (this.#large.size >= LARGE_SENT_MAX) continue;
         this.#large.add(one);
       }
-      one.timer.advance(one.bytes.length > FRAME_BYTES ? this.#largeConfirmedAt : this.#confirmedAt);
+      one.timer.advance(this.#movedBeforeConfirm);
       this.#waiting.delete(one);
       this.#open.set((one.sequence = this.#next++), one);
       this.#openBytes += one.bytes.length;
@@ -206,21 +205,19 @@ export class Producer implements Part {
   }
 
   #confirms(message: wire.Confirms): void {
-    const now = performance.now();
     for (const { firstSeq, firstTask, count, code } of message.runs) {
       const first = Number(firstSeq);
       for (let sequence = Math.max(first, this.#lowest); sequence < Math.min(first + count, this.#next); sequence++) {
         const one = this.#open.get(sequence);
         if (one && code) this.#refuse(one, code, message);
-        else if (one) this.#confirm(one, firstTask + BigInt(sequence - first), now);
+        else if (one) this.#confirm(one, firstTask + BigInt(sequence - first));
       }
     }
   }
 
-  #confirm(one: Submission, id: bigint, now: number): void {
-    this.#confirmedAt = now;
-    if (one.bytes.length > FRAME_BYTES) this.#largeConfirmedAt = now;
-    one.timer.advance(now); // the tasks of a batch share it
+  #confirm(one: Submission, id: bigint): void {
+    this.#movedBeforeConfirm = this.link.transit.movedAt;
+    one.timer.advance(this.#movedBeforeConfirm); // the tasks of a batch share it
     one.confirm(id);
   }
 

@@ -1,17 +1,19 @@
 // Keeps the client's timeout from ending a slow transfer. See ADR 111.
 //
-// 1. The connection moves when a receipt of the broker arrives, or a read ends inside a frame. A write shows nothing, because its bytes may
-//    only have reached a buffer.
+// 1. The connection moves when a receipt of the broker arrives, or when a frame of the broker arrives slowly. A write shows nothing,
+//    because its bytes may only have reached a buffer.
 // 2. If the connection has moved when a timeout runs out, the client sends a marker, which is a PING. Until that returns, the timeout
 //    counts from the last movement. The broker then has all that was sent before the marker.
 // 3. The next time, a second marker waits for an answer that is on its way. Its return ends the wait, whatever else is moving.
-// 4. The timeout starts again when the operation itself advances, for example by one task of a batch.
+// 4. When the operation itself advances, for example by one task of a batch, the timeout counts from the last movement and has its markers
+//    again. Without movement a confirm extends nothing.
 
 import { performance, startTimer } from "./timing.js";
 
 /** Correlations of a PING. */
 export const RECEIPT = 1;
 export const MARKER = 0xffff_ffff;
+const SLOW_ARRIVAL_MS = 250;
 const MARKERS_HERE_MAX = 2;
 /** So a link that always breaks before the end of a transfer does not keep the operation for ever. */
 const MARKERS_MAX = 6;
@@ -33,11 +35,23 @@ export class Transit {
   returned = 0;
   #sent = 0;
   #wanted = 0;
+  /** The time spent inside frames, less the time between them. */
+  #balance = 0;
+  #readAt = 0;
 
   constructor(readonly host: TransitHost) {}
 
   moved(): void {
     this.movedAt = performance.now();
+  }
+
+  /** Notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement. */
+  read(continuesFrame: boolean): void {
+    const now = performance.now();
+    const waited = now - this.#readAt;
+    this.#readAt = now;
+    this.#balance = continuesFrame ? this.#balance + waited : Math.max(this.#balance - waited, 0);
+    if (this.#balance >= SLOW_ARRIVAL_MS) [this.movedAt, this.#balance] = [now, 0];
   }
 
   /** Returns the number of a marker that follows all that has been sent. */
@@ -92,7 +106,7 @@ export class TransitTimer {
 
   /** It restarts a deadline, too. */
   restart(at: number): void {
-    if (at <= this.since) return;
+    if (at < this.since) return;
     this.since = at;
     this.#marker = this.#markers = this.#markersHere = 0;
   }
