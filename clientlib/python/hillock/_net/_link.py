@@ -127,6 +127,7 @@ class Connection(asyncio.BufferedProtocol):
         return self.chunk
 
     def buffer_updated(self, nbytes: int) -> None:
+        self.link.transit.read(continues_frame=bool(self.buffer))
         self.buffer += self.chunk[:nbytes]
         self.silent = 0
         self.link.probe.heard()
@@ -139,8 +140,6 @@ class Connection(asyncio.BufferedProtocol):
                     self.link.take(self, kind, m)
         except ValueError as error:
             self.fail(error_of("Malformed", str(error)))
-        if self.buffer:
-            self.link.transit.moved()
 
     def fail(self, why: Error) -> None:
         self.why = self.why or why

@@ -1,7 +1,7 @@
 """Keeps the client's timeout from ending a slow transfer. See ADR 111.
 
-1. The connection *moves* when a receipt of the broker arrives, or a read ends inside a frame. A write shows nothing, because its bytes may
-   only have reached a buffer.
+1. The connection *moves* when a receipt of the broker arrives, or when a frame of the broker arrives slowly. A write shows nothing, because
+   its bytes may only have reached a buffer.
 2. If the connection has moved when a timeout runs out, the client sends a *marker*, which is a PING. Until that returns, the timeout counts
    from the last movement. The broker then has all that was sent before the marker.
 3. The next time, a second marker waits for an answer that is on its way. Its return ends the wait, whatever else is moving."""
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 FEATURE_RECEIPTS = 1 << 29
 RECEIPT, MARKER = 1, 0xFFFFFFFF  # correlations of a PING
+SLOW_ARRIVAL_S = 0.25
 MARKERS_HERE_MAX = 2
 MARKERS_MAX = 6  # so a link that always breaks before the end of a transfer does not keep the operation for ever
 POLL_MAX_S = 1  # between two looks whether a marker has returned
@@ -24,12 +25,21 @@ POLL_MAX_S = 1  # between two looks whether a marker has returned
 class Transit:
     def __init__(self, link: Link) -> None:
         self.link = link
-        self.moved_at = -math.inf
+        self.moved_at = self.read_at = -math.inf
+        self.balance = 0.0  # the seconds spent inside frames, less those between them
         self.wanted = self.sent = self.returned = 0  # numbers of markers; one is under way at a time
         self.connection = 0  # changes when one begins or ends
 
     def moved(self) -> None:
         self.moved_at = self.link.loop.time()
+
+    def read(self, continues_frame: bool) -> None:
+        """Notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement."""
+        now = self.link.loop.time()
+        waited, self.read_at = now - self.read_at, now
+        self.balance = self.balance + waited if continues_frame else max(self.balance - waited, 0)
+        if self.balance >= SLOW_ARRIVAL_S:
+            self.moved_at, self.balance = now, 0
 
     def mark(self) -> int:
         """Returns the number of a marker that follows all that has been sent. Any thread may call it."""
@@ -58,10 +68,11 @@ class ClientTimeout(float):
     """The timeout of a client, as opposed to that of one operation, which is a deadline. Arithmetic gives a plain float."""
 
     transit: Transit
+    whole: float  # more than its value if earlier waits of the operation have used a part of it
 
-    def __new__(cls, seconds: float, transit: Transit) -> ClientTimeout:
+    def __new__(cls, seconds: float, transit: Transit, whole: float = 0) -> ClientTimeout:
         timeout = super().__new__(cls, seconds)
-        timeout.transit = transit
+        timeout.transit, timeout.whole = transit, max(whole, seconds)
         return timeout
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -70,13 +81,16 @@ class ClientTimeout(float):
 
 def same_kind(timeout: float, seconds: float) -> float:
     """Returns `seconds` as a ClientTimeout if `timeout` is one."""
-    return ClientTimeout(seconds, timeout.transit) if isinstance(timeout, ClientTimeout) else seconds
+    return ClientTimeout(seconds, timeout.transit, timeout.whole) if isinstance(timeout, ClientTimeout) else seconds
 
 
 class TransitTimer:
     """Decides whether a timeout that began at `since` is over. You need one only once its seconds have passed."""
 
     def __init__(self, timeout: float, since: float) -> None:
+        if isinstance(timeout, ClientTimeout) and timeout.whole > timeout:  # a small rest would end between two receipts
+            timeout, since = same_kind(timeout, timeout.whole), since + timeout - timeout.whole
+
         self.timeout = timeout
         self.since = since
         self.marker = 0  # that it waits for

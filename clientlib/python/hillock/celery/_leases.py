@@ -628,4 +628,5 @@ class Leases(Part):
         until = self.link.loop.time() + timeout
         while (self.unanswered or self.lost.unpublished) and not self.link.over and self.link.loop.time() < until:
             await asyncio.sleep(0.005)
+            until = max(until, self.link.transit.moved_at + timeout)  # they may wait behind a slow transfer
         self.lost.close()
