@@ -120,6 +120,8 @@ static int call_run(struct cli *cli)
 	if (prints_json(cli))
 		output_begin(&cli->out, columns, COUNT_OF(columns));
 	options_of_call.deadline_ms = MIN_OF(options_of_call.deadline_ms, (uint32_t)cli_left_ms(cli, INT32_MAX));
+	if (!args_given(args, "deadline") && !args_given(args, "timeout"))
+		options_of_call.deadline_ms = 0; /* the library's default is the same, and allows for a slow transfer */
 	code = hlk_call_payload(cli->client, &options_of_call, &in.payload, answered, &asking, NULL);
 	input_free(&in);
 	if (code != HLK_OK)

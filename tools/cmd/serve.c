@@ -132,7 +132,7 @@ static int serve_run(struct cli *cli)
 	if (code == CLI_OK)
 		code = loop(&serve);
 	if (cli->client)
-		hlk_close(cli->client, crew_goodbye_ms(&serve.crew, cli->timeout_ms));
+		crew_goodbye(&serve.crew, cli->client, cli->timeout_ms);
 	cli->client = NULL;
 	crew_close(&serve.crew);
 	return code;

@@ -633,10 +633,8 @@ static int work_run(struct cli *cli)
 		code = work.exit_code;
 	}
 	work.quiet = true; /* the goodbye is no news */
-	if (cli->client) {
-		const bool has_time = work.exit_code != CLI_UNAVAILABLE && crew_deliver_results(&work.crew, cli->client, cli->timeout_ms);
-		hlk_close(cli->client, has_time ? crew_goodbye_ms(&work.crew, cli->timeout_ms) : 0);
-	}
+	if (cli->client)
+		crew_goodbye(&work.crew, cli->client, work.exit_code == CLI_UNAVAILABLE ? 0 : cli->timeout_ms);
 	cli->client = NULL;
 	crew_close(&work.crew);
 	free(work.waiting);

@@ -43,10 +43,10 @@ static void on_tick(struct gateway *g, struct timer *t)
 	bool lifted = d->lifted && r->client;
 	if (r->status && (!r->streams || r->ends))
 		return;
-	if (d->in_transit)
-		d->due_ms = g->now_ms + transit_left_ms(d->in_transit, &d->transit);
-	else if (lifted)
+	if (lifted)
 		d->due_ms = g->now_ms + timeout_ms - client_silent_ms(r->client, tick_ms);
+	else if (d->in_transit)
+		d->due_ms = g->now_ms + transit_left_ms(d->in_transit, &d->transit);
 	else if (!r->read && !r->waiting.in && !r->full)
 		d->due_ms = g->now_ms + tick_ms + limit_of(r);
 	if (g->now_ms < d->due_ms)
@@ -72,6 +72,12 @@ void deadline_set_in_transit(struct request *r, struct hlk *c, int64_t in_ms)
 	deadline_set(r, in_ms);
 	r->deadline.in_transit = c;
 	r->deadline.transit = transit_timer_new(c, in_ms);
+}
+
+void deadline_allow_transit(struct request *r, struct hlk *c)
+{
+	if (!r->deadline.in_transit)
+		deadline_set_in_transit(r, c, MAX_OF(MIN_OF(r->deadline.due_ms - r->g->now_ms, limit_of(r)), (int64_t)1));
 }
 
 void deadline_start(struct request *r)

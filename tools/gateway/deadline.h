@@ -26,5 +26,6 @@ void deadline_start(struct request *r);
 void deadline_set(struct request *r, int64_t in_ms); /* replaces the limit */
 /* The same for an answer that may wait behind other transfers of this client (transit.h). The client must outlast the request. */
 void deadline_set_in_transit(struct request *r, struct hlk *c, int64_t in_ms);
+void deadline_allow_transit(struct request *r, struct hlk *c); /* that, with the time that is left */
 /* Ends the request now, as its deadline would. */
 void deadline_expire(struct request *r, int code, const char *text);

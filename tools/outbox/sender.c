@@ -7,6 +7,7 @@
 #include <poll.h>
 
 #include "clientlib/client/outcome.h"
+#include "clientlib/client/transit.h"
 #include "clock.h"
 #include "relay.h"
 #include "task_head.h"
@@ -14,7 +15,7 @@
 enum {
 	STOP_MS = 3000,    /* for confirms after a signal, and again for the database */
 	WAVES_MS = 25,     /* after this, the other rows of ordered lanes wait for the next round */
-	ANSWER_MS = 60000, /* for the confirms of a wave, plus a millisecond for each KiB */
+	ANSWER_MS = 60000, /* for the confirms of a wave, plus a millisecond for each KiB, or from the last progress on a slow link */
 };
 
 bool sender_wait(void *relay, int fd, short events, int timeout_ms)
@@ -25,6 +26,8 @@ bool sender_wait(void *relay, int fd, short events, int timeout_ms)
 	const int64_t now = boot_ms();
 	if (fds[2].revents)
 		r->stop_at = now + STOP_MS;
+	if (hlk_unconfirmed(r->client) > 0 && transit_still_ms(r->client) < ANSWER_MS)
+		r->send_until = MAX_OF(r->send_until, now - transit_still_ms(r->client) + ANSWER_MS);
 	if (hlk_unconfirmed(r->client) > 0 && (now >= MIN_OF(r->send_until, r->lease.valid_until) || (r->stop_at && now >= r->stop_at)))
 		producer_withdraw_all(r->client, "the broker did not confirm in time");
 	if (fds[1].revents)

@@ -224,7 +224,8 @@ bool crew_step(struct crew *crew, struct job *job)
 	return job_step(job, &crew->fds[CREW_FDS + (job - crew->jobs) * JOB_PIPES], clock_ns());
 }
 
-bool crew_deliver_results(struct crew *crew, struct hlk *client, int timeout_ms)
+/* Closing removes the registration, and that would fail a call whose answer is still being uploaded. False: the timeout is over. */
+static bool deliver_results(struct crew *crew, struct hlk *client, int timeout_ms)
 {
 	if (!link_has_large_reports(client))
 		return true;
@@ -249,11 +250,19 @@ bool crew_deliver_results(struct crew *crew, struct hlk *client, int timeout_ms)
 	return true;
 }
 
-int crew_goodbye_ms(const struct crew *crew, int timeout_ms)
+static int goodbye_ms(const struct crew *crew, int timeout_ms)
 {
 	uint64_t now = clock_ns() / MS;
 	uint64_t end = crew->stop_ns / MS + (crew->worked_late ? crew->grace_ms + CREW_KILL_AFTER_MS + CREW_GOODBYE_MS : IDLE_STOP_MS);
 	return crew->stop_ns == 0 ? timeout_ms : (int)MIN_OF((uint64_t)timeout_ms, end > now ? end - now : 0);
+}
+
+void crew_goodbye(struct crew *crew, struct hlk *client, int timeout_ms)
+{
+	const bool has_time = timeout_ms != 0 && deliver_results(crew, client, timeout_ms);
+	if (crew->stop_ns)
+		transit_set_scope(client, TRANSIT_NO_TIMEOUT);
+	hlk_close(client, has_time ? goodbye_ms(crew, timeout_ms) : 0);
 }
 
 void crew_close(struct crew *crew)

@@ -49,10 +49,8 @@ void crew_forward(struct crew *crew, const void *data, size_t size);
 bool crew_errors_full(const struct crew *crew);
 /* Like cli_say, but never blocks. */
 void crew_say(struct crew *crew, const char *format, ...) PRINTF_LIKE(2, 3);
-/* Before the goodbye: lets large results reach the broker, within the grace period of a stop. False: the timeout is over. */
-bool crew_deliver_results(struct crew *crew, struct hlk *client, int timeout_ms);
-/* How long the goodbye may take. */
-int crew_goodbye_ms(const struct crew *crew, int timeout_ms);
+/* Lets large results and answers reach the broker, and closes the client. After a signal, the grace period limits that. */
+void crew_goodbye(struct crew *crew, struct hlk *client, int timeout_ms);
 void crew_close(struct crew *crew);
 /* Declares an entry and waits until the broker has it, however often that goes away. Then signals no longer end us by
  * themselves. CLI_OK, or the exit code after a message. */

@@ -174,7 +174,8 @@ static void call_send(struct visit *v, const struct hlk_payload *payload)
 	const struct hlk_call_options options = {
 		.service = address ? NULL : args->plain[0], .address = address, .type = type ? type : args->plain[0],
 		.where = args_text(args, args_given(args, "where") ? "where" : "params"), .all = a->all != NULL,
-		.stream = a->parts && !a->all, .deadline_ms = (uint32_t)args_number(args, "deadline"), .wait = args_number(args, "wait"),
+		.stream = a->parts && !a->all, .wait = args_number(args, "wait"),
+		.deadline_ms = args_given(args, "deadline") ? (uint32_t)args_number(args, "deadline") : 0, /* 0 allows for a slow transfer */
 		.trace = request_header(v->r, "traceparent"), .headers = &state, .header_count = tracestate_append(v->r, &state, 0),
 	};
 	v->leave = call_leave;

@@ -163,6 +163,8 @@ void talk_ask(struct talk *v, struct hlk *c, enum verb verb, uint64_t task, void
 {
 	struct gateway *g = v->r->g;
 	chain_leave(&v->node); /* its worker does not go on with it */
+	if (v->r->deadline.in_transit) /* and may end before it, together with its client */
+		deadline_start(v->r);
 	v->replied = fn;
 	v->question.replied = replied;
 	question_await(g, &v->question, c, deputy_ask(c, verb, task, questions_take_reply, g));

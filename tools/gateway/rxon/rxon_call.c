@@ -182,6 +182,7 @@ static void submit(struct skill_call *call)
 	if (rxon_submit_job(call->talk, options, params.len ? params : span_str("{}"), on_confirmed, call)) {
 		call->holds++;
 		r->deadline.expire = withdraw;
+		deadline_allow_transit(r, r->client->hlk);
 	}
 }
 

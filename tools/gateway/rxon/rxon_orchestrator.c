@@ -109,6 +109,7 @@ void rxon_submit(struct request *r)
 	if (rxon_submit_job(v, options, data, on_confirmed, r)) {
 		request_hold(r);
 		r->deadline.expire = withdraw;
+		deadline_allow_transit(r, r->client->hlk);
 	}
 }
 

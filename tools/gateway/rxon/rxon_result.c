@@ -192,6 +192,7 @@ static struct job *holder_of(const struct talk *v)
 static void settle(struct talk *v)
 {
 	struct rxon_worker *w = v->worker;
+	deadline_allow_transit(v->r, w->client->hlk);
 	if (settling(w, v->lease.task, v->lease.attempt))
 		return;
 	struct job *j = job_find(w, v->lease);
