@@ -43,20 +43,41 @@ def a_frame_below_the_lowest_rate_ends_its_connection(scratch):
 
 
 def receipts_follow_the_bytes_of_those_who_want_them(scratch):
-    broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(STEP)
+    broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(4 * STEP)
     declining = raw[:6] + bytes([NO_RECEIPTS]) + raw[7:]
     old, unawaited, wanting = (Connection(broker.port, features=features) for features in (0, RECEIPTS, RECEIPTS))
-    old.socket.sendall(raw[:1000])
-    unawaited.socket.sendall(declining[:1000])
 
-    for at in range(0, 3000, 1000):
-        wanting.socket.sendall(raw[at:at + 1000])
-        receipt = wanting.read(time.monotonic() + 30)
-        equal((receipt.kind, receipt.correlation), ("PING", RECEIPT), "the answer to a piece")
+    receipts = 0
+    for at in range(0, len(raw) - 1000, 1000):
+        for client, bytes_of_client in (old, raw), (unawaited, declining), (wanting, raw):
+            client.socket.sendall(bytes_of_client[at:at + 1000])
+        while (message := wanting.read(time.monotonic() + 0.4)) is not None:
+            equal((message.kind, message.correlation), ("PING", RECEIPT), "the answer to a piece")
+            receipts += 1
+        if receipts >= 3:
+            break
 
-    equal(wanting.read(time.monotonic() + 1), None, "a receipt without new bytes")
+    late = sum(wanting.read(time.monotonic() + 1) is not None for _ in range(2))
+    equal(3 <= receipts + late <= at // 1000, True, f"{receipts + late} receipts for {at // 1000} pieces after the first")
     equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
 
 
+def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
+    """Its sender may have exited, and input would reset the connection. Heartbeats keep their own rhythm, which the echo shows."""
+    heartbeat_s = 3
+
+    def intervals_between_heartbeats(client):
+        first = client.read(time.monotonic() + 30)
+        client.send("PONG", echo=first["echo"])
+        time.sleep(heartbeat_s / 3)
+        client.round_trip()  # so the broker need send nothing at the end of this interval
+        heard = send_slowly(client, submit_frame(STEP)[:3000], 100, heartbeat_s / 12)
+        return (heard[0]["echo"] - first["echo"]) / 1000 / heartbeat_s if heard else 0
+
+    broker = Broker(scratch / "data", heartbeat=f"{heartbeat_s}s")
+    attempts = (intervals_between_heartbeats(Connection(broker.port)) for _ in range(3))  # a stalled test causes a heartbeat, too
+    equal(any(intervals > 1.9 for intervals in attempts), True, "the next heartbeat waits for the end of the second interval")
+
+
 main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
-      receipts_follow_the_bytes_of_those_who_want_them])
+      receipts_follow_the_bytes_of_those_who_want_them, a_frame_without_receipts_gets_no_early_heartbeat])

@@ -5,20 +5,22 @@ import shutil
 
 import toolchains
 from broker import main
-from slow_draws import payloads_arrive_whole_and_travel_once, program, waits_still_end
+from slow_draws import payloads_arrive_whole_and_travel_once, program
+from slow_waits import overload_extends_no_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
 
 
 def peer(scratch, style=""):
-    shutil.copy(HERE / "slow_peer.go", scratch)
-    toolchains.make_go_project(scratch)
-    toolchains.go("build", "-o", "peer", "slow_peer.go", folder=scratch)
+    if not (scratch / "peer").exists():
+        shutil.copy(HERE / "slow_peer.go", scratch)
+        toolchains.make_go_project(scratch)
+        toolchains.go("build", "-o", "peer", "slow_peer.go", folder=scratch)
     return program("env", f"STYLE={style}", scratch / "peer")
 
 
 def slow_transfers_outlast_the_timeout_of_the_client(scratch):
-    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work"])
+    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work", "echo"])
 
 
 def so_do_tasks_that_wait_behind_others(scratch):
@@ -29,5 +31,10 @@ def deadlines_and_unanswered_requests_still_time_out(scratch):
     waits_still_end(scratch, peer(scratch))
 
 
+def an_overloaded_broker_extends_no_timeout(scratch):
+    for style in "", "single":
+        overload_extends_no_timeout(scratch, peer(scratch, style))
+
+
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
-      deadlines_and_unanswered_requests_still_time_out])
+      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

@@ -5,29 +5,35 @@ import shutil
 
 import toolchains
 from broker import main
-from slow_draws import payloads_arrive_whole_and_travel_once, program, waits_still_end
+from slow_draws import payloads_arrive_whole_and_travel_once, program
+from slow_waits import overload_extends_no_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
 
 
 def peer(scratch, style=""):
-    toolchains.make_node_project(scratch)
+    if not (scratch / "node_modules").exists():
+        toolchains.make_node_project(scratch)
     return program("env", f"STYLE={style}", "node", shutil.copy(HERE / "slow_peer.mjs", scratch))
 
 
 def slow_transfers_outlast_the_timeout_of_the_client(scratch):
-    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work"])
+    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work", "echo"])
 
 
 def so_do_tasks_that_wait_behind_others(scratch):
     for style in "single", "ordered":
-        (scratch / style).mkdir()
-        payloads_arrive_whole_and_travel_once(scratch / style, peer(scratch / style, style), ["batch"])
+        payloads_arrive_whole_and_travel_once(scratch, peer(scratch, style), ["batch"])
 
 
 def deadlines_and_unanswered_requests_still_time_out(scratch):
     waits_still_end(scratch, peer(scratch))
 
 
+def an_overloaded_broker_extends_no_timeout(scratch):
+    for style in "", "single":
+        overload_extends_no_timeout(scratch, peer(scratch, style))
+
+
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
-      deadlines_and_unanswered_requests_still_time_out])
+      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

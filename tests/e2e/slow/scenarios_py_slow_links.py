@@ -4,29 +4,34 @@ import pathlib
 import sys
 
 from broker import main
-from slow_draws import payloads_arrive_whole_and_travel_once, program, waits_still_end
+from slow_draws import payloads_arrive_whole_and_travel_once, program
+from slow_waits import overload_extends_no_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
 
 
-def peer(scratch, style=""):
+def peer(style=""):
     package = HERE.parents[2] / "clientlib/python"
     return program("env", f"STYLE={style}", f"PYTHONPATH={package}", sys.executable, "-B", HERE / "slow_peer.py")
 
 
 def slow_transfers_outlast_the_timeout_of_the_client(scratch):
-    payloads_arrive_whole_and_travel_once(scratch, peer(scratch), ["submit", "batch", "call", "work"])
+    payloads_arrive_whole_and_travel_once(scratch, peer(), ["submit", "batch", "call", "work", "echo"])
 
 
 def so_do_tasks_that_wait_behind_others(scratch):
     for style in "threads", "coroutines", "ordered":
-        (scratch / style).mkdir()
-        payloads_arrive_whole_and_travel_once(scratch / style, peer(scratch / style, style), ["batch"])
+        payloads_arrive_whole_and_travel_once(scratch, peer(style), ["batch"])
 
 
 def deadlines_and_unanswered_requests_still_time_out(scratch):
-    waits_still_end(scratch, peer(scratch))
+    waits_still_end(scratch, peer())
+
+
+def an_overloaded_broker_extends_no_timeout(scratch):
+    overload_extends_no_timeout(scratch, peer(), sizes=[10])  # in the line of large tasks, each confirm restarts the timeout
+    overload_extends_no_timeout(scratch, peer("threads"), sizes=[10])
 
 
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
-      deadlines_and_unanswered_requests_still_time_out])
+      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

@@ -6,19 +6,21 @@ A peer is a program with the arguments MODE TYPE FILE TIMEOUT_MS. Each line of t
     deadline  submits a line with that timeout as the operation's own
     call      calls with a line, and prints the answer
     work      runs one task, with the first line as the value of a step and the last as the result, and stops
-    result    the same without a step"""
+    echo      runs one task, with its payload as the result, and stops"""
 
 import dataclasses
-import math
+import json
 import os
 import pathlib
 import random
 import subprocess
+import tempfile
+import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from broker import HILLOCK, Broker, Process, contains, equal
-from slow_link import Pretender, SlowLink
+from broker import HILLOCK, Broker, Process, equal
+from slow_link import SlowLink
 
 SEED = int(os.environ.get("HILLOCK_SEED", 1))
 WAIT_S = 200
@@ -59,7 +61,7 @@ def draws(modes: Sequence[str]) -> list[Draw]:
             shapes += [("submit", [near(THRESHOLDS[0], 1) for _ in range(rng.randrange(16, 24))]),
                        ("submit", [rng.randrange(2 << 10, 64 << 10) for _ in range(40)])]
             continue
-        own = {"submit": THRESHOLDS[2], "call": THRESHOLDS[0], "result": THRESHOLDS[0]}.get(mode, THRESHOLDS[1])
+        own = {"submit": THRESHOLDS[2], "call": THRESHOLDS[0], "echo": THRESHOLDS[2]}.get(mode, THRESHOLDS[1])
         for size in near(own, -1), near(own, 1), near(rng.choice([one for one in THRESHOLDS if one != own]), -1):
             shapes.append((mode, [size, near(THRESHOLDS[0], rng.choice([-1, 1]))] if mode == "work" else [size]))
 
@@ -73,19 +75,37 @@ def holds(stored: str, line: str, what: str) -> None:
     equal(line in stored and len(stored) < len(line) + 32, True, f"{what} is whole; it has {len(stored)} of {len(line)} bytes")
 
 
-def carry(draw: Draw, peer: Peer, broker: Broker, scratch: pathlib.Path, timeout_s: float, stall_s: float, connections: int) -> None:
-    kind, file, rng = f"slow.draw{draw.number}", scratch / f"lines{draw.number}", random.Random(f"{SEED} {draw.number}")
+@dataclasses.dataclass
+class Site:
+    folder: pathlib.Path
+    broker: Broker
+    port: int  # that the slow link leads to
+    heartbeat_s: float
+    timeout_s: float
+    connections: int  # that a peer may open
+
+
+def carry(draw: Draw, peer: Peer, site: Site) -> None:
+    time.sleep(draw.number * 0.3)  # peers that all start at once would use up their timeout for the start
+    broker = site.broker
+    kind, file, rng = f"slow.draw{draw.number}", site.folder / f"lines{draw.number}", random.Random(f"{SEED} {draw.number}")
     lines, total = [rng.randbytes(size // 2).hex() for size in draw.sizes], sum(draw.sizes)
     file.write_text("\n".join(lines))
     if draw.mode == "call":
         Process([HILLOCK, "--server", broker.url, "serve", kind, "--exec", "cat"]).wait_for("serving")
-    task = broker.run("submit", kind, "--payload", "{}", "-o", "id").strip() if draw.mode in ("work", "result") else ""
+    task = ""
+    if draw.mode in ("work", "echo"):
+        file.with_suffix(".json").write_text(json.dumps({"text": lines[0]} if draw.mode == "echo" else {}))
+        task = broker.run("submit", kind, "--file", file.with_suffix(".json"), "-o", "id").strip()
 
-    rate = (draw.sizes[0] if draw.mode == "work" else total) / (draw.timeouts * timeout_s)
-    link = SlowLink(broker.port, rate, draw.buffered, int(total * draw.trouble_at) if draw.trouble else None,
-                    stall_s if draw.trouble == "stall" else 0)
+    seconds = draw.timeouts * site.timeout_s
+    if draw.mode == "echo":  # the download also outlasts the broker's limit of three heartbeats
+        seconds = max(seconds, 5 * site.heartbeat_s)
+    rate = (draw.sizes[0] if draw.mode == "work" else total) / seconds
+    link = SlowLink(site.port, rate, draw.buffered, int(total * draw.trouble_at) if draw.trouble else None,
+                    site.heartbeat_s / 2 if draw.trouble == "stall" else 0)
     try:
-        done = peer(draw.mode, kind, file, int(timeout_s * 1000), link.url)
+        done = peer(draw.mode, kind, file, int(site.timeout_s * 1000), link.url)
     finally:
         link.close()
     equal(done.returncode, 0, f"the exit status, after {done.stderr[-500:]}")
@@ -101,20 +121,19 @@ def carry(draw: Draw, peer: Peer, broker: Broker, scratch: pathlib.Path, timeout
             holds(broker.run("task", "payload", task), line, f"the payload of task {task}")
 
     if draw.trouble != "cut":
-        equal(link.dials <= connections, True, f"{link.dials} connections")
+        equal(link.dials <= site.connections, True, f"{link.dials} connections")
         equal(max(link.passed.values()) < total + OVERHEAD + 128 * len(lines), True, f"{total} bytes travel once: {link.passed}")
 
 
 def payloads_arrive_whole_and_travel_once(scratch: pathlib.Path, peer: Peer, modes: Sequence[str], fixed_timeout_s: float = 0,
-                                          connections: int = 1) -> None:
+                                          connections: int = 1, port_of: Callable[[Broker], int] = lambda broker: broker.port) -> None:
     """An overloaded machine can stall for longer than a timer. So a draw that fails is repeated with everything four times as slow."""
     def failures(chosen: list[Draw], scale: int) -> list[tuple[Draw, BaseException]]:
-        folder = scratch / f"scale{scale}"
-        folder.mkdir()
+        folder = pathlib.Path(tempfile.mkdtemp(dir=scratch))
         broker = Broker(folder / "data", heartbeat=f"{scale}s", frame_timeout=f"{2 * scale}s", session_grace="1m")
+        site = Site(folder, broker, port_of(broker), scale, fixed_timeout_s or 2 * scale, connections)
         with ThreadPoolExecutor(len(chosen)) as pool:
-            timeout_s = fixed_timeout_s or 2 * scale
-            runs = [pool.submit(carry, draw, peer, broker, folder, timeout_s, 0.5 * scale, connections) for draw in chosen]
+            runs = [pool.submit(carry, draw, peer, site) for draw in chosen]
         return [(draw, error) for draw, run in zip(chosen, runs) if (error := run.exception())]
 
     failed = failures(draws(modes), 1)
@@ -123,30 +142,3 @@ def payloads_arrive_whole_and_travel_once(scratch: pathlib.Path, peer: Peer, mod
     if failed:
         failed = failures([draw for draw, _ in failed], 4)
     equal([f"{draw}: {error}" for draw, error in failed], [], f"failed draws of seed {SEED}")
-
-
-def waits_still_end(scratch: pathlib.Path, peer: Peer, mode: str = "submit") -> None:
-    """Each peer would wait for ever, and so exceed WAIT_S, if its timer took these receipts for more than they are."""
-    file = scratch / "line"
-    file.write_text("small")
-
-    def times_out(mode: str, server: Pretender) -> int:
-        try:
-            done = peer(mode, "slow.unanswered", file, 2000, server.url)
-        finally:
-            server.close()
-        equal(done.returncode != 0, True, "it fails")
-        contains(done.stderr.lower(), "timed out")
-        return server.markers
-
-    frozen = Pretender(20, pongs=False, heartbeat_ms=5000)
-    with ThreadPoolExecutor(4) as pool:
-        probing = pool.submit(peer, mode, "slow.unanswered", file, 30_000, frozen.url)
-        busy = pool.submit(times_out, mode, Pretender(math.inf, pongs=True))
-        stalled = pool.submit(times_out, mode, Pretender(20, pongs=False))
-        deadline = pool.submit(times_out, "deadline", Pretender(math.inf, pongs=False))
-    equal(busy.result() <= 2, True, "other traffic keeps an unanswered request for two markers at most")
-    equal(stalled.result() <= 1, True, "one marker is under way at a time")
-    equal(deadline.result(), 0, "markers for a deadline")
-    equal(probing.result().returncode != 0, True, "it fails")
-    equal(frozen.redialled_at - frozen.receipt_at < 14.5, True, "the probe leaves a frozen broker after 6 s, and heartbeats after 15 s")

@@ -1,4 +1,4 @@
-"""A link of limited speed in front of a broker, and a server that only pretends to be one."""
+"""A link of limited speed in front of a broker, and servers that only pretend to be one."""
 
 import contextlib
 import math
@@ -9,7 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Optional
 
-from wire import CODES, KINDS, Closed, Connection, frame
+from broker import SCHEME
+from wire import CODES, KINDS, Closed, Connection, Message, frame
 
 RECEIPTS = 1 << 29
 RECEIPT, MARKER = 1, 0xFFFFFFFF
@@ -23,9 +24,9 @@ def in_background(work: Callable[..., None], *args: object) -> None:
 
 
 class Server:
-    def __init__(self) -> None:
+    def __init__(self, scheme: str = "tcp") -> None:
         self.listener = socket.create_server(("127.0.0.1", 0))
-        self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.url = f"{scheme}://127.0.0.1:{self.listener.getsockname()[1]}"
         self.sockets = [self.listener]
         self.dials = 0
         in_background(self.accept)
@@ -57,7 +58,7 @@ class SlowLink(Server):
         self.host = host
         self.port, self.rate, self.buffered, self.trouble_at, self.stall_s = port, rate, buffered, trouble_at, stall_s
         self.passed = {"up": 0, "down": 0}
-        super().__init__()
+        super().__init__(SCHEME)
 
     def serve(self, client: socket.socket) -> None:
         broker = socket.create_connection((self.host, self.port))
@@ -89,35 +90,67 @@ class SlowLink(Server):
 
 
 class Pretender(Server):
-    """Welcomes clients, and answers none of their requests. It sends `receipts` receipts, and PONGs if `pongs` is set.
+    """Welcomes a client, and answers none of its requests. It sends `receipts` receipts, and PONGs if `pongs` is set.
 
     It refuses a second connection for good."""
 
     def __init__(self, receipts: float, pongs: bool, heartbeat_ms: int = 600_000) -> None:
         self.receipts, self.pongs, self.heartbeat_ms = receipts, pongs, heartbeat_ms
         self.markers = 0
-        self.receipt_at = self.redialled_at = math.inf
         super().__init__()
 
     def serve(self, client: socket.socket) -> None:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         peer = Connection.__new__(Connection)
         peer.socket, peer.buffer = client, bytearray()
         peer.read(time.monotonic() + 600)
         if self.dials > 1:
-            self.redialled_at = min(self.redialled_at, time.monotonic())
             return client.sendall(frame("ERROR", {"code": CODES["VERSION"], "kind": KINDS["HELLO"], "fatal": True}))
 
-        client.sendall(frame("WELCOME", {"version": 1, "features": 16384, "epoch": 1, "heartbeat_ms": self.heartbeat_ms, "window_max": 100,
-                                         "payload_max": 1 << 20, "frame_payload_max": 4 << 20, "blob_above": 1 << 18}))
+        peer.send("WELCOME", version=1, features=16384, epoch=1, heartbeat_ms=self.heartbeat_ms, window_max=100, payload_max=1 << 20,
+                  frame_payload_max=4 << 20, blob_above=1 << 20)
         while True:
             message = peer.read(time.monotonic() + 0.05)
-            if message is None and self.receipts > 0:
-                self.receipts -= 1
-                peer.send("PING", correlation=RECEIPT)
-                self.receipt_at = time.monotonic()
-            elif message is not None and message.kind == "GOODBYE":
+            if message is None:
+                self.idle(peer)
+            elif message.kind == "GOODBYE":
                 return client.shutdown(socket.SHUT_RDWR)
-            elif message is not None and message.kind == "PING":
-                self.markers += message.correlation == MARKER
-                if self.pongs:
-                    peer.send("PONG", echo=message["echo"], correlation=message.correlation)
+            else:
+                self.take(peer, message)
+
+    def idle(self, peer: Connection) -> None:
+        if self.receipts > 0:
+            self.receipts -= 1
+            peer.send("PING", correlation=RECEIPT)
+
+    def take(self, peer: Connection, message: Message) -> None:
+        if message.kind == "PING":
+            self.markers += message.correlation == MARKER
+            if self.pongs:
+                peer.send("PONG", echo=message["echo"], correlation=message.correlation)
+
+
+class Overloaded(Pretender):
+    """A broker on a fast link that confirms one task every half second. Its frames arrive in two reads, as large ones do."""
+
+    def __init__(self) -> None:
+        self.waiting: list[tuple[int, int]] = []
+        self.confirmed, self.confirmed_at = 0, time.monotonic()
+        super().__init__(receipts=0, pongs=True)
+
+    def take(self, peer: Connection, message: Message) -> None:
+        super().take(peer, message)
+        if message.kind == "SUBMIT":
+            self.waiting += [(message["producer"], message["first_seq"] + at) for at in range(len(message["sizes"]))]
+
+    def idle(self, peer: Connection) -> None:
+        if not self.waiting or time.monotonic() < self.confirmed_at + 0.5:
+            return
+
+        producer, sequence = self.waiting.pop(0)
+        self.confirmed, self.confirmed_at = self.confirmed + 1, time.monotonic()
+        run = {"first_seq": sequence, "first_task": sequence, "count": 1, "code": 0, "level": 0, "duplicate": False}
+        raw = frame("CONFIRMS", {"producer": producer, "runs": [run]})
+        peer.socket.sendall(raw[:24])
+        time.sleep(0.005)
+        peer.socket.sendall(raw[24:])

@@ -1,4 +1,5 @@
-/* The C peer of slow_draws.py. Its mode `message` sends a line to task 1, which takes the client's timeout. */
+/* The C peer of slow_draws.py. Its mode `message` sends a line to task 1, which takes the client's timeout.
+ * `behind` does that after it has submitted all lines. */
 #define _GNU_SOURCE
 #include <hillock.h>
 #include <stdio.h>
@@ -18,16 +19,20 @@ static void on_confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, v
 	answered++;
 }
 
-static int submit_all(struct hlk *c, const char *type)
+static void submit_all(struct hlk *c, const char *type)
 {
 	struct hlk_head *head = hlk_head_new(&(struct hlk_submit_options){ .type = type }, NULL);
 	for (int i = 0; i < line_count && !failure; i++)
 		failure = hlk_submit(c, head, lines[i], strlen(lines[i]), on_confirmed, &tasks[i]);
+	hlk_head_free(head);
+}
+
+static int print_tasks(struct hlk *c)
+{
 	while (answered < line_count && !failure)
 		(void)hlk_run(c, 1000);
 	for (int i = 0; i < line_count; i++)
 		printf("%llu\n", (unsigned long long)tasks[i]);
-	hlk_head_free(head);
 	return failure;
 }
 
@@ -39,11 +44,34 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 		(void)hlk_complete(task, lines[line_count - 1], strlen(lines[line_count - 1]));
 }
 
+static void echo(struct hlk *c, struct hlk_task *task, void *ctx)
+{
+	const struct hlk_task_info *info = hlk_task_info(task);
+	(void)c, (void)ctx;
+	(void)hlk_complete(task, info->payload, info->size);
+}
+
+static int call(struct hlk *c, const char *service)
+{
+	struct hlk_answer answer;
+	const int code = hlk_call_wait(c, &(struct hlk_call_options){ .service = service }, lines[0], strlen(lines[0]), &answer);
+	if (code == HLK_OK)
+		(void)fwrite(answer.data, 1, answer.size, stdout);
+	return code;
+}
+
 static int run(struct hlk *c, const char *mode, const char *type, int timeout_ms)
 {
 	const struct hlk_submit_options options = { .type = type };
+	if (strcmp(mode, "submit") == 0 || strcmp(mode, "behind") == 0)
+		submit_all(c, type);
+
 	if (strcmp(mode, "submit") == 0)
-		return submit_all(c, type);
+		return print_tasks(c);
+	if (strcmp(mode, "call") == 0)
+		return call(c, type);
+	if (strcmp(mode, "echo") == 0)
+		return hlk_worker_run(c, &(struct hlk_serve_options){ .type = type, .task = echo }, 1);
 	if (strcmp(mode, "deadline") == 0)
 		return hlk_submit_wait(c, &options, lines[0], strlen(lines[0]), timeout_ms, NULL, NULL);
 	if (strcmp(mode, "work") == 0)

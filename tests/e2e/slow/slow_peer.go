@@ -49,6 +49,14 @@ func work(ctx context.Context, c *hillock.Client, name string, lines []string) {
 	must(0, w.RunUntilEmpty(ctx))
 }
 
+func echo(ctx context.Context, c *hillock.Client, name string) {
+	w := hillock.NewWorker(c, hillock.WorkerOptions{})
+	hillock.Define[any, any](name).Handle(w, func(_ context.Context, _ *hillock.Job, payload any) (any, error) {
+		return payload, nil
+	}, hillock.HandlerOptions{})
+	must(0, w.RunUntilEmpty(ctx))
+}
+
 func main() {
 	mode, name, timeout := os.Args[1], os.Args[2], must(time.ParseDuration(os.Args[4]+"ms"))
 	lines := strings.Split(string(must(os.ReadFile(os.Args[3]))), "\n")
@@ -59,6 +67,8 @@ func main() {
 	switch mode {
 	case "work":
 		work(ctx, c, name, lines)
+	case "echo":
+		echo(ctx, c, name)
 	case "call":
 		fmt.Println(must(kind.Call(ctx, c, lines[0], nil)))
 	case "deadline":

@@ -14,6 +14,9 @@ if (mode === "work") {
     return lines.at(-1);
   });
   await client.runUntilEmpty();
+} else if (mode === "echo") {
+  await client.work(task, (payload) => payload);
+  await client.runUntilEmpty();
 } else if (mode === "call") {
   console.log(JSON.stringify(await client.call(task, lines[0])));
 } else if (mode === "deadline") {

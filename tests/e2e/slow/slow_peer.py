@@ -36,7 +36,7 @@ async def with_coroutines() -> list[hillock.Task]:
 
 
 function = app.register(work if mode == "work" else echo, name=kind.split(".")[1])
-if mode == "work":
+if mode in ("work", "echo"):
     app.run(until_empty=True)
 elif style == "threads":
     print(*(task.id for task in ThreadPoolExecutor(len(lines)).map(function.submit, lines)))
