@@ -89,7 +89,8 @@ class TransitTimer:
 
     def __init__(self, timeout: float, since: float) -> None:
         if isinstance(timeout, ClientTimeout) and timeout.whole > timeout:  # a small rest would end between two receipts
-            timeout, since = same_kind(timeout, timeout.whole), since + timeout - timeout.whole
+            since -= timeout.whole - timeout
+            timeout = same_kind(timeout, timeout.whole)
 
         self.timeout = timeout
         self.since = since
