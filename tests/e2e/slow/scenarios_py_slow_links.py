@@ -24,6 +24,10 @@ def so_do_tasks_that_wait_behind_others(scratch):
         payloads_arrive_whole_and_travel_once(scratch, peer(style), ["batch"])
 
 
+def so_do_those_of_the_worker_command(scratch):
+    payloads_arrive_whole_and_travel_once(scratch, peer("command"), ["work", "echo"], connections=2)  # the child stores its steps
+
+
 def deadlines_and_unanswered_requests_still_time_out(scratch):
     waits_still_end(scratch, peer())
 
@@ -33,5 +37,5 @@ def an_overloaded_broker_extends_no_timeout(scratch):
     overload_extends_no_timeout(scratch, peer("threads"), sizes=[10])
 
 
-main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
+main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_those_of_the_worker_command,
       deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

@@ -1,7 +1,6 @@
 """A link of limited speed in front of a broker, and servers that only pretend to be one."""
 
 import contextlib
-import math
 import queue
 import socket
 import threading

@@ -1,6 +1,5 @@
 /* The C peer of slow_draws.py. Its mode `message` sends a line to task 1, which takes the client's timeout.
  * `behind` does that after it has submitted all lines. */
-#define _GNU_SOURCE
 #include <hillock.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,6 @@
-"""The Python peer of slow_draws.py. STYLE chooses how it submits: with a Client, or through a function from a thread or a coroutine."""
+"""The Python peer of slow_draws.py. STYLE chooses how it submits: with a Client, or through a function from a thread or a coroutine.
+
+With STYLE=command, `python -m hillock worker` runs its function in a child process."""
 
 import asyncio
 import os
@@ -8,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import hillock
 
-mode, kind, file, timeout_ms = sys.argv[1:]
+mode, kind, file, timeout_ms = sys.argv[1:] if __name__ == "__main__" else os.environ["PEER_ARGUMENTS"].split("\n")
 lines, timeout = pathlib.Path(file).read_text().split("\n"), int(timeout_ms) / 1000
 style = os.environ.get("STYLE", "client")
 app = hillock.App("slow", timeout=timeout)
@@ -35,12 +37,21 @@ async def with_coroutines() -> list[hillock.Task]:
     return await asyncio.gather(*map(function.asubmit, lines))
 
 
+def main() -> None:
+    if style == "command":
+        os.environ["PEER_ARGUMENTS"] = "\n".join(sys.argv[1:])
+        os.chdir(pathlib.Path(__file__).parent)
+        os.execv(sys.executable, [sys.executable, "-B", "-m", "hillock", "worker", "slow_peer:app", "--processes", "1", "--until-empty"])
+    elif mode in ("work", "echo"):
+        app.run(until_empty=True)
+    elif style == "threads":
+        print(*(task.id for task in ThreadPoolExecutor(len(lines)).map(function.submit, lines)))
+    elif style == "coroutines":
+        print(*(task.id for task in asyncio.run(with_coroutines())))
+    else:
+        print(*asyncio.run(with_client()))
+
+
 function = app.register(work if mode == "work" else echo, name=kind.split(".")[1])
-if mode in ("work", "echo"):
-    app.run(until_empty=True)
-elif style == "threads":
-    print(*(task.id for task in ThreadPoolExecutor(len(lines)).map(function.submit, lines)))
-elif style == "coroutines":
-    print(*(task.id for task in asyncio.run(with_coroutines())))
-else:
-    print(*asyncio.run(with_client()))
+if __name__ == "__main__":
+    main()
