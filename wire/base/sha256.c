@@ -4,6 +4,7 @@
  * 1. No branch and no index depends on the bytes, only on how many there are. */
 #include "sha256.h"
 
+#include "sha256_avx2.h"
 #include "sha256_x86.h"
 
 enum { LONG_BLOCKS = 16 }; /* in one piece: worth the question what the processor can do */
@@ -74,7 +75,15 @@ void sha256_begin(struct sha256 *s)
 static void add_blocks(struct sha256 *s, const uint8_t *in, size_t count)
 {
 	if (s->path == SHA256_NOT_ASKED && count >= LONG_BLOCKS)
-		s->path = sha256_x86_has() ? SHA256_X86 : SHA256_PLAIN;
+		s->path = sha256_x86_has() ? SHA256_X86 : sha256_avx2_is_available() ? SHA256_AVX2 : SHA256_PLAIN;
+
+	if (s->path == SHA256_AVX2 && count >= SHA256_AVX2_BLOCKS) {
+		const size_t rest = count % SHA256_AVX2_BLOCKS;
+		sha256_avx2(s->h, in, count / SHA256_AVX2_BLOCKS);
+		in += (count - rest) * SHA256_BLOCK;
+		count = rest;
+	}
+
 	if (s->path == SHA256_X86)
 		sha256_x86(s->h, in, count);
 	else

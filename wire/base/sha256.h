@@ -11,7 +11,7 @@ struct sha256 {
 	uint64_t bytes;
 	uint8_t block[SHA256_BLOCK];
 	/* Which code hashes. Asking the processor takes longer than hashing a token does: long input is asked for, once. */
-	enum sha256_path { SHA256_NOT_ASKED, SHA256_PLAIN, SHA256_X86 } path;
+	enum sha256_path { SHA256_NOT_ASKED, SHA256_PLAIN, SHA256_X86, SHA256_AVX2 } path;
 };
 
 void sha256_begin(struct sha256 *s);
