@@ -68,8 +68,14 @@ export function stringify(value: unknown, sorted = false): string {
 
 /** The position after the string whose content starts at `at`. */
 function endOfString(text: string, at: number): number {
-  while (at < text.length && text[at] !== '"') at += text[at] === "\\" ? 2 : 1;
-  return at + 1;
+  for (let quote = text.indexOf('"', at); quote >= 0; quote = text.indexOf('"', quote + 1)) {
+    let backslashes = 0;
+    while (text[quote - backslashes - 1] === "\\") backslashes++;
+
+    const isEscaped = backslashes % 2 === 1;
+    if (!isEscaped) return quote + 1;
+  }
+  return text.length;
 }
 
 function markNumbers(text: string): string {
