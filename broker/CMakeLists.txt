@@ -8,6 +8,11 @@ endif()
 if(HILLOCK_OIDC AND has_curl AND JOSE_FOUND)
   set(HILLOCK_HAS_OIDC ON CACHE INTERNAL "")
   set(oidc_libraries ${JOSE_LINK_LIBRARIES} ${CURL_LINK_LIBRARIES})
+  # libcrypto is linked anyway then, so it also hashes the blobs.
+  find_library(LIBCRYPTO crypto HINTS ${JOSE_LIBRARY_DIRS} REQUIRED)
+  set_source_files_properties(../storage/blob/content_hash.c TARGET_DIRECTORY hillock_storage PROPERTIES
+    COMPILE_DEFINITIONS HILLOCK_LIBCRYPTO INCLUDE_DIRECTORIES "${JOSE_INCLUDE_DIRS}")
+  target_link_libraries(hillock_storage PUBLIC ${LIBCRYPTO})
   list(FILTER sources EXCLUDE REGEX "/oidc_none\\.c$")
 else()
   message(STATUS "without single sign-on: it needs HILLOCK_OIDC=ON, libjose and libcurl")

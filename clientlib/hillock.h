@@ -281,6 +281,9 @@ struct hlk_options {
 	 * the payloads of all tasks and calls that the client holds. Beyond it they arrive as descriptors, unless they only wait for
 	 * their turn on one thread. 0: 64 MiB. Or HLK_NO_DOWNLOADS. */
 	int64_t download_max;
+	/* For large payloads that never repeat. The library uploads a blob without hashing it first, which takes much less CPU time. It
+	 * then also sends content that the broker already has. The broker still stores equal content once. */
+	bool always_upload;
 };
 #define HLK_NO_DOWNLOADS (-1)
 

@@ -92,8 +92,9 @@ struct hlk_blob_done {
 };
 typedef void hlk_blob_fn(struct hlk *c, const struct hlk_blob_done *done, void *ctx);
 
-/* Uploads. Memory and files are hashed first, piece by piece beside other work, and a content that the broker has is not sent. `fn` is
- * called once. HLK_INVALID_INPUT: the source cannot be opened, or is none. *transfer_out (may be NULL) is for hlk_blob_cancel. */
+/* Uploads. Memory and files are hashed first, piece by piece beside other work, and a content that the broker has is not sent, unless
+ * hlk_options.always_upload is set. `fn` is called once. HLK_INVALID_INPUT: the source cannot be opened, or is none. *transfer_out (may be
+ * NULL) is for hlk_blob_cancel. */
 HLK_FIT int hlk_blob_put(struct hlk *c, const struct hlk_blob_source *source, hlk_blob_fn *fn, void *ctx, uint32_t *transfer_out);
 /* Uploads and waits. *known_out (may be NULL): the broker had it. HLK_TIMEOUT: it is given up.
  * While a cluster reports that it is copying the blob between its nodes, timeout_ms starts again with each report. The same holds for the

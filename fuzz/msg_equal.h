@@ -151,7 +151,7 @@ static inline bool welcome_equal(const struct msg_welcome *a, const struct msg_w
 	       a->frame_payload_max == b->frame_payload_max && a->window_max == b->window_max &&
 	       span_eq(a->broker, b->broker) && a->address == b->address && a->blob_above == b->blob_above &&
 	       a->blob_max == b->blob_max && a->blob_chunk == b->blob_chunk && a->store == b->store && a->copy == b->copy &&
-	       a->task_blob_above == b->task_blob_above;
+	       a->task_blob_above == b->task_blob_above && a->blob_crc32 == b->blob_crc32;
 }
 
 static inline bool names_equal(const struct span *a, uint32_t a_count, const struct span *b, uint32_t b_count)
@@ -343,14 +343,16 @@ static inline bool blob_message_equal(const struct msg *a, const struct msg *b)
 		       a->blob_chunk.size == b->blob_chunk.size;
 	if (a->kind == FRAME_BLOB_END)
 		return a->blob_end.upload == b->blob_end.upload && span_eq(a->blob_end.digest, b->blob_end.digest) &&
-		       a->blob_end.size == b->blob_end.size && a->blob_end.abandon == b->blob_end.abandon;
+		       a->blob_end.size == b->blob_end.size && a->blob_end.abandon == b->blob_end.abandon &&
+		       a->blob_end.crc32 == b->blob_end.crc32 && a->blob_end.has_crc32 == b->blob_end.has_crc32;
 	if (a->kind == FRAME_BLOB_GET)
 		return g->read == h->read && span_eq(g->digest, h->digest) && g->offset == h->offset && g->length == h->length &&
 		       g->credit == h->credit && g->direct == h->direct;
 	if (a->kind == FRAME_BLOB_DATA)
 		return d->read == e->read && d->offset == e->offset && d->size == e->size && d->code == e->code &&
 		       span_eq(d->text, e->text) && d->total == e->total && d->end == e->end &&
-		       span_eq(d->media_type, e->media_type) && span_eq(d->url, e->url);
+		       span_eq(d->media_type, e->media_type) && span_eq(d->url, e->url) && d->crc32 == e->crc32 &&
+		       d->has_crc32 == e->has_crc32;
 	return a->blob_more.read == b->blob_more.read && a->blob_more.credit == b->blob_more.credit &&
 	       a->blob_more.cancel == b->blob_more.cancel && a->blob_more.damaged == b->blob_more.damaged;
 }

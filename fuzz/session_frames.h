@@ -249,7 +249,7 @@ static void blob_draft(struct draft *d)
 	else if (m->kind == FRAME_BLOB_CHUNK)
 		m->blob_chunk = (struct msg_blob_chunk){ id, size, offset };
 	else if (m->kind == FRAME_BLOB_END)
-		m->blob_end = (struct msg_blob_end){ id, size, digest, seldom() };
+		m->blob_end = (struct msg_blob_end){ id, size, id % 2 ? digest : span_str(""), seldom(), id % 2 == 0, 0 };
 	else if (m->kind == FRAME_BLOB_GET)
 		m->blob_get = (struct msg_blob_get){ id, offset, seldom() ? some_size() : 0, pick(2) ? size : 1, digest, seldom() };
 	else

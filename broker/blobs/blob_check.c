@@ -75,11 +75,11 @@ static void abandon(struct blob_check **slot)
 
 static bool has_its_digest(const struct blob_check *k)
 {
-	struct sha256 hash;
+	struct content_hash hash;
 	uint8_t digest[SHA256_BYTES];
-	sha256_begin(&hash);
-	sha256_add(&hash, span_of(k->bytes, (size_t)k->size));
-	sha256_end(&hash, digest);
+	content_hash_begin(&hash);
+	content_hash_add(&hash, span_of(k->bytes, (size_t)k->size));
+	content_hash_end(&hash, digest);
 	return memcmp(digest, k->key.digest, sizeof digest) == 0;
 }
 

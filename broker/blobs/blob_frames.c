@@ -67,6 +67,7 @@ static void blobs_welcome(const struct shard *s, struct msg_welcome *m)
 	m->task_blob_above = s->config.task_blob_above;
 	m->blob_max = s->config.blob_max;
 	m->blob_chunk = LIMIT_BLOB_CHUNK;
+	m->blob_crc32 = true;
 }
 
 static void blobs_sent(struct conn *c)

@@ -5,12 +5,14 @@
  * 1. A read belongs to a connection's session and ends with the connection: the client asks again, from where it is.
  * 2. A blob that is being read is not collected (blob.users).
  * 3. What goes through memory from its first byte to its last is compared with its digest before the end is said. What goes from file to
- *    socket is compared by the client, who says so (BLOB_MORE.damaged), and then the broker reads it itself. */
+ *    socket is compared by the client, who says so (BLOB_MORE.damaged), and then the broker reads it itself.
+ * 4. If this process knows the blob's CRC, that takes the place of the digest for the broker, and for clients that want it. */
 #include "blob_service.h"
 #include "broker/permit/blob.h"
 #include "broker/session/audit.h"
 #include "broker/session/conn_file.h"
 #include "broker/state/blob_marks.h"
+#include "wire/base/crc32_ieee.h"
 
 #include <stdarg.h>
 
@@ -29,7 +31,9 @@ struct blob_read {
 	struct blob_reader *reader;
 	struct blob_job job;
 	struct io_work work;
-	struct sha256 hash;
+	struct content_hash hash;   /* unused with has_crc32 */
+	uint32_t crc32, read_crc32; /* of the blob if has_crc32, and of the bytes that were read */
+	bool has_crc32;
 	uint8_t *room;              /* a chunk; NULL between two */
 	uint32_t filled;
 	bool busy, hashed, whole, first, over, splicing;
@@ -206,7 +210,7 @@ static void opened(struct blob_job *job, enum err code)
 static void work_run(void *ctx)
 {
 	struct blob_read *r = ctx;
-	sha256_add(&r->hash, span_of(r->room, r->filled));
+	content_hash_add(&r->hash, span_of(r->room, r->filled));
 }
 
 static void work_done(void *ctx)
@@ -234,7 +238,9 @@ static void was_read(struct blob_job *job, enum err code)
 		return;
 	}
 	r->filled = (uint32_t)job->got;
-	if (!r->whole) {
+	if (r->whole)
+		r->read_crc32 = crc32_ieee(r->read_crc32, span_of(r->room, r->filled));
+	if (!r->whole || r->has_crc32) {
 		r->hashed = true;
 		return;
 	}
@@ -244,27 +250,40 @@ static void was_read(struct blob_job *job, enum err code)
 	io_work(d->s->io, &r->work);
 }
 
+/* The whole blob has gone through memory. */
+static bool is_intact(struct blob_read *r, char text[256])
+{
+	if (r->has_crc32) {
+		(void)snprintf(text, 256, "the stored bytes do not match the digest: their CRC-32 is %08x instead of %08x", r->read_crc32, r->crc32);
+		return r->read_crc32 == r->crc32;
+	}
+
+	char is[BLOB_NAME_BYTES], should[BLOB_NAME_BYTES];
+	uint8_t digest[SHA256_BYTES];
+	content_hash_end(&r->hash, digest);
+	(void)snprintf(text, 256, "the stored bytes have digest %s instead of %s", blob_name(digest, is), blob_name(r->key.digest, should));
+	return memcmp(digest, r->key.digest, sizeof digest) == 0;
+}
+
 /* The chunk that is there goes out; behind the last one the digest is known. */
 static void emit(struct blob_read *r)
 {
 	struct conn *c = conn_of(r);
 	bool last = r->offset + r->filled == r->end;
-	char is[BLOB_NAME_BYTES], should[BLOB_NAME_BYTES], text[256];
-	uint8_t digest[SHA256_BYTES];
+	char text[256];
 	if (last && r->whole) {
-		sha256_end(&r->hash, digest);
-		if (memcmp(digest, r->key.digest, sizeof digest) != 0) {
-			(void)snprintf(text, sizeof text, "the stored bytes have digest %s instead of %s",
-				       blob_name(digest, is), blob_name(r->key.digest, should));
+		if (!is_intact(r, text)) {
 			failed(r, ERR_DAMAGED, text);
 			return;
 		}
 		struct blob *b = blobs_by_number(tasks_blobs(r->desk->s->tasks), r->key.number);
+		if (b)
+			blob_note_crc32(b, r->read_crc32);
 		if (b && !shard_copies_blobs(r->desk->s)) /* in a cluster, the repair clears it */
 			b->damaged = false;
 	}
 	const struct msg_blob_data m = { .read = r->id, .size = r->filled, .end = last, .offset = r->offset, .total = r->size,
-					 .media_type = media_of(r) };
+					 .media_type = media_of(r), .crc32 = r->crc32, .has_crc32 = r->has_crc32 };
 	const struct span bytes = span_of(r->room, r->filled);
 	msg_encode_blob_data(conn_out(c), &m, &bytes, r->filled > 0);
 	conn_touch(c);
@@ -319,7 +338,8 @@ static void spliced(void *ctx, enum conn_file_how how)
 static void splice(struct blob_read *r, struct conn *c, int file)
 {
 	const struct msg_blob_data m = { .read = r->id, .size = LIMIT_BLOB_CHUNK, .end = r->offset + LIMIT_BLOB_CHUNK == r->end,
-					 .offset = r->offset, .total = r->size, .media_type = media_of(r) };
+					 .offset = r->offset, .total = r->size, .media_type = media_of(r),
+					 .crc32 = r->crc32, .has_crc32 = r->has_crc32 };
 	msg_begin_blob_data(conn_out(c), &m);
 	r->whole = false; /* whoever gets it compares */
 	r->splicing = true;
@@ -481,7 +501,7 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b, 
 	struct blob_desk *d = c->s->blobs;
 	struct blob_read *r = zalloc(sizeof *r);
 	*r = (struct blob_read){ .session = c->session, .desk = d, .id = m->read, .size = b->size, .offset = m->offset, .credit = m->credit,
-				 .first = true, .fetching = fetching };
+				 .first = true, .fetching = fetching, .crc32 = b->crc32, .has_crc32 = b->has_crc32 };
 	r->end = m->length && m->length < b->size - m->offset ? m->offset + m->length : b->size;
 	r->whole = r->offset == 0 && r->end == r->size;
 	r->key.number = b->number;
@@ -489,7 +509,7 @@ static void begin(struct conn *c, const struct msg_blob_get *m, struct blob *b, 
 	(void)snprintf(r->media, sizeof r->media, "%.*s", (int)b->media_size, (const char *)blob_media(b).data);
 	b->users++;
 	b->touched_ms = c->s->clock.wall_ms;
-	sha256_begin(&r->hash);
+	content_hash_begin(&r->hash);
 	chain_append(&d->reads, &r->node);
 	d->read_count++;
 	d->totals.reads++;

@@ -108,7 +108,7 @@ static void opened(struct blob_job *job, enum err code)
 static void work_run(void *ctx)
 {
 	struct scrub *x = &((struct blob_desk *)ctx)->scrub;
-	sha256_add(&x->hash, span_of(x->room, x->filled));
+	content_hash_add(&x->hash, span_of(x->room, x->filled));
 }
 
 static void work_done(void *ctx)
@@ -146,7 +146,7 @@ static void begin(struct blob_desk *d, struct blob *b)
 	x->size = b->size;
 	x->offset = 0;
 	b->users++;
-	sha256_begin(&x->hash);
+	content_hash_begin(&x->hash);
 	x->busy = true;
 	x->job = (struct blob_job){ .done = opened, .ctx = d };
 	d->backend->v->open(d->backend, &x->job, &x->key, x->size, &x->reader);
@@ -174,7 +174,7 @@ static void finish(struct blob_desk *d)
 	struct scrub *x = &d->scrub;
 	uint8_t digest[SHA256_BYTES];
 	char is[BLOB_NAME_BYTES], text[160];
-	sha256_end(&x->hash, digest);
+	content_hash_end(&x->hash, digest);
 	(void)snprintf(text, sizeof text, "the stored bytes have digest %s", blob_name(digest, is));
 	bool good = memcmp(digest, x->key.digest, sizeof digest) == 0;
 	over(d, good, good ? NULL : text);

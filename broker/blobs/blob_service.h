@@ -10,7 +10,6 @@
  * 4. A failure of the backend is an answer to whoever asked, never the end of anything else. For workers see blob_outage.h. */
 #pragma once
 
-#include "wire/base/sha256.h"
 #include "broker/state/blob_index.h"
 #include "broker/session/feature.h"
 #include "storage/blob/blob_s3_outage.h"
@@ -42,7 +41,7 @@ struct scrub { /* one blob at a time */
 	struct blob_key key;
 	uint64_t size, offset;
 	struct blob_reader *reader;
-	struct sha256 hash;
+	struct content_hash hash;
 	struct io_work work;
 	struct blob_job job;
 	uint8_t *room;

@@ -11,6 +11,7 @@
 #include "broker/permit/blob.h"
 #include "broker/session/audit.h"
 #include "broker/session/memory.h"
+#include "wire/base/crc32_ieee.h"
 
 #include <stdarg.h>
 
@@ -207,7 +208,9 @@ static const char *with_cause(struct blob_desk *d, const char *text, char out[EX
 static void work_run(void *ctx)
 {
 	struct upload *u = ctx;
-	sha256_add(&u->hash, span_of(u->to_hash->data, u->to_hash->size));
+	const struct span bytes = span_of(u->to_hash->data, u->to_hash->size);
+	content_hash_add(&u->hash, bytes);
+	u->crc32 = crc32_ieee(u->crc32, bytes);
 }
 
 static void work_done(void *ctx)
@@ -274,8 +277,12 @@ static void compare(struct upload *u)
 		d->backend->v->check(d->backend, job_of(u, finished), &u->key, u->size);
 		return;
 	}
-	sha256_end(&u->hash, digest);
-	if (memcmp(digest, u->said, sizeof digest) != 0) {
+	content_hash_end(&u->hash, digest);
+	if (u->has_said_crc32 && u->crc32 != u->said_crc32) {
+		fail(u, ERR_INTEGRITY_MISMATCH, "the upload has the CRC-32 %08x, but %08x was declared", u->crc32, u->said_crc32);
+		return;
+	}
+	if (u->has_said_digest && memcmp(digest, u->said, sizeof digest) != 0) {
 		fail(u, ERR_INTEGRITY_MISMATCH, "the upload has digest %s, but %s was declared", blob_name(digest, is),
 		     blob_name(u->said, said));
 		return;
@@ -559,6 +566,16 @@ static struct upload *resumed(struct conn *c, const struct msg_blob_put *m)
 	return u;
 }
 
+/* A digest from BLOB_PUT counts too, in case BLOB_END has only a CRC. */
+static void note_digest(struct upload *u, struct span digest)
+{
+	if (digest.len == 0)
+		return;
+
+	memcpy(u->said, digest.data, sizeof u->said);
+	u->has_said_digest = true;
+}
+
 static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 {
 	struct shard *s = c->s;
@@ -577,6 +594,7 @@ static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 	(void)snprintf(u->media, sizeof u->media, "%.*s", (int)m->media_type.len, m->media_type.len ? (const char *)m->media_type.data : "");
 	if (m->digest.len > 0)
 		memcpy(u->key.digest, m->digest.data, BLOB_DIGEST);
+	note_digest(u, m->digest);
 	u->next = d->uploads;
 	if (u->next)
 		u->next->prev = u;
@@ -592,7 +610,7 @@ static struct upload *begin(struct conn *c, const struct msg_blob_put *m)
 			fail(u, e, "%s", location_url_fault(e));
 		return u;
 	}
-	sha256_begin(&u->hash);
+	content_hash_begin(&u->hash);
 	u->writer = d->backend->v->create(d->backend, u->number, u->size, m->digest.len ? u->key.digest : NULL);
 	if (blob_backend_is_s3(d->backend) && session_holds_tasks(c->session))
 		blob_s3_keep_trying(u->writer);
@@ -736,7 +754,9 @@ enum err blob_end(struct conn *c, const struct msg_blob_end *m)
 	if (u->stage == UPLOAD_DIRECT)
 		u->offset = u->size;
 	promise(u, u->offset);
-	memcpy(u->said, m->digest.data, sizeof u->said);
+	note_digest(u, m->digest);
+	u->has_said_crc32 = m->has_crc32;
+	u->said_crc32 = m->crc32;
 	return ERR_OK;
 }
 
@@ -760,7 +780,9 @@ void upload_applied(struct blob_desk *d, const struct blob_view *v, const struct
 	if (!u)
 		return;
 	u->stage = UPLOAD_STORED;
-	const struct blob *b = blobs_find(tasks_blobs(d->s->tasks), v->vnet, v->fixed.digest);
+	struct blob *b = blobs_find(tasks_blobs(d->s->tasks), v->vnet, v->fixed.digest);
+	if (b && !u->url[0])
+		blob_note_crc32(b, u->crc32);
 	if (!u->over && u->session && !u->url[0]) /* the digest of a direct upload is only a claim */
 		blob_grant(u->session, b);
 	if (!u->over && b && conn_of(u))

@@ -35,10 +35,13 @@ struct upload {
 	uint64_t window, active_ms;
 	uint64_t job_ms;            /* when the backend's job began */
 	struct blob_key key;
-	uint8_t said[BLOB_DIGEST];
+	uint8_t said[BLOB_DIGEST];  /* what the client has declared: a digest, a CRC or both, and the size */
+	bool has_said_digest, has_said_crc32;
+	uint32_t said_crc32;
 	uint64_t said_size;
+	uint32_t crc32;             /* of the bytes that `hash` has seen */
 	struct upload_chunk *first, **last, *tail, *to_hash, *to_write;
-	struct sha256 hash;
+	struct content_hash hash;
 	struct io_work work;
 	struct blob_job job;
 	struct blob_writer *writer;

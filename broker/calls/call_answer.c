@@ -4,6 +4,14 @@
 #include "call_answer.h"
 #include "broker/session/audit.h"
 #include "wire/msg/failure_text.h"
+#include "broker/session/conn_checksum.h"
+
+static void put_frame(struct conn *c, const struct msg_answer *m, struct span payload)
+{
+	const size_t begin = conn_out(c)->len;
+	msg_encode_answer(conn_out(c), m, &payload, 1);
+	conn_adapt_checksum(c, begin);
+}
 
 /* Also in the middle of a turn: the frame in hand is read from s->msg, which stays as it is. */
 static void answers_encode(struct conn *c)
@@ -12,7 +20,7 @@ static void answers_encode(struct conn *c)
 	const struct msg_answer m = { .items = (const void *)x->answers.data,
 				      .count = (uint32_t)(x->answers.len / sizeof(struct answer_item)) };
 	const struct span payload = buf_span(&x->bytes);
-	msg_encode_answer(conn_out(c), &m, &payload, 1);
+	put_frame(c, &m, payload);
 	x->answers.len = x->bytes.len = 0;
 }
 
@@ -75,7 +83,7 @@ static void answer_put_because(struct conn *c, const struct answer_item *item, s
 		answers_encode(c);
 	const struct item_cause first = { 0, cause };
 	const struct msg_answer m = { .items = item, .count = 1, .causes = { .at = &first, .count = 1 } };
-	msg_encode_answer(conn_out(c), &m, &bytes, 1);
+	put_frame(c, &m, bytes);
 	conn_touch(c);
 }
 

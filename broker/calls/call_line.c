@@ -11,6 +11,7 @@
 #include "call_answer.h"
 #include "call_choose.h"
 #include "broker/permit/blob.h"
+#include "broker/session/conn_checksum.h"
 
 enum { LINE_CALLS = 4096, LINE_BYTES = 64 << 20, KEPT_BYTES = 256 << 20 };
 
@@ -22,7 +23,9 @@ void call_invoke(struct shard *s, const struct dir_entry *e, const struct sessio
 				      .client = span_str(caller->client), .head = head, .items = items, .count = count };
 	if (!permit_all_blobs(e->session) && strcmp(caller->vnet, e->session->vnet) == 0) /* another vnet has other blobs */
 		blob_grant_payloads(e->session, head, pieces, count);
+	const size_t begin = conn_out(c)->len;
 	msg_encode_invoke(conn_out(c), &m, pieces, count);
+	conn_adapt_checksum(c, begin);
 	conn_touch(c);
 	s->counters.invokes_total += count;
 	e->session->counts.calls += count;

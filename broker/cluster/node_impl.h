@@ -60,7 +60,9 @@ struct pull {
 	uint64_t asked_ms;          /* When the last request was sent. */
 	uint32_t tried_count;
 	uint32_t refusals;          /* How many voters among them (or `from`) certainly have no intact copy. */
-	struct sha256 hash;         /* Of the blob's bytes received so far. */
+	struct content_hash hash;   /* Of the blob's bytes received so far. */
+	struct io_work hash_work;   /* Adds `bytes` to the hash, while they are written. */
+	bool is_hashing;            /* `hash_work` is in flight, so the pull must not be changed. */
 	struct buf bytes;           /* Received, and not written yet. */
 	struct io_op op;
 	int64_t result;             /* Of the last `op`. */

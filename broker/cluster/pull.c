@@ -3,7 +3,8 @@
  *   choose a node -> GET, DATA, verify, write ... -> sync -> rename -> sync the directory -> done
  *
  * 1. A file gets its final name only when all of it has passed its checksums and is durable.
- * 2. All pieces come from one node. The leader is asked last. */
+ * 2. All pieces come from one node. The leader is asked last.
+ * 3. The helper thread hashes a piece of a blob while it is written. The pull takes its next step when both are done. */
 #include <errno.h>
 
 #include "broker/history/copy.h"
@@ -107,7 +108,7 @@ static void choose(struct pull *p)
 	p->tried[p->tried_count++] = p->source->state.id;
 	p->order.file.ticket = ++n->tickets;
 	p->order.file.offset = p->order.check.offset = p->order.check.rest.len = 0;
-	sha256_begin(&p->hash);
+	content_hash_begin(&p->hash);
 	if (p->order.in_memory) {
 		ask(p);
 		return;
@@ -124,18 +125,56 @@ static void choose(struct pull *p)
 static bool is_good(struct pull *p, const struct node_msg *m)
 {
 	uint64_t end = p->order.file.offset + m->bytes.len;
-	uint8_t digest[SHA256_BYTES];
 	if (end > m->file.size || (m->bytes.len == 0 && end < m->file.size))
 		return false;
 	if (p->order.file.kind == FILE_HISTORY) /* each row has its own checksum */
 		return true;
 	if (p->order.file.kind != FILE_BLOB)
 		return install_check(&p->order.check, m->bytes, end == m->file.size);
-	sha256_add(&p->hash, m->bytes);
-	if (end < m->file.size)
-		return m->file.size == p->order.file.size;
-	sha256_end(&p->hash, digest);
+	return m->file.size == p->order.file.size; /* has_digest follows when all is hashed */
+}
+
+static bool has_digest(struct pull *p)
+{
+	uint8_t digest[SHA256_BYTES];
+	content_hash_end(&p->hash, digest);
 	return memcmp(digest, p->order.file.digest, sizeof digest) == 0;
+}
+
+static void hash_piece(void *ctx)
+{
+	struct pull *p = ctx;
+	content_hash_add(&p->hash, buf_span(&p->bytes));
+}
+
+static void piece_hashed(void *ctx)
+{
+	struct pull *p = ctx;
+	p->is_hashing = false;
+	p->node->more = true;
+}
+
+/* The source has no intact copy, so the next node is asked. */
+static void refuse_source(struct pull *p, bool is_damaged)
+{
+	struct node_link *l = p->source;
+	p->stage = PULL_CHOOSE;
+	if (!l) /* its link has ended meanwhile */
+		return;
+
+	if (is_damaged) {
+		struct node_msg word = { .kind = NODE_GET, .file = p->order.file };
+		word.file.code = ERR_DAMAGED;
+		link_say(l, &word);
+		node_note(p->node, SHARD_WARN, "copy", "%s is damaged on node %s", p->name, l->peer.name);
+	}
+	p->refusals += p->order.from || roster_may_vote(p->node, l->peer.name);
+}
+
+static void reject_blob(struct pull *p)
+{
+	refuse_source(p, true);
+	p->node->more = true;
 }
 
 /* Each piece of a history file is synced, because one large sync would hold up the log's syncs on the same disk. */
@@ -145,6 +184,8 @@ static void write_on(struct pull *p)
 		submit(p, PULL_WRITE, IO_WRITE, p->bytes.data, p->bytes.len);
 	else if (p->order.file.offset < p->order.file.size && p->order.file.kind != FILE_HISTORY)
 		ask(p);
+	else if (p->order.file.kind == FILE_BLOB && !has_digest(p))
+		reject_blob(p);
 	else
 		submit(p, PULL_SYNC, IO_SYNC, NULL, 0);
 }
@@ -153,6 +194,11 @@ static void take_piece(struct pull *p, struct span bytes)
 {
 	if (!p->order.in_memory) {
 		buf_append(&p->bytes, bytes.data, bytes.len);
+		if (p->order.file.kind == FILE_BLOB && bytes.len > 0) {
+			p->is_hashing = true;
+			p->hash_work = (struct io_work){ .run = hash_piece, .done = piece_hashed, .ctx = p };
+			io_work(p->node->io, &p->hash_work);
+		}
 		write_on(p);
 		return;
 	}
@@ -175,14 +221,10 @@ void pulls_data(struct node *n, struct node_link *l, const struct node_msg *m)
 			take_piece(p, m->bytes);
 			continue;
 		}
-		if (m->file.code == ERR_OK) {
-			struct node_msg word = { .kind = NODE_GET, .file = p->order.file };
-			word.file.code = ERR_DAMAGED;
-			link_say(l, &word);
-			node_note(n, SHARD_WARN, "copy", "%s is damaged on node %s", p->name, l->peer.name);
-		}
-		p->refusals += (m->file.code == ERR_OK || m->file.code == ERR_NOT_FOUND) && (p->order.from || roster_may_vote(n, l->peer.name));
-		p->stage = PULL_CHOOSE;
+		if (m->file.code == ERR_OK || m->file.code == ERR_NOT_FOUND)
+			refuse_source(p, m->file.code == ERR_OK);
+		else
+			p->stage = PULL_CHOOSE;
 	}
 }
 
@@ -238,7 +280,7 @@ static void step(struct pull *p)
 void pulls_run(struct node *n)
 {
 	for (struct pull *p = n->pulls; p < n->pulls + PULLS; p++)
-		if (p->stage != PULL_IDLE && !p->busy)
+		if (p->stage != PULL_IDLE && !p->busy && !p->is_hashing)
 			step(p);
 }
 
@@ -263,7 +305,7 @@ void pulls_link_ended(struct node *n, const struct node_link *l)
 void pulls_cancel(struct node *n)
 {
 	for (struct pull *p = n->pulls; p < n->pulls + PULLS; p++) {
-		while (p->busy)
+		while (p->busy || p->is_hashing)
 			(void)io_reap(n->io, UINT64_MAX);
 		if (p->stage != PULL_IDLE)
 			finish(p, ERR_CANCELLED);

@@ -28,16 +28,16 @@ struct check {
 static const char *read_all(struct check *c, const struct blob *b, const char *path)
 {
 	uint8_t digest[SHA256_BYTES];
-	struct sha256 sum;
+	struct content_hash sum;
 	int64_t res;
 	int file = c->io->v->open(c->io, path, IO_READONLY);
 	if (file < 0)
 		return strerror(-file);
-	sha256_begin(&sum);
+	content_hash_begin(&sum);
 	for (uint64_t at = 0; (res = io_do(c->io, IO_READ, file, c->piece.data, c->piece.len, at)) > 0; at += (uint64_t)res)
-		sha256_add(&sum, span_of(c->piece.data, (size_t)res));
+		content_hash_add(&sum, span_of(c->piece.data, (size_t)res));
 	c->io->v->close(c->io, file);
-	sha256_end(&sum, digest);
+	content_hash_end(&sum, digest);
 	return res < 0 ? strerror((int)-res) : memcmp(digest, b->digest, sizeof digest) != 0 ? "its digest does not match" : NULL;
 }
 

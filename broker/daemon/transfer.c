@@ -82,14 +82,14 @@ static bool job_succeeds(struct transfer *t)
 static const char *write_archive(struct transfer *t, struct blob_writer *writer)
 {
 	struct archive archive = { .next_header = 0 };
-	struct sha256 sha;
+	struct content_hash sha;
 	uint8_t digest[SHA256_BYTES];
-	sha256_begin(&sha);
+	content_hash_begin(&sha);
 	while (!feof(stdin) && !ferror(stdin)) {
 		const struct span chunk = span_of(t->chunk, fread(t->chunk, 1, CHUNK_BYTES, stdin));
 		if (!archive_follow(&archive, t->bytes, chunk))
 			return "standard input is not the uncompressed archive of hillock backup";
-		sha256_add(&sha, chunk);
+		content_hash_add(&sha, chunk);
 		t->bytes += chunk.len;
 		t->backend->v->write(writer, &t->job, chunk);
 		if (!job_succeeds(t))
@@ -97,7 +97,7 @@ static const char *write_archive(struct transfer *t, struct blob_writer *writer)
 	}
 	if (!archive.ended || !archive.manifest_last)
 		return "the backup on standard input is incomplete, so it was not stored";
-	sha256_end(&sha, digest);
+	content_hash_end(&sha, digest);
 	t->backend->v->finish(writer, &t->job, digest);
 	return job_succeeds(t) ? NULL : t->job.text;
 }

@@ -11,6 +11,7 @@
 
 #include "broker/permit/blob.h"
 #include "broker/state/blob_index.h"
+#include "broker/session/conn_checksum.h"
 
 /* ---- batches ---- */
 
@@ -139,6 +140,7 @@ static void send_slice(struct subscription *x, struct batch *b, uint32_t first, 
 	else
 		append_part(b->events, conn_out(c), b, first, count);
 	frame_set_correlation(conn_out(c), at, x->id);
+	conn_adapt_checksum(c, at);
 	conn_touch(c);
 	if (c->s->config.memory_cap > 0)
 		conn_account(c); /* for conns_are_pressed */

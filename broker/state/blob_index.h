@@ -36,6 +36,8 @@ struct blob {
 	bool damaged;                 /* (v) as far as this process has found out */
 	bool seen;                    /* (v) the backend has listed it */
 	bool carried;                 /* (v) a message or a schedule has named it */
+	bool has_crc32;               /* (v) this process has seen its content match the digest, */
+	uint32_t crc32;               /* (v) and this is zlib's CRC-32 of that content */
 	uint32_t users;               /* (v) reads of it; it is not collected meanwhile */
 	uint32_t spared;              /* (v) results that name it without a reference; it is not collected meanwhile */
 	uint64_t touched_ms;          /* (v) when it was last relied on without a reference */
@@ -49,6 +51,13 @@ static inline struct span blob_media(const struct blob *b) { return span_of(b->t
 static inline struct span blob_principal(const struct blob *b)
 {
 	return span_of(b->text + b->vnet_size + b->media_size, b->principal_size);
+}
+
+/* `crc32` must be that of bytes which have the blob's digest. */
+static inline void blob_note_crc32(struct blob *b, uint32_t crc32)
+{
+	b->crc32 = crc32;
+	b->has_crc32 = true;
 }
 
 struct blobs;

@@ -25,6 +25,7 @@
 #include "restricted.h"
 #include "wire/base/prefetch.h"
 #include "wire/msg/head_again.h"
+#include "broker/session/conn_checksum.h"
 
 enum { FRAMES_PER_TURN = 2048, BYTES_PER_TURN = 32 << 20, BROKEN_RETRY_MS = 1000, NO_ROOM_RETRY_MS = 10 };
 
@@ -760,7 +761,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		if (run.flow && x->session->features & FEATURE_KEYS)
 			join_deliver(s, c, &m, payload);
 		else
-			msg_encode_deliver(conn_out(c), &m, &payload, 1);
+			conn_put_deliver(c, &m, payload);
 		if (companions.count > 0)
 			companions_send(c, &companions, &m, start.last);
 	}

@@ -5,6 +5,7 @@
 #include "join.h"
 
 #include "wire/msg/submit_keys.h"
+#include "broker/session/conn_checksum.h"
 
 enum { JOINED_BYTES_MAX = 32 << 10 }; /* of payloads. They are copied once more, which pays only while they are small */
 enum { RUN_TASKS_MAX = 16 };          /* more tasks of one key are worth a frame of their own */
@@ -61,7 +62,7 @@ void join_deliver(struct shard *s, struct conn *c, const struct msg_deliver *m, 
 	const bool is_last = key_at > 0 && m->head.len - key_at == align_up(sizeof(uint32_t) + key.len + 1, 8);
 	if (!is_last || key.len > LIMIT_KEY_BYTES || m->yield_count > 0 || m->count > RUN_TASKS_MAX || payload.len > JOINED_BYTES_MAX / 8) {
 		join_flush(s);
-		msg_encode_deliver(conn_out(c), m, &payload, 1);
+		conn_put_deliver(c, m, payload);
 		return;
 	}
 	if (!s->work->joined)
@@ -92,7 +93,7 @@ void join_flush(struct shard *s)
 	j->m.principal = buf_span(&j->principal);
 	j->m.items = (const void *)j->items.data;
 	j->m.flow_keys = j->several ? buf_span(&j->flow_keys) : span_of(NULL, 0);
-	msg_encode_deliver(conn_out(j->conn), &j->m, &payload, 1);
+	conn_put_deliver(j->conn, &j->m, payload);
 	if (s->config.memory_cap > 0)
 		conn_account(j->conn);
 	j->conn = NULL;

@@ -12,6 +12,7 @@
 #include "work.h"
 
 #include "broker/lookup/task_lookup.h"
+#include "broker/session/conn_checksum.h"
 
 struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
@@ -82,7 +83,7 @@ static enum err leave(struct shard *s, const struct committed *x)
 		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,
 	};
-	msg_encode_deliver(conn_out(c), &m, &payload, 1);
+	conn_put_deliver(c, &m, payload);
 	conn_touch(c);
 	s->counters.delivered_total++;
 	s->counters.deliver_frames_total++;

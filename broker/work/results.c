@@ -16,6 +16,7 @@
 #include "broker/tasks/dedup/dedup.h"
 #include "wire/msg/failure_text.h"
 #include "work.h"
+#include "broker/session/conn_checksum.h"
 
 enum { RESULT_GONE = 255 }; /* beside the kinds of payloads: this one was not kept */
 enum { FRAME_CAUSES_MAX = 128 };
@@ -437,7 +438,9 @@ static bool push_some(struct shard *s, struct session *session)
 	const struct msg_results m = { .items = s->work->result_items, .count = count, .kinds = s->work->result_kinds,
 				       .kind_count = kinds ? count : 0, .gone = s->work->result_gone, .gone_count = gone ? count : 0,
 				       .causes = { .at = causes, .count = cause_count } };
+	const size_t begin = conn_out(c)->len;
 	(gone ? msg_encode_results_gone : msg_encode_results)(conn_out(c), &m, s->work->result_pieces, pieces);
+	conn_adapt_checksum(c, begin);
 	s->counters.results_total += count;
 	conn_touch(c);
 	if (er->results_count == 0 && er->results_cap > 1024) {

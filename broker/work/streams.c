@@ -16,6 +16,7 @@
 #include "broker/permit/blob.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "work.h"
+#include "broker/session/conn_checksum.h"
 
 enum { PIECES_MAX = 64, STREAM_ITEMS = 256, STREAM_BYTES = 256 << 10 };
 
@@ -314,7 +315,9 @@ static void encode(struct shard *s, struct conn *c, struct push *p)
 		return;
 	const struct msg_updates m = { .items = p->items, .count = p->count };
 	confirm_encode(c); /* the confirm of a task goes before what becomes known of it */
+	const size_t begin = conn_out(c)->len;
 	msg_encode_updates(conn_out(c), &m, p->spans, p->span_count);
+	conn_adapt_checksum(c, begin);
 	s->counters.updates_total += p->count;
 	conn_touch(c);
 	p->count = p->span_count = 0;

@@ -225,15 +225,34 @@ static void end_later(struct hlk *c, const void *args, struct span unused)
 	transfer_free(t);
 }
 
+/* The oldest transfer is hashed to its end, so that it travels while the next one is hashed. The one with the least left also gets a
+ * step, because a large file must not hold up the payloads behind it. */
+static void hash_some(struct hlk *c)
+{
+	struct transfer *oldest = NULL, *shortest = NULL;
+	for (struct transfer *t = c->blobs.first; t; t = t->next) {
+		if (t->over || t->state != TRANSFER_HASHING)
+			continue;
+		if (!oldest)
+			oldest = shortest = t;
+		else if (t->total - t->hashed < shortest->total - shortest->hashed)
+			shortest = t;
+	}
+
+	if (oldest)
+		(oldest->up ? put_hash : get_hash)(c, oldest);
+	if (shortest != oldest)
+		(shortest->up ? put_hash : get_hash)(c, shortest);
+}
+
 /* Hashes a little, and tells what has happened. Callbacks may begin and cancel transfers. */
 void blob_step(struct hlk *c)
 {
 	struct transfer **at = &c->blobs.first;
 	int64_t due = INT64_MAX;
+	hash_some(c);
 	while (*at) {
 		struct transfer *t = *at;
-		if (!t->over && t->state == TRANSFER_HASHING)
-			(t->up ? put_hash : get_hash)(c, t);
 		tell_progress(c, t);
 		if (!t->over) {
 			if (t->again_ms && may_read(c, t))

@@ -2,6 +2,7 @@
  *
  * 1. Bytes come in order, and never beyond the credit that was given.
  * 2. Of a whole blob the digest is checked before it is called good: a file has its name only then. The broker is told of a mismatch.
+ *    For a payload, a CRC that the broker sends with the first bytes takes the place of the digest.
  * 3. What an earlier program left of a file is hashed first. Where that does not end well it is fetched anew, once. */
 #include <errno.h>
 #include <fcntl.h>
@@ -10,6 +11,7 @@
 
 #include "blob_impl.h"
 #include "sink_file.h"
+#include "wire/base/crc32_ieee.h"
 
 /* ---- sinks ---- */
 
@@ -44,7 +46,9 @@ static void take(struct hlk *c, struct transfer *t, struct span bytes)
 	}
 	if (t->over)
 		return;
-	if (t->whole)
+	if (t->uses_crc32)
+		t->crc32 = crc32_ieee(t->crc32, bytes);
+	else if (t->whole)
 		sha256_add(&t->sha, bytes);
 	t->offset += bytes.len;
 }
@@ -113,6 +117,8 @@ static void begin_again(struct hlk *c, struct transfer *t)
 	t->wire = 0;
 	t->state = TRANSFER_WAITING;
 	sha256_begin(&t->sha);
+	t->uses_crc32 = false;
+	t->crc32 = 0;
 	if (ftruncate(t->fd, 0) != 0)
 		blob_over(c, t, HLK_INVALID_INPUT, "%s: %s", t->part, strerror(errno));
 	c->due = true;
@@ -130,17 +136,25 @@ static void mismatch(struct hlk *c, struct transfer *t)
 	blob_over(c, t, HLK_INTEGRITY_MISMATCH, "the %llu downloaded bytes do not match the digest %s", (unsigned long long)t->offset, want);
 }
 
+static bool is_intact(struct transfer *t)
+{
+	if (t->uses_crc32)
+		return t->crc32 == t->expected_crc32;
+
+	uint8_t digest[SHA256_BYTES];
+	sha256_end(&t->sha, digest);
+	return memcmp(digest, t->blob.digest, sizeof digest) == 0;
+}
+
 static void get_end(struct hlk *c, struct transfer *t)
 {
-	uint8_t digest[SHA256_BYTES];
 	t->state = TRANSFER_ENDING;
 	if (!t->whole) {
 		blob_over(c, t, HLK_OK, "%s", "");
 		return;
 	}
-	sha256_end(&t->sha, digest);
 	t->blob.size = t->offset;
-	if (t->offset != t->total || memcmp(digest, t->blob.digest, sizeof digest) != 0)
+	if (t->offset != t->total || !is_intact(t))
 		mismatch(c, t);
 	else
 		blob_over(c, t, HLK_OK, "%s", "");
@@ -193,6 +207,10 @@ void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, 
 			 (unsigned long long)m->offset, (unsigned long long)m->offset + m->size, (unsigned long long)t->offset,
 			 (unsigned long long)MIN_OF(t->credit, limit));
 		return;
+	}
+	if (t->accepts_crc32 && m->has_crc32 && t->whole && t->offset == 0) {
+		t->uses_crc32 = true;
+		t->expected_crc32 = m->crc32;
 	}
 	t->notices += m->size == 0;
 	if (m->size > 0)
@@ -302,11 +320,25 @@ int hlk_blob_get(struct hlk *c, const uint8_t digest[HLK_DIGEST_BYTES], const st
 	return HLK_OK;
 }
 
+int blob_get_payload(struct hlk *c, const struct hlk_blob *blob, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
+		     uint32_t *transfer_out)
+{
+	uint32_t transfer = 0;
+	const int code = hlk_blob_get(c, blob->digest, sink, fn, ctx, &transfer);
+	if (code != HLK_OK)
+		return code;
+
+	blob_find(c, transfer)->accepts_crc32 = true;
+	if (transfer_out)
+		*transfer_out = transfer;
+	return HLK_OK;
+}
+
 uint32_t blob_download(struct hlk *c, const struct hlk_blob *blob, hlk_blob_fn *fn, void *ctx)
 {
 	uint32_t transfer = 0;
 	const struct hlk_blob_sink sink = { .max = (size_t)MAX_OF(blob->size, 1u) };
-	if (!c->closing && hlk_blob_get(c, blob->digest, &sink, fn, ctx, &transfer) == HLK_OK)
+	if (!c->closing && blob_get_payload(c, blob, &sink, fn, ctx, &transfer) == HLK_OK)
 		blob_find(c, transfer)->fetches = true;
 	return transfer;
 }

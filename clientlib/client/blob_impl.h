@@ -15,7 +15,7 @@
 
 enum {
 	BLOB_UPLOADS = 4, BLOB_READS = 8,
-	BLOB_HASH_STEP = 2 << 20,        /* hashed in one hlk_process, by each transfer */
+	BLOB_HASH_STEP = 2 << 20,        /* hashed in one hlk_process, by each of at most two transfers */
 	BLOB_QUEUED_MAX = 512 << 10,     /* no more chunks while so much waits for the socket: other frames go first */
 	BLOB_CHUNKS_STEP = 16,           /* chunks of one hlk_process */
 	BLOB_WINDOW = 4 << 20,
@@ -45,7 +45,9 @@ struct transfer {
 	int64_t advanced_ms;             /* and when */
 	struct hlk_blob blob;
 	struct sha256 sha;
-	uint64_t hashed;                 /* bytes that sha has seen */
+	uint64_t hashed;                 /* bytes of the source that were read for the checksum */
+	bool uses_crc32;                 /* the checksum is `crc32` instead of `sha` */
+	uint32_t crc32;
 	char media_type[LIMIT_NAME_BYTES + 1];
 	char url[LIMIT_URL_BYTES + 1], place[LIMIT_URL_BYTES + 1];
 	int code;                        /* with over */
@@ -60,8 +62,11 @@ struct transfer {
 	void *read_ctx;
 	int64_t again_ms;
 	uint32_t retry_after_ms;
+	uint64_t summed;                 /* bytes in the checksum: `hashed`, unless the upload has had to change to another checksum */
 	/* down */
 	bool whole, manual, restarted, check_part; /* check_part: what an earlier program left is hashed first */
+	bool accepts_crc32;              /* the digest comes from a message of the broker, so the broker's CRC may stand for it */
+	uint32_t expected_crc32;
 	uint64_t end, base;              /* end: where a part ends, 0 = with the blob; base: where it began */
 	uint32_t window;
 	char *path, *part;               /* part: the file beside it */
@@ -110,6 +115,9 @@ uint32_t put_memory(struct hlk *c, struct span data, bool patient, hlk_blob_fn *
 void get_ask(struct hlk *c, struct transfer *t);
 void get_hash(struct hlk *c, struct transfer *t);
 void get_data(struct hlk *c, struct transfer *t, const struct msg_blob_data *m, struct span payload);
+/* hlk_blob_get for the payload of a message. */
+int blob_get_payload(struct hlk *c, const struct hlk_blob *blob, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
+		     uint32_t *transfer_out);
 /* To memory, for a handler; `fn` can blob_take it. Returns the transfer, or 0 if the client is closing. */
 uint32_t blob_download(struct hlk *c, const struct hlk_blob *blob, hlk_blob_fn *fn, void *ctx);
 /* Serves a stream that was just made from a copy of `bytes`, window by window as the broker would. */

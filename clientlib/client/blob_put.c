@@ -2,13 +2,15 @@
  *
  * 1. Nothing is sent beyond the broker's credit, and every chunk begins where the one before ended.
  * 2. Of memory and files the digest is declared; of a stream it is made while it is read: `sha` has seen the first `hashed` bytes,
- *    however often a part of them is read again. */
+ *    however often a part of them is read again.
+ * 3. With always_upload every source is treated like a stream. A CRC then takes the place of the digest, if the broker accepts that. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "blob_impl.h"
+#include "wire/base/crc32_ieee.h"
 
 /* ---- sources ---- */
 
@@ -76,8 +78,21 @@ void put_hash(struct hlk *c, struct transfer *t)
 
 /* ---- sending ---- */
 
+/* After a reconnect the broker can be of another version. That one does not know the upload, so it asks for all bytes again. */
+static void choose_checksum(const struct hlk *c, struct transfer *t)
+{
+	const bool uses_crc32 = c->always_upload && c->session.blob_crc32 && !t->digest_known;
+	if (uses_crc32 == t->uses_crc32)
+		return;
+
+	t->uses_crc32 = uses_crc32;
+	t->number = t->summed = t->crc32 = 0;
+	sha256_begin(&t->sha);
+}
+
 void put_ask(struct hlk *c, struct transfer *t)
 {
+	choose_checksum(c, t);
 	const struct msg msg = { .kind = FRAME_BLOB_PUT, .blob_put = {
 		.upload = t->wire, .size = t->total, .number = t->number, .media_type = span_str(t->media_type), .direct = t->direct,
 		.digest = span_of(t->blob.digest, t->digest_known ? sizeof t->blob.digest : 0) } };
@@ -92,10 +107,11 @@ void put_ask(struct hlk *c, struct transfer *t)
 
 static void put_end(struct hlk *c, struct transfer *t)
 {
-	if (!t->digest_known)
+	if (!t->digest_known && !t->uses_crc32)
 		digest_done(t);
 	const struct msg msg = { .kind = FRAME_BLOB_END, .blob_end = {
-		.upload = t->wire, .size = t->total, .digest = span_of(t->blob.digest, sizeof t->blob.digest) } };
+		.upload = t->wire, .size = t->total, .digest = span_of(t->blob.digest, t->digest_known ? sizeof t->blob.digest : 0),
+		.crc32 = t->crc32, .has_crc32 = t->uses_crc32 } };
 	t->state = TRANSFER_ENDING;
 	blob_send(c, t, &msg);
 }
@@ -108,10 +124,15 @@ static void chunk_send(struct hlk *c, struct transfer *t, struct span bytes)
 	msg_encode_blob_chunk(frame, &m, &bytes, 1);
 	frame_set_correlation(frame, 0, t->correlation);
 	net_queue(c, buf_span(frame));
-	if (!t->digest_known && t->offset + bytes.len > t->hashed) {
-		size_t seen = (size_t)(t->hashed - MIN_OF(t->hashed, t->offset));
-		sha256_add(&t->sha, span_sub(bytes, seen, bytes.len - seen));
-		t->hashed = t->offset + bytes.len;
+	if (!t->digest_known && t->offset + bytes.len > t->summed) {
+		size_t seen = (size_t)(t->summed - MIN_OF(t->summed, t->offset));
+		const struct span unseen = span_sub(bytes, seen, bytes.len - seen);
+		if (t->uses_crc32)
+			t->crc32 = crc32_ieee(t->crc32, unseen);
+		else
+			sha256_add(&t->sha, unseen);
+		t->summed = t->offset + bytes.len;
+		t->hashed = MAX_OF(t->hashed, t->summed);
 	}
 	t->offset += bytes.len;
 	t->sent_any = true;
@@ -180,6 +201,11 @@ static void put_failed(struct hlk *c, struct transfer *t, const struct msg_blob_
 static void put_stored(struct hlk *c, struct transfer *t, const struct msg_blob_state *m)
 {
 	t->wire = 0;
+	if (t->uses_crc32 && t->summed == t->total) { /* the broker has compared the CRC, and names the content */
+		memcpy(t->blob.digest, m->digest.data, sizeof t->blob.digest);
+		t->blob.size = t->total;
+		t->digest_known = true;
+	}
 	if (!t->digest_known || m->digest.len != sizeof t->blob.digest || memcmp(m->digest.data, t->blob.digest, m->digest.len) != 0 ||
 	    m->size != t->blob.size)
 		blob_over(c, t, HLK_INTEGRITY_MISMATCH, "the broker stored a blob that differs from the upload");
@@ -227,6 +253,7 @@ uint32_t put_memory(struct hlk *c, struct span data, bool patient, hlk_blob_fn *
 	t->total = data.len;
 	t->patient = patient;
 	t->spilled = true;
+	t->state = c->always_upload ? TRANSFER_WAITING : TRANSFER_HASHING;
 	return t->id;
 }
 
@@ -279,7 +306,7 @@ int hlk_blob_put(struct hlk *c, const struct hlk_blob_source *s, hlk_blob_fn *fn
 	t->progress = s->progress;
 	t->progress_ctx = s->progress_ctx;
 	t->total = s->read ? BLOB_SIZE_UNKNOWN : size;
-	t->state = s->read ? TRANSFER_WAITING : TRANSFER_HASHING;
+	t->state = s->read || c->always_upload ? TRANSFER_WAITING : TRANSFER_HASHING;
 	(void)snprintf(t->media_type, sizeof t->media_type, "%s", s->media_type ? s->media_type : "");
 	if (transfer_out)
 		*transfer_out = t->id;

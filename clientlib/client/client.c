@@ -80,6 +80,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 	c->warn = o->warn;
 	c->state_ctx = o->ctx;
 	c->timeout_ms = 10000;
+	c->always_upload = o->always_upload;
 	c->download_max = o->download_max == 0 ? DOWNLOAD_BYTES : (uint64_t)MAX_OF(o->download_max, 0);
 	c->producer.window = o->window ? MIN_OF(o->window, (uint32_t)LIMIT_PRODUCER_WINDOW) : 8192;
 	c->producer.window_now = c->producer.window;

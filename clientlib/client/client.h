@@ -144,6 +144,7 @@ struct session {
 	char last_text[MAP_ERROR_TEXT];
 	struct kept_cause *last_cause;   /* see cause_hold */
 	uint32_t heartbeat_ms, payload_max, frame_payload_max;
+	bool blob_crc32;                 /* an upload may end with a CRC in place of its digest */
 	uint32_t task_blob_above;        /* as blob_above, for the payloads of tasks */
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
@@ -531,6 +532,7 @@ struct hlk {
 	struct guest guest;
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
+	bool always_upload;
 	uint64_t download_max;           /* 0: no blob is downloaded by default */
 	struct fetches fetches;
 	struct arrivals arrivals;

@@ -122,7 +122,7 @@ static int blob_payload_get(struct hlk *c, const struct hlk_blob *blob, const st
 		return local_get(c, bytes, origin, sink, fn, ctx, transfer_out);
 
 	uint32_t id;
-	const int code = hlk_blob_get(c, blob->digest, sink, fn, ctx, &id);
+	const int code = blob_get_payload(c, blob, sink, fn, ctx, &id);
 	if (code != HLK_OK)
 		return code;
 

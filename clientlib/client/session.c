@@ -169,6 +169,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	s->frame_payload_max = m->frame_payload_max ? MIN_OF(m->frame_payload_max, (uint32_t)LIMIT_FRAME_PAYLOAD)
 						    : LIMIT_FRAME_PAYLOAD;
 	s->blob_above = m->blob_above;
+	s->blob_crc32 = m->blob_crc32;
 	s->task_blob_above = m->task_blob_above ? m->task_blob_above : m->blob_above;
 	s->blob_chunk = m->blob_chunk;
 	s->blob_max = m->blob_max;

@@ -214,7 +214,7 @@ bool shape_result(struct hlk *c, const struct hlk_result *result)
 	ENSURE(w != NULL);
 	*w = (struct shaped_result){ r, s };
 	const struct hlk_blob_sink sink = { .max = (size_t)MAX_OF(p.size, 1u) };
-	if (hlk_blob_get(c, p.blob.digest, &sink, fetched, w, NULL) != HLK_OK)
+	if (blob_get_payload(c, &p.blob, &sink, fetched, w, NULL) != HLK_OK)
 		free(w);
 	return true;
 }

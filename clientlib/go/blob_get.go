@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"hash"
+	"hash/crc32"
 	"io"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -29,7 +30,10 @@ type BlobReader struct {
 	complete  bool
 	err       *Error
 
-	hash hash.Hash // of what was read
+	// These do not change once bytes have been received.
+	acceptsCRC  bool      // the digest comes from a message of the broker, so the broker's CRC may stand for it
+	expectedCRC uint32    // counts if hash is a CRC
+	hash        hash.Hash // of what was read
 }
 
 // OpenBlob starts to download a blob, and fails with ErrNotFound if the broker does not have it. You must close the reader.
@@ -37,12 +41,12 @@ type BlobReader struct {
 // The download continues after a lost connection or a restart of the broker, and reads up to 4 MiB ahead. ctx applies to all reads. If
 // it has no deadline, Config.Timeout limits each wait for the broker. A client runs 30 downloads at a time, and further ones wait.
 func (c *Client) OpenBlob(ctx context.Context, b Blob) (*BlobReader, error) {
-	return openBlob(transfer{c: c, ctx: ctx, news: newWakeup(), limited: true}, b)
+	return openBlob(transfer{c: c, ctx: ctx, news: newWakeup(), limited: true}, b, false)
 }
 
 // loadBlob downloads a payload or result that was too large for a frame.
 func (c *Client) loadBlob(ctx context.Context, b Blob) ([]byte, error) {
-	r, err := openBlob(transfer{c: c, ctx: ctx, news: newWakeup()}, b)
+	r, err := openBlob(transfer{c: c, ctx: ctx, news: newWakeup()}, b, true)
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +59,8 @@ func (c *Client) loadBlob(ctx context.Context, b Blob) ([]byte, error) {
 	return content.Bytes(), nil
 }
 
-func openBlob(t transfer, b Blob) (*BlobReader, error) {
-	c, r := t.c, &BlobReader{transfer: t, blob: b, credit: readAhead, hash: sha256.New()}
+func openBlob(t transfer, b Blob, acceptsCRC bool) (*BlobReader, error) {
+	c, r := t.c, &BlobReader{transfer: t, blob: b, credit: readAhead, acceptsCRC: acceptsCRC, hash: sha256.New()}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := r.acquire(c.blobs.downloadSlots, "other downloads to finish or be closed"); err != nil {
@@ -87,11 +91,13 @@ func (r *BlobReader) Read(p []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	r.hash.Write(p[:n])
+	if n > 0 {
+		r.hash.Write(p[:n])
+	}
 	if !last {
 		return n, nil
 	}
-	if [32]byte(r.hash.Sum(nil)) != r.blob.Digest {
+	if !r.isIntact() {
 		r.c.mu.Lock()
 		defer r.c.mu.Unlock()
 		r.c.send(wire.FrameKindBlobMore, 0, &wire.BlobMore{Read: r.id, Cancel: true, Damaged: true})
@@ -102,6 +108,13 @@ func (r *BlobReader) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	return n, nil
+}
+
+func (r *BlobReader) isIntact() bool {
+	if crc, usesCRC := r.hash.(hash.Hash32); usesCRC {
+		return crc.Sum32() == r.expectedCRC
+	}
+	return [32]byte(r.hash.Sum(nil)) == r.blob.Digest
 }
 
 // Close ends the download. It always returns nil.
@@ -164,6 +177,9 @@ func (r *BlobReader) onData(m *wire.BlobData, data []byte) {
 		if r.mediaType = m.MediaType; r.blob.Size == 0 {
 			r.blob.Size = m.Total
 		}
+	}
+	if r.acceptsCRC && m.HasCrc32 && r.received == 0 {
+		r.hash, r.expectedCRC = crc32.NewIEEE(), m.Crc32
 	}
 	r.heard++
 	end := r.received + uint64(len(data))

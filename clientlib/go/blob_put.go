@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash"
+	"hash/crc32"
 	"io"
 	"math"
 
@@ -29,15 +30,27 @@ func (c *Client) PutBlob(ctx context.Context, source io.Reader, mediaType string
 	if err := checkMeta("the media type", len(mediaType)); err != nil {
 		return Blob{}, err
 	}
-	u := &upload{source: source, put: wire.BlobPut{Size: math.MaxUint64, MediaType: mediaType}, hash: sha256.New()}
+	u := &upload{source: source, put: wire.BlobPut{Size: math.MaxUint64, MediaType: mediaType}, hash: c.newUploadHash()}
 	return u.run(transfer{c: c, ctx: ctx, news: newWakeup(), limited: true})
 }
 
 // storeBlob uploads a payload or result that is too large for a frame. The broker does not ask for content that it already has.
 func (c *Client) storeBlob(ctx context.Context, data []byte) (Blob, error) {
-	digest := sha256.Sum256(data)
-	u := &upload{source: bytes.NewReader(data), put: wire.BlobPut{Size: uint64(len(data)), Digest: digest[:]}}
+	u := &upload{source: bytes.NewReader(data), put: wire.BlobPut{Size: uint64(len(data))}}
+	if c.config.AlwaysUpload {
+		u.hash = c.newUploadHash()
+	} else {
+		digest := sha256.Sum256(data)
+		u.put.Digest = digest[:]
+	}
 	return u.run(transfer{c: c, ctx: ctx, news: newWakeup()})
+}
+
+func (c *Client) newUploadHash() hash.Hash {
+	if c.config.AlwaysUpload {
+		return crc32.NewIEEE()
+	}
+	return sha256.New()
 }
 
 type upload struct {
@@ -47,7 +60,7 @@ type upload struct {
 	source   io.Reader
 	start    int64        // where the content begins in source; -1 if source cannot seek
 	put      wire.BlobPut // has the size and digest once they are known
-	hash     hash.Hash    // of what was read; nil once the digest is known
+	hash     hash.Hash    // of what was read: a SHA-256 or a CRC; nil once the digest is known
 	kept     []byte       // what was read and is not acknowledged
 	keptFrom uint64       // the offset of kept in the content
 	eof      bool
@@ -105,7 +118,10 @@ func (u *upload) run(t transfer) (Blob, error) {
 	if m.Code != wire.ErrorCodeOk {
 		return Blob{}, refusal(m.Code, m.Text, m.RetryAfterMs).because(m.Reason, m.Subject)
 	}
-	if u.put.Digest == nil || !bytes.Equal(m.Digest, u.put.Digest) || m.Size != u.put.Size {
+	// A CRC has been compared by the broker, which then names the content.
+	_, usesCRC := u.hash.(hash.Hash32)
+	isSame := usesCRC && u.eof && len(m.Digest) == sha256.Size || u.put.Digest != nil && bytes.Equal(m.Digest, u.put.Digest)
+	if !isSame || m.Size != u.put.Size {
 		return Blob{}, newError(ErrIntegrityMismatch, "the broker has confirmed a different blob than the one that was uploaded")
 	}
 	u.ids = u.ids[:len(u.ids)-1]
@@ -126,6 +142,9 @@ func (u *upload) step() error {
 	case u.finished():
 		return nil
 	case !u.announced:
+		if _, usesCRC := u.hash.(hash.Hash32); usesCRC && !c.welcome.BlobCrc32 {
+			u.changeToDigest()
+		}
 		delete(c.blobs.uploads, u.put.Upload)
 		u.put.Upload, u.put.Number = c.nextNumber(), m.Number
 		c.blobs.uploads[u.put.Upload], u.ids = u, append(u.ids, u.put.Upload)
@@ -141,7 +160,11 @@ func (u *upload) step() error {
 	switch {
 	case u.sent == read && u.eof:
 		u.ended = true
-		c.send(wire.FrameKindBlobEnd, u.put.Upload, &wire.BlobEnd{Upload: u.put.Upload, Digest: u.put.Digest, Size: u.put.Size})
+		end := &wire.BlobEnd{Upload: u.put.Upload, Digest: u.put.Digest, Size: u.put.Size}
+		if crc, usesCRC := u.hash.(hash.Hash32); usesCRC {
+			end.Crc32, end.HasCrc32 = crc.Sum32(), true
+		}
+		c.send(wire.FrameKindBlobEnd, u.put.Upload, end)
 	case u.sent == read:
 		return u.unlocked(u.readMore)
 	case u.sent < limit():
@@ -172,10 +195,27 @@ func (u *upload) readMore() error {
 	if u.hash != nil {
 		u.hash.Write(u.kept[at:])
 		if u.eof {
-			u.put.Digest, u.put.Size, u.hash = u.hash.Sum(nil), u.keptFrom+uint64(len(u.kept)), nil
+			u.endHash()
 		}
 	}
 	return nil
+}
+
+// endHash notes what is known once the whole source has been read.
+func (u *upload) endHash() {
+	u.put.Size = u.keptFrom + uint64(len(u.kept))
+	if _, usesCRC := u.hash.(hash.Hash32); !usesCRC {
+		u.put.Digest, u.hash = u.hash.Sum(nil), nil
+	}
+}
+
+// changeToDigest is for a broker before 0.7.0. That one does not know the upload, so step rewinds if the kept bytes are not all of it.
+func (u *upload) changeToDigest() {
+	u.hash, u.state.Number = sha256.New(), 0
+	u.hash.Write(u.kept)
+	if u.eof && u.keptFrom == 0 {
+		u.endHash()
+	}
 }
 
 func (u *upload) rewind() error {

@@ -61,6 +61,10 @@ type Config struct {
 	// exceed 64 MiB. Default: 65,536.
 	MaxPending int
 
+	// AlwaysUpload uploads large payloads without hashing them first. That saves CPU time if they never repeat, but sends content that
+	// the broker already has.
+	AlwaysUpload bool
+
 	// Logger gets connection problems and the failures of handlers. Default: slog.Default().
 	Logger *slog.Logger
 

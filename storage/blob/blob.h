@@ -11,9 +11,9 @@
  * A failure of a backend is a job that fails, never the end of the process: blobs suffer, nothing else does. */
 #pragma once
 
+#include "content_hash.h"
 #include "storage/io/io.h"
 #include "wire/base/err.h"
-#include "wire/base/sha256.h"
 
 enum { BLOB_DIGEST = SHA256_BYTES, BLOB_JOB_TEXT = 384 };
 

@@ -19,7 +19,7 @@ struct blob_reader {
 	uint64_t at;            /* of the next byte from the stream */
 	struct buf rest;        /* from rest_from on: came, and was not asked for yet */
 	size_t rest_from;
-	struct sha256 sha;
+	struct content_hash sha;
 	uint64_t hashed;        /* bytes from 0 on that are in sha; UINT64_MAX: they were not read in order */
 };
 
@@ -114,12 +114,12 @@ void s3_on_close(struct s3 *s3, struct s3_task *t)
 static void hash(struct blob_reader *r, uint64_t at, struct span bytes)
 {
 	if (at == 0) {
-		sha256_begin(&r->sha);
+		content_hash_begin(&r->sha);
 		r->hashed = 0;
 	}
 	if (r->hashed != at)
 		return;
-	sha256_add(&r->sha, bytes);
+	content_hash_add(&r->sha, bytes);
 	r->hashed += bytes.len;
 }
 
@@ -132,8 +132,8 @@ static void job_full(struct blob_reader *r)
 		answer(r, ERR_OK, "");
 		return;
 	}
-	struct sha256 sha = r->sha; /* the end may be read twice */
-	sha256_end(&sha, digest);
+	struct content_hash sha = r->sha; /* the end may be read twice */
+	content_hash_end(&sha, digest);
 	if (memcmp(digest, r->key.digest, BLOB_DIGEST) == 0) {
 		answer(r, ERR_OK, "");
 		return;

@@ -19,7 +19,7 @@ struct part {
 	uint8_t *data;
 	size_t cap, len;
 	uint32_t number; /* from 1 */
-	struct sha256 sha;
+	struct content_hash sha;
 	uint8_t hash[SHA256_BYTES];
 	struct s3_req req;
 };
@@ -114,7 +114,7 @@ static void part_new(struct blob_writer *w)
 	ENSURE(p->data != NULL);
 	p->cap = cap;
 	p->w = w;
-	sha256_begin(&p->sha);
+	content_hash_begin(&p->sha);
 	w->part = p;
 }
 
@@ -386,7 +386,7 @@ static void seal(struct blob_writer *w)
 	struct part *p = w->part, **at = &w->sealed;
 	w->part = NULL;
 	p->number = ++w->parts;
-	sha256_end(&p->sha, p->hash);
+	content_hash_end(&p->sha, p->hash);
 	if (w->parts > w->etags_cap) {
 		w->etags_cap = MAX_OF(16u, w->etags_cap * 2);
 		w->etags = realloc(w->etags, size_mul(w->etags_cap, sizeof *w->etags));
@@ -499,11 +499,11 @@ static void on_put(struct s3_req *r, enum err code)
 
 static void put_whole(struct blob_writer *w)
 {
-	struct sha256 nothing;
+	struct content_hash nothing;
 	struct part *p = w->part;
 	uint8_t hash[SHA256_BYTES];
-	sha256_begin(&nothing);
-	sha256_end(p ? &p->sha : &nothing, p ? p->hash : hash);
+	content_hash_begin(&nothing);
+	content_hash_end(p ? &p->sha : &nothing, p ? p->hash : hash);
 	if (memcmp(p ? p->hash : hash, w->digest, BLOB_DIGEST) != 0) {
 		fail(w, ERR_INTEGRITY_MISMATCH, "the written bytes do not match the digest");
 		return;
@@ -542,7 +542,7 @@ static void go(struct blob_writer *w)
 		struct part *p = w->part;
 		size_t n = MIN_OF(t->bytes.len, p->cap - p->len);
 		memcpy(p->data + p->len, t->bytes.data, n);
-		sha256_add(&p->sha, span_of(p->data + p->len, n));
+		content_hash_add(&p->sha, span_of(p->data + p->len, n));
 		p->len += n;
 		w->written += n;
 		atomic_fetch_add_explicit(&w->s3->memory, n, memory_order_relaxed);

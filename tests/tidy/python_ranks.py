@@ -18,7 +18,7 @@ RANKS: list[dict[str, str]] = [
     {"base": "errors _aliases _annotations _django _generic _queue_defaults _scripts _sink _units _variables"},
     {"loops": "_loops"},
     {"values": "values _values _structures"},
-    {"net": "_net _blobs _live _loop _old_wordings _waits"},
+    {"net": "_net _blob_checksum _blobs _live _loop _old_wordings _waits"},
     {"job": "_job _failure _policy _tracing _tracking", "schedules": "_schedules"},
     {"producer": "_producer _tasks"},
     {"worker": "_worker _batching", "steps": "steps _steps"},

@@ -53,6 +53,7 @@ static const struct option task_options[] = {
 	OPTIONS_LOAD,
 	OPTION_PREFETCH,
 	{ "keys", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Give each task an idempotency key. The keys stay for the broker's key_window" },
+	{ "always-upload", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Upload large payloads without hashing them first, as the libraries' option does" },
 	OPTIONS_LANES,
 	{ "queues", OPTION_COUNT, 0, "N", "0", 0, BENCH_QUEUES_MAX,
 	  "Use this many queues, one for each task kind, instead of lanes. 0 means one queue for all" },
@@ -370,6 +371,7 @@ static int bench_task(struct cli *cli)
 	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
 	plan.shared = args_number(args, "shared");
 	plan.keyed = args_number(args, "keys");
+	cli->connect.always_upload = args_number(args, "always-upload");
 	plan.late_acks = strcmp(acks, "auto") == 0 ? plan.workers > 1 && plan.prefetch == 1 && plan.rate == 0 : strcmp(acks, "late") == 0;
 	plan.entries = (uint32_t)args_number(args, "entries");
 	plan.alike = args_number(args, "alike");

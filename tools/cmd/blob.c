@@ -29,6 +29,7 @@ static json_t *text_of_digest(const uint8_t digest[HLK_DIGEST_BYTES])
 static const struct option put_options[] = {
 	{ "media-type", OPTION_TEXT, 'm', "TYPE", NULL, 0, 0, "Media type to store with the blob, such as image/png" },
 	{ "pin", OPTION_TEXT, 'p', "NAME", NULL, 0, 0, "Pin the blob under this name, so that it is kept without references" },
+	{ "always-upload", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Send the file without hashing it first. That is faster for new content" },
 	{ 0 },
 };
 
@@ -64,6 +65,7 @@ static int blob_put(struct cli *cli)
 	struct hlk_blob blob;
 	struct input in;
 	bool known = false;
+	cli->connect.always_upload = args_given(&cli->args, "always-upload");
 	int code = put_source(cli, &source, &in);
 	if (code == CLI_OK)
 		code = cli_connect(cli);

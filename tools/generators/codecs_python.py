@@ -23,7 +23,7 @@ from collections.abc import Callable, Sequence
 from itertools import starmap
 from struct import Struct, pack
 
-from ._wire import PADDING, STRUCTS, Table, crc32c, read_bytes, read_child, read_places, read_structs
+from ._wire import PADDING, STRUCTS, Table, read_bytes, read_child, read_places, read_structs
 '''
 
 
@@ -112,14 +112,14 @@ def _writer(schema: Schema, row: tuple[str, ...]) -> str:
     start, form, places = _layout(schema, record, fields)
     table_size = 4 + struct.calcsize("<" + form)
 
-    arguments = ["payload: bytes"]
+    arguments = ["crc: int"]
     inline: list[str] = []
     vectors: list[str] = []
     body = ""
     for field in fields:
         name = field.name
         if name == "crc":
-            inline.append("crc32c(payload)")
+            inline.append("crc")
         elif _is_scalar(schema, field):
             arguments.append(f"{name}: int")
             inline.append(name)

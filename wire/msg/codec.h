@@ -18,6 +18,7 @@ void codec_write(struct buf *out, const struct msg *msg);
 void codec_head_write(struct buf *out, const struct task_head *head);
 void codec_event_head_write(struct buf *out, const struct event_head *head);
 /* Those with a payload part: with this checksum instead of the message's. */
+uint16_t codec_crc_slot(uint16_t kind); /* the place of `crc` in the vtable, for the kinds that the broker sends */
 void codec_publish_write(struct buf *out, const struct msg_publish *m, uint32_t crc);
 void codec_events_write(struct buf *out, const struct msg_events *m, uint32_t crc);
 void codec_call_write(struct buf *out, const struct msg_call *m, uint32_t crc);

@@ -46,6 +46,8 @@ static enum err read(const hw::BlobEnd *m, struct msg_blob_end *out, char *)
 	out->digest = bytes_of(m->digest());
 	out->size = m->size();
 	out->abandon = m->abandon();
+	out->crc32 = m->crc32();
+	out->has_crc32 = m->has_crc32();
 	return ERR_OK;
 }
 
@@ -72,6 +74,8 @@ static enum err read(const hw::BlobData *m, struct msg_blob_data *out, char *)
 	out->media_type = text_of(m->media_type());
 	out->url = text_of(m->url());
 	out->place = text_of(m->place());
+	out->crc32 = m->crc32();
+	out->has_crc32 = m->has_crc32();
 	return ERR_OK;
 }
 
@@ -163,7 +167,7 @@ static void write(builder &b, const struct msg_blob_state *m)
 static void write(builder &b, const struct msg_blob_end *m)
 {
 	auto digest = put_bytes(b, m->digest);
-	b.Finish(hw::CreateBlobEnd(b, m->upload, digest, m->size, m->abandon));
+	b.Finish(hw::CreateBlobEnd(b, m->upload, digest, m->size, m->abandon, m->crc32, m->has_crc32));
 }
 
 static void write(builder &b, const struct msg_blob_get *m)
@@ -177,7 +181,9 @@ static void write(builder &b, const struct msg_blob_data *m)
 	auto text = put_text(b, m->text);
 	auto media_type = put_text(b, m->media_type);
 	auto url = put_text(b, m->url);
-	b.Finish(hw::CreateBlobData(b, m->read, m->offset, m->size, m->code, text, m->total, m->end, media_type, url, put_text(b, m->place)));
+	auto place = put_text(b, m->place);
+	b.Finish(hw::CreateBlobData(b, m->read, m->offset, m->size, m->code, text, m->total, m->end, media_type, url, place, m->crc32,
+				    m->has_crc32));
 }
 
 static void write_kind(builder &b, const struct msg *m)

@@ -80,3 +80,15 @@ extern "C" void codec_report_write(struct buf *out, const struct msg_report *m, 
 	b.Finish(hw::CreateReport(b, items, crc, causes));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }
+
+extern "C" uint16_t codec_crc_slot(uint16_t kind)
+{
+	switch (kind) {
+	case FRAME_DELIVER: return hw::Deliver::VT_CRC;
+	case FRAME_RESULTS: return hw::Results::VT_CRC;
+	case FRAME_UPDATES: return hw::Updates::VT_CRC;
+	case FRAME_EVENTS: return hw::Events::VT_CRC;
+	case FRAME_INVOKE: return hw::Invoke::VT_CRC;
+	default: ENSURE(kind == FRAME_ANSWER); return hw::Answer::VT_CRC;
+	}
+}

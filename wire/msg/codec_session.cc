@@ -43,6 +43,7 @@ static enum err read(const hw::Welcome *m, struct msg_welcome *out, char *)
 	out->copy = m->copy();
 	out->blob_above = m->blob_above();
 	out->task_blob_above = m->task_blob_above();
+	out->blob_crc32 = m->blob_crc32();
 	out->blob_max = m->blob_max();
 	out->blob_chunk = m->blob_chunk();
 	out->store = m->store();
@@ -141,7 +142,8 @@ static void write(builder &b, const struct msg_welcome *m)
 	b.Finish(hw::CreateWelcome(b, m->version, m->features, node, m->epoch, m->resumed, m->heartbeat_ms,
 				   m->grace_ms, m->payload_max, m->frame_payload_max, m->window_max, broker, m->address,
 				   m->blob_above, m->blob_max, m->blob_chunk,
-				   m->store, nodes, principal, m->open, m->copy, m->lifetime_ms, person, principals, m->task_blob_above));
+				   m->store, nodes, principal, m->open, m->copy, m->lifetime_ms, person, principals, m->task_blob_above,
+				   m->blob_crc32));
 }
 
 static void write(builder &b, const struct msg_error *m)

@@ -29,7 +29,7 @@ enum frame_kind {
 
 struct frame {
 	uint16_t kind;
-	uint16_t flags;       /* see receipt.h; unknown ones are ignored */
+	uint16_t flags;       /* see receipt.h and frame_crc32.h; unknown ones are ignored */
 	uint32_t correlation; /* Request -> Reply, Serve -> Error ...: given back unchanged */
 	struct span meta;     /* 8-aligned where the input was; may end in padding */
 	struct span payload;  /* may end in up to 7 bytes of padding */

@@ -96,7 +96,7 @@ struct msg_welcome {
 	uint16_t version; uint64_t features; struct span node; uint32_t epoch; bool resumed;
 	uint32_t heartbeat_ms, grace_ms, payload_max, frame_payload_max, window_max; struct span broker;
 	uint64_t address;
-	uint32_t blob_above, task_blob_above, blob_chunk; uint64_t blob_max;
+	uint32_t blob_above, task_blob_above, blob_chunk; uint64_t blob_max; bool blob_crc32;
 	uint64_t store, copy;
 	struct span nodes, principal; bool open;
 	uint64_t lifetime_ms; struct span person, principals;

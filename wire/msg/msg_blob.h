@@ -17,10 +17,11 @@ struct msg_blob_state {
 	struct cause cause;
 };
 struct msg_blob_chunk { uint32_t upload, size; uint64_t offset; };
-struct msg_blob_end { uint32_t upload; uint64_t size; struct span digest; bool abandon; };
+struct msg_blob_end { uint32_t upload; uint64_t size; struct span digest; bool abandon, has_crc32; uint32_t crc32; };
 struct msg_blob_get { uint32_t read; uint64_t offset, length, credit; struct span digest; bool direct; };
 struct msg_blob_data {
 	uint32_t read, size; uint16_t code; bool end; uint64_t offset, total; struct span text, media_type, url, place;
+	uint32_t crc32; bool has_crc32;
 };
 struct msg_blob_more { uint32_t read; uint64_t credit; bool cancel, damaged; };
 

@@ -11,6 +11,7 @@
 #include "detached.h"
 #include "known_heads.h"
 #include "submit_keys.h"
+#include "frame_crc32.h"
 #include "wire/base/crc32c.h"
 #include "wire/base/token.h"
 
@@ -504,6 +505,8 @@ enum err msg_decode_known(const struct frame *frame, struct memo *heads, struct 
 	ENSURE((uintptr_t)frame->meta.data % 8 == 0); /* our own buffers: never the peer's doing */
 	CHECK(codec_read(frame->kind, frame->meta, out, text));
 	out->kind = (enum frame_kind)frame->kind;
+	if (frame->flags & FRAME_FLAG_CRC32)
+		CHECK(frame_take_crc32(frame, out, text));
 
 	/* The three frames of every task come first. */
 	if (out->kind == FRAME_SUBMIT)

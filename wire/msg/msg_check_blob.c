@@ -1,6 +1,6 @@
 /* wire/msg/msg_check_blob.c: judges the values of the messages of blobs, and what a payload that is not inline has to look like; frames
  * with bytes of blobs. In the flow: frame -> VERIFY -> session. The rules of msg_check.c hold. Bytes of blobs have no checksum of
- * their own in a frame: the digest covers them. */
+ * their own in a frame: the digest or the CRC of the whole blob covers them. */
 #include "check.h"
 
 #define CHECK(call)                     \
@@ -115,7 +115,8 @@ enum err msg_check_blob(const struct msg *msg, struct span payload, char text[12
 		return state_check(&msg->blob_state, text);
 	if (msg->kind == FRAME_BLOB_END) {
 		CHECK(number_check("BLOB_END.upload", msg->blob_end.upload, text));
-		return digest_check("BLOB_END.digest", msg->blob_end.digest, !msg->blob_end.abandon, text);
+		const bool needs_digest = !msg->blob_end.abandon && !msg->blob_end.has_crc32;
+		return digest_check("BLOB_END.digest", msg->blob_end.digest, needs_digest, text);
 	}
 	if (msg->kind == FRAME_BLOB_GET) {
 		CHECK(number_check("BLOB_GET.read", msg->blob_get.read, text));

@@ -4,6 +4,7 @@
 #include "broker/records/tasks_record.h"
 #include "broker/tasks/peek/behind.h"
 #include "wire/msg/head_again.h"
+#include "broker/session/conn_checksum.h"
 
 /* Nobody asks whether the connection is full between their frames, so together they must stay small. */
 enum { RECORD_BYTES_MAX = 2048 };
@@ -66,6 +67,6 @@ void companions_send(struct conn *c, const struct companions *all, const struct 
 		item.size = (uint32_t)one->payload.len;
 		m.head = one->head;
 		m.last_attempt = is_last && !task_head_sender_retries(one->head);
-		msg_encode_deliver(conn_out(c), &m, &one->payload, 1);
+		conn_put_deliver(c, &m, one->payload);
 	}
 }

@@ -231,9 +231,7 @@ int exchange_fetch(struct exchange *x, struct buf *value)
 	uint32_t transfer;
 	int code = hlk_payload_of(c, HLK_BLOB, value->data, value->len, &payload);
 	if (code == HLK_OK)
-		code = hlk_blob_get(c, payload.blob.digest,
-				    &(struct hlk_blob_sink){ .max = (size_t)payload.size },
-				    transfer_done, &p, &transfer);
+		code = blob_get_payload(c, &payload.blob, &(struct hlk_blob_sink){ .max = (size_t)payload.size }, transfer_done, &p, &transfer);
 	if (code != HLK_OK)
 		return code;
 	blob_find(c, transfer)->fetches = true;

@@ -1,6 +1,6 @@
 // Uploads and downloads of blobs, which continue after a lost connection. Section 16 of the protocol.
-import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
+import { BlobChecksum, digestOf } from "./blob_checksum.js";
 import { shareClass } from "./copies.js";
 import { errorOf, invalid, refusal } from "./errors.js";
 import { Inbox } from "./inbox.js";
@@ -64,11 +64,11 @@ class Content {
   /** The offsets of the kept bytes. */
   start = 0;
   end = 0;
-  /** Set once the source has ended. */
-  digest: Buffer | undefined;
+  hasEnded = false;
   reading = false;
+  /** Of the bytes up to `end`. Undefined if the digest is known in advance. */
+  checksum: BlobChecksum | undefined;
   readonly #kept: Uint8Array[] = [];
-  readonly #hash = createHash("sha256");
   readonly #stream: ByteStream | undefined;
   #iterator: AsyncIterator<Uint8Array | string> | undefined;
   #failure: { error: unknown } | undefined;
@@ -76,7 +76,7 @@ class Content {
   constructor(source: BlobSource) {
     if (source instanceof Uint8Array) {
       this.#keep(source);
-      this.digest = this.#hash.digest();
+      this.hasEnded = true;
       return;
     }
     this.#stream = typeof source === "function" ? source() : source;
@@ -87,8 +87,16 @@ class Content {
     if (this.#stream instanceof Readable) this.#stream.on("error", (error) => (this.#failure ??= { error }));
   }
 
+  /** The kind changes only with the broker. A new broker asks for all bytes, so a pass that has dropped some is replaced. */
+  guardWith(isCrc: boolean): void {
+    if (this.checksum?.isCrc === isCrc) return;
+
+    this.checksum = new BlobChecksum(isCrc);
+    for (const chunk of this.#kept) this.checksum.add(chunk);
+  }
+
   #keep(chunk: Uint8Array): void {
-    this.#hash.update(chunk);
+    this.checksum?.add(chunk);
     this.#kept.push(chunk);
     this.end += chunk.length;
   }
@@ -98,7 +106,7 @@ class Content {
     this.reading = true;
     const next = await (this.#iterator ??= this.#stream![Symbol.asyncIterator]()).next();
     this.reading = false;
-    if (next.done) this.digest = this.#hash.digest();
+    if (next.done) this.hasEnded = true;
     else if (typeof next.value === "string" || next.value instanceof Uint8Array) this.#keep(Buffer.from(next.value)); // it may be reused
     else throw invalid(`the stream of a blob must yield bytes or strings, got ${typeof next.value}`);
   }
@@ -117,7 +125,7 @@ class Content {
   }
 
   close(): void {
-    if (this.digest) return;
+    if (this.hasEnded) return;
     if (this.#stream instanceof Readable) this.#stream.destroy();
     else this.#iterator?.return?.().catch(() => {});
   }
@@ -130,6 +138,7 @@ type Piece = wire.FrameOf<typeof wire.FrameKind.BlobData>;
 /** @internal */
 export class Blobs {
   readonly #link: Link;
+  readonly #alwaysUploads: boolean;
   readonly #uploads = new Map<number, Inbox<UploadNews>>();
   readonly #reads = new Map<number, Inbox<Piece>>();
   // A session may have 16 uploads and 32 reads. Streams have their own share, so that slow ones cannot hold up payloads and results.
@@ -137,8 +146,9 @@ export class Blobs {
   #connection = 0;
   #frames = 0;
 
-  constructor(link: Link) {
+  constructor(link: Link, alwaysUploads: boolean) {
     this.#link = link;
+    this.#alwaysUploads = alwaysUploads;
     const slots = (count: number, what: string): Inbox<true> => {
       const free = new Inbox<true>(link, `one of ${count} running ${what} to end`);
       while (free.length < count) free.put(true);
@@ -194,14 +204,14 @@ export class Blobs {
     const { digest, size } = BlobRef.fromBytes(reference);
     if (size > LOAD_MAX) throw errorOf(ErrorCode.TooBig, `blob ${digest} has ${size} bytes; use the codec "blob" to stream it`);
     const pieces: Uint8Array[] = [];
-    for await (const piece of this.#download(digestBytes(digest), size, this.#slots.load, options)) pieces.push(piece);
+    for await (const piece of this.#download(digestBytes(digest), size, "load", options)) pieces.push(piece);
     return Buffer.concat(pieces);
   }
 
   get(blob: BlobRef | string, { signal, timeout }: WaitOptions): Readable {
     const stop = new AbortController();
     const [digest, size] = blob instanceof BlobRef ? [blob.digest, blob.size] : [blob, Infinity];
-    const pieces = this.#download(digestBytes(digest), size, this.#slots.get, { timeout, signal: stop.signal });
+    const pieces = this.#download(digestBytes(digest), size, "get", { timeout, signal: stop.signal });
     return new Readable({
       signal,
       read() {
@@ -219,10 +229,12 @@ export class Blobs {
     const slots = source instanceof Uint8Array ? this.#slots.store : this.#slots.put;
     const news = new Inbox<UploadNews>(link, "the broker to accept a blob", UNREAD_STATES_MAX);
     let content = new Content(source);
-    let connection = -1, number = 0n, sent = 0, credit = 0, chunkMax = 0, acquired = false;
+    let connection = -1, number = 0n, sent = 0, credit = 0, chunkMax = 0, acquired = false, usesCrc = false;
     let phase: "opening" | "sending" | "ending" = "opening";
     try {
       acquired = await this.#acquire(slots, options);
+      // With a digest, the broker skips the transfer if it has the content already.
+      const digest = source instanceof Uint8Array && !this.#alwaysUploads ? await digestOf(source) : undefined;
       this.#uploads.set(upload, news);
       for (;;) {
         if (connection !== this.#connection) {
@@ -234,9 +246,10 @@ export class Blobs {
           }
           if (!link.connected) continue;
           [connection, chunkMax, phase] = [this.#connection, Math.min(welcome.blobChunk, welcome.framePayloadMax), "opening"];
-          // With a digest, the broker skips the transfer if it has the content already.
-          const known = source instanceof Uint8Array ? { digest: content.digest, size: BigInt(content.end) } : { size: UNKNOWN_SIZE };
-          link.send(FrameKind.BlobPut, { upload, number, mediaType, ...known }, undefined, upload);
+          usesCrc = wire.hasCrc32 && welcome.blobCrc32;
+          if (!digest) content.guardWith(usesCrc);
+          const size = source instanceof Uint8Array ? BigInt(content.end) : UNKNOWN_SIZE;
+          link.send(FrameKind.BlobPut, { upload, number, mediaType, size, digest }, undefined, upload);
         }
         while (phase === "sending" && sent < Math.min(credit, content.end)) {
           const chunk = content.slice(sent, Math.min(chunkMax, credit - sent));
@@ -244,8 +257,10 @@ export class Blobs {
           sent += chunk.length;
         }
         if (phase === "sending" && sent === content.end) {
-          if (content.digest) {
-            link.send(FrameKind.BlobEnd, { upload, digest: content.digest, size: BigInt(sent) }, undefined, upload);
+          if (content.hasEnded) {
+            const { checksum } = content;
+            const proof = checksum?.isCrc ? { crc32: checksum.crc, hasCrc32: true } : { digest: digest ?? checksum?.digest() };
+            link.send(FrameKind.BlobEnd, { upload, size: BigInt(sent), ...proof }, undefined, upload);
             phase = "ending";
           } else if (!content.reading) {
             const mine = content;
@@ -259,8 +274,11 @@ export class Blobs {
         const { state } = next, offset = Number(state.offset);
         if (state.code) throw refusal(state);
         if (state.stored) {
-          if (!content.digest?.equals(state.digest)) throw errorOf(ErrorCode.IntegrityMismatch, "the broker stored other content");
-          return new BlobRef(content.digest.toString("hex"), content.end);
+          // A CRC has been compared by the broker, which then names the content.
+          const own = digest ?? (content.hasEnded ? content.checksum?.digest() : undefined);
+          const isSame = own ? own.equals(state.digest) : content.hasEnded && state.size === BigInt(content.end);
+          if (!isSame) throw errorOf(ErrorCode.IntegrityMismatch, "the broker stored other content");
+          return new BlobRef(Buffer.from(state.digest).toString("hex"), content.end);
         }
         if (phase === "opening") {
           if (offset < content.start) {
@@ -270,6 +288,7 @@ export class Blobs {
             }
             content.close();
             content = new Content(source);
+            if (!digest) content.guardWith(usesCrc);
           }
           [phase, sent, number] = ["sending", offset, state.number];
         }
@@ -300,10 +319,15 @@ export class Blobs {
     }
   }
 
-  /** Yields the content. It checks the digest before it yields the last piece. */
-  async *#download(digest: Buffer, sizeMax: number, slots: Inbox<true>, options: WaitOptions): AsyncGenerator<Uint8Array, void> {
-    const link = this.#link, hash = createHash("sha256"), name = `blob ${digest.toString("hex")}`;
-    let offset = 0, read = 0, damaged = false;
+  /**
+   * Yields the content, and checks it before the last piece. The digest of a payload to "load" comes from the broker, so a CRC that the
+   * broker sends with the first bytes may stand for it.
+   */
+  async *#download(digest: Buffer, sizeMax: number, purpose: "load" | "get", options: WaitOptions): AsyncGenerator<Uint8Array, void> {
+    const link = this.#link, slots = this.#slots[purpose], name = `blob ${digest.toString("hex")}`;
+    const acceptsCrc = purpose === "load" && wire.hasCrc32;
+    let checksum: BlobChecksum | undefined;
+    let offset = 0, read = 0, expectedCrc = 0, damaged = false;
     await this.#acquire(slots, options);
     try {
       for (;;) { // once for each connection
@@ -316,10 +340,11 @@ export class Blobs {
         for (let piece; (piece = await pieces.take(options)); ) {
           const { message, payload } = piece;
           if (message.code) throw refusal(message);
-          hash.update(payload);
+          if (!checksum || offset === 0) [checksum, expectedCrc] = [new BlobChecksum(acceptsCrc && message.hasCrc32), message.crc32];
+          checksum.add(payload);
           offset += payload.length;
           if (offset > sizeMax) throw errorOf(ErrorCode.IntegrityMismatch, `${name} has more than the ${sizeMax} bytes of its reference`);
-          damaged = message.end && !hash.digest().equals(digest);
+          damaged = message.end && !(checksum.digest()?.equals(digest) ?? checksum.crc === expectedCrc);
           if (damaged) throw errorOf(ErrorCode.IntegrityMismatch, `the content of ${name} does not match its digest`);
           if (payload.length) yield payload;
           if (message.end) return;

@@ -66,7 +66,7 @@ export class TaskClient implements AsyncDisposable {
   constructor(options: ClientOptions = {}) {
     const link = (this.link = new Link(options));
     this.hooks = options.hooks ?? {};
-    this.blobs = new Blobs(link);
+    this.blobs = new Blobs(link, options.alwaysUpload ?? false);
     this.#submitter = new Submitter(link, this.blobs, this.hooks);
     this.#registry = new Registry(link, this.blobs, this.hooks, this.#submitter);
     this.#services = { link, blobs: this.blobs, results: new Results(link) };

@@ -106,6 +106,7 @@ export class Link {
   readonly #awaitingWrite: (() => void)[] = [];
   readonly #stopped: Promise<unknown>;
   #reader: wire.FrameReader | undefined;
+  #usesCrc32 = false;
   #probe: Probe | undefined;
   #out: Uint8Array[] = [];
   #connection = 0;
@@ -131,7 +132,8 @@ export class Link {
     this.namespace = settings.hello.vnet ?? "";
     this.#trouble = `${settings.urls.join(",")} has not answered`;
     const { port1, port2 } = new MessageChannel();
-    const workerData: Settings = { ...settings, counters: this.#counters, vitals: this.#vitals, claims: this.claims.ring, port: port2 };
+    const shared = { counters: this.#counters, vitals: this.#vitals, claims: this.claims.ring };
+    const workerData: Settings = { ...settings, ...shared, hasCrc32: wire.hasCrc32, port: port2 };
     // The thread must not load the program's preloaded modules, so it gets neither its options nor NODE_OPTIONS.
     this.#thread = new Worker(source, { eval: true, workerData, transferList: [port2], execArgv: [], env: {} });
     this.#thread.on("error", (error) => this.#end(errorOf(ErrorCode.Internal, `the connection thread failed: ${messageOf(error)}`)));
@@ -207,7 +209,7 @@ export class Link {
     if (!this.connected) return;
     if (EXPECTS_ANSWER.has(kind)) this.#probe?.expect();
     try {
-      this.#out.push(wire.encodeFrame(kind, message, payloads, correlation));
+      this.#out.push(wire.encodeFrame(kind, message, payloads, correlation, this.#usesCrc32));
     } catch (error) {
       throw invalid(messageOf(error));
     }
@@ -507,6 +509,7 @@ export class Link {
     this.claims.last = lastTask;
     const storeChanged = (this.welcome ?? welcome).store !== welcome.store;
     [this.#connection, this.welcome, this.connected, this.#reader] = [connection, welcome, true, new wire.FrameReader()];
+    this.#usesCrc32 = (welcome.features & wire.Feature.Crc32) !== 0n;
     this.move = MoveStage.None;
     this.transit.connectionChanged();
     this.#probe = this.#newProbe(welcome);

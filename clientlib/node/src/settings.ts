@@ -14,7 +14,7 @@ import { ErrorCode } from "./wire/index.js";
 const RELEASE = "hillock for Node 0.7.0";
 const NAMES = [
   "url", "token", "tokenFile", "principal", "namespace", "name", "identity", "force", "tls", "timeout", "stuckTimeout", "killTimeout",
-  "logger", "hooks",
+  "alwaysUpload", "logger", "hooks",
 ];
 
 /** Receives the library's log lines. `console` fits this interface. */
@@ -64,6 +64,11 @@ export interface ClientOptions {
    * At least 100. Default `Infinity`.
    */
   killTimeout?: number | undefined;
+  /**
+   * Upload large payloads without hashing them first. That saves CPU time if they never repeat, but sends content that the broker
+   * already has. Default false.
+   */
+  alwaysUpload?: boolean | undefined;
   /** Default: warnings and errors go to the console. */
   logger?: Logger | undefined;
   hooks?: Hooks | undefined;
@@ -104,6 +109,7 @@ function watchOf({ stuckTimeout = 10_000, killTimeout = Infinity }: ClientOption
 
 export function threadSettings(options: ClientOptions): Pick<Settings, "urls" | "hello" | "credentials" | "watch"> {
   checkOptions("Client", options, NAMES);
+  if (typeof (options.alwaysUpload ?? false) !== "boolean") throw invalid("alwaysUpload must be true or false");
   const list = String(options.url ?? "") || process.env.HILLOCK_URL || "tcp://127.0.0.1:4333";
   const addresses = list.split(",").map((url) => parseAddress(url.trim()));
   const names = {

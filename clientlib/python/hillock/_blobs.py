@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import hashlib
 import io
 import os
 import struct
 from typing import IO, Union
 
+from ._blob_checksum import Crc, Digest, DownloadCheck
 from ._loop import Inbox
 from ._net._link import Link, Part, refusal
 from ._net._turns import Turns
@@ -80,19 +80,19 @@ class Blobs(Part):
         await self.get(data[:32], out := io.BytesIO(), timeout)
         return out.getvalue()
 
-    async def save(self, kind: int, data: bytes, sink: File, timeout: float | None) -> None:
+    async def save(self, kind: int, data: bytes, sink: File, timeout: float | None, accepts_crc: bool = True) -> None:
         if not isinstance(sink, (str, os.PathLike)):
             if kind == BLOB:
-                return await self.get(data[:32], sink, timeout)
+                return await self.get(data[:32], sink, timeout, accepts_crc)
             await asyncio.to_thread(sink.write, data)
             return
         if is_stream(sink):  # opening a pipe waits for its reader
             with await asyncio.to_thread(open_stream, sink) as stream:
-                await self.save(kind, data, stream, timeout)
+                await self.save(kind, data, stream, timeout, accepts_crc)
                 await asyncio.to_thread(stream.flush)
             return
         with replacing(sink) as file:
-            await self.save(kind, data, file, timeout)
+            await self.save(kind, data, file, timeout, accepts_crc)
 
     async def put(self, source: IO[bytes], media_type: str, timeout: float | None) -> Blob:
         upload = Upload(self.link, source)
@@ -111,8 +111,9 @@ class Blobs(Part):
             finally:
                 self.boxes.pop(upload.id, None)
 
-    async def get(self, digest: bytes, sink: IO[bytes], timeout: float | None) -> None:
-        seen, offset, m = hashlib.sha256(), 0, {"end": False}
+    async def get(self, digest: bytes, sink: IO[bytes], timeout: float | None, accepts_crc: bool = True) -> None:
+        """`accepts_crc` is for a digest from a message of the broker. One that the user has given is verified itself."""
+        check, offset, m = DownloadCheck(digest, accepts_crc), 0, {"end": False}
         async with self.reads.turn(timeout):
             while not m["end"]:
                 await self.link.ready(timeout)
@@ -123,15 +124,15 @@ class Blobs(Part):
                     while not m["end"]:
                         m = piece = await box.get(timeout)
                         await asyncio.to_thread(sink.write, piece["parts"][0])
-                        seen.update(piece["parts"][0])
+                        check.add(piece)
                         offset += piece["size"]
                         self.link.send("BlobMore", {"read": read, "credit": offset + READ_AHEAD})
                 except Network:
                     continue
                 finally:
                     del self.boxes[read]
-                    self.link.send("BlobMore", {"read": read, "cancel": True, "damaged": m["end"] and seen.digest() != digest})
-        if seen.digest() != digest:
+                    self.link.send("BlobMore", {"read": read, "cancel": True, "damaged": m["end"] and not check.passes()})
+        if not check.passes():
             raise error_of("IntegrityMismatch", f"blob {digest.hex()} was downloaded, but its content does not match its digest")
 
 
@@ -141,16 +142,24 @@ class Upload:
     def __init__(self, link: Link, source: IO[bytes]) -> None:
         self.link, self.source, self.id, self.number = link, source, next(link.numbers), 0
         self.start = source.tell() if source.seekable() else None
-        self.kept, self.kept_from, self.seen = bytearray(), 0, hashlib.sha256()
+        self.kept, self.kept_from = bytearray(), 0
+        self.seen: Crc | Digest = Crc()
 
     def begin_again(self) -> None:
         if self.start is None:
             raise Transient("the upload was interrupted, and its source cannot be rewound; upload it again")
         self.source.seek(self.start)
-        self.kept, self.kept_from, self.seen = bytearray(), 0, hashlib.sha256()
+        self.kept, self.kept_from, self.seen = bytearray(), 0, type(self.seen)()
+
+    def choose_checksum(self) -> None:
+        """A broker before 0.7.0 needs the digest. If the upload has begun with another broker, this one asks for all bytes again."""
+        if isinstance(self.seen, Crc) and not self.link.welcome["blob_crc32"]:
+            self.seen, self.number = Digest(), 0
+            self.seen.add(self.kept)
 
     async def go_on(self, box: Inbox, media_type: str, timeout: float | None) -> Blob:
         link, connection, sent, ended = self.link, self.link.connection, 0, False
+        self.choose_checksum()
         link.send("BlobPut", {"upload": self.id, "size": 2**64 - 1, "media_type": media_type, "number": self.number}, b"", self.id)
         while not (m := await box.get(timeout))["stored"]:
             if m["offset"] < self.kept_from:
@@ -161,12 +170,12 @@ class Upload:
                 at, most = sent - self.kept_from, link.welcome["blob_chunk"]
                 if at == len(self.kept):
                     self.kept += await asyncio.to_thread(self.source.read, most)
-                    self.seen.update(self.kept[at:])
+                    self.seen.add(self.kept[at:])
                 chunk, ended = bytes(self.kept[at:at + min(most, max(m["credit"] - sent, 0))]), at == len(self.kept)
                 if link.connection is not connection or not (chunk or ended):
                     break
                 if ended:
-                    link.send("BlobEnd", {"upload": self.id, "digest": self.seen.digest(), "size": sent})
+                    link.send("BlobEnd", {"upload": self.id, **self.seen.fields(), "size": sent})
                 else:
                     link.send("BlobChunk", {"upload": self.id, "offset": sent, "size": len(chunk)}, chunk)
                 sent += len(chunk)

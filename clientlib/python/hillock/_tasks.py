@@ -173,7 +173,7 @@ class Producer(Part):
         if one.flow_key:
             fields["flow_keys"] = pack_keys([one.flow_key])
         fields["sizes"] = [len(one.payload)]
-        connection.transport.write(_frames.frame("Submit", fields, one.payload, one.sequence))
+        connection.transport.write(_frames.frame("Submit", fields, one.payload, one.sequence, self.link.payload_flags))
 
     def send_with_deadline(self, one: Submission) -> None:
         self.send_now(one)

@@ -601,7 +601,7 @@ class Client(TaskAdmin):
         digest = bytes.fromhex(blob.digest if isinstance(blob, Blob) else blob.removeprefix("sha256:"))
         if len(digest) != 32:
             raise InvalidInput(f"invalid blob digest {blob!r}: expected 64 hexadecimal digits")
-        await self._blobs.save(BLOB, digest, sink, self._time(timeout))
+        await self._blobs.save(BLOB, digest, sink, self._time(timeout), accepts_crc=False)
 
     # ---- administration
 

@@ -69,17 +69,21 @@ func (m *BlobChunk) payloadPart() (size uint64, crc *uint32) {
 }
 
 type BlobEnd struct {
-	Upload  uint32
-	Digest  []byte
-	Size    uint64
-	Abandon bool
+	Upload   uint32
+	Digest   []byte
+	Size     uint64
+	Abandon  bool
+	Crc32    uint32
+	HasCrc32 bool
 }
 
 func (m *BlobEnd) visit(c *codec) {
 	integer(c, 2, &m.Size, 8, 0)
 	integer(c, 0, &m.Upload, 4, 0)
 	byteVector(c, 1, &m.Digest, optional)
+	integer(c, 4, &m.Crc32, 4, 0)
 	boolean(c, 3, &m.Abandon)
+	boolean(c, 5, &m.HasCrc32)
 }
 
 type BlobGet struct {
@@ -111,6 +115,8 @@ type BlobData struct {
 	MediaType string
 	URL       string
 	Place     string
+	Crc32     uint32
+	HasCrc32  bool
 }
 
 func (m *BlobData) visit(c *codec) {
@@ -122,8 +128,10 @@ func (m *BlobData) visit(c *codec) {
 	text(c, 7, &m.MediaType, optional)
 	text(c, 8, &m.URL, optional)
 	text(c, 9, &m.Place, optional)
+	integer(c, 10, &m.Crc32, 4, 0)
 	integer(c, 3, &m.Code, 2, 0)
 	boolean(c, 6, &m.End)
+	boolean(c, 11, &m.HasCrc32)
 }
 
 func (m *BlobData) payloadPart() (size uint64, crc *uint32) {

@@ -137,6 +137,7 @@ const (
 	FeatureIsolation   = 4194304
 	FeatureSteps3      = 16777216
 	FeatureRepairs     = 33554432
+	FeatureCrc32       = 1073741824
 )
 
 type MoveStage uint8

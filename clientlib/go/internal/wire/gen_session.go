@@ -63,6 +63,7 @@ type Welcome struct {
 	Person          string
 	Principals      string
 	TaskBlobAbove   uint32
+	BlobCrc32       bool
 }
 
 func (m *Welcome) visit(c *codec) {
@@ -90,6 +91,7 @@ func (m *Welcome) visit(c *codec) {
 	integer(c, 0, &m.Version, 2, 0)
 	boolean(c, 4, &m.Resumed)
 	boolean(c, 18, &m.Open)
+	boolean(c, 24, &m.BlobCrc32)
 }
 
 type Error struct {

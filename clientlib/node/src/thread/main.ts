@@ -144,7 +144,8 @@ class Session {
       const token = this.#credentials.token();
       const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
       const resume = this.#store !== undefined;
-      const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features: this.#features, token, resume, url });
+      const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
+      const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url });
       const connection = new Connection(kept ?? address, this.#credentials, frame, kept ? KEPT_MS : this.#nodes.timeout(attempt), {
         welcome: (welcome) => this.#welcome(attempt, welcome),
         frame: (frame) => this.#observe(attempt, frame),

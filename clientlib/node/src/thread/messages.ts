@@ -33,6 +33,8 @@ export interface Settings {
   urls: string[];
   hello: Pick<wire.HelloInit, "session" | "client" | "vnet" | "principal" | "identity" | "force" | "release" | "host" | "pid">;
   credentials: CredentialSettings;
+  /** Whether the main thread has it. Both threads verify frames. */
+  hasCrc32: boolean;
   counters: Int32Array;
   /** For the health probes. See `Vital`. */
   vitals: Int32Array;

@@ -1,4 +1,5 @@
 // Frames: the header, the padding, and the checks of the payload part. See docs/protocol.md, section 1.
+import { crc32 } from "./crc32.js";
 import { crc32c } from "./crc32c.js";
 import { WireError } from "./error.js";
 import { decode, encodeTemporary, type Table } from "./flatbuffers.js";
@@ -8,6 +9,8 @@ import { layouts, type MessageInits, type Messages } from "./generated/kinds.js"
 const HEADER_SIZE = 16;
 const MAX_FRAME = 5 << 20; // bytes after the header
 const NO_BYTES: Buffer = Buffer.alloc(0);
+const PADDINGS = Array.from({ length: 8 }, (_, size) => Buffer.alloc(-size & 7)); // by a size modulo 8
+const FLAG_CRC32 = 2; // the field `crc` is zlib's CRC-32 of the payload part, with its padding
 
 /** The table of a frame kind. If the kind has a payload part, `sizes` names the field that lists the sizes of the payloads. */
 export interface MessageLayout {
@@ -47,17 +50,19 @@ function checkFrameSize(size: number): void {
   if (size > MAX_FRAME) throw new WireError(ErrorCode.TooBig, `a frame of ${size} bytes is over the limit of ${MAX_FRAME}`);
 }
 
-/** Encodes one frame, and computes its `crc` field. The message must list the sizes of the payloads. */
+/** Encodes one frame, and computes its `crc` field. The message must list the sizes of the payloads. `useCrc32` needs Feature.Crc32. */
 export function encodeFrame<Kind extends keyof Messages>(
-  kind: Kind, message: MessageInits[Kind], payloads: readonly Uint8Array[] = [], correlation = 0,
+  kind: Kind, message: MessageInits[Kind], payloads: readonly Uint8Array[] = [], correlation = 0, useCrc32 = false,
 ): Buffer {
   const layout = layouts.get(kind) as MessageLayout;
   let size = 0;
   let crc = 0;
   for (const payload of payloads) {
     size += payload.length;
-    if (hasChecksum(layout)) crc = crc32c(payload, crc);
+    if (hasChecksum(layout)) crc = useCrc32 ? crc32(payload, crc) : crc32c(payload, crc);
   }
+  const flags = useCrc32 && size > 0 && hasChecksum(layout) ? FLAG_CRC32 : 0;
+  if (flags) crc = crc32(PADDINGS[size % 8]!, crc);
   const listed = listedSize(layout, message as PayloadFields);
   if (listed !== size) {
     throw new WireError(ErrorCode.InvalidInput, `${layout.table.name} lists ${listed} bytes of payload, but has ${size}`);
@@ -68,7 +73,7 @@ export function encodeFrame<Kind extends keyof Messages>(
 
   const frame = Buffer.allocUnsafe(HEADER_SIZE + metaSize + padded(size));
   frame.writeUInt32LE(frame.length - HEADER_SIZE, 0);
-  frame.writeUInt32LE(kind, 4); // and the flags, which are 0
+  frame.writeUInt32LE(kind | (flags << 16), 4);
   frame.writeUInt32LE(metaSize, 8);
   frame.writeUInt32LE(correlation, 12);
   frame.set(meta, HEADER_SIZE);
@@ -82,7 +87,7 @@ export function encodeFrame<Kind extends keyof Messages>(
   return frame;
 }
 
-function checkedPayload(layout: MessageLayout, message: PayloadFields, part: Buffer): Buffer {
+function checkedPayload(layout: MessageLayout, message: PayloadFields, part: Buffer, flags: number): Buffer {
   const { name } = layout.table;
   const size = listedSize(layout, message);
   if (padded(size) !== part.length) {
@@ -92,7 +97,7 @@ function checkedPayload(layout: MessageLayout, message: PayloadFields, part: Buf
     if (part[at] !== 0) throw new WireError(ErrorCode.Malformed, `the padding of ${name} is not zero`);
   }
   const payload = size === part.length ? part : part.subarray(0, size);
-  if (hasChecksum(layout) && message.crc !== crc32c(payload)) {
+  if (hasChecksum(layout) && message.crc !== (flags & FLAG_CRC32 ? crc32(part) : crc32c(payload))) {
     throw new WireError(ErrorCode.IntegrityMismatch, `the payload of ${name} does not match its checksum`);
   }
   return payload;
@@ -149,7 +154,7 @@ export class FrameReader {
       if (!layout || this.skipped.includes(kind)) continue;
       const message = decode(layout.table, input.subarray(meta, meta + metaSize));
       const part = size === metaSize ? NO_BYTES : input.subarray(meta + metaSize, meta + size);
-      const payload = checkedPayload(layout, message as PayloadFields, part);
+      const payload = checkedPayload(layout, message as PayloadFields, part, input.readUInt16LE(start + 6));
       return { kind, correlation: input.readUInt32LE(start + 12), message, payload } as Frame;
     }
     return undefined;

@@ -1,4 +1,5 @@
 // The wire protocol: frames, messages and constants. The folder `generated` is written by tools/generate.py.
+export { hasCrc32 } from "./crc32.js";
 export { crc32c } from "./crc32c.js";
 export { WireError } from "./error.js";
 export { decode, encode, type Table } from "./flatbuffers.js";

@@ -9,18 +9,18 @@ from ._frequent import READERS, WRITERS
 from ._wire import Table
 
 
-def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> bytes:
+def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0, flags: int = 0) -> bytes:
     """As `_wire.frame`."""
     if write := WRITERS.get((kind, *values)):
         try:
-            message = write(payload, *values.values())
+            message = write(_wire.checksum(payload, flags) if payload else 0, *values.values())
         except (struct.error, TypeError):
             pass  # the general codec names the field
         else:
             if len(message) <= _wire.MESSAGE_MAX:
-                return _wire.framed(kind, message, payload, correlation)
+                return _wire.framed(kind, message, payload, correlation, flags)
 
-    return _wire.frame(kind, values, payload, correlation)
+    return _wire.frame(kind, values, payload, correlation, flags)
 
 
 def decode(kind: str, message: bytes) -> Table:

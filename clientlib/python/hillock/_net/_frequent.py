@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from itertools import starmap
 from struct import Struct, pack
 
-from ._wire import PADDING, STRUCTS, Table, crc32c, read_bytes, read_child, read_places, read_structs
+from ._wire import PADDING, STRUCTS, Table, read_bytes, read_child, read_places, read_structs
 
 BOOL = Struct("<?").unpack_from
 UINT = Struct("<I").unpack_from
@@ -96,7 +96,7 @@ SUBMIT_FIELDS = Struct("<xxxxQQQIII")
 
 
 def write_submit(
-    payload: bytes,
+    crc: int,
     producer: int,
     first_seq: int,
     resolved_below: int,
@@ -113,7 +113,7 @@ def write_submit(
         resolved_below,
         12,
         8 + len(head_vector),
-        crc32c(payload),
+        crc,
     )
     return b"".join((SUBMIT_START, fields, head_vector, sizes_vector, PADDING[4]))
 
@@ -123,7 +123,7 @@ SUBMIT_KEYS_FIELDS = Struct("<xxxxQQQIIIIxxxx")
 
 
 def write_submit_keys(
-    payload: bytes,
+    crc: int,
     producer: int,
     first_seq: int,
     resolved_below: int,
@@ -144,7 +144,7 @@ def write_submit_keys(
         20,
         16 + len(head_vector),
         12 + len(head_vector) + len(keys_vector),
-        crc32c(payload),
+        crc,
     )
     return b"".join((SUBMIT_KEYS_START, fields, head_vector, keys_vector, sizes_vector, PADDING[4]))
 
@@ -154,7 +154,7 @@ SUBMIT_FLOW_KEYS_FIELDS = Struct("<xxxxQQQIIIIxxxx")
 
 
 def write_submit_flow_keys(
-    payload: bytes,
+    crc: int,
     producer: int,
     first_seq: int,
     resolved_below: int,
@@ -175,7 +175,7 @@ def write_submit_flow_keys(
         20,
         16 + len(head_vector),
         12 + len(head_vector) + len(flow_keys_vector),
-        crc32c(payload),
+        crc,
     )
     return b"".join((SUBMIT_FLOW_KEYS_START, fields, head_vector, flow_keys_vector, sizes_vector, PADDING[4]))
 
@@ -185,7 +185,7 @@ SUBMIT_KEYS_FLOW_KEYS_FIELDS = Struct("<xxxxQQQIIIII")
 
 
 def write_submit_keys_flow_keys(
-    payload: bytes,
+    crc: int,
     producer: int,
     first_seq: int,
     resolved_below: int,
@@ -210,7 +210,7 @@ def write_submit_keys_flow_keys(
         16 + len(head_vector),
         12 + len(head_vector) + len(keys_vector),
         8 + len(head_vector) + len(keys_vector) + len(flow_keys_vector),
-        crc32c(payload),
+        crc,
     )
     return b"".join((SUBMIT_KEYS_FLOW_KEYS_START, fields, head_vector, keys_vector, flow_keys_vector, sizes_vector, PADDING[4]))
 
@@ -220,7 +220,7 @@ AWAIT_FIELDS = Struct("<Ixxxx")
 
 
 def write_await(
-    payload: bytes,
+    crc: int,
     tasks: Sequence[int],
 ) -> bytes:
     tasks_vector = UINT_BYTES(len(tasks)) + pack(f"<{len(tasks)}Q", *tasks)
@@ -236,7 +236,7 @@ CREDIT_FIELDS = Struct("<Ixxxx")
 
 
 def write_credit(
-    payload: bytes,
+    crc: int,
     items: Sequence[tuple[int, ...]],
 ) -> bytes:
     items_vector = UINT_BYTES(len(items)) + b"".join(starmap(CREDIT_ITEM.pack, items))
@@ -252,14 +252,14 @@ REPORT_FIELDS = Struct("<II")
 
 
 def write_report(
-    payload: bytes,
+    crc: int,
     items: Sequence[tuple[int, ...]],
 ) -> bytes:
     items_vector = UINT_BYTES(len(items)) + b"".join(starmap(REPORT_ITEM.pack, items))
     items_vector += PADDING[len(items_vector) % 8]
     fields = REPORT_FIELDS.pack(
         8,
-        crc32c(payload),
+        crc,
     )
     return b"".join((REPORT_START, fields, items_vector, PADDING[4]))
 

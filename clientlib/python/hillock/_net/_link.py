@@ -34,6 +34,7 @@ log.addFilter(log_errors_in_main_thread)
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew",
                                                         "Facts", "Scratch", "Repairs", "Steps3", "Isolation")) | FEATURE_RECEIPTS
+FEATURE_CRC32 = _wire.ENUMS["Feature"]["Crc32"] if _wire.WANTS_CRC32 else 0
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts
 READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and once a read has filled that
@@ -169,12 +170,13 @@ class Link:
         self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.session = os.urandom(16)
         self.took_nothing = False  # the broker's GOODBYE has said that it accepted no task of that connection
-        self.hello: Table = {**hello, "versions": [1], "features": FEATURES, "session": self.session}
+        self.hello: Table = {**hello, "versions": [1], "features": FEATURES | FEATURE_CRC32, "session": self.session}
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
         self.requests: dict[int, Callable[[Any], None]] = {}
         self.numbers = itertools.count(1)
         self.welcome: Table = {}
+        self.payload_flags = 0  # of the frames of this connection that have a payload
         self.connection: Connection | None = None  # from WELCOME on
         self.over: Error | None = None
         self.refused = Refusal(tokens.read, self.tls)  # where that is why it is over, a later call can start it again
@@ -256,7 +258,7 @@ class Link:
     def send(self, kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> None:
         """Without a connection it is dropped: each part says again what counts."""
         if self.connection:
-            self.out.append(_frames.frame(kind, values, payload, correlation))
+            self.out.append(_frames.frame(kind, values, payload, correlation, self.payload_flags if payload else 0))
             self.touch()
 
     def touch(self) -> None:
@@ -373,6 +375,7 @@ class Link:
         moved = self.welcome.get("store", m["store"]) != m["store"]
         self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
         self.refused.count = self.move = 0
+        self.payload_flags = _wire.FLAG_CRC32 if m["features"] & FEATURE_CRC32 else 0
         self.took_nothing = False
         self.out.clear()
         self.transit.connection_changed()

@@ -18,14 +18,14 @@ enum ReportFlag : ubyte { Delay = 1, Blob = 2, Reference = 4, PauseKey = 8, Late
 enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, ThisNode = 16, Peer = 32, Flow = 512,
   StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536,
   Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576, Isolation = 4194304, Steps3 = 16777216,
-  Repairs = 33554432 }
+  Repairs = 33554432, Crc32 = 1073741824 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint;
   principal:string; }
 table Welcome { version:ushort; features:ulong; node:string; epoch:uint; resumed:bool; heartbeat_ms:uint;
   grace_ms:uint; payload_max:uint; frame_payload_max:uint; window_max:uint; broker:string; address:ulong;
   blob_above:uint; blob_max:ulong; blob_chunk:uint; store:ulong; nodes:string; principal:string; open:bool;
-  copy:ulong; lifetime_ms:ulong; person:string; principals:string; task_blob_above:uint; }
+  copy:ulong; lifetime_ms:ulong; person:string; principals:string; task_blob_above:uint; blob_crc32:bool; }
 table Error { code:ushort; text:string; kind:ushort; fatal:bool; retry_after_ms:uint; item:uint; nodes:string;
   store:ulong; reason:string; subject:string; }
 table Ping { echo:ulong; }
@@ -225,10 +225,10 @@ table BlobPut { upload:uint; size:ulong; digest:[ubyte]; media_type:string; numb
 table BlobState { upload:uint; code:ushort; text:string; number:ulong; offset:ulong; credit:ulong;
   stored:bool; digest:[ubyte]; size:ulong; url:string; retry_after_ms:uint; reason:string; subject:string; }
 table BlobChunk { upload:uint; offset:ulong; size:uint; }
-table BlobEnd { upload:uint; digest:[ubyte]; size:ulong; abandon:bool; }
+table BlobEnd { upload:uint; digest:[ubyte]; size:ulong; abandon:bool; crc32:uint; has_crc32:bool; }
 table BlobGet { read:uint; digest:[ubyte]; offset:ulong; length:ulong; credit:ulong; direct:bool; }
 table BlobData { read:uint; offset:ulong; size:uint; code:ushort; text:string; total:ulong; end:bool;
-  media_type:string; url:string; place:string; }
+  media_type:string; url:string; place:string; crc32:uint; has_crc32:bool; }
 table BlobMore { read:uint; credit:ulong; cancel:bool; damaged:bool; }
 table BlobInfo { digest:[ubyte]; size:ulong; media_type:string; vnet:string; principal:string; number:ulong;
   references:uint; pins:[string]; created_ms:ulong; unreferenced_ms:ulong; damaged:bool; pin:string; }

@@ -7,6 +7,7 @@ import importlib
 import itertools
 import re
 import struct
+import zlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
@@ -135,6 +136,15 @@ try:
     crc32c: Callable[[bytes], int] = importlib.import_module("crc32c").crc32c
 except ImportError:
     crc32c = _crc32c
+
+FLAG_CRC32 = 2  # of a frame whose field `crc` is zlib's CRC-32 of the payload part, with its padding
+WANTS_CRC32 = crc32c is _crc32c  # the optional package is faster still
+
+
+def checksum(payload: bytes, flags: int) -> int:
+    if flags & FLAG_CRC32:
+        return zlib.crc32(PADDING[len(payload) % 8], zlib.crc32(payload))
+    return crc32c(payload)
 
 
 @functools.lru_cache(1024)
@@ -270,16 +280,16 @@ def decode(name: str, raw: bytes) -> Table:
     return values
 
 
-def framed(kind: str, message: bytes, payload: bytes, correlation: int) -> bytes:
+def framed(kind: str, message: bytes, payload: bytes, correlation: int, flags: int = 0) -> bytes:
     padding = PADDING[len(payload) % 8]
-    header = HEADER.pack(len(message) + len(payload) + len(padding), KINDS[kind], 0, len(message), correlation & 0xFFFFFFFF)
+    header = HEADER.pack(len(message) + len(payload) + len(padding), KINDS[kind], flags, len(message), correlation & 0xFFFFFFFF)
     return b"".join((header, message, payload, padding))
 
 
-def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0) -> bytes:
+def frame(kind: str, values: Table, payload: bytes = b"", correlation: int = 0, flags: int = 0) -> bytes:
     if "crc" in FIELDS[kind]:
-        values = {**values, "crc": crc32c(payload)}
-    return framed(kind, encode(kind, values), payload, correlation)
+        values = {**values, "crc": checksum(payload, flags)}
+    return framed(kind, encode(kind, values), payload, correlation, flags)
 
 
 SIZE_IN_ITEM = {"Results": 1, "Updates": 2, "Deliver": 2, "Report": 3, "Invoke": 1, "Answer": 3}
@@ -289,12 +299,12 @@ WITH_PAYLOAD = {*SIZE_IN_ITEM, "BlobData", "BlobChunk", *(kind for kind in KINDS
 def frames(buffer: bytearray, read: Callable[[str, bytes], Table] = decode) -> Iterator[tuple[str, Table]]:
     """Takes the whole frames off its front. Each table gets `correlation`, and in `parts` its payloads."""
     while len(buffer) >= HEADER_BYTES:
-        size, number, _, meta, correlation = HEADER.unpack_from(buffer)
+        size, number, flags, meta, correlation = HEADER.unpack_from(buffer)
         if not meta <= size <= FRAME_MAX or (size | meta) % 8:
             raise ValueError("the server does not speak Hillock's protocol; check the host and port")
         if len(buffer) < (end := HEADER_BYTES + size):
             return
-        raw, kind = bytes(buffer[HEADER_BYTES:end]), NAMES["FrameKind"].get(number)
+        raw, kind = bytes(memoryview(buffer)[HEADER_BYTES:end]), NAMES["FrameKind"].get(number)
         del buffer[:end]
         if kind is None:
             continue
@@ -308,6 +318,7 @@ def frames(buffer: bytearray, read: Callable[[str, bytes], Table] = decode) -> I
             else:
                 for length in [m["size"]] if "size" in m else m.get("sizes", ()):
                     parts.append(raw[at:(at := at + length)])
-            if at > size or ("crc" in m and crc32c(raw[meta:at]) != m["crc"]):
+            is_intact = "crc" not in m or m["crc"] == (zlib.crc32(memoryview(raw)[meta:]) if flags & FLAG_CRC32 else crc32c(raw[meta:at]))
+            if at > size or not is_intact:
                 raise ValueError(f"the payload of a {kind} is damaged")
         yield kind, m

@@ -68,6 +68,8 @@ export interface BlobEnd {
   digest: Uint8Array;
   size: bigint;
   abandon: boolean;
+  crc32: number;
+  hasCrc32: boolean;
 }
 export type BlobEndInit = fb.Init<BlobEnd, never>;
 export const BlobEnd = new fb.Table<BlobEnd, BlobEndInit>("BlobEnd", [
@@ -75,6 +77,8 @@ export const BlobEnd = new fb.Table<BlobEnd, BlobEndInit>("BlobEnd", [
   fb.optional("digest", fb.bytes),
   fb.scalar("size", fb.u64, 0n),
   fb.scalar("abandon", fb.bool, false),
+  fb.scalar("crc32", fb.u32, 0),
+  fb.scalar("hasCrc32", fb.bool, false),
 ]);
 
 export interface BlobGet {
@@ -106,6 +110,8 @@ export interface BlobData {
   mediaType: string;
   url: string;
   place: string;
+  crc32: number;
+  hasCrc32: boolean;
 }
 export type BlobDataInit = fb.Init<BlobData, never>;
 export const BlobData = new fb.Table<BlobData, BlobDataInit>("BlobData", [
@@ -119,6 +125,8 @@ export const BlobData = new fb.Table<BlobData, BlobDataInit>("BlobData", [
   fb.optional("mediaType", fb.text),
   fb.optional("url", fb.text),
   fb.optional("place", fb.text),
+  fb.scalar("crc32", fb.u32, 0),
+  fb.scalar("hasCrc32", fb.bool, false),
 ]);
 
 export interface BlobMore {

@@ -134,6 +134,7 @@ export const Feature = {
   Isolation: 4194304n,
   Steps3: 16777216n,
   Repairs: 33554432n,
+  Crc32: 1073741824n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
 

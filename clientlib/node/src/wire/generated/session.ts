@@ -63,6 +63,7 @@ export interface Welcome {
   person: string;
   principals: string;
   taskBlobAbove: number;
+  blobCrc32: boolean;
 }
 export type WelcomeInit = fb.Init<Welcome, never>;
 export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
@@ -90,6 +91,7 @@ export const Welcome = new fb.Table<Welcome, WelcomeInit>("Welcome", [
   fb.optional("person", fb.text),
   fb.optional("principals", fb.text),
   fb.scalar("taskBlobAbove", fb.u32, 0),
+  fb.scalar("blobCrc32", fb.bool, false),
 ]);
 
 export interface Error {
