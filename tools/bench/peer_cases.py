@@ -20,6 +20,7 @@ class Case(NamedTuple):
     run_bytes: int = 0  # the payload of one run. If it is 0, a run's length is a time.
     beyond_threshold: bool = False  # `size` is added to the broker's blob_threshold
     keys: bool = False
+    always_upload: bool = False
     beside_stream: bool = False  # another queue has STREAM_RATE tasks of 1 MiB a second
     drawn: bool = False
 
@@ -52,7 +53,8 @@ TABLES = [
           [Case("no keys", (RATE, CPU), window=8192), Case("with keys", (RATE, CPU), window=8192, keys=True)], NO_PEERS, has_ratio=True),
     Table("Large payloads, pipelined.",
           [Case(f"large: {title}, window {window}", size=size, window=window, run_bytes=512 * MIB)
-           for title, size, window in (("256 KiB", 256 * KIB, 512), ("1 MiB", MIB, 32), ("4 MiB", 4 * MIB, 16))], "quorum"),
+           for title, size, window in (("256 KiB", 256 * KIB, 512), ("1 MiB", MIB, 32), ("4 MiB", 4 * MIB, 16))] +
+          [Case("large: 4 MiB with always_upload, window 16", size=4 * MIB, window=16, run_bytes=512 * MIB, always_upload=True)], "quorum"),
     Table("The largest inline payload and the smallest blob, at a window of 32. Each broker has its own blob_threshold.",
           [Case(title, size=size, window=32, run_bytes=256 * MIB, beyond_threshold=True)
            for title, size in (("at the threshold", 0), ("threshold + 1 B", 1))], NO_PEERS, has_ratio=True),

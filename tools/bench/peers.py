@@ -227,6 +227,7 @@ class Series:
     def run_hillock_pair(self, count: int) -> float:
         case = self.case
         load = f"--window {case.window} --prefetch {case.window} --size {self.size} --rate {case.rate} {'--keys' if case.keys else ''}"
+        load += " --always-upload" if case.always_upload else ""
         with self.large_stream(count / case.rate) if case.beside_stream else contextlib.nullcontext():
             result = self.bench(f"task -n {count} {load} --acks prompt --histogram")
 
