@@ -210,7 +210,10 @@ static void opened(struct blob_job *job, enum err code)
 static void work_run(void *ctx)
 {
 	struct blob_read *r = ctx;
-	content_hash_add(&r->hash, span_of(r->room, r->filled));
+	const struct span bytes = span_of(r->room, r->filled);
+	r->read_crc32 = crc32_ieee(r->read_crc32, bytes);
+	if (!r->has_crc32)
+		content_hash_add(&r->hash, bytes);
 }
 
 static void work_done(void *ctx)
@@ -238,9 +241,7 @@ static void was_read(struct blob_job *job, enum err code)
 		return;
 	}
 	r->filled = (uint32_t)job->got;
-	if (r->whole)
-		r->read_crc32 = crc32_ieee(r->read_crc32, span_of(r->room, r->filled));
-	if (!r->whole || r->has_crc32) {
+	if (!r->whole) {
 		r->hashed = true;
 		return;
 	}

@@ -58,6 +58,12 @@ static void test_a_converted_frame_decodes_unless_a_bit_flips(void **state)
 		sample_message(kinds[i], &sample, &space);
 		msg_encode(&bytes, &sample, 0, sample_pieces, COUNT_OF(sample_pieces));
 
+		/* Damage from before the conversion must not get a valid checksum. */
+		bytes.data[bytes.len - 8] ^= 0x10;
+		frame_use_crc32(&bytes, 0);
+		assert_int_equal(decode(&bytes, &frame), ERR_INTEGRITY_MISMATCH);
+		bytes.data[bytes.len - 8] ^= 0x10;
+
 		frame_use_crc32(&bytes, 0);
 		assert_int_equal(decode(&bytes, &frame), ERR_OK);
 		assert_int_equal(frame.flags, FRAME_FLAG_CRC32);

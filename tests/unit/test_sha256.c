@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "wire/base/sha256_avx2.h"
 #include "wire/base/sha256_x86.h"
 
 static void hash(enum sha256_path path, struct span bytes, size_t first, uint8_t out[SHA256_BYTES])
@@ -41,8 +42,8 @@ static void test_the_vectors_of_the_standard_hold_on_every_path(void **state)
 	uint8_t out[SHA256_BYTES], *many = malloc(MILLION);
 	assert_non_null(many);
 	memset(many, 'a', MILLION);
-	for (unsigned path = SHA256_NOT_ASKED; path <= SHA256_X86; path++) {
-		if (path == SHA256_X86 && !sha256_x86_has())
+	for (unsigned path = SHA256_NOT_ASKED; path <= SHA256_AVX2; path++) {
+		if ((path == SHA256_X86 && !sha256_x86_has()) || (path == SHA256_AVX2 && !sha256_avx2_is_available()))
 			continue;
 		for (size_t i = 0; i < COUNT_OF(vectors); i++) {
 			hash((enum sha256_path)path, span_str(vectors[i].text), 0, out);
@@ -93,6 +94,8 @@ static void test_random_pieces_of_long_input_give_the_same_on_every_path(void **
 		hash(SHA256_PLAIN, span_of(bytes, len), 0, digests[0]);
 		struct sha256 s;
 		sha256_begin(&s); /* and asks, where a piece is long enough */
+		if (len % 2 == 0 && sha256_avx2_is_available())
+			s.path = SHA256_AVX2; /* it would not be chosen on a processor with SHA instructions */
 		for (size_t at = 0; at < len;) {
 			size_t some = next(&seed) % (most + 1), n = MIN_OF(some, len - at);
 			sha256_add(&s, span_of(bytes + at, n));

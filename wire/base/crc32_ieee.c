@@ -3,21 +3,32 @@
  * `state` is the CRC without its final inversion. All paths give the same value. */
 #include "crc32_ieee.h"
 
-/* An entry of the table is the sum of the entries of its bits, so the compiler can build it. */
-#define IF_BIT(byte, bit, value) ((byte) >> (bit) & 1u ? (value) : 0u)
-#define ENTRY(n)                                                                                                       \
-	(IF_BIT(n, 0, 0x77073096u) ^ IF_BIT(n, 1, 0xee0e612cu) ^ IF_BIT(n, 2, 0x076dc419u) ^ IF_BIT(n, 3, 0x0edb8832u) ^ \
-	 IF_BIT(n, 4, 0x1db71064u) ^ IF_BIT(n, 5, 0x3b6e20c8u) ^ IF_BIT(n, 6, 0x76dc4190u) ^ IF_BIT(n, 7, 0xedb88320u))
-#define ENTRIES_4(n) ENTRY(n), ENTRY((n) + 1u), ENTRY((n) + 2u), ENTRY((n) + 3u)
-#define ENTRIES_16(n) ENTRIES_4(n), ENTRIES_4((n) + 4u), ENTRIES_4((n) + 8u), ENTRIES_4((n) + 12u)
-#define ENTRIES_64(n) ENTRIES_16(n), ENTRIES_16((n) + 16u), ENTRIES_16((n) + 32u), ENTRIES_16((n) + 48u)
+/* An entry of a table is the sum of the entries of its bits, so the compiler can build it. */
+#define IF_BIT(n, bit, value) ((n) >> (bit) & 1u ? (value) : 0u)
+#define ENTRY(n, a, b, c, d, e, f, g, h)                                          \
+	(IF_BIT(n, 0, a) ^ IF_BIT(n, 1, b) ^ IF_BIT(n, 2, c) ^ IF_BIT(n, 3, d) ^ \
+	 IF_BIT(n, 4, e) ^ IF_BIT(n, 5, f) ^ IF_BIT(n, 6, g) ^ IF_BIT(n, 7, h))
+#define ROW_4(n, ...) ENTRY(n, __VA_ARGS__), ENTRY((n) + 1u, __VA_ARGS__), ENTRY((n) + 2u, __VA_ARGS__), ENTRY((n) + 3u, __VA_ARGS__)
+#define ROW_16(n, ...) ROW_4(n, __VA_ARGS__), ROW_4((n) + 4u, __VA_ARGS__), ROW_4((n) + 8u, __VA_ARGS__), ROW_4((n) + 12u, __VA_ARGS__)
+#define ROW_64(n, ...) ROW_16(n, __VA_ARGS__), ROW_16((n) + 16u, __VA_ARGS__), ROW_16((n) + 32u, __VA_ARGS__), ROW_16((n) + 48u, __VA_ARGS__)
+#define TABLE(...) { ROW_64(0u, __VA_ARGS__), ROW_64(64u, __VA_ARGS__), ROW_64(128u, __VA_ARGS__), ROW_64(192u, __VA_ARGS__) }
 
-static const uint32_t table[256] = { ENTRIES_64(0u), ENTRIES_64(64u), ENTRIES_64(128u), ENTRIES_64(192u) };
+/* tables[k][n] is the state after the byte n and k zero bytes. */
+static const uint32_t tables[4][256] = {
+	TABLE(0x77073096U, 0xee0e612cU, 0x076dc419U, 0x0edb8832U, 0x1db71064U, 0x3b6e20c8U, 0x76dc4190U, 0xedb88320U),
+	TABLE(0x191b3141U, 0x32366282U, 0x646cc504U, 0xc8d98a08U, 0x4ac21251U, 0x958424a2U, 0xf0794f05U, 0x3b83984bU),
+	TABLE(0x01c26a37U, 0x0384d46eU, 0x0709a8dcU, 0x0e1351b8U, 0x1c26a370U, 0x384d46e0U, 0x709a8dc0U, 0xe1351b80U),
+	TABLE(0xb8bc6765U, 0xaa09c88bU, 0x8f629757U, 0xc5b428efU, 0x5019579fU, 0xa032af3eU, 0x9b14583dU, 0xed59b63bU),
+};
 
 static uint32_t add_bytes(uint32_t state, const uint8_t *bytes, size_t count)
 {
-	for (size_t i = 0; i < count; i++)
-		state = state >> 8 ^ table[(state ^ bytes[i]) & 0xff];
+	for (; count >= 4; bytes += 4, count -= 4)
+		state = tables[3][(state ^ bytes[0]) & 0xff] ^ tables[2][(state >> 8 ^ bytes[1]) & 0xff] ^
+			tables[1][(state >> 16 ^ bytes[2]) & 0xff] ^ tables[0][state >> 24 ^ bytes[3]];
+
+	for (; count > 0; bytes++, count--)
+		state = state >> 8 ^ tables[0][(state ^ *bytes) & 0xff];
 	return state;
 }
 

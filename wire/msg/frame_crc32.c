@@ -77,6 +77,17 @@ static size_t field_offset(const uint8_t *meta, uint16_t slot)
 	return within_table ? (size_t)table + within_table : 0;
 }
 
+/* `crc` leaves out the padding, whose length only the message's sizes tell. So each length is tried. */
+static bool has_crc32c(struct span padded, uint32_t crc)
+{
+	static const uint8_t zero = 0;
+	const uint32_t with_padding = crc32c(0, padded);
+
+	for (int zeros = 0; zeros < 7 && crc != with_padding; zeros++)
+		crc = crc32c(crc, span_of(&zero, 1));
+	return crc == with_padding;
+}
+
 void frame_use_crc32(struct buf *out, size_t begin)
 {
 	struct header header;
@@ -93,7 +104,13 @@ void frame_use_crc32(struct buf *out, size_t begin)
 	if (offset == 0)
 		return;
 
-	const uint32_t crc = crc32_ieee(0, payload);
+	/* The CRC-32C can be the producer's own. If the payload has been damaged in memory since, the client must find that out. */
+	uint32_t crc;
+	memcpy(&crc, meta + offset, sizeof crc);
+	if (!has_crc32c(payload, crc))
+		return;
+
+	crc = crc32_ieee(0, payload);
 	memcpy(meta + offset, &crc, sizeof crc);
 	header.flags |= FRAME_FLAG_CRC32;
 	memcpy(out->data + begin, &header, sizeof header);

@@ -232,9 +232,9 @@ export class Blobs {
     let connection = -1, number = 0n, sent = 0, credit = 0, chunkMax = 0, acquired = false, usesCrc = false;
     let phase: "opening" | "sending" | "ending" = "opening";
     try {
-      acquired = await this.#acquire(slots, options);
-      // With a digest, the broker skips the transfer if it has the content already.
+      // With a digest, the broker skips the transfer if it has the content already. It is that of the bytes as they are at this call.
       const digest = source instanceof Uint8Array && !this.#alwaysUploads ? await digestOf(source) : undefined;
+      acquired = await this.#acquire(slots, options);
       this.#uploads.set(upload, news);
       for (;;) {
         if (connection !== this.#connection) {

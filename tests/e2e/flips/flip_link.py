@@ -2,8 +2,11 @@
 
 import contextlib
 import socket
+import struct
+from collections.abc import Iterator
 
 from slow_link import Server, in_background
+from wire import NAMES, SCHEMA, TABLES, decode
 
 
 class FlipLink(Server):
@@ -14,7 +17,7 @@ class FlipLink(Server):
     def __init__(self, port: int, marker: bytes, way: str, next_port: int = 0) -> None:
         self.port, self.marker, self.way, self.next_port = port, marker, way, next_port
         self.has_struck = False
-        self.passed = {"up": 0, "down": 0}
+        self.passed = {"up": bytearray(), "down": bytearray()}
         super().__init__()
 
     def serve(self, client: socket.socket) -> None:
@@ -38,6 +41,15 @@ class FlipLink(Server):
                     piece[found + len(self.marker) - 1 - len(earlier)] ^= 1
 
                 earlier = bytes(earlier + piece)[1 - len(self.marker):]
-                self.passed[way] += len(piece)
+                self.passed[way] += piece
                 sink.sendall(piece)
         sink.shutdown(socket.SHUT_RDWR)
+
+    def frames(self, way: str, kind: str) -> Iterator[tuple[int, dict]]:
+        """The flags and the message of each frame of that kind, for a link that has had one connection."""
+        data, at = bytes(self.passed[way]), 0
+        while at + 16 <= len(data):
+            size, number, flags, meta, _ = struct.unpack_from("<IHHII", data, at)
+            if NAMES[number] == kind:
+                yield flags, decode(SCHEMA, TABLES[kind], data[at + 16:at + 16 + meta])
+            at += 16 + size

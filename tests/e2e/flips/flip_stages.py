@@ -20,9 +20,9 @@ from flip_link import FlipLink
 
 HERE = pathlib.Path(__file__).resolve().parent
 SEED = int(os.environ.get("HILLOCK_SEED", 1))
-CHUNK, WAIT_S = 256 << 10, 120
+CHUNK, WAIT_S, FLAG_CRC32 = 256 << 10, 120, 2
 SIZES = {"small": (100, 3000), "inline": (100_000, 250_000), "blob": ((1 << 20) + 1, 3 << 19)}
-NAMES_DAMAGE = re.compile(r"(?i)integrity|damaged|digest|crc|checksum")
+NAMES_DAMAGE = re.compile(r"(?i)integrity_?mismatch\b[^\n]*:|not match (its|the) (digest|checksum)|the CRC-32|not that of the payload part|is damaged")
 
 
 def c_peer(scratch):
@@ -89,10 +89,12 @@ def on_the_way(scratch, peer):
             sample = Sample(scratch, f"{size_class}_{upload}_{part}_{way}", size_class)
             link = FlipLink(broker.port, sample.marker if part == "task" else sample.marker.upper(), way)
             try:
-                sample.echo(peer, link.url, upload)
+                has_arrived = sample.echo(peer, link.url, upload)
             finally:
                 link.close()
             equal(link.has_struck, True, f"{sample.kind}: a bit has flipped")
+            if size_class != "blob" and way == "down":
+                equal(has_arrived, True, f"{sample.kind}: a damaged frame is sent again on a new connection")
 
 
 def on_the_disk(scratch, peer):
@@ -123,17 +125,22 @@ def on_the_disk(scratch, peer):
         equal(sample.handled(), 0, "runs of the handler")
 
 
-def intact_payloads_arrive(scratch, peer, broker, skips_known):
-    """Also checks that stored content is not sent again, unless the option says so."""
-    for size_class in SIZES:
-        equal(Sample(scratch, f"intact_{size_class}", size_class).echo(peer, broker.url, "always"), True, f"the {size_class} payload")
-
-    sample = Sample(scratch, "intact_blob", "blob")
-    for upload, is_sent in ("hashed", not skips_known), ("always", True):
-        link = FlipLink(broker.port, b"never", "")
+def intact_payloads_arrive(scratch, peer, broker, skips_known, crc_in):
+    """Stored content is not sent again, unless the option says so. `crc_in` says where zlib's CRC is used: in "frames" and "uploads"."""
+    def echo(size_class, upload):
+        sample, link = Sample(scratch, f"intact_{size_class}", size_class), FlipLink(broker.port, b"never", "")
         try:
-            equal(sample.echo(peer, link.url, upload), True, "the repeated payload")
+            equal(sample.echo(peer, link.url, upload), True, f"the {size_class} payload")
         finally:
             link.close()
-        equal(link.passed["up"] > len(sample.payload), is_sent, f"{upload}: it travels again ({link.passed})")
+        return link
+
+    for size_class in "small", "inline":
+        link = echo(size_class, "always")
+        flags = [flags & FLAG_CRC32 for way, kind in (("up", "SUBMIT"), ("down", "DELIVER")) for flags, _ in link.frames(way, kind)]
+        equal(flags, [FLAG_CRC32 if "frames" in crc_in else 0] * 2, "the flags of SUBMIT and DELIVER")
+
+    for upload, is_sent in ("always", True), ("hashed", not skips_known), ("always", True):
+        ends = [end for _, end in echo("blob", upload).frames("up", "BLOB_END") if not end["abandon"]]
+        equal([end["has_crc32"] for end in ends], ["uploads" in crc_in] * 2 * is_sent, f"{upload}: the uploads, and whether each has a CRC")
     equal(len(broker.ask("blob", "ls")), 2, "the payload and the result are stored once each")

@@ -16,7 +16,7 @@ def a_bit_that_flips_on_the_disk_is_noticed(scratch):
 
 
 def equal_content_is_stored_once(scratch):
-    intact_payloads_arrive(scratch, c_peer(scratch), Broker(scratch / "data"), skips_known=True)
+    intact_payloads_arrive(scratch, c_peer(scratch), Broker(scratch / "data"), skips_known=True, crc_in=["uploads"])
 
 
 def a_node_keeps_no_copy_with_a_flipped_bit(scratch):
@@ -37,6 +37,7 @@ def a_node_keeps_no_copy_with_a_flipped_bit(scratch):
 
     wait_until(copies, "its copy")
     equal(copies(), [True], "its copy is intact")
+    cluster.says(late, f"is damaged on node {damaged}")
 
 
 main([a_bit_that_flips_on_the_way_is_noticed, a_bit_that_flips_on_the_disk_is_noticed, equal_content_is_stored_once,

@@ -13,7 +13,7 @@ def a_bit_that_flips_on_the_disk_is_noticed(scratch):
 
 
 def equal_content_is_stored_once(scratch):
-    intact_payloads_arrive(scratch, go_peer(scratch), Broker(scratch / "data"), skips_known=True)
+    intact_payloads_arrive(scratch, go_peer(scratch), Broker(scratch / "data"), skips_known=True, crc_in=["uploads"])
 
 
 main([a_bit_that_flips_on_the_way_is_noticed, a_bit_that_flips_on_the_disk_is_noticed, equal_content_is_stored_once])

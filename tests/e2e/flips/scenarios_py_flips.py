@@ -1,5 +1,7 @@
 """scenarios_py_flips.py BUILD_DIR [TEST...]: the checksums of payloads in the Python library."""
 
+import importlib.util
+
 from broker import Broker, main
 from flip_stages import intact_payloads_arrive, on_the_disk, on_the_way, python_peer
 
@@ -13,7 +15,8 @@ def a_bit_that_flips_on_the_disk_is_noticed(scratch):
 
 
 def equal_content_is_stored_once(scratch):
-    intact_payloads_arrive(scratch, python_peer(scratch), Broker(scratch / "data"), skips_known=False)
+    crc_in = ["uploads"] if importlib.util.find_spec("crc32c") else ["frames", "uploads"]
+    intact_payloads_arrive(scratch, python_peer(scratch), Broker(scratch / "data"), skips_known=False, crc_in=crc_in)
 
 
 main([a_bit_that_flips_on_the_way_is_noticed, a_bit_that_flips_on_the_disk_is_noticed, equal_content_is_stored_once])

@@ -24,7 +24,7 @@ def peers(scratch):
 
 def payloads_of_each_size_arrive(scratch):
     for folder, peer, skips_known in peers(scratch):
-        intact_payloads_arrive(folder, peer, old_broker(folder), skips_known)
+        intact_payloads_arrive(folder, peer, old_broker(folder), skips_known, crc_in=[])
 
 
 def an_upload_that_began_with_a_crc_ends_with_a_digest(scratch):
