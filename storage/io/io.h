@@ -188,6 +188,8 @@ struct io_vtable {
 	int (*send_file)(struct io *io, struct io_conn conn, int file, uint64_t offset, uint64_t len);
 	/* While paused nothing more is received (bytes already on their way may still be delivered). */
 	void (*pause)(struct io *io, struct io_conn conn, bool paused);
+	/* May be NULL. While it is on, clients are read one receive buffer at a time, so that little arrives after a pause. */
+	void (*limit_reads)(struct io *io, bool on);
 	/* Starts the close; `closed` follows. abort = drop unsent bytes and reset. */
 	void (*close_conn)(struct io *io, struct io_conn conn, bool abort);
 	/* May be NULL. Call it first thing in an `accepted` that takes the connection. If it returns true, the io runs the server's side of

@@ -87,7 +87,7 @@ static struct io_vtable vtable_with(const struct os_driver *driver)
 		.list = os_list, .free_bytes = os_free_bytes, .lock = os_lock, .pinned = os_pinned,
 		.listen = os_listen, .stop_listening = os_stop_listening, .listen_links = os_listen_links, .dial = os_dial,
 		.send = os_send, .send_file = os_send_file, .pause = os_pause, .close_conn = os_close_conn, .peer_uid = os_peer_uid,
-		.set_costly = os_set_costly,
+		.set_costly = os_set_costly, .limit_reads = os_limit_reads,
 		.work = os_work, .image = os_image, .image_cancel = os_image_cancel, .wake = wake, .post = post, .free = free_io,
 	};
 }

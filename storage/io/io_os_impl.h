@@ -108,6 +108,7 @@ struct os {
 	struct io_os_config config;
 
 	/* reaping */
+	bool limits_reads;        /* see io_vtable.limit_reads */
 	uint32_t callbacks;       /* ran since the current reap began */
 	uint32_t batch_average;   /* completions per reap, in eighths, moving */
 	struct spin spin;
@@ -300,6 +301,7 @@ void os_send(struct io *io, struct io_conn conn, struct span bytes);
 int os_send_file(struct io *io, struct io_conn id, int file, uint64_t offset, uint64_t len);
 void os_send_pour(struct os *os, struct io_conn id, struct os_pour *pour); /* the connection is open */
 void os_pause(struct io *io, struct io_conn conn, bool paused);
+void os_limit_reads(struct io *io, bool on);
 void os_close_conn(struct io *io, struct io_conn conn, bool abort);
 int64_t os_peer_uid(struct io *io, struct io_conn id);
 

@@ -375,6 +375,18 @@ void os_pause(struct io *io, struct io_conn id, bool paused)
 	/* Unpaused while the cancelled receive has not completed: its completion arms the next. */
 }
 
+/* A receive that was started earlier could still bring half a megabyte. So each is cancelled, and its completion starts the next. */
+void os_limit_reads(struct io *io, bool on)
+{
+	struct os *os = os_of(io);
+	os->limits_reads = on;
+	for (uint32_t slot = 0; on && slot < os->conns_made; slot++) {
+		struct os_conn *c = os_slot_at(os, slot);
+		if (c->flags & CONN_RECV && !(c->flags & (CONN_PAUSED | CONN_CLOSING | CONN_LINK | CONN_REMOTE)))
+			os->driver->stop_receiving(os, slot, c);
+	}
+}
+
 /* ---- completions ---- */
 
 static void on_recv_ended(struct os *os, uint32_t slot, struct os_conn *c, int32_t res)

@@ -54,6 +54,18 @@ static void conn_free(struct thread_conn *c)
 	free(c);
 }
 
+static void halt_if_ahead(struct thread_conn *c, size_t bytes)
+{
+	const struct io_thread *t = c->thread;
+	c->unseen_bytes += bytes;
+	if (c->unseen_bytes < t->config.recv_buffer_bytes)
+		return;
+
+	c->unseen_bytes = 0;
+	os_pause(t->io, c->socket, true);
+	thread_report(c, EVENT_HALTED, 0);
+}
+
 static void on_received(void *owner, void *ctx, struct span bytes)
 {
 	struct thread_conn *c = ctx;
@@ -66,6 +78,9 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	} else {
 		thread_report_bytes(c, bytes);
 	}
+
+	if (os_of(c->thread->io)->limits_reads)
+		halt_if_ahead(c, bytes.len);
 }
 
 /* After a failure the socket closes, and EVENT_CLOSED ends the owner's send. */
@@ -156,6 +171,7 @@ static void run_command(struct io_thread *t, const struct command *m)
 		os_close_conn(t->io, c->socket, c->busy);
 		break;
 	case COMMAND_POLL:
+	case COMMAND_LIMIT_READS:
 		break;
 	}
 }
@@ -183,6 +199,8 @@ static size_t run_commands(struct io_thread *t)
 	for (size_t i = 0; i < count; i++) {
 		if (all[i].kind == COMMAND_POLL)
 			poll_all(t);
+		else if (all[i].kind == COMMAND_LIMIT_READS)
+			os_limit_reads(t->io, all[i].on);
 		else
 			run_command(t, &all[i]);
 	}

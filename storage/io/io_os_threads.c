@@ -87,6 +87,14 @@ static void set_paused(struct io *io, struct io_conn id, bool paused)
 	}
 }
 
+static void limit_reads(struct io *io, bool on)
+{
+	struct os_threads *p = os_of(io)->threads;
+	os_limit_reads(io, on);
+	for (uint32_t i = 0; p && i < p->count; i++)
+		add_command(p->all[i], (struct command){ .kind = COMMAND_LIMIT_READS, .on = on });
+}
+
 static void close_conn(struct io *io, struct io_conn id, bool abort)
 {
 	struct os_conn *c = remote(io, id);
@@ -197,6 +205,10 @@ static void dispatch(struct os *os, const struct event *e, struct os_conn *c)
 		break;
 	case EVENT_CLOSED:
 		finish(os, e->id.slot, c, e->value);
+		break;
+	case EVENT_HALTED:
+		if (reading)
+			command(os, c, (struct command){ .kind = COMMAND_RESUME });
 		break;
 	case EVENT_POLLED:
 		break;
@@ -347,6 +359,7 @@ uint32_t io_os_start_threads(struct io *io, uint32_t count, uint32_t local_max, 
 	os->vtable.send = send_bytes;
 	os->vtable.send_file = send_file;
 	os->vtable.pause = set_paused;
+	os->vtable.limit_reads = limit_reads;
 	os->vtable.close_conn = close_conn;
 	os->vtable.peer_uid = peer_uid;
 	os->vtable.offload_tls = offload_tls;

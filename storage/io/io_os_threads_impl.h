@@ -7,7 +7,8 @@
  * 2. COMMAND_FORGET is the last command of a connection. The thread frees it after that, once its socket is closed.
  * 3. The owner drops the events of a connection that it has forgotten: their id is stale.
  * 4. The thread reads the bytes of a send where the owner has them, until it reports EVENT_SENT or EVENT_CLOSED.
- * 5. A thread stops reading while the owner is EVENTS_MAX bytes behind, so TCP slows the clients down as it does without threads. */
+ * 5. A thread stops reading while the owner is EVENTS_MAX bytes behind, so TCP slows the clients down as it does without threads.
+ * 6. While reads are limited, a thread also stops reading a connection until the owner has seen its last receive buffer. */
 #pragma once
 
 #include <semaphore.h>
@@ -29,6 +30,7 @@ enum command_kind {
 	COMMAND_ABORT,
 	COMMAND_FORGET,
 	COMMAND_POLL, /* without a connection: read the sockets, then report EVENT_POLLED */
+	COMMAND_LIMIT_READS, /* without a connection */
 };
 
 struct command {
@@ -37,6 +39,7 @@ struct command {
 	union {
 		struct span bytes;
 		struct os_pour *pour;
+		bool on;
 	};
 };
 
@@ -47,6 +50,7 @@ enum event_kind {
 	EVENT_END,      /* the peer has ended its stream. Repeated after COMMAND_RESUME, because a paused connection ignores it */
 	EVENT_CLOSED,   /* `value` is the result */
 	EVENT_POLLED,
+	EVENT_HALTED,   /* the thread has paused the connection, and waits for COMMAND_RESUME */
 };
 
 struct event {
@@ -66,6 +70,7 @@ struct thread_conn {
 
 	/* The thread's. */
 	struct io_conn socket;   /* in the thread's io */
+	size_t unseen_bytes;     /* read since the last EVENT_HALTED, while reads are limited */
 	bool busy;               /* the socket has a send */
 	bool at_end;             /* the peer has ended its stream */
 	bool gone, forgotten;

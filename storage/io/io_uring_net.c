@@ -67,7 +67,10 @@ void uring_buffers_free(struct uring *u)
 void uring_receive(struct os *os, uint32_t slot, struct os_conn *c)
 {
 	struct io_uring_sqe *sqe = uring_sqe(uring_of(os));
-	io_uring_prep_recv_multishot(sqe, c->fd, NULL, 0, 0);
+	if (os->limits_reads && !(c->flags & CONN_LINK))
+		io_uring_prep_recv(sqe, c->fd, NULL, 0, 0);
+	else
+		io_uring_prep_recv_multishot(sqe, c->fd, NULL, 0, 0);
 	sqe->flags |= IOSQE_BUFFER_SELECT;
 	sqe->buf_group = BUF_GROUP;
 	io_uring_sqe_set_data64(sqe, os_conn_tag(slot, c, OS_TAG_RECV));
