@@ -16,6 +16,7 @@
 #include "door/admission.h"
 #include "defaults.h"
 #include "feature.h"
+#include "intake.h"
 #include "quota.h"
 #include "storage/log/group.h"
 #include "wire/msg/receipt.h"
@@ -29,6 +30,7 @@ enum { FRAME_STEP_BYTES = 16 << 10 };
 
 static struct io *io_of(const struct conn *c) { return conn_relayed_in(c) ? &c->s->config.cluster->relay->io : c->s->io; }
 static void set_paused(struct conn *c, bool paused) { io_of(c)->v->pause(io_of(c), c->io, paused); }
+static bool is_read(const struct conn *c) { return !c->paused && !c->slowed && !intake_waits(c); }
 
 void conn_touch(struct conn *c)
 {
@@ -80,6 +82,7 @@ void conn_close(struct conn *c)
 		c->s->config.cluster->relay->ended(c, false);
 	buf_free(&traffic_of(c)->in);
 	unpause(c);
+	intake_release(c);
 	session_detach(c);
 	timer_sooner(c->s, &c->timer, c->traffic->deadline_ms);
 	conn_touch(c);
@@ -102,6 +105,7 @@ void conn_abort(struct conn *c, const char *why)
 	c->closing = c->close_started = true;
 	traffic_drop(c); /* now: until it is closed memory would look as short as before, and the next one would have to go */
 	unpause(c);
+	intake_release(c);
 	session_lost(c->session, "%s", why);
 	session_detach(c);
 	io_of(c)->v->close_conn(io_of(c), c->io, true);
@@ -169,6 +173,20 @@ static void send_receipt_if_due(struct conn *c, bool continues_frame, uint64_t w
 		send_ping(c, RECEIPT_CORRELATION);
 }
 
+void conn_suspend(struct conn *c)
+{
+	set_paused(c, true);
+	timer_sooner(c->s, &c->timer, c->out_ms + c->s->config.heartbeat_ms);
+}
+
+void conn_resume(struct conn *c)
+{
+	c->in_ms = c->s->clock.now_ms;
+	traffic_of(c)->frame_ms = c->traffic->frame_ms ? c->in_ms : 0;
+	if (is_read(c))
+		set_paused(c, false);
+}
+
 /* Says what is overdue, or PINGs a silent peer, and arms the timer for the next look. */
 static void conn_timer(struct shard *s, struct timer *t)
 {
@@ -199,12 +217,9 @@ static void conn_timer(struct shard *s, struct timer *t)
 	}
 	if (c->slowed && now >= c->traffic->slow_until_ms) {
 		c->slowed = false;
-		c->in_ms = now;
-		traffic_of(c)->frame_ms = c->traffic->frame_ms ? now : 0;
-		if (!c->paused)
-			set_paused(c, false);
+		conn_resume(c);
 	}
-	bool read = !c->paused && !c->slowed;
+	bool read = is_read(c);
 	if (c->traffic->frame_ms && read && now - c->traffic->frame_ms >= s->config.frame_ms) {
 		conn_error(c, ERR_TIMEOUT, "timed out in the middle of a frame", 0, 0, true);
 		return;
@@ -224,8 +239,10 @@ static void conn_timer(struct shard *s, struct timer *t)
 		next = MIN_OF(next, c->traffic->acks_due_ms);
 	else if (c->traffic->acks_due_ms != 0)
 		conn_touch(c);
-	if (c->traffic->frame_ms)
+	if (c->traffic->frame_ms && read)
 		next = MIN_OF(next, c->traffic->frame_ms + s->config.frame_ms);
+	if (intake_waits(c)) /* a client's probe allows a heartbeat only one second of delay */
+		next = MIN_OF(next, c->out_ms + beat);
 	if (c->slowed)
 		next = MIN_OF(next, c->traffic->slow_until_ms);
 	timer_set(s, t, next);
@@ -307,6 +324,10 @@ __attribute__((always_inline)) static inline bool on_frame(struct conn *c, const
 	}
 	c->s->counters.frames_in_total++;
 	tr->retries = 0;
+	if (intake_has_place(c)) {
+		intake_release(c);
+		conn_resume(c); /* the frame may have become whole while it waited */
+	}
 	if (!greeted && c->session)
 		welcomed(c);
 	if (e != ERR_OK) {
@@ -383,7 +404,11 @@ static void partial_reserve(struct conn *c)
 {
 	struct traffic *tr = traffic_of(c);
 	size_t missing = tr->in_need - tr->in.len;
-	buf_reserve(&tr->in, MIN_OF(missing, 3 * tr->in.len + 1024));
+	size_t more = MIN_OF(missing, 3 * tr->in.len + 1024);
+	if (more == missing && tr->in_need > SPARE_BYTES) /* doubling would give a task of 1 MiB a buffer of two */
+		reserve_tightly(&tr->in, more);
+	else
+		buf_reserve(&tr->in, more);
 	conn_account(c);
 }
 
@@ -509,7 +534,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	shard_time(s);
 	if (c->closing)
 		return;
-	const bool continues_frame = conn_frame_progress_ms(c) != 0 && !c->slowed;
+	const bool continues_frame = conn_frame_progress_ms(c) != 0 && is_read(c);
 	const uint64_t waited_ms = s->clock.now_ms - c->in_ms;
 	uint64_t frames = s->counters.frames_in_total;
 	c->bursts = bytes.len >= BURST_BYTES || (c->bursts && c->in_ms == s->clock.now_ms);
@@ -523,6 +548,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 		slow_down(c, usage_received(c->session, bytes.len, (uint32_t)(s->counters.frames_in_total - frames)));
 		send_receipt_if_due(c, continues_frame, waited_ms);
 	}
+	intake_review(c);
 	traffic_rest(c);
 	if (s->conns.buffer_bytes > s->config.memory_max + s->config.memory_max / 2) /* one turn can bring input for thousands */
 		conn_shed(s);
@@ -574,7 +600,8 @@ static void retry(struct conn *c)
 		buf_free(&held);
 	}
 	conn_account(c);
-	if (!c->paused && !c->slowed && !c->gone && !c->closing)
+	intake_review(c);
+	if (is_read(c) && !c->gone && !c->closing)
 		set_paused(c, false);
 }
 
@@ -797,9 +824,10 @@ static void on_closed(void *owner, void *ctx, int res)
 		s->config.cluster->relay->ended(c, closed);
 	if (c->paused)
 		route_last_words(c);
-	else if (c->session && c->session->holder && !c->slowed && closed)
+	else if (c->session && c->session->holder && is_read(c) && closed)
 		tasks_holder_heard(c->session->holder, HEARD_WRITTEN);
 	unpause(c);
+	intake_release(c);
 	session_detach(c);
 	timer_clear(s, &c->timer);
 	traffic_drop_cache(c);
@@ -838,6 +866,7 @@ void conns_free(struct shard *s)
 {
 	conns_disown(s->io);
 	timer_clear(s, &s->conns.login_poll);
+	intake_close(s);
 	while (s->conns.first)
 		on_closed(s, s->conns.first, 0);
 	conn_flush_dirty(s);

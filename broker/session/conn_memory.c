@@ -3,7 +3,8 @@
  * 1. Few connections may each be out_buffer_soft behind. A crowd may not: what is for it waits where it is, once for all of it.
  * 2. One with nothing queued always takes a frame, so a send of its own ends each wait.
  * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
- *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed. */
+ *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed.
+ * 4. Large tasks stop sooner than that, so that they neither hold up small ones nor get slow readers closed. */
 #include "audit.h"
 #include "conn_tls.h"
 #include "wire/base/prefetch.h"
@@ -195,10 +196,28 @@ void conn_shed(struct shard *s)
 }
 
 /* Input is left out, so that producers cannot keep workers from draining. */
+static uint64_t output_bytes(const struct shard *s)
+{
+	return s->conns.buffer_bytes - s->conns.input_bytes;
+}
+
 static uint64_t output_excess(const struct shard *s)
 {
-	uint64_t output = s->conns.buffer_bytes - s->conns.input_bytes;
-	return output - MIN_OF(output, s->config.memory_max / 2);
+	return output_bytes(s) - MIN_OF(output_bytes(s), s->config.memory_max / 2);
+}
+
+/* The limit is above crowded_threshold, up to which idle connections keep their buffers. If nothing drains for frame_timeout, the limit
+ * gives way, and the readers that have stalled are closed when the buffers are full. */
+bool conns_take_large_output(struct shard *s)
+{
+	if (output_bytes(s) <= crowded_threshold(s) + s->config.memory_max / 32) {
+		s->conns.large_held_ms = 0;
+		return true;
+	}
+
+	if (s->conns.large_held_ms == 0)
+		s->conns.large_held_ms = s->clock.now_ms;
+	return s->clock.now_ms >= s->conns.large_held_ms + s->config.frame_ms;
 }
 
 bool conns_are_pressed(struct shard *s)

@@ -57,6 +57,16 @@ struct head_cache {
 	uint64_t proposed_before;  /* the newest task that was proposed before this cache was made */
 };
 
+/* The place of a large frame in a pool of intake.h, or in its line. */
+enum intake_kind { INTAKE_SLOW, INTAKE_OUTCOMES, INTAKE_WORK, INTAKE_KINDS };
+struct intake_place {
+	struct chain_node node;
+	uint32_t bytes;          /* that it is charged with */
+	uint32_t reviewed_bytes; /* that had arrived at the last review, if is_reviewed */
+	uint8_t charged_to;      /* enum intake_kind */
+	bool waits, is_reviewed;
+};
+
 /* What a connection has only while something is on its way. Idle ones share one, which is blank. */
 struct traffic {
 	struct conn *conn;
@@ -83,6 +93,7 @@ struct traffic {
 	} *calls;
 	struct conn_file *file;  /* conn_file.h; NULL = all that goes out is in memory */
 	struct chain until_room; /* chores that wait until it takes more */
+	struct intake_place place;
 	uint32_t accounted_in;   /* the part of `accounted` that is input */
 	size_t accounted;        /* bytes counted in shard.buffer_bytes */
 	uint64_t frame_ms;       /* when the partial frame was begun, or last grew by FRAME_STEP_BYTES; 0 = none */
@@ -164,6 +175,9 @@ uint8_t *conn_room(struct conn *c, size_t *room);
 void conn_room_used(struct conn *c, size_t bytes);
 /* Its principal may have another rate now: if it was slowed it is read again, and judged anew by what comes. */
 void conn_lift(struct conn *c);
+/* For intake.h: stops reading, and reads again unless something else forbids that. The wait does not count against the client. */
+void conn_suspend(struct conn *c);
+void conn_resume(struct conn *c);
 /* Orderly: what is queued is still sent. */
 void conn_close(struct conn *c);
 /* The same for a planned end: on a slow line, that may take as long as stop_ms. */
@@ -184,6 +198,8 @@ void conn_shed(struct shard *s); /* memory_max */
 void conn_unblock(struct conn *c); /* it was starved, and takes more again */
 /* Under a memory_cap there may be no room even for one frame to each connection. True: set c->starved and wait. */
 bool conns_are_pressed(struct shard *s);
+/* May a task with a large payload be delivered now? If not, ask again in a later turn. */
+bool conns_take_large_output(struct shard *s);
 void conns_relieve(struct shard *s); /* once a turn: ends that wait */
 void conns_disown(struct io *io); /* nobody hears of them */
 void conns_free(struct shard *s);
@@ -376,12 +392,14 @@ bool hold_may_defer(const struct shard *s, uint32_t tasks); /* the last record, 
 void hold_defer(struct shard *s, uint32_t tasks);
 void hold_end_deferral(struct shard *s); /* a client may now be waiting for one of them */
 
-/* The large submissions of the pending batch. */
+/* The large submissions of the pending batch, and of the last batch that had any. */
 struct large_submits {
-	size_t bytes; /* of their payloads */
-	bool waiting; /* one has been put off, and comes before new ones */
+	size_t bytes;   /* of the payloads in the pending batch */
+	uint64_t entry; /* of that last batch */
+	bool in_flight; /* until that entry is applied, and what has gathered behind it is flushed */
+	bool waiting;   /* one has been put off, and comes before new ones */
 };
-/* False: the frame is a large SUBMIT, and has to wait for the next batch. */
+/* False: the frame is a large SUBMIT, and has to wait for a later batch. */
 bool hold_admits(struct conn *c, const struct frame *frame);
 void hold_admitted(struct shard *s, const struct frame *frame); /* its handler has taken it */
 
@@ -421,12 +439,23 @@ struct pendings { struct pending *at; uint32_t head, count, cap; };
  * nor jumps, and all that lasts is measured by it. date_ms: the wall clock itself, which may do both: for dates that people say or see. */
 struct clock { uint64_t now_ns, now_ms, wall_ms, date_ms; bool stale; };
 
+struct intake { /* intake.h */
+	struct intake_pool {
+		struct chain admitted, line;
+		uint64_t bytes;
+	} pools[INTAKE_KINDS];
+	struct timer timer; /* armed while limits_reads is set */
+	bool limits_reads;
+};
+
 struct conns {
 	struct conn *first, *dirty;
 	struct chain paused, gone; /* gone: closed, and something still refers to them */
 	uint64_t buffer_bytes, input_bytes; /* of all buffers; of those for input alone */
 	bool pressed;             /* conns_are_pressed has made something wait, */
 	uint64_t pressed_ms;      /* first at this time */
+	uint64_t large_held_ms;   /* since when conns_take_large_output has found no room; 0 = it has */
+	struct intake intake;
 	uint64_t no_descriptor_seen; /* how much of io.no_descriptor_total has been reported */
 	struct timer login_poll;  /* armed while a HELLO waits for an identity provider */
 	struct buf spare_in;      /* memory of the last frame that came in pieces (conn.c) */

@@ -683,6 +683,11 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		e = ERR_DAMAGED;
 	if (e != ERR_OK)
 		return park(s, o, &run, e);
+	const bool is_large = r.sizes[run.item] > LIMIT_SMALL_SUBMIT;
+	if (is_large && !conns_take_large_output(s)) {
+		chain_append(&s->work->throttles.held, &o->throttle.held);
+		return false;
+	}
 	see_record(s, o, &r, &run);
 	struct consumer *x = o->batchers ? batch_choose(s, o, r.head, &run) : deliver_choose(s, o, &run);
 	struct conn *c = x->session->conn;
@@ -773,8 +778,8 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	x->session->warm = false;
 	credit_set(s, x, x->credit - count);
 	conn_touch(c);
-	if (s->config.memory_cap > 0)
-		conn_account(c); /* for conns_are_pressed */
+	if (s->config.memory_cap > 0 || is_large)
+		conn_account(c); /* for conns_are_pressed and conns_take_large_output */
 	hold_delivered(c);
 	s->counters.delivered_total += terms.never ? 0 : count; /* once.c counts those when it sends them */
 	s->counters.deliver_frames_total += 1 + companions.count;

@@ -180,7 +180,7 @@ static void only_the_greediest_goes_when_memory_is_short(void **state)
 	sim_peer_send(modest.peer, span_of(bytes, 100000));
 	sim_peer_send(greedy.peer, span_of(header, sizeof header));
 	sim_peer_send(greedy.peer, span_of(bytes, 3 << 20));
-	world_run(w, 2 * SIM_S);
+	world_run(w, 5 * SIM_S); /* the greedy frame is read once the modest one counts as slow */
 	shard_counters_get(w->shard, &counters);
 	assert_int_equal(counters.conns_slow_total, 1);
 	assert_int_equal(counters.conns, 1);

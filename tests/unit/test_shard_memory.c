@@ -268,7 +268,7 @@ static uint8_t add_stalled_workers(struct world *w, struct client *producer, str
 		client_open(&workers[count], w, (uint8_t)(3 + count));
 		client_serve(&workers[count], "large", 1);
 		sim_peer_pause(workers[count].peer, true);
-		client_submit(producer, (struct submit_args){ .type = "large", .producer = 5, .first_seq = 1u + count, .count = 1, .size = 500000 });
+		client_submit(producer, (struct submit_args){ .type = "large", .producer = 5, .first_seq = 1u + count, .count = 1, .size = 256 << 10 });
 		(void)client_expect(producer, FRAME_CONFIRMS);
 		world_run(w, 10 * SIM_MS);
 	}

@@ -121,9 +121,10 @@ def unread_answers(site: Site) -> None:
 
 
 def partial_frames(site: Site) -> None:
-    large = frame("SUBMIT", {"producer": 1}, bytes(4 << 20), 0)
-    for _ in range(8):
-        site.connect().socket.sendall(large[:-1])
+    """Larger frames would wait for their turn, and not fill the buffers."""
+    medium = frame("SUBMIT", {"producer": 1}, bytes(30_000), 0)
+    for _ in range(640):
+        site.connect().socket.sendall(medium[:-1])
 
 
 def delayed_tasks(site: Site) -> None:

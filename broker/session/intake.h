@@ -1,0 +1,22 @@
+/* broker/session/intake.h: which large frames are read while many arrive at once. docs/adr/0113 has the reasons.
+ *
+ *   a large frame begins -> waits in line, unread -> gets a share of a pool -> is read and handled -> the next in line gets the share
+ *
+ * 1. Nothing waits while all input takes less than a quarter of buffers_max. The pools have another quarter.
+ * 2. A share is for one frame. The frames of a tenant get theirs in order, and another tenant goes between two of them.
+ * 3. Outcomes have a pool of their own, so a worker does not wait behind producers.
+ * 4. A frame that hardly grows while others wait moves to the slow pool. Until that has room, the frame keeps only what has arrived.
+ * 5. An empty pool takes any frame, and every share ends with its frame or its connection. So every line moves.
+ * 6. Bytes that still arrive for a waiting frame are taken. The io is asked to keep them few. */
+#pragma once
+
+#include "session.h"
+
+/* Call it when the connection's input has been handled as far as possible. It may pause the connection. */
+void intake_review(struct conn *c);
+/* The connection's frame is handled or dropped. It is left to the caller to read the connection again. */
+void intake_release(struct conn *c);
+void intake_close(struct shard *s);
+
+static inline bool intake_has_place(const struct conn *c) { return c->traffic->place.node.in != NULL; }
+static inline bool intake_waits(const struct conn *c) { return c->traffic->place.waits; }
