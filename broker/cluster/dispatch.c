@@ -97,7 +97,7 @@ void dispatch_send(void *ctx, const struct raft_message *m)
 
 /* ---- new work ---- */
 
-static uint64_t backlog_limit(const struct node *n)
+static uint64_t majority_carries(const struct node *n, uint32_t windows)
 {
 	const struct raft_members *members = log_members(n->log);
 	uint64_t carries[RAFT_MEMBERS_MAX] = { 0 };
@@ -106,11 +106,21 @@ static uint64_t backlog_limit(const struct node *n)
 		if (members->at[i].id == n->state.id || (l && !l->paced))
 			carries[i] = UINT64_MAX;
 		else if (l)
-			carries[i] = BACKLOG_WINDOWS * l->pace.window;
+			carries[i] = windows * l->pace.window;
 	}
+	return members_quorum(members, carries);
+}
 
+bool dispatch_is_full(const struct node *n)
+{
+	const struct log_backlog backlog = log_backlog(n->log);
+	return backlog.pending + backlog.uncommitted >= majority_carries(n, 1);
+}
+
+static uint64_t backlog_limit(const struct node *n)
+{
 	/* The log holds the backlog once, and the link to each follower holds it several times more. */
-	const uint64_t limit = memory_bound(n->shard, members_quorum(members, carries), BACKLOG_CAP_SHARE);
+	const uint64_t limit = memory_bound(n->shard, majority_carries(n, BACKLOG_WINDOWS), BACKLOG_CAP_SHARE);
 	return MAX_OF(limit, (uint64_t)BACKLOG_MIN);
 }
 

@@ -21,5 +21,7 @@ bool dispatch_takes(void *ctx, uint64_t to);
 void dispatch_send(void *ctx, const struct raft_message *m);
 void dispatch_resume(struct node *n); /* asks the log for more entries where a link has capacity again */
 
+/* On a leader: what is not committed yet fills the windows of the links to a majority. */
+bool dispatch_is_full(const struct node *n);
 /* On a serving leader. ERR_AGAIN: the frame has to wait until more of the log is committed. */
 enum err dispatch_admit(struct node *n, const struct request *r);

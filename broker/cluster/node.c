@@ -425,6 +425,11 @@ static uint64_t release_buffers(struct shard *s)
 	return links_release_buffers(&node_of(s)->links);
 }
 
+static bool links_are_full(struct shard *s)
+{
+	return dispatch_is_full(node_of(s));
+}
+
 enum err node_open(const struct node_config *config, struct node **out, char text[256])
 {
 	enum err e = claim(config, text);
@@ -437,7 +442,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	n->cluster = (struct shard_cluster){
 		&n->group, admit, front_nodes, roster_request, view_metrics,
 		copies_followed, config->local_blobs ? spread_done : NULL, copies_here, copies_damaged,
-		takeover_date, &n->relay.port, peers_format, nodes_unpurged, move_alone, release_buffers,
+		takeover_date, &n->relay.port, peers_format, nodes_unpurged, move_alone, release_buffers, links_are_full,
 	};
 	n->shortest_ms = config->election_ms;
 	n->time.fresh_ms = 4 * config->election_ms;

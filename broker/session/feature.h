@@ -103,6 +103,7 @@ struct shard_cluster {
 	uint32_t (*unpurged)(const struct shard *s, uint32_t below, char names[256]);
 	void (*move)(struct conn *c);                        /* the follower that relays `c` is stopping: close it soon, at a good moment */
 	uint64_t (*release_buffers)(struct shard *s);        /* frees what the buffers of the links do not use, and returns how many bytes */
+	bool (*links_are_full)(struct shard *s);             /* of a leader: a new entry would wait for the links behind earlier ones */
 };
 /* A connection that a follower relays to this node has no socket. Its io.slot has this bit. */
 #define CONN_SLOT_RELAYED 0x80000000u

@@ -11,8 +11,10 @@
  * 3. What is usual is learned for each connection from every gap, held or not. One that still owes an answer is not waited for.
  * 4. Nothing is answered earlier for it: a hold only moves the start of a write.
  * 5. While submissions keep coming, settlements that nothing waits for are deferred: they start no write for DEFER_NS.
- * 6. A batch has one large submission, or several of at most 1 MiB in all, so that its small tasks are not kept long (docs/adr/0108). */
-#include "session.h"
+ * 6. A batch has one large submission, or several of at most 1 MiB in all, so that its small tasks are not kept long (docs/adr/0108).
+ * 7. While large submissions fill the links of a cluster, no other is accepted. The records that have waited behind them then leave
+ *    in a batch of their own, so a small task waits for one large one (docs/adr/0113). */
+#include "feature.h"
 #include "wire/msg/late_ack.h"
 
 enum {
@@ -132,13 +134,30 @@ static bool is_large_submit(const struct frame *frame)
 	return frame->payload.len > LIMIT_SMALL_SUBMIT && frame->kind == FRAME_SUBMIT;
 }
 
+static bool has_landed(const struct shard *s)
+{
+	return s->large.in_flight && s->large.bytes == 0 && log_applied(s->log) >= s->large.entry;
+}
+
+static bool waits_for_links(struct shard *s)
+{
+	if (!s->large.in_flight || !s->config.cluster)
+		return false;
+
+	/* The links are free as soon as the large entry is committed. But the records behind it must not share a batch with the next. */
+	if (has_landed(s))
+		return s->large.waiting;
+	return s->config.cluster->links_are_full(s);
+}
+
 bool hold_admits(struct conn *c, const struct frame *frame)
 {
 	struct large_submits *large = &c->s->large;
 	if (!is_large_submit(frame))
 		return true;
 
-	const bool fits = large->bytes == 0 || large->bytes + frame->payload.len <= LIMIT_PAYLOAD_BYTES;
+	const bool fits_batch = large->bytes == 0 || large->bytes + frame->payload.len <= LIMIT_PAYLOAD_BYTES;
+	const bool fits = fits_batch && !waits_for_links(c->s);
 	const bool would_overtake = large->waiting && c->traffic->retries == 0;
 	large->waiting = !fits || would_overtake;
 	if (!fits)
@@ -150,8 +169,28 @@ bool hold_admits(struct conn *c, const struct frame *frame)
 
 void hold_admitted(struct shard *s, const struct frame *frame)
 {
-	if (is_large_submit(frame))
-		s->large.bytes += frame->payload.len;
+	if (!is_large_submit(frame))
+		return;
+
+	s->large.bytes += frame->payload.len;
+	s->large.in_flight = true;
+}
+
+/* The pending batch is empty. */
+static void begin_batch(struct shard *s)
+{
+	struct large_submits *large = &s->large;
+	if (large->bytes > 0) {
+		struct log_stats stats;
+		log_get_stats(s->log, &stats);
+		large->entry = stats.index;
+		large->bytes = 0;
+		s->more = s->more || large->waiting; /* the next batch fills during this write */
+	}
+	if (has_landed(s)) {
+		large->in_flight = false;
+		s->more = s->more || large->waiting;
+	}
 }
 
 static bool is_deferred(const struct shard *s)
@@ -178,10 +217,8 @@ void hold_or_flush(struct shard *s)
 		hold->urgent = false;
 	log_flush(s->log, s->clock.wall_ms, hold->alone && hold->in_step && hold->awaited == 0 && until_ns > s->clock.now_ns);
 
-	if (s->large.bytes > 0 && log_pending_records(s->log) == 0) {
-		s->large.bytes = 0;
-		s->more = s->more || s->large.waiting; /* the next batch fills during this write */
-	}
+	if (s->large.in_flight && log_pending_records(s->log) == 0)
+		begin_batch(s);
 }
 
 /* To deliver many tasks takes about as long as their producer needs to send the next ones. So the confirms leave first, and the next
