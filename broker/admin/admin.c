@@ -5,7 +5,7 @@
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
  *    A TaskPeek with a cursor gets a later part of the payload. In lists, long reasons end with an ellipsis at REASON_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times.
- * 3. A reply without payloads and results reads only the heads of records (records/heads.h). */
+ * 3. A reply without payloads and results reads only the heads of records (records/heads.h), unless it may select tasks for a change. */
 #include "admin.h"
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
@@ -48,6 +48,7 @@ struct ask {
 	uint32_t correlation;
 	uint32_t found; /* tasks so far, those that a filter has left out included */
 	bool missing;   /* of the last one something could not be read in time */
+	uint64_t damaged; /* a task whose record is damaged; 0 = none so far */
 	uint32_t more_retries; /* for a reply that cannot leave rows to a next page, each of which may need a read of its own */
 	size_t loaded_bytes; /* payloads of the tasks so far whose records are in memory as a whole */
 	struct task_search *search; /* what the history knows of the tasks; may be NULL */
@@ -131,6 +132,19 @@ static bool shows_head(const struct ask *a, const struct task_info *info)
 	       !permit_denied_by_name(session, ACCESS_SEE, head.after_group);
 }
 
+static bool filters_by_submission(const struct msg_request *m)
+{
+	const bool has_filter = m->type.len + m->key.len + m->group.len + m->header.len + m->flow_key.len > 0 || m->from_ms || m->to_ms;
+	return m->verb == VERB_TASK_FIND && has_filter;
+}
+
+/* Does a head decide which tasks the client goes on to change? Clients select dead letters by their types and causes themselves. */
+static bool selects_by_head(const struct msg_request *m)
+{
+	const bool lists_dead = (m->verb == VERB_TASK_LIST || m->verb == VERB_TASK_FIND) && m->state == TASK_DEAD;
+	return !m->for_display && (lists_dead || filters_by_submission(m));
+}
+
 /* A payload is shown only from a record that is verified. */
 static enum err fetch_with_payload(struct log *log, const struct task_view *v, struct submission *out, struct span *payload)
 {
@@ -156,7 +170,10 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 	if (v->addr == 0)
 		return ERR_OK;
 
-	const enum err e = bodies ? fetch_with_payload(a->s->log, v, &r, &payload) : submission_fetch(a->s->log, out->task, v->addr, v->item, &r);
+	const enum err e = bodies || selects_by_head(a->m) ? fetch_with_payload(a->s->log, v, &r, &payload)
+							   : submission_fetch(a->s->log, out->task, v->addr, v->item, &r);
+	if (e == ERR_DAMAGED)
+		a->damaged = out->task;
 	if (e != ERR_OK)
 		return fetch_again(a, e);
 
@@ -358,6 +375,20 @@ static enum err refuse_incomplete(struct ask *a, const char *unreached)
 	return fail(a, ERR_UNAVAILABLE, text);
 }
 
+/* True if a filter would leave out this task only because its record is damaged, and the client may be about to change the others. */
+static bool cannot_judge(const struct ask *a, const struct task_info *info)
+{
+	const bool is_unknown = a->damaged == info->task && info->type.len == 0 && !info->erased;
+	return is_unknown && filters_by_submission(a->m) && !a->m->for_display && !a->m->unmatchable;
+}
+
+static enum err refuse_damaged(struct ask *a)
+{
+	(void)snprintf(a->text, sizeof a->text, "cannot tell whether task %llu matches the filter, because its record is damaged; erase that "
+		       "task by its id, or search another queue", (unsigned long long)a->damaged);
+	return fail(a, ERR_DAMAGED, a->text);
+}
+
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the
  * first, where one goes on from a place and not from a number. */
 static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t count, bool some, bool bodies, uint64_t next, uint64_t place)
@@ -374,12 +405,14 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	bool filters = a->m->verb == VERB_TASK_FIND, confined = a->c->session->confined && a->m->tasks.count == 0;
 	size_t bytes = 0;
 	enum err e = ERR_OK;
+	const bool reads_heads = !bodies && !selects_by_head(a->m);
+	bool is_undecided = false;
 	a->more_retries = some || bodies ? 0 : count;
 	for (uint32_t i = 0; i < count; i++) {
 		a->missing = false;
-		const bool lacks_room = some && !bodies && i >= PAGE_ROWS_MIN && log_heads_are_crowded(a->s->log);
+		const bool lacks_room = some && reads_heads && i >= PAGE_ROWS_MIN && log_heads_are_crowded(a->s->log);
 		e = lacks_room ? ERR_OK : fill_task(a, tasks[i], bodies, &infos[found]);
-		if (e == ERR_AGAIN && !bodies)
+		if (e == ERR_AGAIN && reads_heads)
 			want_heads(a, tasks + i, count - i);
 
 		/* A page needs all its records in the log's cache at once, and large ones would push each other out. */
@@ -395,6 +428,9 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		bool unknown = a->m->unmatchable && infos[found].type.len == 0;
 		const bool matches = !filters || unknown || task_info_fits(&infos[found], a->m);
 		const bool is_of_other_namespace = confined && infos[found].vnet.len > 0;
+		is_undecided = !is_of_other_namespace && cannot_judge(a, &infos[found]);
+		if (is_undecided)
+			break;
 		bool fits = matches && !is_of_other_namespace && !task_is_left_out(a->c->session, a->m, &infos[found]);
 		if (!shows_head(a, &infos[found]))
 			infos[found].head = span_of(NULL, 0);
@@ -413,7 +449,9 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		found += fits;
 		a->found++;
 	}
-	if (e != ERR_AGAIN) {
+	if (is_undecided) {
+		(void)refuse_damaged(a);
+	} else if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
 		enum err code = none ? refusal_of(a, tasks[0]) : ERR_OK;
 		const struct span text = span_str(none ? a->text : unreached);

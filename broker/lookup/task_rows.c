@@ -37,11 +37,12 @@ bool history_may_have(const struct shard *s, uint64_t task)
 	return s->history && !history_is_empty(s->history) && task != 0 && !tasks_has_payload(s->tasks, task);
 }
 
-struct task_rows task_rows_begin(struct shard *s, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies)
+struct task_rows task_rows_begin(struct shard *s, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies,
+				 bool only_shows)
 {
 	struct history_query query = {
 		.ids = tasks, .id_count = count, .low = UINT64_MAX, .limit = count, .bodies = bodies, .time_ms = s->clock.wall_ms,
-		.only_shows = verb == ACCESS_SEE,
+		.only_shows = only_shows,
 	};
 	for (uint32_t i = 0; i < count; i++) {
 		if (!history_may_have(s, tasks[i]))

@@ -15,8 +15,9 @@ struct task_rows {
 
 /* Could the history have a row of this task? Only after a restore does it have rows of open tasks, and those do not count. */
 bool history_may_have(const struct shard *s, uint64_t task);
-/* Begins a search for those of the tasks that the history may have. */
-struct task_rows task_rows_begin(struct shard *s, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies);
+/* Begins a search for those of the tasks that the history may have. `only_shows` is as in struct history_query. */
+struct task_rows task_rows_begin(struct shard *s, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies,
+				 bool only_shows);
 /* Does a bounded amount of work, and adds its cost to `looks`. */
 enum history_step task_rows_step(struct task_rows *rows, const struct session *session, uint64_t *looks);
 /* The rows were too large together. They are complete only below the id that this returns. 0: all are there. */

@@ -14,11 +14,13 @@ enum err own_task_refusal(const struct session *session, uint64_t task)
 	if (!tasks_show(session->shard->tasks, task, &view) || view.addr == 0)
 		return ERR_NOT_FOUND;
 
-	struct submission submitted;
-	const enum err e = submission_fetch(session->shard->log, task, view.addr, view.item, &submitted);
+	/* The record is verified, or a damaged name could reveal that another principal's task exists. */
+	struct log_record record;
+	struct submit_record submitted;
+	const enum err e = lone_record_fetch(session->shard->log, view.addr, &record);
 	if (e == ERR_AGAIN)
 		return e;
-	if (e != ERR_OK)
+	if (e != ERR_OK || submit_record_open(&record, &submitted) != ERR_OK)
 		return ERR_NOT_FOUND;
 
 	return span_eq(submitted.submitter, span_str(session->who.name)) ? ERR_PERMISSION : ERR_NOT_FOUND;

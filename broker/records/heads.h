@@ -1,7 +1,8 @@
 /* broker/records/heads.h: what lists and lookups show of a task's records, read without the payloads and results in them.
  *
- * The facts of a large record are not verified by its checksum (ADR 112). Never use them to deliver a task, to change one, or to store
- * anything. All functions return the errors of log_fetch, and what they give is borrowed until the next log_drive. */
+ * The facts of a large record are not verified by its checksum (ADR 112). Never use them to deliver a task, to change one or select it
+ * for a change, to decide a permission, or to store anything. All functions return the errors of log_fetch, and what they give is borrowed
+ * until the next log_drive. */
 #pragma once
 
 #include "payloads.h"

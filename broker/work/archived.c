@@ -43,7 +43,7 @@ static struct archived_lookup *lookup_new(struct session *session)
 	}
 
 	x->session = session;
-	x->rows = task_rows_begin(s, x->tasks, x->count, ACCESS_SEE, BODIES_WHOLE);
+	x->rows = task_rows_begin(s, x->tasks, x->count, ACCESS_SEE, BODIES_WHOLE, false);
 	x->rows.drops_payloads = true;
 	return x;
 }

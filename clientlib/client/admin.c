@@ -506,14 +506,17 @@ static int filter_request(struct hlk *c, const struct hlk_task_filter *filter, s
 	return state_named(c, filter->state, &r->state);
 }
 
-static int find_page(struct hlk *c, const struct hlk_task_filter *filter, bool with_history, uint32_t limit, uint64_t *cursor,
+enum { FIND_WITH_HISTORY = 1, FIND_FOR_DISPLAY = 2 };
+
+static int find_page(struct hlk *c, const struct hlk_task_filter *filter, uint32_t how, uint32_t limit, uint64_t *cursor,
 		     hlk_task_row_fn *each, void *ctx)
 {
 	struct msg_request r;
 	int code = filter_request(c, filter, &r);
 	bool plain = r.type.len + r.key.len + r.group.len + r.text.len + r.header.len + r.worker.len + r.flow_key.len == 0 &&
 		     !r.code && !r.from_ms && !r.to_ms;
-	r.verb = plain && !with_history ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
+	r.verb = plain && !(how & FIND_WITH_HISTORY) ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
+	r.for_display = how & FIND_FOR_DISPLAY;
 	r.limit = limit ? limit : 100;
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
@@ -526,13 +529,21 @@ int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 {
 	if (filter->cause && filter->cause[0])
 		return find_by_cause(c, filter, limit ? limit : 100, cursor, each, ctx);
-	return find_page(c, filter, false, limit, cursor, each, ctx);
+	return find_page(c, filter, 0, limit, cursor, each, ctx);
+}
+
+int find_for_display(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+		     void *ctx)
+{
+	if (filter->cause && filter->cause[0])
+		return hlk_task_find(c, filter, limit, cursor, each, ctx);
+	return find_page(c, filter, FIND_FOR_DISPLAY, limit, cursor, each, ctx);
 }
 
 int find_with_history(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
 		      void *ctx)
 {
-	return find_page(c, filter, true, limit, cursor, each, ctx);
+	return find_page(c, filter, FIND_WITH_HISTORY | FIND_FOR_DISPLAY, limit, cursor, each, ctx);
 }
 
 int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)

@@ -1,5 +1,6 @@
 /* clientlib/client/admin/dead.c: dead letters, counted and selected by their cause. In the flow: pages of hlk_task_find -> DEAD -> rows. */
 #include "dead.h"
+#include "find.h"
 
 #include "cause.h"
 
@@ -97,7 +98,7 @@ int hlk_dlq_count(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	int code;
 	dead.state = "dead";
 	do
-		code = hlk_task_find(c, &dead, PAGE_TASKS, &at, count_one, &t);
+		code = find_for_display(c, &dead, PAGE_TASKS, &at, count_one, &t);
 	while (code == HLK_OK && at != 0 && (pages == 0 || --pages > 0));
 	if (code == HLK_OK && cursor)
 		*cursor = at;

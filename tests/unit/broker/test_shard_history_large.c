@@ -1,5 +1,6 @@
 /* Lists of the history skip the payloads and results in its rows. */
 #include "large_world.h"
+#include "tests/unit/access_world.h"
 
 enum { SIZE = 200 << 10 };
 
@@ -31,7 +32,7 @@ static void leave_memory(struct realm *r)
 
 static uint32_t find_bills(struct realm *r)
 {
-	return FIND(r, .state = TASK_DONE, .type = span_str("shop.Bill"));
+	return FIND(r, .state = TASK_DONE, .type = span_str("shop.Bill"), .for_display = true);
 }
 
 static void test_a_search_and_a_lookup_skip_payloads_and_results(void **state)
@@ -131,6 +132,75 @@ static void test_a_search_ends_whichever_bit_of_a_rows_start_is_flipped(void **s
 	realm_free(r);
 }
 
+/* Flips the lowest bit of the last byte of `text`, where the history first has it. */
+static void flip_in_text(struct realm *r, const char *text)
+{
+	struct buf file = { NULL, 0, 0 };
+	assert_int_equal(sim_peek(r->w.sim, 0, "history/rows-00000001", &file), 0);
+
+	const uint8_t *found = memmem(file.data, file.len, text, strlen(text));
+	assert_non_null(found);
+	flip_in_history(r, (uint64_t)(found - file.data) + strlen(text) - 1, 1);
+	buf_free(&file);
+}
+
+static void test_a_search_that_may_select_for_a_change_reports_a_damaged_row(void **state)
+{
+	struct realm *r = keeping_realm();
+	(void)state;
+
+	for (uint32_t i = 0; i < 4; i++)
+		finish(r, SIZE, 10);
+	leave_memory(r);
+	flip_in_text(r, "shop.Bill"); /* the name of the queue */
+
+	assert_int_equal(FIND(r, .name = span_str("shop.Bill"), .type = span_str("shop.Bill"), .state = TASK_DONE, .for_display = true), 3);
+	const uint64_t complete_from_ms = r->from_ms;
+	assert_int_equal(stats(r).damaged_total, 0);
+
+	assert_int_equal(FIND(r, .name = span_str("shop.Bill"), .type = span_str("shop.Bill"), .state = TASK_DONE), 3);
+	assert_true(r->from_ms > complete_from_ms);
+	assert_int_equal(stats(r).damaged_total, 1);
+	realm_free(r);
+}
+
+/* The flipped bit moves the row from the queue shop.Bill to shop.Bilm, which no rule denies. */
+static void test_a_damaged_row_is_not_shown_to_a_principal_that_may_not_see_its_task(void **state)
+{
+	(void)state;
+
+	for (uint32_t by_id = 0; by_id < 2; by_id++) {
+		struct realm *r = keeping_realm();
+		const struct access_info rule = { .deny = true, .verbs = 1u << ACCESS_SEE, .target = span_str("shop.Bill"), .vnet = span_str("*") };
+		const uint64_t task = 1;
+		struct client root, ann;
+		char root_token[TOKEN_TEXT], ann_token[TOKEN_TEXT];
+
+		for (uint32_t i = 0; i < 4; i++)
+			finish(r, SIZE, 10);
+		leave_memory(r);
+		flip_in_text(r, "shop.Bill");
+		flip_in_text(r, "shop.Bill"); /* the type */
+
+		make(&r->c, "root", "default", true, root_token);
+		hello_with(&root, &r->w, 100, root_token, "");
+		(void)client_expect(&root, FRAME_WELCOME);
+		make(&root, "ann", "default", false, ann_token);
+		assert_int_equal(access_ask(&root, VERB_RULE_ADD, "ann", rule)->code, ERR_OK);
+		hello_with(&ann, &r->w, 101, ann_token, "");
+		(void)client_expect(&ann, FRAME_WELCOME);
+
+		if (by_id)
+			assert_int_equal(client_ask(&ann, (struct msg_request){ .verb = VERB_TASK_SHOW, .tasks = { &task, 1 } })->task_count, 0);
+		else
+			assert_true(find_as(r, &ann, (struct msg_request){ .state = TASK_DONE, .for_display = true }) == 0 || r->found[0] > 4);
+
+		client_free(&ann);
+		client_free(&root);
+		realm_free(r);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -138,6 +208,8 @@ int main(void)
 		cmocka_unit_test(test_rows_of_any_sizes_are_all_found_also_after_erasures),
 		cmocka_unit_test(test_a_damaged_payload_is_never_given_out_and_its_row_is_not_listed_once_that_is_known),
 		cmocka_unit_test(test_a_search_ends_whichever_bit_of_a_rows_start_is_flipped),
+		cmocka_unit_test(test_a_search_that_may_select_for_a_change_reports_a_damaged_row),
+		cmocka_unit_test(test_a_damaged_row_is_not_shown_to_a_principal_that_may_not_see_its_task),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

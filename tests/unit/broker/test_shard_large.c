@@ -189,7 +189,7 @@ static void test_no_list_or_lookup_reads_payloads(void **state)
 	const struct msg_request requests[] = {
 		{ .verb = VERB_TASK_LIST },
 		{ .verb = VERB_TASK_LIST, .name = span_str("shop.Bill"), .newest_first = true },
-		{ .verb = VERB_TASK_FIND, .type = span_str("shop.*") },
+		{ .verb = VERB_TASK_FIND, .type = span_str("shop.*"), .for_display = true },
 		{ .verb = VERB_TASK_SHOW, .tasks = { ids, COUNT_OF(ids) } },
 	};
 
@@ -342,6 +342,49 @@ static void test_a_damaged_head_shows_no_payload_and_no_wrong_size(void **state)
 	realm_free(r);
 }
 
+static void flip_in_key(struct realm *r, uint64_t task, const char *key)
+{
+	struct buf file = { NULL, 0, 0 };
+	const uint64_t addr = address_of(r, task), offset = log_addr_offset(addr);
+	char name[32];
+
+	(void)snprintf(name, sizeof name, "seg-%08x.log", log_addr_segment(addr));
+	assert_int_equal(sim_peek(r->w.sim, 0, name, &file), 0);
+	const uint8_t *found = memmem(file.data + offset, 1000, key, strlen(key));
+	assert_non_null(found);
+	flip_in_record(r, addr, (uint64_t)(found - file.data) - offset + strlen(key) - 1, 1);
+	buf_free(&file);
+}
+
+/* The flipped bit turns user-2 into user-3. An erasure would miss the one task, or take it for the other. */
+static void test_a_search_that_may_select_for_a_change_names_the_task_that_it_cannot_judge(void **state)
+{
+	static const char *const keys[] = { "user-1", "user-2", "user-3" };
+	struct realm *r = large_realm();
+	(void)state;
+
+	for (size_t i = 0; i < COUNT_OF(keys); i++) {
+		client_submit(&r->c, (struct submit_args){ .type = "shop.Bill", .producer = 9, .first_seq = ++r->seq, .count = 1,
+							   .size = 100 << 10, .confirm = CONFIRM_DURABLE, .key = keys[i] });
+		(void)confirmed_task(&r->c);
+	}
+	start_cold(r);
+	flip_in_key(r, 2, "user-2");
+	assert_int_equal(FIND(r, .key = span_str("user-2"), .for_display = true), 0);
+
+	for (size_t i = 1; i < COUNT_OF(keys); i++) {
+		const struct msg_request find = { .verb = VERB_TASK_FIND, .key = span_str(keys[i]), .limit = 10, .partial = true };
+		const struct msg_reply *reply = client_ask(&r->c, find);
+		assert_int_equal(reply->code, ERR_DAMAGED);
+		assert_non_null(memmem(reply->text.data, reply->text.len, "task 2 ", strlen("task 2 ")));
+	}
+
+	assert_int_equal(ask_about(r, VERB_TASK_ERASE, 2)->count, 1);
+	assert_int_equal(FIND(r, .key = span_str("user-3")), 1);
+	assert_int_equal(r->found[0], 3);
+	realm_free(r);
+}
+
 static void test_a_list_survives_failed_and_short_reads(void **state)
 {
 	enum { COUNT = 20 };
@@ -461,6 +504,7 @@ int main(void)
 		cmocka_unit_test(test_a_head_may_be_longer_than_a_block),
 		cmocka_unit_test(test_a_listed_task_with_a_damaged_payload_is_neither_shown_nor_moved_nor_delivered),
 		cmocka_unit_test(test_a_damaged_head_shows_no_payload_and_no_wrong_size),
+		cmocka_unit_test(test_a_search_that_may_select_for_a_change_names_the_task_that_it_cannot_judge),
 		cmocka_unit_test(test_a_list_survives_failed_and_short_reads),
 		cmocka_unit_test(test_an_erased_task_is_not_shown_from_the_cache_of_heads),
 		cmocka_unit_test(test_a_history_that_keeps_payloads_reads_them_once_more),

@@ -4,12 +4,13 @@
  * list itself, up to a bound, and says whether it has reached the end. */
 #include "task_counts.h"
 
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/output/rows.h"
 #include "tools/cmd/progress.h"
 #include "tools/cmd/served.h"
 
 enum { PAGE_TASKS = 250, PAGES_MAX = 16, TASKS_MAX = 1000, STATES_MAX = 16 };
-enum { BYTES_MAX = 16 << 20 }; /* to list a task that is not in the history, the broker reads the record with its payload */
+enum { BYTES_MAX = 16 << 20 }; /* to list a task that is not in the history, a broker before 0.7.0 reads its payload */
 enum { SERVED_MS = 2000 };     /* for all states of one answer of the gateway. docs/reference/limits.md states it */
 
 struct state_count {
@@ -33,7 +34,8 @@ static int count_page(struct hlk *c, struct hlk_task_filter filter, struct state
 		return HLK_OK;
 
 	filter.state = count->state;
-	const int code = hlk_task_find(c, &filter, MIN_OF(TASKS_MAX - count->tasks, (uint32_t)PAGE_TASKS), &count->cursor, count_row, count);
+	const uint32_t limit = MIN_OF(TASKS_MAX - count->tasks, (uint32_t)PAGE_TASKS);
+	const int code = find_for_display(c, &filter, limit, &count->cursor, count_row, count);
 	count->is_complete = count->cursor == 0;
 	return code;
 }
