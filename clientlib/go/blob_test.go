@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"io"
 	"math/rand"
+	"strings"
 	"sync"
 	"testing"
 	"testing/iotest"
@@ -170,6 +171,24 @@ func TestLargeTasksTravelInlineAndAFullQueueHoldsUpNoOthers(t *testing.T) {
 	}
 	succeeds(t, c.Request(ctx, "queue set", map[string]any{"Name": "full", "Settings": map[string]int{"LengthMax": 9}}, nil))
 	succeeds(t, c.Flush(ctx))
+}
+
+func TestTasksAndQueuesReportTheSizesOfTheirPayloads(t *testing.T) {
+	ctx, _, c := withBroker(t, "--blob-threshold", "1KiB")
+	echo := Define[string, int]("sized")
+	var total int64
+	const envelope = 40 // the most that the JSON around the argument takes
+	for _, letters := range []int64{100, 5000} {
+		task := got(echo.Submit(ctx, c, strings.Repeat("x", int(letters))))(t)
+		size := *got(c.ShowTask(ctx, task.ID))(t).PayloadBytes
+		if size < letters || size > letters+envelope {
+			t.Errorf("a string of %d letters takes %d bytes", letters, size)
+		}
+		total += size
+	}
+	if info := got(c.Queue(ctx, "sized"))(t); info.PayloadBytes == nil || *info.PayloadBytes != total {
+		t.Errorf("a queue of %d bytes: got %+v", total, info)
+	}
 }
 
 func TestWrongBlobFramesGiveErrors(t *testing.T) {

@@ -170,6 +170,18 @@ test("a record tells whether its task has steps and unread messages", async () =
   assert.deepEqual(await facts(task), [true, 1]);
 });
 
+test("tasks and queues report the sizes of their payloads, also of blobs", async () => {
+  const envelope = 40; // the most that the JSON around the argument takes
+  let total = 0;
+  for (const letters of [100, 2_000_000]) {
+    const task = await the.client.submit("sized", "x".repeat(letters));
+    const { payloadBytes = 0 } = await the.client.tasks.show(task.id);
+    assert.ok(payloadBytes >= letters && payloadBytes <= letters + envelope, `${letters} letters take ${payloadBytes} bytes`);
+    total += payloadBytes;
+  }
+  assert.equal((await the.client.queue("sized").info()).payloadBytes, total);
+});
+
 test("a full queue holds a submission back, and its error states the outcome", async () => {
   await the.client.admin("QueueCreate", { name: "full", settings: { lengthMax: 2n } });
   const strict = defineTask("full", { input: z.number() });
