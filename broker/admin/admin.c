@@ -36,7 +36,7 @@
 #include "broker/records/stored_cause.h"
 #include "broker/permit/verbs.h"
 
-enum { PEEK_BYTES = 64 << 10, REASON_BYTES = 1024, REPLY_BYTES = 768 << 10, LIST_MAX = 1000, READ_RETRIES = 64 };
+enum { PEEK_BYTES = 64 << 10, REASON_BYTES = 1024, REPLY_BYTES = 768 << 10, LIST_MAX = 1000, READ_RETRIES = 64, SELECT_RETRIES = 30000 };
 enum { HEADS_MAX = 16 }; /* a request for more ids than this gets no heads, so that its rows still fit into one reply */
 enum { PAGE_ROWS_MIN = 16 }; /* that a page looks at, even if other lists have filled the log's cache of heads */
 #define NO_PLACE UINT64_MAX
@@ -48,7 +48,7 @@ struct ask {
 	uint32_t correlation;
 	uint32_t found; /* tasks so far, those that a filter has left out included */
 	bool missing;   /* of the last one something could not be read in time */
-	uint64_t damaged; /* a task whose record is damaged; 0 = none so far */
+	enum err unread; /* why the submission of the last one could not be read; ERR_OK if it could, or is gone */
 	uint32_t more_retries; /* for a reply that cannot leave rows to a next page, each of which may need a read of its own */
 	size_t loaded_bytes; /* payloads of the tasks so far whose records are in memory as a whole */
 	struct task_search *search; /* what the history knows of the tasks; may be NULL */
@@ -172,8 +172,7 @@ static enum err fill_payload(struct ask *a, const struct task_view *v, bool bodi
 
 	const enum err e = bodies || selects_by_head(a->m) ? fetch_with_payload(a->s->log, v, &r, &payload)
 							   : submission_fetch(a->s->log, out->task, v->addr, v->item, &r);
-	if (e == ERR_DAMAGED)
-		a->damaged = out->task;
+	a->unread = e == ERR_NOT_FOUND ? ERR_OK : e;
 	if (e != ERR_OK)
 		return fetch_again(a, e);
 
@@ -375,18 +374,21 @@ static enum err refuse_incomplete(struct ask *a, const char *unreached)
 	return fail(a, ERR_UNAVAILABLE, text);
 }
 
-/* True if a filter would leave out this task only because its record is damaged, and the client may be about to change the others. */
+/* True if a filter would leave out this task only because its record cannot be read, and the client may be about to change the others. */
 static bool cannot_judge(const struct ask *a, const struct task_info *info)
 {
-	const bool is_unknown = a->damaged == info->task && info->type.len == 0 && !info->erased;
+	const bool comes_on_next_page = a->missing && a->found > 0;
+	const bool is_unknown = a->unread != ERR_OK && !comes_on_next_page && info->type.len == 0 && !info->erased;
 	return is_unknown && filters_by_submission(a->m) && !a->m->for_display && !a->m->unmatchable;
 }
 
-static enum err refuse_damaged(struct ask *a)
+static enum err refuse_unread(struct ask *a, uint64_t task)
 {
-	(void)snprintf(a->text, sizeof a->text, "cannot tell whether task %llu matches the filter, because its record is damaged; erase that "
-		       "task by its id, or search another queue", (unsigned long long)a->damaged);
-	return fail(a, ERR_DAMAGED, a->text);
+	const bool is_damaged = a->unread == ERR_DAMAGED;
+	(void)snprintf(a->text, sizeof a->text, "cannot tell whether task %llu matches the filter, because its record %s",
+		       (unsigned long long)task,
+		       is_damaged ? "is damaged; erase that task by its id, or search another queue" : "cannot be read now; try again");
+	return fail(a, is_damaged ? ERR_DAMAGED : ERR_UNAVAILABLE, a->text);
 }
 
 /* Those of `tasks` that exist; `next` is what the caller goes on from where all fit. `some`: none of them may be left. `place`: of the
@@ -410,6 +412,10 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 	a->more_retries = some || bodies ? 0 : count;
 	for (uint32_t i = 0; i < count; i++) {
 		a->missing = false;
+		a->unread = ERR_OK;
+		if (selects_by_head(a->m)) /* the first row cannot be left to the next page, and must not be missed */
+			a->more_retries = a->found == 0 ? SELECT_RETRIES : 0;
+
 		const bool lacks_room = some && reads_heads && i >= PAGE_ROWS_MIN && log_heads_are_crowded(a->s->log);
 		e = lacks_room ? ERR_OK : fill_task(a, tasks[i], bodies, &infos[found]);
 		if (e == ERR_AGAIN && reads_heads)
@@ -450,7 +456,7 @@ static enum err reply_placed(struct ask *a, const uint64_t *tasks, uint32_t coun
 		a->found++;
 	}
 	if (is_undecided) {
-		(void)refuse_damaged(a);
+		(void)refuse_unread(a, infos[found].task);
 	} else if (e != ERR_AGAIN) {
 		bool none = found == 0 && count > 0 && !some;
 		enum err code = none ? refusal_of(a, tasks[0]) : ERR_OK;

@@ -102,7 +102,8 @@ def between_sites_a_small_task_waits_for_one_large_one(scratch):
                 equal(confirms.acquire(timeout=60), True, "large tasks go on")
                 question = frame("REQUEST", {"verb": SCHEMA.enums["Verb"][1]["QueueShow"], "name": "scan.Read"})
                 fields = {"producer": 1, "first_seq": seq, "resolved_below": seq, "sizes": [1], "crc": crc32c(b"x")}
-                small.socket.sendall(question + frame("SUBMIT", {**fields, "head": encode(SCHEMA, "TaskHead", {"type": "mail.Send"})}, b"x"))
+                head = encode(SCHEMA, "TaskHead", {"type": "mail.Send"})
+                small.socket.sendall(question + frame("SUBMIT", {**fields, "head": head}, b"x"))
                 committed = small.expect("REPLY")["queues"][0]["ready"]
                 ahead.append(small.confirms(1)[0]["first_task"] - seq - committed)
 

@@ -385,6 +385,23 @@ static void test_a_search_that_may_select_for_a_change_names_the_task_that_it_ca
 	realm_free(r);
 }
 
+static void test_such_a_search_is_refused_while_the_disk_fails(void **state)
+{
+	struct realm *r = large_realm();
+	const struct msg_request find = { .verb = VERB_TASK_FIND, .type = span_str("shop.Bill"), .limit = 10 };
+	(void)state;
+
+	store_tasks(r, "shop.Bill", 3, 300 << 10);
+	start_cold(r);
+	sim_fail_kind(r->w.sim, SIM_READ, 0, EIO, true);
+	assert_int_equal(client_ask(&r->c, find)->code, ERR_UNAVAILABLE);
+
+	sim_fail_none(r->w.sim);
+	world_run(&r->w, 5 * SIM_S);
+	assert_int_equal(find_as(r, &r->c, find), 3);
+	realm_free(r);
+}
+
 static void test_a_list_survives_failed_and_short_reads(void **state)
 {
 	enum { COUNT = 20 };
@@ -505,6 +522,7 @@ int main(void)
 		cmocka_unit_test(test_a_listed_task_with_a_damaged_payload_is_neither_shown_nor_moved_nor_delivered),
 		cmocka_unit_test(test_a_damaged_head_shows_no_payload_and_no_wrong_size),
 		cmocka_unit_test(test_a_search_that_may_select_for_a_change_names_the_task_that_it_cannot_judge),
+		cmocka_unit_test(test_such_a_search_is_refused_while_the_disk_fails),
 		cmocka_unit_test(test_a_list_survives_failed_and_short_reads),
 		cmocka_unit_test(test_an_erased_task_is_not_shown_from_the_cache_of_heads),
 		cmocka_unit_test(test_a_history_that_keeps_payloads_reads_them_once_more),
