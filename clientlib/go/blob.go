@@ -72,9 +72,9 @@ type transfer struct {
 	news    wakeup
 	limited bool // each wait is limited by Config.Timeout, unless ctx has a deadline
 	heard   int  // frames received for it
-	noted   int  // how many of them noteProgress has seen
 
-	isRepeat bool // the operation has uploaded its content before, so this does not advance it
+	furthest uint64 // the highest offset that noteProgress has seen
+	isRepeat bool   // the operation has uploaded its content before, so this does not advance it
 }
 
 // wait is Client.await. Every frame for the transfer restarts the time limit, since a cluster that copies a blob sends only keep-alives.
@@ -89,19 +89,19 @@ func (t *transfer) wait(what string, ready func() bool) *Error {
 		if err != nil {
 			return err
 		}
-		t.noteProgress()
 	}
-	t.noteProgress()
 	if t.ctx.Err() != nil {
 		return t.c.interrupted(t.ctx, what)
 	}
 	return nil
 }
 
-// noteProgress restarts the timeout of the operation that this transfer is a part of, if the broker has answered since the last call.
-func (t *transfer) noteProgress() {
-	if t.heard != t.noted && !t.isRepeat {
-		t.noted = t.heard
+// noteProgress restarts the timeout of the operation that this transfer is a part of, at a new highest offset or a keep-alive. The answer
+// to the request that each reconnect repeats is neither.
+func (t *transfer) noteProgress(offset uint64, isKeepAlive bool) {
+	hasAdvanced := offset > t.furthest || isKeepAlive
+	t.furthest = max(t.furthest, offset)
+	if hasAdvanced && !t.isRepeat {
 		t.c.timerOf(t.ctx).restart(time.Now())
 	}
 }

@@ -27,6 +27,7 @@ type BlobReader struct {
 	buffer    bytes.Buffer // received and not read
 	received  uint64
 	credit    uint64
+	answered  bool // the last BLOB_GET
 	complete  bool
 	err       *Error
 
@@ -144,6 +145,7 @@ func (r *BlobReader) take(p []byte) (n int, last bool, err *Error) {
 
 // request asks for the rest of the blob. The broker ends a read with its connection.
 func (r *BlobReader) request() {
+	r.answered = false
 	r.c.send(wire.FrameKindBlobGet, r.id, &wire.BlobGet{Read: r.id, Digest: r.blob.Digest[:], Offset: r.received, Credit: r.credit})
 }
 
@@ -190,6 +192,8 @@ func (r *BlobReader) onData(m *wire.BlobData, data []byte) {
 		r.stop(newError(ErrMalformed, "blob %v: the broker has sent %d bytes at offset %d, which were not asked for", r.blob, len(data),
 			m.Offset))
 	default:
+		r.noteProgress(end, r.answered && len(data) == 0)
+		r.answered = true
 		r.buffer.Write(data)
 		if r.received, r.complete = end, end == m.Total; r.complete {
 			r.release()

@@ -65,16 +65,18 @@ type upload struct {
 	keptFrom uint64       // the offset of kept in the content
 	eof      bool
 	sent     uint64
-	ended    bool     // BLOB_END was sent on this connection
 	ids      []uint32 // one for each BLOB_PUT: the broker refuses an id that it still knows from an earlier connection
 
 	// Client.mu guards these.
 	announced, answered bool // BLOB_PUT was sent on this connection, and was answered
+	ended               bool // BLOB_END was sent on this connection
 	state               wire.BlobState
 }
 
 func (u *upload) onState(m *wire.BlobState) {
 	if !u.finished() {
+		isCopying := u.answered && u.ended && m.Offset == u.state.Offset && m.Credit == u.state.Credit
+		u.noteProgress(m.Offset, isCopying || m.Stored)
 		u.state, u.answered = *m, true
 		u.heard++
 		u.news.fire()

@@ -78,6 +78,8 @@ type producer struct {
 	largeSent                       int
 	asyncErr                        *Error // the first failure of SubmitAsync since the last Flush
 
+	smallLine, largeLine waitingLine // for room. They are apart, so that a small task does not wait for the turn of a large one
+
 	highestConfirmed   uint64
 	movedBeforeConfirm time.Time // transit.movedAt at the last confirm
 
@@ -150,20 +152,41 @@ func (p *producer) isNearItsEnd(group *submissionGroup, within time.Duration) bo
 	return time.Until(end) < within
 }
 
-// admit waits until there is room for the submission.
+// admit waits until there is room for the submission, and those that have waited longer have got theirs.
 func (p *producer) admit(ctx context.Context, s *submission) *Error {
-	c := p.c
+	c, line := p.c, &p.smallLine
+	if s.isLarge() {
+		line = &p.largeLine
+	}
 	switch {
 	case c.over != nil:
 		return c.over
 	case ctx.Err() != nil:
 		return c.interrupted(ctx, "a confirm")
-	case p.hasRoom(s):
+	case p.hasRoom(s) && line.isEmpty():
 		return nil
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool { return p.hasRoom(s) && c.over == nil })
+
+	// No later submission overtakes this one, so the confirms that renew its timeout come to an end.
+	if timer := c.timerOf(ctx); timer != nil {
+		before := timer.advancedAt
+		timer.advancedAt = func() time.Time { return p.movedBeforeConfirm }
+		defer func() {
+			timer.advancedAt = before
+			timer.restart(p.movedBeforeConfirm)
+		}()
+	}
+
+	place, becomesFirst := line.join()
+	defer line.leave(place)
+	if !line.isFirst(place) {
+		c.park(ctx, becomesFirst)
+	}
+	return c.waitUntil(ctx, "earlier submissions to be confirmed", func() bool {
+		return line.isFirst(place) && p.hasRoom(s) && c.over == nil
+	})
 }
 
 // offer queues the submissions in order. If it cannot, it fails those that are left and returns the reason.

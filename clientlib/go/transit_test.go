@@ -1,0 +1,66 @@
+// Tests of what renews Config.Timeout, and of what does not.
+
+package hillock
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+func TestAnUploadThatNeverAdvancesEndsTheCall(t *testing.T) {
+	url := listenScripted(t, func(f wire.Frame) []byte {
+		switch m := f.Message.(type) {
+		case *wire.Hello:
+			return welcomeFrame(wire.Welcome{})
+		case *wire.BlobPut:
+			time.Sleep(20 * time.Millisecond)
+			return wire.AppendFrame(nil, wire.FrameKindBlobState, 0, &wire.BlobState{Upload: m.Upload, Number: 1, Credit: 1})
+		case *wire.BlobChunk:
+			time.Sleep(20 * time.Millisecond)
+			return make([]byte, 16) // no frame, so the client reconnects
+		}
+		return nil
+	})
+	c := connectWith(t, Config{URL: url, Timeout: 3 * time.Second})
+
+	ctx, cancel := context.WithCancel(context.Background())
+	defer time.AfterFunc(time.Minute, cancel).Stop()
+	_, err := Define[Raw, Raw]("slow.Call").Call(ctx, c, noise(2*chunkMax), nil)
+	failsWith(t, err, ErrTimeout)
+}
+
+func TestConfirmsOnASlowLinkRenewTheWaitForRoom(t *testing.T) {
+	url := listenScripted(t, func(f wire.Frame) []byte {
+		switch m := f.Message.(type) {
+		case *wire.Hello:
+			return welcomeFrame(wire.Welcome{TaskBlobAbove: 1 << 20})
+		case *wire.Ping:
+			if f.Kind == wire.FrameKindPing {
+				return wire.AppendFrame(nil, wire.FrameKindPong, f.Correlation, m)
+			}
+		case *wire.Submit:
+			time.Sleep(250 * time.Millisecond)
+			receipt := wire.AppendFrame(nil, wire.FrameKindPing, receiptCorrelation, &wire.Ping{})
+			runs := []wire.ConfirmRun{{FirstSeq: m.FirstSeq, FirstTask: m.FirstSeq, Count: 1}}
+			return wire.AppendFrame(receipt, wire.FrameKindConfirms, 0, &wire.Confirms{Producer: m.Producer, Runs: runs})
+		}
+		return nil
+	})
+	c, kind := connectWith(t, Config{URL: url, Timeout: 2 * time.Second}), Define[Raw, Raw]("slow.Large")
+
+	var all sync.WaitGroup
+	for i := 0; i < 32; i++ { // the last one waits for four timeouts
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			if _, err := kind.Submit(context.Background(), c, make(Raw, frameBytes+1)); err != nil {
+				t.Error(err)
+			}
+		}()
+	}
+	all.Wait()
+}
