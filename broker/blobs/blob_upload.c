@@ -12,6 +12,7 @@
 #include "broker/session/audit.h"
 #include "broker/session/memory.h"
 #include "wire/base/crc32_ieee.h"
+#include "wire/msg/receipt.h"
 
 #include <stdarg.h>
 
@@ -402,12 +403,14 @@ void uploads_run(struct blob_desk *d)
 }
 
 /* On a slow link, the next chunk may be the frame that is arriving, or wait behind it. That counts for BLOB_IDLE_MS at most, so that other
- * frames cannot keep an abandoned upload alive. */
-static uint64_t last_active_ms(const struct upload *u)
+ * frames cannot keep an abandoned upload alive. The start of a frame costs its sender nothing, so only a whole step counts. */
+static uint64_t last_active_ms(struct upload *u)
 {
 	const struct conn *c = conn_of(u);
 	const bool may_be_arriving = c && u->desk->s->clock.now_ms < u->active_ms + BLOB_IDLE_MS;
-	return may_be_arriving ? MAX_OF(u->active_ms, conn_frame_progress_ms(c)) : u->active_ms;
+	if (may_be_arriving && c->traffic->in.len >= FRAME_STEP_BYTES)
+		u->step_ms = MAX_OF(u->step_ms, conn_frame_progress_ms(c));
+	return may_be_arriving ? MAX_OF(u->active_ms, u->step_ms) : u->active_ms;
 }
 
 void uploads_tick(struct blob_desk *d)

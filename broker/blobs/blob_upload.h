@@ -33,6 +33,7 @@ struct upload {
 	uint64_t number, size;      /* size: as announced, or BLOB_SIZE_UNKNOWN */
 	uint64_t offset, credit, done;
 	uint64_t window, active_ms;
+	uint64_t step_ms;           /* when a frame of its connection was last seen to have grown by FRAME_STEP_BYTES */
 	uint64_t job_ms;            /* when the backend's job began */
 	struct blob_key key;
 	uint8_t said[BLOB_DIGEST];  /* what the client has declared: a digest, a CRC or both, and the size */

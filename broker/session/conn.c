@@ -26,8 +26,6 @@ enum { CLOSE_MS = 3000, KEEP_BYTES = 1024,
        SPARE_BYTES = 512 << 10, /* the largest memory for frames that is kept */
        SPARE_LEAST = 8 << 10 }; /* and given to one of which so much has come at once */
 
-enum { FRAME_STEP_BYTES = 16 << 10 };
-
 static struct io *io_of(const struct conn *c) { return conn_relayed_in(c) ? &c->s->config.cluster->relay->io : c->s->io; }
 static void set_paused(struct conn *c, bool paused) { io_of(c)->v->pause(io_of(c), c->io, paused); }
 static bool is_read(const struct conn *c) { return !c->paused && !c->slowed && !intake_waits(c); }
@@ -161,7 +159,7 @@ void conn_ping(struct conn *c)
 
 /* Input has just arrived. If the link is slow, the client's own PINGs wait behind its frame, so it needs to hear from us.
  * `waited_ms` has no time in which the broker did not read, because `in_ms` starts again after a pause. */
-static void send_receipt_if_due(struct conn *c, bool continues_frame, uint64_t waited_ms)
+static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t waited_ms)
 {
 	const bool is_counting = continues_frame || c->traffic->arrival_ms > 0;
 	if (!is_counting || !(c->session->features & FEATURE_RECEIPTS))
@@ -535,7 +533,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	if (c->closing)
 		return;
 	const bool continues_frame = conn_frame_progress_ms(c) != 0 && is_read(c);
-	const uint64_t waited_ms = s->clock.now_ms - c->in_ms;
+	const int64_t waited_ms = arrival_wait_ms((int64_t)(s->clock.now_ms - c->in_ms), bytes.len);
 	uint64_t frames = s->counters.frames_in_total;
 	c->bursts = bytes.len >= BURST_BYTES || (c->bursts && c->in_ms == s->clock.now_ms);
 	c->in_ms = s->clock.now_ms;

@@ -40,7 +40,7 @@ void transit_moved(struct hlk *c)
 
 void transit_read(struct hlk *c, bool continues_frame, int64_t waited_ms)
 {
-	if (arrival_is_slow(&c->transit.arrival_ms, continues_frame, (uint64_t)MAX_OF(waited_ms, (int64_t)0), SLOW_ARRIVAL_MS))
+	if (arrival_is_slow(&c->transit.arrival_ms, continues_frame, waited_ms, SLOW_ARRIVAL_MS))
 		transit_moved(c);
 }
 

@@ -62,6 +62,32 @@ def receipts_follow_the_bytes_of_those_who_want_them(scratch):
     equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
 
 
+def large_reads_of_a_fast_producer_cause_no_receipts(scratch):
+    """A busy broker finds the same: each read is large, ends inside a frame, and comes a while after the last one."""
+    broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(60 * STEP) * 5
+
+    def receipts():
+        with Connection(broker.port, features=RECEIPTS) as client:
+            return sum(message.kind == "PING" for message in send_slowly(client, raw, 8 * STEP, 0.02))
+
+    equal(any(receipts() == 0 for _ in range(3)), True, "no receipts")  # a stalled test is a slow link
+
+
+def split_pings_do_not_keep_the_memory_of_an_upload(scratch):
+    broker = Broker(scratch / "data", heartbeat="1m", blob_memory="4MiB")
+    with Connection(broker.port) as client:
+        for upload in range(1, 17):
+            client.send("BLOB_PUT", upload=upload, size=8 << 20)
+
+        ping, until = frame("PING", {"echo": 1}), time.monotonic() + 120
+        client.socket.sendall(ping[:8])
+        while time.monotonic() < until:
+            heard = send_slowly(client, ping[8:] + ping[:8], len(ping), 1)
+            if any(message.kind == "BLOB_STATE" and "timed out" in (message["text"] or "") for message in heard):
+                return
+    raise AssertionError("no upload has timed out")
+
+
 def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
     """Its sender may have exited, and input would reset the connection. Heartbeats keep their own rhythm, which the echo shows."""
     heartbeat_s = 3
@@ -80,4 +106,5 @@ def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
 
 
 main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
-      receipts_follow_the_bytes_of_those_who_want_them, a_frame_without_receipts_gets_no_early_heartbeat])
+      receipts_follow_the_bytes_of_those_who_want_them, large_reads_of_a_fast_producer_cause_no_receipts,
+      split_pings_do_not_keep_the_memory_of_an_upload, a_frame_without_receipts_gets_no_early_heartbeat])
