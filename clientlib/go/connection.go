@@ -139,9 +139,10 @@ type connection struct {
 	ctx    context.Context // its cause is the reason why the connection has ended
 	end    context.CancelCauseFunc
 	frames *wire.Reader
-	heard  func(bool)   // called when bytes have arrived, with true if they continue a frame; nil during the handshake
 	silent atomic.Int32 // ticks of half a heartbeat since the last bytes arrived; a suspended process counts none
 	kept   atomic.Bool  // the broker's GOODBYE has asked for a new HELLO on the same socket
+
+	heard func(continuesFrame bool, waited time.Duration) // called when bytes have arrived; nil during the handshake
 }
 
 func newConnection(parent context.Context, socket net.Conn) *connection {
@@ -152,10 +153,11 @@ func newConnection(parent context.Context, socket net.Conn) *connection {
 }
 
 func (conn *connection) Read(p []byte) (int, error) {
+	since := time.Now()
 	n, err := conn.Conn.Read(p)
 	conn.silent.Store(0)
 	if n > 0 && conn.heard != nil {
-		conn.heard(conn.frames.InsideFrame())
+		conn.heard(conn.frames.InsideFrame(), time.Since(since))
 	}
 	return n, err
 }
@@ -174,11 +176,11 @@ func connectionError(err error) *Error {
 
 // serve uses the connection until it ends, and returns the reason. learn gets each list of the cluster's nodes.
 func (c *Client) serve(conn *connection, heartbeat time.Duration, learn func(nodes string, leaderFirst bool)) *Error {
-	conn.heard = func(continuesFrame bool) {
+	conn.heard = func(continuesFrame bool, waited time.Duration) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.probe.heard()
-		c.transit.read(continuesFrame)
+		c.transit.read(continuesFrame, waited)
 	}
 
 	var helpers sync.WaitGroup

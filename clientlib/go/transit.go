@@ -32,7 +32,7 @@ const (
 // transit is what the client knows of the bytes that are on their way. Client.mu guards it.
 type transit struct {
 	c                      *Client
-	movedAt, readAt        time.Time
+	movedAt                time.Time
 	balance                time.Duration // the time spent inside frames, less the time between them
 	wanted, sent, returned int           // numbers of markers; one is under way at a time
 	connection             int           // changes when one begins or ends
@@ -40,16 +40,15 @@ type transit struct {
 
 func (x *transit) moved() { x.movedAt = time.Now() }
 
-// read notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement.
-func (x *transit) read(continuesFrame bool) {
-	now := time.Now()
-	if waited := now.Sub(x.readAt); continuesFrame {
+// read notes that a read has waited so long for its bytes. Frames that cross a fast link never gather enough time to count as movement.
+func (x *transit) read(continuesFrame bool, waited time.Duration) {
+	if continuesFrame {
 		x.balance += waited
 	} else {
 		x.balance = max(x.balance-waited, 0)
 	}
-	if x.readAt = now; x.balance >= slowArrival {
-		x.movedAt, x.balance = now, 0
+	if x.balance >= slowArrival {
+		x.movedAt, x.balance = time.Now(), 0
 	}
 }
 

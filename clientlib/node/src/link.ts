@@ -457,7 +457,7 @@ export class Link {
   #read({ data, at }: { data: Uint8Array; at: number }): void {
     this.#arrived = at;
     this.#probe?.heard();
-    this.transit.read(this.#reader?.isInsideFrame ?? false);
+    this.transit.read(this.#reader?.isInsideFrame ?? false, at || process.uptime()); // short data comes without its time
     try {
       this.#reader?.push(Buffer.isBuffer(data) ? data : Buffer.from(data.buffer, data.byteOffset, data.length));
       for (let frame; (frame = this.#reader?.next()); ) this.#dispatch(frame);

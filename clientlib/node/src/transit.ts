@@ -45,13 +45,15 @@ export class Transit {
     this.movedAt = performance.now();
   }
 
-  /** Notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement. */
-  read(continuesFrame: boolean): void {
-    const now = performance.now();
-    const waited = now - this.#readAt;
-    this.#readAt = now;
+  /**
+   * Notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement.
+   * @param at When the thread has read them, by `process.uptime()`. So a busy event loop does not look like a slow link.
+   */
+  read(continuesFrame: boolean, at: number): void {
+    const waited = Math.max(at - this.#readAt, 0) * 1000;
+    this.#readAt = Math.max(at, this.#readAt);
     this.#balance = continuesFrame ? this.#balance + waited : Math.max(this.#balance - waited, 0);
-    if (this.#balance >= SLOW_ARRIVAL_MS) [this.movedAt, this.#balance] = [now, 0];
+    if (this.#balance >= SLOW_ARRIVAL_MS) [this.movedAt, this.#balance] = [performance.now(), 0];
   }
 
   /** Returns the number of a marker that follows all that has been sent. */
