@@ -76,6 +76,37 @@ static uint64_t progress_of(const struct hlk *c, uint32_t transfer)
 	return t ? t->offset + t->notices : UINT64_MAX;
 }
 
+/* On a slow link, one chunk takes longer than STALL_MS. The timer's markers tell that from a connection that only other frames move. */
+static struct transit_timer stall_timer(int64_t since_ms)
+{
+	return (struct transit_timer){ .timeout_ms = STALL_MS, .since_ms = since_ms };
+}
+
+static void note_progress(struct hlk *c, uint64_t progress)
+{
+	struct arrivals *a = &c->arrivals;
+	struct transfer *t = blob_find(c, a->transfer);
+	a->progress = progress;
+	a->progress_ms = client_now(c);
+	if (t)
+		t->stall.timeout_ms = 0;
+}
+
+/* Postpones the stall while the next chunk may be on its way. */
+static void allow_for_slow_link(struct hlk *c)
+{
+	struct arrivals *a = &c->arrivals;
+	struct transfer *t = blob_find(c, a->transfer);
+	if (!t)
+		return;
+	if (t->stall.timeout_ms == 0)
+		t->stall = stall_timer(a->progress_ms);
+
+	const int64_t left_ms = transit_left_ms(c, &t->stall);
+	if (left_ms > 0)
+		a->progress_ms = c->now_ms + left_ms - STALL_MS;
+}
+
 static void run_deadlines(struct hlk *c, const void *looked_ms, struct span unused)
 {
 	(void)unused;
@@ -88,11 +119,10 @@ void arrivals_timers(struct hlk *c)
 {
 	struct arrivals *a = &c->arrivals;
 	const uint64_t progress = progress_of(c, a->transfer);
-	if (progress != a->progress) {
-		a->progress = progress;
-		a->progress_ms = c->now_ms;
-	}
-	a->progress_ms = MAX_OF(a->progress_ms, c->transit.moved_ms); /* on a slow link, one chunk takes longer than STALL_MS */
+	if (progress != a->progress)
+		note_progress(c, progress);
+	if (a->deadlines_wait)
+		allow_for_slow_link(c);
 
 	if (arrivals_due_ms(c) > c->looked_ms)
 		return;
@@ -139,8 +169,7 @@ static bool open_blob(struct hlk *c, uint32_t item, const struct hlk_blob *blob,
 		buf_free(&a->content); /* of an earlier item, which nothing was waiting for any more */
 		a->item = item;
 		a->transfer = blob_download(c, blob, downloaded, NULL);
-		a->progress = 0;
-		a->progress_ms = client_now(c);
+		note_progress(c, 0);
 		a->state = HELD_LOADING;
 		if (a->transfer != 0)
 			return false;
@@ -282,13 +311,13 @@ int arrival_download_wait(struct hlk *c, enum hlk_payload_kind *kind, struct len
 	struct waited_blob w = { .done = false };
 	const uint32_t transfer = blob_download(c, &blob, downloaded_for_handler, &w);
 	uint64_t progress = UINT64_MAX;
+	struct transit_timer stall = stall_timer(client_now(c));
 	int code = HLK_OK;
 	while (!w.done && code == HLK_OK) {
 		if (progress != progress_of(c, transfer))
-			deadline_ms = MAX_OF(deadline_ms, client_now(c) + STALL_MS);
+			stall = stall_timer(client_now(c));
 		progress = progress_of(c, transfer);
-		deadline_ms = MAX_OF(deadline_ms, c->transit.moved_ms + STALL_MS);
-		code = client_wait(c, deadline_ms);
+		code = client_wait(c, transit_left_ms(c, &stall) > 0 ? INT64_MAX : deadline_ms); /* in a handler, it takes one short step */
 	}
 	if (!w.done) {
 		blob_forget(c, transfer);

@@ -43,6 +43,7 @@ struct transfer {
 	uint64_t offset, credit, total;  /* offset: next byte to send or to come; total BLOB_SIZE_UNKNOWN: not known yet */
 	uint64_t furthest;               /* the highest offset that transit_follow_blob has seen, */
 	int64_t advanced_ms;             /* and when */
+	struct transit_timer stall;      /* arrival.c: since the download of a held frame has last advanced; timeout_ms 0: not started */
 	struct hlk_blob blob;
 	struct sha256 sha;
 	uint64_t hashed;                 /* bytes of the source that were read for the checksum */

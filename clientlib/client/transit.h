@@ -41,7 +41,7 @@ struct transit_timer {
 	uint8_t markers, markers_here; /* that it has asked for: in all, and in that connection */
 };
 
-void transit_set_scope(struct hlk *c, enum transit_scope scope);
+void transit_set_scope(struct hlk *c, enum transit_scope scope); /* which timeouts a slow transfer extends */
 
 /* ---- what the connection reports ---- */
 void transit_moved(struct hlk *c);

@@ -294,6 +294,31 @@ static void test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code
 	broker_free(b);
 }
 
+static void test_other_slow_frames_keep_a_stalled_download_for_two_markers(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	result_is_blob(b, c, 1, &log);
+	c->arrivals.progress_ms -= 5000;
+	struct await *own = ids_get(&c->results.awaits, 1);
+	alarm_set(&c->results.deadlines, &own->deadline, c->now_ms);
+
+	for (const int64_t end_ms = client_now(c) + 60000; log.results == 0 && client_now(c) < end_ms;) {
+		transit_moved(c);
+		transit_pong(c, UINT32_MAX);
+		assert_int_equal(hlk_run(c, 20), HLK_OK);
+	}
+
+	assert_int_equal(log.results, 1);
+	assert_int_equal(log.code, HLK_TIMEOUT);
+	assert_int_equal(c->transit.sent, 2);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
 /* Notes "2:content", "2:blob" or "2:TIMEOUT" for task 2. */
 static void note_result(struct hlk *c, const struct hlk_result *result, void *ctx)
 {
@@ -422,6 +447,7 @@ int main(void)
 		cmocka_unit_test(test_an_answer_that_has_arrived_outlasts_deadlines_and_a_cut_while_it_is_downloaded),
 		cmocka_unit_test(test_a_stream_of_a_downloaded_blob_keeps_its_window_and_asks_no_broker),
 		cmocka_unit_test(test_a_result_whose_download_fails_stalls_or_is_closed_has_that_code),
+		cmocka_unit_test(test_other_slow_frames_keep_a_stalled_download_for_two_markers),
 		cmocka_unit_test(test_a_deadline_waits_only_for_the_blobs_that_arrived_before_it),
 		cmocka_unit_test(test_a_stall_and_the_deadline_of_another_task_leave_descriptors),
 		cmocka_unit_test(test_the_download_of_a_result_does_not_wait_for_those_of_the_program),
