@@ -53,11 +53,8 @@ class Submission:
     has_turn: bool = False  # it is one of the LARGE_SENT_MAX
     timeout: float = 0  # that `until` comes from
     timer: TransitTimer | None = None
-
-    def overtime(self) -> float:
-        """Once `until` has passed: the seconds until this has to be asked again, or 0 if the submission has timed out."""
-        self.timer = self.timer or TransitTimer(self.timeout, self.until - self.timeout)
-        return self.timer.left()
+    line_advanced_at: float | None = None  # Producer.moved_before_confirm when it was first sent
+    renewed_at: float = 0  # the advance of the line that `timer` knows of
 
 
 class Producer(Part):
@@ -71,6 +68,17 @@ class Producer(Part):
         self.deadlines: list[tuple[float, int]] = []  # a heap of times and sequences, which share one timer
         self.timer: asyncio.TimerHandle | None = None
         self.large_turns = Turns(link, LARGE_SENT_MAX, "earlier large tasks")
+        self.moved_before_confirm = 0.0  # Transit.moved_at at the last confirm
+
+    def overtime(self, one: Submission) -> float:
+        """Once `until` has passed: the seconds until this has to be asked again, or 0 if the submission has timed out.
+
+        While it waits to be sent, each confirm on a slow link renews its timeout."""
+        one.timer = one.timer or TransitTimer(one.timeout, one.until - one.timeout)
+        advanced_at = self.moved_before_confirm if one.line_advanced_at is None else one.line_advanced_at
+        if advanced_at > max(one.renewed_at, one.until - one.timeout):
+            one.timer, one.renewed_at = TransitTimer(one.timer.timeout, max(advanced_at, one.timer.since)), advanced_at
+        return one.timer.left()
 
     def end_turn(self, one: Submission, has_timed_out: bool = False) -> None:
         if one.has_turn:
@@ -105,12 +113,16 @@ class Producer(Part):
                 self.large_turns.release()
             raise
 
-        one = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key, flow_key, has_turn=has_turn)
+        one = Submission(head, payload, alone, box.put, self.link.loop.time() + timeout, duplicates, key, flow_key, has_turn=has_turn,
+                         timeout=timeout)
         try:
             self.offer(one)
             self.link.touch()
             with contextlib.suppress(Timeout):
-                return int(await box.get(timeout))
+                return int(await box.get(float(timeout)))  # as a deadline, because `overtime` decides what follows
+            while one.sequence in self.open and (left := self.overtime(one)):
+                with contextlib.suppress(Timeout):
+                    return int(await box.get(left))
             self.end_turn(one, has_timed_out=True)
             self.settle(one, self.link.late("a confirm"))
             return int(await box.get(None))
@@ -165,7 +177,7 @@ class Producer(Part):
 
         self.unsent.clear()
         self.lowest = one.frame = one.sequence
-        one.copies, self.frames = 1, self.frames + 1
+        one.copies, one.line_advanced_at, self.frames = 1, 0, self.frames + 1
 
         fields: Table = {"producer": self.number, "first_seq": one.sequence, "resolved_below": one.sequence, "head": one.head}
         if one.key:
@@ -194,14 +206,14 @@ class Producer(Part):
         self.timer, now = None, self.link.loop.time()
         while self.deadlines and self.deadlines[0][0] <= now:
             one = self.open.get(heapq.heappop(self.deadlines)[1])
-            if one and (left := one.overtime()):
+            if one and (left := self.overtime(one)):
                 heapq.heappush(self.deadlines, (self.link.loop.time() + max(left, 0.001), one.sequence))
             elif one:
                 self.settle(one, self.link.late("a confirm"))
         self.watch_deadlines()
 
     def wait_overtime(self, one: Submission, box: Queue) -> int | Error:
-        while left := one.overtime():
+        while left := self.overtime(one):
             with contextlib.suppress(queue.Empty):
                 return cast("int | Error", box.get(timeout=left))
         return self.withdraw_from_thread(one, box)
@@ -275,12 +287,16 @@ class Producer(Part):
         first, self.frames = frame[0].sequence, self.frames + 1
         for one in frame:
             one.frame, one.copies = first, one.copies + 1
+            if one.line_advanced_at is None:
+                one.line_advanced_at = self.moved_before_confirm
         payloads = [one.payload for one in frame]
         self.link.send("Submit", {"producer": self.number, "first_seq": first, "resolved_below": self.lowest, **fields,
                                   "sizes": [len(payload) for payload in payloads]}, b"".join(payloads), first)
 
     def on_confirms(self, m: Table) -> None:
         for first, task, count, code, _, duplicate in m["runs"]:
+            if not code:
+                self.moved_before_confirm = self.link.transit.moved_at
             for sequence in (first,) if count == 1 else range(max(first, self.lowest), min(first + count, self.next)):
                 if code:
                     self.refuse(sequence, refusal(m, code))

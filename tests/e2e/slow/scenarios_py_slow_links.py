@@ -3,8 +3,9 @@
 import pathlib
 import sys
 
-from broker import main
+from broker import Broker, at_the_same_time, equal, main
 from slow_draws import payloads_arrive_whole_and_travel_once, program
+from slow_link import SlowLink
 from slow_waits import overload_extends_no_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -24,6 +25,17 @@ def so_do_tasks_that_wait_behind_others(scratch):
         payloads_arrive_whole_and_travel_once(scratch, peer(style), ["batch"])
 
 
+def so_do_tasks_beyond_the_window_of_the_broker(scratch):
+    broker, file = Broker(scratch / "data", heartbeat="5s", producer_window=2), scratch / "lines"
+    file.write_text("\n".join(["x" * 20_000] * 40))
+
+    def submits(style):
+        done = peer(style)("submit", "slow.window", file, 4000, SlowLink(broker.port, 40_000).url)  # five timeouts in all
+        equal(done.returncode, 0, done.stderr[-500:])
+
+    at_the_same_time(lambda: submits(""), lambda: submits("coroutines"))
+
+
 def so_do_those_of_the_worker_command(scratch):
     payloads_arrive_whole_and_travel_once(scratch, peer("command"), ["work", "echo"], connections=2)  # the child stores its steps
 
@@ -38,4 +50,5 @@ def an_overloaded_broker_extends_no_timeout(scratch):
 
 
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_those_of_the_worker_command,
-      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])
+      so_do_tasks_beyond_the_window_of_the_broker, deadlines_and_unanswered_requests_still_time_out,
+      an_overloaded_broker_extends_no_timeout])

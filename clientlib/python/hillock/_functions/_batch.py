@@ -145,7 +145,7 @@ class Batch:
             if one.until > now:
                 next_look = min(next_look, one.until)
                 break
-            if left := one.overtime():
+            if left := producer.overtime(one):
                 next_look = min(next_look, now + max(left, one.timeout / 16))  # many items share one look
             else:
                 producer.settle(one, self.link.late("a confirm"))

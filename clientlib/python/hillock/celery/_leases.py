@@ -27,6 +27,7 @@ from .._job import Ref, clip
 from .._loop import Inbox, resolve
 from .._net import _wire
 from .._net._link import PASSING, Part, log, refusal
+from .._net._transit import ClientTimeout, TransitTimer
 from .._net._wire import Table
 from .._tasks import FRAME_ITEMS
 from .._worker._returns import release_order
@@ -625,8 +626,7 @@ class Leases(Part):
             self.cancel(number)
         for lease in list(self.leases.values()):
             self.conclude(lease) if lease.acknowledged else self.abandon(lease)
-        until = self.link.loop.time() + timeout
-        while (self.unanswered or self.lost.unpublished) and not self.link.over and self.link.loop.time() < until:
+        timer = TransitTimer(ClientTimeout(timeout, self.link.transit), self.link.loop.time())  # they may wait behind a slow transfer
+        while (self.unanswered or self.lost.unpublished) and not self.link.over and timer.left():
             await asyncio.sleep(0.005)
-            until = max(until, self.link.transit.moved_at + timeout)  # they may wait behind a slow transfer
         self.lost.close()
