@@ -3,6 +3,7 @@
 package hillock
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"testing"
@@ -21,7 +22,7 @@ func TestAnUploadThatNeverAdvancesEndsTheCall(t *testing.T) {
 			return wire.AppendFrame(nil, wire.FrameKindBlobState, 0, &wire.BlobState{Upload: m.Upload, Number: 1, Credit: 1})
 		case *wire.BlobChunk:
 			time.Sleep(20 * time.Millisecond)
-			return make([]byte, 16) // no frame, so the client reconnects
+			return bytes.Repeat([]byte{0xff}, 16) // no frame, so the client reconnects
 		}
 		return nil
 	})
