@@ -17,6 +17,7 @@ void queue_bytes_drop(struct tasks *t, uint32_t queue, uint64_t task);
 void queue_bytes_complete(struct tasks *t, struct log *log);
 void queue_bytes_free(struct tasks *t);
 
+/* The sum of its lots. */
 uint64_t queue_bytes_of(const struct tasks *t, uint32_t queue);
 
 /* The part of the checkpoint. One that cannot be read counts as absent. */
