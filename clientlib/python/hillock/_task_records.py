@@ -87,7 +87,9 @@ class TaskRecord:
     unread_count: the number of its messages that no step has received. None if `has_steps` is None.
     compensation: "done", "failed" or "unfinished" if it has not succeeded and its last steps are marked as compensation, and else "".
     hold_reason: why a redrive of its queue leaves it alone, as the `reason` of an Error. Empty if it does not.
-    payload_bytes: the size of its payload, for a blob that of the content. None if it is not known."""
+    payload_bytes: the size of its payload, for a blob that of the content. None if it is not known.
+    progress, progress_text: the finished part from 0 to 1 and the first 96 bytes of the text, from the latest `Context.progress`.
+        They are 0 and empty before that, and after a restart of the broker. A retry resets them, unless the task has steps."""
     id: int
     state: str
     type: str
@@ -118,6 +120,8 @@ class TaskRecord:
     compensation: str = ""
     hold_reason: str = ""
     payload_bytes: int | None = None
+    progress: float = 0.0
+    progress_text: str = ""
 
 
 def _payload_bytes(info: Table) -> int | None:
@@ -144,7 +148,7 @@ def task_record(info: Table, welcome: Table, data: bool = False) -> TaskRecord:
         payload, result, truncated, info["replaced_by"], info["erased"], info["archived"], info["error_reason"], info["error_subject"],
         info["has_steps"] if has_facts else None, info["unread"] if has_facts else None,
         NAMES["Compensation"].get(info["compensation"], "").lower() if info["compensation"] else "", info["hold_reason"],
-        _payload_bytes(info))
+        _payload_bytes(info), info["progress"] / 1e6, info["progress_text"])
 
 
 @dataclasses.dataclass(frozen=True)

@@ -7,6 +7,7 @@ import contextlib
 import importlib
 import os
 import pathlib
+import queue
 import sys
 from unittest import mock
 
@@ -148,5 +149,37 @@ def a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link(_: pathlib.Path) -
     equal([asyncio.run(admitted(*marks)) for marks in lines], [3, 2, 1, 1], "the started tasks")
 
 
+def show_has_the_progress_of_the_running_attempt(scratch: pathlib.Path) -> None:
+    def progress(task: hillock.Task) -> tuple[float, str]:
+        record = task.show()
+        return record.progress, record.progress_text
+
+    for url in (Broker(scratch / "data").url, "mock://"):
+        app, orders = hillock.App("shown", url), queue.SimpleQueue()
+
+        @app.register(backoff=0.001)
+        def scan(ctx: hillock.Context) -> None:
+            while order := orders.get(timeout=WAIT_S):
+                ctx.progress(*order)
+            if ctx.attempt == 1:
+                raise OSError("the paper is jammed")
+
+        with app:
+            equal(progress(task := scan.submit()), (0, ""), "before the first report")
+            orders.put((0.25, "page 1 of 4 ✓"))
+            wait_until(lambda: progress(task) == (0.25, "page 1 of 4 ✓"), f"the progress at {url}")
+
+            orders.put(None)
+            wait_until(lambda: task.show().deliveries == 2, "the retry")
+            equal(progress(task), (0, ""), f"in the next attempt at {url}")
+
+            orders.put((1, "x" * 200))
+            wait_until(lambda: progress(task) == (1, "x" * 96), f"the beginning of a long text at {url}")
+            orders.put(None)
+            task.result(WAIT_S)
+        hillock.close()
+
+
 main([handlers_and_hooks_know_the_last_attempt, child_processes_and_batches_know_the_last_attempt,
-      a_task_behind_a_handler_that_blocks_counts_no_failure, a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link])
+      a_task_behind_a_handler_that_blocks_counts_no_failure, a_task_that_has_lost_a_worker_starts_alone_on_a_slow_link,
+      show_has_the_progress_of_the_running_attempt])

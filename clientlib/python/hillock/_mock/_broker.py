@@ -42,6 +42,7 @@ TERM = rf"\s*([\w.-]+)\s*({'|'.join(COMPARE)})\s*({QUOTED}|[\w.:/+-]+)\s*"
 LACKING = ("all", "wait", "descendants")
 RETRIED = [CODES[name] for name in ("Transient", "Timeout", "ResourceExhausted", "Internal")]
 BAD_INPUT = [CODES[name] for name in ("InvalidInput", "IntegrityMismatch")]  # these end as failed, not as dead letters
+PROGRESS_TEXT_MAX = 96  # bytes
 MAX_ATTEMPTS = QUEUE_DEFAULTS["max_attempts"]
 
 
@@ -71,6 +72,7 @@ class Task:
     payload: bytes
     attempt: int = 0
     running_steps: str = ""
+    progress: tuple[int, str] = 0, ""  # in millionths, and its text
     failed: int = 0
     cancelling: bool = False
     state: str = "Scheduled"  # until it has an outcome
@@ -112,7 +114,7 @@ class Task:
                 "key": self.head["key"], "parent": self.parent.id if self.parent else 0, "code": self.outcome[1] if self.outcome else 0,
                 "reason": self.outcome[3].decode(errors="replace") if self.outcome and self.outcome[1] else "",
                 "replaced_by": self.replaced_by.id if self.replaced_by else 0, "size": len(self.payload), "submitted_ms": self.submitted_ms,
-                "running_steps": self.running_steps if self.holder else ""}
+                "running_steps": self.running_steps if self.holder else "", "progress": self.progress[0], "progress_text": self.progress[1]}
 
     def end(self, outcome: tuple[int, int, int, bytes]) -> None:
         self.outcome, self.holder = outcome, None
@@ -411,6 +413,10 @@ class Session(asyncio.Protocol):
                 task.failed += 1
                 task.reason, _ = item_cause(m, item)
                 task.failures.append({"attempt": attempt, "code": code, "text": data.decode(errors="replace")})
+            if name == "Progress":
+                task.progress = number, data[:PROGRESS_TEXT_MAX].decode(errors="replace")
+            elif name in ("Fail", "Reject", "Release", "Cancelled") and not self.broker.journals.has_steps(task):
+                task.progress = 0, ""
             task.yields += [data] * (name == "Yield")
             for watcher in task.watchers if name in ENUMS["UpdateKind"] else ():
                 watcher.update(task, name, number, code, data)
