@@ -63,6 +63,7 @@ async def _finished(out: Any) -> None:
 
 class Hooks:
     def __init__(self) -> None:
+        self.on_worker_start: list[Hook] = []
         self.on_start: list[Hook] = []
         self.on_stop: list[Hook] = []
         self.before: list[Hook] = []
@@ -100,6 +101,11 @@ class Hooks:
                 if _uses_django():
                     _django.close_connections()
         await _finished(hook() if inspect.iscoroutinefunction(hook) else await asyncio.to_thread(plain))
+
+    async def start_worker(self) -> None:
+        """In the process that holds the connection, before `start` in any process."""
+        for hook in self.on_worker_start:
+            await self._call(hook)
 
     async def start(self) -> None:
         """If a hook raises, the worker does not start, and the stop hooks do not run."""

@@ -161,6 +161,13 @@ class App:
             return task
         return declare if task is None else declare(task)
 
+    def on_worker_start(self, hook: AnyHook) -> AnyHook:
+        """Runs `hook()` once when the worker starts, before the `on_start` hooks. If it raises, the worker does not start.
+        Under `python -m hillock worker` it runs in the supervisor, before the first child process starts.
+
+        hook: a function or a coroutine function, for example to serve metrics on a port."""
+        return self._hooks.add(self._hooks.on_worker_start, hook)
+
     def on_start(self, hook: AnyHook) -> AnyHook:
         """Runs `hook()` before the first task, in each process that runs functions. If it raises, the worker does not start.
 
@@ -212,6 +219,7 @@ class App:
         self._warn_of_reload()
         self._probe.start()
         try:
+            await hop(loop or asyncio.get_running_loop(), self._hooks.start_worker())
             await hop(loop or asyncio.get_running_loop(), self._hooks.start())
             for function, how in list(self._functions.values()):
                 await self._offer(client, loop, function, how, timeout)

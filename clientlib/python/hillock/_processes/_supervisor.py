@@ -73,6 +73,7 @@ class Supervisor:
         self.until_empty: bool = options["until_empty"]
         services = [function.service for app in apps for function, _ in app._functions.values()]
         self.pool = Pool(background(), {**options, "processes": options["processes"] or usable_cores()}, services, self.grace)
+        self.hooks = [app._hooks for app in apps]  # `delegate` takes them from the apps
         for app in apps:
             delegate(app, self.pool)
 
@@ -104,10 +105,18 @@ class Supervisor:
 
         await (app._serve(ready, app._served, patient=False) if self.until_empty else app.serve(ready))
 
+    async def run_hooks(self) -> None:
+        try:
+            for hooks in self.hooks:
+                await hooks.start_worker()
+        except Exception as error:
+            raise _targets.StartError(f"the worker could not start:\n{_targets.explain(error)}") from None
+
     async def serve(self) -> None:
         tasks: list[asyncio.Future[None]] = []
         started = [asyncio.Event() for _ in self.apps]
         try:
+            await self.run_hooks()
             await hop(self.pool.loop, self.pool.start())
             serving = [asyncio.ensure_future(self.serve_app(app, event)) for app, event in zip(self.apps, started)]
             tasks = [*serving, asyncio.ensure_future(hop(self.pool.loop, self.pool.watch()))]
