@@ -200,6 +200,9 @@ class Signature(Contract):
         return {"signature": _short(f"({', '.join(shown)}) -> {returns}", 800), "doc": _short(inspect.getdoc(self._function) or "", 800),
                 "types": _short(f"({','.join(kinds)})->{returns}".replace(" ", ""), 400), "codec": self._codec.name}
 
+    def takes_context(self) -> bool:
+        return bool(self._declared().contexts)
+
     def details(self) -> dict[str, str]:
         """The rest of the description. Only a worker needs it."""
         declared = self._declared()

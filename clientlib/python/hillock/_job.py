@@ -8,11 +8,13 @@ import asyncio
 import contextvars
 import inspect
 import logging
+import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from ._blobs import Blob, File
 from ._net._link import ms
+from ._tracking import is_tracking
 from ._units import Seconds
 from ._variables import separate_libraries
 from ._waits import RUNNING
@@ -67,7 +69,9 @@ class Job:
     handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
     yielded = 0
     steps: Steps | None = None
+    thread: threading.Thread | None = None  # the one that runs it
     notes: Notes | None = None  # on its asyncio tasks
+    predates_tracking = False  # it began before asyncio had its wrappers
     outcome: Any = None  # of a member of a batch: its result, or Failed
     value_notes: str | None = None  # the header about the types of its arguments, once it is taken out of `headers`
     progress = "", 0  # the latest text, and the finished part in millionths
@@ -246,6 +250,8 @@ def job_of(ctx: Context) -> Job:
 def enter(job: Job) -> Context:
     """Makes it the running job, and returns the Context for its handler. The caller runs in context variables of the job's own."""
     separate_libraries()
+    job.thread = threading.current_thread()
+    job.predates_tracking = not is_tracking()
     ctx = Context(job)
     RUNNING.set(job)
     _CONTEXT.set(ctx)

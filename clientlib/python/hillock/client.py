@@ -43,6 +43,7 @@ from ._task_admin import TaskAdmin
 from ._tasks import Producer, Results, Update
 from ._tracing import traced
 from ._tracking import start_tracking
+from ._tracking._threads import track_threads
 from ._units import Seconds, TaskId, When, milliseconds, seconds, task_id, task_ids
 from ._values._awaiting import awaiting
 from ._waits import RUNNING
@@ -382,7 +383,9 @@ class Client(TaskAdmin):
         keep_running(self._link.loop)
         self._worker.registrations.probe.start()
         owners.start_recording()
-        start_tracking()
+        track_threads()
+        if not (batch or hasattr(handler, "needs_no_tracking")):
+            start_tracking()
         entry.retry, entry.batcher = retry, Batcher(self._worker, entry, batch) if batch else None
         entry.load, entry.automatic, self._worker.registrations.entries[number] = load, prefetch is AUTOMATIC and not batch, entry
         self._worker.registrations.declare()

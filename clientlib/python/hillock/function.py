@@ -34,7 +34,7 @@ class Function(Remote[P, R], Generic[P, R, F]):
         self._function, self._description = function, signature.description
         self._details = functools.cache(signature.details)
         self._arguments, self._result = signature.arguments, signature.result
-        self._step_arguments = signature.step_arguments
+        self._step_arguments, self._takes_context = signature.step_arguments, signature.takes_context
         self._provision: Provision | None = None
         self._served = False
         vars(signature)["registered"] = self  # its copies with other options are pickled by its name
@@ -88,6 +88,10 @@ class Function(Remote[P, R], Generic[P, R, F]):
             raise ValueError(f"{self.service}: add on_provide and on_unprovide before the app starts")
         self._provision = self._provision or Provision(self.service)
         return self._provision
+
+    def _expects_steps(self) -> bool:
+        """Any other function can still reach its steps through `current_task`."""
+        return self._takes_context()
 
     def _arguments_of(self, job: Context) -> Arguments:
         if job.headers and _inputs.takes_inputs(job):

@@ -598,7 +598,7 @@ class Steps:
             self._on_end(error)
             return Failed(Failure(Cancelled.code, "", put_back=True))  # it logs nothing
         if pause := self._pause(error):
-            suspension = self._replay.waiting.take_suspension()
+            suspension = self._replay.waiting.take_suspension(any(isinstance(one, Suspended) for one in _leaves(error)))
             return Failed(Failure(Cancelled.code, "", put_back=True, suspension=suspension, compensated=pause == "cancelled"))
         if verdict := self._verdict(error):
             self._replay.lease.stop(verdict)

@@ -451,10 +451,15 @@ def the_wrappers_change_nothing_for_a_handler(app, _):
         equal(ordinary.submit().result(WAIT_S), True, "the result")
 
 
+async def receives(ctx: Context):
+    await receive(ctx)
+
+
 def in_a_handler(test):
     @functools.wraps(test)
     def run(app, _):
         function = app.register(test)
+        app.register(receives)  # the worker wraps asyncio for it
         with app:
             function.submit().result(WAIT_S)
     return on_broker(run)

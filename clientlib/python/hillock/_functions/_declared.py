@@ -77,7 +77,11 @@ async def serve(client: Client, function: Function[..., Any, Any], handler: Hand
         client._worker.intakes[function.service, False] = Limits(client._worker, execution_ms, guards_once)
     if how["batch"]:
         setattr(handler, "takes_batch", True)
+    if hasattr(handler, "runner") or not function._expects_steps():  # with a runner, child processes run the function
+        setattr(handler, "needs_no_tracking", True)
+
     entries.append((client, entry := await client.serve(function.service, handler, **how)))
     if options.get("queue") not in (None, "", function.service):
+        setattr(entry.handler, "needs_no_tracking", True)  # the function's own entry has started it if necessary
         entries.append((client, await serve_queue(client, options["queue"], entry, how)))
     return entry

@@ -15,6 +15,7 @@ import queue
 import sys
 import threading
 import types
+import weakref
 from collections.abc import Callable
 from typing import IO, Any, Protocol
 
@@ -30,6 +31,7 @@ class Queue(Protocol):
 
 StartThread = Callable[[Callable[[], object], str], None]  # takes the thread's function and its name
 _main_hubs: dict[int, Any] = {}  # by process
+own_threads: weakref.WeakSet[threading.Thread] = weakref.WeakSet()  # those that the package has started
 _was_patched = False  # remembered, because sys.modules is emptied at exit
 
 
@@ -64,7 +66,8 @@ def spawn(target: Callable[[], object], name: str) -> None:
 
 
 def _spawn_as_patched(target: Callable[[], object], name: str) -> None:
-    threading.Thread(target=target, name=name, daemon=True).start()
+    own_threads.add(thread := threading.Thread(target=target, name=name, daemon=True))
+    thread.start()
 
 
 def for_functions(in_own_thread: bool) -> tuple[Queue, StartThread]:

@@ -34,6 +34,7 @@ from .._sink import is_stream, open_stream, replacing
 from .._tracing import traced
 from .._tracking import start_tracking
 from .._tracking._tasks import tracked
+from .._tracking._threads import track_threads
 from .._waits import RUNNING, interrupt_waits
 from .._worker._failure_log import Line, shows_exception, write
 from .._worker._health import VARIABLE
@@ -403,7 +404,9 @@ class Executor:
         for app in apps:
             block(self.loop, app._hooks.start())
         self.handlers = {service: traced(handler) for service, handler in self.handlers.items()}  # a start hook may set up tracing
-        start_tracking()
+        track_threads()
+        if any(function._expects_steps() for app in apps for function, _ in app._functions.values()):
+            start_tracking()
         spawn(self.listen, "hillock control")
 
     def stop(self, loop: asyncio.AbstractEventLoop) -> None:

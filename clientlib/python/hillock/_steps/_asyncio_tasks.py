@@ -14,13 +14,13 @@ from typing import Any, NamedTuple, Optional
 
 from .._job import Job
 from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, items_on, notes_of, variables_of
-from .._tracking._threads import is_work_of_pool
+from .._tracking._threads import work_of
 from .._waits import RUNNING
 from ._libraries import is_branch, is_installed, serves_steps
 
 IDLE = 0
 UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on a step or not
-UNSEEN = 2  # a thread is alive outside of steps
+UNSEEN = 2  # a thread is alive outside of steps, or a wary survey has found a task that waits for an event or a queue
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
 
@@ -84,9 +84,12 @@ def hides_tasks(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 class Survey:
-    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], has_untracked: bool, must_search: bool) -> None:
-        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one."""
+    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], *, has_untracked: bool, must_search: bool,
+                 is_wary: bool) -> None:
+        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one.
+        `is_wary`: as for `Branches.examine`."""
         self.job = job
+        self.is_wary = is_wary
         self.notes = notes_of(job)
         self.in_steps = in_steps
         self.states: dict[asyncio.Task[Any], int] = {}
@@ -104,7 +107,10 @@ class Survey:
 
         # Before Python 3.12, the search misses the tasks of a loop that had no wrapper when they began.
         stepping = {task for task in in_steps.branches if isinstance(task, asyncio.Task) and task.get_loop() is loop}
-        self.misses_tasks = has_untracked and not SHOWS_VARIABLES and not stepping <= self.untracked | self.on_loop.keys()
+        has_unknown_one = has_untracked and not stepping <= self.untracked | self.on_loop.keys()
+        self.misses_tasks = not SHOWS_VARIABLES and (has_unknown_one or job.predates_tracking)
+
+        self.has_branch = bool(self.branches or stepping)
 
         # The handler has started them, but they are no branches.
         self.strangers = {task for task, one in self.on_loop.items() if one.is_stranger}
@@ -149,8 +155,10 @@ class Survey:
             return self.of_all(self.notes.joins[task])
 
         codes = self.codes[task]
-        if codes and (codes[-1] in ACQUIRING or codes[-1] in SIGNALLED):
+        if codes and codes[-1] in ACQUIRING:
             return UNSURE
+        if codes and codes[-1] in SIGNALLED:  # anyio, and so httpx, waits for a socket in this way
+            return UNSEEN if self.is_wary else UNSURE
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
             return UNTRACKED
         if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which
@@ -189,7 +197,7 @@ class Survey:
             return IDLE if self.of_task(future) == IDLE else BUSY
 
         # The work of an executor may wait for a thread that a step occupies, or for other threads that it has started.
-        if is_work_of_pool(future):
+        if work_of(future):
             return UNSURE if not future.running() or self.in_steps.has_lone_thread else BUSY
         if isinstance(future, asyncio.Task):
             return UNTRACKED if self.misses_tasks else BUSY

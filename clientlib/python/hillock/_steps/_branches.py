@@ -2,22 +2,26 @@
 
 1. The branches are the asyncio tasks that the handler has started, and the threads that have taken a step.
 2. Each loop judges its own tasks; see _asyncio_tasks.py.
-3. Nothing looks into another thread. A branch that comes too late for a suspension gets a replay; see _late.py."""
+3. Nothing looks into another thread. A branch or a result that comes too late for a suspension gets a replay; see _late.py.
+4. No replay makes up for a step that has escaped a cancellation. So a *wary* examination also counts what only may become a branch:
+   the handler's own thread, the threads that it has started, and the loops on which it has taken no step."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from .._loop import Loop, hop, running_loop
+from .._loops._own_loop import ConnectionsLoop
 from .._tracking import start_tracking
 from .._tracking._tasks import CURRENT, Tracked, current_tracked, notes_of
-from .._tracking._threads import Pool, Work, running_work, shows_its_end
+from .._tracking._thread_joins import joined_by, joins_with_timeout
+from .._tracking._threads import Pool, Work, branch_of, running_thread, running_work, shows_its_end, started_by
 from .._waits import RUNNING
-from ._asyncio_tasks import BUSY, UNSEEN, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
+from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
 from ._libraries import packages_of_caller
 
 if TYPE_CHECKING:
@@ -27,10 +31,8 @@ ANSWER_WITHIN = 1.0  # seconds after which a loop that has not answered counts a
 
 
 def running_branch() -> object:
-    """The asyncio task or the thread of the caller. A thread of an executor runs many branches, so there it is its work."""
-    if running_loop():
-        return asyncio.current_task()
-    return running_work() or threading.current_thread()
+    """The asyncio task of the caller, or else its thread or its work in a pool."""
+    return asyncio.current_task() if running_loop() else running_thread()
 
 
 def _has_ended(branch: Work | threading.Thread) -> bool:
@@ -38,8 +40,12 @@ def _has_ended(branch: Work | threading.Thread) -> bool:
 
 
 class Branches:
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: Job, link_loop: Loop) -> None:
+        if job.predates_tracking:
+            start_tracking()
+
         self.job = job
+        self.link_loop = link_loop
         self.notes = notes_of(job)
         self.packages = packages_of_caller()
         self.holds: set[object] = set()  # one for each `Steps.hold` that has not ended
@@ -52,7 +58,10 @@ class Branches:
         self.has_threads = False  # in a thread without those, which no task is known to await
         self.threads: set[Work | threading.Thread] = set()  # those of them that have not ended
 
-        self.has_judged_all = True  # in the last examination
+        # From the last examination.
+        self.loop_threads: dict[Loop, object] = {}  # the thread or work that runs each loop, if its branches speak for that one
+        self.has_judged_all = True
+        self.handler_rests = True  # it waits only for steps, so it cannot end before they do
 
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its branch."""
@@ -110,12 +119,28 @@ class Branches:
         loops = {*self.step_loops.copy(), self.job.running and self.job.running.get_loop()}
         return [loop for loop in loops if loop and loop.is_running()]
 
-    async def examine(self, stepping: set[object], is_final: bool) -> Finding:
-        """Returns the busiest branch. `stepping`: those that are in a step. `is_final`: no replay could make up for a missed one."""
+    def loops_with_tasks(self) -> set[Loop]:
+        """Those on which the handler has started a task. The loops of connections have only the package's own."""
+        loops = {task.get_loop() for one in self.notes.unfinished() if (task := one.task) and not one.is_apart}
+        return {loop for loop in loops - {self.link_loop} if loop.is_running() and not isinstance(loop, ConnectionsLoop)}
+
+    async def examine(self, stepping: set[object], is_final: bool, is_wary: bool) -> Finding:
+        """Returns the busiest branch. `stepping`: those that are in a step. `is_final`: no replay could make up for a missed one.
+        `is_wary`: a missed one would escape a cancellation."""
         futures = {future for pool in self.pools.copy() for future, work in pool.unfinished.copy().items() if work in stepping}
         in_steps = InSteps(stepping | futures, [self.lenders.get(branch) for branch in stepping], not stepping.isdisjoint(self.threads))
-        found = [await self.examine_loop(loop, in_steps, is_final) for loop in self.loops()]
+        loops = self.loops()
+        by_loop = {loop: await self.examine_loop(loop, in_steps, is_final, is_wary) for loop in {*loops, *self.loops_with_tasks()}}
+        found = [finding for loop, finding in by_loop.items() if is_wary or loop in loops]
         self.has_judged_all = all(finding.state != UNTRACKED for finding in found)
+
+        handler = self.job.thread and branch_of(self.job.thread)
+        idle_loops = {self.loop_threads[loop] for loop, finding in by_loop.items() if finding.state == IDLE}
+        self.handler_rests = self.all_rest([handler], stepping | idle_loops, for_good=True)
+        if is_wary:
+            judged = stepping | set(map(self.loop_threads.get, by_loop))
+            if not self.all_rest([handler, *started_by(self.job)], judged, for_good=False):
+                found.append(Finding(UNSEEN, "a thread"))
 
         self.threads -= {branch for branch in self.threads.copy() if _has_ended(branch)}
         if not self.threads.issubset(stepping):
@@ -127,22 +152,51 @@ class Branches:
         queued += [work for pool in self.pools.copy() for work in pool.unfinished.copy().values() if not work.has_begun]
         return max(found, key=lambda finding: finding.state, default=Finding())._replace(queued=tuple(queued))
 
-    async def examine_loop(self, loop: Loop, in_steps: InSteps, is_final: bool) -> Finding:
-        try:
-            return await asyncio.wait_for(hop(loop, self.survey(in_steps, is_final)), ANSWER_WITHIN)
-        except (asyncio.TimeoutError, RuntimeError):  # RuntimeError: the loop has been closed
-            return Finding(BUSY, "an event loop")
+    def all_rest(self, threads: Iterable[object], resting: Collection[object], for_good: bool) -> bool:
+        """True if each of these threads is among `resting`, or only joins others that rest. `for_good`: and does so without a timeout."""
+        unjudged, seen = list(threads), set(resting)
+        while unjudged:
+            if (thread := unjudged.pop()) in seen:
+                continue
+            seen.add(thread)
 
-    async def survey(self, in_steps: InSteps, is_final: bool) -> Finding:
+            is_behind_steps = isinstance(thread, Work) and not thread.has_begun and thread.pool in self.pools
+            joined = [] if for_good and joins_with_timeout(thread) else joined_by(thread)
+            if not (joined or is_behind_steps):
+                return False
+            unjudged += joined
+        return True
+
+    async def examine_loop(self, loop: Loop, in_steps: InSteps, is_final: bool, is_wary: bool) -> Finding:
+        with contextlib.suppress(RuntimeError):  # the loop has been closed
+            answer = asyncio.ensure_future(hop(loop, self.survey(in_steps, is_final, is_wary)))
+            try:
+                await asyncio.wait([answer], timeout=ANSWER_WITHIN)
+            finally:
+                answer.cancel()
+
+            if answer.done() and not answer.cancelled():  # `asyncio.run` cancels all tasks at its end
+                return answer.result()
+        return Finding(BUSY, "an event loop")
+
+    async def survey(self, in_steps: InSteps, is_final: bool, is_wary: bool) -> Finding:
         """Runs on the loop whose tasks are examined."""
         loop = asyncio.get_running_loop()
-        must_search = is_final or hides_tasks(loop)
+        must_search = is_final or self.job.predates_tracking or hides_tasks(loop)
 
         # A join learns that one of its members has ended only in the next turn of the loop.
         findings = []
         for _ in range(2):
             await asyncio.sleep(0)
-            survey = Survey(self.job, in_steps, self.packages, loop in self.untracked_loops, must_search)
+            survey = Survey(self.job, in_steps, self.packages, has_untracked=loop in self.untracked_loops, must_search=must_search,
+                            is_wary=is_wary)
             findings.append(survey.busiest())
-        survey.mark_judged()
-        return max(reversed(findings), key=lambda finding: finding.state)
+        if loop in self.loops():
+            survey.mark_judged()
+
+        # Without a branch, the thread may be waiting for a library's coroutine, as in `asyncio.run(client.get(url))`.
+        self.loop_threads[loop] = running_thread() if survey.has_branch else None
+        busiest = max(reversed(findings), key=lambda finding: finding.state)
+
+        # A join that began before its wrapper looks like work, and would keep the task in the worker for good.
+        return busiest._replace(state=UNTRACKED) if self.job.predates_tracking and busiest.state == BUSY else busiest

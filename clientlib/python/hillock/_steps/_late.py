@@ -4,7 +4,10 @@
 2. This process then waits for that step, twice as long as it took. Another process learns the same in one more replay.
 3. A step may also be late because it waits for the suspended ones, as behind a lock. So further replays come after pauses that double.
 
-Only the link's loop uses this."""
+A handler that was not seen to rest may also end after the suspension, as when it computes while a thread listens. Its outcome cannot
+count, because it may be a reaction to Suspended. It gets replays in the same way; see `LateEnd`.
+
+Only the link's loop uses the records."""
 
 from __future__ import annotations
 
@@ -13,15 +16,18 @@ import dataclasses
 import weakref
 from typing import TYPE_CHECKING
 
+from .._loop import T
 from .._net._link import Link, log
 from .._net._wire import ENUMS
 from .._producer._step_requests import TEMPORARY
 from ..errors import Error
+from ._entries import SUSPEND
 
 if TYPE_CHECKING:
     from ._lease import Lease
 
 TASKS_MAX = 10_000  # losing a record costs a replay
+FIRST_PAUSE_MAX = 60.0  # seconds before the first replay that a process asks for after a late end
 WAKE_PAUSES = (0.01, 0.1, 0.5, 2.0, 8.0, 30.0)  # seconds before each try; the suspension may not have reached the broker yet
 
 
@@ -32,7 +38,27 @@ class Late:
     repeats: int = 0  # the replays in a row in which the same steps were late again
 
 
+@dataclasses.dataclass(frozen=True)
+class LateEnd:
+    waits: frozenset[str]  # the steps of that suspension. The record says nothing about a later one
+    seconds: float  # for which no step had begun or ended when the handler ended
+    repeats: int  # the replays in a row that have ended late again
+
+    def pause(self, attempt: int) -> float:
+        """Seconds until the replay. If the handler ends only because of the suspension, its share of a slot goes to zero."""
+        if self.repeats:
+            return self.seconds * 2.0 ** min(self.repeats, 20)
+        return min(2.0 ** min(attempt - 1, 20) / 2, FIRST_PAUSE_MAX)  # other processes may have tried already
+
+
 _tasks: weakref.WeakKeyDictionary[Link, dict[int, Late]] = weakref.WeakKeyDictionary()
+_ends: weakref.WeakKeyDictionary[Link, dict[int, LateEnd]] = weakref.WeakKeyDictionary()
+
+
+def _keep(records: dict[int, T], task: int, record: T) -> None:
+    if len(records) >= TASKS_MAX:
+        records.clear()
+    records[task] = record
 
 
 def earlier(lease: Lease) -> Late | None:
@@ -40,10 +66,22 @@ def earlier(lease: Lease) -> Late | None:
 
 
 def remember(lease: Lease, late: Late) -> None:
-    tasks = _tasks.setdefault(lease.link, {})
-    if len(tasks) >= TASKS_MAX:
-        tasks.clear()
-    tasks[lease.job.task] = late
+    _keep(_tasks.setdefault(lease.link, {}), lease.job.task, late)
+
+
+def earlier_end(lease: Lease, waits: frozenset[str]) -> LateEnd | None:
+    end = _ends.get(lease.link, {}).get(lease.job.task)
+    return end if end and end.waits == waits else None
+
+
+def remember_end(lease: Lease, end: LateEnd) -> None:
+    _keep(_ends.setdefault(lease.link, {}), lease.job.task, end)
+
+
+def shortened(suspension: bytes, seconds: float) -> bytes:
+    """The same suspension, which lasts at most that long."""
+    delay_ms, *rest = SUSPEND.unpack_from(suspension)
+    return SUSPEND.pack(min(delay_ms, round(seconds * 1000)), *rest) + suspension[SUSPEND.size:]
 
 
 async def wake(lease: Lease, step: str) -> None:

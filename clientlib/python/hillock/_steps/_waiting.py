@@ -1,7 +1,7 @@
 """The steps of one delivery that wait, and what happens when all of them do: errors are released, unreached steps are judged, or
 the task suspends.
 
-1. Everything but `taking_step` and `close` runs on the link's loop.
+1. Everything but `taking_step`, `close` and `take_suspension` runs on the link's loop.
 2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`.
 3. A suspension also has the open waits of the journal that this delivery has not reached.
 4. The task never suspends while errors are held, or steps are held up by unreached ones."""
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import math
 import threading
 from collections.abc import Iterator, Sized
@@ -34,6 +35,7 @@ QUIET = 0.01  # seconds in which no step must have begun or ended before a suspe
 PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to a step; it doubles with each delivery
 BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a step whose absence would stop the task
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
+MOCK_REPLAYS = 4  # after late ends in a row; the mock skips the pauses between them
 DAY = 86400.0
 
 
@@ -54,7 +56,7 @@ class Waiting:
     def __init__(self, lease: Lease, attempts: Sized) -> None:
         self.attempts = attempts  # those that are running
         self.lease, self.job, self.journal, self.loop = lease, lease.job, lease.journal, lease.link.loop
-        self.cancellation, self.branches = lease.cancellation, Branches(lease.job)
+        self.cancellation, self.branches = lease.cancellation, Branches(lease.job, self.loop)
         self.used: set[str] = set()  # the names of the steps that this delivery has reached
         self.active: dict[Call, object] = {}  # the branch of each
         self.activity = 0  # it changes whenever a step begins, waits or ends
@@ -68,6 +70,7 @@ class Waiting:
         self.reporting = threading.Lock()
         self.waker: asyncio.Task[None] | None = None
         self.late: _late.Late | None = None  # the steps that have come after it
+        self.unseen_end: _late.LateEnd | None = None  # set at a suspension at which the handler was not seen to rest
         self.starting: dict[Call, None] = {}  # the steps and markers that unreached steps hold up
         self.passed_markers: set[str] = set()  # those that old code has passed
         self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
@@ -93,10 +96,22 @@ class Waiting:
         if self.active:
             tell(self.loop, self.wake_all)
 
-    def take_suspension(self) -> bytes:
+    def take_suspension(self, has_ended_by_it: bool) -> bytes:
+        """`has_ended_by_it`: the handler has raised Suspended."""
         with self.reporting:
             self.is_reported = True
+            if self.suspension and self.unseen_end and not has_ended_by_it:
+                self.replay_for_end(self.unseen_end)
             return self.suspension
+
+    def replay_for_end(self, end: _late.LateEnd) -> None:
+        """An end right after the suspension is probably a reaction to it, so the patience for such an end has a limit."""
+        lateness = self.loop.time() - self.suspended_at
+        seconds = end.seconds + lateness
+        end = dataclasses.replace(end, seconds=seconds if lateness > PATIENCE else min(seconds, PATIENCE_MAX / 2))
+        tell(self.loop, _late.remember_end, self.lease, end)
+        if not self.is_mock or end.repeats < MOCK_REPLAYS:
+            self.suspension = _late.shortened(self.suspension, min(end.pause(self.job.attempt), DAY))
 
     # ---- one step
 
@@ -274,7 +289,7 @@ class Waiting:
             elif await self.stays_quiet(pause) and self.has_work():
                 before, asked = self.activity, self.loop.time()
                 stepping = set(self.active.copy().values())
-                finding = await self.branches.examine(stepping, is_final=bool(self.cancellation.held or self.starting))
+                finding = await self.branches.examine(stepping, bool(self.cancellation.held or self.starting), self.must_be_wary())
                 quiet = quiet + pause + self.loop.time() - asked if self.activity == before and self.has_work() else 0
                 if quiet:
                     self.act_if_idle(quiet, finding)
@@ -286,13 +301,22 @@ class Waiting:
                 await self.lease.read(next(iter(self.waits.values())).name, ask=True)
                 next_read = self.loop.time() + POLL
 
+    def may_release(self) -> bool:
+        """The branch of a marker must get to its next step before the others get their cancellation."""
+        has_marker = any(call.kind == "Marker" for call in self.starting)
+        return any(kind != CANCELLATION or not has_marker for kind in self.cancellation.held.values())
+
+    def must_be_wary(self) -> bool:
+        """True if a step that comes after the next release would be taken for compensation, or lose the attempt that it is due."""
+        cancellation = self.cancellation
+        is_first = self.journal.cancelling and not cancellation.cancelled
+        return is_first and (cancellation.cut_off or not cancellation.marked) and self.may_release()
+
     def act_if_idle(self, quiet: float, finding: Finding) -> None:
         if self.branches.has_threads and quiet < self.within_time_limit(PATIENCE):  # there may be more of them, before their first step
             return
 
-        # The branch of a marker must get to its next step before the others get their cancellation.
-        has_marker = any(call.kind == "Marker" for call in self.starting)
-        if any(kind != CANCELLATION or not has_marker for kind in self.cancellation.held.values()):
+        if self.may_release():
             self.release_if_idle(quiet, finding)
         elif self.starting:
             self.judge_if_idle(quiet, finding)
@@ -362,13 +386,29 @@ class Waiting:
 
         late = _late.earlier(self.lease)
         if late and not late.steps <= self.used:
-            if quiet < min(2 * late.seconds + PATIENCE, 0.75 * self.job.execution_ms / 1000 or math.inf):
+            if quiet < self.patience_for_late(late.seconds):
                 return
             if not self.is_mock or 2 ** late.repeats < PATIENCE_MAX:  # the mock would skip the pauses for ever
                 again = min(again, 2.0 ** min(late.repeats, 20) / 2, DAY)
 
+        if self.may_end_unseen():
+            names = frozenset(wait.name for wait in self.waits.values())
+            end = _late.earlier_end(self.lease, names)
+            if end and quiet < self.patience_for_late(end.seconds):
+                return
+            self.unseen_end = _late.LateEnd(names, quiet, end.repeats + 1 if end else 0)
+
         self.suspended_at, self.waited = self.loop.time(), quiet
         self.suspend([*self.waits.values(), *unreached], again)
+
+    def patience_for_late(self, seconds: float) -> float:
+        """`seconds`: what the last delivery would have needed."""
+        return min(2 * seconds + PATIENCE, 0.75 * self.job.execution_ms / 1000 or math.inf)
+
+    def may_end_unseen(self) -> bool:
+        """The mock skips a sleep and the pause before a retry, so there the replay comes anyway."""
+        is_skipped = self.is_mock and any(wait.kind in ("Sleep", "Run") for wait in self.waits.values())
+        return not (self.branches.handler_rests or is_skipped)
 
     def require_redelivery(self, name: str) -> None:
         if self.job.at_most_once == ONCE_BY_WORKER:

@@ -1,18 +1,32 @@
 """Takes notes on the tasks and threads that a handler starts, and on what they wait for. Steps need them to see that all branches rest.
 
-Python cannot be asked afterwards, and a handler may start a branch before it touches its steps. So a process that serves functions wraps
-the public functions that start and join work. The wrappers change nothing that those functions do."""
+Python cannot be asked afterwards, so the public functions that start and join work get wrappers, which change nothing that they do.
+
+1. Every process that serves functions wraps the start of threads (`track_threads`).
+2. The other wrappers slow down asyncio in the whole process, so they wait until steps are possible (`start_tracking`). That is before
+   the first task if a handler gets a Context, because it may start a branch before it touches its steps. Otherwise it is at the first
+   use of steps, and the jobs that are running by then have incomplete notes."""
 
 from __future__ import annotations
 
 from ._joins import track_executors, track_joins
 from ._tasks import track_tasks
+from ._thread_joins import track_thread_joins
 from ._threads import track_threads
+
+_has_started = False
+
+
+def is_tracking() -> bool:
+    return _has_started
 
 
 def start_tracking() -> None:
     """Call it again for a class of event loop that has been imported since."""
+    global _has_started
     track_tasks()
     track_executors()
     track_joins()
     track_threads()
+    track_thread_joins()
+    _has_started = True

@@ -11,7 +11,7 @@ from typing import Any
 
 from .._loops._frames import hidden_frame
 from ._tasks import noted_job, notes_of, running_task
-from ._wrapping import Decorator, Function, wrap_in_asyncio, wrap_in_loops, wrap_method
+from ._wrapping import Decorator, Function, wrap_functions, wrap_in_loops, wrap_method
 
 _members: weakref.WeakKeyDictionary[object, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()  # the tasks of each TaskGroup
 
@@ -119,7 +119,7 @@ def track_joins() -> None:
     decorators = {"gather": returns_future, "shield": returns_future, "wrap_future": returns_future, "wait": _noting_wait}
     if sys.version_info < (3, 12):  # since then, it awaits its argument directly
         decorators["wait_for"] = _noting_wait_for
-    wrap_in_asyncio(decorators)
+    wrap_functions(asyncio, decorators)
 
     if sys.version_info >= (3, 11):
         wrap_method(asyncio.TaskGroup, "create_task", _noting_member)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import sys
+import threading
 import types
 import weakref
 from collections.abc import Awaitable, Coroutine
@@ -230,7 +231,7 @@ async def _as_coroutine(work: Awaitable[T]) -> T:
 async def tracked(work: Awaitable[T], job: Job) -> Any:
     """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
     try:
-        if not job.can_take_steps:
+        if job.predates_tracking or not job.can_take_steps:
             return await work
 
         coroutine = work if isinstance(work, types.CoroutineType) else _as_coroutine(work)
@@ -239,6 +240,7 @@ async def tracked(work: Awaitable[T], job: Job) -> Any:
         except StopIteration as end:
             return end.value
 
+        job.thread = threading.current_thread()  # a plain function may have returned the coroutine
         handler = Tracked(coroutine, notes_of(job), is_handler=True)
         handler.awaited = awaited
         del awaited  # this frame lasts as long as the handler

@@ -55,23 +55,23 @@ def wrap_in_loops(name: str, decorate: Decorator, base: type = asyncio.AbstractE
         wrap_in_loops(name, decorate, kind)
 
 
-def wrap_in_asyncio(decorators: dict[str, Decorator]) -> None:
+def wrap_functions(package: types.ModuleType, decorators: dict[str, Decorator]) -> None:
     """Also in the modules that have run `from asyncio import gather` already.
 
     Pickle finds a function by its module and name. So the original stays in the module that defines it, such as `asyncio.tasks`."""
     replacements = {}  # by the id of the original, which its wrapper keeps alive
     for name, decorate in decorators.items():
-        function = getattr(asyncio, name)
+        function = getattr(package, name)
         if inspect.isfunction(function) and not _is_wrapper(function):  # a mock is left alone
             # A tracing library may have wrapped it after some modules had imported it.
             for original in (function, inspect.unwrap(function)):
                 wrapper = replacements[id(original)] = _wrapped(original, decorate)
-                wrapper.__module__ = "asyncio"
+                wrapper.__module__ = package.__name__
 
     for module in sys.modules.copy().values() if replacements else ():
         if type(module) is types.ModuleType:  # noqa: E721 (`isinstance` would accept a lazy module, and `vars` would load it)
             names = vars(module)
             found = {name: value for name, value in names.copy().items() if id(value) in replacements}
-            is_package = module is asyncio
+            is_package = module is package
             names.update({name: replacements[id(value)] for name, value in found.items()
                           if is_package or getattr(value, "__module__", "") != names.get("__name__")})

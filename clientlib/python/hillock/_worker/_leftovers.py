@@ -156,7 +156,7 @@ class Leftovers:
         jobs = self.jobs()
         pooled = [process for pool in owners.process_pools_of(jobs) for process in owners.members(pool, _children())]
         for process in _children():
-            if process in pooled or owners.starters.get(process) in jobs or (self.everything and not process.daemon):
+            if process in pooled or owners.starter(process) in jobs or (self.everything and not process.daemon):
                 process.kill()
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 class Owners:
     def __init__(self) -> None:
         self.pool_work: dict[object, tuple[object, object]] = {}  # the job and the process pool of each unfinished future
-        self.starters: weakref.WeakKeyDictionary[BaseProcess, object] = weakref.WeakKeyDictionary()  # the job of each process, or None
+        self.starters: weakref.WeakKeyDictionary[BaseProcess, weakref.ref[object]] = weakref.WeakKeyDictionary()  # the job of each
         self.pools: weakref.WeakKeyDictionary[BaseProcess, weakref.ref[object]] = weakref.WeakKeyDictionary()
 
     def start_recording(self) -> None:
@@ -34,9 +34,10 @@ class Owners:
     def noting_start(self, start: Function) -> Function:
         def wrapper(process: BaseProcess, /) -> None:
             pool = SUBMITTING_TO.get()
-            self.starters[process] = None if pool else owning_job()
             if pool:
                 self.pools[process] = weakref.ref(pool)
+            elif job := owning_job():
+                self.starters[process] = weakref.ref(job)
             with hidden_frame:
                 start(process)
         return wrapper
@@ -53,6 +54,10 @@ class Owners:
         return wrapper
 
     # ---- what these jobs have left behind
+
+    def starter(self, process: BaseProcess) -> object:
+        known = self.starters.get(process)
+        return known() if known else None
 
     def process_pools_of(self, jobs: Collection[object]) -> set[object]:
         return {pool for job, pool in self.pool_work.copy().values() if job in jobs}

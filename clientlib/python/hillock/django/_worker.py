@@ -10,7 +10,7 @@ import os
 import socket
 import traceback
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
 from django.tasks.signals import task_finished, task_started
@@ -18,7 +18,7 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 from .._failure import Failed, class_name, failure_of
-from .._job import Context, job_of
+from .._job import Context, job_of, running_context
 from .._producer._step_requests import TEMPORARY
 from ..app import App
 from ..errors import Error, Permanent, Retry
@@ -87,8 +87,9 @@ def app_for(backend: Backend, queues: Iterable[str], name: str) -> App:
     app = App(backend.name, client_name=name, **backend.client_options)
     import_tasks(backend.imports)
 
-    def run(call: Any, job: Context) -> Any:
+    def run(call: Any) -> Any:
         """Runs a task of django.tasks."""
+        job = cast(Context, running_context())  # as a parameter, it would have the worker wrap asyncio for steps
         return {"call": call, "value": _run(backend, _running(backend, app, job, call_of(call), name))}
     for queue in queues:
         app.register(run, name=queue, codec=PlainJson(), **backend.retry_options)

@@ -1,0 +1,76 @@
+"""When a Python worker wraps asyncio, and what steps do in a task that began before that.
+
+Usage: run.py scenarios_py_steps_wrappers BUILD_DIR [TEST...]"""
+
+import contextlib
+import itertools
+import os
+import signal
+import subprocess
+import sys
+from unittest import mock
+
+import pooled
+from broker import WAIT_S, Process, Skip, contains, equal, main, wait_until
+from package import hillock, raises
+from step_support import suspended_in
+
+remote = hillock.find("w")
+
+
+@contextlib.contextmanager
+def worker(in_processes=False, extra=""):
+    with mock.patch.dict(os.environ, EXTRA=extra):
+        process = pooled.command("wrappers_app", "-p", 1) if in_processes else Process([sys.executable, pooled.HERE / "wrappers_app.py"])
+    process.wait_for("w serves ")
+    yield process
+    process.end(signal.SIGTERM)
+
+
+@pooled.with_broker()
+def only_a_handler_with_a_context_has_asyncio_wrapped(_):
+    for in_processes in (False, True):
+        for extra in ("", "context", "raw"):
+            with worker(in_processes, extra):
+                equal(remote.is_wrapped.submit().result(WAIT_S), bool(extra), f"with {extra!r}, in processes: {in_processes}")
+
+
+@pooled.with_broker()
+def a_task_that_is_older_than_the_wrappers_suspends_and_ends(_):
+    for in_processes in (False, True):
+        with worker(in_processes):
+            suspended_in(task := remote.waits.submit(), "go")
+            task.send("go", 7)
+            equal((task.result(WAIT_S), remote.is_wrapped.call()), (7, True), "the result, and whether the first step has wrapped asyncio")
+
+
+@pooled.with_broker()
+def a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation(_):
+    for function, in_processes in itertools.product((remote.payout, remote.in_threads), (False, True)):
+        with worker(in_processes), raises("CANCELLED"):
+            function.submit().result(WAIT_S)
+        assert not os.path.exists("paid"), function
+
+
+@pooled.with_broker()
+def asyncio_ps_shows_the_coroutines_of_a_worker_without_steps(_):
+    if sys.version_info < (3, 14):
+        raise Skip("it needs Python 3.14")
+
+    with worker() as process:
+        task = remote.hangs.submit()
+        wait_until(lambda: os.path.exists("hangs"), "the coroutine")
+
+        def listed():
+            """It reads the memory of a running process, so a single try can fail."""
+            done = subprocess.run([sys.executable, "-m", "asyncio", "ps", str(process.process.pid)], capture_output=True, text=True,
+                                  check=False)
+            if "permi" in (done.stdout + done.stderr).lower():
+                raise Skip("this process may not read the memory of another")
+            return done.returncode == 0 and done.stdout
+        contains(wait_until(listed, "a list of the tasks", pause_s=0.5), "fetch_prices")
+        task.cancel()
+
+
+main([only_a_handler_with_a_context_has_asyncio_wrapped, a_task_that_is_older_than_the_wrappers_suspends_and_ends,
+      a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation, asyncio_ps_shows_the_coroutines_of_a_worker_without_steps])

@@ -1,0 +1,101 @@
+"""A worker for scenarios_py_steps_wrappers.py. The variable EXTRA names one more handler for it. No other function takes a Context."""
+
+import asyncio
+import concurrent.futures
+import os
+import pathlib
+import time
+
+import hillock
+
+app = hillock.App("w")
+
+
+def public_functions():
+    loop, future = asyncio.SelectorEventLoop, concurrent.futures.Future
+    return [asyncio.gather, asyncio.wait, asyncio.shield, loop.create_task, loop.call_soon, loop.run_in_executor, future.result]
+
+
+ORIGINALS = public_functions()
+
+
+@app.register(queue="other")
+async def is_wrapped():
+    return public_functions() != ORIGINALS
+
+
+@app.batch(2)
+def batched(number: list[int], ctx: hillock.Context):
+    return number
+
+
+async def fetch_prices():
+    pathlib.Path("hangs").touch()
+    await asyncio.sleep(3600)
+
+
+@app.register
+async def hangs():
+    await asyncio.gather(fetch_prices())
+
+
+async def take(kind, name, *args):
+    return await getattr(hillock.current_task().step, kind)(name, *args)
+
+
+@app.register
+async def waits():
+    """Its branches are older than its first step."""
+    async def slow():
+        await asyncio.sleep(1)
+        await take("run", "ask", lambda: waits.task(hillock.current_task().task).asend("answer", 42))
+    await asyncio.wait_for(asyncio.gather(take("receive", "answer"), slow()), 3600)
+    return await take("receive", "go")
+
+
+@app.register
+async def payout():
+    places = asyncio.Semaphore(1)
+
+    async def pay(name, seconds):
+        await asyncio.sleep(seconds)
+        async with places:
+            await take("run", name, pathlib.Path("paid").touch)
+
+    slow = asyncio.gather(pay("slow", 1), return_exceptions=True)
+    await asyncio.sleep(0)
+    await take("run", "cancel", payout.task(hillock.current_task().task).acancel)
+    raise (await asyncio.gather(pay("quick", 0), pay("queued", 0), slow, return_exceptions=True))[0]
+
+
+@app.register
+def in_threads():
+    ctx = hillock.current_task()
+
+    def pay(seconds):
+        time.sleep(seconds)
+        ctx.step.run(f"pay-{seconds}", pathlib.Path("paid").touch)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        slow = pool.submit(pay, 1)
+        ctx.step.run("cancel", in_threads.task(ctx.task).cancel)
+        pool.submit(pay, 0)
+        slow.result()
+
+
+def with_context(ctx: hillock.Context):
+    pass
+
+
+async def serve_raw():
+    client = await hillock.Client().__aenter__()
+    await client.serve("raw", lambda ctx: b"")
+
+
+if os.environ.get("EXTRA") == "context":
+    app.register(with_context)
+elif os.environ.get("EXTRA") == "raw":
+    app.on_start(serve_raw)
+
+if __name__ == "__main__":
+    app.run()
