@@ -8,13 +8,15 @@ import asyncio
 import contextvars
 import inspect
 import logging
+import math
 import threading
+import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from ._blobs import Blob, File
 from ._net._link import ms
-from ._tracking import is_tracking
+from ._tracking import is_tracking, track_if_replay
 from ._units import Seconds
 from ._variables import separate_libraries
 from ._waits import RUNNING
@@ -65,6 +67,7 @@ class Job:
 
     # What its handler has done so far.
     running: asyncio.Task[Any] | None = None  # to cancel. A thread cannot be cancelled, so then there is none
+    times_out_at = math.inf  # as `time.monotonic`. The broker's clock for it has begun a little earlier
     is_overdue = False  # it was stopped by its time limit
     handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
     yielded = 0
@@ -227,7 +230,10 @@ class Context:
 
     def extend(self, seconds: Seconds) -> None:
         """Moves the task's attempt timeout to `seconds` from now, and also its lease in a queue with `--renew task`."""
-        self._job.extend(min(ms(seconds), 0xFFFFFFFF))
+        job, limit_ms = self._job, min(ms(seconds), 0xFFFFFFFF)
+        job.extend(limit_ms)
+        if job.execution_ms and limit_ms:
+            job.times_out_at = time.monotonic() + limit_ms / 1000
 
     def save(self, sink: File) -> None:
         """Writes the payload piece by piece, so that it need not fit in memory.
@@ -251,7 +257,11 @@ def enter(job: Job) -> Context:
     """Makes it the running job, and returns the Context for its handler. The caller runs in context variables of the job's own."""
     separate_libraries()
     job.thread = threading.current_thread()
-    job.predates_tracking = not is_tracking()
+    if job.execution_ms:
+        job.times_out_at = time.monotonic() + job.execution_ms / 1000
+    if not is_tracking():
+        job.predates_tracking = not track_if_replay(job)
+
     ctx = Context(job)
     RUNNING.set(job)
     _CONTEXT.set(ctx)

@@ -18,7 +18,7 @@ from unittest import mock
 
 from broker import WAIT_S, Skip, equal, main, wait_until
 from package import hillock, raises, refused
-from step_support import DAY, on_both, on_broker, suspended_in
+from step_support import DAY, logged, on_both, on_broker, suspended_in
 
 Context = hillock.Context
 SLOW = 1.0  # seconds; much longer than the patience for a branch that nothing shows
@@ -55,10 +55,18 @@ def wait_for_another_service():
     answer.result()
 
 
-def run_library():
+def installed(source):
+    """The coroutine function `fetch` of a library with this source."""
     library = {"asyncio": asyncio}
-    exec(compile(f"async def fetch(): await asyncio.sleep({SLOW})", "/venv/site-packages/tokens.py", "exec"), library)
-    asyncio.run(library["fetch"]())
+    exec(compile(source, "/venv/site-packages/tokens.py", "exec"), library)
+    return library["fetch"]
+
+
+def run_library():
+    asyncio.run(installed(f"async def fetch(): await asyncio.sleep({SLOW})")())
+
+
+wait_in_library = installed("async def fetch(signal): await signal()")
 
 
 def slow_handler(quick, slow):
@@ -147,15 +155,15 @@ def check_awaited_payments(app, preparations):
 
 
 @on_broker
-def a_coroutine_that_waits_for_a_signal_gets_the_cancellation(app, _):
+def a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation(app, _):
     """That is how libraries wait for a socket."""
     async def event():
         asyncio.get_running_loop().call_later(SLOW, (arrived := asyncio.Event()).set)
-        await arrived.wait()
+        await wait_in_library(arrived.wait)
 
     async def item():
         asyncio.get_running_loop().call_later(SLOW, (items := asyncio.Queue()).put_nowait, None)
-        await items.get()
+        await wait_in_library(items.get)
     check_awaited_payments(app, {"event": event, "queue": item, "thread": lambda: asyncio.to_thread(nap)})
 
 
@@ -176,6 +184,86 @@ def a_coroutine_that_waits_in_anyio_gets_the_cancellation(app, _):
             async with await anyio.connect_tcp(*server.sockets[0].getsockname()) as stream:
                 await stream.receive()
     check_awaited_payments(app, {"socket": request, "thread": lambda: anyio.to_thread.run_sync(nap)})
+
+
+@on_broker
+def the_wait_for_a_helper_leaves_a_busy_branch_its_time(app, _):
+    paid = []
+
+    @app.register(max_attempts=1)
+    async def payout(in_library: bool, ctx: Context):
+        async def helper():
+            await (wait_in_library(stop.wait) if in_library else stop.wait())
+
+        async def cancel_and_fail():
+            await payout.task(ctx.task).acancel()
+            raise hillock.Permanent("no discount")
+
+        async def pay(name, seconds):
+            await asyncio.sleep(seconds)
+            await ctx.step.run(name, lambda: paid.append(name))
+
+        stop, helping = asyncio.Event(), asyncio.ensure_future(helper())
+        with contextlib.suppress(hillock.Permanent):
+            await ctx.step.run("discount", cancel_and_fail)
+        errors = await asyncio.gather(pay("quick", 0), pay("slow", SLOW), return_exceptions=True)
+        stop.set()
+        await helping
+        return [type(error).__name__ for error in errors]
+    with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", 3 * SLOW):
+        for task in [payout.submit(False), payout.submit(True)]:
+            equal(task.result(WAIT_S), ["Cancelled", "Cancelled"], "what the branches have got")
+    equal(paid, [], "the payments")
+
+
+@on_broker
+def idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler(app, _):
+    ended, pool = threading.Event(), ThreadPoolExecutor()
+    helpers = {"daemon": lambda: threading.Thread(target=ended.wait, daemon=True).start(),
+               "thread": lambda: threading.Thread(target=ended.wait).start(), "pool": lambda: pool.submit(ended.wait)}
+
+    @app.register(concurrency=len(helpers))
+    def plain(form: str, ctx: Context):
+        helpers[form]()
+        ctx.step.run("cancel", plain.task(ctx.task).cancel)
+        ctx.step.run("pay", int)
+
+    @app.register
+    async def awaited(ctx: Context):
+        async def helper():
+            await asyncio.Event().wait()
+        helpers["daemon"]()
+        helping = asyncio.ensure_future(helper())
+        try:
+            await ctx.step.run("cancel", awaited.task(ctx.task).acancel)
+            await ctx.step.run("pay", int)
+        finally:
+            helping.cancel()
+    try:
+        with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY):
+            for task in [awaited.submit(), *map(plain.submit, helpers)]:
+                with raises("CANCELLED"):
+                    task.result(WAIT_S)
+    finally:
+        ended.set()
+
+
+@on_broker
+def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
+    paid, ended = [], threading.Event()
+
+    @app.register(attempt_timeout=6, max_attempts=1)
+    def payout(ctx: Context):
+        threading.Thread(target=ended.wait).start()
+        time.sleep(3.2)
+        ctx.step.run("cancel", payout.task(ctx.task).cancel)
+        in_pool(*payments(ctx, paid, "paid"))
+        return "stopped"
+    try:
+        with app:
+            equal((payout.submit().result(WAIT_S), paid), ("stopped", []), "the result and the payments")
+    finally:
+        ended.set()
 
 
 async def gathered(*works):
@@ -331,20 +419,62 @@ def a_handler_that_joins_its_listeners_is_not_replayed(app, _):
         equal({form: task.show().deliveries for form, task in tasks.items()}, dict.fromkeys(JOINS, 1), "the deliveries")
 
 
+def check_replays_end(task, lines, deliveries):
+    """The task must come to rest in its step "go" within so many deliveries, and still get its message."""
+    def has_hint():
+        shown = task.show()
+        assert shown.deliveries <= deliveries and shown.state != "dead", shown
+        return any(f"task {task.id} " in line and "step.hold()" in line for line in lines)
+    wait_until(has_hint, "the hint in the log", pause_s=0.1)
+    suspended_in(task, "go")
+
+    before = task.show().deliveries
+    nap()
+    equal((task.state, task.show().deliveries), ("scheduled", before), "the task after the hint")
+    task.send("go", 7)
+    equal(task.result(WAIT_S), 7, "the result")
+
+
+def relays(ctx: Context):
+    answers = queue.SimpleQueue()
+    ThreadPoolExecutor().submit(ctx.step.receive, "go").add_done_callback(answers.put)
+    answer = answers.get()
+    return None if answer.exception() else answer.result()
+
+
 @on_broker
-def a_handler_that_waits_unseen_for_its_listener_is_replayed_ever_less(app, _):
+def a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice(app, _):
     @app.register
-    def relays(ctx: Context):
-        answers = queue.SimpleQueue()
-        ThreadPoolExecutor().submit(ctx.step.receive, "go").add_done_callback(answers.put)
-        answer = answers.get()
-        return None if answer.exception() else answer.result()
-    with app:
-        task = relays.submit()
-        time.sleep(4)
-        assert task.show().deliveries < 5, task.show()
-        task.send("go", 7)
-        equal(task.result(WAIT_S), 7, "the result")
+    def joins(ctx: Context):
+        listener = ThreadPoolExecutor().submit(ctx.step.receive, "go")
+        while not concurrent.futures.wait([listener], 1).done:
+            pass
+        return None if listener.exception() else listener.result()
+    relaying = app.register(relays)
+    with app, logged() as lines:
+        for task in [relaying.submit(), joins.submit()]:
+            check_replays_end(task, lines, 3)
+
+
+@on_broker
+def the_replays_also_end_if_no_process_remembers_the_last_one(app, _):
+    relaying = app.register(relays)
+    forgetting, hurrying = mock.patch("hillock._steps._late.remember_end"), mock.patch("hillock._steps._late.END_PAUSE_MAX", 0)
+    with app, logged() as lines, forgetting, hurrying:
+        check_replays_end(relaying.submit(), lines, 8)
+
+
+@on_broker
+def a_replay_for_a_late_end_stays_within_the_time_limit(app, _):
+    @app.register(attempt_timeout=4, max_attempts=1)
+    def polls(seconds: float, ctx: Context):
+        listener = ThreadPoolExecutor().submit(ctx.step.receive, "go")
+        while not listener.done():
+            time.sleep(seconds)
+        return None if listener.exception() else listener.result()
+    with app, logged() as lines:
+        check_replays_end(polls.submit(1.4), lines, 2)
+        check_replays_end(polls.submit(2.2), lines, 1)
 
 
 @on_broker
@@ -396,9 +526,12 @@ def the_wrappers_of_joins_change_nothing(app, _):
 
 
 main([a_thread_gets_the_cancellation_at_its_first_step, a_coroutine_gets_the_cancellation_if_only_its_threads_take_steps,
-      a_coroutine_that_waits_for_a_signal_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
+      a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
+      the_wait_for_a_helper_leaves_a_busy_branch_its_time, idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler,
+      the_wait_for_an_idle_thread_stays_within_the_time_limit,
       threads_that_cannot_pay_do_not_delay_a_cancellation, a_thread_that_waits_for_the_cancelled_ones_can_still_compensate,
       a_result_is_kept_while_a_branch_listens, a_result_is_kept_after_a_signal_that_is_slower_than_any_patience,
-      a_handler_that_joins_its_listeners_is_not_replayed, a_handler_that_waits_unseen_for_its_listener_is_replayed_ever_less,
+      a_handler_that_joins_its_listeners_is_not_replayed, a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice,
+      the_replays_also_end_if_no_process_remembers_the_last_one, a_replay_for_a_late_end_stays_within_the_time_limit,
       a_loop_that_ends_while_it_is_examined_leaves_no_step_waiting, a_finished_task_is_freed_whatever_it_has_started,
       the_wrappers_of_joins_change_nothing])

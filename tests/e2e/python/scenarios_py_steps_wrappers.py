@@ -13,15 +13,16 @@ from unittest import mock
 import pooled
 from broker import WAIT_S, Process, Skip, contains, equal, main, wait_until
 from package import hillock, raises
-from step_support import suspended_in
+from step_support import DAY, journal, suspended_in
 
 remote = hillock.find("w")
 
 
 @contextlib.contextmanager
-def worker(in_processes=False, extra=""):
-    with mock.patch.dict(os.environ, EXTRA=extra):
-        process = pooled.command("wrappers_app", "-p", 1) if in_processes else Process([sys.executable, pooled.HERE / "wrappers_app.py"])
+def worker(in_processes=False, extra="", patience="", flags=()):
+    script = [sys.executable, pooled.HERE / "wrappers_app.py"]
+    with mock.patch.dict(os.environ, EXTRA=extra, PATIENCE=str(patience)):
+        process = pooled.command("wrappers_app", "-p", 1, *flags) if in_processes else Process(script)
     process.wait_for("w serves ")
     yield process
     process.end(signal.SIGTERM)
@@ -53,6 +54,30 @@ def a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation(_):
 
 
 @pooled.with_broker()
+def a_sequential_task_that_is_older_than_the_wrappers_is_cancelled_without_a_wait(_):
+    for in_processes, extra in ((False, ""), (False, "loop"), (True, "")):
+        with worker(in_processes, extra, patience=DAY), raises("CANCELLED"):
+            remote.sequential.submit().result(WAIT_S)
+
+
+@pooled.with_broker()
+def a_child_that_is_replaced_after_each_task_needs_no_replay(_):
+    with worker(True, patience=0.25, flags=("--max-tasks", 1)):
+        task = remote.report.submit()
+        equal((task.result(WAIT_S), task.show().deliveries), (True, 1), "the result and the deliveries")
+
+
+@pooled.with_broker()
+def a_worker_that_runs_one_task_wraps_asyncio_for_a_replay(_):
+    with worker(patience=0.25):
+        task = remote.report.submit()
+        wait_until(lambda: ("abort", "Scheduled") in journal(task), "the listener")
+
+    with worker(patience=0.25):
+        equal((task.result(WAIT_S), task.show().deliveries), (True, 2), "the result and the deliveries")
+
+
+@pooled.with_broker()
 def asyncio_ps_shows_the_coroutines_of_a_worker_without_steps(_):
     if sys.version_info < (3, 14):
         raise Skip("it needs Python 3.14")
@@ -73,4 +98,7 @@ def asyncio_ps_shows_the_coroutines_of_a_worker_without_steps(_):
 
 
 main([only_a_handler_with_a_context_has_asyncio_wrapped, a_task_that_is_older_than_the_wrappers_suspends_and_ends,
-      a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation, asyncio_ps_shows_the_coroutines_of_a_worker_without_steps])
+      a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation,
+      a_sequential_task_that_is_older_than_the_wrappers_is_cancelled_without_a_wait,
+      a_child_that_is_replaced_after_each_task_needs_no_replay, a_worker_that_runs_one_task_wraps_asyncio_for_a_replay,
+      asyncio_ps_shows_the_coroutines_of_a_worker_without_steps])

@@ -1,10 +1,14 @@
-"""A worker for scenarios_py_steps_wrappers.py. The variable EXTRA names one more handler for it. No other function takes a Context."""
+"""A worker for scenarios_py_steps_wrappers.py. The variable EXTRA names one more handler for it, or the way to serve it.
+
+No other function takes a Context. PATIENCE replaces the seconds for which the worker waits for a branch that it cannot see."""
 
 import asyncio
 import concurrent.futures
 import os
 import pathlib
+import sys
 import time
+from unittest import mock
 
 import hillock
 
@@ -83,6 +87,24 @@ def in_threads():
         slow.result()
 
 
+@app.register
+async def sequential():
+    ctx = hillock.current_task()
+    ctx.step.compensation()
+    await ctx.step.run("cancel", sequential.task(ctx.task).acancel)
+    await ctx.step.run("pay", pathlib.Path("paid").touch)
+
+
+@app.register
+async def report():
+    """Returns whether asyncio was wrapped when it began."""
+    was_wrapped = public_functions() != ORIGINALS
+    listener = asyncio.ensure_future(take("receive", "abort"))
+    await asyncio.sleep(1.5)
+    listener.cancel()
+    return was_wrapped
+
+
 def with_context(ctx: hillock.Context):
     pass
 
@@ -97,5 +119,15 @@ if os.environ.get("EXTRA") == "context":
 elif os.environ.get("EXTRA") == "raw":
     app.on_start(serve_raw)
 
-if __name__ == "__main__":
+
+async def serve_in_own_loop():
+    await app.serve(lambda: print("w serves its functions", file=sys.stderr))
+
+
+if PATIENCE := os.environ.get("PATIENCE"):
+    mock.patch("hillock._steps._waiting.PATIENCE_MAX", float(PATIENCE)).start()
+
+if __name__ == "__main__" and os.environ.get("EXTRA") == "loop":
+    asyncio.run(serve_in_own_loop())
+elif __name__ == "__main__":
     app.run()

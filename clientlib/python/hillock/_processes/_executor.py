@@ -388,7 +388,7 @@ class Executor:
     def ignore(self, *_: object) -> None:
         """Unlike SIG_IGN, a handler is not inherited by programs."""
 
-    def start(self, apps: list[App], services: list[str]) -> None:
+    def start(self, apps: list[App], services: list[str], is_short_lived: bool) -> None:
         self.apps = apps
         self.variables = contextvars.copy_context()
         for app in apps:
@@ -405,7 +405,7 @@ class Executor:
             block(self.loop, app._hooks.start())
         self.handlers = {service: traced(handler) for service, handler in self.handlers.items()}  # a start hook may set up tracing
         track_threads()
-        if any(function._expects_steps() for app in apps for function, _ in app._functions.values()):
+        if is_short_lived or any(function._expects_steps() for app in apps for function, _ in app._functions.values()):
             start_tracking()
         spawn(self.listen, "hillock control")
 
@@ -427,7 +427,7 @@ def main(options: dict[str, Any], services: list[str], pipes: list[int]) -> int:
     try:
         apps = _targets.load(options["targets"], options["queues"], options["functions"])
         _targets.set_up_output(options["log_level"])
-        executor.start(apps, services)
+        executor.start(apps, services, is_short_lived=bool(options["max_tasks"]))
     except BaseException as error:
         executor.send("broken", _targets.explain(error))
         executor.stop(executor.loop)

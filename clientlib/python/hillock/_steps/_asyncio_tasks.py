@@ -13,14 +13,14 @@ from types import CodeType
 from typing import Any, NamedTuple, Optional
 
 from .._job import Job
-from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, items_on, notes_of, variables_of
+from .._tracking._tasks import INSIDE, SHOWS_VARIABLES, Tracked, is_older_than_handlers, items_on, notes_of, runs_handler_of, variables_of
 from .._tracking._threads import work_of
 from .._waits import RUNNING
-from ._libraries import is_branch, is_installed, serves_steps
+from ._libraries import is_branch, is_installed, is_started_by_package, serves_steps, waits_in_library
 
 IDLE = 0
 UNSURE = 1  # a task waits for a lock, an event or a queue, which may depend on a step or not
-UNSEEN = 2  # a thread is alive outside of steps, or a wary survey has found a task that waits for an event or a queue
+UNSEEN = 2  # a thread is alive outside of steps
 UNTRACKED = 3  # there are no notes on what a task waits for
 BUSY = 4
 
@@ -31,6 +31,7 @@ class Finding(NamedTuple):
     state: int = IDLE
     branch: str = ""
     queued: tuple[object, ...] = ()  # the tasks that wait for an asyncio lock or semaphore, and the work that waits for a thread
+    may_hide_work: bool = False  # a step may be on its way that `state` does not show. Only the first cancellation waits for it
 
 
 class InSteps(NamedTuple):
@@ -84,12 +85,10 @@ def hides_tasks(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 class Survey:
-    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], *, has_untracked: bool, must_search: bool,
-                 is_wary: bool) -> None:
-        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one.
-        `is_wary`: as for `Branches.examine`."""
+    def __init__(self, job: Job, in_steps: InSteps, own_packages: set[str], has_untracked: bool, must_search: bool) -> None:
+        """`has_untracked`: a task without notes has taken a step. `must_search`: look for such tasks even without a sign of one."""
         self.job = job
-        self.is_wary = is_wary
+        self.own_packages = own_packages
         self.notes = notes_of(job)
         self.in_steps = in_steps
         self.states: dict[asyncio.Task[Any], int] = {}
@@ -108,13 +107,21 @@ class Survey:
         # Before Python 3.12, the search misses the tasks of a loop that had no wrapper when they began.
         stepping = {task for task in in_steps.branches if isinstance(task, asyncio.Task) and task.get_loop() is loop}
         has_unknown_one = has_untracked and not stepping <= self.untracked | self.on_loop.keys()
-        self.misses_tasks = not SHOWS_VARIABLES and (has_unknown_one or job.predates_tracking)
+        self.misses_tasks = not SHOWS_VARIABLES and (self.has_unclaimed_task(stepping) if job.predates_tracking else has_unknown_one)
 
         self.has_branch = bool(self.branches or stepping)
 
         # The handler has started them, but they are no branches.
         self.strangers = {task for task, one in self.on_loop.items() if one.is_stranger}
         self.others = {task for task in self.codes.keys() - self.branches - self.strangers if not serves_steps(self.codes[task])}
+
+    def has_unclaimed_task(self, stepping: set[asyncio.Task[Any]]) -> bool:
+        """True if a task that is older than the wrappers, and is in no step, may belong to this job."""
+        def may_belong(task: asyncio.Task[Any]) -> bool:
+            is_foreign = is_older_than_handlers(task) or is_started_by_package(_running_codes(task.get_coro()))
+            return runs_handler_of(task, self.job) or not is_foreign
+
+        return any(variables_of(task) is None and may_belong(task) for task in asyncio.all_tasks() - stepping - self.on_loop.keys())
 
     def awaits_untracked(self) -> bool:
         joins = items_on(self.loop, self.notes.joins) + items_on(self.loop, self.notes.sources)
@@ -134,12 +141,17 @@ class Survey:
     def busiest(self) -> Finding:
         found = [Finding(self.of_task(task), task.get_name()) for task in self.branches]
         codes = {task: self.codes[task] for task in self.branches}
+        may_hide_work = any(map(self.may_wait_for_socket, codes.values()))
         if self.misses_tasks:
             found.append(Finding(UNTRACKED))
             codes = {task: _running_codes(task.get_coro()) for task in asyncio.all_tasks()} | codes
 
         queued = tuple(task for task, running in codes.items() if not ACQUIRING.isdisjoint(running[-1:]))
-        return max(found, default=Finding())._replace(queued=queued)
+        return max(found, default=Finding())._replace(queued=queued, may_hide_work=may_hide_work)
+
+    def may_wait_for_socket(self, codes: list[CodeType]) -> bool:
+        """anyio, and so httpx, waits for an event while it reads."""
+        return not SIGNALLED.isdisjoint(codes[-1:]) and waits_in_library(codes, self.own_packages)
 
     def of_task(self, task: asyncio.Task[Any]) -> int:
         if task not in self.states:
@@ -155,10 +167,8 @@ class Survey:
             return self.of_all(self.notes.joins[task])
 
         codes = self.codes[task]
-        if codes and codes[-1] in ACQUIRING:
+        if codes and (codes[-1] in ACQUIRING or codes[-1] in SIGNALLED):
             return UNSURE
-        if codes and codes[-1] in SIGNALLED:  # anyio, and so httpx, waits for a socket in this way
-            return UNSEEN if self.is_wary else UNSURE
         if not WAITING.isdisjoint(codes):  # it was called past its wrapper
             return UNTRACKED
         if not _anyio_group_waits().isdisjoint(codes):  # its members are among the handler's tasks, but it does not say which

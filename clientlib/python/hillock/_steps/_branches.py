@@ -3,8 +3,9 @@
 1. The branches are the asyncio tasks that the handler has started, and the threads that have taken a step.
 2. Each loop judges its own tasks; see _asyncio_tasks.py.
 3. Nothing looks into another thread. A branch or a result that comes too late for a suspension gets a replay; see _late.py.
-4. No replay makes up for a step that has escaped a cancellation. So a *wary* examination also counts what only may become a branch:
-   the handler's own thread, the threads that it has started, and the loops on which it has taken no step."""
+4. No replay makes up for a step that has escaped a cancellation. So a *wary* examination also looks for what only may become a
+   branch: the handler's own thread, the threads that it has started, and the loops on which it has taken no step. It does so only
+   once a second thread has taken a step, because an idle helper of a sequential handler would delay every cancellation."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ from .._tracking._tasks import CURRENT, Tracked, current_tracked, notes_of
 from .._tracking._thread_joins import joined_by, joins_with_timeout
 from .._tracking._threads import Pool, Work, branch_of, running_thread, running_work, shows_its_end, started_by
 from .._waits import RUNNING
-from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
+from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNSURE, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
 from ._libraries import packages_of_caller
 
 if TYPE_CHECKING:
@@ -55,7 +56,8 @@ class Branches:
         self.untracked_loops: set[Loop] = set()  # by a task of the job that has no notes, so there may be more of those
         self.pools: set[Pool] = set()
         self.lenders: dict[object, Lender] = {}  # by a thread with the job's context variables: the task that has passed them on
-        self.has_threads = False  # in a thread without those, which no task is known to await
+        self.has_second_thread = False  # in any thread but the handler's
+        self.has_threads = False  # in a thread without the job's context variables, which no task is known to await
         self.threads: set[Work | threading.Thread] = set()  # those of them that have not ended
 
         # From the last examination.
@@ -65,6 +67,10 @@ class Branches:
 
     def enter(self) -> object:
         """Notes that the caller takes a step, and returns its branch."""
+        thread = threading.current_thread()
+        if thread is not self.job.thread:
+            self.has_second_thread = True
+
         if loop := running_loop():
             self.step_loops.add(loop)
             task = asyncio.current_task()
@@ -72,7 +78,6 @@ class Branches:
                 loop.call_soon(self.check_tracked, loop, task)  # the handler's own task is tracked only from its first wait
             return task
 
-        thread = threading.current_thread()
         work = running_work()
         if work:
             self.pools.add(work.pool)
@@ -126,21 +131,23 @@ class Branches:
 
     async def examine(self, stepping: set[object], is_final: bool, is_wary: bool) -> Finding:
         """Returns the busiest branch. `stepping`: those that are in a step. `is_final`: no replay could make up for a missed one.
-        `is_wary`: a missed one would escape a cancellation."""
+        `is_wary`: a missed one would escape a cancellation, so `may_hide_work` must cover threads too."""
         futures = {future for pool in self.pools.copy() for future, work in pool.unfinished.copy().items() if work in stepping}
         in_steps = InSteps(stepping | futures, [self.lenders.get(branch) for branch in stepping], not stepping.isdisjoint(self.threads))
         loops = self.loops()
-        by_loop = {loop: await self.examine_loop(loop, in_steps, is_final, is_wary) for loop in {*loops, *self.loops_with_tasks()}}
-        found = [finding for loop, finding in by_loop.items() if is_wary or loop in loops]
+        by_loop = {loop: await self.examine_loop(loop, in_steps, is_final) for loop in {*loops, *self.loops_with_tasks()}}
+        found = [finding for loop, finding in by_loop.items() if loop in loops]
         self.has_judged_all = all(finding.state != UNTRACKED for finding in found)
 
         handler = self.job.thread and branch_of(self.job.thread)
         idle_loops = {self.loop_threads[loop] for loop, finding in by_loop.items() if finding.state == IDLE}
         self.handler_rests = self.all_rest([handler], stepping | idle_loops, for_good=True)
-        if is_wary:
+
+        may_hide_work = any(finding.may_hide_work for finding in found)
+        if is_wary and self.has_second_thread:
             judged = stepping | set(map(self.loop_threads.get, by_loop))
-            if not self.all_rest([handler, *started_by(self.job)], judged, for_good=False):
-                found.append(Finding(UNSEEN, "a thread"))
+            may_hide_work |= not self.all_rest([handler, *started_by(self.job)], judged, for_good=False)
+            may_hide_work |= any(finding.may_hide_work or finding.state > UNSURE for loop, finding in by_loop.items() if loop not in loops)
 
         self.threads -= {branch for branch in self.threads.copy() if _has_ended(branch)}
         if not self.threads.issubset(stepping):
@@ -150,7 +157,7 @@ class Branches:
 
         queued = [task for finding in found for task in finding.queued]
         queued += [work for pool in self.pools.copy() for work in pool.unfinished.copy().values() if not work.has_begun]
-        return max(found, key=lambda finding: finding.state, default=Finding())._replace(queued=tuple(queued))
+        return max(found, key=lambda finding: finding.state, default=Finding())._replace(queued=tuple(queued), may_hide_work=may_hide_work)
 
     def all_rest(self, threads: Iterable[object], resting: Collection[object], for_good: bool) -> bool:
         """True if each of these threads is among `resting`, or only joins others that rest. `for_good`: and does so without a timeout."""
@@ -167,9 +174,9 @@ class Branches:
             unjudged += joined
         return True
 
-    async def examine_loop(self, loop: Loop, in_steps: InSteps, is_final: bool, is_wary: bool) -> Finding:
+    async def examine_loop(self, loop: Loop, in_steps: InSteps, is_final: bool) -> Finding:
         with contextlib.suppress(RuntimeError):  # the loop has been closed
-            answer = asyncio.ensure_future(hop(loop, self.survey(in_steps, is_final, is_wary)))
+            answer = asyncio.ensure_future(hop(loop, self.survey(in_steps, is_final)))
             try:
                 await asyncio.wait([answer], timeout=ANSWER_WITHIN)
             finally:
@@ -179,7 +186,7 @@ class Branches:
                 return answer.result()
         return Finding(BUSY, "an event loop")
 
-    async def survey(self, in_steps: InSteps, is_final: bool, is_wary: bool) -> Finding:
+    async def survey(self, in_steps: InSteps, is_final: bool) -> Finding:
         """Runs on the loop whose tasks are examined."""
         loop = asyncio.get_running_loop()
         must_search = is_final or self.job.predates_tracking or hides_tasks(loop)
@@ -188,8 +195,7 @@ class Branches:
         findings = []
         for _ in range(2):
             await asyncio.sleep(0)
-            survey = Survey(self.job, in_steps, self.packages, has_untracked=loop in self.untracked_loops, must_search=must_search,
-                            is_wary=is_wary)
+            survey = Survey(self.job, in_steps, self.packages, loop in self.untracked_loops, must_search)
             findings.append(survey.busiest())
         if loop in self.loops():
             survey.mark_judged()

@@ -5,7 +5,8 @@
 3. A step may also be late because it waits for the suspended ones, as behind a lock. So further replays come after pauses that double.
 
 A handler that was not seen to rest may also end after the suspension, as when it computes while a thread listens. Its outcome cannot
-count, because it may be a reaction to Suspended. It gets replays in the same way; see `LateEnd`.
+count, because it may be a reaction to Suspended. It gets replays in the same way, but only a few: if it ends because of
+the suspension, no wait is long enough.
 
 Only the link's loop uses the records."""
 
@@ -27,7 +28,9 @@ if TYPE_CHECKING:
     from ._lease import Lease
 
 TASKS_MAX = 10_000  # losing a record costs a replay
-FIRST_PAUSE_MAX = 60.0  # seconds before the first replay that a process asks for after a late end
+END_REPLAYS = 2  # that a process asks for after late ends in the same waits
+END_DELIVERIES = 8  # from this delivery on, a process without a record assumes that others have asked for those replays
+END_PAUSE_MAX = 60.0  # seconds before such a replay
 WAKE_PAUSES = (0.01, 0.1, 0.5, 2.0, 8.0, 30.0)  # seconds before each try; the suspension may not have reached the broker yet
 
 
@@ -42,13 +45,7 @@ class Late:
 class LateEnd:
     waits: frozenset[str]  # the steps of that suspension. The record says nothing about a later one
     seconds: float  # for which no step had begun or ended when the handler ended
-    repeats: int  # the replays in a row that have ended late again
-
-    def pause(self, attempt: int) -> float:
-        """Seconds until the replay. If the handler ends only because of the suspension, its share of a slot goes to zero."""
-        if self.repeats:
-            return self.seconds * 2.0 ** min(self.repeats, 20)
-        return min(2.0 ** min(attempt - 1, 20) / 2, FIRST_PAUSE_MAX)  # other processes may have tried already
+    replays_left: int  # 0: this end has got no replay, and no later one gets any
 
 
 _tasks: weakref.WeakKeyDictionary[Link, dict[int, Late]] = weakref.WeakKeyDictionary()
@@ -76,6 +73,11 @@ def earlier_end(lease: Lease, waits: frozenset[str]) -> LateEnd | None:
 
 def remember_end(lease: Lease, end: LateEnd) -> None:
     _keep(_ends.setdefault(lease.link, {}), lease.job.task, end)
+
+
+def pause_after_end(attempt: int) -> float:
+    """Seconds until the replay. They grow with the deliveries, because other processes may have tried already."""
+    return min(2.0 ** min(attempt - 1, 20) / 2, END_PAUSE_MAX)
 
 
 def shortened(suspension: bytes, seconds: float) -> bytes:

@@ -50,6 +50,16 @@ def is_installed(codes: list[CodeType]) -> bool:
     return any(_installed_package(code.co_filename) for code in codes if not code.co_filename.startswith(PACKAGE))
 
 
+def waits_in_library(codes: list[CodeType], own_packages: set[str]) -> bool:
+    """True if a library has called the last of these, and not all installed code among them is the handler's own."""
+    foreign = [code for code in codes if _installed_package(code.co_filename) not in own_packages]
+    return is_installed(codes[-2:]) and is_installed(foreign)
+
+
+def is_started_by_package(codes: list[CodeType]) -> bool:
+    return bool(codes) and codes[0].co_filename.startswith(PACKAGE)
+
+
 def serves_steps(codes: Iterable[CodeType]) -> bool:
     """True for a task of this folder, which may share a loop with the handler."""
     return any(code.co_filename.startswith(STEPS) for code in codes)

@@ -1,7 +1,7 @@
 """The steps of one delivery that wait, and what happens when all of them do: errors are released, unreached steps are judged, or
 the task suspends.
 
-1. Everything but `taking_step`, `close` and `take_suspension` runs on the link's loop.
+1. Everything but the methods for any thread runs on the link's loop.
 2. A step is in `active` from the call until its value is decoded. The task can suspend only if all active steps are in `waits`.
 3. A suspension also has the open waits of the journal that this delivery has not reached.
 4. The task never suspends while errors are held, or steps are held up by unreached ones."""
@@ -13,6 +13,7 @@ import contextlib
 import dataclasses
 import math
 import threading
+import time
 from collections.abc import Iterator, Sized
 from typing import NamedTuple
 
@@ -35,7 +36,7 @@ QUIET = 0.01  # seconds in which no step must have begun or ended before a suspe
 PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to a step; it doubles with each delivery
 BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a step whose absence would stop the task
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
-MOCK_REPLAYS = 4  # after late ends in a row; the mock skips the pauses between them
+MARGIN = 2 * POLL  # seconds of the attempt's time limit that a wait on suspicion leaves unused
 DAY = 86400.0
 
 
@@ -105,13 +106,19 @@ class Waiting:
             return self.suspension
 
     def replay_for_end(self, end: _late.LateEnd) -> None:
-        """An end right after the suspension is probably a reaction to it, so the patience for such an end has a limit."""
-        lateness = self.loop.time() - self.suspended_at
-        seconds = end.seconds + lateness
-        end = dataclasses.replace(end, seconds=seconds if lateness > PATIENCE else min(seconds, PATIENCE_MAX / 2))
+        """The replay must get at least as far as this delivery has, and still leave the handler the time to react to a suspension."""
+        seconds = end.seconds + self.loop.time() - self.suspended_at
+        end = dataclasses.replace(end, seconds=seconds, replays_left=end.replays_left if self.has_time_for(seconds) else 0)
         tell(self.loop, _late.remember_end, self.lease, end)
-        if not self.is_mock or end.repeats < MOCK_REPLAYS:
-            self.suspension = _late.shortened(self.suspension, min(end.pause(self.job.attempt), DAY))
+
+        if end.replays_left:
+            self.suspension = _late.shortened(self.suspension, _late.pause_after_end(self.job.attempt))
+        else:
+            log.warning("task %d (%s) has ended after its suspension, so its outcome does not count and it keeps waiting; if it was still "
+                        "at work, put that work into `with step.hold()`", self.job.task, self.job.type)
+
+    def has_time_for(self, seconds: float) -> bool:
+        return time.monotonic() + seconds + MARGIN < self.job.times_out_at
 
     # ---- one step
 
@@ -307,9 +314,10 @@ class Waiting:
         return any(kind != CANCELLATION or not has_marker for kind in self.cancellation.held.values())
 
     def must_be_wary(self) -> bool:
-        """True if a step that comes after the next release would be taken for compensation, or lose the attempt that it is due."""
+        """True if the next release is that of the first cancellation, and a step that comes after it would be taken for compensation, or
+        lose the attempt that it is due."""
         cancellation = self.cancellation
-        is_first = self.journal.cancelling and not cancellation.cancelled
+        is_first = not cancellation.cancelled and set(cancellation.held.values()) == {CANCELLATION}
         return is_first and (cancellation.cut_off or not cancellation.marked) and self.may_release()
 
     def act_if_idle(self, quiet: float, finding: Finding) -> None:
@@ -359,11 +367,17 @@ class Waiting:
         return PATIENCE_MAX if stops and not (sees_all_branches or self.is_mock) else PATIENCE
 
     def release_if_idle(self, quiet: float, finding: Finding) -> None:
-        """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors."""
+        """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors.
+
+        The wary wait comes only once, and uses none of that patience. It leaves half of the attempt's remaining time for compensation."""
+        if finding.may_hide_work and self.must_be_wary() and quiet < PATIENCE_MAX and self.has_time_for(quiet):
+            return
+
         if finding.state != IDLE:
-            if quiet < min(self.patience, PATIENCE if finding.state == UNSURE else math.inf):
+            needed = min(self.patience, PATIENCE if finding.state == UNSURE else math.inf)
+            if quiet < needed:
                 return
-            self.patience -= 0 if self.cancellation.holds_results() else quiet
+            self.patience -= 0 if self.cancellation.holds_results() else needed
         self.cancellation.release(finding.queued)
         self.wake_all()
 
@@ -386,7 +400,7 @@ class Waiting:
 
         late = _late.earlier(self.lease)
         if late and not late.steps <= self.used:
-            if quiet < self.patience_for_late(late.seconds):
+            if quiet < min(2 * late.seconds + PATIENCE, 0.75 * self.job.execution_ms / 1000 or math.inf):
                 return
             if not self.is_mock or 2 ** late.repeats < PATIENCE_MAX:  # the mock would skip the pauses for ever
                 again = min(again, 2.0 ** min(late.repeats, 20) / 2, DAY)
@@ -394,16 +408,18 @@ class Waiting:
         if self.may_end_unseen():
             names = frozenset(wait.name for wait in self.waits.values())
             end = _late.earlier_end(self.lease, names)
-            if end and quiet < self.patience_for_late(end.seconds):
+            if end and end.replays_left and quiet < 2 * end.seconds + PATIENCE and self.has_time_for(max(end.seconds, quiet)):
                 return
-            self.unseen_end = _late.LateEnd(names, quiet, end.repeats + 1 if end else 0)
+            self.unseen_end = _late.LateEnd(names, quiet, max(end.replays_left - 1, 0) if end else self.replays_without_record(names))
 
         self.suspended_at, self.waited = self.loop.time(), quiet
         self.suspend([*self.waits.values(), *unreached], again)
 
-    def patience_for_late(self, seconds: float) -> float:
-        """`seconds`: what the last delivery would have needed."""
-        return min(2 * seconds + PATIENCE, 0.75 * self.job.execution_ms / 1000 or math.inf)
+    def replays_without_record(self, waits: frozenset[str]) -> int:
+        """Other processes may have had replays for these waits, unless one of the waits has begun in this delivery."""
+        steps = self.journal.steps
+        is_new = any(name in steps and steps[name].place > self.cancellation.first_read for name in waits)
+        return _late.END_REPLAYS if is_new or self.job.attempt < _late.END_DELIVERIES else 0
 
     def may_end_unseen(self) -> bool:
         """The mock skips a sleep and the pause before a retry, so there the replay comes anyway."""

@@ -29,6 +29,11 @@ CURRENT: contextvars.ContextVar[weakref.ref[Tracked] | None] = contextvars.Conte
 SHOWS_VARIABLES = sys.version_info >= (3, 12)
 _variables: weakref.WeakKeyDictionary[Any, weakref.ref[contextvars.Context]] = weakref.WeakKeyDictionary()  # they may refer to their task
 
+# Also before Python 3.12, and only in a process without wrappers: the tasks that each loop had when its first handler began,
+# and the job that each handler's task runs.
+_before_handlers: weakref.WeakKeyDictionary[Loop, weakref.WeakSet[Any]] = weakref.WeakKeyDictionary()
+_handlers: weakref.WeakKeyDictionary[Any, weakref.ref[Job]] = weakref.WeakKeyDictionary()
+
 
 class Notes:
     """Of one job. They are weak, so that a task that nothing else refers to is collected. Any thread of the job may add to them."""
@@ -74,6 +79,21 @@ def variables_of(task: asyncio.Task[Any]) -> contextvars.Context | None:
         return task.get_context()
     known = _variables.get(task)
     return known() if known else None
+
+
+def _note_untracked_handler(job: Job) -> None:
+    _handlers[asyncio.current_task()] = weakref.ref(job)
+    if (loop := asyncio.get_running_loop()) not in _before_handlers:
+        _before_handlers[loop] = weakref.WeakSet(asyncio.all_tasks())
+
+
+def runs_handler_of(task: asyncio.Task[Any], job: Job) -> bool:
+    known = _handlers.get(task)
+    return known is not None and known() is job
+
+
+def is_older_than_handlers(task: asyncio.Task[Any]) -> bool:
+    return task in _before_handlers.get(task.get_loop(), ())
 
 
 def current_tracked() -> Tracked | None:
@@ -231,6 +251,9 @@ async def _as_coroutine(work: Awaitable[T]) -> T:
 async def tracked(work: Awaitable[T], job: Job) -> Any:
     """Awaits what the job's handler has returned. A handler that never waits gets no notes, which would slow it noticeably."""
     try:
+        job.thread = threading.current_thread()  # a plain function may have returned the coroutine
+        if job.predates_tracking and not SHOWS_VARIABLES:
+            _note_untracked_handler(job)
         if job.predates_tracking or not job.can_take_steps:
             return await work
 
@@ -240,7 +263,6 @@ async def tracked(work: Awaitable[T], job: Job) -> Any:
         except StopIteration as end:
             return end.value
 
-        job.thread = threading.current_thread()  # a plain function may have returned the coroutine
         handler = Tracked(coroutine, notes_of(job), is_handler=True)
         handler.awaited = awaited
         del awaited  # this frame lasts as long as the handler
