@@ -51,6 +51,9 @@ static enum err read(const hw::Request *m, struct msg_request *out, char text[12
 	out->held = m->held();
 	out->unique_key = text_of(m->unique_key());
 	out->skips_scratch = m->skips_scratch();
+	out->code_version = m->code_version();
+	out->orderly = m->orderly();
+	out->pass_step = text_of(m->pass_step());
 	out->attempt = m->attempt();
 	out->epoch = m->epoch();
 	out->header = text_of(m->header());
@@ -72,6 +75,10 @@ static enum err read(const hw::Reply *m, struct msg_reply *out, char *)
 	out->asked = m->asked();
 	out->history_from_ms = m->history_from_ms();
 	out->cut_off = m->cut_off();
+	out->code_version = m->code_version();
+	out->cut_off_for_markers = m->cut_off_for_markers();
+	out->hand_backs = m->hand_backs();
+	out->pass_step = text_of(m->pass_step());
 	out->cause = cause_in(m);
 	out->tasks = nullptr;
 	out->task_count = m->tasks() ? m->tasks()->size() : 0;
@@ -308,13 +315,14 @@ static void write(builder &b, const struct msg_request *m)
 	auto token = put_text(b, m->token);
 	auto unreached = put_text(b, m->unreached);
 	auto unique_key = put_text(b, m->unique_key);
+	auto pass_step = put_text(b, m->pass_step);
 	b.Finish(hw::CreateRequest(b, static_cast<hw::Verb>(m->verb), name, tasks,
 				   static_cast<hw::TaskState>(m->state), m->cursor, m->limit, m->rate, settings,
 				   text, type, m->code, m->tree, spec, m->session, key, group, m->from_ms, m->to_ms,
 				   m->newest_first, header, worker, flow_key, target, payload, m->has_payload, m->unmatchable,
 				   m->attempt, m->epoch, m->partial, m->last_attempt, static_cast<hw::PayloadKind>(m->payload_kind),
 				   message_key, submitter, m->for_display, m->asks_for_steps, running, from_step, token,
-				   unreached, m->force, m->held, unique_key, m->skips_scratch));
+				   unreached, m->force, m->held, unique_key, m->skips_scratch, m->code_version, m->orderly, pass_step));
 }
 
 static fb::Offset<hw::AttemptInfo> put(builder &b, const struct attempt_info *a)
@@ -422,8 +430,10 @@ static void write(builder &b, const struct msg_reply *m)
 	auto specs = put_all<hw::Spec>(b, m->specs, m->spec_count, put);
 	auto reason = put_text(b, m->cause.reason);
 	auto subject = put_text(b, m->cause.subject);
+	auto pass_step = put_text(b, m->pass_step);
 	b.Finish(hw::CreateReply(b, m->code, text, m->count, m->next, tasks, queues, workers, stats, specs, topics,
-				   m->retry_after_ms, m->asked, m->history_from_ms, m->cut_off, reason, subject));
+				   m->retry_after_ms, m->asked, m->history_from_ms, m->cut_off, reason, subject, m->code_version,
+				   m->cut_off_for_markers, m->hand_backs, pass_step));
 }
 
 static void write_kind(builder &b, const struct msg *m)

@@ -33,6 +33,7 @@ enum {
 	FEATURE_ISOLATION = 1 << 22, /* the broker sets DELIVER.start_alone, and knows Entry.automatic_prefetch and Serve.partial */
 	FEATURE_STEPS_3 = 1 << 24, /* journal entries have flags. A client without this bit gets its entries without them */
 	FEATURE_REPAIRS = 1 << 25, /* Request.force. The broker asks for it only from a client with this bit */
+	FEATURE_STEPS_4 = 1 << 27, /* versions of code, uncancellable steps, orderly ends, hand-backs and Request.pass_step */
 	FEATURES = FEATURE_LATER_VALUES | FEATURE_KEEPS | FEATURE_SERVED | FEATURE_CALL_CREDIT | FEATURE_FLOW,
 };
 enum { TASK_STATES_FIRST = TASK_DEAD + 1 }; /* how many version 0.1.0 knew */

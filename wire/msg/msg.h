@@ -156,7 +156,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch, automatic_prefetch; bool leaving, stuck, awaits_start;
+	uint64_t pool, next; uint32_t batch, automatic_prefetch, code_version; bool leaving, stuck, awaits_start;
 	struct span types;
 };
 struct msg_serve {
@@ -200,6 +200,7 @@ struct msg_request {
 	bool skips_scratch;
 	uint32_t attempt, epoch;
 	struct span unreached, unique_key; bool force, held;
+	bool orderly; uint32_t code_version; struct span pass_step;
 };
 enum compensation { COMPENSATION_NONE, COMPENSATION_UNFINISHED, COMPENSATION_DONE, COMPENSATION_FAILED };
 const char *compensation_name(uint32_t compensation); /* "done" ...; "" for none and unknown values. Static strings. */
@@ -243,6 +244,7 @@ struct topic_info { uint8_t kind; struct span queue, pattern, vnet, owner, suspe
 struct stat_item { struct span name; double value; };
 struct msg_reply {
 	uint16_t code; struct span text; uint64_t count, next, asked, history_from_ms; uint32_t retry_after_ms; bool cut_off;
+	bool cut_off_for_markers; uint8_t hand_backs; uint32_t code_version; struct span pass_step;
 	/* Encoding: arrays owned by the caller. Decoding: counts only; read items with msg_reply_*. */
 	const struct task_info *tasks; uint32_t task_count;
 	const struct queue_info *queues; uint32_t queue_count;

@@ -129,6 +129,7 @@ static void add_step(struct step_fold *f, const struct step *entry)
 	if (s->state != TASK_SCHEDULED)
 		return;
 	s->is_compensation = s->is_compensation || entry->flags & STEP_FLAG_COMPENSATION;
+	s->is_uncancellable = s->is_uncancellable || entry->flags & STEP_FLAG_UNCANCELLABLE;
 	if (step_is_listing(e))
 		return;
 	s->started_ms = MIN_OF(s->started_ms, e->time_ms - MIN_OF(e->time_ms, e->duration_ms));
@@ -285,7 +286,8 @@ static void put_step(const struct step_fold *f, const struct step_summary *s, st
 				.code = s->code,
 				.kind = s->kind,
 				.state = TASK_SCHEDULED };
-	const uint8_t flags = s->is_compensation ? STEP_FLAG_COMPENSATION : 0;
+	const uint8_t flags = (s->is_compensation ? STEP_FLAG_COMPENSATION : 0) |
+			      (s->is_uncancellable ? STEP_FLAG_UNCANCELLABLE : 0);
 	if (s->state == TASK_SCHEDULED || was_retried || took_ms > UINT32_MAX)
 		step_append(out,
 			    (struct step){ e, name, s->kind == STEP_RUN ? error : topic, flags });

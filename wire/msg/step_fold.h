@@ -33,6 +33,7 @@ struct step_summary {
 	uint8_t kind, state, payload;
 	uint8_t child_state; /* TASK_UNKNOWN until the child has ended, and while it is retried */
 	bool is_compensation; /* the program has marked it */
+	bool is_uncancellable;
 	bool is_cut;         /* `value` is only the beginning */
 	bool is_gone; /* a step that a Redrive or Reset has removed, or a message that a step has
 			 taken */
@@ -44,6 +45,7 @@ struct step_fold {
 				     step_fold_end */
 	uint64_t cancelled_ms;    /* 0 unless a cancellation is in force */
 	uint64_t generation;      /* that of the last Continue or Reset */
+	uint32_t code_version;    /* the task's, from the reply. The entries do not have it */
 	bool from_history;        /* the entries were made by step_fold_put */
 	uint64_t steps_omitted;   /* and lack so many of the first steps, */
 	uint32_t unread_omitted;  /* and so many unread messages */

@@ -23,12 +23,14 @@ enum {
 
 /* On the wire and in the log, they are the high bits of step_entry.payload. */
 enum {
+	STEP_FLAG_UNCANCELLABLE = 32, /* of a worker's entry: the step must finish, and is no compensation */
 	STEP_FLAG_FORCED = 64,        /* of a Redrive: the operator has accepted that it may go forward past a compensation */
 	STEP_FLAG_COMPENSATION = 128, /* of a worker's entry: the program has marked the step */
-	STEP_FLAGS = STEP_FLAG_FORCED | STEP_FLAG_COMPENSATION,
+	STEP_FLAGS = STEP_FLAG_UNCANCELLABLE | STEP_FLAG_FORCED | STEP_FLAG_COMPENSATION,
 };
 
 #define STEP_NO_DEADLINE UINT64_MAX
+#define STEP_ALL_SUCCEEDED UINT16_MAX /* the `attempt` of a Wait that is Done, if all its children have succeeded */
 
 struct step_entry {
 	uint64_t time_ms;     /* set by the broker */

@@ -249,11 +249,19 @@ var namesOfStepKind = map[StepKind]string{
 func (v StepKind) String() string { return enumName(namesOfStepKind, v) }
 
 var namesOfStepFlag = map[StepFlag]string{
-	StepFlagForced:       "FORCED",
-	StepFlagCompensation: "COMPENSATION",
+	StepFlagUncancellable: "UNCANCELLABLE",
+	StepFlagForced:        "FORCED",
+	StepFlagCompensation:  "COMPENSATION",
 }
 
 func (v StepFlag) String() string { return enumName(namesOfStepFlag, v) }
+
+var namesOfStepWait = map[StepWait]string{
+	StepWaitUnknown:      "UNKNOWN",
+	StepWaitAllSucceeded: "ALL_SUCCEEDED",
+}
+
+func (v StepWait) String() string { return enumName(namesOfStepWait, v) }
 
 var namesOfOverflow = map[Overflow]string{
 	OverflowBlock:      "BLOCK",

@@ -137,6 +137,7 @@ const (
 	FeatureIsolation   = 4194304
 	FeatureSteps3      = 16777216
 	FeatureRepairs     = 33554432
+	FeatureSteps4      = 134217728
 	FeatureCrc32       = 1073741824
 )
 
@@ -286,8 +287,16 @@ const (
 type StepFlag uint8
 
 const (
-	StepFlagForced       StepFlag = 64
-	StepFlagCompensation StepFlag = 128
+	StepFlagUncancellable StepFlag = 32
+	StepFlagForced        StepFlag = 64
+	StepFlagCompensation  StepFlag = 128
+)
+
+type StepWait uint16
+
+const (
+	StepWaitUnknown      StepWait = 0
+	StepWaitAllSucceeded StepWait = 65535
 )
 
 type Overflow uint8

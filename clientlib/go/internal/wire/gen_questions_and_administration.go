@@ -416,6 +416,9 @@ type Request struct {
 	Held         bool
 	UniqueKey    string
 	SkipsScratch bool
+	CodeVersion  uint32
+	Orderly      bool
+	PassStep     string
 }
 
 func NewRequest() (m Request) {
@@ -452,6 +455,8 @@ func (m *Request) visit(c *codec) {
 	text(c, 37, &m.Token, optional)
 	text(c, 38, &m.Unreached, optional)
 	text(c, 41, &m.UniqueKey, optional)
+	integer(c, 43, &m.CodeVersion, 4, 0)
+	text(c, 45, &m.PassStep, optional)
 	integer(c, 0, &m.Verb, 2, 0)
 	integer(c, 10, &m.Code, 2, 0)
 	integer(c, 3, &m.State, 1, 0)
@@ -467,6 +472,7 @@ func (m *Request) visit(c *codec) {
 	boolean(c, 39, &m.Force)
 	boolean(c, 40, &m.Held)
 	boolean(c, 42, &m.SkipsScratch)
+	boolean(c, 44, &m.Orderly)
 }
 
 type QueueInfo struct {
@@ -740,22 +746,26 @@ func (m *AccessInfo) visit(c *codec) {
 }
 
 type Reply struct {
-	Code          ErrorCode
-	Text          string
-	Count         uint64
-	Next          uint64
-	Tasks         []TaskInfo
-	Queues        []QueueInfo
-	Workers       []WorkerInfo
-	Stats         []Stat
-	Specs         []Spec
-	Topics        []TopicInfo
-	RetryAfterMs  uint32
-	Asked         uint64
-	HistoryFromMs uint64
-	CutOff        bool
-	Reason        string
-	Subject       string
+	Code             ErrorCode
+	Text             string
+	Count            uint64
+	Next             uint64
+	Tasks            []TaskInfo
+	Queues           []QueueInfo
+	Workers          []WorkerInfo
+	Stats            []Stat
+	Specs            []Spec
+	Topics           []TopicInfo
+	RetryAfterMs     uint32
+	Asked            uint64
+	HistoryFromMs    uint64
+	CutOff           bool
+	Reason           string
+	Subject          string
+	CodeVersion      uint32
+	CutOffForMarkers bool
+	HandBacks        uint8
+	PassStep         string
 }
 
 func (m *Reply) visit(c *codec) {
@@ -773,6 +783,10 @@ func (m *Reply) visit(c *codec) {
 	integer(c, 10, &m.RetryAfterMs, 4, 0)
 	text(c, 14, &m.Reason, optional)
 	text(c, 15, &m.Subject, optional)
+	integer(c, 16, &m.CodeVersion, 4, 0)
+	text(c, 19, &m.PassStep, optional)
 	integer(c, 0, &m.Code, 2, 0)
 	boolean(c, 13, &m.CutOff)
+	boolean(c, 17, &m.CutOffForMarkers)
+	integer(c, 18, &m.HandBacks, 1, 0)
 }

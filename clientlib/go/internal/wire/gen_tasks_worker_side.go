@@ -50,6 +50,7 @@ type Entry struct {
 	Stuck             bool
 	AwaitsStart       bool
 	AutomaticPrefetch uint32
+	CodeVersion       uint32
 }
 
 func (m *Entry) visit(c *codec) {
@@ -66,6 +67,7 @@ func (m *Entry) visit(c *codec) {
 	integer(c, 11, &m.Batch, 4, 0)
 	text(c, 13, &m.Types, optional)
 	integer(c, 16, &m.AutomaticPrefetch, 4, 0)
+	integer(c, 17, &m.CodeVersion, 4, 0)
 	boolean(c, 2, &m.ByQueue)
 	boolean(c, 12, &m.Leaving)
 	boolean(c, 14, &m.Stuck)

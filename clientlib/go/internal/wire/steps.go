@@ -8,7 +8,7 @@ const NoDeadline = ^uint64(0)
 const (
 	stepEntrySize   = 32
 	stepSuspendSize = 16
-	stepFlags       = StepFlagCompensation | StepFlagForced
+	stepFlags       = StepFlagCompensation | StepFlagForced | StepFlagUncancellable
 )
 
 // Step is an entry of a journal with its name and its value.

@@ -18,7 +18,7 @@ enum ReportFlag : ubyte { Delay = 1, Blob = 2, Reference = 4, PauseKey = 8, Late
 enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, ThisNode = 16, Peer = 32, Flow = 512,
   StartFirst = 1024, Moves = 2048, Drained = 4096, Records = 8192, Steps = 16384, Keys = 32768, Reasons = 65536,
   Steps2 = 131072, Renew = 262144, Facts = 524288, Scratch = 1048576, Isolation = 4194304, Steps3 = 16777216,
-  Repairs = 33554432, Crc32 = 1073741824 }
+  Repairs = 33554432, Steps4 = 134217728, Crc32 = 1073741824 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint;
   principal:string; }
@@ -70,7 +70,7 @@ table Updates { items:[UpdateItem]; crc:uint; }
 table ItemCause { item:uint; reason:string; subject:string; }
 table Entry { id:uint; service:string; by_queue:bool; credit:uint; params:string; vnets:[string];
   capacity:uint; cost:uint; hot:[string]; pool:ulong; next:ulong; batch:uint; leaving:bool; types:string;
-  stuck:bool; awaits_start:bool; automatic_prefetch:uint; }
+  stuck:bool; awaits_start:bool; automatic_prefetch:uint; code_version:uint; }
 table Serve { entries:[Entry]; held:[TaskRef]; complete:bool; partial:bool; }
 struct CreditItem { entry:uint; credit:uint; }
 table Credit { items:[CreditItem]; }
@@ -92,7 +92,8 @@ struct SignalItem { ref:TaskRef; signal:Signal; code:ushort; left_ms:uint; }
 table Signals { items:[SignalItem]; text:string; }
 enum StepKind : ubyte { None = 0, Run, Sleep, Receive, Child, Wait, Race, Close, Continue, Message = 16, ChildEnd,
   Cancel, Redrive, ChildRetry, Reset }
-enum StepFlag : ubyte { Forced = 64, Compensation = 128 }
+enum StepFlag : ubyte { Uncancellable = 32, Forced = 64, Compensation = 128 }
+enum StepWait : ushort { Unknown = 0, AllSucceeded = 65535 }
 struct StepEntry { time_ms:ulong; ref:ulong; size:uint; duration_ms:uint; attempt:ushort; code:ushort;
   kind:StepKind; state:TaskState; payload:PayloadKind; name_size:ubyte; }
 struct StepSuspend { delay_ms:ulong; arrivals:uint; children:uint; }
@@ -143,7 +144,8 @@ table Request { verb:Verb; name:string; tasks:[ulong]; state:TaskState; cursor:u
   worker:string; flow_key:string; target:string; payload:[ubyte]; has_payload:bool; unmatchable:bool;
   attempt:uint; epoch:uint; partial:bool; last_attempt:bool; payload_kind:PayloadKind; message_key:string;
   submitter:string; for_display:bool; asks_for_steps:bool; running:string; from_step:string; token:string;
-  unreached:string; force:bool; held:bool; unique_key:string; skips_scratch:bool; }
+  unreached:string; force:bool; held:bool; unique_key:string; skips_scratch:bool; code_version:uint;
+  orderly:bool; pass_step:string; }
 enum Compensation : ubyte { None = 0, Unfinished, Done, Failed }
 table AttemptInfo { attempt:uint; time_ms:ulong; code:ushort; app_code:uint; worker:string; text:string;
   host:string; pid:uint; }
@@ -191,7 +193,8 @@ table FlowLimit { pattern:string; concurrency:int = -1; rate:int = -1; rate_peri
   weight:int = -1; is_key:bool; held:ubyte; running:ulong; waiting:ulong; paused_until_ms:ulong; }
 table Reply { code:ushort; text:string; count:ulong; next:ulong; tasks:[TaskInfo]; queues:[QueueInfo];
   workers:[WorkerInfo]; stats:[Stat]; specs:[Spec]; topics:[TopicInfo]; retry_after_ms:uint; asked:ulong;
-  history_from_ms:ulong; cut_off:bool; reason:string; subject:string; }
+  history_from_ms:ulong; cut_off:bool; reason:string; subject:string; code_version:uint;
+  cut_off_for_markers:bool; hand_backs:ubyte; pass_step:string; }
 table Watch { watch:uint; service:string; where:string; once:bool; }
 table Unwatch { watch:uint; }
 enum ChangeKind : ubyte { None = 0, Joined, Changed, Left }

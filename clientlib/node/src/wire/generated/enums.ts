@@ -134,6 +134,7 @@ export const Feature = {
   Isolation: 4194304n,
   Steps3: 16777216n,
   Repairs: 33554432n,
+  Steps4: 134217728n,
   Crc32: 1073741824n,
 } as const;
 export type Feature = (typeof Feature)[keyof typeof Feature];
@@ -270,10 +271,17 @@ export const StepKind = {
 export type StepKind = (typeof StepKind)[keyof typeof StepKind];
 
 export const StepFlag = {
+  Uncancellable: 32,
   Forced: 64,
   Compensation: 128,
 } as const;
 export type StepFlag = (typeof StepFlag)[keyof typeof StepFlag];
+
+export const StepWait = {
+  Unknown: 0,
+  AllSucceeded: 65535,
+} as const;
+export type StepWait = (typeof StepWait)[keyof typeof StepWait];
 
 export const Overflow = {
   Block: 0,

@@ -373,6 +373,9 @@ export interface Request {
   held: boolean;
   uniqueKey: string;
   skipsScratch: boolean;
+  codeVersion: number;
+  orderly: boolean;
+  passStep: string;
 }
 export type RequestInit = fb.Init<Request, never, {
   settings: QueueSettingsInit;
@@ -421,6 +424,9 @@ export const Request = new fb.Table<Request, RequestInit>("Request", [
   fb.scalar("held", fb.bool, false),
   fb.optional("uniqueKey", fb.text),
   fb.scalar("skipsScratch", fb.bool, false),
+  fb.scalar("codeVersion", fb.u32, 0),
+  fb.scalar("orderly", fb.bool, false),
+  fb.optional("passStep", fb.text),
 ]);
 
 export interface QueueInfo {
@@ -714,6 +720,10 @@ export interface Reply {
   cutOff: boolean;
   reason: string;
   subject: string;
+  codeVersion: number;
+  cutOffForMarkers: boolean;
+  handBacks: number;
+  passStep: string;
 }
 export type ReplyInit = fb.Init<Reply, never, {
   tasks: TaskInfoInit[];
@@ -740,4 +750,8 @@ export const Reply = new fb.Table<Reply, ReplyInit>("Reply", [
   fb.scalar("cutOff", fb.bool, false),
   fb.optional("reason", fb.text),
   fb.optional("subject", fb.text),
+  fb.scalar("codeVersion", fb.u32, 0),
+  fb.scalar("cutOffForMarkers", fb.bool, false),
+  fb.scalar("handBacks", fb.u8, 0),
+  fb.optional("passStep", fb.text),
 ]);

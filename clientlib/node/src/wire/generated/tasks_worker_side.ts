@@ -50,6 +50,7 @@ export interface Entry {
   stuck: boolean;
   awaitsStart: boolean;
   automaticPrefetch: number;
+  codeVersion: number;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -70,6 +71,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.scalar("stuck", fb.bool, false),
   fb.scalar("awaitsStart", fb.bool, false),
   fb.scalar("automaticPrefetch", fb.u32, 0),
+  fb.scalar("codeVersion", fb.u32, 0),
 ]);
 
 export interface CreditItem {
