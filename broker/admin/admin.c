@@ -686,11 +686,11 @@ static enum err all_tasks(struct ask *a, const uint64_t *tasks, uint32_t count)
 }
 
 /* all_tasks cannot wait in the middle of a list. */
-static bool is_reading_cancellations(const struct ask *a)
+static bool is_reading_holds(const struct ask *a)
 {
 	bool is_reading = false;
 	for (uint32_t i = 0; i < a->m->tasks.count; i++)
-		is_reading |= repair_cancellation_read(a->s->tasks, a->s->log, a->m->tasks.at[i]) == ERR_AGAIN;
+		is_reading |= repair_prepare(a->s->tasks, a->s->log, a->m->tasks.at[i]) == ERR_AGAIN;
 	return is_reading;
 }
 
@@ -699,7 +699,7 @@ static enum err each_task(struct ask *a)
 	bool family = a->m->verb == VERB_TASK_INTERRUPT || (a->m->verb == VERB_TASK_CANCEL && a->m->tree);
 	if (a->m->tasks.count == 0)
 		return fail(a, ERR_INVALID_INPUT, "a task id is required");
-	if (a->m->verb == VERB_TASK_RETRY && is_reading_cancellations(a))
+	if (a->m->verb == VERB_TASK_RETRY && is_reading_holds(a))
 		return wait_for_holds(a);
 	if (!family)
 		return all_tasks(a, a->m->tasks.at, a->m->tasks.count);

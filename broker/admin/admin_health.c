@@ -13,7 +13,7 @@
 #include "broker/work/outlet.h"
 #include "wire/base/predicate.h"
 
-enum { ROWS_MAX = 200, FACTS_PER_ROW = 12, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
+enum { ROWS_MAX = 200, FACTS_PER_ROW = 13, FACTS_OF_PAGE = 2, MATCHES_PER_QUEUE = 1 << 16, MATCHES_PER_REPLY = 1 << 17 };
 
 struct page {
 	struct queue_info rows[ROWS_MAX];
@@ -27,6 +27,7 @@ struct matching {
 	const struct outlet *o;
 	uint32_t matches, hint; /* hint: the group that fitted last, which is tried first */
 	uint64_t unfit;         /* a task that no worker fits */
+	bool only_code_is_old;  /* a worker would fit it with a later version of the code */
 	bool unknown;
 };
 
@@ -58,18 +59,23 @@ static bool match_front(void *ctx, uint32_t slot, uint64_t task)
 {
 	struct matching *m = ctx;
 	struct span requires = tasks_slot_requires(m->s->tasks, m->o->queue, slot);
+	bool has_old_code = false;
 	for (uint32_t i = 0; i < m->o->group_count; i++) {
 		uint32_t index = (m->hint + i) % m->o->group_count;
 		const struct entry_kind *g = m->o->groups[index];
 		m->unknown = ++m->matches > MATCHES_PER_QUEUE;
 		if (m->unknown)
 			return false;
-		if (g && g->able > 0 && predicate_holds(requires, g->params) && restricted_takes(m->s, m->o, g, task)) {
+		if (!g || g->able == 0 || !predicate_holds(requires, g->params) || !restricted_allows(m->s, m->o, g, task))
+			continue;
+		if (g->code_version >= steps_code_version(m->s->tasks, task)) {
 			m->hint = index;
 			return true;
 		}
+		has_old_code = true;
 	}
 	m->unfit = task;
+	m->only_code_is_old = has_old_code;
 	return false;
 }
 
@@ -92,6 +98,8 @@ static void add_delivery(struct page *p, const struct session *caller, uint32_t 
 		fact(p, "fit_unknown", 1);
 	if (m.unfit)
 		fact(p, "unfit", 1);
+	if (m.only_code_is_old)
+		fact(p, "needs_version", steps_code_version(s->tasks, m.unfit));
 	if (m.o->broken_task)
 		fact(p, "unreadable", 1);
 }

@@ -19,7 +19,7 @@ struct steps_request {
 	const struct msg_request *m;
 	uint32_t correlation;
 	uint64_t task;
-	bool cut_off; /* for the reply to a worker */
+	struct steps_delivery delivery; /* for the reply to a worker */
 	uint32_t due_below; /* as in struct steps_view */
 	char text[256];
 };
@@ -69,11 +69,26 @@ static void message_applied(struct shard *s, struct pending *p, const struct app
 	reply_applied(p, applied, true);
 }
 
+static void begin_applied(struct shard *s, struct pending *p, const struct applied *applied)
+{
+	const uint32_t code_version = applied->code == ERR_OK ? steps_code_version(s->tasks, p->asked) : 0;
+	if (code_version == 0) {
+		reply_applied(p, applied, false);
+		return;
+	}
+
+	s->answer.kind = FRAME_REPLY;
+	s->answer.reply = (struct msg_reply){ .count = applied->affected, .code_version = code_version };
+	msg_encode(conn_out(p->conn), &s->answer, p->correlation, NULL, 0);
+	conn_touch(p->conn);
+}
+
 static enum err reply_when_applied(struct steps_request *r, enum err e)
 {
-	const bool inbox = r->m->verb == VERB_TASK_SEND;
+	const bool inbox = r->m->verb == VERB_TASK_SEND, begins = r->m->verb == VERB_TASK_JOURNAL;
 	if (e == ERR_OK)
-		confirm_push(r->s, &(struct pending){ .applied = inbox ? message_applied : entries_applied, .origin = APPLIED_ADMIN, .records = 1,
+		confirm_push(r->s, &(struct pending){ .applied = inbox ? message_applied : begins ? begin_applied : entries_applied,
+						      .origin = APPLIED_ADMIN, .records = 1,
 						      .conn = r->c, .correlation = r->correlation, .asked = r->task,
 						      .affected = steps_warning(r->s->tasks, r->task, inbox, r->text) });
 	return e;
@@ -96,9 +111,13 @@ static enum err check_holder(struct steps_request *r)
 static enum err check_lease(struct steps_request *r)
 {
 	const enum err e = check_holder(r);
-	if (e == ERR_OK)
-		steps_heard(r->s->tasks, r->task, r->s->clock.wall_ms);
-	return e;
+	if (e != ERR_OK)
+		return e;
+
+	steps_heard(r->s->tasks, r->task, r->s->clock.wall_ms);
+	if (!r->m->asks_for_steps && !steps_admit_version(r->s->tasks, r->task, r->m->code_version, r->s->clock.wall_ms))
+		return refuse_with(r->text, ERR_STALE_LEASE, "the lease of the task has ended, because a later version of the code has started it");
+	return ERR_OK;
 }
 
 static enum err begin(struct steps_request *r)
@@ -116,7 +135,7 @@ static enum err begin(struct steps_request *r)
 		return unreadable(r, e);
 	const struct span vnet = vnet_of(tasks_queue_name(r->s->tasks, view.queue)), type = types_resolve(r->s->state.types, head.type);
 	const uint64_t key = head.key.len > 0 ? steps_key(r->s->tasks, vnet, submitted.submitter, type, head.key) : 0;
-	return reply_when_applied(r, steps_propose_begin(r->s->tasks, r->s->log, r->task, key, r->text));
+	return reply_when_applied(r, steps_propose_begin(r->s->tasks, r->s->log, r->task, key, r->m->code_version, r->text));
 }
 
 static void reply_arrivals(struct steps_request *r)
@@ -164,9 +183,19 @@ static enum err note_unreached(struct steps_request *r)
 	return ERR_OK;
 }
 
+static enum err note_orderly(struct steps_request *r)
+{
+	const enum err e = check_holder(r);
+	if (e == ERR_OK) {
+		steps_delivery_is_orderly(r->s->tasks, r->task);
+		reply_arrivals(r);
+	}
+	return e;
+}
+
 static enum err next_round(struct steps_request *r, struct step entry)
 {
-	const struct next_round round = { entry, r->m->cursor, r->m->payload };
+	const struct next_round round = { entry, r->m->cursor, r->m->payload, r->m->code_version };
 	const enum err e = steps_propose_continue(r->s->tasks, r->s->log, r->task, round, r->s->clock.wall_ms, r->text);
 	if (e != ERR_EXISTS)
 		return reply_when_applied(r, e);
@@ -181,6 +210,8 @@ static enum err record(struct steps_request *r)
 		return note_unreached(r);
 	if (r->m->running.len > 0 && rest.len == 0)
 		return note_running(r);
+	if (r->m->orderly && rest.len == 0)
+		return note_orderly(r);
 
 	enum err e = check_lease(r);
 	if (e == ERR_OK && r->m->asks_for_steps && rest.len == 0) {
@@ -210,7 +241,8 @@ static uint8_t flags_for(const struct steps_request *r, const struct step *s)
 {
 	const uint64_t features = r->c->session->features;
 	const bool is_displayed = r->m->attempt == 0 && r->m->for_display;
-	return features & FEATURE_STEPS_3 || (is_displayed && features & FEATURE_REPAIRS) ? s->flags : 0;
+	const uint8_t known = features & FEATURE_STEPS_4 ? STEP_FLAGS : STEP_FLAG_FORCED | STEP_FLAG_COMPENSATION;
+	return features & FEATURE_STEPS_3 || (is_displayed && features & FEATURE_REPAIRS) ? s->flags & known : 0;
 }
 
 /* The deadline of a Scheduled entry as a log time. The backoff of a step ends early if an operator has said so. */
@@ -260,7 +292,9 @@ static void reply_page(struct steps_request *r, struct span page, uint32_t arriv
 {
 	r->s->answer.kind = FRAME_REPLY;
 	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0,
-						 .cut_off = r->cut_off };
+						 .code_version = steps_code_version(r->s->tasks, r->task), .cut_off = r->delivery.cut_off,
+						 .cut_off_for_markers = r->delivery.cut_off_for_markers, .hand_backs = r->delivery.hand_backs,
+						 .pass_step = r->delivery.pass_step };
 	msg_encode(conn_out(r->c), &r->s->answer, r->correlation, NULL, 0);
 	conn_touch(r->c);
 }
@@ -311,7 +345,8 @@ static enum err journal(struct steps_request *r)
 		return begin(r);
 	if (by_worker && r->m->cursor == 0 && steps_unapplied(s->tasks, r->task)) /* an earlier attempt may have written it */
 		return ERR_AGAIN;
-	r->cut_off = by_worker && steps_may_be_cut_off(s->tasks, r->task);
+	if (by_worker)
+		r->delivery = steps_delivery_reads(s->tasks, r->task, r->m->cursor);
 
 	struct buf entries = { NULL, 0, 0 };
 	const struct steps_view view = steps_show(s->tasks, r->task);

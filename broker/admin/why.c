@@ -92,10 +92,15 @@ static void say_entry(struct why *w, const struct consumer *x, struct span requi
 		return;
 	}
 	char text[LIMIT_NAME_BYTES + 96];
+	const bool hidden = permit_denied_by_name(w->caller, ACCESS_SEE, reason.worker);
 	if (steps_offered(x->session->features) < steps_needed(w->s->tasks, w->task)) {
-		const bool hidden = permit_denied_by_name(w->caller, ACCESS_SEE, reason.worker);
 		(void)snprintf(text, sizeof text, "it has steps, and the library of worker %s is too old for them",
 			       hidden ? "(hidden)" : x->session->client);
+		reason.kind = WHY_STEP;
+		reason.text = span_str(text);
+	} else if (x->code_version < steps_code_version(w->s->tasks, w->task)) {
+		(void)snprintf(text, sizeof text, "it has started with version %u of its code, and worker %s has version %u",
+			       steps_code_version(w->s->tasks, w->task), hidden ? "(hidden)" : x->session->client, x->code_version);
 		reason.kind = WHY_STEP;
 		reason.text = span_str(text);
 	} else if (!x->session->conn || x->session->conn->starved)
@@ -221,6 +226,20 @@ static void say_steps(struct why *w, const struct steps_view *steps)
 	}
 }
 
+/* Also while a worker is trying it again, because that is likely to end in the same way. */
+static void say_hand_back(struct why *w)
+{
+	const struct hand_back names = steps_hand_back(w->s->tasks, w->task);
+	char text[LIMIT_STEP_WAITS_BYTES + 160];
+	if (names.step.len == 0)
+		return;
+
+	(void)snprintf(text, sizeof text, "it waits for newer code: its last worker did not ask for the version marker \"%.*s\", and did not "
+		       "reach step \"%.*s\" behind it", (int)names.marker.len, (const char *)names.marker.data, (int)names.step.len,
+		       (const char *)names.step.data);
+	say(w, &(struct why_reason){ .kind = WHY_STEP, .text = span_str(text), .value = names.step });
+}
+
 /* Why run-now would be refused for a delayed task, or NULL. */
 static const char *why_delay_stays(const struct why *w, bool is_blocked)
 {
@@ -234,6 +253,7 @@ static void say_state(struct why *w, uint64_t task, const struct task_view *v)
 	const struct session *holder = v->holder ? tasks_holder_ctx(v->holder) : NULL;
 	const struct span worker = holder ? span_str(holder->client) : v->holder ? tasks_holder_name(v->holder) : span_str("");
 	struct queue_info queue;
+	say_hand_back(w);
 	if (v->state == TASK_LEASED || v->state == TASK_STARTED) {
 		say(w, &(struct why_reason){ .kind = WHY_LEASED, .worker = worker, .text = span_str(task_state_name(v->state)) });
 		return;

@@ -31,6 +31,8 @@ static void task_args(struct shard *s, const struct msg_request *m)
 	flag_if_set(s, "tree", m->tree);
 	flag_if_set(s, "run_now", m->verb == VERB_TASK_RETRY && m->state == TASK_SCHEDULED);
 	flag_if_set(s, "force", m->force && m->state != TASK_SCHEDULED);
+	if (m->pass_step.len > 0)
+		audit_text(s, "pass", m->pass_step);
 	flag_if_set(s, "corrected", m->has_payload);
 	audit_text(s, "target", m->target);
 	flag_if_set(s, "by_filter", m->verb == VERB_TASK_ERASE && m->tasks.count == 0);

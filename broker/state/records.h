@@ -48,7 +48,7 @@
 	OF_TASKS(FLOW_LEVELS, 72, "flow levels", FORMATS(3), NO_OPERATION, apply_flow_levels(t, record, live)) \
 	OF_TASKS(KEYS, 73, "keys", FORMATS(3, 4), NO_OPERATION, apply_keys(t, record, out)) \
 	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
-	OF_TASKS(STEP, 78, "step", FORMATS(4, 5, 6), OPERATION_AT(1, 9), apply_step(t, record, live, out)) \
+	OF_TASKS(STEP, 78, "step", FORMATS(4, 5, 6, 7), OPERATION_AT(1, 9), apply_step(t, record, live, out)) \
 	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out)) \
 	OF_TASKS(ROSTER, 86, "roster", FORMATS(6), NO_OPERATION, apply_roster(t, record))
 
@@ -81,6 +81,7 @@ enum {
 	FORMAT_KEPT_KEYS = 6,    /* a redrive that leaves out a task if another one has its unique key, or keeps a cancellation */
 	FORMAT_ROSTER = 6,       /* the workers that a new leader waits for */
 	FORMAT_DETACHED = 6,     /* leases that no session holds */
+	FORMAT_STEPS_4 = 7,      /* the version of a task's code, and uncancellable steps */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

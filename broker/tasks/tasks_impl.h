@@ -241,7 +241,7 @@ struct queue {
 	uint64_t ready, leased, scheduled, dead, proposed;
 	uint64_t detached;              /* of the leased ones: see detached.h */
 	uint64_t failures;              /* attempts that were added to the history of a task */
-	struct { uint64_t done, failures, unreached, unreached_ms; uint32_t failing; } steps; /* see steps/watch.c */
+	struct { uint64_t done, failures, unreached, unreached_ms; uint32_t failing; bool has_versions; } steps; /* see steps/ */
 	struct queue_waits waits;
 	struct { uint64_t last_ms; uint32_t gap_ms, gaps, slot; } pace; /* of its deliveries: see flow/demand.c */
 	struct queue_outcomes outcomes; /* up to its last failure */
@@ -406,6 +406,8 @@ struct tasks {
 		struct map64 journals; /* task -> struct journal */
 		struct map64 by_key;   /* steps_key -> task */
 		struct map64 unreached; /* (v) task -> the name of a step; see steps/watch.c */
+		struct map64 passes;    /* (v) task -> struct pass; see steps/deliveries.c */
+		struct map64 waits;     /* (v) task -> struct wait_reading; see steps/waits.c */
 		struct buf scratch;    /* (v) */
 		uint32_t need_steps_2; /* so many journals do */
 	} steps;

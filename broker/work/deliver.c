@@ -277,6 +277,7 @@ static struct consumer *consumer_new(struct session *session, const struct wire_
 	x->credit = e->credit;
 	x->batch = e->batch > 1 ? (uint16_t)MIN_OF(e->batch, (uint32_t)UINT16_MAX) : 0;
 	x->awaits_start = e->awaits_start;
+	x->code_version = e->code_version;
 	x->sent = MAX_OF(old ? old->sent : 0, e->next ? e->next - 1 : 0);
 	x->sent_at = old ? old->sent_at : 0;
 	x->once_end = old ? old->once_end : 0;

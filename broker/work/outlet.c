@@ -158,6 +158,7 @@ static uint32_t group_index(struct outlet *o)
 struct likeness {
 	const struct dir_line *line;
 	const struct session *session;
+	uint32_t code_version;
 	uint64_t hash;               /* under which its group is, or would be */
 	uint64_t hot[LIMIT_ENTRY_TEXTS]; /* hashes of names, sorted */
 };
@@ -165,7 +166,7 @@ struct likeness {
 static bool same_kind(const struct entry_kind *g, const struct likeness *k)
 {
 	return g->cost == k->line->cost && g->hot_count == k->line->hot_count && span_eq(g->params, k->line->params) &&
-	       span_eq(g->types.text, k->line->types) && g->steps == steps_offered(k->session->features) &&
+	       span_eq(g->types.text, k->line->types) && g->steps == steps_offered(k->session->features) && g->code_version == k->code_version &&
 	       memcmp(g->hot, k->hot, g->hot_count * sizeof *g->hot) == 0 && task_sieve_is_for(g->sieve, k->session, ACCESS_SERVE);
 }
 
@@ -180,6 +181,9 @@ static struct entry_kind *group_find(const struct outlet *o, const struct consum
 	qsort(k->hot, line->hot_count, sizeof *k->hot, by_u64);
 	k->hash = bytes_hash(span_of(k->hot, line->hot_count * sizeof *k->hot), bytes_hash(line->params, line->cost)) | 1;
 	k->session = x->session;
+	k->code_version = x->code_version;
+	if (x->code_version > 0)
+		k->hash = bytes_hash(span_of(&x->code_version, sizeof x->code_version), k->hash) | 1;
 	if (line->types.len > 0)
 		k->hash = bytes_hash(line->types, k->hash) | 1;
 	if (!task_sieve_is_for(NULL, x->session, ACCESS_SERVE))
@@ -220,6 +224,7 @@ static struct entry_kind *group_new(struct shard *s, struct outlet *o, const str
 	g->sieve = task_sieve_new(x->session, ACCESS_SERVE, o->queue);
 	o->sieves += g->sieve != NULL;
 	g->steps = (uint8_t)steps_offered(x->session->features);
+	g->code_version = x->code_version;
 	o->lacking_steps += g->steps < STEPS_1;
 	o->lacking_steps_2 += g->steps < STEPS_2;
 	g->hot_count = x->line->hot_count;

@@ -39,6 +39,7 @@ struct entry_kind {
 	uint32_t asked;         /* slots below have been asked for; further ones only where it is not `asking` */
 	bool asking;
 	uint8_t steps;          /* enum steps_level: what its workers can do */
+	uint32_t code_version;  /* of its entries */
 };
 
 /* Ordinary tasks whose turn has come, behind at-most-once tasks whose leases are not yet durable. */

@@ -9,10 +9,15 @@ enum { PASSES_PER_PEEK = 64, RESULTS_PER_PAGE = 256, RESULT_PAGES_MAX = 8 };
 
 struct asking { struct shard *s; struct outlet *o; };
 
-bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
+bool restricted_allows(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
 {
 	return type_set_takes(&g->types, s, o->queue, task) && (!g->sieve || task_sieve_passes(g->sieve, task)) &&
 	       (g->steps == STEPS_2 || g->steps >= steps_needed(s->tasks, task));
+}
+
+bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
+{
+	return restricted_allows(s, o, g, task) && g->code_version >= steps_code_version(s->tasks, task);
 }
 
 /* Refuses a task only because of its type: outlet_peek itself deals with a slot that no group fits. */
@@ -36,6 +41,8 @@ static bool takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 		*bin += type_set_find(&a->o->named, a->s, a->o->queue, task);
 	if (any && a->o->lacking_steps_2 > 0)
 		*bin ^= (uint64_t)steps_needed(a->s->tasks, task) << 62;
+	if (any)
+		*bin ^= steps_code_version(a->s->tasks, task) * 0x9e3779b97f4a7c15u; /* spreads it over the bits of the others */
 	return !any;
 }
 

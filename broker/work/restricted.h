@@ -1,5 +1,5 @@
 /* broker/work/restricted.h: delivery from a queue with several task types, to workers that name some of them or that a rule denies
- * some of them (ADR 50). In the same way, tasks with steps pass by the workers of older libraries.
+ * some of them (ADR 50). In the same way, tasks with steps pass by the workers of older libraries, and of older code.
  *
  * The entries of a restricted principal form groups of their own (outlet.h), each with a task_sieve. While a mixed queue has such a group,
  * tasks that no entry with credit may take are passed over: they move aside once, and keep their place for the other workers. */
@@ -12,10 +12,13 @@
 static inline bool restricted_applies(const struct shard *s, const struct outlet *o)
 {
 	return o->typed > 0 || (o->sieves > 0 && tasks_mixed_from(s->tasks, o->queue) != UINT64_MAX) ||
-	       (o->lacking_steps > 0 && steps_any(s->tasks)) || (o->lacking_steps_2 > 0 && steps_any_needs_2(s->tasks));
+	       (o->lacking_steps > 0 && steps_any(s->tasks)) || (o->lacking_steps_2 > 0 && steps_any_needs_2(s->tasks)) ||
+	       steps_queue_has_versions(s->tasks, o->queue);
 }
 
-/* Do the group's types and rules let it take this task? */
+/* Do the group's types, rules and library let it take this task? */
+bool restricted_allows(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task);
+/* The same, and is its code recent enough? */
 bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task);
 
 /* As outlet_peek. If it returns false and sets *unfinished, it has used up its time and must be called again. */

@@ -26,6 +26,7 @@ struct consumer {
 	struct dir_line *line; /* what was declared; a reference */
 	uint32_t entry, queue, credit;
 	uint32_t automatic_prefetch; /* Entry.automatic_prefetch; siblings have the same */
+	uint32_t code_version;       /* Entry.code_version */
 	uint16_t batch;      /* Entry.batch; 0: it takes single tasks */
 	uint8_t bucket;
 	bool awaits_start : 1; /* Entry.awaits_start */

@@ -28,7 +28,7 @@ struct log;
 
 /* Formats of a store (docs/diskformat.md). A new store has LOG_FORMAT_FIRST. A member of a cluster, and a store in which loss was accepted,
  * have at least LOG_FORMAT. This version reads formats up to LOG_FORMAT_NEWEST. */
-enum { LOG_RECORD_HEADER = 16, LOG_FORMAT_FIRST = 1, LOG_FORMAT = 2, LOG_FORMAT_NEWEST = 6 };
+enum { LOG_RECORD_HEADER = 16, LOG_FORMAT_FIRST = 1, LOG_FORMAT = 2, LOG_FORMAT_NEWEST = 7 };
 enum { LOG_SKIP_BYTES = 32 << 10 };  /* fewer unwanted bytes between two records cost less to read than a second read does */
 enum { LOG_IMAGE_ABOVE = 1 << 20 }; /* bytes of state; making less takes no longer than a second process does */
 

@@ -375,11 +375,10 @@ static enum err check_stays_cancelled(const struct repair *r, struct repair_hold
 	return e;
 }
 
-enum err repair_retry(const struct repair *r, uint32_t *records)
+static enum err retry(const struct repair *r, uint32_t *records)
 {
 	struct shard *s = r->c->s;
 	const struct repair_hold hold = repair_hold_of(s->tasks, r->task);
-	*records = 0;
 
 	/* With the other holds, a reset first looks for a step that it can name. */
 	if (r->m->from_step.len > 0 && hold.strength != HOLD_ALWAYS) {
@@ -407,6 +406,40 @@ enum err repair_retry(const struct repair *r, uint32_t *records)
 	return (r->m->force ? steps_propose_forced_retry : tasks_propose_retry)(s->tasks, s->log, r->task, records, r->text);
 }
 
+static enum err check_pass(const struct repair *r)
+{
+	struct shard *s = r->c->s;
+	if (!step_name_ok(r->m->pass_step))
+		return refuse_with(r->text, ERR_INVALID_INPUT, "the name of a step must have 1 to 255 bytes and no control character");
+	if (r->m->tasks.count > 1 || r->m->from_step.len > 0 || r->m->state == TASK_SCHEDULED)
+		return refuse_with(r->text, ERR_INVALID_INPUT, "a retry that passes a step takes one task, and neither a state nor a step to go from");
+
+	const enum err e = repair_check_pass(s->tasks, s->log, r->task, r->m->pass_step);
+	if (e == ERR_AGAIN && r->c->traffic->retries >= READ_RETRIES)
+		return refuse_with(r->text, ERR_UNAVAILABLE, "the error of task %llu cannot be read from the disk now; try again",
+				   (unsigned long long)r->task);
+	if (e == ERR_WRONG_STATE)
+		return refuse(r, "it has not stopped at that step; name the step from its error step_unreached, or the one that task why shows");
+	return e;
+}
+
+enum err repair_retry(const struct repair *r, uint32_t *records)
+{
+	struct tasks *t = r->c->s->tasks;
+	struct task_view view;
+	const bool passes = r->m->pass_step.len > 0;
+	*records = 0;
+	enum err e = passes ? check_pass(r) : ERR_OK;
+
+	/* A task that waits for newer code is delivered now and then, so it may need no waking. */
+	const bool is_awake = passes && tasks_show(t, r->task, &view) && view.state != TASK_SCHEDULED && view.state < TASK_DONE;
+	if (e == ERR_OK && !is_awake)
+		e = retry(r, records);
+	if (e == ERR_OK)
+		steps_set_pass(t, r->task, r->m->pass_step);
+	return e;
+}
+
 /* Here `force` overrides no hold. It tells an operator's request from that of a worker, which only wakes its own task. */
 enum err repair_run_now(const struct repair *r, uint32_t *records)
 {
@@ -415,6 +448,8 @@ enum err repair_run_now(const struct repair *r, uint32_t *records)
 	const struct repair_hold hold = repair_hold_of_waiting(s->tasks, r->task);
 	*records = 0;
 
+	if (r->m->pass_step.len > 0)
+		return check_pass(r);
 	if (is_of_operator && hold.strength != HOLD_NONE)
 		return refuse_held(r, hold);
 	return tasks_propose_run_now(s->tasks, s->log, r->task, is_of_operator, records, r->text);
@@ -484,6 +519,9 @@ enum err repair_check_rerun(const struct repair *r, struct rerun_source source, 
 {
 	if (source.state < TASK_DONE) /* a correction, which is refused for a task with steps and for its children */
 		return ERR_OK;
+
+	if (repair_prepare(r->c->s->tasks, r->c->s->log, r->task) == ERR_AGAIN && r->c->traffic->retries < READ_RETRIES)
+		return ERR_AGAIN;
 
 	/* A rerun starts over, and so does not go past the task's own compensation. What it repeats decides. */
 	const struct repair_hold hold = repair_hold_of(r->c->s->tasks, r->task);

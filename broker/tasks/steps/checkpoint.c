@@ -1,9 +1,9 @@
 /* broker/tasks/steps/checkpoint.c: the journals as part 30 of a checkpoint. docs/diskformat.md has the layout. */
 #include "journal.h"
 
-enum { SECTION_VERSION = 1, SECTION_REVISED = 2, SECTION_MARKS = 3 };
+enum { SECTION_VERSION = 1, SECTION_REVISED = 2, SECTION_MARKS = 3, SECTION_STATED = 4 };
 enum { FLAG_BEGUN = 1, FLAG_SUSPENDED = 2, FLAG_CANCELLED = 4, FLAG_REVISED = 8, FLAG_NEEDS_STEPS_2 = 16, FLAG_CLOSED = 32,
-       FLAG_MARKS = 64 };
+       FLAG_MARKS = 64, FLAG_CODE_VERSION = 128, FLAG_UNCANCELLABLE = 256 };
 
 struct stored_journal { uint64_t task; uint32_t flags; uint16_t charge_count, child_key_count; struct journal_counts n; };
 
@@ -24,6 +24,8 @@ static uint32_t flags_of(const struct hot *h, const struct journal *j)
 	flags |= j->needs_steps_2 ? FLAG_NEEDS_STEPS_2 : 0;
 	flags |= j->closed ? FLAG_CLOSED : 0;
 	flags |= j->has_marks ? FLAG_MARKS : 0;
+	flags |= j->has_code_version ? FLAG_CODE_VERSION : 0;
+	flags |= j->has_uncancellable ? FLAG_UNCANCELLABLE : 0;
 	return flags;
 }
 
@@ -46,9 +48,11 @@ void steps_put(const struct tasks *t, struct buf *out)
 		}
 		if (j->has_marks) {
 			const struct stored_marks marks = { j->compensation, j->failure_stays, j->disowned, j->has_disowned, j->newcomer_count };
-			version = SECTION_MARKS;
+			version = MAX_OF(version, (uint64_t)SECTION_MARKS);
 			buf_append(out, &marks, sizeof marks);
 		}
+		if (j->has_code_version || j->has_uncancellable)
+			version = SECTION_STATED;
 		buf_append(out, j->parts, journal_offset(j, LIST_END));
 	}
 
@@ -113,7 +117,8 @@ static bool get_journal(struct tasks *t, struct reader *r)
 		return false;
 	struct journal loaded = { .n = stored.n, .charge_count = stored.charge_count, .child_key_count = stored.child_key_count,
 				  .generation = revision.generation, .child_count = (uint16_t)revision.child_count,
-				  .cancelled = stored.flags & FLAG_CANCELLED, .closed = stored.flags & FLAG_CLOSED };
+				  .cancelled = stored.flags & FLAG_CANCELLED, .closed = stored.flags & FLAG_CLOSED,
+				  .has_code_version = stored.flags & FLAG_CODE_VERSION, .has_uncancellable = stored.flags & FLAG_UNCANCELLABLE };
 	if (stored.flags & FLAG_MARKS && !get_marks(r, &loaded))
 		return false;
 	const struct span lists = read_bytes(r, journal_offset(&loaded, LIST_END));
@@ -130,6 +135,8 @@ static bool get_journal(struct tasks *t, struct reader *r)
 	h->suspended = stored.flags & FLAG_SUSPENDED;
 	h->compensates = j->cancelled;
 	journal_index(t, h->task, j->n.key);
+	if (j->has_code_version)
+		queue_note_code_version(t, h);
 	if (stored.flags & FLAG_REVISED)
 		journal_revise(t, j, stored.flags & FLAG_NEEDS_STEPS_2);
 	watch_failing(t, h, j, h->final == TASK_UNKNOWN && h->suspended && journal_wait(j, STEP_RUN).data);
@@ -150,6 +157,8 @@ uint32_t steps_format(struct span section)
 {
 	struct reader r = { .rest = section };
 	const uint64_t version = read_u64(&r);
+	if (version == SECTION_STATED)
+		return FORMAT_STEPS_4;
 	if (version == SECTION_MARKS)
 		return FORMAT_STEPS_3;
 	return version == SECTION_REVISED ? FORMAT_STEPS_2 : FORMAT_STEPS;
@@ -159,7 +168,7 @@ enum err steps_get(struct tasks *t, struct span section, char text[256])
 {
 	struct reader r = { .rest = section };
 	const uint64_t version = read_u64(&r);
-	bool valid = version >= SECTION_VERSION && version <= SECTION_MARKS;
+	bool valid = version >= SECTION_VERSION && version <= SECTION_STATED;
 	while (valid && r.rest.len > 0)
 		valid = get_journal(t, &r);
 	if (valid)

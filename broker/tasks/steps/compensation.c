@@ -1,7 +1,7 @@
 /* broker/tasks/steps/compensation.c: what apply learns from the entries that are marked as compensation. See repairs.h for its use.
  *
  * Marked steps also occur in a run that goes well, for example to release a lock. So they count as the task's compensation only until
- * it takes an unmarked step again.
+ * it takes an unmarked step again. An uncancellable step has no effect on any of this.
  *
  * Invariants
  *  1. All of this state is zero unless journal.has_marks is set. That takes a record of format 6, so no older node has to agree on it.
@@ -90,7 +90,7 @@ void compensation_count(struct tasks *t, struct journal *j, uint64_t task, struc
 		if (s.flags & STEP_FLAG_COMPENSATION) {
 			count_marked(j, &s.e);
 			compensates |= step_kind_has_effect(s.e.kind);
-		} else if (s.e.state != TASK_CANCELLED) {
+		} else if (s.e.state != TASK_CANCELLED && !(s.flags & STEP_FLAG_UNCANCELLABLE)) {
 			set_compensation(j, COMPENSATION_NONE);
 		}
 	}

@@ -111,7 +111,8 @@ enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task,
 	buf_free(&blobs);
 
 	const struct rec_step rec = {
-		.version = REC_STEP_2, .op = STEP_OP_CONTINUE, .needs_steps_2 = true, .count = 1, .task = task, .generation = j->generation,
+		.version = round.code_version > 0 ? REC_STEP_4 : REC_STEP_2, .op = STEP_OP_CONTINUE, .needs_steps_2 = true, .count = 1,
+		.task = task, .extra = round.code_version, .generation = j->generation,
 	};
 	e = step_propose(t, log, rec, buf_span(body), text);
 	if (e == ERR_OK)
@@ -279,6 +280,8 @@ enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span
 
 	journal_charge(t, j, round.owner, (uint64_t)j->n.bytes + j->n.message_bytes);
 	journal_revise(t, j, true);
+	if (rec->version == REC_STEP_4)
+		journal_set_code_version(t, h, j, (uint32_t)rec->extra);
 	j->generation++;
 	steps_progress(t, h);
 	return ERR_OK;

@@ -100,6 +100,8 @@ void journal_free(struct tasks *t, struct hot *h)
 	t->steps.need_steps_2 -= j->needs_steps_2;
 	watch_failing(t, h, j, false);
 	watch_drop_unreached(t, h->task);
+	steps_set_pass(t, h->task, span_of(NULL, 0));
+	waits_forget(t, h->task);
 	journal_unpin(t, j, 0, j->n.part_count);
 	journal_count_charges(t, j, -1);
 	blobs_drop_task(t->blobs, BLOB_OF_YIELD, h->task, t->time_ms);
@@ -117,6 +119,8 @@ void steps_free(struct tasks *t)
 	map64_free(&t->steps.journals, &t->memory);
 	map64_free(&t->steps.by_key, &t->memory);
 	map64_free(&t->steps.unreached, &t->memory);
+	map64_free(&t->steps.passes, &t->memory);
+	map64_free(&t->steps.waits, &t->memory);
 	buf_free(&t->steps.scratch);
 }
 
@@ -222,8 +226,7 @@ void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
 	h->suspended = s->item.verb == REPORT_RELEASE && !r.failed;
 	j->n.children = h->suspended ? (uint16_t)MIN_OF(suspend.children, (uint32_t)UINT16_MAX) : 0;
 	set_waits(t, j, h->suspended ? r.rest : span_of(NULL, 0));
-	j->rests = t->begun && h->suspended;
-	j->first_reader = 0;
+	delivery_ended(t, h, j);
 	watch_failing(t, h, j, h->suspended && suspend.delay_ms > 0 && journal_wait(j, STEP_RUN).data);
 	if (!h->suspended)
 		return;
@@ -358,11 +361,11 @@ static bool closes_too_late(const struct journal *j, struct span entries)
 	return step_next(&entries, &s) && closes_inbox(&s) && !j->closed && s.e.ref != j->n.arrivals;
 }
 
-/* A marked step is listed before it runs. That must not halve the number of steps that fit, so it has a limit of its own. */
+/* A step with a flag is listed before it runs. That must not halve the number of steps that fit, so it has a limit of its own. */
 static bool is_free_listing(const struct journal *j, const struct step *s)
 {
 	const uint32_t uncounted = j->n.entries - j->n.arrivals - j->n.written;
-	return s->flags & STEP_FLAG_COMPENSATION && step_is_listing(&s->e) && uncounted <= LIMIT_STEP_ENTRIES;
+	return s->flags & (STEP_FLAG_COMPENSATION | STEP_FLAG_UNCANCELLABLE) && step_is_listing(&s->e) && uncounted <= LIMIT_STEP_ENTRIES;
 }
 
 static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step *s, bool live)
@@ -414,8 +417,10 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 	j = journal_make(t, h);
 	if (rec->version >= REC_STEP_2)
 		journal_revise(t, j, rec->needs_steps_2);
-	if (rec->version >= REC_STEP_3)
+	if (rec->version == REC_STEP_3 || (rec->version == REC_STEP_4 && rec->extra))
 		journal_mark(t, j);
+	if (rec->version == REC_STEP_4)
+		j->has_uncancellable = true;
 	if (j->has_marks && !message)
 		compensation_count(t, j, rec->task, entries);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
@@ -429,16 +434,23 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 	return ERR_OK;
 }
 
-static enum err apply_begin(struct tasks *t, const struct rec_step *rec)
+static enum err apply_begin(struct tasks *t, const struct rec_step *rec, struct span body)
 {
 	uint32_t class;
-	struct hot *h;
+	struct hot *h = hot_find(t, rec->task);
+	if (h)
+		h->begins_steps = false;
 	if (!task_open(t, rec->task, &class, &h))
 		return ERR_STALE_LEASE;
 	h = task_object(t, rec->task);
 	struct journal *j = journal_make(t, h);
+	if (!h->has_steps && rec->version == REC_STEP_4) {
+		uint32_t code_version = 0;
+		read_into(&(struct reader){ .rest = body }, &code_version, sizeof code_version);
+		journal_set_code_version(t, h, j, code_version);
+	}
 	if (!h->has_steps && t->begun) {
-		j->rests = true;
+		j->rests = j->rests_for_markers = true;
 		j->first_reader = h->acquired;
 	}
 	j->n.key = rec->extra;
@@ -488,7 +500,7 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 	}
 
 	if (rec.op == STEP_OP_BEGIN)
-		out->code = (uint16_t)apply_begin(t, &rec);
+		out->code = (uint16_t)apply_begin(t, &rec, r.rest);
 	else if (rec.op == STEP_OP_CONTINUE)
 		out->code = (uint16_t)apply_continue(t, &rec, r.rest, record->addr, live);
 	else

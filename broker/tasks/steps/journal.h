@@ -11,16 +11,18 @@
 
 enum { REC_STEP_2 = 2 }; /* the version that format 5 adds. It makes the journal `revised` */
 enum { REC_STEP_3 = 3 }; /* the version that format 6 adds. Its entries may have flags, and it has the operations after RESET */
+enum { REC_STEP_4 = 4 }; /* the version that format 7 adds, for the version of the code and for uncancellable steps */
 enum rec_step_op {
 	STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET,
 	STEP_OP_FORCE, STEP_OP_RUN_NOW, STEP_OP_DISOWN,
 };
-struct rec_step { /* `count` entries follow, or the ids (u64) of a DISOWN */
+struct rec_step { /* `count` entries follow, or the ids (u64) of a DISOWN. In version 4, the code's version (u32) follows a BEGIN */
 	uint8_t version, op, compacts;
 	uint8_t needs_steps_2; /* a worker without FEATURE_STEPS_2 would misread the journal from here on */
 	uint32_t count;
 	uint64_t task;
-	/* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry. RESET: 1 if it is forced */
+	/* BEGIN: the steps_key. MESSAGE: the hash of its idempotency key. MERGE: the number of its first entry. RESET: 1 if it is forced.
+	 * In version 4, PUT: 1 if it gives the journal marks, as version 3 always does. CONTINUE: the version of the code */
 	uint64_t extra;
 	union {
 		uint64_t owner;      /* PUT and MESSAGE: whose stored bytes the entries count as; 0 = nobody's */
@@ -65,6 +67,7 @@ enum journal_list {
 	LIST_CHILDREN,   /* pairs, ascending, of the few tasks that children.c describes */
 	LIST_NEWCOMERS,  /* ids of the children that were accepted since `has_disowned` was set last */
 	LIST_MARKS,      /* one struct journal_marks, with has_marks */
+	LIST_VERSION,    /* the version of the code (u64), with has_code_version */
 	LIST_IDS,        /* hashes of the idempotency keys of its messages */
 	LIST_WAITS,      /* the lines of the last suspension */
 	LIST_END,
@@ -107,7 +110,11 @@ struct journal {
 	uint8_t stop : 2;       /* (v) enum journal_stop */
 	uint32_t newcomer_count;
 	uint32_t first_reader;  /* (v) the first attempt that has had the journal since then; 0 = none */
-	uint32_t unapplied;     /* (v) proposed records of its workers */
+	uint32_t unapplied : 24; /* (v) proposed records of its workers */
+	uint32_t hand_backs : 5; /* (v) see deliveries.c */
+	bool rests_for_markers : 1; /* (v) as rests, but orderly deliveries may have followed */
+	bool has_code_version : 1;
+	bool has_uncancellable : 1; /* an entry has had that flag, which needs format 7 */
 };
 
 static inline struct journal *journal_of(const struct tasks *t, uint64_t task) { return task ? ids_get(&t->steps.journals, task) : NULL; }
@@ -181,6 +188,24 @@ void compensation_ended(struct journal *j, const struct settlement *s);
 /* Disowns the tasks in this list of ids (u64) and their descendants, and frees the list. */
 void compensation_disown(struct tasks *t, struct buf *ids, enum disowned why);
 void compensation_inherit(struct tasks *t, const struct hot *child); /* call it after steps_child_submitted, for any task with a parent */
+
+/* ---- deliveries.c ---- */
+
+/* A delivery has ended, and the task stays open. Call it once hot.suspended and the lines of the suspension are set. */
+void delivery_ended(const struct tasks *t, const struct hot *h, struct journal *j);
+
+/* ---- versions.c ---- */
+
+void journal_set_code_version(struct tasks *t, const struct hot *h, struct journal *j, uint32_t version);
+void queue_note_code_version(struct tasks *t, const struct hot *h); /* this task has one */
+
+/* ---- waits.c ---- */
+
+/* As in struct journal_marks, which the journal must have. After waits_read, they leave out each wait whose children have all succeeded. */
+struct wait_times { uint64_t ended_ms, acted_ms; };
+struct wait_times waits_times(const struct tasks *t, uint64_t task);
+enum err waits_read(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK; /* ERR_OK or ERR_AGAIN */
+void waits_forget(struct tasks *t, uint64_t task);
 
 /* ---- generation.c ---- */
 

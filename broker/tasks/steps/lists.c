@@ -9,6 +9,7 @@ size_t journal_offset(const struct journal *j, enum journal_list list)
 					 j->child_count * sizeof(struct journal_pair),
 					 j->newcomer_count * sizeof(uint64_t),
 					 j->has_marks ? sizeof(struct journal_marks) : 0,
+					 j->has_code_version ? sizeof(uint64_t) : 0,
 					 j->n.id_count * sizeof(uint64_t),
 					 j->n.waits_size };
 	size_t offset = 0;

@@ -30,6 +30,10 @@ enum err step_propose(struct tasks *t, struct log *log, struct rec_step rec, str
 					       "has not been reached yet; upgrade or start that node");
 	if (rec.version == REC_STEP_2 && !tasks_may_write(t, FORMAT_STEPS_2))
 		return refuse_with(text, ERR_UNSUPPORTED, NEEDS_STEPS_2);
+	if (rec.version == REC_STEP_4 && !tasks_may_write(t, FORMAT_STEPS_4))
+		return refuse_with(text, ERR_UNSUPPORTED, "%s needs version 0.7.0 on every node of the cluster, and one node is older or has not been "
+				   "reached yet; upgrade or start that node, and then retry the task",
+				   rec.op == STEP_OP_PUT ? "an uncancellable step" : "a function with a version");
 	if (!step_record_append(log, rec, entries))
 		return refuse_batch_full(text);
 	if (rec.op < STEP_OP_MERGE && rec.owner)
@@ -59,27 +63,19 @@ void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
 	beat(t, hot_find(t, task), now_ms);
 }
 
-/* The last attempt is left to the compensation, in case it is the step that hangs or kills its workers. So are all attempts after a retry
- * that has kept the cancellation. Its Redrive removes the last Cancelled outcome, so that step would look like one that was cut off. */
-bool steps_may_be_cut_off(struct tasks *t, uint64_t task)
-{
-	const struct hot *h = hot_find(t, task);
-	struct journal *j = journal_of(t, task);
-	if (j->first_reader == 0)
-		j->first_reader = h->acquired;
-
-	const bool follows_rest = j->rests && j->first_reader == h->acquired;
-	const bool is_cancelled_again = j->has_marks && journal_marks(j)->cancelled_again;
-	return !follows_rest && !is_cancelled_again && !is_last_attempt(t, h);
-}
-
-enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256])
+enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, uint32_t code_version, char text[256])
 {
 	struct hot *h = hot_find(t, task);
 	if (h->cancelling)
 		return refuse_with(text, ERR_CANCELLED, "the task was cancelled before its first step");
-	enum err e = step_propose(t, log, (struct rec_step){ .op = STEP_OP_BEGIN, .task = task, .extra = key }, span_of(NULL, 0), text);
-	h->begins_steps = h->begins_steps || e == ERR_OK;
+
+	/* The worker of an earlier delivery has begun them, and its version counts. */
+	if (h->begins_steps)
+		return ERR_AGAIN;
+
+	const struct rec_step rec = { .version = code_version > 0 ? REC_STEP_4 : REC_VERSION, .op = STEP_OP_BEGIN, .task = task, .extra = key };
+	const enum err e = step_propose(t, log, rec, span_of(&code_version, code_version > 0 ? sizeof code_version : 0), text);
+	h->begins_steps = e == ERR_OK;
 	return e;
 }
 
@@ -109,7 +105,7 @@ static enum err check_entry(const struct tasks *t, const struct hot *h, const st
 {
 	if (s->e.kind == STEP_NONE || s->e.kind > STEP_CLOSE || !is_step_state(s->e.state))
 		return refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a kind or a state that a worker cannot write");
-	if (s->flags & ~STEP_FLAG_COMPENSATION)
+	if (s->flags != 0 && s->flags != STEP_FLAG_COMPENSATION && s->flags != STEP_FLAG_UNCANCELLABLE)
 		return refuse_with(text, ERR_INVALID_INPUT, "a journal entry has a flag that a worker cannot set");
 	if (s->e.kind == STEP_CLOSE && s->e.state == TASK_DONE && !is_alone)
 		return refuse_with(text, ERR_INVALID_INPUT, "an entry that closes the inbox must be the only one of its request");
@@ -144,6 +140,7 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	const struct hot *h = hot_find(t, task);
 	struct journal *j = journal_of(t, task);
 	struct rec_step rec = { .op = STEP_OP_PUT, .task = task, .owner = owner_of(t, task) };
+	bool gives_marks = false, has_uncancellable = false;
 	enum err e = ERR_OK;
 	if (!h->has_steps)
 		return refuse_with(text, ERR_WRONG_STATE, "a worker must read the journal before it adds to it");
@@ -154,17 +151,26 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 		e = check_entry(t, h, &s, rec.count == 0 && entries.len == 0, text);
 		if (steps_offered(features) == STEPS_2 || s.e.kind > STEP_WAIT)
 			choose_version(t, j, &s, &rec);
-		if (s.flags && tasks_may_write(t, FORMAT_STEPS_3))
-			rec.version = REC_STEP_3;
-		else /* during an upgrade, a refund without its mark is better than none */
+
+		/* During an upgrade, a refund without its mark is better than none. */
+		if (s.flags == STEP_FLAG_COMPENSATION && !tasks_may_write(t, FORMAT_STEPS_3))
 			s.flags = 0;
-		if (rec.version != REC_STEP_3 && may_lead_to_compensation(t, task, &s, features))
-			rec.version = REC_STEP_3;
+		gives_marks = gives_marks || s.flags == STEP_FLAG_COMPENSATION || may_lead_to_compensation(t, task, &s, features);
+		has_uncancellable = has_uncancellable || s.flags == STEP_FLAG_UNCANCELLABLE;
+
 		s.e.time_ms = now_ms;
 		if (s.e.state == TASK_SCHEDULED && s.e.ref != STEP_NO_DEADLINE)
 			s.e.ref = delay_end_ms(t, now_ms, s.e.ref);
 		step_append(&t->steps.scratch, s);
 	}
+
+	if (has_uncancellable) {
+		rec.version = REC_STEP_4;
+		rec.extra = gives_marks;
+	} else if (gives_marks) {
+		rec.version = REC_STEP_3;
+	}
+
 	if (e == ERR_OK && (entries.len > 0 || rec.count == 0))
 		e = refuse_with(text, ERR_INVALID_INPUT, "the request does not consist of whole journal entries");
 	if (e == ERR_OK)

@@ -180,6 +180,8 @@ enum err steps_read_places(struct log *log, struct span *places, size_t bytes_ma
 
 static uint8_t version_of(const struct journal *j)
 {
+	if (j->has_uncancellable)
+		return REC_STEP_4;
 	if (j->has_marks)
 		return REC_STEP_3;
 	return j->revised ? REC_STEP_2 : REC_VERSION;

@@ -17,12 +17,14 @@ static const char *reaction_to(struct tasks *t, const struct hot *parent, const 
 	if (!j->has_marks)
 		return NULL;
 
+	const struct wait_times waits = waits_times(t, parent->task);
+
 	/* Once a step follows a wait, even a retry of the parent replays the failure that the wait has given it. */
 	if (parent->final != TASK_UNKNOWN) {
-		const bool has_acted = journal_marks(j)->wait_acted_ms >= child->settled_ms && task_can_redrive(t, parent->task);
+		const bool has_acted = waits.acted_ms >= child->settled_ms && task_can_redrive(t, parent->task);
 		return has_acted ? "its parent or an ancestor has acted on the failure, and may compensate when it is retried" : NULL;
 	}
-	if (journal_marks(j)->wait_ended_ms >= child->settled_ms)
+	if (waits.ended_ms >= child->settled_ms)
 		return "its parent or an ancestor has already seen the failure, and may be about to compensate";
 
 	/* Its worker can read the failure at any moment, and refund before a retry of the child is in its journal. */
@@ -46,6 +48,19 @@ static const char *reaction_above(struct tasks *t, const struct hot *child)
 			break;
 	}
 	return NULL;
+}
+
+/* Reads the journals whose waits reaction_above would otherwise hold against the child. */
+static enum err read_waits_above(struct tasks *t, struct log *log, const struct hot *child)
+{
+	enum err e = ERR_OK;
+	for (const struct hot *parent; child && child->final != TASK_UNKNOWN && (parent = steps_parent(t, child)) != NULL; child = parent) {
+		const struct journal *j = journal_of(t, parent->task);
+		const bool has_waited_since = j->has_marks && journal_marks(j)->wait_ended_ms >= child->settled_ms;
+		if (has_waited_since && task_can_redrive(t, child->task) && waits_read(t, log, parent->task) == ERR_AGAIN)
+			e = ERR_AGAIN;
+	}
+	return e;
 }
 
 static struct repair_hold hold_of_disowned(const struct hot *h, const struct journal *j)
@@ -120,10 +135,31 @@ static bool has_unfinished_cancellation(const struct tasks *t, uint64_t task)
 	return end == TASK_DEAD || end == TASK_FAILED || end == TASK_LOST;
 }
 
-enum err repair_cancellation_read(struct tasks *t, struct log *log, uint64_t task)
+enum err repair_prepare(struct tasks *t, struct log *log, uint64_t task)
 {
+	const struct hot *h = task ? hot_find(t, task) : NULL;
 	struct journal *j = journal_of(t, task);
-	return has_unfinished_cancellation(t, task) && j->stop == STOP_UNREAD ? read_stop(log, hot_find(t, task), j) : ERR_OK;
+	if (has_unfinished_cancellation(t, task) && j->stop == STOP_UNREAD && read_stop(log, h, j) == ERR_AGAIN)
+		return ERR_AGAIN;
+	return read_waits_above(t, log, h);
+}
+
+enum err repair_check_pass(struct tasks *t, struct log *log, uint64_t task, struct span step)
+{
+	if (!steps_begun(t, task))
+		return ERR_WRONG_STATE;
+
+	const struct hot *h = hot_find(t, task);
+	if (h->final == TASK_UNKNOWN)
+		return span_eq(steps_hand_back(t, task).step, step) ? ERR_OK : ERR_WRONG_STATE;
+
+	struct log_record record;
+	const enum err e = h->result_addr ? lone_record_fetch(log, h->result_addr, &record) : ERR_NOT_FOUND;
+	if (e == ERR_AGAIN || e == ERR_RESOURCE_EXHAUSTED)
+		return ERR_AGAIN;
+
+	const struct cause cause = e == ERR_OK ? stored_cause(settle_record_detail(&record, task).log) : no_cause();
+	return cause_is(cause, REASON_STEP_UNREACHED) && span_eq(cause.subject, step) ? ERR_OK : ERR_WRONG_STATE;
 }
 
 bool repair_keeps_cancellation(const struct tasks *t, uint64_t task)
@@ -149,7 +185,7 @@ struct repair_hold repair_hold_of_retry(struct tasks *t, uint64_t task)
 
 enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out)
 {
-	const enum err e = repair_cancellation_read(t, log, task);
+	const enum err e = repair_prepare(t, log, task);
 	*out = repair_hold_of_retry(t, task);
 	if (e == ERR_AGAIN)
 		return e;

@@ -22,9 +22,12 @@ struct repair_hold {
 	const char *text; /* static. It continues "the task cannot be retried: " */
 };
 
+/* Reads what the next two need from the log: the error of a cancelled task, and the waits of its parent. Without it they may hold more.
+ * ERR_AGAIN: that is being read. */
+enum err repair_prepare(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK;
 /* The strongest hold that memory knows of. A task that cannot be retried has none. */
 struct repair_hold repair_hold_of(struct tasks *t, uint64_t task);
-/* The same for a retry that is no reset, and so may keep a cancellation. Call repair_cancellation_read first. */
+/* The same for a retry that is no reset, and so may keep a cancellation. */
 struct repair_hold repair_hold_of_retry(struct tasks *t, uint64_t task);
 /* The same, but it also reads the error of a dead letter. ERR_AGAIN: that is being read. */
 enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struct repair_hold *out) MUST_CHECK;
@@ -32,11 +35,13 @@ enum err repair_hold_read(struct tasks *t, struct log *log, uint64_t task, struc
 struct repair_hold repair_hold_of_waiting(struct tasks *t, uint64_t task);
 
 /* A task that has failed while it was being cancelled stays cancelled when it is retried, or it would go forward instead of compensating.
- * The exception is an error with the reason cancelled_after_failure, so read that first. ERR_AGAIN as above. */
-enum err repair_cancellation_read(struct tasks *t, struct log *log, uint64_t task) MUST_CHECK;
+ * The exception is an error with the reason cancelled_after_failure, so call repair_prepare first. */
 bool repair_keeps_cancellation(const struct tasks *t, uint64_t task);
 /* In apply, which knows no error: redrive_task, and a cancellation that the task has not finished is in force again. */
 bool repair_redrive_cancelled(struct tasks *t, uint64_t task, uint64_t now_ms);
+
+/* ERR_OK if the task has stopped at this unreached step, or waits for newer code because of it. Else ERR_WRONG_STATE, or ERR_AGAIN. */
+enum err repair_check_pass(struct tasks *t, struct log *log, uint64_t task, struct span step) MUST_CHECK;
 
 /* The tasks of one bulk redrive. Start with zeros, and free it with map64_free(&keys, NULL). */
 struct repair_batch {

@@ -12,7 +12,6 @@
 /* The holder of this lease, if it may use the journal. ERR_STALE_LEASE; ERR_UNAVAILABLE: the lease waits for its worker's SERVE. */
 enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder **out, char text[256]) MUST_CHECK;
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms); /* a request of its holder counts as a heartbeat */
-bool steps_may_be_cut_off(struct tasks *t, uint64_t task); /* call it when the holder reads the journal: see Reply.cut_off */
 bool steps_begun(const struct tasks *t, uint64_t task); /* a worker has opened its journal */
 bool steps_any(const struct tasks *t);                  /* some task has a journal */
 /* The features that a worker needs for a task, or has. */
@@ -28,10 +27,37 @@ static inline enum steps_level steps_offered(uint64_t features)
 uint32_t steps_journal_count(const struct tasks *t);
 bool steps_unapplied(const struct tasks *t, uint64_t task);
 
+/* ---- what one delivery leaves to the next. None of it is durable. ---- */
+
+/* The fields of the reply to a worker's TaskJournal. */
+struct steps_delivery {
+	bool cut_off, cut_off_for_markers;
+	uint8_t hand_backs;
+	struct span pass_step; /* borrowed */
+};
+/* Call it when the holder reads the journal, from entry number `cursor` on. */
+struct steps_delivery steps_delivery_reads(struct tasks *t, uint64_t task, uint64_t cursor);
+void steps_delivery_is_orderly(struct tasks *t, uint64_t task); /* its holder has said so */
+
+/* The task's last delivery has handed it back to wait for newer code. Both names are empty if it has not, and borrowed. */
+struct hand_back { struct span step, marker; };
+struct hand_back steps_hand_back(const struct tasks *t, uint64_t task);
+/* The next delivery may go on without reaching this step. An empty name withdraws that. */
+void steps_set_pass(struct tasks *t, uint64_t task, struct span step);
+
+/* ---- the version of the code ---- */
+
+uint32_t steps_code_version(const struct tasks *t, uint64_t task); /* 0 also if it has not begun its steps */
+bool steps_queue_has_versions(const struct tasks *t, uint32_t queue); /* false: none of its tasks has one */
+/* Returns false if the holder's version is too old for the task, and then returns the task to its queue. */
+bool steps_admit_version(struct tasks *t, uint64_t task, uint32_t code_version, uint64_t now_ms);
+
 /* ---- proposals. Each appends one record with the origin APPLIED_ADMIN, whose `affected` is the number of arrivals. ---- */
 
-/* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal. */
-enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, char text[256]) MUST_CHECK;
+/* `key` is 0, or the steps_key under which the task can be found for as long as it has its journal.
+ * ERR_AGAIN: another such record is on its way. */
+enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, uint32_t code_version,
+			     char text[256]) MUST_CHECK;
 /* `features` are those of the worker. */
 enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, struct span entries, uint64_t features, uint64_t now_ms,
 			   char text[256]) MUST_CHECK;
@@ -40,6 +66,7 @@ struct next_round {
 	struct step entry;  /* the Continue */
 	uint64_t read;      /* so many entries the worker has read */
 	struct span unread; /* the numbers (u32) of the unread messages among them */
+	uint32_t code_version; /* of the worker, and so of the new round */
 };
 /* ERR_EXISTS: the round has begun already. */
 enum err steps_propose_continue(struct tasks *t, struct log *log, uint64_t task, struct next_round round, uint64_t now_ms,
