@@ -509,6 +509,7 @@ struct hlk_serve_options {
 	uint32_t batch_concurrency; /* the most batches that have unsettled tasks, for handlers that settle later. 0: no limit */
 	uint64_t stuck_abort_ms;    /* abort the process once a handler has been stuck for this long. 0: never */
 	bool await_start;           /* with manual_start: you begin a task's work only when hlk_start has returned HLK_OK */
+	uint64_t version;           /* of a handler with steps, up to 2^32 - 1: see hlk_step_version. 0: none. It needs a broker of 0.7.0 */
 };
 /* Waits until the broker has taken what was declared; else why it did not. What it refuses is left out, or stays as it was before. */
 HLK_API int hlk_serve_wait(struct hlk *c, int timeout_ms);

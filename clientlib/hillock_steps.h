@@ -77,6 +77,14 @@ HLK_API int hlk_step_key(const struct hlk_task *task, const char *name, char key
  * Once a compensation other than a wait has started, every replay must reach it before it starts an ordinary step or completes the task.
  * Otherwise the task becomes a dead letter. It does not wait. */
 HLK_API int hlk_step_compensate(struct hlk_task *task, bool on);
+/* Marks the steps that begin from now on as steps that must finish, such as the release of a lock, or with `on` false as ordinary steps
+ * again. A cancellation does not end them. In every other way they are ordinary, and a call does not count as one of hlk_step_compensate.
+ * A step that has both marks is a compensation. The call does not wait. Such steps need a broker of version 0.7.0. */
+HLK_API int hlk_step_uncancellable(struct hlk_task *task, bool on);
+/* Gives the hlk_serve_options.version of the worker that has started this round of the task, or 0 if that had none. Workers with a lower
+ * version do not get the task. So raise the version when you change the steps, and keep the old steps for the runs of earlier versions.
+ * It is no step. */
+HLK_API int hlk_step_version(struct hlk_task *task, uint32_t *version_out);
 /* Turns strict mode on. Call it at the top of the handler. If a replay is about to start a new step while it has not reached a finished
  * one, as after a renaming, that step returns HLK_PERMANENT and the task becomes a dead letter. Without strict mode, the library only
  * warns. It does not wait. */

@@ -98,6 +98,10 @@ HLK_API int hlk_task_retry_from(struct hlk *c, uint64_t task, const char *step, 
  * These do it anyway. A forced retry from a step also cancels the open children of the steps that run again. */
 HLK_FIT int hlk_task_force_rerun(struct hlk *c, uint64_t task, const struct hlk_payload *payload, uint64_t *task_out);
 HLK_API int hlk_task_force_retry_from(struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each, void *ctx);
+/* Retries a task that has stopped with the reason step_unreached at `step`, or that waits for newer code because of that step. Its next
+ * delivery only warns of the finished steps that it does not reach. That passes no compensation and ends no cancellation, unless you
+ * also set `force`. Returns HLK_WRONG_STATE for any other task or step. It needs a broker of version 0.7.0. */
+HLK_API int hlk_task_retry_past(struct hlk *c, uint64_t task, const char *step, bool force);
 /* As hlk_dlq_list, but only the dead letters that a redrive of their queue leaves alone. A page may be short or empty. The list ends only
  * when *cursor is 0. A broker before version 0.6.0 leaves none alone. */
 HLK_API int hlk_dlq_held(struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx);

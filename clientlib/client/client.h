@@ -264,6 +264,7 @@ struct entry {
 	bool resting;                    /* it takes no tasks while the hlk_worker_run of another entry stops */
 	bool warned_of_unsettled;        /* see unsettled.h */
 	uint64_t held_in_pass;           /* the last fetches.pass in which one of its tasks waited for a blob */
+	uint32_t code_version;           /* hlk_serve_options.version */
 	uint64_t stuck_abort_ms;
 	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
 	bool bridged;                    /* it stands for one elsewhere: see bridge.c */

@@ -78,6 +78,8 @@ int request_supported(struct hlk *c, const struct msg_request *r)
 	const int code = access_request_check(c, r);
 	if (code == HLK_OK && r->from_step.len > 0 && !(c->session.features & FEATURE_STEPS_2))
 		return error_set(c, HLK_UNSUPPORTED, "a retry from a step needs a broker of version 0.5.0 or later");
+	if (code == HLK_OK && r->pass_step.len > 0 && !(c->session.features & FEATURE_STEPS_4))
+		return error_set(c, HLK_UNSUPPORTED, "a retry that passes a step needs a broker of version 0.7.0 or later");
 	const bool has_settings = r->verb == VERB_QUEUE_CREATE || r->verb == VERB_QUEUE_SET;
 	if (code == HLK_OK && has_settings && r->settings.scratch > 0 && !(c->session.features & FEATURE_SCRATCH))
 		return error_set(c, HLK_UNSUPPORTED, "the queue setting scratch needs a broker of version 0.6.0 or later");

@@ -194,6 +194,8 @@ LOCKED(int, hlk_task_retry_from, (struct hlk *c, uint64_t task, const char *step
 		(c, task, step, each, ctx), c, returned)
 LOCKED(int, hlk_task_force_retry_from, (struct hlk *c, uint64_t task, const char *step, hlk_step_name_fn *each,
 		void *ctx), (c, task, step, each, ctx), c, returned)
+LOCKED(int, hlk_task_retry_past, (struct hlk *c, uint64_t task, const char *step, bool force), (c, task, step, force),
+		c, returned)
 LOCKED(int, hlk_dlq_held, (struct hlk *c, const char *queue, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
 		void *ctx), (c, queue, limit, cursor, each, ctx), c, returned)
 LOCKED(int, hlk_task_unread, (struct hlk *c, uint64_t task, uint64_t *count_out), (c, task, count_out), c, returned)
@@ -288,6 +290,9 @@ LOCKED(int, hlk_queue_keys, (struct hlk *c, const char *queue, const char *key, 
 LOCKED(int, hlk_step_key, (const struct hlk_task *task, const char *name, char key[HLK_STEP_KEY_BYTES]), (task, name,
 		key), task->client, returned)
 LOCKED(int, hlk_step_compensate, (struct hlk_task *task, bool on), (task, on), task->client, returned)
+LOCKED(int, hlk_step_uncancellable, (struct hlk_task *task, bool on), (task, on), task->client, returned)
+LOCKED(int, hlk_step_version, (struct hlk_task *task, uint32_t *version_out), (task, version_out), task->client,
+		returned)
 LOCKED(int, hlk_step_strict, (struct hlk_task *task), (task), task->client, returned)
 LOCKED(int, hlk_step_patched, (struct hlk_task *task, const char *name, bool *patched_out), (task, name, patched_out),
 		task->client, returned)

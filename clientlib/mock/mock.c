@@ -105,7 +105,8 @@ static void hello(struct mock *m, const struct msg_hello *from)
 	ENSURE(msg != NULL);
 	msg->kind = FRAME_WELCOME;
 	msg->welcome = (struct msg_welcome){ .version = 1,
-		.features = FEATURE_SERVED | FEATURE_PEER | FEATURE_FLOW | FEATURE_STEPS | FEATURE_STEPS_2 | FEATURE_STEPS_3 | FEATURE_KEYS,
+		.features = FEATURE_SERVED | FEATURE_PEER | FEATURE_FLOW | FEATURE_STEPS | FEATURE_STEPS_2 | FEATURE_STEPS_3 | FEATURE_KEYS |
+			    FEATURE_STEPS_4,
 		.node = span_str("mock"), .epoch = m->epoch,
 		.heartbeat_ms = 3600000, .payload_max = LIMIT_PAYLOAD_BYTES, .frame_payload_max = LIMIT_FRAME_PAYLOAD,
 		.window_max = LIMIT_PRODUCER_WINDOW, .broker = span_str("mock"), .address = m->session,

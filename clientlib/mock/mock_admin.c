@@ -227,6 +227,11 @@ static enum err task_verb(struct mock *m, struct answer *a, const struct msg_req
 		return refuse(a, ERR_WRONG_STATE, "the task is not delayed");
 	if (mock_steps_begun(t) && mock_final(t->state))
 		t->journal->redrive_flags = r->force ? STEP_FLAG_FORCED : 0;
+	if (mock_steps_begun(t)) {
+		t->journal->pass_attempt = t->attempt + 1;
+		t->journal->pass_step.len = 0;
+		buf_append(&t->journal->pass_step, r->pass_step.data, r->pass_step.len);
+	}
 	if (r->from_step.len > 0)
 		return retry_from_step(m, a, t, r->from_step);
 	if (mock_leased(t->state) || t->state == TASK_DONE)

@@ -34,7 +34,7 @@ static enum err entry_fill(struct mock_entry *e, const struct wire_entry *w, con
 {
 	*e = (struct mock_entry){ .id = w->id, .credit = w->credit, .pool = w->pool, .capacity = w->capacity ? w->capacity : 64, .cost = w->cost,
 				  .by_queue = w->by_queue, .name = mock_text(w->service), .type = mock_text(w->types), .vnet_count = w->vnet_count,
-				  .hot_count = w->hot_count };
+				  .hot_count = w->hot_count, .code_version = w->code_version };
 	uint32_t count = w->vnet_count + w->hot_count;
 	e->texts = count ? calloc(count, sizeof(char *)) : NULL;
 	ENSURE(count == 0 || e->texts);

@@ -66,6 +66,7 @@ struct mock_entry {
 	uint64_t pool, sent;
 	uint64_t turn;                   /* mock.turns at its last delivery */
 	uint32_t id, credit, in_flight, capacity, cost; /* in_flight: calls */
+	uint32_t code_version;
 	bool by_queue;
 	char *name, *type;               /* type: the only one that it takes, or empty */
 	struct buf params;               /* packed */
@@ -220,6 +221,7 @@ void mock_blobs_free(struct mock *m);
 
 /* ---- mock_steps.c ---- */
 void mock_steps_request(struct mock *m, const struct msg_request *r, uint32_t correlation);
+uint32_t mock_steps_code_version(const struct mock_task *t);
 uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span data); /* returns the task's delay */
 void mock_steps_delivered(struct mock_task *t);
 bool mock_steps_begun(const struct mock_task *t); /* false for NULL */

@@ -19,6 +19,10 @@ struct mock_journal {
 	bool retry_ends_cancellation; /* after the reason cancelled_after_failure, and for a reset */
 	uint8_t redrive_flags; /* for the Redrive of the retry that is being made */
 	uint64_t generation;
+	uint32_t code_version;
+	uint32_t pass_attempt; /* the delivery that may go past pass_step */
+	struct buf pass_step;
+	uint32_t marker_reader; /* as first_reader, but an orderly delivery does not count */
 	uint32_t first_reader; /* the first attempt that has read it since the last suspension; 0:
 				  none */
 	uint64_t skipped_ms;

@@ -28,6 +28,18 @@ bool mock_steps_begun(const struct mock_task *t)
 	return t && t->journal && t->journal->begun;
 }
 
+uint32_t mock_steps_code_version(const struct mock_task *t)
+{
+	return t && t->journal ? t->journal->code_version : 0;
+}
+
+/* The delivery has stored every attempt, so it neither sets nor clears the cut-off for markers. */
+static void delivery_is_orderly(struct mock_task *t)
+{
+	if (t->journal && t->journal->marker_reader == t->attempt)
+		t->journal->marker_reader = 0;
+}
+
 static void entry_add(struct mock_journal *j, struct step s)
 {
 	buf_append(&j->offsets, &j->entries.len, sizeof j->entries.len);
@@ -92,14 +104,21 @@ static enum err journal_read(struct mock *m, struct steps_answer *a, struct mock
 	if (!j->begun && t->cancel_ms)
 		return steps_refuse(a, ERR_CANCELLED,
 				    "the task was cancelled before its first step");
+	if (!j->begun)
+		j->code_version = r->code_version;
 	j->begun = true;
 	t->expires_ms = 0;
 	page_fill(m, a, j, r);
 
 	if (j->first_reader == 0)
 		j->first_reader = t->attempt;
+	if (j->marker_reader == 0)
+		j->marker_reader = t->attempt;
 	a->reply.cut_off =
 	    j->first_reader != t->attempt && !j->cancelled_again && !mock_is_last_attempt(t);
+	a->reply.cut_off_for_markers = j->marker_reader != t->attempt && !j->cancelled_again;
+	if (j->pass_attempt == t->attempt)
+		a->reply.pass_step = buf_span(&j->pass_step);
 	return ERR_OK;
 }
 
@@ -148,6 +167,7 @@ static enum err round_begin(const struct mock *m, struct steps_answer *a, struct
 	j->written = (struct journal_usage){ 0, (uint32_t)step_size(&entry) };
 	old_keys_drop(&j->keys);
 	entry.e.ref = ++j->generation;
+	j->code_version = r->code_version;
 	mock_journal_append(m, j, entry);
 
 	struct span rest = buf_span(&old), unread = r->payload;
@@ -173,7 +193,7 @@ static enum err entry_record(const struct mock *m, struct steps_answer *a, struc
 	if (closes && j->arrivals > s.e.ref)
 		return steps_refuse(a, ERR_WRONG_STATE, "the journal has new arrivals");
 
-	const bool is_free = s.flags & STEP_FLAG_COMPENSATION && step_is_listing(&s.e);
+	const bool is_free = s.flags != 0 && step_is_listing(&s.e);
 	if (!is_free && mock_journal_charge(a, &j->written, &s, "entries in its journal") != ERR_OK)
 		return ERR_TOO_BIG;
 
@@ -215,6 +235,10 @@ static enum err worker_request(struct mock *m, struct steps_answer *a, struct mo
 
 	if (r->unreached.len > 0 && r->spec.len == 0) /* the library has logged it */
 		return ERR_OK;
+	if (r->orderly && r->spec.len == 0) {
+		delivery_is_orderly(t);
+		return ERR_OK;
+	}
 	if (r->running.len > 0 && r->spec.len == 0) { /* it is no heartbeat */
 		struct buf *running = &mock_journal_of(t)->running;
 		running->len = 0;
@@ -240,6 +264,7 @@ static enum err journal_request(struct mock *m, struct steps_answer *a, const st
 		page_fill(m, a, t->journal, r);
 
 	a->reply.count = t && t->journal ? t->journal->arrivals : 0;
+	a->reply.code_version = mock_steps_code_version(t);
 	return code;
 }
 
@@ -270,7 +295,14 @@ uint64_t mock_steps_suspend(struct mock *m, struct mock_task *t, struct span dat
 	ENSURE(!r.failed);
 	j->cost = t->cost;
 	t->cost = 0;
-	j->first_reader = 0;
+
+	const bool is_handed_back = r.rest.len > 0 && r.rest.data[0] == '0' + STEP_NONE;
+	if (is_handed_back)
+		delivery_is_orderly(t);
+	else
+		j->marker_reader = 0;
+	if (!is_handed_back || j->first_reader == t->attempt)
+		j->first_reader = 0;
 
 	const bool is_handed_over = r.rest.len == 0;
 	if (is_handed_over || suspend.arrivals != j->arrivals)
@@ -336,5 +368,6 @@ void mock_steps_free(struct mock_task *t)
 	buf_free(&t->journal->keys);
 	buf_free(&t->journal->running);
 	buf_free(&t->journal->waits);
+	buf_free(&t->journal->pass_step);
 	free(t->journal);
 }

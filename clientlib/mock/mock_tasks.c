@@ -419,7 +419,8 @@ static struct mock_task *next_ready(const struct mock *m, const struct mock_queu
 {
 	for (int priority = LIMIT_PRIORITY; q && !q->paused && priority >= 0; priority--)
 		for (struct mock_task *t = q->ready[priority].first; t; t = t->next)
-			if (takes_type(e, span_str(t->type)) && mock_entry_fits(e, buf_span(&t->requirements)) && mock_flow_allows(m, t) && !in_line(m, t))
+			if (takes_type(e, span_str(t->type)) && mock_entry_fits(e, buf_span(&t->requirements)) && mock_flow_allows(m, t) && !in_line(m, t) &&
+			    e->code_version >= mock_steps_code_version(t))
 				return t;
 	return NULL;
 }

@@ -20,6 +20,7 @@ static void take_page(struct hlk *c, const struct msg_reply *reply, void *arg)
 		step_fold_add(r->fold, &entry);
 	if (rest.len > 0)
 		r->fold->code = ERR_MALFORMED;
+	r->fold->code_version = reply->code_version;
 	r->next = reply->next > r->next ? reply->next : 0;
 }
 
@@ -177,4 +178,17 @@ int hlk_task_force_retry_from(struct hlk *c, uint64_t task, const char *step,
 			      hlk_step_name_fn *each, void *ctx)
 {
 	return retry_from(c, task, step, true, each, ctx);
+}
+
+int hlk_task_retry_past(struct hlk *c, uint64_t task, const char *step, bool force)
+{
+	const struct msg_request request = { .verb = VERB_TASK_RETRY,
+					     .tasks = { &task, 1 },
+					     .pass_step = span_str(step),
+					     .force = force };
+	if (!step_name_ok(request.pass_step))
+		return error_set(c, HLK_INVALID_INPUT,
+				 "a step's name must have 1 to %d bytes, and no control character",
+				 LIMIT_NAME_BYTES);
+	return admin_ask(c, &request, false, "task retry", NULL, NULL);
 }

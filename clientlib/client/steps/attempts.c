@@ -14,6 +14,7 @@ static int attempt_open(const struct step_call *call, struct hlk_step *out)
 	struct journal_step *step = call->step;
 	step->opened_ms = client_clock_ms();
 	chain_append(&call->replay->open, &step->open);
+	call->replay->unstored_attempts++;
 	running_schedule(call->replay);
 
 	*out = (struct hlk_step){ .name = step->name,
@@ -51,8 +52,15 @@ static int attempt_close(struct step_call *call, struct hlk_task *task, const st
 		    call, "it is not open; put or fail a step once after each HLK_STEP_RUN");
 
 	chain_leave(&call->step->open);
-	call->step->may_be_cut_off = call->replay->cancel.cut_off = false;
+	call->step->may_be_cut_off = call->replay->cancel.cut_off = call->replay->cut_off_for_markers = false;
 	return HLK_OK;
+}
+
+static int attempt_store(const struct step_call *call, struct step_entry entry, struct span value)
+{
+	const int code = replay_store(call->replay, call->step, entry, value);
+	call->replay->unstored_attempts -= code == HLK_OK;
+	return code;
 }
 
 static struct step_entry attempt_entry(const struct step_call *call, enum task_state state)
@@ -71,8 +79,7 @@ int hlk_step_put(struct hlk_task *task, struct hlk_step *step, const void *data,
 	struct step_call call = { .kind = STEP_RUN };
 	int code = attempt_close(&call, task, step);
 	if (code == HLK_OK)
-		code = replay_store(call.replay, call.step, attempt_entry(&call, TASK_DONE),
-				    span_of(data, size));
+		code = attempt_store(&call, attempt_entry(&call, TASK_DONE), span_of(data, size));
 	return call_outcome(&call, code, step);
 }
 
@@ -106,5 +113,5 @@ int hlk_step_fail(struct hlk_task *task, struct hlk_step *step,
 		entry.state = TASK_SCHEDULED;
 		entry.ref = retry_delay_ms(failure, entry.attempt);
 	}
-	return run_next(&call, replay_store(call.replay, call.step, entry, text), step);
+	return run_next(&call, attempt_store(&call, entry, text), step);
 }

@@ -77,6 +77,19 @@ int call_claim(struct step_call *call, struct hlk_task *task, const char *name)
 		return replay_hand_over(r, "the saved journal ends here");
 
 	step->compensates = r->cancel.compensating;
+	step->is_uncancellable = r->cancel.uncancellable && !step->compensates;
+	if (step->is_uncancellable && !step_has_outcome(step) &&
+	    !(call->client->session.features & FEATURE_STEPS_4)) {
+		(void)error_set(call->client, HLK_UNSUPPORTED,
+				"an uncancellable step needs a broker of version 0.7.0; upgrade it, and then retry the task");
+		return call_stop(call);
+	}
+
+	if (step_kind_has_effect(kind)) {
+		step->follows_marker = r->unreached.is_after_true;
+		r->unreached.is_after_true = false;
+	}
+
 	step->follows_failure = r->cancel.got_failure;
 	step->is_cancellable = cancel_ends_step(&r->cancel, &r->journal, step, kind);
 	step->may_be_cut_off =
@@ -95,6 +108,14 @@ int hlk_step_compensate(struct hlk_task *task, bool on)
 	rule->is_marked = true;
 	rule->compensating = on;
 	return HLK_OK;
+}
+
+int hlk_step_uncancellable(struct hlk_task *task, bool on)
+{
+	const int code = replay_check_caller(task);
+	if (code == HLK_OK)
+		replay_of(task)->cancel.uncancellable = on;
+	return code;
 }
 
 /* ---- storing and waiting ---- */
@@ -122,6 +143,9 @@ static int start(const struct step_call *call)
 
 bool call_is_pending(const struct step_call *call, int *code)
 {
+	if (call_needs_outcome(call, *code) && call->step->history.kind == STEP_NONE)
+		*code = unreached_check_markers(call->replay);
+
 	if (call_needs_outcome(call, *code) && call->replay->journal.has_cancel &&
 	    call->step->is_cancellable && !call->step->may_be_cut_off)
 		*code = call_store(call, TASK_CANCELLED, 0,
@@ -133,17 +157,22 @@ bool call_is_pending(const struct step_call *call, int *code)
 	return call_needs_outcome(call, *code);
 }
 
-/* A compensation may have its effect without ever getting an outcome. So may the step after a failure, which can be one. */
+/* A compensation may have its effect without ever getting an outcome. So may the step after a failure, which can be one.
+ * Older code must find the step behind a version marker. A cluster must refuse an uncancellable step before it has its effect. */
 static bool must_be_listed(const struct step_call *call)
 {
 	const struct journal *j = &call->replay->journal;
 	const bool follows_failure = j->failed_at > 0 && j->failed_at >= j->began_at;
-	return call->step->history.kind == STEP_NONE && (follows_failure || replay_marks(call->replay, call->step));
+	const struct journal_step *step = call->step;
+	return step->history.kind == STEP_NONE &&
+	       (follows_failure || step->follows_marker || step->is_uncancellable || replay_marks(call->replay, step));
 }
 
 bool call_may_start(const struct step_call *call, int *code)
 {
-	if (replay_must_hand_over(call->replay)) {
+	/* The next worker may have older code, so a version marker must not be the last entry. */
+	const bool completes_marker = call->step->follows_marker && call->step->history.kind == STEP_NONE;
+	if (replay_must_hand_over(call->replay) && !completes_marker) {
 		call->replay->releases = call->step->may_be_cut_off;
 		*code = replay_hand_over(call->replay, "the worker is stopping");
 		return false;

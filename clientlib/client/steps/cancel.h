@@ -10,6 +10,7 @@
 struct cancel_rule {
 	bool is_marked;    /* the handler has called hlk_step_compensate */
 	bool compensating; /* with `on` */
+	bool uncancellable; /* the last call of hlk_step_uncancellable has had `on` */
 	bool cut_off;      /* the first read said so, and no attempt has ended since */
 
 	/* What the delivery has returned to the handler so far. */
@@ -21,7 +22,7 @@ struct cancel_rule {
 static inline bool cancel_ends_step(const struct cancel_rule *rule, const struct journal *j, const struct journal_step *step,
 				    enum step_kind kind)
 {
-	if (kind == STEP_CLOSE)
+	if (kind == STEP_CLOSE || step->is_uncancellable)
 		return false;
 	if (rule->is_marked)
 		return !rule->compensating;

@@ -39,18 +39,22 @@ static int child_submit(const struct step_call *call, const struct hlk_submit_op
 
 	struct hlk_head *head = hlk_head_new(&own, &call->client->error);
 	int code = head ? HLK_OK : call->client->error.code;
-	const bool compensates =
-	    r->cancel.compensating || (r->journal.has_cancel && !call->step->is_cancellable);
+	const bool is_spared = r->journal.has_cancel && !call->step->is_cancellable;
+	const bool compensates = r->cancel.compensating || (is_spared && !call->step->is_uncancellable);
 	if (head && compensates && call->client->session.features & FEATURE_STEPS_2)
 		code = mark_as_compensation(call->client, head);
 
 	struct exchange x = replay_exchange(r);
 	uint64_t id = 0;
+	call->replay->unstored_attempts++;
 	if (code == HLK_OK)
 		code = exchange_submit(&x, head, payload, &id);
 	hlk_head_free(head);
-	call->replay->cancel.cut_off = false;
-	return code == HLK_OK ? call_store(call, TASK_DONE, id, span_of(NULL, 0)) : call_stop(call);
+	call->replay->cancel.cut_off = call->replay->cut_off_for_markers = false;
+
+	code = code == HLK_OK ? call_store(call, TASK_DONE, id, span_of(NULL, 0)) : call_stop(call);
+	call->replay->unstored_attempts -= code == HLK_OK;
+	return code;
 }
 
 static bool fit_a_child(const struct hlk_submit_options *o)
@@ -93,6 +97,7 @@ struct tally {
 	uint32_t open;                   /* different children that have not ended */
 	const struct journal_end *first; /* the earliest end, or NULL */
 	bool needs_value;                /* an end that decides the wait is not its child's first */
+	bool has_doubt;                  /* a child is open, or has not succeeded */
 };
 
 int call_check_children(const struct step_call *call, const uint64_t *children, size_t count)
@@ -117,6 +122,7 @@ static struct tally tally_of(const struct journal *j, const struct child_wait *w
 		    wait->first_ends_only ? child->first : child_current_end(child);
 		tally.open += !end && !child->is_counted;
 		child->is_counted = true;
+		tally.has_doubt |= !end || end->state != TASK_DONE || end->code != ERR_OK;
 
 		if (end && (!tally.first || end->number < tally.first->number))
 			tally.first = end;
@@ -136,11 +142,14 @@ static int store_decision(const struct step_call *call, struct child_wait *wait,
 			  const struct tally *tally)
 {
 	const uint64_t winner = wait->any ? tally->first->child : 0;
+	const struct step_entry done = { .kind = STEP_WAIT,
+					 .state = TASK_DONE,
+					 .ref = winner,
+					 .attempt = tally->has_doubt ? 0 : STEP_ALL_SUCCEEDED };
 	if (!tally->needs_value)
-		return call_store(call, TASK_DONE, winner, span_of(NULL, 0));
+		return replay_store(call->replay, call->step, done, span_of(NULL, 0));
 
 	const uint32_t arrivals = call->replay->journal.arrivals;
-	const struct step_entry done = { .kind = STEP_WAIT, .state = TASK_DONE, .ref = winner };
 	const int code = replay_offer(call->replay, call->step, done,
 				      span_of(&arrivals, sizeof arrivals), HLK_UNSUPPORTED);
 	wait->first_ends_only = code == HLK_UNSUPPORTED && !call->replay->stopped;

@@ -86,6 +86,12 @@ bool steps_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m)
 	p->reply->count = m->count;
 	p->reply->next = m->next;
 	p->reply->cut_off = m->cut_off;
+	p->reply->cut_off_for_markers =
+	    c->session.features & FEATURE_STEPS_4 ? m->cut_off_for_markers : m->cut_off;
+	p->reply->hand_backs = m->hand_backs;
+	p->reply->code_version = m->code_version;
+	(void)snprintf(p->reply->pass_step, sizeof p->reply->pass_step, "%.*s", (int)m->pass_step.len,
+		       m->pass_step.len > 0 ? (const char *)m->pass_step.data : "");
 	p->reply->page.len = 0;
 	buf_append(&p->reply->page, page.data, page.len);
 	(void)snprintf(p->reply->text, sizeof p->reply->text, "%.*s", (int)text.len,

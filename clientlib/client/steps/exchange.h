@@ -18,7 +18,10 @@ struct exchange {
 
 struct exchange_reply {
 	uint64_t count, next;
-	bool cut_off;
+	bool cut_off, cut_off_for_markers;
+	uint8_t hand_backs;
+	uint32_t code_version;
+	char pass_step[LIMIT_NAME_BYTES + 1];
 	struct buf page; /* the caller frees it */
 	char text[256];
 };

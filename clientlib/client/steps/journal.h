@@ -49,6 +49,9 @@ struct journal_step {
 	uint32_t call_number;   /* it is the handler's nth step */
 	bool has_early_key;     /* the handler took its key before the journal was read */
 	bool compensates;       /* the handler has called it as a compensation */
+	bool is_uncancellable;  /* or else as a step that must finish */
+	bool is_asked;          /* the handler has asked for this version marker */
+	bool follows_marker;    /* it is the first Run or Child after a version marker that is true */
 	bool follows_failure;   /* the handler had got a failure by then */
 	bool has_started;       /* it has passed unreached_check_start */
 	bool is_cancellable;    /* a Cancel ends it: see cancel.h */

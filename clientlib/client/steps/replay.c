@@ -5,8 +5,9 @@
 #include "clientlib/client/worker/report_cause.h"
 #include "hooks.h"
 #include "blame.h"
+#include "wire/base/backoff.h"
 
-enum { LOG_LEVEL_WARNING = 3 };
+enum { LOG_LEVEL_WARNING = 3, HAND_BACK_MIN_MS = 500, HAND_BACK_MAX_MS = 3600000, UNCOUNTED_HAND_BACKS_MAX = 5 };
 
 uint64_t replay_now_ms(const struct replay *r)
 {
@@ -139,6 +140,17 @@ int replay_hand_over(struct replay *r, const char *why)
 	return stop_error(r);
 }
 
+/* A handler has no slow branch, so on a mock only a retry can change anything. */
+int replay_hand_back(struct replay *r, const char *step, const char *marker)
+{
+	const uint64_t delay_ms = backoff_double(HAND_BACK_MIN_MS, r->unreached.hand_backs, HAND_BACK_MAX_MS);
+	(void)replay_hand_over(r, "the task waits for newer code");
+	r->wake_ms = r->task->client->mock ? STEP_NO_DEADLINE : replay_now_ms(r) + delay_ms;
+	(void)line_add(r, STEP_NONE, span_str(step));
+	(void)line_add(r, STEP_NONE, span_str(marker));
+	return stop_error(r);
+}
+
 static void suspend(struct replay *r)
 {
 	struct buf waits = { NULL, 0, 0 };
@@ -161,6 +173,9 @@ static void settle(struct replay *r)
 		report_cause_add(task->client, (struct task_ref){ task->info.id, task->info.attempt, task->epoch }, r->verdict);
 
 	const int code = r->error.code;
+	if (code != HLK_SUSPENDED && code != HLK_CANCELLED)
+		running_report_orderly(r);
+
 	task->steps = NULL; /* or these calls would be overruled in turn */
 	if (code == HLK_SUSPENDED && !r->releases)
 		suspend(r);
@@ -190,8 +205,11 @@ void steps_overrule(struct hlk_task *task, enum report_verb verb)
 		replay_check_doubt(r);
 	else if (verb == REPORT_COMPLETE && !r->stopped && !r->is_dry_run)
 		unreached_check_return(r);
+
 	if (r->stopped)
 		settle(r);
+	else if (verb != REPORT_COMPLETE && verb != REPORT_CANCELLED)
+		running_report_orderly(r);
 }
 
 void steps_finish(struct hlk_task *task)
@@ -239,6 +257,21 @@ static bool page_add(struct replay *r, struct span page)
 	return page.len == 0;
 }
 
+/* Takes what the last reply of the first read says about this delivery. */
+static void delivery_load(struct replay *r, const struct exchange_reply *reply)
+{
+	const struct hlk_task *task = r->task;
+	r->cancel.cut_off = reply->cut_off;
+	r->cut_off_for_markers = reply->cut_off_for_markers;
+	r->code_version = reply->code_version;
+
+	const bool counts_hand_backs = task->client->session.features & FEATURE_STEPS_4;
+	r->unreached.hand_backs = counts_hand_backs ? reply->hand_backs : (uint8_t)MIN_OF(task->info.attempt - 1, UNCOUNTED_HAND_BACKS_MAX);
+	if (reply->pass_step[0])
+		r->unreached.pass = journal_step(&r->journal, span_str(reply->pass_step));
+	unreached_load(r);
+}
+
 int replay_read(struct replay *r, const char *name)
 {
 	struct exchange_reply reply = { .count = 0 };
@@ -256,10 +289,8 @@ int replay_read(struct replay *r, const char *name)
 					 "the broker sent an incomplete journal");
 	}
 	buf_free(&reply.page);
-	if (!r->loaded) {
-		r->cancel.cut_off = reply.cut_off;
-		unreached_load(r);
-	}
+	if (!r->loaded)
+		delivery_load(r, &reply);
 	r->loaded = true;
 	return code == HLK_OK ? code : replay_stop(r, name);
 }
@@ -320,7 +351,8 @@ static int record(struct replay *r, struct step entry, struct span unread, uint6
 int replay_offer(struct replay *r, const struct journal_step *step, struct step_entry entry,
 		 struct span value, int refusal)
 {
-	const struct step whole = { entry, span_str(step->name), value, replay_marks(r, step) ? STEP_FLAG_COMPENSATION : 0 };
+	const uint8_t flags = step->is_uncancellable ? STEP_FLAG_UNCANCELLABLE : replay_marks(r, step) ? STEP_FLAG_COMPENSATION : 0;
+	const struct step whole = { entry, span_str(step->name), value, flags };
 	const uint64_t start_ms = wait_start_ms(r, &whole);
 	uint64_t arrivals = 0;
 	const int code = record(r, whole, span_of(NULL, 0), &arrivals);

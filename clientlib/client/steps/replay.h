@@ -29,6 +29,9 @@ struct replay {
 	bool entered; /* the handler has called a function that reads the journal */
 	bool has_early_key; /* as in struct journal_step, for any step */
 	bool has_stored_step; /* other than a version marker */
+	bool cut_off_for_markers; /* the first read said so, and no attempt has ended since */
+	uint32_t code_version;      /* of the task's round */
+	uint32_t unstored_attempts; /* of Runs and Children that this delivery has started */
 	bool is_dry_run;      /* a test replays a saved journal, so nothing may run or be stored */
 	uint64_t own_id;      /* of the task, while a dry run shows the handler the saved one; otherwise 0 */
 	struct cancel_rule cancel;
@@ -87,6 +90,8 @@ int replay_suspend(struct replay *r, const struct journal_step *step, struct spa
 bool replay_must_hand_over(const struct replay *r);
 /* Suspends the task with no delay, and returns HLK_SUSPENDED. */
 int replay_hand_over(struct replay *r, const char *why);
+/* Suspends the task until newer code may be there, and returns HLK_SUSPENDED. `step` lies behind that version marker. */
+int replay_hand_back(struct replay *r, const char *step, const char *marker);
 /* Replaces the journal by that of the next round, and hands the task over. */
 int replay_continue(struct replay *r, struct span value);
 /* The clock of deadlines. With a mock it stands still, like the mock's own. */
@@ -95,6 +100,7 @@ uint64_t replay_now_ms(const struct replay *r);
 /* ---- running.c ---- */
 void running_schedule(struct replay *r);  /* a step has been opened */
 void running_forgotten(struct replay *r); /* an entry has been stored */
+void running_report_orderly(struct replay *r); /* the task is about to fail or be released: says so if every attempt is stored */
 
 /* Do the entries of this step get the mark of a compensation? */
 static inline bool replay_marks(const struct replay *r, const struct journal_step *step)
@@ -109,6 +115,7 @@ static inline struct msg_request replay_request(const struct replay *r, enum ver
 				     .tasks = { &r->task->info.id, 1 },
 				     .attempt = r->task->info.attempt,
 				     .epoch = r->task->epoch,
+				     .code_version = r->task->entry->code_version,
 				     .cursor = r->cursor };
 }
 

@@ -76,6 +76,8 @@ static int round_end(const struct step_call *call, struct span value)
 	int code = check_round_can_end(call);
 	if (code == HLK_OK) /* the cursor must be past the entries of this delivery */
 		code = replay_read(call->replay, NULL);
+	if (code == HLK_OK)
+		code = unreached_check_markers(call->replay);
 	if (code != HLK_OK || call->replay->journal.has_cancel)
 		return code;
 

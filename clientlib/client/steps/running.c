@@ -67,6 +67,23 @@ static void report(struct hlk *c, struct replay *r)
 	r->reported_ms = c->now_ms;
 }
 
+/* The broker handles the frames of a connection in order, so the report of the task need not wait for the reply. */
+void running_report_orderly(struct replay *r)
+{
+	struct hlk *c = r->task->client;
+	const bool is_orderly = r->loaded && !r->is_dry_run && r->unstored_attempts == 0;
+	if (!is_orderly || r->task->lost || !(c->session.features & FEATURE_STEPS_4) ||
+	    !move_allows_requests(c))
+		return;
+
+	struct msg msg __attribute__((uninitialized));
+	msg.kind = FRAME_REQUEST;
+	msg.request = replay_request(r, VERB_TASK_RECORD);
+	msg.request.settings = QUEUE_SETTINGS_UNSET;
+	msg.request.orderly = true;
+	session_send(c, &msg, client_correlation(c));
+}
+
 void steps_timers(struct hlk *c)
 {
 	struct worker *w = &c->worker;

@@ -18,6 +18,8 @@ static bool is_unreached(const struct journal_step *step, enum unreached_sort so
 		return step->marked_at > 0;
 	if (sort == UNREACHED_FINISHED)
 		return step_has_outcome(step) || step->uncertain_at > 0;
+	if (sort == UNREACHED_WORK)
+		return step_kind_has_effect(step->history.kind) || step->marked_at > 0 || step->uncertain_at > 0;
 	return step->history.kind != STEP_NONE || step->marked_at > 0 || step->uncertain_at > 0;
 }
 
@@ -28,8 +30,18 @@ void unreached_load(struct replay *r)
 			r->unreached.count[sort] += is_unreached(r->journal.steps[i], sort);
 }
 
+static uint32_t began_at(const struct journal_step *step)
+{
+	if (step->marked_at > 0)
+		return step->marked_at;
+	return step->uncertain_at > 0 ? step->uncertain_at : step->history.first;
+}
+
 void unreached_reach(struct replay *r, struct journal_step *step)
 {
+	if (is_unreached(step, UNREACHED_ANY))
+		r->unreached.reached_began = MAX_OF(r->unreached.reached_began, began_at(step));
+
 	for (enum unreached_sort sort = UNREACHED_ANY; sort < UNREACHED_SORTS; sort++)
 		r->unreached.count[sort] -= is_unreached(step, sort);
 	step->used = true;
@@ -41,13 +53,6 @@ void unreached_note_outcome(struct replay *r, const struct journal_step *step)
 {
 	if (step->history.state == TASK_CANCELLED)
 		r->unreached.cancelled_began = MAX_OF(r->unreached.cancelled_began, step->history.first);
-}
-
-static uint32_t began_at(const struct journal_step *step)
-{
-	if (step->marked_at > 0)
-		return step->marked_at;
-	return step->uncertain_at > 0 ? step->uncertain_at : step->history.first;
 }
 
 static const struct journal_step *first_after(const struct replay *r, enum unreached_sort sort, uint32_t position)
@@ -67,6 +72,38 @@ const struct journal_step *unreached_first(const struct replay *r, enum unreache
 }
 
 /* ---- judging ---- */
+
+/* The task is about to stop or wait. Returns true if an operator has named one of the steps that are in the way. */
+static bool takes_pass(struct replay *r)
+{
+	struct unreached *u = &r->unreached;
+	u->is_passing = u->is_passing || (u->pass && is_unreached(u->pass, UNREACHED_ANY));
+	return u->is_passing;
+}
+
+static const struct journal_step *first_unasked_marker(const struct journal *j)
+{
+	const struct journal_step *first = NULL;
+	for (uint32_t i = 0; i < j->step_count; i++) {
+		const struct journal_step *step = j->steps[i];
+		const bool is_unasked = step_is_true_marker(step) && !step->is_asked && !step->used;
+		if (is_unasked && (!first || step->history.first < first->history.first))
+			first = step;
+	}
+	return first;
+}
+
+int unreached_check_markers(struct replay *r)
+{
+	struct unreached *u = &r->unreached;
+	const struct journal_step *marker = u->fits_markers ? NULL : first_unasked_marker(&r->journal);
+	const struct journal_step *newer = marker ? first_after(r, UNREACHED_WORK, MAX_OF(marker->history.first, u->reached_began)) : NULL;
+	if (newer && !takes_pass(r))
+		return replay_hand_back(r, newer->name, marker->name);
+
+	u->fits_markers = true; /* further calls can only reach more */
+	return HLK_OK;
+}
 
 static void warn(struct replay *r, const char *finished, const char *starting)
 {
@@ -121,8 +158,9 @@ int unreached_check_start(struct replay *r, const struct journal_step *step, enu
 	if (!finished)
 		return HLK_OK;
 
-	if (!r->unreached.is_strict) {
-		warn(r, finished->name, starting);
+	if (!r->unreached.is_strict || takes_pass(r)) {
+		if (!r->unreached.has_warned)
+			warn(r, finished->name, starting);
 		return HLK_OK;
 	}
 	(void)error_set(c, HLK_PERMANENT,

@@ -13,6 +13,14 @@ int hlk_step_strict(struct hlk_task *task)
 	return code;
 }
 
+int hlk_step_version(struct hlk_task *task, uint32_t *version_out)
+{
+	struct replay *r;
+	const int code = replay_enter(task, NULL, false, &r);
+	*version_out = code == HLK_OK ? r->code_version : 0;
+	return code;
+}
+
 /* ---- version markers ---- */
 
 static bool is_old_run(const struct replay *r, const struct journal_step *marker)
@@ -22,7 +30,7 @@ static bool is_old_run(const struct replay *r, const struct journal_step *marker
 		return true;
 
 	/* Old code may also have been in the middle of the step that the marker replaces, which has left no entry. */
-	return r->unreached.count[UNREACHED_ANY] > 0 || (r->cancel.cut_off && !r->has_stored_step);
+	return r->unreached.count[UNREACHED_ANY] > 0 || (r->cut_off_for_markers && !r->has_stored_step);
 }
 
 static int marker_store(struct replay *r, const struct journal_step *marker)
@@ -49,11 +57,13 @@ int hlk_step_patched(struct hlk_task *task, const char *name, bool *patched_out)
 
 	char stored_name[LIMIT_NAME_BYTES + 1];
 	(void)snprintf(stored_name, sizeof stored_name, MARKER_PREFIX "%s", name);
-	const struct journal_step *marker = journal_step(&r->journal, span_str(stored_name));
+	struct journal_step *marker = journal_step(&r->journal, span_str(stored_name));
 	if (!step_has_outcome(marker))
 		code = marker_store(r, marker);
 
-	*patched_out = code == HLK_OK && strcmp(journal_text(&marker->history.value), "true") == 0;
+	*patched_out = code == HLK_OK && step_is_true_marker(marker);
+	r->unreached.is_after_true |= *patched_out && !marker->is_asked;
+	marker->is_asked = true;
 	return code;
 }
 
@@ -64,6 +74,7 @@ struct dry_run {
 	void *ctx;
 
 	uint64_t task;
+	uint32_t code_version;
 	struct span payload, entries;
 	struct buf texts; /* the type, and the name and the value of each header, each with a zero byte */
 	size_t header_count;
@@ -85,6 +96,7 @@ static bool saved_read(struct dry_run *run, struct span rest)
 		return false;
 
 	run->task = entry.e.ref;
+	run->code_version = entry.e.duration_ms;
 	run->payload = entry.value;
 	text_add(&run->texts, entry.name);
 
@@ -113,6 +125,7 @@ static void dry_run_handle(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct dry_run *run = ctx;
 	struct replay *r = replay_begin_dry_run(task, run->task, run->entries);
+	r->code_version = run->code_version;
 	run->handler(c, task, run->ctx);
 
 	replay_end_dry_run(r);

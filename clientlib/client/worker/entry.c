@@ -188,6 +188,11 @@ static void send_serve(struct hlk *c)
 			(void)cause_hold(&w->serve_cause, no_cause());
 			(void)snprintf(w->serve_text, sizeof w->serve_text, "this broker cannot deliver only one type from a queue");
 		}
+		if (e->code_version > 0 && !e->gone && !(c->session.features & FEATURE_STEPS_4)) {
+			w->serve_code = e->refused = HLK_UNSUPPORTED;
+			(void)cause_hold(&w->serve_cause, no_cause());
+			(void)snprintf(w->serve_text, sizeof w->serve_text, "a handler with a version needs a broker of version 0.7.0 or later");
+		}
 		uint32_t item = e->gone || e->refused ? 0 : ++msg->serve.count;
 		e->stands = e->stands || (e->since && !broker_answers(c));
 		e->since = e->since && e->item == item ? e->since : w->serve_correlation;
@@ -198,7 +203,7 @@ static void send_serve(struct hlk *c)
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
 				.params = span_str(d->params), .capacity = d->capacity, .cost = d->cost, .pool = e->credit->pool,
 				.batch = batcher_size(e->batcher), .leaving = e->leaving, .stuck = e->stuck, .types = span_str(e->only_type),
-				.awaits_start = e->awaits_start,
+				.awaits_start = e->awaits_start, .code_version = e->code_version,
 				.next = e->received + 1, .vnets = spans_of(d->vnets, d->vnet_count, msg->serve.texts, &used),
 				.vnet_count = d->vnet_count, .hot = spans_of(d->hot, d->hot_count, msg->serve.texts, &used), .hot_count = d->hot_count };
 	}
@@ -424,6 +429,10 @@ static int serve_check(struct hlk *c, const struct hlk_serve_options *o)
 		return error_set(c, HLK_TOO_BIG, "the type or queue name is longer than %d bytes", LIMIT_NAME_BYTES);
 	if (o->await_start && !o->manual_start)
 		return error_set(c, HLK_INVALID_INPUT, "await_start needs manual_start; without that, the library awaits the start itself");
+	if (o->version > UINT32_MAX)
+		return error_set(c, HLK_INVALID_INPUT, "version exceeds the limit of %u", UINT32_MAX);
+	if (o->version > 0 && !o->task)
+		return error_set(c, HLK_INVALID_INPUT, "version needs the handler `task`, because only that can have steps");
 	if (o->credit > LIMIT_ENTRY_CREDIT)
 		return error_set(c, HLK_TOO_BIG, "credit %u exceeds the limit of %d", o->credit, LIMIT_ENTRY_CREDIT);
 	if (live >= LIMIT_SESSION_ENTRIES)
@@ -468,6 +477,7 @@ static void entry_new(struct hlk *c, const struct hlk_serve_options *options, ui
 	if (options->batch)
 		batcher_new(c, e, options);
 	e->fetch = options->fetch;
+	e->code_version = (uint32_t)options->version;
 	e->only_type = by_queue && options->type && *options->type ? copy_name(options->type) : NULL;
 	e->reference_type = options->reference_type ? copy_name(options->reference_type) : NULL;
 	e->call_types = copy_names(options->call_types, options->call_type_count);
