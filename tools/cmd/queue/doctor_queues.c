@@ -19,7 +19,7 @@ enum {
 struct queue_facts {
 	struct queue_info q;
 	uint64_t outcomes, failures, done_since, failure_age_ms, no_taker, unfit, fit_unknown, unreadable, failing_steps;
-	uint64_t unreached_steps, unreached_age_ms;
+	uint64_t unreached_steps, unreached_age_ms, needs_version;
 	uint64_t held; /* HELD_SOME or HELD_ALL if a limit holds ready tasks */
 };
 
@@ -82,6 +82,9 @@ static void judge_backlog(struct queue_findings *f, const struct queue_facts *x)
 		found(f, PROBLEM_NO_WORKER, q, q->ready, "no worker serves it; %s", ready);
 	else if (x->no_taker && q->oldest_ready_ms >= NO_TAKER_MS)
 		found(f, PROBLEM_NO_TAKER, q, q->ready, "its workers are draining, disconnected or without credit; %s", ready);
+	else if (x->needs_version)
+		found(f, PROBLEM_UNFIT, q, q->ready, "some tasks have started with version %" PRIu64 " of their code, and wait for a worker of that "
+		      "version or a later one (see task why); %s", x->needs_version, ready);
 	else if (x->unfit)
 		found(f, PROBLEM_UNFIT, q, q->ready, "no worker meets the requirements of some tasks or may serve their type (see task why); %s", ready);
 	else if (x->unreadable)
@@ -120,6 +123,7 @@ static void take_fact(struct queue_facts *x, const struct stat_item *item)
 		{ "failure_age_ms", &x->failure_age_ms }, { "no_taker", &x->no_taker }, { "unfit", &x->unfit },
 		{ "fit_unknown", &x->fit_unknown }, { "unreadable", &x->unreadable }, { "held", &x->held },
 		{ "failing_steps", &x->failing_steps }, { "unreached_steps", &x->unreached_steps }, { "unreached_age_ms", &x->unreached_age_ms },
+		{ "needs_version", &x->needs_version },
 	};
 	for (size_t i = 0; i < COUNT_OF(known); i++)
 		if (span_eq(item->name, span_str(known[i].name)))

@@ -64,6 +64,7 @@ static uint64_t find_compensating(struct cli *cli, const struct deed *deed)
 static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 {
 	struct args *args = &cli->args;
+	const bool is_bulk = !served && (args->plain_count != 1 || strcmp(args->plain[0], "-") == 0);
 	int code = cli_spread(cli, "id", &args->plain, &args->plain_count);
 	uint64_t *tasks = calloc((size_t)args->plain_count + 1, sizeof *tasks);
 	ENSURE(tasks != NULL);
@@ -72,7 +73,7 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code == CLI_OK) {
-		code = deed->deed == HLK_DEED_RETRY ? tasks_retry(cli, tasks, args->plain_count, deed->steps, deed_row, deed)
+		code = deed->deed == HLK_DEED_RETRY ? tasks_retry(cli, tasks, args->plain_count, is_bulk, deed->steps, deed_row, deed)
 						    : hlk_tasks_do(cli->client, deed->deed, tasks, args->plain_count, reason, deed_row, deed);
 		code = code == HLK_OK ? CLI_OK : cli_failed(cli, code, "%s", deed->what);
 	}
@@ -123,6 +124,7 @@ DEED(step, STEP, "asked")
 
 static const struct option retry_options[] = {
 	{ "from", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "For a task with steps, run this step and all later ones again" },
+	{ "pass", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "Let the next delivery go on although it does not reach this stored step" },
 	RERUN_OPTIONS,
 	{ 0 },
 };
@@ -133,6 +135,8 @@ static int task_retry(struct cli *cli)
 	const bool reruns = args_given(args, "payload") || args_given(args, "file"), resets = args_given(args, "from");
 	if (reruns && resets)
 		return cli_usage(cli, "--from and a new payload are different ways to retry; choose one");
+	if (args_given(args, "pass") && (reruns || resets))
+		return cli_usage(cli, "--pass cannot be combined with --from or a new payload");
 	if (reruns)
 		return task_rerun(cli);
 
@@ -207,11 +211,15 @@ const struct command task_retry_command = {
 	"A retry that could go forward past a refund, or repeat the effect of a step or a child, is refused with the reason. Add --force to "
 	"do it anyway. With --from, that also cancels the open children of the steps that run again. A task is never retried while another "
 	"open task has its unique key.\n"
+	"--pass is for a task that has stopped with the reason step_unreached, or that waits for newer code. Give the step that its error or "
+	"hillock task why names. The next delivery then only warns of the finished steps that it does not reach, so check first that none of "
+	"them was renamed. --pass never passes a refund or ends a cancellation. After a restart of the broker, give it again.\n"
 	"A task with steps that has failed during its cancellation stays cancelled, and goes on to its refund. --force and --from end the "
-	"cancellation. So does the retry after the reason cancelled_after_failure, which runs all remaining steps.\n"
+	"cancellation. So does the retry after the reason cancelled_after_failure, which runs all remaining steps. So retry in bulk "
+	"with hillock dlq redrive, which leaves such tasks alone. With several IDs or -, this command warns of each, and retries it.\n"
 	"With --payload or --file, this is hillock task rerun: a new task with a new id takes the place of a dead letter. Use that command "
 	"also for a task that is done, or is only in the history.",
 	"hillock task retry 4711\tRequeue a task, and reset its attempts\n"
 	"hillock task retry 4711 --from charge --force\tCharge a refunded order again, and run all later steps\n"
-	"hillock task ls --state failed -o jsonl | hillock task retry -\tRequeue all failed tasks", retry_options, task_retry,
+	"hillock task retry 4711 --pass store-9\tGo on without a finished step that the function no longer reaches", retry_options, task_retry,
 };

@@ -50,6 +50,19 @@ static void add_name(const char *name, void *ctx)
 	json_decref(text);
 }
 
+static void tell_outcome(struct hlk *c, uint64_t task, int code, hlk_deed_fn *each, void *ctx)
+{
+	const struct hlk_error error =
+	    code == HLK_OK ? (struct hlk_error){ .text = "" } : *hlk_last_error(c);
+	const struct hlk_deed_row row = { .task = task,
+					  .code = code,
+					  .text = error.text,
+					  .reason = error.reason,
+					  .subject = error.subject };
+	if (!broker_is_gone(code))
+		each(&row, ctx);
+}
+
 static int retry_from(struct cli *cli, const uint64_t *tasks, size_t count, json_t *steps,
 		      hlk_deed_fn *each, void *ctx)
 {
@@ -60,17 +73,23 @@ static int retry_from(struct cli *cli, const uint64_t *tasks, size_t count, json
 		code = args_number(&cli->args, "force")
 			   ? hlk_task_force_retry_from(cli->client, tasks[i], step, add_name, &names)
 			   : hlk_task_retry_from(cli->client, tasks[i], step, add_name, &names);
-		const struct hlk_error error =
-		    code == HLK_OK ? (struct hlk_error){ .text = "" } : *hlk_last_error(cli->client);
-		const struct hlk_deed_row row = { .task = tasks[i],
-						  .code = code,
-						  .text = error.text,
-						  .reason = error.reason,
-						  .subject = error.subject };
-		if (!broker_is_gone(code))
-			each(&row, ctx);
+		tell_outcome(cli->client, tasks[i], code, each, ctx);
 	}
 	json_decref(names.known);
+	return broker_is_gone(code) ? code : HLK_OK;
+}
+
+/* ---- past a step ---- */
+
+static int retry_past(struct cli *cli, const uint64_t *tasks, size_t count, hlk_deed_fn *each,
+		      void *ctx)
+{
+	int code = HLK_OK;
+	for (size_t i = 0; i < count && !broker_is_gone(code); i++) {
+		code = hlk_task_retry_past(cli->client, tasks[i], args_text(&cli->args, "pass"),
+					   args_number(&cli->args, "force"));
+		tell_outcome(cli->client, tasks[i], code, each, ctx);
+	}
 	return broker_is_gone(code) ? code : HLK_OK;
 }
 
@@ -80,6 +99,7 @@ struct verdict {
 	struct step_fold fold;
 	char text[TEXT_BYTES]; /* why the retry cannot help, or empty */
 	struct kept_cause cause;
+	bool is_one_of_many;
 };
 
 static const char *short_name(const struct step_fold *fold, const struct step_summary *step,
@@ -178,6 +198,14 @@ static void judge_row(const struct hlk_task_row *row, void *ctx)
 			     cause_is(hold, REASON_CHILD_REPLACED);
 	if (obstacle.step && !row->replaced_by && !is_held)
 		describe(v, row, obstacle);
+
+	/* The broker accepts these retries, because it takes each for an operator's own decision. */
+	const bool needs_decision = cause_is(hold, REASON_CANCELLED_AFTER_FAILURE) ||
+				    cause_is(hold, REASON_CANCELLATION_UNPROVEN) ||
+				    cause_is(hold, REASON_ERROR_UNREADABLE);
+	if (needs_decision && v->is_one_of_many && !v->text[0])
+		cli_say("warning: retrying task %llu, which hillock dlq redrive would leave alone: %s",
+			(unsigned long long)row->task, row->hold_text);
 }
 
 /* Whatever cannot be read, for lack of a permission or otherwise, is no reason to refuse. */
@@ -247,14 +275,14 @@ static int find_journals(struct hlk *c, const uint64_t *tasks, uint32_t count, b
 }
 
 /* Tells `each` of the tasks that a retry cannot help, and leaves the others in `tasks`. */
-static int refuse_hopeless(struct hlk *c, uint64_t *tasks, size_t *count, hlk_deed_fn *each,
-			   void *ctx)
+static int refuse_hopeless(struct hlk *c, uint64_t *tasks, size_t *count, bool is_bulk,
+			   hlk_deed_fn *each, void *ctx)
 {
 	bool has_journal[MANY_WINDOW];
 	size_t kept = 0;
 	int code = HLK_OK;
 	for (size_t i = 0; i < *count && code == HLK_OK; i++) {
-		struct verdict v = { .text = "" };
+		struct verdict v = { .text = "", .is_one_of_many = is_bulk };
 		if (i % MANY_WINDOW == 0)
 			code = find_journals(c, tasks + i,
 					     (uint32_t)MIN_OF(*count - i, (size_t)MANY_WINDOW),
@@ -279,17 +307,20 @@ static int refuse_hopeless(struct hlk *c, uint64_t *tasks, size_t *count, hlk_de
 			      : error_set(c, code, "%s; no task was retried", hlk_error_text(code));
 }
 
-int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, json_t *steps, hlk_deed_fn *each,
-		void *ctx)
+int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, bool is_bulk, json_t *steps,
+		hlk_deed_fn *each, void *ctx)
 {
 	struct hlk *c = cli->client;
 	if (args_given(&cli->args, "from"))
 		return retry_from(cli, tasks, count, steps, each, ctx);
+	if (args_given(&cli->args, "pass"))
+		return retry_past(cli, tasks, count, each, ctx);
 
 	if (args_number(&cli->args, "force"))
 		return hlk_tasks_do(c, HLK_DEED_FORCE_RETRY, tasks, count, NULL, each, ctx);
 
-	const int code = broker_has_steps(c) ? refuse_hopeless(c, tasks, &count, each, ctx) : HLK_OK;
+	const int code =
+	    broker_has_steps(c) ? refuse_hopeless(c, tasks, &count, is_bulk, each, ctx) : HLK_OK;
 	return code == HLK_OK ? hlk_tasks_do(c, HLK_DEED_RETRY, tasks, count, NULL, each, ctx)
 			      : code;
 }

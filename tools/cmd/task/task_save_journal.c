@@ -12,6 +12,7 @@
 
 struct saving {
 	uint64_t task, next;
+	uint32_t code_version;
 	bool is_archived;
 	struct buf type, headers, entries; /* the last two hold entries, whose values may still name blobs */
 };
@@ -37,6 +38,7 @@ static void take_page(struct hlk *c, const struct msg_reply *reply, void *arg)
 	(void)c;
 
 	buf_append(&s->entries, page.data, page.len);
+	s->code_version = reply->code_version;
 	s->next = reply->next > s->next ? reply->next : 0;
 }
 
@@ -81,7 +83,7 @@ static int write_entries(struct hlk *c, const struct saving *s, struct buf *file
 {
 	struct task_payload payload = { .kind = HLK_INLINE };
 	int code = task_payload_read(c, s->task, &payload);
-	const struct step task = { .e = { .ref = s->task, .payload = (uint8_t)payload.kind },
+	const struct step task = { .e = { .ref = s->task, .duration_ms = s->code_version, .payload = (uint8_t)payload.kind },
 				   .name = buf_span(&s->type),
 				   .value = buf_span(&payload.bytes) };
 	if (code == HLK_OK)

@@ -158,6 +158,8 @@ static json_t *step_json(const struct showing *x, const struct step_summary *s)
 	set_number(object, "attempts", s->kind == STEP_RUN ? s->attempts : 0);
 	if (s->is_compensation)
 		cli_set(object, "is_compensation", json_true());
+	if (s->is_uncancellable)
+		cli_set(object, "is_uncancellable", json_true());
 	set_topics(x, object, s);
 	set_number(object, "child", has_child ? s->ref : 0);
 	if (s->child_state != TASK_UNKNOWN)
@@ -248,6 +250,8 @@ static void set_detail(json_t *row)
 	char time[MOMENT_TEXT];
 	if (json_object_get(row, "is_compensation"))
 		add_detail(&detail, "marked as compensation");
+	if (json_object_get(row, "is_uncancellable"))
+		add_detail(&detail, "uncancellable");
 	add_topics(&detail, row);
 	if (strcmp(cli_text(row, "kind"), "close") == 0 &&
 	    strcmp(cli_text(row, "state"), "expired") == 0)
@@ -314,6 +318,9 @@ static void print_tables(const struct showing *x, const json_t *task, uint64_t m
 		    out,
 		    "generation %llu: the task has continued as new, or was retried from a step",
 		    (unsigned long long)f->generation);
+	if (f->code_version)
+		output_note(out, "version %u: workers with an earlier version of the code do not get it",
+			    f->code_version);
 	if (f->steps_omitted)
 		output_note(out, "the history has not kept the first %llu steps",
 			    (unsigned long long)f->steps_omitted);
@@ -352,6 +359,7 @@ int task_steps_show(struct cli *cli, json_t *task)
 		       x.fold.unread_omitted);
 	set_number(task, "unread_count", step_unread_count(&x.fold));
 	set_number(task, "generation", x.fold.generation);
+	set_number(task, "code_version", x.fold.code_version);
 	set_number(task, "cancel_requested_ms", x.fold.cancelled_ms);
 	if (is_table)
 		print_tables(&x, task, most);

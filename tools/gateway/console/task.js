@@ -223,6 +223,11 @@ const retryFromStep = t => asks('Retry from step', { title: `Retry task ${t.id} 
     choices: t.steps_omitted ? undefined : ['', ...t.steps.map(s => s.name)] }),
   run: values => repair(t, 'Retry', options => ask('POST', ['tasks', t.id, 'retry'], { ...values, ...options }), repeated) });
 
+const passStep = t => asks('Pass step', { title: `Let task ${t.id} pass step ${t.error_subject}?`,
+  text: 'Its next delivery goes on without the finished steps that it does not reach. If one was renamed, its effect happens again.',
+  run: () => repair(t, 'Retry', options => ask('POST', ['tasks', t.id, 'retry'], { pass: t.error_subject, ...options }),
+    () => 'It is back in its queue.') });
+
 function actions(t) {
   const post = (verb, options) => ask('POST', ['tasks', t.id, verb], options), final = FINAL.includes(t.state);
   const template = t.type && jump('Use as template', 'try', { like: t.id, type: t.type, ...optionsOf(t) });
@@ -235,7 +240,7 @@ function actions(t) {
       ? action('Resume', () => post('resume'), 'Its worker is asked to resume.')
       : action('Pause', () => post('pause'), 'Its worker is asked to pause.')),
     canRunNow(t) && action('Run now', () => post('run-now'), 'It is ready.'),
-    canRetry(t) && [retry(t), t.steps && retryFromStep(t)],
+    canRetry(t) && [retry(t), t.steps && retryFromStep(t), t.error_reason === 'step_unreached' && passStep(t)],
     final && canCopy(t) && may('submit', t.queue) && runAgain(t),
     template,
     canMove(t, liveGraph(t.id)) && asks('Move', { title: `Move task ${t.id}?`, done: 'This is the moved task.',
