@@ -61,6 +61,7 @@ class DryRun:
         ctx.task = job_of(ctx).task = self.saved.task.ref  # the names of steps may contain it
         replay = ctx.step._replay
         replay.waiting.is_dry_run = True
+        replay.lease.code_version = self.saved.task.duration_ms
         ctx.step._on_end = lambda error: tell(self.ended.get_loop(), resolve, self.ended, self.fault(ctx, error))
         block(replay.loop, replay.lease.take_saved(self.saved.entries))
         return self.function._bare_handler()(ctx)

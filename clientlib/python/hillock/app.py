@@ -24,6 +24,7 @@ from ._loop import Loop, background, block, hop, runs_on, start_task
 from ._loops._own_loop import COROUTINES
 from ._net._link import log
 from ._policy import Classes, RetryPolicy
+from ._producer._step_requests import check_version
 from ._shared import Shared
 from ._units import Seconds, seconds
 from ._worker import _running
@@ -70,7 +71,8 @@ class App:
     @_register.typed
     def register(self, function: Callable[..., Any] | None = None, /, *, name: str = "", concurrency: int = 0, prefetch: int = AUTOMATIC,
                  params: Mapping[str, object] = {}, codec: Codec = JSON, retry_on: Classes = BaseException, no_retry_on: Classes = (),
-                 backoff: Seconds | None = None, backoff_max: Seconds | None = None, jitter: bool = True, **options: Any) -> Any:
+                 backoff: Seconds | None = None, backoff_max: Seconds | None = None, jitter: bool = True, version: int = 0,
+                 **options: Any) -> Any:
         """Registers a function, and returns an object with `submit`, `call`, `map` and the other methods. Use it as a decorator.
 
         function: a function, coroutine function or generator function. Default: none, which returns a decorator.
@@ -82,6 +84,7 @@ class App:
             For those tasks, `expires`, `heartbeat` and `retention` need a setting of the queue, and the worker warns if it has none.
         concurrency: how many of its tasks and calls compute at a time. Default: 1 for a plain function, 64 for a coroutine.
         prefetch: how many more tasks wait in this worker. Default: none, but up to 512 while its tasks take less than 1 ms.
+        version: of a function with steps. Raise it when you change the steps; see Steps.version. Default 0: none.
 
         The worker enforces the retry policy, for tasks from any producer (see RetryPolicy):
         max_attempts: attempts in all, unless the task has its own. Default 0: the queue's setting.
@@ -101,6 +104,7 @@ class App:
             if (old or self._entries) and not (_running.is_interactive() or (old and _running.redefines(plain, old))):
                 raise ValueError(f"{self.name}.{own} " + ("is already registered; give the new function another name=..." if old else
                                                           "cannot be registered, because the app is already running"))
+            check_version(f"{self.name}.{own}", version, bool(batch))
             if old:
                 self._periodic.forget(old.service)
             parts = self._shared, f"{self.name}.{own}", function, codec, options
@@ -108,7 +112,7 @@ class App:
             slots = concurrency or (1 if batch or made._handler() == made._plain else 64)
             self._functions[own] = made, {"concurrency": slots, "prefetch": prefetch, "batch": batch,
                                           "params": {**self.params, **params, "app": self.name, "function": own, **made._description()},
-                                          "retry": retry}
+                                          "retry": retry, "version": version}
             self._limited[made.service], self._hooks.policies[made.service] = bool(concurrency), retry
             if self._entries and self._pid == os.getpid():
                 block(background(), self._change(old, *self._functions[own]))

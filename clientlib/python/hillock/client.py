@@ -29,13 +29,13 @@ from ._net._transit import ClientTimeout, same_kind
 from ._net._wire import Table
 from ._notifications import Notifications
 from ._policy import RetryPolicy
-from ._producer._flow import flow_field_in, flow_fields, has_steps2, require_flow, require_scratch, too_old
+from ._producer._flow import flow_field_in, flow_fields, has_steps2, has_steps4, require_flow, require_scratch, too_old
 from ._producer._inherit import inherit, with_trace
 from ._producer._keys import split_key
 from ._producer._message import check_size, encoded_message, message_fields
 from ._producer._order import Order
 from ._producer._state import state_of, time_for_result
-from ._producer._step_requests import Receiver, message_bytes, send_message
+from ._producer._step_requests import Receiver, check_version, message_bytes, send_message
 from ._schedules._cron import with_plain_cron
 from ._schedules._zones import with_zone
 from ._subscription import Subscription
@@ -348,7 +348,8 @@ class Client(TaskAdmin):
     async def serve(self, service: str, handler: Callable[[Any], Any], *, concurrency: int = 1, prefetch: int = 0,
                     params: Mapping[str, object] = {}, by_queue: bool = False, vnets: Sequence[str] = (), cost: int = 0,
                     hot: Sequence[str] = (), loop: Loop | None = None, load: bool = True, retry: RetryPolicy | None = None,
-                    timeout: Seconds | None = None, namespaces: Sequence[str] | None = None, batch: Batching | None = None) -> Entry:
+                    timeout: Seconds | None = None, namespaces: Sequence[str] | None = None, batch: Batching | None = None,
+                    version: int = 0) -> Entry:
         """Serves the tasks and calls of one name, and returns the registration for `served` and `withdraw`.
 
         service: the type to serve.
@@ -366,17 +367,20 @@ class Client(TaskAdmin):
         retry: which failures are retried, how often and when (default None: the settings of the task and its queue).
         batch: pass several tasks to one call of the handler (default None). It then takes a list of Contexts, and returns a list with
             a payload or an exception for each. `concurrency` counts batches.
+        version: of a handler with steps; see Steps.version (default 0: none).
         timeout: seconds to wait for the broker to accept it (default: the client's timeout)."""
         vnets = either("namespaces", namespaces, vnets)
         if not (concurrency >= 1 and prefetch >= 0 and concurrency + prefetch <= 65536):
             raise ValueError(f"{service}: concurrency must be 1 or more, prefetch 0 or more, and their sum at most 65536")
         if (capacity := concurrency * (batch.size if batch else 1)) + prefetch > 65536:
             raise ValueError(f"{service}: the size of a batch times concurrency, plus prefetch, must be at most 65536")
+        check_version(service, version, batch is not None)
         if batch and not hasattr(handler, "takes_batch"):
             handler = of_contexts(service, handler)
         number = next(self._link.numbers)
         declared = {"id": number, "service": service, "by_queue": by_queue, "params": params_text(params), "vnets": vnets,
-                    "capacity": capacity, "cost": cost, "hot": hot, **({"batch": batch.size} if batch else {})}
+                    "capacity": capacity, "cost": cost, "hot": hot, **({"batch": batch.size} if batch else {}),
+                    **({"code_version": version} if version else {})}
         _wire.encode("Entry", {**declared, "credit": prefetch})
         entry = Entry(declared, traced(handler), concurrency, capacity + prefetch, loop or self._link.loop,
                       self._link.inbox(f"the broker to accept the registration of {service}"))
@@ -635,6 +639,11 @@ class Client(TaskAdmin):
                 await self._link.ready(self._time(timeout))
             if not has_steps2(self._link.welcome):
                 raise too_old("from_step", "0.5.0")
+        if fields.get("pass_step"):
+            with before_sending():
+                await self._link.ready(self._time(timeout))
+            if not has_steps4(self._link.welcome):
+                raise too_old("pass_step", "0.7.0")
         reply = await self._link.request(verb, {"name": name, **fields}, self._time(timeout))
         while reply["next"] and verb in PAGED and "limit" not in fields:
             page = await self._link.request(verb, {"name": name, **fields, "cursor": reply["next"], "limit": 500}, self._time(timeout))

@@ -123,7 +123,8 @@ def _step_failed(outcome: Entry) -> StepFailed:
 
 
 class Steps:
-    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `compensation`, `strict`, `hold` and `key`.
+    """The durable steps of a task, as `ctx.step`. In a coroutine, await every method but `compensation`, `uncancellable`, `strict`,
+    `hold` and `key`.
 
     After a failure or a wait the handler runs again from the top, and each step that has ended returns its stored outcome.
     A name has 1 to 200 bytes, and must be unique within the task. If the task is cancelled, its steps raise Cancelled."""
@@ -134,6 +135,7 @@ class Steps:
         self._attempts: set[asyncio.Task[Any]] = set()  # the coroutines that are inside the function of a step
         self._suspended: set[object] = set()  # the branches that have got Suspended
         self._compensation: Steps | None = None
+        self._is_uncancellable = False
         self._on_end: Callable[[BaseException | None], None] | None = None  # of a dry run, which judges the end by itself
 
     def compensation(self) -> Steps:
@@ -147,6 +149,25 @@ class Steps:
             self._compensation = marked._compensation = marked
             self._replay.cancellation.marked = True
         return self._compensation
+
+    def uncancellable(self) -> Steps:
+        """Returns an object with the same methods, for steps that must finish and are no refund, such as the release of a lock.
+
+        A cancellation does not end these steps. In every other way they are ordinary, and this call does not count as one of
+        `compensation`. The steps of `compensation` stay a compensation. It needs a broker of version 0.7.0."""
+        if self._compensation is self:
+            return self
+
+        steps = copy.copy(self)
+        steps._is_uncancellable = True
+        return steps
+
+    def version(self) -> Any:
+        """Returns the `version` of the function that has started this round of the task, or 0 if that had none. It is no step.
+
+        Workers with a lower version do not get the task. So raise the version when you change the steps, and keep the old steps for the
+        runs of earlier versions."""
+        return self._step("", "version", lambda call: self._on_link(self._replay.version(call.name)))
 
     def strict(self) -> Steps:
         """Turns strict mode on, and returns this object. Call it at the top of the function.
@@ -424,8 +445,9 @@ class Steps:
 
         cancellation = replay.cancellation
         handled = _handled()
-        call = Call(kind, name, compensates=self._compensation is self, follows_failure=cancellation.failed,
-                    handles_failure=cancellation.has_failure_among(handled),
+        compensates = self._compensation is self
+        call = Call(kind, name, compensates=compensates, follows_failure=cancellation.failed,
+                    handles_failure=cancellation.has_failure_among(handled), is_uncancellable=self._is_uncancellable and not compensates,
                     caller=running_branch() if loop else None, is_early=not cancellation.has_ended_attempt)
         if replay.waiting.suspension and kind and self._is_late(handled):
             tell(replay.loop, replay.waiting.note_late, name)
@@ -597,7 +619,10 @@ class Steps:
         if self._on_end:
             self._on_end(error)
             return Failed(Failure(Cancelled.code, "", put_back=True))  # it logs nothing
-        if pause := self._pause(error):
+
+        pause = self._pause(error)
+        self._replay.lease.report_end(fails=error is not None and not pause)
+        if pause:
             suspension = self._replay.waiting.take_suspension(any(isinstance(one, Suspended) for one in _leaves(error)))
             return Failed(Failure(Cancelled.code, "", put_back=True, suspension=suspension, compensated=pause == "cancelled"))
         if verdict := self._verdict(error):

@@ -222,7 +222,11 @@ class Broker:
         self.limits.sweep()
         for (queue, where), lane in self.lanes.items():
             for session, entry in self.holders(queue, where) if lane else ():
+                withheld = []
                 while lane and entry["credit"] > 0:
+                    if self.journals.withholds(self.tasks[lane[0][1]], entry):
+                        withheld.append(heapq.heappop(lane))
+                        continue
                     if (starts := self.can_start(task := self.tasks[lane[0][1]])) and self.limits.holds((queue, ""), task):
                         break
                     place = heapq.heappop(lane)
@@ -232,6 +236,8 @@ class Broker:
                     if starts:
                         self.lease(task, session, entry)
                     self.limits.wake(task.scopes[-1])
+                for place in withheld:
+                    heapq.heappush(lane, place)
         self.deliver_children()
 
     def deliver_children(self) -> None:
@@ -241,7 +247,8 @@ class Broker:
         parents = list(dict.fromkeys(parent for _, parent in self.awaited_children))
         children = [*(task for task, _ in self.awaited_children), *(child for parent in parents for child in parent.children)]
         for task in filter(self.can_start, (child.last for child in children)):
-            free = [pair for pair in self.holders(task.scopes[0][0], task.head["requirements"]) if pair[1]["credit"] > 0]
+            free = [pair for pair in self.holders(task.scopes[0][0], task.head["requirements"])
+                    if pair[1]["credit"] > 0 and not self.journals.withholds(task, pair[1])]
             if free and self.limits.admits_child(task, parents):
                 self.lease(task, *free[0])
 
@@ -299,7 +306,7 @@ class Session(asyncio.Protocol):
 
     def on_hello(self, m: Table) -> None:
         self.client = m["client"]
-        features = sum(ENUMS["Feature"][name] for name in ("Flow", "Steps", "Steps2", "Steps3")) | KEYS
+        features = sum(ENUMS["Feature"][name] for name in ("Flow", "Steps", "Steps2", "Steps3", "Steps4")) | KEYS
         self.send("Welcome", version=1, features=features, heartbeat_ms=3_600_000, payload_max=4 << 20, window_max=65536)
 
     def on_ping(self, m: Table) -> None:

@@ -38,7 +38,13 @@ def cancel(broker: Broker, m: Table) -> Table:
 def retry(broker: Broker, m: Table) -> Table:
     for number in m["tasks"]:
         task = _task(broker, number)
-        if m["state"] and not task.outcome and broker.journals.has_steps(task):  # a worker wakes it for a late thread
+        is_handed_back = broker.journals.has_steps(task) and broker.journals.of(task).is_handed_back
+        if m["pass_step"] and not is_handed_back and task.reason != "step_unreached":
+            raise error_of("WrongState", f"task {number} has not stopped at that step")
+        if broker.journals.has_steps(task):
+            broker.journals.of(task).passing = task.attempt + 1, m["pass_step"]
+
+        if (m["state"] or is_handed_back) and not task.outcome and broker.journals.has_steps(task):  # a worker wakes it for a late thread
             if broker.journals.of(task).lines is None:
                 raise error_of("WrongState", f"task {number} is not suspended")
             broker.journals.wake(task)

@@ -29,12 +29,20 @@ class Journal:
     cancelled_again: bool = False  # by a retry
     closed: bool = False
     first_reader: int = 0  # the first attempt that has had the journal since the last suspension
+    has_ended_orderly: bool = False  # a delivery since then, which is a cut-off only for a cancellation
+    code_version: int = 0
+    hand_backs: int = 0
+    passing: tuple[int, str] = (0, "")  # an attempt, and the step that it may pass
     arrivals: int = 0
     unread: int = 0
     generation: int = 0
     skipped_ms: int = 0
     lines: list[bytes] | None = None  # while the task is suspended
     children: int = 0
+
+    @property
+    def is_handed_back(self) -> bool:
+        return any(line.startswith(b"%d" % KINDS["None"]) for line in self.lines or ())
 
     def now_ms(self) -> int:
         return int(time.monotonic() * 1000) + self.skipped_ms
@@ -65,6 +73,9 @@ class Journals:
     def has_steps(self, task: Task) -> bool:
         return task in self.journals and self.journals[task].begun
 
+    def withholds(self, task: Task, entry: Table) -> bool:
+        return task in self.journals and self.journals[task].code_version > entry["code_version"]
+
     def is_ending(self, task: Task) -> bool:
         """It has closed its inbox or was cancelled, so the next run gets the message of a submission."""
         return task.cancelling or self.of(task).closed or self.of(task).cancelled
@@ -82,21 +93,34 @@ class Journals:
                 return self.without_entries(task, m)
             if task.cancelling:
                 raise error_of("Cancelled", "the task was cancelled before its first step")
-            self.of(task).begun = True
+            if not self.of(task).begun:
+                self.of(task).begun, self.of(task).code_version = True, m["code_version"]
         if verb == "TaskRecord":
             return self.record(task, m)
-        return {**self.read(self.of(task), m["cursor"]), "cut_off": bool(m["attempt"]) and self.may_be_cut_off(task)}
+        page = {**self.read(self.of(task), m["cursor"]), "code_version": self.of(task).code_version}
+        return {**page, **self.about_delivery(task)} if m["attempt"] else page
 
-    def may_be_cut_off(self, task: Task) -> bool:
+    def about_delivery(self, task: Task) -> Table:
         journal = self.of(task)
         journal.first_reader = journal.first_reader or task.attempt
-        return journal.first_reader != task.attempt and not journal.cancelled_again and not task.is_last_attempt
+        follows_loss = journal.first_reader != task.attempt
+        return {"cut_off": (follows_loss or journal.has_ended_orderly) and not journal.cancelled_again and not task.is_last_attempt,
+                "cut_off_for_markers": follows_loss and not journal.cancelled_again,
+                "hand_backs": journal.hand_backs, "pass_step": journal.passing[1] if journal.passing[0] == task.attempt else ""}
+
+    def note_orderly(self, task: Task) -> None:
+        """The delivery has stored every attempt, so it neither sets nor clears the cut-off for markers."""
+        if self.of(task).first_reader == task.attempt:
+            self.of(task).first_reader, self.of(task).has_ended_orderly = 0, True
 
     def without_entries(self, task: Task, m: Table) -> Table:
         if m["unreached"]:  # the library has logged it
             return {"count": self.of(task).arrivals}
         if m["running"]:
             task.running_steps = m["running"]
+            return {"count": self.of(task).arrivals}
+        if m["orderly"]:
+            self.note_orderly(task)
             return {"count": self.of(task).arrivals}
         if m["asks_for_steps"]:
             return {"count": int(self.has_steps(task))}
@@ -114,6 +138,7 @@ class Journals:
         for entry in unpack(m["spec"]):
             if entry.kind == "Continue":
                 self.next_round(journal, entry, m["cursor"], m["payload"])
+                journal.code_version = m["code_version"]
             else:
                 self.append(journal, entry)
             if (entry.kind, entry.state) != ("Run", "Scheduled"):
@@ -179,7 +204,12 @@ class Journals:
     def suspend(self, task: Task, data: bytes) -> None:
         journal, (delay_ms, arrivals, children) = self.of(task), SUSPEND.unpack_from(data)
         task.holder, task.state, journal.children, journal.lines = None, "Scheduled", children, data[SUSPEND.size:].split(b"\n")[:-1]
-        journal.first_reader = 0
+        if journal.is_handed_back:
+            journal.first_reader = 0 if journal.first_reader == task.attempt else journal.first_reader
+            journal.hand_backs += 1
+        else:
+            journal.first_reader, journal.hand_backs, journal.has_ended_orderly = 0, 0, False
+
         missed = [entry for entry in journal.entries if entry.is_arrival][arrivals:] if arrivals != journal.arrivals else []
         if not delay_ms or any(map(journal.ends_wait, missed)) or journal.waiting & journal.timed_out:
             self.wake(task)

@@ -33,7 +33,7 @@ log.addFilter(log_errors_in_main_thread)
 # 64: a repeated Welcome names the new members of a cluster; 128: reservation notices; 256: tracebacks; 512: flow control
 FEATURES = 15 | 64 | 128 | 256 | 512 | sum(_wire.ENUMS["Feature"][name]
                                            for name in ("StartFirst", "Moves", "Records", "Steps", "Steps2", "Keys", "Reasons", "Renew",
-                                                        "Facts", "Scratch", "Repairs", "Steps3", "Isolation")) | FEATURE_RECEIPTS
+                                                        "Facts", "Scratch", "Repairs", "Steps3", "Steps4", "Isolation")) | FEATURE_RECEIPTS
 FEATURE_CRC32 = _wire.ENUMS["Feature"]["Crc32"] if _wire.WANTS_CRC32 else 0
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts

@@ -35,6 +35,10 @@ def has_message(head: bytes) -> bool:
     return bool(decode("TaskHead", head)["topic"])
 
 
+def has_steps4(welcome: Table) -> bool:
+    return bool(welcome.get("features", 0) & ENUMS["Feature"]["Steps4"])
+
+
 def too_old(what: str, version: str = "0.3.0") -> Error:
     return error_of("Unsupported", f"this broker is too old for {what}; upgrade it to version {version} or later")
 

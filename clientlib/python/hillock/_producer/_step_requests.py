@@ -38,6 +38,13 @@ def check_topic(topic: object) -> None:
         raise ValueError(f"a topic must have 1 to {TOPIC_MAX} bytes and no control character, got {topic!r:.80}")
 
 
+def check_version(service: str, version: object, is_batch: bool) -> None:
+    if not isinstance(version, int) or isinstance(version, bool) or not 0 <= version <= 0xFFFFFFFF:
+        raise ValueError(f"{service}: version must be a whole number from 0 to 4294967295, got {version!r:.80}")
+    if version and is_batch:
+        raise ValueError(f"{service}: a batch handler cannot have a version, because it has no steps")
+
+
 async def pack_value(blobs: Blobs, data: bytes, timeout: float) -> tuple[int, bytes]:
     return await blobs.pack(data, timeout, spill=len(data) > INLINE_MAX)
 

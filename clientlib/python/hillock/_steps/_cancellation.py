@@ -31,6 +31,7 @@ class Call:
     branch: object = None  # the one that awaits it
     is_cancelled: bool | None = None  # None until it has met a Cancel
     has_started: bool = False  # no unreached step holds it up any more
+    is_uncancellable: bool = False  # it was called through `Steps.uncancellable`, and is no compensation
 
 
 class Cancellation:
@@ -40,6 +41,7 @@ class Cancellation:
         self.journal = journal
         self.marked = False
         self.cut_off = False  # an earlier delivery may have ended in the middle of a step
+        self.cut_off_for_markers = False  # the same, but also in the last attempt, and not after an orderly end
         self.first_read = 0  # the place of the last entry of earlier deliveries
         self.has_ended_attempt = False
         self.cancelled = False  # the handler has got a Cancelled outcome
@@ -67,6 +69,8 @@ class Cancellation:
         return bool(call.is_cancelled)
 
     def decide(self, call: Call) -> bool:
+        if call.is_uncancellable:
+            return False
         if self.marked:
             return not call.compensates
         if call.handles_failure and call.kind not in OPEN_ENDED:

@@ -10,7 +10,9 @@ from .._net._wire import ENUMS, NAMES, STRUCTS
 ENTRY, SUSPEND = STRUCTS["StepEntry"], STRUCTS["StepSuspend"]
 KINDS, STATES = ENUMS["StepKind"], ENUMS["TaskState"]
 COMPENSATION, FORCED = ENUMS["StepFlag"]["Compensation"], ENUMS["StepFlag"]["Forced"]
-FLAGS = COMPENSATION | FORCED  # they share a byte with the PayloadKind
+UNCANCELLABLE = ENUMS["StepFlag"]["Uncancellable"]
+FLAGS = COMPENSATION | FORCED | UNCANCELLABLE  # they share a byte with the PayloadKind
+ALL_SUCCEEDED = ENUMS["StepWait"]["AllSucceeded"]  # as the `attempt` of a Wait
 NO_DEADLINE = 2**64 - 1
 LINES_MAX = 1024  # bytes
 

@@ -13,15 +13,15 @@ import struct
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
 
-from .._loop import T
+from .._loop import T, block, runs_on
 from .._net._link import log
 from .._net._wire import ENUMS, Table
-from .._producer._flow import has_steps2
+from .._producer._flow import has_steps2, has_steps4
 from .._producer._step_requests import TEMPORARY, pack_value, require_steps
 from .._waits import RUNNING
 from ..errors import Cancelled, Error, Permanent, blamed, error_of, final
 from ._cancellation import Cancellation
-from ._entries import COMPENSATION, Entry, unpack
+from ._entries import COMPENSATION, UNCANCELLABLE, Entry, unpack
 from ._journal import Journal
 from ._unreached import MARKER, Unreached, Verdict
 
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 LASTING = ("TOO_BIG", "UNSUPPORTED", "INVALID_INPUT")  # another attempt would get the same refusal
 NEED_STEPS2 = {"Race": "race", "Close": "close_inbox", "Continue": "continue_as_new"}
+UNCOUNTED_HAND_BACKS_MAX = 5  # a broker before version 0.7.0 does not count them, so deliveries stand in
+PARTING_TIMEOUT = 1.0  # seconds; what the broker learns at the end of a delivery is not worth a longer wait
 EARLY_KEY = ("step.key was called before the journal was read, and a key changes with each round and reset; "
              "call step.carried() first")
 
@@ -50,6 +52,9 @@ class Lease:
         self.cancellation = Cancellation(self.journal)
         self.unreached = Unreached(self.journal)
         self.compensations: set[str] = set()  # the steps whose entries get the mark
+        self.uncancellable: set[str] = set()  # the same for that flag
+        self.unstored_attempts = 0  # of the Runs and Children that this delivery has started
+        self.code_version = 0  # of the task's round
         self.has_stored_step = False  # other than a version marker
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.replied_at = 0.0  # the loop time of the last reply that has counted them
@@ -113,6 +118,9 @@ class Lease:
     def has_steps3(self) -> bool:
         return bool(self.link.welcome.get("features", 0) & ENUMS["Feature"]["Steps3"])
 
+    def has_steps4(self) -> bool:
+        return has_steps4(self.link.welcome)
+
     def counts_latest_ends(self) -> bool:
         """False if the broker cannot store a Wait that a later end of a child has decided."""
         return self.has_steps2() and not self.refuses_wait_values
@@ -120,7 +128,7 @@ class Lease:
     def fields(self) -> Table:
         """Those that name the lease in a request."""
         task, attempt, epoch = self.job.ref
-        return {"tasks": [task], "attempt": attempt, "epoch": epoch}
+        return {"tasks": [task], "attempt": attempt, "epoch": epoch, "code_version": self.job.code_version}
 
     async def request(self, name: str, verb: str, expected: str = "", **fields: object) -> Table:
         fields.update(self.fields())
@@ -150,8 +158,7 @@ class Lease:
                     reply = await self.request(name, "TaskJournal", cursor=self.cursor)
                     self.take_page(b"".join(page["bytes"] for page in reply["specs"]))
                     if not self.loaded:
-                        self.cancellation.cut_off |= reply["cut_off"]
-                        self.cancellation.first_read = self.journal.added
+                        self.take_first_reply(reply)
                     ask = bool(reply["next"])
                     if not self.loaded and not ask:
                         self.unreached.load()
@@ -159,6 +166,13 @@ class Lease:
                 if stale := [early for early in self.early_keys.copy() if self.journal.key_generation(early)]:
                     raise self.fail(stale[0], EARLY_KEY)
         self.check()
+
+    def take_first_reply(self, reply: Table) -> None:
+        self.cancellation.cut_off |= reply["cut_off"]
+        self.cancellation.cut_off_for_markers |= reply["cut_off_for_markers" if self.has_steps4() else "cut_off"]
+        self.cancellation.first_read = self.journal.added
+        self.code_version, self.unreached.pass_step = reply["code_version"], reply["pass_step"]
+        self.unreached.hand_backs = reply["hand_backs"] if self.has_steps4() else min(self.job.attempt - 1, UNCOUNTED_HAND_BACKS_MAX)
 
     def take_page(self, page: bytes) -> None:
         arrivals, now = self.journal.arrivals, self.link.loop.time()
@@ -186,6 +200,8 @@ class Lease:
         return name in self.compensations and self.has_steps3()
 
     def with_mark(self, entry: Entry) -> Entry:
+        if entry.name in self.uncancellable and entry.kind != "Continue":
+            return entry._replace(flags=UNCANCELLABLE)
         return entry._replace(flags=COMPENSATION) if self.is_marked(entry.name) and entry.kind != "Continue" else entry
 
     async def record(self, entries: list[Entry], expected: str = "", **fields: object) -> None:
@@ -195,14 +211,37 @@ class Lease:
         self.has_stored_step |= not last.name.startswith(MARKER)
         await self.request(last.name, "TaskRecord", expected, spec=b"".join(self.with_mark(one).pack() for one in entries), **fields)
 
+    def tell_broker(self, **fields: object) -> None:
+        """Nothing waits for the reply."""
+        self.link.send("Request", {"verb": ENUMS["Verb"]["TaskRecord"], **self.fields(), **fields}, correlation=next(self.link.numbers))
+
     def warn_of(self, finished: str, starting: str) -> None:
-        """Tells the worker's log and the broker's operators. Nothing waits for the reply."""
-        self.unreached.has_warned = True
+        """Tells the worker's log and the broker's operators."""
+        self.unreached.note_warning()
         log.warning('task %d (%s): step "%s" starts although the stored step "%s" was not reached; if it was renamed, its work is done '
                     "twice. Guard such a change with step.patched", self.job.task, self.job.type, starting, finished)
         if self.has_steps3():
-            self.link.send("Request", {"verb": ENUMS["Verb"]["TaskRecord"], **self.fields(), "unreached": f"{finished}\n{starting}"},
-                           correlation=next(self.link.numbers))
+            self.tell_broker(unreached=f"{finished}\n{starting}")
+
+    def report_end(self, fails: bool) -> None:
+        """For any thread, once no step can start, and before the worker reports the task. `fails`: it has an error, or is put back."""
+        def tell_all() -> None:
+            if names := self.unreached.take_due_warning():
+                self.warn_of(*names)
+            if fails and not self.unstored_attempts and self.has_steps4():
+                self.tell_broker(orderly=True)
+
+        async def tell_and_wait() -> None:
+            """In a child process, the report takes another connection, and must not overtake these requests."""
+            tell_all()
+            await self.link.request("TaskRecord", {**self.fields(), "asks_for_steps": True}, PARTING_TIMEOUT)
+
+        if not self.loaded or not (fails or self.unreached.due_warning):
+            return
+        if runs_on(self.link.loop):
+            return tell_all()
+        with contextlib.suppress(Error):
+            block(self.link.loop, tell_and_wait())
 
     async def store(self, entry: Entry, before: Iterable[Entry] = ()) -> Entry:
         """Returns the entry when it is durable. The entries of `before` go ahead of it in the same request."""

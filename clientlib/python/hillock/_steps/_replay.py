@@ -13,7 +13,7 @@ from .._loop import tell
 from .._net._wire import Table
 from ._attempts import Attempts
 from ._cancellation import RESULT, Call
-from ._entries import NO_DEADLINE, Entry
+from ._entries import ALL_SUCCEEDED, NO_DEADLINE, Entry
 from ._lease import Lease
 from ._waiting import QUIET, Wait, Waiting
 
@@ -38,6 +38,8 @@ class Replay:
         self.unlisted: list[str] = []  # the Runs that have started without an entry since the last marked step was listed
         self.continuing = False  # a Continue waits for the other steps, or is being stored
         self.has_called_continue = False
+        self.is_after_true = False  # a marker was true, and no Run or Child has been called since
+        self.marker_followers: set[str] = set()  # the first Run or Child after each such marker
 
     def close(self) -> None:
         """For any thread."""
@@ -48,9 +50,11 @@ class Replay:
     def on_arrivals(self) -> None:
         self.waiting.wake_all()
 
-    def may_start_work(self, resumes: bool) -> bool:
-        """`resumes`: the step may have been cut off. After a hand-over, the next delivery would no longer know that."""
-        return not self.continuing and (resumes or not self.waiting.is_handing_over())
+    def may_start_work(self, name: str, resumes: bool) -> bool:
+        """`resumes`: the step may have been cut off. After a hand-over, the next delivery would no longer know that.
+        That delivery may also have older code, so a marker must not be the last entry."""
+        completes_marker = name in self.marker_followers and name not in self.journal.steps
+        return not self.continuing and (resumes or completes_marker or not self.waiting.is_handing_over())
 
     async def end_attempt(self, call: Call) -> None:
         """Other branches may have been cut off too, so after a Cancel they get the time to reach their steps."""
@@ -63,6 +67,11 @@ class Replay:
         kind, name = call.kind, call.name
         if call.compensates:
             self.lease.compensations.add(name)
+        elif call.is_uncancellable:
+            self.lease.uncancellable.add(name)
+        if self.is_after_true and kind in ("Run", "Child"):
+            self.is_after_true = False
+            self.marker_followers.add(name)
 
         await self.lease.read(name)
         if name in self.waiting.used:
@@ -71,9 +80,20 @@ class Replay:
         if (step := self.journal.steps.get(name)) and step.kind != kind:
             raise self.lease.fail(name, f"the journal has it as a {step.kind.lower()} step, but the code now has a {kind.lower()} step; "
                                         f"{CHANGED}")
-        if not self.journal.outcome(name):
-            await self.waiting.end_dry_run(name)
-        return self.journal.outcome(name)
+        if outcome := self.journal.outcome(name):
+            return outcome
+
+        await self.waiting.end_dry_run(name)
+        if call.is_uncancellable and not self.lease.has_steps4():
+            raise self.lease.fail(name, "step.uncancellable needs a broker of version 0.7.0 or later")
+        await self.await_markers(call)
+        return None
+
+    async def await_markers(self, call: Call) -> None:
+        """A new step neither starts nor is cancelled while the journal looks like that of newer code."""
+        while self.unreached.waits_for_marker(call):
+            self.cancellation.ends(call)  # decided now, because other branches get their cancellations meanwhile
+            await self.hold_up(call)
 
     def reach(self, name: str) -> None:
         self.waiting.used.add(name)
@@ -82,7 +102,9 @@ class Replay:
 
     def is_held_up(self, call: Call) -> bool:
         """True if this step must not start before other branches have reached their stored steps."""
-        call.has_started = call.has_started or not self.unreached.holds_up(call)
+        if not call.has_started and not self.unreached.holds_up(call):
+            call.has_started = True
+            self.unreached.note_start(call)
         return not call.has_started
 
     async def hold_up(self, call: Call) -> None:
@@ -93,8 +115,10 @@ class Replay:
             self.lease.called[call.name] = kind
 
     def must_list(self, name: str) -> bool:
-        """A compensation is listed, because it may have its effect without ever getting an outcome."""
-        return self.journal.follows_failure(name) or (self.lease.is_marked(name) and name not in self.journal.steps)
+        """A compensation is listed, because it may have its effect without ever getting an outcome. Older code must find the step behind
+        a marker. A cluster must refuse an uncancellable step before it has its effect."""
+        needs_entry = self.lease.is_marked(name) or name in self.marker_followers or name in self.lease.uncancellable
+        return self.journal.follows_failure(name) or (needs_entry and name not in self.journal.steps)
 
     async def list_step(self, call: Call) -> None:
         """The Runs in progress go before a compensation. With a later entry, they would seem to have started after it."""
@@ -116,6 +140,7 @@ class Replay:
         self.attempts.end(name)
         outcome = await (self.lease.store(attempt) if attempt else self.begin(call))
         if attempt:
+            self.lease.unstored_attempts -= 1
             await self.end_attempt(call)
         if outcome and outcome.state != "Scheduled":
             return await self.lease.value(name, outcome)
@@ -125,7 +150,7 @@ class Replay:
             step = self.journal.steps.get(name)
             is_due = not step or step.deadline <= self.loop.time()
             resumes = is_due and self.cancellation.may_be_cut_off(call)
-            if not self.may_start_work(resumes):
+            if not self.may_start_work(name, resumes):
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Run", name))
@@ -141,6 +166,7 @@ class Replay:
                 if not step:
                     self.unlisted.append(name)
                 self.attempts.begin(name)
+                self.lease.unstored_attempts += 1
                 return Entry("Run", name, "Scheduled", attempt=step.failures if step else 0)
 
     async def submit(self, call: Call, type: str, payload: bytes, options: Table) -> Entry:
@@ -152,7 +178,7 @@ class Replay:
         while True:
             await self.lease.read(name, max_age=REPLY_AGE_MAX)
             resumes = self.cancellation.may_be_cut_off(call)
-            if not self.may_start_work(resumes):
+            if not self.may_start_work(name, resumes):
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Child", name))
@@ -162,16 +188,18 @@ class Replay:
                 await self.list_step(call)
             else:
                 is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
-                child = await self.lease.submit(name, type, payload, options, call.compensates or is_spared)
+                self.lease.unstored_attempts += 1
+                child = await self.lease.submit(name, type, payload, options, call.compensates or (is_spared and not call.is_uncancellable))
                 outcome = await self.lease.store(Entry("Child", name, ref=child))
+                self.lease.unstored_attempts -= 1
                 await self.end_attempt(call)
                 return outcome
 
     async def patched(self, call: Call) -> bool:
         name = call.name
         await self.lease.read(name)
-        self.waiting.used.add(name)
-        if name not in self.markers:
+        self.reach(name)
+        if is_first_call := name not in self.markers:
             self.markers[name] = asyncio.Lock()
         if self.unreached.may_replace_dropped(name):
             self.waiting.passed_markers.add(name)
@@ -190,11 +218,16 @@ class Replay:
                 else:
                     await self.lease.store(outcome)
         self.lease.check()
+        self.is_after_true |= is_first_call and outcome.value == b"true"
         return outcome.value == b"true"
+
+    async def version(self, name: str) -> int:
+        await self.lease.read(name)
+        return self.lease.code_version
 
     def is_old_run(self, marker: str) -> bool:
         """Old code may also have been in the middle of the step that the marker replaces, which has left no entry."""
-        return marker in self.waiting.passed_markers or (self.cancellation.cut_off and not self.lease.has_stored_step)
+        return marker in self.waiting.passed_markers or (self.cancellation.cut_off_for_markers and not self.lease.has_stored_step)
 
     # ---- waits
 
@@ -237,7 +270,8 @@ class Replay:
             deciding = [min(ends.keys() & children, key=lambda child: ends[child].number)] if first else children
             by_later_end = any(ends[child] is not known.first[child] for child in deciding)
             value = struct.pack("<I", self.journal.arrivals) if by_later_end else b""
-            return Entry("Wait", call.name, ref=next(iter(deciding)) if first else 0, value=value)
+            has_succeeded = all(child in ends and (ends[child].entry.state, ends[child].entry.code) == ("Done", 0) for child in children)
+            return Entry("Wait", call.name, ref=next(iter(deciding)) if first else 0, value=value, attempt=ALL_SUCCEEDED * has_succeeded)
         return await self.wait(call, Entry("Wait", call.name, "Scheduled", NO_DEADLINE), decided, missing)
 
     async def child_ends(self, outcome: Entry, children: list[int]) -> list[Entry]:
@@ -319,6 +353,7 @@ class Replay:
         self.lease.require_late_keys(call.name)
         self.waiting.require_redelivery(call.name)
         entry = await self.lease.packed(Entry("Continue", call.name, ref=self.journal.generation, value=value))
+        await self.await_markers(call)
         while not self.journal.cancelling and self.is_held_up(call):
             await self.hold_up(call)
         while self.continuing:

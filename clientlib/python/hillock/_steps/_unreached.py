@@ -50,11 +50,19 @@ class Unreached:
         self.dropped: set[str] = set()  # only markers look at these
         self.cancelled_began = 0  # the latest place at which a reached step with a Cancelled outcome began, or 0
         self.new_again: set[str] = set()  # the steps that were called after such a step, although that one began later
+        self.reached_began = 0  # the latest place at which a reached step of an earlier delivery began, or 0
+        self.work_began = 0  # the same for all Runs and Children that a replay must reach
+        self.not_done: set[str] = set()  # the unreached steps that have not succeeded
+        self.pass_step = ""  # an operator lets this delivery go on without it
+        self.is_passing = False  # it has done so
+        self.hand_backs = 0  # the deliveries in a row that have handed the task back
+        self.due_warning: tuple[float, str] | None = None  # `known_at` and the name of the first step that has started without its warning
 
         # Each has the places at which its steps began, in ascending order.
         self.steps: dict[str, int] = {}
         self.marked: dict[str, int] = {}  # only Runs and Children
         self.finished: dict[str, int] = {}  # also those that may have had their effect
+        self.markers: dict[str, int] = {}  # those that are true, until the function asks for them
 
     def load(self) -> None:
         journal = self.journal
@@ -65,9 +73,22 @@ class Unreached:
         self.marked = in_order(journal.marked)
         self.finished = in_order(journal.uncertain | {name: step.place for name, step in expected.items() if step.outcome})
         self.steps = in_order(self.marked | self.finished | {name: step.place for name, step in expected.items()})
+        self.not_done = {name for name in self.steps if not (outcome := journal.outcome(name)) or outcome.state != "Done"}
+        self.work_began = max((place for name, place in self.steps.items() if self.is_work(name)), default=0)
+        self.markers = in_order({name: step.place for name, step in journal.steps.items()
+                                 if name.startswith(MARKER) and step.outcome and step.outcome.value == b"true"})
+
+    def is_work(self, name: str) -> bool:
+        """Of the steps that a repair has removed, a replay must reach only Runs and Children."""
+        return name not in self.journal.steps or self.journal.steps[name].kind in ("Run", "Child")
 
     def reach(self, name: str) -> bool:
-        """Returns True if that may let a held step go on."""
+        """For a step or a marker. Returns True if that may let a held step go on."""
+        was_newer = self.is_of_newer_code()
+        self.markers.pop(name, None)
+        self.reached_began = max(self.reached_began, self.steps.get(name, 0))
+        self.not_done.discard(name)
+
         self.dropped.discard(name)
         if self.cancelled_began > self.place_of(name):
             self.new_again.add(name)
@@ -77,7 +98,7 @@ class Unreached:
         for places in (self.steps, self.marked, self.finished):
             if name in places:
                 was_last |= places.pop(name) >= last_place(places)
-        return was_last
+        return was_last or (was_newer and not self.is_of_newer_code())
 
     def note_outcome(self, name: str) -> None:
         """For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it."""
@@ -109,14 +130,50 @@ class Unreached:
         return not call.compensates and last_place(self.marked) > self.tried_at(call)
 
     def misses_finished(self, call: Call) -> bool:
-        matters = self.strict or not self.has_warned
+        matters = (self.strict and not self.is_passing) or not self.has_warned
         return matters and last_place(self.finished) > self.known_at(call)
 
     def first_finished(self, call: Call) -> str:
         return first_after(self.finished, self.known_at(call))
 
+    def may_pass(self) -> bool:
+        return self.is_passing or self.pass_step in self.steps
+
+    def note_warning(self) -> None:
+        self.has_warned, self.is_passing = True, self.may_pass()
+
+    def may_warn_later(self) -> bool:
+        """True if the function has gone past all unreached steps, which have succeeded. Waiting for them could only spare a warning."""
+        return not self.strict and not self.not_done and last_place(self.steps) < self.reached_began
+
+    def note_start(self, call: Call) -> None:
+        if self.misses_finished(call):
+            self.due_warning = self.due_warning or (self.known_at(call), call.name)
+
+    def take_due_warning(self) -> tuple[str, str] | None:
+        """At the end of the delivery: the step that is still unreached, and the one that has started without it."""
+        due, self.due_warning = self.due_warning, None
+        if not due or self.has_warned or last_place(self.finished) <= due[0]:
+            return None
+        return first_after(self.finished, due[0]), due[1]
+
+    def newer_than(self) -> float:
+        """A Run or Child that began after this place can only be one of newer code."""
+        return max(next(iter(self.markers.values()), math.inf), self.reached_began)
+
+    def is_of_newer_code(self) -> bool:
+        """A reached step raises `newer_than` to its own place, so the last Run or Child is unreached if it lies beyond that."""
+        return self.work_began > self.newer_than() and not self.may_pass()
+
+    def newer_step(self) -> str:
+        return next(name for name, place in self.steps.items() if place > self.newer_than() and self.is_work(name))
+
+    def waits_for_marker(self, call: Call) -> bool:
+        return call.name not in self.journal.steps and self.is_of_newer_code()
+
     def holds_up(self, call: Call) -> bool:
-        return self.misses_compensation(call) or self.misses_finished(call)
+        waits_for_finished = self.misses_finished(call) and not self.may_warn_later()
+        return waits_for_finished or self.misses_compensation(call) or self.waits_for_marker(call)
 
     def holds_up_wait(self, call: Call) -> bool:
         """An open wait lets the other branches reach the steps that could stop the task, because its branch might take their lock."""
@@ -128,7 +185,7 @@ class Unreached:
         """For a step that is held up while all branches are at rest. None if a warning is enough."""
         if self.misses_compensation(call):
             return missed_compensation(first_after(self.marked, self.tried_at(call)), f'goes on to step "{call.name}"')
-        if self.strict and self.misses_finished(call):
+        if self.strict and self.misses_finished(call) and not self.may_pass():
             return missed_step(self.first_finished(call), call.name)
         return None
 

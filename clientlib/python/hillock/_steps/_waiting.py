@@ -27,6 +27,7 @@ from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNSURE, UNTRACKED, Finding
 from ._branches import Branches
 from ._cancellation import CANCELLATION, FAILURE, Call
 from ._entries import NO_DEADLINE, at_once, suspension
+from ._hand_back import hand_back_if_due
 from ._journal import CLOCK_STEP
 from ._lease import Lease, Over
 
@@ -340,6 +341,8 @@ class Waiting:
                  if call.kind != "Marker" and not unreached.holds_up_wait(call) and unreached.holds_up(call)]
         if len(markers) + len(waits) + len(steps) < len(self.starting):  # some can go on, and may reach more
             return self.wake_all()
+        if not (markers or waits) and hand_back_if_due(self, quiet, finding):
+            return None
 
         verdict = None if markers or waits else next(filter(None, map(unreached.verdict, steps)), None)
         if quiet < self.within_time_limit(self.patience_for_unreached(finding, stops=verdict is not None)):

@@ -116,6 +116,8 @@ class Delivery(Job):
         self.headers = {header["name"]: header["value"] for header in head["headers"]} if head["headers"] else {}
         self.flow_key = head.get("flow_key", "")
         self.queue = frame.get("queue", "")
+        if entry.code_version:
+            self.code_version = entry.code_version
 
         self.kind = head["payload"]
         self.payload = self.raw_payload = payload

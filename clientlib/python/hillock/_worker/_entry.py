@@ -84,6 +84,7 @@ class Entry:
         self.loop = loop
         self.variables = separate_copy(contextvars.copy_context())  # each job starts with its own copy of these
         self.id: int = declared["id"]
+        self.code_version: int = declared.get("code_version", 0)
         self.concurrency = concurrency
         self.window = window
         self.prefetch = window - declared["capacity"]

@@ -84,17 +84,21 @@ class Router(Part):
 
 
 def name_types(entries: list[Entry], declared: list[Table]) -> None:
-    """The first entry of a queue also takes the functions that have another queue, because a submitter can choose any queue."""
+    """The first entry of a queue also takes the functions that have another queue, because a submitter can choose any queue.
+    An entry has one version, so there is a first entry for each."""
     queues: dict[str, list[tuple[str, Table]]] = {}
     for entry, table in zip(entries, declared):
         if entry.serves_for:
             queues.setdefault(table["service"], []).append((entry.serves_for, table))
     for shared in queues.values():
         own = {name for name, _ in shared}
-        others = [table["service"] for table in declared if not table["by_queue"] and table["service"] not in own]
+        others: dict[int, list[str]] = {}  # by version
+        for entry, table in zip(entries, declared):
+            if not table["by_queue"] and table["service"] not in own:
+                others.setdefault(entry.code_version, []).append(table["service"])
+
         for name, table in shared:
-            types = "\n".join([name, *others])
-            others = []
+            types = "\n".join([name, *others.pop(table.get("code_version", 0), ())])
             table["types"] = types if len(types.encode()) <= TYPES_MAX else ""
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from .._job import Ref
 from .._net._link import PASSING, log, refusal
 from .._net._wire import ENUMS, Table
+from .._producer._flow import has_steps4, too_old
 from ..errors import Error
 from ._entry import Entry
 from ._probes import WorkerProbe
@@ -148,6 +149,10 @@ class Registrations:
             self.link.send("Credit", {"items": items})
 
     def serve(self) -> None:
+        for entry in list(self.entries.values()):
+            if entry.code_version and not has_steps4(self.link.welcome):  # it would give the runs of this version to older workers
+                self.drop(entry, too_old(f"the version of {entry.function.declared['service']}", "0.7.0"))
+
         self.serving = list(self.entries.values())
         self.dirty = False
         number = next(self.link.numbers)
