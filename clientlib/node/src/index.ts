@@ -13,7 +13,7 @@ export { outboxTask, submitIn } from "./outbox.js";
 export type { Database, DatabaseClient, OutboxOptions, OutboxTask, SubmitInOptions } from "./outbox.js";
 export type { StandardSchema } from "./schema.js";
 export type { ClientOptions, Logger, TlsOptions } from "./settings.js";
-export { patched, strict } from "./steps/changes.js";
+export { patched, runVersion, strict, uncancellable } from "./steps/changes.js";
 export { StepFailed } from "./steps/errors.js";
 export type { Child, ChildOptions, ReceiveOptions, RunOptions, SendOptions, Steps, TaskByKey } from "./steps/types.js";
 export type { CarryOptions, RaceOptions, RaceWinner, StartMessage, StrictSteps } from "./steps/types.js";

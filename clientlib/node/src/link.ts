@@ -168,6 +168,10 @@ export class Link {
     return this.welcome !== undefined && (this.welcome.features & wire.Feature.Steps2) !== 0n;
   }
 
+  get hasSteps4(): boolean {
+    return this.welcome !== undefined && (this.welcome.features & wire.Feature.Steps4) !== 0n;
+  }
+
   /** Why the last connection has ended or failed. */
   get trouble(): string {
     return this.#trouble;

@@ -77,6 +77,10 @@ export async function request<V extends Verb>(link: Link, verb: V, fields: Reque
     await link.ready(options);
     if (!link.hasSteps2) throw tooOld("a retry from a step", "0.5.0");
   }
+  if (fields.passStep) {
+    await link.ready(options);
+    if (!link.hasSteps4) throw tooOld("a retry that passes a step", "0.7.0");
+  }
 
   const reply = await link.request(init, options);
   while (reply.next && fields.limit === undefined && PAGED.includes(verb)) {

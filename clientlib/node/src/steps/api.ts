@@ -23,8 +23,9 @@ export function stepsOf(replay: Replay): Steps {
     return (marked ??= methods(true));
   };
 
-  const methods = (compensates: boolean): Steps => {
-    const step = (name: string, kind: number, prepare: () => Work): Promise<unknown> => replay.step({ name, kind, compensates }, prepare);
+  const methods = (compensates: boolean, isUncancellable = false): Steps => {
+    const step = (name: string, kind: number, prepare: () => Work): Promise<unknown> =>
+      replay.step({ name, kind, compensates, isUncancellable }, prepare);
     const steps = {
       run: (name: string, fn: () => unknown, options: RunOptions = {}) => step(name, StepKind.Run, () => run(replay, fn, options)),
       key: (name: string) => keyOf(replay, name),
@@ -41,6 +42,8 @@ export function stepsOf(replay: Replay): Steps {
       continueAsNew: (value?: unknown, options: CarryOptions = {}) => continueAsNew(replay, value, options),
       patched: (change: string) => markers.patched(change),
       compensation,
+      uncancellable: (): Steps => (compensates ? steps : methods(false, true)),
+      version: () => replay.scheduler.track(() => replay.load().then(() => replay.journal.delivery?.codeVersion ?? 0)),
       strict(): Steps {
         replay.unreached.strict = true;
         return steps;

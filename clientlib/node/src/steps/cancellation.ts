@@ -11,6 +11,10 @@ export interface Step {
   readonly kind: number;
   /** It was called on the result of `step.compensation()`. */
   readonly compensates: boolean;
+  /** It was called on the result of `uncancellable`, and is no compensation. */
+  readonly isUncancellable?: boolean;
+  /** It is the first Run or Child after a version marker that is true. */
+  followsMarker?: boolean;
   /** The program had got a failure when it called this step. */
   followsFailure?: boolean;
   /** Whether the Cancel ends it, once that is decided. */
@@ -46,8 +50,8 @@ export class Cancellation {
     return this.history.cancelling && (step.endsAsCancelled ??= this.wouldEnd(step));
   }
 
-  wouldEnd({ name, compensates }: Step): boolean {
-    if (!this.history.cancelling) return false;
+  wouldEnd({ name, compensates, isUncancellable }: Step): boolean {
+    if (!this.history.cancelling || isUncancellable) return false;
     if (this.marked) return !compensates;
 
     return !this.#gotCancellation || this.history.beganBeforeCancellation(name);
@@ -55,7 +59,7 @@ export class Cancellation {
 
   /** False for forward work, even if that runs in spite of a Cancel because it was cut off. */
   isCompensation(step: Step): boolean {
-    return step.compensates || (this.history.cancelling && !this.ends(step));
+    return step.compensates || (this.history.cancelling && !this.ends(step) && !step.isUncancellable);
   }
 
   /** The journal has been read, and the broker has reported a cut-off. After a Cancelled outcome, a new step would have had an entry. */

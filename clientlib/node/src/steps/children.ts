@@ -5,7 +5,7 @@ import { codeNumber, errorOf, HillockError, invalid, isTemporary, remoteError } 
 import { checkOptions, TASK_OPTIONS, withDefaults, type TaskOptions } from "../options.js";
 import { stateName } from "../results.js";
 import { performance } from "../timing.js";
-import { StepKind, TaskState } from "../wire/index.js";
+import { StepKind, StepWait, TaskState } from "../wire/index.js";
 import type { Step } from "./cancellation.js";
 import type { ChildEnd } from "./child_ends.js";
 import { encodeNumbers, entryOf, type Entry } from "./entries.js";
@@ -85,7 +85,7 @@ export class Children {
     const open = (): number => ids.reduce((count, id) => count + Number(!this.#endNow(id)), 0);
 
     return async (step) => {
-      const finish: Waiting["finish"] = () => (open() > 0 ? undefined : this.#storeWait(step, 0n, ids.map((id) => this.#endNow(id)!)));
+      const finish: Waiting["finish"] = () => (open() > 0 ? undefined : this.#storeWait(step, 0n, ids, ids));
       const outcome = await waitFor(this.replay, step, () => ({ finish, children: open }));
 
       const counted = all.map((child) => {
@@ -107,7 +107,7 @@ export class Children {
     return async (step) => {
       const finish: Waiting["finish"] = () => {
         const [first] = [...byId.keys()].flatMap((id) => this.#endNow(id) ?? []).sort((a, b) => a.number - b.number);
-        return first && this.#storeWait(step, first.entry.ref, [first]);
+        return first && this.#storeWait(step, first.entry.ref, [first.entry.ref], [...byId.keys()]);
       };
 
       const outcome = await waitFor(this.replay, step, () => ({ finish, children: () => 1 }));
@@ -144,12 +144,14 @@ export class Children {
   }
 
   /** A value keeps workers of version 0.4.0 away from the task, so it is stored only if it makes a difference. */
-  async #storeWait({ name, kind }: Step, ref: bigint, ends: ChildEnd[]): Promise<void> {
+  async #storeWait({ name, kind }: Step, ref: bigint, deciding: bigint[], all: bigint[]): Promise<void> {
     const { replay } = this;
     const { childEnds, arrivals } = replay.history;
-    if (ends.every((end) => end === childEnds.first(end.entry.ref))) return replay.write(entryOf(kind, name, Done, { ref }));
+    const haveSucceeded = all.map((id) => this.#endNow(id)?.entry).every((end) => end?.state === Done && !end.code);
+    const done = entryOf(kind, name, Done, { ref, attempt: haveSucceeded ? StepWait.AllSucceeded : StepWait.Unknown });
+    if (deciding.every((id) => this.#endNow(id) === childEnds.first(id))) return replay.write(done);
 
-    const entry = entryOf(kind, name, Done, { ref, value: encodeNumbers([arrivals]) });
+    const entry = { ...done, value: encodeNumbers([arrivals]) };
     if (!(await replay.offer(entry, "UNSUPPORTED"))) this.#valueRefused = true;
   }
 

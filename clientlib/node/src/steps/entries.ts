@@ -7,7 +7,7 @@ import { Reader, Writer } from "../wire/buffers.js";
 import * as wire from "../wire/index.js";
 
 const { StepEntry, StepFlag, StepKind, StepSuspend } = wire;
-const FLAGS = StepFlag.Compensation | StepFlag.Forced;
+const FLAGS = StepFlag.Compensation | StepFlag.Forced | StepFlag.Uncancellable;
 export const NO_DEADLINE = 2n ** 64n - 1n;
 /** A larger value or message must be a blob. */
 export const VALUE_MAX = 512 << 10;

@@ -15,6 +15,18 @@ import { MARKER_PREFIX } from "./unreached.js";
 const REQUEST_MAX = 768 << 10;
 const REPLY_AGE_MAX_MS = 1000;
 
+/** What the store says about the delivery that reads. */
+export interface DeliveryFacts {
+  /** As `Page.cutOff`, but also in the task's last attempt. */
+  cutOffForMarkers: boolean;
+  /** That of the handler that has started this round. */
+  codeVersion: number;
+  /** The deliveries in a row that have handed the task back to wait for newer code. */
+  handBacks: number;
+  /** An operator lets this delivery go on without reaching this step. Empty for none. */
+  passStep: string;
+}
+
 export interface Page {
   entries: Entry[];
   more: boolean;
@@ -22,6 +34,7 @@ export interface Page {
   arrivals: number;
   /** An earlier delivery may have ended in the middle of a step. */
   cutOff: boolean;
+  delivery: DeliveryFacts;
 }
 
 export interface JournalStore {
@@ -49,6 +62,7 @@ export class Journal {
   loaded = false;
   /** As in the first page. */
   cutOff: boolean | undefined;
+  delivery: DeliveryFacts | undefined;
   /** This delivery has added an entry other than a version marker. */
   hasWrittenStep = false;
   #cursor = 0;
@@ -111,8 +125,9 @@ export class Journal {
 
   async #readPages(): Promise<number> {
     while (!this.#replaced) {
-      const { entries, more, arrivals, cutOff } = await this.store.read(this.#cursor);
+      const { entries, more, arrivals, cutOff, delivery } = await this.store.read(this.#cursor);
       this.cutOff ??= cutOff;
+      this.delivery ??= delivery;
       if (this.#replaced) break;
 
       const now = (this.#repliedAt = this.store.now());

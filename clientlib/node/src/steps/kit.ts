@@ -5,7 +5,7 @@ import { running, type Running } from "../context.js";
 import { decodeInput, decodeOutput, definitionOf, encodeInput, encodeOutput } from "../definition.js";
 import type { AnyDefinition, Target, TaskDefinition } from "../definition.js";
 import { errorOf, invalid, isError } from "../errors.js";
-import { checkOptions, milliseconds, taskHead, type SubmitOptions, type TaskOptions } from "../options.js";
+import { checkOptions, integer, milliseconds, taskHead, UINT_MAX, type SubmitOptions, type TaskOptions } from "../options.js";
 import { encodeHead } from "../submitter.js";
 import { Dedup, ErrorCode, PayloadKind, Redelivery, StepFlag, StepKind, TaskState, type TaskHeadInit } from "../wire/index.js";
 import { classify, withDetails } from "../worker/failure.js";
@@ -47,6 +47,8 @@ export interface TestTask<Output = unknown> {
   retry(options?: { fromStep?: string }): void;
   /** With `force`, the task may go on without reaching its compensation. Unlike a broker, the tester refuses no repair for lack of it. */
   retry(options: { fromStep?: string; force?: boolean }): void;
+  /** With `pass`, it does what `--pass` does, also for a task that waits for newer code. A retry without it only wakes such a task. */
+  retry(options: { pass?: string; force?: boolean }): void;
   /**
    * Does what `hillock task rerun` does to a task that has ended, with this input.
    * Unless the task has succeeded, its parent counts the new task as the same child.
@@ -95,6 +97,8 @@ class MemoryTask implements TestTask {
   readonly journal = new MemoryJournal(() => this.world.now());
   #hasYielded = false;
   #cancelled = false;
+  /** The running delivery has stored every attempt that it has started. */
+  #isOrderly = false;
   readonly #messageKeys = new Set<string>();
   readonly #lateTasks = new Map<string, LateBranch>();
 
@@ -149,8 +153,17 @@ class MemoryTask implements TestTask {
     if (options.tree) for (const child of this.children) if (!child.head.compensation) child.cancel(options);
   }
 
-  retry(options: { fromStep?: string; force?: boolean } = {}): void {
-    checkOptions("retry", options, ["fromStep", "force"]);
+  retry(options: { fromStep?: string; force?: boolean; pass?: string } = {}): void {
+    checkOptions("retry", options, ["fromStep", "force", "pass"]);
+    const [waiting] = this.outcome ? [] : this.suspension?.waits ?? [];
+    const newerStep = waiting?.kind === StepKind.None ? waiting.name : undefined;
+    const cause = this.outcome && "error" in this.outcome ? blameOf(this.outcome.error) : undefined;
+    if (options.pass !== undefined && options.pass !== (cause?.reason === "step_unreached" ? cause.subject : newerStep)) {
+      throw errorOf(ErrorCode.WrongState, `task ${this.id} has not stopped at that step`);
+    }
+
+    this.journal.passStep = options.pass ?? "";
+    if (newerStep !== undefined && options.fromStep === undefined) return void (this.due = this.world.now());
     if (!this.outcome || "result" in this.outcome) {
       throw errorOf(ErrorCode.WrongState, `task ${this.id} cannot be retried: it must be dead, failed or cancelled`);
     }
@@ -166,7 +179,7 @@ class MemoryTask implements TestTask {
     if (hasFinishedCancellation || options.force || options.fromStep !== undefined) this.#cancelled = false;
     if (this.#cancelled) {
       this.journal.arrive(entryOf(StepKind.Cancel, "", TaskState.Done));
-      this.journal.cutOff = false;
+      this.journal.cutOff = this.journal.cutOffForMarkers = false;
     }
 
     [this.outcome, this.due] = [undefined, this.world.now()];
@@ -191,8 +204,9 @@ class MemoryTask implements TestTask {
   }
 
   /** Runs the handler from the top, until it ends or the task is suspended. */
-  async deliver(handler: AnyHandler, worker: AnyDefinition): Promise<void> {
+  async deliver(handler: AnyHandler, worker: AnyDefinition, version: number): Promise<void> {
     this.deliveries++;
+    [this.journal.handlerVersion, this.#isOrderly] = [version, false];
     [this.due, this.suspension] = [Infinity, undefined];
     const stop = new AbortController();
     const outcome = await new Promise<Outcome | undefined>((resolve) => {
@@ -206,6 +220,7 @@ class MemoryTask implements TestTask {
       run().then((result) => resolve({ result }), async (thrown: unknown) => {
         await replay.handlerEnded();
         const error = replay.errorOfTask(thrown);
+        if (!replay.isCancellation(thrown)) replay.reportOrderlyEnd();
         resolve({ error, cancelled: replay.isCancellation(error) });
       });
     });
@@ -263,6 +278,7 @@ class MemoryTask implements TestTask {
   #end(outcome: Outcome): void {
     [this.outcome, this.due] = [outcome, Infinity];
     this.journal.cutOff = this.journal.begun;
+    if (!this.#isOrderly) this.journal.cutOffForMarkers = this.journal.begun;
 
     const successor = this.#successor;
     this.#successor = undefined;
@@ -290,6 +306,7 @@ class MemoryTask implements TestTask {
       signal,
       hasSteps2: true,
       storesMarks: true,
+      hasSteps4: true,
       stopping: false,
       hasYielded: () => this.#hasYielded,
       shortWait: 0,
@@ -313,10 +330,14 @@ class MemoryTask implements TestTask {
       },
       attemptFailed: () => undefined,
       warnOfUnreached: (finished, starting) => void this.warnings.push(unreachedWarning(finished, starting)),
+      endsOrderly: () => void (this.#isOrderly = true),
       abort: (error) => end({ error }),
       suspend: (suspension) => {
         this.suspension = suspension;
-        journal.cutOff = false;
+        const isHandedBack = suspension.waits[0]?.kind === StepKind.None;
+        journal.cutOff &&= isHandedBack;
+        journal.cutOffForMarkers &&= isHandedBack;
+        journal.handBacks = isHandedBack ? journal.handBacks + 1 : 0;
         this.due = world.now() + (suspension.arrivals === journal.arrivals ? suspension.delay : 0);
         end();
       },
@@ -355,7 +376,7 @@ export class StepTester {
   #lastId = 0;
   #turn: Promise<unknown> = Promise.resolve();
   readonly #open = new Set<MemoryTask>();
-  readonly #workers = new Map<string, [AnyHandler, AnyDefinition]>();
+  readonly #workers = new Map<string, [AnyHandler, AnyDefinition, version: number]>();
   /** The tasks of each unique key, oldest first. The last one that is open has the key. */
   readonly #unique = new Map<string, MemoryTask[]>();
   readonly #world: World = {
@@ -372,13 +393,15 @@ export class StepTester {
     return this.#now;
   }
 
-  /** Sets the handler of a type. For a child, pass its real handler or a fake. */
+  /** Sets the handler of a type. For a child, pass its real handler or a fake. Call it again with another `version` to deploy. */
   work<Input, Returned, Yielded>(
     target: TaskDefinition<never, unknown, unknown, Input, Returned, Yielded> | string, handler: Handler<Input, Returned, Yielded>,
+    options: { version?: number } = {},
   ): this {
+    checkOptions("work", options, ["version"]);
     const definition = definitionOf(target);
     if (typeof handler !== "function") throw invalid(`${definition.name}: the handler must be a function`);
-    this.#workers.set(definition.name, [handler as AnyHandler, definition]);
+    this.#workers.set(definition.name, [handler as AnyHandler, definition, integer("version", options.version ?? 0, 0, UINT_MAX)]);
     return this;
   }
 
@@ -414,14 +437,15 @@ export class StepTester {
    */
   async replay(target: { readonly name: string } | string, journal: Uint8Array): Promise<void> {
     const [handler, definition] = this.#workerOf(typeof target === "string" ? target : target?.name);
-    const { id, input, headers, entries } = readSavedJournal(journal, definition.name);
+    const { id, codeVersion, input, headers, entries } = readSavedJournal(journal, definition.name);
 
     const task = new MemoryTask(this.#world, id, definition, { type: definition.name, headers }, Promise.resolve(input), undefined);
     task.journal.restore(entries);
+    task.journal.handlerVersion = codeVersion;
     await task.dryRun(handler, definition);
   }
 
-  #workerOf(type: string): [AnyHandler, AnyDefinition] {
+  #workerOf(type: string): [AnyHandler, AnyDefinition, version: number] {
     const worker = this.#workers.get(type);
     if (!worker) throw invalid(`StepTester has no handler for ${type}; pass one to work`);
     return worker;
@@ -456,7 +480,7 @@ export class StepTester {
     let next: MemoryTask | undefined;
     for (const task of this.#open) {
       if (task.outcome) this.#open.delete(task);
-      else if (task.due < (next?.due ?? Infinity)) next = task;
+      else if (task.due < (next?.due ?? Infinity) && !this.#needsNewerCode(task)) next = task;
     }
     if (!next || next.due > end) return false;
     const worker = this.#workerOf(next.definition.name);
@@ -465,9 +489,17 @@ export class StepTester {
     return true;
   }
 
+  #needsNewerCode({ definition, journal }: MemoryTask): boolean {
+    const [, , version = 0] = this.#workers.get(definition.name) ?? [];
+    return journal.codeVersion > version;
+  }
+
   #deadlock(): Error {
     const waits = [...this.#open].flatMap(({ id, definition, suspension }) => (suspension?.waits ?? []).map(({ kind, name }) =>
       `task ${id} (${definition.name}) waits ${kind === StepKind.Receive ? "for a message with the topic" : "in step"} "${name}"`));
+    for (const task of this.#open) {
+      if (this.#needsNewerCode(task)) waits.push(`task ${task.id} (${task.definition.name}) needs version ${task.journal.codeVersion}`);
+    }
     return errorOf(ErrorCode.Timeout, `no task can go on: ${waits.join("; ")}`);
   }
 }

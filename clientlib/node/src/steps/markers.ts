@@ -9,7 +9,7 @@ import { GUARD_ADVICE, MARKER_PREFIX } from "./unreached.js";
 /** A run is old if it has steps behind this point. Those of other branches are reached by themselves, if they get the time. */
 async function isNewRun({ journal, scheduler, unreached }: Replay, marker: string): Promise<boolean> {
   // The old code may have been in the middle of the old step, which leaves no entry.
-  if (journal.cutOff && !journal.hasWrittenStep) return false;
+  if (journal.delivery?.cutOffForMarkers && !journal.hasWrittenStep) return false;
   if (unreached.mayReplaceDropped(marker)) return false;
 
   while (unreached.first !== undefined && !scheduler.closed) {
@@ -21,6 +21,8 @@ async function isNewRun({ journal, scheduler, unreached }: Replay, marker: strin
 
 async function answer(replay: Replay, name: string): Promise<boolean> {
   await replay.load();
+  if (replay.unreached.reach(name)) replay.scheduler.noteReached();
+
   const stored = replay.history.steps.get(name);
   if (stored) {
     const value = stored.kind === StepKind.Run && Buffer.from(stored.outcome?.value ?? []).toString();
@@ -53,7 +55,9 @@ export class Markers {
     replay.scheduler.noteStep(name, () => true);
     const pending = replay.scheduler.track(async () => {
       replay.checked("step.patched", () => checkName("the name of a change", change));
-      return await answer(replay, name);
+      const isNew = await answer(replay, name);
+      replay.isAfterTrueMarker ||= isNew;
+      return isNew;
     });
 
     this.#answers.set(change, pending);

@@ -11,8 +11,14 @@ const isArrival = ({ kind }: Entry): boolean => kind >= StepKind.Message;
 export class MemoryJournal implements JournalStore {
   /** A handler has begun its steps. */
   begun = false;
-  /** The last delivery has used steps, and has not suspended the task. */
+  /** An earlier delivery may have ended in the middle of a step. */
   cutOff = false;
+  cutOffForMarkers = false;
+  /** The versions of the handler that has started this round, and of the one that is running. */
+  codeVersion = 0;
+  handlerVersion = 0;
+  handBacks = 0;
+  passStep = "";
   inboxClosed = false;
   arrivals = 0;
   #entries: Entry[] = [];
@@ -52,8 +58,13 @@ export class MemoryJournal implements JournalStore {
     const left = (entry: Entry): bigint => BigInt(Math.max(entry.timeMs + Number(entry.ref) - this.now(), 0));
     const entries = this.#entries.slice(cursor).map((entry) => (hasDeadline(entry) ? { ...entry, ref: left(entry) } : entry));
 
+    if (!this.begun) this.codeVersion = this.handlerVersion;
     this.begun = true;
-    return Promise.resolve({ entries, more: false, arrivals: this.arrivals, cutOff: this.cutOff });
+
+    const { arrivals, cutOff, cutOffForMarkers, codeVersion, handBacks, passStep } = this;
+    this.passStep = "";
+    const delivery = { cutOffForMarkers, codeVersion, handBacks, passStep };
+    return Promise.resolve({ entries, more: false, arrivals, cutOff, delivery });
   }
 
   record(entries: Entry[]): Promise<number> {
@@ -69,6 +80,7 @@ export class MemoryJournal implements JournalStore {
     const kept = [...unread.map((number) => this.#entries[number]!), ...this.#entries.slice(cursor).filter(isArrival)];
     this.#entries = [{ ...entry, ref: BigInt(++this.#generation) }, ...kept];
     this.arrivals = kept.length;
+    this.codeVersion = this.handlerVersion;
     return Promise.resolve(this.arrivals);
   }
 }

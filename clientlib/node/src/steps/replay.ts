@@ -50,6 +50,8 @@ export class Replay {
   /** The delivery is over, so nothing may be stored any more. */
   halted = false;
   hasCalledContinue = false;
+  /** A version marker was true, and no Run or Child has been called since. */
+  isAfterTrueMarker = false;
   /** The Run and Child steps that were called since the last failure was stored. */
   readonly #called: Step[] = [];
   /** The Runs that have started without an entry since the last compensation was listed. */
@@ -58,8 +60,10 @@ export class Replay {
   readonly #attempts = new Set<Promise<void>>();
   /** A call of `alone` is in progress. */
   #isAlone = false;
-  /** The steps whose entries get the mark of a compensation. */
-  readonly #marked = new Set<string>();
+  /** The flag that the entries of a step get, if any. */
+  readonly #flags = new Map<string, number>();
+  /** The attempts that have started, and whose outcome is not durable. */
+  #unstoredAttempts = 0;
   #loading: Promise<void> | undefined;
   /** The steps of earlier deliveries that this one may not have reached yet, the oldest last. */
   #expected: { name: string; began: number }[] | undefined;
@@ -75,6 +79,8 @@ export class Replay {
       unreached: () => this.#unreachedWaits(),
       missesBranch: (before) => this.#missesBranch(before),
       missesStep: () => this.unreached.first !== undefined,
+      handBacks: () => this.journal.delivery?.handBacks ?? 0,
+      closing: () => this.#giveDueWarning(),
     });
   }
 
@@ -106,6 +112,16 @@ export class Replay {
   /** No further step begins. The promise resolves when those that are running have stored their outcomes. */
   handlerEnded(): Promise<void> {
     return this.scheduler.handlerEnded();
+  }
+
+  /** Call it before a failure or a release of the task is reported, once no step can start. */
+  reportOrderlyEnd(): void {
+    if (this.begun && this.#unstoredAttempts === 0) this.host.endsOrderly();
+  }
+
+  #giveDueWarning(): void {
+    const names = this.unreached.takeDueWarning();
+    if (names) this.host.warnOfUnreached(...names);
   }
 
   // What the scheduler needs to know
@@ -179,19 +195,23 @@ export class Replay {
 
     this.names.add(name);
     this.#noteMark(step);
-    if (hasAttempts(kind)) this.#called.push(step);
+    if (hasAttempts(kind)) {
+      this.#called.push(step);
+      [step.followsMarker, this.isAfterTrueMarker] = [this.isAfterTrueMarker, false];
+    }
     return this.checked(`step "${name}"`, prepare);
   }
 
-  #noteMark({ name, compensates }: Step): void {
-    if (compensates && this.host.storesMarks) this.#marked.add(name);
+  #noteMark({ name, compensates, isUncancellable }: Step): void {
+    if (compensates && this.host.storesMarks) this.#flags.set(name, StepFlag.Compensation);
+    if (isUncancellable) this.#flags.set(name, StepFlag.Uncancellable);
   }
 
   /** Reads the entries of earlier deliveries, if that has not happened yet. */
   async load(): Promise<void> {
     this.checkOpen();
     await (this.#loading ??= this.journal.load().then(() => {
-      this.unreached.load();
+      this.unreached.load(this.journal.delivery?.passStep ?? "");
       if (this.journal.cutOff) this.cancellation.noteCutOff();
 
       const stale = [...this.earlyKeys].find((name) => this.history.generationOf(name) > 0);
@@ -218,14 +238,22 @@ export class Replay {
     while (!(entry = this.history.steps.get(name)?.outcome)) {
       this.checkOpen();
       const isCancelled = (): boolean => kind !== StepKind.Close && !this.#owesAttempt(step) && this.cancellation.ends(step);
-      const consequence = this.#wouldStart(step) ? this.unreached.consequenceFor(step) : undefined;
+      const wouldStart = this.#wouldStart(step);
+      const consequence = wouldStart ? this.unreached.consequenceFor(step) : undefined;
+      if (step.isUncancellable && !this.host.hasSteps4) {
+        throw this.misuse(`this broker is too old for the uncancellable step "${name}"; upgrade it to version 0.7.0 or later`);
+      }
 
       if (this.host.isDryRun) await this.endDryRun();
       else if (this.#isAlone) await this.scheduler.defer();
+      else if (this.#waitsForMarker(name)) await this.#awaitMarker(step);
       else if (isCancelled()) await this.write(entryOf(kind, name, Cancelled, { code: ErrorCode.Cancelled }));
       else if (consequence) await this.#awaitUnreached(step, consequence);
       else if (givesWay && this.unreached.hasCompensation) givesWay = await this.#giveWay();
-      else await advance();
+      else {
+        if (wouldStart) this.unreached.noteStart(step);
+        await advance();
+      }
     }
 
     if (entry.state === Cancelled) throw cancellationAt(step);
@@ -233,6 +261,19 @@ export class Replay {
 
     const { message, details } = failureOf(entry.value);
     throw Object.assign(new StepFailed(name, enumName(ErrorCode, entry.code) as ErrorName, message, entry.attempt), details);
+  }
+
+  /** A new step neither starts nor is cancelled while the journal looks like that of newer code. */
+  #waitsForMarker(name: string): boolean {
+    return !this.history.steps.has(name) && this.unreached.isOfNewerCode;
+  }
+
+  /** Gives the other branches the time to ask for the marker. */
+  async #awaitMarker(step: Step): Promise<void> {
+    this.cancellation.ends(step); // decided now, because other branches get their cancellations meanwhile
+
+    const isMyTurn = await this.scheduler.holdBack({ turn: Turn.HandBack, position: Infinity, owesAttempt: true });
+    if (isMyTurn && !this.scheduler.closed && this.unreached.isOfNewerCode) this.scheduler.handBack(...this.unreached.newerCode);
   }
 
   /** False for a step that only goes on waiting. */
@@ -301,13 +342,19 @@ export class Replay {
   /** Starts the next attempt of a Run or Child, or does what must come before it. */
   attempt(step: Step, start: () => Promise<void>): Promise<unknown> {
     const { name, kind } = step;
+    const isNew = !this.history.steps.has(name);
+
+    // Older code must find the step behind a marker, also after a hand-over.
+    const completesMarker = isNew && step.followsMarker === true;
+
     // After a hand-over, the broker would no longer report the cut-off.
-    if (this.host.stopping && !step.mayBeCutOff) return this.scheduler.defer();
+    if (this.host.stopping && !step.mayBeCutOff && !completesMarker) return this.scheduler.defer();
 
     // A compensation must be in the journal even if the worker dies during its first attempt.
-    const isNewCompensation = this.#marked.has(name) && !this.history.steps.has(name);
-    if (isNewCompensation) this.#listRunning();
-    if (isNewCompensation || this.history.followsFailure(name)) return this.write(entryOf(kind, name, Scheduled));
+    // A cluster must refuse an uncancellable step before it has its effect.
+    if (isNew && this.#flags.get(name) === StepFlag.Compensation) this.#listRunning();
+    const isListed = completesMarker || (isNew && this.#flags.has(name)) || this.history.followsFailure(name);
+    if (isListed) return this.write(entryOf(kind, name, Scheduled));
     if (this.journal.isStale) return this.readOn();
 
     // Once this attempt has ended, the Cancel would end the step that was cut off in a slower branch.
@@ -319,13 +366,17 @@ export class Replay {
     step.mayBeCutOff = false;
     if (kind === StepKind.Run && !this.history.steps.has(name)) this.#unlisted.push(name);
 
+    this.#unstoredAttempts++;
     const attempt = start();
     const forget = (): void => {
       this.#attempts.delete(attempt);
       this.cancellation.attemptEnded();
     };
     this.#attempts.add(attempt);
-    attempt.then(forget, forget);
+    attempt.then(() => {
+      this.#unstoredAttempts--;
+      forget();
+    }, forget);
     return attempt;
   }
 
@@ -373,7 +424,8 @@ export class Replay {
   }
 
   #withMark(entry: Entry): Entry {
-    return this.#marked.has(entry.name) ? { ...entry, flags: StepFlag.Compensation } : entry;
+    const flags = this.#flags.get(entry.name);
+    return flags ? { ...entry, flags } : entry;
   }
 
   /** Gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation. */
@@ -382,7 +434,8 @@ export class Replay {
       const { name, kind } = step;
       if (name === failed || this.history.steps.has(name)) continue;
 
-      const isHeld = this.unreached.consequenceFor(step) !== undefined; // with an entry, the next replay would not take it for new
+      // With an entry, the next replay would not take it for new.
+      const isHeld = this.unreached.consequenceFor(step) !== undefined || this.#waitsForMarker(name);
       if (isHeld) this.#called.push(step);
       else this.#list(kind, name);
     }
@@ -426,7 +479,10 @@ export class Replay {
   }
 
   abort<E>(error: E): E {
-    if (!this.scheduler.closed) this.host.abort(error);
+    if (!this.scheduler.closed) {
+      this.#giveDueWarning();
+      this.host.abort(error);
+    }
     this.halt();
     return error;
   }

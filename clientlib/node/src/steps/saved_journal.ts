@@ -7,6 +7,7 @@ import type { Replay } from "./replay.js";
 
 export interface SavedJournal {
   id: string;
+  codeVersion: number;
   input: Uint8Array;
   headers: { name: string; value: string }[];
   entries: Entry[];
@@ -30,7 +31,7 @@ export function readSavedJournal(data: Uint8Array, type: string): SavedJournal {
   if (task.name !== type) throw invalid(`the journal belongs to a task of the type ${task.name}, and not ${type}`);
 
   const asText = ({ name, value }: Entry): SavedJournal["headers"][number] => ({ name, value: Buffer.from(value).toString() });
-  return { id: String(task.ref), input: task.value, headers: headers.map(asText), entries };
+  return { id: String(task.ref), codeVersion: task.durationMs, input: task.value, headers: headers.map(asText), entries };
 }
 
 /**

@@ -23,6 +23,9 @@ const PATIENCE_MAX_MS = 8000;
 /** How long `hold` can keep a task from being stopped for its unreached steps. */
 const HOLD_BEFORE_STOP_MS = 300_000;
 const RECHECK_MAX_MS = 86_400_000;
+/** The delay after a hand-back. It doubles with each in a row, and so does the patience before it. */
+const HAND_BACK_MS = 500;
+const HAND_BACK_MAX_MS = 3_600_000;
 const LATE_TASKS_MAX = 10_000;
 
 /** The step that a branch was late for, and the milliseconds that the branch took. */
@@ -77,13 +80,17 @@ export interface JournalView {
   missesBranch(before: number): boolean;
   /** True if this delivery has not reached every stored step. */
   missesStep(): boolean;
+  /** The deliveries in a row that have handed the task back. */
+  handBacks?(): number;
+  /** No further step can start, and the task is not reported yet. It may be called more than once. */
+  closing?(): void;
 }
 
 /**
  * The order in which held calls go on. Failures and markers precede cancellations, so that the steps behind them are cancelled too.
  * A task is warned about or stopped last, because each of the others can lead a branch to the step that is missed.
  */
-export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, OpenWait: 4, Warning: 5, Stop: 6 } as const;
+export const Turn = { CutOffAttempt: 0, Failure: 1, Marker: 2, Cancellation: 3, OpenWait: 4, HandBack: 5, Warning: 6, Stop: 7 } as const;
 
 const awaitsUnreached = (turn: number): boolean => turn === Turn.Marker || turn >= Turn.OpenWait;
 
@@ -239,7 +246,19 @@ export class Scheduler {
     this.host.suspend({ delay: 0, arrivals, children: 0, waits: [] });
   }
 
+  /** Suspends the task until newer code may be there. Its lines of no kind make the broker keep a cut-off. */
+  handBack(step: string, marker: string): void {
+    const growth = this.#handBackGrowth;
+    const kitGivesUp = this.host.shortWait === 0 && PATIENCE_MS * growth >= PATIENCE_MAX_MS; // it would skip the pauses for ever
+    const delay = kitGivesUp ? Infinity : Math.min(HAND_BACK_MS * growth, HAND_BACK_MAX_MS);
+    const waits = [step, marker].map((name) => ({ kind: StepKind.None, name }));
+
+    this.close();
+    this.host.suspend({ delay, arrivals: this.journal.arrivals(), children: 0, waits });
+  }
+
   close(): void {
+    this.journal.closing?.();
     this.closed = true;
     this.#hasParked ||= this.#waits.size > 0 || this.#isStalled;
     for (const { cancelTimer } of this.#waits.values()) cancelTimer();
@@ -312,10 +331,10 @@ export class Scheduler {
     else this.#suspend(quietSince);
   }
 
-  /** Returns false if the handler has been quiet for long enough. Otherwise it looks again when that is so. */
+  /** Returns false if the handler has been quiet for long enough. Otherwise it looks again, also because the worker may stop. */
   #staysPatient(patience: number, quietSince: number): boolean {
     const left = patience - (performance.now() - quietSince);
-    if (left > 0) this.#patience = setTimeout(() => this.#restAfter(QUIET_TURNS, quietSince), left);
+    if (left > 0) this.#patience = setTimeout(() => this.#restAfter(QUIET_TURNS, quietSince), Math.min(left, POLL_MS));
     return left > 0;
   }
 
@@ -330,10 +349,20 @@ export class Scheduler {
     return Math.max(forExpected, forLate);
   }
 
+  get #handBackGrowth(): number {
+    return 2 ** (this.journal.handBacks?.() ?? 0);
+  }
+
+  get #patienceForMarker(): number {
+    if (this.host.stopping) return 0;
+    return Math.min(this.#holds > 0 ? Infinity : PATIENCE_MS * this.#handBackGrowth, HOLD_BEFORE_STOP_MS);
+  }
+
   /** How long the branches get to reach the steps that a call of this turn waits for. A dead letter must not come from a slow machine. */
   #patienceForUnreached(turn: number): number {
     const isKit = this.host.shortWait === 0;
     if (!this.journal.missesStep() && !this.#held.some(({ passing }) => passing)) return 0;
+    if (turn === Turn.HandBack) return this.#patienceForMarker;
     if (this.#holds > 0) return turn === Turn.Stop ? HOLD_BEFORE_STOP_MS : PATIENCE_MAX_MS;
 
     // A timer that fires meanwhile could reach the compensation, and the step behind the wait would not be known to be abandoned.

@@ -151,6 +151,10 @@ export interface Steps {
   strict?(): StrictSteps;
   /** Call it as `patched(ctx.step, change)`, or on the result of `strict`. It is optional like that method. */
   patched?(change: string): Promise<boolean>;
+  /** Call it as `uncancellable(ctx.step)`. It is optional like `strict`. */
+  uncancellable?(): Steps;
+  /** Call it as `runVersion(ctx.step)`. It is optional like `strict`. */
+  version?(): Promise<number>;
 }
 
 type StepFunction<T> = (() => T | PromiseLike<T>) | ((signal: AbortSignal) => T | PromiseLike<T>);

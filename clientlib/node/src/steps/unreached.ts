@@ -38,18 +38,31 @@ export class UnreachedSteps {
   #cancelledBegan = 0;
   /** The steps that were called after such a step, although that one began later. */
   #newAgain = new Set<string>();
+  /** The version markers that are true, until the handler asks for them. */
+  #markers: Positions = new Map();
+  /** The unreached steps that have not succeeded. */
+  #notDone = new Set<string>();
+  /** The latest position at which a reached step of an earlier delivery began, and the same for all Runs and Children. */
+  #reachedBegan = 0;
+  #workBegan = 0;
+  #passStep = "";
+  /** The first step that has started without its warning, and where the earliest step began that it had not reached. */
+  #dueWarning: { name: string; began: number } | undefined;
 
   constructor(private readonly history: History) {}
 
   /** Call it once the journal is read. */
-  load(): void {
+  load(passStep: string): void {
     const { history } = this;
+    this.#passStep = passStep;
     this.#stored = new Set(history.steps.keys());
     this.#dropped = new Set(history.dropped);
     const all = new Map([...history.uncertain, ...history.compensations]);
     const finished = new Map(history.uncertain);
     for (const [name, { outcome, excused, began }] of history.steps) {
-      if (excused || name.startsWith(MARKER_PREFIX)) continue;
+      const isMarker = name.startsWith(MARKER_PREFIX);
+      if (isMarker && outcome && Buffer.from("true").equals(outcome.value)) this.#markers.set(name, began);
+      if (excused || isMarker) continue;
 
       all.set(name, began);
       if (outcome) finished.set(name, began);
@@ -58,10 +71,25 @@ export class UnreachedSteps {
     this.#all = inOrder(all);
     this.#finished = inOrder(finished);
     this.#compensations = inOrder(history.compensations);
+    for (const [name, began] of this.#all) {
+      if (history.steps.get(name)?.outcome?.state !== TaskState.Done) this.#notDone.add(name);
+      if (this.#isWork(name)) this.#workBegan = began;
+    }
   }
 
-  /** Returns true if this was the last step that another one can be waiting for. */
+  /** Of the steps that a repair has removed, a replay must reach only Runs and Children. */
+  #isWork(name: string): boolean {
+    const step = this.history.steps.get(name);
+    return !step || hasAttempts(step.kind);
+  }
+
+  /** For a step or a marker. Returns true if this was the last one that another step can be waiting for. */
   reach(name: string): boolean {
+    const wasNewer = this.isOfNewerCode;
+    this.#markers.delete(name);
+    this.#reachedBegan = Math.max(this.#reachedBegan, this.#all.get(name) ?? 0);
+    this.#notDone.delete(name);
+
     this.#dropped.delete(name);
     if (this.#cancelledBegan > this.#positionOf(name)) this.#newAgain.add(name);
     this.noteOutcome(name);
@@ -71,7 +99,28 @@ export class UnreachedSteps {
       const began = positions.get(name) ?? 0;
       if (positions.delete(name)) wasLast ||= firstAfter(positions, began) === undefined;
     }
-    return wasLast;
+    return wasLast || (wasNewer && !this.isOfNewerCode);
+  }
+
+  /** A Run or Child that began after this position can only be one of newer code. */
+  get #newerThan(): number {
+    const [first = Infinity] = this.#markers.values();
+    return Math.max(first, this.#reachedBegan);
+  }
+
+  /** A reached step raises `#newerThan` to its own position, so the last Run or Child is unreached if it lies beyond that. */
+  get isOfNewerCode(): boolean {
+    return this.#workBegan > this.#newerThan && !this.#mayPass;
+  }
+
+  /** The step and the marker that make `isOfNewerCode` true. */
+  get newerCode(): [step: string, marker: string] {
+    const [step] = [...this.#all].find(([name, began]) => began > this.#newerThan && this.#isWork(name))!;
+    return [step, firstAfter(this.#markers, 0)!];
+  }
+
+  get #mayPass(): boolean {
+    return this.#all.has(this.#passStep);
   }
 
   /** For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it. */
@@ -117,7 +166,27 @@ export class UnreachedSteps {
     if (this.passesCompensation(step) || step.mayBeAbandoned) return "stop";
     if (this.#hasWarned || this.#finishedFor(step) === undefined) return undefined;
 
-    return this.strict ? "stop" : "warning";
+    if (this.strict) return this.#mayPass ? "warning" : "stop";
+
+    // The handler has gone past all unreached steps, which have succeeded. Waiting for them could only spare a warning.
+    const mayWarnLater = this.#notDone.size === 0 && firstAfter(this.#all, this.#reachedBegan) === undefined;
+    return mayWarnLater ? undefined : "warning";
+  }
+
+  /** Call it for a step that starts. */
+  noteStart(step: Step): void {
+    const finished = this.#hasWarned || this.#dueWarning ? undefined : this.#finishedFor(step);
+    if (finished !== undefined) this.#dueWarning = { name: step.name, began: this.#finished.get(finished)! };
+  }
+
+  /** At the end of the delivery, it returns the step that is still unreached, and the one that has started without it. */
+  takeDueWarning(): [finished: string, starting: string] | undefined {
+    const due = this.#dueWarning;
+    const finished = due && !this.#hasWarned ? firstAfter(this.#finished, due.began - 1) : undefined;
+    if (!due || finished === undefined) return undefined;
+
+    this.#hasWarned = true;
+    return [finished, due.name];
   }
 
   passesCompensation(step: Step): boolean {

@@ -29,7 +29,7 @@ const STACK_TRACES = 256n;
 const RECEIPTS = 1n << 29n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
   Feature.StartFirst | Feature.Moves | Feature.Steps | Feature.Keys | Feature.Reasons | Feature.Steps2 | Feature.Renew | Feature.Scratch |
-  Feature.Facts | Feature.Repairs | Feature.Steps3 | Feature.Isolation | RECEIPTS;
+  Feature.Facts | Feature.Repairs | Feature.Steps3 | Feature.Steps4 | Feature.Isolation | RECEIPTS;
 /** After these answers to a HELLO, the same HELLO would fail again. */
 const BAD_HELLO: number[] = [ErrorCode.Version, ErrorCode.TooBig, ErrorCode.InvalidInput];
 /** For the WELCOME of a new leader, on a connection that its follower has kept. */

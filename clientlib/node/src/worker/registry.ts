@@ -4,7 +4,7 @@
 
 import type { Blobs } from "../blobs.js";
 import type { Hooks } from "../context.js";
-import { invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
+import { errorOf, invalid, isTemporary, messageOf, refusal, type HillockError } from "../errors.js";
 import type { Link, Part } from "../link.js";
 import type { Submitter } from "../submitter.js";
 import { leaseKey, releaseOrder } from "../thread/held.js";
@@ -228,6 +228,12 @@ export class Registry implements Part {
   }
 
   #serve(): void {
+    // An older broker would give the runs of this version to older workers.
+    for (const worker of this.link.hasSteps4 ? [] : [...this.#workers].filter(({ codeVersion }) => codeVersion > 0)) {
+      const text = `this broker is too old for the version of ${worker.definition.name}; upgrade it to version 0.7.0 or later`;
+      worker.refuse(errorOf(ErrorCode.Unsupported, text));
+    }
+
     const sent = [...this.#registrations.values()];
     const types = typesOf(sent);
     const entries = sent.map(({ entry, worker, received }, index) => {
@@ -368,7 +374,9 @@ function typesOf(all: Registration[]): (string | undefined)[] {
     const { entry, worker } = one;
     if (one === worker.registrations[0]) return undefined;
     const sharing = open.filter((other) => other !== other.worker.registrations[0] && other.entry.service === entry.service);
-    const others = one === sharing[0] ? open.filter((own) => !own.entry.byQueue && !sharing.some((x) => x.worker === own.worker)) : [];
+    const hasSameVersion = (other: Registration): boolean => other.worker.codeVersion === worker.codeVersion;
+    const isElsewhere = (own: Registration): boolean => !own.entry.byQueue && !sharing.some((x) => x.worker === own.worker);
+    const others = one === sharing.find(hasSameVersion) ? open.filter(isElsewhere).filter(hasSameVersion) : [];
     const types = [worker.definition.name, ...others.map((own) => own.entry.service)].join("\n");
     return Buffer.byteLength(types) <= TYPES_MAX ? types : undefined;
   });

@@ -191,6 +191,7 @@ async function runOne(job: Job, handler: Handler<unknown, unknown, unknown>): Pr
     }
   } catch (error) {
     if (job.replay) await job.replay.handlerEnded(); // parallel steps store their values, so that a retry does not repeat them
+    if (!job.settled && !job.replay?.isCancellation(error)) job.replay?.reportOrderlyEnd();
     await fail(job, job.replay ? job.replay.errorOfTask(error) : error);
   }
 }

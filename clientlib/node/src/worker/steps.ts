@@ -21,9 +21,11 @@ import { RunningSteps } from "./running_steps.js";
 
 const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
 const lateTasks = new Map<string, LateBranch>();
+/** A broker before version 0.7.0 does not count them, so deliveries stand in. */
+const UNCOUNTED_HAND_BACKS_MAX = 5;
 
-function leaseOf({ ref }: Job): wire.RequestInit {
-  return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch };
+function leaseOf({ ref, worker }: Job): wire.RequestInit {
+  return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch, codeVersion: worker.codeVersion };
 }
 
 /**
@@ -55,6 +57,7 @@ export function refusedSteps({ isCall, worker, delivery: { type } }: Job): Stric
   const steps: StrictSteps = {
     key, hold: (work) => Promise.resolve(work), compensation: () => steps, run: step, sleep: step, receive: step, submit: step, wait: step,
     waitAny: step, race: step, closeInbox: step, carried: step, continueAsNew: step, patched: step, strict: () => steps,
+    uncancellable: () => steps, version: step,
   };
   return steps;
 }
@@ -83,6 +86,10 @@ export class BrokerHost implements StepHost {
     return ((this.job.leases.link.welcome?.features ?? 0n) & wire.Feature.Steps3) !== 0n;
   }
 
+  get hasSteps4(): boolean {
+    return this.job.leases.link.hasSteps4;
+  }
+
   get signal(): AbortSignal {
     return this.job.signal;
   }
@@ -102,8 +109,11 @@ export class BrokerHost implements StepHost {
 
   async read(cursor: number): Promise<Page> {
     requireSteps(this.job.leases.link);
-    const { specs, next, count, cutOff } = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
-    return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count), cutOff };
+    const reply = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
+    const { specs, next, count, cutOff, codeVersion, passStep } = reply;
+    const handBacks = this.hasSteps4 ? reply.handBacks : Math.min(this.attempt - 1, UNCOUNTED_HAND_BACKS_MAX);
+    const delivery = { cutOffForMarkers: this.hasSteps4 ? reply.cutOffForMarkers : cutOff, codeVersion, handBacks, passStep };
+    return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count), cutOff, delivery };
   }
 
   async record(entries: Entry[]): Promise<number> {
@@ -167,6 +177,12 @@ export class BrokerHost implements StepHost {
 
     const unreached = `${finished}\n${starting}`;
     if (this.storesMarks) link.request({ verb: Verb.TaskRecord, unreached, ...leaseOf(job) }).catch(() => undefined);
+  }
+
+  /** The broker handles the frames of a connection in order, so the report of the task need not wait for the reply. */
+  endsOrderly(): void {
+    const { job } = this;
+    if (this.hasSteps4) job.leases.link.request({ verb: Verb.TaskRecord, orderly: true, ...leaseOf(job) }).catch(() => undefined);
   }
 
   suspend(suspension: Suspension): void {

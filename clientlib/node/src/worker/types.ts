@@ -43,6 +43,8 @@ export interface WorkOptions extends WaitOptions {
   cost?: number;
   /** The models or caches that this worker has loaded, for the `hot` option of tasks. */
   hot?: readonly string[];
+  /** The version of a handler with steps. Raise it when you change the steps: see `runVersion`. It needs a broker of 0.7.0. Default 0. */
+  version?: number;
   /** Return false to make the task a dead letter instead of retrying it. It is not asked about a `TransientError`. */
   retryIf?: (error: unknown, context: Context) => boolean;
   /** Returns the milliseconds before the next attempt. `failures` counts from 1. Default: the queue's exponential backoff. */

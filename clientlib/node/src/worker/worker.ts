@@ -25,7 +25,8 @@ import { QUICK_MS, turns } from "./turns.js";
 import type { BatchOptions, CloseOptions, Worker, WorkOptions } from "./types.js";
 
 const { ErrorCode } = wire;
-const OPTIONS = [...WAIT_OPTIONS, "concurrency", "prefetch", "params", "byQueue", "namespaces", "cost", "hot", "retryIf", "backoff"];
+const OPTIONS = [...WAIT_OPTIONS, "concurrency", "prefetch", "params", "byQueue", "namespaces", "cost", "hot", "retryIf", "backoff",
+  "version"];
 /** A handler that ignores the loss of its task keeps its slot for this long. */
 const ABANDON_MS = 10_000;
 /** A worker that is idle when it is closed waits this long for the broker. */
@@ -45,6 +46,7 @@ export class LocalWorker {
   readonly registrations: Registration[];
   /** The time limit of a task that has none of its own, or 0. */
   readonly attemptTimeout: number;
+  readonly codeVersion: number;
   readonly closed: Promise<void>;
   /** The broker has accepted the registrations at least once. */
   accepted = false;
@@ -136,10 +138,13 @@ export class LocalWorker {
     const { attemptTimeout, totalTimeout, queue } = definition.options;
     this.attemptTimeout = milliseconds("attemptTimeout", attemptTimeout ?? (typeof totalTimeout === "number" ? totalTimeout : 0));
 
+    this.codeVersion = integer("version", options.version ?? 0, 0, UINT_MAX);
+    if (this.codeVersion > 0 && batching) throw invalid(`${name}: a batch handler cannot have a version, because it has no steps`);
+
     const id = registry.link.nextNumber();
     const entry: Registration["entry"] = {
       id, service: name, byQueue: options.byQueue, params: paramsText(options.params ?? {}), capacity, batch: batching?.size,
-      cost: integer("cost", options.cost ?? 0, 0, UINT_MAX), vnets: options.namespaces, hot: options.hot,
+      cost: integer("cost", options.cost ?? 0, 0, UINT_MAX), vnets: options.namespaces, hot: options.hot, codeVersion: this.codeVersion,
     };
     const entries = queue && queue !== name && !options.byQueue
       ? [entry, { ...entry, id: registry.link.nextNumber(), service: queue, byQueue: true }]

@@ -63,6 +63,8 @@ class Play {
       "retry": () => task.retry(),
       "force": () => task.retry({ force: true }),
       "deploy": () => this.effects.push("deployed"),
+      "rollback": () => this.effects.push("deployed"),
+      "pass": () => task.retry({ pass: name }),
       "reset": () => task.retry({ fromStep: name }),
       "finish": () => child().send("verdict", true),
       "break": () => child().send("verdict", false),

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { json, patched, PermanentError, strict, type Context, type Steps, type Task } from "../../src/index.js";
+import { json, patched, PermanentError, runVersion, strict, type Context, type Steps, type Task } from "../../src/index.js";
 import { decodeEntries } from "../../src/steps/entries.js";
 import { StepTester, type TestTask } from "../../src/testing.js";
 import { StepFlag, TaskState } from "../../src/wire/index.js";
@@ -251,4 +251,20 @@ test("a fake that was written against version 0.5.0 still fits Steps, Context an
   assert.throws(() => strict(step), /have no method "strict"/);
   await assert.rejects(patched(step, "p"), /have no method "patched"/);
   assert.equal(await patched({ ...step, patched: () => Promise.resolve(false) }, "p"), false);
+});
+
+test("a StepTester keeps a run from older code, and tells newer code its version", async () => {
+  const tester = new StepTester();
+  const handler = async (_: unknown, { step }: Context): Promise<number> => {
+    await step.receive("approval");
+    return runVersion(step);
+  };
+  const task = tester.work("order", handler, { version: 2 }).submit("order", undefined);
+  await tester.advance(0);
+  task.send("approval");
+
+  tester.work("order", handler, { version: 1 });
+  await assert.rejects(task.result(), /needs version 2/);
+  tester.work("order", handler, { version: 3 });
+  assert.equal(await task.result(), 2);
 });
