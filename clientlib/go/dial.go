@@ -21,7 +21,7 @@ const (
 	featureFailureDetails  = 1 << 8
 	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit | wire.FeatureRepairs |
 		wire.FeatureFlow | wire.FeatureStartFirst | wire.FeatureMoves | wire.FeatureSteps | wire.FeatureKeys | featureRepeatedWelcome |
-		featureFailureDetails | wire.FeatureReasons | wire.FeatureSteps2 | wire.FeatureSteps3 |
+		featureFailureDetails | wire.FeatureReasons | wire.FeatureSteps2 | wire.FeatureSteps3 | wire.FeatureSteps4 |
 		wire.FeatureRenew | wire.FeatureFacts | wire.FeatureScratch | wire.FeatureIsolation | featureReceipts
 
 	credentialsGrace = 10 * time.Second // how long a refused token or certificate file has to be replaced before operations fail

@@ -41,12 +41,23 @@ func (t TestTask[Out]) AddEntry(kind, name, state string) {
 	case entry.State == wire.TaskStateFailed:
 		entry.Attempt, entry.Code = 1, wire.ErrorCodePermanent
 	}
-	t.task.entries, t.task.cutOff = append(t.task.entries, entry), true
+	t.task.entries, t.task.cutOff, t.task.cutOffForMarkers = append(t.task.entries, entry), true, true
 }
 
-// Retry runs a finished task again, with a Reset if fromStep is not empty.
+// Pass is a plain Retry with the option pass.
+func (t TestTask[Out]) Pass(step string) {
+	t.task.passStep = step
+	t.Retry("")
+}
+
+// Retry runs a finished task again, with a Reset if fromStep is not empty. It only wakes an open task.
 func (t TestTask[Out]) Retry(fromStep string) {
 	task := t.task
+	if task.end == nil {
+		task.wakeAt = task.worker.elapsed
+		return
+	}
+
 	hasFinishedCancellation := task.end.State == wire.TaskStateCancelled || causeOf(task.err).Reason == "cancelled_after_failure"
 	staysCancelled := task.cancelled && fromStep == "" && !hasFinishedCancellation
 	if fromStep != "" {
@@ -56,7 +67,7 @@ func (t TestTask[Out]) Retry(fromStep string) {
 	task.arrive(arrival(wire.StepKindRedrive, "", 0))
 	if staysCancelled {
 		task.arrive(arrival(wire.StepKindCancel, "", 0))
-		task.cutOff = false
+		task.cutOff, task.cutOffForMarkers = false, false
 	}
 	task.end, task.err, task.cancelled, task.wakeAt = nil, nil, staysCancelled, task.worker.elapsed
 	if task.parent != nil {

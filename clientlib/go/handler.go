@@ -49,6 +49,10 @@ type HandlerOptions struct {
 
 	// Hot names the models or caches that this worker has loaded, for tasks that use WithHot.
 	Hot []string
+
+	// Version is that of a handler with steps. Raise it when you change the steps: see RunVersion. It needs a broker of version 0.7.0.
+	// Default: 0.
+	Version uint32
 }
 
 // ExponentialBackoff returns a HandlerOptions.Backoff that starts at first and doubles up to longest.
@@ -227,6 +231,9 @@ func (h *handler) register(w *Worker, name string, defaults []Option, options Ha
 	} else if min(options.Concurrency, options.Prefetch) < 0 || max(options.Concurrency, options.Prefetch, h.window) > creditMax {
 		err = fmt.Errorf("Concurrency and Prefetch cannot be negative, and together they can hold at most %d tasks", creditMax)
 	}
+	if h.version = options.Version; h.version > 0 && h.batches != nil {
+		err = errors.New("a batch handler cannot have a Version, because it has no steps")
+	}
 	params, paramsErr := paramsText(options.Params)
 	o, optionsErr := resolveOptions(defaults)
 	if err = errors.Join(err, paramsErr, optionsErr); err != nil {
@@ -238,7 +245,7 @@ func (h *handler) register(w *Worker, name string, defaults []Option, options Ha
 	}
 	own := &registration{handler: h, entry: wire.Entry{
 		Service: name, ByQueue: options.ByQueue, Params: params, Vnets: slices.Clone(options.Namespaces), Cost: options.Cost,
-		Hot: slices.Clone(options.Hot),
+		Hot: slices.Clone(options.Hot), CodeVersion: options.Version,
 	}}
 	if h.batches != nil {
 		own.entry.Batch = uint32(h.size)

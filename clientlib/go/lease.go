@@ -268,6 +268,8 @@ func (l *leases) sendServe() {
 		l.changed, l.claiming, l.registrations = false, false, nil
 		return
 	}
+	l.refuseVersions()
+
 	// A worker that is leaving stays registered while it has or may get calls, which would otherwise end with its registration.
 	l.registrations = slices.DeleteFunc(l.registrations, func(r *registration) bool {
 		return r.handler.w.leaving && r.handler.w.calls == 0 && (r.left || !r.accepted || r.entry.ByQueue)
@@ -309,9 +311,11 @@ func (l *leases) typesOf(r *registration) string {
 	}
 	sameQueue := func(other *registration) bool { return other.routes && other.entry.Service == r.entry.Service }
 	types := r.handler.name
-	if l.find(sameQueue) == r {
+	sameVersion := func(other *registration) bool { return other.handler.version == r.handler.version }
+	if l.find(func(x *registration) bool { return sameQueue(x) && sameVersion(x) }) == r {
 		for _, own := range l.registrations {
-			if !own.entry.ByQueue && l.find(func(x *registration) bool { return x.handler == own.handler && sameQueue(x) }) == nil {
+			if !own.entry.ByQueue && sameVersion(own) &&
+				l.find(func(x *registration) bool { return x.handler == own.handler && sameQueue(x) }) == nil {
 				types += "\n" + own.entry.Service
 			}
 		}

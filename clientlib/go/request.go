@@ -20,13 +20,15 @@ func (c *Client) ask(ctx context.Context, m wire.Request) (*wire.Reply, error) {
 		return nil, newError(ErrTooBig, "the request is larger than 1 MiB").withOutcome(false)
 	}
 	setsScratch := m.Settings != nil && m.Settings.Scratch > 0
-	if what := flowPartOf(&m); what != "" || m.FromStep != "" || setsScratch {
+	if what := flowPartOf(&m); what != "" || m.FromStep != "" || m.PassStep != "" || setsScratch {
 		c.mu.Lock()
 		err := c.ready(ctx)
 		switch {
 		case err != nil:
 		case m.FromStep != "" && !c.hasSteps2():
 			err = needsSteps2("a retry from a step")
+		case m.PassStep != "" && !c.hasSteps4():
+			err = needsSteps4("a retry that passes a step")
 		case setsScratch && c.welcome.Features&wire.FeatureScratch == 0:
 			err = newError(ErrUnsupported, "this broker is too old for a scratch queue; upgrade it to version 0.6.0 or later")
 		case !c.hasFlow():

@@ -151,6 +151,7 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 		}
 		var entry wire.Step
 		attempt := state.failures + 1
+		s.unstoredAttempts++
 		s.whileRunning(state.name, func() { entry = s.attempt(ctx, state.name, attempt, o, fn) })
 		s.noteAttemptEnded(state)
 		if entry.State != wire.TaskStateDone && (ctx.Err() != nil || s.refusal() != nil) { // the failure is not the step's own
@@ -159,6 +160,7 @@ func (s *steps) run(ctx context.Context, state *stepState, o stepOptions, fn fun
 		if err := s.store(state, entry); err != nil {
 			return err
 		}
+		s.unstoredAttempts--
 	}
 	return nil
 }

@@ -118,6 +118,8 @@ func (s *steps) growth() time.Duration { return 1 << min(s.job.Attempt()-1, 20) 
 // patience returns how long all steps must have been at rest before endRest.
 func (s *steps) patience() time.Duration {
 	switch {
+	case s.nextTurn() == turnOfHandBack:
+		return s.patienceForMarker()
 	case s.nextTurn().awaitsUnreached():
 		return s.patienceForUnreached()
 	case len(s.held) > 0 && s.cancelling:

@@ -13,7 +13,11 @@ import (
 	"hillock.invalid/hillock/internal/wire"
 )
 
-const stepValueMax = 512 << 10 // a larger value or message must be a blob
+const (
+	stepValueMax          = 512 << 10   // a larger value or message must be a blob
+	uncountedHandBacksMax = 5           // a broker before version 0.7.0 does not count them, so deliveries stand in
+	noteTimeout           = time.Second // for a request that is not worth a failure
+)
 
 // persist repeats an operation that is safe to repeat, until it succeeds, fails for good, or ctx ends.
 func persist(ctx context.Context, operation func() error) error {
@@ -98,6 +102,12 @@ func (b *brokerJournal) read(cursor uint64) (page journalPage, err error) {
 		}
 	}
 	page.more, page.arrivals, page.cutOff = reply.Next != 0, reply.Count, reply.CutOff
+	page.delivery = deliveryFacts{cutOffForMarkers: reply.CutOffForMarkers, codeVersion: reply.CodeVersion,
+		handBacks: int(reply.HandBacks), passStep: reply.PassStep}
+	if !b.hasSteps4() {
+		page.delivery.cutOffForMarkers = reply.CutOff
+		page.delivery.handBacks = min(b.job.Attempt()-1, uncountedHandBacksMax)
+	}
 	return page, nil
 }
 
@@ -165,9 +175,31 @@ func (b *brokerJournal) warnOfUnreached(finished, starting string) {
 	c.log.Warn(fmt.Sprintf("hillock: task %d (%s): %s", job.ID(), job.Type(), unreachedWarning(finished, starting)), job.logAttributes()...)
 
 	if b.storesMarks() {
-		m := job.underLease(wire.Request{Verb: wire.VerbTaskRecord, Unreached: finished + "\n" + starting})
-		_, _ = c.askSteps(job.Context(), m) // the broker's copy of the warning is not worth a failure
+		b.note(wire.Request{Unreached: finished + "\n" + starting})
 	}
+}
+
+func (b *brokerJournal) hasSteps4() bool {
+	c := b.job.client()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hasSteps4()
+}
+
+func (b *brokerJournal) endsOrderly() {
+	if b.hasSteps4() {
+		b.note(wire.Request{Orderly: true})
+	}
+}
+
+// note sends a TaskRecord without entries, and ignores errors. It also works after a suspension has ended the job's context.
+func (b *brokerJournal) note(m wire.Request) {
+	c := b.job.client()
+	ctx, cancel := context.WithTimeout(c.closing, noteTimeout)
+	defer cancel()
+
+	m.Verb = wire.VerbTaskRecord
+	_, _ = c.askSteps(ctx, b.job.underLease(m))
 }
 
 func (b *brokerJournal) hasYielded() bool {
@@ -227,5 +259,6 @@ func (j *Job) askForJournal() (bool, error) {
 
 func (j *Job) underLease(m wire.Request) *wire.Request {
 	m.Tasks, m.Attempt, m.Epoch = []uint64{j.ref.Task}, j.ref.Attempt, j.ref.Epoch
+	m.CodeVersion = j.from.handler.version
 	return &m
 }

@@ -42,13 +42,14 @@ const (
 	turnOfMarkers
 	turnOfCancellations
 	turnOfOpenWaits
+	turnOfHandBack
 	turnOfWarning
 	turnOfStop
 	turnOfContinue
 )
 
 func (t turn) awaitsUnreached() bool {
-	return t == turnOfMarkers || t == turnOfOpenWaits || t == turnOfWarning || t == turnOfStop
+	return t == turnOfMarkers || t == turnOfOpenWaits || t == turnOfHandBack || t == turnOfWarning || t == turnOfStop
 }
 
 // heldCall waits until all other steps are at rest.
@@ -81,7 +82,24 @@ func (j *Job) Compensation(ctx context.Context) context.Context {
 	return &compensationContext{j.Context(), context.WithValue(context.WithoutCancel(ctx), compensationKey{}, s)}
 }
 
-type compensationKey struct{}
+// Uncancellable returns a context for steps that must finish and are no refund, such as the release of a lock.
+//
+// A cancellation of the task does not end a step that has this context or one derived from it. In every other way such a step is ordinary,
+// and this call does not count as one of Compensation. A step that has both is a compensation. It needs a broker of version 0.7.0.
+//
+// The context has the values of ctx, but ends only with the job.
+func (j *Job) Uncancellable(ctx context.Context) context.Context {
+	s, err := j.openSteps("")
+	if err != nil { // each step of this job returns that error
+		return ctx
+	}
+	return &compensationContext{j.Context(), context.WithValue(context.WithoutCancel(ctx), uncancellableKey{}, s)}
+}
+
+type (
+	compensationKey  struct{}
+	uncancellableKey struct{}
+)
 
 type compensationContext struct {
 	context.Context // of the job
@@ -99,8 +117,9 @@ func (c *compensationContext) Value(key any) any {
 // mustCancel reports whether a step that has no outcome and no running attempt ends as Cancelled. It decides that once for each step.
 func (s *steps) mustCancel(state *stepState) bool {
 	switch {
-	case !s.cancelling || state.spared || state.kind == wire.StepKindClose:
+	case !s.cancelling || state.spared || state.uncancellable || state.kind == wire.StepKindClose:
 		return false
+	case state.doomed:
 	case s.marked:
 		state.spared = state.compensation
 	default:
@@ -238,8 +257,9 @@ func (s *steps) releaseNextTurn() {
 // errorPatience returns how long all steps must have been at rest before held errors are returned.
 func (s *steps) errorPatience() time.Duration {
 	// These turns come once in a delivery, and decide which steps run. A busy machine can delay a goroutine for longer than the quiet ticks.
-	next := s.nextTurn()
-	isDecisive := next == turnOfOwedAttempts || (next == turnOfCancellations && !s.gotCancelled)
+	// With a mark, a late step is cancelled all the same, unless it was cut off.
+	next, isOrderIrrelevant := s.nextTurn(), s.marked && !s.wasCutOff
+	isDecisive := next == turnOfOwedAttempts || (next == turnOfCancellations && !s.gotCancelled && !isOrderIrrelevant)
 
 	switch {
 	case s.holds > 0:

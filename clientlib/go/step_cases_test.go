@@ -122,7 +122,9 @@ func (r *caseRun) act(action string) {
 		r.task.Retry("")
 	case "force":
 		r.task.Force()
-	case "deploy":
+	case "pass":
+		r.task.Pass(words[1])
+	case "deploy", "rollback":
 		r.must(r.Record(r.task.ID, interpreter.DeployEffect))
 	case "reset":
 		r.task.Retry(words[1])

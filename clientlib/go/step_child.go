@@ -41,10 +41,14 @@ func (t *TaskType[In, Out]) SubmitChild(ctx context.Context, job *Job, name stri
 
 		var id uint64
 		compensates := (state.compensation || state.spared) && s.journal.hasSteps2()
+		s.unstoredAttempts++
 		s.unlocked(func() { id, err = t.submitChild(ctx, s, name, input, options, compensates) })
 		s.noteAttemptEnded(state)
 		if err == nil {
-			return s.store(state, stepEntry(wire.TaskStateDone, id))
+			if err = s.store(state, stepEntry(wire.TaskStateDone, id)); err == nil {
+				s.unstoredAttempts--
+			}
+			return err
 		}
 		if refused := s.refusal(); refused != nil {
 			return refused
@@ -231,6 +235,9 @@ func (s *steps) waitForEnds(ctx context.Context, state *stepState, ids []uint64,
 	}
 
 	entry, deciding := stepEntry(wire.TaskStateDone, 0), ids
+	if !slices.ContainsFunc(ids, func(id uint64) bool { return endOf(id) == nil || !endOf(id).succeeded() }) {
+		entry.Attempt = uint16(wire.StepWaitAllSucceeded)
+	}
 	if !all {
 		entry.Ref = earliestEnd(ids, endOf).Ref
 		deciding = []uint64{entry.Ref}

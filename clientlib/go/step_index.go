@@ -32,11 +32,15 @@ type stepState struct {
 	listed   bool      // list has given it one
 
 	// These describe the call of the step in this delivery.
-	used         bool
-	isNew        bool // no earlier delivery has left an entry for it
-	compensation bool // its context comes from Job.Compensation
-	owed         bool // it may have been cut off, and has had no attempt since
-	spared       bool // the cancellation has been found not to end it
+	used          bool
+	isNew         bool // no earlier delivery has left an entry for it
+	compensation  bool // its context comes from Job.Compensation
+	uncancellable bool // or else from Job.Uncancellable
+	followsMarker bool // it is the first Run or Child after a version marker that is true
+	asked         bool // it is a version marker, and the handler has got its answer
+	owed          bool // it may have been cut off, and has had no attempt since
+	spared        bool // the cancellation has been found not to end it
+	doomed        bool // the cancellation has been found to end it, while it was waiting for a marker
 
 	cancelledBefore int // the value of cancelledBegan at that call
 }

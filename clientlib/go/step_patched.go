@@ -40,6 +40,9 @@ func Patched(ctx context.Context, job *Job, change string) (bool, error) {
 	if err := s.prepareCall(ctx, name); err != nil {
 		return false, err
 	}
+	if s.reachMarker(name); !s.isOfNewerCode() {
+		s.wakeHeld(func(t turn) bool { return t == turnOfHandBack })
+	}
 	if err := s.storeMarker(ctx, name); err != nil {
 		return false, err
 	}
@@ -49,6 +52,9 @@ func Patched(ctx context.Context, job *Job, change string) (bool, error) {
 	if state.kind != wire.StepKindRun || (value != "true" && value != "false") {
 		return false, s.misuse(name, "it is stored, but is no version marker; %s", guardAdvice)
 	}
+
+	s.isAfterTrueMarker = s.isAfterTrueMarker || (value == "true" && !state.asked)
+	state.asked = true
 	return value == "true", nil
 }
 
@@ -78,7 +84,7 @@ func (s *steps) storeMarker(ctx context.Context, name string) error {
 // isNewRun reports whether no stored step lies behind this point. Those of other branches are reached by themselves, if they get the time.
 func (s *steps) isNewRun(ctx context.Context, state *stepState) (bool, error) {
 	// The old code may have been in the middle of the old step, which leaves no entry.
-	if s.wasCutOff && !s.hasStoredStep {
+	if s.delivery.cutOffForMarkers && !s.hasStoredStep {
 		state.owed = true // a hand-over would make the broker forget that
 		return false, s.pause(ctx, state)
 	}

@@ -44,6 +44,10 @@ type journal interface {
 	hasSteps2() bool
 	// storesMarks reports whether the broker stores which steps are compensation. It may be called with steps.mu.
 	storesMarks() bool
+	// hasSteps4 reports whether the broker has that feature. It may be called with steps.mu.
+	hasSteps4() bool
+	// endsOrderly says that the delivery is about to fail or to put its task back, and has stored every attempt that it has started.
+	endsOrderly()
 	// warnOfUnreached tells operators that a new step starts although a finished one was not reached.
 	warnOfUnreached(finished, starting string)
 	// hasYielded reports whether any delivery of the task has yielded an item. It may be called with steps.mu.
@@ -57,6 +61,15 @@ type journalPage struct {
 	more     bool   // further entries follow
 	arrivals uint64 // in the whole journal
 	cutOff   bool   // an earlier delivery may have ended in the middle of a step
+	delivery deliveryFacts
+}
+
+// deliveryFacts is what a journal says about the delivery that reads it.
+type deliveryFacts struct {
+	cutOffForMarkers bool   // as journalPage.cutOff, but also in the last attempt, and not after an orderly end
+	codeVersion      uint32 // of the handler that has started this round
+	handBacks        int    // the deliveries in a row that have handed the task back to wait for newer code
+	passStep         string // an operator lets this delivery go on without reaching it
 }
 
 type steps struct {
@@ -80,6 +93,9 @@ type steps struct {
 	stored  int          // the entries that this delivery has added
 	runs    []*stepState // the Run and Child steps that have started since the last failure was stored
 
+	delivery         deliveryFacts
+	unstoredAttempts int // of the Runs and Children that this delivery has started
+
 	repliedAt time.Time // when the journal last told the number of arrivals
 
 	continuing        bool // ContinueAsNew is in progress
@@ -90,6 +106,7 @@ type steps struct {
 	cancellation
 	cutOff
 	changedCode
+	newerCode
 	handOver
 	runningSteps
 
@@ -168,9 +185,17 @@ func (s *steps) advance(ctx context.Context, state *stepState, perform func(*ste
 	if s.isDryRun {
 		return s.endDryRun(state.name)
 	}
+	if state.uncancellable && !s.journal.hasSteps4() {
+		return s.abort(state.name, needsSteps4("Job.Uncancellable"))
+	}
 
 	if err := s.awaitOwedAttempt(ctx, state); err != nil {
 		return err
+	}
+	if state.isNew {
+		if err := s.awaitMarkers(ctx, state); err != nil {
+			return err
+		}
 	}
 	if err := s.admit(ctx, state); err != nil || state.outcome != nil {
 		return err
@@ -257,6 +282,10 @@ func (s *steps) claim(ctx context.Context, kind wire.StepKind, name string, name
 	delete(s.unreached, state)
 	s.reach(state)
 	state.used, state.compensation = true, s.marked && ctx.Value(compensationKey{}) == s
+	state.uncancellable = !state.compensation && ctx.Value(uncancellableKey{}) == s
+	if state.hasAttempts() {
+		state.followsMarker, s.isAfterTrueMarker = s.isAfterTrueMarker, false
+	}
 	return state, s.refusal()
 }
 
@@ -315,6 +344,9 @@ func (s *steps) read(name string, needed func() bool) error {
 		if page.cutOff && !s.loaded {
 			s.mayBeCutOff, s.wasCutOff = true, true
 		}
+		if !s.loaded {
+			s.delivery = page.delivery
+		}
 		for i := range page.entries {
 			if entry := &page.entries[i]; isArrival(entry) {
 				s.addArrival(entry, s.cursor)
@@ -336,6 +368,7 @@ func (s *steps) read(name string, needed func() bool) error {
 	if !s.loaded {
 		s.loaded = true
 		s.listUnreached()
+		s.listMarkers()
 		s.lateBefore, s.wasLate = s.late.take(s.job.ID())
 		for _, state := range s.states {
 			if state.outcome == nil {
@@ -353,6 +386,8 @@ func (s *steps) label(entry *wire.Step, state *stepState) {
 	entry.Kind, entry.Name = state.kind, state.name
 	if s.storesMark(state) {
 		entry.Flags = wire.StepFlagCompensation
+	} else if state.uncancellable {
+		entry.Flags = wire.StepFlagUncancellable
 	}
 	s.hasStoredStep = s.hasStoredStep || !isMarker(state.name)
 }
@@ -401,7 +436,8 @@ func (s *steps) noteStored(state *stepState, arrivals uint64) error {
 }
 
 // start precedes the work of a Run or a Child. A compensation must be in the journal even if its first attempt is cut short.
-// Without a mark, any step after a failure may be one.
+// Without a mark, any step after a failure may be one. Older code must find the step behind a version marker. A cluster must refuse an
+// uncancellable step before it has its effect.
 func (s *steps) start(state *stepState) error {
 	if state.scheduled > 0 {
 		return nil
@@ -413,7 +449,7 @@ func (s *steps) start(state *stepState) error {
 	}
 
 	state.unlisted, s.runs = true, append(s.runs, state)
-	if len(s.redrivable) == 0 && !s.storesMark(state) {
+	if len(s.redrivable) == 0 && !s.storesMark(state) && !state.followsMarker && !state.uncancellable {
 		return nil
 	}
 	return s.store(state, stepEntry(wire.TaskStateScheduled, 0))
@@ -548,6 +584,7 @@ func (s *steps) end(err error) error {
 	cancelled := errors.Is(err, ErrCancelled) && !errors.As(err, &failed) // a failed compensation must become a dead letter
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.reportEnd(err != nil && !cancelled)
 	if s.refused != nil {
 		s.noteInterruptedBranch(err)
 		s.reported = true
@@ -565,4 +602,12 @@ func (s *steps) end(err error) error {
 		s.journal.stop(errJobCancelled)
 	}
 	return err
+}
+
+// reportEnd precedes the report of the task, once no step can start. fails means that the handler has returned an error of its own.
+func (s *steps) reportEnd(fails bool) {
+	s.giveDueWarning()
+	if fails && s.refused == errJobEnded && s.loaded && s.unstoredAttempts == 0 {
+		s.unlocked(s.journal.endsOrderly)
+	}
 }

@@ -149,6 +149,9 @@ func (s *steps) continueOrRefuse(ctx context.Context, refusal *stepState, carrie
 // endRound returns nil only if the task is being cancelled.
 func (s *steps) endRound(ctx context.Context, carried payload) error {
 	call := &stepState{name: continueName, kind: wire.StepKindContinue, isNew: true}
+	if err := s.awaitMarkers(ctx, call); err != nil {
+		return err
+	}
 	for {
 		if err := s.pause(ctx, call); err != nil || s.cancelling {
 			return err
@@ -161,6 +164,7 @@ func (s *steps) endRound(ctx context.Context, carried payload) error {
 		}
 	}
 
+	s.noteStart(call)
 	s.continuing = true
 	s.wakeAll()
 	defer func() {

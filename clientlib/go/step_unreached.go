@@ -45,7 +45,7 @@ func (set stepSet) firstAfter(position int) (first string) {
 
 // changedCode is the part of steps that belongs to this file and to version markers.
 type changedCode struct {
-	missing   struct{ all, finished, compensations, dropped stepSet } // the unreached steps
+	missing   struct{ all, finished, compensations, dropped, notDone stepSet } // the unreached steps
 	strict    bool
 	hasWarned bool
 
@@ -53,6 +53,13 @@ type changedCode struct {
 
 	wasCutOff     bool // an earlier delivery may have ended in the middle of a step
 	hasStoredStep bool // this one has added an entry other than a version marker
+
+	isAfterTrueMarker bool // a version marker was true, and no Run or Child has been called since
+
+	dueWarning struct { // of the first step that has started without its warning
+		starting string
+		knownAt  int
+	}
 }
 
 // StrictSteps turns strict mode on. Call it at the top of the handler. If a replay would start a new step although it has not reached a
@@ -90,6 +97,11 @@ func (s *steps) listUnreached() {
 	for name, began := range s.compensations {
 		m.all[name], m.compensations[name] = began, began
 	}
+
+	m.notDone = maps.Clone(m.all)
+	maps.DeleteFunc(m.notDone, func(name string, _ int) bool {
+		return orZero(orZero(s.states[name]).outcome).State == wire.TaskStateDone
+	})
 }
 
 // reach notes the call of a step.
@@ -99,7 +111,12 @@ func (s *steps) reach(state *stepState) {
 	state.cancelledBefore = s.cancelledBegan
 	s.noteOutcome(state)
 
-	wasLast := false
+	wasNewer := s.isOfNewerCode()
+	s.reachMarker(name)
+	s.reachedBegan = max(s.reachedBegan, s.missing.all[name])
+	delete(s.missing.notDone, name)
+
+	wasLast := wasNewer && !s.isOfNewerCode()
 	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {
 		if began, found := set[name]; found {
 			delete(set, name)
@@ -125,9 +142,11 @@ func (s *steps) noteOutcome(state *stepState) {
 }
 
 // wakeBlocked makes the calls that wait for unreached steps look again.
-func (s *steps) wakeBlocked() {
+func (s *steps) wakeBlocked() { s.wakeHeld(turn.awaitsUnreached) }
+
+func (s *steps) wakeHeld(isWanted func(turn) bool) {
 	for call := range s.held {
-		if call.turn.awaitsUnreached() {
+		if isWanted(call.turn) {
 			call.released.fire()
 			delete(s.held, call)
 		}
@@ -156,9 +175,38 @@ func (s *steps) knownAt(state *stepState) int {
 
 // isBlocked reports whether a step must not start yet.
 func (s *steps) isBlocked(state *stepState) bool {
+	return (s.passesFinishedStep(state) && !s.mayWarnLater()) || s.passesCompensation(state)
+}
+
+func (s *steps) passesFinishedStep(state *stepState) bool {
 	known := s.knownAt(state)
-	passesFinishedStep := known < math.MaxInt && !s.hasWarned && s.missing.finished.hasAfter(known)
-	return passesFinishedStep || s.passesCompensation(state)
+	return known < math.MaxInt && !s.hasWarned && s.missing.finished.hasAfter(known)
+}
+
+// mayWarnLater reports whether the handler has gone past all unreached steps, which have succeeded. A wait could only spare a warning.
+func (s *steps) mayWarnLater() bool {
+	return !s.strict && len(s.missing.notDone) == 0 && !s.missing.all.hasAfter(s.reachedBegan)
+}
+
+// noteStart is for a step that is not blocked.
+func (s *steps) noteStart(state *stepState) {
+	if s.dueWarning.starting == "" && state.outcome == nil && s.passesFinishedStep(state) {
+		s.dueWarning.starting, s.dueWarning.knownAt = state.name, s.knownAt(state)
+	}
+}
+
+// giveDueWarning follows the end of the handler.
+func (s *steps) giveDueWarning() {
+	if finished := s.missing.finished.firstAfter(s.dueWarning.knownAt); s.dueWarning.starting != "" && finished != "" && !s.hasWarned {
+		s.hasWarned = true
+		s.unlocked(func() { s.journal.warnOfUnreached(finished, s.dueWarning.starting) })
+	}
+}
+
+// mayPass reports whether an operator has named one of the unreached steps. They then cause only a warning.
+func (s *steps) mayPass() bool {
+	_, isUnreached := s.missing.all[s.delivery.passStep]
+	return isUnreached
 }
 
 // missesDecisiveStep reports whether a step is unreached that would stop the task if a new one started now.
@@ -190,6 +238,8 @@ func (s *steps) awaitUnreached(ctx context.Context, state *stepState) error {
 			return err
 		}
 	}
+
+	s.noteStart(state)
 	return nil
 }
 
@@ -200,7 +250,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	}
 
 	call := &heldCall{turn: turnOfWarning, position: math.MaxInt}
-	if s.strict || s.passesCompensation(state) {
+	if (s.strict && !s.mayPass()) || s.passesCompensation(state) {
 		call.turn = turnOfStop
 	}
 	if !state.owed { // the broker would forget the cut-off at a hand-over
@@ -214,7 +264,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	switch {
 	case s.passesCompensation(state):
 		return s.refuse(missedCompensation(s.missing.compensations.firstAfter(s.attempted[state.name]), instead))
-	case s.strict:
+	case s.strict && !s.mayPass():
 		return s.refuse(stopAt(finished, "step_unreached", "it has run, but the function now %s without reaching it; "+
 			"restore the old code or guard the change with hillock.Patched, and then retry the task", instead))
 	}

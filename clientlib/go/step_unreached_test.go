@@ -169,3 +169,26 @@ func TestAVersionMarkerRefusesABadNameAndACallInsideAStep(t *testing.T) {
 		failsWith(t, err, text)
 	}
 }
+
+func TestVersionsInATestWorker(t *testing.T) {
+	ctx, w, kind := testContext(t), NewTestWorker(), typeOf[none, uint32](t)
+	handler := func(ctx context.Context, job *Job, _ none) (uint32, error) {
+		if err := Sleep(ctx, job, "rest", day); err != nil {
+			return 0, err
+		}
+		return RunVersion(job)
+	}
+	kind.HandleTestVersion(w, 2, handler)
+	task := got(kind.SubmitTest(w, none{}))(t)
+	succeeds(t, w.Advance(ctx, 0))
+
+	kind.HandleTestVersion(w, 1, handler)
+	if _, err := task.Result(ctx); !errors.Is(err, ErrWrongState) {
+		t.Fatalf("older code has got the run: %v", err)
+	}
+
+	kind.HandleTestVersion(w, 3, handler)
+	if version := got(task.Result(ctx))(t); version != 2 {
+		t.Fatalf("the run has version %d, want 2", version)
+	}
+}

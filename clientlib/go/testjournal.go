@@ -26,7 +26,13 @@ func (j *testJournal) read(cursor uint64) (journalPage, error) {
 			e.Ref -= min(e.Ref, now)
 		}
 	}
-	return journalPage{entries: entries, arrivals: j.arrivals, cutOff: j.cutOff && !j.job.LastAttempt()}, nil
+
+	if !j.begun {
+		j.begun, j.codeVersion = true, j.worker.versions[j.head.Type]
+	}
+	delivery := deliveryFacts{cutOffForMarkers: j.cutOffForMarkers, codeVersion: j.codeVersion, handBacks: j.handBacks, passStep: j.passStep}
+	j.passStep = ""
+	return journalPage{entries: entries, arrivals: j.arrivals, cutOff: j.cutOff && !j.job.LastAttempt(), delivery: delivery}, nil
 }
 
 func (j *testJournal) record(entry wire.Step) (uint64, error) {
@@ -68,7 +74,7 @@ func (j *testJournal) replace(entry wire.Step, cursor uint64, unread []uint64) (
 		entries = append(entries, j.entries[number])
 	}
 	j.entries = append(entries, j.entries[cursor:]...)
-	j.arrivals = uint64(len(j.entries) - 1)
+	j.arrivals, j.codeVersion = uint64(len(j.entries)-1), j.worker.versions[j.head.Type]
 	return j.arrivals, nil
 }
 
@@ -77,6 +83,14 @@ func (j *testJournal) showRunning(string) {}
 func (j *testJournal) hasSteps2() bool { return true }
 
 func (j *testJournal) storesMarks() bool { return true }
+
+func (j *testJournal) hasSteps4() bool { return true }
+
+func (j *testJournal) endsOrderly() {
+	j.worker.mu.Lock()
+	defer j.worker.mu.Unlock()
+	j.isOrderly = true
+}
 
 func (j *testJournal) warnOfUnreached(finished, starting string) {
 	j.worker.mu.Lock()

@@ -56,7 +56,8 @@ func readSavedJournal(journal []byte, taskType string) (*testTask, error) {
 		return nil, newError(ErrInvalidInput, "the journal belongs to a task of the type %s, and not %s", records[0].Name, taskType)
 	}
 
-	task := &testTask{id: records[0].Ref, head: wire.TaskHead{Type: taskType}, input: records[0].Value}
+	task := &testTask{id: records[0].Ref, head: wire.TaskHead{Type: taskType}, input: records[0].Value, begun: true,
+		codeVersion: records[0].DurationMs}
 	for i := 1; i < len(records); i++ {
 		switch record := &records[i]; {
 		case record.Kind == wire.StepKindNone:

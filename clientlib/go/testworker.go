@@ -25,6 +25,7 @@ const never = time.Duration(math.MaxInt64)
 type TestWorker struct {
 	mu       sync.Mutex
 	handlers map[string]func(context.Context, *Job) error
+	versions map[string]uint32 // of the handlers
 	tasks    []*testTask
 	elapsed  time.Duration
 	late     lateTasks
@@ -32,7 +33,7 @@ type TestWorker struct {
 
 // NewTestWorker returns a TestWorker without handlers. Add them with TaskType.HandleTest.
 func NewTestWorker() *TestWorker {
-	return &TestWorker{handlers: map[string]func(context.Context, *Job) error{}}
+	return &TestWorker{handlers: map[string]func(context.Context, *Job) error{}, versions: map[string]uint32{}}
 }
 
 // testTask is guarded by TestWorker.mu.
@@ -53,7 +54,15 @@ type testTask struct {
 	arrivals  uint64
 	closed    bool // its inbox
 	cancelled bool
-	cutOff    bool // its last delivery has not suspended it
+	cutOff    bool // an earlier delivery may have ended in the middle of a step
+
+	cutOffForMarkers bool
+
+	begun       bool // a delivery has read its journal
+	isOrderly   bool // the running delivery has stored every attempt that it has started
+	codeVersion uint32
+	handBacks   int
+	passStep    string
 
 	successor *testTask // it has taken the unique key, and starts when this task has ended
 	isHeld    bool      // it is the successor of a task that has not ended
@@ -70,9 +79,7 @@ type TestTask[Out any] struct {
 
 // HandleTest makes a TestWorker run fn for the tasks of this type, including children. fn is the real handler or a fake.
 func (t *TaskType[In, Out]) HandleTest(w *TestWorker, fn func(ctx context.Context, job *Job, input In) (Out, error)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.handlers[t.name] = singleCall(fn)
+	t.HandleTestVersion(w, 0, fn)
 }
 
 // SubmitTest creates a task in a TestWorker. Of the options, only the delay, the headers, the queue and the flow key have an effect.
@@ -178,6 +185,9 @@ func (t TestTask[Out]) Result(ctx context.Context) (output Out, err error) {
 			return output, ctx.Err()
 		}
 		if !w.runNext(ctx, never-1) {
+			if w.needsNewerCode(task) {
+				return output, newError(ErrWrongState, "task %d would wait forever for version %d of its handler", t.ID, task.codeVersion)
+			}
 			return output, newError(ErrWrongState, "task %d would wait forever for %q", t.ID, task.waitsFor)
 		}
 	}
@@ -256,11 +266,13 @@ func (w *TestWorker) after(ms uint64) time.Duration {
 	return never
 }
 
+func (w *TestWorker) needsNewerCode(t *testTask) bool { return t.codeVersion > w.versions[t.head.Type] }
+
 // runNext delivers the task that is due first, unless that is later than until. It releases w.mu while the handler runs.
 func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 	var task *testTask
 	for _, t := range w.tasks {
-		if t.wakeAt <= until && t.wakeAt != never && (task == nil || t.wakeAt < task.wakeAt) {
+		if t.wakeAt <= until && t.wakeAt != never && !w.needsNewerCode(t) && (task == nil || t.wakeAt < task.wakeAt) {
 			task = t
 		}
 	}
@@ -268,7 +280,7 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 		return false
 	}
 	w.elapsed, task.wakeAt, task.suspended = max(w.elapsed, task.wakeAt), never, false
-	task.deliveries++
+	task.deliveries, task.isOrderly = task.deliveries+1, false
 	isLast := task.head.MaxAttempts == 1 || task.head.Redelivery == wire.RedeliveryNever // no attempt of it has failed
 	job := NewTestJob(TestJob{ID: task.id, Attempt: task.deliveries, LastAttempt: isLast, Queue: task.queue(), Yield: task.noteYield})
 	job.from.head, job.input = &task.head, slices.Clone(task.input)
@@ -294,8 +306,11 @@ func (w *TestWorker) runNext(ctx context.Context, until time.Duration) bool {
 func (w *TestWorker) conclude(task *testTask, s *steps, f *failure, err error) {
 	end := wire.Step{StepEntry: wire.StepEntry{Kind: wire.StepKindChildEnd, Ref: task.id, State: wire.TaskStateDone}}
 	stopped := s.job.stopped.Load()
-	if s.loaded {
-		task.cutOff = stopped != errSuspended
+	if s.isHandedBack {
+		task.handBacks++
+	} else if s.loaded {
+		task.cutOff, task.handBacks = stopped != errSuspended, 0
+		task.cutOffForMarkers = task.cutOff && (task.cutOffForMarkers || !task.isOrderly)
 	}
 	switch {
 	case f == nil:

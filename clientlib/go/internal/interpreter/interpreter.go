@@ -26,7 +26,7 @@ const (
 	// CancelEffect is recorded once a step has cancelled its own task.
 	CancelEffect = "!"
 
-	// DeployEffect is recorded when the task's code changes.
+	// DeployEffect is recorded when the task's code changes. Every second one is a rollback.
 	DeployEffect = "deployed"
 
 	signPause     = 200 * time.Millisecond
@@ -134,6 +134,8 @@ func (d *delivery) block(ctx context.Context, program words, caught error) (err 
 			d.job.Compensation(ctx)
 		case "undo":
 			err = d.block(d.job.Compensation(ctx), program.body(), caught)
+		case "finish":
+			err = d.block(d.job.Uncancellable(ctx), program.body(), caught)
 		case "strict":
 			d.job.StrictSteps()
 		case "bug":
@@ -184,7 +186,8 @@ func (d *delivery) parallel(ctx context.Context, branches []words, limit int, ca
 // release runs a body that only the old code has, or only the new.
 func (d *delivery) release(ctx context.Context, isNew bool, body words, caught error) error {
 	effects, err := d.world.Effects(d.job.ID())
-	if err != nil || slices.Contains(effects, DeployEffect) != isNew {
+	changes := slices.DeleteFunc(effects, func(effect string) bool { return effect != DeployEffect })
+	if err != nil || (len(changes)%2 == 1) != isNew {
 		return err
 	}
 	return d.block(ctx, body, caught)

@@ -1,0 +1,115 @@
+// Handing a task back whose journal newer code has extended behind a version marker (rule 11 of "How a library replays" in the protocol).
+
+package hillock
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const (
+	handBackDelay    = 500 * time.Millisecond // it doubles with each hand-back in a row, and so does the patience before it
+	handBackDelayMax = time.Hour
+)
+
+// newerCode is the part of steps that belongs to this file.
+type newerCode struct {
+	unasked      stepSet // the version markers that are true, until the handler asks for them
+	firstUnasked int     // the position of the first of them, or math.MaxInt
+	reachedBegan int     // the latest position at which a reached step of an earlier delivery began, or 0
+	workBegan    int     // the same for all Runs and Children that a replay must reach
+	isHandedBack bool
+}
+
+// listMarkers follows listUnreached.
+func (s *steps) listMarkers() {
+	s.unasked = stepSet{}
+	for name, state := range s.states {
+		if isMarker(name) && string(orZero(state.outcome).Value) == "true" {
+			s.unasked[name] = state.began
+		}
+	}
+	s.firstUnasked = orDefault(s.unasked[s.unasked.first()], math.MaxInt)
+
+	for name, began := range s.missing.all {
+		if s.isWork(name) {
+			s.workBegan = max(s.workBegan, began)
+		}
+	}
+}
+
+// isWork is for an unreached step. Of those that a repair has removed, a replay must reach only Runs and Children.
+func (s *steps) isWork(name string) bool {
+	return s.states[name] == nil || s.states[name].hasAttempts()
+}
+
+// reachMarker notes that the handler has asked for this name.
+func (s *steps) reachMarker(name string) {
+	if _, found := s.unasked[name]; found {
+		delete(s.unasked, name)
+		s.firstUnasked = orDefault(s.unasked[s.unasked.first()], math.MaxInt)
+	}
+}
+
+// newerThan returns the position after which a Run or Child can only be one of newer code.
+func (s *steps) newerThan() int { return max(s.firstUnasked, s.reachedBegan) }
+
+// isOfNewerCode needs no search. A reached step raises newerThan to its own position, so the last Run or Child beyond that is unreached.
+func (s *steps) isOfNewerCode() bool { return s.workBegan > s.newerThan() && !s.mayPass() }
+
+// awaitMarkers returns nil when a step without an entry may start or be cancelled.
+func (s *steps) awaitMarkers(ctx context.Context, state *stepState) error {
+	for s.isOfNewerCode() {
+		if ctx.Err() != nil {
+			return s.interrupted(ctx, state)
+		}
+		state.doomed = s.mustCancel(state) // decided now, because other branches get their cancellations meanwhile
+
+		call := &heldCall{turn: turnOfHandBack, position: math.MaxInt}
+		if err := s.hold(ctx, state.name, call); err != nil {
+			return err
+		}
+		if call.isDue && s.isOfNewerCode() {
+			s.handBack()
+			return s.refused
+		}
+	}
+	return nil
+}
+
+func (s *steps) handBackGrowth() time.Duration { return 1 << min(s.delivery.handBacks, 20) }
+
+// patienceForMarker returns how long the branches get to ask for the marker.
+func (s *steps) patienceForMarker() time.Duration {
+	switch {
+	case s.workerIsStopping():
+		return 0
+	case s.holds > 0:
+		return s.patienceLimit(holdBeforeStop)
+	}
+	return s.patienceLimit(min(patienceMin*s.handBackGrowth(), holdBeforeStop))
+}
+
+// handBack suspends the task. Its lines of no kind make the broker keep a cut-off.
+func (s *steps) handBack() {
+	work := stepSet{}
+	for name, began := range s.missing.all {
+		if s.isWork(name) {
+			work[name] = began
+		}
+	}
+
+	delay := toMilliseconds(min(handBackDelay*s.handBackGrowth(), handBackDelayMax))
+	if s.client == nil && patienceMin*s.handBackGrowth() >= patienceMax { // a TestWorker would skip the delays for ever
+		delay = wire.NoDeadline
+	}
+
+	s.handingOver, s.suspended = true, wire.StepSuspend{DelayMs: delay, Arrivals: uint32(s.arrivals)}
+	s.lines = fmt.Sprintf("%d%s\n%[1]d%[3]s\n", wire.StepKindNone, work.firstAfter(s.newerThan()), s.unasked.first())
+	s.isHandedBack = true
+	s.endDelivery()
+}
