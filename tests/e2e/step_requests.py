@@ -11,7 +11,9 @@ from wire import SCHEMA, frame
 STEPS = 15 | 512 | 16384  # the features of a worker of version 0.4.0
 STEPS2 = STEPS | SCHEMA.enums["Feature"][1]["Steps2"]
 STEPS3 = STEPS2 | SCHEMA.enums["Feature"][1]["Steps3"] | SCHEMA.enums["Feature"][1]["Repairs"]
+STEPS4 = STEPS3 | SCHEMA.enums["Feature"][1]["Steps4"]
 COMPENSATION = SCHEMA.enums["StepFlag"][1]["Compensation"]
+UNCANCELLABLE = SCHEMA.enums["StepFlag"][1]["Uncancellable"]
 SUSPEND = 64
 SEND = SCHEMA.enums["Verb"][1]["TaskSend"]
 DEDUP = SCHEMA.enums["Dedup"][1]

@@ -1,5 +1,6 @@
-/* tests/simbroker/sagas.h: orders that submit a child and become dead letters, every second one after a marked refund. Their children
- * fail too. An operator keeps redriving both queues, and now and then forces the retry of a refunded order.
+/* tests/simbroker/sagas.h: orders that submit a child and become dead letters, every second one after a marked refund. Every third one
+ * ends with an uncancellable step, which must change nothing. Their children fail too. An operator keeps redriving both queues, and
+ * now and then forces the retry of a refunded order.
  *
  *  G1  A confirmed mark is in every later read of the journal.
  *  G2  A refunded order runs again only after a forced retry, and its journal says so.
@@ -11,7 +12,7 @@
 #include "wire/msg/later.h"
 #include "wire/msg/steps.h"
 
-enum { SAGAS = 24, SAGA_FEATURES = FEATURE_STEPS | FEATURE_STEPS_2 | FEATURE_STEPS_3 | FEATURE_REPAIRS };
+enum { SAGAS = 24, SAGA_FEATURES = FEATURE_STEPS | FEATURE_STEPS_2 | FEATURE_STEPS_3 | FEATURE_STEPS_4 | FEATURE_REPAIRS };
 #define SAGA_ORDER "sim.sagas.Order"
 #define SAGA_CHILD "sim.sagas.Ship"
 #define SAGA_RETENTION_MS 2000000000 /* longer than any jump of the clock */
@@ -32,5 +33,6 @@ struct sagas {
 };
 
 static inline bool saga_refunds(uint32_t number) { return number % 2 == 1; }
+static inline bool saga_unlocks(uint32_t number) { return number % 3 == 0; }
 
 void sagas_worker_start(struct sagas *sagas);

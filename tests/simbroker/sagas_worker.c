@@ -3,7 +3,7 @@
 
 #include "steps.h"
 
-enum action { READS, SUBMITS, REFUNDS, REPORTS };
+enum action { READS, SUBMITS, REFUNDS, UNLOCKS, REPORTS };
 enum { ORDER_ENTRY = 1, CHILD_ENTRY };
 
 struct sagas_worker {
@@ -81,6 +81,9 @@ static void send_request(struct sagas_worker *w)
 		refund.e = (struct step_entry){ .attempt = 1, .kind = STEP_RUN, .state = TASK_DONE };
 		step_append(&entries, refund);
 	}
+	if (w->action == UNLOCKS)
+		step_append(&entries, (struct step){ .e = { .attempt = 1, .kind = STEP_RUN, .state = TASK_DONE }, .name = span_str("unlock"),
+						     .flags = STEP_FLAG_UNCANCELLABLE });
 
 	struct msg m = { .kind = FRAME_REQUEST };
 	m.request = (struct msg_request){
@@ -165,10 +168,11 @@ static void read_entry(struct sagas_worker *w, const struct step *s)
 	w->read.entries++;
 	w->read.arrivals += s->e.kind >= STEP_MESSAGE;
 	w->read.is_redriven |= s->e.kind == STEP_REDRIVE;
-	w->read.has_refund |= s->e.kind == STEP_RUN;
 
-	if (s->e.kind == STEP_RUN && s->flags != STEP_FLAG_COMPENSATION)
-		scene_violate(w->link.scene, "G1: the refund of task %llu has lost its mark", task);
+	const bool is_refund = span_eq(s->name, span_str("refund"));
+	w->read.has_refund |= is_refund;
+	if (s->e.kind == STEP_RUN && s->flags != (is_refund ? STEP_FLAG_COMPENSATION : STEP_FLAG_UNCANCELLABLE))
+		scene_violate(w->link.scene, "G1: a step of task %llu has lost its mark", task);
 
 	const bool is_forced = s->flags == STEP_FLAG_FORCED && saga_of(w)->was_forced;
 	if (s->e.kind == STEP_REDRIVE && w->read.has_refund && !is_forced)
@@ -191,14 +195,22 @@ static void page_read(struct sagas_worker *w, const struct msg_reply *reply)
 		begin(w, SUBMITS);
 }
 
+static void finish_order(struct sagas_worker *w)
+{
+	if (saga_unlocks(w->number) && w->action != UNLOCKS)
+		begin(w, UNLOCKS);
+	else
+		report(w, REPORT_REJECT);
+}
+
 static void replied(struct sagas_worker *w, const struct msg_reply *reply)
 {
 	w->is_sent = false;
 	if (reply->code == ERR_OK && w->action == READS) {
 		page_read(w, reply);
 	} else if (reply->code == ERR_OK) {
-		saga_of(w)->is_refunded = true;
-		report(w, REPORT_REJECT);
+		saga_of(w)->is_refunded |= w->action == REFUNDS;
+		finish_order(w);
 	} else if (reply->code == ERR_STALE_LEASE) {
 		take_next(w);
 	} else if (!steps_is_temporary(reply->code)) {
@@ -221,7 +233,7 @@ static void confirmed(struct sagas_worker *w, const struct confirm_run *confirm)
 	if (saga_refunds(w->number))
 		begin(w, REFUNDS);
 	else
-		report(w, REPORT_REJECT);
+		finish_order(w);
 }
 
 static void reported(struct sagas_worker *w, const struct reported_item *item)
@@ -239,7 +251,7 @@ static void reported(struct sagas_worker *w, const struct reported_item *item)
 static void frame(void *owner, const struct msg *m, const struct frame *f)
 {
 	struct sagas_worker *w = owner;
-	const bool awaits_reply = w->ref.task && (w->action == READS || w->action == REFUNDS);
+	const bool awaits_reply = w->ref.task && w->action != SUBMITS && w->action != REPORTS;
 	if (m->kind == FRAME_REPLY && awaits_reply && f->correlation == w->correlation)
 		replied(w, &m->reply);
 	for (uint32_t i = 0; m->kind == FRAME_CONFIRMS && i < m->confirms.run_count; i++)

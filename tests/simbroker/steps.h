@@ -7,7 +7,9 @@
  * that lease nor a later one runs the step. S3  A confirmed message is in each journal that is read
  * afterwards. It is there once, and one step takes it. S4  A run and each of its children exist
  * once, and a child ends once. S5  A suspended run wakes up. No wait for a message or child has a
- * timeout, so a missed wake-up leaves the run open. */
+ * timeout, so a missed wake-up leaves the run open.
+ *
+ *  S6  A run keeps the version of the code that has begun it, and no older worker reads it. */
 #pragma once
 
 #include "link.h"
@@ -46,6 +48,8 @@ struct steps_run {
 	uint64_t id, seq, restarts;
 	struct repeated submit, cancel, messages[PLAN_MAX];
 	bool suspended, ended;
+	bool has_begun;
+	uint32_t code_version; /* as first read */
 };
 
 struct steps {

@@ -21,7 +21,7 @@ struct steps_worker {
 	struct steps *steps;
 	struct steps_producer producer;
 	struct hold held[HOLDS_MAX];
-	uint32_t count, correlation;
+	uint32_t count, correlation, code_version;
 	bool ticks;
 	char name[32];
 };
@@ -72,6 +72,7 @@ static void send_action(struct steps_worker *w, struct hold *h)
 					  .attempt = h->ref.attempt,
 					  .epoch = h->ref.epoch,
 					  .cursor = h->replay.entries,
+					  .code_version = w->code_version,
 					  .spec = buf_span(&a->bytes),
 					  .settings = QUEUE_SETTINGS_UNSET };
 	link_send_as(&w->link, &m, w->correlation, NULL, 0);
@@ -134,6 +135,18 @@ static void delivered(struct steps_worker *w, struct task_ref ref, struct span p
 	send_report(w, h, REPORT_START, 0, span_of(NULL, 0));
 }
 
+static void check_version(const struct steps_worker *w, const struct hold *h, uint32_t version)
+{
+	struct steps_run *run = h->replay.run;
+	if (version > w->code_version || (run->has_begun && version != run->code_version))
+		scene_violate(w->link.scene,
+			      "S6: task %llu has version %u, had %u, and is read by version %u",
+			      (unsigned long long)h->ref.task, version, run->code_version,
+			      w->code_version);
+	run->has_begun = true;
+	run->code_version = version;
+}
+
 static void journal_read(struct hold *h, const struct msg_reply *reply)
 {
 	if (reply->spec_count > 0)
@@ -147,6 +160,7 @@ static void replied(struct steps_worker *w, struct hold *h, const struct msg_rep
 {
 	h->sent = 0;
 	if (reply->code == ERR_OK && h->action.what == ACTION_READ) {
+		check_version(w, h, reply->code_version);
 		journal_read(h, reply);
 	} else if (reply->code == ERR_OK) {
 		replay_stored(&h->replay, &h->action);
@@ -242,9 +256,11 @@ static void up(void *owner, bool resumed)
 	m.serve.held_count = w->count;
 	m.serve.has_held = true;
 	for (uint32_t i = 0; i < COUNT_OF(services); i++)
-		m.serve.entries[m.serve.count++] = (struct wire_entry){
-			.id = i + 1, .service = span_str(services[i]), .credit = CREDIT
-		};
+		m.serve.entries[m.serve.count++] =
+		    (struct wire_entry){ .id = i + 1,
+					 .service = span_str(services[i]),
+					 .credit = CREDIT,
+					 .code_version = w->code_version };
 	link_send(&w->link, &m, NULL, 0);
 	for (uint32_t i = 0; i < w->count; i++)
 		send_report(w, &w->held[i], REPORT_START, 0, span_of(NULL, 0));
@@ -266,6 +282,10 @@ void steps_worker_start(struct steps *s, uint32_t number)
 		w->link.features |= FEATURE_STEPS_2;
 	w->steps = s;
 	w->producer.id = sim_rand(s->scene->world) | 1;
+	if (number == 0 && w->producer.id & 2) {
+		w->link.features |= FEATURE_STEPS_3 | FEATURE_STEPS_4;
+		w->code_version = 2;
+	}
 	(void)snprintf(w->name, sizeof w->name, "steps-worker-%u", number);
 	link_open(&w->link, s->scene, w->name, w);
 }

@@ -359,6 +359,16 @@ static int do_undo(struct spec_run *run, char **words)
 	return code;
 }
 
+static int do_finish(struct spec_run *run, char **words)
+{
+	int code = hlk_step_uncancellable(run->task, true);
+	if (code == HLK_OK)
+		code = run_block(run, words + 2);
+
+	(void)hlk_step_uncancellable(run->task, false);
+	return code;
+}
+
 static int do_strict(struct spec_run *run, char **words)
 {
 	(void)words;
@@ -419,6 +429,7 @@ static const struct spec_statement {
 	{ "throw", do_throw, 0, 0 },     { "mark", do_mark, 0, 0 },     { "undo", do_undo, 0, 1 },
 	{ "rounds", do_rounds, 1, 1 },   { "bug", do_bug, 0, 0 },       { "old", do_release, 0, 1 },
 	{ "strict", do_strict, 0, 0 },   { "new", do_release, 0, 1 },   { "patched", do_patched, 1, 1 },
+	{ "finish", do_finish, 0, 1 },
 };
 
 static const struct spec_statement *statement_of(const char *verb)

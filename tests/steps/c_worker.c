@@ -31,13 +31,15 @@ static bool spec_has_effect(uint64_t task, const char *effect)
 	(void)snprintf(wanted, sizeof wanted, "%llu %s\n", (unsigned long long)task, effect);
 
 	FILE *file = effects_open("a+e");
-	bool found = false;
+	unsigned count = 0;
 	if (fseek(file, 0, SEEK_SET) != 0)
 		abort();
-	while (!found && fgets(line, sizeof line, file))
-		found = is_word(line, wanted);
+	while (fgets(line, sizeof line, file))
+		count += is_word(line, wanted);
 	(void)fclose(file);
-	return found;
+
+	/* A rollback is recorded as a second deploy. */
+	return is_word(effect, "deployed") ? count % 2 == 1 : count > 0;
 }
 
 /* A handler cannot wait for a request of its own client. */

@@ -223,6 +223,10 @@ class Delivery {
     return this.execute({ ...scope, step: scope.step.compensation() }, body);
   }
 
+  finish(scope, [body]) {
+    return this.execute({ ...scope, step: this.#hillock.uncancellable(scope.step) }, body);
+  }
+
   // Changed code
 
   strict({ step }) {
@@ -234,7 +238,7 @@ class Delivery {
   }
 
   get #isDeployed() {
-    return this.#world.effects(this.#task).includes("deployed");
+    return this.#world.effects(this.#task).filter((effect) => effect === "deployed").length % 2 === 1;
   }
 
   async old(scope, [body]) {

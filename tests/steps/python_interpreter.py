@@ -16,7 +16,7 @@ from typing import Any
 
 import hillock
 
-WITH_BLOCK = ("try", "catch", "all", "pair", "lock", "undo", "rounds", "old", "new", "patched")
+WITH_BLOCK = ("try", "catch", "all", "pair", "lock", "undo", "finish", "rounds", "old", "new", "patched")
 ARGUMENTS = {**dict.fromkeys((*WITH_BLOCK, "mark", "strict", "throw", "bug"), 0), "wait": 2, "any": 2, "race": 4, "rounds": 1, "patched": 1}
 RUNS = ("run", "fail", "once", "flaky", "hang", "note")
 SIGN_S, RETRY_S = 0.2, 1.1
@@ -170,7 +170,7 @@ class Interpreter:
         if word.verb == "try":
             await self.attempt(step, *word.branches)
         elif word.verb in ("old", "new"):
-            if ("deployed" in self.effects()) == (word.verb == "new"):
+            if self.effects().count("deployed") % 2 == (word.verb == "new"):
                 await self.block(step, word.branches[0])
         elif word.verb == "patched":
             await self.block(step, word.branches[0 if await settled(step.patched(word.arguments[0])) else 1])
@@ -182,6 +182,8 @@ class Interpreter:
                 self.lock.release()
         elif word.verb == "undo":
             await self.block(step.compensation(), word.branches[0])
+        elif word.verb == "finish":
+            await self.block(step.uncancellable(), word.branches[0])
         elif word.verb == "rounds":
             number = await settled(step.carried(1))
             await self.block(step, word.branches[0])

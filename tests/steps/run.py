@@ -102,13 +102,17 @@ class Play:
             self.sent_topics.add(name)
         elif action in ("cancel", "cancel-tree"):
             self.client.do("TaskCancel", tasks=[self.task], tree=action == "cancel-tree")
+        elif action == "retry" and ["rollback"] in self.case.then and self.client.state(self.task) in OPEN_STATES:
+            self.client.ask("TaskRetry", tasks=[self.task])  # its own timer may have woken it already
         elif action in ("retry", "reset"):
             self.client.do("TaskRetry", tasks=[self.task], from_step=name or None)
         elif action == "force":
             self.client.do("TaskRetry", tasks=[self.task], force=True)
         elif action in ("finish", "break"):
             self.children.end(self.children.find(self.task, name), "Complete" if action == "finish" else "Reject", name)
-        elif action == "deploy":
+        elif action == "pass":
+            self.client.do("TaskRetry", tasks=[self.task], pass_step=name)
+        elif action in ("deploy", "rollback"):
             deploy(self.effects_file, self.task)
         elif action == "revive":
             self.client.do("TaskRetry", tasks=[self.children.find(self.task, name)])
@@ -127,8 +131,15 @@ class Play:
         row = self.client.show(self.task)
         state = STATE_NAMES[row["state"]]
         is_due_soon = 0 < row["ready_ms"] < time.time() * 1000 + FAR_MS
-        is_idle = state not in OPEN_STATES or (state == "Scheduled" and (not is_due_soon or self.only_looks_again()))
+        is_waiting = state == "Scheduled" and (not is_due_soon or self.only_looks_again() or self.is_handed_back())
+        is_idle = state not in OPEN_STATES or is_waiting
         return row["acquired"] if is_idle else None
+
+    def is_handed_back(self) -> bool:
+        """Only a case with a rollback waits for newer code. In any other, a slow branch gets more time in the next delivery."""
+        if ["rollback"] not in self.case.then:
+            return False
+        return any(b"waits for newer code" in bytes(spec["bytes"]) for spec in self.client.do("TaskWhy", tasks=[self.task])["specs"] or [])
 
     def only_looks_again(self) -> bool:
         """Python cannot tell what a branch behind a semaphore waits for, so it keeps delivering the task although no step is due."""

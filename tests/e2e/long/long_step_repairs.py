@@ -16,8 +16,8 @@ from package import hillock, raises
 from prometheus import HTTP, scrape
 from rules import Client, World, code
 from rules_admin import VERBS, Realm
-from step_entries import step_entry
-from step_requests import COMPENSATION, DEDUP, STEPS2, STEPS3, begin, continue_round, journal, lease, record, suspend
+from step_entries import NO_DEADLINE, step_entry
+from step_requests import COMPENSATION, DEDUP, STEPS2, STEPS3, STEPS4, UNCANCELLABLE, begin, continue_round, journal, lease, record, suspend
 from wire import CODES, SCHEMA, crc32c
 
 HOUR_MS = 3_600_000
@@ -33,6 +33,8 @@ def marked(name, state="Done", kind="Run", **values):
 
 
 REFUND, REFUND_FAILS = marked("refund"), marked("refund", "Failed", code=TRANSIENT)
+UNLOCK = step_entry("Run", "unlock", payload=UNCANCELLABLE)
+ALL_SUCCEEDED = SCHEMA.enums["StepWait"][1]["AllSucceeded"]
 
 
 class Order:
@@ -44,7 +46,7 @@ class Order:
         self.take(*entries)
 
     def take(self, *entries):
-        self.worker = self.w.client(features=STEPS3).work(self.queue, credit=1)
+        self.worker = self.w.client(features=STEPS4).work(self.queue, credit=1)
         self.ref = begin(self.worker)
         equal(self.ref["task"], self.id, "the delivered task")
         return self.store(*entries) if entries else self
@@ -58,8 +60,8 @@ class Order:
         self.store(marked(step, kind="Child", ref=child) if compensation else step_entry("Child", step, ref=child))
         return child
 
-    def dies(self, reason=""):
-        causes = [{"item": 0, "reason": reason, "subject": "refund"}] if reason else []
+    def dies(self, reason="", subject="refund"):
+        causes = [{"item": 0, "reason": reason, "subject": subject}] if reason else []
         item = {"ref": self.ref, "verb": SCHEMA.enums["ReportVerb"][1]["Reject"], "size": 2, "class": PERMANENT}
         self.worker.send("REPORT", b"no", items=[item], crc=crc32c(b"no"), causes=causes)
         equal(code(self.worker.expect("REPORTED")["items"][0]), "OK", "the report")
@@ -697,6 +699,100 @@ def run_now_ends_the_backoff_of_a_step(scratch: pathlib.Path) -> None:
     equal(are_due(), [False, True, False], "the next backoff")
 
 
+def a_wait_whose_children_all_succeeded_holds_no_other_child(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+
+    def loses_its_receipt(**wait):
+        order = Order(w, CHARGE)
+        receipt = order.submit("receipt", "mail")
+        ends(w, "mail")
+        return order.store(step_entry("Wait", "shipped", **wait), step_entry("Run", "book")), receipt
+
+    def rests(order, *entries):
+        order.store(*entries, step_entry("Receive", "approval", state="Scheduled", ref=NO_DEADLINE))
+        suspend(order.worker, order.ref, ("Receive", "approval"), arrivals=1)
+
+    order, free = loses_its_receipt(attempt=ALL_SUCCEEDED)
+    rests(order)
+    order, of_older_library = loses_its_receipt(attempt=0)
+    rests(order)
+    order, before_approval = loses_its_receipt(attempt=ALL_SUCCEEDED)
+    rests(order, step_entry("Wait", "mailed"))
+    order, refunded = loses_its_receipt(attempt=ALL_SUCCEEDED)
+    order.store(REFUND).worker.settle("Complete", order.ref)
+
+    held = dict.fromkeys((of_older_library, before_approval, refunded), "parent_compensated")
+    for how in restarts(w):
+        equal(holds(w), held, how)
+
+    w.restart(signal.SIGKILL)
+    answer = w.broker.ask("dlq", "redrive", "mail")
+    equal((skipped(answer), fact(w, free, "state")), (held, "ready"), "the redrive")
+
+
+def an_uncancellable_step_is_no_compensation(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    finished = Order(w, CHARGE)
+    finished.submit("receipt", "mail")
+    finished.store(UNLOCK).worker.settle("Complete", finished.ref)
+    ends(w, "mail")
+    unlocked, refunded = Order(w, CHARGE, SHIP_FAILS, UNLOCK).dies(), Order(w, CHARGE, SHIP_FAILS, REFUND + UNLOCK).dies()
+
+    for how in restarts(w):
+        equal((holds(w), fact(w, unlocked, "compensation")), ({refunded: "compensated"}, None), how)
+        flags = [journal(w.client(features=features), unlocked)[-1].payload for features in (STEPS4, STEPS3)]
+        equal(flags, [UNCANCELLABLE, 0], f"the mark for this library and an older one, {how}")
+
+    both = step_entry("Run", "both", payload=UNCANCELLABLE | COMPENSATION)
+    order = Order(w)
+    equal(code(record(order.worker, order.ref, both)), "INVALID_INPUT", "an entry with both marks")
+
+
+def a_pass_names_its_step_and_serves_one_delivery(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+
+    def stopped(*entries):
+        return Order(w, CHARGE, *entries).dies("step_unreached", "charge")
+
+    def delivered(task):
+        order = Order(w, task=task)
+        return order, order.worker.do("TaskJournal", **lease(order.ref))["pass_step"] or ""
+
+    task, other, refunded = stopped(), Order(w, CHARGE, SHIP_FAILS).dies(), stopped(REFUND)
+    for wrong in (task, "--pass", "ship"), (other, "--pass", "charge"):
+        refused(w, "retry", *wrong)
+    equal(refused(w, "retry", refunded, "--pass", "charge")["reason"], "compensated", "a pass of a refunded task")
+
+    gateway = Gateway(w.broker.url)
+    gateway.ask("POST", f"/v1/tasks/{task}/retry?pass=charge")
+    gateway.stop()
+    order, step = delivered(task)
+    equal(step, "charge", "the first delivery")
+    order.worker.settle("Release", order.ref)
+    order, step = delivered(task)
+    equal(step, "", "the second delivery")
+
+    order.dies("step_unreached", "charge")
+    w.broker.run("task", "retry", task, "--pass", "charge")
+    w.restart(signal.SIGKILL)
+    order, step = delivered(task)
+    equal(step, "", "after a restart")
+
+    w.broker.run("task", "cancel", task)
+    order.dies("step_unreached", "charge")
+    w.broker.run("task", "retry", task, "--pass", "charge")
+    order, step = delivered(task)
+    kinds = [entry.kind for entry in journal(order.worker, task)]
+    equal((step, kinds[-1]), ("charge", "Cancel"), "a cancellation outlasts a pass")
+
+
+def a_retry_of_many_warns_of_what_a_redrive_would_leave(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    held, free = Order(w, CHARGE).dies("cancelled_after_failure"), Order(w, CHARGE).dies()
+    warnings = w.broker.run("task", "retry", held, free, status=None).stderr
+    equal([f"task {task}, which hillock dlq redrive would leave alone" in warnings for task in (held, free)], [True, False], warnings)
+
+
 def changed_code_reaches_operators(scratch: pathlib.Path) -> None:
     w = World(scratch, {"flags": HTTP})
     order = Order(w, CHARGE)
@@ -758,4 +854,6 @@ main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is
       a_refusal_names_the_refund_that_force_would_pass, a_cancelled_task_is_not_held_from_its_refund,
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
       a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
+      a_wait_whose_children_all_succeeded_holds_no_other_child, an_uncancellable_step_is_no_compensation,
+      a_pass_names_its_step_and_serves_one_delivery, a_retry_of_many_warns_of_what_a_redrive_would_leave,
       changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])

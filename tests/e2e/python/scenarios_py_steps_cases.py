@@ -80,7 +80,9 @@ class Play:
             self.client.request("task cancel", tasks=[self.task], tree=action == "cancel-tree")
         elif action in ("retry", "force", "reset"):
             self.client.request("task retry", tasks=[self.task], from_step=name, force=action != "retry")
-        elif action == "deploy":
+        elif action == "pass":
+            self.client.request("task retry", tasks=[self.task], pass_step=name)
+        elif action in ("deploy", "rollback"):
             deploy(pathlib.Path(os.environ["SPEC_EFFECTS"]), self.task.id)
         elif action in ("finish", "break"):
             self.children.end(self.child(name), action)

@@ -10,7 +10,7 @@ import pathlib
 import time
 
 from broker import WAIT_S, Broker, contains, equal, main
-from package import hillock, raises
+from package import hillock, raises, refused
 from step_support import DAY, journal, logged, new_app, on_both, on_broker, suspended_in
 
 Context = hillock.Context
@@ -198,6 +198,35 @@ def a_saved_journal_is_replayed_against_new_code(scratch: pathlib.Path):
     equal(ran, ["old"], "the steps that have run")
 
 
+@on_both
+def a_function_reads_its_version(app):
+    @app.register(version=3)
+    async def fulfil(ctx: Context):
+        await ctx.step.sleep("nap", 0.01)
+        return await ctx.step.version()
+
+    with refused(ValueError, "version"):
+        app.register(lambda: None, name="negative", version=-1)
+    with app:
+        equal(fulfil.submit().result(WAIT_S), 3, "the version")
+
+
+def a_saved_journal_has_its_version(scratch: pathlib.Path):
+    async def fulfil(ctx: Context):
+        await ctx.step.uncancellable().run(f"charge-{await ctx.step.version()}", lambda: None)
+        await ctx.step.receive("approval")
+
+    broker, path = Broker(scratch / "data", heartbeat="10s"), scratch / "order.journal"
+    with new_app(broker.url) as app:
+        function = app.register(fulfil, version=2)
+        with app:
+            suspended_in(task := function.submit(), "approval")
+        broker.run("task", "journal", task.id, "--file", path)
+
+    testing.replay(hillock.App("s", "tcp://127.0.0.1:1").register(fulfil, version=3), path)
+
+
 main([a_timeout_that_does_not_recur_does_not_ship_the_refunded_order, a_refund_that_has_left_no_outcome_still_counts,
       a_replay_may_pass_a_lock_in_another_order, a_slow_branch_has_time_to_reach_its_stored_steps,
-      a_renamed_step_is_shown_to_the_operator, a_saved_journal_is_replayed_against_new_code])
+      a_renamed_step_is_shown_to_the_operator, a_saved_journal_is_replayed_against_new_code, a_function_reads_its_version,
+      a_saved_journal_has_its_version])

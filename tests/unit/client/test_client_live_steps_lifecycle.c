@@ -786,12 +786,32 @@ static void a_bridge_forwards_a_task_without_sending_its_message_again(void **st
 	live_kill(&below);
 }
 
+HANDLER(reads_its_version)
+{
+	uint32_t version;
+	OK(hlk_step_version(task, &version));
+	assert_int_equal(version, 2);
+	OK(w.variant == 0 ? hlk_release(task, 0) : hlk_complete(task, "", 0));
+}
+
+static void a_run_keeps_the_version_that_has_begun_it(void **state)
+{
+	(void)state;
+	submit(NULL);
+	for (w.variant = 0; w.variant < 2; w.variant++) {
+		const struct hlk_serve_options options = { .type = w.type, .task = reads_its_version, .version = 2 + (uint32_t)w.variant };
+		OK(hlk_worker_run(w.c, &options, 1));
+	}
+	task_is("done");
+}
+
 int main(void)
 {
 	static char mock[] = "mock://";
 	static struct live real;
 	const struct CMUnitTest tests[] = {
 		ON_BOTH(a_stopping_worker_stores_its_open_step_and_hands_the_task_over),
+		ON_BOTH(a_run_keeps_the_version_that_has_begun_it),
 		ON_BOTH(a_stopping_worker_finishes_an_at_most_once_task),
 		STEPS_TEST(long_steps_are_shown_while_the_handler_blocks, real.url),
 		ON_BOTH(a_suspended_task_shows_its_failing_step),

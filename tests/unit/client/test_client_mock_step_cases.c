@@ -134,6 +134,7 @@ static void on_parent(struct hlk *c, struct hlk_task *task, void *ctx)
 
 	for_each("journal", write_entry, task);
 	play.has_journal = true;
+	task->steps->unstored_attempts++; /* as in a worker that was cut off */
 	OK(hlk_release(task, 0));
 }
 
@@ -255,8 +256,10 @@ static void act(char **words, void *ctx)
 		retry(true, words[1]);
 	else if (is_word(action, "force") || is_word(action, "retry"))
 		retry(is_word(action, "force"), NULL);
-	else if (is_word(action, "deploy"))
-		play.is_deployed = true;
+	else if (is_word(action, "pass"))
+		OK(hlk_task_retry_past(play.c, play.id, words[1], false));
+	else if (is_word(action, "deploy") || is_word(action, "rollback"))
+		play.is_deployed = is_word(action, "deploy");
 	else if (is_word(action, "finish") || is_word(action, "break"))
 		child_end(child_named(words[1]), is_word(action, "finish"));
 	else if (is_word(action, "revive"))

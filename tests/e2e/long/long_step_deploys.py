@@ -1,0 +1,319 @@
+"""Real workers that are killed, stopped and replaced in the middle of their steps. No step may run under two names.
+
+Usage: run.py long_step_deploys BUILD_DIR [TEST...]"""
+
+import os
+import pathlib
+import signal
+import sys
+import textwrap
+
+import toolchains
+from broker import Broker, Process, equal, main, wait_until
+
+PYTHON = """
+import os, pathlib, time, hillock
+app, effects = hillock.App("shop"), pathlib.Path(os.environ["EFFECTS"])
+
+def note(effect):
+    with effects.open("a") as file:
+        file.write(effect + "\\n")
+
+def hangs(effect):
+    note(effect)
+    time.sleep(600)
+
+{}
+app.run()
+"""
+
+NODE = """
+import { appendFileSync, existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as hillock from "hillock";
+const note = (effect) => appendFileSync(process.env.EFFECTS, `${effect}\\n`);
+const client = await hillock.Client.connect();
+process.once("SIGTERM", () => client.close());
+"""
+
+GO = """package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"hillock.invalid/hillock"
+)
+
+var order = hillock.Define[struct{}, int]("shop.order")
+
+func effect(ctx context.Context, job *hillock.Job, name string, takes time.Duration) error {
+	_, err := hillock.Step(ctx, job, name, func(context.Context) (int, error) {
+		file, err := os.OpenFile(os.Getenv("EFFECTS"), os.O_APPEND|os.O_WRONLY, 0)
+		if err != nil {
+			return 0, err
+		}
+		defer file.Close()
+		defer time.Sleep(takes)
+		return fmt.Fprintln(file, name)
+	})
+	return err
+}
+
+func handle(ctx context.Context, job *hillock.Job, _ struct{}) (int, error) {
+	BODY
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	client, err := hillock.NewClient(hillock.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	version, _ := strconv.Atoi(os.Getenv("VERSION"))
+	worker := hillock.NewWorker(client, hillock.WorkerOptions{})
+	order.Handle(worker, handle, hillock.HandlerOptions{Version: uint32(version)})
+	if err := worker.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+"""
+
+
+class Shop:
+    def __init__(self, scratch: pathlib.Path) -> None:
+        self.scratch, self.file = scratch, scratch / "effects"
+        self.broker = Broker(scratch / "data", heartbeat="10s", session_grace="100ms")
+        self.file.touch()
+
+    def start(self, *command: object, **variables: str) -> Process:
+        return Process(command, env={**os.environ, "HILLOCK_URL": self.broker.url, "EFFECTS": str(self.file), **variables})
+
+    def python(self, body: str, options: str = "") -> Process:
+        function = f"@app.register({options})\ndef order(ctx: hillock.Context):\n    step = ctx.step\n"
+        source = PYTHON.format(function + textwrap.indent(textwrap.dedent(body), "    "))
+        return self.start(sys.executable, "-c", source, PYTHONPATH=str(toolchains.ROOT / "clientlib/python"))
+
+    def node(self, source: str, **variables: str) -> Process:
+        project = self.scratch / "node"
+        if not project.exists():
+            toolchains.make_node_project(project)
+        (project / "worker.mjs").write_text(NODE + source)
+        return self.start("node", project / "worker.mjs", **variables)
+
+    def go(self, body: str) -> pathlib.Path:
+        (project := self.scratch / "go").mkdir()
+        (project / "main.go").write_text(GO.replace("BODY", body))
+        toolchains.make_go_project(project)
+        toolchains.go("build", "-o", project / "worker", ".", folder=project)
+        return project / "worker"
+
+    def order(self, *options: object) -> int:
+        return self.broker.ask("submit", "shop.order", "-p", "{}", "--retention", "1h", *options)["id"]
+
+    def effects(self) -> list[str]:
+        return self.file.read_text().split()
+
+    def has(self, count: int) -> None:
+        wait_until(lambda: len(self.effects()) >= count, f"{count} effects")
+
+    def reaches(self, task: int, *states: str) -> dict:
+        wait_until(lambda: self.broker.ask("task", "show", task)["state"] in states, f"task {task} is {' or '.join(states)}", pause_s=0.1)
+        return self.broker.ask("task", "show", task)
+
+    def ends(self, task: int, state: str, effects: list[str]) -> None:
+        equal((self.reaches(task, "done", "dead", "cancelled")["state"], self.effects()), (state, effects), "the end and the effects")
+
+    def says(self, task: int, words: str) -> None:
+        wait_until(lambda: words in self.broker.run("task", "why", task), f"task why says {words!r}", pause_s=0.1)
+
+    def kill_inside(self, worker: Process) -> None:
+        self.has(1)
+        worker.kill_group()
+
+
+# ---- version markers ----
+
+GUARDED = """
+    name = "charge-card" if step.patched("card") else "charge"
+    step.run(name, lambda: {}(name))"""
+
+
+def old_code_waits_for_a_renamed_step_that_was_cut_off(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    task = shop.order()
+    shop.kill_inside(shop.python(GUARDED.format("hangs")))
+
+    old = shop.python('step.run("charge", lambda: note("charge"))')
+    shop.says(task, 'did not ask for the version marker "patched:card"')
+    old.end(signal.SIGTERM)
+    shop.python(GUARDED.format("note"))
+    shop.ends(task, "done", ["charge-card"] * 2)
+
+
+def an_orderly_end_keeps_an_earlier_cut_off(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    task = shop.order()
+    shop.kill_inside(shop.python('step.run("charge", lambda: hangs("charge"))'))
+
+    postpones = shop.python('step.version()\nnote("later")\nraise hillock.Retry(3600)')
+    shop.has(2)
+    shop.reaches(task, "scheduled")
+    postpones.end(signal.SIGTERM)
+    shop.broker.run("task", "run-now", task)
+    shop.python(GUARDED.format("note"))
+    shop.ends(task, "done", ["charge", "later", "charge"])
+
+
+def an_orderly_end_does_not_make_a_run_old(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    shop.python("""
+    step.run("check", lambda: note("check"))
+    if ctx.attempt == 1:
+        raise hillock.Retry(0)""" + GUARDED.format("note"))
+    shop.ends(shop.order(), "done", ["check", "charge-card"])
+
+
+def a_marker_sees_the_cut_off_on_the_last_attempt(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    task = shop.order("--max-attempts", 2)
+    shop.kill_inside(shop.python('step.run("charge", lambda: hangs("charge"))'))
+    shop.python(GUARDED.format("note"))
+    shop.ends(task, "done", ["charge"] * 2)
+
+
+# ---- stated versions ----
+
+VERSIONED = """
+    name = "charge-card" if step.version() >= 2 else "charge"
+    step.run(name, lambda: {}(name))"""
+
+
+def a_run_that_was_killed_in_its_first_step_keeps_its_version(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    task = shop.order()
+    shop.kill_inside(shop.python('step.run("charge", lambda: hangs("charge"))'))
+    new = shop.python(VERSIONED.format("note"), "version=2")
+    shop.ends(task, "done", ["charge"] * 2)
+    new.end(signal.SIGTERM)
+
+    shop.file.write_text("")
+    task = shop.order()
+    shop.kill_inside(shop.python(VERSIONED.format("hangs"), "version=2"))
+    shop.python('step.run("charge", lambda: note("charge"))')
+    shop.says(task, "has version 0")
+    shop.python(VERSIONED.format("note"), "version=3")
+    shop.ends(task, "done", ["charge-card"] * 2)
+
+
+def typescript_and_go_state_their_versions(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go("""version, err := hillock.RunVersion(job)
+        if err != nil { return 0, err }
+        return 0, effect(ctx, job, fmt.Sprint("go-", version), 0)""")
+    task = shop.order()
+    shop.kill_inside(shop.node("""await client.work("shop.order", async (_, { step }) => {
+        const version = await hillock.runVersion(step);
+        await step.run("charge", () => (note(`node-${version}`), sleep(600_000)));
+    }, { version: 2 });"""))
+
+    shop.start(go, VERSION="1")
+    shop.says(task, "has version 1")
+    shop.start(go, VERSION="3")
+    shop.ends(task, "done", ["node-2", "go-2"])
+
+
+# ---- steps that must finish, and steps that a replay reaches late ----
+
+def a_loop_over_a_map_with_uncancellable_steps_survives_a_restart(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go("""accounts := map[int]bool{}
+        for n := 0; n < 12; n++ { accounts[n] = true }
+        for n := range accounts {
+            if err := effect(ctx, job, fmt.Sprint("pay-", n), 150*time.Millisecond); err != nil { return 0, err }
+            if err := effect(job.Uncancellable(ctx), job, fmt.Sprint("unlock-", n), 0); err != nil { return 0, err }
+        }
+        return 0, nil""")
+    task = shop.order()
+    for count in 3, 9:
+        worker = shop.start(go)
+        shop.has(count)
+        worker.end(signal.SIGTERM)
+
+    shop.start(go)
+    equal(shop.reaches(task, "done", "dead")["state"], "done", "the end")
+    equal(sorted(shop.effects()), sorted(f"{verb}-{n}" for verb in ("pay", "unlock") for n in range(12)), "the effects")
+
+
+def a_late_goroutine_of_an_unmarked_function_does_not_pay(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    shop.start(shop.go("""if err := effect(ctx, job, "check", 0); err != nil { return 0, err }
+        if job.Attempt() == 1 { return 0, hillock.Sleep(ctx, job, "rest", time.Hour) }
+
+        late := make(chan error)
+        time.AfterFunc(100*time.Millisecond, func() { late <- effect(ctx, job, "pay", 0) })
+        err := hillock.Sleep(ctx, job, "rest", time.Hour)
+        <-late
+        return 0, err"""))
+    task = shop.order()
+    shop.has(1)
+    shop.reaches(task, "scheduled")
+    shop.broker.run("task", "cancel", task)
+    shop.ends(task, "cancelled", ["check"])
+
+
+def limited_branches_in_strict_mode_finish_with_a_pass(scratch: pathlib.Path) -> None:
+    """The downloads end in reverse order, but their replays at once. So the replay gives the only slot to a branch that has not had it."""
+    source = """await client.work("shop.order", async (_, ctx) => {
+        const step = hillock.strict(ctx.step);
+        let slot = Promise.resolve();
+        await Promise.all([0, 1, 2, 3].map(async (n) => {
+            await step.run(`download-${n}`, () => sleep(300 - n * 100));
+            await (slot = slot.then(() => step.run(`upload-${n}`, () => (note(`upload-${n}`), sleep(700)))));
+        }));
+    });"""
+    shop = Shop(scratch)
+    task, worker = shop.order(), shop.node(source)
+    shop.has(1)
+    worker.end(signal.SIGTERM)
+
+    shop.node(source)
+    stopped = shop.reaches(task, "done", "dead")
+    equal((stopped["state"], stopped["error_reason"]), ("dead", "step_unreached"), "the first end")
+    shop.broker.run("task", "retry", task, "--pass", stopped["error_subject"])
+    shop.reaches(task, "done")
+    equal(sorted(shop.effects()), [f"upload-{n}" for n in range(4)], "the effects")
+
+
+def a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    shop.node("""await client.work("shop.mail", () => {
+        if (!existsSync(process.env.REPAIRED)) throw new hillock.PermanentError("no mail server");
+        note("receipt");
+    });
+    await client.work("shop.order", async (_, { step }) => {
+        await step.submit("receipt", "shop.mail", {});
+        await hillock.uncancellable(step).run("unlock", () => note("unlock"));
+    });""", REPAIRED=str(scratch / "repaired"))
+    shop.ends(shop.order(), "done", ["unlock"])
+    wait_until(lambda: shop.broker.ask("dlq", "ls"), "the receipt is a dead letter", pause_s=0.1)
+
+    (scratch / "repaired").touch()
+    equal(shop.broker.ask("dlq", "redrive", "shop.mail")["redriven"], 1, "the redrive")
+    shop.has(2)
+
+
+main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_an_earlier_cut_off, an_orderly_end_does_not_make_a_run_old,
+      a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
+      typescript_and_go_state_their_versions, a_loop_over_a_map_with_uncancellable_steps_survives_a_restart,
+      a_late_goroutine_of_an_unmarked_function_does_not_pay, limited_branches_in_strict_mode_finish_with_a_pass,
+      a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked])
