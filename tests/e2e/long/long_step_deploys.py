@@ -7,9 +7,11 @@ import pathlib
 import signal
 import sys
 import textwrap
+import unittest.mock
 
 import toolchains
-from broker import Broker, Process, equal, main, wait_until
+from broker import Broker, Process, contains, equal, main, wait_until
+from long_upgrade import release
 
 PYTHON = """
 import os, pathlib, time, hillock
@@ -232,6 +234,21 @@ def typescript_and_go_state_their_versions(scratch: pathlib.Path) -> None:
     shop.ends(task, "done", ["node-2", "go-2"])
 
 
+def typescript_and_go_refuse_both_facts_at_an_older_broker(scratch: pathlib.Path) -> None:
+    with unittest.mock.patch("broker.HILLOCKD", release("0.6.0") / "sbin/hillockd"):
+        shop = Shop(scratch)
+    go = shop.go('return 0, effect(job.Uncancellable(ctx), job, "unlock", 0)')
+    node = """await client.work("shop.order", (_, { step }) => hillock.uncancellable(step).run("unlock", () => note("unlock")),
+        { version: Number(process.env.VERSION) });"""
+
+    for start in lambda version: shop.start(go, VERSION=version), lambda version: shop.node(node, VERSION=version):
+        start("1").wait_for(r"0\.7\.0")
+        task, worker = shop.order(), start("0")
+        shop.ends(task, "dead", [])
+        contains(shop.broker.run("task", "show", task), "0.7.0")
+        worker.kill_group()
+
+
 # ---- steps that must finish, and steps that a replay reaches late ----
 
 def a_loop_over_a_map_with_uncancellable_steps_survives_a_restart(scratch: pathlib.Path) -> None:
@@ -314,6 +331,7 @@ def a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked(scratch: path
 
 main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_an_earlier_cut_off, an_orderly_end_does_not_make_a_run_old,
       a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
-      typescript_and_go_state_their_versions, a_loop_over_a_map_with_uncancellable_steps_survives_a_restart,
+      typescript_and_go_state_their_versions, typescript_and_go_refuse_both_facts_at_an_older_broker,
+      a_loop_over_a_map_with_uncancellable_steps_survives_a_restart,
       a_late_goroutine_of_an_unmarked_function_does_not_pay, limited_branches_in_strict_mode_finish_with_a_pass,
       a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked])
