@@ -38,9 +38,6 @@ static void fulfil(struct hlk *client, struct hlk_task *task, void *ctx)
 	(void)client;
 	(void)ctx;
 
-	/* A deploy that renames a step stops the task, and does not repeat that step. */
-	(void)hlk_step_strict(task);
-
 	/* From here on, a cancellation ends every step that is not marked as compensation. */
 	(void)hlk_step_compensate(task, false);
 	if (bank_step(task, "charge") != HLK_OK)
@@ -66,8 +63,11 @@ int main(int argc, char **argv)
 		(void)fprintf(stderr, "steps: %s\n", error.text);
 		return 4;
 	}
-	int code = hlk_worker_run_pool(
-	    client, &(struct hlk_serve_options){ .type = argv[2], .task = fulfil }, 4, 0);
+
+	/* When you change the steps, raise the version, and keep the old steps for the tasks whose
+	 * hlk_step_version is lower. */
+	const struct hlk_serve_options options = { .type = argv[2], .task = fulfil, .version = 1 };
+	int code = hlk_worker_run_pool(client, &options, 4, 0);
 	if (code != HLK_OK)
 		(void)fprintf(stderr, "steps: %s\n", hlk_last_error(client)->text);
 	hlk_close(client, 1000);
