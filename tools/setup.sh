@@ -41,7 +41,7 @@ packages_full="$packages_ci systemd debootstrap musl-dev libraft-dev iproute2 nf
 	python3-numpy python3-gevent strace btrfs-progs testssl.sh podman runc docker-compose python3-yaml python3-ipython qemu-user
 	netavark aardvark-dns iptables zsh fish ruby python3-pandas python3-freezegun python3-pytest-django
 	pgbouncer python3-psycopg-pool python3-greenlet python3-anyio python3-alembic python3-sentry-sdk
-	python3-uvloop uwsgi-core uwsgi-plugin-python3
+	python3-uvloop python3-prometheus-client uwsgi-core uwsgi-plugin-python3
 	default-jdk-headless libgoogle-gson-java php-cli"
 [ "$(dpkg --print-architecture 2>/dev/null || true)" != amd64 ] || packages_full="$packages_full g++-aarch64-linux-gnu"
 
