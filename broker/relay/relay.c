@@ -101,7 +101,9 @@ void relayed_grant(struct relayed *x, size_t held)
 	uint64_t most = conn_soft(x->conn) / 2;
 	if (x->subscriber && x->end->outgoing) /* repeated events can use up the credit of all subscribers at once */
 		most = MIN_OF(most, x->conn->s->config.memory_max / 4 / x->relay->subscribers_out);
-	if (!x->end->outgoing && x->conn->s->config.memory_cap > 0) /* a burst can use up the credit of all producers at once */
+
+	const bool is_in_burst = x->conn->s->config.memory_cap > 0 && x->conn->s->conns.intake.limits_reads;
+	if (!x->end->outgoing && is_in_burst) /* it can use up the credit of all producers at once */
 		most = MIN_OF(most, x->conn->s->config.memory_max / 4 / x->relay->conns_in);
 	most = MIN_OF(MAX_OF(most, (uint64_t)RELAY_WINDOW_MIN), (uint64_t)RELAY_WINDOW_MAX);
 	x->window = (uint32_t)MIN_OF(RELAY_WINDOW_MIN + x->received, most);

@@ -5,6 +5,8 @@
  * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
  *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed.
  * 4. Large tasks stop sooner than that, so that they neither hold up small ones nor get slow readers closed. */
+#include "conn_memory.h"
+
 #include "audit.h"
 #include "conn_tls.h"
 #include "wire/base/prefetch.h"
@@ -218,6 +220,24 @@ bool conns_take_large_output(struct shard *s)
 	if (s->conns.large_held_ms == 0)
 		s->conns.large_held_ms = s->clock.now_ms;
 	return s->clock.now_ms >= s->conns.large_held_ms + s->config.frame_ms;
+}
+
+/* Stalled readers can keep output above that limit for good. So a connection with nothing queued passes it, unless its buffer would
+ * take output to where connections are closed. */
+bool conn_takes_large_task(struct conn *c, size_t bytes)
+{
+	enum { META_BYTES = 4096 };
+	struct shard *s = c->s;
+	const uint64_t most = s->config.memory_cap > 0 ? s->config.memory_max / 2 : s->config.memory_max / 8 * 5;
+
+	uint64_t buffer = META_BYTES;
+	while (buffer < bytes + META_BYTES) /* as buf_reserve grows it */
+		buffer *= 2;
+	if (conn_queued(c) > 0 || output_bytes(s) + buffer > most)
+		return conns_take_large_output(s);
+
+	s->conns.large_held_ms = 0;
+	return true;
 }
 
 bool conns_are_pressed(struct shard *s)

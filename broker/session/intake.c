@@ -1,10 +1,14 @@
 /* broker/session/intake.c: see intake.h. */
 #include "intake.h"
 
+#include "wire/msg/detached.h"
+#include "wire/msg/receipt.h"
+
 enum {
 	LARGE_FRAME_BYTES = 32 << 10, /* a smaller frame takes little more than one that waits */
 	REVIEW_MS = 1000,
 	PROMPT_BYTES = 128 << 10,     /* a frame that grows by less between two reviews is slow */
+	READ_BYTES = 64 << 10,        /* about what a connection brings before it can be paused again */
 };
 
 static struct conn *conn_at(struct chain_node *node)
@@ -85,6 +89,26 @@ static struct chain_node *first_to_pass(const struct chain *line, const struct t
 	return found;
 }
 
+static void suspend(struct conn *c)
+{
+	traffic_of(c)->place.waits = true;
+	conn_suspend(c);
+}
+
+static void resume(struct conn *c)
+{
+	traffic_of(c)->place.waits = false;
+	conn_resume(c);
+}
+
+static bool is_in_line(const struct conn *c)
+{
+	for (enum intake_kind kind = INTAKE_SLOW; kind < INTAKE_KINDS; kind++)
+		if (c->traffic->place.node.in == &c->s->conns.intake.pools[kind].line)
+			return true;
+	return false;
+}
+
 static void join_line(struct conn *c, enum intake_kind kind)
 {
 	struct chain *line = &c->s->conns.intake.pools[kind].line;
@@ -97,12 +121,90 @@ static void join_line(struct conn *c, enum intake_kind kind)
 		chain_append(line, passed);
 	}
 
-	place->waits = true;
-	conn_suspend(c);
-	trim_input(c);
+	place->is_reviewed = false;
+}
+
+/* The frame goes on without a share, as if there had been no pressure. */
+static void dismiss(struct conn *c)
+{
+	const bool has_waited = intake_waits(c);
+	intake_release(c);
+	if (has_waited)
+		conn_resume(c);
+}
+
+/* ---- receipts ---- */
+
+static void send_receipt(struct conn *c)
+{
+	struct shard *s = c->s;
+	if (!(c->session->features & FEATURE_RECEIPTS) || !frame_takes_receipts(buf_span(&c->traffic->in)))
+		return;
+
+	s->answer.kind = FRAME_PING;
+	s->answer.ping.echo = s->clock.now_ms;
+	msg_encode(conn_out(c), &s->answer, RECEIPT_CORRELATION, NULL, 0);
+	conn_touch(c);
+}
+
+/* Each review marks the first frame of the line. If the same one is still first, the line is stuck, and the clients' timeouts run. */
+static void tell_of_advance(const struct chain *line)
+{
+	if (!line->first || conn_at(line->first)->traffic->place.is_reviewed)
+		return;
+
+	traffic_of(conn_at(line->first))->place.is_reviewed = true;
+	for (struct chain_node *node = line->first; node; node = node->next)
+		if (intake_waits(conn_at(node)))
+			send_receipt(conn_at(node));
 }
 
 /* ---- slow frames ---- */
+
+static bool has_upload(const struct chain *frames)
+{
+	for (struct chain_node *node = frames->first; node; node = node->next)
+		if (!conn_at(node)->paused)
+			return true;
+	return false;
+}
+
+/* Turns are worth waiting for only if they are short. So beside slow uploads, a frame in line is read while the buffers have room.
+ * `promised` bytes are about to arrive for other frames. */
+static bool may_read_in_line(const struct conn *c, uint64_t promised)
+{
+	const struct conns *conns = &c->s->conns;
+	const struct intake_pool *slow = &conns->intake.pools[INTAKE_SLOW];
+	const uint64_t max = c->s->config.memory_max;
+
+	const bool has_spare_room = conns->input_bytes + promised + c->traffic->in_need <= max / 2 ||
+				    conns->buffer_bytes + promised <= max / 8 * 5;
+	return has_spare_room && (has_upload(&slow->admitted) || has_upload(&slow->line));
+}
+
+static void keep_in_line(struct conn *c)
+{
+	trim_input(c);
+	if (!intake_waits(c) && !may_read_in_line(c, 0))
+		suspend(c);
+}
+
+static void read_lines(struct shard *s)
+{
+	uint64_t promised = 0;
+	for (enum intake_kind kind = INTAKE_SLOW; kind < INTAKE_KINDS; kind++) {
+		for (struct chain_node *node = s->conns.intake.pools[kind].line.first; node; node = node->next) {
+			struct conn *c = conn_at(node);
+			if (!intake_waits(c))
+				continue;
+			if (!may_read_in_line(c, promised))
+				return;
+
+			resume(c);
+			promised += READ_BYTES;
+		}
+	}
+}
 
 /* A whole frame that its handler keeps putting off is slow too. It may be waiting for a frame that is in line. */
 static void move_slow_frames(struct shard *s, enum intake_kind kind)
@@ -120,6 +222,7 @@ static void move_slow_frames(struct shard *s, enum intake_kind kind)
 		if (is_slow && pool->line.first) {
 			charge(c, kind, arrived);
 			join_line(c, INTAKE_SLOW);
+			keep_in_line(c);
 		}
 	}
 }
@@ -129,7 +232,7 @@ static void move_slow_frames(struct shard *s, enum intake_kind kind)
 static bool is_pressed(const struct shard *s)
 {
 	const struct intake_pool *pools = s->conns.intake.pools;
-	const bool has_line = pools[INTAKE_WORK].line.first || pools[INTAKE_OUTCOMES].line.first || pools[INTAKE_SLOW].line.first;
+	const bool has_line = pools[INTAKE_WORK].line.first || pools[INTAKE_OUTCOMES].line.first; /* the slow one may last for hours */
 	return has_line || s->conns.input_bytes > s->config.memory_max / 4;
 }
 
@@ -146,10 +249,18 @@ static void review_all(struct shard *s, struct timer *t)
 	move_slow_frames(s, INTAKE_OUTCOMES);
 	advance_lines(s);
 
-	if (is_pressed(s))
-		timer_set(s, t, s->clock.now_ms + REVIEW_MS);
-	else
+	struct intake_pool *pools = s->conns.intake.pools;
+	if (!is_pressed(s)) {
+		while (pools[INTAKE_SLOW].line.first)
+			dismiss(conn_at(pools[INTAKE_SLOW].line.first));
 		limit_reads(s, false);
+		return;
+	}
+
+	for (enum intake_kind kind = INTAKE_SLOW; kind < INTAKE_KINDS; kind++)
+		tell_of_advance(&pools[kind].line);
+	read_lines(s);
+	timer_set(s, t, s->clock.now_ms + REVIEW_MS);
 }
 
 static void note_pressure(struct shard *s)
@@ -170,7 +281,7 @@ static enum intake_kind kind_of_frame(const struct conn *c)
 {
 	const struct traffic *tr = c->traffic;
 	const bool is_partial = !c->paused && tr->in.len >= LIMIT_FRAME_HEADER && tr->in.len < tr->in_need;
-	if (!c->session || c->closing || !is_partial || tr->in_need <= LARGE_FRAME_BYTES)
+	if (!c->session || c->closing || !is_partial || tr->in_need <= LARGE_FRAME_BYTES || conn_holds_tasks(c))
 		return INTAKE_KINDS;
 
 	uint16_t kind;
@@ -180,16 +291,29 @@ static enum intake_kind kind_of_frame(const struct conn *c)
 		return INTAKE_KINDS;
 	case FRAME_SUBMIT: case FRAME_PUBLISH: case FRAME_CALL:
 		return INTAKE_WORK;
-	default:
-		return INTAKE_OUTCOMES;
+	case FRAME_REPORT: /* it may be about a detached lease, or one of an earlier session */
+		return INTAKE_KINDS;
+	default: /* on a detached lease, the value of a step is a request */
+		return c->session->features & FEATURE_DETACHED ? INTAKE_KINDS : INTAKE_OUTCOMES;
 	}
+}
+
+bool conn_holds_tasks(const struct conn *c)
+{
+	return c->session && c->session->holder && tasks_holder_leases(c->session->holder) > 0;
+}
+
+void intake_leased(struct conn *c)
+{
+	if (intake_has_place(c))
+		dismiss(c);
 }
 
 void intake_review(struct conn *c)
 {
 	struct shard *s = c->s;
-	if (intake_waits(c))
-		trim_input(c);
+	if (intake_has_place(c) && is_in_line(c))
+		keep_in_line(c);
 	if (intake_has_place(c) || !is_pressed(s))
 		return;
 
@@ -205,6 +329,7 @@ void intake_review(struct conn *c)
 
 	s->counters.submits_paused_total += kind == INTAKE_WORK;
 	join_line(c, kind);
+	keep_in_line(c);
 }
 
 void intake_release(struct conn *c)

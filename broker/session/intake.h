@@ -4,10 +4,13 @@
  *
  * 1. Nothing waits while all input takes less than a quarter of buffers_max. The pools have another quarter.
  * 2. A share is for one frame. The frames of a tenant get theirs in order, and another tenant goes between two of them.
- * 3. Outcomes have a pool of their own, so a worker does not wait behind producers.
+ * 3. Reports never wait, nor does a session that holds tasks: its heartbeats would be unread while its leases run out.
+ *    Answers and requests have a pool of their own, so they do not wait behind producers.
  * 4. A frame that hardly grows while others wait moves to the slow pool. Until that has room, the frame keeps only what has arrived.
+ *    While there are such uploads, the frames in all lines are read as long as the buffers have room.
  * 5. An empty pool takes any frame, and every share ends with its frame or its connection. So every line moves.
- * 6. Bytes that still arrive for a waiting frame are taken. The io is asked to keep them few. */
+ * 6. Bytes that still arrive for a waiting frame are taken. The io is asked to keep them few.
+ * 7. Waiting frames get a receipt for each second in which their line has moved. */
 #pragma once
 
 #include "session.h"
@@ -16,7 +19,9 @@
 void intake_review(struct conn *c);
 /* The connection's frame is handled or dropped. It is left to the caller to read the connection again. */
 void intake_release(struct conn *c);
+void intake_leased(struct conn *c); /* its session has been given a task */
 void intake_close(struct shard *s);
+bool conn_holds_tasks(const struct conn *c);
 
 static inline bool intake_has_place(const struct conn *c) { return c->traffic->place.node.in != NULL; }
 static inline bool intake_waits(const struct conn *c) { return c->traffic->place.waits; }

@@ -13,6 +13,8 @@
  * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns.
  * 6. No at-most-once task is leased against the credit of an automatic prefetch, because a crash would lose all that it holds. */
 #include "batch.h"
+#include "broker/session/conn_memory.h"
+#include "broker/session/intake.h"
 #include "broker/directory/directory.h"
 #include "broker/history/history.h"
 #include "broker/permit/task_sieve.h"
@@ -651,6 +653,20 @@ static void wait_for_slot(struct shard *s, struct consumer *x)
 	} while (y != x);
 }
 
+/* The buffers have no room for a large task to `x`. Returns true if another entry may take it. */
+static bool wait_for_buffers(struct shard *s, struct outlet *o, struct consumer *x)
+{
+	struct conn *c = x->session->conn;
+	if (conn_queued(c) == 0) {
+		chain_append(&s->work->throttles.held, &o->throttle.held);
+		return false;
+	}
+
+	c->starved = true; /* its next send brings the entry back */
+	unlink_consumer(s, x);
+	return true;
+}
+
 /* May later tasks leave with the one that was chosen for `x`, without being looked at one by one? */
 static bool takes_companions(const struct shard *s, const struct outlet *o, const struct consumer *x, const struct terms *terms)
 {
@@ -684,11 +700,6 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		e = ERR_DAMAGED;
 	if (e != ERR_OK)
 		return park(s, o, &run, e);
-	const bool is_large = r.sizes[run.item] > LIMIT_SMALL_SUBMIT;
-	if (is_large && !conns_take_large_output(s)) {
-		chain_append(&s->work->throttles.held, &o->throttle.held);
-		return false;
-	}
 	see_record(s, o, &r, &run);
 	struct consumer *x = o->batchers ? batch_choose(s, o, r.head, &run) : deliver_choose(s, o, &run);
 	struct conn *c = x->session->conn;
@@ -698,6 +709,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		link_consumer(s, x); /* takes it out until the output has drained */
 		return true;
 	}
+
+	const bool is_large = r.sizes[run.item] > LIMIT_SMALL_SUBMIT;
+	if (is_large && !conn_takes_large_task(c, r.sizes[run.item]))
+		return wait_for_buffers(s, o, x);
 	if (x->sibling != x && yields_to_pool(s, o, x))
 		return false;
 
@@ -782,6 +797,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	if (s->config.memory_cap > 0 || is_large)
 		conn_account(c); /* for conns_are_pressed and conns_take_large_output */
 	hold_delivered(c);
+	intake_leased(c);
 	s->counters.delivered_total += terms.never ? 0 : count; /* once.c counts those when it sends them */
 	s->counters.deliver_frames_total += 1 + companions.count;
 	*sent_bytes += bytes;

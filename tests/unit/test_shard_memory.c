@@ -260,28 +260,35 @@ static void a_crowd_of_workers_waits_for_buffers_and_is_not_disconnected(void **
 	world_close(&w);
 }
 
-/* Connects workers that take one large task each and do not read it, until all output is above `bytes`. Returns the new count. */
-static uint8_t add_stalled_workers(struct world *w, struct client *producer, struct client *workers, uint8_t count, uint64_t bytes)
+/* Connects workers that take a task of `size` bytes each and do not read it, until all output is above `bytes`. Returns the new count. */
+static uint8_t add_stalled_workers(struct world *w, struct client *producer, struct client *workers, uint8_t count, uint32_t size,
+				   uint64_t bytes)
 {
 	for (; w->shard->conns.buffer_bytes - w->shard->conns.input_bytes <= bytes; count++) {
 		assert_in_range(count, 0, 31);
 		client_open(&workers[count], w, (uint8_t)(3 + count));
 		client_serve(&workers[count], "large", 1);
 		sim_peer_pause(workers[count].peer, true);
-		client_submit(producer, (struct submit_args){ .type = "large", .producer = 5, .first_seq = 1u + count, .count = 1, .size = 256 << 10 });
+		client_submit(producer, (struct submit_args){ .type = "large", .producer = 5, .first_seq = 1u + count, .count = 1, .size = size });
 		(void)client_expect(producer, FRAME_CONFIRMS);
+
+		/* A large task that would take output above half waits for frame_timeout first. */
 		world_run(w, 10 * SIM_MS);
+		if (w->shard->conns.large_held_ms != 0) {
+			assert_true(bytes == w->config.memory_max / 2);
+			world_run(w, w->shard->config.frame_ms * SIM_MS);
+			world_run(w, 10 * SIM_MS);
+		}
 	}
 	return count;
 }
 
-static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **state)
+static void check_stalled_readers(uint32_t size)
 {
 	static struct client stalled[32];
 	struct world w;
 	struct client producer, worker;
 	struct submit_args small = { .type = "small", .producer = 6, .first_seq = 1, .count = 1 };
-	(void)state;
 	world_init(&w);
 	w.config.memory_cap = 256 << 20;
 	w.config.memory_max = 10 << 20;
@@ -291,7 +298,7 @@ static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **sta
 	client_open(&worker, &w, 2);
 	client_serve(&worker, "small", 10);
 
-	uint8_t count = add_stalled_workers(&w, &producer, stalled, 0, w.config.memory_max / 3);
+	uint8_t count = add_stalled_workers(&w, &producer, stalled, 0, size, w.config.memory_max / 3);
 	for (; small.first_seq <= 2; small.first_seq++) {
 		client_submit(&producer, small);
 		(void)client_expect(&producer, FRAME_CONFIRMS);
@@ -301,7 +308,7 @@ static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **sta
 		assert_int_equal(w.shard->counters.conns_slow_total, 0);
 	}
 
-	count = add_stalled_workers(&w, &producer, stalled, count, w.config.memory_max / 2);
+	count = add_stalled_workers(&w, &producer, stalled, count, size, w.config.memory_max / 2);
 	client_submit(&producer, small);
 	world_run(&w, 1800 * SIM_MS);
 	assert_int_equal(w.shard->counters.conns_slow_total, 0);
@@ -314,6 +321,13 @@ static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **sta
 	client_free(&worker);
 	client_free(&producer);
 	world_close(&w);
+}
+
+static void stalled_readers_are_closed_only_above_half_of_the_buffers(void **state)
+{
+	(void)state;
+	check_stalled_readers(500000);
+	check_stalled_readers(256 << 10);
 }
 
 static void what_arrives_after_a_pause_does_not_get_a_producer_refused(void **state)

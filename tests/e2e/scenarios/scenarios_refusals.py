@@ -127,6 +127,13 @@ def partial_frames(site: Site) -> None:
         site.connect().socket.sendall(medium[:-1])
 
 
+def large_reports(site: Site) -> None:
+    """A report never waits for a turn."""
+    large = frame("REPORT", {}, bytes(4 << 20), 0)
+    for _ in range(8):
+        site.connect().socket.sendall(large[:-1])
+
+
 def delayed_tasks(site: Site) -> None:
     (lines := site.data.with_suffix(".lines")).write_text("x\n" * 200_000)
     site.clients.append(Process([HILLOCK, "--server", site.tcp, "submit", "t", "--delay", "1h", "--lines", "-f", lines]))
@@ -218,6 +225,24 @@ def every_cause_of_a_refusal_is_logged_counted_and_reported(scratch: pathlib.Pat
         equal(list(refusing), [f'hillock_refusing{{limit="{cause}"}}'], "the causes that are blamed")
         series |= refusing
     firing(scratch, series, "HillockRefusesClients", len(CAUSES))
+
+
+def large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns(scratch: pathlib.Path) -> None:
+    site = Site(scratch / "reports", buffers_max="16MiB")
+    with contextlib.suppress(Closed, OSError):
+        large_reports(site)
+    site.wait_for(r"warn limit refused limit=buffers_max count=1 text=\w")
+    site.kill_group()
+
+    site = Site(scratch / "submissions", buffers_max="16MiB")
+    large = frame("SUBMIT", {"producer": 1}, bytes(4 << 20), 0)
+    for _ in range(8):
+        client = site.connect().socket
+        client.settimeout(0.3)
+        with contextlib.suppress(TimeoutError):  # it is not read while it waits
+            client.sendall(large[:-1])
+    wait_until(lambda: site.ask("stats")["submits_paused_total"] > 0, "a frame waits")
+    equal(scrape(site)['hillock_refusals_total{limit="buffers_max"}'], 0, "closed connections")
 
 
 def a_flood_of_refusals_is_one_line_and_a_name_cannot_blame_a_setting(scratch: pathlib.Path) -> None:
@@ -365,6 +390,7 @@ def a_gap_in_the_history_is_reported_while_it_matters(scratch: pathlib.Path) -> 
 
 
 main([every_setting_that_sounds_like_a_limit_is_accounted_for, every_cause_of_a_refusal_is_logged_counted_and_reported,
+      large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns,
       a_flood_of_refusals_is_one_line_and_a_name_cannot_blame_a_setting, only_the_local_administrator_gets_in_beyond_conns_max,
       tls_clients_reach_an_automatic_conns_max, doctor_asks_the_followers_and_works_without_a_leader,
       a_paused_namespace_is_reported_with_the_remedy, a_cell_without_the_default_namespace_can_be_watched, all_namespaces_can_be_listed,

@@ -1,6 +1,8 @@
 /* More large frames at once than the buffers of connections can hold (broker/session/intake.h). */
+#include "broker/relay/relay_impl.h"
 #include "large_world.h"
 #include "tests/unit/access_world.h"
+#include "wire/msg/receipt.h"
 
 enum { BUFFERS_MAX = 16 << 20, CROWD = 48, SIZE = 1000000 };
 
@@ -312,6 +314,189 @@ static void test_workers_that_read_slowly_are_not_closed_and_hold_up_no_small_ta
 	crowd_free(x);
 }
 
+static void start_burst(struct crowd *x, uint64_t write_ns)
+{
+	set_write_time(x, write_ns);
+	for (uint32_t i = 0; i < CROWD; i++)
+		send_task(&x->large[i], "scan.Read", 10 + i, 1, SIZE);
+	run(x, 10 * SIM_MS);
+}
+
+/* The worker gets its task either before it sends a child, or while that waits in line. */
+static void test_a_worker_is_heard_behind_its_own_large_frame(void **state)
+{
+	(void)state;
+
+	for (uint32_t is_in_line = 0; is_in_line < 2; is_in_line++) {
+		struct crowd *x = crowd_new(0);
+		client_serve(&x->small, "mail.Send", 1);
+		client_submit(&x->large[0], (struct submit_args){ .type = "mail.Send", .producer = 2, .first_seq = 1, .count = 1,
+								  .delay_ms = is_in_line ? 500 : 0 });
+		run(x, 100 * SIM_MS);
+
+		start_burst(x, 200 * SIM_MS);
+		client_submit(&x->small, (struct submit_args){ .type = "child", .producer = 1, .first_seq = 1, .count = 1, .size = 200 << 10 });
+		client_send(&x->small, &(struct msg){ .kind = FRAME_PING }, 7, span_of(NULL, 0));
+		run(x, SIM_S);
+
+		bool is_heard = false;
+		while (client_poll(&x->small))
+			is_heard = is_heard || x->small.msg.kind == FRAME_PONG;
+		assert_true(is_heard && x->w.shard->conns.intake.pools[INTAKE_WORK].line.first);
+		crowd_free(x);
+	}
+}
+
+/* Each second, the first `count` producers send `piece` more bytes. Returns how many of them are confirmed. */
+static uint32_t upload_for(struct crowd *x, uint32_t count, size_t piece, uint32_t seconds)
+{
+	enum { STEPS = 4 };
+	struct buf frames[CROWD];
+	uint32_t confirmed = 0, pings = 0;
+	for (uint32_t i = 0; i < count; i++)
+		frames[i] = submit_frame(10 + i);
+
+	for (size_t step = 0; step < (size_t)seconds * STEPS; step++) {
+		const size_t sent = step * piece / STEPS;
+		for (uint32_t i = 0; i < count && sent < frames[i].len; i++)
+			sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), sent, MIN_OF(piece / STEPS, frames[i].len - sent)));
+		run(x, SIM_S / STEPS);
+	}
+
+	for (uint32_t i = 0; i < count; i++) {
+		confirmed += take_confirms(&x->large[i], &pings);
+		buf_free(&frames[i]);
+	}
+	return confirmed;
+}
+
+static void test_slow_uploads_that_fit_the_buffers_run_side_by_side(void **state)
+{
+	struct crowd *x = crowd_new(0);
+	(void)state;
+
+	assert_int_equal(upload_for(x, 10, 100000, 12), 10);
+	assert_in_range(x->peak_bytes, 1, BUFFERS_MAX / 4 * 3);
+	assert_pools_are_empty(x);
+	crowd_free(x);
+}
+
+/* Six frames stall early. Two of them get the slow pool, and the pressure ends although the others are in its line. */
+static void test_stalled_uploads_do_not_keep_up_the_pressure(void **state)
+{
+	enum { STALLED = 6, BEGUN = 300000 };
+	struct crowd *x = crowd_new(0);
+	struct buf frames[STALLED];
+	const struct intake *intake = &x->w.shard->conns.intake;
+	(void)state;
+
+	for (uint32_t i = 0; i < STALLED; i++) {
+		frames[i] = submit_frame(10 + i);
+		sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), 0, BEGUN));
+	}
+	run(x, 10 * SIM_MS);
+	for (uint32_t i = 0; i < STALLED; i++)
+		sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), BEGUN, 8));
+	run(x, 100 * SIM_MS);
+	assert_true(intake->limits_reads);
+
+	run(x, 12 * SIM_S);
+	assert_false(intake->limits_reads);
+
+	const uint64_t resumed_ns = io_now_ns(x->w.io);
+	for (uint32_t i = STALLED; i-- > 2;) {
+		sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), BEGUN + 8, frames[i].len - BEGUN - 8));
+		(void)confirmed_task(&x->large[i]);
+	}
+	assert_in_range(io_now_ns(x->w.io) - resumed_ns, 0, SIM_S);
+	for (uint32_t i = 0; i < STALLED; i++)
+		buf_free(&frames[i]);
+	crowd_free(x);
+}
+
+static uint32_t take_receipts(struct client *c)
+{
+	uint32_t count = 0;
+	while (client_poll(c))
+		count += c->msg.kind == FRAME_PING && c->frame.correlation == RECEIPT_CORRELATION;
+	return count;
+}
+
+static void test_a_producer_gets_receipts_while_its_line_moves(void **state)
+{
+	enum { SECONDS = 4 };
+	struct crowd *x = crowd_new(0);
+	struct client late;
+	(void)state;
+
+	client_dial(&late, &x->w);
+	late.features = FEATURE_RECEIPTS;
+	client_hello(&late, 2);
+	(void)client_expect(&late, FRAME_WELCOME);
+	start_burst(x, 300 * SIM_MS);
+	send_task(&late, "scan.Read", 2, 1, SIZE);
+	run(x, SIM_S / 2);
+
+	(void)take_receipts(&late);
+	run(x, SECONDS * SIM_S);
+	assert_in_range(take_receipts(&late), SECONDS - 1, SECONDS);
+	for (uint32_t i = 0; i < CROWD; i++)
+		assert_int_equal(take_receipts(&x->large[i]), 0);
+	client_free(&late);
+	crowd_free(x);
+}
+
+static void test_idle_relayed_clients_shrink_a_window_only_in_a_burst(void **state)
+{
+	struct crowd *x = crowd_new(512 << 20);
+	struct relay *relay = calloc(1, sizeof *relay);
+	const struct relayed_end leader = { .outgoing = false };
+	struct relayed producer = { .relay = relay, .end = &leader, .conn = x->w.shard->conns.first, .received = 100 << 20 };
+	assert_non_null(relay);
+	(void)state;
+
+	relay->conns_in = 1;
+	relayed_grant(&producer, 0);
+	const uint32_t alone = producer.window;
+	relay->conns_in = 1000;
+	relayed_grant(&producer, 0);
+	assert_true(producer.window == alone && alone > RELAY_WINDOW_MIN);
+
+	start_burst(x, 50 * SIM_MS);
+	relayed_grant(&producer, 0);
+	assert_int_equal(producer.window, RELAY_WINDOW_MIN);
+	free(relay);
+	crowd_free(x);
+}
+
+/* Each stalled worker holds a buffer of 1/32 of buffers_max. The first still has credit for the queue of the large task. */
+static void test_stalled_readers_do_not_keep_a_large_task_from_an_idle_worker(void **state)
+{
+	enum { STALLED = 13, STALLED_SIZE = 500000 };
+	struct crowd *x = crowd_new(512 << 20);
+	struct client *idle = &x->large[STALLED];
+	(void)state;
+
+	for (uint32_t i = 0; i < STALLED; i++) {
+		sim_peer_pause(x->large[i].peer, true);
+		client_serve(&x->large[i], "scan.Read", 1);
+		send_task(&x->small, "scan.Read", 1, ++x->small_seq, STALLED_SIZE);
+		(void)confirmed_task(&x->small);
+		run(x, 10 * SIM_MS);
+	}
+	assert_int_equal(x->w.shard->counters.delivered_total, STALLED);
+
+	client_credit(&x->large[0], 1);
+	send_task(&x->small, "scan.Read", 1, ++x->small_seq, SIZE);
+	const uint64_t task = confirmed_task(&x->small);
+	run(x, 10 * SIM_MS);
+	client_serve(idle, "scan.Read", 1);
+	run(x, 100 * SIM_MS);
+	assert_int_equal(x->w.shard->counters.delivered_total, STALLED + 1);
+	assert_int_equal(client_expect(idle, FRAME_DELIVER)->deliver.items[0].task, task);
+	crowd_free(x);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -322,6 +507,12 @@ int main(void)
 		cmocka_unit_test(test_a_large_result_does_not_wait_behind_the_producers),
 		cmocka_unit_test(test_producers_that_leave_give_their_places_back),
 		cmocka_unit_test(test_workers_that_read_slowly_are_not_closed_and_hold_up_no_small_task),
+		cmocka_unit_test(test_a_worker_is_heard_behind_its_own_large_frame),
+		cmocka_unit_test(test_slow_uploads_that_fit_the_buffers_run_side_by_side),
+		cmocka_unit_test(test_stalled_uploads_do_not_keep_up_the_pressure),
+		cmocka_unit_test(test_a_producer_gets_receipts_while_its_line_moves),
+		cmocka_unit_test(test_idle_relayed_clients_shrink_a_window_only_in_a_burst),
+		cmocka_unit_test(test_stalled_readers_do_not_keep_a_large_task_from_an_idle_worker),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
