@@ -5,7 +5,7 @@
  * 1. A REPLY stays under LIMIT_META_BYTES: lists are cut and say where to go on (next), payloads are cut at PEEK_BYTES.
  *    A TaskPeek with a cursor gets a later part of the payload. In lists, long reasons end with an ellipsis at REASON_BYTES.
  * 2. A payload that has to be read from disk makes the request wait as a whole (ERR_AGAIN), a bounded number of times.
- * 3. A reply without payloads and results reads only the heads of records (records/heads.h), unless it may select tasks for a change. */
+ * 3. A reply without payloads and results reads only the heads of records (records/heads.h), unless it selects tasks for a change. */
 #include "admin.h"
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
@@ -134,15 +134,16 @@ static bool shows_head(const struct ask *a, const struct task_info *info)
 
 static bool filters_by_submission(const struct msg_request *m)
 {
-	const bool has_filter = m->type.len + m->key.len + m->group.len + m->header.len + m->flow_key.len > 0 || m->from_ms || m->to_ms;
+	const bool has_filter = m->type.len + m->key.len + m->header.len + m->flow_key.len > 0 || m->from_ms || m->to_ms;
 	return m->verb == VERB_TASK_FIND && has_filter;
 }
 
-/* Does a head decide which tasks the client goes on to change? Clients select dead letters by their types and causes themselves. */
+/* Does a head decide which tasks the client goes on to change? It says so with `force`. Clients select dead letters by
+ * their types and causes themselves. */
 static bool selects_by_head(const struct msg_request *m)
 {
 	const bool lists_dead = (m->verb == VERB_TASK_LIST || m->verb == VERB_TASK_FIND) && m->state == TASK_DEAD;
-	return !m->for_display && (lists_dead || filters_by_submission(m));
+	return m->force && (lists_dead || filters_by_submission(m));
 }
 
 /* A payload is shown only from a record that is verified. */
@@ -374,12 +375,12 @@ static enum err refuse_incomplete(struct ask *a, const char *unreached)
 	return fail(a, ERR_UNAVAILABLE, text);
 }
 
-/* True if a filter would leave out this task only because its record cannot be read, and the client may be about to change the others. */
+/* True if a filter would leave out this task only because its record cannot be read, and the client is about to change the others. */
 static bool cannot_judge(const struct ask *a, const struct task_info *info)
 {
 	const bool comes_on_next_page = a->missing && a->found > 0;
 	const bool is_unknown = a->unread != ERR_OK && !comes_on_next_page && info->type.len == 0 && !info->erased;
-	return is_unknown && filters_by_submission(a->m) && !a->m->for_display && !a->m->unmatchable;
+	return is_unknown && filters_by_submission(a->m) && a->m->force && !a->m->unmatchable;
 }
 
 static enum err refuse_unread(struct ask *a, uint64_t task)

@@ -197,14 +197,6 @@ static bool is_listed(void *ctx, struct history_row *row)
 
 /* ---- searches ---- */
 
-/* A row says itself in which queue and namespace it is, and who has submitted it. So it is verified before it is judged, unless the
- * session may see every task, or could allow itself to. */
-static bool may_see_unverified(const struct session *session)
-{
-	const uint32_t needed = 1u << ACCESS_ADMIN | 1u << ACCESS_SEE;
-	return (session->always & needed) == needed;
-}
-
 static struct task_search *search_of(struct shard *s, const struct conn *c)
 {
 	for (uint32_t i = 0; s->searches && i < SEARCHES_MAX; i++)
@@ -347,7 +339,7 @@ static void page_begin(struct task_search *x, const struct msg_request *m, uint3
 		.descending = m->newest_first,
 		.skips_scratch = listing.skips_scratch,
 		.limit = MIN_OF(limit, (uint32_t)PAGE_ROWS_MAX),
-		.only_shows = m->for_display && may_see_unverified(x->conn->session),
+		.only_shows = !m->force,
 		.time_ms = s->clock.wall_ms,
 	};
 	if (m->newest_first) {
@@ -438,7 +430,7 @@ enum err task_search_page(struct conn *c, const struct msg_request *m, uint32_t 
 	if (m->verb != VERB_TASK_FIND) /* TaskList has no filters but these */
 		filter = (struct msg_request){ .verb = m->verb, .name = m->name, .state = m->state, .cursor = m->cursor,
 					       .limit = m->limit, .newest_first = m->newest_first, .skips_scratch = m->skips_scratch,
-					       .for_display = m->for_display };
+					       .force = m->force };
 
 	if (x && !x->rows.search)
 		page_begin(x, &filter, queue);
@@ -489,6 +481,7 @@ enum err task_search_vnets(struct conn *c, struct span vnets[TASK_PAGE_MAX], uin
 		.low = MAX_OF(*cursor, 1u),
 		.high = UINT64_MAX,
 		.limit = PAGE_ROWS_MAX,
+		.only_shows = true,
 		.time_ms = c->s->clock.wall_ms,
 	};
 	if (x && !x->rows.search)
@@ -536,7 +529,7 @@ static enum err search_ids(struct conn *c, const uint64_t *tasks, uint32_t count
 enum err task_search_ids(struct conn *c, const uint64_t *tasks, uint32_t count, enum access_verb verb, enum history_bodies bodies,
 			 struct task_search **out)
 {
-	return search_ids(c, tasks, count, verb, bodies, verb == ACCESS_SEE && may_see_unverified(c->session), out);
+	return search_ids(c, tasks, count, verb, bodies, verb == ACCESS_SEE, out);
 }
 
 const struct task_rows *task_search_rows(const struct task_search *x)

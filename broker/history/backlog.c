@@ -9,6 +9,7 @@
 #include "broker/tasks/steps/steps.h"
 #include "broker/typeindex/type_index.h"
 #include "history_impl.h"
+#include "skim.h"
 
 enum { BEHIND_BYTES = 16 << 20, BACKLOG_BYTES_MAX = 128 << 20, KEPT_BYTES = 256 << 10 };
 enum { ERROR_BYTES_MAX = 4096, READ_AHEAD = 64, READ_AHEAD_BYTES = 1 << 20, STUCK_MS = 5000, LASTING_MS = 2 * 24 * 3600 * 1000 };
@@ -393,6 +394,7 @@ bool backlog_build_row(struct history *h, struct buf *out)
 		put_log_and_steps(h, row, out->len - start, out);
 	else
 		row_put_log(out, row);
+	skim_put_trailer(out, start, w->task);
 	row_seal(out->data + start, out->len - start, w->task);
 	return true;
 }

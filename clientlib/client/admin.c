@@ -479,6 +479,15 @@ int hlk_task_show(struct hlk *c, uint64_t task, hlk_task_row_fn *each, void *ctx
 	return ask_tasks(c, &q, NULL, each, ctx);
 }
 
+int find_by_id(struct hlk *c, uint64_t task, hlk_task_row_fn *each, void *ctx)
+{
+	const struct task_query q = { .verb = VERB_TASK_SHOW, .task = task, .what = "task show" };
+	struct hlk *locked = shared_enter(c);
+	const int code = ask_tasks(c, &q, NULL, each, ctx);
+	shared_leave(locked, code);
+	return code;
+}
+
 static int state_named(struct hlk *c, const char *name, uint8_t *state)
 {
 	while (name && *name && ++*state < TASK_STATES && strcmp(task_state_name(*state), name) != 0)
@@ -506,7 +515,7 @@ static int filter_request(struct hlk *c, const struct hlk_task_filter *filter, s
 	return state_named(c, filter->state, &r->state);
 }
 
-enum { FIND_WITH_HISTORY = 1, FIND_FOR_DISPLAY = 2 };
+enum { FIND_WITH_HISTORY = 1, FIND_FOR_CHANGE = 2 };
 
 static int find_page(struct hlk *c, const struct hlk_task_filter *filter, uint32_t how, uint32_t limit, uint64_t *cursor,
 		     hlk_task_row_fn *each, void *ctx)
@@ -516,7 +525,7 @@ static int find_page(struct hlk *c, const struct hlk_task_filter *filter, uint32
 	bool plain = r.type.len + r.key.len + r.group.len + r.text.len + r.header.len + r.worker.len + r.flow_key.len == 0 &&
 		     !r.code && !r.from_ms && !r.to_ms;
 	r.verb = plain && !(how & FIND_WITH_HISTORY) ? VERB_TASK_LIST : VERB_TASK_FIND; /* every broker knows the first */
-	r.for_display = how & FIND_FOR_DISPLAY;
+	r.force = how & FIND_FOR_CHANGE;
 	r.limit = limit ? limit : 100;
 	r.cursor = cursor ? *cursor : 0;
 	r.newest_first = filter->newest_first;
@@ -528,22 +537,21 @@ static int find_page(struct hlk *c, const struct hlk_task_filter *filter, uint32
 int hlk_task_find(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
 {
 	if (filter->cause && filter->cause[0])
-		return find_by_cause(c, filter, limit ? limit : 100, cursor, each, ctx);
+		return find_by_cause(c, filter, false, limit ? limit : 100, cursor, each, ctx);
 	return find_page(c, filter, 0, limit, cursor, each, ctx);
 }
 
-int find_for_display(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
-		     void *ctx)
+int find_for_change(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
 {
 	if (filter->cause && filter->cause[0])
-		return hlk_task_find(c, filter, limit, cursor, each, ctx);
-	return find_page(c, filter, FIND_FOR_DISPLAY, limit, cursor, each, ctx);
+		return find_by_cause(c, filter, true, limit ? limit : 100, cursor, each, ctx);
+	return find_page(c, filter, FIND_FOR_CHANGE, limit, cursor, each, ctx);
 }
 
 int find_with_history(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
 		      void *ctx)
 {
-	return find_page(c, filter, FIND_WITH_HISTORY | FIND_FOR_DISPLAY, limit, cursor, each, ctx);
+	return find_page(c, filter, FIND_WITH_HISTORY, limit, cursor, each, ctx);
 }
 
 int erase_find_unmatchable(struct hlk *c, const struct hlk_task_filter *filter, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)

@@ -1,6 +1,7 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
 #include "dlq_skipped.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/task/filter.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
@@ -256,6 +257,8 @@ static void choose(const struct hlk_task_row *row, void *ctx)
 	const char *type = chosen->type, *code = args_text(args, "code");
 	bool listed = args->list_count == 0 ||
 		      bsearch(&row->task, chosen->wanted, chosen->wanted_count, sizeof row->task, by_number) != NULL;
+	if (listed && type && !row->type[0] && !row->erased)
+		cli_say("task %llu is left out, because its type cannot be read", (unsigned long long)row->task);
 	if (!listed || (type && strcmp(type, row->type) != 0) || (code && strcmp(code, hlk_error_name(row->code)) != 0) ||
 	    chosen->count >= chosen->limit || skipped_take(&chosen->skipped, row))
 		return;
@@ -292,7 +295,7 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	const uint64_t last = chosen.wanted_count > 0 ? chosen.wanted[chosen.wanted_count - 1] : UINT64_MAX;
 	cursor = chosen.wanted_count > 0 ? chosen.wanted[0] : 0;
 	do {
-		code = hlk_task_find(cli->client, &filter, 500, &cursor, choose, &chosen);
+		code = find_for_change(cli->client, &filter, 500, &cursor, choose, &chosen);
 	} while (code == HLK_OK && cursor != 0 && cursor <= last && chosen.count < chosen.limit);
 	bool dry = args_number(&cli->args, "dry-run");
 	const size_t matching = chosen.count + chosen.skipped.count;

@@ -10,6 +10,7 @@
 #include "wire/base/limits.h"
 #include "wire/base/span.h"
 #include "feed.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/task/task_steps.h"
 #include "tools/cmd/work/inherit.h"
 #include "input.h"
@@ -341,7 +342,7 @@ static int submit_one(struct cli *cli, const struct request *request)
 	if (request->wait)
 		code = wait_one(cli, request, task, object);
 	else if (duplicate || comes_after(request))
-		(void)hlk_task_show(cli->client, task, state_get, object);
+		(void)find_by_id(cli->client, task, state_get, object);
 	output_one(&cli->out, one_fields, COUNT_OF(one_fields), object);
 	return code;
 }

@@ -98,7 +98,7 @@ int hlk_dlq_count(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	int code;
 	dead.state = "dead";
 	do
-		code = find_for_display(c, &dead, PAGE_TASKS, &at, count_one, &t);
+		code = hlk_task_find(c, &dead, PAGE_TASKS, &at, count_one, &t);
 	while (code == HLK_OK && at != 0 && (pages == 0 || --pages > 0));
 	if (code == HLK_OK && cursor)
 		*cursor = at;
@@ -144,7 +144,8 @@ static void select_one(const struct hlk_task_row *task, void *ctx)
 }
 
 /* The broker has no such filter, so its pages are as large as they can be. A cursor is the id of the first task of its page. */
-int find_by_cause(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each, void *ctx)
+int find_by_cause(struct hlk *c, const struct hlk_task_filter *filter, bool for_change, uint32_t limit, uint64_t *cursor,
+		  hlk_task_row_fn *each, void *ctx)
 {
 	if (!cause_id_is_valid(filter->cause))
 		return error_set(c, HLK_INVALID_INPUT, "invalid cause \"%.40s\": expected %d hex digits", filter->cause, CAUSE_ID_DIGITS);
@@ -154,7 +155,8 @@ int find_by_cause(struct hlk *c, const struct hlk_task_filter *filter, uint32_t 
 	struct hlk_task_filter others = *filter;
 	struct selection s = { .cause = filter->cause, .room = limit, .each = each, .ctx = ctx };
 	others.cause = NULL;
-	const int code = hlk_task_find(c, &others, PAGE_TASKS, cursor, select_one, &s);
+	const int code = for_change ? find_for_change(c, &others, PAGE_TASKS, cursor, select_one, &s)
+				    : hlk_task_find(c, &others, PAGE_TASKS, cursor, select_one, &s);
 	if (code == HLK_OK && cursor && s.first_left_out != 0)
 		*cursor = s.first_left_out;
 

@@ -1,4 +1,5 @@
 /* Lists of the history skip the payloads and results in its rows. */
+#include "broker/history/row.h"
 #include "large_world.h"
 #include "tests/unit/access_world.h"
 
@@ -32,7 +33,7 @@ static void leave_memory(struct realm *r)
 
 static uint32_t find_bills(struct realm *r)
 {
-	return FIND(r, .state = TASK_DONE, .type = span_str("shop.Bill"), .for_display = true);
+	return FIND(r, .state = TASK_DONE, .type = span_str("shop.Bill"));
 }
 
 static void test_a_search_and_a_lookup_skip_payloads_and_results(void **state)
@@ -144,23 +145,59 @@ static void flip_in_text(struct realm *r, const char *text)
 	buf_free(&file);
 }
 
-static void test_a_search_that_may_select_for_a_change_reports_a_damaged_row(void **state)
+static void test_any_search_reports_a_row_whose_head_is_damaged(void **state)
 {
-	struct realm *r = keeping_realm();
 	(void)state;
 
-	for (uint32_t i = 0; i < 4; i++)
+	for (uint32_t for_change = 0; for_change < 2; for_change++) {
+		struct realm *r = keeping_realm();
+		for (uint32_t i = 0; i < 4; i++)
+			finish(r, SIZE, 10);
+		leave_memory(r);
+		assert_int_equal(find_bills(r), 4);
+		const uint64_t complete_from_ms = r->from_ms;
+
+		flip_in_text(r, "shop.Bill"); /* the name of the queue */
+		assert_int_equal(FIND(r, .type = span_str("shop.Bill"), .state = TASK_DONE, .force = for_change), 3);
+		assert_true(r->from_ms > complete_from_ms);
+		assert_int_equal(stats(r).damaged_total, 1);
+		realm_free(r);
+	}
+}
+
+/* An earlier version has written no trailers. Here the rows lose theirs, and are sealed again. */
+static void test_rows_without_a_trailer_are_read_whole_and_found(void **state)
+{
+	enum { COUNT = 4, TRAILER_BYTES = 8 };
+	struct realm *r = keeping_realm();
+	struct buf file = { NULL, 0, 0 }, copy = { NULL, 0, 0 };
+	struct span row;
+	uint64_t task;
+	(void)state;
+
+	for (uint32_t i = 0; i < COUNT; i++)
 		finish(r, SIZE, 10);
 	leave_memory(r);
-	flip_in_text(r, "shop.Bill"); /* the name of the queue */
+	assert_int_equal(sim_peek(r->w.sim, 0, "history/rows-00000001", &file), 0);
+	for (struct span rest = buf_span(&file); row_next(&rest, &row, &task);) {
+		if (row.len < SIZE)
+			continue;
 
-	assert_int_equal(FIND(r, .name = span_str("shop.Bill"), .type = span_str("shop.Bill"), .state = TASK_DONE, .for_display = true), 3);
-	const uint64_t complete_from_ms = r->from_ms;
+		copy.len = 0;
+		buf_append(&copy, row.data, row.len);
+		memset(copy.data + copy.len - TRAILER_BYTES, 0, TRAILER_BYTES);
+		row_seal(copy.data, copy.len, task);
+		for (size_t i = 0; i < row.len; i++)
+			if (copy.data[i] != row.data[i])
+				flip_in_history(r, (uint64_t)(row.data - file.data) + i, copy.data[i] ^ row.data[i]);
+	}
+
+	count_reads(r);
+	assert_int_equal(find_bills(r), COUNT);
+	assert_in_range(disk.bytes, COUNT * SIZE, COUNT * (SIZE + (32 << 10)));
 	assert_int_equal(stats(r).damaged_total, 0);
-
-	assert_int_equal(FIND(r, .name = span_str("shop.Bill"), .type = span_str("shop.Bill"), .state = TASK_DONE), 3);
-	assert_true(r->from_ms > complete_from_ms);
-	assert_int_equal(stats(r).damaged_total, 1);
+	buf_free(&file);
+	buf_free(&copy);
 	realm_free(r);
 }
 
@@ -193,12 +230,38 @@ static void test_a_damaged_row_is_not_shown_to_a_principal_that_may_not_see_its_
 		if (by_id)
 			assert_int_equal(client_ask(&ann, (struct msg_request){ .verb = VERB_TASK_SHOW, .tasks = { &task, 1 } })->task_count, 0);
 		else
-			assert_true(find_as(r, &ann, (struct msg_request){ .state = TASK_DONE, .for_display = true }) == 0 || r->found[0] > 4);
+			assert_true(find_as(r, &ann, (struct msg_request){ .state = TASK_DONE }) == 0 || r->found[0] > 4);
 
 		client_free(&ann);
 		client_free(&root);
 		realm_free(r);
 	}
+}
+
+static void test_a_principal_lists_the_history_without_reading_payloads(void **state)
+{
+	enum { COUNT = 4 };
+	struct realm *r = keeping_realm();
+	struct client root, ann;
+	char root_token[TOKEN_TEXT], ann_token[TOKEN_TEXT];
+	(void)state;
+
+	for (uint32_t i = 0; i < COUNT; i++)
+		finish(r, SIZE, 10);
+	leave_memory(r);
+	make(&r->c, "root", "default", true, root_token);
+	hello_with(&root, &r->w, 100, root_token, "");
+	(void)client_expect(&root, FRAME_WELCOME);
+	make(&root, "ann", "default", false, ann_token);
+	hello_with(&ann, &r->w, 101, ann_token, "");
+	(void)client_expect(&ann, FRAME_WELCOME);
+
+	count_reads(r);
+	assert_int_equal(find_as(r, &ann, (struct msg_request){ .state = TASK_DONE, .type = span_str("shop.Bill") }), COUNT);
+	assert_in_range(disk.bytes, 1, COUNT * (16 << 10));
+	client_free(&ann);
+	client_free(&root);
+	realm_free(r);
 }
 
 int main(void)
@@ -208,7 +271,9 @@ int main(void)
 		cmocka_unit_test(test_rows_of_any_sizes_are_all_found_also_after_erasures),
 		cmocka_unit_test(test_a_damaged_payload_is_never_given_out_and_its_row_is_not_listed_once_that_is_known),
 		cmocka_unit_test(test_a_search_ends_whichever_bit_of_a_rows_start_is_flipped),
-		cmocka_unit_test(test_a_search_that_may_select_for_a_change_reports_a_damaged_row),
+		cmocka_unit_test(test_any_search_reports_a_row_whose_head_is_damaged),
+		cmocka_unit_test(test_rows_without_a_trailer_are_read_whole_and_found),
+		cmocka_unit_test(test_a_principal_lists_the_history_without_reading_payloads),
 		cmocka_unit_test(test_a_damaged_row_is_not_shown_to_a_principal_that_may_not_see_its_task),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

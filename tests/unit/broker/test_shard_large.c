@@ -189,7 +189,7 @@ static void test_no_list_or_lookup_reads_payloads(void **state)
 	const struct msg_request requests[] = {
 		{ .verb = VERB_TASK_LIST },
 		{ .verb = VERB_TASK_LIST, .name = span_str("shop.Bill"), .newest_first = true },
-		{ .verb = VERB_TASK_FIND, .type = span_str("shop.*"), .for_display = true },
+		{ .verb = VERB_TASK_FIND, .type = span_str("shop.*") },
 		{ .verb = VERB_TASK_SHOW, .tasks = { ids, COUNT_OF(ids) } },
 	};
 
@@ -357,7 +357,7 @@ static void flip_in_key(struct realm *r, uint64_t task, const char *key)
 }
 
 /* The flipped bit turns user-2 into user-3. An erasure would miss the one task, or take it for the other. */
-static void test_a_search_that_may_select_for_a_change_names_the_task_that_it_cannot_judge(void **state)
+static void test_a_search_that_selects_for_a_change_names_the_task_that_it_cannot_judge(void **state)
 {
 	static const char *const keys[] = { "user-1", "user-2", "user-3" };
 	struct realm *r = large_realm();
@@ -370,17 +370,21 @@ static void test_a_search_that_may_select_for_a_change_names_the_task_that_it_ca
 	}
 	start_cold(r);
 	flip_in_key(r, 2, "user-2");
-	assert_int_equal(FIND(r, .key = span_str("user-2"), .for_display = true), 0);
+	assert_int_equal(FIND(r, .key = span_str("user-2")), 0);
 
 	for (size_t i = 1; i < COUNT_OF(keys); i++) {
-		const struct msg_request find = { .verb = VERB_TASK_FIND, .key = span_str(keys[i]), .limit = 10, .partial = true };
+		const struct msg_request find = { .verb = VERB_TASK_FIND, .key = span_str(keys[i]), .limit = 10, .force = true };
 		const struct msg_reply *reply = client_ask(&r->c, find);
 		assert_int_equal(reply->code, ERR_DAMAGED);
 		assert_non_null(memmem(reply->text.data, reply->text.len, "task 2 ", strlen("task 2 ")));
 	}
 
+	/* Other searches are still answered, and a filter by group needs no record. */
+	assert_int_equal(FIND(r, .key = span_str("user-1")), 1);
+	assert_int_equal(FIND(r, .group = span_str("none"), .force = true), 0);
+
 	assert_int_equal(ask_about(r, VERB_TASK_ERASE, 2)->count, 1);
-	assert_int_equal(FIND(r, .key = span_str("user-3")), 1);
+	assert_int_equal(FIND(r, .key = span_str("user-3"), .force = true), 1);
 	assert_int_equal(r->found[0], 3);
 	realm_free(r);
 }
@@ -388,13 +392,14 @@ static void test_a_search_that_may_select_for_a_change_names_the_task_that_it_ca
 static void test_such_a_search_is_refused_while_the_disk_fails(void **state)
 {
 	struct realm *r = large_realm();
-	const struct msg_request find = { .verb = VERB_TASK_FIND, .type = span_str("shop.Bill"), .limit = 10 };
+	const struct msg_request find = { .verb = VERB_TASK_FIND, .type = span_str("shop.Bill"), .limit = 10, .force = true };
 	(void)state;
 
 	store_tasks(r, "shop.Bill", 3, 300 << 10);
 	start_cold(r);
 	sim_fail_kind(r->w.sim, SIM_READ, 0, EIO, true);
 	assert_int_equal(client_ask(&r->c, find)->code, ERR_UNAVAILABLE);
+	assert_int_equal(client_ask(&r->c, (struct msg_request){ .verb = VERB_TASK_FIND, .type = find.type, .limit = 10 })->code, ERR_OK);
 
 	sim_fail_none(r->w.sim);
 	world_run(&r->w, 5 * SIM_S);
@@ -521,7 +526,7 @@ int main(void)
 		cmocka_unit_test(test_a_head_may_be_longer_than_a_block),
 		cmocka_unit_test(test_a_listed_task_with_a_damaged_payload_is_neither_shown_nor_moved_nor_delivered),
 		cmocka_unit_test(test_a_damaged_head_shows_no_payload_and_no_wrong_size),
-		cmocka_unit_test(test_a_search_that_may_select_for_a_change_names_the_task_that_it_cannot_judge),
+		cmocka_unit_test(test_a_search_that_selects_for_a_change_names_the_task_that_it_cannot_judge),
 		cmocka_unit_test(test_such_a_search_is_refused_while_the_disk_fails),
 		cmocka_unit_test(test_a_list_survives_failed_and_short_reads),
 		cmocka_unit_test(test_an_erased_task_is_not_shown_from_the_cache_of_heads),

@@ -4,7 +4,6 @@
  * list itself, up to a bound, and says whether it has reached the end. */
 #include "task_counts.h"
 
-#include "clientlib/client/admin/find.h"
 #include "tools/cmd/output/rows.h"
 #include "tools/cmd/progress.h"
 #include "tools/cmd/served.h"
@@ -35,7 +34,7 @@ static int count_page(struct hlk *c, struct hlk_task_filter filter, struct state
 
 	filter.state = count->state;
 	const uint32_t limit = MIN_OF(TASKS_MAX - count->tasks, (uint32_t)PAGE_TASKS);
-	const int code = find_for_display(c, &filter, limit, &count->cursor, count_row, count);
+	const int code = hlk_task_find(c, &filter, limit, &count->cursor, count_row, count);
 	count->is_complete = count->cursor == 0;
 	return code;
 }

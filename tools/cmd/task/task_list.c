@@ -69,7 +69,7 @@ static int find_failing(struct hlk *c, const struct hlk_task_filter *filter, uin
 	enum { PAGE_TASKS = 1000 };
 	int code = failing_steps_supported(c);
 	if (code == HLK_OK)
-		code = find_for_display(c, filter, PAGE_TASKS, cursor, failing_row, &page);
+		code = hlk_task_find(c, filter, PAGE_TASKS, cursor, failing_row, &page);
 	if (page.first_left_out)
 		*cursor = page.first_left_out;
 	return code;
@@ -95,7 +95,7 @@ static int list_page(struct hlk *c, void *arg, uint32_t limit, uint64_t *cursor,
 	else if (list->contains && !filter.state) /* the list of one state has the history anyway, if it can be there */
 		code = find_with_history(c, &filter, limit, cursor, each, ctx);
 	else
-		code = find_for_display(c, &filter, limit, cursor, each, ctx);
+		code = hlk_task_find(c, &filter, limit, cursor, each, ctx);
 
 	list->history_from_ms = MAX_OF(list->history_from_ms, from_ms);
 	return code;

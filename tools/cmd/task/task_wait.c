@@ -1,4 +1,5 @@
 /* tools/cmd/task/task_wait.c: `hillock task wait`, and how an outcome is printed. */
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/commands.h"
 
 #include "task_row.h"
@@ -91,7 +92,7 @@ static void take_erased(const struct hlk_task_row *row, void *is_erased)
 static void explain_gone(struct cli *cli, uint64_t task, const char *state)
 {
 	bool is_erased = false;
-	if (hlk_connected(cli->client) && hlk_task_show(cli->client, task, take_erased, &is_erased) == HLK_OK && is_erased)
+	if (hlk_connected(cli->client) && find_by_id(cli->client, task, take_erased, &is_erased) == HLK_OK && is_erased)
 		cli_say("task %llu is %s, but its result was not kept, because the task was erased", (unsigned long long)task, state);
 	else
 		task_say_gone(task, state);

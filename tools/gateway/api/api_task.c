@@ -5,6 +5,7 @@
 #include "api_task.h"
 
 #include "lease.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/gateway/desk.h"
 #include "tools/gateway/lines_type.h"
 #include "tools/cmd/commands.h"
@@ -76,7 +77,7 @@ static void state_take(const struct hlk_task_row *row, void *ctx)
 static int look_work(struct errand *e, struct hlk *c)
 {
 	struct following *f = CONTAINER_OF(e, struct following, look);
-	return hlk_task_show(c, f->task, state_take, f);
+	return find_by_id(c, f->task, state_take, f);
 }
 
 static void look_done(struct errand *e)

@@ -5,6 +5,7 @@
  * 3. A line whose key belongs to a task with another payload is refused, and ends the request. It never gets that task's result. */
 #include "api_task.h"
 
+#include "clientlib/client/admin/find.h"
 #include "tools/gateway/desk.h"
 #include "tools/gateway/lines_type.h"
 #include "tools/cmd/failure.h"
@@ -170,7 +171,7 @@ static int look_work(struct errand *e, struct hlk *c)
 	for (size_t i = 0, asked = 0; asked < LOOKUPS_MAX && (code == HLK_OK || code == HLK_NOT_FOUND) && (row = accepted_at(b, i)); i++) {
 		if (row->state[0])
 			continue;
-		code = hlk_task_show(c, row->task, state_take, row);
+		code = find_by_id(c, row->task, state_take, row);
 		asked++;
 	}
 	return HLK_OK; /* the tasks are confirmed, whatever their states are */
