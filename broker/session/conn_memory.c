@@ -5,10 +5,9 @@
  * 3. Except under a memory_cap: there tasks and events wait while all output together takes half of memory_max, so that a crowd of
  *    good readers is not disconnected. If no buffer empties for PRESSED_MS, the connections that hold most are closed.
  * 4. Large tasks stop sooner than that, so that they neither hold up small ones nor get slow readers closed. */
-#include "conn_memory.h"
-
 #include "audit.h"
 #include "conn_tls.h"
+#include "intake.h"
 #include "wire/base/prefetch.h"
 
 enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };

@@ -13,8 +13,8 @@
  * 5. While submissions keep coming, settlements that nothing waits for are deferred: they start no write for DEFER_NS.
  * 6. A batch has one large submission, or several of at most 1 MiB in all, so that its small tasks are not kept long (docs/adr/0108).
  * 7. While large submissions fill the links of a cluster, no other is accepted. The records that have waited behind them then leave
- *    in a batch of their own, so a small task waits for one large one (docs/adr/0113). A session that holds tasks is exempt,
- *    because its heartbeats would wait too. */
+ *    in a batch of their own, so a small task waits for one large one (docs/adr/0113). A session that may hold tasks is
+ *    exempt, because its heartbeats would wait too. */
 #include "feature.h"
 #include "intake.h"
 #include "wire/msg/late_ack.h"
@@ -159,7 +159,7 @@ bool hold_admits(struct conn *c, const struct frame *frame)
 		return true;
 
 	const bool fits_batch = large->bytes == 0 || large->bytes + frame->payload.len <= LIMIT_PAYLOAD_BYTES;
-	const bool fits = fits_batch && (conn_holds_tasks(c) || !waits_for_links(c->s));
+	const bool fits = fits_batch && (conn_may_renew_leases(c) || !waits_for_links(c->s));
 	const bool would_overtake = large->waiting && c->traffic->retries == 0;
 	large->waiting = !fits || would_overtake;
 	if (!fits)

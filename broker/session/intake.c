@@ -281,7 +281,7 @@ static enum intake_kind kind_of_frame(const struct conn *c)
 {
 	const struct traffic *tr = c->traffic;
 	const bool is_partial = !c->paused && tr->in.len >= LIMIT_FRAME_HEADER && tr->in.len < tr->in_need;
-	if (!c->session || c->closing || !is_partial || tr->in_need <= LARGE_FRAME_BYTES || conn_holds_tasks(c))
+	if (!c->session || c->closing || !is_partial || tr->in_need <= LARGE_FRAME_BYTES || conn_may_renew_leases(c))
 		return INTAKE_KINDS;
 
 	uint16_t kind;
@@ -291,16 +291,17 @@ static enum intake_kind kind_of_frame(const struct conn *c)
 		return INTAKE_KINDS;
 	case FRAME_SUBMIT: case FRAME_PUBLISH: case FRAME_CALL:
 		return INTAKE_WORK;
-	case FRAME_REPORT: /* it may be about a detached lease, or one of an earlier session */
+	case FRAME_REPORT: /* it may be about a lease of an earlier session */
 		return INTAKE_KINDS;
-	default: /* on a detached lease, the value of a step is a request */
-		return c->session->features & FEATURE_DETACHED ? INTAKE_KINDS : INTAKE_OUTCOMES;
+	default:
+		return INTAKE_OUTCOMES;
 	}
 }
 
-bool conn_holds_tasks(const struct conn *c)
+bool conn_may_renew_leases(const struct conn *c)
 {
-	return c->session && c->session->holder && tasks_holder_leases(c->session->holder) > 0;
+	const struct session *session = c->session;
+	return session && (session->features & FEATURE_DETACHED || (session->holder && tasks_holder_leases(session->holder) > 0));
 }
 
 void intake_leased(struct conn *c)

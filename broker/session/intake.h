@@ -4,7 +4,7 @@
  *
  * 1. Nothing waits while all input takes less than a quarter of buffers_max. The pools have another quarter.
  * 2. A share is for one frame. The frames of a tenant get theirs in order, and another tenant goes between two of them.
- * 3. Reports never wait, nor does a session that holds tasks: its heartbeats would be unread while its leases run out.
+ * 3. Reports never wait, nor does a session that may hold tasks: its heartbeats would be unread while its leases run out.
  *    Answers and requests have a pool of their own, so they do not wait behind producers.
  * 4. A frame that hardly grows while others wait moves to the slow pool. Until that has room, the frame keeps only what has arrived.
  *    While there are such uploads, the frames in all lines are read as long as the buffers have room.
@@ -21,7 +21,11 @@ void intake_review(struct conn *c);
 void intake_release(struct conn *c);
 void intake_leased(struct conn *c); /* its session has been given a task */
 void intake_close(struct shard *s);
-bool conn_holds_tasks(const struct conn *c);
+
+/* May heartbeats or renewals be waiting behind its frame? A gateway sends those of detached leases among the submissions of its callers. */
+bool conn_may_renew_leases(const struct conn *c);
+/* The other direction (conn_memory.c): may a task of `bytes` be sent on this connection now? If not, ask again in a later turn. */
+bool conn_takes_large_task(struct conn *c, size_t bytes);
 
 static inline bool intake_has_place(const struct conn *c) { return c->traffic->place.node.in != NULL; }
 static inline bool intake_waits(const struct conn *c) { return c->traffic->place.waits; }

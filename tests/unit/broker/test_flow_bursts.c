@@ -2,6 +2,7 @@
 #include "broker/relay/relay_impl.h"
 #include "large_world.h"
 #include "tests/unit/access_world.h"
+#include "wire/msg/detached.h"
 #include "wire/msg/receipt.h"
 
 enum { BUFFERS_MAX = 16 << 20, CROWD = 48, SIZE = 1000000 };
@@ -347,6 +348,23 @@ static void test_a_worker_is_heard_behind_its_own_large_frame(void **state)
 	}
 }
 
+static void test_so_is_a_gateway_that_may_renew_detached_leases(void **state)
+{
+	struct crowd *x = crowd_new(0);
+	struct client gateway;
+	(void)state;
+
+	client_dial(&gateway, &x->w);
+	gateway.features = FEATURE_DETACHED;
+	client_hello(&gateway, 2);
+	(void)client_expect(&gateway, FRAME_WELCOME);
+	start_burst(x, 200 * SIM_MS);
+	send_task(&gateway, "child", 2, 1, 200 << 10);
+	assert_in_range(confirmed_task(&gateway), 1, CROWD / 4);
+	client_free(&gateway);
+	crowd_free(x);
+}
+
 /* Each second, the first `count` producers send `piece` more bytes. Returns how many of them are confirmed. */
 static uint32_t upload_for(struct crowd *x, uint32_t count, size_t piece, uint32_t seconds)
 {
@@ -508,6 +526,7 @@ int main(void)
 		cmocka_unit_test(test_producers_that_leave_give_their_places_back),
 		cmocka_unit_test(test_workers_that_read_slowly_are_not_closed_and_hold_up_no_small_task),
 		cmocka_unit_test(test_a_worker_is_heard_behind_its_own_large_frame),
+		cmocka_unit_test(test_so_is_a_gateway_that_may_renew_detached_leases),
 		cmocka_unit_test(test_slow_uploads_that_fit_the_buffers_run_side_by_side),
 		cmocka_unit_test(test_stalled_uploads_do_not_keep_up_the_pressure),
 		cmocka_unit_test(test_a_producer_gets_receipts_while_its_line_moves),
