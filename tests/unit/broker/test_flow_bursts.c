@@ -368,7 +368,7 @@ static void test_so_is_a_gateway_that_may_renew_detached_leases(void **state)
 /* Each second, the first `count` producers send `piece` more bytes. Returns how many of them are confirmed. */
 static uint32_t upload_for(struct crowd *x, uint32_t count, size_t piece, uint32_t seconds)
 {
-	enum { STEPS = 4 };
+	enum { STEPS = 4, SORTED_S = 5 }; /* by then, the broker knows that they are slow */
 	struct buf frames[CROWD];
 	uint32_t confirmed = 0, pings = 0;
 	for (uint32_t i = 0; i < count; i++)
@@ -379,6 +379,10 @@ static uint32_t upload_for(struct crowd *x, uint32_t count, size_t piece, uint32
 		for (uint32_t i = 0; i < count && sent < frames[i].len; i++)
 			sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), sent, MIN_OF(piece / STEPS, frames[i].len - sent)));
 		run(x, SIM_S / STEPS);
+
+		/* The simulated network stores any amount, so a frame that has waited would catch up at once. */
+		if (step >= (size_t)SORTED_S * STEPS && sent + piece < SIZE)
+			assert_in_range(x->w.shard->counters.bytes_in_total, count * sent, UINT32_MAX);
 	}
 
 	for (uint32_t i = 0; i < count; i++) {
