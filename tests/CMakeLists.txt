@@ -342,11 +342,13 @@ foreach(check money cancellation messages)
   add_test(NAME long_step_planted_${check} CONFIGURATIONS Long COMMAND ${random_runs} --seeds 2 --kind python --plant ${check})
   set_tests_properties(long_step_planted_${check} PROPERTIES LABELS long TIMEOUT 600)
 endforeach()
-# Transfers under deploys, deadlines and repairs. The same ledger must find the faults of version 0.5.0.
+# Transfers under deploys, deadlines and repairs. The same ledger must find the faults of versions 0.5.0 and 0.6.0.
 set(transfers Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/transfers/transfers.py ${PROJECT_BINARY_DIR})
 add_test(NAME long_step_transfers CONFIGURATIONS Long COMMAND ${transfers} --seeds 1..2)
 add_test(NAME long_step_transfers_released CONFIGURATIONS Long COMMAND ${transfers} --seeds 2 --actions 5 --released)
-set_tests_properties(long_step_transfers long_step_transfers_released PROPERTIES LABELS long TIMEOUT 900 SKIP_RETURN_CODE 77)
+add_test(NAME long_step_transfers_markers CONFIGURATIONS Long COMMAND ${transfers} --seeds 2 --actions 5 --released 0.6.0)
+set_tests_properties(long_step_transfers long_step_transfers_released long_step_transfers_markers
+  PROPERTIES LABELS long TIMEOUT 900 SKIP_RETURN_CODE 77)
 # The delivery guarantees, judged from the journals of clients in four languages.
 add_executable(ledger_peer ledger/peer.c ${client_objects})
 target_link_libraries(ledger_peer PRIVATE Threads::Threads ${CLIENT_TLS_LIBRARIES})

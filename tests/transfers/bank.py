@@ -1,7 +1,8 @@
 """The bank of the ledger of transfers: the other side of every step, and the only witness of where the money is.
 
 A connection carries one request, `OPERATION ORDER KEY...`, and the answer `ok` or `declined`. A debit, a credit or a `pay-NAME` moves money
-once for each key. A refund or a recall voids the keys that it names. Other operations only succeed or fail.
+once for each key. A refund or a recall voids the keys that it names. Other operations only succeed or fail. A worker can name
+its release as `ORDER@RELEASE`.
 
 As with a real provider, a repeated key gets its first answer even after a void, and a key that was voided before its use is declined."""
 
@@ -33,6 +34,7 @@ class Account:
     moved: dict[str, str] = dataclasses.field(default_factory=dict)  # the operation of each key that has moved money
     voided: set[str] = dataclasses.field(default_factory=set)
     requests: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
+    callers: list[str] = dataclasses.field(default_factory=list)  # the release of each request
     released: threading.Event = dataclasses.field(default_factory=threading.Event)
     history: list[str] = dataclasses.field(default_factory=list)
 
@@ -67,10 +69,12 @@ class Bank(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def answer(self, operation: str, order: str, *keys: str) -> str:
+        order, _, caller = order.partition("@")
         account = self.accounts[order]
         with self.lock:
             mishap = account.mishaps[operation].pop(0) if account.mishaps.get(operation) else ""
-            account.note(f"{operation} {' '.join(key.partition('-')[2] for key in keys)} {mishap}")
+            account.note(f"{operation} {' '.join(key.partition('-')[2] for key in keys)} {mishap} {caller}")
+            account.callers.append(caller)
             account.requests[operation] += 1
 
         if operation == account.held:

@@ -24,7 +24,7 @@ FEATURES = STEPS2 | SCHEMA.enums["Feature"][1]["Steps3"] | SCHEMA.enums["Feature
 
 
 class Office:
-    def __init__(self, folder: pathlib.Path, commands: Commands, has_crashes: bool) -> None:
+    def __init__(self, folder: pathlib.Path, commands: Commands, has_crashes: bool, release: str = "good") -> None:
         self.folder = folder
         self.has_crashes = has_crashes
         self.orders: list[Order] = []
@@ -33,7 +33,7 @@ class Office:
 
         self.bank = Bank()
         self.start_broker(0)
-        self.fleet = Fleet(commands, self.broker.url, self.bank.port)
+        self.fleet = Fleet(commands, self.broker.url, self.bank.port, release)
 
     def start_broker(self, port: int) -> None:
         self.broker = Broker(self.folder / "data", port=port, **SETTINGS)
@@ -71,11 +71,12 @@ class Office:
 
     # ---- customers
 
-    def submit(self, language: str, function: str, arguments: dict[str, Any], account: Account, story: str) -> Order:
+    def submit(self, language: str, function: str, arguments: dict[str, Any], account: Account, story: str, **options: int) -> Order:
         order = Order(f"order-{len(self.orders)}", language, function, arguments, story, account)
         self.orders.append(order)
         self.bank.accounts[order.name] = order.account
-        order.task = self.client.put(f"{language}.{function}", payload=json.dumps({"order": order.name, **arguments}).encode())
+        payload = json.dumps({"order": order.name, **arguments}).encode()
+        order.task = self.client.put(f"{language}.{function}", payload=payload, **options)
         return order
 
     def transfer(self, language: str, shape: Shape, mishaps: Mishaps, story: str = "") -> Order:

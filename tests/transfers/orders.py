@@ -6,10 +6,12 @@ from typing import Any
 
 from bank import BUSY, DECLINED, LATE, LOST, SLOW, Account, Mishaps
 
+PAYEES = ("ann", "bob", "cat", "dan")  # of a split
+
 
 @dataclasses.dataclass
 class Order:
-    """A transfer or a payroll. It keeps its name at the bank when a rerun gives it a new task."""
+    """A transfer, a payroll or a split. It keeps its name at the bank when a rerun gives it a new task."""
     name: str
     language: str
     function: str
@@ -20,6 +22,7 @@ class Order:
     is_answered: bool = False  # it has got its approval or rejection
     children: list[int] = dataclasses.field(default_factory=list)  # also those that a reset or a rerun has replaced
     payments_allowed: int | None = None  # of a cancelled payroll, until an operator retries it by its id
+    may_be_refunded: bool = False  # a split that was cancelled, or has a payment that the bank declines
 
 
 @dataclasses.dataclass
@@ -55,4 +58,14 @@ def draw_mishaps(draw: random.Random, shape: Shape) -> Mishaps:
 
     if shape.hurry and draw.random() < 0.7:
         mishaps[shape.hurry] = [draw.choice([SLOW, LATE])]
+    return mishaps
+
+
+def draw_mishaps_of_split(draw: random.Random) -> Mishaps:
+    """Its steps have attempts to spare, so only a declined payment fails."""
+    operations = ["debit", "refund", *(f"{verb}-{payee}" for verb in ("pay", "unlock") for payee in PAYEES)]
+    mishaps = {operation: [draw.choice([BUSY, LOST, SLOW, LATE])] for operation in operations if draw.random() < 0.25}
+
+    if draw.random() < 0.15:
+        mishaps[f"pay-{draw.choice(PAYEES)}"] = [DECLINED] * 100
     return mishaps

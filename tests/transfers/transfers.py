@@ -3,10 +3,15 @@
 
 Beside cancellations and failures of the bank, each seed has a faulty release and one with a renamed step, both rolled back, deadlines
 around steps, and repairs without --force. Odd seeds also kill workers and the broker. No transfer may be both refunded and credited, or
-be paid twice, and each unfinished one must be a dead letter that says what to do. A seed fixes the orders, but not the timing.
-So a seed that fails keeps all its faults and the logs in a file, which its last line names."""
+be paid twice, and each unfinished one must be a dead letter that says what to do.
+
+At the same time, on a broker of its own, a function that states its version and its uncancellable steps meets rolling deploys, rollbacks
+and restarts. It may pay nothing twice, and only in strict mode become a dead letter, which --pass must then finish.
+
+A seed fixes the orders, but not the timing. So a seed that fails keeps all its faults and the logs in a file, which its last line names."""
 
 import argparse
+import concurrent.futures
 import pathlib
 import random
 import signal
@@ -19,13 +24,17 @@ from collections.abc import Callable, Sequence
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory with hillockd; it must be the first argument")
 parser.add_argument("--seeds", default="1", metavar="FIRST..LAST")
-parser.add_argument("--actions", type=int, default=40, help="for each of the six releases of a seed; default: 40")
+parser.add_argument("--actions", type=int, default=40, help="for each release of a seed; default: 40")
 parser.add_argument("--language", action="append", choices=["python", "typescript", "go"], help="default: all")
-parser.add_argument("--released", action="store_true", help="run version 0.5.0 instead, and pass only if each of its faults is found")
+choice = parser.add_mutually_exclusive_group()
+choice.add_argument("--part", choices=["transfers", "deploys"], help="default: both")
+choice.add_argument("--released", nargs="?", const="0.5.0", choices=["0.5.0", "0.6.0"],
+                    help="run the transfers on 0.5.0 (the default) or the deploys on 0.6.0, and pass only if each of its faults is found")
 arguments = parser.parse_args()
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
 import audit  # noqa: E402
+import deploys  # noqa: E402
 import stories  # noqa: E402
 import workers  # noqa: E402
 from broker import WAIT_S, scratch_directory, started  # noqa: E402
@@ -35,6 +44,7 @@ from step_entries import describe  # noqa: E402
 from step_requests import OPEN_STATES  # noqa: E402
 
 LANGUAGES = arguments.language or list(workers.LANGUAGES)
+PART = {"0.5.0": "transfers", "0.6.0": "deploys"}.get(arguments.released, arguments.part)
 PAUSE_S = 0.03  # between two actions
 POLL_S = 0.2  # between two looks at the conditions of the stories
 REPORTS_SHOWN = 5
@@ -214,39 +224,47 @@ def keep_report(seed: int, office: Office, problems: list[str]) -> str:
     return file.name
 
 
-def judge(seed: int, office: Office) -> list[str]:
+def judge(seed: int, part: str, office: Office, faults_of_the_release: dict[str, str], must_occur: Sequence[str]) -> list[str]:
     """Returns a report for each problem."""
     faulty: list[tuple[Order, list[str]]] = []
     for order in office.orders:
         task = office.show(order)
         office.counts[audit.outcome(order)] += 1
-        if faults := audit.faults_of(order, task):
+        if faults := (audit.faults_of_split if order.function == "split" else audit.faults_of)(order, task):
             faulty.append((order, faults))
+            office.counts.update(f"[{order.story or 'drawn'}: {fault}]" for fault in faults)
 
     if arguments.released:
         found = {(order.story, order.language, fault) for order, faults in faulty for fault in faults}
-        expected = {(story, language, fault) for story, fault in stories.FAULTS_OF_THE_RELEASE.items() for language in LANGUAGES}
+        expected = {(story, language, fault) for story, fault in faults_of_the_release.items() for language in LANGUAGES}
         for story, language, fault in sorted(expected & found):
             print(f"found   seed {seed}: {story} in {language}: {fault}")
         problems = [report(office, order, [f"not found: {fault}"]) for story, language, fault in sorted(expected - found)
                     for order in office.orders if (order.story, order.language) == (story, language)]
     else:
         problems = [report(office, order, faults) for order, faults in faulty]
-        if missing := [name for name in MUST_OCCUR if not office.counts[name]]:
+        if missing := [name for name in must_occur if not office.counts[name]]:
             problems.append(f"it proves too little, because these have not occurred: {', '.join(missing)}")
 
     summary = ", ".join(f"{name} {count}" for name, count in sorted(office.counts.items()))
-    print(f"seed {seed}, {len(office.orders)} orders, {len(faulty)} with faults: {summary}", flush=True)
+    print(f"seed {seed}, {part}, {len(office.orders)} orders, {len(faulty)} with faults: {summary}", flush=True)
     return problems
 
 
-def run_seed(seed: int, scratch: pathlib.Path, commands: workers.Commands) -> bool:
-    folder = scratch / f"seed-{seed}"
+def run_part(part: str, seed: int, scratch: pathlib.Path, commands: workers.Commands) -> bool:
+    folder = scratch / f"{part}-{seed}"
     folder.mkdir()
-    run = Run(seed, folder, commands)
+    run: Run | deploys.Deploys
+    if part == "transfers":
+        run = Run(seed, folder, commands)
+        faults, must_occur = stories.FAULTS_OF_THE_RELEASE, list(MUST_OCCUR)
+    else:
+        run = deploys.Deploys(seed, folder, commands, "markers" if arguments.released else "facts", arguments.actions)
+        faults, must_occur = deploys.FAULTS_OF_THE_RELEASE, deploys.must_occur(LANGUAGES)
+
     try:
         run.act()
-        problems = judge(seed, run.office)
+        problems = judge(seed, part, run.office, faults, must_occur)
     except Exception:
         problems = [traceback.format_exc()]
 
@@ -262,12 +280,15 @@ def main() -> None:
     if not (first + last).isdigit() or not (seeds := range(int(first), int(last or first) + 1)):
         parser.error("--seeds needs a number or a range, such as 1..6")
 
-    verdicts = []
+    parts = [PART] if PART else ["transfers", "deploys"]
+    verdicts: list[bool] = []
     with scratch_directory() as scratch:
         commands = workers.build(pathlib.Path(scratch), LANGUAGES, arguments.released)
         for seed in seeds:
             try:
-                verdicts.append(run_seed(seed, pathlib.Path(scratch), commands))
+                with concurrent.futures.ThreadPoolExecutor() as pool:  # both parts mostly wait
+                    runs = [pool.submit(run_part, part, seed, pathlib.Path(scratch), commands) for part in parts]
+                verdicts += [run.result() for run in runs]
             finally:
                 while started:
                     started.pop().kill_group()

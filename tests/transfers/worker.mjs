@@ -1,11 +1,15 @@
 // The payment service of the ledger of transfers, with the TypeScript library: worker.mjs RELEASE BANK_PORT. See worker.py.
 
 import { connect } from "node:net";
-import { Client, defineTask, PermanentError, StepFailed } from "hillock";
+import * as hillock from "hillock"; // the releases lack some of its names
 
+const { Client, defineTask, PermanentError, StepFailed } = hillock;
 const [release, bankPort] = process.argv.slice(2);
+const form = release.split("-")[0];
+const [version, serial] = release.split("-").slice(1).map(Number);
 const DEADLINE_MS = 500;
 const RETRIES = { maxAttempts: 2, backoff: () => 1100 };
+const PATIENT = { ...RETRIES, maxAttempts: 10 };
 const payout = defineTask("typescript.payout");
 
 async function bank(operation, order, keys = [], signal = undefined) {
@@ -98,8 +102,54 @@ async function payroll({ order, accounts }, { step }) {
   return refused;
 }
 
+async function versionOfRun(step) {
+  if (form === "facts") return Math.min(await hillock.runVersion(step), version);
+
+  for (let known = version; known > 1; known--) {
+    if (await step.patched(`v${known}`)) return known;
+  }
+  return 1;
+}
+
+async function split({ order, strict, parallel, accounts }, ctx) {
+  const step = strict ? ctx.step.strict() : ctx.step;
+  const undo = step.compensation();
+  const finish = form === "facts" ? hillock.uncancellable(step) : undo;
+  const suffix = `-v${await versionOfRun(step)}`;
+  const errors = [];
+
+  const ask = (operation, keysOf = []) => bank(operation, `${order}@${release}`, keysOf.map((name) => step.key(name + suffix)));
+  const move = (operation) => step.run(operation + suffix, () => ask(operation, [operation]), PATIENT);
+
+  async function pay(account) {
+    await move(`pay-${account}`).catch((error) => errors.push(error));
+    await finish.run(`unlock-${account}`, () => ask(`unlock-${account}`), PATIENT);
+  }
+
+  try {
+    await move("debit");
+    await step.receive("approval");
+  } catch (error) {
+    errors.push(error);
+  }
+
+  if (errors.length === 0) {
+    const first = serial % accounts.length;
+    const payees = [...accounts.slice(first), ...accounts.slice(0, first)];
+    if (parallel) await Promise.all(payees.map(pay));
+    else for (const account of payees) await pay(account);
+  }
+
+  if (errors.length > 0) await undo.run("refund", () => ask("refund", ["debit", ...accounts.map((account) => `pay-${account}`)]), PATIENT);
+  for (const error of errors) {
+    if (!(error instanceof StepFailed)) throw error;
+  }
+  return errors.length === 0;
+}
+
 const client = await Client.connect();
 process.once("SIGTERM", () => client.close());
 await client.work(payout, payOut, { concurrency: 64 });
 await client.work(defineTask("typescript.transfer"), transfer, { concurrency: 64 });
 await client.work(defineTask("typescript.payroll"), payroll, { concurrency: 64 });
+if (version) await client.work(defineTask("typescript.split"), split, { concurrency: 64, ...(form === "facts" && { version }) });

@@ -7,7 +7,13 @@ worker.mjs and go/main.go are the same program. RELEASE is one of:
     renamed    in strict mode, calls the step "debit" "withdraw"
     patched    the same, guarded by a version marker
 
-It also runs on version 0.5.0, which has neither strict mode nor markers."""
+It also runs on version 0.5.0, which has neither strict mode nor markers. These releases serve `split` too:
+
+    facts-VERSION-SERIAL     states the version of its code, and that the release of a lock is uncancellable
+    markers-VERSION-SERIAL   has only `patched` and `compensation` for that, as on version 0.6.0
+
+Each VERSION renames every step that moves money. SERIAL only decides the order of the payees, as the hash seed of a process does for a set.
+"""
 
 import asyncio
 import sys
@@ -17,8 +23,11 @@ from typing import Any
 import hillock
 
 RELEASE, BANK_PORT = sys.argv[1], int(sys.argv[2])
+FORM, *NUMBERS = RELEASE.split("-")
+VERSION, SERIAL = map(int, NUMBERS or (0, 0))
 DEADLINE_S = 0.5  # of an order that is in a hurry
 RETRIES: dict[str, Any] = {"max_attempts": 2, "backoff": 1.1}  # long enough to suspend the task
+PATIENT = RETRIES | {"max_attempts": 10}
 app = hillock.App("python")
 
 
@@ -110,4 +119,63 @@ async def payroll(order: str, accounts: list[str], ctx: hillock.Context) -> int:
     return refused
 
 
+async def version_of_run(step: Any) -> int:
+    """Code knows only the steps of its own version and of earlier ones."""
+    if FORM == "facts":
+        return min(int(await step.version()), VERSION)
+
+    for version in range(VERSION, 1, -1):
+        if await step.patched(f"v{version}"):
+            return version
+    return 1
+
+
+async def split(order: str, strict: bool, parallel: bool, accounts: list[str], ctx: hillock.Context) -> bool:
+    """Debits once, and pays each account. A payment locks its account, whatever its outcome. Returns False if one was declined."""
+    step = ctx.step.strict() if strict else ctx.step
+    undo = step.compensation()
+    finish = step.uncancellable() if FORM == "facts" else undo
+    version = await version_of_run(step)
+    order += f"@{RELEASE}"
+    errors: list[Exception] = []
+
+    def key(operation: str) -> str:
+        return str(step.key(f"{operation}-v{version}"))
+
+    async def move(operation: str) -> None:
+        await step.run(f"{operation}-v{version}", lambda: bank(operation, order, key(operation)), **PATIENT)
+
+    async def pay(account: str) -> None:
+        try:
+            await move(f"pay-{account}")
+        except Exception as error:
+            errors.append(error)
+        await finish.run(f"unlock-{account}", lambda: bank(f"unlock-{account}", order), **PATIENT)
+
+    try:
+        await move("debit")
+        await step.receive("approval")
+    except Exception as error:
+        errors.append(error)
+    else:
+        first = SERIAL % len(accounts)
+        payees = accounts[first:] + accounts[:first]
+        if parallel:
+            await asyncio.gather(*map(pay, payees))
+        else:
+            for account in payees:
+                await pay(account)
+
+    if errors:
+        await undo.run("refund", lambda: bank("refund", order, key("debit"), *(key(f"pay-{account}") for account in accounts)), **PATIENT)
+    for failure in errors:
+        if not isinstance(failure, hillock.StepFailed):
+            raise failure
+    return not errors
+
+
+if FORM == "facts":
+    app.register(split, version=VERSION)
+elif FORM == "markers":
+    app.register(split)
 app.run()

@@ -1,4 +1,4 @@
-"""Builds the payment service in three languages, with the libraries of this checkout or of release 0.5.0, and deploys it."""
+"""Builds the payment service in three languages, with the libraries of this checkout or of a release, and deploys it."""
 
 import compileall
 import os
@@ -14,13 +14,14 @@ from broker import Process
 
 HERE = pathlib.Path(__file__).resolve().parent
 LANGUAGES = ("python", "typescript", "go")
-RELEASED = "0181af9d"
+COMMITS = {"0.5.0": "0181af9d", "0.6.0": "6f82530a"}
+GO_FILES = {None: ("current.go", "facts.go"), "0.6.0": ("current.go", "markers.go"), "0.5.0": ("released.go", "markers.go")}
 Commands = dict[str, list[object]]
 
 
-def use_release() -> pathlib.Path:
-    """Switches the broker, the command and the libraries to version 0.5.0. Returns the folder with its Python package."""
-    found = subprocess.run([HERE.parent / "compat/release.sh", RELEASED], stdout=subprocess.PIPE, text=True, check=False)
+def use_release(commit: str) -> pathlib.Path:
+    """Switches the broker, the command and the libraries to a release. Returns the folder with its Python package."""
+    found = subprocess.run([HERE.parent / "compat/release.sh", commit], stdout=subprocess.PIPE, text=True, check=False)
     if found.returncode != 0:
         sys.exit(found.returncode)
     prefix = pathlib.Path(found.stdout.strip())
@@ -28,11 +29,11 @@ def use_release() -> pathlib.Path:
     broker.HILLOCK = prefix / "bin/hillock"
 
     # The sources stay in the cache, so that they are compiled only once.
-    sources = toolchains.CACHE / f"libraries-{RELEASED}"
+    sources = toolchains.CACHE / f"libraries-{commit}"
     with toolchains.locked(sources.name):
         if not (sources / "done").exists():
             sources.mkdir(exist_ok=True)
-            toolchains.run(["git", "archive", "-o", sources / "all.tar", RELEASED, "clientlib/node", "clientlib/go"], toolchains.ROOT)
+            toolchains.run(["git", "archive", "-o", sources / "all.tar", commit, "clientlib/node", "clientlib/go"], toolchains.ROOT)
             toolchains.run(["tar", "-xf", "all.tar"], sources)
             (sources / "done").touch()
     toolchains.NODE = sources / "clientlib/node"
@@ -40,8 +41,8 @@ def use_release() -> pathlib.Path:
     return prefix / "python"
 
 
-def build(scratch: pathlib.Path, languages: list[str], released: bool) -> Commands:
-    python = use_release() if released else toolchains.ROOT / "clientlib/python"
+def build(scratch: pathlib.Path, languages: list[str], released: str | None) -> Commands:
+    python = use_release(COMMITS[released]) if released else toolchains.ROOT / "clientlib/python"
     commands: Commands = {}
 
     if "python" in languages:
@@ -59,7 +60,7 @@ def build(scratch: pathlib.Path, languages: list[str], released: bool) -> Comman
     if "go" in languages:
         project = shutil.copytree(HERE / "go", scratch / "go")
         toolchains.make_go_project(project)
-        toolchains.go("build", "-o", "worker", "main.go", "released.go" if released else "current.go", folder=project)
+        toolchains.go("build", "-o", "worker", "main.go", "split.go", *GO_FILES[released], folder=project)
         commands["go"] = [project / "worker"]
     return commands
 
@@ -67,11 +68,11 @@ def build(scratch: pathlib.Path, languages: list[str], released: bool) -> Comman
 class Fleet:
     """One worker for each language, all of the same release."""
 
-    def __init__(self, commands: Commands, url: str, bank_port: int) -> None:
+    def __init__(self, commands: Commands, url: str, bank_port: int, release: str) -> None:
         self.commands = commands
         self.url = url
         self.bank_port = bank_port
-        self.release = "good"
+        self.release = release
         self.workers = {language: self.start(language) for language in commands}
 
     def start(self, language: str) -> Process:
@@ -87,13 +88,19 @@ class Fleet:
         self.workers[language].kill_group()
         self.workers[language] = self.start(language)
 
-    def deploy(self, release: str, how: signal.Signals) -> None:
-        """Two releases never overlap. Outside of strict mode, a faulty one may refund what a good one has just credited."""
+    def send(self, how: signal.Signals) -> None:
         self.check_alive()
         for worker in self.workers.values():
             worker.process.send_signal(how)
+
+    def wait_for_exit(self) -> None:
         for worker in self.workers.values():
             worker.end()
+
+    def deploy(self, release: str, how: signal.Signals) -> None:
+        """The two releases do not overlap. Outside of strict mode, a faulty one may refund what a good one has just credited."""
+        self.send(how)
+        self.wait_for_exit()
 
         self.release = release
         self.workers = {language: self.start(language) for language in self.commands}

@@ -22,6 +22,7 @@ type order struct {
 	Strict   bool     `json:"strict,omitempty"`
 	Marked   bool     `json:"marked,omitempty"`
 	ByChild  bool     `json:"by_child,omitempty"`
+	Parallel bool     `json:"parallel,omitempty"`
 	Hurry    string   `json:"hurry,omitempty"`
 	Accounts []string `json:"accounts,omitempty"`
 }
@@ -200,6 +201,7 @@ func main() {
 	payoutType.Handle(worker, payout, options)
 	transferType.Handle(worker, transfer, options)
 	payrollType.Handle(worker, payroll, options)
+	handleSplit(worker, options)
 	if err := worker.Run(ctx); err != nil {
 		log.Fatal(err)
 	}
