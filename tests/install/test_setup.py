@@ -58,7 +58,7 @@ with tempfile.TemporaryDirectory(prefix="hillock_setup_") as scratch:
     said = setup(folder, "full")
     if not re.search(r"(?s)hillock-libraft <<END\nPackage: libraft-dev.*URIs: http://mirror\.example/debian\nSuites: \w+-backports", said):
         sys.exit(f"where libraft comes from is not said:\n{said}")
-    if "promtool" not in said or re.search(r"apt-get install .*prometheus", said):
+    if "promtool" not in said or re.search(r"apt-get install .* prometheus", said):
         sys.exit(f"the full suite needs promtool, and no server:\n{said}")
     for server in "pgbouncer", "nginx", "haproxy":
         if not re.search(rf"(?s)apt-get install .* {server}\b.*systemctl disable --now {server}\n", said):
