@@ -353,7 +353,7 @@ static bool has_gone_past_cancellation(const struct step_fold *fold)
 	uint32_t cancelled_at = UINT32_MAX;
 	for (size_t i = 0; i < step_count(&fold->steps); i++) {
 		const struct step_summary *s = step_at(&fold->steps, i);
-		const bool is_exempt = s->is_compensation || s->kind == STEP_CLOSE || is_version_marker(fold, s);
+		const bool is_exempt = s->is_compensation || s->is_uncancellable || s->kind == STEP_CLOSE || is_version_marker(fold, s);
 		if (s->state == TASK_CANCELLED)
 			cancelled_at = MIN_OF(cancelled_at, s->last);
 		else if (s->first > cancelled_at && !is_exempt)

@@ -305,6 +305,6 @@ void flow_lease_ended(struct tasks *t, struct queue *q, const struct hot *h)
 	}
 	key_update(t, fq->all);
 	/* A borrower or a woken task may fit now, although the queue is still held. */
-	if ((fq->all->lenders > 0 && fq->all->concurrency > 0) || (fq->woken.first && woken_front(t, fq)))
+	if ((fq->all->lenders > 0 && fq->all->concurrency > 0) || woken_any(t, fq))
 		flow_wake(t, fq, TASKS_ANY_SLOT);
 }

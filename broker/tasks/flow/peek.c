@@ -469,7 +469,7 @@ static bool peek_with_tokens(struct tasks *t, struct queue *q, const uint64_t *s
 bool flow_peek(struct tasks *t, struct queue *q, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
 	       struct ready_run *out)
 {
-	const bool has_woken = q->flow->woken.first && woken_front(t, q->flow);
+	const bool has_woken = woken_any(t, q->flow);
 	words = slots ? MIN_OF(words, q->slot_words) : q->slot_words;
 	if (!peek_with_tokens(t, q, slots, words, most, terms, out)) {
 		if (!has_woken || gave_up(terms))

@@ -176,6 +176,8 @@ void flow_queue_free(struct tasks *t, struct queue *q)
 	map64_free(&fq->keys, &t->memory);
 	chain_leave(&fq->outdated);
 	fifo_free(t, &fq->woken);
+	for (uint32_t i = 0; i < WOKEN_BINS; i++)
+		fifo_free(t, &fq->woken_bins[i].tasks);
 	flow_lanes_free(t, fq);
 	levels_free(t, fq);
 	exceptions_free(t, fq);

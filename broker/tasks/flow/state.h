@@ -187,6 +187,8 @@ struct exception {
 	uint8_t pattern[];
 };
 
+enum { WOKEN_BINS = 8 };
+
 struct flow_queue {
 	struct queue *queue;
 	uint32_t id;
@@ -215,6 +217,7 @@ struct flow_queue {
 	uint32_t borrowing_keys, open_lanes; /* the first as of the last borrower's start */
 	struct scarcity scarcity;
 	struct fifo woken;             /* see woken.c */
+	struct woken_bin { struct fifo tasks; uint64_t bin; uint32_t slot; } woken_bins[WOKEN_BINS];
 	/* The next task costs more than the queue's bucket has. Only higher priorities may pass it, or it could wait for ever. */
 	uint32_t saving_cost, saving_priority;
 	uint32_t last_cost;            /* of the task that entered last: an estimate for the scaling signal */
@@ -294,10 +297,10 @@ static inline uint32_t key_room(const struct flow_key *key, uint32_t lent)
 
 /* ---- woken.c ---- */
 
-struct hot *woken_front(struct tasks *t, struct flow_queue *fq); /* drops those that have left; NULL: there is none */
+bool woken_any(struct tasks *t, struct flow_queue *fq);           /* drops those that have left */
 void woken_place_free(struct tasks *t, struct flow_key *key);     /* brings one task back from the key's list */
 /* One that may start, or NULL. */
-struct hot *woken_next(struct tasks *t, struct flow_queue *fq, const struct peek_filter *filter, const uint64_t *slots, uint32_t words);
+struct hot *woken_next(struct tasks *t, struct flow_queue *fq, struct peek_filter *filter, const uint64_t *slots, uint32_t words);
 
 /* ---- waiting.c ---- */
 

@@ -6,7 +6,7 @@
  *  2. A hand-back neither sets nor clears a cut-off. Any other suspension clears it, and any other end sets it.
  *  3. For markers, a delivery that has left every attempt stored, or has not read the journal, is like a hand-back. For a cancellation it
  *     is not, so that the same steps run as in version 0.6.0.
- *  4. A pass serves the first delivery that begins to read the journal after it was given. */
+ *  4. A pass serves the first delivery that begins to read the journal after it was given, unless the task suspends or ends before. */
 #include "journal.h"
 
 #include "broker/tasks/start/start.h"
@@ -80,7 +80,7 @@ void steps_delivery_is_orderly(struct tasks *t, uint64_t task)
 	j->rests = false;
 }
 
-void delivery_ended(const struct tasks *t, const struct hot *h, struct journal *j)
+void delivery_ended(struct tasks *t, const struct hot *h, struct journal *j)
 {
 	const bool is_handed_back = h->suspended && journal_wait(j, STEP_NONE).data;
 	const bool clears = h->suspended && !is_handed_back;
@@ -90,10 +90,12 @@ void delivery_ended(const struct tasks *t, const struct hot *h, struct journal *
 	j->rests_for_markers = t->begun && (clears || (keeps_for_markers && j->rests_for_markers));
 	j->first_reader = 0;
 
-	if (clears)
+	if (clears) {
 		j->hand_backs = 0;
-	else if (is_handed_back && j->hand_backs < HAND_BACKS_MAX)
+		steps_set_pass(t, h->task, span_of(NULL, 0));
+	} else if (is_handed_back && t->begun && j->hand_backs < HAND_BACKS_MAX) {
 		j->hand_backs++;
+	}
 }
 
 /* ---- hand-backs ---- */

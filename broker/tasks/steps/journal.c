@@ -270,6 +270,7 @@ void steps_ended(struct tasks *t, struct hot *h, const struct settlement *s)
 	struct journal *j = journal_of(t, h->task);
 	watch_failing(t, h, j, false);
 	compensation_ended(j, s);
+	steps_set_pass(t, h->task, span_of(NULL, 0));
 	j->stop = STOP_UNREAD;
 }
 

@@ -192,7 +192,7 @@ void compensation_inherit(struct tasks *t, const struct hot *child); /* call it 
 /* ---- deliveries.c ---- */
 
 /* A delivery has ended, and the task stays open. Call it once hot.suspended and the lines of the suspension are set. */
-void delivery_ended(const struct tasks *t, const struct hot *h, struct journal *j);
+void delivery_ended(struct tasks *t, const struct hot *h, struct journal *j);
 
 /* ---- versions.c ---- */
 

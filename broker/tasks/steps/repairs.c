@@ -352,6 +352,9 @@ static enum err redrive(struct tasks *t, uint64_t task, bool is_forced)
 	if (is_forced) {
 		journal_mark(t, j);
 		j->parts[j->n.part_count - 1].code = STEP_FLAG_FORCED; /* the Redrive that has just been added */
+
+		/* An uncertain step no longer counts as unreached, so only the cut-off keeps a new marker from running it under another name. */
+		j->rests_for_markers = false;
 	}
 	return ERR_OK;
 }

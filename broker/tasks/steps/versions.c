@@ -20,6 +20,12 @@ void journal_set_code_version(struct tasks *t, const struct hot *h, struct journ
 	journal_splice(t, j, LIST_VERSION, 0, j->has_code_version ? sizeof stored : 0, span_of(&stored, sizeof stored));
 	j->has_code_version = true;
 	queue_note_code_version(t, h);
+
+	/* Its lease has ended before this record was applied, so it may wait among the tasks of its former version, and hide them. */
+	if (t->begun && h->place == PLACE_RETURNED) {
+		tasks_rejoin_passed(t, class_queue(h->class));
+		view_ready_hook(t, class_queue(h->class), TASKS_ANY_SLOT);
+	}
 }
 
 void queue_note_code_version(struct tasks *t, const struct hot *h)

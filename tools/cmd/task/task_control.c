@@ -213,7 +213,7 @@ const struct command task_retry_command = {
 	"open task has its unique key.\n"
 	"--pass is for a task that has stopped with the reason step_unreached, or that waits for newer code. Give the step that its error or "
 	"hillock task why names. The next delivery then only warns of the finished steps that it does not reach, so check first that none of "
-	"them was renamed. --pass never passes a refund or ends a cancellation. After a restart of the broker, give it again.\n"
+	"them was renamed. Without --force, it neither passes a refund nor ends a cancellation. After a restart of the broker, give it again.\n"
 	"A task with steps that has failed during its cancellation stays cancelled, and goes on to its refund. --force and --from end the "
 	"cancellation. So does the retry after the reason cancelled_after_failure, which runs all remaining steps. So retry in bulk "
 	"with hillock dlq redrive, which leaves such tasks alone. With several IDs or -, this command warns of each, and retries it.\n"
