@@ -77,7 +77,7 @@ func (t TestTask[Out]) Retry(fromStep string) {
 
 // Force is a plain Retry with the option force.
 func (t TestTask[Out]) Force() {
-	t.task.cancelled = false
+	t.task.cancelled, t.task.cutOffForMarkers = false, true
 	t.Retry("")
 	t.task.entries[len(t.task.entries)-1].Flags = wire.StepFlagForced
 }

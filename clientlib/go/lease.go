@@ -274,6 +274,7 @@ func (l *leases) sendServe() {
 	l.registrations = slices.DeleteFunc(l.registrations, func(r *registration) bool {
 		return r.handler.w.leaving && r.handler.w.calls == 0 && (r.left || !r.accepted || r.entry.ByQueue)
 	})
+	l.shareQueues()
 	l.changed, l.declared = false, append([]*registration{}, l.registrations...)
 	for _, w := range l.workers {
 		w.withdrawing = w.leaving
@@ -301,6 +302,34 @@ func (l *leases) sendServe() {
 		}
 	}
 	c.send(wire.FrameKindServe, number, &m)
+}
+
+// shareQueues gives each version a registration in each shared queue, because a submitter can choose any queue.
+func (l *leases) shareQueues() {
+	type versionInQueue struct {
+		queue   string
+		version uint32
+	}
+	open := slices.DeleteFunc(slices.Clone(l.registrations), func(r *registration) bool { return r.handler.w.leaving })
+	shared := slices.DeleteFunc(slices.Clone(open), func(r *registration) bool { return !r.routes })
+	served := map[versionInQueue]bool{}
+	for _, r := range shared {
+		served[versionInQueue{r.entry.Service, r.handler.version}] = true
+	}
+
+	for _, r := range shared {
+		for _, own := range open {
+			key := versionInQueue{r.entry.Service, own.handler.version}
+			if own.entry.ByQueue || own.entry.Service == key.queue || served[key] {
+				continue
+			}
+			served[key] = true
+
+			added := &registration{handler: own.handler, entry: own.entry, routes: true}
+			added.entry.ID, added.entry.Service, added.entry.ByQueue = l.c.nextNumber(), key.queue, true
+			l.registrations = append(l.registrations, added)
+		}
+	}
 }
 
 // typesOf returns the types that a shared queue's registration takes. The first one for a queue also takes those of the handlers that

@@ -118,6 +118,7 @@ type handler struct {
 	takesBlob    bool // its input type is Blob
 	autoPrefetch bool // see prefetch.go
 	version      uint32
+	longWaits    longWaits
 
 	concurrency, size, window int // size is that of a batch, or 1
 	maxAttempts               int // for tasks without their own; 0 leaves it to the broker

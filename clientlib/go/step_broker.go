@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	stepValueMax          = 512 << 10   // a larger value or message must be a blob
-	uncountedHandBacksMax = 5           // a broker before version 0.7.0 does not count them, so deliveries stand in
-	noteTimeout           = time.Second // for a request that is not worth a failure
+	stepValueMax = 512 << 10   // a larger value or message must be a blob
+	noteTimeout  = time.Second // for a request that is not worth a failure
 )
 
 // persist repeats an operation that is safe to repeat, until it succeeds, fails for good, or ctx ends.
@@ -106,7 +105,7 @@ func (b *brokerJournal) read(cursor uint64) (page journalPage, err error) {
 		handBacks: int(reply.HandBacks), passStep: reply.PassStep}
 	if !b.hasSteps4() {
 		page.delivery.cutOffForMarkers = reply.CutOff
-		page.delivery.handBacks = min(b.job.Attempt()-1, uncountedHandBacksMax)
+		page.delivery.handBacks = b.job.Attempt() - 1 // that broker does not count them
 	}
 	return page, nil
 }

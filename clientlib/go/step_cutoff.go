@@ -11,11 +11,18 @@ import "context"
 type cutOff struct {
 	mayBeCutOff  bool // the broker has said so, and no attempt of this delivery has ended
 	hadCancelled bool // earlier deliveries have left a Cancelled outcome
+
+	hasEndedAttempt bool
 }
 
 // awaitOwedAttempt decides whether a step that has just been called is owed an attempt.
 func (s *steps) awaitOwedAttempt(ctx context.Context, state *stepState) error {
-	if !s.mayBeCutOff || !state.hasAttempts() || state.deadline.After(s.now()) {
+	if !state.hasAttempts() || state.deadline.After(s.now()) {
+		return nil
+	}
+
+	state.keepsCutOff = s.delivery.cutOffForMarkers && !s.hasEndedAttempt
+	if !s.mayBeCutOff {
 		return nil
 	}
 
@@ -33,4 +40,5 @@ func (s *steps) awaitOwedAttempt(ctx context.Context, state *stepState) error {
 
 func (s *steps) noteAttemptEnded(state *stepState) {
 	s.mayBeCutOff, state.owed = false, false
+	s.hasEndedAttempt, state.keepsCutOff = true, false
 }

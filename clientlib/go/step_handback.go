@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"hillock.invalid/hillock/internal/wire"
@@ -14,7 +15,31 @@ import (
 const (
 	handBackDelay    = 500 * time.Millisecond // it doubles with each hand-back in a row, and so does the patience before it
 	handBackDelayMax = time.Hour
+
+	uncountedDelayMax = 16 * time.Second // at a broker before version 0.7.0, where ordinary deliveries count as hand-backs
+	pauseFactor       = 4
 )
+
+// longWaits keeps the tasks that wait for newer code from filling the slots of a handler. After a long wait in vain, it has none for
+// pauseFactor times as long.
+type longWaits struct {
+	mu        sync.Mutex
+	pauseEnds time.Time
+}
+
+func (w *longWaits) areAllowed() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !time.Now().Before(w.pauseEnds)
+}
+
+func (w *longWaits) pauseAfter(waited time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if end := time.Now().Add(pauseFactor * waited); end.After(w.pauseEnds) {
+		w.pauseEnds = end
+	}
+}
 
 // newerCode is the part of steps that belongs to this file.
 type newerCode struct {
@@ -23,6 +48,11 @@ type newerCode struct {
 	reachedBegan int     // the latest position at which a reached step of an earlier delivery began, or 0
 	workBegan    int     // the same for all Runs and Children that a replay must reach
 	isHandedBack bool
+
+	hasOverlap  bool      // two steps have been active at once
+	fitsMarkers bool      // the unasked markers may be those of this code, so they hold up no step
+	heldSince   time.Time // when the first step began to wait for a marker
+	mayWaitLong bool      // decided at that time
 }
 
 // listMarkers follows listUnreached.
@@ -59,7 +89,15 @@ func (s *steps) reachMarker(name string) {
 func (s *steps) newerThan() int { return max(s.firstUnasked, s.reachedBegan) }
 
 // isOfNewerCode needs no search. A reached step raises newerThan to its own position, so the last Run or Child beyond that is unreached.
-func (s *steps) isOfNewerCode() bool { return s.workBegan > s.newerThan() && !s.mayPass() }
+func (s *steps) isOfNewerCode() bool {
+	return s.workBegan > s.newerThan() && !s.fitsMarkers && !s.mayPass()
+}
+
+// mayBeReordered reports whether the marker may be in a branch of this code, behind a lock that a held step keeps.
+func (s *steps) mayBeReordered() bool {
+	first := s.missing.all[s.missing.all.first()]
+	return first < s.firstUnasked || (s.hasOverlap && first < s.reachedBegan)
+}
 
 // awaitMarkers returns nil when a step without an entry may start or be cancelled.
 func (s *steps) awaitMarkers(ctx context.Context, state *stepState) error {
@@ -68,12 +106,18 @@ func (s *steps) awaitMarkers(ctx context.Context, state *stepState) error {
 			return s.interrupted(ctx, state)
 		}
 		state.doomed = s.mustCancel(state) // decided now, because other branches get their cancellations meanwhile
+		if s.heldSince.IsZero() {
+			s.heldSince, s.mayWaitLong = time.Now(), s.client == nil || s.job.from.handler.longWaits.areAllowed()
+		}
 
 		call := &heldCall{turn: turnOfHandBack, position: math.MaxInt}
 		if err := s.hold(ctx, state.name, call); err != nil {
 			return err
 		}
-		if call.isDue && s.isOfNewerCode() {
+		if !call.isDue || !s.isOfNewerCode() {
+			continue
+		}
+		if s.fitsMarkers = s.mayBeReordered() && !s.workerIsStopping(); !s.fitsMarkers {
 			s.handBack()
 			return s.refused
 		}
@@ -88,10 +132,18 @@ func (s *steps) patienceForMarker() time.Duration {
 	switch {
 	case s.workerIsStopping():
 		return 0
-	case s.holds > 0:
+	case s.holds > 0 && s.waitsLong():
 		return s.patienceLimit(holdBeforeStop)
+	case s.holds > 0:
+		return s.patienceLimit(patienceMax)
+	case s.waitsLong():
+		return s.patienceLimit(min(patienceMin*s.handBackGrowth(), holdBeforeStop))
 	}
-	return s.patienceLimit(min(patienceMin*s.handBackGrowth(), holdBeforeStop))
+	return s.patienceLimit(patienceMin)
+}
+
+func (s *steps) waitsLong() bool {
+	return s.mayWaitLong && (s.holds > 0 || s.delivery.handBacks > 0) && !s.mayBeReordered()
 }
 
 // handBack suspends the task. Its lines of no kind make the broker keep a cut-off.
@@ -103,7 +155,15 @@ func (s *steps) handBack() {
 		}
 	}
 
-	delay := toMilliseconds(min(handBackDelay*s.handBackGrowth(), handBackDelayMax))
+	if s.client != nil && s.waitsLong() {
+		s.job.from.handler.longWaits.pauseAfter(min(time.Since(s.heldSince), s.patienceForMarker()))
+	}
+
+	delayMax := handBackDelayMax
+	if !s.journal.hasSteps4() {
+		delayMax = uncountedDelayMax
+	}
+	delay := toMilliseconds(min(handBackDelay*s.handBackGrowth(), delayMax))
 	if s.client == nil && patienceMin*s.handBackGrowth() >= patienceMax { // a TestWorker would skip the delays for ever
 		delay = wire.NoDeadline
 	}

@@ -43,7 +43,7 @@ func (s *steps) mustPause(state *stepState) bool {
 	roundIsEnding := s.continuing && !s.cancelling
 	isInstant := state.kind == wire.StepKindClose || state.kind == wire.StepKindContinue
 	completesMarker := state.followsMarker && state.began == 0 // the next worker may have older code, which must find this step
-	return roundIsEnding || (s.handingOver && !isInstant && !state.owed && !completesMarker)
+	return roundIsEnding || (s.handingOver && !isInstant && !state.owed && !state.keepsCutOff && !completesMarker)
 }
 
 // pause releases s.mu for as long as mustPause holds.

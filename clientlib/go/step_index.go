@@ -39,6 +39,7 @@ type stepState struct {
 	followsMarker bool // it is the first Run or Child after a version marker that is true
 	asked         bool // it is a version marker, and the handler has got its answer
 	owed          bool // it may have been cut off, and has had no attempt since
+	keepsCutOff   bool // the same as markers see it; that keeps it from a hand-over, but not from a cancellation
 	spared        bool // the cancellation has been found not to end it
 	doomed        bool // the cancellation has been found to end it, while it was waiting for a marker
 

@@ -14,6 +14,9 @@ import (
 // A marker is stored as a Run with this prefix. Code may drop a marker, so it never counts as unreached.
 const markerPrefix = "patched:"
 
+// Each listing is an entry, so a loop with a marker for each item would fill the journal sooner.
+const listingMarkersMax = 16
+
 func isMarker(name string) bool { return strings.HasPrefix(name, markerPrefix) }
 
 // Patched is a version marker for a change in a handler with steps. It is false in a run that the old code has taken past this point, and
@@ -53,7 +56,10 @@ func Patched(ctx context.Context, job *Job, change string) (bool, error) {
 		return false, s.misuse(name, "it is stored, but is no version marker; %s", guardAdvice)
 	}
 
-	s.isAfterTrueMarker = s.isAfterTrueMarker || (value == "true" && !state.asked)
+	if value == "true" && !state.asked {
+		s.trueMarkers++
+		s.isAfterTrueMarker = s.isAfterTrueMarker || s.trueMarkers <= listingMarkersMax
+	}
 	state.asked = true
 	return value == "true", nil
 }

@@ -224,6 +224,7 @@ func (s *steps) enter(name string) error {
 		return err
 	}
 	s.active++
+	s.hasOverlap = s.hasOverlap || s.active > 1
 	return nil
 }
 

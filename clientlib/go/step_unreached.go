@@ -55,6 +55,7 @@ type changedCode struct {
 	hasStoredStep bool // this one has added an entry other than a version marker
 
 	isAfterTrueMarker bool // a version marker was true, and no Run or Child has been called since
+	trueMarkers       int  // that the handler has asked for
 
 	dueWarning struct { // of the first step that has started without its warning
 		starting string
@@ -253,7 +254,7 @@ func (s *steps) awaitUnreachedOnce(ctx context.Context, state *stepState) error 
 	if (s.strict && !s.mayPass()) || s.passesCompensation(state) {
 		call.turn = turnOfStop
 	}
-	if !state.owed { // the broker would forget the cut-off at a hand-over
+	if !state.owed && !state.keepsCutOff { // the broker would forget the cut-off at a hand-over
 		call.stopping = s.stopping
 	}
 	if err := s.hold(ctx, state.name, call); err != nil || !call.isDue || !s.isBlocked(state) {

@@ -184,6 +184,8 @@ void mock_steps_redriven(struct mock *m, struct mock_task *t)
 	if (j->cancelled)
 		mock_journal_append(m, j, (struct step){ .e.kind = STEP_CANCEL });
 	j->cancelled_again = j->cancelled;
+	if (j->redrive_flags & STEP_FLAG_FORCED) /* markers then see a cut-off, even after an orderly end */
+		j->marker_reader = t->attempt;
 	j->redrive_flags = 0;
 	j->retry_ends_cancellation = false;
 }

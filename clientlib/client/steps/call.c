@@ -173,7 +173,7 @@ bool call_may_start(const struct step_call *call, int *code)
 	/* The next worker may have older code, so a version marker must not be the last entry. */
 	const bool completes_marker = call->step->follows_marker && call->step->history.kind == STEP_NONE;
 	if (replay_must_hand_over(call->replay) && !completes_marker) {
-		call->replay->releases = call->step->may_be_cut_off;
+		call->replay->releases = call->step->may_be_cut_off || call->replay->cut_off_for_markers;
 		*code = replay_hand_over(call->replay, "the worker is stopping");
 		return false;
 	}

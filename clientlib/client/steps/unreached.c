@@ -98,7 +98,10 @@ int unreached_check_markers(struct replay *r)
 	struct unreached *u = &r->unreached;
 	const struct journal_step *marker = u->fits_markers ? NULL : first_unasked_marker(&r->journal);
 	const struct journal_step *newer = marker ? first_after(r, UNREACHED_WORK, MAX_OF(marker->history.first, u->reached_began)) : NULL;
-	if (newer && !takes_pass(r))
+
+	/* With an unreached step in front of the marker, the same code may only have come here in another order. */
+	const bool is_newer = newer && began_at(unreached_first(r, UNREACHED_ANY)) > marker->history.first;
+	if (is_newer && !takes_pass(r))
 		return replay_hand_back(r, newer->name, marker->name);
 
 	u->fits_markers = true; /* further calls can only reach more */

@@ -18,6 +18,7 @@ struct unreached {
 	bool fits_markers;  /* the journal cannot be that of newer code, or an operator has said to go on */
 	bool is_after_true; /* a marker was true, and no Run or Child has been called since */
 	uint8_t hand_backs; /* as in the reply */
+	uint32_t true_markers; /* that the handler has asked for */
 	const struct journal_step *pass; /* the step that an operator lets this delivery pass, or NULL */
 	uint32_t reached_began; /* the latest position at which a reached step of an earlier delivery began */
 	uint32_t calls; /* of steps, so far */

@@ -23,6 +23,8 @@ int hlk_step_version(struct hlk_task *task, uint32_t *version_out)
 
 /* ---- version markers ---- */
 
+enum { LISTING_MARKERS_MAX = 16 }; /* each listing is an entry, so a loop with a marker for each item would fill the journal sooner */
+
 static bool is_old_run(const struct replay *r, const struct journal_step *marker)
 {
 	/* The new path could repeat a dropped Run under another key. If the run was on that path, it is the old one that could. */
@@ -62,7 +64,8 @@ int hlk_step_patched(struct hlk_task *task, const char *name, bool *patched_out)
 		code = marker_store(r, marker);
 
 	*patched_out = code == HLK_OK && step_is_true_marker(marker);
-	r->unreached.is_after_true |= *patched_out && !marker->is_asked;
+	if (*patched_out && !marker->is_asked)
+		r->unreached.is_after_true |= ++r->unreached.true_markers <= LISTING_MARKERS_MAX;
 	marker->is_asked = true;
 	return code;
 }

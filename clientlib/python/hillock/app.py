@@ -230,6 +230,7 @@ class App:
             for function, how in list(self._functions.values()):
                 if not function._served:  # registered while the start was waiting for the broker
                     await self._change(function, function, how)
+            await self._share_queues(client, timeout)
             await _descriptions.store(client, {function.service: {**how["params"], **function._details()}
                                                for function, how in self._functions.values()})
             await self._periodic.reconcile(client)
@@ -260,6 +261,10 @@ class App:
         if function._provision:
             client._live.follow_reservations(entry.declared["id"], function._provision.reserve)
 
+    async def _share_queues(self, client: Client, timeout: float | None) -> None:
+        hows = {function.service: how for function, how in self._functions.values()}
+        await _declared.serve_queues_for_all_versions(client, self._entries, hows, timeout)
+
     async def _change(self, old: Function[..., Any, Any] | None, new: Function[..., Any, Any], how: dict[str, Any]) -> None:
         """Serves a function that was registered after the start. Running work of the one that it replaces gets the grace."""
         async def change() -> None:
@@ -267,6 +272,7 @@ class App:
                 client, loop = self._entries[0][0], self._entries[0][1].loop
                 self._withdraw(old)
                 await self._offer(client, loop, new, how, None)
+                await self._share_queues(client, None)
                 await _descriptions.store(client, {new.service: {**how["params"], **new._details()}})
         while self._changing and not self._changing.done():
             await asyncio.wait([self._changing])

@@ -21,6 +21,8 @@ export interface Step {
   endsAsCancelled?: boolean;
   /** An earlier delivery may have been running it, and this one has not tried it yet. */
   mayBeCutOff?: boolean;
+  /** The same as version markers see it. That keeps the step from a hand-over, but not from a cancellation. */
+  keepsCutOff?: boolean;
   /** Before that attempt, the other branches have had the time to reach their own steps. */
   hasLetOthersCatchUp?: boolean;
   /**

@@ -12,8 +12,6 @@ export interface StepHost extends JournalStore, SchedulerHost {
   readonly hasSteps2: boolean;
   /** The broker stores which steps are compensation, as version 0.6.0 does. */
   readonly storesMarks: boolean;
-  /** The broker knows what version 0.7.0 has added to steps. */
-  readonly hasSteps4: boolean;
   /** The delivery only checks the handler against a saved journal, so no step may do its work. */
   readonly isDryRun?: boolean;
   /** The handler is a generator, and has yielded an item in this delivery or an earlier one. */

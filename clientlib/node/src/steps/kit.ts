@@ -48,7 +48,7 @@ export interface TestTask<Output = unknown> {
   /** With `force`, the task may go on without reaching its compensation. Unlike a broker, the tester refuses no repair for lack of it. */
   retry(options: { fromStep?: string; force?: boolean }): void;
   /** With `pass`, it does what `--pass` does, also for a task that waits for newer code. A retry without it only wakes such a task. */
-  retry(options: { pass?: string; force?: boolean }): void;
+  retry(options: { fromStep?: string; pass?: string; force?: boolean }): void;
   /**
    * Does what `hillock task rerun` does to a task that has ended, with this input.
    * Unless the task has succeeded, its parent counts the new task as the same child.
@@ -174,6 +174,7 @@ class MemoryTask implements TestTask {
       this.journal.reset(options.fromStep);
     }
     this.journal.arrive(entryOf(StepKind.Redrive, "", TaskState.Done, { flags: options.force ? StepFlag.Forced : 0 }));
+    if (options.force) this.journal.cutOffForMarkers = this.journal.begun; // even after an orderly end
 
     const hasFinishedCancellation = this.outcome.cancelled || blameOf(this.outcome.error)?.reason === "cancelled_after_failure";
     if (hasFinishedCancellation || options.force || options.fromStep !== undefined) this.#cancelled = false;

@@ -6,6 +6,9 @@ import type { Replay } from "./replay.js";
 import { Turn } from "./scheduler.js";
 import { GUARD_ADVICE, MARKER_PREFIX } from "./unreached.js";
 
+/** Each listing is an entry, so a loop with a marker for each item would fill the journal sooner. */
+const LISTING_MARKERS_MAX = 16;
+
 /** A run is old if it has steps behind this point. Those of other branches are reached by themselves, if they get the time. */
 async function isNewRun({ journal, scheduler, unreached }: Replay, marker: string): Promise<boolean> {
   // The old code may have been in the middle of the old step, which leaves no entry.
@@ -41,6 +44,7 @@ async function answer(replay: Replay, name: string): Promise<boolean> {
 /** @internal */
 export class Markers {
   readonly #answers = new Map<string, Promise<boolean>>();
+  #trueAnswers = 0;
 
   constructor(private readonly replay: Replay) {}
 
@@ -56,7 +60,7 @@ export class Markers {
     const pending = replay.scheduler.track(async () => {
       replay.checked("step.patched", () => checkName("the name of a change", change));
       const isNew = await answer(replay, name);
-      replay.isAfterTrueMarker ||= isNew;
+      if (isNew && ++this.#trueAnswers <= LISTING_MARKERS_MAX) replay.isAfterTrueMarker = true;
       return isNew;
     });
 

@@ -64,6 +64,7 @@ export class Replay {
   readonly #flags = new Map<string, number>();
   /** The attempts that have started, and whose outcome is not durable. */
   #unstoredAttempts = 0;
+  #hasEndedAttempt = false;
   #loading: Promise<void> | undefined;
   /** The steps of earlier deliveries that this one may not have reached yet, the oldest last. */
   #expected: { name: string; began: number }[] | undefined;
@@ -80,6 +81,7 @@ export class Replay {
       missesBranch: (before) => this.#missesBranch(before),
       missesStep: () => this.unreached.first !== undefined,
       handBacks: () => this.journal.delivery?.handBacks ?? 0,
+      mayBeReordered: () => this.#mayBeReordered,
       closing: () => this.#giveDueWarning(),
     });
   }
@@ -177,6 +179,7 @@ export class Replay {
         if (stored !== kind) throw this.misuse(`step "${name}" was a ${kindName(stored)} and is now a ${kindName(kind)}; ${GUARD_ADVICE}`);
 
         step.mayBeCutOff = this.cancellation.mayBeCutOff(step);
+        step.keepsCutOff = hasAttempts(kind) && !this.#hasEndedAttempt && this.journal.delivery?.cutOffForMarkers === true;
         return await work(step);
       } catch (error) {
         return await this.raise(error, name);
@@ -273,7 +276,14 @@ export class Replay {
     this.cancellation.ends(step); // decided now, because other branches get their cancellations meanwhile
 
     const isMyTurn = await this.scheduler.holdBack({ turn: Turn.HandBack, position: Infinity, owesAttempt: true });
-    if (isMyTurn && !this.scheduler.closed && this.unreached.isOfNewerCode) this.scheduler.handBack(...this.unreached.newerCode);
+    if (!isMyTurn || this.scheduler.closed || !this.unreached.isOfNewerCode) return;
+
+    if (this.#mayBeReordered && !this.host.stopping) this.unreached.fitsMarkers = true;
+    else this.scheduler.handBack(...this.unreached.newerCode);
+  }
+
+  get #mayBeReordered(): boolean {
+    return this.unreached.mayBeReordered(this.scheduler.hasOverlap);
   }
 
   /** False for a step that only goes on waiting. */
@@ -293,7 +303,7 @@ export class Replay {
   /** Gives the other branches the time to reach the stored steps that must precede this one. */
   async #awaitUnreached(step: Step, consequence: Consequence): Promise<void> {
     const { host, scheduler, unreached } = this;
-    const owesAttempt = step.mayBeCutOff;
+    const owesAttempt = step.mayBeCutOff || step.keepsCutOff;
     if (host.stopping && !owesAttempt) return scheduler.defer();
 
     const turn = consequence === "stop" ? Turn.Stop : Turn.Warning;
@@ -348,7 +358,7 @@ export class Replay {
     const completesMarker = isNew && step.followsMarker === true;
 
     // After a hand-over, the broker would no longer report the cut-off.
-    if (this.host.stopping && !step.mayBeCutOff && !completesMarker) return this.scheduler.defer();
+    if (this.host.stopping && !step.mayBeCutOff && !step.keepsCutOff && !completesMarker) return this.scheduler.defer();
 
     // A compensation must be in the journal even if the worker dies during its first attempt.
     // A cluster must refuse an uncancellable step before it has its effect.
@@ -363,13 +373,14 @@ export class Replay {
       return this.scheduler.holdBack({ turn: Turn.CutOffAttempt, position: Infinity, owesAttempt: true });
     }
 
-    step.mayBeCutOff = false;
+    step.mayBeCutOff = step.keepsCutOff = false;
     if (kind === StepKind.Run && !this.history.steps.has(name)) this.#unlisted.push(name);
 
     this.#unstoredAttempts++;
     const attempt = start();
     const forget = (): void => {
       this.#attempts.delete(attempt);
+      this.#hasEndedAttempt = true;
       this.cancellation.attemptEnded();
     };
     this.#attempts.add(attempt);

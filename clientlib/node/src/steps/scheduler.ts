@@ -26,6 +26,10 @@ const RECHECK_MAX_MS = 86_400_000;
 /** The delay after a hand-back. It doubles with each in a row, and so does the patience before it. */
 const HAND_BACK_MS = 500;
 const HAND_BACK_MAX_MS = 3_600_000;
+/** At a broker before version 0.7.0, where ordinary deliveries count as hand-backs. */
+const UNCOUNTED_HAND_BACK_MAX_MS = 16_000;
+/** After a long wait in vain, a handler has none for so many times as long, so that its other tasks get its slots. */
+const PAUSE_FACTOR = 4;
 const LATE_TASKS_MAX = 10_000;
 
 /** The step that a branch was late for, and the milliseconds that the branch took. */
@@ -47,6 +51,10 @@ export interface SchedulerHost {
   readonly lateTasks: Map<string, LateBranch>;
   /** The worker is stopping, and another one should go on with the task. */
   readonly stopping: boolean;
+  /** The broker knows what version 0.7.0 has added to steps. */
+  readonly hasSteps4: boolean;
+  /** Shared by the deliveries of a handler. Until this time, none waits for longer than usual before a hand-back. */
+  readonly longWaits?: { pauseEnds: number };
   now(): number;
   suspend(suspension: Suspension): void;
   /** Ends the suspension, which this step has missed. */
@@ -82,6 +90,8 @@ export interface JournalView {
   missesStep(): boolean;
   /** The deliveries in a row that have handed the task back. */
   handBacks?(): number;
+  /** True if the steps that wait for a marker go on after the usual patience. */
+  mayBeReordered?(): boolean;
   /** No further step can start, and the task is not reported yet. It may be called more than once. */
   closing?(): void;
 }
@@ -115,6 +125,11 @@ export class Scheduler {
   /** The steps that are in progress and do not wait. */
   busy = 0;
   closed = false;
+  /** Two steps have been in progress at once. */
+  hasOverlap = false;
+  /** Before a hand-back. It is decided when the first step waits for a marker. */
+  #mayWaitLong: boolean | undefined;
+  #waitsLongSince: number | undefined;
   #handlerEnded = false;
   #hasParked = false;
   /** Each wait has a function that ends it, and one that cancels its timer. */
@@ -179,6 +194,7 @@ export class Scheduler {
         this.#stalledSince = undefined;
         this.#leave();
       };
+      this.hasOverlap ||= this.busy + this.#waits.size + this.#held.length > 0;
       this.busy++;
       this.#stalledSince = undefined;
       step().then(end(resolve), end(reject));
@@ -250,8 +266,15 @@ export class Scheduler {
   handBack(step: string, marker: string): void {
     const growth = this.#handBackGrowth;
     const kitGivesUp = this.host.shortWait === 0 && PATIENCE_MS * growth >= PATIENCE_MAX_MS; // it would skip the pauses for ever
-    const delay = kitGivesUp ? Infinity : Math.min(HAND_BACK_MS * growth, HAND_BACK_MAX_MS);
+    const delayMax = this.host.hasSteps4 ? HAND_BACK_MAX_MS : UNCOUNTED_HAND_BACK_MAX_MS;
+    const delay = kitGivesUp ? Infinity : Math.min(HAND_BACK_MS * growth, delayMax);
     const waits = [step, marker].map((name) => ({ kind: StepKind.None, name }));
+
+    const { longWaits } = this.host;
+    const now = performance.now();
+    if (longWaits && this.#waitsLongSince !== undefined) {
+      longWaits.pauseEnds = Math.max(longWaits.pauseEnds, now + PAUSE_FACTOR * (now - this.#waitsLongSince));
+    }
 
     this.close();
     this.host.suspend({ delay, arrivals: this.journal.arrivals(), children: 0, waits });
@@ -353,16 +376,23 @@ export class Scheduler {
     return 2 ** (this.journal.handBacks?.() ?? 0);
   }
 
-  get #patienceForMarker(): number {
+  #patienceForMarker(): number {
     if (this.host.stopping) return 0;
-    return Math.min(this.#holds > 0 ? Infinity : PATIENCE_MS * this.#handBackGrowth, HOLD_BEFORE_STOP_MS);
+
+    const usual = this.#holds > 0 ? PATIENCE_MAX_MS : PATIENCE_MS;
+    const long = Math.min(this.#holds > 0 ? Infinity : PATIENCE_MS * this.#handBackGrowth, HOLD_BEFORE_STOP_MS);
+    this.#mayWaitLong ??= performance.now() >= (this.host.longWaits?.pauseEnds ?? 0);
+    const waitsLong = long > usual && this.#mayWaitLong && !this.journal.mayBeReordered?.();
+
+    this.#waitsLongSince = waitsLong ? this.#stalledSince : undefined;
+    return waitsLong ? long : usual;
   }
 
   /** How long the branches get to reach the steps that a call of this turn waits for. A dead letter must not come from a slow machine. */
   #patienceForUnreached(turn: number): number {
     const isKit = this.host.shortWait === 0;
     if (!this.journal.missesStep() && !this.#held.some(({ passing }) => passing)) return 0;
-    if (turn === Turn.HandBack) return this.#patienceForMarker;
+    if (turn === Turn.HandBack) return this.#patienceForMarker();
     if (this.#holds > 0) return turn === Turn.Stop ? HOLD_BEFORE_STOP_MS : PATIENCE_MAX_MS;
 
     // A timer that fires meanwhile could reach the compensation, and the step behind the wait would not be known to be abandoned.

@@ -46,6 +46,8 @@ export class UnreachedSteps {
   #reachedBegan = 0;
   #workBegan = 0;
   #passStep = "";
+  /** The unasked markers may be those of this code, so they hold up no step. */
+  fitsMarkers = false;
   /** The first step that has started without its warning, and where the earliest step began that it had not reached. */
   #dueWarning: { name: string; began: number } | undefined;
 
@@ -110,7 +112,14 @@ export class UnreachedSteps {
 
   /** A reached step raises `#newerThan` to its own position, so the last Run or Child is unreached if it lies beyond that. */
   get isOfNewerCode(): boolean {
-    return this.#workBegan > this.#newerThan && !this.#mayPass;
+    return this.#workBegan > this.#newerThan && !this.fitsMarkers && !this.#mayPass;
+  }
+
+  /** For a journal that looks newer. True if the marker may be in a branch of this code, behind a lock that a held step keeps. */
+  mayBeReordered(hasBranches: boolean): boolean {
+    const [first = Infinity] = this.#all.values();
+    const [marker = 0] = this.#markers.values();
+    return first < marker || (hasBranches && first < this.#reachedBegan);
   }
 
   /** The step and the marker that make `isOfNewerCode` true. */

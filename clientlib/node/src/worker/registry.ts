@@ -234,6 +234,7 @@ export class Registry implements Part {
       worker.refuse(errorOf(ErrorCode.Unsupported, text));
     }
 
+    this.#shareQueues();
     const sent = [...this.#registrations.values()];
     const types = typesOf(sent);
     const entries = sent.map(({ entry, worker, received }, index) => {
@@ -265,6 +266,22 @@ export class Registry implements Part {
         for (const { worker } of sent) worker.confirm();
       },
     });
+  }
+
+  /** A submitter can put any task into a shared queue, but a registration has one version. So each version needs one there. */
+  #shareQueues(): void {
+    const open = [...this.#registrations.values()].filter(({ worker }) => !worker.closing);
+    const shared = open.filter((one) => one !== one.worker.registrations[0]);
+    const keyOf = ({ entry }: Registration, { codeVersion }: LocalWorker): string => `${codeVersion} ${entry.service}`;
+    const served = new Set(shared.map((one) => keyOf(one, one.worker)));
+
+    for (const queue of shared) {
+      for (const { entry, worker } of open) {
+        if (entry.byQueue || entry.service === queue.entry.service || served.has(keyOf(queue, worker))) continue;
+        served.add(keyOf(queue, worker));
+        this.#joinQueue(worker, queue);
+      }
+    }
   }
 
   #refused(error: wire.Error, sent: Registration[]): void {

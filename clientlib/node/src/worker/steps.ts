@@ -22,7 +22,7 @@ import { RunningSteps } from "./running_steps.js";
 const { ErrorCode, PayloadKind, ReportVerb, Verb } = wire;
 const lateTasks = new Map<string, LateBranch>();
 /** A broker before version 0.7.0 does not count them, so deliveries stand in. */
-const UNCOUNTED_HAND_BACKS_MAX = 5;
+const HAND_BACKS_MAX = 31;
 
 function leaseOf({ ref, worker }: Job): wire.RequestInit {
   return { tasks: [ref.task], attempt: ref.attempt, epoch: ref.epoch, codeVersion: worker.codeVersion };
@@ -86,6 +86,10 @@ export class BrokerHost implements StepHost {
     return ((this.job.leases.link.welcome?.features ?? 0n) & wire.Feature.Steps3) !== 0n;
   }
 
+  get longWaits(): { pauseEnds: number } {
+    return this.job.worker.longWaits;
+  }
+
   get hasSteps4(): boolean {
     return this.job.leases.link.hasSteps4;
   }
@@ -111,7 +115,7 @@ export class BrokerHost implements StepHost {
     requireSteps(this.job.leases.link);
     const reply = await this.#request({ verb: Verb.TaskJournal, cursor: BigInt(cursor) });
     const { specs, next, count, cutOff, codeVersion, passStep } = reply;
-    const handBacks = this.hasSteps4 ? reply.handBacks : Math.min(this.attempt - 1, UNCOUNTED_HAND_BACKS_MAX);
+    const handBacks = this.hasSteps4 ? reply.handBacks : Math.min(this.attempt - 1, HAND_BACKS_MAX);
     const delivery = { cutOffForMarkers: this.hasSteps4 ? reply.cutOffForMarkers : cutOff, codeVersion, handBacks, passStep };
     return { entries: specs[0] ? decodeEntries(specs[0].bytes) : [], more: next !== 0n, arrivals: Number(count), cutOff, delivery };
   }

@@ -44,6 +44,8 @@ function batchingOf({ size, wait = 50, maxBytes = Number.MAX_SAFE_INTEGER }: Bat
 /** @internal */
 export class LocalWorker {
   readonly registrations: Registration[];
+  /** See `SchedulerHost.longWaits`. */
+  readonly longWaits = { pauseEnds: 0 };
   /** The time limit of a task that has none of its own, or 0. */
   readonly attemptTimeout: number;
   readonly codeVersion: number;

@@ -16,7 +16,7 @@ from .._net._link import log
 from .._net._wire import Table
 from .._units import milliseconds
 from .._worker._limits import OwnLimit
-from .._worker._queues import serve_queue
+from .._worker._queues import missing_queue_entries, serve_queue
 from ..errors import Error, Permanent
 
 if TYPE_CHECKING:
@@ -85,3 +85,12 @@ async def serve(client: Client, function: Function[..., Any, Any], handler: Hand
         setattr(entry.handler, "needs_no_tracking", True)  # the function's own entry has started it if necessary
         entries.append((client, await serve_queue(client, options["queue"], entry, how)))
     return entry
+
+
+async def serve_queues_for_all_versions(client: Client, entries: list[tuple[Client, Entry]], hows: Mapping[str, dict[str, Any]],
+                                        timeout: float | None) -> None:
+    """A submitter can put any function's task into a shared queue, but an entry has one version. `hows`: by task type."""
+    for queue, entry in missing_queue_entries([entry for _, entry in entries]):
+        how = {**hows[entry.declared["service"]], "loop": entry.loop, "timeout": timeout}
+        setattr(entry.handler, "needs_no_tracking", True)  # as in `serve`
+        entries.append((client, await serve_queue(client, queue, entry, how)))

@@ -242,6 +242,8 @@ class Journals:
 
         has_marks = any(entry.flags & ENUMS["StepFlag"]["Compensation"] for entry in journal.entries)  # only then does a broker store that
         self.arrive(task, Entry("Redrive", "", flags=ENUMS["StepFlag"]["Forced"] if is_forced and has_marks else 0))
+        if is_forced and has_marks:  # markers then see a cut-off, even after an orderly end
+            journal.first_reader = task.attempt
         if journal.cancelled_again:
             self.cancel(task)
 

@@ -119,6 +119,10 @@ class Branches:
         finally:
             self.holds.discard(token)
 
+    def is_alone(self) -> bool:
+        """True for a plain function that has shown no sign of another branch."""
+        return not (self.has_second_thread or self.holds or self.loops() or self.loops_with_tasks() or started_by(self.job))
+
     def loops(self) -> list[Loop]:
         """Those on which steps were taken, and that of the handler."""
         loops = {*self.step_loops.copy(), self.job.running and self.job.running.get_loop()}

@@ -62,6 +62,10 @@ class Cancellation:
         follows_cancellation = self.cancelled or 0 < self.journal.cancelled_at <= self.first_read
         return had_entry or not follows_cancellation
 
+    def keeps_cut_off(self, call: Call) -> bool:
+        """True if the task must not be handed over before this step, because the broker would then forget a cut-off."""
+        return self.may_be_cut_off(call) or (self.cut_off_for_markers and call.is_early and call.kind in ("Run", "Child"))
+
     def ends(self, call: Call) -> bool:
         """True if this step, which has no outcome and no running attempt, must end as Cancelled."""
         if self.journal.cancelling and call.is_cancelled is None:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 LASTING = ("TOO_BIG", "UNSUPPORTED", "INVALID_INPUT")  # another attempt would get the same refusal
 NEED_STEPS2 = {"Race": "race", "Close": "close_inbox", "Continue": "continue_as_new"}
-UNCOUNTED_HAND_BACKS_MAX = 5  # a broker before version 0.7.0 does not count them, so deliveries stand in
+HAND_BACKS_MAX = 31  # a broker before version 0.7.0 does not count them, so deliveries stand in
 PARTING_TIMEOUT = 1.0  # seconds; what the broker learns at the end of a delivery is not worth a longer wait
 EARLY_KEY = ("step.key was called before the journal was read, and a key changes with each round and reset; "
              "call step.carried() first")
@@ -172,7 +172,7 @@ class Lease:
         self.cancellation.cut_off_for_markers |= reply["cut_off_for_markers" if self.has_steps4() else "cut_off"]
         self.cancellation.first_read = self.journal.added
         self.code_version, self.unreached.pass_step = reply["code_version"], reply["pass_step"]
-        self.unreached.hand_backs = reply["hand_backs"] if self.has_steps4() else min(self.job.attempt - 1, UNCOUNTED_HAND_BACKS_MAX)
+        self.unreached.hand_backs = reply["hand_backs"] if self.has_steps4() else min(self.job.attempt - 1, HAND_BACKS_MAX)
 
     def take_page(self, page: bytes) -> None:
         arrivals, now = self.journal.arrivals, self.link.loop.time()

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 REPLY_AGE_MAX = 1.0  # seconds; no signal announces a Cancel, so after that time the broker is asked before an attempt
 REFUSED_ROUND = "continue_as_new"  # the name of the Sleep whose Cancelled outcome stands for a refused Continue
+LISTING_MARKERS_MAX = 16  # each listing is an entry, so a loop with a marker for each item would fill the journal sooner
 CHANGED = "restore the old code, or guard the change with step.patched"
 
 
@@ -38,6 +39,7 @@ class Replay:
         self.unlisted: list[str] = []  # the Runs that have started without an entry since the last marked step was listed
         self.continuing = False  # a Continue waits for the other steps, or is being stored
         self.has_called_continue = False
+        self.true_markers = 0  # that the handler has asked for
         self.is_after_true = False  # a marker was true, and no Run or Child has been called since
         self.marker_followers: set[str] = set()  # the first Run or Child after each such marker
 
@@ -50,11 +52,11 @@ class Replay:
     def on_arrivals(self) -> None:
         self.waiting.wake_all()
 
-    def may_start_work(self, name: str, resumes: bool) -> bool:
-        """`resumes`: the step may have been cut off. After a hand-over, the next delivery would no longer know that.
+    def may_start_work(self, name: str, keeps_cut_off: bool) -> bool:
+        """`keeps_cut_off`: the step may have been cut off. After a hand-over, the next delivery would no longer know that.
         That delivery may also have older code, so a marker must not be the last entry."""
         completes_marker = name in self.marker_followers and name not in self.journal.steps
-        return not self.continuing and (resumes or completes_marker or not self.waiting.is_handing_over())
+        return not self.continuing and (keeps_cut_off or completes_marker or not self.waiting.is_handing_over())
 
     async def end_attempt(self, call: Call) -> None:
         """Other branches may have been cut off too, so after a Cancel they get the time to reach their steps."""
@@ -150,7 +152,7 @@ class Replay:
             step = self.journal.steps.get(name)
             is_due = not step or step.deadline <= self.loop.time()
             resumes = is_due and self.cancellation.may_be_cut_off(call)
-            if not self.may_start_work(name, resumes):
+            if not self.may_start_work(name, is_due and self.cancellation.keeps_cut_off(call)):
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Run", name))
@@ -178,7 +180,7 @@ class Replay:
         while True:
             await self.lease.read(name, max_age=REPLY_AGE_MAX)
             resumes = self.cancellation.may_be_cut_off(call)
-            if not self.may_start_work(name, resumes):
+            if not self.may_start_work(name, self.cancellation.keeps_cut_off(call)):
                 await self.waiting.park(name)
             elif not resumes and self.cancellation.ends(call):
                 return await self.cancel(Entry("Child", name))
@@ -218,7 +220,9 @@ class Replay:
                 else:
                     await self.lease.store(outcome)
         self.lease.check()
-        self.is_after_true |= is_first_call and outcome.value == b"true"
+        if is_first_call and outcome.value == b"true":
+            self.true_markers += 1
+            self.is_after_true |= self.true_markers <= LISTING_MARKERS_MAX
         return outcome.value == b"true"
 
     async def version(self, name: str) -> int:

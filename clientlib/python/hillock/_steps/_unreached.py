@@ -56,6 +56,7 @@ class Unreached:
         self.pass_step = ""  # an operator lets this delivery go on without it
         self.is_passing = False  # it has done so
         self.hand_backs = 0  # the deliveries in a row that have handed the task back
+        self.fits_markers = False  # the unasked markers may be those of this code, so they hold up no step
         self.due_warning: tuple[float, str] | None = None  # `known_at` and the name of the first step that has started without its warning
 
         # Each has the places at which its steps began, in ascending order.
@@ -163,7 +164,12 @@ class Unreached:
 
     def is_of_newer_code(self) -> bool:
         """A reached step raises `newer_than` to its own place, so the last Run or Child is unreached if it lies beyond that."""
-        return self.work_began > self.newer_than() and not self.may_pass()
+        return self.work_began > self.newer_than() and not (self.fits_markers or self.may_pass())
+
+    def may_be_reordered(self, has_branches: bool) -> bool:
+        """For a journal that looks newer. True if the marker may be in a branch of this code, behind a lock that a held step keeps."""
+        first = next(iter(self.steps.values()))
+        return first < next(iter(self.markers.values())) or (has_branches and first < self.reached_began)
 
     def newer_step(self) -> str:
         return next(name for name, place in self.steps.items() if place > self.newer_than() and self.is_work(name))

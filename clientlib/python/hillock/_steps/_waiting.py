@@ -78,12 +78,15 @@ class Waiting:
         self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
         self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
         self.warned = False
+        self.has_overlap = False  # two steps have been active at once
+        self.may_wait_long: bool | None = None  # before a hand-back; None until a step waits for a marker
 
     # ---- for any thread
 
     @contextlib.contextmanager
     def taking_step(self, call: Call) -> Iterator[None]:
         self.active[call] = call.branch = self.branches.enter()
+        self.has_overlap |= len(self.active) > 1
         self.activity += 1
         try:
             yield
@@ -224,7 +227,7 @@ class Waiting:
 
     def must_stay(self) -> bool:
         """After a hand-over, the next delivery would no longer know that a step may have been cut off."""
-        return bool(self.cancellation.held) or any(map(self.cancellation.may_be_cut_off, self.starting))
+        return bool(self.cancellation.held) or any(map(self.cancellation.keeps_cut_off, self.starting))
 
     def all_wait(self) -> bool:
         return 0 < len(self.waits) == len(self.active)

@@ -102,6 +102,14 @@ def name_types(entries: list[Entry], declared: list[Table]) -> None:
             table["types"] = types if len(types.encode()) <= TYPES_MAX else ""
 
 
+def missing_queue_entries(entries: list[Entry]) -> list[tuple[str, Entry]]:
+    """The shared queues that lack an entry for some version, each with a function of that version."""
+    served = {(entry.declared["service"], entry.code_version) for entry in entries if entry.serves_for}
+    missing = {(queue, entry.code_version): entry for queue in sorted({queue for queue, _ in served}) for entry in entries
+               if not entry.declared["by_queue"] and entry.declared["service"] != queue and (queue, entry.code_version) not in served}
+    return [(queue, entry) for (queue, _), entry in missing.items()]
+
+
 async def serve_queue(client: Client, queue: str, entry: Entry, how: dict[str, Any]) -> Entry:
     router = next((part for part in client._link.parts if isinstance(part, Router)), None) or Router(client._worker)
     params = {name: value for name, value in how["params"].items() if name not in DESCRIPTION}
