@@ -8,13 +8,16 @@ import signal
 import sys
 import textwrap
 import unittest.mock
+import urllib.parse
 
 import toolchains
 from broker import Broker, Process, contains, equal, main, wait_until
 from long_upgrade import release
+from rules import Client
+from step_requests import STEPS4, journal
 
 PYTHON = """
-import os, pathlib, time, hillock
+import asyncio, os, pathlib, time, hillock
 app, effects = hillock.App("shop"), pathlib.Path(os.environ["EFFECTS"])
 
 def note(effect):
@@ -84,6 +87,7 @@ func main() {
 	version, _ := strconv.Atoi(os.Getenv("VERSION"))
 	worker := hillock.NewWorker(client, hillock.WorkerOptions{})
 	order.Handle(worker, handle, hillock.HandlerOptions{Version: uint32(version)})
+	hillock.Define[struct{}, int]("shop.mail-in-bulk", hillock.WithQueue("bulk")).Handle(worker, handle, hillock.HandlerOptions{})
 	if err := worker.Run(ctx); err != nil {
 		log.Fatal(err)
 	}
@@ -102,7 +106,10 @@ class Shop:
 
     def python(self, body: str, options: str = "") -> Process:
         function = f"@app.register({options})\ndef order(ctx: hillock.Context):\n    step = ctx.step\n"
-        source = PYTHON.format(function + textwrap.indent(textwrap.dedent(body), "    "))
+        return self.python_module(function + textwrap.indent(textwrap.dedent(body), "    "))
+
+    def python_module(self, functions: str) -> Process:
+        source = PYTHON.format(textwrap.dedent(functions))
         return self.start(sys.executable, "-c", source, PYTHONPATH=str(toolchains.ROOT / "clientlib/python"))
 
     def node(self, source: str, **variables: str) -> Process:
@@ -193,6 +200,132 @@ def a_marker_sees_the_cut_off_on_the_last_attempt(scratch: pathlib.Path) -> None
     shop.ends(task, "done", ["charge"] * 2)
 
 
+def a_stopping_worker_keeps_the_cut_off_of_the_last_attempt(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go("""syscall.Kill(os.Getpid(), syscall.SIGTERM)
+        time.Sleep(500 * time.Millisecond)
+        return 0, effect(ctx, job, "charge", 0)""")
+    node = """await client.work("shop.order", async (_, { step }) => {
+        process.kill(process.pid, "SIGTERM");
+        await sleep(500);
+        await step.run("charge", () => note("charge"));
+    });"""
+    python = 'os.kill(os.getpid(), 15)\ntime.sleep(0.5)\nstep.run("charge", lambda: note("charge"))'
+
+    for start in lambda: shop.python(python), lambda: shop.node(node), lambda: shop.start(go):
+        shop.file.write_text("")
+        task = shop.order("--max-attempts", 2)
+        shop.kill_inside(shop.python('step.run("charge", lambda: hangs("charge"))'))
+        stopping = start()
+        shop.ends(task, "done", ["charge"] * 2)
+        stopping.kill_group()
+
+
+def a_marker_behind_a_lock_does_not_hand_the_task_back(scratch: pathlib.Path) -> None:
+    """The first delivery gives the lock to the branch with the marker, and all later ones to the other. No step precedes the marker."""
+    shop = Shop(scratch)
+    go = shop.go("""both := func() {
+            other := make(chan error)
+            go func() { other <- effect(ctx, job, "c", 0) }()
+            effect(ctx, job, "d", 0)
+            <-other
+        }
+        if job.Attempt() > 1 {
+            both()
+            if err := effect(ctx, job, "a", 0); err != nil { return 0, err }
+        }
+        hillock.Patched(ctx, job, "p")
+        effect(ctx, job, "b1", 0)
+        if job.Attempt() == 1 { both() }
+        effect(ctx, job, "b2", 0)
+        return 0, hillock.Sleep(ctx, job, "rest", 1500*time.Millisecond)""")
+    node = """await client.work("shop.order", async (_, { step, attempt }) => {
+        const run = (...names) => Promise.all(names.map((name) => step.run(name, () => note(name))));
+        if (attempt > 1) await run("c", "d").then(() => run("a"));
+        await step.patched("p");
+        await run("b1");
+        if (attempt === 1) await run("c", "d");
+        await run("b2");
+        await step.sleep("rest", 1500);
+    });"""
+    python = """
+    @app.register
+    async def order(ctx: hillock.Context):
+        def run(*names):
+            return asyncio.gather(*(ctx.step.run(name, lambda name=name: note(name)) for name in names))
+        if ctx.attempt > 1:
+            await run("c", "d")
+            await run("a")
+        await ctx.step.patched("p")
+        await run("b1")
+        if ctx.attempt == 1:
+            await run("c", "d")
+        await run("b2")
+        await ctx.step.sleep("rest", 1.5)"""
+
+    for start in lambda: shop.python_module(python), lambda: shop.node(node), lambda: shop.start(go):
+        shop.file.write_text("")
+        task, worker = shop.order(), start()
+        shop.reaches(task, "done")
+        equal(sorted(set(shop.effects()) - {"a"}), ["b1", "b2", "c", "d"], "the effects")  # a slow machine may need no replay
+        worker.kill_group()
+
+
+def at_an_older_broker_the_patience_for_a_marker_grows_too(scratch: pathlib.Path) -> None:
+    with unittest.mock.patch("broker.HILLOCKD", release("0.6.0") / "sbin/hillockd"):
+        shop = Shop(scratch)
+    shop.python_module("""
+    @app.register
+    async def order(ctx: hillock.Context):
+        async def guarded(seconds):
+            await asyncio.sleep(seconds)
+            await ctx.step.patched("p")
+            await ctx.step.run("b2", lambda: note("b2"))
+        if ctx.attempt < 8:
+            await guarded(0)
+            raise hillock.Retry(0)
+        await asyncio.gather(guarded(9), ctx.step.run("c", lambda: note("c")))""")
+    shop.ends(shop.order("--max-attempts", 100), "done", ["b2", "c"])
+
+
+def runs_that_wait_for_newer_code_leave_the_slot_to_others(scratch: pathlib.Path) -> None:
+    """At this broker, the first deliveries count as hand-backs. So each of these runs could keep the slot for 8 s."""
+    with unittest.mock.patch("broker.HILLOCKD", release("0.6.0") / "sbin/hillockd"):
+        shop = Shop(scratch)
+    for _ in range(8):
+        shop.order("--max-attempts", 100)
+    shop.python("""
+    if ctx.attempt < 7:
+        step.patched("p")
+        step.run("new", lambda: None)
+        raise hillock.Retry(0)
+    note("waits")
+    step.run("old", lambda: note("old"))""", "concurrency=1")
+    shop.has(8)
+    equal(set(shop.effects()), {"waits"}, "the effects")
+
+
+def a_loop_of_markers_lists_only_its_first_steps(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go("""for n := 0; n < 30; n++ {
+            hillock.Patched(ctx, job, fmt.Sprint("p", n))
+            effect(ctx, job, fmt.Sprint("item-", n), 0)
+        }
+        return 0, hillock.Sleep(ctx, job, "rest", time.Hour)""")
+    node = """await client.work("shop.order", async (_, { step }) => {
+        for (let n = 0; n < 30; n++) await step.patched(`p${n}`).then(() => step.run(`item-${n}`, () => note("item")));
+        await step.sleep("rest", 3_600_000);
+    });"""
+    python = 'for n in range(30):\n    step.patched(f"p{n}")\n    step.run(f"item-{n}", lambda: note("item"))\nstep.sleep("rest", 3600)'
+
+    client = Client(urllib.parse.urlsplit(shop.broker.url).port, features=STEPS4)
+    for start in lambda: shop.python(python), lambda: shop.node(node), lambda: shop.start(go):
+        task, worker = shop.order(), start()
+        shop.reaches(task, "scheduled")
+        equal(len(journal(client, task)), 2 * 30 + 16 + 1, "the entries")
+        worker.kill_group()
+
+
 # ---- stated versions ----
 
 VERSIONED = """
@@ -232,6 +365,24 @@ def typescript_and_go_state_their_versions(scratch: pathlib.Path) -> None:
     shop.says(task, "has version 1")
     shop.start(go, VERSION="3")
     shop.ends(task, "done", ["node-2", "go-2"])
+
+
+def a_shared_queue_serves_the_functions_of_all_versions(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go('return 0, effect(ctx, job, "charge", 0)')
+    node = """await client.work(hillock.defineTask("shop.mail", { queue: "bulk" }), () => undefined);
+        await client.work("shop.order", (_, { step }) => step.run("charge", () => note("charge")), { version: 2 });"""
+    python = """
+    app.register(lambda: None, name="mail", queue="bulk")
+    @app.register(version=2)
+    def order(ctx: hillock.Context):
+        ctx.step.run("charge", lambda: note("charge"))"""
+
+    for start in lambda: shop.python_module(python), lambda: shop.node(node), lambda: shop.start(go, VERSION="2"):
+        shop.file.write_text("")
+        task, worker = shop.order("--queue", "bulk"), start()
+        shop.ends(task, "done", ["charge"])
+        worker.kill_group()
 
 
 def typescript_and_go_refuse_both_facts_at_an_older_broker(scratch: pathlib.Path) -> None:
@@ -331,6 +482,9 @@ def a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked(scratch: path
 
 main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_an_earlier_cut_off, an_orderly_end_does_not_make_a_run_old,
       a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
+      a_stopping_worker_keeps_the_cut_off_of_the_last_attempt, a_marker_behind_a_lock_does_not_hand_the_task_back,
+      at_an_older_broker_the_patience_for_a_marker_grows_too, runs_that_wait_for_newer_code_leave_the_slot_to_others,
+      a_loop_of_markers_lists_only_its_first_steps, a_shared_queue_serves_the_functions_of_all_versions,
       typescript_and_go_state_their_versions, typescript_and_go_refuse_both_facts_at_an_older_broker,
       a_loop_over_a_map_with_uncancellable_steps_survives_a_restart,
       a_late_goroutine_of_an_unmarked_function_does_not_pay, limited_branches_in_strict_mode_finish_with_a_pass,

@@ -14,7 +14,7 @@ from package import hillock, raises
 from rules import Client, World, code
 from rules_admin import VERBS, Realm
 from step_entries import step_entry
-from step_requests import STEPS3, STEPS4, UNCANCELLABLE, ask_with_payload, journal, lease, record
+from step_requests import COMPENSATION, STEPS3, STEPS4, UNCANCELLABLE, ask_with_payload, journal, lease, record, send, suspend
 
 CHARGE, UNLOCK = step_entry("Run", "charge", b"1"), step_entry("Run", "unlock", payload=UNCANCELLABLE)
 NEEDS_UPGRADE = "needs version 0.7.0 on every node"
@@ -168,6 +168,26 @@ def both_facts_survive_a_backup_and_a_move(scratch: pathlib.Path) -> None:
     check(Cell(scratch / "b", heartbeat="10m").take(source, "shop"))
 
 
+def withheld_runs_do_not_make_a_woken_run_wait_for_a_token(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    client, tasks = connect(w.broker.url), []
+    for version in [2] * 100 + [0]:
+        tasks.append(client.put("order"))
+        worker = Worker(w.broker.url, version).begins(tasks[-1], version)
+        suspend(worker.client, worker.ref, ("Receive", "go"))
+        worker.client.socket.close()
+
+    w.broker.run("queue", "set", "order", "--rate", "1/h", "--rate-burst", 1)
+    takes_the_token = client.put("order")
+    Worker(w.broker.url, 0).begins(takes_the_token, 0).ends("Complete")
+    for task in tasks:
+        equal(code(send(client, task)), "OK", "the message")
+
+    Worker(w.broker.url, 0).begins(tasks[-1], 0).ends("Complete")
+    for task in tasks[:3]:
+        Worker(w.broker.url, 2).begins(task, 2).ends("Complete")
+
+
 # ---- the cut-off ----
 
 def an_orderly_delivery_neither_sets_nor_clears_the_cut_off(scratch: pathlib.Path) -> None:
@@ -189,6 +209,29 @@ def an_orderly_delivery_neither_sets_nor_clears_the_cut_off(scratch: pathlib.Pat
     delivery(orderly=True)
     w.restart(signal.SIGTERM)
     equal(delivery(orderly=True), True, "after a restart")
+
+
+def a_forced_retry_is_a_cut_off_for_markers(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    task = w.client().put("order")
+    worker = Worker(w.broker.url, 0).begins(task, 0, step_entry("Run", "release", payload=COMPENSATION))
+    worker.client.do("TaskRecord", orderly=True, **lease(worker.ref))
+    worker.ends("Reject")
+
+    w.broker.run("task", "retry", task, "--force")
+    equal(Worker(w.broker.url, 0).reads()["cut_off_for_markers"], True, "the cut-off")
+
+
+def a_pass_ends_when_newer_code_suspends_the_task(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    task = w.client().put("order")
+    old = Worker(w.broker.url, 0).begins(task, 0, CHARGE)
+    suspend(old.client, old.ref, ("None", "charge"), ("None", "patched:card"), delay_ms=1)
+
+    new = Worker(w.broker.url, 0).begins(task, 0)
+    w.broker.run("task", "retry", task, "--pass", "charge")
+    suspend(new.client, new.ref, ("Receive", "go"), delay_ms=1)
+    equal(Worker(w.broker.url, 0).reads()["pass_step"] or "", "", "the pass")
 
 
 # ---- release 0.6.0 ----
@@ -267,5 +310,7 @@ def an_older_broker_gets_neither_fact(scratch: pathlib.Path) -> None:
 main([a_run_is_withheld_from_older_workers, a_run_that_began_without_a_version_has_0,
       repairs_keep_the_version_and_a_round_takes_the_workers,
       after_a_rollback_why_and_doctor_name_the_version, an_erased_run_leaves_no_version, both_facts_survive_a_backup_and_a_move,
+      withheld_runs_do_not_make_a_woken_run_wait_for_a_token, a_forced_retry_is_a_cut_off_for_markers,
+      a_pass_ends_when_newer_code_suspends_the_task,
       an_orderly_delivery_neither_sets_nor_clears_the_cut_off, only_the_use_of_a_fact_closes_the_way_back,
       a_cluster_refuses_both_facts_until_its_last_node_is_upgraded, an_older_broker_gets_neither_fact])

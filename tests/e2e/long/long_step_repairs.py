@@ -253,6 +253,18 @@ def a_cancelled_task_is_not_held_from_its_refund(scratch: pathlib.Path) -> None:
         equal(journal(w.client(features=STEPS3), task)[-1].kind, "Cancel", "the last entry")
 
 
+def a_failed_unlock_has_not_gone_past_the_cancellation(scratch: pathlib.Path) -> None:
+    w = World(scratch, {})
+    parent = Order(w, CHARGE)
+    child = Order(w, CHARGE, queue="ship", task=parent.submit("child"))
+    w.broker.run("task", "cancel", parent.id, "--tree")
+    parent.store(REFUND)
+
+    unlock_fails = step_entry("Run", "unlock", state="Failed", code=TRANSIENT, payload=UNCANCELLABLE)
+    w.broker.run("task", "retry", child.store(step_entry("Run", "approve", state="Cancelled"), unlock_fails).dies())
+    equal(journal(w.client(features=STEPS4), child.id)[-1].kind, "Cancel", "the last entry")
+
+
 def the_child_of_a_refunded_parent_is_held_after_the_parent_has_gone(scratch: pathlib.Path) -> None:
     w = World(scratch, {})
     order = Order(w, CHARGE)
@@ -855,5 +867,6 @@ main([a_refunded_task_is_retried_only_with_force, the_state_of_a_compensation_is
       a_retry_from_a_step_does_not_pay_through_an_old_child, a_rerun_repeats_no_effect_unasked, a_unique_key_has_one_open_run,
       a_message_finds_its_task_by_a_unique_key, a_caller_who_may_not_see_the_steps_learns_no_name, run_now_ends_the_backoff_of_a_step,
       a_wait_whose_children_all_succeeded_holds_no_other_child, an_uncancellable_step_is_no_compensation,
+      a_failed_unlock_has_not_gone_past_the_cancellation,
       a_pass_names_its_step_and_serves_one_delivery, a_retry_of_many_warns_of_what_a_redrive_would_leave,
       changed_code_reaches_operators, a_cluster_stores_marks_once_its_last_node_is_upgraded])
