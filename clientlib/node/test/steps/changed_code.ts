@@ -243,7 +243,7 @@ test("a fake that was written against version 0.5.0 still fits Steps, Context an
     step, id: "1", isCall: false, attempt: 1, lastAttempt: false, type: "t", queue: "t", headers: {}, trace: "", principal: "", flowKey: "",
     priority: 0, signal: new AbortController().signal, throwIfAborted: unused, progress: unused, log: unused, extend: unused,
   };
-  const task: TestTask = {} as Omit<TestTask, "warnings">;
+  const task: TestTask = {} as Omit<TestTask, "warnings" | "retry"> & { retry(options?: { fromStep?: string }): void };
   assert.equal(task.warnings, undefined);
   assert.equal(await ctx.step.run("a", () => 1), 1);
 
