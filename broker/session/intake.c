@@ -6,6 +6,7 @@
 
 enum {
 	LARGE_FRAME_BYTES = 32 << 10, /* a smaller frame takes little more than one that waits */
+	MEDIUM_FRAME_BYTES = 272 << 10, /* a result, an event or a call at its default threshold, with its head */
 	REVIEW_MS = 1000,
 	PROMPT_BYTES = 128 << 10,     /* a frame that grows by less between two reviews is slow */
 	READ_BYTES = 64 << 10,        /* about what a connection brings before it can be paused again */
@@ -37,11 +38,11 @@ static void charge(struct conn *c, enum intake_kind kind, size_t bytes)
 static bool has_room(const struct shard *s, enum intake_kind kind, size_t bytes)
 {
 	const struct intake_pool *pool = &s->conns.intake.pools[kind];
-	if (pool->bytes == 0 || pool->bytes + bytes <= pool_size(s, kind))
-		return true;
+	const bool fits = pool->bytes == 0 || pool->bytes + bytes <= pool_size(s, kind);
 
-	/* Only frames that wait for the slow pool fill this one. They may wait long, so others pass them one at a time. */
-	return !pool->admitted.first && s->conns.buffer_bytes < s->config.memory_max / 4 * 3;
+	/* Each frame that turns out to be slow keeps what has arrived, outside of any pool. */
+	const bool may_add_slow_frame = kind != INTAKE_SLOW && s->conns.intake.pools[INTAKE_SLOW].line.first;
+	return fits && (!may_add_slow_frame || s->conns.buffer_bytes < s->config.memory_max / 16 * 13);
 }
 
 static void admit(struct conn *c, enum intake_kind kind)
@@ -92,6 +93,7 @@ static struct chain_node *first_to_pass(const struct chain *line, const struct t
 static void suspend(struct conn *c)
 {
 	traffic_of(c)->place.waits = true;
+	traffic_of(c)->place.reviewed_bytes = 0;
 	conn_suspend(c);
 }
 
@@ -122,6 +124,7 @@ static void join_line(struct conn *c, enum intake_kind kind)
 	}
 
 	place->is_reviewed = false;
+	place->reviewed_bytes = 0;
 }
 
 /* The frame goes on without a share, as if there had been no pressure. */
@@ -170,15 +173,18 @@ static bool has_upload(const struct chain *frames)
 }
 
 /* Turns are worth waiting for only if they are short. So beside slow uploads, a frame in line is read while the buffers have room.
- * `promised` bytes are about to arrive for other frames. */
+ * One of medium size is read even before any upload is known to be slow. `promised` bytes are about to arrive for other frames. */
 static bool may_read_in_line(const struct conn *c, uint64_t promised)
 {
 	const struct conns *conns = &c->s->conns;
 	const struct intake_pool *slow = &conns->intake.pools[INTAKE_SLOW];
 	const uint64_t max = c->s->config.memory_max;
 
-	const bool has_spare_room = conns->input_bytes + promised + c->traffic->in_need <= max / 2 ||
-				    conns->buffer_bytes + promised <= max / 8 * 5;
+	const bool fits_whole = conns->input_bytes + promised + c->traffic->in_need <= max / 2;
+	if (fits_whole && c->traffic->in_need <= MEDIUM_FRAME_BYTES)
+		return true;
+
+	const bool has_spare_room = fits_whole || conns->buffer_bytes + promised <= max / 8 * 5;
 	return has_spare_room && (has_upload(&slow->admitted) || has_upload(&slow->line));
 }
 
@@ -220,10 +226,28 @@ static void move_slow_frames(struct shard *s, enum intake_kind kind)
 		place->is_reviewed = true;
 		place->reviewed_bytes = (uint32_t)arrived;
 		if (is_slow && pool->line.first) {
-			charge(c, kind, arrived);
+			charge(c, kind, 0);
 			join_line(c, INTAKE_SLOW);
 			keep_in_line(c);
 		}
+	}
+}
+
+/* A frame that is read in line shows its speed there. So a crowd of slow ones leaves together, and not one share after the other. */
+static void move_slow_frames_in_line(struct shard *s, enum intake_kind kind)
+{
+	for (struct chain_node *node = s->conns.intake.pools[kind].line.first, *next; node; node = next) {
+		struct conn *c = conn_at(node);
+		struct intake_place *place = &traffic_of(c)->place;
+		const size_t arrived = c->traffic->in.len, earlier = place->reviewed_bytes;
+
+		next = node->next;
+		if (place->waits || c->paused)
+			continue;
+
+		place->reviewed_bytes = (uint32_t)arrived;
+		if (earlier > 0 && arrived < earlier + PROMPT_BYTES)
+			join_line(c, INTAKE_SLOW);
 	}
 }
 
@@ -245,8 +269,10 @@ static void limit_reads(struct shard *s, bool on)
 
 static void review_all(struct shard *s, struct timer *t)
 {
-	move_slow_frames(s, INTAKE_WORK);
-	move_slow_frames(s, INTAKE_OUTCOMES);
+	for (enum intake_kind kind = INTAKE_SLOW + 1; kind < INTAKE_KINDS; kind++) {
+		move_slow_frames(s, kind);
+		move_slow_frames_in_line(s, kind);
+	}
 	advance_lines(s);
 
 	struct intake_pool *pools = s->conns.intake.pools;

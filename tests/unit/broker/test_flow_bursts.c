@@ -403,6 +403,36 @@ static void test_slow_uploads_that_fit_the_buffers_run_side_by_side(void **state
 	crowd_free(x);
 }
 
+/* The uploads alone exceed the room for slow frames. A frame of ordinary size never waits for long, and a large one only at first. */
+static void test_a_crowd_of_slow_uploaders_holds_up_no_fast_producer(void **state)
+{
+	enum { SLOW = CROWD - 1, PIECE = 20000, LARGE_FROM_S = 16, PATIENCE_MS = 300 };
+	struct crowd *x = crowd_new(512 << 20);
+	struct buf frames[SLOW];
+	(void)state;
+
+	for (uint32_t i = 0; i < SLOW; i++)
+		frames[i] = submit_frame(10 + i);
+
+	for (size_t second = 0; second < 30; second++) {
+		for (uint32_t i = 0; i < SLOW; i++)
+			sim_peer_send(x->large[i].peer, span_sub(buf_span(&frames[i]), second * PIECE, PIECE));
+		run(x, 500 * SIM_MS);
+
+		uint32_t pings = 0;
+		send_task(&x->small, "mail.Send", 1, ++x->small_seq, second >= LARGE_FROM_S ? SIZE : 200000);
+		run(x, PATIENCE_MS * SIM_MS);
+		assert_int_equal(take_confirms(&x->small, &pings), 1);
+		(void)take_confirms(&x->large[SLOW], &pings);
+		run(x, (500 - PATIENCE_MS) * SIM_MS);
+	}
+
+	assert_int_equal(x->w.shard->counters.conns, 1 + CROWD);
+	for (uint32_t i = 0; i < SLOW; i++)
+		buf_free(&frames[i]);
+	crowd_free(x);
+}
+
 /* Six frames stall early. Two of them get the slow pool, and the pressure ends although the others are in its line. */
 static void test_stalled_uploads_do_not_keep_up_the_pressure(void **state)
 {
@@ -532,6 +562,7 @@ int main(void)
 		cmocka_unit_test(test_a_worker_is_heard_behind_its_own_large_frame),
 		cmocka_unit_test(test_so_is_a_gateway_that_may_renew_detached_leases),
 		cmocka_unit_test(test_slow_uploads_that_fit_the_buffers_run_side_by_side),
+		cmocka_unit_test(test_a_crowd_of_slow_uploaders_holds_up_no_fast_producer),
 		cmocka_unit_test(test_stalled_uploads_do_not_keep_up_the_pressure),
 		cmocka_unit_test(test_a_producer_gets_receipts_while_its_line_moves),
 		cmocka_unit_test(test_idle_relayed_clients_shrink_a_window_only_in_a_burst),
