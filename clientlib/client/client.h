@@ -485,21 +485,25 @@ struct hlk {
 	char *name, *token, *token_file, *vnet, *identity, *peer;
 	char *principal;                 /* the one that the program has chosen; NULL: none */
 	bool shuns_tcp;                  /* it has a token and TLS options */
+	bool force, paused;              /* paused: see hlk_pause_reading */
+	bool inherited;
 	int token_errno;                 /* why token_file could not be read the last time; 0: it could */
 	uint64_t token_file_hash;        /* of the token that was last taken from token_file; 0: none */
 	struct refusal refusal;
 	struct forked forked;
-	bool inherited;
 	struct { int64_t due_ms; uint32_t correlation; } renew; /* of an access token; due 0: never */
 	struct session_renewal renewal;
 	struct chain token_asks;
-	bool force, paused;              /* paused: see hlk_pause_reading */
 	char *tls_files[CLIENT_TLS_FILES], *tls_server_name;
 	bool tls_ocsp_required;
+	bool payload_differs;            /* of the last submission that was waited for */
+	bool always_upload;
+	bool dials;                      /* it counts in loop.dials */
 	uint32_t tls_bad_files;          /* how often in a row they could not be used */
 	struct node *nodes;
 	uint32_t node_count, nodes_given, backoff_min_ms, backoff_max_ms;
 	bool this_node, clustered;
+	bool closing;                    /* takes nothing new any more */
 	bool indirect;                   /* the cluster names none of the given URLs: they may be a load balancer or a forwarded port */
 	uint64_t nodes_store;            /* the store that learned URLs must lead to; 0: unknown */
 	void (*state)(struct hlk *c, bool connected, const char *detail, void *ctx);
@@ -508,16 +512,15 @@ struct hlk {
 	struct loop *loop;
 	struct alarm alarm;
 	struct chain_node stepping, to_dial;
-	bool dials;                      /* it counts in loop.dials */
 	struct handlers handlers;
 	int64_t now_ms;
 	int64_t looked_ms;               /* what had come by then is read: silence is judged by this, not by how long handlers took */
 	int timeout_ms;
+	uint32_t retry_after_ms;         /* said in the last refusal that said one */
 	uint64_t random;
 	uint32_t correlation;
 	bool in_step, due;               /* due: there is work that no descriptor shows */
 	bool touched, flushing;          /* touched: something was put aside since the last flush */
-	bool closing;                    /* takes nothing new any more */
 	struct link link;
 	struct transit transit;
 	struct session session;
@@ -533,14 +536,11 @@ struct hlk {
 	struct guest guest;
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
-	bool always_upload;
 	uint64_t download_max;           /* 0: no blob is downloaded by default */
 	struct fetches fetches;
 	struct arrivals arrivals;
 	struct lent lent[LENT_KINDS];
 	struct mock *mock;
-	uint32_t retry_after_ms;         /* said in the last refusal that said one */
-	bool payload_differs;            /* of the last submission that was waited for */
 	struct health health;
 };
 
