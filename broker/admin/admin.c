@@ -388,7 +388,7 @@ static enum err refuse_unread(struct ask *a, uint64_t task)
 	const bool is_damaged = a->unread == ERR_DAMAGED;
 	(void)snprintf(a->text, sizeof a->text, "cannot tell whether task %llu matches the filter, because its record %s",
 		       (unsigned long long)task,
-		       is_damaged ? "is damaged; erase that task by its id, or search another queue" : "cannot be read now; try again");
+		       is_damaged ? "is damaged" : "cannot be read now; try again");
 	return fail(a, is_damaged ? ERR_DAMAGED : ERR_UNAVAILABLE, a->text);
 }
 

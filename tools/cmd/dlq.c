@@ -1,7 +1,6 @@
 /* tools/cmd/dlq.c: `hillock dlq`: the dead letters of the queues: look, put back, drop. */
 #include "commands.h"
 #include "dlq_skipped.h"
-#include "clientlib/client/admin/find.h"
 #include "tools/cmd/task/filter.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
@@ -295,7 +294,7 @@ static int redrive_chosen(struct cli *cli, uint64_t limit)
 	const uint64_t last = chosen.wanted_count > 0 ? chosen.wanted[chosen.wanted_count - 1] : UINT64_MAX;
 	cursor = chosen.wanted_count > 0 ? chosen.wanted[0] : 0;
 	do {
-		code = find_for_change(cli->client, &filter, 500, &cursor, choose, &chosen);
+		code = filter_find_for_change(cli->client, &filter, 500, &cursor, choose, &chosen);
 	} while (code == HLK_OK && cursor != 0 && cursor <= last && chosen.count < chosen.limit);
 	bool dry = args_number(&cli->args, "dry-run");
 	const size_t matching = chosen.count + chosen.skipped.count;

@@ -2,6 +2,7 @@
 
 Usage: run.py scenarios_blobs_sizes BUILD_DIR [TEST...]"""
 
+import json
 import pathlib
 import signal
 from typing import Any
@@ -104,7 +105,25 @@ def the_broker_and_the_doctor_warn_of_results_that_a_parent_cannot_take(scratch:
         equal("set blob_message_threshold" in broker.text, warns, f"the log with {settings}")
 
 
+def a_damaged_record_is_named_and_keeps_no_other_task_from_a_bulk_change(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    broker.run("submit", "video.Encode", "--file", write_payload(scratch, INLINE), "--key", "damaged")
+    broker.run("submit", "video.Encode", "--payload", "small", "--key", "healthy")
+    broker.run("checkpoint")
+    broker.end(signal.SIGTERM)
+
+    (segment,) = [path for path in broker.data.glob("seg-*.log") if b"x" * INLINE in path.read_bytes()]
+    with segment.open("r+b") as file:
+        file.seek(segment.read_bytes().index(b"x" * INLINE) + INLINE // 2)
+        file.write(b"y")
+
+    done = Broker(scratch / "data").run("task", "erase", "--key", "healthy", "--yes", "-o", "json", status=None)
+    equal((done.returncode, json.loads(done.stdout)["erased"]), (0, 1), f"the exit status and the count, after {done.stderr}")
+    contains(done.stderr, "task 1 matches the filter, because its record is damaged")
+
+
 if __name__ == "__main__":
     main([every_interface_has_the_sizes, the_history_keeps_the_size_of_a_blob_until_it_is_erased,
           an_event_counts_for_each_of_its_subscriptions, sizes_stay_with_their_namespace_and_their_permissions,
-          the_broker_and_the_doctor_warn_of_results_that_a_parent_cannot_take])
+          the_broker_and_the_doctor_warn_of_results_that_a_parent_cannot_take,
+          a_damaged_record_is_named_and_keeps_no_other_task_from_a_bulk_change])

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "clientlib/client/admin/cause.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/when.h"
 
 int filter_moment(const struct cli *cli, const char *name, uint64_t *ms)
@@ -54,4 +55,17 @@ int filter_read_cause(const struct cli *cli, const char **cause)
 	if (*cause && !cause_id_is_valid(*cause))
 		return cli_usage(cli, "--cause %.60s: expected the id of a cause, as hillock dlq ls --causes prints it", *cause);
 	return CLI_OK;
+}
+
+int filter_find_for_change(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+			   void *ctx)
+{
+	const uint64_t page = *cursor;
+	const int code = find_for_change(c, filter, limit, cursor, each, ctx);
+	if (code != HLK_DAMAGED)
+		return code;
+
+	cli_say("%s; it may be left out, so check it with hillock task show", hlk_last_error(c)->text);
+	*cursor = page;
+	return hlk_task_find(c, filter, limit, cursor, each, ctx);
 }

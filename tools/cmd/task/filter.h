@@ -27,5 +27,9 @@ int filter_read(const struct cli *cli, struct hlk_task_filter *filter) MUST_CHEC
 int filter_read_texts(const struct cli *cli, struct hlk_task_filter *filter) MUST_CHECK;
 /* Reads CAUSE_OPTION, which the command must have. CLI_OK or CLI_USAGE. */
 int filter_read_cause(const struct cli *cli, const char **cause) MUST_CHECK;
+/* Finds a page of tasks to change, by verified records. A damaged one must not keep the others from their repair: the command then names
+ * that task, and selects this page by the heads of its records. Returns a code of the library. */
+int filter_find_for_change(struct hlk *c, const struct hlk_task_filter *filter, uint32_t limit, uint64_t *cursor, hlk_task_row_fn *each,
+			   void *ctx) MUST_CHECK;
 /* Reads the option `name`, a time or an age, as milliseconds since 1970, if it is given. CLI_OK or CLI_USAGE. */
 int filter_moment(const struct cli *cli, const char *name, uint64_t *ms) MUST_CHECK;

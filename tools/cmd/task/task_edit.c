@@ -6,7 +6,6 @@
  * Only an erasure in a cluster also sends its filters, for the tasks that the leader's history lacks. */
 #include "task_edit.h"
 
-#include "clientlib/client/admin/find.h"
 #include "clientlib/client/admin/erase_rest.h"
 #include "tools/cmd/commands.h"
 #include "filter.h"
@@ -184,7 +183,7 @@ static int search(struct edit *x)
 		uint64_t cursor = 0;
 		filter.state = *state;
 		do
-			code = find_for_change(x->cli->client, &filter, PAGE_TASKS, &cursor, select_row, x);
+			code = filter_find_for_change(x->cli->client, &filter, PAGE_TASKS, &cursor, select_row, x);
 		while (code == HLK_OK && cursor != 0);
 
 		/* A removed queue is found only in the states in which the history still has its tasks. */
