@@ -127,7 +127,7 @@ HLK_API int hlk_blob_cancel(struct hlk *c, uint32_t transfer); /* its callback g
 
 /* The same for what came with a task, result, yield, event, call or answer: bytes that are here, and those at the broker. A reference is
  * not ours to open: HLK_UNSUPPORTED. Bytes that are here already are written inside this call, except that a `write` sink gets a
- * downloaded blob later, window by window. If the broker knows a CRC from when it verified the digest, the download is checked with that. */
+ * downloaded blob later, window by window. If the broker has a CRC from when it verified the digest, that checks the download. */
 HLK_FIT int hlk_payload_get(struct hlk *c, const struct hlk_payload *payload, const struct hlk_blob_sink *sink, hlk_blob_fn *fn, void *ctx,
 			    uint32_t *transfer_out);
 /* All of it in memory, at most `max` bytes (0 = 64 MiB); valid until the next call of this kind on the client. */

@@ -16,7 +16,7 @@
 #include "door/admission.h"
 #include "defaults.h"
 #include "feature.h"
-#include "intake.h"
+#include "intake/intake.h"
 #include "quota.h"
 #include "storage/log/group.h"
 #include "wire/msg/receipt.h"

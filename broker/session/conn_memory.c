@@ -7,7 +7,7 @@
  * 4. Large tasks stop sooner than that, so that they neither hold up small ones nor get slow readers closed. */
 #include "audit.h"
 #include "conn_tls.h"
-#include "intake.h"
+#include "intake/intake.h"
 #include "wire/base/prefetch.h"
 
 enum { CROWDED_BYTES = 16 << 10, PRESSED_MS = 2000 };

@@ -16,7 +16,7 @@
  *    in a batch of their own, so a small task waits for one large one (docs/adr/0113). A session that may hold tasks is
  *    exempt, because its heartbeats would wait too. */
 #include "feature.h"
-#include "intake.h"
+#include "intake/intake.h"
 #include "wire/msg/late_ack.h"
 
 enum {

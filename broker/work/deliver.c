@@ -13,7 +13,7 @@
  * 5. The credit of a pool goes to the highest priority in any of its queues. Queues of equal priority take turns.
  * 6. No at-most-once task is leased against the credit of an automatic prefetch, because a crash would lose all that it holds. */
 #include "batch.h"
-#include "broker/session/intake.h"
+#include "broker/session/intake/intake.h"
 #include "broker/directory/directory.h"
 #include "broker/history/history.h"
 #include "broker/permit/task_sieve.h"

@@ -10,7 +10,8 @@
 	 IF_BIT(n, 4, e) ^ IF_BIT(n, 5, f) ^ IF_BIT(n, 6, g) ^ IF_BIT(n, 7, h))
 #define ROW_4(n, ...) ENTRY(n, __VA_ARGS__), ENTRY((n) + 1u, __VA_ARGS__), ENTRY((n) + 2u, __VA_ARGS__), ENTRY((n) + 3u, __VA_ARGS__)
 #define ROW_16(n, ...) ROW_4(n, __VA_ARGS__), ROW_4((n) + 4u, __VA_ARGS__), ROW_4((n) + 8u, __VA_ARGS__), ROW_4((n) + 12u, __VA_ARGS__)
-#define ROW_64(n, ...) ROW_16(n, __VA_ARGS__), ROW_16((n) + 16u, __VA_ARGS__), ROW_16((n) + 32u, __VA_ARGS__), ROW_16((n) + 48u, __VA_ARGS__)
+#define ROW_64(n, ...) \
+	ROW_16(n, __VA_ARGS__), ROW_16((n) + 16u, __VA_ARGS__), ROW_16((n) + 32u, __VA_ARGS__), ROW_16((n) + 48u, __VA_ARGS__)
 #define TABLE(...) { ROW_64(0u, __VA_ARGS__), ROW_64(64u, __VA_ARGS__), ROW_64(128u, __VA_ARGS__), ROW_64(192u, __VA_ARGS__) }
 
 /* tables[k][n] is the state after the byte n and k zero bytes. */

@@ -1,4 +1,4 @@
-/* More large frames at once than the buffers of connections can hold (broker/session/intake.h). */
+/* More large frames at once than the buffers of connections can hold (broker/session/intake/intake.h). */
 #include "broker/relay/relay_impl.h"
 #include "large_world.h"
 #include "tests/unit/access_world.h"

@@ -1,4 +1,4 @@
-/* broker/session/intake.c: see intake.h. */
+/* broker/session/intake/intake.c: see intake.h. */
 #include "intake.h"
 
 #include "wire/msg/detached.h"

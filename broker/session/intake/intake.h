@@ -1,4 +1,4 @@
-/* broker/session/intake.h: which large frames are read while many arrive at once. docs/adr/0113 has the reasons.
+/* broker/session/intake/intake.h: which large frames are read while many arrive at once. docs/adr/0113 has the reasons.
  *
  *   a large frame begins -> waits in line, unread -> gets a share of a pool -> is read and handled -> the next in line gets the share
  *
@@ -13,7 +13,7 @@
  * 7. Waiting frames get a receipt for each second in which their line has moved. */
 #pragma once
 
-#include "session.h"
+#include "broker/session/session.h"
 
 /* Call it when the connection's input has been handled as far as possible. It may pause the connection. */
 void intake_review(struct conn *c);
