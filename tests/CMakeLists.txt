@@ -114,7 +114,7 @@ endforeach()
 # These measure growth, search large spaces or fill limits. The commit suite runs them without sanitizers,
 # and the full suite with them.
 set(large_unit_tests test_shard_growth test_shard_neighbours test_raft_search test_tasks_model test_shard_history test_shard_hold
-  test_tasks_verify test_shard_admission test_shard_audit test_shard_task_types test_shard_results_on_disk)
+  test_tasks_verify test_shard_admission test_shard_audit test_shard_task_types test_shard_results_on_disk test_flow_bursts)
 set(large_unit_tests ${large_unit_tests} PARENT_SCOPE)
 set_property(TEST ${large_unit_tests} APPEND PROPERTY LABELS large)
 file(GLOB public_headers ${PROJECT_SOURCE_DIR}/clientlib/hillock*.h)
