@@ -52,7 +52,7 @@ export interface SchedulerHost {
   /** The worker is stopping, and another one should go on with the task. */
   readonly stopping: boolean;
   /** The broker knows what version 0.7.0 has added to steps. */
-  readonly hasSteps4: boolean;
+  readonly hasSteps4?: boolean;
   /** Shared by the deliveries of a handler. Until this time, none waits for longer than usual before a hand-back. */
   readonly longWaits?: { pauseEnds: number };
   now(): number;

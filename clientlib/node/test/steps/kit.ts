@@ -94,7 +94,7 @@ test("the patience for a late branch ends before the time limit, once that branc
       arrivals: () => 0, readOn: () => {}, unreached: () => ({ waits: [], overdue: false }),
       missesBranch: () => false, missesStep: () => false,
     };
-    const scheduler = new Scheduler({ ...host, stopping: false, hasSteps4: true, suspend }, journal);
+    const scheduler = new Scheduler({ ...host, stopping: false, suspend }, journal);
     scheduler.noteStep("go", () => true);
     void scheduler.track(() => scheduler.wait({ kind: StepKind.Receive, name: "go", topics: ["go"], deadline: Infinity, children: 0 }));
   });
