@@ -266,6 +266,28 @@ def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
         ended.set()
 
 
+@on_broker
+def the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join(app, _):
+    ended = threading.Event()
+
+    @app.register
+    def order(ctx: Context):
+        threading.Thread(target=ended.wait).start()
+        ctx.step.run("cancel", order.task(ctx.task).cancel)
+        with ThreadPoolExecutor(1) as pool:
+            try:
+                return pool.submit(ctx.step.run, "ship", lambda: "shipped").result(timeout=7)
+            except concurrent.futures.TimeoutError:
+                return "shipping is slow"
+            except hillock.Cancelled:
+                return ctx.step.run("refund", lambda: "refunded")
+    try:
+        with app:
+            equal(order.submit().result(WAIT_S), "refunded", "the result")
+    finally:
+        ended.set()
+
+
 async def gathered(*works):
     await asyncio.gather(*map(asyncio.to_thread, works))
 
@@ -528,7 +550,7 @@ def the_wrappers_of_joins_change_nothing(app, _):
 main([a_thread_gets_the_cancellation_at_its_first_step, a_coroutine_gets_the_cancellation_if_only_its_threads_take_steps,
       a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
       the_wait_for_a_helper_leaves_a_busy_branch_its_time, idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler,
-      the_wait_for_an_idle_thread_stays_within_the_time_limit,
+      the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join,
       threads_that_cannot_pay_do_not_delay_a_cancellation, a_thread_that_waits_for_the_cancelled_ones_can_still_compensate,
       a_result_is_kept_while_a_branch_listens, a_result_is_kept_after_a_signal_that_is_slower_than_any_patience,
       a_handler_that_joins_its_listeners_is_not_replayed, a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice,

@@ -19,7 +19,7 @@ from .._loop import Loop, hop, running_loop
 from .._loops._own_loop import ConnectionsLoop
 from .._tracking import start_tracking
 from .._tracking._tasks import CURRENT, Tracked, current_tracked, notes_of
-from .._tracking._thread_joins import joined_by, joins_with_timeout
+from .._tracking._thread_joins import join_time_left, joined_by, joins_with_timeout
 from .._tracking._threads import Pool, Work, branch_of, running_thread, running_work, shows_its_end, started_by
 from .._waits import RUNNING
 from ._asyncio_tasks import BUSY, IDLE, UNSEEN, UNSURE, UNTRACKED, Finding, InSteps, Lender, Survey, hides_tasks
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from .._job import Job
 
 ANSWER_WITHIN = 1.0  # seconds after which a loop that has not answered counts as busy; it may also have ended meanwhile
+JOIN_MARGIN = 3.0  # seconds; several times the pause between two examinations
 
 
 def running_branch() -> object:
@@ -152,6 +153,7 @@ class Branches:
             judged = stepping | set(map(self.loop_threads.get, by_loop))
             may_hide_work |= not self.all_rest([handler, *started_by(self.job)], judged, for_good=False)
             may_hide_work |= any(finding.may_hide_work or finding.state > UNSURE for loop, finding in by_loop.items() if loop not in loops)
+            may_hide_work &= not self.gives_up_on_step(handler, stepping)
 
         self.threads -= {branch for branch in self.threads.copy() if _has_ended(branch)}
         if not self.threads.issubset(stepping):
@@ -162,6 +164,12 @@ class Branches:
         queued = [task for finding in found for task in finding.queued]
         queued += [work for pool in self.pools.copy() for work in pool.unfinished.copy().values() if not work.has_begun]
         return max(found, key=lambda finding: finding.state, default=Finding())._replace(queued=tuple(queued), may_hide_work=may_hide_work)
+
+    def gives_up_on_step(self, handler: object, stepping: set[object]) -> bool:
+        """True if a thread joins a step with a timeout that ends soon. It must get the cancellation first, or it would take the step
+        for slow, and miss its refund."""
+        return any(join_time_left(thread) < JOIN_MARGIN and not stepping.isdisjoint(joined_by(thread))
+                   for thread in [handler, *started_by(self.job)])
 
     def all_rest(self, threads: Iterable[object], resting: Collection[object], for_good: bool) -> bool:
         """True if each of these threads is among `resting`, or only joins others that rest. `for_good`: and does so without a timeout."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import concurrent.futures
 import itertools
+import math
 import threading
+import time
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
@@ -19,7 +21,9 @@ class _Joining:
     def __init__(self, joined: Collection[Any], args: tuple[Any, ...], named: dict[str, Any]) -> None:
         """`joined`: threads or futures. `args`, `named`: the call's other arguments, which begin with the timeout."""
         self.joined = joined
-        self.has_timeout = (args[0] if args else named.get("timeout")) is not None
+        timeout = args[0] if args else named.get("timeout")
+        self.has_timeout = timeout is not None
+        self.deadline = time.monotonic() + timeout if isinstance(timeout, (int, float)) else math.inf
         self.caller = running_thread()
         self.outer = _joins.get(self.caller)  # a signal handler may join in the middle of a join
 
@@ -45,6 +49,12 @@ def joined_by(branch: object) -> list[object]:
 def joins_with_timeout(branch: object) -> bool:
     join = _joins.get(branch)
     return join is not None and join.has_timeout
+
+
+def join_time_left(branch: object) -> float:
+    """Seconds until the timeout of the join that this thread or work is in."""
+    join = _joins.get(branch)
+    return join.deadline - time.monotonic() if join else math.inf
 
 
 def _noting_method(join: Function) -> Function:
