@@ -533,7 +533,7 @@ static void on_received(void *owner, void *ctx, struct span bytes)
 	if (c->closing)
 		return;
 	const bool continues_frame = conn_frame_progress_ms(c) != 0 && is_read(c);
-	const int64_t waited_ms = arrival_wait_ms((int64_t)(s->clock.now_ms - c->in_ms), bytes.len);
+	const int64_t waited_ms = (int64_t)(s->clock.now_ms - c->in_ms);
 	uint64_t frames = s->counters.frames_in_total;
 	c->bursts = bytes.len >= BURST_BYTES || (c->bursts && c->in_ms == s->clock.now_ms);
 	c->in_ms = s->clock.now_ms;

@@ -20,7 +20,6 @@
 
 #include "move.h"
 #include "wire/base/backoff.h"
-#include "wire/msg/receipt.h"
 
 enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, TRIAL_DIAL_MS = 250, TRIAL_HELLO_MS = 500, CLUSTER_BACKOFF_MS = 1000 };
 enum { FIRST_HELLO_MS = 1000, KEPT_HELLO_MS = 5000, PATIENT_ROUND = 16 };
@@ -561,7 +560,7 @@ static void read_all(struct hlk *c)
 			net_fail_closed(c, "", got == 0 ? 0 : errno);
 			return;
 		}
-		transit_read(c, l->in_from < l->in.len, arrival_wait_ms(c->now_ms - l->last_heard_ms, (size_t)got));
+		transit_read(c, l->in_from < l->in.len, c->now_ms - l->last_heard_ms);
 		l->in.len += (size_t)got;
 		probe_heard(c);
 		l->last_heard_ms = c->now_ms;

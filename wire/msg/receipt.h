@@ -13,11 +13,7 @@ enum {
 	FRAME_STEP_BYTES = 16 << 10, /* the broker requires so much of a partial frame in each frame_timeout */
 };
 
-/* How much of the time between two reads was spent waiting for the link. A receiver that waits is woken by each packet. So the bytes of a
- * large read have waited for the receiver instead, and each KiB takes a millisecond off. The result may be negative. */
-int64_t arrival_wait_ms(int64_t elapsed_ms, size_t bytes);
-
-/* Call it when input arrives, with its arrival_wait_ms. `*balance_ms` gains the time that was spent inside a frame, and loses
+/* Call it when input arrives, with the time since the last. `*balance_ms` gains the time that was spent inside a frame, and loses
  * the time between frames. True: it has reached `slow_ms`, so the link is what the frames wait for. The balance then starts again. */
 bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, int64_t waited_ms, uint32_t slow_ms);
 

@@ -22,7 +22,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 SEED = int(os.environ.get("HILLOCK_SEED", 1))
 CHUNK, WAIT_S, FLAG_CRC32 = 256 << 10, 120, 2
 SIZES = {"small": (100, 3000), "inline": (100_000, 250_000), "blob": ((1 << 20) + 1, 3 << 19)}
-NAMES_DAMAGE = re.compile(r"INTEGRITY_MISMATCH|not match (its|the) (digest|checksum)|the CRC-32|not that of the payload part|is damaged")
+NAMES_DAMAGE = re.compile(r"INTEGRITY_MISMATCH|not match (its|the) (digest|checksum)|the upload has (digest|the CRC-32)"
+                          r"|not that of the payload part|is damaged")
 
 
 def c_peer(scratch):

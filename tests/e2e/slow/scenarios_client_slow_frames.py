@@ -62,15 +62,13 @@ def receipts_follow_the_bytes_of_those_who_want_them(scratch):
     equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
 
 
-def large_reads_of_a_fast_producer_cause_no_receipts(scratch):
-    """A busy broker finds the same: each read is large, ends inside a frame, and comes a while after the last one."""
+def a_link_that_delivers_in_large_bursts_gets_receipts(scratch):
+    """A batch can outlast its timeout at several megabytes a second, too."""
     broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(60 * STEP) * 5
+    with Connection(broker.port, features=RECEIPTS) as client:
+        heard = send_slowly(client, raw, 8 * STEP, 0.04)
 
-    def receipts():
-        with Connection(broker.port, features=RECEIPTS) as client:
-            return sum(message.kind == "PING" for message in send_slowly(client, raw, 8 * STEP, 0.02))
-
-    equal(any(receipts() == 0 for _ in range(3)), True, "no receipts")  # a stalled test is a slow link
+    equal(any(message.kind == "PING" for message in heard), True, "a receipt")
 
 
 def split_pings_do_not_keep_the_memory_of_an_upload(scratch):
@@ -106,5 +104,5 @@ def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
 
 
 main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
-      receipts_follow_the_bytes_of_those_who_want_them, large_reads_of_a_fast_producer_cause_no_receipts,
+      receipts_follow_the_bytes_of_those_who_want_them, a_link_that_delivers_in_large_bursts_gets_receipts,
       split_pings_do_not_keep_the_memory_of_an_upload, a_frame_without_receipts_gets_no_early_heartbeat])

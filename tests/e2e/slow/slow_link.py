@@ -13,7 +13,6 @@ from wire import CODES, KINDS, Closed, Connection, Message, frame
 
 RECEIPTS = 1 << 29
 RECEIPT, MARKER = 1, 0xFFFFFFFF
-PIECE_MAX = 16 << 10  # a link passes packets, and not the bursts that a busy receiver finds
 
 
 def in_background(work: Callable[..., None], *args: object) -> None:
@@ -71,7 +70,7 @@ class SlowLink(Server):
 
     def read(self, source: socket.socket, pieces: "queue.Queue[bytes]") -> None:
         with contextlib.suppress(OSError):
-            while piece := source.recv(min(int(self.rate / 20) + 1, PIECE_MAX)):
+            while piece := source.recv(int(self.rate / 20) + 1):
                 pieces.put(piece)
         pieces.put(b"")
 

@@ -128,7 +128,7 @@ class Connection(asyncio.BufferedProtocol):
         return self.chunk
 
     def buffer_updated(self, nbytes: int) -> None:
-        self.link.transit.read(nbytes, continues_frame=bool(self.buffer))
+        self.link.transit.read(continues_frame=bool(self.buffer))
         self.buffer += self.chunk[:nbytes]
         self.silent = 0
         self.link.probe.heard()

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 FEATURE_RECEIPTS = 1 << 29
 RECEIPT, MARKER = 1, 0xFFFFFFFF  # correlations of a PING
 SLOW_ARRIVAL_S = 0.25
-BACKLOG_BYTES, BACKLOG_BYTES_PER_S = 32 << 10, 1_024_000  # the bytes of so large a read have waited for a busy loop, and not for the link
 MARKERS_HERE_MAX = 2
 MARKERS_MAX = 6  # so a link that always breaks before the end of a transfer does not keep the operation for ever
 POLL_MAX_S = 1  # between two looks whether a marker has returned
@@ -34,12 +33,11 @@ class Transit:
     def moved(self) -> None:
         self.moved_at = self.link.loop.time()
 
-    def read(self, size: int, continues_frame: bool) -> None:
+    def read(self, continues_frame: bool) -> None:
         """Notes that bytes have arrived. Frames that cross a fast link never gather enough time to count as movement."""
         now = self.link.loop.time()
         waited, self.read_at = now - self.read_at, now
-        backlog_s = size / BACKLOG_BYTES_PER_S if size >= BACKLOG_BYTES else 0
-        self.balance = max(self.balance + waited - backlog_s if continues_frame else self.balance - waited, 0)
+        self.balance = max(self.balance + waited if continues_frame else self.balance - waited, 0)
         if self.balance >= SLOW_ARRIVAL_S:
             self.moved_at, self.balance = now, 0
 
