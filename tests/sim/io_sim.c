@@ -12,6 +12,9 @@
 
 #include <inttypes.h>
 
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
 #include "wire/base/heap.h"
 
 static uint64_t mix(uint64_t x)
@@ -53,6 +56,12 @@ void sim_note(struct sim *w, int node, const char *what, uint64_t a, uint64_t b)
 	if (w->trace)
 		(void)fprintf(w->trace, "%12.6f ms  node %d  %-10s %" PRId64 " %" PRId64 "\n", (double)w->now / 1e6,
 			      node, what, (int64_t)a, (int64_t)b);
+}
+
+/* Not a CRC: records and frames contain their own, which would cancel a changed byte out. */
+void sim_note_bytes(struct sim *w, struct span bytes)
+{
+	w->hash = XXH3_64bits_withSeed(bytes.data, bytes.len, w->hash);
 }
 
 /* ---- events ---- */

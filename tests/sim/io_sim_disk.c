@@ -479,6 +479,8 @@ void sim_disk_submit(struct io *io, struct io_op *op)
 	else
 		ENSURE(op->kind == IO_NOP || io_name_ok(op->data) || (op->kind == IO_SYNC_DIR && !((const char *)op->data)[0]));
 	sim_note(w, p->node, "submit", op->offset, op->len);
+	if (op->kind == IO_WRITE)
+		sim_note_bytes(w, span_of(op->data, op->len));
 	f->fault = op->kind == IO_NOP ? 0 : sim_call_begin(p, calls[op->kind]);
 	struct sim_disk *d = w->nodes[p->node].disk;
 	struct sim_latency l = op->kind == IO_READ ? d->speed.read : op->kind == IO_WRITE ? d->speed.write : d->speed.sync;

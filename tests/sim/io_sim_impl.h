@@ -132,6 +132,7 @@ uint64_t sim_world_below(struct sim *w, uint64_t bound); /* 0 for bound 0 */
 uint64_t sim_world_between(struct sim *w, uint64_t min, uint64_t max);
 void sim_at(struct sim *w, uint64_t at, void (*fn)(struct sim *w, void *ctx), void *ctx);
 void sim_note(struct sim *w, int node, const char *what, uint64_t a, uint64_t b);
+void sim_note_bytes(struct sim *w, struct span bytes); /* only into the hash: a trace does not show contents */
 /* Counts a call; 0, or -errno where the rule hits or the process is dead. */
 int sim_call_begin(struct sim_proc *p, enum sim_call kind);
 void sim_push(struct sim_proc *p, struct sim_ready r);

@@ -272,6 +272,7 @@ static void arrive(struct sim *w, void *ctx)
 		return;
 	}
 	sim_note(w, p->node, item->to_node ? "to-node" : "to-peer", p->number, item->len + (uint64_t)item->kind);
+	sim_note_bytes(w, span_of(item->bytes, item->len));
 	if (item->kind == ITEM_RESET && !way->stalled)
 		way_clear(way);
 	if (way->last)

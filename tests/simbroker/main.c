@@ -2,11 +2,12 @@
  * to repeat what failed.
  *
  *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say] [--slow-links]
- *		   [--slow-disks] [--fairness]
+ *		   [--slow-disks] [--fairness] [--hashes]
  *
  * --slow-links runs only the part of slow_links.h, for every seed. It needs 3 or 5 nodes.
  * --slow-disks does the same for slow_disks.h.
  * --fairness runs only the part of fairness.h, for every seed.
+ * --hashes prints each seed's hash, which covers every event and every byte written or sent. A redesign must not change it.
  * --stop ends at the first seed that fails.
  * --twice N runs the first N seeds two times and compares their trace hashes: the simulation must be deterministic. */
 #include <errno.h>
@@ -99,7 +100,7 @@ static bool report(uint64_t seed, int nodes, const struct outcome *o)
 
 struct options {
 	unsigned long long first, last, twice, jobs;
-	bool stop;
+	bool stop, prints_hashes;
 	struct sim_options sim;
 };
 
@@ -125,6 +126,10 @@ static bool parse(int argc, char **argv, struct options *o)
 		}
 		if (strcmp(argv[i], "--fairness") == 0) {
 			o->sim.fairness = true;
+			continue;
+		}
+		if (strcmp(argv[i], "--hashes") == 0) {
+			o->prints_hashes = true;
 			continue;
 		}
 		if (strcmp(argv[i], "--stop") == 0) {
@@ -162,6 +167,9 @@ static bool judge(const struct options *o, const struct child *child, struct sim
 {
 	struct outcome out = finish(child);
 	bool good = report(child->seed, o->sim.nodes, &out);
+	if (good && o->prints_hashes)
+		(void)printf("hash of seed %llu: %016llx\n", (unsigned long long)child->seed, (unsigned long long)out.result.trace_hash);
+
 	if (good && child->seed < o->first + o->twice) {
 		struct child second = start(&o->sim, child->seed);
 		struct outcome again = finish(&second);
@@ -189,7 +197,7 @@ int main(int argc, char **argv)
 	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .nodes = 1 } };
 	if (!parse(argc, argv, &o)) {
 		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] "
-			      "[--nodes 1|3|5] [--say] [--slow-links] [--slow-disks] [--fairness]\n");
+			      "[--nodes 1|3|5] [--say] [--slow-links] [--slow-disks] [--fairness] [--hashes]\n");
 		return 1;
 	}
 	struct child children[JOBS_MAX];

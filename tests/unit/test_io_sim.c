@@ -625,15 +625,15 @@ static void test_a_reset_or_an_end_at_each_moment_of_an_exchange_closes_exactly_
 	}
 }
 
-static uint64_t a_run(uint64_t seed)
+static uint64_t a_run_with(uint64_t seed, const char *sent, const char *written)
 {
 	struct world t;
 	world_open(&t, seed);
 	t.echo = true;
 	sim_link_default(t.w, (struct sim_link){ .delay_max_ns = SIM_MS, .chunk_max = 7, .window = 20 });
 	struct sim_peer *p = sim_dial(t.w, 0, &peer_events, &t);
-	sim_peer_send(p, span_str("some bytes that are split at random"));
-	assert_int_equal(io_replace_file(t.io, "x", span_str("y")), 0);
+	sim_peer_send(p, span_str(sent));
+	assert_int_equal(io_replace_file(t.io, "x", span_str(written)), 0);
 	run(&t, SIM_S);
 	sim_crash(t.w, 0, SIM_CRASH_SEEDED);
 	sim_run_for(t.w, SIM_S);
@@ -642,6 +642,18 @@ static uint64_t a_run(uint64_t seed)
 	t.io = sim_restart(t.w, 0);
 	world_free(&t);
 	return hash;
+}
+
+static uint64_t a_run(uint64_t seed)
+{
+	return a_run_with(seed, "some bytes that are split at random", "y");
+}
+
+static void test_the_hash_covers_the_bytes_sent_and_written(void **state)
+{
+	(void)state;
+	assert_int_not_equal(a_run_with(1, "abc", "y"), a_run_with(1, "abd", "y"));
+	assert_int_not_equal(a_run_with(1, "abc", "y"), a_run_with(1, "abc", "z"));
 }
 
 static void test_the_same_seed_gives_the_same_trace_and_another_one_does_not(void **state)
@@ -743,6 +755,7 @@ int main(void)
 		cmocka_unit_test(test_our_close_sends_what_was_sent_first),
 		cmocka_unit_test(test_a_crash_from_a_timer_resets_the_peers_and_a_burial_closes_the_node_side),
 		cmocka_unit_test(test_a_reset_or_an_end_at_each_moment_of_an_exchange_closes_exactly_once),
+		cmocka_unit_test(test_the_hash_covers_the_bytes_sent_and_written),
 		cmocka_unit_test(test_the_same_seed_gives_the_same_trace_and_another_one_does_not),
 		cmocka_unit_test(test_stepped_mode_lets_the_test_turn_several_nodes),
 		cmocka_unit_test(test_a_wake_ends_the_wait_and_wall_time_may_jump),
