@@ -600,6 +600,9 @@ static void adopt(struct tasks *t, struct holder *holder, struct hot *h, uint64_
 	if (note->unstarted) { /* if it has started since, its worker reports that again, as soon as it can */
 		h->state = TASK_LEASED;
 		end = note->execution_ms && !note->awaits_start ? ms_after(now_ms, note->execution_ms) : 0;
+		h->leased_ms = now_ms;
+		if (!h->since_ms)
+			h->since_ms = age_since(t, queue_at(t, class_queue(h->class)), h->task);
 	}
 	h->place = PLACE_HELD;
 	h->holder = holder;

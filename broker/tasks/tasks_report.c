@@ -182,7 +182,8 @@ static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
 	h->state = TASK_STARTED;
 	if (h->life)
 		lease_changed(t, h, now_ms);
-	age_started(t, h, now_ms);
+	if (h->leased_ms) /* otherwise it had started under an earlier leader, which has counted that */
+		age_started(t, h, now_ms);
 	phase_set(t, h, PHASE_STARTED, ERR_OK);
 	beat(t, h, now_ms);
 	if (h->execution_ms)

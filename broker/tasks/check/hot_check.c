@@ -47,6 +47,7 @@ static const char *check_leased(const struct hot *h)
 	REQUIRE(has_place || (h->place == PLACE_NONE && h->settling), "a lease without a place is ending");
 	REQUIRE(h->acquired > 0 && h->epoch > 0, "a lease has a token");
 	REQUIRE(h->place != PLACE_LIMBO || (h->life && h->life->lease), "only a logged lease waits for its worker");
+	REQUIRE(h->started_after == 0 || h->leased_ms != 0, "a start is timed from the beginning of its lease");
 	REQUIRE(h->place != PLACE_ORPHAN || h->heap_index == 0, "an orphan has no timer");
 	REQUIRE(!(h->life && h->life->taken_back) || !h->holder, "a lease that was taken back has no holder");
 	return NULL;

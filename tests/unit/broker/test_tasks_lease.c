@@ -158,6 +158,36 @@ static void test_who_comes_back_goes_on_and_nobody_else(void **state)
 	}
 }
 
+static void test_a_task_that_starts_after_a_planned_restart_has_waited_for_seconds(void **state)
+{
+	(void)state;
+	struct world *w = new_world();
+	struct holder *h = holder_of(w, 1);
+	struct ready_run run;
+	const uint64_t submitted_ms = w->now_ms;
+	const uint64_t task = world_submit(w, &(struct order){ .queue = "q", .producer = 9, .seq = 1, .resolved_below = 1, .count = 1 });
+	const struct task_ref ref = { task, 1, w->config.epoch };
+	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, 1, NULL, &run));
+	tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
+	tasks_hand_over(w->t, LOG(w), w->now_ms);
+	world_flush(w);
+	crash(w, &h, 1);
+
+	h = back(w, 1, &ref, 1);
+	pass(w, 3000);
+	assert_int_equal(say(w, h, ref, REPORT_START), ERR_OK);
+
+	struct task_view view;
+	const struct queue_waits waits = tasks_queue_waits(w->t, world_queue(w, "q"));
+	assert_int_equal(waits.started, 1);
+	assert_in_range(waits.wait_ms, 3000, w->now_ms - submitted_ms);
+	assert_true(tasks_show(w->t, task, &view));
+	assert_int_equal(view.started_ms, w->now_ms);
+
+	leave(w, h);
+	world_free(w);
+}
+
 static void test_a_lease_younger_than_a_second_is_given_out_again(void **state)
 {
 	(void)state;
@@ -493,6 +523,7 @@ int main(void)
 		cmocka_unit_test(test_what_is_done_within_a_second_costs_nothing),
 		cmocka_unit_test(test_many_that_last_are_one_record),
 		cmocka_unit_test(test_who_comes_back_goes_on_and_nobody_else),
+		cmocka_unit_test(test_a_task_that_starts_after_a_planned_restart_has_waited_for_seconds),
 		cmocka_unit_test(test_a_lease_younger_than_a_second_is_given_out_again),
 		cmocka_unit_test(test_a_task_whose_worker_does_not_come_back_has_used_its_only_attempt),
 		cmocka_unit_test(test_who_does_not_come_back_leaves_them_in_front_and_in_order_and_nothing_is_counted),
