@@ -10,7 +10,7 @@
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
 #include "broker/tasks/dedup/dedup.h"
-#include "broker/tasks/detached/detached.h"
+#include "broker/tasks/lease/detached.h"
 #include "broker/work/detached.h"
 #include "broker/permit/own_task.h"
 #include "broker/session/door/admission.h"

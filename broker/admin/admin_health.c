@@ -6,7 +6,7 @@
 
 #include "broker/permit/objects.h"
 #include "broker/work/restricted.h"
-#include "broker/tasks/detached/detached.h"
+#include "broker/tasks/lease/detached.h"
 #include "broker/tasks/flow/flow.h"
 #include "broker/tasks/steps/steps.h"
 #include "broker/work/detached.h"

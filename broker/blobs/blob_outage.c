@@ -2,7 +2,7 @@
 #include "blob_service.h"
 
 #include "broker/state/blob_marks.h"
-#include "broker/tasks/outage.h"
+#include "broker/tasks/lease/outage.h"
 
 enum {
 	WATCH_MS = 200,

@@ -226,7 +226,7 @@ struct rec_lease_item { /* version 1: of a task that is handed out once */
  * ended, and no other record says so. */
 enum lease_kind { LEASE_FIRST, LEASE_ONCE, LEASE_SOFT, LEASE_OVER };
 enum {
-	LEASE_DETACHED = 2,     /* a holder_kind: no session has the lease (broker/tasks/detached) */
+	LEASE_DETACHED = 2,     /* a holder_kind: no session has the lease (tasks/lease/detached.h) */
 	REC_LEASE_DETACHED = 3, /* the version of a record that has such a note */
 };
 struct rec_lease_note {

@@ -10,7 +10,7 @@
 #include "sysevent.h"
 #include "quota.h"
 
-#include "broker/tasks/detached/detached.h"
+#include "broker/tasks/lease/detached.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/map64.h"
 #include "wire/base/sha256.h"

@@ -9,7 +9,7 @@
 #include <stdarg.h>
 
 #include "broker/history/history.h"
-#include "broker/tasks/detached/detached.h"
+#include "broker/tasks/lease/detached.h"
 #include "broker/tasks/edit/edit.h"
 #include "broker/state/blob_index.h"
 #include "broker/state/blocks.h"

@@ -1,7 +1,7 @@
 /* broker/session/shard_stats.c: every figure of a shard by name, for VERB_STATS and for metrics: one list, so that they agree.
  * What each means is in broker/web/series.c. */
 #include "broker/ownership/cells.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/steps/steps.h"
 #include "feature.h"

@@ -10,9 +10,9 @@
 
 #include "after.h"
 #include "broker/state/sort.h"
-#include "claims/roster.h"
+#include "lease/roster.h"
 #include "flow/hooks.h"
-#include "lease.h"
+#include "lease/lease.h"
 #include "life.h"
 
 enum { STEP_LOOKS = 4096, MARKS_A_WORD = 32 };

@@ -14,12 +14,12 @@
  *  4. Only tasks without a settling record under way have a timer, and at most one: the next thing that can happen.
  *  5. A filter passes over a task once: it then waits in a side lane, of which a peek looks only at the front. */
 #include "after.h"
-#include "claims/roster.h"
+#include "lease/roster.h"
 #include "flow/hooks.h"
-#include "lease.h"
+#include "lease/lease.h"
 #include "life.h"
-#include "start/returns.h"
-#include "start/start.h"
+#include "returns.h"
+#include "lease/start.h"
 
 void view_ready_hook(struct tasks *t, uint32_t queue, uint32_t slot)
 {

@@ -6,7 +6,7 @@
  *  2. A lane that holds something has its bit in `filled` and its priority in `lane_mask`; a bit may outlive what it stood for.
  *  3. A side lane holds tasks that were at the front of its lane. The lane's bit in `filled` stands for them too. */
 #include "flow/hooks.h"
-#include "start/returns.h"
+#include "returns.h"
 
 uint64_t *lane_row(const struct queue *q, uint32_t priority)
 {

@@ -7,14 +7,14 @@
  *  2. yields <= yields_next; they are equal when no record is under way. What lies between is not acknowledged to anybody.
  *  3. Every run pins its record until the task is forgotten; a task that has yields is kept after its end. */
 #include "life.h"
-#include "claims/claims.h"
+#include "lease/claims.h"
 #include "wire/msg/failure_text.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
-#include "outage.h"
+#include "lease/outage.h"
 
-#include "lease.h"
-#include "start/start.h"
+#include "lease/lease.h"
+#include "lease/start.h"
 
 #include "broker/state/blob_index.h"
 

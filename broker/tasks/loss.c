@@ -8,7 +8,7 @@
  *  4. None of this is in a record: the checkpoint of the start that accepts the loss has it. */
 #include "after.h"
 #include "broker/state/vnet.h"
-#include "claims/roster.h"
+#include "lease/roster.h"
 #include "dedup/exclusive.h"
 #include "storage/log/rewind.h"
 #include "broker/records/topics_record.h"

@@ -7,7 +7,7 @@
  *    recovery and later replication run it over the same records;
  *  - this leader's volatile view: ready lanes, leases, timers. It is derived from the durable state by tasks_begin
  *    after recovery and kept up by apply. Leases are volatile on purpose. After a restart, their workers claim them
- *    (claims/claims.h), or the log has a note of them (lease.h). All other tokens of the old epoch are refused.
+ *    (lease/claims.h), or the log has a note of them (lease.h). All other tokens of the old epoch are refused.
  *
  * Memory. A task that merely waits costs an offset (4 bytes), a live bit and a share of a range in its lane; only leased, delayed,
  * expiring, retried, dead or retained tasks have an object. Tasks are numbered densely in commit order, so a number finds
@@ -59,7 +59,7 @@ struct tasks_config {
 	} automatic;
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
 	uint64_t limbo_ms;         /* after a restart: how long the holders of noted leases are waited for */
-	uint64_t claim_wait_ms;    /* and those of all other leases, if that is shorter: claims/claims.h. 0 = there is no roster */
+	uint64_t claim_wait_ms;    /* and those of all other leases, if that is shorter: lease/claims.h. 0 = there is no roster */
 	uint64_t memory_budget;    /* lowers the fixed limits on groups, yields and last values to fit so many bytes; 0 = it does not */
 	bool auto_create;          /* a submit to an unknown queue makes it */
 	struct queue_settings defaults;

@@ -6,7 +6,7 @@
 #include "after.h"
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
-#include "claims/claims.h"
+#include "lease/claims.h"
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"

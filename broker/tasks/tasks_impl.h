@@ -137,7 +137,7 @@ static inline uint64_t task_expiry(const struct hot *h) { return h->failed > 0 |
 /* EARLIER: so it stood in a checkpoint that did not tell the others apart. RECALLED: called back after its whole group was cancelled. */
 enum counted { COUNTED_NOT, COUNTED_EARLIER, COUNTED, COUNTED_RECALLED };
 
-/* How a task got its place in a returned list. See start/returns.c. */
+/* How a task got its place in a returned list. See returns.c. */
 enum returned_to { RETURNED_TO_BACK, RETURNED_TO_FRONT, RETURNED_TO_SORTED };
 
 struct hot_list {
@@ -255,7 +255,7 @@ struct queue {
 	uint64_t *filled;               /* bit [priority][slot]: that lane may */
 	uint32_t turn[LIMIT_PRIORITY + 1]; /* the slot whose turn it is among lanes of a priority */
 	struct hot_list dead_letters;   /* oldest first */
-	uint32_t awaited;               /* its workers that are not back since the takeover: claims/withhold.c */
+	uint32_t awaited;               /* its workers that are not back since the takeover: lease/withhold.c */
 	uint64_t awaited_leases;        /* how many tasks those can hold */
 	uint64_t unclaimed;             /* the tasks that were ready at the takeover, and that no worker has claimed */
 	struct fifo overdue;            /* withheld tasks whose timers have come due */
@@ -310,7 +310,7 @@ struct rules { uint64_t keys_max, key_window_ms, producers_max, producer_idle_ms
 struct leases {                         /* lease.h */
 	struct lease *all;              /* that the log knows */
 	uint32_t count;
-	struct roster *roster;          /* claims/roster.h; NULL until it is used */
+	struct roster *roster;          /* lease/roster.h; NULL until it is used */
 	/* (v) */
 	struct holder *first, *last;    /* who keeps its work; the next one to be looked at comes first */
 	uint32_t holders;

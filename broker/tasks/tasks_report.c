@@ -6,12 +6,12 @@
  *  1. Only the holder of the current (task, attempt, epoch) changes anything; everybody else gets a reason.
  *  2. From the append of its REC_SETTLE to the apply a task is `settling`: nobody else can settle or hand it out.
  *  3. If the log has no room, no item of the report that needs the log has changed anything. */
-#include "claims/roster.h"
+#include "lease/roster.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
-#include "lease.h"
+#include "lease/lease.h"
 #include "life.h"
-#include "start/start.h"
+#include "lease/start.h"
 #include "steps/journal.h"
 
 #include "broker/state/blob_index.h"

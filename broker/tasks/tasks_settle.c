@@ -12,7 +12,7 @@
 #include "dedup/exclusive.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
-#include "lease.h"
+#include "lease/lease.h"
 #include "life.h"
 #include "steps/journal.h"
 #include "wire/msg/failure_text.h"

@@ -8,13 +8,13 @@
  *  2. At most TICK_ITEMS_MAX tasks per call; tasks_next_ms says whether more are due.
  *  3. What a call proposed is applied before the next proposes more: else all that is due would become one entry, however many. */
 #include "after.h"
-#include "claims/roster.h"
+#include "lease/roster.h"
 #include "edit/freeze.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
-#include "lease.h"
+#include "lease/lease.h"
 #include "life.h"
-#include "start/start.h"
+#include "lease/start.h"
 #include "wire/msg/failure_text.h"
 
 static uint64_t timers_next_ms(const struct tasks *t)

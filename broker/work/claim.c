@@ -3,7 +3,7 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/session/feature.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/flow/flow.h"
 #include "wire/msg/head_again.h"
 

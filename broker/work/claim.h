@@ -1,4 +1,4 @@
-/* broker/work/claim.h: the sessions' side of broker/tasks/claims: who goes on the roster, and what a returning worker keeps. */
+/* broker/work/claim.h: the sessions' side of tasks/lease/claims.h: who goes on the roster, and what a returning worker keeps. */
 #pragma once
 
 #include "work.h"

@@ -5,8 +5,8 @@
 #include "broker/refusals/refuse.h"
 #include "broker/session/feature.h"
 #include "broker/session/permit.h"
-#include "broker/tasks/claims/claims.h"
-#include "broker/tasks/detached/detached.h"
+#include "broker/tasks/lease/claims.h"
+#include "broker/tasks/lease/detached.h"
 #include "work.h"
 
 /* Reports that have to wait pause their connection for at most PAUSE_MS in each PAUSE_EVERY_MS. */

@@ -5,7 +5,7 @@
 #include "parent.h"
 
 #include "broker/lookup/task_lookup.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "detached.h"
 #include "wire/base/parent_proof.h"
 

@@ -12,7 +12,7 @@
  *   any other end      NONE */
 #include "hot_check.h"
 
-#include "broker/tasks/lease.h"
+#include "broker/tasks/lease/lease.h"
 #include "broker/tasks/life.h"
 
 #define REQUIRE(condition, rule)       \

@@ -2,9 +2,9 @@
 #include "exclusive.h"
 
 #include "broker/tasks/steps/journal.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/flow/hooks.h"
-#include "broker/tasks/lease.h"
+#include "broker/tasks/lease/lease.h"
 #include "keys.h"
 #include "wire/base/sha256.h"
 

@@ -6,7 +6,7 @@
  *  3. Dependencies and groups know tasks by id. A task that is part of one is never replaced while it is open. */
 #include "edit_apply.h"
 
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/dedup/exclusive.h"
 #include "broker/tasks/flow/hooks.h"
 #include "broker/tasks/steps/journal.h"

@@ -1,7 +1,7 @@
 /* broker/tasks/edit/freeze.c: see freeze.h. */
 #include "freeze.h"
 
-#include "broker/tasks/lease.h"
+#include "broker/tasks/lease/lease.h"
 #include "broker/tasks/results/packed.h"
 
 /* tasks_tick has taken the timers that came due out of the heap. */

@@ -12,7 +12,7 @@
  * Parents and adopters are durable, and the rest is volatile. After a restart, clients await their tasks again. */
 #include "state.h"
 
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/dedup/dedup.h"
 
 enum { DEPTH_MAX = 32 };

@@ -7,7 +7,7 @@
 
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
-#include "broker/tasks/lease.h"
+#include "broker/tasks/lease/lease.h"
 
 struct journal *journal_make(struct tasks *t, struct hot *h)
 {

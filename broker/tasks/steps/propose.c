@@ -3,10 +3,10 @@
 
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/dedup/keys.h"
-#include "broker/tasks/lease.h"
-#include "broker/tasks/start/start.h"
+#include "broker/tasks/lease/lease.h"
+#include "broker/tasks/lease/start.h"
 
 enum { DOMAIN_RUN_KEY = 0x73746570, DOMAIN_MESSAGE_KEY };
 

@@ -6,7 +6,7 @@
  *     before the version was applied. */
 #include "journal.h"
 
-#include "broker/tasks/lease.h"
+#include "broker/tasks/lease/lease.h"
 
 uint32_t steps_code_version(const struct tasks *t, uint64_t task)
 {

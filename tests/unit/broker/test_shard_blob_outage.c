@@ -5,8 +5,8 @@
 #include <errno.h>
 
 #include "broker/session/session.h"
-#include "broker/tasks/lease.h"
-#include "broker/tasks/outage.h"
+#include "broker/tasks/lease/lease.h"
+#include "broker/tasks/lease/outage.h"
 
 enum { EXECUTION_MS = 3000 };
 

@@ -2,7 +2,7 @@
 #include "tests/unit/tasks_world.h"
 
 #include "broker/tasks/check/hot_check.h"
-#include "broker/tasks/claims/claims.h"
+#include "broker/tasks/lease/claims.h"
 #include "broker/tasks/edit/freeze.h"
 
 enum { WAIT_MS = 600, LIMBO_MS = 3000, SESSIONS = 4 };

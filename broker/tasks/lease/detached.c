@@ -1,8 +1,8 @@
-/* broker/tasks/detached/detached.c: see detached.h. */
+/* broker/tasks/lease/detached.c: see detached.h. */
 #include "detached.h"
 
 #include "broker/tasks/flow/flow.h"
-#include "broker/tasks/lease.h"
+#include "lease.h"
 #include "broker/tasks/life.h"
 
 /* The record of an outcome has the number of its holder. This one follows from the key, so a repeated report is recognized when the holder

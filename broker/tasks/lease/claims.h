@@ -1,4 +1,4 @@
-/* broker/tasks/claims/claims.h: how a new leader learns of the leases that the log does not have (ADR 91). Most leases are such.
+/* broker/tasks/lease/claims.h: how a new leader learns of the leases that the log does not have (ADR 91). Most leases are such.
  *
  *   SERVE -> tasks_enrol -> REC_ROSTER -> the first delivery
  *   takeover -> old tasks are withheld -> SERVE.held -> tasks_claim ... -> every worker is back, or off the roster -> they are delivered

@@ -1,9 +1,9 @@
-/* broker/tasks/outage.c: see outage.h. */
+/* broker/tasks/lease/outage.c: see outage.h. */
 #include "outage.h"
 
 #include "broker/state/blob_marks.h"
 #include "lease.h"
-#include "life.h"
+#include "broker/tasks/life.h"
 #include "wire/base/backoff.h"
 
 /* UPLOAD_EXCUSE_MS: how long after a refused upload a Fail is excused. UPLOAD_RETRY_MS: the longest that clients wait between tries. */

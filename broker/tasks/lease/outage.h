@@ -1,11 +1,11 @@
-/* broker/tasks/outage.h: keeps a failure of the blob store from being charged to a task. See docs/adr/0024-blob-outages.md.
+/* broker/tasks/lease/outage.h: keeps a failure of the blob store from being charged to a task. See docs/adr/0024-blob-outages.md.
  *
  * 1. A worker's Fail, or a timeout, counts as a delayed release if the store failed to deliver the task's payload during this lease, or
  *    has just refused an upload of that worker. A never-again task is not released, because it may have run.
  * 2. Only records that every release understands are written. */
 #pragma once
 
-#include "tasks.h"
+#include "broker/tasks/tasks.h"
 
 enum payload_use { PAYLOAD_OF_NO_TASK, PAYLOAD_OF_TASK, PAYLOAD_OF_NEVER_AGAIN_TASK };
 enum store_wait { WAIT_FOR_READ, WAIT_FOR_UPLOAD }; /* the `code` of the signal Postponed */

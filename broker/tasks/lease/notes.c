@@ -1,4 +1,4 @@
-/* broker/tasks/lease.c: leases that outlive the broker. See lease.h for the flow.
+/* broker/tasks/lease/notes.c: leases that outlive the broker. See lease.h for the flow.
  *
  * A lease is volatile (ADR 4). Two kinds are noted in the log all the same: those of tasks that are handed out once, before they leave; and
  * soft ones, of what was begun over a second ago by a client that comes back with what it holds. Workers claim the others (claims/).
@@ -15,11 +15,11 @@
  *     session. It follows within LOOK_MS, and a restart does not wait for its worker. */
 #include "lease.h"
 
-#include "claims/roster.h"
-#include "edit/freeze.h"
-#include "flow/hooks.h"
-#include "life.h"
-#include "start/start.h"
+#include "roster.h"
+#include "broker/tasks/edit/freeze.h"
+#include "broker/tasks/flow/hooks.h"
+#include "broker/tasks/life.h"
+#include "start.h"
 
 /* SEEN_MS: short work has been done by then.
  * HEARD_MS: whose time ran out while nobody could hear him has so long to say what he has. */

@@ -1,7 +1,7 @@
-/* broker/tasks/start/start.c: see start.h. */
+/* broker/tasks/lease/start.c: see start.h. */
 #include "start.h"
 
-#include "broker/tasks/lease.h"
+#include "lease.h"
 #include "broker/tasks/life.h"
 #include "wire/msg/later.h"
 

@@ -1,4 +1,4 @@
-/* broker/tasks/start/returns.c: keeps tasks in their order when some of them are given back through the log.
+/* broker/tasks/returns.c: keeps tasks in their order when some of them are given back through the log.
  *
  * A task that is given back goes to the front of its lane's returned list, and a retried or delayed one to the back. Most tasks are given
  * back at once, the last one first. But an at-most-once task, for example, arrives only when its record is committed, and would then be

@@ -1,4 +1,4 @@
-/* broker/tasks/claims/withhold.c: keeps the tasks that a worker may hold as they are, from a takeover until that worker is back.
+/* broker/tasks/lease/withhold.c: keeps the tasks that a worker may hold as they are, from a takeover until that worker is back.
  *
  * The log does not say which waiting tasks had been delivered. So it may be any task from before the takeover, in any queue that the worker
  * has served. Such tasks stay in their lanes, and a filter passes over them. */

@@ -1,4 +1,4 @@
-/* broker/tasks/claims/roster.h: the roster and the withheld tasks, as the task machine sees them. See claims.h.
+/* broker/tasks/lease/roster.h: the roster and the withheld tasks, as the task machine sees them. See claims.h.
  *
  * Fields marked (v) are volatile, as in tasks_impl.h. */
 #pragma once

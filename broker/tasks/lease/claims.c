@@ -1,8 +1,8 @@
-/* broker/tasks/claims/claims.c: gives a withheld task back to the worker that lists it. See claims.h. */
+/* broker/tasks/lease/claims.c: gives a withheld task back to the worker that lists it. See claims.h. */
 #include "roster.h"
 
 #include "broker/tasks/flow/state.h"
-#include "broker/tasks/lease.h"
+#include "lease.h"
 
 enum { UNLOGGED_ATTEMPTS_MAX = 1 << 16 }; /* deliveries of one task that workers have released, which no record counts */
 

@@ -1,7 +1,7 @@
-/* broker/tasks/claims/roster.c: the durable list of the workers that may hold leases, and of the queues that each has served. */
+/* broker/tasks/lease/roster.c: the durable list of the workers that may hold leases, and of the queues that each has served. */
 #include "roster.h"
 
-#include "broker/tasks/lease.h"
+#include "lease.h"
 #include "broker/tasks/life.h"
 
 enum { CHANGES_PER_RECORD = 2048, SECTION_VERSION = 1, RETRY_MS = 10 };

@@ -1,4 +1,4 @@
-/* broker/tasks/detached/detached.h: leases that no session holds (ADR 103). The gateway's workers have such leases.
+/* broker/tasks/lease/detached.h: leases that no session holds (ADR 103). The gateway's workers have such leases.
  *
  *   DELIVER -> tasks_detach -> REC_LEASE -> reports with the same key, from any session -> REC_SETTLE, or the lease runs out
  *

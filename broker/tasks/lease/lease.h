@@ -1,4 +1,4 @@
-/* broker/tasks/lease.h: leases that the log knows of, and what becomes of them at a start. Private to the task machine.
+/* broker/tasks/lease/lease.h: leases that the log knows of, and what becomes of them at a start. Private to the task machine.
  *
  *   handed out once: tasks_commit_leases -> REC_LEASE -> the task leaves;   begun a second ago: leases_tick -> REC_LEASE
  *   start -> lease_restore -> SERVE.held -> tasks_holder_adopt, or the time for that is over -> its lane
@@ -6,7 +6,7 @@
  * Fields marked (v) are volatile, as in tasks_impl.h. */
 #pragma once
 
-#include "tasks_impl.h"
+#include "broker/tasks/tasks_impl.h"
 
 /* Durable. Owned by the struct life of its task. */
 struct lease {

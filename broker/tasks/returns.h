@@ -1,4 +1,4 @@
-/* broker/tasks/start/returns.h: the order of returned lists, which also holds across a lane and its side lanes. */
+/* broker/tasks/returns.h: the order of returned lists, which also holds across a lane and its side lanes. */
 #pragma once
 
 #include "broker/tasks/tasks_impl.h"

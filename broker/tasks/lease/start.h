@@ -1,4 +1,4 @@
-/* broker/tasks/start/start.h: what the broker may conclude from a start that was not reported. Private to the task machine.
+/* broker/tasks/lease/start.h: what the broker may conclude from a start that was not reported. Private to the task machine.
  *
  * To save writes, a worker may report the start of a quick task late, or not at all. The limit on attempts, expiry and order hold anyway:
  *
