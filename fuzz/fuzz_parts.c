@@ -7,6 +7,7 @@
 #include "broker/schedule/schedule.h"
 #include "broker/session/part.h"
 #include "broker/state/types.h"
+#include "broker/tasks/lease/terms.h"
 #include "broker/tasks/steps/steps.h"
 #include "tests/sim/io_sim.h"
 #include "wire/base/limits.h"
@@ -155,7 +156,7 @@ static void serve_tasks(struct restored *r)
 	struct holder *holder = tasks_holder_new(t, NULL);
 	for (uint32_t queue = 1; queue <= tasks_queue_count(t); queue++)
 		for (uint32_t i = 0; i < LEASES_PER_QUEUE && tasks_peek(t, queue, NULL, 0, UINT32_MAX, NULL, &run); i++) {
-			tasks_lease(t, queue, run.count, holder, 0, r->now_ms);
+			tasks_lease(t, NULL, run.count, holder, &(struct lease_terms){ 0 }, r->now_ms);
 			work_on(r, holder, &run, (uint32_t)(run.first_task % 4));
 		}
 	commit(r);

@@ -1,6 +1,6 @@
 /* broker/blobs/blob_outage.h: what happens to the transfers of workers while the blob store fails. See docs/adr/0024-blob-outages.md.
  *
- * 1. A read of a task's payload is refused quickly, so that the worker can do other tasks. Its Fail is excused (broker/tasks/lease/outage.h).
+ * 1. A read of a task's payload is refused quickly, so that the worker can do other tasks. Its Fail is excused (tasks/lease/outage.h).
  * 2. Any other read of a session that holds tasks waits and is retried. So does the payload of a never-again task, and an upload to S3.
  * 3. Time that a task spends waiting for the store is added to its deadlines.
  * 4. A session that holds no task gets the error. */

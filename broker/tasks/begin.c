@@ -279,7 +279,7 @@ void tasks_begin(struct tasks *t, uint64_t now_ms)
 	beginning_free(t);
 	t->begin = (struct beginning){ .done = true };
 	t->cancelled_total = t->dead_total = 0;
-	leases_begin(t);
+	limbo_begin(t);
 	withhold_begin(t, now_ms);
 	groups_begin(t);
 	for (uint32_t i = 0; i < t->queue_count; i++) {

@@ -55,7 +55,7 @@ void view_timer(struct tasks *t, struct hot *h)
 	if (!held && h->life && h->life->close_ms)
 		due = MIN_OF(due, h->life->close_ms);
 	if (held)
-		due = held_due(h);
+		due = lease_next_timer(h);
 	else if (h->cancelling)
 		due = 0;
 	heap_set(t, &t->timers, h, h->settling || h->place == PLACE_ORPHAN ? NEVER : due);
@@ -133,17 +133,9 @@ void view_take(struct tasks *t, struct hot *h)
 	case PLACE_FRESH:
 	case PLACE_RETURNED: take_waiting(t, q, h); break;
 	case PLACE_REJOINED: order_unlink(t, h); break;
-	case PLACE_ORPHAN: hot_unlink(&t->orphans, h); break;
 	case PLACE_DEAD: hot_unlink(&q->dead_letters, h); break;
-	case PLACE_HELD:
-		ENSURE(h->holder && h->holder->leases > 0);
-		if (h->unattended)
-			flow_lease_abandoned(t, h);
-		hot_unlink(&h->holder->held, h);
-		h->holder->leases--;
-		q->detached -= h->holder->detached;
-		h->holder = NULL;
-		break;
+	case PLACE_ORPHAN:
+	case PLACE_HELD: lease_leave_list(t, h); break;
 	case PLACE_LIMBO: break;
 	}
 	ENSURE(h->holder == NULL);
@@ -180,9 +172,9 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 	ENSURE(q != NULL);
 	h->settling = false;
 	h->cancelling = h->cancelling || (h->superseded && !h->has_steps);
-	h->overrun_ms = h->cancel_ms = 0;
-	h->seen_ms = 0;
-	h->warned = h->starts_first = h->awaits_start = h->borrows = h->has_lent = false;
+	const bool is_untouched = front && !h->started_after;
+	lease_clear(h);
+	h->borrows = h->has_lent = false;
 	if (h->life)
 		life_attempt_over(t, h);
 	if (h->final == TASK_DEAD) {
@@ -193,9 +185,8 @@ void view_enter(struct tasks *t, struct hot *h, uint64_t now_ms, bool front)
 		return;
 	}
 	ENSURE(h->final == TASK_UNKNOWN);
-	if (!front || h->started_after) /* what comes back untouched has waited all the time */
+	if (!is_untouched) /* what comes back untouched has waited all the time */
 		h->since_ms = now_ms;
-	h->leased_ms = h->started_after = 0;
 	h->state = h->blocked || h->ready_ms > now_ms ? TASK_SCHEDULED : TASK_READY;
 	++*view_counter(q, h);
 	if ((!class_extra(h->class) || order_claim(t, h)) && h->state == TASK_READY && !h->cancelling)
@@ -229,7 +220,7 @@ void view_unblock(struct tasks *t, struct hot *h)
 		view_ripe(t, h, t->time_ms);
 }
 
-/* ---- peek and lease ---- */
+/* ---- peek ---- */
 
 /* A number in a fresh range that can be handed out: live, and no object has taken it elsewhere. */
 static bool fresh_ok(const struct tasks *t, const struct task_segment *s, uint32_t index)
@@ -559,77 +550,4 @@ uint32_t tasks_top_priority(const struct tasks *t, uint32_t queue)
 {
 	const struct queue *q = queue_at(t, queue);
 	return q && q->lane_mask ? 31 - (uint32_t)__builtin_clz(q->lane_mask) : 0;
-}
-
-static void lease_one(struct tasks *t, struct hot *h, struct holder *holder, uint64_t execution_ms)
-{
-	ENSURE(!h->settling && h->final == TASK_UNKNOWN);
-	h->acquired++;
-	h->state = TASK_LEASED;
-	h->place = PLACE_HELD;
-	h->execution_ms = execution_ms;
-	h->holder = holder;
-	h->epoch = t->config.epoch;
-	holder->leases++;
-	hot_push_back(&holder->held, h);
-	if (h->heap_index)
-		view_timer(t, h);
-}
-
-/* For the last `count` leases of the holder. */
-static void mark_leases(struct tasks *t, struct queue *q, const struct holder *holder, uint32_t count)
-{
-	uint32_t slot = t->peeked.slot, mark = q->flow ? slot | MARK_COUNTED : slot;
-	if (slot > 0)
-		q->slots[slot].running += count;
-	for (struct hot *h = holder->held.last; count > 0; count--, h = h->prev)
-		h->lease_mark = mark;
-}
-
-void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder *holder, uint64_t execution_ms,
-		 uint64_t now_ms)
-{
-	ENSURE(queue == t->peeked.queue && count > 0 && count <= t->peeked.count);
-	struct queue *q = queue_at(t, queue);
-	struct lane *lane = t->peeked.lane;
-	uint64_t first = t->peeked.first, since_ms = age_since(t, q, first);
-	ENSURE(q->ready >= count);
-	uint32_t index = 0;
-	struct task_segment *s = segment_of(t, first, &index);
-	ENSURE(s != NULL);
-	for (uint32_t i = 0; i < count; i++) {
-		struct hot *h;
-		if (t->peeked.returned) {
-			h = lane->returned.first;
-			hot_unlink(&lane->returned, h);
-		} else {
-			bool special = s->special[(index + i) / 64] >> ((index + i) % 64) & 1;
-			s->special[(index + i) / 64] |= 1ull << ((index + i) % 64);
-			h = special ? hot_find(t, first + i) : hot_make(t, first + i, segment_class(s, index + i));
-		}
-		ENSURE(h->task == first + i);
-		lease_one(t, h, holder, execution_ms);
-		h->leased_ms = now_ms;
-		if (!h->since_ms)
-			h->since_ms = since_ms;
-	}
-	if (!t->peeked.returned)
-		fifo_consume(&lane->fresh, count);
-	q->turn[t->peeked.priority] = t->peeked.slot + 1;
-	if (q->fair && q->settings.fair == FAIR_PRINCIPAL)
-		fair_charge(t, q, t->peeked.priority, t->peeked.slot, count);
-	flow_note_pace(q, t->peeked.slot, now_ms);
-	q->ready -= count;
-	q->leased += count;
-	if (q->flow || t->peeked.slot > 0)
-		mark_leases(t, q, holder, count);
-	if (q->flow)
-		flow_leased(t, q, count, now_ms);
-	else
-		lane_uncount(q->slots[t->peeked.slot].lanes[t->peeked.priority], count);
-	t->peeked.count = 0;
-	if (holder->keeps) {
-		lease_given(t, now_ms);
-		roster_note_leases(t, holder);
-	}
 }

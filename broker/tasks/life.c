@@ -11,10 +11,8 @@
 #include "wire/msg/failure_text.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
-#include "lease/outage.h"
 
 #include "lease/lease.h"
-#include "lease/start.h"
 
 #include "broker/state/blob_index.h"
 
@@ -23,7 +21,8 @@ struct life *life_of(struct tasks *t, struct hot *h)
 	if (h->life)
 		return h->life;
 	struct life *l = mem_resize(t, NULL, 0, sizeof *l);
-	*l = (struct life){ .task = h->task };
+	memset(l, 0, sizeof *l);
+	l->task = h->task;
 	return h->life = l;
 }
 
@@ -54,9 +53,6 @@ void life_attempt_over(struct tasks *t, struct hot *h)
 	l->phase = PHASE_NONE;
 	if (!h->has_steps) /* its next delivery goes on from there */
 		l->progress = l->progress_size = 0;
-	l->never = l->left = l->taken_back = false;
-	l->noted = NOTE_NONE;
-	l->heartbeat_ms = l->beat_ms = l->silence_ms = l->silent_ms = l->recalled_ms = 0;
 }
 
 /* ---- families ---- */
@@ -537,7 +533,7 @@ bool lives_get(struct tasks *t, struct reader *r)
 		const struct rec_lease_note lease = { .task = c.task, .key = c.lease_key, .attempt = c.lease_attempt, .epoch = c.lease_epoch,
 						      .cancel_ms = c.cancel_ms, .kind = LEASE_FIRST };
 		if (c.lease_attempt > 0 && h->final == TASK_UNKNOWN)
-			lease_set(t, h, &lease);
+			lease_store(t, h, &lease);
 		l->inherited = c.inherited;
 		life_family(t, l, c.parent, c.root);
 		if (!get_runs(t, l, r, c.runs) || !get_notes(t, l, r, c.notes) || c.adopters > ADOPTERS_MAX)
@@ -546,164 +542,4 @@ bool lives_get(struct tasks *t, struct reader *r)
 			flow_adopter_add(t, l, read_u64(r));
 	}
 	return !r->failed;
-}
-
-/* ---- deadlines of an attempt ---- */
-
-void tasks_heartbeat(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t heartbeat_ms)
-{
-	for (uint32_t i = 0; i < count; i++) {
-		struct hot *h = hot_find(t, first_task + i);
-		ENSURE(h && h->place == PLACE_HELD);
-		life_of(t, h)->heartbeat_ms = heartbeat_ms;
-	}
-}
-
-void beat(struct tasks *t, struct hot *h, uint64_t now_ms)
-{
-	struct life *l = h->life;
-	bool started = l && l->heartbeat_ms > 0 && (h->state == TASK_STARTED || may_be_running(h));
-	if (!started && !(l && l->silence_ms > 0))
-		return;
-	if (started)
-		l->beat_ms = ms_after(now_ms, l->heartbeat_ms);
-	if (l->silence_ms > 0)
-		l->silent_ms = MAX_OF(l->silent_ms, ms_after(now_ms, l->silence_ms));
-	h->warned = false;
-	view_timer(t, h);
-}
-
-void tasks_renewed_by_task(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t lease_ms, uint64_t now_ms)
-{
-	for (uint32_t i = 0; i < count; i++) {
-		struct hot *h = hot_find(t, first_task + i);
-		ENSURE(h && h->place == PLACE_HELD);
-		struct life *l = life_of(t, h);
-		l->silence_ms = lease_ms;
-		l->silent_ms = ms_after(now_ms, lease_ms);
-		view_timer(t, h);
-	}
-}
-
-struct deadline { uint64_t at, lead; }; /* lead: how long before it the holder is warned */
-
-static void sooner(struct deadline *d, uint64_t at, uint64_t span)
-{
-	if (at != 0 && at < d->at)
-		*d = (struct deadline){ at, MIN_OF(span / 4, 5000) };
-}
-
-/* When the attempt is over if the task is running. */
-static struct deadline attempt_deadline(const struct hot *h)
-{
-	struct deadline d = { NEVER, 0 };
-	sooner(&d, h->overrun_ms, h->execution_ms);
-	if (h->life && h->place != PLACE_LIMBO) {
-		sooner(&d, h->life->beat_ms, h->life->heartbeat_ms);
-		sooner(&d, h->life->silent_ms, h->life->silence_ms);
-	}
-	return d;
-}
-
-static struct deadline deadline_of(const struct hot *h)
-{
-	struct deadline d = { NEVER, 0 };
-	const struct life *l = h->life;
-	const bool recalled = l && l->recalled_ms && h->state == TASK_LEASED;
-	if (h->state == TASK_STARTED || (!recalled && may_be_running(h)))
-		d = attempt_deadline(h);
-	else if (l && h->place != PLACE_LIMBO && !recalled)
-		sooner(&d, l->silent_ms, l->silence_ms);
-
-	if (l)
-		sooner(&d, l->close_ms, 4000);
-	if (h->state == TASK_LEASED)
-		sooner(&d, recalled ? l->recall_due_ms : task_expiry(h), 0);
-	return d;
-}
-
-uint64_t held_due(const struct hot *h)
-{
-	struct deadline d = deadline_of(h);
-	uint64_t due = d.at == NEVER || h->warned ? d.at : d.at - d.lead;
-	return h->cancelling ? MIN_OF(due, h->cancel_ms) : due;
-}
-
-/* The holder of a task that it has not begun was silent on it for too long. False: the task has gone back as if released. */
-static bool silence_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
-{
-	if (h->life->never) { /* the log knows of the lease; where it left, it may have been begun */
-		item->state = h->life->left ? TASK_LOST : TASK_READY;
-		item->code = h->life->left ? ERR_LOST : release_code(h);
-		return true;
-	}
-	task_signal(t, h, SIGNAL_LEASE_LOST, ERR_TIMEOUT);
-	lease_take_back(t, h, now_ms);
-	return false;
-}
-
-uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint64_t now_ms, char out[END_TEXT_MAX])
-{
-	const struct life *l = h->life;
-	const char *worker = h->holder ? said(h->holder->name) : "";
-	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
-	if (item->verb == REPORT_FAIL && h->state != TASK_STARTED)
-		return (uint32_t)snprintf(out, END_TEXT_MAX, "it has expired, but may have started: a worker that held it was lost");
-	if (!held || (item->verb != REPORT_FAIL && item->state != TASK_LOST))
-		return 0;
-	if (h->place == PLACE_LIMBO)
-		return 0; /* of before a start: LOST says it, as it always did */
-	if (h->overrun_ms && h->overrun_ms <= now_ms && h->state == TASK_STARTED)
-		return (uint32_t)snprintf(out, END_TEXT_MAX, "the attempt exceeded its timeout of %llu ms",
-					  (unsigned long long)h->execution_ms);
-	uint64_t silent = l && l->beat_ms && l->beat_ms <= now_ms ? l->heartbeat_ms : l ? l->silence_ms : 0;
-	return (uint32_t)snprintf(out, END_TEXT_MAX, "the lease expired: worker %.40s sent no heartbeat for %llu ms",
-				  worker, (unsigned long long)silent);
-}
-
-/* The worker has not answered the recall of a task that may be running. Returns true if its attempt is over. */
-static bool unanswered_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
-{
-	h->awaits_start = false; /* so it counts as a possible run if the worker is lost */
-	h->life->recall_due_ms = attempt_deadline(h).at;
-	if (h->life->recall_due_ms > now_ms)
-		return false;
-
-	h->state = TASK_STARTED;
-	if (!outcome_of_outage(h, now_ms, item))
-		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
-	return true;
-}
-
-bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
-{
-	struct deadline d = deadline_of(h);
-	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
-	if (h->cancelling && h->cancel_ms <= now_ms)
-		return true;
-	if (d.at > now_ms) {
-		ENSURE(!h->warned);
-		h->warned = true;
-		if (d.lead > 0)
-			task_signal_left(t, h, SIGNAL_DEADLINE_SOON, ERR_TIMEOUT, d.at - now_ms);
-		return false;
-	}
-	if (h->life && h->life->close_ms && h->life->close_ms <= now_ms) {
-		item->state = TASK_EXPIRED;
-		item->code = ERR_TIMEOUT;
-	} else if (h->place == PLACE_LIMBO) {
-		item->state = TASK_LOST;
-		item->code = ERR_LOST;
-	} else if (h->state == TASK_LEASED && recall_waits(t, h, now_ms)) {
-		return false;
-	} else if (may_be_running(h)) {
-		return unanswered_over(t, h, now_ms, item);
-	} else if (h->state == TASK_LEASED && !task_expired(h, now_ms)) {
-		return silence_over(t, h, now_ms, item);
-	} else if (h->state == TASK_LEASED) {
-		outcome_of_expiry(h, item);
-	} else if (!outcome_of_outage(h, now_ms, item)) {
-		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
-	}
-	return true;
 }

@@ -43,7 +43,7 @@ struct life {
 	uint32_t yields;          /* accepted */
 	uint32_t note_count;
 	struct attempt_note *notes; /* the last LIMIT_HISTORY, oldest first */
-	struct lease *lease;      /* lease.h: what the log knows of who has it; NULL = of nobody */
+	struct lease *LEASE_OWNED lease; /* lease.h: what the log knows of who has it; NULL = of nobody */
 	uint64_t parent, root, close_ms; /* 0 = none */
 	uint64_t subject;         /* see edit/subject.c. On disk it is an inherited parent without a root */
 	struct life *elder, *younger; /* of the same parent or subject; younger: in the order of the list, newest first */
@@ -53,19 +53,19 @@ struct life {
 	/* (v) */
 	uint64_t whose;           /* portion_vnet, once it has yields */
 	uint32_t yields_next;     /* accepted or in a record under way */
-	bool never, left;         /* the lease is, or is to be, durable; the task may be at its holder */
-	bool taken_back;          /* an orphan that goes back to its lane without a failure: see lease_take_back */
+	LEASE_OWNED bool never, left; /* the lease is, or is to be, durable; the task may be at its holder */
+	LEASE_OWNED uint8_t orphan_action; /* of an orphan: the enum lease_action that its record is to carry out */
 	bool awaited, borrows;    /* of a child: see flow/parents.c */
-	uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */
-	uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */
-	uint64_t postponed_ms;    /* when a wait for the blob store was last added to its deadlines */
-	uint64_t recalled_ms, recall_due_ms; /* start.h: when its holder was asked to give it back, 0 = never; the next look at that */
+	LEASE_OWNED uint64_t heartbeat_ms, beat_ms; /* once started: how often the holder must be heard of it, and by when */
+	LEASE_OWNED uint64_t silence_ms, silent_ms; /* started or not: the same, where only the task renews its lease */
+	LEASE_OWNED uint64_t postponed_ms; /* when a wait for the blob store was last added to its deadlines */
+	LEASE_OWNED uint64_t recalled_ms, recall_due_ms; /* start.h: when its holder was asked to give it back, 0 = never; the next look at that */
 	struct log_tail *log;     /* finished/details.h: the last log lines of this attempt; NULL = none */
 	char *running;            /* steps/watch.c: the steps that its worker is running; NULL = none */
 	uint32_t progress;        /* millionths */
-	bool recall_read;         /* the holder has answered a PING since then */
+	LEASE_OWNED bool recall_read; /* the holder has answered a PING since then */
 	uint8_t phase, progress_size;
-	uint8_t noted;            /* lease.h: is that right? */
+	LEASE_OWNED uint8_t noted; /* lease.h: is that right? */
 	char progress_text[PROGRESS_TEXT_MAX];
 };
 
@@ -95,15 +95,6 @@ enum err yield_take(struct tasks *t, struct hot *h, const struct report_item *i,
 bool yields_append(struct tasks *t, struct log *log, struct span payload);
 void yields_refuse(const struct tasks *t, struct reported_item *refused, uint32_t *refused_count);
 void apply_yield(struct tasks *t, const struct log_record *record, bool live, struct applied *out);
-void beat(struct tasks *t, struct hot *h, uint64_t now_ms);         /* its holder was heard of it */
-/* When the next thing happens to a held task: a warning, or its end. */
-uint64_t held_due(const struct hot *h);
-/* That moment has come. True: the attempt is over, and *item says how; false: it was the warning, or the task was not begun and has
- * gone back. */
-bool held_over(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
-/* Why its attempt is over: for people, in what the task remembers. 0 bytes where the outcome says it all. */
-enum { END_TEXT_MAX = 160 };
-uint32_t held_text(const struct hot *h, const struct rec_settle_item *item, uint64_t now_ms, char out[END_TEXT_MAX]);
 void progress_take(struct tasks *t, struct hot *h, const struct report_item *i, struct span text);
 void phase_set(struct tasks *t, struct hot *h, enum phase phase, uint16_t code);
 void phase_say(struct tasks *t, struct hot *h, enum phase phase, uint16_t code, struct span why);

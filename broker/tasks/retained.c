@@ -148,7 +148,7 @@ struct hot *task_unpack(struct tasks *t, uint64_t task)
 
 	struct hot *h = hot_make(t, task, copy.class);
 	copy.place_in_slab = h->place_in_slab;
-	*h = copy;
+	memcpy(h, &copy, sizeof *h);
 	h->packed = false;
 
 	drop_row(t, &copy);

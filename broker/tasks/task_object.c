@@ -441,7 +441,7 @@ static bool can_move(struct tasks *t, const struct hot *h)
 static void move_object(struct tasks *t, struct hot *from, struct hot *to)
 {
 	const uint8_t place = to->place_in_slab;
-	*to = *from;
+	memcpy(to, from, sizeof *to);
 	to->place_in_slab = place;
 	from->task = 0;
 

@@ -37,7 +37,7 @@ struct tasks_hooks {
 	void (*update)(void *ctx, const struct update_item *item, struct span data, uint32_t after);
 	/* Yields of the task were accepted (live applies only): see tasks_yields. */
 	void (*yielded)(void *ctx, uint64_t task);
-	/* The next `count` leases of tasks_commit_leases, in the order of the calls, are durable. */
+	/* The next `count` at-most-once leases, in the order in which they were given, are durable. */
 	void (*committed)(void *ctx, uint32_t count);
 	/* May a record of this store format be proposed? NULL: always. */
 	bool (*may_write)(void *ctx, uint32_t format);
@@ -349,9 +349,9 @@ void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, 
 
 /* The session is back and says what it holds: leases it does not name were lost on their way to it and are treated as
  * tasks_holder_lost treats them; the holder lives on. Of names that are no lease (any more) it is told: SIGNAL_LEASE_LOST, STALE_LEASE. */
-void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, const struct task_ref *held, uint32_t count,
-		       uint64_t now_ms);
-/* Before tasks_holder_keep or tasks_holder_lost: the client has begun no task but these. Other at-most-once tasks return to their queue. */
+void tasks_holder_compare(struct tasks *t, struct log *log, struct holder *holder, const struct task_ref *held, uint32_t count,
+			  uint64_t now_ms);
+/* Before tasks_holder_compare or tasks_holder_lost: the client has begun no task but these. Other at-most-once tasks go back. */
 void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count);
 /* Its connection was gone and is back: what it was asked meanwhile is said again. */
 void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms);
@@ -392,8 +392,10 @@ const struct queue_settings *tasks_queue_settings(const struct tasks *t, uint32_
 enum queue_selection tasks_queue_selection(const struct tasks *t, uint32_t queue);
 /* The packed requirements of the tasks in a slot (wire/base/predicate.h); empty = none, or the slot is not in use. */
 struct span tasks_slot_requires(const struct tasks *t, uint32_t queue, uint32_t slot);
-/* Leases the first `count` of what tasks_peek just showed. */
-void tasks_lease(struct tasks *t, uint32_t queue, uint32_t count, struct holder *holder, uint64_t execution_ms, uint64_t now_ms);
+/* Leases the first `count` of what tasks_peek just showed. At-most-once leases go to the log: ask tasks_commit_room before, and send the
+ * tasks only when the hook `committed` has been called for them. */
+struct lease_terms; /* lease/terms.h */
+void tasks_lease(struct tasks *t, struct log *log, uint32_t count, struct holder *holder, const struct lease_terms *terms, uint64_t now_ms);
 
 /* The priority of the run that tasks_peek has just shown. */
 uint32_t tasks_peeked_priority(const struct tasks *t);
@@ -403,7 +405,7 @@ uint32_t tasks_top_priority(const struct tasks *t, uint32_t queue);
 /* Has this waiting task expired, although tasks_tick has not got to it yet? */
 bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms);
 
-/* Right behind tasks_lease: what DELIVER says about the start of these tasks. `features` are those of the holder's client, and
+/* What DELIVER says about the start of these leased tasks. `features` are those of the holder's client, and
  * `can_await` is Entry.awaits_start. */
 struct start_terms { bool first, awaited, alone, last /* attempt */, is_last_retry; uint32_t expires_ms; };
 struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t features, bool can_await,
@@ -411,20 +413,12 @@ struct start_terms tasks_start_terms(struct tasks *t, uint64_t first_task, uint3
 /* Before a retry: whether the task's sender has called it the last. Only start_terms shows that, and a restart forgets it. */
 void tasks_note_last_retry(struct tasks *t, uint64_t task, bool is_last);
 
-/* Right behind tasks_lease, for tasks that are never handed out again: their leases go to the log, and the tasks may leave when `committed`
- * has been called for them. False: no room in the log; ask tasks_commit_room before. */
+/* Has the log room for so many at-most-once leases? */
 bool tasks_commit_room(struct log *log, uint32_t count);
-void tasks_commit_leases(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count);
 /* The task leaves now: it is lost if this holder is. False: the lease is over. */
 bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const struct holder *holder);
 /* The task cannot be sent after all: it returns to its queue. Without that record a restart would have to call it LOST. */
 void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t attempt, uint64_t now_ms);
-/* Right behind tasks_lease: once started, the holder must be heard of each of these tasks within so many ms. */
-void tasks_heartbeat(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t heartbeat_ms);
-
-/* Right behind tasks_lease: the holder must be heard of each of these tasks within so many ms, started or not, each time. A task that was
- * not begun goes back at once; a begun one has failed (TIMEOUT), or is LOST where it is handed out once. */
-void tasks_renewed_by_task(struct tasks *t, uint64_t first_task, uint32_t count, uint64_t lease_ms, uint64_t now_ms);
 
 /* The earliest moment tasks_tick has something to do (wall ms), or UINT64_MAX. */
 uint64_t tasks_next_ms(const struct tasks *t);

@@ -7,6 +7,7 @@
 #include "broker/refusals/refuse.h"
 #include "broker/state/blob_index.h"
 #include "lease/claims.h"
+#include "lease/lease.h"
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"
@@ -270,13 +271,11 @@ bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	h->final = TASK_UNKNOWN;
 	h->counted = (uint8_t)group_recalled(t, task, (enum counted)h->counted);
 	h->failed = 0;
-	h->unsure = false;
+	lease_forget_runs(h);
 	if (t->dedup)
 		exclusive_redriven(t, task);
-	if (h->life) { /* its time begins anew */
+	if (h->life) /* its time begins anew */
 		h->life->close_ms = 0;
-		h->life->never = h->life->left = false;
-	}
 	h->acquired = MAX_OF(h->acquired, h->attempts);
 	if (h->has_steps)
 		steps_redriven(t, h);
@@ -359,7 +358,7 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struc
 	t->peeked.count = 0;
 	if (held) {
 		h->cancelling = true;
-		h->cancel_ms = now_ms + t->config.cancel_grace_ms;
+		lease_set_cancel_deadline(h, now_ms + t->config.cancel_grace_ms);
 		view_timer(t, h);
 		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, t->config.cancel_grace_ms);
 		phase_say(t, h, PHASE_CANCELLING, ERR_OK, reason);

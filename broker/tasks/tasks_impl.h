@@ -49,6 +49,11 @@ enum {
 #define RETENTION_LOST_MS (7 * 24 * 3600000ull) /* of what only an operator can have run again: he may come after a weekend */
 #define NEVER UINT64_MAX
 
+/* Marks a field that only the files of lease/ may write. tests/tidy/lease_owner.py compiles all other files with `const` here. */
+#ifndef LEASE_OWNED
+#define LEASE_OWNED
+#endif
+
 /* Clients choose durations up to 64 bits: one that nobody lives to see ends far off, never in the past and never at NEVER. */
 static inline uint64_t ms_after(uint64_t now_ms, uint64_t more)
 {
@@ -66,12 +71,12 @@ enum place { PLACE_NONE, PLACE_FRESH, PLACE_RETURNED, PLACE_HELD, PLACE_ORPHAN, 
 /* What a task needs that is handed out, worked on and done comes first, in one cache line; its times are in the last. */
 struct hot {
 	_Alignas(64) uint64_t task;
-	struct holder *holder;          /* (v) */
+	struct holder *LEASE_OWNED holder; /* (v) */
 	struct hot *prev, *next;        /* (v) */
 	struct life *life;              /* what few tasks have: see life.h. NULL = none of it */
 	uint32_t class;
 	uint32_t acquired;              /* (v) times handed out; the current attempt where leased */
-	uint32_t epoch;                 /* (v) of its lease: with the attempt the fencing token */
+	LEASE_OWNED uint32_t epoch;     /* (v) of its lease: with the attempt the fencing token */
 	uint32_t heap_index;            /* (v) 1 + place in `timers` or on its shelf, 0 = in none */
 	uint8_t state;                  /* (v) SCHEDULED, READY, LEASED, STARTED; as counted in its queue */
 	uint8_t place;                  /* (v) */
@@ -87,12 +92,12 @@ struct hot {
 	bool is_last_retry : 1;         /* (v) see tasks_note_last_retry */
 	bool packed : 1;                /* (v) this is only a copy of a packed result: see task_find */
 	uint8_t place_in_slab;          /* (v) */
-	bool warned : 1;                /* (v) the holder knows that a deadline is near */
+	LEASE_OWNED bool warned : 1;    /* (v) the holder knows that a deadline is near */
 	bool fixed : 1;                 /* options are only here (the table was full) */
 	bool superseded : 1;            /* a newer task of its key replaces it, once no worker has it: dedup/exclusive.h */
-	bool starts_first : 1;          /* (v) its holder reports the start before it runs: start.h */
-	bool awaits_start : 1;          /* (v) it does not run before its Start is answered */
-	bool unsure : 1;                /* (v) a possible run has used an attempt without a failure; a lease note restores it */
+	LEASE_OWNED bool starts_first : 1; /* (v) its holder reports the start before it runs: start.h */
+	LEASE_OWNED bool awaits_start : 1; /* (v) it does not run before its Start is answered */
+	LEASE_OWNED bool unsure : 1;    /* (v) a possible run has used an attempt without a failure; a lease note restores it */
 	bool borrows : 1, has_lent : 1; /* (v) in this attempt: flow/parents.c */
 	/* durable */
 	uint64_t ready_ms, expires_ms;  /* 0 = at once, never */
@@ -106,14 +111,14 @@ struct hot {
 	uint8_t counted;                /* enum counted: has its group counted an end of it? */
 	uint64_t owner;                 /* once final: who is charged for its result; 0 = nobody */
 	/* (v) */
-	uint64_t execution_ms, overrun_ms;
+	LEASE_OWNED uint64_t execution_ms, overrun_ms;
 	union {
-		uint64_t cancel_ms;
+		LEASE_OWNED uint64_t cancel_ms;
 		uint64_t spared_blob;   /* durable, while it is an input: the number of its result's blob, 0 = none. See inputs.c */
 	};
-	uint64_t leased_ms;             /* of the attempt that runs, or that ended it; 0 = none, or not known */
-	uint32_t started_after;         /* 1 + ms from then to its start; 0 = it has not begun */
-	uint32_t seen_ms;               /* since when lease.c has seen it begun, in this attempt; 0 = it has not */
+	LEASE_OWNED uint64_t leased_ms; /* of the attempt that runs, or that ended it; 0 = none, or not known */
+	LEASE_OWNED uint32_t started_after; /* 1 + ms from then to its start; 0 = it has not begun */
+	LEASE_OWNED uint32_t seen_ms;   /* since when notes.c has seen it begun, in this attempt; 0 = it has not */
 	union {
 		struct shelf *shelf;    /* while it is kept: see retained.c */
 		uint64_t since_ms;      /* while it is open: when it became ready; 0 = its number tells (age.c) */
@@ -286,7 +291,7 @@ struct holder {
 	struct tasks *tasks;
 	void *ctx;
 	uint32_t number;
-	uint32_t leases;
+	LEASE_OWNED uint32_t leases;
 	uint64_t key, old_key;          /* say which session it is, after a restart, too; old_key: in records of version 1 */
 	bool keeps;                     /* its client comes back with what it holds */
 	bool detached;                  /* it has one lease and no session: see detached.h */
@@ -300,7 +305,7 @@ struct holder {
 	char *name, *lost;              /* lost: why, should it end. NULL = nothing is said */
 	struct process_info process;    /* where its client runs. The host is borrowed from the session, or is own_host */
 	char *own_host;                 /* of a detached one, which outlives the session */
-	struct hot_list held;
+	LEASE_OWNED struct hot_list held;
 };
 
 static inline const char *said(const char *text) { return text ? text : ""; }
@@ -447,7 +452,7 @@ struct tasks {
 	uint32_t purges_in_flight;
 	struct buf found;          /* of one arrival */
 	struct heap timers;
-	struct hot_list orphans;   /* started, holder lost, record still to be proposed */
+	LEASE_OWNED struct hot_list orphans; /* started, holder lost, record still to be proposed */
 	uint64_t retry_ms;         /* the log had no room: not before this */
 	uint64_t applies, tick_applies; /* records applied; and so many before the next tick */
 	struct owners owners;
@@ -479,11 +484,10 @@ static inline uint64_t within_budget(const struct tasks *t, uint64_t max, uint64
 void age_mark(struct tasks *t); /* time has gone on */
 uint64_t age_since(const struct tasks *t, const struct queue *q, uint64_t task);
 /* An attempt with leased_ms has begun. */
-static inline void age_started(struct tasks *t, struct hot *h, uint64_t at_ms)
+static inline void age_started(struct tasks *t, const struct hot *h, uint64_t at_ms)
 {
 	struct queue_waits *waits = &t->queues[class_queue(h->class) - 1]->waits;
 	uint64_t wait_ms = ms_between(h->since_ms, at_ms);
-	h->started_after = (uint32_t)(at_ms - h->leased_ms) + 1;
 	waits->started++;
 	waits->wait_ms += wait_ms;
 	histogram_add(&t->times.wait, &histogram_long_ms, wait_ms);
@@ -808,9 +812,6 @@ struct blob *task_blob(const struct tasks *t, uint32_t class, struct span payloa
 void task_forget(struct tasks *t, struct hot *h); /* a final one: result and payload are let go */
 void forget_due(struct tasks *t, uint32_t max);   /* those whose retention is over */
 bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h);
-/* What a failed attempt leads to: fills state, ready_ms, code of the item. */
-void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_code, uint64_t delay_ms, uint64_t now_ms,
-			struct rec_settle_item *item);
 static inline void item_begin(struct rec_settle_item *item, const struct hot *h, uint8_t state, uint16_t code)
 {
 	*item = (struct rec_settle_item){ .task = h->task, .state = state, .code = code };
@@ -828,9 +829,6 @@ void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record th
 /* tasks_propose_cancel, with who waits for the answer. */
 enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, enum applied_origin origin,
 		     uint32_t *records, char text[256]) MUST_CHECK;
-void orphan_add(struct tasks *t, struct hot *h); /* its holder is gone, and orphans_propose says what becomes of it */
-/* holder, why: whose they were, and what became of it; NULL and "" = not known any more. */
-void orphans_propose(struct tasks *t, struct log *log, const struct holder *holder, const char *why, uint64_t now_ms);
 
 /* Is this entry of the table of recent outcomes in a list of the queue, or of all queues (0)? */
 static inline bool recent_is_listed(const struct tasks *t, const struct recent *r, uint32_t queue, bool skips_scratch)

@@ -1,4 +1,4 @@
-/* broker/tasks/tasks_report.c: holders, and what a worker says about the tasks it holds.
+/* broker/tasks/tasks_report.c: what a worker says about the tasks it holds.
  *
  *   session -> TASKS_REPORT -> (start, extend, release: at once) or REC_SETTLE -> log
  *
@@ -6,7 +6,6 @@
  *  1. Only the holder of the current (task, attempt, epoch) changes anything; everybody else gets a reason.
  *  2. From the append of its REC_SETTLE to the apply a task is `settling`: nobody else can settle or hand it out.
  *  3. If the log has no room, no item of the report that needs the log has changed anything. */
-#include "lease/roster.h"
 #include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease/lease.h"
@@ -15,96 +14,7 @@
 #include "steps/journal.h"
 
 #include "broker/state/blob_index.h"
-#include "wire/base/backoff.h"
-#include "wire/base/failure_class.h"
 #include "wire/msg/failure_text.h"
-
-struct holder *tasks_holder_new(struct tasks *t, void *ctx)
-{
-	struct holder *holder = mem_resize(t, NULL, 0, sizeof *holder);
-	*holder = (struct holder){ .tasks = t, .ctx = ctx, .number = ++t->holder_numbers };
-	t->holders++;
-	return holder;
-}
-
-uint32_t tasks_holder_list(const struct holder *holder, uint64_t *tasks, uint32_t max)
-{
-	uint32_t count = 0;
-	for (const struct hot *h = holder->held.first; h && count < max; h = h->next)
-		tasks[count++] = h->task;
-	return count;
-}
-
-void tasks_holder_why(struct holder *holder, const char *why)
-{
-	if (*why && holder->lost)
-		return;
-	free(holder->lost);
-	holder->lost = *why ? strndup(why, 127) : NULL;
-}
-
-void *tasks_holder_ctx(const struct holder *holder)
-{
-	return holder->ctx;
-}
-
-uint32_t tasks_holder_leases(const struct holder *holder)
-{
-	return holder->leases;
-}
-
-bool tasks_holder_through(const struct holder *holder)
-{
-	return !holder->held.last || holder->held.last->settling;
-}
-
-bool tasks_holder_settles(const struct holder *holder)
-{
-	for (const struct hot *h = holder->held.first; h; h = h->next)
-		if (h->settling)
-			return true;
-	return false;
-}
-
-static uint64_t random_next(struct tasks *t)
-{
-	uint64_t x = t->random += 0x9e3779b97f4a7c15u;
-	x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9u;
-	x = (x ^ x >> 27) * 0x94d049bb133111ebu;
-	return x ^ x >> 31;
-}
-
-/* backoff_min doubled for every failure so far, up to backoff_max, the upper half of it random. */
-static uint64_t backoff(struct tasks *t, const struct queue *q, uint32_t failed)
-{
-	uint64_t wait = backoff_double((uint64_t)q->settings.backoff_min_ms, failed - 1, (uint64_t)q->settings.backoff_max_ms);
-	return wait - random_next(t) % (wait / 2 + 1);
-}
-
-void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_code, uint64_t delay_ms, uint64_t now_ms,
-			struct rec_settle_item *item)
-{
-	const struct queue *q = queue_at(t, class_queue(h->class));
-	item->verb = REPORT_FAIL;
-	item->code = class_code;
-	if (failure_is_bad_input((enum err)class_code)) {
-		item->state = TASK_FAILED;
-		return;
-	}
-	bool never = h->life && h->life->never; /* a failed attempt is an attempt */
-	bool retry = failure_is_retried((enum err)class_code);
-	if (!retry || never || is_last_attempt(t, h)) {
-		item->state = TASK_DEAD;
-		return;
-	}
-	if (h->cancelling) {
-		item->state = TASK_CANCELLED;
-		return;
-	}
-	uint64_t wait = delay_ms != NEVER ? delay_ms : backoff(t, q, h->failed + 1);
-	item->state = wait ? TASK_SCHEDULED : TASK_READY;
-	item->ready_ms = wait ? delay_end_ms(t, now_ms, wait) : 0;
-}
 
 bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct rec_settle_item *items, uint32_t count,
 			  struct span texts, const char *worker)
@@ -175,70 +85,6 @@ struct report_sum {
 	bool suspends;
 };
 
-static void report_start(struct tasks *t, struct hot *h, uint64_t now_ms)
-{
-	if (h->state == TASK_STARTED)
-		return;
-	h->state = TASK_STARTED;
-	if (h->life)
-		lease_changed(t, h, now_ms);
-	if (h->leased_ms) /* otherwise it had started under an earlier leader, which has counted that */
-		age_started(t, h, now_ms);
-	phase_set(t, h, PHASE_STARTED, ERR_OK);
-	beat(t, h, now_ms);
-	if (h->execution_ms)
-		h->overrun_ms = ms_after(now_ms, h->execution_ms);
-	if (h->execution_ms || h->heap_index) /* it waits no more: what ended its waiting is no deadline now */
-		view_timer(t, h);
-}
-
-/* `report` is read only if there is a delay. */
-static enum decision release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t delay, uint64_t now_ms,
-			     struct rec_settle_item *item)
-{
-	const bool wants_old_place = delay == 0 && report->class_code == ERR_CANCELLED;
-	const bool has_delay = delay != NEVER && !wants_old_place;
-	bool paused = has_delay && report->flags & REPORT_FLAG_PAUSE_KEY && flow_pause(t, h, delay, now_ms), delayed = has_delay && !paused;
-	bool ends_expiry = h->state == TASK_STARTED && task_expiry(h);
-	if (h->cancelling) {
-		item->state = TASK_CANCELLED;
-		item->code = ERR_CANCELLED;
-		return SETTLES;
-	}
-	const bool ends_in_log = ends_expiry || (h->life && h->life->never) || (roster_is_used(t) && is_logged_run(h));
-	if (delay == NEVER && !ends_in_log) {
-		lease_give_back(t, h, now_ms);
-		return ANSWERED;
-	}
-	item->state = delayed ? TASK_SCHEDULED : TASK_READY;
-	item->code = release_code(h);
-	item->ready_ms = delayed ? delay_end_ms(t, now_ms, delay) : 0;
-	return SETTLES;
-}
-
-/* A library of version 0.3.0 or older takes a recall for a cancellation, so it also stops a task that has just started. */
-static enum decision recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
-{
-	if (h->state != TASK_STARTED)
-		return release(t, h, NULL, NEVER, now_ms, item);
-	outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
-	item->verb = REPORT_CANCELLED; /* the acknowledgement repeats it */
-	h->unsure = true;
-	return SETTLES;
-}
-
-/* The worker obeys a recall or a cancellation that this leader does not know of, so the task may have started or not. A refusal would
- * leave the lease with a worker that has dropped it. */
-static enum decision stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
-{
-	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !(h->life && h->life->never);
-	if (h->state == TASK_LEASED && can_spare_a_run)
-		h->unsure = true;
-	else
-		h->state = TASK_STARTED;
-	return recall_confirmed(t, h, now_ms, item);
-}
-
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
 			    struct span data, struct rec_settle_item *item, enum err *code)
@@ -247,12 +93,12 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 	if (asks_to_start && !lease_may_start(t))
 		return AT_ONCE; /* the worker asks again, or gives the task back, when its connection ends */
 	if (asks_to_start && task_expired(h, now_ms) && !may_be_running(h)) { /* a resent frame asks again for a task that has run */
-		lease_give_back(t, h, now_ms); /* it has not run, and now it will not */
+		(void)lease_revoke(t, h, LEASE_START_TOO_LATE, now_ms);
 		*code = ERR_STALE_LEASE;
 		return REFUSED;
 	}
 	if (i->verb == REPORT_START) {
-		report_start(t, h, now_ms);
+		lease_start(t, h, now_ms);
 		return i->flags & REPORT_FLAG_AWAIT ? ANSWERED : AT_ONCE;
 	}
 	uint64_t delay = i->flags & REPORT_FLAG_DELAY ? i->delay_ms : NEVER;
@@ -262,18 +108,8 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 	item->size = i->size;
 	switch ((enum report_verb)i->verb) {
 	case REPORT_EXTEND:
-		if (delay == NEVER)
-			return AT_ONCE;
-		if (h->overrun_ms) {
-			h->overrun_ms = ms_after(now_ms, delay);
-			lease_changed(t, h, now_ms);
-		}
-		if (h->life && h->life->silence_ms)
-			h->life->silent_ms = ms_after(now_ms, delay);
-		if (h->overrun_ms || (h->life && h->life->silence_ms)) {
-			h->warned = false;
-			view_timer(t, h);
-		}
+		if (delay != NEVER)
+			lease_extend(t, h, delay, now_ms);
 		return AT_ONCE;
 	case REPORT_COMPLETE:
 		if (delay != NEVER && i->delay_ms != (h->life ? h->life->yields_next : 0)) {
@@ -304,18 +140,13 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 			break;
 		}
 		item->size = 0;
-		if (i->flags & REPORT_FLAG_AWAIT) { /* it has not run, so its expiry still holds */
-			h->state = TASK_LEASED;
-			h->warned = false;
-			view_timer(t, h);
-		}
-		return release(t, h, i, delay, now_ms, item);
+		return lease_release(t, h, i, now_ms, item) ? SETTLES : ANSWERED;
 	case REPORT_CANCELLED:
 		if (!h->cancelling && !h->compensates && h->life && h->life->recalled_ms)
-			return recall_confirmed(t, h, now_ms, item);
+			return lease_recall_confirmed(t, h, now_ms, item) ? SETTLES : ANSWERED;
 		if (!h->cancelling && !h->has_steps) { /* after a redrive, a replay can still end at a cancelled step */
 			if (h->epoch != t->config.epoch)
-				return stopped_for_earlier_leader(t, h, now_ms, item);
+				return lease_stopped_for_earlier_leader(t, h, now_ms, item) ? SETTLES : ANSWERED;
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
 		}
@@ -372,7 +203,8 @@ static struct report_sum report_sort(struct tasks *t, struct holder *holder, con
 			refuse_item(refused, refused_count, i, code, state);
 			continue;
 		}
-		beat(t, h, now_ms);
+		if (h->life)
+			lease_renew(t, h, now_ms);
 		struct span data = i->size ? span_sub(payload, offset, i->size) : (struct span){ NULL, 0 };
 		bool missing = i->flags & REPORT_FLAG_BLOB && !report_blob(t, h, data);
 		if (missing)
@@ -549,173 +381,4 @@ uint32_t tasks_propose_report(struct tasks *t, struct log *log, struct holder *h
 	if (sum.suspends)
 		report_merge_journals(t, log);
 	return records;
-}
-
-/* ---- a holder that is gone ---- */
-
-void orphans_propose(struct tasks *t, struct log *log, const struct holder *holder, const char *why, uint64_t now_ms)
-{
-	const char *worker = said(holder ? holder->name : NULL);
-	char text[256];
-	int size = snprintf(text, sizeof text, "its worker%s%.40s was lost%s%s", *worker ? " " : "", worker, *why ? ": " : "", why);
-	int unsure_size = size + snprintf(text + size, sizeof text - (size_t)size, "; the task may not have started");
-	t->scratch_items.len = t->scratch_texts.len = 0;
-	uint32_t count = 0;
-	for (const struct hot *h = t->orphans.first; h && count < TICK_ITEMS_MAX; h = h->next, count++) {
-		struct rec_settle_item item;
-		item_begin(&item, h, TASK_CANCELLED, ERR_CANCELLED);
-		const struct life *l = h->life;
-		if (!h->cancelling && l && l->never) {
-			item.state = l->left ? TASK_LOST : TASK_READY; /* it never left: nobody can have begun */
-			item.code = l->left ? ERR_LOST : release_code(h);
-		} else if (!h->cancelling && l && l->taken_back) {
-			item.state = TASK_READY;
-			item.code = release_code(h);
-		} else if (!h->cancelling)
-			outcome_of_failure(t, h, ERR_INTERNAL, NEVER, now_ms, &item);
-		if (item.verb == REPORT_FAIL || item.state == TASK_LOST)
-			item.size = (uint32_t)(item.verb == REPORT_FAIL && h->state == TASK_LEASED ? unsure_size : size);
-		buf_append(&t->scratch_texts, text, item.size);
-		buf_append(&t->scratch_items, &item, sizeof item);
-	}
-	if (count == 0)
-		return;
-	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
-	const size_t room = details_room(log, sizeof(struct rec_settle) + t->scratch_items.len + t->scratch_texts.len + strlen(worker));
-	const struct hot *orphan = t->orphans.first;
-	t->details.scratch.len = 0;
-	for (uint32_t k = 0; k < count; k++, orphan = orphan->next)
-		details_add(t, k, detail_of(holder, orphan, &items[k]), no_cause(), room);
-	buf_append(&t->scratch_texts, t->details.scratch.data, t->details.scratch.len);
-	if (!settle_propose_texts(log, APPLIED_INTERNAL, items, count, buf_span(&t->scratch_texts), worker)) {
-		t->retry_ms = now_ms + 10;
-		return;
-	}
-	for (; count > 0; count--) {
-		struct hot *h = t->orphans.first;
-		view_take(t, h);
-		h->settling = true;
-	}
-}
-
-void orphan_add(struct tasks *t, struct hot *h)
-{
-	view_take(t, h);
-	h->place = PLACE_ORPHAN;
-	hot_push_front(&t->orphans, h);
-	view_timer(t, h);
-}
-
-/* Takes a lease from its holder without being asked. `gone`: the holder cannot say what has become of it. */
-static void holder_drop(struct tasks *t, struct hot *h, bool gone, uint64_t now_ms)
-{
-	struct holder *holder = h->holder;
-	if (h->settling) {
-		view_take(t, h);
-	} else if (h->state == TASK_STARTED || h->cancelling || (h->life && h->life->never)) {
-		orphan_add(t, h);
-		lease_note_loss(holder, h);
-	} else if (gone && may_have_started(h)) {
-		give_back_unsure(t, h, now_ms);
-	} else if (gone && holder->heard != HEARD_ALL) {
-		lease_take_back(t, h, now_ms);
-	} else {
-		lease_give_back(t, h, now_ms);
-	}
-}
-
-void tasks_holder_lost(struct tasks *t, struct log *log, struct holder *holder, uint64_t now_ms)
-{
-	ENSURE(holder->tasks == t);
-	t->peeked.count = 0;
-	bool own = !t->orphans.first; /* older ones are not */
-	while (holder->held.last) /* from the back, so that the front of the lane is in the old order */
-		holder_drop(t, holder->held.last, true, now_ms);
-	ENSURE(holder->leases == 0);
-	holder_gone(t, holder);
-	orphans_propose(t, log, own ? holder : NULL, said(own ? holder->lost : NULL), now_ms);
-	holder_free(t, holder);
-}
-
-/* It speaks of a lease that it has not, or not any more. What it has reported itself is answered by that report. */
-static void tell_void(const struct tasks *t, struct holder *holder, const struct task_ref *ref)
-{
-	const struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
-	const struct recent *r = &t->recent[ref->task & t->recent_mask];
-	bool same = r->task == ref->task && r->attempt == ref->attempt && r->epoch == ref->epoch;
-	if ((h && h->holder == holder && has_token(h, ref)) ||
-	    (same && r->verb != REPORT_NONE && r->verb != REPORT_FAIL) || !t->config.hooks.signal)
-		return;
-	const struct signal_item item = { .ref = *ref, .signal = SIGNAL_LEASE_LOST, .code = ERR_STALE_LEASE };
-	t->config.hooks.signal(t->config.hooks.ctx, holder, &item);
-}
-
-/* The leases in a client's list, by task. A client may still list an earlier lease of a task, so the latest one counts. */
-static struct map64 listed_leases(struct tasks *t, const struct task_ref *held, uint32_t count)
-{
-	struct map64 listed = { NULL, 0, 0 };
-	for (const struct task_ref *ref = held; count > 0; ref++, count--) {
-		struct map64_slot *slot = ref->task ? map64_find(&listed, ref->task) : NULL;
-		uint64_t token = (uint64_t)ref->epoch << 32 | ref->attempt;
-		if (slot)
-			slot->value = MAX_OF(slot->value, token);
-		else if (ref->task)
-			map64_add(&listed, ref->task, token, &t->memory);
-	}
-	return listed;
-}
-
-static bool is_listed(const struct map64 *listed, const struct hot *h)
-{
-	const struct map64_slot *slot = map64_find(listed, h->task);
-	return slot && slot->value == ((uint64_t)h->epoch << 32 | h->acquired);
-}
-
-void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count)
-{
-	struct map64 listed = listed_leases(t, held, count);
-	for (struct hot *h = holder->held.first; h; h = h->next)
-		if (h->state == TASK_LEASED && h->life && !is_listed(&listed, h))
-			h->life->left = false;
-	map64_free(&listed, &t->memory);
-}
-
-void tasks_holder_keep(struct tasks *t, struct log *log, struct holder *holder, const struct task_ref *held, uint32_t count,
-		       uint64_t now_ms)
-{
-	ENSURE(holder->tasks == t);
-	struct map64 attempts = listed_leases(t, held, count);
-	t->peeked.count = 0;
-	for (struct hot *h = holder->held.last, *before; h; h = before) {
-		before = h->prev;
-		if (!h->settling && !is_listed(&attempts, h))
-			holder_drop(t, h, false, now_ms);
-		else if (!h->settling)
-			beat(t, h, now_ms);
-	}
-	map64_free(&attempts, &t->memory);
-	for (uint32_t i = 0; i < count; i++)
-		tell_void(t, holder, &held[i]);
-	orphans_propose(t, log, holder, "it reconnected without the task", now_ms);
-}
-
-void tasks_holder_remind(struct tasks *t, struct holder *holder, uint64_t now_ms)
-{
-	ENSURE(holder->tasks == t);
-	for (struct hot *h = holder->held.first; h; h = h->next) {
-		uint8_t phase = h->life ? h->life->phase : PHASE_NONE;
-		if (h->settling)
-			continue;
-		if (h->cancelling)
-			task_signal_left(t, h, phase == PHASE_INTERRUPTING ? SIGNAL_INTERRUPT : SIGNAL_CANCEL, ERR_CANCELLED,
-					 h->cancel_ms - MIN_OF(h->cancel_ms, now_ms));
-		else if (phase == PHASE_PAUSING || phase == PHASE_RESUMING || phase == PHASE_STEPPING)
-			task_signal(t, h, phase == PHASE_PAUSING ? SIGNAL_PAUSE : phase == PHASE_STEPPING ? SIGNAL_STEP : SIGNAL_RESUME, ERR_OK);
-		if (h->state == TASK_LEASED && h->life && h->life->recalled_ms)
-			recall(t, h, now_ms);
-		if (h->warned) {
-			h->warned = false;
-			view_timer(t, h);
-		}
-	}
 }

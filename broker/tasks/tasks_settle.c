@@ -13,6 +13,7 @@
 #include "finished/details.h"
 #include "flow/hooks.h"
 #include "lease/lease.h"
+#include "lease/start.h"
 #include "life.h"
 #include "steps/journal.h"
 #include "wire/msg/failure_text.h"
@@ -312,7 +313,7 @@ static void count_run(struct tasks *t, struct hot *h, const struct settlement *s
 		outcome = s->item.state == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED;
 	}
 	if (!h->started_after)
-		age_started(t, h, h->leased_ms);
+		lease_count_start(t, h, h->leased_ms);
 	struct queue_waits *of_queue = &t->queues[class_queue(h->class) - 1]->waits;
 	uint64_t run_ms = ms_between(h->leased_ms + h->started_after - 1, s->time_ms);
 	of_queue->ended[outcome]++;
@@ -346,8 +347,7 @@ static enum err apply_item(struct tasks *t, const struct settlement *s)
 			return ERR_OK;
 		}
 		h->cancel_noted = h->cancelling = true;
-		if (h->life && h->life->lease)
-			h->life->lease->note.cancel_ms = s->item.ready_ms;
+		lease_store_cancel_deadline(h, s->item.ready_ms);
 		if (t->begun)
 			view_timer(t, h);
 		return ERR_OK;

@@ -41,7 +41,7 @@ static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (held) {
 		detached_excuse_silence(t, h, now_ms);
-		return held_over(t, h, now_ms, item);
+		return lease_timer_fired(t, h, now_ms, item);
 	}
 	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling) {
@@ -122,7 +122,7 @@ static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 			break;
 		}
 		char text[END_TEXT_MAX];
-		item.size = follows_failure ? after_text(t, h->task, text) : held_text(h, &item, now_ms, text);
+		item.size = follows_failure ? after_text(t, h->task, text) : lease_timer_text(h, &item, now_ms, text);
 		if (item.size == 0 && detail.log.len > 0)
 			item.size = (uint32_t)snprintf(text, sizeof text, FAILURE_NO_TEXT);
 		buf_append(&t->scratch_texts, text, item.size);

@@ -133,7 +133,7 @@ void claim_review(struct session *session)
 
 /* ERR_AGAIN: the task's record is being read. If it cannot be read, the worker still has the task, and only the queue's terms apply.
  * ERR_STALE_LEASE: it is an at-most-once task, which no worker gets before its lease is logged. */
-static enum err read_terms(struct shard *s, const struct task_view *view, struct claim_terms *out)
+static enum err read_terms(struct shard *s, const struct task_view *view, struct lease_terms *out)
 {
 	struct log_record record;
 	struct submit_record r;
@@ -143,17 +143,8 @@ static enum err read_terms(struct shard *s, const struct task_view *view, struct
 
 	const bool is_readable = e == ERR_OK && submit_record_open(&record, &r) == ERR_OK;
 	const struct head_terms head = is_readable ? task_head_terms(r.head) : (struct head_terms){ 0 };
-	const struct queue_settings *q = tasks_queue_settings(s->tasks, view->queue);
-	if (is_delivered_once(q, head.redelivery))
-		return ERR_STALE_LEASE;
-
-	const uint64_t lease_ms = q->lease_ms > 0 ? (uint64_t)MIN_OF(q->lease_ms, (int64_t)UINT32_MAX) : s->config.lease_ms;
-	*out = (struct claim_terms){
-		.execution_ms = head.execution_ms,
-		.heartbeat_ms = head.heartbeat_ms ? head.heartbeat_ms : (uint64_t)q->heartbeat_ms,
-		.silence_ms = q->renew == RENEW_TASK ? lease_ms : 0,
-	};
-	return ERR_OK;
+	*out = lease_terms_of(tasks_queue_settings(s->tasks, view->queue), &head, s->config.lease_ms);
+	return out->at_most_once ? ERR_STALE_LEASE : ERR_OK;
 }
 
 /* Claims the listed leases that the log does not have. Returns false if some need a read first. All of those reads start at once. */
@@ -166,12 +157,12 @@ static bool claim_unlogged(struct session *session, const struct msg_serve *m)
 			continue;
 
 		struct found_task found;
-		struct claim_terms terms;
+		struct lease_terms terms;
 		enum err e = task_lookup(session, NULL, m->held[i].task, ACCESS_SERVE, &found, NULL);
 		if (e == ERR_OK)
 			e = read_terms(s, &found.view, &terms);
 		if (e == ERR_OK)
-			tasks_claim(session->holder, &m->held[i], terms, s->clock.wall_ms);
+			tasks_claim(session->holder, &m->held[i], &terms, s->clock.wall_ms);
 		is_done = is_done && e != ERR_AGAIN;
 	}
 	return is_done;
@@ -212,7 +203,7 @@ static enum err compare_leases(struct conn *c, const struct msg_serve *m)
 	if (is_complete)
 		tasks_holder_begun(s->tasks, holder, m->held, m->held_count);
 	if (m->has_held)
-		tasks_holder_keep(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
+		tasks_holder_compare(s->tasks, s->log, holder, m->held, m->held_count, s->clock.wall_ms);
 	flow_holder_back(s->tasks, holder);
 	if (m->held_count > 0 && awaits_every_start(m))
 		tasks_holder_awaits_starts(holder);

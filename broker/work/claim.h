@@ -1,12 +1,8 @@
 /* broker/work/claim.h: the sessions' side of tasks/lease/claims.h: who goes on the roster, and what a returning worker keeps. */
 #pragma once
 
+#include "broker/tasks/lease/terms.h"
 #include "work.h"
-
-static inline bool is_delivered_once(const struct queue_settings *q, uint8_t redelivery_of_task)
-{
-	return redelivery_of_task == REDELIVERY_DEFAULT ? q->redelivery == QUEUE_NEVER_AGAIN : redelivery_of_task == REDELIVERY_NEVER;
-}
 
 /* Returns whether the registration may get tasks of its queue. If not, it is linked again when its session is on the roster. */
 bool claim_enrol(struct consumer *x);

@@ -477,9 +477,7 @@ static void see_record(struct shard *s, struct outlet *o, const struct submit_re
 	o->last_addr = run->addr;
 	o->last_item = run->item;
 	o->last_offset = submit_record_offset(r, run->item);
-	o->execution_ms = head.execution_ms;
-	o->heartbeat_ms = head.heartbeat_ms;
-	o->redelivery = head.redelivery;
+	o->head = (struct head_terms){ .execution_ms = head.execution_ms, .heartbeat_ms = head.heartbeat_ms, .redelivery = head.redelivery };
 	o->hot = head.hot.len ? bytes_hash(head.hot, s->sessions.hash_seed) | 1 : 0;
 	o->sticky = head.sticky.len ? bytes_hash(head.sticky, 1) | 1 : 0;
 }
@@ -563,20 +561,6 @@ void deliver_retry(struct shard *s)
 			make_runnable(s, o);
 	}
 	s->work->outlets_broken = 0;
-}
-
-/* What a lease of this run is bound to: the task's word, else the queue's. */
-struct terms { bool never; uint32_t lease_ms; uint64_t heartbeat_ms, silence_ms; };
-
-static struct terms terms_of(const struct shard *s, const struct outlet *o)
-{
-	const struct queue_settings *q = tasks_queue_settings(s->tasks, o->queue);
-	int64_t lease_ms = MIN_OF(q->lease_ms, (int64_t)UINT32_MAX);
-	struct terms t = { .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms };
-	t.never = is_delivered_once(q, o->redelivery);
-	t.heartbeat_ms = o->heartbeat_ms ? o->heartbeat_ms : (uint64_t)q->heartbeat_ms;
-	t.silence_ms = q->renew == RENEW_TASK ? t.lease_ms : 0;
-	return t;
 }
 
 /* What earlier attempts have yielded; 0 where there is none of it, as for all first attempts. */
@@ -667,9 +651,9 @@ static bool wait_for_buffers(struct shard *s, struct outlet *o, struct consumer 
 }
 
 /* May later tasks leave with the one that was chosen for `x`, without being looked at one by one? */
-static bool takes_companions(const struct shard *s, const struct outlet *o, const struct consumer *x, const struct terms *terms)
+static bool takes_companions(const struct shard *s, const struct outlet *o, const struct consumer *x, const struct lease_terms *terms)
 {
-	return !terms->never && !o->batchers && !restricted_applies(s, o) && !once_is_pending(s, x);
+	return !terms->at_most_once && !o->batchers && !restricted_applies(s, o) && !once_is_pending(s, x);
 }
 
 /* One frame, and those of its companions. False: nothing can be handed out from this queue now. */
@@ -715,20 +699,20 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	if (x->sibling != x && yields_to_pool(s, o, x))
 		return false;
 
-	const struct terms terms = terms_of(s, o);
-	if (!x->enrolled && !terms.never && !claim_enrol_for_unlogged(x)) {
+	const struct lease_terms terms = lease_terms_of(tasks_queue_settings(s->tasks, o->queue), &o->head, s->config.lease_ms);
+	if (!x->enrolled && !terms.at_most_once && !claim_enrol_for_unlogged(x)) {
 		unlink_consumer(s, x);
 		return true;
 	}
 
-	const uint32_t barred_credit = terms.never ? x->automatic_prefetch : 0;
+	const uint32_t barred_credit = terms.at_most_once ? x->automatic_prefetch : 0;
 	if (x->credit <= barred_credit) {
 		wait_for_slot(s, x);
 		return true;
 	}
 
 	const uint32_t credited = MIN_OF(run.count, x->credit - barred_credit);
-	const uint32_t allowed = terms.never ? credited : free_to_leave(s, o, x, run.first_task, credited);
+	const uint32_t allowed = terms.at_most_once ? credited : free_to_leave(s, o, x, run.first_task, credited);
 	if (allowed == 0) {
 		wait_for_read(s, o, 0); /* once_run wakes the queues that wait for no particular record */
 		return false;
@@ -748,7 +732,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		.queue = vnet_short(span_of(o->name, o->name_len)), .items = s->work->items, .count = count,
 		.yields = s->work->yields, .yield_count = yields_of(s, &run, count),
 	};
-	if (terms.never && !tasks_commit_room(s->log, count)) {
+	if (terms.at_most_once && !tasks_commit_room(s->log, count)) {
 		s->work->log_full = true;
 		return false; /* tried again in the next turn */
 	}
@@ -762,13 +746,8 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		bytes += companions.bytes;
 	}
 
-	tasks_lease(s->tasks, o->queue, count, session_holder(s, x->session), o->execution_ms, s->clock.wall_ms);
-	if (terms.heartbeat_ms)
-		tasks_heartbeat(s->tasks, run.first_task, count, terms.heartbeat_ms);
-	if (terms.silence_ms)
-		tasks_renewed_by_task(s->tasks, run.first_task, count, terms.silence_ms, s->clock.wall_ms);
-	if (terms.never) {
-		tasks_commit_leases(s->tasks, s->log, run.first_task, count);
+	tasks_lease(s->tasks, s->log, count, session_holder(s, x->session), &terms, s->clock.wall_ms);
+	if (terms.at_most_once) {
 		once_hold(s, x, s->work->items, count);
 	} else {
 		const struct start_terms start =
@@ -797,7 +776,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 		conn_account(c); /* for conns_are_pressed and conns_take_large_output */
 	hold_delivered(c);
 	intake_leased(c);
-	s->counters.delivered_total += terms.never ? 0 : count; /* once.c counts those when it sends them */
+	s->counters.delivered_total += terms.at_most_once ? 0 : count; /* once.c counts those when it sends them */
 	s->counters.deliver_frames_total += 1 + companions.count;
 	*sent_bytes += bytes;
 	return true;

@@ -13,6 +13,7 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/session/conn_checksum.h"
+#include "broker/tasks/lease/terms.h"
 
 struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
 
@@ -73,13 +74,12 @@ static enum err leave(struct shard *s, const struct committed *x)
 		return ERR_NOT_DELIVERED;
 	struct queue_info queue;
 	tasks_queue_info(s->tasks, view.queue, &queue);
-	int64_t lease_ms = MIN_OF(queue.settings.lease_ms, (int64_t)UINT32_MAX);
 	const struct deliver_item item = { x->task, x->attempt, (uint32_t)payload.len };
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
 	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, false, s->clock.wall_ms);
 	const struct msg_deliver m = {
 		.start_first = start.first, .start_alone = start.alone, .expires_ms = start.expires_ms, .last_attempt = true,
-		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms > 0 ? (uint32_t)lease_ms : s->config.lease_ms,
+		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_duration_ms(&queue.settings, s->config.lease_ms),
 		.head = r.head, .principal = r.submitter, .queue = vnet_short(queue.name), .once = true,
 		.items = &item, .count = 1, .yields = &yields, .yield_count = yields > 0,
 	};

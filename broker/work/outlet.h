@@ -10,6 +10,7 @@
 #pragma once
 
 #include "type_set.h"
+#include "wire/msg/head_again.h"
 #include "work.h"
 
 enum {
@@ -90,8 +91,8 @@ struct outlet {
 	struct lease_wait waiting;
 	uint64_t last_addr, last_offset; /* where the walk through a record has come to, and what its head says */
 	uint32_t last_item;
-	uint64_t execution_ms, heartbeat_ms, hot, sticky; /* hot, sticky: hashes, 0 = none */
-	uint8_t redelivery;   /* enum redelivery, of the tasks of this record */
+	struct head_terms head; /* of the tasks of this record, without its texts */
+	uint64_t hot, sticky;   /* the hashes of those, 0 = none */
 	char *name;
 	uint8_t name_len;
 };

@@ -14,6 +14,7 @@
 #include "broker/state/blob_index.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/tasks/lease/terms.h"
 #include "broker/tasks/topics.h"
 
 enum { WORLD_SEGMENT_BYTES = 4096, WORLD_RECORDS_MAX = 1 << 17 };
@@ -31,6 +32,7 @@ struct world {
 	struct tasks *t;
 	struct tasks_config config;
 	struct peek_terms terms;    /* for world_lease */
+	bool at_most_once;          /* the same */
 	struct world_record *records;
 	uint32_t count, applied;
 	uint32_t segment;
@@ -431,6 +433,12 @@ static inline uint32_t world_queue(struct world *w, const char *name)
 	return tasks_queue_find(w->t, span_str(name));
 }
 
+/* Leases the first `count` of what tasks_peek has just shown. */
+static inline void world_lease_peeked(struct world *w, uint32_t count, struct holder *holder, struct lease_terms terms)
+{
+	tasks_lease(w->t, LOG(w), count, holder, &terms, w->now_ms);
+}
+
 /* Leases up to `count`, one run at a time; the numbers go to out. */
 static inline uint32_t world_lease(struct world *w, const char *queue, struct holder *holder, uint32_t count, uint64_t *out)
 {
@@ -438,10 +446,18 @@ static inline uint32_t world_lease(struct world *w, const char *queue, struct ho
 	struct ready_run run;
 	while (got < count && tasks_peek(w->t, id, NULL, 0, UINT32_MAX, &w->terms, &run)) {
 		uint32_t n = MIN_OF(run.count, count - got);
-		tasks_lease(w->t, id, n, holder, 0, w->now_ms);
+		world_lease_peeked(w, n, holder, (struct lease_terms){ .at_most_once = w->at_most_once });
 		for (uint32_t i = 0; i < n; i++)
 			out[got++] = run.first_task + i;
 	}
+	return got;
+}
+
+static inline uint32_t world_lease_once(struct world *w, const char *queue, struct holder *holder, uint32_t count, uint64_t *out)
+{
+	w->at_most_once = true;
+	const uint32_t got = world_lease(w, queue, holder, count, out);
+	w->at_most_once = false;
 	return got;
 }
 

@@ -497,7 +497,7 @@ static void test_a_holder_that_is_back_keeps_what_it_names_and_the_rest_is_ready
 	/* One is named rightly; one by an old epoch, one by another attempt, one not at all: those were lost on the way. */
 	uint32_t epoch = w->config.epoch;
 	const struct task_ref held[] = { { 2, 1, epoch }, { 3, 1, epoch - 1 }, { 4, 7, epoch } };
-	tasks_holder_keep(w->t, LOG(w), h, held, 3, w->now_ms);
+	tasks_holder_compare(w->t, LOG(w), h, held, 3, w->now_ms);
 	world_flush(w);
 	assert_int_equal(tasks_holder_leases(h), 1);
 	assert_int_equal(world_state(w, 2), TASK_LEASED);
@@ -562,7 +562,7 @@ static void test_an_attempt_that_overruns_is_a_failed_one_and_its_holder_hears_o
 	struct ready_run run;
 	struct task_view v;
 	assert_true(tasks_peek(w->t, 1, NULL, 0, UINT32_MAX, NULL, &run));
-	tasks_lease(w->t, 1, 1, h, 200, w->now_ms);
+	world_lease_peeked(w, 1, h, (struct lease_terms){ .execution_ms = 200 });
 	assert_int_equal(tasks_next_ms(w->t), UINT64_MAX);
 	assert_int_equal(world_say(w, h, world_item(w, 1, REPORT_START), NULL), ERR_OK);
 	assert_int_equal(tasks_next_ms(w->t), 1150); /* the warning, a quarter before */

@@ -11,7 +11,7 @@ static uint64_t lease_for(struct world *w, struct holder *h, uint64_t execution_
 {
 	struct ready_run run;
 	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
-	tasks_lease(w->t, world_queue(w, "q"), 1, h, execution_ms, w->now_ms);
+	world_lease_peeked(w, 1, h, (struct lease_terms){ .execution_ms = execution_ms });
 	return run.first_task;
 }
 

@@ -54,7 +54,7 @@ static uint64_t take(struct world *w, struct holder *h)
 	struct ready_run run;
 	if (!tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run))
 		return 0;
-	tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
+	world_lease_peeked(w, 1, h, (struct lease_terms){ 0 });
 	return run.first_task;
 }
 
@@ -168,7 +168,7 @@ static void test_tasks_that_nobody_can_do_take_no_turn(void **state)
 	for (int i = 0; i < 4; i++) {
 		struct ready_run run;
 		assert_true(tasks_peek(w->t, world_queue(w, "q"), &slots, 1, UINT32_MAX, NULL, &run));
-		tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
+		world_lease_peeked(w, 1, h, (struct lease_terms){ 0 });
 		order[i] = run.first_task;
 	}
 	assert_true((order[0] >= a) != (order[1] >= a) && (order[2] >= a) != (order[3] >= a));
@@ -190,7 +190,7 @@ static void test_a_frame_is_at_most_a_few_tasks_long_while_others_wait(void **st
 	for (int i = 0; i < 50; i++) {
 		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 		assert_true(run.count <= 2 * RUN);
-		tasks_lease(w->t, world_queue(w, "q"), run.count, h, 0, w->now_ms);
+		world_lease_peeked(w, run.count, h, (struct lease_terms){ 0 });
 		got[run.first_task > 500] += run.count;
 		assert_true(got[0] <= got[1] + 2 * RUN && got[1] <= got[0] + 2 * RUN);
 	}
@@ -405,7 +405,7 @@ static void step_take(struct world *w, struct naive *n, struct holder *h, const 
 		fail_msg("seed %llu: task %llu of %s goes before those of %s", (unsigned long long)seed,
 			 (unsigned long long)run.first_task, NAMES[who], NAMES[best]);
 	uint32_t count = 1 + (uint32_t)roll(random, run.count);
-	tasks_lease(w->t, world_queue(w, "q"), count, h, 0, w->now_ms);
+	world_lease_peeked(w, count, h, (struct lease_terms){ 0 });
 	n->now[level] = naive_tag(n, level, who);
 	n->tag[level][who] = n->now[level] + (uint64_t)count * ((1 << 20) / WEIGHTS[who]);
 	n->waiting[level][who] -= count;

@@ -21,7 +21,7 @@ static uint64_t take(struct world *w, struct holder *h, uint64_t slots, uint32_t
 	uint32_t queue = world_queue(w, "q");
 	if (!tasks_peek(w->t, queue, slots ? &slots : NULL, 1, UINT32_MAX, NULL, &run))
 		return 0;
-	tasks_lease(w->t, queue, MIN_OF(run.count, max), h, 0, w->now_ms);
+	world_lease_peeked(w, MIN_OF(run.count, max), h, (struct lease_terms){ 0 });
 	return run.first_task;
 }
 

@@ -140,9 +140,8 @@ static struct holder *lease_once(struct world *w, uint64_t task, uint64_t key)
 	struct holder *h = tasks_holder_new(w->t, w);
 	uint64_t got[1] = { 0 };
 	tasks_holder_known(h, key, key, span_str("worker"));
-	assert_int_equal(world_lease(w, "q", h, 1, got), 1);
+	assert_int_equal(world_lease_once(w, "q", h, 1, got), 1);
 	assert_int_equal(got[0], task);
-	tasks_commit_leases(w->t, LOG(w), task, 1);
 	return h;
 }
 
@@ -272,10 +271,10 @@ static void check_order_of_returns(uint32_t once, enum return_way way, enum pass
 	tasks_holder_known(workers[1], 2, 2, span_str("odd"));
 	uint64_t got[9] = { 0 };
 	for (uint64_t task = 1; task <= 8; task++) {
+		w->at_most_once = once >> task & 1;
 		assert_int_equal(world_lease(w, "q", workers[task % 2], 1, got), 1);
-		if (once >> task & 1)
-			tasks_commit_leases(w->t, LOG(w), task, 1);
 	}
+	w->at_most_once = false;
 	world_flush(w);
 
 	char text[256];

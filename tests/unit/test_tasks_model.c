@@ -276,7 +276,7 @@ static void step_lease(struct model *m)
 	assert_int_equal(log_fetch(LOG(m->w), run.addr, &record), ERR_OK);
 	assert_int_equal(submit_record_open(&record, &open), ERR_OK);
 	assert_true(run.item + run.count <= open.count);
-	tasks_lease(m->w->t, id, count, m->holders[holder], 0, m->w->now_ms);
+	world_lease_peeked(m->w, count, m->holders[holder], (struct lease_terms){ 0 });
 	for (uint32_t i = 0; i < count; i++) {
 		struct model_task *task = &m->tasks[run.first_task + i];
 		uint64_t mark;

@@ -12,10 +12,7 @@ static struct holder *hold(struct world *w, uint32_t count, bool once)
 	(void)world_submit(w, &o);
 	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
 	assert_int_equal(run.count, count);
-	tasks_lease(w->t, world_queue(w, "q"), count, h, 0, w->now_ms);
-	tasks_renewed_by_task(w->t, run.first_task, count, LEASE_MS, w->now_ms);
-	if (once)
-		tasks_commit_leases(w->t, LOG(w), run.first_task, count);
+	world_lease_peeked(w, count, h, (struct lease_terms){ .silence_ms = LEASE_MS, .at_most_once = once });
 	world_flush(w);
 	return h;
 }

@@ -37,7 +37,7 @@ static const char *check_waiting(const struct hot *h)
 	REQUIRE(!in_line || (h->state == TASK_READY && !h->cancelling), "a task in a lane can be delivered");
 	REQUIRE(h->state != TASK_READY || h->place != PLACE_NONE || h->settling || h->cancelling, "a ready task has a place, unless it is ending");
 	REQUIRE(h->lease_mark == 0, "a waiting task counts against no limit");
-	REQUIRE(!h->awaits_start && !(h->life && (h->life->never || h->life->taken_back)), "the terms of a lease end with it");
+	REQUIRE(!h->awaits_start && !(h->life && (h->life->never || h->life->orphan_action != LEASE_FAIL)), "the terms of a lease end with it");
 	return NULL;
 }
 
@@ -49,7 +49,7 @@ static const char *check_leased(const struct hot *h)
 	REQUIRE(h->place != PLACE_LIMBO || (h->life && h->life->lease), "only a logged lease waits for its worker");
 	REQUIRE(h->started_after == 0 || h->leased_ms != 0, "a start is timed from the beginning of its lease");
 	REQUIRE(h->place != PLACE_ORPHAN || h->heap_index == 0, "an orphan has no timer");
-	REQUIRE(!(h->life && h->life->taken_back) || !h->holder, "a lease that was taken back has no holder");
+	REQUIRE(!h->life || h->life->orphan_action == LEASE_FAIL || !h->holder, "a revoked lease has no holder");
 	return NULL;
 }
 

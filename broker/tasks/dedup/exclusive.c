@@ -321,12 +321,12 @@ static void supersede(struct tasks *t, struct exclusive *k, const struct rec_ded
 		k->cancels = true;
 		steps_cancel(t, h);
 	} else if (d->mode == DEDUP_LATEST_CANCEL) {
-		if (!h->cancel_noted && h->life && h->life->lease)
-			h->life->lease->note.cancel_ms = d->deadline_ms;
+		if (!h->cancel_noted)
+			lease_store_cancel_deadline(h, d->deadline_ms);
 		k->cancels = h->cancel_noted = h->cancelling = true;
 	}
 	if (acts && is_held(h) && h->cancelling) {
-		h->cancel_ms = d->deadline_ms;
+		lease_set_cancel_deadline(h, d->deadline_ms);
 		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, ms_between(t->time_ms, d->deadline_ms));
 		phase_say(t, h, PHASE_CANCELLING, ERR_OK, span_str("a newer task replaces it"));
 	}

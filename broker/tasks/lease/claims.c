@@ -6,7 +6,6 @@
 
 enum { UNLOGGED_ATTEMPTS_MAX = 1 << 16 }; /* deliveries of one task that workers have released, which no record counts */
 
-static bool is_leased(const struct hot *h) { return h && (h->state == TASK_LEASED || h->state == TASK_STARTED); }
 static bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
 
 static bool is_newer(const struct task_ref *ref, const struct hot *h)
@@ -130,16 +129,7 @@ bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref)
 	return tasks_is_withheld(t, ref->task) && may_have_turn(t, ref->task) && fits_limits(holder, ref->task, class_queue(class));
 }
 
-/* A running task that a newer one supersedes is not cancelled for that. */
-static void resume_cancellation(struct tasks *t, struct hot *h, uint64_t now_ms)
-{
-	h->cancelling = h->cancel_noted || (h->cancelling && !h->superseded);
-	h->cancel_ms = now_ms + t->config.cancel_grace_ms;
-	if (h->cancelling)
-		task_signal_left(t, h, SIGNAL_CANCEL, ERR_CANCELLED, t->config.cancel_grace_ms);
-}
-
-void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms)
+void tasks_claim(struct holder *holder, const struct task_ref *ref, const struct lease_terms *terms, uint64_t now_ms)
 {
 	struct tasks *t = holder->tasks;
 	struct hot *h = task_object(t, ref->task);
@@ -150,48 +140,13 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 		q->unclaimed--;
 	if (is_leased(h)) {
 		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_STALE_LEASE);
-		lease_give_back(t, h, now_ms);
+		(void)lease_revoke(t, h, LEASE_CLAIMED_BY_OTHER, now_ms);
 	}
 	view_leave(t, h);
 	order_seize(t, h, now_ms);
 
-	h->state = TASK_LEASED;
-	h->place = PLACE_HELD;
-	h->holder = holder;
-	h->acquired = ref->attempt;
-	h->epoch = ref->epoch;
-	h->execution_ms = terms.execution_ms;
-	h->overrun_ms = terms.execution_ms ? ms_after(now_ms, terms.execution_ms) : 0; /* see may_be_running */
-	h->leased_ms = now_ms;
-	if (!h->since_ms)
-		h->since_ms = age_since(t, q, h->task);
-	holder->leases++;
-	hot_push_back(&holder->held, h);
-
-	q->leased++;
-	h->lease_mark = hot_slot(t, h);
-	if (h->lease_mark)
-		q->slots[h->lease_mark].running++;
-	if (q->flow)
-		flow_lease_claimed(t, q, h, now_ms);
-
-	resume_cancellation(t, h, now_ms);
-	if (terms.heartbeat_ms)
-		tasks_heartbeat(t, h->task, 1, terms.heartbeat_ms);
-	if (terms.silence_ms)
-		tasks_renewed_by_task(t, h->task, 1, terms.silence_ms, now_ms);
-	beat(t, h, now_ms);
-	view_timer(t, h);
-	lease_given(t, now_ms);
+	lease_grant_claimed(t, h, holder, ref, terms, now_ms);
 	t->leases.roster->count.claimed++;
-}
-
-void tasks_adopt_listed(struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms)
-{
-	struct tasks *t = holder->tasks;
-	t->peeked.count = 0;
-	for (uint32_t i = 0; t->leases.limbo.len > 0 && i < count; i++)
-		lease_adopt(t, holder, &held[i], now_ms);
 }
 
 void tasks_propose_losses(struct tasks *t, struct log *log, uint64_t now_ms)

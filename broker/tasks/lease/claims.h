@@ -6,7 +6,7 @@
  * Invariants
  *  1. A session that has such a lease is on the roster for its queue, unless a node of the cluster is too old for the roster.
  *  2. While a worker of a queue is awaited, no task from before the takeover is delivered, expired, replaced, moved or purged.
- *  3. A claim never revives a lease that the broker has taken away. Such a lease ends with a record (lease_take_back), or its session
+ *  3. A claim never revives a lease that the broker has taken away. Such a lease ends with a record (verdict.c), or its session
  *     leaves the roster before the task is delivered again. */
 #pragma once
 
@@ -55,13 +55,11 @@ bool tasks_waits_for_claims(struct tasks *t, uint64_t task);
 /* May the session with this key hold the task, although it has not listed its leases yet? */
 bool tasks_may_be_held_by(struct tasks *t, uint64_t task, uint64_t key);
 
-/* What a delivery takes from the task's head and from its queue. 0 = no limit. */
-struct claim_terms { uint64_t execution_ms, heartbeat_ms, silence_ms; };
 /* Is this the newest token of a withheld task, and can the session have got it? The caller checks the permissions,
  * and that the task is not an at-most-once task, whose leases are all logged. */
 bool tasks_may_claim(const struct holder *holder, const struct task_ref *ref);
 /* The lease goes on under its token, as one that has not started. A worker with an older token loses the task. */
-void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim_terms terms, uint64_t now_ms);
+void tasks_claim(struct holder *holder, const struct task_ref *ref, const struct lease_terms *terms, uint64_t now_ms);
 
 /* Gives the session the listed leases that the log has. Its other leases go on waiting for it. */
 void tasks_adopt_listed(struct holder *holder, const struct task_ref *held, uint32_t count, uint64_t now_ms);

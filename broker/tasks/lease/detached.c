@@ -20,18 +20,12 @@ static struct holder *holder_new(struct tasks *t, uint64_t key, uint32_t princip
 	return holder;
 }
 
-void detached_free(struct tasks *t, struct holder *holder)
-{
-	holder_gone(t, holder);
-	holder_free(t, holder);
-}
-
 void detached_free_all(struct tasks *t)
 {
 	for (struct holder *holder = t->leases.first, *next; holder; holder = next) {
 		next = holder->behind;
 		if (holder->detached)
-			detached_free(t, holder);
+			holder_free(t, holder);
 	}
 }
 
@@ -60,18 +54,12 @@ struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, ui
 		holder->process = (struct process_info){ span_str(holder->own_host), from->process.pid };
 	}
 
-	hot_unlink(&from->held, h);
-	from->leases--;
-	h->holder = holder;
-	hot_push_back(&holder->held, h);
-	holder->leases++;
-
 	struct queue *q = queue_at(t, class_queue(h->class));
+	lease_grant_moved(h, holder);
 	q->detached++;
-	const int64_t lease_ms = q->settings.lease_ms;
-	tasks_renewed_by_task(t, task, 1, (uint64_t)MIN_OF(lease_ms, (int64_t)UINT32_MAX), now_ms);
+	lease_set_silence(t, h, (uint64_t)MIN_OF(q->settings.lease_ms, (int64_t)UINT32_MAX), now_ms);
 	lease_changed(t, h, now_ms);
-	lease_given(t, now_ms);
+	leases_note_soon(t, now_ms);
 	return holder;
 }
 
@@ -118,7 +106,7 @@ void tasks_detached_renew(struct holder *holder, uint64_t lease_ms, uint64_t now
 		lease_changed(holder->tasks, h, now_ms);
 
 	h->warned = false;
-	tasks_renewed_by_task(holder->tasks, h->task, 1, lease_ms != 0 ? lease_ms : before_ms, now_ms);
+	lease_set_silence(holder->tasks, h, lease_ms != 0 ? lease_ms : before_ms, now_ms);
 }
 
 bool tasks_detached_is_logged(const struct holder *holder)
@@ -149,7 +137,7 @@ void detached_excuse_silence(struct tasks *t, struct hot *h, uint64_t now_ms)
 
 	const struct lease *logged = h->life->lease;
 	if (!logged || logged->note.key != h->holder->key)
-		beat(t, h, now_ms);
+		lease_renew(t, h, now_ms);
 }
 
 uint64_t tasks_detached_count(const struct tasks *t, uint32_t queue)

@@ -6,7 +6,7 @@
  *  1. Each has a holder of its own, which has no context, and whose key stands for the secret, the principal and the namespace.
  *  2. It has started, and only a report about its task renews it.
  *  3. Its worker runs the task only after the log has the lease. So a new leader restores it, and waits for no claim.
- *  4. A holder whose lease has ended is freed by the next look at the leases (lease.c).
+ *  4. A holder whose lease has ended is freed by the next review of the leases (notes.c).
  *  5. It does not run out while its first note is on the way to the log, because its worker cannot renew it yet. */
 #pragma once
 

@@ -23,12 +23,6 @@ enum payload_use tasks_payload_use(const struct holder *holder, const struct blo
 	return use;
 }
 
-static void postpone(uint64_t *deadline_ms, uint64_t ms)
-{
-	if (*deadline_ms != 0)
-		*deadline_ms = ms_after(*deadline_ms, ms);
-}
-
 void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, enum store_wait wait, uint64_t waited_ms,
 			    uint64_t now_ms)
 {
@@ -43,15 +37,9 @@ void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, e
 		if (ms == 0)
 			continue;
 		l->postponed_ms = now_ms;
-		postpone(&l->beat_ms, ms);
-		postpone(&l->silent_ms, ms);
-		if (h->overrun_ms) {
-			postpone(&h->overrun_ms, ms);
-			lease_changed(t, h, now_ms);
-		}
+		lease_postpone(t, h, ms, now_ms);
 		if (h->state == TASK_STARTED) /* the worker has its own clock, and may know a limit that the broker does not */
 			task_signal_left(t, h, SIGNAL_POSTPONED, (uint16_t)wait, ms);
-		view_timer(t, h);
 	}
 }
 

@@ -97,7 +97,7 @@ void roster_note_leases(struct tasks *t, const struct holder *holder)
 
 bool tasks_holder_is_logged(const struct holder *holder)
 {
-	/* The leases whose notes are right come first in the list (lease.c). */
+	/* The leases whose notes are right come first in the list (notes.c). */
 	for (const struct hot *h = holder->held.last; h && !(h->life && h->life->noted == NOTE_RIGHT); h = h->prev)
 		if (!h->settling)
 			return false;

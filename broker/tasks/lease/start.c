@@ -8,25 +8,6 @@
 /* ANSWER_MS: the time in which a library reports a task after it has read the recall. */
 enum { RECALL_LOOK_MS = 100, ANSWER_MS = 500 };
 
-/* 0 = no limit. */
-static uint64_t attempts_max(const struct tasks *t, const struct hot *h)
-{
-	return h->max_attempts ? h->max_attempts : (uint64_t)t->queues[class_queue(h->class) - 1]->settings.max_attempts;
-}
-
-bool is_last_attempt(const struct tasks *t, const struct hot *h)
-{
-	uint64_t max = attempts_max(t, h);
-	return max > 0 && (uint64_t)h->failed + h->unsure + 1 >= max;
-}
-
-void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item)
-{
-	item->state = h->unsure ? TASK_DEAD : TASK_EXPIRED;
-	item->verb = h->unsure ? REPORT_FAIL : REPORT_NONE;
-	item->code = h->unsure ? ERR_INTERNAL : ERR_EXPIRED;
-}
-
 bool tasks_is_overdue(struct tasks *t, uint64_t task, uint64_t now_ms)
 {
 	const struct hot *h = t->timers.count > 0 && t->timers.items[0].due <= now_ms ? hot_find(t, task) : NULL;
@@ -81,6 +62,32 @@ void tasks_note_last_retry(struct tasks *t, uint64_t task, bool is_last)
 		h->is_last_retry = is_last;
 }
 
+void lease_start(struct tasks *t, struct hot *h, uint64_t now_ms)
+{
+	if (h->state == TASK_STARTED)
+		return;
+
+	h->state = TASK_STARTED;
+	if (h->life)
+		lease_changed(t, h, now_ms);
+	if (h->leased_ms) /* otherwise it had started under an earlier leader, which has counted that */
+		lease_count_start(t, h, now_ms);
+	phase_set(t, h, PHASE_STARTED, ERR_OK);
+
+	if (h->life)
+		lease_renew(t, h, now_ms);
+	if (h->execution_ms)
+		h->overrun_ms = ms_after(now_ms, h->execution_ms);
+	if (h->execution_ms || h->heap_index) /* the latter: its expiry is no deadline any more */
+		view_timer(t, h);
+}
+
+void lease_count_start(struct tasks *t, struct hot *h, uint64_t at_ms)
+{
+	h->started_after = (uint32_t)(at_ms - h->leased_ms) + 1;
+	age_started(t, h, at_ms);
+}
+
 /* ---- a holder that is lost ---- */
 
 void tasks_holder_heard(struct holder *holder, enum holder_heard heard) { holder->heard = (uint8_t)heard; }
@@ -100,16 +107,6 @@ bool may_have_started(const struct hot *h)
 	if (h->awaits_start)
 		return false;
 	return holder->heard == HEARD_SOME || (holder->heard == HEARD_WRITTEN && holder->has_reported && !h->starts_first);
-}
-
-void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms)
-{
-	if (h->unsure || is_last_attempt(t, h)) {
-		orphan_add(t, h);
-		return;
-	}
-	h->unsure = true;
-	lease_take_back(t, h, now_ms);
 }
 
 /* ---- a holder that is still there ---- */

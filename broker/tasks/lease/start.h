@@ -5,7 +5,7 @@
  * 1. Where they depend on the start, DELIVER tells the worker to report it first, and to wait for the answer (tasks_start_terms).
  * 2. Where they depend on it, a task is taken from a worker only after the worker was asked to give it back (recall_waits).
  * 3. If a lost worker may have started a task, that run uses one of the task's attempts, and the task cannot end as EXPIRED
- *    (give_back_unsure). The task's lease note keeps that over a restart (lease.c).
+ *    (verdict.c). The task's lease note keeps that over a restart (notes.c).
  * 4. A task that has lost a worker starts alone, until it stores a step. Any other redelivery starts like a first attempt.
  * 5. A lease from an earlier leader may be running until its worker says otherwise, because a blocked worker can list it but cannot repeat
  *    its Start (may_be_running). It does not expire. If its worker does not answer a recall, the deadlines of an attempt end it. */
@@ -20,15 +20,13 @@ static inline uint16_t release_code(const struct hot *h)
 	return h->expires_ms && (h->state == TASK_STARTED || task_expiry(h) == 0) ? ERR_AGAIN : ERR_OK;
 }
 
-bool is_last_attempt(const struct tasks *t, const struct hot *h); /* a failure now would use up its attempts */
-void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item); /* EXPIRED, or DEAD if it may have run */
+void lease_start(struct tasks *t, struct hot *h, uint64_t now_ms);      /* its worker has reported the start */
+void lease_count_start(struct tasks *t, struct hot *h, uint64_t at_ms); /* only its times. Needs hot.leased_ms */
 
 /* Is this a LEASED task whose Start may have gone to an earlier leader? */
 bool may_be_running(const struct hot *h);
 /* Of a LEASED task whose holder is lost. */
 bool may_have_started(const struct hot *h);
-/* The task goes back to its lane, or becomes an orphan if that was its last attempt or its second such run. */
-void give_back_unsure(struct tasks *t, struct hot *h, uint64_t now_ms);
 
 /* Asks the holder of a LEASED task to give it back, unless it has started. */
 void recall(struct tasks *t, struct hot *h, uint64_t now_ms);

@@ -1,6 +1,8 @@
 /* broker/tasks/results/packed.c: the table of packed results. See packed.h. */
 #include "packed.h"
 
+#include "broker/tasks/lease/lease.h"
+
 #include "broker/tasks/life.h"
 
 enum { PAGE_TASKS = 64, SPARSE_DIVISOR = 8 };
@@ -145,8 +147,7 @@ struct hot *packed_expand(const struct tasks *t, uint64_t task, struct hot *copy
 	copy->attempts = row->attempts;
 	copy->acquired = row->acquired;
 	copy->settled_ms = row->settled_ms;
-	copy->leased_ms = row->was_leased ? row->settled_ms - (uint64_t)row->leased_before : 0;
-	copy->started_after = row->started_after;
+	lease_unpack_times(copy, row->was_leased ? row->settled_ms - (uint64_t)row->leased_before : 0, row->started_after);
 	return copy;
 }
 

@@ -9,7 +9,7 @@
  *  4. A pass serves the first delivery that begins to read the journal after it was given, unless the task suspends or ends before. */
 #include "journal.h"
 
-#include "broker/tasks/lease/start.h"
+#include "broker/tasks/lease/lease.h"
 
 enum { HAND_BACKS_MAX = 31 };
 

@@ -345,9 +345,8 @@ void journal_count_message(struct tasks *t, struct hot *h, struct journal *j, co
 void steps_progress(struct tasks *t, struct hot *h)
 {
 	h->failed = 0;
-	if (h->unsure && t->begun)
-		lease_changed(t, h, t->time_ms); /* its note still has the mark */
-	h->unsure = h->lost_worker = false;
+	h->lost_worker = false;
+	lease_note_progress(t, h);
 }
 
 static bool closes_inbox(const struct step *s)

@@ -60,7 +60,7 @@ enum err steps_holder(struct tasks *t, const struct task_ref *ref, struct holder
 
 void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
 {
-	beat(t, hot_find(t, task), now_ms);
+	lease_renew(t, hot_find(t, task), now_ms);
 }
 
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, uint32_t code_version, char text[256])

@@ -46,6 +46,6 @@ bool steps_admit_version(struct tasks *t, uint64_t task, uint32_t code_version, 
 	if (code_version >= steps_code_version(t, task))
 		return true;
 
-	lease_take_back(t, hot_find(t, task), now_ms);
+	(void)lease_revoke(t, hot_find(t, task), LEASE_CODE_TOO_OLD, now_ms);
 	return false;
 }

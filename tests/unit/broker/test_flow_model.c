@@ -57,7 +57,7 @@ static void lease_some(void)
 	}
 	assert_int_not_equal(calls, calls_at_rest);
 	calls_at_rest = UINT32_MAX;
-	tasks_lease(w->t, 1, run.count, worker, 0, w->now_ms);
+	world_lease_peeked(w, run.count, worker, (struct lease_terms){ 0 });
 	for (uint32_t index = 0; index < KEYS; index++) {
 		struct gate *g = &gates[index];
 		int64_t cost = tasks[run.first_task].cost;

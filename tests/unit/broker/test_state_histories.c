@@ -4,6 +4,7 @@
  * of a checkpoint are compared: of the running machine, of a replay of the whole log, and of what was read back from a checkpoint and
  * followed the log since (state_world.h). In the end the log is replayed with gaps (state_gaps.h). HISTORY_SEED=N repeats one seed. */
 #include "broker/tasks/edit/forget.h"
+#include "broker/tasks/lease/terms.h"
 #include "tests/unit/schema_files.h"
 #include "state_gaps.h"
 
@@ -145,13 +146,11 @@ static void verb_lease(struct run *r)
 	if (queue > tasks_queue_count(t) || !tasks_peek(t, queue, NULL, 0, UINT32_MAX, NULL, &run))
 		return;
 	uint32_t count = 1 + (uint32_t)roll(&r->h, run.count);
-	tasks_lease(t, queue, count, holder, chance(r, 4) ? 1 + roll(&r->h, 3000) : 0, now(r));
-	if (chance(r, 4))
-		tasks_heartbeat(t, run.first_task, count, 1 + roll(&r->h, 3000));
-	if (!chance(r, 4) || !tasks_commit_room(log_of(r), count))
-		return;
-	tasks_commit_leases(t, log_of(r), run.first_task, count);
-	if (chance(r, 2))
+	struct lease_terms terms = { .execution_ms = chance(r, 4) ? 1 + roll(&r->h, 3000) : 0 };
+	terms.heartbeat_ms = chance(r, 4) ? 1 + roll(&r->h, 3000) : 0;
+	terms.at_most_once = chance(r, 4) && tasks_commit_room(log_of(r), count);
+	tasks_lease(t, log_of(r), count, holder, &terms, now(r));
+	if (!terms.at_most_once || chance(r, 2))
 		return;
 	history_apply(&r->h);
 	for (uint32_t i = 0; i < count; i++)
@@ -207,7 +206,7 @@ static void verb_lose(struct run *r)
 {
 	uint32_t i = (uint32_t)roll(&r->h, HOLDERS);
 	if (chance(r, 2)) {
-		tasks_holder_keep(tasks_of(r), log_of(r), r->holders[i], NULL, 0, now(r));
+		tasks_holder_compare(tasks_of(r), log_of(r), r->holders[i], NULL, 0, now(r));
 		return;
 	}
 	tasks_holder_lost(tasks_of(r), log_of(r), r->holders[i], now(r));

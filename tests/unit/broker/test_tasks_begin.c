@@ -75,7 +75,8 @@ static void describe(struct world *w, struct tasks *t, struct buf *out)
 		buf_append(out, counts, sizeof counts);
 		for (uint64_t task = 0; (task = tasks_dead_next(t, id, task)) != 0;)
 			buf_append(out, &task, sizeof task);
-		for (struct ready_run run; tasks_peek(t, id, NULL, 0, 1, NULL, &run); tasks_lease(t, id, 1, holder, 0, w->now_ms))
+		for (struct ready_run run; tasks_peek(t, id, NULL, 0, 1, NULL, &run);
+		     tasks_lease(t, NULL, 1, holder, &(struct lease_terms){ 0 }, w->now_ms))
 			buf_append(out, &run.first_task, sizeof run.first_task);
 	}
 	tasks_holder_lost(t, LOG(w), holder, w->now_ms);
@@ -154,8 +155,8 @@ static void a_record_takes_back_what_was_prepared(void **state)
 	const uint64_t retried = world_submit(w, &(struct order){ "a", .seq = 1, .count = 2, .head.delay_ms = HOUR });
 	const uint64_t leased = world_submit(w, &(struct order){ "b", .seq = 3, .count = 1, .head.expires_ms = HOUR });
 	assert_int_equal(tasks_propose_retry(w->t, LOG(w), retried, &records, text), ERR_OK);
-	assert_int_equal(world_lease(w, "b", holder, 1, &held), 1);
-	tasks_commit_leases(w->t, LOG(w), leased, 1);
+	assert_int_equal(world_lease_once(w, "b", holder, 1, &held), 1);
+	assert_int_equal(held, leased);
 	world_flush(w);
 	struct tasks *leader = w->t;
 	w->t = world_recover(w, 9); /* prepares after each record */

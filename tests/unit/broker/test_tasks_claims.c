@@ -11,7 +11,7 @@ struct fixture {
 	struct world *w;
 	struct holder *holders[SESSIONS]; /* by key */
 	uint64_t seq;
-	struct claim_terms terms;
+	struct lease_terms terms;
 };
 
 static int set_up(void **state)
@@ -111,8 +111,9 @@ static struct task_ref deliver(struct fixture *f, uint64_t key)
 
 static struct task_ref deliver_at_most_once(struct fixture *f, uint64_t key)
 {
+	f->w->at_most_once = true;
 	const struct task_ref ref = deliver(f, key);
-	tasks_commit_leases(f->w->t, LOG(f->w), ref.task, 1);
+	f->w->at_most_once = false;
 	commit(f);
 	assert_true(tasks_commit_leave(f->w->t, ref.task, ref.attempt, session(f, key)));
 	return ref;
@@ -123,9 +124,9 @@ static bool come_back_with(struct fixture *f, uint64_t key, const struct task_re
 {
 	struct holder *holder = session(f, key);
 	if (ref && tasks_may_claim(holder, ref))
-		tasks_claim(holder, ref, f->terms, f->w->now_ms);
+		tasks_claim(holder, ref, &f->terms, f->w->now_ms);
 	tasks_holder_adopt(f->w->t, holder, ref, ref != NULL, complete, f->w->now_ms);
-	tasks_holder_keep(f->w->t, LOG(f->w), holder, ref, ref != NULL, f->w->now_ms);
+	tasks_holder_compare(f->w->t, LOG(f->w), holder, ref, ref != NULL, f->w->now_ms);
 	(void)tasks_worker_is_back(f->w->t, key);
 	check(f);
 	return tasks_holder_leases(holder) == 1;
@@ -584,7 +585,7 @@ static void a_task_that_was_stopped_for_the_earlier_leader_does_not_stay_leased(
 static void a_listed_task_times_out_without_a_repeated_start(void **state)
 {
 	struct fixture *f = *state;
-	const struct claim_terms terms[] = { { .execution_ms = 1000 }, { .heartbeat_ms = 1000 }, { .silence_ms = 1000 } };
+	const struct lease_terms terms[] = { { .execution_ms = 1000 }, { .heartbeat_ms = 1000 }, { .silence_ms = 1000 } };
 	for (size_t i = 0; i < COUNT_OF(terms); i++) {
 		submit_to(f, "q", (struct task_head){ .expires_ms = i == 0 ? 100 : 0, .max_attempts = 1 });
 		const struct task_ref ref = deliver(f, 1);
@@ -658,7 +659,7 @@ static void a_claim_beyond_a_limit_is_refused(void **state)
 		enrol(f, 2, "q");
 		crash(f);
 
-		tasks_claim(session(f, 1), &ref, f->terms, f->w->now_ms);
+		tasks_claim(session(f, 1), &ref, &f->terms, f->w->now_ms);
 		assert_false(tasks_may_claim(session(f, 1), &invented));
 		assert_true(come_back(f, 1, &ref));
 		assert_true(tasks_may_claim(session(f, 2), &invented)); /* the first worker may be about to repeat a Release */

@@ -19,24 +19,30 @@ static struct holder *holder_of(struct world *w, uint64_t key)
 	return h;
 }
 
-/* `count` tasks of queue "q", begun by that session now. */
-static struct holder *begin(struct world *w, uint64_t key, uint32_t count, struct task_ref *refs, struct task_head head,
-			    uint64_t execution_ms)
+/* `count` tasks of queue "q", begun by that holder now. */
+static void begin_with(struct world *w, struct holder *h, uint32_t count, struct task_ref *refs, struct task_head head,
+		       struct lease_terms terms)
 {
 	static uint64_t seq = 1;
 	struct order o = { .queue = "q", .producer = 1, .seq = seq, .resolved_below = seq, .count = count, .head = head };
-	struct holder *h = holder_of(w, key);
 	struct ready_run run;
 	seq += count;
 	uint64_t first = world_submit(w, &o);
 	for (uint32_t got = 0; got < count; got += run.count) {
 		assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, UINT32_MAX, NULL, &run));
-		tasks_lease(w->t, world_queue(w, "q"), run.count, h, execution_ms, w->now_ms);
+		world_lease_peeked(w, run.count, h, terms);
 	}
 	for (uint32_t i = 0; i < count; i++) {
 		refs[i] = (struct task_ref){ first + i, 1, w->config.epoch };
 		world_report(w, h, first + i, REPORT_START, 0);
 	}
+}
+
+static struct holder *begin(struct world *w, uint64_t key, uint32_t count, struct task_ref *refs, struct task_head head,
+			    uint64_t execution_ms)
+{
+	struct holder *h = holder_of(w, key);
+	begin_with(w, h, count, refs, head, (struct lease_terms){ .execution_ms = execution_ms });
 	return h;
 }
 
@@ -61,7 +67,7 @@ static struct holder *back(struct world *w, uint64_t key, const struct task_ref 
 	struct holder *h = holder_of(w, key);
 	w->signal_count = 0;
 	tasks_holder_adopt(w->t, h, refs, count, false, w->now_ms);
-	tasks_holder_keep(w->t, LOG(w), h, refs, count, w->now_ms);
+	tasks_holder_compare(w->t, LOG(w), h, refs, count, w->now_ms);
 	return h;
 }
 
@@ -168,7 +174,7 @@ static void test_a_task_that_starts_after_a_planned_restart_has_waited_for_secon
 	const uint64_t task = world_submit(w, &(struct order){ .queue = "q", .producer = 9, .seq = 1, .resolved_below = 1, .count = 1 });
 	const struct task_ref ref = { task, 1, w->config.epoch };
 	assert_true(tasks_peek(w->t, world_queue(w, "q"), NULL, 0, 1, NULL, &run));
-	tasks_lease(w->t, world_queue(w, "q"), 1, h, 0, w->now_ms);
+	world_lease_peeked(w, 1, h, (struct lease_terms){ 0 });
 	tasks_hand_over(w->t, LOG(w), w->now_ms);
 	world_flush(w);
 	crash(w, &h, 1);
@@ -291,8 +297,9 @@ static void test_deadlines_go_on(void **state)
 	struct world *w = new_world();
 	struct task_ref refs[2];
 	uint64_t begun = w->now_ms;
-	struct holder *h = begin(w, 1, 2, refs, (struct task_head){ .max_attempts = 1 }, 10000);
-	tasks_heartbeat(w->t, refs[1].task, 1, 3000);
+	struct holder *h = begin(w, 1, 1, refs, (struct task_head){ .max_attempts = 1 }, 10000);
+	const struct lease_terms with_heartbeat = { .execution_ms = 10000, .heartbeat_ms = 3000 };
+	begin_with(w, h, 1, refs + 1, (struct task_head){ .max_attempts = 1 }, with_heartbeat);
 	assert_int_equal(say(w, h, refs[1], REPORT_EXTEND), ERR_OK);
 	pass(w, 1500);
 	crash(w, &h, 1);
