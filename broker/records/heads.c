@@ -106,13 +106,12 @@ static bool find_result_kind(const struct log_record *record, uint64_t task, uin
 	if (opened.kind != REC_SETTLE || rec_settle_read(opened.body, &v) != ERR_OK)
 		return false;
 
-	for (uint32_t i = 0; i < v.fixed.count; i++) {
-		if (v.items[i].task == task) {
-			*kind = v.kinds ? v.kinds[i] : PAYLOAD_INLINE;
-			return *kind < PAYLOAD_KINDS;
-		}
-	}
-	return false;
+	const uint32_t index = settle_index_of(&v, task);
+	if (index == v.count)
+		return false;
+
+	*kind = v.kinds ? v.kinds[index] : PAYLOAD_INLINE;
+	return *kind < PAYLOAD_KINDS;
 }
 
 enum err result_kind_fetch(struct log *log, uint64_t task, uint64_t addr, uint8_t *kind)

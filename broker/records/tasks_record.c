@@ -329,61 +329,6 @@ struct log_record keep_opened(const struct log_record *record)
 	return out;
 }
 
-enum err rec_settle_read(struct span body, struct settle_view *out)
-{
-	struct reader r = { .rest = body };
-	read_into(&r, &out->fixed, sizeof out->fixed);
-	bool kinds = out->fixed.version == REC_SETTLE_KINDS, named = kinds || out->fixed.version == REC_SETTLE_WORKER ||
-		     out->fixed.version == REC_SETTLE_LOST;
-	if (r.failed || (!named && out->fixed.version != REC_VERSION) || out->fixed.origin > APPLIED_ADMIN)
-		return ERR_DAMAGED;
-	if (out->fixed.count > r.rest.len / sizeof *out->items)
-		return ERR_DAMAGED;
-	size_t bytes = out->fixed.count * sizeof *out->items;
-	out->items = (const struct rec_settle_item *)(const void *)read_bytes(&r, bytes).data;
-	out->kinds = kinds ? read_padded(&r, out->fixed.count).data : NULL;
-	uint32_t worker_size = named ? out->fixed.worker_size : 0;
-	if (r.failed || worker_size > r.rest.len)
-		return ERR_DAMAGED;
-	out->results = span_of(r.rest.data, r.rest.len - worker_size);
-	out->worker = span_of(r.rest.data + out->results.len, worker_size);
-	out->details.item = UINT32_MAX;
-	return ERR_OK;
-}
-
-void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail)
-{
-	const struct rec_detail rec = { item, detail->process.pid, (uint16_t)detail->process.host.len, (uint16_t)detail->log.len };
-	buf_append(out, &rec, sizeof rec);
-	buf_append(out, detail->process.host.data, rec.host_size);
-	buf_append(out, detail->log.data, rec.log_size);
-}
-
-struct attempt_detail settle_detail(struct settle_view *v, uint64_t task)
-{
-	struct reader r = { .rest = v->results };
-	if (v->details.item == UINT32_MAX) {
-		for (uint32_t i = 0; i < v->fixed.count; i++)
-			(void)read_bytes(&r, v->items[i].size);
-		memset(&v->details, 0, sizeof v->details);
-		v->details.rest = r.failed ? span_of(NULL, 0) : r.rest;
-	}
-	while (v->details.item < v->fixed.count && v->items[v->details.item].task != task)
-		v->details.item++;
-	if (v->details.item == v->fixed.count)
-		return (struct attempt_detail){ .log.len = 0 };
-	for (r.rest = v->details.rest;; v->details.rest = r.rest) {
-		struct rec_detail rec;
-		read_into(&r, &rec, sizeof rec);
-		const struct span host = read_bytes(&r, rec.host_size), lines = read_bytes(&r, rec.log_size);
-		if (r.failed || rec.item > v->details.item || host.len > LIMIT_HOST_BYTES || lines.len > LIMIT_LOG_TAIL_BYTES)
-			break;
-		v->details.found = (struct attempt_detail){ { host, rec.pid }, lines };
-		v->details.found_item = rec.item;
-	}
-	return v->details.found_item == v->details.item ? v->details.found : (struct attempt_detail){ .process = v->details.found.process };
-}
-
 struct attempt_detail settle_record_detail(const struct log_record *record, uint64_t task)
 {
 	const struct log_record opened = keep_opened(record);
@@ -488,17 +433,6 @@ static struct span copy_record_text(const struct log_record *record)
 	return rec_submit_read(record->body, &v) == ERR_OK && v.fixed.flags & SUBMIT_COPY ? rec_copy_reason(v.copy) : span_of(NULL, 0);
 }
 
-/* From the place on, which it moves to the item of the task. */
-static bool result_seek(const struct settle_view *v, uint64_t task, struct result_place *at)
-{
-	for (; at->item < v->fixed.count && v->items[at->item].size <= v->results.len - at->offset; at->item++) {
-		if (v->items[at->item].task == task)
-			return true;
-		at->offset += v->items[at->item].size;
-	}
-	return false;
-}
-
 struct span settle_record_next(const struct log_record *stored, uint64_t task, uint8_t *kind, struct result_place *at)
 {
 	const struct log_record opened = keep_opened(stored), *record = &opened;
@@ -509,14 +443,15 @@ struct span settle_record_next(const struct log_record *stored, uint64_t task, u
 	struct settle_view v;
 	if (record->kind != REC_SETTLE || rec_settle_read(record->body, &v) != ERR_OK)
 		return record->kind == REC_SUBMIT ? copy_record_text(record) : (struct span){ NULL, 0 };
-	if (at->addr != stored->addr || !result_seek(&v, task, at)) {
+	struct span result;
+	if (at->addr != stored->addr || !settle_seek_result(&v, task, at, &result)) {
 		*at = (struct result_place){ .addr = stored->addr };
-		if (!result_seek(&v, task, at))
+		if (!settle_seek_result(&v, task, at, &result))
 			return (struct span){ NULL, 0 };
 	}
 	if (kind && v.kinds && v.kinds[at->item] < PAYLOAD_KINDS)
 		*kind = v.kinds[at->item];
-	return span_sub(v.results, at->offset, v.items[at->item].size);
+	return result;
 }
 
 struct span settle_record_result(const struct log_record *record, uint64_t task, uint8_t *kind)

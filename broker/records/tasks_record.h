@@ -13,13 +13,12 @@
  *                u64 after[] | u32 backs[] | group | after_group (if SUBMIT_AFTER) | u64 size, submitter (if SUBMIT_BY) |
  *                u64 size, rec_copy, error text (if SUBMIT_COPY) | head | payloads
  *   REC_ERASE    rec_erase
- *   REC_LEASE    rec_lease | rec_lease_note[count] (version 1: rec_lease_item[count])
+ *   REC_LEASE    see lease_note.h
  *   REC_MOVE     rec_move | u64 tasks[count] | u32 sizes[count] | u32 text_sizes[count] | head | payloads | texts
  *                (count is 1 in version 1; none are written any more)
  *   REC_KEEP     rec_keep, and by what it is: u64 tasks[count] | u32 size | u32 size of submitter | submitter | head | one payload,
  *                that of all these tasks; or the body of a REC_SETTLE or a REC_YIELD that has this one task; or nothing
- *   REC_SETTLE   rec_settle | rec_settle_item[count] | u8 kinds[count] (version 3: what the results are, enum payload_kind) |
- *                results and error texts, one after the other | details (see rec_detail) | worker (from version 2 on)
+ *   REC_SETTLE   see settle.h
  *   REC_QUEUE    rec_queue | i64 settings[setting_count] | name
  *                (version 1, still read: rec_queue without the last two fields, and seven settings; version 3: with settings of format 3)
  *   REC_YIELD    rec_yield | rec_yield_item[count] | u8 kinds[count] (version 2) | items, one after the other
@@ -32,14 +31,14 @@
  *                between first and below that stay, or the dead letters that go */
 #pragma once
 
-#include "payloads.h"
+#include "lease_note.h"
+#include "settle.h"
 
 /* What an idempotency key is known by: see keys.c. */
 struct key_name { uint64_t at[2]; };
 
-/* REC_SETTLE_WORKER: the version of a REC_SETTLE with a worker. REC_SETTLE_KINDS, REC_YIELD_KINDS: with kinds. */
-/* REC_SETTLE_LOST: laid out as with a worker, who may be nobody; the lost ones in it can be retried. */
-enum { REC_VERSION = 1, REC_SETTLE_WORKER = 2, REC_SETTLE_KINDS = 3, REC_SETTLE_LOST = 4, REC_YIELD_KINDS = 2, REC_LEASE_NOTES = 2,
+/* REC_YIELD_KINDS: the version of a REC_YIELD with kinds. */
+enum { REC_VERSION = 1, REC_YIELD_KINDS = 2,
        REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SCRATCH = 4, REC_QUEUE_SETTINGS_V1 = 7,
        REC_SUBMIT_NUMBERED = 2, REC_SUBMIT_FLOW = 3,
        REC_SUBMIT_WINDOW = 4, REC_SUBMIT_STEPS = 5 };
@@ -125,7 +124,6 @@ struct rec_dedup {
 	uint8_t mode, pad[7]; /* enum dedup_mode */
 };
 _Static_assert(sizeof(struct rec_dedup) == 48, "on disk");
-enum { SETTLE_SUPERSEDED = 1 }; /* as ready_ms of a CANCELLED item: the next task of its key replaces it */
 
 /* Of tasks with a flow key or a cost; from version 3 on. */
 struct rec_flow {
@@ -186,22 +184,6 @@ struct rec_keep {
 	uint64_t submitted_ms;
 };
 
-struct rec_settle {
-	uint8_t version, origin; /* enum applied_origin */
-	uint16_t worker_size;    /* from version 2 on, where an attempt failed: who says so; its name is the end of the body */
-	uint32_t count;
-};
-struct rec_settle_item {
-	uint64_t task;
-	uint64_t ready_ms;        /* READY, SCHEDULED: not before */
-	uint32_t attempt, epoch;  /* 0 where nobody held it */
-	uint32_t size, app_code;
-	uint32_t holder;          /* number of the holder within the epoch */
-	uint16_t code;
-	uint8_t state;            /* the new one; LEASED = remember that it is to be cancelled */
-	uint8_t verb;
-};
-
 enum rec_queue_op { QUEUE_OP_CREATE = 1, QUEUE_OP_SET = 2, QUEUE_OP_PAUSE = 3, QUEUE_OP_RESUME = 4, QUEUE_OP_REMOVE = 5,
 		    QUEUE_OP_WEIGH = 6 };
 struct rec_queue {
@@ -212,51 +194,13 @@ struct rec_queue {
 	uint32_t weight;        /* WEIGH: of principals that match the pattern behind the name */
 };
 
-enum { LEASE_LEAVES = 1 }; /* a flag: the tasks leave when this is durable */
-struct rec_lease { /* leases that a restart keeps */
-	uint8_t version, flags, pad[2];
-	uint32_t count;
-	uint64_t key; /* version 1: of the session */
-};
-struct rec_lease_item { /* version 1: of a task that is handed out once */
-	uint64_t task;
-	uint32_t attempt, epoch;
-};
-/* FIRST: of version 1. ONCE: the task is never handed out again. SOFT: it is, where its holder does not come back. OVER: that lease has
- * ended, and no other record says so. */
-enum lease_kind { LEASE_FIRST, LEASE_ONCE, LEASE_SOFT, LEASE_OVER };
-enum {
-	LEASE_DETACHED = 2,     /* a holder_kind: no session has the lease (tasks/lease/detached.h) */
-	REC_LEASE_DETACHED = 3, /* the version of a record that has such a note */
-};
-struct rec_lease_note {
-	uint64_t task, key;                /* key: of the session, its principal and its vnet */
-	uint32_t attempt, epoch;
-	uint64_t execution_ms, overrun_ms; /* how long the attempt may take, and when that is over; 0 = without a limit, not begun */
-	uint64_t heartbeat_ms, silence_ms; /* how often its holder must be heard of it, once it was begun, and always; 0 = never */
-	uint64_t cancel_ms;                /* it is to be cancelled: when a silent holder is overruled */
-	uint8_t kind;
-	/* Hints. Earlier versions write zeros for those that they do not know, and store them without reading them. */
-	uint8_t unstarted;                 /* the worker had not reported a start */
-	union {
-		uint8_t awaits_start;      /* with that: it does not run the task before the start is answered */
-		uint8_t holder_kind;       /* LEASE_DETACHED; 0 and 1 are the values of awaits_start for a session's lease */
-	};
-	uint8_t unsure;                    /* an earlier run has used an attempt without a failure. With key 0, the task has no lease */
-	union {
-		uint32_t stopped_epoch;    /* the epoch that stopped, if the worker is sure to name all its leases when it returns */
-		uint32_t principal;        /* of a detached lease: see tasks_principal_tag */
-	};
-};
-static inline bool lease_note_is_detached(const struct rec_lease_note *note) { return note->holder_kind == LEASE_DETACHED; }
-
 struct rec_roster { /* its items follow */
 	uint8_t version, pad[3];
 	uint32_t epoch;
 };
 enum roster_op { ROSTER_JOIN, ROSTER_LEAVE, ROSTER_CLEAR, ROSTER_GROW };
 struct rec_roster_item {
-	uint64_t key; /* as in rec_lease_note */
+	uint64_t key; /* as in struct lease_note */
 	uint16_t queue;
 	uint8_t op, pad[3];
 	uint16_t most_leases; /* ROSTER_GROW */
@@ -291,11 +235,10 @@ struct rec_purge {
 _Static_assert(sizeof(struct rec_once) == 32 && sizeof(struct rec_producer) == 48, "on disk");
 _Static_assert(sizeof(struct rec_submit) == 40 && sizeof(struct rec_options) == 32, "on disk");
 _Static_assert(sizeof(struct rec_lane) == 16 && sizeof(struct rec_after) == 32 && sizeof(struct rec_group) == 8, "on disk");
-_Static_assert(sizeof(struct rec_move) == 16 && sizeof(struct rec_settle) == 8, "on disk");
+_Static_assert(sizeof(struct rec_move) == 16, "on disk");
 _Static_assert(sizeof(struct rec_keep) == 24, "on disk");
-_Static_assert(sizeof(struct rec_settle_item) == 40 && sizeof(struct rec_queue) == 16, "on disk");
-_Static_assert(sizeof(struct rec_lease) == 16 && sizeof(struct rec_lease_item) == 16 && sizeof(struct rec_life) == 24, "on disk");
-_Static_assert(sizeof(struct rec_lease_note) == 72, "on disk");
+_Static_assert(sizeof(struct rec_queue) == 16, "on disk");
+_Static_assert(sizeof(struct rec_life) == 24, "on disk");
 _Static_assert(sizeof(struct rec_yield) == 8 && sizeof(struct rec_yield_item) == 24, "on disk");
 _Static_assert(sizeof(struct rec_redrive) == 8 && sizeof(struct rec_purge) == 16, "on disk");
 _Static_assert(LIMIT_HEAD_BYTES < 65536 && LIMIT_KEY_BYTES < 65536 && LIMIT_NAME_BYTES < 256, "sizes fit their fields");
@@ -360,29 +303,6 @@ enum err rec_keep_read(struct span body, struct keep_view *out) MUST_CHECK;
 enum err rec_keep_read_start(struct span body, size_t missing, struct keep_view *out) MUST_CHECK;
 /* The record as its readers know it: a REC_SETTLE or REC_YIELD that was kept is one again. */
 struct log_record keep_opened(const struct log_record *record);
-
-/* This, the host and the log lines, without padding. Details ascend by item. The process is also that of the following items, up to the
- * next detail. Versions before 0.4.0 ignore the bytes behind the last result, so details need no format of their own. */
-struct rec_detail { uint32_t item, pid; uint16_t host_size, log_size; };
-_Static_assert(sizeof(struct rec_detail) == 12, "on disk");
-static inline size_t rec_detail_size(const struct attempt_detail *d)
-{
-	return sizeof(struct rec_detail) + d->process.host.len + d->log.len;
-}
-void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail);
-
-struct settle_view {
-	struct rec_settle fixed;
-	const struct rec_settle_item *items;
-	const uint8_t *kinds; /* NULL: all inline */
-	struct span results, worker; /* the details are at the end of `results` */
-	/* Where settle_detail has got to. Only `item` is set before its first call, to UINT32_MAX. */
-	struct { uint32_t item, found_item; struct span rest; struct attempt_detail found; } details;
-};
-/* Opens the body of a REC_SETTLE. ERR_DAMAGED where it does not parse. Borrows. */
-enum err rec_settle_read(struct span body, struct settle_view *out) MUST_CHECK;
-/* The detail of one of its tasks; empty where there is none. Ask in the order of the items. */
-struct attempt_detail settle_detail(struct settle_view *v, uint64_t task);
 
 struct yield_view {
 	struct rec_yield fixed;

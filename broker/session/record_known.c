@@ -38,12 +38,7 @@ static uint32_t format_of(const struct log_record *record)
 static bool settles(const struct log_record *record)
 {
 	struct settle_view v;
-	if (rec_settle_read(record->body, &v) != ERR_OK)
-		return false;
-	for (uint32_t i = 0; i < v.fixed.count; i++)
-		if (v.items[i].state >= TASK_STATES || v.items[i].verb > REPORT_LAST)
-			return false;
-	return true;
+	return rec_settle_read(record->body, &v) == ERR_OK && settle_is_known(&v);
 }
 
 static bool submits(const struct log_record *record)

@@ -91,23 +91,21 @@ static enum err keep_payload(struct tasks *t, struct log *log, struct keep_item 
 
 /* ---- results, and the last words of dead letters ---- */
 
-size_t keep_append_result(struct log *log, uint64_t from, const struct rec_settle_item *item, uint8_t kind, struct span result,
+size_t keep_append_result(struct log *log, uint64_t from, const struct outcome *item, uint8_t kind, struct span result,
 			  struct span lines)
 {
 	const struct rec_keep rec = { .version = REC_VERSION, .what = KEEP_RESULT, .count = 1, .from = from };
-	const struct rec_settle settle = { .version = kind == PAYLOAD_INLINE ? REC_VERSION : REC_SETTLE_KINDS, .count = 1 };
 	const struct rec_detail detail = { .log_size = (uint16_t)lines.len };
-	size_t kinds = kind == PAYLOAD_INLINE ? 0 : 8;
-	size_t more = sizeof settle + sizeof *item + kinds + result.len + (lines.len > 0 ? sizeof detail + lines.len : 0);
+	const struct settle_parts parts = { .outcomes = item, .count = 1, .has_kinds = kind != PAYLOAD_INLINE, .is_copy = true,
+					    .data_bytes = result.len + (lines.len > 0 ? sizeof detail + lines.len : 0) };
+	size_t more = settle_size(&parts);
 	uint8_t *out = append(log, &rec, more);
 	if (!out)
 		return 0;
-	memcpy(out, &settle, sizeof settle);
-	memcpy(out += sizeof settle, item, sizeof *item);
-	out += sizeof *item;
-	if (kinds > 0)
-		*out = kind;
-	memcpy(out += kinds, result.data, result.len);
+	const struct settle_rest rest = settle_write(out, &parts);
+	if (parts.has_kinds)
+		*rest.kinds = kind;
+	memcpy(out = rest.data, result.data, result.len);
 	if (lines.len > 0) {
 		memcpy(out += result.len, &detail, sizeof detail);
 		memcpy(out + sizeof detail, lines.data, lines.len);
@@ -129,8 +127,8 @@ static enum err keep_result(struct tasks *t, struct log *log, const struct keep_
 	struct span result = settle_record_next(&from, i->task, &kind, &t->kept_last);
 	if (result.len != h->result_size)
 		return ERR_DAMAGED;
-	const struct rec_settle_item item = { .task = i->task, .attempt = h->attempts, .size = h->result_size, .app_code = h->app_code,
-					      .code = h->code, .state = h->final };
+	const struct outcome item = { .task = i->task, .attempt = h->attempts, .size = h->result_size, .app_code = h->app_code,
+					      .code = h->code, .kind = (uint8_t)outcome_kind_of(h->final) };
 	const struct span lines = h->final == TASK_DONE ? span_of(NULL, 0) : settle_record_detail(&from, i->task).log;
 	*bytes = keep_append_result(log, i->from, &item, kind, result, lines);
 	return *bytes > 0 ? ERR_OK : ERR_RESOURCE_EXHAUSTED;

@@ -184,9 +184,9 @@ void history_add(struct tasks *t, struct hot *h, const struct settlement *s)
 	struct attempt_note *n = &l->notes[l->note_count - 1];
 	memset(n, 0, sizeof *n);
 	n->time_ms = s->time_ms;
-	n->attempt = s->item.attempt;
-	n->app_code = s->item.app_code;
-	n->code = s->item.code;
+	n->attempt = s->outcome.attempt;
+	n->app_code = s->outcome.app_code;
+	n->code = s->outcome.code;
 	n->worker_size = (uint8_t)text_shorten(n->worker, sizeof n->worker, settlement_worker(s));
 	note_set_process(n, settlement_process(s));
 	n->text_size = (uint8_t)text_shorten(n->text, sizeof n->text, s->text);
@@ -467,7 +467,7 @@ void lives_put(struct hot *const *hots, uint32_t count, struct buf *out)
 		const struct life *l = hots[i]->life;
 		if (!life_is_durable(l))
 			continue;
-		const struct rec_lease_note none = { 0 }, *lease = l->lease && l->lease->note.kind == LEASE_FIRST ? &l->lease->note : &none;
+		const struct lease_note none = { 0 }, *lease = l->lease && l->lease->note.kind == LEASE_FIRST ? &l->lease->note : &none;
 		const struct checkpoint_life c = {
 			.task = l->task, .parent = l->parent | l->subject, .root = l->root, .close_ms = l->close_ms, .cancel_ms = lease->cancel_ms,
 			.lease_key = lease->key, .lease_attempt = lease->attempt, .lease_epoch = lease->epoch,
@@ -530,7 +530,7 @@ bool lives_get(struct tasks *t, struct reader *r)
 			return false;
 		struct life *l = life_of(t, h);
 		l->close_ms = c.close_ms;
-		const struct rec_lease_note lease = { .task = c.task, .key = c.lease_key, .attempt = c.lease_attempt, .epoch = c.lease_epoch,
+		const struct lease_note lease = { .task = c.task, .key = c.lease_key, .attempt = c.lease_attempt, .epoch = c.lease_epoch,
 						      .cancel_ms = c.cancel_ms, .kind = LEASE_FIRST };
 		if (c.lease_attempt > 0 && h->final == TASK_UNKNOWN)
 			lease_store(t, h, &lease);

@@ -86,7 +86,7 @@ void lives_put(struct hot *const *hots, uint32_t count, struct buf *out);
 bool lives_get(struct tasks *t, struct reader *r);
 
 /* keep.c: appends a REC_KEEP that replaces the record at `from` as the place of a task's result or error. Returns its size; 0: no room. */
-size_t keep_append_result(struct log *log, uint64_t from, const struct rec_settle_item *item, uint8_t kind, struct span result,
+size_t keep_append_result(struct log *log, uint64_t from, const struct outcome *item, uint8_t kind, struct span result,
 			  struct span lines);
 
 /* What a report of the rightful holder does; the answer, or ERR_OK and *wait where a record has to be applied first. */

@@ -145,7 +145,7 @@ static void finish_dead(struct tasks *t, uint64_t task, struct hot *h, uint32_t 
 {
 	const struct settlement s = {
 		.time_ms = t->time_ms,
-		.item = { .task = task, .state = TASK_DEAD, .code = ERR_DAMAGED },
+		.outcome = { .task = task, .kind = OUTCOME_DEAD, .code = ERR_DAMAGED },
 	};
 	task_finish(t, task, h, class, &s);
 }
@@ -358,14 +358,14 @@ struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx,
 
 uint32_t tasks_set_aside(struct tasks *t, struct log *log, const struct ready_run *run)
 {
-	struct rec_settle_item items[ASIDE_MAX];
+	struct outcome items[ASIDE_MAX];
 	const size_t space = log_append_room(log) / sizeof *items;
 	const size_t fitting = space - MIN_OF(space, 1u);
 	const uint32_t wanted = MIN_OF(run->count, (uint32_t)ASIDE_MAX);
 	const uint32_t count = (uint32_t)MIN_OF(wanted, fitting);
 
 	for (uint32_t i = 0; i < count; i++)
-		items[i] = (struct rec_settle_item){ .task = run->first_task + i, .state = TASK_DEAD, .code = ERR_DAMAGED };
+		items[i] = (struct outcome){ .task = run->first_task + i, .kind = OUTCOME_DEAD, .code = ERR_DAMAGED };
 	if (count == 0 || !settle_propose_texts(log, APPLIED_INTERNAL, items, count, span_of(NULL, 0), ""))
 		return 0;
 

@@ -10,9 +10,9 @@
 #include "broker/state/sort.h"
 #include "broker/tasks/flow/hooks.h"
 
-bool is_logged_return(const struct rec_settle_item *item)
+bool is_logged_return(const struct outcome *outcome)
 {
-	return item->state == TASK_READY && (item->code == ERR_OK || item->code == ERR_AGAIN); /* see release_code */
+	return outcome->kind == OUTCOME_READY && (outcome->code == ERR_OK || outcome->code == ERR_AGAIN); /* see release_code */
 }
 
 static bool is_sorted_before(const struct hot *h, uint64_t task)
@@ -102,10 +102,12 @@ void returns_rejoin(struct tasks *t, struct lane *lane)
 	}
 }
 
-void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, uint32_t count)
+void lanes_sort_returns(struct tasks *t, const struct settle_view *record)
 {
-	for (uint32_t i = 0; i < count; i++) {
-		struct hot *h = is_logged_return(&items[i]) ? hot_find(t, items[i].task) : NULL;
+	for (uint32_t i = 0; i < record->count; i++) {
+		struct outcome outcome;
+		settle_outcome(record, i, &outcome);
+		struct hot *h = is_logged_return(&outcome) ? hot_find(t, outcome.task) : NULL;
 		const bool is_unsorted = h && h->place == PLACE_RETURNED && h->returned_to == RETURNED_TO_FRONT;
 		if (!is_unsorted)
 			continue;

@@ -344,12 +344,12 @@ static enum err terminate(struct tasks *t, struct log *log, uint64_t task, struc
 	bool held = h && (h->place == PLACE_HELD || h->place == PLACE_ORPHAN || h->place == PLACE_LIMBO);
 	if (h && h->cancelling && (held || h->cancel_noted)) /* otherwise it is only superseded, which can still be undone */
 		return ERR_OK;
-	struct rec_settle_item item = { .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED };
+	struct outcome item = { .task = task, .kind = OUTCOME_CANCELLED, .code = ERR_CANCELLED };
 	const bool may_be_held = tasks_is_withheld(t, task);
 	if (held || may_be_held) {
-		item.state = TASK_LEASED;
+		item.kind = OUTCOME_CANCEL_REQUESTED;
 		item.attempt = h ? h->acquired : 0;
-		item.ready_ms = now_ms + t->config.cancel_grace_ms;
+		item.cancel_by_ms = now_ms + t->config.cancel_grace_ms;
 	}
 	item.size = (uint32_t)reason.len;
 	if (!settle_propose_texts(log, origin, &item, 1, reason, ""))
@@ -382,8 +382,8 @@ enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct spa
 	struct hot *h = task ? hot_find(t, task) : NULL;
 	if (!h || !(h->has_steps || h->begins_steps) || h->final != TASK_UNKNOWN || h->cancelling)
 		return terminate(t, log, task, reason, now_ms, origin, records, text);
-	const struct rec_settle_item item = { .task = task, .state = TASK_LEASED, .code = ERR_CANCELLED, .verb = REPORT_CANCELLED,
-					      .attempt = h->acquired, .size = (uint32_t)reason.len };
+	const struct outcome item = { .task = task, .kind = OUTCOME_COMPENSATION_REQUESTED, .code = ERR_CANCELLED,
+				      .attempt = h->acquired, .size = (uint32_t)reason.len };
 	*records = 0;
 	if (h->compensates)
 		return ERR_OK;

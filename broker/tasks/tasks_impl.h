@@ -49,6 +49,10 @@ enum {
 #define RETENTION_LOST_MS (7 * 24 * 3600000ull) /* of what only an operator can have run again: he may come after a weekend */
 #define NEVER UINT64_MAX
 
+/* A record does not say whether a retention is the default. So a task that chooses the same duration stores one millisecond more. */
+static inline uint64_t retention_chosen(uint64_t ms) { return ms + (ms == RETENTION_DEFAULT_MS); }
+static inline bool retention_may_be_default(uint64_t stored_ms) { return stored_ms == RETENTION_DEFAULT_MS; }
+
 /* Marks a field that only the files of lease/ may write. tests/tidy/lease_owner.py compiles all other files with `const` here. */
 #ifndef LEASE_OWNED
 #define LEASE_OWNED
@@ -715,8 +719,8 @@ uint64_t *lane_row(const struct queue *q, uint32_t priority);
 bool fresh_front(struct tasks *t, struct fifo *f, uint64_t *first, uint32_t *count);
 void lane_push(struct tasks *t, struct queue *q, uint32_t slot, uint8_t priority, uint64_t first, uint32_t count);
 void lane_return(struct tasks *t, struct queue *q, struct hot *h, bool front); /* into its lane's list of returned ones */
-void lanes_sort_returns(struct tasks *t, const struct rec_settle_item *items, uint32_t count); /* after their record is applied */
-bool is_logged_return(const struct rec_settle_item *item); /* it gives a task back, without a failure or a delay */
+void lanes_sort_returns(struct tasks *t, const struct settle_view *record); /* after it is applied */
+bool is_logged_return(const struct outcome *item); /* it gives a task back, without a failure or a delay */
 struct lane *lane_side(struct tasks *t, struct lane *lane, uint64_t bin); /* found or made */
 void lane_sides_tidy(struct tasks *t, struct lane *lane);                 /* frees the empty ones */
 void lanes_forget(struct tasks *t, struct queue *q); /* all fresh ranges */
@@ -794,7 +798,7 @@ void tasks_arrive(struct tasks *t, const struct log_entry *entry, uint32_t class
 /* Terminal state for an open task (h may be NULL). Keeps it where it is to be retained. */
 struct settlement {
 	uint64_t time_ms, result_addr; /* address of the record */
-	struct rec_settle_item item;
+	struct outcome outcome;
 	struct span text;              /* borrowed: what was said of it */
 	struct settle_view *record;    /* has its worker and details; NULL = it comes from no REC_SETTLE */
 	uint64_t replaced_by;          /* the task that takes its place; 0 = none */
@@ -812,18 +816,18 @@ struct blob *task_blob(const struct tasks *t, uint32_t class, struct span payloa
 void task_forget(struct tasks *t, struct hot *h); /* a final one: result and payload are let go */
 void forget_due(struct tasks *t, uint32_t max);   /* those whose retention is over */
 bool task_open(struct tasks *t, uint64_t task, uint32_t *class, struct hot **h);
-static inline void item_begin(struct rec_settle_item *item, const struct hot *h, uint8_t state, uint16_t code)
+static inline void outcome_begin(struct outcome *item, const struct hot *h, enum outcome_kind kind, uint16_t code)
 {
-	*item = (struct rec_settle_item){ .task = h->task, .state = state, .code = code };
+	*item = (struct outcome){ .task = h->task, .kind = (uint8_t)kind, .code = code };
 	if (h->state != TASK_LEASED && h->state != TASK_STARTED)
 		return;
 	item->attempt = h->acquired;
 	item->epoch = h->epoch;
 	item->holder = h->holder ? h->holder->number : 0;
 }
-/* Appends a REC_SETTLE of these items, with what is said of each (item.size). worker: whose failures these are, "" = nobody's in
+/* Appends a REC_SETTLE of these outcomes, with the text of each. worker: whose failures these are, "" = nobody's in
  * particular. False: the log has no room. */
-bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct rec_settle_item *items, uint32_t count,
+bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct outcome *outcomes, uint32_t count,
 			  struct span texts, const char *worker);
 void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record that settles it is under way */
 /* tasks_propose_cancel, with who waits for the answer. */

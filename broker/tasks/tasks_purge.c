@@ -212,7 +212,7 @@ static void purge_task(struct tasks *t, struct purge *p, uint64_t task, uint32_t
 		return;
 	if (h && t->begun)
 		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_CANCELLED);
-	p->settlement.item = (struct rec_settle_item){ .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED };
+	p->settlement.outcome = (struct outcome){ .task = task, .kind = OUTCOME_CANCELLED, .code = ERR_CANCELLED };
 	p->settlement.purged = true;
 	mark_blobs(t, p, task);
 	task_finish(t, task, h, class, &p->settlement);

@@ -16,26 +16,18 @@
 #include "broker/state/blob_index.h"
 #include "wire/msg/failure_text.h"
 
-bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct rec_settle_item *items, uint32_t count,
+bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct outcome *outcomes, uint32_t count,
 			  struct span texts, const char *worker)
 {
-	uint16_t worker_size = (uint16_t)strlen(worker);
-	bool lost = false;
-	for (uint32_t i = 0; i < count; i++)
-		lost = lost || items[i].state == TASK_LOST;
-	struct rec_settle head = { .version = lost ? REC_SETTLE_LOST : worker_size ? REC_SETTLE_WORKER : REC_VERSION, .origin = (uint8_t)origin,
-				   .worker_size = worker_size, .count = count };
+	const struct settle_parts parts = { .origin = origin, .outcomes = outcomes, .count = count, .data_bytes = texts.len,
+					    .worker = span_str(worker), .names_worker = *worker != 0 };
 	uint64_t addr;
-	uint8_t *body = log_append(log, REC_SETTLE, sizeof head + count * sizeof *items + texts.len + worker_size, &addr);
+	uint8_t *body = log_append(log, REC_SETTLE, settle_size(&parts), &addr);
 	if (!body)
 		return false;
-	memcpy(body, &head, sizeof head);
-	memcpy(body + sizeof head, items, count * sizeof *items);
-	uint8_t *rest = body + sizeof head + count * sizeof *items;
+	uint8_t *data = settle_write(body, &parts).data;
 	if (texts.len > 0)
-		memcpy(rest, texts.data, texts.len);
-	if (worker_size > 0)
-		memcpy(rest + texts.len, worker, worker_size);
+		memcpy(data, texts.data, texts.len);
 	return true;
 }
 
@@ -87,7 +79,7 @@ struct report_sum {
 
 /* What a report of the rightful holder leads to. */
 static enum decision decide(struct tasks *t, struct hot *h, const struct report_item *i, uint64_t now_ms,
-			    struct span data, struct rec_settle_item *item, enum err *code)
+			    struct span data, struct outcome *item, enum err *code)
 {
 	const bool asks_to_start = i->verb == REPORT_START && i->flags & REPORT_FLAG_AWAIT && h->state == TASK_LEASED;
 	if (asks_to_start && !lease_may_start(t))
@@ -102,7 +94,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		return i->flags & REPORT_FLAG_AWAIT ? ANSWERED : AT_ONCE;
 	}
 	uint64_t delay = i->flags & REPORT_FLAG_DELAY ? i->delay_ms : NEVER;
-	item_begin(item, h, TASK_UNKNOWN, ERR_OK);
+	outcome_begin(item, h, OUTCOME_NONE, ERR_OK);
 	item->verb = i->verb;
 	item->app_code = i->app_code;
 	item->size = i->size;
@@ -116,9 +108,9 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 			*code = ERR_AGAIN; /* yields that come before it are still on their way */
 			return REFUSED;
 		}
-		item->state = TASK_DONE;
+		item->kind = OUTCOME_DONE;
 		if (may_archive_success(t, h->class) && archive_wants_success(t, h->class, h)) { /* for the history of the other nodes */
-			item->ready_ms = h->leased_ms + (h->started_after ? h->started_after - 1 : 0);
+			item->started_ms = h->leased_ms + (h->started_after ? h->started_after - 1 : 0);
 			return SETTLES_WITH_WORKER;
 		}
 		return SETTLES;
@@ -130,7 +122,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 		outcome_of_failure(t, h, i->class_code, delay, now_ms, item);
 		return SETTLES;
 	case REPORT_REJECT:
-		item->state = TASK_DEAD;
+		item->kind = OUTCOME_DEAD;
 		item->code = is_outcome_class(i->class_code) ? i->class_code : ERR_PERMANENT;
 		return SETTLES;
 	case REPORT_RELEASE:
@@ -150,7 +142,7 @@ static enum decision decide(struct tasks *t, struct hot *h, const struct report_
 			*code = ERR_WRONG_STATE;
 			return REFUSED;
 		}
-		item->state = TASK_CANCELLED;
+		item->kind = OUTCOME_CANCELLED;
 		item->code = ERR_CANCELLED;
 		return SETTLES;
 	case REPORT_PROGRESS:
@@ -189,7 +181,7 @@ static struct report_sum report_sort(struct tasks *t, struct holder *holder, con
 {
 	struct report_sum sum = { 0 };
 	uint64_t offset = 0;
-	struct rec_settle_item *item = (void *)buf_extend(&t->scratch_items, m->count * sizeof *item);
+	struct outcome *item = (void *)buf_extend(&t->scratch_items, m->count * sizeof *item);
 	struct report_source *source = (void *)buf_extend(&t->scratch_sources, m->count * sizeof *source);
 	for (uint32_t k = 0; k < m->count; offset += m->items[k].size, k++) {
 		const struct report_item *i = &m->items[k];
@@ -235,7 +227,7 @@ static struct report_sum report_sort(struct tasks *t, struct holder *holder, con
 __attribute__((noinline)) static uint64_t report_fill_texts(struct tasks *t, const struct holder *holder, struct span payload)
 {
 	uint64_t bytes = 0;
-	struct rec_settle_item *items = (void *)t->scratch_items.data;
+	struct outcome *items = (void *)t->scratch_items.data;
 	struct report_source *sources = (void *)t->scratch_sources.data;
 	t->scratch_texts.len = 0;
 	for (size_t k = 0; k < t->scratch_items.len / sizeof *items; k++) {
@@ -256,7 +248,7 @@ __attribute__((noinline)) static uint64_t report_fill_texts(struct tasks *t, con
 __attribute__((noinline)) static struct span report_details(struct tasks *t, struct log *log, const struct holder *holder,
 							    const struct msg_report *m, size_t size, bool may_have_logs)
 {
-	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	const struct outcome *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
 	const size_t room = details_room(log, size);
 	t->details.scratch.len = 0;
@@ -279,32 +271,30 @@ __attribute__((noinline)) static struct span report_details(struct tasks *t, str
 static bool report_append(struct tasks *t, struct log *log, const struct holder *holder, const struct msg_report *m, struct span payload,
 			  struct report_sum sum, bool full, struct reported_item *refused, uint32_t *refused_count)
 {
-	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
-	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct outcome));
+	const struct outcome *items = (const void *)t->scratch_items.data;
 	const struct report_source *sources = (const void *)t->scratch_sources.data;
 	bool named = sum.names_worker, kinds = false, may_have_logs = false;
 	uint64_t bytes = sum.bytes;
 	for (uint32_t k = 0; k < count; k++) {
 		named = named || sources[k].item->verb == REPORT_FAIL || sources[k].item->verb == REPORT_REJECT;
 		kinds = kinds || report_payload_kind(sources[k].item->flags) != PAYLOAD_INLINE;
-		may_have_logs = may_have_logs || items[k].state != TASK_DONE;
+		may_have_logs = may_have_logs || items[k].kind != OUTCOME_DONE;
 	}
-	size_t kinds_size = kinds ? align_up(count, 8) : 0;
-	struct rec_settle head = { .version = kinds ? REC_SETTLE_KINDS : named ? REC_SETTLE_WORKER : REC_VERSION,
-				   .origin = APPLIED_REPORT, .count = count };
 	if (named && may_have_logs) {
 		bytes += report_fill_texts(t, holder, payload);
 		payload = t->scratch_texts.len > 0 ? buf_span(&t->scratch_texts) : payload;
 	}
 
-	const struct span worker = span_str(named ? holder->name : NULL); /* only failures and the history ask for it */
-	size_t size = sizeof head + t->scratch_items.len + kinds_size + bytes + worker.len;
+	struct settle_parts parts = { .origin = APPLIED_REPORT, .outcomes = items, .count = count, .data_bytes = bytes, .has_kinds = kinds,
+				      .worker = span_str(named ? holder->name : NULL), /* only failures and the history ask for it */
+				      .names_worker = named };
+	const size_t size = settle_size(&parts);
 	const struct span details = named ? report_details(t, log, holder, m, size, may_have_logs) : span_of(NULL, 0);
-	size += details.len;
-	head.worker_size = (uint16_t)worker.len;
+	parts.data_bytes += details.len;
 
 	uint64_t addr;
-	uint8_t *body = full ? NULL : log_append(log, REC_SETTLE, size, &addr);
+	uint8_t *body = full ? NULL : log_append(log, REC_SETTLE, size + details.len, &addr);
 	if (!body) {
 		for (uint32_t k = 0; k < count; k++) {
 			sources[k].hot->settling = false;
@@ -312,14 +302,11 @@ static bool report_append(struct tasks *t, struct log *log, const struct holder 
 		}
 		return false;
 	}
-	memcpy(body, &head, sizeof head);
-	memcpy(body + sizeof head, t->scratch_items.data, t->scratch_items.len);
-	uint8_t *kind = body + sizeof head + t->scratch_items.len, *result = kind + kinds_size;
-	if (kinds)
-		memset(kind, 0, kinds_size);
+	const struct settle_rest rest = settle_write(body, &parts);
+	uint8_t *result = rest.data;
 	for (uint32_t k = 0; k < count; k++) {
 		if (kinds)
-			kind[k] = report_payload_kind(sources[k].item->flags);
+			rest.kinds[k] = report_payload_kind(sources[k].item->flags);
 		struct span s = span_sub(payload, sources[k].offset, items[k].size);
 		if (s.len > 0)
 			memcpy(result, s.data, s.len);
@@ -329,8 +316,6 @@ static bool report_append(struct tasks *t, struct log *log, const struct holder 
 	}
 	if (details.len > 0)
 		memcpy(result, details.data, details.len);
-	if (worker.len > 0)
-		memcpy(result + details.len, worker.data, worker.len);
 	return true;
 }
 

@@ -45,11 +45,11 @@ void task_signal_left(const struct tasks *t, const struct hot *h, enum signal_ki
 	t->config.hooks.signal(t->config.hooks.ctx, h->holder, &item);
 }
 
-static void recent_note(struct tasks *t, uint32_t class, uint32_t failed, uint64_t time_ms, const struct rec_settle_item *i)
+static void recent_note(struct tasks *t, uint32_t class, uint32_t failed, uint64_t time_ms, const struct outcome *i)
 {
 	t->recent[i->task & t->recent_mask] = (struct recent){
 		.task = i->task, .settled_ms = time_ms, .attempt = i->attempt, .epoch = i->epoch, .holder = i->holder,
-		.app_code = i->app_code, .code = i->code, .queue = (uint16_t)class_queue(class), .state = i->state,
+		.app_code = i->app_code, .code = i->code, .queue = (uint16_t)class_queue(class), .state = (uint8_t)outcome_state(i),
 		.verb = i->verb, .failed = (uint8_t)MIN_OF(failed, 255), .priority = class_priority(class) & LIMIT_PRIORITY,
 	};
 }
@@ -164,19 +164,19 @@ void forget_due(struct tasks *t, uint32_t max)
 /* The object of a final task that is kept: for its result, for a retry by hand, or as a dead letter. */
 static void retain(struct tasks *t, struct hot *h, const struct settlement *s, uint64_t retention_ms, uint64_t owner)
 {
-	if (s->item.verb == REPORT_FAIL || s->item.verb == REPORT_REJECT || s->item.state == TASK_LOST)
+	if (s->outcome.verb == REPORT_FAIL || s->outcome.verb == REPORT_REJECT || s->outcome.kind == OUTCOME_LOST)
 		history_add(t, h, s);
 	if (h->life) {
 		lease_drop(t, h->life);
 		log_tail_free(t, h->life);
 	}
-	h->final = s->item.state;
+	h->final = (uint8_t)outcome_state(&s->outcome);
 	h->settled_ms = s->time_ms;
-	h->code = s->item.code;
-	h->app_code = s->item.app_code;
-	h->attempts = MAX_OF(h->attempts, s->item.attempt);
-	h->result_size = s->item.size;
-	h->result_addr = s->item.size ? s->result_addr : 0;
+	h->code = s->outcome.code;
+	h->app_code = s->outcome.app_code;
+	h->attempts = MAX_OF(h->attempts, s->outcome.attempt);
+	h->result_size = s->outcome.size;
+	h->result_addr = s->outcome.size ? s->result_addr : 0;
 	h->ready_ms = h->expires_ms = 0;
 	h->cancelling = h->cancel_noted = false;
 	if (h->result_addr)
@@ -225,7 +225,7 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 	struct queue *q = queue_at(t, class_queue(class));
 	ENSURE(q && q->alive > 0);
 	ENSURE(!h || h->final == TASK_UNKNOWN);
-	uint8_t state = s->item.state;
+	uint8_t state = (uint8_t)outcome_state(&s->outcome);
 	uint64_t order = task_order(t, task, class), owner = owner_of(t, task);
 	bool counted = t->groups.count > 0 && h && h->counted; /* a plain task is not looked at further than need be */
 	if (h && h->has_journal)
@@ -241,7 +241,7 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 	owner_closed(t, owner, class_queue(class));
 	if (state != TASK_DEAD)
 		q->alive--;
-	recent_note(t, class, h ? h->failed : 0, s->time_ms, &s->item);
+	recent_note(t, class, h ? h->failed : 0, s->time_ms, &s->outcome);
 	uint64_t retention_ms = h ? h->retention_ms : t->options[class_options(class)].retention_ms;
 	if (h && (h->has_journal || (h->life && h->life->yields > 0)))
 		retention_ms = MAX_OF(retention_ms, RETENTION_DEFAULT_MS);
@@ -273,44 +273,44 @@ void task_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t class, 
 /* Another try, at once or later. */
 static void again(struct tasks *t, struct hot *h, uint32_t class, const struct settlement *s)
 {
-	leave(t, s->item.task, h, class);
+	leave(t, s->outcome.task, h, class);
 	if (!h)
-		h = hot_new(t, s->item.task, class);
+		h = hot_new(t, s->outcome.task, class);
 	if (h->life)
 		lease_drop(t, h->life);
-	h->ready_ms = s->item.ready_ms;
-	h->attempts = MAX_OF(h->attempts, s->item.attempt);
+	h->ready_ms = s->outcome.not_before_ms;
+	h->attempts = MAX_OF(h->attempts, s->outcome.attempt);
 	h->acquired = MAX_OF(h->acquired, h->attempts);
-	h->failed += s->item.verb == REPORT_FAIL;
-	if (s->item.verb == REPORT_FAIL) {
+	h->failed += s->outcome.verb == REPORT_FAIL;
+	if (s->outcome.verb == REPORT_FAIL) {
 		history_add(t, h, s);
 		note_failure(t->queues[class_queue(class) - 1], s->time_ms);
 	}
-	h->code = s->item.code;
-	h->app_code = s->item.app_code;
-	h->result_size = s->item.size;
-	h->result_addr = s->item.size ? s->result_addr : 0; /* not pinned: only the last words of the dead are kept for sure */
-	recent_note(t, class, h->failed, s->time_ms, &s->item);
+	h->code = s->outcome.code;
+	h->app_code = s->outcome.app_code;
+	h->result_size = s->outcome.size;
+	h->result_addr = s->outcome.size ? s->result_addr : 0; /* not pinned: only the last words of the dead are kept for sure */
+	recent_note(t, class, h->failed, s->time_ms, &s->outcome);
 	if (h->has_steps)
 		steps_again(t, h, s);
 	if (t->begun && h->unsure)
 		lease_note_unsure(t, h, s->time_ms);
 	if (t->begun)
-		view_enter(t, h, s->time_ms, is_logged_return(&s->item));
+		view_enter(t, h, s->time_ms, is_logged_return(&s->outcome));
 	else if (t->begin.prepares)
 		task_prepare(t, h, s->time_ms);
-	if (s->live && s->item.verb == REPORT_FAIL)
-		phase_say(t, h, PHASE_RETRY, s->item.code, failure_shown(s->text, true));
+	if (s->live && s->outcome.verb == REPORT_FAIL)
+		phase_say(t, h, PHASE_RETRY, s->outcome.code, failure_shown(s->text, true));
 }
 
 /* An attempt is over. One that was worked on without a word of its start began when it was handed out. */
 static void count_run(struct tasks *t, struct hot *h, const struct settlement *s)
 {
 	enum run_outcome outcome = RUN_DONE;
-	if (s->item.state != TASK_DONE) {
-		if (s->item.verb == REPORT_RELEASE || (!h->started_after && s->item.verb != REPORT_FAIL))
+	if (s->outcome.kind != OUTCOME_DONE) {
+		if (s->outcome.verb == REPORT_RELEASE || (!h->started_after && s->outcome.verb != REPORT_FAIL))
 			return;
-		outcome = s->item.state == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED;
+		outcome = outcome_state(&s->outcome) == TASK_CANCELLED ? RUN_CANCELLED : RUN_FAILED;
 	}
 	if (!h->started_after)
 		lease_count_start(t, h, h->leased_ms);
@@ -321,58 +321,58 @@ static void count_run(struct tasks *t, struct hot *h, const struct settlement *s
 	histogram_add(&t->times.run[outcome], &histogram_long_ms, run_ms);
 }
 
-/* See orphans_propose. A handler's error can have that class too, but then its worker reports it. */
-static bool is_loss_of_worker(const struct settlement *s)
+static void request_cancel(struct tasks *t, struct hot *h, const struct settlement *s)
 {
-	return s->item.verb == REPORT_FAIL && s->item.code == ERR_INTERNAL && s->origin == APPLIED_INTERNAL;
+	if (s->outcome.size > 0)
+		history_add(t, h, s); /* its worker has the last word: why it was asked is kept here */
+
+	if (s->outcome.kind == OUTCOME_COMPENSATION_REQUESTED && h->has_steps) {
+		steps_cancel(t, h);
+		return;
+	}
+
+	h->cancel_noted = h->cancelling = true;
+	lease_store_cancel_deadline(h, s->outcome.cancel_by_ms);
+	if (t->begun)
+		view_timer(t, h);
 }
 
 static enum err apply_item(struct tasks *t, const struct settlement *s)
 {
 	uint32_t class;
 	struct hot *h;
-	if (!task_open(t, s->item.task, &class, &h) || task_in_doubt(t, s->item.task))
+	if (!task_open(t, s->outcome.task, &class, &h) || task_in_doubt(t, s->outcome.task))
 		return ERR_LATE_RESULT;
 	if (s->kind == PAYLOAD_BLOB && !task_blob(t, class, s->text)) { /* gone between the proposal and this: the lease stays */
 		if (h)
 			h->settling = false;
 		return ERR_NOT_FOUND;
 	}
-	if (s->item.state == TASK_LEASED) { /* remember that it is to be cancelled */
-		h = h ? h : hot_new(t, s->item.task, class);
-		if (s->item.size > 0)
-			history_add(t, h, s); /* its worker has the last word: why it was asked is kept here */
-		if (s->item.verb == REPORT_CANCELLED && h->has_steps) {
-			steps_cancel(t, h);
-			return ERR_OK;
-		}
-		h->cancel_noted = h->cancelling = true;
-		lease_store_cancel_deadline(h, s->item.ready_ms);
-		if (t->begun)
-			view_timer(t, h);
+	if (s->outcome.kind == OUTCOME_CANCEL_REQUESTED || s->outcome.kind == OUTCOME_COMPENSATION_REQUESTED) {
+		request_cancel(t, h ? h : hot_new(t, s->outcome.task, class), s);
 		return ERR_OK;
 	}
 	if (h && h->leased_ms)
 		count_run(t, h, s);
 	if (t->begun && h && s->origin != APPLIED_REPORT)
-		task_signal(t, h, SIGNAL_LEASE_LOST, s->item.code);
-	if (is_loss_of_worker(s)) {
-		h = h ? h : hot_new(t, s->item.task, class);
+		task_signal(t, h, SIGNAL_LEASE_LOST, s->outcome.code);
+	if (s->outcome.worker_lost) {
+		h = h ? h : hot_new(t, s->outcome.task, class);
 		h->lost_worker = true;
 	}
-	if (s->item.state == TASK_READY || s->item.state == TASK_SCHEDULED) {
+	if (s->outcome.kind == OUTCOME_READY || s->outcome.kind == OUTCOME_DELAYED || s->outcome.kind == OUTCOME_SUSPENDED) {
 		again(t, h, class, s);
 		return ERR_OK;
 	}
-	if (h && s->item.verb == REPORT_FAIL)
+	if (h && s->outcome.verb == REPORT_FAIL)
 		h->failed++;
-	else if (s->item.verb == REPORT_FAIL)
-		(h = hot_new(t, s->item.task, class))->failed = 1;
-	if (s->item.code == ERR_DAMAGED && s->origin == APPLIED_INTERNAL) {
+	else if (s->outcome.verb == REPORT_FAIL)
+		(h = hot_new(t, s->outcome.task, class))->failed = 1;
+	if (s->outcome.code == ERR_DAMAGED && s->origin == APPLIED_INTERNAL) {
 		t->losses.set_aside++;
 		t->losses.time_ms = s->time_ms;
 	}
-	task_finish(t, s->item.task, h, class, s);
+	task_finish(t, s->outcome.task, h, class, s);
 	return ERR_OK;
 }
 
@@ -392,32 +392,33 @@ void apply_settle(struct tasks *t, const struct log_entry *entry, const struct l
 	enum err e = rec_settle_read(record->body, &v);
 	ENSURE(e == ERR_OK);
 	struct settlement s = { .time_ms = entry->time_ms, .result_addr = record->addr, .live = live,
-				.origin = v.fixed.origin };
+				.origin = v.origin };
 	out->origin = s.origin;
 	if (s.origin == APPLIED_REPORT)
-		reported_reserve(t, v.fixed.count);
+		reported_reserve(t, v.count);
 	size_t at = 0;
 	bool requeues = false;
 	s.record = &v;
-	for (uint32_t i = 0; i < v.fixed.count; i++) {
-		s.item = v.items[i];
+	for (uint32_t i = 0; i < v.count; i++) {
+		settle_outcome(&v, i, &s.outcome);
+		const uint8_t state = (uint8_t)outcome_state(&s.outcome);
 		s.kind = v.kinds ? v.kinds[i] : PAYLOAD_INLINE;
-		s.text = s.item.size ? span_sub(v.results, at, s.item.size) : (struct span){ NULL, 0 };
-		at += s.item.size;
-		s.keep_ms = s.item.state == TASK_FAILED || s.item.state == TASK_CANCELLED ? RETENTION_DEFAULT_MS : 0;
-		if (s.item.state == TASK_LOST && v.fixed.version == REC_SETTLE_LOST)
+		s.text = s.outcome.size ? span_sub(v.results, at, s.outcome.size) : (struct span){ NULL, 0 };
+		at += s.outcome.size;
+		s.keep_ms = state == TASK_FAILED || state == TASK_CANCELLED ? RETENTION_DEFAULT_MS : 0;
+		if (state == TASK_LOST && v.lost_can_be_retried)
 			s.keep_ms = RETENTION_LOST_MS;
 		enum err code = apply_item(t, &s);
 		out->affected += code == ERR_OK;
-		requeues |= s.item.state == TASK_READY;
+		requeues |= state == TASK_READY;
 		if (s.origin == APPLIED_REPORT)
 			t->reported[i] = (struct reported_item){
-				{ s.item.task, s.item.attempt, s.item.epoch }, (uint16_t)code, s.item.verb, s.item.state, 0 };
+				{ s.outcome.task, s.outcome.attempt, s.outcome.epoch }, (uint16_t)code, s.outcome.verb, state, 0 };
 	}
 	if (requeues && t->begun)
-		lanes_sort_returns(t, v.items, v.fixed.count);
+		lanes_sort_returns(t, &v);
 	if (s.origin == APPLIED_REPORT) {
 		out->reported = t->reported;
-		out->reported_count = v.fixed.count;
+		out->reported_count = v.count;
 	}
 }

@@ -36,20 +36,20 @@ uint64_t tasks_next_ms(const struct tasks *t)
 }
 
 /* The settlement a due task has come to; false where it only becomes ready. */
-static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+static bool due_item(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *item)
 {
 	bool held = h->state == TASK_LEASED || h->state == TASK_STARTED;
 	if (held) {
 		detached_excuse_silence(t, h, now_ms);
 		return lease_timer_fired(t, h, now_ms, item);
 	}
-	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
+	outcome_begin(item, h, OUTCOME_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling) {
-		item->ready_ms = h->superseded && !h->cancel_noted ? SETTLE_SUPERSEDED : 0;
+		item->kind = h->superseded && !h->cancel_noted ? OUTCOME_SUPERSEDED : OUTCOME_CANCELLED;
 		return true;
 	}
 	if (h->life && h->life->close_ms && h->life->close_ms <= now_ms) {
-		item->state = TASK_EXPIRED;
+		item->kind = OUTCOME_EXPIRED;
 		item->code = ERR_TIMEOUT;
 		return true;
 	}
@@ -79,15 +79,15 @@ static void propose_settles(struct tasks *t, struct log *log, uint32_t count, co
 
 static void timers_tick(struct tasks *t, struct log *log, uint64_t now_ms)
 {
-	size_t room = log_append_room(log), fixed = sizeof(struct rec_settle) + LOG_RECORD_HEADER + 64;
-	size_t each = sizeof(struct rec_settle_item) + END_TEXT_MAX;
+	size_t room = log_append_room(log), fixed = SETTLE_HEAD_BYTES + LOG_RECORD_HEADER + 64;
+	size_t each = SETTLE_ITEM_BYTES + END_TEXT_MAX;
 	struct buf *details = &t->details.scratch;
 	uint32_t settles = 0;
 	const char *worker = "";
 	t->scratch_items.len = t->scratch_texts.len = details->len = 0;
 	for (uint32_t n = 0; n < TICK_ITEMS_MAX && t->timers.count > 0 && t->timers.items[0].due <= now_ms; n++) {
 		struct hot *h = t->timers.items[0].hot;
-		struct rec_settle_item item;
+		struct outcome item;
 		ENSURE(!h->settling);
 		if (t->queues[class_queue(h->class) - 1]->freeze == FREEZE_ALL) {
 			heap_set(t, &t->timers, h, NEVER);

@@ -80,12 +80,15 @@ static void test_peek_shows_no_more_than_is_asked_for(void **state)
 static void test_results_of_one_record_are_found_in_any_order_from_any_place(void **state)
 {
 	(void)state;
-	const struct { struct rec_settle head; struct rec_settle_item items[4]; char results[9]; } body = {
-		{ .version = REC_VERSION, .count = 4 },
-		{ { .task = 3, .size = 3 }, { .task = 1, .size = 1 }, { .task = 5 }, { .task = 4, .size = 4 } }, "33314444",
+	const struct outcome outcomes[] = {
+		{ .task = 3, .size = 3, .kind = OUTCOME_DONE }, { .task = 1, .size = 1, .kind = OUTCOME_DONE },
+		{ .task = 5, .kind = OUTCOME_DONE }, { .task = 4, .size = 4, .kind = OUTCOME_DONE },
 	};
+	const struct settle_parts parts = { .outcomes = outcomes, .count = 4, .data_bytes = 8 };
+	uint64_t body[32];
+	memcpy(settle_write((uint8_t *)body, &parts).data, "33314444", 8);
 	static const char *const results[] = { "", "1", "", "333", "4444", "" };
-	struct log_record record = { .addr = 8, .kind = REC_SETTLE, .body = span_of(&body, sizeof body) };
+	struct log_record record = { .addr = 8, .kind = REC_SETTLE, .body = span_of(body, settle_size(&parts)) };
 	struct result_place at = { 0 };
 	for (uint32_t i = 0; i < 2 * 36; i++) { /* each pair of tasks, also those that it has not */
 		const uint64_t task = i % 2 ? i / 2 % 6 : i / 12;

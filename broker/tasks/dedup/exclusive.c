@@ -304,7 +304,7 @@ static void cancel_now(struct tasks *t, uint64_t task, uint64_t by, bool live)
 {
 	struct hot *h = task_object(t, task);
 	const struct settlement s = { .time_ms = t->time_ms, .live = live, .replaced_by = by,
-				      .item = { .task = task, .state = TASK_CANCELLED, .code = ERR_CANCELLED, .ready_ms = SETTLE_SUPERSEDED } };
+				      .outcome = { .task = task, .kind = OUTCOME_SUPERSEDED, .code = ERR_CANCELLED } };
 	task_finish(t, task, h, h->class, &s);
 }
 
@@ -424,11 +424,11 @@ bool exclusive_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t cl
 					  .unique = k->unique, .parked = true };
 	struct settlement own = *s;
 	uint64_t since_ms = 0;
-	if (task == k->first && k->next && s->item.state == TASK_CANCELLED && !s->replaced_by &&
-	    (k->cancels || s->item.ready_ms == SETTLE_SUPERSEDED)) {
+	const bool gives_way = s->outcome.kind == OUTCOME_SUPERSEDED || (s->outcome.kind == OUTCOME_CANCELLED && k->cancels);
+	if (task == k->first && k->next && gives_way && !s->replaced_by) {
 		own.replaced_by = k->next;
 		own.keep_ms = 0;
-		inherit(t, k, task, h->attempts == 0 && s->item.attempt == 0 ? k->first_deadline_ms : NEVER);
+		inherit(t, k, task, h->attempts == 0 && s->outcome.attempt == 0 ? k->first_deadline_ms : NEVER);
 		if (t->begun && h->state == TASK_READY)
 			since_ms = h->since_ms ? h->since_ms : age_since(t, queue_at(t, class_queue(class)), task);
 	}
@@ -442,7 +442,7 @@ bool exclusive_finish(struct tasks *t, uint64_t task, struct hot *h, uint32_t cl
 	task_finish(t, task, h, class, &own); /* comes back here, and finds no key */
 	if (since_ms)
 		keep_turn(t, hot_find(t, own.replaced_by), since_ms);
-	if ((own.item.state == TASK_DEAD || own.keep_ms > 0) && hot_find(t, task))
+	if ((own.outcome.kind == OUTCOME_DEAD || own.keep_ms > 0) && hot_find(t, task))
 		exclusive_add(t, &parked);
 	return true;
 }

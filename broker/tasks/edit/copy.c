@@ -181,8 +181,8 @@ enum err tasks_propose_copy(struct tasks *t, struct log *log, const struct task_
 	}
 
 	if (rec.kind == COPY_MOVE_DEAD && copy->log.len > 0) { /* the copy's own record has no place for log lines */
-		const struct rec_settle_item item = {
-			.task = *first_copy, .size = (uint32_t)copy->reason.len, .state = TASK_DEAD,
+		const struct outcome item = {
+			.task = *first_copy, .size = (uint32_t)copy->reason.len, .kind = OUTCOME_DEAD,
 		};
 		(void)keep_append_result(log, addr, &item, PAYLOAD_INLINE, copy->reason, copy->log);
 	}
@@ -245,7 +245,7 @@ static void copy_dies(struct tasks *t, const struct submit_view *v, uint64_t cop
 
 	const struct settlement s = {
 		.time_ms = t->time_ms, .result_addr = addr, .text = reason, .origin = APPLIED_ADMIN,
-		.item = { .task = copy, .state = TASK_DEAD, .code = source->code, .app_code = source->app_code,
+		.outcome = { .task = copy, .kind = OUTCOME_DEAD, .code = source->code, .app_code = source->app_code,
 			  .attempt = source->attempts, .size = (uint32_t)reason.len },
 	};
 	task_finish(t, copy, h, class, &s);
@@ -274,7 +274,7 @@ static void source_ends(struct tasks *t, enum copy_kind kind, uint64_t source, u
 	if (task_open(t, source, &class, &h)) {
 		const struct settlement s = {
 			.time_ms = t->time_ms, .live = live, .origin = APPLIED_ADMIN, .replaced_by = copy,
-			.item = { .task = source, .state = TASK_CANCELLED, .code = ERR_CANCELLED },
+			.outcome = { .task = source, .kind = OUTCOME_CANCELLED, .code = ERR_CANCELLED },
 		};
 		task_finish(t, source, h, class, &s);
 	} else {

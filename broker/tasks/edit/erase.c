@@ -137,7 +137,7 @@ void apply_erase(struct tasks *t, const struct log_record *record, bool live, st
 		return;
 	if (task_open(t, rec.task, &class, &h)) {
 		const struct settlement s = { .time_ms = t->time_ms, .live = live, .origin = APPLIED_ADMIN,
-					      .item = { .task = rec.task, .state = TASK_CANCELLED, .code = ERR_CANCELLED } };
+					      .outcome = { .task = rec.task, .kind = OUTCOME_CANCELLED, .code = ERR_CANCELLED } };
 		if (h && t->begun)
 			task_signal(t, h, SIGNAL_LEASE_LOST, ERR_CANCELLED);
 		task_finish(t, rec.task, h, class, &s);

@@ -74,10 +74,10 @@ void log_tail_add(struct tasks *t, struct hot *h, uint8_t level, struct span tex
 
 /* ---- records ---- */
 
-struct attempt_detail detail_of(const struct holder *holder, const struct hot *h, const struct rec_settle_item *item)
+struct attempt_detail detail_of(const struct holder *holder, const struct hot *h, const struct outcome *item)
 {
-	const bool failed = item->verb == REPORT_FAIL ? item->state != TASK_CANCELLED
-						      : item->state == TASK_DEAD || item->state == TASK_LOST || item->state == TASK_EXPIRED;
+	const bool ends_badly = item->kind == OUTCOME_DEAD || item->kind == OUTCOME_LOST || item->kind == OUTCOME_EXPIRED;
+	const bool failed = item->verb == REPORT_FAIL ? item->kind != OUTCOME_CANCELLED : ends_badly;
 	const struct log_tail *tail = failed && h->life ? h->life->log : NULL;
 	return (struct attempt_detail){ holder ? holder->process : (struct process_info){ .pid = 0 },
 					tail ? span_of(tail->lines, tail->size) : span_of(NULL, 0) };

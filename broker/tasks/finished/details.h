@@ -14,8 +14,8 @@
 void log_tail_add(struct tasks *t, struct hot *h, uint8_t level, struct span text);
 void log_tail_free(struct tasks *t, struct life *l);
 
-/* The detail of the attempt that `item` ends. `holder` may be NULL. */
-struct attempt_detail detail_of(const struct holder *holder, const struct hot *h, const struct rec_settle_item *item);
+/* The detail of the attempt that `outcome` ends. `holder` may be NULL. */
+struct attempt_detail detail_of(const struct holder *holder, const struct hot *h, const struct outcome *outcome);
 /* How many bytes of details fit into a record that has `size` other bytes. */
 size_t details_room(struct log *log, size_t size);
 /* Appends to t->details.scratch, up to `room`. For a record whose items all have the same process. */
@@ -28,7 +28,7 @@ static inline struct span settlement_worker(const struct settlement *s)
 
 static inline struct process_info settlement_process(const struct settlement *s)
 {
-	return s->record ? settle_detail(s->record, s->item.task).process : (struct process_info){ .pid = 0 };
+	return s->record ? settle_detail(s->record, s->outcome.task).process : (struct process_info){ .pid = 0 };
 }
 
 /* Copies the host and the process id into the note. */

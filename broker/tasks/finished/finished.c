@@ -68,7 +68,7 @@ static uint64_t retention_of(const struct tasks *t, uint32_t class, const struct
 		ms = h->retention_ms;
 	else if (class_options(class) < OPTIONS_MAX)
 		ms = t->options[class_options(class)].retention_ms;
-	if (ms != RETENTION_DEFAULT_MS)
+	if (!retention_may_be_default(ms))
 		return ms;
 
 	const bool queue_has_asked = t->queues[class_queue(class) - 1]->settings.retention_ms == RETENTION_DEFAULT_MS;
@@ -157,8 +157,8 @@ static void hand_over_view(struct tasks *t, uint64_t task, const struct task_vie
 static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_t class, const struct settlement *s,
 			     struct success_facts *out)
 {
-	const struct rec_settle_item *item = &s->item;
-	if (item->state != TASK_DONE || !s->record)
+	const struct outcome *item = &s->outcome;
+	if (item->kind != OUTCOME_DONE || !s->record)
 		return false;
 	if (s->replaced_by || s->purged)
 		return false;
@@ -170,7 +170,7 @@ static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_
 
 	const struct process_info process = settlement_process(s);
 	*out = (struct success_facts){
-		.record = s->result_addr, .started_ms = item->ready_ms, .retention_ms = retention_of(t, class, h),
+		.record = s->result_addr, .started_ms = item->started_ms, .retention_ms = retention_of(t, class, h),
 		.host = process.host.data, .host_size = (uint32_t)process.host.len, .pid = process.pid,
 		.queue = class_queue(class), .priority = class_priority(class),
 		.acquired = item->attempt, .code = item->code, .app_code = item->app_code, .result_size = item->size,
@@ -181,7 +181,7 @@ static bool success_facts_of(const struct tasks *t, const struct hot *h, uint32_
 	}
 
 	out->leased_ms = h->leased_ms;
-	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : item->ready_ms;
+	out->started_ms = h->started_after ? h->leased_ms + h->started_after - 1 : item->started_ms;
 	out->acquired = MAX_OF(out->acquired, (uint32_t)MAX_OF(h->acquired, h->attempts));
 	out->failed = h->failed;
 	out->max_attempts = h->max_attempts;
@@ -227,7 +227,7 @@ static __attribute__((noinline)) bool hand_over_success(struct tasks *t, uint64_
 		.addr = a->last.addr, .item = a->last.item, .result_addr = facts->result_size ? facts->record : 0,
 	};
 
-	const bool shares_record = s->record->fixed.count > 1;
+	const bool shares_record = s->record->count > 1;
 	if (hand_over(t, &f, facts->queue, facts->retention_ms) && shares_record) {
 		a->last.facts = *facts;
 		a->last.task = task;
@@ -239,21 +239,21 @@ static __attribute__((noinline)) bool hand_over_success(struct tasks *t, uint64_
 static __attribute__((noinline)) void hand_over_settled(struct tasks *t, uint64_t task, const struct hot *h, uint32_t class,
 							const struct settlement *s)
 {
-	const struct rec_settle_item *item = &s->item;
+	const struct outcome *item = &s->outcome;
 	struct task_view v;
 	t->archive.last.task = 0;
 	if (!tasks_show(t, task, &v))
 		return;
 
-	v.state = item->state;
+	v.state = (uint8_t)outcome_state(item);
 	v.settled_ms = s->time_ms;
 	v.acquired = MAX_OF(v.acquired, item->attempt);
 	v.code = item->code;
 	v.app_code = item->app_code;
 	v.result_size = item->size;
 	v.result_addr = item->size ? s->result_addr : 0;
-	if (item->state == TASK_DONE && v.started_ms == 0)
-		v.started_ms = item->ready_ms; /* only the leader has seen the start */
+	if (item->kind == OUTCOME_DONE && v.started_ms == 0)
+		v.started_ms = item->started_ms; /* only the leader has seen the start */
 
 	hand_over_view(t, task, &v, retention_of(t, class, h), s);
 }
@@ -265,9 +265,9 @@ void archive_finished(struct tasks *t, uint64_t task, const struct hot *h, uint3
 		return;
 
 	/* A dead letter, or a task that can still be retried, is handed over by archive_forgotten. */
-	if (s->item.state == TASK_DEAD || s->keep_ms > 0)
+	if (s->outcome.kind == OUTCOME_DEAD || s->keep_ms > 0)
 		return;
-	if (s->item.state == TASK_DONE && !archive_wants_success(t, class, h))
+	if (s->outcome.kind == OUTCOME_DONE && !archive_wants_success(t, class, h))
 		return;
 
 	struct success_facts facts __attribute__((uninitialized));

@@ -70,7 +70,7 @@ static bool is_unmatchable(const struct page *p, const struct hot *h)
 		return false;
 
 	const bool has_output = v.result_addr || v.yields;
-	return has_output && (v.addr == 0 || h->retention_ms == RETENTION_DEFAULT_MS);
+	return has_output && (v.addr == 0 || retention_may_be_default(h->retention_ms));
 }
 
 static bool fits_object(const struct page *p, const struct hot *h)

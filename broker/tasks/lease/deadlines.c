@@ -152,14 +152,14 @@ uint64_t lease_next_timer(const struct hot *h)
 
 /* ---- when one has passed ---- */
 
-static void outcome_of_timeout(struct tasks *t, const struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+static void outcome_of_timeout(struct tasks *t, const struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
-	if (!outcome_of_outage(h, now_ms, item))
-		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
+	if (!outcome_of_outage(h, now_ms, outcome))
+		outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, outcome);
 }
 
 /* The worker has not answered the recall of a task that may be running. Such a task gets the time of a started one. */
-static bool recall_unanswered(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+static bool recall_unanswered(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	h->awaits_start = false; /* so it counts as a possible run if the worker is lost */
 	h->life->recall_due_ms = attempt_deadline(h).at_ms;
@@ -167,15 +167,15 @@ static bool recall_unanswered(struct tasks *t, struct hot *h, uint64_t now_ms, s
 		return false;
 
 	h->state = TASK_STARTED;
-	outcome_of_timeout(t, h, now_ms, item);
+	outcome_of_timeout(t, h, now_ms, outcome);
 	return true;
 }
 
 /* The end of an at-most-once lease goes into the timer's own record, and its worker hears of it only when that is applied. */
-static bool start_overdue(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+static bool start_overdue(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	if (h->life->never) {
-		outcome_of_action(t, h, lease_decide(t, h, LEASE_START_OVERDUE).action, now_ms, item);
+		outcome_of_action(t, h, lease_decide(t, h, LEASE_START_OVERDUE).action, now_ms, outcome);
 		return true;
 	}
 
@@ -184,23 +184,23 @@ static bool start_overdue(struct tasks *t, struct hot *h, uint64_t now_ms, struc
 	return false;
 }
 
-static bool passed_before_start(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+static bool passed_before_start(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	if (recall_waits(t, h, now_ms))
 		return false;
 	if (may_be_running(h))
-		return recall_unanswered(t, h, now_ms, item);
+		return recall_unanswered(t, h, now_ms, outcome);
 	if (!task_expired(h, now_ms))
-		return start_overdue(t, h, now_ms, item);
+		return start_overdue(t, h, now_ms, outcome);
 
-	outcome_of_expiry(h, item);
+	outcome_of_expiry(h, outcome);
 	return true;
 }
 
-bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	ENSURE(is_leased(h) && !h->settling);
-	item_begin(item, h, TASK_CANCELLED, ERR_CANCELLED);
+	outcome_begin(outcome, h, OUTCOME_CANCELLED, ERR_CANCELLED);
 	if (h->cancelling && h->cancel_ms <= now_ms)
 		return true;
 
@@ -215,14 +215,14 @@ bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct r
 
 	const bool total_timeout_has_passed = h->life && h->life->close_ms && h->life->close_ms <= now_ms;
 	if (total_timeout_has_passed) {
-		item->state = TASK_EXPIRED;
-		item->code = ERR_TIMEOUT;
+		outcome->kind = OUTCOME_EXPIRED;
+		outcome->code = ERR_TIMEOUT;
 	} else if (h->place == PLACE_LIMBO) { /* only an at-most-once lease has a deadline there */
-		outcome_of_action(t, h, lease_decide(t, h, LEASE_WORKER_NOT_BACK).action, now_ms, item);
+		outcome_of_action(t, h, lease_decide(t, h, LEASE_WORKER_NOT_BACK).action, now_ms, outcome);
 	} else if (h->state == TASK_LEASED) {
-		return passed_before_start(t, h, now_ms, item);
+		return passed_before_start(t, h, now_ms, outcome);
 	} else {
-		outcome_of_timeout(t, h, now_ms, item);
+		outcome_of_timeout(t, h, now_ms, outcome);
 	}
 	return true;
 }
@@ -235,13 +235,13 @@ static uint64_t exceeded_silence_ms(const struct life *l, uint64_t now_ms)
 	return l->beat_ms && l->beat_ms <= now_ms ? l->heartbeat_ms : l->silence_ms;
 }
 
-uint32_t lease_timer_text(const struct hot *h, const struct rec_settle_item *item, uint64_t now_ms, char out[END_TEXT_MAX])
+uint32_t lease_timer_text(const struct hot *h, const struct outcome *outcome, uint64_t now_ms, char out[END_TEXT_MAX])
 {
-	const bool is_failure = item->verb == REPORT_FAIL;
+	const bool is_failure = outcome->verb == REPORT_FAIL;
 	if (is_failure && h->state != TASK_STARTED)
 		return (uint32_t)snprintf(out, END_TEXT_MAX, "it has expired, but may have started: a worker that held it was lost");
 
-	const bool needs_text = is_leased(h) && h->place != PLACE_LIMBO && (is_failure || item->state == TASK_LOST);
+	const bool needs_text = is_leased(h) && h->place != PLACE_LIMBO && (is_failure || outcome->kind == OUTCOME_LOST);
 	if (!needs_text)
 		return 0;
 

@@ -156,7 +156,7 @@ const struct holder *tasks_detached_first(const struct tasks *t, uint32_t queue)
 bool tasks_notes_any_detached(const struct tasks *t)
 {
 	const struct lease *lease = t->leases.all;
-	while (lease && !lease_note_is_detached(&lease->note))
+	while (lease && !lease->note.detached)
 		lease = lease->next;
 	return lease != NULL;
 }
@@ -179,7 +179,7 @@ static void keep_until(uint64_t *deadline_ms, uint64_t at_least_ms)
 
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	const struct rec_lease_note *note = &h->life->lease->note;
+	const struct lease_note *note = &h->life->lease->note;
 	struct holder *holder = holder_new(t, note->key, note->principal, span_str("(unknown)")); /* the log does not have its name */
 	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
 	ENSURE(h->holder == holder);

@@ -34,32 +34,33 @@ static uint64_t backoff_ms(struct tasks *t, const struct hot *h)
 }
 
 void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_code, uint64_t delay_ms, uint64_t now_ms,
-			struct rec_settle_item *item)
+			struct outcome *outcome)
 {
-	item->verb = REPORT_FAIL;
-	item->code = class_code;
+	outcome->verb = REPORT_FAIL;
+	outcome->code = class_code;
 
 	const bool at_most_once = h->life && h->life->never;
 	const bool may_retry = failure_is_retried((enum err)class_code) && !at_most_once && !is_last_attempt(t, h);
 	if (failure_is_bad_input((enum err)class_code)) { /* no repair of the worker would help, so it is no dead letter */
-		item->state = TASK_FAILED;
+		outcome->kind = OUTCOME_FAILED;
 	} else if (!may_retry) {
-		item->state = TASK_DEAD;
+		outcome->kind = OUTCOME_DEAD;
 	} else if (h->cancelling) {
-		item->state = TASK_CANCELLED;
+		outcome->kind = OUTCOME_CANCELLED;
 	} else {
 		const uint64_t wait_ms = delay_ms != NEVER ? delay_ms : backoff_ms(t, h);
-		item->state = wait_ms ? TASK_SCHEDULED : TASK_READY;
-		item->ready_ms = wait_ms ? delay_end_ms(t, now_ms, wait_ms) : 0;
+		outcome->kind = wait_ms ? OUTCOME_DELAYED : OUTCOME_READY;
+		outcome->not_before_ms = wait_ms ? delay_end_ms(t, now_ms, wait_ms) : 0;
 	}
 }
 
 /* EXPIRED promises that the task has not run. */
-void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item)
+void outcome_of_expiry(const struct hot *h, struct outcome *outcome)
 {
-	item->state = h->unsure ? TASK_DEAD : TASK_EXPIRED;
-	item->verb = h->unsure ? REPORT_FAIL : REPORT_NONE;
-	item->code = h->unsure ? ERR_INTERNAL : ERR_EXPIRED;
+	outcome->kind = h->unsure ? OUTCOME_DEAD : OUTCOME_EXPIRED;
+	outcome->worker_lost = h->unsure;
+	outcome->verb = h->unsure ? REPORT_FAIL : REPORT_NONE;
+	outcome->code = h->unsure ? ERR_INTERNAL : ERR_EXPIRED;
 }
 
 void lease_note_progress(struct tasks *t, struct hot *h)

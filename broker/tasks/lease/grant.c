@@ -198,7 +198,7 @@ void lease_grant_restored(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	ENSURE(h->life && h->life->lease && !h->holder);
 	struct life *l = h->life;
-	const struct rec_lease_note *note = &l->lease->note;
+	const struct lease_note *note = &l->lease->note;
 	struct queue *q = queue_of(t, h);
 
 	h->place = PLACE_LIMBO;
@@ -221,7 +221,7 @@ void lease_grant_restored(struct tasks *t, struct hot *h, uint64_t now_ms)
 }
 
 /* 0 = no limit, or not before the start. */
-static uint64_t adopted_timeout(const struct rec_lease_note *note, uint64_t now_ms)
+static uint64_t adopted_timeout(const struct lease_note *note, uint64_t now_ms)
 {
 	if (!note->unstarted && note->overrun_ms)
 		return note->overrun_ms;
@@ -234,7 +234,7 @@ void lease_grant_adopted(struct tasks *t, struct hot *h, struct holder *holder, 
 {
 	ENSURE(h->place == PLACE_LIMBO && !h->settling);
 	struct life *l = h->life;
-	const struct rec_lease_note *note = &l->lease->note;
+	const struct lease_note *note = &l->lease->note;
 
 	join_holder(h, holder);
 	if (note->unstarted) { /* if it has started since, its worker reports that again as soon as it can */

@@ -66,10 +66,10 @@ void lease_set_cancel_deadline(struct hot *h, uint64_t deadline_ms);
 
 uint64_t lease_next_timer(const struct hot *h); /* its next warning or deadline, or NEVER */
 /* Returns true if the attempt is over, with its outcome. Otherwise the worker was warned or is being asked, or the lease was revoked. */
-bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
+bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome);
 /* Why a timer has ended the attempt, for people. Returns the size, which is 0 if the outcome says it all. */
 enum { END_TEXT_MAX = 160 };
-uint32_t lease_timer_text(const struct hot *h, const struct rec_settle_item *item, uint64_t now_ms, char out[END_TEXT_MAX]);
+uint32_t lease_timer_text(const struct hot *h, const struct outcome *outcome, uint64_t now_ms, char out[END_TEXT_MAX]);
 
 /* ---- failure.c ---- */
 
@@ -77,16 +77,16 @@ uint64_t attempts_max(const struct tasks *t, const struct hot *h); /* 0 = no lim
 bool is_last_attempt(const struct tasks *t, const struct hot *h);  /* a failure now would use up its attempts */
 /* What a failed attempt leads to. `delay_ms` is the worker's wish for the retry, or NEVER. */
 void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_code, uint64_t delay_ms, uint64_t now_ms,
-			struct rec_settle_item *item);
-void outcome_of_expiry(const struct hot *h, struct rec_settle_item *item); /* EXPIRED, or DEAD if it may have run */
+			struct outcome *outcome);
+void outcome_of_expiry(const struct hot *h, struct outcome *outcome); /* EXPIRED, or DEAD if it may have run */
 void lease_note_progress(struct tasks *t, struct hot *h);                  /* it has stored a step, so earlier runs no longer count */
 
 /* ---- release.c. Each returns true if the outcome needs a record, and false if the task is back in its queue. ---- */
 
-bool lease_release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t now_ms, struct rec_settle_item *item);
+bool lease_release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t now_ms, struct outcome *outcome);
 /* The worker has stopped a task that is not being cancelled: after a recall, or at the request of an earlier leader. */
-bool lease_recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
-bool lease_stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
+bool lease_recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome);
+bool lease_stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome);
 
 /* ---- revoke.c ---- */
 
@@ -96,7 +96,7 @@ enum lease_action lease_revoke(struct tasks *t, struct hot *h, enum lease_event 
 /* The same for a lease that a returning worker has not listed. The worker must not hear of a loss before the log has it. */
 void lease_revoke_unlisted(struct holder *holder, struct hot *h, enum lease_event event, uint64_t now_ms);
 /* For an action that writes a record. */
-void outcome_of_action(struct tasks *t, const struct hot *h, enum lease_action action, uint64_t now_ms, struct rec_settle_item *item);
+void outcome_of_action(struct tasks *t, const struct hot *h, enum lease_action action, uint64_t now_ms, struct outcome *outcome);
 /* `holder` and `why` say whose the orphans were, and what has become of it. NULL and "": that is no longer known. */
 void orphans_propose(struct tasks *t, struct log *log, const struct holder *holder, const char *why, uint64_t now_ms);
 
@@ -104,7 +104,7 @@ void orphans_propose(struct tasks *t, struct log *log, const struct holder *hold
 
 /* What the log has of a lease. Durable, and owned by the task's struct life. */
 struct lease {
-	LEASE_OWNED struct rec_lease_note note;
+	LEASE_OWNED struct lease_note note;
 	struct lease *next, *prev; /* all of them, in no order */
 };
 
@@ -116,7 +116,7 @@ void leases_note_soon(struct tasks *t, uint64_t now_ms);
 void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms); /* if the log has the lease, it will get the new state */
 void lease_note_end(struct tasks *t, const struct hot *h, uint64_t now_ms);    /* for a lease that ends without a record */
 void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms); /* its attempt has ended, and hot.unsure must last */
-void lease_note_later(struct tasks *t, const struct rec_lease_note *note);
+void lease_note_later(struct tasks *t, const struct lease_note *note);
 void leases_note_at_most_once(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count); /* needs tasks_commit_room */
 /* Proposes the note of a started lease at once, in a record of its own. False: the log has no room. */
 bool lease_note_now(struct tasks *t, struct log *log, struct hot *h, uint64_t *addr);
@@ -128,7 +128,7 @@ void leases_free(struct tasks *t);
 /* ---- stored.c ---- */
 
 void apply_lease(struct tasks *t, const struct log_record *record, bool live);
-void lease_store(struct tasks *t, struct hot *h, const struct rec_lease_note *note);
+void lease_store(struct tasks *t, struct hot *h, const struct lease_note *note);
 void lease_store_cancel_deadline(struct hot *h, uint64_t deadline_ms); /* if the log has its lease */
 void lease_drop(struct tasks *t, struct life *l);                      /* the log says that it is over */
 
@@ -140,7 +140,7 @@ void limbo_begin(struct tasks *t); /* after the last lease_restore */
 void limbo_tick(struct tasks *t, uint64_t now_ms);
 void limbo_pass_on_hints(struct tasks *t); /* at a planned stop */
 void lease_adopt(struct tasks *t, struct holder *holder, const struct task_ref *ref, uint64_t now_ms); /* if it is in limbo, and its own */
-bool never_arrived(const struct tasks *t, const struct rec_lease_note *note, bool list_is_complete);
+bool never_arrived(const struct tasks *t, const struct lease_note *note, bool list_is_complete);
 /* The task's queue is no longer frozen, so its worker gets time to return. Call leases_thawed after the last task. */
 void lease_thaw(struct tasks *t, struct hot *h, uint64_t now_ms);
 void leases_thawed(struct tasks *t);

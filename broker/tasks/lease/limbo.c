@@ -52,7 +52,7 @@ static void wait_for_worker(struct tasks *t, const struct hot *h, uint64_t now_m
 
 bool lease_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	const struct rec_lease_note *note = &h->life->lease->note;
+	const struct lease_note *note = &h->life->lease->note;
 	h->unsure = note->unsure;
 
 	const bool only_keeps_unsure_run = note->key == 0 && note->unsure;
@@ -62,7 +62,7 @@ bool lease_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 	}
 
 	lease_grant_restored(t, h, now_ms);
-	if (lease_note_is_detached(note)) /* no session will come for it */
+	if (note->detached) /* no session will come for it */
 		detached_restore(t, h, now_ms);
 	else
 		wait_for_worker(t, h, now_ms);
@@ -106,7 +106,7 @@ bool tasks_wait_for_holders(const struct tasks *t)
 
 static bool belongs_to(const struct hot *h, const struct holder *holder)
 {
-	const struct rec_lease_note *note = &h->life->lease->note;
+	const struct lease_note *note = &h->life->lease->note;
 	return note->key == (note->kind == LEASE_FIRST ? holder->old_key : holder->key);
 }
 
@@ -127,7 +127,7 @@ void tasks_adopt_listed(struct holder *holder, const struct task_ref *held, uint
 
 /* Of an at-most-once task whose worker has returned without it. The worker must not have forgotten the task, and no leader may have told
  * it of an end that the log lacks. A planned stop vouches for the next epoch. With a roster, all leaders do (tasks_end_is_pending). */
-bool never_arrived(const struct tasks *t, const struct rec_lease_note *note, bool list_is_complete)
+bool never_arrived(const struct tasks *t, const struct lease_note *note, bool list_is_complete)
 {
 	const bool follows_stop = note->stopped_epoch != 0 && note->stopped_epoch + 1 >= t->config.epoch;
 	const bool ends_are_logged = tasks_has_roster(t) && note->epoch >= t->leases.roster->first_epoch;
@@ -211,7 +211,7 @@ void limbo_pass_on_hints(struct tasks *t)
 		if (!h || !h->life->never)
 			continue;
 
-		struct rec_lease_note note = h->life->lease->note;
+		struct lease_note note = h->life->lease->note;
 		const bool is_of_last_stop = note.stopped_epoch != 0 && note.stopped_epoch + 1 == t->config.epoch;
 		if (is_of_last_stop) {
 			note.stopped_epoch = t->config.epoch;

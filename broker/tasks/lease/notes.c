@@ -27,50 +27,37 @@ enum {
 
 static bool is_at_most_once(const struct hot *h) { return h->life && h->life->never; }
 
-static struct rec_lease_note *collected_notes(const struct tasks *t) { return (void *)t->scratch_items.data; }
-static uint32_t collected_count(const struct tasks *t) { return (uint32_t)(t->scratch_items.len / sizeof(struct rec_lease_note)); }
+static struct lease_note *collected_notes(const struct tasks *t) { return (void *)t->scratch_items.data; }
+static uint32_t collected_count(const struct tasks *t) { return (uint32_t)(t->scratch_items.len / sizeof(struct lease_note)); }
 
-static struct rec_lease_note note_of(const struct hot *h)
+static struct lease_note note_of(const struct hot *h)
 {
 	ENSURE(h->place == PLACE_HELD);
 	const struct life *l = h->life;
-	return (struct rec_lease_note){
+	return (struct lease_note){
 		.task = h->task, .key = h->holder->key, .attempt = h->acquired, .epoch = h->epoch,
 		.execution_ms = h->execution_ms, .overrun_ms = h->overrun_ms, .cancel_ms = h->cancelling ? h->cancel_ms : 0,
 		.heartbeat_ms = l ? l->heartbeat_ms : 0, .silence_ms = l ? l->silence_ms : 0,
 		.kind = is_at_most_once(h) ? LEASE_ONCE : LEASE_SOFT, .unsure = h->unsure,
-		.holder_kind = h->holder->detached ? LEASE_DETACHED : 0, .principal = h->holder->principal,
+		.detached = h->holder->detached, .awaits_start = h->holder->detached, .principal = h->holder->principal,
 	};
 }
 
 /* ---- records ---- */
 
-/* Version 0.5.0 would take the note of a detached lease for that of a task which has not started. */
-static uint8_t version_of(const struct rec_lease_note *notes, uint32_t count)
+static bool notes_append(struct log *log, const struct lease_note *notes, uint32_t count, bool holds_deliveries, uint64_t *addr)
 {
-	for (uint32_t i = 0; i < count; i++)
-		if (lease_note_is_detached(&notes[i]))
-			return REC_LEASE_DETACHED;
-	return REC_LEASE_NOTES;
-}
-
-static bool notes_append(struct log *log, const struct rec_lease_note *notes, uint32_t count, uint8_t flags, uint64_t *addr)
-{
-	const struct rec_lease head = { .version = version_of(notes, count), .flags = flags, .count = count };
-	uint8_t *body = log_append(log, REC_LEASE, sizeof head + count * sizeof *notes, addr);
-	if (!body)
-		return false;
-
-	memcpy(body, &head, sizeof head);
-	memcpy(body + sizeof head, notes, count * sizeof *notes);
-	return true;
+	uint8_t *body = log_append(log, REC_LEASE, LEASE_HEAD_BYTES + (size_t)count * LEASE_NOTE_BYTES, addr);
+	if (body)
+		lease_record_write(body, notes, count, holds_deliveries);
+	return body != NULL;
 }
 
 /* How many notes fit into a record now. */
 static uint32_t notes_room(struct log *log)
 {
-	size_t room = log_append_room(log), fixed = sizeof(struct rec_lease) + 2 * (size_t)LOG_RECORD_HEADER;
-	return room <= fixed ? 0 : (uint32_t)MIN_OF((room - fixed) / sizeof(struct rec_lease_note), (size_t)NOTES_PER_RECORD);
+	size_t room = log_append_room(log), fixed = LEASE_HEAD_BYTES + 2 * (size_t)LOG_RECORD_HEADER;
+	return room <= fixed ? 0 : (uint32_t)MIN_OF((room - fixed) / LEASE_NOTE_BYTES, (size_t)NOTES_PER_RECORD);
 }
 
 /* ---- notes that wait for the next review ---- */
@@ -96,20 +83,20 @@ void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms)
 	leases_note_soon(t, now_ms);
 }
 
-void lease_note_later(struct tasks *t, const struct rec_lease_note *note)
+void lease_note_later(struct tasks *t, const struct lease_note *note)
 {
 	buf_append(&t->leases.over, note, sizeof *note);
 }
 
 void lease_note_end(struct tasks *t, const struct hot *h, uint64_t now_ms)
 {
-	lease_note_later(t, &(struct rec_lease_note){ .task = h->task, .attempt = h->acquired, .epoch = h->epoch, .kind = LEASE_OVER });
+	lease_note_later(t, &(struct lease_note){ .task = h->task, .attempt = h->acquired, .epoch = h->epoch, .kind = LEASE_OVER });
 	leases_note_soon(t, now_ms);
 }
 
 void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms)
 {
-	const struct rec_lease_note note = { .task = h->task, .attempt = h->acquired, .kind = LEASE_SOFT, .unstarted = true, .unsure = true };
+	const struct lease_note note = { .task = h->task, .attempt = h->acquired, .kind = LEASE_SOFT, .unstarted = true, .unsure = true };
 	lease_note_later(t, &note);
 	leases_note_soon(t, now_ms);
 }
@@ -119,7 +106,7 @@ void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms)
 /* The task's unsure run may still wait for its note, which would then replace the new one. As an end of an earlier lease it is harmless. */
 static void withdraw_waiting_notes(struct tasks *t, const struct hot *h)
 {
-	struct rec_lease_note *notes = (void *)t->leases.over.data;
+	struct lease_note *notes = (void *)t->leases.over.data;
 	for (size_t i = 0; h->unsure && i < t->leases.over.len / sizeof *notes; i++)
 		if (notes[i].task == h->task)
 			notes[i].kind = LEASE_OVER;
@@ -127,8 +114,8 @@ static void withdraw_waiting_notes(struct tasks *t, const struct hot *h)
 
 bool lease_note_now(struct tasks *t, struct log *log, struct hot *h, uint64_t *addr)
 {
-	const struct rec_lease_note note = note_of(h);
-	if (!notes_append(log, &note, 1, 0, addr))
+	const struct lease_note note = note_of(h);
+	if (!notes_append(log, &note, 1, false, addr))
 		return false;
 
 	withdraw_waiting_notes(t, h);
@@ -150,13 +137,13 @@ void leases_note_at_most_once(struct tasks *t, struct log *log, uint64_t first_t
 		withdraw_waiting_notes(t, h);
 		h->life->noted = NOTE_OLD; /* its start is still to come */
 
-		struct rec_lease_note note = note_of(h);
+		struct lease_note note = note_of(h);
 		note.unstarted = h->holder->keeps; /* only such a client repeats its Start after a restart */
 		buf_append(&t->scratch_items, &note, sizeof note);
 	}
 
 	uint64_t addr;
-	const bool was_appended = notes_append(log, collected_notes(t), count, LEASE_LEAVES, &addr);
+	const bool was_appended = notes_append(log, collected_notes(t), count, true, &addr);
 	ENSURE(was_appended);
 }
 
@@ -196,7 +183,7 @@ static bool needs_note(const struct tasks *t, struct hot *h, uint64_t now_ms)
 
 static void collect_note(struct tasks *t, const struct hot *h)
 {
-	struct rec_lease_note note = note_of(h);
+	struct lease_note note = note_of(h);
 	note.unstarted = h->state != TASK_STARTED;
 
 	if (note.unstarted && is_handed_over(t, h) && !h->holder->detached) {
@@ -238,7 +225,7 @@ static uint32_t review(struct tasks *t, struct log *log, uint64_t now_ms, uint32
 	struct leases *all = &t->leases;
 	const uint32_t notes_max = notes_room(log);
 
-	const size_t waiting_bytes = MIN_OF(all->over.len, notes_max * sizeof(struct rec_lease_note));
+	const size_t waiting_bytes = MIN_OF(all->over.len, notes_max * sizeof(struct lease_note));
 	t->scratch_items.len = 0;
 	buf_append(&t->scratch_items, all->over.data, waiting_bytes);
 	buf_consume(&all->over, waiting_bytes);
@@ -258,7 +245,7 @@ static uint32_t review(struct tasks *t, struct log *log, uint64_t now_ms, uint32
 
 	if (collected_count(t) > 0) {
 		uint64_t addr;
-		const bool was_appended = notes_append(log, collected_notes(t), collected_count(t), 0, &addr);
+		const bool was_appended = notes_append(log, collected_notes(t), collected_count(t), false, &addr);
 		ENSURE(was_appended); /* notes_max */
 	}
 

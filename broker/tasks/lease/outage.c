@@ -70,13 +70,13 @@ static uint64_t delay_of(const struct hot *h)
 	return backoff_double(DELAY_MIN_MS, uncounted, DELAY_MAX_MS);
 }
 
-bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct outcome *item)
 {
 	if (!h->holder || !is_excused(h->holder, h, now_ms))
 		return false;
-	item_begin(item, h, TASK_SCHEDULED, ERR_UNAVAILABLE);
+	outcome_begin(item, h, OUTCOME_DELAYED, ERR_UNAVAILABLE);
 	item->verb = REPORT_RELEASE;
-	item->ready_ms = now_ms + delay_of(h);
+	item->not_before_ms = now_ms + delay_of(h);
 	return true;
 }
 
@@ -89,15 +89,15 @@ void tasks_excuse_failures(struct holder *holder, struct log *log, const struct 
 	for (const struct report_item *i = m->items; i < m->items + m->count; i++) {
 		struct hot *h = i->verb == REPORT_FAIL ? hot_find(t, i->ref.task) : NULL;
 		bool held = h && h->holder == holder && !h->settling && h->final == TASK_UNKNOWN;
-		struct rec_settle_item item;
+		struct outcome item;
 		if (!held || h->acquired != i->ref.attempt || h->epoch != i->ref.epoch || !outcome_of_outage(h, now_ms, &item))
 			continue;
 		buf_append(&t->scratch_items, &item, sizeof item);
 		h->settling = true;
 		view_timer(t, h);
 	}
-	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct rec_settle_item));
-	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
+	uint32_t count = (uint32_t)(t->scratch_items.len / sizeof(struct outcome));
+	const struct outcome *items = (const void *)t->scratch_items.data;
 	if (count == 0 || settle_propose_texts(log, APPLIED_INTERNAL, items, count, span_of(NULL, 0), ""))
 		return;
 	/* The disk is full. The report finds no room either, so it is refused and the worker repeats it. */

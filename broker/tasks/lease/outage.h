@@ -12,7 +12,7 @@ enum store_wait { WAIT_FOR_READ, WAIT_FOR_UPLOAD }; /* the `code` of the signal 
 
 struct blob;
 struct hot;
-struct rec_settle_item;
+struct outcome;
 
 /* Whether this blob is the payload of a task that the holder has. Never-again tasks take precedence. */
 enum payload_use tasks_payload_use(const struct holder *holder, const struct blob *b);
@@ -22,7 +22,7 @@ void tasks_extend_deadlines(struct holder *holder, const struct blob *payload, e
 			    uint64_t now_ms);
 /* The store could not take an upload of this holder. Its tasks get the time until its next try. */
 void tasks_upload_failed(struct holder *holder, uint64_t now_ms);
-/* For the task machine: true if the failure of this attempt is excused. *item is then its release. */
-bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct rec_settle_item *item);
+/* For the task machine: true if the failure of this attempt is excused. *outcome is then its release. */
+bool outcome_of_outage(const struct hot *h, uint64_t now_ms, struct outcome *outcome);
 /* Call before tasks_propose_report. Releases the tasks whose Fail in `m` is excused; the report then finds their leases ended. */
 void tasks_excuse_failures(struct holder *holder, struct log *log, const struct msg_report *m, uint64_t now_ms);

@@ -4,11 +4,11 @@
 #include "start.h"
 
 /* `needs_record`: even if the verdict needs none. `delay_ms` is NEVER if the task is ready at once. */
-static bool give_back(struct tasks *t, struct hot *h, bool needs_record, uint64_t delay_ms, uint64_t now_ms, struct rec_settle_item *item)
+static bool give_back(struct tasks *t, struct hot *h, bool needs_record, uint64_t delay_ms, uint64_t now_ms, struct outcome *outcome)
 {
 	if (h->cancelling) {
-		item->state = TASK_CANCELLED;
-		item->code = ERR_CANCELLED;
+		outcome->kind = OUTCOME_CANCELLED;
+		outcome->code = ERR_CANCELLED;
 		return true;
 	}
 
@@ -19,13 +19,13 @@ static bool give_back(struct tasks *t, struct hot *h, bool needs_record, uint64_
 
 	/* The report's own record ends the lease, so that the worker's acknowledgement waits for it. */
 	const bool is_delayed = delay_ms != NEVER;
-	item->state = is_delayed ? TASK_SCHEDULED : TASK_READY;
-	item->code = release_code(h);
-	item->ready_ms = is_delayed ? delay_end_ms(t, now_ms, delay_ms) : 0;
+	outcome->kind = is_delayed ? OUTCOME_DELAYED : OUTCOME_READY;
+	outcome->code = release_code(h);
+	outcome->not_before_ms = is_delayed ? delay_end_ms(t, now_ms, delay_ms) : 0;
 	return true;
 }
 
-bool lease_release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t now_ms, struct rec_settle_item *item)
+bool lease_release(struct tasks *t, struct hot *h, const struct report_item *report, uint64_t now_ms, struct outcome *outcome)
 {
 	ENSURE(h->place == PLACE_HELD && report->verb == REPORT_RELEASE);
 	if (report->flags & REPORT_FLAG_AWAIT) { /* it has not run, so its expiry still holds */
@@ -40,29 +40,29 @@ bool lease_release(struct tasks *t, struct hot *h, const struct report_item *rep
 
 	/* If its flow key is paused instead, the task waits in its place with the key's other tasks. */
 	const bool pauses_key = has_delay && report->flags & REPORT_FLAG_PAUSE_KEY && flow_pause(t, h, asked_ms, now_ms);
-	return give_back(t, h, asked_ms != NEVER, has_delay && !pauses_key ? asked_ms : NEVER, now_ms, item);
+	return give_back(t, h, asked_ms != NEVER, has_delay && !pauses_key ? asked_ms : NEVER, now_ms, outcome);
 }
 
 /* A library of version 0.3.0 or older takes a recall for a cancellation, so it also stops a task that has just started. */
-bool lease_recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+bool lease_recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	if (h->state != TASK_STARTED)
-		return give_back(t, h, false, NEVER, now_ms, item);
+		return give_back(t, h, false, NEVER, now_ms, outcome);
 
-	outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, item);
-	item->verb = REPORT_CANCELLED; /* the acknowledgement repeats it */
+	outcome_of_failure(t, h, ERR_TIMEOUT, NEVER, now_ms, outcome);
+	outcome->verb = REPORT_CANCELLED; /* the acknowledgement repeats it */
 	h->unsure = true;              /* with that verb, the record counts no failure */
 	return true;
 }
 
 /* The worker obeys a recall or a cancellation that this leader does not know of, so the task may have started or not. A refusal would
  * leave the lease with a worker that has dropped it. */
-bool lease_stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct rec_settle_item *item)
+bool lease_stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
 	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !(h->life && h->life->never);
 	if (h->state == TASK_LEASED && can_spare_a_run)
 		h->unsure = true;
 	else
 		h->state = TASK_STARTED;
-	return lease_recall_confirmed(t, h, now_ms, item);
+	return lease_recall_confirmed(t, h, now_ms, outcome);
 }

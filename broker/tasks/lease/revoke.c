@@ -32,7 +32,7 @@ struct lease_verdict lease_decide(const struct tasks *t, const struct hot *h, en
 		facts.may_have_started = may_have_started(h);
 		facts.said_goodbye = h->holder->heard == HEARD_ALL;
 	} else {
-		const struct rec_lease_note *note = &h->life->lease->note;
+		const struct lease_note *note = &h->life->lease->note;
 		facts.has_started = !note->unstarted;
 		facts.awaits_start = note->awaits_start;
 		facts.never_arrived = at_most_once && never_arrived(t, note, event == LEASE_BACK_WITHOUT_TASK);
@@ -101,17 +101,18 @@ void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t
 
 /* ---- the records of orphans ---- */
 
-void outcome_of_action(struct tasks *t, const struct hot *h, enum lease_action action, uint64_t now_ms, struct rec_settle_item *item)
+void outcome_of_action(struct tasks *t, const struct hot *h, enum lease_action action, uint64_t now_ms, struct outcome *outcome)
 {
 	if (action == LEASE_FAIL) {
-		outcome_of_failure(t, h, ERR_INTERNAL, NEVER, now_ms, item);
+		outcome_of_failure(t, h, ERR_INTERNAL, NEVER, now_ms, outcome);
+		outcome->worker_lost = true;
 	} else if (action == LEASE_LOSE) {
-		item->state = TASK_LOST;
-		item->code = ERR_LOST;
+		outcome->kind = OUTCOME_LOST;
+		outcome->code = ERR_LOST;
 	} else {
 		ENSURE(action == LEASE_LOG_REQUEUE);
-		item->state = TASK_READY;
-		item->code = release_code(h);
+		outcome->kind = OUTCOME_READY;
+		outcome->code = release_code(h);
 	}
 }
 
@@ -126,17 +127,17 @@ static uint32_t collect_outcomes(struct tasks *t, const char *worker, const char
 	uint32_t count = 0;
 	t->scratch_items.len = t->scratch_texts.len = 0;
 	for (const struct hot *h = t->orphans.first; h && count < TICK_ITEMS_MAX; h = h->next, count++) {
-		struct rec_settle_item item;
-		item_begin(&item, h, TASK_CANCELLED, ERR_CANCELLED);
+		struct outcome outcome;
+		outcome_begin(&outcome, h, OUTCOME_CANCELLED, ERR_CANCELLED);
 		if (!h->cancelling)
-			outcome_of_action(t, h, h->life ? (enum lease_action)h->life->orphan_action : LEASE_FAIL, now_ms, &item);
+			outcome_of_action(t, h, h->life ? (enum lease_action)h->life->orphan_action : LEASE_FAIL, now_ms, &outcome);
 
-		if (item.verb == REPORT_FAIL)
-			item.size = (uint32_t)(h->state == TASK_LEASED ? unstarted_size : size);
-		else if (item.state == TASK_LOST)
-			item.size = (uint32_t)size;
-		buf_append(&t->scratch_texts, text, item.size);
-		buf_append(&t->scratch_items, &item, sizeof item);
+		if (outcome.verb == REPORT_FAIL)
+			outcome.size = (uint32_t)(h->state == TASK_LEASED ? unstarted_size : size);
+		else if (outcome.kind == OUTCOME_LOST)
+			outcome.size = (uint32_t)size;
+		buf_append(&t->scratch_texts, text, outcome.size);
+		buf_append(&t->scratch_items, &outcome, sizeof outcome);
 	}
 	return count;
 }
@@ -144,13 +145,14 @@ static uint32_t collect_outcomes(struct tasks *t, const char *worker, const char
 /* Adds the process and the last log lines of each collected orphan to t->scratch_texts, as far as the record has room. */
 static void collect_details(struct tasks *t, struct log *log, const struct holder *holder, const char *worker, uint32_t count)
 {
-	const struct rec_settle_item *items = (const void *)t->scratch_items.data;
-	const size_t room = details_room(log, sizeof(struct rec_settle) + t->scratch_items.len + t->scratch_texts.len + strlen(worker));
+	const struct outcome *outcomes = (const void *)t->scratch_items.data;
+	const struct settle_parts so_far = { .count = count, .data_bytes = t->scratch_texts.len, .worker = span_str(worker) };
+	const size_t room = details_room(log, settle_size(&so_far));
 
 	t->details.scratch.len = 0;
 	const struct hot *h = t->orphans.first;
 	for (uint32_t i = 0; i < count; i++, h = h->next)
-		details_add(t, i, detail_of(holder, h, &items[i]), no_cause(), room);
+		details_add(t, i, detail_of(holder, h, &outcomes[i]), no_cause(), room);
 	buf_append(&t->scratch_texts, t->details.scratch.data, t->details.scratch.len);
 }
 

@@ -4,7 +4,7 @@
 
 enum { CHECKPOINT_VERSION = 1 };
 
-void lease_store(struct tasks *t, struct hot *h, const struct rec_lease_note *note)
+void lease_store(struct tasks *t, struct hot *h, const struct lease_note *note)
 {
 	struct life *l = life_of(t, h);
 	if (!l->lease) {
@@ -39,7 +39,7 @@ void lease_drop(struct tasks *t, struct life *l)
 
 /* ---- records ---- */
 
-static void apply_note(struct tasks *t, const struct rec_lease_note *note)
+static void apply_note(struct tasks *t, const struct lease_note *note)
 {
 	uint32_t class;
 	struct hot *h;
@@ -66,35 +66,21 @@ static void apply_note(struct tasks *t, const struct rec_lease_note *note)
 
 void apply_lease(struct tasks *t, const struct log_record *record, bool live)
 {
-	struct reader r = { .rest = record->body };
-	struct rec_lease head;
-	read_into(&r, &head, sizeof head);
-	ENSURE(!r.failed && head.version <= REC_LEASE_DETACHED);
-
-	for (uint32_t i = 0; i < head.count; i++) {
-		struct rec_lease_note note;
-		if (head.version >= REC_LEASE_NOTES) {
-			read_into(&r, &note, sizeof note);
-			ENSURE(note.kind > LEASE_FIRST && note.kind <= LEASE_OVER);
-		} else {
-			struct rec_lease_item item;
-			read_into(&r, &item, sizeof item);
-			note = (struct rec_lease_note){ .task = item.task, .key = head.key, .attempt = item.attempt, .epoch = item.epoch,
-							.kind = LEASE_FIRST };
-		}
-		ENSURE(!r.failed);
+	struct lease_record notes = lease_record_open(record->body);
+	for (uint32_t i = 0; i < notes.count; i++) {
+		const struct lease_note note = lease_record_next(&notes);
 		apply_note(t, &note);
 	}
 
-	if (live && head.flags & LEASE_LEAVES && t->config.hooks.committed)
-		t->config.hooks.committed(t->config.hooks.ctx, head.count);
+	if (live && notes.holds_deliveries && t->config.hooks.committed)
+		t->config.hooks.committed(t->config.hooks.ctx, notes.count);
 }
 
 /* ---- the checkpoint: u64 version, u64 count, and the notes by task. Those of kind LEASE_FIRST are with their tasks (life.c). ---- */
 
 static int by_task(const void *a, const void *b)
 {
-	const struct rec_lease_note *x = a, *y = b;
+	const struct lease_note *x = a, *y = b;
 	return x->task < y->task ? -1 : x->task > y->task;
 }
 
@@ -113,22 +99,22 @@ void leases_checkpoint(const struct tasks *t, struct buf *out)
 		if (lease->note.kind != LEASE_FIRST)
 			buf_append(&sorted, &lease->note, sizeof lease->note);
 
-	struct rec_lease_note *notes = (void *)sorted.data;
+	struct lease_note *notes = (void *)sorted.data;
 	const size_t count = sorted.len / sizeof *notes;
 	if (count > 0)
 		qsort(notes, count, sizeof *notes, by_task);
 
 	const uint64_t head[2] = { CHECKPOINT_VERSION, count };
 	buf_append(out, head, sizeof head);
-	buf_append(out, notes, sorted.len);
+	for (size_t i = 0; i < count; i++)
+		lease_note_put(out, &notes[i]);
 	buf_free(&sorted);
 }
 
 /* False if the note is damaged, or does not fit the tasks of the checkpoint. */
 static bool restore_note(struct tasks *t, struct reader *r, uint64_t *last_task)
 {
-	struct rec_lease_note note;
-	read_into(r, &note, sizeof note);
+	const struct lease_note note = lease_note_get(r);
 	if (r->failed || note.task <= *last_task || (note.kind != LEASE_ONCE && note.kind != LEASE_SOFT))
 		return false;
 

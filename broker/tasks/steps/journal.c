@@ -223,7 +223,7 @@ void steps_again(struct tasks *t, struct hot *h, const struct settlement *s)
 	struct reader r = { .rest = s->text };
 	struct step_suspend suspend;
 	read_into(&r, &suspend, sizeof suspend);
-	h->suspended = s->item.verb == REPORT_RELEASE && !r.failed;
+	h->suspended = s->outcome.kind == OUTCOME_SUSPENDED && !r.failed;
 	j->n.children = h->suspended ? (uint16_t)MIN_OF(suspend.children, (uint32_t)UINT16_MAX) : 0;
 	set_waits(t, j, h->suspended ? r.rest : span_of(NULL, 0));
 	delivery_ended(t, h, j);
@@ -284,12 +284,8 @@ struct hot *steps_parent(const struct tasks *t, const struct hot *child)
 /* A part has room for one id, and the record knows the result under another one. */
 static struct journal_part stand_in_part(struct journal_part part, const struct settlement *s)
 {
-	uint32_t position = 0;
-	while (s->record->items[position].task != s->item.task)
-		position++;
-
 	part.what = PART_STAND_IN;
-	part.bytes = position & 0xfffff;
+	part.bytes = settle_index_of(s->record, s->outcome.task) & 0xfffff;
 	return part;
 }
 
@@ -300,7 +296,8 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 		return;
 	struct journal *j = journal_of(t, h->task);
 	struct blob *blob = s->kind == PAYLOAD_BLOB ? task_blob(t, h->class, s->text) : NULL;
-	struct journal_part part = { .ref = journal_child_of(j, child->task), .what = s->item.state & 15u, .code = (uint8_t)s->item.code };
+	struct journal_part part = { .ref = journal_child_of(j, child->task), .what = outcome_state(&s->outcome) & 15u,
+				     .code = (uint8_t)s->outcome.code };
 	bool fits = s->text.len <= LIMIT_STEP_VALUE && j->n.bytes + s->text.len <= LIMIT_STEP_BYTES && (blob || s->kind != PAYLOAD_BLOB);
 	if (s->record && s->text.len > 0 && fits) {
 		part.addr = s->result_addr;
@@ -310,13 +307,13 @@ void steps_child_ended(struct tasks *t, const struct hot *child, const struct se
 			blobs_hold_task(t->blobs, BLOB_OF_YIELD, h->task, blob);
 		if (part.ref != child->task)
 			part = stand_in_part(part, s);
-	} else if (s->item.state == TASK_DONE && s->text.len > 0) {
+	} else if (s->outcome.kind == OUTCOME_DONE && s->text.len > 0) {
 		part.code = ERR_TOO_BIG;
 	}
 	journal_arrive(t, j, part);
-	if (s->item.state != TASK_DONE)
+	if (s->outcome.kind != OUTCOME_DONE)
 		j->has_no_failed_child = false;
-	if (s->item.state == TASK_DONE && j->has_marks)
+	if (s->outcome.kind == OUTCOME_DONE && j->has_marks)
 		journal_child_succeeded(j, part.ref);
 	if (h->suspended && j->n.children > 0 && --j->n.children == 0)
 		wake(t, h);

@@ -243,7 +243,7 @@ enum err step_propose(struct tasks *t, struct log *log, struct rec_step rec, str
 enum err step_check_value(const struct tasks *t, uint32_t class, const struct step *s, char text[256]);
 uint8_t *step_record_append(struct log *log, struct rec_step rec, struct span entries); /* returns their copy; NULL: no room */
 /* Fills in the settlement of a Release that suspends. False: the report is invalid. */
-bool steps_suspend(const struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item);
+bool steps_suspend(const struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct outcome *item);
 
 /* ---- read.c ---- */
 

@@ -182,15 +182,15 @@ enum err steps_propose_put(struct tasks *t, struct log *log, uint64_t task, stru
 	return e;
 }
 
-bool steps_suspend(const struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct rec_settle_item *item)
+bool steps_suspend(const struct tasks *t, const struct hot *h, struct span data, uint64_t now_ms, struct outcome *item)
 {
 	struct reader r = { .rest = data };
 	struct step_suspend suspend;
 	read_into(&r, &suspend, sizeof suspend);
 	if (r.failed || !h->has_steps || r.rest.len > LIMIT_STEP_WAITS_BYTES || (r.rest.len > 0 && r.rest.data[r.rest.len - 1] != '\n'))
 		return false;
-	item->state = TASK_SCHEDULED;
-	item->ready_ms = delay_end_ms(t, now_ms, suspend.delay_ms);
+	item->kind = OUTCOME_SUSPENDED;
+	item->not_before_ms = delay_end_ms(t, now_ms, suspend.delay_ms);
 	return true;
 }
 

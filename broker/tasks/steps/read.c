@@ -65,12 +65,13 @@ static enum err slice_read(const struct log_record *record, const struct journal
 static enum err stand_in_read(const struct log_record *record, const struct journal_part *p, struct buf *out)
 {
 	struct settle_view v;
-	if (record->kind != REC_SETTLE || rec_settle_read(record->body, &v) != ERR_OK || p->bytes >= v.fixed.count)
+	if (record->kind != REC_SETTLE || rec_settle_read(record->body, &v) != ERR_OK || p->bytes >= v.count)
 		return ERR_DAMAGED;
 
-	const struct rec_settle_item *item = &v.items[p->bytes];
-	struct step s = { .e = { .ref = p->ref, .kind = STEP_CHILD_END, .state = item->state, .code = p->code } };
-	s.value = settle_record_result(record, item->task, &s.e.payload);
+	struct outcome end;
+	settle_outcome(&v, p->bytes, &end);
+	struct step s = { .e = { .ref = p->ref, .kind = STEP_CHILD_END, .state = (uint8_t)outcome_state(&end), .code = p->code } };
+	s.value = settle_record_result(record, end.task, &s.e.payload);
 	step_append(out, s);
 	return ERR_OK;
 }

@@ -118,8 +118,7 @@ static void record_template(const struct tasks *t, struct submission *s, const s
 	v->submitter = head->principal;
 
 	uint64_t expires = head->expires_ms ? head->expires_ms : (uint64_t)q->settings.expires_ms;
-	uint64_t retention = head->retention_ms ? head->retention_ms : (uint64_t)q->settings.retention_ms;
-	retention += head->retention_ms == RETENTION_DEFAULT_MS; /* the history tells it from the default by this millisecond */
+	uint64_t retention = head->retention_ms ? retention_chosen(head->retention_ms) : (uint64_t)q->settings.retention_ms;
 	if (retention == 0 && (head->want_result || head->want_updates))
 		retention = RETENTION_DEFAULT_MS;
 	v->fixed = (struct rec_submit){ .version = REC_SUBMIT_NUMBERED, .priority = head->priority, .queue = (uint16_t)s->queue,

@@ -216,7 +216,7 @@ static void a_failure_that_finds_no_room_in_the_log_is_excused_when_it_is_repeat
 	assert_int_equal(sim_spoil(x->w.sim, 0, x->file, 0, 1), 0);
 	struct report_item fail = { .ref = take(x), .verb = REPORT_FAIL };
 	assert_int_equal(fetch(&x->worker, 9, &x->content, 0), ERR_UNAVAILABLE);
-	const struct rec_settle_item none = { 0 };
+	const struct outcome none = { 0 };
 	while (settle_propose_texts(s->log, APPLIED_INTERNAL, &none, 0, span_of(NULL, 0), ""))
 		;
 	const struct hot *h = hot_find(shard_tasks(s), fail.ref.task);
