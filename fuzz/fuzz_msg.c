@@ -152,7 +152,12 @@ static void check_again(const struct msg *first, const struct msg *to_encode, st
 	struct frame frame;
 	size_t used = 0, need = 0;
 	char text[128] = "";
-	msg_encode(&out, to_encode, 5, &payload, 1);
+	if (to_encode->kind == FRAME_RESULTS && to_encode->results.gone_count > 0) { /* msg_encode leaves `gone` out */
+		msg_encode_results_gone(&out, &to_encode->results, &payload, 1);
+		frame_set_correlation(&out, 0, 5);
+	} else {
+		msg_encode(&out, to_encode, 5, &payload, 1);
+	}
 	ENSURE(frame_decode(buf_span(&out), LIMIT_FRAME_BYTES, &frame, &used, &need, text) == ERR_OK);
 	ENSURE(used == out.len && frame.correlation == 5);
 	enum err e = msg_decode(&frame, &second, text);
@@ -195,7 +200,7 @@ static void check_head(struct span head, enum err (*decode)(struct span, struct 
 	ENSURE(out.len % 8 == 0);
 	if (out.len <= LIMIT_HEAD_BYTES) { /* headers may be shared, so it can have grown */
 		ENSURE(decode(buf_span(&out), &second, text) == ERR_OK);
-		ENSURE(head_equal(&first, &second));
+		ENSURE(task_head_equal(&first, &second));
 	}
 	buf_free(&out);
 }
@@ -214,6 +219,15 @@ static void check_submit(const struct msg_submit *m, struct span payload)
 	}
 }
 
+/* The decoder tolerates these values, but no encoder writes them. */
+static void drop_unencodable(struct msg *m)
+{
+	if (m->kind == FRAME_CONFIRMS && m->confirms.cause.reason.len == 0)
+		m->confirms.cause = no_cause();
+	if (m->kind == FRAME_RESULTS && m->results.gone_count != m->results.count)
+		m->results.gone_count = 0;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static struct msg m;
@@ -223,6 +237,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		enum err e = msg_decode(&p.frame, &m, text);
 		ENSURE(e == ERR_OK || text[0] != 0);
 		if (e == ERR_OK || e == ERR_INTEGRITY_MISMATCH) {
+			drop_unencodable(&m);
 			if (m.kind == FRAME_REPLY)
 				check_reply(&m);
 			else

@@ -149,6 +149,18 @@ add_test(NAME compare_verdicts COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_S
 add_test(NAME compare_marks COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/compare/benchmark/test_rules.py)
 set_tests_properties(compare_verdicts compare_marks PROPERTIES LABELS tidy)
 
+# The generated C codec against Python's, and its generator.
+add_executable(codec_reencode codec/reencode.c $<TARGET_OBJECTS:hillock_wire>)
+target_link_libraries(codec_reencode PRIVATE Threads::Threads)
+add_test(NAME codec_fields COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/codec/test_fields.py $<TARGET_FILE:codec_reencode>)
+test_uses(codec_fields $<TARGET_FILE:codec_reencode> ${PROJECT_SOURCE_DIR}/clientlib/python ${PROJECT_SOURCE_DIR}/tools/generators
+  ${PROJECT_SOURCE_DIR}/wire/schema/hillock.fbs)
+if(NOT HILLOCK_SANITIZE)
+  add_test(NAME codec_generator
+    COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/codec/test_generator.py ${FLATC} ${CMAKE_CXX_COMPILER})
+  test_uses(codec_generator ${PROJECT_SOURCE_DIR}/wire ${PROJECT_SOURCE_DIR}/tools/generators)
+endif()
+
 # What a user builds asks for nothing that only tests need.
 add_test(NAME user_build COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_user_build.py ${PROJECT_SOURCE_DIR})
 add_test(NAME setup COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/install/test_setup.py ${PROJECT_SOURCE_DIR})

@@ -149,7 +149,7 @@ static void test_a_task_head_survives(void **state)
 	task_head_encode(&b, &in);
 	assert_int_equal(b.len % 8, 0);
 	assert_int_equal(task_head_decode(buf_span(&b), &out, text), ERR_OK);
-	assert_true(head_equal(&in, &out));
+	assert_true(task_head_equal(&in, &out));
 	buf_free(&b);
 }
 
@@ -161,7 +161,7 @@ static void test_nothing_but_a_type_is_needed_in_a_head(void **state)
 	char text[128];
 	task_head_encode(&b, &in);
 	assert_int_equal(task_head_decode(buf_span(&b), &out, text), ERR_OK);
-	assert_true(head_equal(&in, &out));
+	assert_true(task_head_equal(&in, &out));
 	assert_int_equal(out.priority, 4);
 	assert_null(out.queue.data);
 	buf_free(&b);
@@ -406,7 +406,7 @@ static void test_a_head_that_comes_after_others_survives_at_any_alignment(void *
 		uint8_t *copy = malloc(b.len + 8);
 		memcpy(copy + shift, b.data, b.len);
 		assert_int_equal(task_head_decode(span_of(copy + shift, b.len), &out, text), ERR_OK);
-		assert_true(head_equal(&in, &out));
+		assert_true(task_head_equal(&in, &out));
 		free(copy);
 	}
 	buf_free(&b);

@@ -1,4 +1,4 @@
-"""Parses wire/schema/hillock.fbs for the generators of the TypeScript, Go and Python codecs."""
+"""Parses wire/schema/hillock.fbs for the generators of the C, TypeScript, Go and Python codecs."""
 
 import graphlib
 import re

@@ -212,52 +212,10 @@ def library_parts() -> Parts:
     }
 
 
-# ---- the wire: every field of TaskHead but its headers
-
-
-def is_span(type: str) -> bool:
-    return type == "string" or type.startswith("[")
-
-
-def is_enum(type: str) -> bool:
-    return type[0].isupper()
-
-
-def head_read(name: str, type: str) -> str:
-    if is_span(type):
-        return f"\tout->{name} = {'text_of' if type == 'string' else 'words_of'}(m->{name}());"
-    return f"\tout->{name} = static_cast<uint8_t>(m->{name}());" if is_enum(type) else f"\tout->{name} = m->{name}();"
-
-
-def head_offset(name: str, type: str) -> str:
-    put = "put_name" if name == "type" else "put_text" if type == "string" else f"put_words<{C_TYPES[type[1:-1]]}>"
-    return f"\tauto {name} = {put}(b, h->{name});"
-
-
-def head_argument(name: str, type: str) -> str:
-    if is_span(type):
-        return name
-    return f"static_cast<hw::{type}>(h->{name})" if is_enum(type) else f"h->{name}"
-
-
-def wire_parts() -> Parts:
-    fields = [(name, type) for name, type in HEAD.items() if name != "headers"]
-    arguments = fill((head_argument(*field) for field in HEAD.items()), "\t\t")
-    equalities = (f"span_eq(a->{name}, b->{name})" if is_span(type) else f"a->{name} == b->{name}" for name, type in fields)
-    return {
-        "wire/msg/codec_task.cc": {
-            "reading a head": [head_read(*field) for field in fields],
-            "writing a head": [*(head_offset(name, type) for name, type in fields if is_span(type)), "\tb.Finish(hw::CreateTaskHead(b,",
-                               *arguments[:-1], arguments[-1].removesuffix(",") + "));"],
-        },
-        "fuzz/msg_equal.h": {"fields of a head": fill(equalities, "\t\t", " &&")},
-    }
-
-
 def files(others: dict[str, str]) -> dict[str, str]:
     """`others` has the files that other generators have written parts of."""
     texts = dict(others)
-    for path, parts in (command_parts() | gateway_parts() | outbox_parts() | library_parts() | wire_parts()).items():
+    for path, parts in (command_parts() | gateway_parts() | outbox_parts() | library_parts()).items():
         for name, lines in parts.items():
             texts[path] = with_part(texts.get(path) or read(path), name, lines)
     return texts

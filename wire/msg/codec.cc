@@ -1,5 +1,6 @@
 // wire/msg/codec.cc, with codec_*.cc: the only C++ of the broker, and only a translator: generated FlatBuffers
 // code on one side, the plain structs of msg.h on the other. One file per area of the protocol; this one chooses.
+// The fields are copied by codec_tables.hh, which tools/generate.py writes.
 // In the flow: socket -> frame -> VERIFY -> session.
 //
 // 1. Nothing is read before the official Verifier has accepted the whole meta part, with our limits.

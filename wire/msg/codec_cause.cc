@@ -1,6 +1,6 @@
 // wire/msg/codec_cause.cc: the causes of single items, and the frames of codec_hot.c in the rare case that they have a cause.
 // Invariants stand in codec.cc.
-#include "codec_impl.hh"
+#include "codec_tables.hh"
 
 static struct item_cause cause_at(const struct item_causes *causes, uint32_t index)
 {
@@ -8,7 +8,7 @@ static struct item_cause cause_at(const struct item_causes *causes, uint32_t ind
 		return causes->at[index];
 
 	const hw::ItemCause *m = static_cast<const cause_tables *>(causes->decoded)->Get(index);
-	return { m->item(), cause_in(m) };
+	return { m->item(), { text_of(m->reason()), text_of(m->subject()) } };
 }
 
 // A binary search, so that a frame with many items and many causes stays cheap. A list that is out of order loses causes.
@@ -46,39 +46,17 @@ fb::Offset<cause_tables> codec_causes_put(builder &b, const struct item_causes *
 
 extern "C" void codec_confirms_write(struct buf *out, const struct msg_confirms *m)
 {
-	heap memory;
-	builder b(512, &memory);
-	auto runs = b.CreateVectorOfStructs(reinterpret_cast<const hw::ConfirmRun *>(m->runs), m->run_count);
-	auto text = put_text(b, m->text);
-	auto reason = put_text(b, m->cause.reason);
-	auto subject = put_text(b, m->cause.subject);
-
-	b.Finish(hw::CreateConfirms(b, m->producer, runs, text, m->retry_after_ms, m->payload_differs, reason, subject));
-	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	append_table(out, write_confirms, m);
 }
 
 extern "C" void codec_results_write(struct buf *out, const struct msg_results *m, uint32_t crc)
 {
-	heap memory;
-	builder b(512, &memory);
-	auto items = b.CreateVectorOfStructs(reinterpret_cast<const hw::ResultItem *>(m->items), m->count);
-	auto kinds = put_bytes(b, span_of(m->kinds, m->kind_count));
-	auto gone = put_bytes(b, span_of(m->gone, m->gone_count));
-	auto causes = codec_causes_put(b, &m->causes);
-
-	b.Finish(hw::CreateResults(b, items, crc, kinds, gone, causes));
-	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	append_table(out, write_results, m, crc);
 }
 
 extern "C" void codec_report_write(struct buf *out, const struct msg_report *m, uint32_t crc)
 {
-	heap memory;
-	builder b(512, &memory);
-	auto items = b.CreateVectorOfStructs(reinterpret_cast<const hw::ReportItem *>(m->items), m->count);
-	auto causes = codec_causes_put(b, &m->causes);
-
-	b.Finish(hw::CreateReport(b, items, crc, causes));
-	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	append_table(out, write_report, m, crc);
 }
 
 extern "C" uint16_t codec_crc_slot(uint16_t kind)

@@ -2,7 +2,7 @@
 // Private to codec*.cc. In the flow: frame -> VERIFY -> session, and back out.
 //
 // One file per area of the protocol (codec_session.cc, codec_task.cc, codec_admin.cc ...), each with one struct codec_area; codec.cc
-// chooses by kind. Invariants 1 to 4 stand in codec.cc.
+// chooses by kind. Invariants 1 to 4 stand in codec.cc. The generated codec_tables.hh copies the fields with the helpers below.
 #pragma once
 
 typedef decltype(sizeof 0) codec_size;
@@ -21,6 +21,7 @@ void operator delete[](void *) noexcept __asm__("hillock_codec_delete_array");
 #define _Static_assert static_assert
 extern "C" {
 #include "codec.h"
+#include "msg_flow.h"
 }
 #define FLATBUFFERS_ASSERT(cond) ENSURE(cond)
 // The inline functions get names of our own too: in a C++ program that links us and uses FlatBuffers itself, the linker
@@ -49,9 +50,43 @@ static inline struct span bytes_of(const fb::Vector<uint8_t> *v)
 	return v ? span_of(v->Data(), v->size()) : none();
 }
 
-template <class T> static inline struct cause cause_in(const T *m)
+// The bytes of a vector of integers: a head lies in its frame at any alignment.
+template <typename T> static struct span words_of(const fb::Vector<T> *v)
 {
-	return { text_of(m->reason()), text_of(m->subject()) };
+	return v ? span_of(reinterpret_cast<const void *>(v->Data()), v->size() * sizeof(T)) : span_of(nullptr, 0);
+}
+
+template <class T> static inline uint32_t count_of(const fb::Vector<T> *v)
+{
+	return v ? v->size() : 0;
+}
+
+template <class T> static inline uint32_t count_within(const fb::Vector<T> *v, uint32_t capacity)
+{
+	const uint32_t count = count_of(v);
+	return MIN_OF(count, capacity);
+}
+
+// Copies as many integers or structs as fit, and returns their number. It copies bytes, because the Verifier aligns vectors to 4 only.
+template <class T, class C, size_t N> static uint32_t copy_values(const fb::Vector<T> *from, C (&to)[N])
+{
+	static_assert(sizeof(typename std::remove_pointer<T>::type) == sizeof(C), "wire layout");
+
+	const uint32_t count = count_within(from, N);
+	if (count > 0)
+		memcpy(to, from->Data(), count * sizeof(C));
+	return count;
+}
+
+static inline struct queue_settings settings_of(const hw::QueueSettings *s)
+{
+	struct queue_settings out = { QUEUE_SETTINGS(QUEUE_SETTING_UNSET) };
+	if (s) {
+#define READ_SETTING(name, ...) out.name = s->name();
+		QUEUE_SETTINGS(READ_SETTING)
+#undef READ_SETTING
+	}
+	return out;
 }
 
 typedef fb::Vector<fb::Offset<hw::ItemCause>> cause_tables;
@@ -107,6 +142,18 @@ static enum err verify_and_read(struct span meta, const char *name, C *out, char
 	return m ? read(m, out, text) : ERR_MALFORMED;
 }
 
+// The same with a `read` that cannot fail.
+template <class T, class C>
+static enum err verify_and_read(struct span meta, const char *name, C *out, char text[128], void (*read)(const T *, C *))
+{
+	const T *m = verified<T>(meta, name, text);
+	if (!m)
+		return ERR_MALFORMED;
+
+	read(m, out);
+	return ERR_OK;
+}
+
 // ---------------------------------------------------------------- writing
 
 namespace {
@@ -146,10 +193,43 @@ static inline fb::Offset<fb::Vector<uint8_t>> put_bytes(builder &b, struct span 
 	return s.len ? b.CreateVector(s.data, s.len) : fb::Offset<fb::Vector<uint8_t>>();
 }
 
-static inline fb::Offset<fb::Vector<uint64_t>> put_u64s(builder &b, struct u64s v)
+static inline fb::Offset<fb::Vector<uint8_t>> put_required_bytes(builder &b, struct span s)
 {
-	ENSURE(v.count <= LIMIT_FRAME_ITEMS);
-	return b.CreateVector(v.at, v.count);
+	return b.CreateVector(s.data, s.len);
+}
+
+template <typename T> static fb::Offset<fb::Vector<T>> put_words(builder &b, struct span s)
+{
+	if (s.len == 0)
+		return 0;
+	uint8_t *to;
+	auto made = b.CreateUninitializedVector(s.len / sizeof(T), sizeof(T), &to);
+	memcpy(to, s.data, s.len);
+	return made;
+}
+
+// C is the plain mirror of the schema's struct T.
+template <class T, class C> static inline fb::Offset<fb::Vector<const T *>> put_structs(builder &b, const C *items, uint32_t count)
+{
+	static_assert(sizeof(T) == sizeof(C), "wire layout");
+	return b.CreateVectorOfStructs(reinterpret_cast<const T *>(items), count);
+}
+
+/* A setting as the integer type that the schema has for it. */
+struct setting {
+	int64_t value;
+	template <typename T> operator T() const
+	{
+		ENSURE(static_cast<int64_t>(static_cast<T>(value)) == value);
+		return static_cast<T>(value);
+	}
+};
+
+static inline fb::Offset<hw::QueueSettings> put_settings(builder &b, const struct queue_settings *s)
+{
+#define PUT_SETTING(name, ...) , setting{s->name}
+	return hw::CreateQueueSettings(b QUEUE_SETTINGS(PUT_SETTING));
+#undef PUT_SETTING
 }
 
 // Collects offsets of strings or tables; the builder forbids making them inside the vector.
@@ -186,12 +266,33 @@ static inline fb::Offset<fb::Vector<uint8_t>> put_head(builder &b, struct span h
 	return b.CreateVector(head.data, head.len);
 }
 
+// Appends the FlatBuffer that `write` builds from the arguments.
+template <class T, class... Arguments>
+static void append_table(struct buf *out, fb::Offset<T> (*write)(builder &, Arguments...), Arguments... arguments)
+{
+	heap memory;
+	builder b(512, &memory);
+	b.Finish(write(b, arguments...));
+	buf_append(out, b.GetBufferPointer(), b.GetSize());
+}
+
+// The same, with zeros up to a multiple of 8 bytes.
+template <class T, class C> static void append_padded_table(struct buf *out, fb::Offset<T> (*write)(builder &, const C *), const C *in)
+{
+	const size_t start = out->len;
+	append_table(out, write, in);
+
+	const size_t size = out->len - start;
+	const size_t padding = align_up(size, 8) - size;
+	if (padding > 0)
+		memset(buf_extend(out, padding), 0, padding);
+}
+
 // In codec_cause.cc. Absent where there are none.
 fb::Offset<cause_tables> codec_causes_put(builder &b, const struct item_causes *causes);
 
 // An entry of the directory, in codec_directory.cc. Names go into `texts`, of which *used are taken; false where they have no room.
 bool codec_entry_read(const hw::Entry *from, struct wire_entry *to, struct span *texts, uint32_t *used);
-fb::Offset<hw::Entry> codec_entry_put(builder &b, const struct wire_entry *e);
 
 // ---------------------------------------------------------------- areas
 

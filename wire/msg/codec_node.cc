@@ -1,5 +1,5 @@
 // wire/msg/codec_node.cc: frames between brokers, and the members in the answer to VERB_CLUSTER_SHOW. Invariants stand in codec.cc.
-#include "codec_impl.hh"
+#include "codec_tables.hh"
 #include "node_generated.h"
 
 extern "C" {
@@ -223,26 +223,12 @@ extern "C" void node_encode(struct buf *out, const struct node_msg *m)
 
 // ---------------------------------------------------------------- for clients
 
-static enum err read(const hw::MemberInfo *m, struct member_info *out, char *)
-{
-	*out = { text_of(m->name()), text_of(m->role()), text_of(m->state()), text_of(m->url()), text_of(m->address()), text_of(m->release()),
-		 m->lag(), m->disk_free(), m->clock_ms(), text_of(m->detail()), m->certificate_expires_ms(), m->may_stop(),
-		 text_of(m->difference()) };
-	return ERR_OK;
-}
-
 extern "C" enum err member_info_decode(struct span bytes, struct member_info *out, char text[128])
 {
-	return verify_and_read<hw::MemberInfo>(bytes, "MemberInfo", out, text, read);
+	return verify_and_read<hw::MemberInfo>(bytes, "MemberInfo", out, text, read_member_info);
 }
 
 extern "C" void member_info_encode(struct buf *out, const struct member_info *m)
 {
-	heap memory;
-	builder b(256, &memory);
-	const text_at texts[] = { put_name(b, m->name), put_name(b, m->role), put_name(b, m->state), put_name(b, m->url), put_name(b, m->address),
-				  put_name(b, m->release), put_text(b, m->detail), put_text(b, m->difference) };
-	b.Finish(hw::CreateMemberInfo(b, texts[0], texts[1], texts[2], texts[3], texts[4], texts[5], m->lag, m->disk_free, m->clock_ms,
-				      texts[6], m->certificate_expires_ms, m->may_stop, texts[7]));
-	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	append_table(out, write_member_info, m);
 }

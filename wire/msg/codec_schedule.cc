@@ -1,6 +1,6 @@
 // wire/msg/codec_schedule.cc: schedules in REQUEST.spec and REPLY.specs: a FlatBuffer of its own inside of them.
 // In the flow: frame -> VERIFY -> administration, and back out. Invariants stand in codec.cc.
-#include "codec_impl.hh"
+#include "codec_tables.hh"
 extern "C" {
 #include "check.h"
 }
@@ -9,32 +9,10 @@ static_assert(sizeof(struct zone_change) == sizeof(hw::ZoneChange), "the same la
 
 static enum err read(const hw::ScheduleInfo *m, struct schedule_info *out, char *text)
 {
-	out->name = text_of(m->name());
-	out->cron = text_of(m->cron());
-	out->zone_name = text_of(m->zone_name());
-	out->every_ms = m->every_ms();
-	out->at_ms = m->at_ms();
-	out->overlap = m->overlap();
-	out->misfire = m->misfire();
-	out->head = bytes_of(m->head());
-	out->payload = bytes_of(m->payload());
-	out->paused = m->paused();
-	out->created_ms = m->created_ms();
-	out->next_ms = m->next_ms();
-	out->last_ms = m->last_ms();
-	out->last_task = m->last_task();
-	out->fired_total = m->fired_total();
-	out->skipped_total = m->skipped_total();
-	out->last_code = m->last_code();
-	out->principal = text_of(m->principal());
-	out->suspended = text_of(m->suspended());
-	out->principal_created_ms = m->principal_created_ms();
-	out->zone_count = m->zone() ? m->zone()->size() : 0;
-	if (out->zone_count > ZONE_CHANGES_MAX)
-		return msg_refuse(text, ERR_TOO_BIG, "ScheduleInfo.zone: %u changes are over the limit of %d", out->zone_count,
+	if (count_of(m->zone()) > ZONE_CHANGES_MAX)
+		return msg_refuse(text, ERR_TOO_BIG, "ScheduleInfo.zone: %u changes are over the limit of %d", count_of(m->zone()),
 				  int(ZONE_CHANGES_MAX));
-	if (out->zone_count > 0)
-		memcpy(out->zone, m->zone()->Data(), out->zone_count * sizeof out->zone[0]);
+	read_schedule_info(m, out);
 	return ERR_OK;
 }
 
@@ -80,23 +58,5 @@ extern "C" enum err schedule_info_decode(struct span bytes, struct schedule_info
 
 extern "C" void schedule_info_encode(struct buf *out, const struct schedule_info *s)
 {
-	heap memory;
-	builder b(512, &memory);
-	ENSURE(s->zone_count <= ZONE_CHANGES_MAX);
-	fb::Offset<fb::Vector<const hw::ZoneChange *>> zone;
-	if (s->zone_count > 0)
-		zone = b.CreateVectorOfStructs(reinterpret_cast<const hw::ZoneChange *>(s->zone), s->zone_count);
-	if (s->head.len > 0)
-		b.ForceVectorAlignment(s->head.len, 1, 8);
-	auto head = put_bytes(b, s->head);
-	auto payload = put_bytes(b, s->payload);
-	auto name = put_text(b, s->name);
-	auto cron = put_text(b, s->cron);
-	auto zone_name = put_text(b, s->zone_name);
-	auto principal = put_text(b, s->principal);
-	auto suspended = put_text(b, s->suspended);
-	b.Finish(hw::CreateScheduleInfo(b, name, cron, s->every_ms, s->at_ms, zone_name, zone, s->overlap, s->misfire, head, payload,
-					s->paused, s->created_ms, s->next_ms, s->last_ms, s->last_task, s->fired_total,
-					s->skipped_total, s->last_code, principal, suspended, s->principal_created_ms));
-	buf_append(out, b.GetBufferPointer(), b.GetSize());
+	append_table(out, write_schedule_info, s);
 }
