@@ -16,6 +16,7 @@
 
 #include "broker/oidc/oidc.c" /* to give the provider its keys without a fetch */
 #include "text.h"
+#include "wire/base/local_address.h"
 #include "wire/base/token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -321,7 +322,7 @@ static void as_setting(struct span bytes)
 	for (const struct provider_spec *p = spec.at; e == ERR_OK && p < spec.at + spec.count; p++) {
 		const bool has_key_file = p->keys && p->keys[0] == '/';
 		ENSURE(p->name[0] && p->issuer[0] && p->audience_count > 0 && p->audiences[0][0]);
-		ENSURE(has_key_file || oidc_url_is_safe(p->keys ? p->keys : p->issuer));
+		ENSURE(has_key_file || url_is_https_or_loopback(p->keys ? p->keys : p->issuer));
 	}
 	free(setting);
 }

@@ -6,6 +6,7 @@
  * 3. The principal, its rule and its token are in one log entry, so a crash leaves all of them or none. */
 #include "broker/session/audit.h"
 #include "broker/session/feature.h"
+#include "wire/base/local_address.h"
 
 enum { RECORDS_BYTES = 4096 /* more than the four records take */, RETRY_MS = 100 };
 

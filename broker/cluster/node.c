@@ -9,6 +9,7 @@
 
 #include "node_impl.h"
 #include "storage/log/watch.h"
+#include "wire/base/local_address.h"
 
 enum { HELLOS_MS = 1000 }; /* a transfer waits this long for the clients whose connections stay */
 

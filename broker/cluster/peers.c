@@ -8,6 +8,7 @@
 #include "broker/blobs/blob_service.h"
 #include "node_impl.h"
 #include "wire/base/backoff.h"
+#include "wire/base/local_address.h"
 
 enum { PULL_LINGERS = 10 /* in election timeouts: time for the other node to open its snapshot */ };
 enum { ACTIVITY_QUEUED_MAX = 4 << 20 }; /* a link with more bytes waiting gets no figures for the charts */

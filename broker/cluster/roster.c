@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "node_impl.h"
+#include "wire/base/local_address.h"
 
 enum { CHANGE_ELECTIONS = 6, PLAN_ELECTIONS = 20, WHY_BYTES = 256, REFUSAL_BYTES = 384 };
 

@@ -5,6 +5,7 @@
 
 #include "request.h"
 #include "wire/base/file_fault.h"
+#include "wire/base/local_address.h"
 #include "wire/base/system_ca.h"
 #include "wire/base/token.h"
 
@@ -83,7 +84,7 @@ static json_t *get(const struct provider_spec *p, const char *url, atomic_bool *
 static const char *safe_url(const struct provider_spec *p, const json_t *document, const char *name)
 {
 	const char *url = json_string_value(json_object_get(document, name));
-	if (!url || !oidc_url_is_safe(url))
+	if (!url || !url_is_https_or_loopback(url))
 		return NULL;
 
 	const bool issuer_has_tls = p->issuer[4] == 's';

@@ -3,23 +3,11 @@
 
 #include <stdio.h>
 
+#include "wire/base/local_address.h"
 #include "wire/base/units.h"
 
 enum { REFRESH_MS = 30000, REFRESH_MIN_MS = 100, REFRESH_MAX_MS = 3600000 };
 #define SPACE " \t\r\n"
-
-bool oidc_url_is_safe(const char *url)
-{
-	static const char *const local[] = { "http://127.0.0.1", "http://localhost", "http://[::1]" };
-	for (size_t i = 0; i < COUNT_OF(local); i++) {
-		if (strncmp(url, local[i], strlen(local[i])) != 0)
-			continue;
-		const char *rest = url + strlen(local[i]);
-		rest += *rest == ':' ? 1 + strspn(rest + 1, "0123456789") : 0;
-		return *rest == '\0' || *rest == '/';
-	}
-	return strncmp(url, "https://", 8) == 0 && url[8] != '\0';
-}
 
 static bool has_audience(const struct provider_spec *p, const char *audience)
 {
@@ -94,7 +82,7 @@ static const char *read_provider(struct oidc_spec *spec, const char *name, char 
 	for (const struct provider_spec *other = spec->at; other < p; other++)
 		if (strcmp(other->name, name) == 0 || overlap(other, p))
 			return "an earlier provider has the same name, or the same issuer and audience";
-	if (!(p->keys && p->keys[0] == '/') && !oidc_url_is_safe(p->keys ? p->keys : p->issuer))
+	if (!(p->keys && p->keys[0] == '/') && !url_is_https_or_loopback(p->keys ? p->keys : p->issuer))
 		return p->keys ? "keys must be an https:// URL or an absolute path" : "issuer must be an https:// URL, unless you give keys";
 	return p->token_file && !p->keys ? "token_file needs keys, so that the token goes only to that URL" : NULL;
 }

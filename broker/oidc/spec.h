@@ -24,6 +24,4 @@ struct oidc_spec {
 
 /* ERR_INVALID_INPUT with the reason. */
 enum err oidc_spec_read(const char *setting, struct oidc_spec *out, char why[256]) MUST_CHECK;
-/* True for https, and for http to this machine. */
-bool oidc_url_is_safe(const char *url);
 bool oidc_built(void);

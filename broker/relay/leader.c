@@ -7,6 +7,7 @@
 #include "broker/session/door/admission.h"
 #include "broker/session/permit.h"
 #include "relay_impl.h"
+#include "wire/base/local_address.h"
 
 #include <errno.h>
 

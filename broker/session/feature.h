@@ -126,4 +126,3 @@ enum err shard_lead(struct shard *s, char text[256]) MUST_CHECK;
 /* A turn in two halves, around a reap of the caller's. */
 uint64_t shard_rest(struct shard *s, uint64_t until_ns);
 void shard_work(struct shard *s);
-bool url_is_local(const char *url);

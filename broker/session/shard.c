@@ -425,16 +425,6 @@ void shard_set_limits(struct shard *s, const struct shard_config *k)
 	s->permits_due = true; /* sessions keep the limits of their principals */
 }
 
-bool url_is_local(const char *url)
-{
-	static const char *const good[] = { "unix://", "tcp://127.", "tcp://localhost:", "tcp://[::1]:", "tls://127.", "tls://localhost:",
-					    "tls://[::1]:" };
-	for (size_t i = 0; i < COUNT_OF(good); i++)
-		if (strncmp(url, good[i], strlen(good[i])) == 0)
-			return true;
-	return false;
-}
-
 /* Before a shard exists and after its end, the connections of the I/O layer have no owner. */
 static void *dead_accepted(void *owner, struct io_conn io, const char *peer, enum io_peer kind)
 {

@@ -13,6 +13,7 @@
 #include "wire/msg/steps.h"
 #include "storage/io/io.h"
 #include "wire/base/beacon.h"
+#include "wire/base/local_address.h"
 
 #include <stdarg.h>
 

@@ -4,6 +4,7 @@
 #include "broker/links/address.h"
 #include "broker/session/feature.h"
 #include "config_table.h"
+#include "wire/base/local_address.h"
 
 PRINTF_LIKE(4, 5)
 static enum err refuse(const struct config *c, const char *key, char text[CONFIG_TEXT], const char *format, ...)

@@ -13,6 +13,7 @@
 #include "broker/session/feature.h"
 #include "config_table.h"
 #include "storage/io/io_os.h"
+#include "wire/base/local_address.h"
 
 #define BATCH_LEAST ((uint64_t)LIMIT_PAYLOAD_BYTES + LIMIT_META_BYTES) /* holds the largest payload */
 

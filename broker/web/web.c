@@ -7,6 +7,7 @@
 #include "scrape.h"
 #include "web_request.h"
 
+#include "wire/base/local_address.h"
 #include "wire/base/token.h"
 
 enum { SEALED_BYTES = 64 << 10, LOOK_MS = 500, AUDIT_MS = 1000 };
@@ -94,7 +95,7 @@ static bool can_judge(const struct shard *s, const char *peer)
 {
 	if (!s || !shard_is_open(s))
 		return s != NULL;
-	bool near = strncmp(peer, "127.", 4) == 0 || strncmp(peer, "[::1]", 5) == 0;
+	bool near = peer_is_loopback(peer);
 	return !s->config.admin_token && (near || s->config.open || (s->config.cluster ? s->leads : !s->config.exposed));
 }
 

@@ -1,18 +1,18 @@
 /* storage/blob/blob_s3_identity.c: see blob_s3_identity.h. */
 #include "blob_s3_identity.h"
 
-#include <arpa/inet.h>
 #include <curl/curl.h>
 #include <jansson.h>
 #include <time.h>
 
+#include "wire/base/local_address.h"
 #include "xml.h"
 
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define DIGITS "0123456789"
 #define ECS_HOST "169.254.170.2"
 
-enum { LOOPBACK_NETWORK = 127, HTTP_OK = 200, HTTP_REDIRECTS = 3, WORD_MAX = 64 };
+enum { HTTP_OK = 200, HTTP_REDIRECTS = 3, WORD_MAX = 64 };
 _Static_assert((int)XML_TEXT >= (int)S3_TOKEN, "a session token from STS fits");
 
 static bool refuse(char text[S3_SOURCE_TEXT], const char *subject, const char *problem)
@@ -37,12 +37,11 @@ static const char *variable(char *(*lookup)(const char *name), const char *name)
 /* Loopback, and the agents of ECS and EKS. libcurl resolves "localhost" itself, always to loopback. */
 static bool is_local(const char *host)
 {
-	static const char *const hosts[] = { "localhost", "[::1]", ECS_HOST, "169.254.170.23", "[fd00:ec2::23]" };
-	uint8_t address[sizeof(struct in_addr)];
-	for (size_t i = 0; i < COUNT_OF(hosts); i++)
-		if (strcasecmp(host, hosts[i]) == 0)
+	static const char *const agents[] = { ECS_HOST, "169.254.170.23", "[fd00:ec2::23]" };
+	for (size_t i = 0; i < COUNT_OF(agents); i++)
+		if (strcasecmp(host, agents[i]) == 0)
 			return true;
-	return inet_pton(AF_INET, host, address) == 1 && address[0] == LOOPBACK_NETWORK;
+	return (loopback_form_of(span_str(host)) & (LOOPBACK_IPV4 | LOOPBACK_IPV6 | LOOPBACK_NAME | LOOPBACK_NAME_UPPER)) != 0;
 }
 
 /* libcurl's own parser finds the host, so the host that is checked is the one that gets the request. */

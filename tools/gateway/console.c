@@ -2,6 +2,7 @@
 #include "public_url.h"
 #include "route.h"
 #include "tools/cmd/login/provider.h"
+#include "wire/base/local_address.h"
 
 #include <strings.h>
 
@@ -94,7 +95,7 @@ static bool allow_origin_of(struct gateway *g, const char *option)
 	struct public_url url;
 	if (!text)
 		return true;
-	size_t size = provider_url_is_safe(text) ? 8 + strcspn(text + 8, "/") : 0, used = strlen(g->provider_origins);
+	size_t size = url_is_https_or_loopback(text) ? 8 + strcspn(text + 8, "/") : 0, used = strlen(g->provider_origins);
 	if (size == 0 || !public_url_parse(span_of(text, size), &url)) {
 		(void)cli_usage(g->cli, "--%s %.200s: expected an https:// URL, or http:// to this machine", option, text);
 		return false;

@@ -13,6 +13,7 @@
 
 #include "route.h"
 #include "tools/cmd/login/provider.h"
+#include "wire/base/local_address.h"
 
 enum { WAITING_MAX = 64, WAITING_OF_ADDRESS = 16, SECRET_BYTES = 1024, DISCOVERY_MS = 10 * 60000 };
 
@@ -61,7 +62,7 @@ static const char *read_secret(const char *path, char secret[SECRET_BYTES + 1])
 static bool may_get_secret(const struct token_relay *x, const char *endpoint)
 {
 	const bool is_downgrade = strncmp(x->issuer, "https:", 6) == 0 && strncmp(endpoint, "https:", 6) != 0;
-	return !is_downgrade && provider_url_is_safe(endpoint);
+	return !is_downgrade && url_is_https_or_loopback(endpoint);
 }
 
 static bool discover(struct token_relay *x, struct provider_answer *answer)

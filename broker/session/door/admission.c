@@ -11,6 +11,7 @@
 #include "broker/session/feature.h"
 #include "broker/session/sysevent.h"
 #include "wire/base/backoff.h"
+#include "wire/base/local_address.h"
 #include "wire/base/token.h"
 
 #include <arpa/inet.h>
@@ -231,7 +232,7 @@ struct origin door_origin(const struct conn *c)
 	if (conn_relayed_in(c))
 		return s->config.cluster->relay->origin(c);
 	int64_t uid = c->local ? s->io->v->peer_uid(s->io, c->io) : -1;
-	bool near = c->local || strncmp(c->peer, "127.", 4) == 0 || strncmp(c->peer, "[::1]", 5) == 0;
+	bool near = c->local || peer_is_loopback(c->peer);
 	bool admin = s->config.admin_uid >= 0 && uid >= 0 && (uid == 0 || uid == s->config.admin_uid);
 	return (struct origin){ .certificate = conn_tls_principal(c), .uid = uid, .tls = c->tls != NULL, .near = near, .admin = admin,
 				.gateway = admin || (uid > 0 && uid == s->config.gateway_uid), .open = near || s->config.open };

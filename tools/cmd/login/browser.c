@@ -9,6 +9,7 @@
 #include "proof.h"
 #include "tools/cmd/jwt_claims.h"
 #include "tools/cmd/progress.h"
+#include "wire/base/local_address.h"
 
 enum { WAIT_MS = 10 * 60000 };
 
@@ -172,7 +173,7 @@ struct provider_answer browser_flow(const struct cli *cli, json_t *login, const 
 {
 	struct flow f = { .login = login, .endpoint = cli_text(login, "authorization_endpoint") };
 	f.end_ms = clock_ms() + (args_given(&cli->args, "timeout") ? (uint64_t)cli->timeout_ms : WAIT_MS);
-	if (!provider_url_is_safe(f.endpoint))
+	if (!url_is_https_or_loopback(f.endpoint))
 		return (struct provider_answer){ .why = "the provider's authorization_endpoint is not an https:// URL" };
 
 	struct provider_answer a = { 0 };

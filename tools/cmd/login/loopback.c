@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "tools/cmd/progress.h"
+#include "wire/base/local_address.h"
 
 #define SCHEME "http://"
 
@@ -37,7 +38,7 @@ static struct uri_parts split_uri(const char *uri)
 
 bool loopback_uri_is_valid(const char *uri)
 {
-	if (strncmp(uri, SCHEME, strlen(SCHEME)) != 0 || !provider_url_is_safe(uri) || strlen(uri) > LOOPBACK_URI_BYTES)
+	if (strncmp(uri, SCHEME, strlen(SCHEME)) != 0 || !url_is_https_or_loopback(uri) || strlen(uri) > LOOPBACK_URI_BYTES)
 		return false;
 
 	/* A browser would send other characters in another spelling. */

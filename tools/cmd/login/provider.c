@@ -8,6 +8,7 @@
 #include <curl/curl.h>
 #endif
 
+#include "wire/base/local_address.h"
 #include "wire/base/system_ca.h"
 
 char *make_printable(char *text)
@@ -16,14 +17,6 @@ char *make_printable(char *text)
 		if (*at < ' ' || *at > '~')
 			*at = '?';
 	return text;
-}
-
-bool provider_url_is_safe(const char *url)
-{
-	size_t host = strncmp(url, "http://127.0.0.1", 16) == 0 || strncmp(url, "http://localhost", 16) == 0 ? 16 :
-		      strncmp(url, "http://[::1]", 12) == 0 ? 12 : 0;
-	const char *path = url + host + (url[host] == ':' ? 1 + strspn(url + host + 1, "0123456789") : 0);
-	return host ? !*path || *path == '/' : strncmp(url, "https://", 8) == 0;
 }
 
 struct call {
@@ -175,7 +168,7 @@ static struct provider_answer ask(const struct call *call)
 {
 	struct provider_answer a = { .status = -1 };
 	struct buf body = { 0 };
-	if (provider_url_is_safe(call->url))
+	if (url_is_https_or_loopback(call->url))
 		a.status = transfer(call, &body, a.why);
 	else
 		(void)snprintf(a.why, sizeof a.why, "\"%.200s\" is not an https:// URL", call->url);

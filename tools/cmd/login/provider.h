@@ -19,7 +19,6 @@ struct provider_answer {
 bool provider_built(void); /* false in a build without libcurl, where every request fails */
 /* Replaces each byte that is not printable ASCII with '?'. Returns `text`. */
 char *make_printable(char *text);
-bool provider_url_is_safe(const char *url);
 
 /* Appends the members of `form` as NAME=VALUE&..., and a zero byte. */
 void provider_encode_form(json_t *form, struct buf *out);

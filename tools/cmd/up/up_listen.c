@@ -1,6 +1,8 @@
 /* tools/cmd/up/up_listen.c: see up_listen.h. */
 #include "up_listen.h"
 
+#include "wire/base/local_address.h"
+
 static const char *host_of(const char *url) { return strstr(url, "://") + 3; }
 static unsigned port_of(const char *url) { return (unsigned)strtoul(strrchr(url, ':') + 1, NULL, 10); }
 static bool is_for_metrics(const char *url) { return starts(url, "http"); }
@@ -8,8 +10,7 @@ static bool is_for_metrics(const char *url) { return starts(url, "http"); }
 /* A host name counts as an address on the network, as it does for the broker. */
 static bool is_on_network(const char *url)
 {
-	const char *host = host_of(url);
-	return !starts(url, "unix://") && !starts(host, "127.") && !starts(host, "localhost:") && !starts(host, "[::1]:");
+	return !starts(url, "unix://") && !listen_address_is_local(host_of(url));
 }
 
 void up_listen_read(struct up_listen *l, const char *settings)
