@@ -219,5 +219,19 @@ def the_doctor_finds_what_is_wrong(scratch):
     equal(look(4)["reachable"]["state"], "fail", "nobody there")
 
 
+def the_doctor_judges_every_url_of_a_list(scratch):
+    broker = Broker(scratch / "data")
+    local = broker.url
+    not_local = re.sub("//[^:]*", "//0.0.0.0", local)  # no loopback address, although Linux connects it to this machine
+
+    def state_of_tls(*urls):
+        done = subprocess.run([HILLOCK, "doctor", "-o", "json", "--server", ",".join(urls)], capture_output=True, text=True,
+                              timeout=WAIT_S, check=False)
+        return next(row["state"] for row in json.loads(done.stdout) if row["check"] == "tls")
+    equal(state_of_tls(local, local), "ok", "both are local")
+    if SCHEME == "tcp":
+        equal(state_of_tls(local, not_local), "warn", "one is not local")
+
+
 main([every_command_of_the_help_works_with_a_token_and_is_refused_without, a_named_server_is_used_as_a_whole_or_not_at_all,
-      the_doctor_finds_what_is_wrong])
+      the_doctor_finds_what_is_wrong, the_doctor_judges_every_url_of_a_list])

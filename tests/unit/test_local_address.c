@@ -79,6 +79,18 @@ static void test_urls_that_may_get_a_secret(void **state)
 	expect_answers(url_is_https_or_loopback, accepted, refused);
 }
 
+static void test_every_url_of_a_client_counts(void **state)
+{
+	static const char *const accepted[] = { "unix:///run/h", "tcp://localhost", "tcp://LOCALHOST:1/", "tcp://127.1:1", "tcp://[::1]",
+						"tcp://localhost,tcp://127.0.0.2:1,unix:///run/h", "tcp://127.0.0.1,tls://example.com", NULL };
+	static const char *const refused[] = { "", "mock://", "tcp://localhost.example.com", "tcp://localhosting:1", "tcp://127.example.com",
+					       "tcp://localhost:1,tcp://example.com", "tcp://example.com,tcp://127.0.0.1",
+					       "unix:///run/h,tcp://example.com", "tcp://localhost,find://", NULL };
+	(void)state;
+
+	expect_answers(clear_text_stays_local, accepted, refused);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -86,6 +98,7 @@ int main(void)
 		cmocka_unit_test(test_a_peer_is_a_numeric_address),
 		cmocka_unit_test(test_urls_of_listeners_and_nodes),
 		cmocka_unit_test(test_urls_that_may_get_a_secret),
+		cmocka_unit_test(test_every_url_of_a_client_counts),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,6 +17,7 @@
 #include "tools/cmd/doctor/nodes.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
+#include "wire/base/local_address.h"
 #include "wire/msg/steps.h"
 
 enum { DAMAGE_DAYS = 30 };
@@ -132,8 +133,7 @@ static void look_tls(struct doctor *d)
 		return;
 	}
 	if (!demands_tls(d->cli)) {
-		bool local = strncmp(d->cli->url, "unix://", 7) == 0 || strstr(d->cli->url, "//127.") || strstr(d->cli->url, "//localhost") ||
-			     strstr(d->cli->url, "//[::1]");
+		bool local = clear_text_stays_local(d->cli->url);
 		row(d, "tls", local ? "ok" : "warn", local ? "not used, and not needed on this machine" :
 			"not used: the traffic can be read on the network; connect with tls://");
 		return;

@@ -14,13 +14,13 @@ static const char *after_prefix(const char *text, const char *prefix)
 	return strncmp(text, prefix, length) == 0 ? text + length : NULL;
 }
 
-/* The host at the start of HOST[:PORT][/PATH]. */
-static struct span leading_host(const char *address)
+/* The host at the start of HOST[:PORT][/PATH]. `ends` has the characters that end it, unless it is in brackets. */
+static struct span leading_host(const char *address, const char *ends)
 {
 	ENSURE(address != NULL);
 
 	const char *bracket = address[0] == '[' ? strchr(address, ']') : NULL;
-	return span_of(address, bracket ? (size_t)(bracket + 1 - address) : strcspn(address, ":/"));
+	return span_of(address, bracket ? (size_t)(bracket + 1 - address) : strcspn(address, ends));
 }
 
 static bool host_has_form(struct span host, unsigned forms)
@@ -65,12 +65,12 @@ enum loopback_form loopback_form_of(struct span host)
 
 bool peer_is_loopback(const char *peer)
 {
-	return host_has_form(leading_host(peer), LOOPBACK_IPV4 | LOOPBACK_IPV6);
+	return host_has_form(leading_host(peer, ":/"), LOOPBACK_IPV4 | LOOPBACK_IPV6);
 }
 
 bool listen_address_is_local(const char *address)
 {
-	const struct span host = leading_host(address);
+	const struct span host = leading_host(address, ":/");
 	const bool has_port = address[host.len] == ':';
 
 	/* Released brokers accept a lookalike such as 127.0.0.1.nip.io, so a working configuration may depend on it. */
@@ -86,6 +86,27 @@ bool url_is_local(const char *url)
 	return address ? listen_address_is_local(address) : after_prefix(url, "unix://") != NULL;
 }
 
+/* Judges the first URL of a list. */
+static bool first_url_exposes_clear_text(const char *urls)
+{
+	const char *address = after_prefix(urls, "tcp://");
+	if (!address)
+		return !after_prefix(urls, "tls://") && !after_prefix(urls, "unix://");
+
+	const enum loopback_form form = loopback_form_of(leading_host(address, ":/,"));
+	return form == LOOPBACK_NONE || form == LOOPBACK_LOOKALIKE;
+}
+
+bool clear_text_stays_local(const char *urls)
+{
+	for (const char *at = urls; !first_url_exposes_clear_text(at); at++) {
+		at = strchr(at, ',');
+		if (!at)
+			return true;
+	}
+	return false;
+}
+
 bool url_is_https_or_loopback(const char *url)
 {
 	const char *address = after_prefix(url, "https://");
@@ -97,7 +118,7 @@ bool url_is_https_or_loopback(const char *url)
 		return false;
 
 	/* Only a port may follow the host: in "http://localhost:80@example.com", the host is example.com. */
-	const struct span host = leading_host(address);
+	const struct span host = leading_host(address, ":/");
 	const char *rest = address + host.len;
 	if (rest[0] == ':')
 		rest += 1 + strspn(rest + 1, "0123456789");

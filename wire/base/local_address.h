@@ -31,5 +31,8 @@ bool listen_address_is_local(const char *address);
 /* The same for the unix://, tcp:// or tls:// URL of a listener or of a cluster's node. It is false for other schemes. */
 bool url_is_local(const char *url);
 
+/* Is each of a client's comma-separated URLs either on this machine or a tls:// URL? */
+bool clear_text_stays_local(const char *urls);
+
 /* May a secret go to this URL? True for https://, and for http:// to 127.0.0.1, [::1] or localhost. */
 bool url_is_https_or_loopback(const char *url);
