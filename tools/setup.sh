@@ -76,9 +76,9 @@ libraft_good() {
 # clang 14 is the reference; a release without it gets its default clang.
 clang_packages() {
 	if installed clang-14 || apt-cache show clang-14 >/dev/null 2>&1; then
-		echo "clang-14 libclang-rt-14-dev llvm-14 lld-14 clang-format-14"
+		echo "clang-14 libclang-rt-14-dev llvm-14 lld-14"
 	else
-		echo "clang libclang-rt-dev llvm clang-format"
+		echo "clang libclang-rt-dev llvm"
 	fi
 }
 
