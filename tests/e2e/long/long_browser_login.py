@@ -145,6 +145,30 @@ def consent_is_asked_for_only_without_a_refresh_token(scratch: pathlib.Path) -> 
         equal((login.end(), "refresh_token" in site.saved("json").read_text()), (0, has_refresh_token), login.text)
 
 
+def a_refused_offline_scope_is_dropped_unless_the_user_chose_it(scratch: pathlib.Path) -> None:
+    provider = Provider(scratch)
+    site = Site(scratch, provider, ANN)
+
+    def refuse_scopes(link: str) -> tuple[int, str]:
+        asked = query_of(link)
+        return visit(f"{asked['redirect_uri']}?state={asked['state']}&error=invalid_scope")
+
+    login, link = begin(site, "--scopes", "openid,offline_access")
+    equal((refuse_scopes(link)[0], login.end()), (200, REFUSED), login.text)
+    contains(login.text, "--scopes")
+
+    login, link = begin(site)
+    status, link = refuse_scopes(link)
+    equal((status, refuse_scopes(link)[0], login.end()), (303, 200, REFUSED), login.text)
+    contains(login.text, "--scopes")
+
+    login, link = begin(site)
+    link = refuse_scopes(link)[1]
+    equal(query_of(link)["scope"], "openid email", "the second attempt")
+    contains(visit(provider.sign_in(link))[1], "has confirmed your login")
+    equal((login.end(), site.principal()), (0, "ann"), login.text)
+
+
 main([it_is_the_default_only_without_a_device_flow, the_browser_gets_the_link_as_one_argument,
       other_requests_neither_end_nor_delay_the_login, a_wrong_answer_is_refused_with_its_cause, the_redirect_uri_can_be_chosen,
-      consent_is_asked_for_only_without_a_refresh_token])
+      consent_is_asked_for_only_without_a_refresh_token, a_refused_offline_scope_is_dropped_unless_the_user_chose_it])

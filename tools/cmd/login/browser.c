@@ -11,6 +11,7 @@
 #include "tools/cmd/progress.h"
 
 enum { WAIT_MS = 10 * 60000 };
+#define ONLINE_SCOPES "openid,email"
 
 struct flow {
 	json_t *login;
@@ -24,8 +25,8 @@ struct flow {
 	char state[PROOF_CHARS + 1], nonce[PROOF_CHARS + 1];
 };
 
-/* Cognito and Google refuse offline_access, and give a refresh token without it. Google does so on a page of its own, so unlike the device
- * flow, this one cannot try the scope first. */
+/* Cognito and Google refuse offline_access, and give a refresh token without it. Google does so on a page of its own, from which the
+ * browser does not return. So unlike the device flow, this one asks only for a scope that the provider may know. */
 static const char *choose_scopes(const json_t *login, const json_t *document)
 {
 	if (cli_text(login, "scopes")[0])
@@ -33,7 +34,7 @@ static const char *choose_scopes(const json_t *login, const json_t *document)
 
 	const bool may_be_offline = !json_object_get(document, "scopes_supported") ||
 				    provider_lists(document, "scopes_supported", "offline_access");
-	return may_be_offline ? "openid,email,offline_access" : "openid,email";
+	return may_be_offline ? ONLINE_SCOPES ",offline_access" : ONLINE_SCOPES;
 }
 
 /* Returns the link to the login page, which the caller frees. `prompt` may be NULL. */
@@ -131,16 +132,35 @@ static struct provider_answer finish_attempt(struct flow *f)
 	return a;
 }
 
+/* Sends the browser, which has just returned, to the provider once more. */
+static struct provider_answer attempt_again(struct flow *f, const char *prompt)
+{
+	char *link = begin_attempt(f, prompt);
+	loopback_redirect(&f->loopback, link);
+	free(link);
+	return finish_attempt(f);
+}
+
+static bool wants_refresh(const struct flow *f)
+{
+	return strstr(json_string_value(f->scope), "offline_access") != NULL;
+}
+
+/* A provider can list the scope, and still deny it to this client. */
+static struct provider_answer ask_without_offline_access(struct flow *f)
+{
+	cli_say("the provider refused the scopes, so the browser asks again without offline_access");
+	json_decref(f->scope);
+	f->scope = provider_scope(ONLINE_SCOPES);
+	return attempt_again(f, NULL);
+}
+
 /* OpenID Connect lets a provider drop offline_access without prompt=consent. Others need no such prompt, and Entra ID may then demand an
  * administrator's approval. So it is only the second attempt, and if that fails, the first one counts. */
 static struct provider_answer ask_for_consent(struct flow *f, struct provider_answer first)
 {
 	cli_say("the provider gave no refresh token, so the browser asks for your consent to one");
-	char *link = begin_attempt(f, "consent");
-	loopback_redirect(&f->loopback, link);
-	free(link);
-
-	const struct provider_answer second = finish_attempt(f);
+	const struct provider_answer second = attempt_again(f, "consent");
 	if (!cli_text(second.body, "id_token")[0]) {
 		cli_say("warning: %s", second.body ? "the provider's second answer has no ID token" : second.why);
 		json_decref(second.body);
@@ -159,8 +179,10 @@ static struct provider_answer log_in(struct flow *f)
 	free(link);
 
 	struct provider_answer a = finish_attempt(f);
-	const bool wants_refresh = strstr(json_string_value(f->scope), "offline_access") != NULL;
-	if (wants_refresh && cli_text(a.body, "id_token")[0] && !cli_text(a.body, "refresh_token")[0])
+	const bool has_default_scopes = !cli_text(f->login, "scopes")[0];
+	if (wants_refresh(f) && has_default_scopes && strcmp(a.error, "invalid_scope") == 0)
+		a = ask_without_offline_access(f);
+	else if (wants_refresh(f) && cli_text(a.body, "id_token")[0] && !cli_text(a.body, "refresh_token")[0])
 		a = ask_for_consent(f, a);
 
 	loopback_show(&f->loopback, a.body ? "The provider has confirmed your login. Close this page, and return to the terminal."

@@ -281,7 +281,9 @@ static int log_in(struct cli *cli, const struct saved *saved, json_t *login, con
 
 	/* A policy that blocks the device flow has no error of its own, and may only let the code expire. */
 	const int code = failed(&a);
-	if (!uses_browser(login) && cli_text(login, "authorization_endpoint")[0])
+	if (strcmp(a.error, "invalid_scope") == 0)
+		cli_say("choose the scopes that the provider allows with --scopes");
+	else if (!uses_browser(login) && cli_text(login, "authorization_endpoint")[0])
 		cli_say("if the provider does not allow the device flow, add --browser");
 	return code;
 }
