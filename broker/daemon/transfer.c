@@ -188,6 +188,8 @@ int transfer_run(const struct config *c, const char *command, const char *url)
 		(void)snprintf(text, sizeof text, "using the endpoint in %s", named.variable);
 		early_log(NOTE_INFO, "endpoint", text);
 	}
+	if (aws_sts_warning(c))
+		early_log(NOTE_WARN, "endpoint", aws_sts_warning(c));
 
 	s3.bucket = bucket;
 	s3.prefix = "";

@@ -518,6 +518,8 @@ static void warn_of_ignored_endpoint(struct config *c)
 	if (c->blob_backend == CONFIG_BLOBS_S3 && named.url && strcmp(named.url, c->blob_s3_endpoint) != 0)
 		config_warn(c, "%s is ignored for blobs, which are kept at %s; set blob_s3_endpoint to choose the service", named.variable,
 			    c->blob_s3_endpoint[0] ? c->blob_s3_endpoint : "AWS");
+	if (c->blob_backend == CONFIG_BLOBS_S3 && aws_sts_warning(c))
+		config_warn(c, "%s", aws_sts_warning(c));
 }
 
 void config_settle(struct config *c)

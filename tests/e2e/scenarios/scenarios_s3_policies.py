@@ -178,6 +178,24 @@ def the_endpoint_of_the_environment_applies_only_to_backups(scratch: pathlib.Pat
     contains(transfer(cloud, *check, status=1, AWS_SESSION_TOKEN="x" * 16385).stderr.decode(), "16385 bytes, and the limit is 16384")
 
 
+def an_endpoint_that_sts_ignores_gets_a_warning(scratch: pathlib.Path) -> None:
+    """The invalid region ends each command before it can send a request."""
+    cloud = Cloud(scratch)
+    web = cloud.web | {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_ENDPOINT_URL": cloud.url, "AWS_ENDPOINT_URL_STS": "",
+                       "AWS_REGION": "a b", "https_proxy": cloud.url}
+    check = "--check-config", "--data", str(scratch), "--blob-backend", "s3", "--blob-s3-bucket", "bucket"
+
+    for change, warns in (({}, True), ({"AWS_ENDPOINT_URL_S3": cloud.endpoint}, True), ({"AWS_ENDPOINT_URL_STS": cloud.url}, False),
+                          ({"AWS_ENDPOINT_URL": ""}, False), ({"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true"}, False),
+                          ({"AWS_WEB_IDENTITY_TOKEN_FILE": ""}, False), ({"AWS_ACCESS_KEY_ID": "id"}, False),
+                          ({"HILLOCKD_BLOB_S3_CREDENTIALS": str(cloud.token_file)}, False)):
+        for command in check, ("upload", "s3://bucket/a"), ("download", "s3://bucket/a"):
+            said = transfer(cloud, *command, archive=b"", status=1, **(web | change)).stderr.decode()
+            contains(said, "AWS_REGION must consist of")
+            equal(said.count("AWS_ENDPOINT_URL is ignored for STS"), int(warns), f"{command[0]} with {change}: {said}")
+    equal(cloud.paths, [], "requests")
+
+
 def doctor_warns_while_the_nodes_encrypt_differently(scratch: pathlib.Path) -> None:
     site = site_of(scratch, Cloud(scratch))
     (folder := scratch / "cluster").mkdir()
@@ -201,4 +219,5 @@ def doctor_warns_while_the_nodes_encrypt_differently(scratch: pathlib.Path) -> N
 main([backups_satisfy_object_lock_and_each_kind_of_encryption, blobs_satisfy_them_too_also_by_url,
       the_backup_commands_show_the_explanation_of_s3, clients_the_log_and_doctor_show_it_too,
       the_region_is_the_setting_or_else_that_of_the_environment, the_endpoint_of_the_environment_applies_only_to_backups,
-      doctor_warns_while_the_nodes_encrypt_differently])
+      doctor_warns_while_the_nodes_encrypt_differently,
+      an_endpoint_that_sts_ignores_gets_a_warning])
