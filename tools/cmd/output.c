@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdarg.h>
 
+#include "tools/cmd/output/base64.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/shorten.h"
 #include "served.h"
@@ -142,22 +143,9 @@ void output_line(struct output *out, json_t *object)
 
 json_t *output_base64(const uint8_t *data, size_t size)
 {
-	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 	struct buf text = { 0 };
-	buf_reserve(&text, size_add(size_mul(size, 2), 4));
-	for (size_t i = 0; i < size; i += 3) {
-		uint32_t three = (uint32_t)data[i] << 16;
-		three |= i + 1 < size ? (uint32_t)data[i + 1] << 8 : 0;
-		three |= i + 2 < size ? data[i + 2] : 0;
-		char four[4] = { digits[three >> 18], digits[three >> 12 & 63], digits[three >> 6 & 63],
-				 digits[three & 63] };
-		if (i + 2 >= size)
-			four[3] = '=';
-		if (i + 1 >= size)
-			four[2] = '=';
-		buf_append(&text, four, 4);
-	}
-	json_t *value = json_stringn((const char *)text.data, text.len);
+	base64_encode(span_of(data, size), &text);
+	json_t *value = json_stringn_nocheck(size > 0 ? (const char *)text.data : "", text.len);
 	buf_free(&text);
 	return value;
 }

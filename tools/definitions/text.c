@@ -4,6 +4,7 @@
 #include <stdarg.h>
 
 #include "tools/cmd/cli.h"
+#include "tools/cmd/output/base64.h"
 
 json_t *text_to_base64_json(struct span bytes)
 {
@@ -28,33 +29,6 @@ struct span text_keep(json_t *memory, struct span bytes)
 	json_t *copy = json_stringn_nocheck(bytes.len ? (const char *)bytes.data : "", bytes.len);
 	ENSURE(json_array_append_new(memory, copy) == 0);
 	return span_of(json_string_value(copy), bytes.len);
-}
-
-/* White space is skipped, because base64(1) wraps its lines. */
-static bool base64_decode(struct span text, struct buf *out)
-{
-	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-	uint32_t bits = 0, bit_count = 0;
-	size_t symbols = 0, padding = 0;
-	for (size_t i = 0; i < text.len; i++) {
-		uint8_t c = text.data[i];
-		const char *digit = memchr(digits, c, sizeof digits - 1);
-		if (c == ' ' || c == '\n' || c == '\r')
-			continue;
-		symbols++;
-		padding += c == '=';
-		if (c == '=')
-			continue;
-		if (!digit || padding > 0)
-			return false;
-		bits = bits << 6 | (uint32_t)(digit - digits);
-		bit_count += 6;
-		if (bit_count >= 8) {
-			bit_count -= 8;
-			*buf_extend(out, 1) = (uint8_t)(bits >> bit_count);
-		}
-	}
-	return symbols % 4 == 0 && padding <= 2;
 }
 
 bool text_from_json(const json_t *value, json_t *memory, struct span *out)

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from unittest import mock
 
-from broker import Broker, equal, main
+from broker import Broker, contains, equal, main
 from celery_site import WAIT_S, Reader, Site, celery, eventually, kombu, raises, tasks
 
 
@@ -79,10 +79,28 @@ def the_key_of_a_chord_callback_outlasts_an_automatic_window(scratch):
         equal(broker.ask("stats")["rate_keys_stay_seconds"], 86400, "the window of the callback's key")
 
 
+def lists_show_and_searches_find_the_arguments(scratch):
+    with Site(scratch) as site:
+        for words in 1, 400, 30_000:  # Celery's own summary ends after 1 KiB, and the last payload is read in parts
+            site.app.send_task("mail", kwargs={"text": "word " * words, "to": f"ann{words}@zürich.example"})
+        site.app.send_task("mail", ["word " * 400, "bob@example.com"], serializer="pickle")
+        site.broker.ask("submit", "mail", "--payload", '{"body": "Ym9iQGV4YW1wbGUuY29t", "note": "body_encoding"}')
+
+        for text, found in ("ann1@zürich", [1]), ("ANN400@zürich", [2]), ("ann30000@zürich", [3]), ("bob@example.com", [4]), ("eve@", []):
+            rows = site.broker.ask("task", "ls", "--contains", text)
+            equal([row["id"] for row in rows], found, f"the tasks with {text}")
+        equal(len(site.broker.ask("task", "ls", "--contains", "delivery_info")), 4, "the tasks with a text in their envelope")
+
+        first, second, _, _, other = site.broker.ask("task", "ls", "--preview")
+        equal((first["payload"][:9], first["celery_body"][:22]), ('{"body": ', '[[], {"text": "word ",'), "a preview")
+        equal((second["celery_body_truncated"], "celery_body" in other), (True, False), "a long body, and another kind of payload")
+        contains(site.broker.run("task", "ls", "--preview", "-o", "table"), '[[], {"text": "word ",')
+
+
 def importing_hillock_does_not_import_celery(_):
     subprocess.run([sys.executable, "-c", "import sys, hillock; assert not {'celery', 'kombu'} & set(sys.modules)"], check=True)
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
       the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery,
-      the_key_of_a_chord_callback_outlasts_an_automatic_window])
+      the_key_of_a_chord_callback_outlasts_an_automatic_window, lists_show_and_searches_find_the_arguments])

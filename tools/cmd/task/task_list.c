@@ -172,8 +172,9 @@ const struct command task_ls_command = {
 	"Without options, or with --queue alone, the command lists tasks that are waiting, running, dead, or kept with their result. With "
 	"--newest, a filter or a finished state, it also searches the history. The oldest tasks come first unless you give --newest. "
 	"The finished tasks of scratch queues are listed only with --queue, or a filter other than the state and the time.\n"
-	"--contains reads every payload that the other filters leave, and also finds a text that JSON has escaped once. It does not search blobs, "
-	"and says on standard error how many payloads it has left out. --counts gives a lower bound for a state that is not complete.",
+	"--contains reads every payload that the other filters leave, and also finds a text that JSON has escaped once, and the arguments of a "
+	"Celery task. It does not search blobs, and says on standard error how many payloads it has left out. "
+	"--counts gives a lower bound for a state that is not complete.",
 	"hillock task ls --key order-17\tFind a task by its idempotency key\n"
 	"hillock task ls --queue mail --contains ann@example.com\tFind tasks by their payload\n"
 	"hillock task ls --newest --header customer=acme -n 20\tList the last 20 tasks with this header\n"

@@ -1,6 +1,7 @@
 /* tools/cmd/task/task_pages.c: see task_pages.h. */
 #include "task_pages.h"
 
+#include "celery_body.h"
 #include "clientlib/client/admin/ask.h"
 #include "payload_match.h"
 #include "task_payload.h"
@@ -85,13 +86,27 @@ static void set_excerpt(const struct reading *r, json_t *row, const char *key, s
 	buf_free(&text);
 }
 
+/* A table has only one column for it, where the body says more than the envelope. */
+static void show_celery_body(const struct reading *r, json_t *row, struct span body)
+{
+	const struct span start = payload_start(body, PREVIEW_BYTES);
+	set_excerpt(r, row, r->cli->out.format == OUTPUT_TABLE ? "payload" : "celery_body", start);
+	if (start.len < body.len)
+		cli_set(row, "celery_body_truncated", json_true());
+}
+
 static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
 {
-	struct buf excerpt = { NULL, 0, 0 };
-	const bool matches = r->text.len > 0 && payload_match(payload, r->text, &excerpt);
+	struct buf body = { NULL, 0, 0 }, excerpt = { NULL, 0, 0 };
+	if (celery_body(payload, &body))
+		show_celery_body(r, task->row, buf_span(&body));
+
+	const bool matches = r->text.len > 0 && (payload_match(buf_span(&body), r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
 	if (matches)
 		set_excerpt(r, task->row, "payload_match", buf_span(&excerpt));
+
 	buf_free(&excerpt);
+	buf_free(&body);
 	return matches ? MATCHES : DIFFERS;
 }
 

@@ -26,11 +26,11 @@ function absence(t) {
 export function preview(t, wanted) {
   if (t.payload === undefined) return dim(absence(t));
 
-  const content = contentOf(t, 'payload');
+  const shown = t.celery_body === undefined ? 'payload' : 'celery_body', content = contentOf(t, shown);
   if (!ArrayBuffer.isView(content)) return dim(`${content.blob ? 'blob' : 'reference'}, ${size(content.size)}`);
 
   const start = readable(content), match = wanted && t.payload_match !== undefined && readable(contentOf(t, 'payload_match'));
-  if (!match) return h('code.clamp', start, t.payload_truncated && '…');
+  if (!match) return h('code.clamp', start, t[`${shown}_truncated`] && '…');
   return h('code', !start.startsWith(match) && '…', marked(match, wanted));
 }
 
