@@ -10,6 +10,7 @@
 #include <stdarg.h>
 
 #include "tools/cmd/output/base64.h"
+#include "tools/cmd/output/json_text.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/shorten.h"
 #include "served.h"
@@ -152,7 +153,7 @@ json_t *output_base64(const uint8_t *data, size_t size)
 
 void output_set_bytes(json_t *object, const char *key, const void *data, size_t size)
 {
-	json_t *value = json_stringn(size > 0 ? data : "", size);
+	json_t *value = json_text_is_utf8(span_of(data, size)) ? json_stringn_nocheck(size > 0 ? data : "", size) : NULL;
 	if (!value) {
 		char flag[300]; /* the key may be the name of a header */
 		value = output_base64(data, size);

@@ -6,6 +6,7 @@
 
 #include "peer.h"
 #include "route.h"
+#include "tools/cmd/output/json_text.h"
 #include "visit.h"
 #include "wire/base/err.h"
 #include "ws.h"
@@ -95,16 +96,10 @@ void request_answer(struct request *r, int status, const char *type, struct span
 	peer_resume(r->peer);
 }
 
-static int collect(const char *text, size_t size, void *ctx)
-{
-	buf_append(ctx, text, size);
-	return 0;
-}
-
 void request_answer_json(struct request *r, int status, json_t *document)
 {
 	struct buf text = { 0 };
-	ENSURE(json_dump_callback(document, collect, &text, JSON_COMPACT | JSON_ENCODE_ANY) == 0);
+	json_text_append(document, &text);
 	buf_append(&text, "\n", 1);
 	request_add_header(r, "Cache-Control", "no-store");
 	if (!sse_postpone(r, status, document))
