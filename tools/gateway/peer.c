@@ -71,6 +71,7 @@ static void peer_free(struct peer *p)
 	timer_stop(p->g, &p->limit);
 	chain_leave(&p->node);
 	timer_stop(p->g, &p->probe);
+	timer_stop(p->g, &p->query_check);
 	peer_idle(p, false);
 	if (p->tunnel)
 		tunnel_left(p->tunnel);
@@ -154,10 +155,36 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 	return request_step(p, method, path, span_of(data, *size), size);
 }
 
+static int count_parameters(const char *target)
+{
+	int count = 0;
+	for (const char *at = target ? strchr(target, '?') : NULL; at && at[1]; at = strchr(at + 1, '&'))
+		count++;
+	return count;
+}
+
+/* Each parameter takes room of the head. If that runs out, libmicrohttpd 0.9.75 drops the rest, and neither answers nor calls us. */
+static void on_query_check(struct gateway *g, struct timer *t)
+{
+	struct peer *p = CONTAINER_OF(t, struct peer, query_check);
+	char text[160];
+	(void)g;
+	if (p->request || p->served || p->ended || MHD_get_connection_values(p->mhd, MHD_GET_ARGUMENT_KIND, NULL, NULL) >= p->parameters)
+		return;
+
+	(void)snprintf(text, sizeof text, "the query has too many parameters: %d do not fit in the %zu KiB for a request's line and headers",
+		       p->parameters, p->server->room >> 10);
+	refuse_on(p->watch.fd, 414, HLK_TOO_BIG, text); /* its limit ends the connection, unless the caller does */
+}
+
 static void *on_first_line(void *ctx, const char *target, struct MHD_Connection *c)
 {
 	struct peer *p = peer_of(c);
-	(void)ctx, (void)target;
+	(void)ctx;
+	p->parameters = count_parameters(target);
+	if (p->parameters > 0)
+		timer_set(p->g, &p->query_check, 0);
+
 	if (p->served)
 		peer_limit(p, p->g->patience_ms);
 	p->served = false;
@@ -341,7 +368,8 @@ struct peer *peer_adopt(struct gateway *g, int fd, const union ip *from)
 	struct peer *p = zeros_new(sizeof *p);
 	struct in6_addr ip = ip_of(from);
 	*p = (struct peer){ .g = g, .from = *from, .watch = { .ready = on_first_bytes, .fd = fd }, .limit.due = on_limit,
-			    .probe.due = on_probe, .source = source_hold(g, &ip, 1), .proxy = guard_trusts(g, &ip) };
+			    .probe.due = on_probe, .query_check.due = on_query_check, .source = source_hold(g, &ip, 1),
+			    .proxy = guard_trusts(g, &ip) };
 	p->source->proxy |= p->proxy;
 	if (!source_make_room(p->source) || !watch_set(g, &p->watch, EPOLLIN)) {
 		refuse_on(fd, 503, HLK_UNAVAILABLE, NO_SOCKETS);

@@ -17,7 +17,7 @@ struct peer {
 	struct gateway *g;
 	union ip from;
 	struct watch watch; /* the socket: its first bytes, and its end */
-	struct timer limit, probe;
+	struct timer limit, probe, query_check;
 	struct chain_node node, idle, idle_here; /* while nothing is done for it: in the lists of source.h */
 	struct server *server;
 	struct MHD_Connection *mhd;
@@ -26,6 +26,7 @@ struct peer {
 	struct source *source;
 	struct tunnel *tunnel; /* of https:// */
 	uint64_t acknowledged; /* bytes that it had taken when peer_is_reading last looked */
+	int parameters;        /* in the query of its latest request */
 	bool suspended, served, ended;
 	bool proxy;     /* its address is named by --trust-proxy */
 	bool old, head; /* its request is of HTTP/1.0; is HEAD */

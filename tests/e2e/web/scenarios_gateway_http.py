@@ -60,6 +60,21 @@ def sockets(gateway: Gateway) -> int:
     return sum(row[1] == f"0100007F:{gateway.port:04X}" and row[3] in ("01", "08") for row in rows)
 
 
+def too_many_query_parameters_are_refused_at_once(scratch: Path) -> None:
+    broker = Broker(scratch / "data")
+    gateway = Gateway(broker.url, "--read-timeout", "1h")
+    Line(gateway, head("GET /healthz?a" + "&a" * 800)).expect(200)
+    for query in "&a" * 3000, "&" * 3000, "&header=a%3Db" * 2000:
+        Line(gateway, head(f"GET /healthz?a{query}")).refused(414, "too many parameters")
+        Line(gateway, post(f"{SUBMIT}?a{query}", "x" * 100)).refused(414, "too many parameters")
+
+    for count in range(960, 1000):  # around the limit, libmicrohttpd lacks room for the headers, or even for an answer
+        line = Line(gateway, head("GET /healthz?a" + "&a" * count))
+        assert line.file.readline()[9:12] in (b"200", b"414", b"431", b""), count
+    equal(tasks(broker), 0, "tasks")
+    gateway.stop()
+
+
 def bad_input_is_refused_in_words(scratch: Path) -> None:
     broker = Broker(scratch / "data")
     gateway = Gateway(broker.url, "--body-max", "8k")
@@ -184,5 +199,5 @@ def a_stop_gives_the_answers_that_are_owed(scratch: Path) -> None:
 
 
 if __name__ == "__main__":
-    main([bad_input_is_refused_in_words, slow_senders_are_shown_out, odd_senders_get_their_answers, no_address_takes_all,
-          it_goes_on_when_descriptors_run_out, a_stop_gives_the_answers_that_are_owed])
+    main([bad_input_is_refused_in_words, too_many_query_parameters_are_refused_at_once, slow_senders_are_shown_out,
+          odd_senders_get_their_answers, no_address_takes_all, it_goes_on_when_descriptors_run_out, a_stop_gives_the_answers_that_are_owed])
