@@ -13,8 +13,10 @@ import java.time.Duration;
 import java.util.Base64;
 import java.util.Locale;
 import java.util.Set;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 public class Worker {
@@ -22,6 +24,11 @@ public class Worker {
     static final String TOKEN = System.getenv("HILLOCK_TOKEN");
     static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
     static final AtomicInteger FAILURES = new AtomicInteger();
+
+    static final long STOP_GRACE_SECONDS = Long.parseLong(System.getenv().getOrDefault("STOP_GRACE", "20"));
+    static final CountDownLatch STOPPED = new CountDownLatch(1);
+    static volatile boolean isStopping, isOutOfTime;
+    static volatile Thread releasable;
 
     /** Your work goes here. The payload is {"text": "hello", "seconds": 1}. A cancellation interrupts the thread. */
     static String handle(byte[] payload) throws Exception {
@@ -57,6 +64,9 @@ public class Worker {
             } catch (IOException error) {
                 System.err.println(url.getAuthority() + ": " + error);
             }
+            if (isStopping && path.startsWith("/v1/take")) {
+                throw new InterruptedException("the worker is stopping");
+            }
             FAILURES.incrementAndGet();
             Thread.sleep(200);
         }
@@ -91,6 +101,8 @@ public class Worker {
         FutureTask<String> job = new FutureTask<>(() -> handle(payloadOf(task, interval)));
         Thread thread = new Thread(job);
         thread.start();
+        boolean isAtMostOnce = task.has("never_again") && task.get("never_again").getAsBoolean(); // a release would run it again
+        releasable = isAtMostOnce ? null : thread;
 
         boolean isCancelled = false;
         for (thread.join(interval.toMillis()); thread.isAlive(); thread.join(interval.toMillis())) {
@@ -111,24 +123,57 @@ public class Worker {
             ended = request(lease + "/complete", interval, job.get());
         } catch (ExecutionException failure) {
             String code = failure.getCause() instanceof JsonParseException ? "INVALID_INPUT" : "TRANSIENT";
-            ended = isCancelled ? request(lease + "/release", interval, "")
-                                : request(lease + "/fail?code=" + code, interval, failure.getCause().toString());
+            boolean wasInterrupted = isCancelled || (isOutOfTime && !isAtMostOnce);
+            ended = wasInterrupted ? request(lease + "/release", interval, "")
+                                   : request(lease + "/fail?code=" + code, interval, failure.getCause().toString());
         }
         if (ended.statusCode() != 200) {
             System.err.print("task " + task.get("id") + ": " + text(ended.body()));
         }
     }
 
-    public static void main(String[] args) throws InterruptedException {
-        String take = "/v1/take?type=demo.v1.Upper&name=java-" + ProcessHandle.current().pid();
-        while (true) {
-            HttpResponse<byte[]> taken = request(take, Duration.ofSeconds(60), "");
-            if (taken.statusCode() == 200) {
-                run(json(taken));
-            } else if (taken.statusCode() != 204) {
-                System.err.print(text(taken.body()));
-                System.exit(1);
+    /** Runs at SIGTERM. The task has STOP_GRACE seconds to finish, and is then released. */
+    static void stop() {
+        isStopping = true;
+        try {
+            isOutOfTime = !STOPPED.await(STOP_GRACE_SECONDS, TimeUnit.SECONDS);
+            for (Thread interrupted = null; !STOPPED.await(100, TimeUnit.MILLISECONDS);) {
+                Thread handler = releasable;
+                if (handler != null && handler != interrupted) {
+                    handler.interrupt();
+                    interrupted = handler;
+                }
             }
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Returns false if a poll is refused. A poll is short and is never cut off, because its response may already have a task. */
+    static boolean work() {
+        String take = "/v1/take?type=demo.v1.Upper&wait=5s&name=java-" + ProcessHandle.current().pid();
+        try {
+            while (!isStopping) {
+                HttpResponse<byte[]> taken = request(take, Duration.ofSeconds(20), "");
+                if (taken.statusCode() == 200) {
+                    run(json(taken));
+                } else if (taken.statusCode() != 204) {
+                    System.err.print(text(taken.body()));
+                    return false;
+                }
+            }
+        } catch (InterruptedException stopping) {
+            System.err.println(stopping.getMessage());
+        } finally {
+            STOPPED.countDown();
+        }
+        return true;
+    }
+
+    public static void main(String[] args) {
+        Runtime.getRuntime().addShutdownHook(new Thread(Worker::stop));
+        if (!work()) {
+            System.exit(1);
         }
     }
 }

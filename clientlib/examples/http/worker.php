@@ -1,8 +1,17 @@
 <?php
-// A worker for the type demo.v1.Upper. It needs PHP 8, and no extension. Run: php worker.php
+// A worker for the type demo.v1.Upper. It needs PHP 8 with the extension pcntl. Run: php worker.php
 
 class Cancelled extends Exception {}
 class LeaseEnded extends Exception {}
+
+// After SIGTERM, a task has STOP_GRACE seconds to finish, and is then released.
+$stopAt = null;
+pcntl_async_signals(true);
+foreach ([SIGTERM, SIGINT] as $signal) {
+    pcntl_signal($signal, function () use (&$stopAt): void {
+        $stopAt ??= hrtime(true) + (float) (getenv('STOP_GRACE') ?: 20) * 1e9;
+    });
+}
 
 // Your work goes here. The payload is {"text": "hello", "seconds": 1}.
 // PHP has no threads, so call $keepAlive often: at least once in each third of the lease.
@@ -23,6 +32,7 @@ function handle(string $payload, callable $keepAlive): string
 // It repeats the request until a gateway answers, so /v1/submit would need an idempotency key.
 function request(string $path, float $timeout, ?string $body = ''): array
 {
+    global $stopAt;
     static $failures = 0;
     $gateways = explode(',', getenv('HILLOCK_GATEWAYS') ?: 'http://127.0.0.1:4336');
     $headers = ['Content-Type: application/octet-stream', 'Content-Length: ' . strlen($body ?? '')];
@@ -45,6 +55,9 @@ function request(string $path, float $timeout, ?string $body = ''): array
         if ($isWhole && !in_array($status, [0, 429, 502, 503, 504, 507])) {
             return [$status, $answer];
         }
+        if ($stopAt && str_starts_with($path, '/v1/take')) {
+            exit(0);
+        }
         $failures++;
         usleep(200_000);
     }
@@ -55,6 +68,10 @@ function attempt(array $task, float $interval): array
 {
     $renewed = hrtime(true);
     $keepAlive = function () use ($task, $interval, &$renewed): void {
+        global $stopAt;
+        if ($stopAt && hrtime(true) > $stopAt && empty($task['never_again'])) { // a release would run an at-most-once task again
+            throw new Cancelled();
+        }
         if (hrtime(true) - $renewed < $interval * 1e9) {
             return;
         }
@@ -88,8 +105,9 @@ function attempt(array $task, float $interval): array
     }
 }
 
-while (true) {
-    [$status, $answer] = request('/v1/take?type=demo.v1.Upper&name=php-' . getmypid(), 60);
+// A poll is short and is never cut off, because its response may already have a task.
+while (!$stopAt) {
+    [$status, $answer] = request('/v1/take?type=demo.v1.Upper&wait=5s&name=php-' . getmypid(), 20);
     if ($status === 204) {
         continue;
     }

@@ -1,10 +1,9 @@
 # A worker for the type demo.v1.Upper. It needs only Ruby's standard library. Run: ruby worker.rb
-require "json"
-require "net/http"
+%w[json net/http].each { |library| require library }
 
 GATEWAYS = ENV.fetch("HILLOCK_GATEWAYS", "http://127.0.0.1:4336").split(",")
-HEADERS = { "Content-Type" => "application/octet-stream" }
-HEADERS["Authorization"] = "Bearer #{ENV["HILLOCK_TOKEN"]}" if ENV["HILLOCK_TOKEN"]
+HEADERS = { "Content-Type" => "application/octet-stream", "Authorization" => ENV["HILLOCK_TOKEN"]&.then { "Bearer #{_1}" } }.compact
+STOP = { grace: Float(ENV.fetch("STOP_GRACE", 20)) } # after SIGTERM, a task has so many seconds to finish, and is then released
 
 # Your work goes here. The payload is {"text": "hello", "seconds": 1}.
 def handle(payload)
@@ -22,10 +21,9 @@ def request(path, timeout, body = "")
   raise IOError, response.body if %w[429 502 503 504 507].include?(response.code)
   response
 rescue SystemCallError, IOError, SocketError, Timeout::Error, OpenSSL::SSL::SSLError => error
-  warn error.message
-  GATEWAYS.rotate!
+  warn "#{GATEWAYS.rotate!.last}: #{error.message}"
   sleep 0.2
-  retry
+  STOP[:timer] && path.start_with?("/v1/take") ? exit : retry
 end
 
 # Returns the route that ends the attempt, and its body.
@@ -42,6 +40,7 @@ end
 def run(task)
   lease, interval = "/v1/leases/#{task["lease"]}", task["lease_ms"] / 3000.0
   job = Thread.new { attempt(task, interval) }
+  STOP[:job] = job unless task["never_again"] # a release would run an at-most-once task again
   until job.join(interval)
     renewal = request("#{lease}/extend", interval)
     return job.kill.join if renewal.code == "409" # the lease has ended
@@ -52,8 +51,9 @@ def run(task)
   warn "task #{task["id"]}: #{response.body}" if response.code != "200"
 end
 
-loop do
-  response = request("/v1/take?type=demo.v1.Upper&name=ruby-#{Process.pid}", 60)
+%w[TERM INT].each { |signal| trap(signal) { STOP[:timer] ||= Thread.new { sleep STOP[:grace]; STOP[:job]&.kill while sleep 0.1 } } }
+until STOP[:timer] # a poll is short and is never cut off, because its response may already have a task
+  response = request("/v1/take?type=demo.v1.Upper&name=ruby-#{Process.pid}&wait=5s", 20)
   abort response.body unless %w[200 204].include?(response.code)
   run JSON.parse(response.body) if response.code == "200"
 end

@@ -45,9 +45,9 @@ class Workers:
         self.token = self.site.ask("principal", "add", "workers", "--with-token")["secret"]
         self.running: dict[str, Process] = {}
 
-    def start(self, language: str, urls: Optional[list[str]] = None) -> None:
+    def start(self, language: str, urls: Optional[list[str]] = None, **variables: str) -> None:
         urls = urls or random.sample([self.site.gateway.url, self.site.other.url], 2)
-        environment = {"PATH": os.environ["PATH"], "HILLOCK_GATEWAYS": ",".join(urls), "HILLOCK_TOKEN": self.token}
+        environment = {"PATH": os.environ["PATH"], "HILLOCK_GATEWAYS": ",".join(urls), "HILLOCK_TOKEN": self.token, **variables}
         self.running[language] = Process(["sh", "-c", 'exec "$@" 2>>"$0"', self.site.scratch / f"{language}.log", *self.commands[language]],
                                          env=environment)
 
@@ -89,6 +89,34 @@ def each_example_completes_fails_renews_and_stops(scratch: pathlib.Path) -> None
         log = (scratch / f"{language}.log").read_text()
         said = "".join(line for line in log.splitlines() if "Timeout" not in line)  # a slow machine makes it repeat requests
         equal(json.loads(said)["error"]["code"], "WRONG_STATE", f"{language}: its only message")
+    site.stop()
+
+
+def each_example_finishes_or_returns_its_task_at_sigterm(scratch: pathlib.Path) -> None:
+    x = Workers(scratch, lease="1m")
+    site = x.site
+    for language in LANGUAGES:
+        status = 128 + signal.SIGTERM if language == "java" else 0
+        for grace, seconds, options, state in ("600", 2, [], "done"), ("1", 3600, [], "ready"), ("1", 3, ["--at-most-once"], "done"):
+            x.start(language, STOP_GRACE=grace)
+            number = site.submit(*options, kind=TYPE, payload=json.dumps({"text": "a", "seconds": seconds}).encode())
+            site.until(number, state="started")
+            equal(x.running[language].end(signal.SIGTERM), status, f"{language}: its end")
+
+            task = site.ask("task", "show", number)
+            equal((task["state"], task["failed"]), (state, 0), f"{language}: a task of {seconds} s with {options}")
+            if state == "ready":
+                site.ask("task", "cancel", number)
+
+        x.start(language)
+        wait_until(lambda: x.name(language) in str(site.ask("worker", "ls")), "its poll")
+        equal(x.running[language].end(signal.SIGTERM), status, f"{language}: the end of an idle worker")
+
+        gateway = ScriptedGateway([(503, {})] * 10_000)
+        x.start(language, [f"http://127.0.0.1:{gateway.server_port}"])
+        wait_until(lambda: gateway.requests, "its first poll")
+        equal(x.running[language].end(signal.SIGTERM), status, f"{language}: its end during an outage")
+        gateway.shutdown()
     site.stop()
 
 
@@ -318,5 +346,6 @@ def version_0_5_opens_no_store_with_a_lease_and_takes_no_report(scratch: pathlib
 
 main([the_page_shows_the_whole_ruby_worker, each_example_completes_fails_renews_and_stops, a_dead_workers_task_returns_within_its_lease,
       a_thousand_tasks_end_through_kills, each_example_leaves_a_silent_gateway_in_time, each_example_releases_only_a_cancelled_task,
+      each_example_finishes_or_returns_its_task_at_sigterm,
       a_drain_waits_for_the_end_of_a_long_task, a_full_log_ends_no_lease, the_backlog_of_a_cluster_ends_no_lease,
       a_lease_waits_for_the_last_node_of_version_0_5, version_0_5_opens_no_store_with_a_lease_and_takes_no_report])
