@@ -534,6 +534,7 @@ struct hlk {
 	struct bindings bindings;
 	struct admin admin;
 	struct guest guest;
+	struct { size_t above; void (*begins)(void *ctx); void *ctx; } large_frames; /* see deputy_watch_frames */
 	struct many *many;               /* of many.c, during a call */
 	struct blobs blobs;
 	uint64_t download_max;           /* 0: no blob is downloaded by default */

@@ -38,6 +38,15 @@ deputy_state_fn *deputy_listen(struct hlk *c, deputy_state_fn *fn)
 uint64_t deputy_store(const struct hlk *c) { return c->session.store; }
 bool deputy_full(const struct hlk *c) { return c->link.out.len - c->link.out_sent > 1 << 20; }
 
+void deputy_watch_frames(struct hlk *c, size_t above, void (*begins)(void *ctx), void *ctx)
+{
+	c->large_frames.above = above;
+	c->large_frames.begins = begins;
+	c->large_frames.ctx = ctx;
+}
+
+bool deputy_is_receiving(const struct hlk *c) { return c->link.in_from < c->link.in.len || fetch_any_pending(c); }
+
 struct task_ref deputy_lease(const struct hlk_task *task)
 {
 	return (struct task_ref){ task->info.id, task->info.attempt, task->epoch };

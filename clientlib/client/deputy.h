@@ -14,6 +14,11 @@ deputy_state_fn *deputy_listen(struct hlk *c, deputy_state_fn *fn); /* in the pl
 uint64_t deputy_store(const struct hlk *c);
 bool deputy_full(const struct hlk *c);   /* the broker does not keep up with reading */
 
+/* Calls `begins` before each further read of a frame of more than `above` bytes. It may call hlk_pause_reading, and the client then holds
+ * at most that many bytes. NULL ends it. */
+void deputy_watch_frames(struct hlk *c, size_t above, void (*begins)(void *ctx), void *ctx);
+bool deputy_is_receiving(const struct hlk *c); /* it has a part of a frame, or a task that waits for its blob */
+
 struct task_ref deputy_lease(const struct hlk_task *task);
 /* A task without payload for a lease that the session may have. The broker says whether it has. */
 struct hlk_task *deputy_adopt(struct hlk *c, struct task_ref lease, const struct hlk_serve_options *like);

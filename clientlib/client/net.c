@@ -515,15 +515,15 @@ static void make_room(struct link *l, size_t need)
 	buf_reserve(&l->in, MAX_OF(need - MIN_OF(need, l->in.len), (size_t)READ_BYTES));
 }
 
-static ssize_t receive_some(struct hlk *c)
+static ssize_t receive_some(struct hlk *c, size_t size)
 {
 	struct link *l = &c->link;
 	if (l->tls)
-		return net_tls_receive(c, l->in.data + l->in.len, READ_BYTES);
+		return net_tls_receive(c, l->in.data + l->in.len, size);
 	if (!c->mock)
-		return recv(l->fd, l->in.data + l->in.len, READ_BYTES, MSG_DONTWAIT);
+		return recv(l->fd, l->in.data + l->in.len, size, MSG_DONTWAIT);
 	struct buf *from = mock_output(c->mock);
-	size_t len = MIN_OF(from->len, (size_t)READ_BYTES);
+	size_t len = MIN_OF(from->len, size);
 	if (len == 0) {
 		errno = EAGAIN;
 		return -1;
@@ -533,11 +533,33 @@ static ssize_t receive_some(struct hlk *c)
 	return (ssize_t)len;
 }
 
+/* How much to read next, for a frame that needs so many bytes. See deputy_watch_frames. */
+static size_t watch_frame(struct hlk *c, size_t need)
+{
+	struct link *l = &c->link;
+	if (!c->large_frames.begins)
+		return READ_BYTES;
+	if (need <= c->large_frames.above)
+		return c->large_frames.above;
+
+	const bool was_paused = c->paused;
+	c->large_frames.begins(c->large_frames.ctx);
+	if (c->paused && !was_paused) { /* its buffer may have held a whole large frame */
+		struct buf rest = { NULL, 0, 0 };
+		buf_append(&rest, l->in.data + l->in_from, l->in.len - l->in_from);
+		buf_free(&l->in);
+		l->in = rest;
+		l->in_from = 0;
+	}
+	return READ_BYTES;
+}
+
 static void read_all(struct hlk *c)
 {
 	struct link *l = &c->link;
 	size_t need = l->in.len > 0 ? parse(c) : LIMIT_FRAME_HEADER; /* under a handler there may be frames behind its own */
 	for (int round = 0; round < READ_ROUNDS && !l->failed && l->state >= LINK_HELLO; round++) {
+		const size_t size = watch_frame(c, need);
 		if (is_paused(c)) {
 			l->last_heard_ms = c->now_ms;
 			return;
@@ -551,7 +573,7 @@ static void read_all(struct hlk *c)
 			c->loop->spare_in = (struct buf){ NULL, 0, 0 };
 		}
 		make_room(l, need);
-		ssize_t got = receive_some(c);
+		ssize_t got = receive_some(c, size);
 		if (got < 0 && errno == EINTR)
 			continue;
 		if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
@@ -565,7 +587,7 @@ static void read_all(struct hlk *c)
 		probe_heard(c);
 		l->last_heard_ms = c->now_ms;
 		need = parse(c);
-		if (!c->mock && got < READ_BYTES / 2)
+		if (!c->mock && (size_t)got < size / 2)
 			return; /* most likely all there was; if not, the descriptor says so */
 	}
 	c->due = true; /* perhaps more */

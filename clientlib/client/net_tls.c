@@ -364,7 +364,7 @@ ssize_t net_tls_receive(struct hlk *c, void *room, size_t size)
 			failed(c);
 		if (tls_phase(l->tls) != TLS_OPEN)
 			return 0;
-		ssize_t some = recv(l->fd, room_take(c), READ_BYTES, MSG_DONTWAIT);
+		ssize_t some = recv(l->fd, room_take(c), MIN_OF(size, (size_t)READ_BYTES), MSG_DONTWAIT);
 		if (some == 0)
 			net_fail(c, HLK_NETWORK, "the TLS stream ended without close_notify");
 		if (some <= 0) {

@@ -108,6 +108,15 @@ void request_answer_json(struct request *r, int status, json_t *document)
 	json_decref(document);
 }
 
+void request_answer_json_from(struct request *r, struct MHD_Response *text)
+{
+	request_add_header(r, "Cache-Control", "no-store");
+	if (may_answer(r, "application/json"))
+		request_respond(r, 200, text);
+	else
+		MHD_destroy_response(text);
+}
+
 /* ---- refusals ---- */
 
 int status_of(int code)

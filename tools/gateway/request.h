@@ -71,6 +71,7 @@ void request_read_on(struct request *r);
 void request_add_header(struct request *r, const char *name, const char *format, ...) PRINTF_LIKE(3, 4);
 void request_answer(struct request *r, int status, const char *type, struct span body); /* type NULL: no body */
 void request_answer_json(struct request *r, int status, json_t *document);              /* takes it */
+void request_answer_json_from(struct request *r, struct MHD_Response *text); /* takes it: status 200, to a request that was read whole */
 /* code: of the library. status 0: the one of the code. */
 void request_refuse(struct request *r, int status, int code, const char *format, ...) PRINTF_LIKE(4, 5);
 void request_abort(struct request *r, int status, int code, const char *text); /* refuses it, or ends its stream or WebSocket */

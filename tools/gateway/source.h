@@ -12,12 +12,14 @@ struct sources {
 	struct chain gone; /* kept for their wrong tokens alone, the oldest first */
 	struct chain idle; /* connections for which nothing is done, likewise */
 	uint64_t seed, bytes, bytes_max, sockets, sockets_max;
+	uint64_t outgoing;          /* bytes: outgoing.h */
+	struct chain outgoing_line; /* those that wait for such bytes, the oldest first */
 	uint32_t gone_count;
 };
 
 struct source {
 	struct gateway *g;
-	uint64_t key, bytes, sockets;
+	uint64_t key, bytes, outgoing, sockets;
 	uint32_t holds;
 	bool proxy; /* a trusted one: its callers have their shares, and it has none */
 	struct failures failures;

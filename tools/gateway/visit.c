@@ -53,6 +53,7 @@ static void on_over(struct request *r, bool sent)
 	client_release(r->client);
 	r->client = NULL;
 	visit_drop_body(v);
+	outgoing_end(&v->window);
 	visit_release(v);
 }
 

@@ -10,6 +10,7 @@
 #include "clientlib/client/outcome.h"
 #include "clientlib/client/transit.h"
 #include "clients.h"
+#include "outgoing.h"
 #include "route.h"
 
 #define TYPE_BYTES "application/octet-stream"
@@ -27,6 +28,8 @@ struct visit {
 	void (*fail)(struct visit *v, int code, const char *text); /* visit_refuse, or what knows better */
 
 	void (*send)(struct visit *v, const struct hlk_payload *payload);
+	void (*before_upload)(struct visit *v); /* optional: a large body waits for payload_upload or payload_discard */
+	struct outgoing window; /* of a download; without bytes, that is narrow */
 	struct timer tick;
 	int64_t written_ms;
 	uint32_t sessions; /* of its client, when its reader was last told of a gap */
@@ -36,7 +39,7 @@ struct visit {
 	uint32_t inline_max; /* a body above this becomes a blob; 0 = the usual limit */
 	bool expects;  /* an answer of the broker. Otherwise the visit may take any time */
 	bool at_desk;  /* that answer comes to a desk's client, which has its own timeout once the errand has begun */
-	bool alone, stalled, events, browser;
+	bool alone, stalled, is_large, events, browser;
 };
 
 /* The first member of something of this size. NULL: the query is wrong, and the request has its answer. */
@@ -65,6 +68,8 @@ void visit_bad_option(struct visit *v); /* with args.error */
 /* api_blob.c */
 /* Reads the body, or OPTION_BLOB. What is large goes to the broker as it comes. */
 void payload_receive(struct visit *v, void (*send)(struct visit *v, const struct hlk_payload *payload));
+void payload_upload(struct visit *v);
+void payload_discard(struct visit *v); /* reads the body to its end, and then calls `send` with NULL */
 void payload_answer(struct visit *v, enum hlk_payload_kind kind, struct span bytes);
 void as_attachment(struct request *r);
 void blob_post(struct request *r);

@@ -162,6 +162,44 @@ def payloads_and_results_have_any_size_and_any_bytes(scratch: pathlib.Path) -> N
     site.stop()
 
 
+def a_large_result_is_stored_only_for_a_lease_that_holds(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch, closed=True)
+    worker = site.ask("principal", "add", "worker", "--with-token")["secret"]
+    site.submit()
+    task = site.take(token=worker)
+
+    for size in (256 << 10) + 1, 3_000_000:  # the first has arrived whole when it is found to be large
+        site.report({"lease": "1-1-1-0123456789abcdef"}, "complete", b"a" * size, status=409, token=worker)
+        site.report(task, "complete", b"b" * size, status=409)
+    equal(site.ask("blob", "ls"), [], "the blobs of refused results")
+
+    for result in b"c" * 3_000_000, b"d" * 3_000_000:
+        site.report(task, "complete", result, token=worker)
+    equal(site.gateway.ask("GET", f"/v1/tasks/{task['id']}/result", token=site.token).body == b"c" * 3_000_000, True, "the first result")
+
+    site.submit()
+    task = site.take(token=worker)
+    site.ask("acl", "add", "deny", "worker", "serve", "echo")
+    site.report(task, "complete", b"e" * 3_000_000, status=403, token=worker)
+    equal(len(site.ask("blob", "ls")), 1, "blobs after a repeated result and a denied one")
+    site.stop()
+
+
+def a_large_task_is_written_as_a_small_one(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    for unit in b"a", b"\xff", '"\\/\n\0\x1b\x7f\u00fc\U0001f600'.encode():
+        forms = set()
+        for size in 100, 3 << 14, (3 << 14) + 16, 100_001:  # the second is a whole number of the slices in which it is encoded
+            payload = unit * (size // len(unit))
+            site.submit(payload=payload)
+            answer = site.gateway.ask("POST", "/v1/take?type=echo")
+            task = answer.json
+            equal(task["payload"] == (base64.b64encode(payload) if unit == b"\xff" else payload).decode(), True, f"{size} of {unit!r}")
+            forms.add((tuple(task), answer.body[-2:], tuple(answer.headers)))
+        equal(len(forms), 1, f"the fields and headers: {forms}")
+    site.stop()
+
+
 def limits_ordering_keys_and_requirements_hold(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     site.ask("queue", "add", "limited", "--concurrency", 1)
@@ -423,6 +461,7 @@ def an_open_poll_is_told_why_it_is_refused(scratch: pathlib.Path) -> None:
 main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_failure_decides_what_follows,
       a_silent_worker_loses_its_task_and_cannot_settle_it, renewals_keep_the_lease_but_not_the_attempt,
       only_the_principal_with_the_lease_settles_a_task, bad_requests_name_their_cause, payloads_and_results_have_any_size_and_any_bytes,
+      a_large_result_is_stored_only_for_a_lease_that_holds, a_large_task_is_written_as_a_small_one,
       limits_ordering_keys_and_requirements_hold, a_cancellation_reaches_the_worker_and_its_children, an_erased_task_takes_no_result,
       a_poll_whose_client_has_gone_takes_no_task, a_lost_reply_is_asked_for_again, leases_outlast_the_broker_and_the_gateways,
       leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly,

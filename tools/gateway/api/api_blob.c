@@ -1,11 +1,12 @@
 /* tools/gateway/api/api_blob.c: bytes of any size, from a body to the broker and from the broker into an answer.
  *
- * 1. About WINDOW_BYTES of each are in memory: the faster side waits for the slower one.
+ * 1. About WINDOW_BYTES of each are in memory: the faster side waits for the slower one. A download has only NARROW_BYTES while
+ *    others use the memory for that (outgoing.h). It does not wait for them, because they may take hours.
  * 2. The last byte of a download leaves when the digest has been checked: an answer that is whole is right. */
 #include "tools/gateway/visit.h"
 #include "tools/cmd/input.h"
 
-enum { WINDOW_BYTES = 1 << 20 };
+enum { WINDOW_BYTES = 1 << 20, NARROW_BYTES = 64 << 10 };
 
 static bool digest_read(struct visit *v, const char *text, uint8_t digest[HLK_DIGEST_BYTES])
 {
@@ -27,6 +28,8 @@ static int64_t on_read(void *ctx, uint64_t offset, void *out, size_t room)
 		return v->r->read ? 0 : HLK_BLOB_LATER;
 	memcpy(out, body->data, size);
 	buf_consume(body, size);
+	if (body->len == 0) /* only its length counts against --bodies-max */
+		buf_free(body);
 	v->moved += size;
 	if (v->stalled)
 		request_read_on(v->r);
@@ -50,7 +53,7 @@ static void on_stored(struct hlk *c, const struct hlk_blob_done *done, void *ctx
 	visit_release(v);
 }
 
-static void upload(struct visit *v)
+void payload_upload(struct visit *v)
 {
 	struct hlk_blob_source source = { .read = on_read, .read_ctx = v, .media_type = request_header(v->r, "Content-Type") };
 	json_t *text = json_string(source.media_type);
@@ -70,9 +73,10 @@ static size_t piece_take(struct request *r, struct span bytes)
 		return 0;
 	if (v->transfer) {
 		(void)hlk_flush(v->hlk);
-	} else if (r->body.len > window) {
-		upload(v);
-	} else if (bytes.len == 0) {
+	} else if (r->body.len > window && !v->is_large) {
+		v->is_large = true;
+		(v->before_upload ? v->before_upload : payload_upload)(v);
+	} else if (bytes.len == 0 && !v->is_large) {
 		v->send(v, &(struct hlk_payload){ .kind = HLK_INLINE, .size = r->body.len, .data = r->body.data });
 		visit_drop_body(v);
 	}
@@ -90,6 +94,24 @@ static size_t on_piece(struct request *r, struct span bytes)
 	} while (size > 0 && at < bytes.len && !r->status);
 	v->stalled = at < bytes.len;
 	return at;
+}
+
+static size_t on_discarded(struct request *r, struct span bytes)
+{
+	struct visit *v = r->ctx;
+	if (bytes.len == 0)
+		v->send(v, NULL);
+	return bytes.len;
+}
+
+void payload_discard(struct visit *v)
+{
+	visit_drop_body(v);
+	v->r->piece = on_discarded;
+	if (v->r->read)
+		v->send(v, NULL);
+	else
+		request_read_on(v->r);
 }
 
 /* A message names a blob by digest and size. The size comes with its first byte. */
@@ -125,7 +147,7 @@ void blob_post(struct request *r)
 		return;
 	v->send = tell_digest;
 	r->piece = on_piece;
-	upload(v);
+	payload_upload(v);
 }
 
 /* ---- down ---- */
@@ -136,11 +158,22 @@ void as_attachment(struct request *r)
 	request_add_header(r, "Cache-Control", "no-store");
 }
 
+static uint32_t window_of(const struct visit *v) { return v->window.bytes > 0 ? WINDOW_BYTES : NARROW_BYTES; }
+
+/* Returns how much the window has grown. */
+static uint32_t widen(struct visit *v)
+{
+	const uint32_t before = window_of(v);
+	if (v->window.bytes == 0 && outgoing_is_half_free(v->r->source))
+		outgoing_set(&v->window, v->r->source, 2 * (uint64_t)WINDOW_BYTES); /* it passes through two buffers */
+	return window_of(v) - before;
+}
+
 static void on_drained(struct request *r)
 {
 	struct visit *v = r->ctx;
 	if (v->moved > 0)
-		(void)hlk_blob_more(v->hlk, v->transfer, (uint32_t)v->moved);
+		(void)hlk_blob_more(v->hlk, v->transfer, (uint32_t)v->moved + widen(v));
 	v->moved = 0;
 }
 
@@ -168,9 +201,10 @@ static void pass_on(struct request *r, uint64_t total, size_t held_back)
 
 static void on_progress(struct hlk *c, uint32_t transfer, uint64_t done, uint64_t total, void *ctx)
 {
+	struct visit *v = ctx;
 	(void)c, (void)transfer;
-	if (done > 0 && total > WINDOW_BYTES)
-		pass_on(((struct visit *)ctx)->r, total, 1);
+	if (done > 0 && total > window_of(v))
+		pass_on(v->r, total, 1);
 }
 
 static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
@@ -188,8 +222,9 @@ static void on_fetched(struct hlk *c, const struct hlk_blob_done *done, void *ct
 
 static void download(struct visit *v, const uint8_t digest[HLK_DIGEST_BYTES])
 {
+	(void)widen(v);
 	const struct hlk_blob_sink sink = { .write = on_write, .write_ctx = v, .progress = on_progress, .progress_ctx = v,
-					    .window = WINDOW_BYTES, .manual_credit = true };
+					    .window = window_of(v), .manual_credit = true };
 	v->expects = false;
 	visit_drop_body(v);
 	if (visit_alone(v))

@@ -12,6 +12,9 @@ struct reporting {
 	struct client *renewer; /* held while the gateway renews the lease in its place */
 	struct lease_report renewal;
 	struct timer renew;
+	bool is_checking;    /* a large result waits for the reply to a renewal */
+	bool has_discarded;  /* that was refused */
+	size_t result_bytes; /* of an inline result, which counts as a body until the broker has replied */
 };
 
 static void on_renew(struct gateway *g, struct timer *timer)
@@ -26,6 +29,20 @@ static void on_renewed(struct lease_report *renewal, const struct msg_reply *m)
 	struct reporting *x = CONTAINER_OF(renewal, struct reporting, renewal);
 	if (m->code == HLK_OK)
 		timer_set(renewal->g, &x->renew, MAX_OF((int64_t)(m->count / 3), (int64_t)LEASE_MIN_MS / 3));
+	if (!x->is_checking || !visit_open(&x->v))
+		return;
+
+	x->is_checking = false;
+	x->has_discarded = m->code == HLK_STALE_LEASE || m->code == HLK_PERMISSION;
+	(x->has_discarded ? payload_discard : payload_upload)(&x->v);
+}
+
+/* A blob takes space in the store, and perhaps in the principal's limit, whether or not the broker then accepts it as a result. */
+static void check_lease(struct visit *v)
+{
+	struct reporting *x = (struct reporting *)v;
+	x->is_checking = true;
+	timer_set(v->r->g, &x->renew, 0);
 }
 
 static void renewals_begin(struct reporting *x)
@@ -55,7 +72,9 @@ static void on_reply(struct lease_report *report, const struct msg_reply *m)
 	const bool lease_goes_on = x->report.item.verb == REPORT_EXTEND || x->report.item.verb == REPORT_PROGRESS;
 	r->doubt = NULL;
 
-	if (m->code != HLK_OK) {
+	if (x->has_discarded && m->code == HLK_NOT_FOUND) {
+		visit_refuse(&x->v, HLK_UNAVAILABLE, "the result was not stored, because its lease seemed to have ended; send it again");
+	} else if (m->code != HLK_OK) {
 		request_because(r, m->cause);
 		visit_refuse_with(&x->v, m->code == HLK_STALE_LEASE ? 409 : 0, m->code, visit_error(&x->v, m->code, m->text));
 	} else if (lease_goes_on) {
@@ -67,8 +86,10 @@ static void on_reply(struct lease_report *report, const struct msg_reply *m)
 
 static void on_leave(struct visit *v)
 {
-	renewals_end((struct reporting *)v);
-	lease_report_end(&((struct reporting *)v)->report);
+	struct reporting *x = (struct reporting *)v;
+	renewals_end(x);
+	lease_report_end(&x->report);
+	source_give_bytes(v->r->source, x->result_bytes);
 }
 
 /* For the lease in the path. NULL: the request has its answer. */
@@ -135,13 +156,18 @@ static void send_result(struct visit *v, const struct hlk_payload *result)
 {
 	struct reporting *x = (struct reporting *)v;
 	renewals_end(x);
-	if (result->kind == HLK_INLINE) {
+	if (result && result->kind == HLK_INLINE) {
+		x->result_bytes = (size_t)result->size;
+		(void)source_take_bytes(v->r->source, x->result_bytes);
 		report(x, (struct report_item){ .verb = REPORT_COMPLETE }, span_of(result->data, (size_t)result->size));
 		return;
 	}
 
-	struct blob_ref blob = { .size = result->blob.size };
-	memcpy(blob.digest, result->blob.digest, sizeof blob.digest);
+	/* A discarded result may repeat one that was accepted, and only its report shows that. It names a blob that cannot exist, so that it
+	 * ends no task if a new leader has restored the lease meanwhile. */
+	struct blob_ref blob = { .size = result ? result->blob.size : 1 };
+	if (result)
+		memcpy(blob.digest, result->blob.digest, sizeof blob.digest);
 	report(x, (struct report_item){ .verb = REPORT_COMPLETE, .flags = REPORT_FLAG_BLOB }, span_of(&blob, sizeof blob));
 }
 
@@ -152,6 +178,7 @@ static void complete(struct request *r)
 		return;
 
 	x->v.inline_max = (uint32_t)MIN_OF(hlk_blob_above(x->v.hlk), (uint64_t)LIMIT_PAYLOAD_BYTES);
+	x->v.before_upload = check_lease;
 	renewals_begin(x);
 	payload_receive(&x->v, send_result);
 }

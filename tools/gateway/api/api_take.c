@@ -6,6 +6,8 @@
  * 2. Each waiting poll is one credit.
  * 3. If a poll ends before the kernel has all of its answer, its task is released, which uses no attempt.
  * 4. Callbacks of the library only wake a taker. It ends in the loop. */
+#include "intake.h"
+#include "large_payload.h"
 #include "lease.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/task/task_options.h"
@@ -38,6 +40,7 @@ struct taker {
 	uint32_t entry;        /* one of its registrations, which share their credit */
 	int64_t registered_ms; /* when the broker accepted them; 0: it has not yet */
 	int64_t polled_ms;     /* when a poll last left */
+	struct intake intake;
 	struct timer look, linger;
 	struct chain_node node;
 };
@@ -49,6 +52,7 @@ struct poll {
 	struct timer timer;
 	struct client *client; /* held while it has a task */
 	json_t *task;
+	struct large_payload payload;
 	struct lease_report report;
 };
 
@@ -87,7 +91,7 @@ static void answer_nothing(struct poll *p)
 
 /* ---- a task for a poll ---- */
 
-static json_t *task_json(struct hlk *c, const struct hlk_task *task)
+static json_t *task_json(struct poll *p, struct hlk *c, const struct hlk_task *task)
 {
 	const struct hlk_task_info *info = hlk_task_info(task);
 	json_t *object = job_about(task);
@@ -101,13 +105,17 @@ static json_t *task_json(struct hlk *c, const struct hlk_task *task)
 	cli_set(object, "headers", json_object());
 	task_options_set(object, &(struct hlk_submit_options){ .headers = info->headers, .header_count = info->header_count });
 
-	input_describe(c, object, "payload", info->kind, info->payload, info->size);
+	if (info->kind == HLK_INLINE && info->size > LARGE_TASK_BYTES)
+		large_payload_set(&p->payload, p->r, object, span_of(info->payload, info->size));
+	else
+		input_describe(c, object, "payload", info->kind, info->payload, info->size);
 	return object;
 }
 
 static void drop_task(struct poll *p)
 {
 	lease_report_end(&p->report);
+	large_payload_free(&p->payload);
 	json_decref(p->task);
 	p->task = NULL;
 	client_release(p->client);
@@ -132,7 +140,10 @@ static void on_detached(struct lease_report *report, const struct msg_reply *m)
 		lease_write(p->report.lease, text);
 		cli_set(p->task, "lease", json_string(text));
 		cli_set(p->task, "lease_ms", cli_integer(m->count));
-		request_answer_json(p->r, 200, json_incref(p->task));
+		if (p->payload.bytes)
+			large_payload_answer(&p->payload, p->r, p->task);
+		else
+			request_answer_json(p->r, 200, json_incref(p->task));
 		return;
 	}
 
@@ -163,7 +174,8 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 
 	p->client = client;
 	client_hold(client);
-	p->task = task_json(c, task);
+	p->task = task_json(p, c, task);
+	intake_spend(&((struct taker *)client->ctx)->intake, p->payload.size);
 	p->report.lease = lease_new(deputy_lease(task));
 
 	/* If the connection ends before the broker has the report, the session's next list lacks the task, and the broker takes it back. */
@@ -184,6 +196,7 @@ static void taker_end(struct gateway *g, struct taker *t)
 	timer_stop(g, &t->look);
 	timer_stop(g, &t->linger);
 
+	intake_close(&t->intake);
 	t->client->ctx = NULL;
 	t->client->changed = NULL;
 	client_release(t->client);
@@ -246,7 +259,7 @@ static void on_look(struct gateway *g, struct timer *timer)
 			t->registered_ms = g->now_ms;
 		if (served == HLK_AGAIN && hlk_connected(c))
 			client_await_input(t->client);
-		(void)hlk_serve_credit(c, t->entry, MIN_OF(t->poll_count, (uint32_t)CREDIT_MAX));
+		(void)hlk_serve_credit(c, t->entry, intake_credit(&t->intake, MIN_OF(t->poll_count, (uint32_t)CREDIT_MAX)));
 	}
 }
 
@@ -362,6 +375,7 @@ static struct taker *taker_new(struct request *r, const struct offer *offer)
 	client->far = r->far;
 	client->ctx = t;
 	client->changed = on_changed;
+	intake_open(&t->intake, client);
 	chain_append(&g->takers->all, &t->node);
 	timer_set(g, &t->linger, LINGER_MS);
 
@@ -426,7 +440,7 @@ static void on_run_out(struct gateway *g, struct timer *timer)
 	const bool has_been_asked = t->registered_ms != 0 && g->now_ms >= t->registered_ms + WAIT_MIN_MS && hlk_connected(t->client->hlk);
 	const bool has_time = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) < g->cli->timeout_ms;
 
-	if (has_been_asked)
+	if (has_been_asked || intake_is_paused(&t->intake))
 		answer_nothing(p);
 	else if (has_time)
 		timer_set(g, timer, WAIT_MIN_MS);

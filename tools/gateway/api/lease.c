@@ -140,3 +140,13 @@ void lease_report_end(struct lease_report *report)
 	question_end(&report->question);
 	buf_free(&report->bytes);
 }
+
+bool lease_report_is_awaited(const struct gateway *g, const struct hlk *hlk)
+{
+	for (struct chain_node *n = g->questions.first; n; n = n->next) {
+		const struct question *q = CONTAINER_OF(n, struct question, node);
+		if (q->hlk == hlk && q->replied == on_replied)
+			return true;
+	}
+	return false;
+}

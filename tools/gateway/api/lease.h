@@ -37,6 +37,7 @@ struct lease_report {
 /* Copies the item's data, and sends the report again after each reconnect, and while the broker is too busy for it. */
 void lease_report_send(struct lease_report *report, struct gateway *g, struct hlk *hlk, struct span data);
 void lease_report_end(struct lease_report *report); /* also before its reply, and if it was never sent */
+bool lease_report_is_awaited(const struct gateway *g, const struct hlk *hlk); /* does any report of this client lack its reply? */
 /* A Release that is logged, and puts the task back in its old place. */
 static inline struct report_item release_at_once(void)
 {
