@@ -9,6 +9,8 @@
 #include <errno.h>
 #include <stdarg.h>
 
+#include "tools/cmd/output/base64.h"
+#include "tools/cmd/output/json_text.h"
 #include "tools/cmd/output/outlet.h"
 #include "tools/cmd/output/shorten.h"
 #include "served.h"
@@ -142,29 +144,16 @@ void output_line(struct output *out, json_t *object)
 
 json_t *output_base64(const uint8_t *data, size_t size)
 {
-	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 	struct buf text = { 0 };
-	buf_reserve(&text, size_add(size_mul(size, 2), 4));
-	for (size_t i = 0; i < size; i += 3) {
-		uint32_t three = (uint32_t)data[i] << 16;
-		three |= i + 1 < size ? (uint32_t)data[i + 1] << 8 : 0;
-		three |= i + 2 < size ? data[i + 2] : 0;
-		char four[4] = { digits[three >> 18], digits[three >> 12 & 63], digits[three >> 6 & 63],
-				 digits[three & 63] };
-		if (i + 2 >= size)
-			four[3] = '=';
-		if (i + 1 >= size)
-			four[2] = '=';
-		buf_append(&text, four, 4);
-	}
-	json_t *value = json_stringn((const char *)text.data, text.len);
+	base64_encode(span_of(data, size), &text);
+	json_t *value = json_stringn_nocheck(size > 0 ? (const char *)text.data : "", text.len);
 	buf_free(&text);
 	return value;
 }
 
 void output_set_bytes(json_t *object, const char *key, const void *data, size_t size)
 {
-	json_t *value = json_stringn(size > 0 ? data : "", size);
+	json_t *value = json_text_is_utf8(span_of(data, size)) ? json_stringn_nocheck(size > 0 ? data : "", size) : NULL;
 	if (!value) {
 		char flag[300]; /* the key may be the name of a header */
 		value = output_base64(data, size);
