@@ -518,25 +518,14 @@ static bool peek_priority(struct tasks *t, struct peek_filter *filter, struct qu
 	return false;
 }
 
-bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, const struct peek_terms *terms,
+bool lanes_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
 		struct ready_run *out)
 {
-	struct withheld_filter room __attribute__((uninitialized));
-	struct queue *q = queue_at(t, queue);
-	ENSURE(t->begun);
-	t->peeked.count = 0;
-	if (!q || q->paused || q->freeze)
-		return false;
-	if (q->awaited > 0) {
-		terms = withhold_terms(t, q, terms, &room);
-		if (!terms)
-			return false;
-	}
-
-	struct peek_filter *filter = terms ? terms->filter : NULL;
+	struct queue *q = t->queues[queue - 1];
+	struct peek_filter *filter = terms.filter;
 	if (q->flow)
-		return out->flow = flow_peek(t, q, slots, words, most, terms ? *terms : (struct peek_terms){ NULL, 0 }, out);
-	for (uint32_t mask = q->lane_mask; mask != 0 && !(filter && filter->unfinished);) {
+		return out->flow = flow_peek(t, q, slots, words, most, terms, out);
+	for (uint32_t mask = q->lane_mask & ~0u << terms.lowest_priority; mask != 0 && !(filter && filter->unfinished);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(t, filter, q, priority, slots, words, most, out)) {
 			t->peeked.queue = queue;
@@ -551,6 +540,19 @@ bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t
 	}
 	ENSURE(slots || filter || q->ready == 0 || t->timers.count > 0 || t->hots.count > 0);
 	return false;
+}
+
+bool tasks_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, const struct peek_terms *terms,
+		struct ready_run *out)
+{
+	const struct queue *q = queue_at(t, queue);
+	ENSURE(t->begun);
+	t->peeked.count = 0;
+	if (!q || q->paused || q->freeze)
+		return false;
+
+	const struct peek_terms asked = terms ? *terms : (struct peek_terms){ 0 };
+	return q->awaited > 0 ? withhold_peek(t, queue, slots, words, most, asked, out) : lanes_peek(t, queue, slots, words, most, asked, out);
 }
 
 uint32_t tasks_peeked_priority(const struct tasks *t) { return t->peeked.priority; }

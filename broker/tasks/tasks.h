@@ -385,6 +385,7 @@ struct peek_filter {
 struct peek_terms {
 	struct peek_filter *filter; /* may be NULL */
 	uint64_t preferred;         /* a leased task, or 0. Those with its flow key and lane come first, if their limits allow */
+	uint32_t lowest_priority;   /* the lanes of lower priorities are left alone */
 };
 void tasks_rejoin_passed(struct tasks *t, uint32_t queue);          /* the bins have changed their meaning */
 uint32_t tasks_slot_count(const struct tasks *t, uint32_t queue);

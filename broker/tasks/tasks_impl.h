@@ -257,7 +257,7 @@ struct queue {
 	struct hot_list dead_letters;   /* oldest first */
 	uint32_t awaited;               /* its workers that are not back since the takeover: claims/withhold.c */
 	uint64_t awaited_leases;        /* how many tasks those can hold */
-	uint64_t unclaimed;             /* the tasks that were ready at the takeover, and that no worker has claimed */
+	uint32_t unclaimed[LIMIT_PRIORITY + 1]; /* of each priority: the tasks that were in its lanes at the takeover, less the claimed ones */
 	struct fifo overdue;            /* withheld tasks whose timers have come due */
 };
 
@@ -824,6 +824,9 @@ static inline void item_begin(struct rec_settle_item *item, const struct hot *h,
  * particular. False: the log has no room. */
 bool settle_propose_texts(struct log *log, enum applied_origin origin, const struct rec_settle_item *items, uint32_t count,
 			  struct span texts, const char *worker);
+/* tasks_peek for a queue that may deliver, whatever is withheld in it */
+bool lanes_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
+		struct ready_run *out);
 void task_withhold(struct tasks *t, struct hot *h); /* it waits, and a record that settles it is under way */
 /* tasks_propose_cancel, with who waits for the answer. */
 enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct span reason, uint64_t now_ms, enum applied_origin origin,

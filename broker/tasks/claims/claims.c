@@ -146,8 +146,7 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, struct claim
 	struct queue *q = queue_at(t, class_queue(h->class));
 	t->peeked.count = 0;
 
-	if (h->state == TASK_READY && q->unclaimed > 0)
-		q->unclaimed--;
+	withhold_note_claim(t, h);
 	if (is_leased(h)) {
 		task_signal(t, h, SIGNAL_LEASE_LOST, ERR_STALE_LEASE);
 		lease_give_back(t, h, now_ms);

@@ -5,7 +5,7 @@
  *
  * Invariants
  *  1. A session that has such a lease is on the roster for its queue, unless a node of the cluster is too old for the roster.
- *  2. While a worker of a queue is awaited, no task from before the takeover is delivered, expired, replaced, moved or purged.
+ *  2. While a worker of a queue is awaited, no task that was ready at the takeover is delivered, expired, replaced, moved or purged.
  *  3. A claim never revives a lease that the broker has taken away. Such a lease ends with a record (lease_take_back), or its session
  *     leaves the roster before the task is delivered again. */
 #pragma once

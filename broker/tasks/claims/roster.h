@@ -56,13 +56,7 @@ void withhold_member_done(struct tasks *t, struct member *m); /* it is back, or 
 uint64_t withhold_tick(struct tasks *t, uint64_t now_ms); /* returns when it is due again, or NEVER */
 /* For a task whose timer is due. Returns true if the timer is off until its queue's workers are back. */
 bool withhold_timer(struct tasks *t, struct hot *h);
-
-struct withheld_filter {
-	struct peek_terms terms;
-	struct peek_filter filter;
-	const struct peek_filter *inner;
-	uint64_t first_new_task;
-};
-/* For a queue with awaited workers: the terms of a peek that finds only new tasks. NULL if none may be delivered. */
-const struct peek_terms *withhold_terms(struct tasks *t, const struct queue *q, const struct peek_terms *terms,
-					struct withheld_filter *room);
+void withhold_note_claim(struct tasks *t, const struct hot *h); /* before the task leaves its lane */
+/* tasks_peek for a queue with awaited workers. It finds only tasks that those cannot have, and that need not wait with the withheld ones. */
+bool withhold_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
+		   struct ready_run *out);

@@ -14,6 +14,20 @@ struct takeover_count tasks_takeover_count(const struct tasks *t)
 	return t->leases.roster ? t->leases.roster->count : (struct takeover_count){ 0 };
 }
 
+static void count_unclaimed(struct queue *q)
+{
+	for (uint32_t mask = q->lane_mask; mask != 0; mask &= mask - 1) {
+		const uint32_t priority = (uint32_t)__builtin_ctz(mask);
+		uint64_t count = 0;
+		for (uint32_t slot = 0; slot < q->slot_count; slot++) {
+			const struct lane *keyless = q->slots[slot].lanes[priority];
+			const struct flow_lane *keyed = q->flow ? ids_get(&q->flow->lanes, lane_id(slot, priority)) : NULL;
+			count += (keyless ? keyless->count : 0) + (keyed ? keyed->waiting : 0);
+		}
+		q->unclaimed[priority] = (uint32_t)MIN_OF(count, (uint64_t)UINT32_MAX);
+	}
+}
+
 void withhold_begin(struct tasks *t, uint64_t now_ms)
 {
 	struct roster *r = t->leases.roster;
@@ -35,9 +49,9 @@ void withhold_begin(struct tasks *t, uint64_t now_ms)
 			if (!q || q->ready + q->scheduled + q->leased == 0)
 				continue;
 
-			q->awaited++;
+			if (q->awaited++ == 0)
+				count_unclaimed(q);
 			q->awaited_leases += m->most_leases;
-			q->unclaimed = q->ready;
 		}
 	}
 }
@@ -135,34 +149,46 @@ bool withhold_timer(struct tasks *t, struct hot *h)
 	return true;
 }
 
-static bool takes_new_tasks(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
+void withhold_note_claim(struct tasks *t, const struct hot *h)
 {
-	const struct withheld_filter *f = ctx;
-	if (task < f->first_new_task) {
-		*bin = BIN_WITHHELD;
+	uint32_t *unclaimed = &t->queues[class_queue(h->class) - 1]->unclaimed[class_priority(h->class)];
+	if (h->state == TASK_READY && *unclaimed > 0)
+		--*unclaimed;
+}
+
+/* ---- the tasks that pass the withheld ones ---- */
+
+/* Is there a limit on the flow key, or with an empty key on the queue? How much of it the missing workers use is not known. */
+static bool is_limited(const struct queue *q, struct span key)
+{
+	if (!q->flow)
 		return false;
-	}
-	return !f->inner || f->inner->takes(f->inner->ctx, slot, task, bin);
+
+	const struct key_limits limits = limits_of(q, key);
+	return limits.concurrency > 0 || limits.rate.rate > 0;
 }
 
-static bool has_limits(const struct queue *q)
+/* If more tasks wait at a priority and above it than the missing workers can hold, some were never delivered, and those come before any
+ * other task of that priority. Returns more than LIMIT_PRIORITY if no task may pass. */
+static uint32_t lowest_passing_priority(const struct queue *q)
 {
-	const struct queue_settings *s = &q->settings;
-	bool found = s->concurrency > 0 || s->key_concurrency > 0 || s->rate > 0 || s->key_rate > 0;
-	for (uint32_t i = 0; q->flow && !found && i < q->flow->exception_count; i++) {
-		const struct rec_flow_exception *e = &q->flow->exceptions[i]->stored;
-		found = e->concurrency > 0 || e->rate > 0;
+	if (is_limited(q, span_of(NULL, 0)))
+		return LIMIT_PRIORITY + 1;
+
+	const uint64_t may_be_held = MIN_OF(q->awaited_leases, (uint64_t)PASSED_MAX);
+	uint64_t ahead = 0;
+	for (uint32_t priority = LIMIT_PRIORITY + 1; priority > 0; priority--) {
+		ahead += q->unclaimed[priority - 1];
+		if (ahead > may_be_held)
+			return priority;
 	}
-	return found;
+	return 0;
 }
 
-static bool lets_new_tasks_pass(const struct queue *q)
+static bool has_limited_key(struct tasks *t, const struct queue *q, uint64_t task)
 {
-	/* If more tasks wait than the missing workers can hold, some were never delivered, and those come before any new one. */
-	const bool has_backlog = q->unclaimed > q->awaited_leases || q->ready > PASSED_MAX;
-
-	/* How much of a limit the missing workers use is not known. */
-	return !has_backlog && !has_limits(q);
+	const struct span key = q->flow ? task_flow(t, task).key : span_of(NULL, 0);
+	return key.len > 0 && is_limited(q, key);
 }
 
 bool tasks_waits_for_claims(struct tasks *t, uint64_t task)
@@ -173,21 +199,48 @@ bool tasks_waits_for_claims(struct tasks *t, uint64_t task)
 		return false;
 
 	const struct queue *q = t->queues[class_queue(class) - 1];
-	return tasks_is_withheld(t, task) || (q->awaited > 0 && !lets_new_tasks_pass(q));
+	if (q->awaited == 0)
+		return false;
+	return tasks_is_withheld(t, task) || class_priority(class) < lowest_passing_priority(q) || has_limited_key(t, q, task);
 }
 
-const struct peek_terms *withhold_terms(struct tasks *t, const struct queue *q, const struct peek_terms *terms,
-					struct withheld_filter *room)
-{
-	if (!lets_new_tasks_pass(q))
-		return NULL;
+struct passing {
+	struct tasks *tasks;
+	const struct queue *queue;
+	const struct peek_filter *inner; /* may be NULL */
+};
 
-	/* PASSED_MAX bounds the work, so the inner filter's budget is not needed. */
-	*room = (struct withheld_filter){
-		.terms = { &room->filter, terms ? terms->preferred : 0 },
-		.filter = { .ctx = room, .takes = takes_new_tasks, .passes_left = UINT32_MAX },
-		.inner = terms ? terms->filter : NULL,
-		.first_new_task = t->leases.roster->first_new_task,
-	};
-	return &room->terms;
+static bool may_pass(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
+{
+	const struct passing *p = ctx;
+	if (tasks_is_withheld(p->tasks, task) || has_limited_key(p->tasks, p->queue, task)) {
+		*bin = BIN_WITHHELD;
+		return false;
+	}
+	return !p->inner || p->inner->takes(p->inner->ctx, slot, task, bin);
+}
+
+bool withhold_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
+		   struct ready_run *out)
+{
+	const struct queue *q = queue_at(t, queue);
+	struct peek_filter *inner = terms.filter;
+	struct passing passing = { t, q, inner };
+	struct peek_filter filter = { .ctx = &passing, .takes = may_pass, .passes_left = inner ? inner->passes_left : UINT32_MAX };
+
+	terms.filter = &filter;
+	terms.lowest_priority = MAX_OF(terms.lowest_priority, lowest_passing_priority(q));
+	if (terms.lowest_priority > LIMIT_PRIORITY)
+		return false;
+
+	const bool found = lanes_peek(t, queue, slots, words, most, terms, out);
+	if (inner) {
+		inner->passes_left = filter.passes_left;
+		inner->unfinished = filter.unfinished;
+	}
+
+	/* The delay of an old task has ended since the takeover. The filter has not seen its neighbours, which may be withheld. */
+	if (found && out->first_task < t->leases.roster->first_new_task)
+		out->count = t->peeked.count = 1;
+	return found;
 }

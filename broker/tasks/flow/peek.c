@@ -392,7 +392,7 @@ static bool peek_any_borrower(const struct peek *p, uint32_t room)
 
 static bool peek_others(const struct peek *p)
 {
-	for (uint32_t mask = p->fq->queue->lane_mask; mask != 0 && !gave_up(p->terms);) {
+	for (uint32_t mask = p->fq->queue->lane_mask & ~0u << p->terms.lowest_priority; mask != 0 && !gave_up(p->terms);) {
 		uint32_t priority = 31 - (uint32_t)__builtin_clz(mask);
 		if (peek_priority(p, priority))
 			return true;

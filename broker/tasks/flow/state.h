@@ -119,7 +119,7 @@ struct flow_lane {
 	uint64_t active_weight;      /* of its key lanes that are open or have running tasks */
 	uint32_t open_lanes;         /* its part of flow_queue.open_lanes */
 	uint32_t held;               /* its key lanes whose tasks wait for a rate limit or a pause that ends soon */
-	uint64_t startable, alone;   /* the sums over its key lanes */
+	uint64_t waiting, startable, alone; /* the sums over its key lanes */
 	uint32_t slot;
 	uint8_t priority;
 };

@@ -127,6 +127,7 @@ void key_lane_changed(struct tasks *t, struct key_lane *kl, int64_t change, uint
 	kl->rank = lane_rank(t, &kl->lane, kl->front);
 	kl->lane.count = kl->front == NEVER ? 0 : (uint64_t)MAX_OF((int64_t)before + change, 1);
 	kl->key->queue->keyed_waiting += kl->lane.count - before;
+	kl->of->waiting += kl->lane.count - before;
 	if (kl->front != NEVER)
 		kl->cost = task_flow(t, kl->lane.returned.first ? kl->lane.returned.first->task : kl->front).cost;
 }
