@@ -257,7 +257,10 @@ struct rec_roster { /* its items follow */
 enum roster_op { ROSTER_JOIN, ROSTER_LEAVE, ROSTER_CLEAR, ROSTER_GROW };
 struct rec_roster_item {
 	uint64_t key; /* as in rec_lease_note */
-	uint16_t queue;
+	union {
+		uint16_t queue;   /* ROSTER_JOIN */
+		uint16_t absence; /* ROSTER_GROW without most_leases, which changes nothing in version 0.6.0. In units of 100 ms */
+	};
 	uint8_t op, pad[3];
 	uint16_t most_leases; /* ROSTER_GROW */
 };

@@ -16,6 +16,7 @@
 #include <stdarg.h>
 
 #include "broker/ownership/cells.h"
+#include "broker/tasks/claims/claims.h"
 #include "broker/tasks/flow/flow.h"
 #include "wire/msg/detached.h"
 #include "wire/msg/frame_crc32.h"
@@ -203,13 +204,18 @@ void session_detach(struct conn *c)
 	timer_set(s, &er->grace, er->grace_at_ms);
 }
 
-uint64_t session_lease_key(const struct session *session)
+static uint64_t lease_key(const uint8_t session_id[16], const struct who *who, struct span vnet)
 {
 	struct hash_key id;
 	char whose[512];
-	memcpy(&id, session->id, sizeof session->id);
-	int size = snprintf(whose, sizeof whose, "%d %s %s", session->who.kind, session->vnet, session->who.name);
+	memcpy(&id, session_id, sizeof id);
+	int size = snprintf(whose, sizeof whose, "%d %.*s %s", who->kind, (int)vnet.len, (const char *)vnet.data, who->name);
 	return bytes_hash_keyed(span_of(whose, MIN_OF((size_t)size, sizeof whose - 1)), &id, SESSION_LEASES);
+}
+
+uint64_t session_lease_key(const struct session *session)
+{
+	return lease_key(session->id, &session->who, span_str(session->vnet));
 }
 
 struct holder *session_holder(struct shard *s, struct session *session)
@@ -417,6 +423,14 @@ static enum refusal limit_in_the_way(const struct conn *c, const struct msg_hell
 	return lacks_session ? REFUSED_sessions_max : REFUSED_conns_max;
 }
 
+/* A worker that leaders have counted as absent waits until the log has its return. */
+static bool waits_for_roster(struct conn *c, uint64_t key)
+{
+	const bool waits = !tasks_may_welcome(c->s->tasks, key);
+	traffic_of(c)->returning_key = waits ? key : 0;
+	return waits;
+}
+
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])
 {
 	struct shard *s = c->s;
@@ -432,6 +446,9 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		conn_error(c, ERR_PERMISSION, "this broker requires credentials", FRAME_HELLO, correlation, true);
 		return ERR_OK;
 	}
+	if (c->traffic->returning_key != 0 && waits_for_roster(c, c->traffic->returning_key)) /* without a login in each turn */
+		return ERR_AGAIN;
+
 	struct login login;
 	struct session *session = session_find(s, m->session);
 	enum err e = login_hello(c, m, session, &login, cause, text);
@@ -463,6 +480,9 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		(void)snprintf(text, 128, "too many connections: %s or this principal's share of it is reached", refusal_name(full));
 		return ERR_RESOURCE_EXHAUSTED;
 	}
+	if (!resumed && tasks_takeover_count(s->tasks).awaited > 0 && waits_for_roster(c, lease_key(m->session, &who, vnet)))
+		return ERR_AGAIN;
+
 	struct session *rival = m->identity.len ? ids_get(&s->sessions.identities, identity_key(s, &who, vnet, m->identity)) : NULL;
 	rival = rival == session ? NULL : rival;
 	bool rival_lives = rival && rival->conn && s->clock.now_ms - rival->conn->in_ms <= s->config.heartbeat_ms;

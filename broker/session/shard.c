@@ -340,6 +340,7 @@ static void open_tasks(struct shard *s)
 	config.hooks = (struct tasks_hooks){ .ctx = s, .signal = on_signal, .may_write = may_write, .lag_ms = lag_ms };
 	FEATURES_CALL(s, hooks, &config.hooks);
 	config.limbo_ms = s->config.grace_ms;
+	config.frozen_leader_ms = s->config.cluster ? 3 * (uint64_t)s->config.heartbeat_ms : 0;
 	state_open(&s->state, &config);
 	access_use_providers(s->state.access, s->config.providers);
 	s->tasks = s->state.tasks;
@@ -550,7 +551,7 @@ enum err shard_lead(struct shard *s, char text[256])
 	shard_time(s);
 	if (!s->config.cluster)
 		s->clock.wall_ms = dates_resume(schedules_dates(s->state.schedules), stats.time_ms, s->clock.date_ms);
-	tasks_set_epoch(s->tasks, s->epoch);
+	tasks_set_epoch(s->tasks, s->epoch, (uint32_t)stats.previous_term);
 	tasks_begin(s->tasks, s->clock.wall_ms);
 	if (!tasks_propose_rules(s->tasks, s->log))
 		shard_note(s, SHARD_ERROR, "tasks", "settings", "the log has no space for the settings; the stored ones apply until it has");

@@ -265,10 +265,11 @@ void beginning_free(struct tasks *t)
 	map64_free(&t->begin.marks, &t->memory);
 }
 
-void tasks_set_epoch(struct tasks *t, uint32_t epoch)
+void tasks_set_epoch(struct tasks *t, uint32_t epoch, uint32_t previous_epoch)
 {
 	ENSURE(!t->begin.done);
 	t->config.epoch = epoch;
+	t->config.previous_epoch = previous_epoch;
 }
 
 void tasks_begin(struct tasks *t, uint64_t now_ms)

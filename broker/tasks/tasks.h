@@ -60,6 +60,8 @@ struct tasks_config {
 	uint64_t cancel_grace_ms;  /* a silent worker is overruled after this */
 	uint64_t limbo_ms;         /* after a restart: how long the holders of noted leases are waited for */
 	uint64_t claim_wait_ms;    /* and those of all other leases, if that is shorter: claims/claims.h. 0 = there is no roster */
+	uint64_t frozen_leader_ms; /* a client needs so long to leave a frozen leader. 0 = each start waits for the whole claim_wait_ms */
+	uint32_t previous_epoch;   /* of the leader before this one; 0 = not known */
 	uint64_t memory_budget;    /* lowers the fixed limits on groups, yields and last values to fit so many bytes; 0 = it does not */
 	bool auto_create;          /* a submit to an unknown queue makes it */
 	struct queue_settings defaults;
@@ -100,7 +102,7 @@ void tasks_reindex(struct tasks *t, uint32_t segment, const struct log_record *r
 bool tasks_segment_live(const struct tasks *t, uint32_t segment);
 struct log_stretch tasks_stretch(const struct tasks *t, uint64_t addr, uint64_t limit); /* see log_config.stretch */
 /* The epoch is the term of the log, which is known only when the log is open. Call it before tasks_begin. */
-void tasks_set_epoch(struct tasks *t, uint32_t epoch);
+void tasks_set_epoch(struct tasks *t, uint32_t epoch, uint32_t previous_epoch);
 /* What queues made from now on get, and whether a submission makes them; the rest of the configuration stays. */
 void tasks_set_defaults(struct tasks *t, const struct tasks_config *config);
 /* Right behind tasks_begin, before anything else is proposed: gives a store its secret, from these random bytes, where it has none and no

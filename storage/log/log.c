@@ -433,6 +433,8 @@ void log_apply_batch(struct log *log, const struct batch_head *head, struct span
 	else if (head->type == BATCH_COMMAND)
 		while (batch_next_record(head, body, &pos, &record))
 			log->config.apply(log->config.ctx, &entry, &record, live);
+	if (head->term != log->applied_term)
+		log->stats.previous_term = log->applied_term;
 	log->applied_index = head->index;
 	log->applied_term = head->term;
 	log->applied_hash = head->hash;

@@ -225,6 +225,7 @@ struct log_stats {
 	uint64_t bytes_checked; /* of records that were fetched from the disk */
 	uint64_t recovered_entries, recovered_ms;
 	uint64_t time_ms; /* of the newest entry: no later one is below it */
+	uint64_t previous_term; /* of the last applied entry before those of the latest applied term; 0: not known */
 };
 /* Bytes that would come back if this sealed segment went; 0: it is in use, or gone. */
 uint64_t log_sealed_bytes(struct log *log, uint32_t segment);

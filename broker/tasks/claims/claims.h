@@ -45,6 +45,8 @@ struct takeover_count {
 struct takeover_count tasks_takeover_count(const struct tasks *t);
 
 bool tasks_is_awaited(const struct tasks *t, uint64_t key);
+/* The session has sent HELLO. Returns false until the log no longer counts it as absent (absence.c). Ask again in the next turn. */
+bool tasks_may_welcome(struct tasks *t, uint64_t key);
 /* The session has listed its leases, and is no longer awaited. Returns whether it is on the roster. */
 bool tasks_worker_is_back(struct tasks *t, uint64_t key);
 

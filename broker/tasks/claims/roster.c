@@ -241,7 +241,12 @@ void apply_roster(struct tasks *t, const struct log_record *record)
 		case ROSTER_JOIN: member_add(t, item.key, head.epoch, item.queue); break;
 		case ROSTER_LEAVE: member_remove(t, item.key); break;
 		case ROSTER_CLEAR: members_free(t); break;
-		case ROSTER_GROW: member_grow(t, item.key, item.most_leases); break;
+		case ROSTER_GROW:
+			if (item.most_leases > 0)
+				member_grow(t, item.key, item.most_leases);
+			else
+				absence_apply(t, &item, head.epoch);
+			break;
 		}
 	}
 	map64_shrink(&r->members, &t->memory);

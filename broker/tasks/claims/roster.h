@@ -8,6 +8,14 @@
 
 enum { PASSED_MAX = 4096 }; /* new tasks pass no more withheld ones, which bounds the work of a peek */
 
+/* For how long leaders have waited for a worker. All of it is (v). */
+struct absence {
+	uint32_t logged_ms, epoch; /* the last count that was applied, and the leader that has written it */
+	uint32_t earlier_ms;       /* what this leader has taken over */
+	bool is_counted;           /* this leader has proposed a count, and no reset is applied yet */
+	bool has_connected;        /* its HELLO has reached this leader */
+};
+
 struct member {
 	uint32_t since_epoch; /* a token from before this epoch is one that the session has lost, or that the log has */
 	uint32_t queue_count;
@@ -15,6 +23,7 @@ struct member {
 	uint16_t most_leases; /* that it has held at once, rounded up to a power of two. At most PASSED_MAX */
 	uint16_t proposed;    /* (v) the same, in a record that may not be applied yet */
 	bool awaited;         /* (v) it was on the roster at the takeover, and has not listed its leases since */
+	struct absence absence;
 };
 
 struct roster {
@@ -28,7 +37,7 @@ struct roster {
 	bool lacks_room;      /* the log has refused the last of those proposals */
 	bool closed;          /* a planned stop has proposed to clear it */
 	uint64_t first_new_task, takeover_ms;
-	uint64_t wait_until_ms; /* 0 = no worker is waited for any more */
+	uint64_t look_ms;     /* when the awaited workers are looked at next */
 	struct takeover_count count;
 };
 
@@ -48,6 +57,14 @@ void roster_free(struct tasks *t);
 
 /* Does the log have this lease as a started one, or will it soon? Then it also ends in the log, so no other token can be newer. */
 bool is_logged_run(const struct hot *h);
+
+/* ---- absence.c. Times are durations. ---- */
+
+void absence_apply(struct tasks *t, const struct rec_roster_item *item, uint32_t epoch);
+void absence_begin(struct tasks *t, uint64_t key, struct member *m); /* at a takeover */
+uint64_t absence_first_look_ms(const struct tasks *t);               /* after the takeover. No look may be earlier */
+/* Logs the absence of an awaited worker. Returns the time until the next look, or 0 if the wait for it is over. */
+uint64_t absence_look(struct tasks *t, uint64_t key, struct member *m, uint64_t served_ms);
 
 /* ---- withhold.c ---- */
 

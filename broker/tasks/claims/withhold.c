@@ -35,15 +35,17 @@ void withhold_begin(struct tasks *t, uint64_t now_ms)
 		return;
 	r->first_new_task = t->next_task;
 	r->takeover_ms = now_ms;
-	r->wait_until_ms = now_ms + MIN_OF(t->config.claim_wait_ms, t->config.limbo_ms);
+	r->look_ms = now_ms + absence_first_look_ms(t);
 	r->count.awaited = r->members.count;
-	t->leases.due_ms = MIN_OF(t->leases.due_ms, r->wait_until_ms);
+	t->leases.due_ms = MIN_OF(t->leases.due_ms, r->look_ms);
 
 	for (uint32_t i = 0; i < r->members.cap; i++) {
 		if (r->members.slots[i].key == 0)
 			continue;
 		struct member *m = (struct member *)(uintptr_t)r->members.slots[i].value;
 		m->awaited = true;
+		absence_begin(t, r->members.slots[i].key, m);
+
 		for (uint32_t k = 0; k < m->queue_count; k++) {
 			struct queue *q = queue_at(t, m->queues[k]);
 			if (!q || q->ready + q->scheduled + q->leased == 0)
@@ -110,18 +112,25 @@ bool tasks_worker_is_back(struct tasks *t, uint64_t key)
 uint64_t withhold_tick(struct tasks *t, uint64_t now_ms)
 {
 	struct roster *r = t->leases.roster;
-	if (!r || r->wait_until_ms == 0 || r->count.awaited == 0)
+	if (!r || r->count.awaited == 0)
 		return NEVER;
-	if (now_ms < r->wait_until_ms)
-		return r->wait_until_ms;
+	if (now_ms < r->look_ms)
+		return r->look_ms;
 
-	r->wait_until_ms = 0;
+	r->look_ms = NEVER;
 	for (uint32_t i = 0; i < r->members.cap; i++) {
-		const struct map64_slot *slot = &r->members.slots[i];
-		if (slot->key != 0 && ((const struct member *)(uintptr_t)slot->value)->awaited)
-			tasks_unenrol(t, slot->key);
+		const uint64_t key = r->members.slots[i].key;
+		struct member *m = roster_member(t, key);
+		if (!m || !m->awaited)
+			continue;
+
+		const uint64_t next_ms = absence_look(t, key, m, now_ms - r->takeover_ms);
+		if (next_ms == 0)
+			tasks_unenrol(t, key);
+		else
+			r->look_ms = MIN_OF(r->look_ms, now_ms + next_ms);
 	}
-	return NEVER;
+	return r->look_ms;
 }
 
 bool tasks_is_withheld(struct tasks *t, uint64_t task)

@@ -188,7 +188,7 @@ static inline void history_restart(struct history *h)
 	w->t = h->live.tasks;
 	struct tasks_config config = history_config(h);
 	state_open(&h->restored, &config);
-	tasks_set_epoch(w->t, ++w->config.epoch);
+	tasks_set_epoch(w->t, ++w->config.epoch, 0);
 	h->now.len = 0;
 	parts_checkpoint(&h->live, &h->now);
 	history_restore(h);
