@@ -213,10 +213,11 @@ add_test(NAME sim_broker COMMAND sim_broker --seeds ${sim_seeds} --twice 2)
 add_test(NAME sim_cluster COMMAND sim_broker --nodes 3 --seeds 1..4 --twice 1)
 add_test(NAME sim_slow_links COMMAND sim_broker --nodes 3 --slow-links --seeds 1..4)
 add_test(NAME sim_slow_disks COMMAND sim_broker --nodes 3 --slow-disks --seeds 1..7)
+add_test(NAME sim_absences COMMAND sim_broker --nodes 3 --absences --seeds 1..6)
 add_test(NAME sim_fairness COMMAND sim_broker --fairness --seeds 1..12)
 # They take minutes with sanitizers on a busy machine.
-set_tests_properties(sim_broker sim_cluster sim_slow_links sim_slow_disks sim_fairness PROPERTIES LABELS sim TIMEOUT 900)
-foreach(name sim_broker sim_cluster sim_slow_links sim_slow_disks sim_fairness)
+set_tests_properties(sim_broker sim_cluster sim_slow_links sim_slow_disks sim_absences sim_fairness PROPERTIES LABELS sim TIMEOUT 900)
+foreach(name sim_broker sim_cluster sim_slow_links sim_slow_disks sim_absences sim_fairness)
   test_uses(${name} $<TARGET_FILE:sim_broker>)
 endforeach()
 

@@ -507,7 +507,7 @@ static bool peek(struct shard *s, struct outlet *o, uint32_t most, struct ready_
 	*unfinished = false;
 	if (restricted_applies(s, o))
 		return restricted_peek(s, o, most, preferred, run, unfinished);
-	return outlet_peek(s, o, most, preferred ? &(struct peek_terms){ NULL, preferred } : NULL, run);
+	return outlet_peek(s, o, most, preferred ? &(struct peek_terms){ .preferred = preferred } : NULL, run);
 }
 
 static void wait_for_read(struct shard *s, struct outlet *o, uint64_t addr)

@@ -56,7 +56,7 @@ bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t 
 		tasks_rejoin_passed(s->tasks, o->queue);
 		outlet_fresh(o, TASKS_ANY_SLOT);
 	}
-	bool found = outlet_peek(s, o, most, &(struct peek_terms){ &filter, preferred }, out);
+	bool found = outlet_peek(s, o, most, &(struct peek_terms){ .filter = &filter, .preferred = preferred }, out);
 	*unfinished = filter.unfinished;
 	if (filter.unfinished)
 		outlet_fresh(o, TASKS_ANY_SLOT); /* outlet_peek has concluded that there is nothing */

@@ -209,6 +209,18 @@ void link_cut(struct link *l)
 	link_lost(l);
 }
 
+void link_stay_away(struct link *l)
+{
+	l->closing = true;
+	link_cut(l);
+}
+
+void link_come_back(struct link *l)
+{
+	l->closing = false;
+	link_dial(l);
+}
+
 void link_close(struct link *l)
 {
 	l->closing = true;

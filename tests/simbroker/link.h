@@ -36,4 +36,7 @@ void link_cut(struct link *l);
 void link_leave(struct link *l);
 /* Neither side hears of the other for this long: the process is stopped and goes on later. */
 void link_freeze(struct link *l, uint64_t ns);
+/* Drops the connection, and dials no more until link_come_back. From then on it does not notice a silent broker. */
+void link_stay_away(struct link *l);
+void link_come_back(struct link *l);
 void link_close(struct link *l);

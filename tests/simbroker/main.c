@@ -2,10 +2,10 @@
  * to repeat what failed.
  *
  *	sim_broker [--seeds FIRST..LAST] [--seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] [--nodes 1|3|5] [--say] [--slow-links]
- *		   [--slow-disks] [--fairness]
+ *		   [--slow-disks] [--absences] [--fairness]
  *
  * --slow-links runs only the part of slow_links.h, for every seed. It needs 3 or 5 nodes.
- * --slow-disks does the same for slow_disks.h.
+ * --slow-disks does the same for slow_disks.h, and --absences for absences.h.
  * --fairness runs only the part of fairness.h, for every seed.
  * --stop ends at the first seed that fails.
  * --twice N runs the first N seeds two times and compares their trace hashes: the simulation must be deterministic. */
@@ -17,6 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "absences.h"
 #include "fairness.h"
 #include "rewind.h"
 #include "slow_disks.h"
@@ -50,7 +51,7 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 		mine.seed = seed;
 		(void)setrlimit(RLIMIT_CPU, &(struct rlimit){ 120, 120 }); /* a broker that spins lets no simulated time pass */
 		memset(&result, 0, sizeof result);
-		bool all = !mine.slow_links && !mine.slow_disks && !mine.fairness;
+		bool all = !mine.slow_links && !mine.slow_disks && !mine.absences && !mine.fairness;
 		if (all)
 			sim_run_seed(&mine, &result);
 		if (all && seed % REWIND_EVERY == 0 && !result.violation[0])
@@ -59,6 +60,8 @@ static struct child start(const struct sim_options *options, uint64_t seed)
 			slow_links_run(&mine, &result);
 		if (mine.nodes > 1 && (mine.slow_disks || (all && seed % SLOW_DISKS_EVERY == 0)) && !result.violation[0])
 			slow_disks_run(&mine, &result);
+		if (mine.nodes > 1 && (mine.absences || (all && seed % ABSENCES_EVERY == 0)) && !result.violation[0])
+			absences_run(&mine, &result);
 		if ((mine.fairness || (all && seed % FAIRNESS_EVERY == 0)) && !result.violation[0])
 			fairness_run(&mine, &result);
 		ENSURE(write(ends[1], &result, sizeof result) == (ssize_t)sizeof result);
@@ -123,6 +126,10 @@ static bool parse(int argc, char **argv, struct options *o)
 			o->sim.slow_disks = true;
 			continue;
 		}
+		if (strcmp(argv[i], "--absences") == 0) {
+			o->sim.absences = true;
+			continue;
+		}
 		if (strcmp(argv[i], "--fairness") == 0) {
 			o->sim.fairness = true;
 			continue;
@@ -150,7 +157,7 @@ static bool parse(int argc, char **argv, struct options *o)
 			return false;
 		i++;
 	}
-	if ((o->sim.slow_links || o->sim.slow_disks) && o->sim.nodes == 1)
+	if ((o->sim.slow_links || o->sim.slow_disks || o->sim.absences) && o->sim.nodes == 1)
 		return false;
 	if (o->sim.chaos_ms == 0)
 		o->sim.chaos_ms = o->sim.nodes > 1 ? 3000 : 1000;
@@ -189,7 +196,7 @@ int main(int argc, char **argv)
 	struct options o = { .first = 1, .last = 100, .jobs = 1, .sim = { .nodes = 1 } };
 	if (!parse(argc, argv, &o)) {
 		(void)fprintf(stderr, "usage: sim_broker [--seeds A..B | --seed N] [--trace] [--twice N] [--ms N] [--jobs N] [--stop] "
-			      "[--nodes 1|3|5] [--say] [--slow-links] [--slow-disks] [--fairness]\n");
+			      "[--nodes 1|3|5] [--say] [--slow-links] [--slow-disks] [--absences] [--fairness]\n");
 		return 1;
 	}
 	struct child children[JOBS_MAX];
@@ -204,7 +211,7 @@ int main(int argc, char **argv)
 		     "%llu connections cut\n", seeds, (unsigned long long)total.simulated_ms / 1000,
 		     (unsigned long long)total.confirmed, (unsigned long long)total.settled,
 		     (unsigned long long)total.crashes, (unsigned long long)total.stops, (unsigned long long)total.cuts);
-	if (o.sim.slow_links || o.sim.slow_disks || o.sim.fairness) {
+	if (o.sim.slow_links || o.sim.slow_disks || o.sim.absences || o.sim.fairness) {
 		(void)printf("%llu passed, %llu failed\n", seeds - failed, failed);
 		return failed ? 1 : 0;
 	}

@@ -12,6 +12,7 @@ struct sim_options {
 	int nodes;         /* 1, 3 or 5 */
 	bool slow_links;   /* only the run of slow_links.h */
 	bool slow_disks;   /* only the run of slow_disks.h */
+	bool absences;     /* only the run of absences.h */
 	bool fairness;     /* only the run of fairness.h */
 	bool trace, says;  /* every call; the lines of the brokers of a cluster */
 };

@@ -19,7 +19,8 @@ static uint64_t counts_from_ms(const struct tasks *t)
 
 static void propose(struct tasks *t, uint64_t key, uint64_t absent_ms)
 {
-	const struct rec_roster_item item = { .key = key, .op = ROSTER_GROW, .absence = (uint16_t)MIN_OF(absent_ms / UNIT_MS, (uint64_t)UINT16_MAX) };
+	const uint16_t units = (uint16_t)MIN_OF(absent_ms / UNIT_MS, (uint64_t)UINT16_MAX);
+	const struct rec_roster_item item = { .key = key, .op = ROSTER_GROW, .absence = units };
 	buf_append(&t->leases.roster->changes, &item, sizeof item);
 }
 

@@ -74,6 +74,6 @@ uint64_t withhold_tick(struct tasks *t, uint64_t now_ms); /* returns when it is 
 /* For a task whose timer is due. Returns true if the timer is off until its queue's workers are back. */
 bool withhold_timer(struct tasks *t, struct hot *h);
 void withhold_note_claim(struct tasks *t, const struct hot *h); /* before the task leaves its lane */
-/* tasks_peek for a queue with awaited workers. It finds only tasks that those cannot have, and that need not wait with the withheld ones. */
+/* tasks_peek for a queue with awaited workers. It finds only tasks that those cannot have, and that may pass the withheld ones. */
 bool withhold_peek(struct tasks *t, uint32_t queue, const uint64_t *slots, uint32_t words, uint32_t most, struct peek_terms terms,
 		   struct ready_run *out);

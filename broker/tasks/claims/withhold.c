@@ -170,9 +170,6 @@ void withhold_note_claim(struct tasks *t, const struct hot *h)
 /* Is there a limit on the flow key, or with an empty key on the queue? How much of it the missing workers use is not known. */
 static bool is_limited(const struct queue *q, struct span key)
 {
-	if (!q->flow)
-		return false;
-
 	const struct key_limits limits = limits_of(q, key);
 	return limits.concurrency > 0 || limits.rate.rate > 0;
 }

@@ -5,7 +5,7 @@
 #include "broker/tasks/claims/claims.h"
 #include "broker/tasks/edit/freeze.h"
 
-enum { WAIT_MS = 600, LIMBO_MS = 3000, SESSIONS = 4 };
+enum { WAIT_MS = 600, FROZEN_LEADER_MS = 200, LIMBO_MS = 3000, SESSIONS = 4 };
 
 struct fixture {
 	struct world *w;
@@ -20,6 +20,7 @@ static int set_up(void **state)
 	struct tasks_config config = world_config(NULL);
 	config.claim_wait_ms = WAIT_MS;
 	config.limbo_ms = LIMBO_MS;
+	config.frozen_leader_ms = FROZEN_LEADER_MS;
 	f->w = world_new_with(&config);
 	f->seq = 1;
 	*state = f;
@@ -65,6 +66,7 @@ static void crash(struct fixture *f)
 	check(f);
 	for (uint64_t key = 1; key < SESSIONS; key++)
 		lose(f, key);
+	f->w->config.previous_epoch = f->w->config.epoch;
 	world_restart(f->w);
 	f->w->signal_count = 0;
 }
@@ -713,6 +715,155 @@ static void a_claim_counts_against_the_rate_limit(void **state)
 	assert_int_equal(next(f), waiting);
 }
 
+static void a_higher_priority_passes_a_backlog(void **state)
+{
+	struct fixture *f = *state;
+	const struct task_head urgent = { .priority = 9 };
+	submit_to(f, "q", urgent); /* the missing worker may have this one */
+	for (int i = 0; i < 5000; i++)
+		submit_to(f, "q", (struct task_head){ .priority = 4, .flow_key = span_str(i % 2 ? "k" : NULL) });
+	(void)deliver(f, 1);
+	crash(f);
+
+	const uint64_t behind = submit_to(f, "q", (struct task_head){ .priority = 4 }), below = submit(f);
+	assert_int_equal(next(f), 0);
+	assert_true(tasks_waits_for_claims(f->w->t, behind) && tasks_waits_for_claims(f->w->t, below));
+
+	const uint64_t above = submit_to(f, "q", (struct task_head){ .priority = 5 }), beside = submit_to(f, "q", urgent);
+	assert_false(tasks_waits_for_claims(f->w->t, above));
+	assert_int_equal(deliver(f, 2).task, beside);
+	assert_int_equal(deliver(f, 2).task, above);
+	assert_int_equal(next(f), 0);
+}
+
+static void a_higher_priority_keeps_to_ordering_keys_and_limits(void **state)
+{
+	struct fixture *f = *state;
+	limit(f, 0, 1);
+	submit_to(f, "q", (struct task_head){ .order_key = span_str("o"), .flow_key = span_str("k") });
+	submit(f);
+	submit(f);
+	(void)deliver(f, 1);
+	crash(f);
+
+	submit_to(f, "q", (struct task_head){ .priority = 9, .order_key = span_str("o") });
+	const uint64_t limited = submit_to(f, "q", (struct task_head){ .priority = 9, .flow_key = span_str("k") });
+	assert_int_equal(next(f), 0);
+	assert_true(tasks_waits_for_claims(f->w->t, limited));
+
+	const uint64_t unlimited = submit_to(f, "q", (struct task_head){ .priority = 9 });
+	assert_int_equal(next(f), unlimited);
+	limit(f, 10, 1);
+	assert_int_equal(next(f), 0);
+}
+
+static void a_delay_that_ends_during_the_wait_needs_no_claim(void **state)
+{
+	struct fixture *f = *state;
+	f->w->config.claim_wait_ms = LIMBO_MS;
+	submit(f);
+	const uint64_t delayed = submit_to(f, "q", (struct task_head){ .delay_ms = 1500 });
+	(void)deliver(f, 1);
+	crash(f);
+
+	pass(f, 1600);
+	assert_int_equal(tasks_takeover_count(f->w->t).awaited, 1);
+	assert_int_equal(deliver(f, 2).task, delayed);
+	assert_int_equal(next(f), 0);
+}
+
+/* The worker with key 1 has a task when the first leader fails. */
+static struct task_ref lose_the_leader_of_a_worker(struct fixture *f)
+{
+	submit(f);
+	const struct task_ref ref = deliver(f, 1);
+	crash(f);
+	return ref;
+}
+
+static void lead_for(struct fixture *f, uint64_t ms)
+{
+	commit(f);
+	pass(f, ms);
+	crash(f);
+}
+
+static void expect_wait(struct fixture *f, uint64_t ms)
+{
+	pass(f, ms - 1);
+	assert_int_equal(tasks_takeover_count(f->w->t).awaited, 1);
+	pass(f, 1);
+	assert_int_equal(tasks_takeover_count(f->w->t).missed, 1);
+}
+
+static void the_wait_adds_up_over_long_leaders_only(void **state)
+{
+	struct fixture *f = *state;
+	const struct task_ref ref = lose_the_leader_of_a_worker(f);
+	lead_for(f, 250);
+	for (int i = 0; i < 5; i++)
+		lead_for(f, FROZEN_LEADER_MS);
+
+	expect_wait(f, WAIT_MS - 200); /* the count is in whole units */
+	assert_int_equal(next(f), ref.task);
+}
+
+static void every_leader_lets_a_worker_leave_the_frozen_one(void **state)
+{
+	struct fixture *f = *state;
+	(void)lose_the_leader_of_a_worker(f);
+	lead_for(f, WAIT_MS - 1);
+	expect_wait(f, FROZEN_LEADER_MS + 1);
+}
+
+static void a_worker_is_welcomed_once_the_log_has_its_return(void **state)
+{
+	struct fixture *f = *state;
+	(void)lose_the_leader_of_a_worker(f);
+	lead_for(f, WAIT_MS - 1);
+
+	assert_false(tasks_may_welcome(f->w->t, 1));
+	assert_true(tasks_may_welcome(f->w->t, 2));
+	f->w->full = true;
+	commit(f);
+	assert_false(tasks_may_welcome(f->w->t, 1));
+	f->w->full = false;
+	commit(f);
+	assert_true(tasks_may_welcome(f->w->t, 1));
+
+	lead_for(f, WAIT_MS - 1); /* it is connected, although it lists nothing */
+	expect_wait(f, WAIT_MS);
+}
+
+static void a_leader_that_writes_no_count_ends_it(void **state)
+{
+	struct fixture *f = *state;
+	(void)lose_the_leader_of_a_worker(f);
+	pass(f, WAIT_MS - 1);
+	f->w->config.frozen_leader_ms = 0; /* as version 0.6.0, which may welcome the worker without a record */
+	crash(f);
+	commit(f);
+	assert_true(tasks_may_welcome(f->w->t, 1));
+
+	f->w->config.frozen_leader_ms = FROZEN_LEADER_MS;
+	crash(f);
+	expect_wait(f, WAIT_MS);
+}
+
+static void a_count_does_not_change_the_checkpoint(void **state)
+{
+	struct fixture *f = *state;
+	struct buf before = { 0 }, after = { 0 };
+	(void)lose_the_leader_of_a_worker(f);
+	roster_checkpoint(f->w->t, &before);
+	lead_for(f, WAIT_MS - 1);
+	roster_checkpoint(f->w->t, &after);
+
+	assert_true(span_eq(buf_span(&before), buf_span(&after)));
+	buf_free(&before);
+	buf_free(&after);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -747,6 +898,14 @@ int main(void)
 		CASE(a_claim_beyond_a_limit_is_refused),
 		CASE(the_roster_rests_while_the_log_is_full),
 		CASE(a_claim_counts_against_the_rate_limit),
+		CASE(a_higher_priority_passes_a_backlog),
+		CASE(a_higher_priority_keeps_to_ordering_keys_and_limits),
+		CASE(a_delay_that_ends_during_the_wait_needs_no_claim),
+		CASE(the_wait_adds_up_over_long_leaders_only),
+		CASE(every_leader_lets_a_worker_leave_the_frozen_one),
+		CASE(a_worker_is_welcomed_once_the_log_has_its_return),
+		CASE(a_leader_that_writes_no_count_ends_it),
+		CASE(a_count_does_not_change_the_checkpoint),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
