@@ -28,6 +28,7 @@ struct hlk_node_row {
 	uint64_t certificate_expires_ms; /* of its TLS certificate chain, since 1970; 0 = no certificate, or unknown */
 	int64_t may_stop;          /* 1: you can stop this node now; 0: you cannot; -1: not reported (a broker of 0.2.0) */
 	const char *difference;    /* the part of `detail` about a blob setting that differs between the nodes; "" = none */
+	int64_t cordoned;          /* 1: it leads only if no other node can (hlk_cluster_cordon); otherwise 0 */
 };
 typedef void hlk_node_fn(const struct hlk_node_row *row, void *ctx); /* the row is valid until the callback returns */
 /* Lists the nodes. *may_lose (may be NULL) is how many more node failures the cluster tolerates. It is 0 while the certificate of a voter
@@ -40,6 +41,12 @@ HLK_API int hlk_cluster_add(struct hlk *c, const char *name, const char *address
 HLK_API int hlk_cluster_remove(struct hlk *c, const char *name);
 /* Starts a leadership transfer to this node, or to any suitable node (NULL). `text` receives the name of the target. */
 HLK_API int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size);
+/* Keeps a running node from leading, unless no other node can lead. That lasts until hlk_cluster_uncordon, also over restarts. If the node
+ * leads, a transfer starts. `text` receives the name of the node that leads afterwards. Returns HLK_WRONG_STATE if the node is down, and
+ * HLK_UNSUPPORTED if it or the leader is older than 0.7.0. */
+HLK_API int hlk_cluster_cordon(struct hlk *c, const char *name, char *text, size_t size);
+/* Lets a cordoned node lead again. It must be running. `text` is as for hlk_cluster_cordon. */
+HLK_API int hlk_cluster_uncordon(struct hlk *c, const char *name, char *text, size_t size);
 /* Writes the URLs of a cluster that this client was given or has learned, with commas, the current one first. Pass them as the url of a
  * new client, so that it finds the cluster after the first nodes were replaced. Does not block. URLs that do not fit are left out.
  * While it is connected through a given URL that the cluster does not name, such as a load balancer, only the given URLs are written.

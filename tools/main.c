@@ -73,6 +73,7 @@ const struct command *cli_commands[] = {
 	&worker_unblock_command, &stats_command, &top_command,
 	&checkpoint_command, &compact_command, &node_reload_command,
 	&cluster_try_command, &cluster_show_command, &cluster_add_command, &cluster_rm_command, &cluster_transfer_command,
+	&cluster_cordon_command, &cluster_uncordon_command,
 	&namespace_ls_command, &namespace_pause_command, &namespace_resume_command, &namespace_move_command,
 	&bench_task_command, &bench_fleet_command, &bench_submit_command, &bench_drain_command,
 	&bench_disk_command, &bench_publish_command, &bench_call_command, &bench_schema_command, &bench_blob_command,

@@ -237,7 +237,7 @@ void node_stop(struct node *n)
 	n->stopping = n->more = true;
 	if (n->shard && n->shard->leads && n->transfer.stage == TRANSFER_NONE) {
 		n->transfer.stage = TRANSFER_WANTED;
-		n->transfer.target = roster_transfer_target(n, "");
+		n->transfer.target = roster_successor(n);
 	}
 }
 
@@ -455,6 +455,7 @@ enum err node_open(const struct node_config *config, struct node **out, char tex
 	pulls_open(n);
 	elections_open(n);
 	timeout_load(n);
+	cordon_load(n);
 
 	e = open_store(n, false, text);
 	if (e == ERR_OK) {

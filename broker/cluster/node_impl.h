@@ -188,10 +188,12 @@ struct node {
 		uint64_t look_ms;          /* when the moving clients are looked at next; 0 if there are none */
 		uint64_t subscriptions, subscriptions_until_ms; /* that the last leader has sent away; for how long that is news */
 	} moves;
-	/* The one connection whose request to add or remove a member is in progress, and its deadline. 0: there is none. */
+	/* The one connection whose request to change a member is in progress, and its deadline. 0: there is none. */
 	struct { struct io_conn conn; uint64_t until_ms; } change;
 	/* On a leader: for how long its disk has been behind since its last quick write, and when that was last updated. */
 	struct { uint64_t behind_ms, looked_ms; } slow_disk;
+	/* Whether this node is cordoned, and its last failure to store that. On a leader: the earliest time to repeat an order. */
+	struct { bool is_set; int failure; uint64_t order_ms; } cordon;
 	uint64_t serves_since_ms;      /* When this node last started to serve as the leader. */
 	uint64_t logged_term;          /* The latest term whose leader was logged. It never decreases. */
 	uint64_t snapshots_total, pulled_bytes_total; /* Metrics. */
@@ -242,6 +244,7 @@ uint32_t peers_format(const struct shard *s); /* for shard_cluster.format */
 void peers_list(struct node *n);
 void peers_tick(struct node *n);
 void peers_send_state(struct node *n);
+void peers_send_order(struct node_link *l, uint32_t flag); /* One state with this additional flag. */
 
 /* roster.c */
 const struct raft_member *roster_named(const struct node *n, const char *name); /* Of two members with that name, the voter. */
@@ -253,7 +256,9 @@ void moves_end(struct node *n);                                    /* Right befo
 void moves_expect(struct node *n, uint32_t subscriptions);         /* A leader has said that it sends so many away. */
 void moves_await(struct node *n);                                  /* This node has begun to lead. */
 enum err roster_begin_transfer(struct node *n, const char *name);  /* Starts a leadership transfer. "": to any voter. */
-uint64_t roster_transfer_target(const struct node *n, const char *name); /* Its id, or 0 if it cannot lead now. "": any voter. */
+uint64_t roster_transfer_target(const struct node *n, const char *name); /* Its id, or 0 if it should not lead now. "": any voter. */
+uint64_t roster_successor(const struct node *n); /* For a leader that cannot go on: any voter, and as the last resort a cordoned one. */
+enum err roster_transfer_to(struct node *n, uint64_t id);          /* roster_begin_transfer with a result of these two. */
 void roster_tick(struct node *n);
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation);
 
@@ -263,6 +268,13 @@ enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t co
 bool full_disk_transfers(struct node *n, bool sample_now);
 
 void slow_disk_tick(struct node *n); /* slow_disk.c */
+
+/* cordon.c */
+void cordon_load(struct node *n);
+void cordon_hear(struct node *n, const struct node_state *state); /* Of a node of this cluster. */
+/* On the leader: cordons or uncordons a member. ERR_AGAIN until that node has stored it. Sets *text for a refusal. */
+enum err cordon_order(struct node *n, const char *name, bool cordoned, const char **text);
+void cordon_hand_over(struct node *n); /* On the leader: starts a transfer if it is cordoned, and a node that is not can lead. */
 
 /* timeout.c */
 void timeout_load(struct node *n); /* Before the store is opened. */

@@ -149,6 +149,8 @@ static uint32_t own_flags(const struct node *n)
 {
 	const struct log_standing *standing = &n->standing;
 	uint32_t flags = (n->snapshot.active ? NODE_PULLS : 0) | (n->currency.backs_up ? NODE_BACKS_UP : 0);
+	if (n->cordon.is_set)
+		flags |= NODE_CORDONED;
 	if (!n->log)
 		return flags | (n->upkeep.retry_ms != 0 ? NODE_STUCK : 0);
 
@@ -169,7 +171,7 @@ static uint32_t own_flags(const struct node *n)
 	return flags;
 }
 
-static void send_state(struct node_link *l)
+void peers_send_order(struct node_link *l, uint32_t flag)
 {
 	const struct node *n = owner_of(l);
 	struct node_msg m = { .kind = NODE_STATE, .state = n->state };
@@ -177,7 +179,7 @@ static void send_state(struct node_link *l)
 	elections_fill_state(n, &m.state);
 	currency_fill_state(n, l, &m.state);
 
-	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY;
+	m.state.flags |= NODE_SERVES_RANGES | NODE_TAKES_BACK | NODE_SERVES_HISTORY | NODE_TAKES_CORDON | flag;
 	if (!n->config.redirects)
 		m.state.flags |= NODE_RELAYS;
 
@@ -191,6 +193,8 @@ static void send_state(struct node_link *l)
 
 	link_say(l, &m);
 }
+
+static void send_state(struct node_link *l) { peers_send_order(l, 0); }
 
 void peers_send_state(struct node *n)
 {
@@ -262,6 +266,7 @@ static void on_state(struct node *n, struct node_link *l, const struct node_stat
 
 	elections_hear_state(n, state);
 	currency_hear(n, state);
+	cordon_hear(n, state);
 	moves_expect(n, state->subscriptions);
 	if (state->flags & NODE_PULLS)
 		n->pulled_ms = n->now_ms + (uint64_t)PULL_LINGERS * n->config.election_ms;
@@ -447,7 +452,7 @@ static void advise(struct node *n)
 
 	advice.short_of_room = short_disks > 0 && members_quorum(members, has_space) == 0;
 	advice.one_is_short = short_disks > 0;
-	advice.shy = n->clock_off;
+	advice.shy = n->clock_off || n->cordon.is_set;
 	log_advise(n->log, &advice);
 }
 

@@ -60,7 +60,7 @@ static bool can_lead(const struct node *n, const struct node_state *node)
 	return complete_with_space && members_is_voter(log_members(n->log), node->id) && log_keeps_up(n->log, node->id);
 }
 
-uint64_t roster_transfer_target(const struct node *n, const char *name)
+static uint64_t choose_leader(const struct node *n, const char *name, bool cordoned)
 {
 	const struct node_link *best = NULL;
 	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
@@ -68,7 +68,7 @@ uint64_t roster_transfer_target(const struct node *n, const char *name)
 			continue;
 
 		const struct node_link *l = link_named(n, p->address.name);
-		if (!l || !can_lead(n, &l->state))
+		if (!l || !can_lead(n, &l->state) || (l->state.flags & NODE_CORDONED && !cordoned))
 			continue;
 
 		/* A node whose wall clock disagrees with this one is the last choice. */
@@ -76,6 +76,14 @@ uint64_t roster_transfer_target(const struct node *n, const char *name)
 			best = l;
 	}
 	return best ? best->state.id : 0;
+}
+
+uint64_t roster_transfer_target(const struct node *n, const char *name) { return choose_leader(n, name, false); }
+
+uint64_t roster_successor(const struct node *n)
+{
+	const uint64_t id = choose_leader(n, "", false);
+	return id != 0 ? id : choose_leader(n, "", true);
 }
 
 static enum err change(struct node *n, enum raft_change what, uint64_t id, const char *label)
@@ -133,19 +141,17 @@ static void settle(struct node *n, const char *name, const struct node_state *no
 		(void)change(n, RAFT_PROMOTE, node->id, "");
 }
 
-enum err roster_begin_transfer(struct node *n, const char *name)
+enum err roster_transfer_to(struct node *n, uint64_t id)
 {
-	if (!n->shard->leads || n->transfer.stage != TRANSFER_NONE)
-		return ERR_WRONG_STATE;
-
-	uint64_t target = roster_transfer_target(n, name);
-	if (target == 0)
+	if (!n->shard->leads || n->transfer.stage != TRANSFER_NONE || id == 0)
 		return ERR_WRONG_STATE;
 
 	n->transfer.stage = TRANSFER_WANTED;
-	n->transfer.target = target;
+	n->transfer.target = id;
 	return ERR_OK;
 }
+
+enum err roster_begin_transfer(struct node *n, const char *name) { return roster_transfer_to(n, roster_transfer_target(n, name)); }
 
 void roster_tick(struct node *n)
 {
@@ -157,6 +163,7 @@ void roster_tick(struct node *n)
 	}
 
 	(void)full_disk_transfers(n, false);
+	cordon_hand_over(n);
 }
 
 /* ---- requests of operators, which return ERR_AGAIN until the change is committed ---- */
@@ -276,9 +283,41 @@ static const char *why_not(struct node *n, char why[WHY_BYTES])
 	return why;
 }
 
-static enum err add_or_drop(struct node *n, const struct conn *c, const struct msg_request *m, const char *name,
-			    const char **text, char why[WHY_BYTES])
+/* Right after an election, a connected voter may still be reopening its store, or may not have replied in the new term yet. */
+static bool may_qualify_soon(const struct node *n, const char *name)
 {
+	const struct node_link *l = link_named(n, name);
+	if (!l || !members_is_voter(log_members(n->log), l->state.id) || l->state.flags & NODE_CORDONED)
+		return false;
+
+	const bool just_elected = n->now_ms < n->serves_since_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
+	return n->transfer.stage == TRANSFER_NONE && just_elected;
+}
+
+/* On success, *text is the node that leads from now on. */
+static enum err cordon(struct node *n, const char *name, bool cordoned, const char **text)
+{
+	if (!roster_named(n, name))
+		return with_text(text, ERR_NOT_FOUND, "it is not a member of the cluster; see hillock cluster show");
+
+	const enum err e = cordon_order(n, name, cordoned, text);
+	if (e != ERR_OK)
+		return e;
+
+	cordon_hand_over(n);
+	for (const struct peer *p = n->peers; n->cordon.is_set && p < n->peers + n->peer_count; p++)
+		if (may_qualify_soon(n, p->address.name))
+			return ERR_AGAIN;
+
+	const struct node_link *next = n->transfer.stage != TRANSFER_NONE ? link_to(n, n->transfer.target) : NULL;
+	return with_text(text, ERR_OK, next ? next->peer.name : n->self.name);
+}
+
+static enum err change_member(struct node *n, const struct conn *c, const struct msg_request *m, const char *name,
+			      const char **text, char why[WHY_BYTES])
+{
+	static const char unconfirmed[] = "it has not confirmed the change in time; see its log, and try again";
+	const bool is_cordon = m->verb == VERB_CLUSTER_CORDON || m->verb == VERB_CLUSTER_UNCORDON;
 	const uint64_t now_ms = c->s->clock.now_ms;
 	const bool same_conn = n->change.conn.slot == c->io.slot && n->change.conn.generation == c->io.generation;
 	const bool started = n->change.until_ms != 0 && same_conn;
@@ -290,25 +329,19 @@ static enum err add_or_drop(struct node *n, const struct conn *c, const struct m
 		n->change.conn = c->io;
 		n->change.until_ms = now_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
 	}
-	enum err e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text, why) : drop(n, name, started, text);
+
+	enum err e;
+	if (is_cordon)
+		e = cordon(n, name, m->verb == VERB_CLUSTER_CORDON, text);
+	else
+		e = m->verb == VERB_CLUSTER_ADD ? add(n, name, m->text, text, why) : drop(n, name, started, text);
 
 	/* A change that is in the log may still commit, so the deadline does not fail it. */
 	if (e == ERR_AGAIN && now_ms >= n->change.until_ms && !log_standing(n->log).changing)
-		e = with_text(text, ERR_WRONG_STATE, why_not(n, why));
+		e = with_text(text, ERR_WRONG_STATE, is_cordon ? unconfirmed : why_not(n, why));
 	if (e != ERR_AGAIN)
 		n->change.until_ms = 0;
 	return e;
-}
-
-/* Right after an election, a connected voter may still be reopening its store, or may not have replied in the new term yet. */
-static bool may_qualify_soon(const struct node *n, const char *name)
-{
-	const struct node_link *l = link_named(n, name);
-	if (!l || !members_is_voter(log_members(n->log), l->state.id))
-		return false;
-
-	const bool just_elected = n->now_ms < n->serves_since_ms + (uint64_t)CHANGE_ELECTIONS * n->config.election_ms;
-	return n->transfer.stage == TRANSFER_NONE && just_elected;
 }
 
 static enum err transfer(struct node *n, const char *name, const char **text)
@@ -320,6 +353,9 @@ static enum err transfer(struct node *n, const char *name, const char **text)
 	if (roster_begin_transfer(n, name) == ERR_OK)
 		return with_text(text, ERR_OK, link_to(n, n->transfer.target)->peer.name);
 
+	if (n->transfer.stage == TRANSFER_NONE && choose_leader(n, name, true) != 0)
+		return with_text(text, ERR_WRONG_STATE, name[0] ? "it is cordoned; run hillock cluster uncordon first"
+								: "every follower that could lead is cordoned; run hillock cluster uncordon first");
 	if (!name[0])
 		return with_text(text, ERR_WRONG_STATE, "every follower is down, behind, or short of disk space");
 	if (may_qualify_soon(n, name))
@@ -327,23 +363,28 @@ static enum err transfer(struct node *n, const char *name, const char **text)
 	return with_text(text, ERR_WRONG_STATE, "it is down, behind, short of disk space, or not a voter");
 }
 
+struct verb_words { const char *action, *event; };
+
+static struct verb_words words_of(uint16_t verb)
+{
+	switch (verb) {
+	case VERB_CLUSTER_ADD: return (struct verb_words){ "add", "added" };
+	case VERB_CLUSTER_REMOVE: return (struct verb_words){ "remove", "removed" };
+	case VERB_CLUSTER_CORDON: return (struct verb_words){ "cordon", "cordoned" };
+	case VERB_CLUSTER_UNCORDON: return (struct verb_words){ "uncordon", "uncordoned" };
+	default: return (struct verb_words){ "transfer", "transfer" };
+	}
+}
+
 static const char *refusal(uint16_t verb, const char *name, const char *cause, char out[REFUSAL_BYTES])
 {
 	if (verb != VERB_CLUSTER_TRANSFER)
-		(void)snprintf(out, REFUSAL_BYTES, "cannot %s node \"%.64s\": %.255s",
-			       verb == VERB_CLUSTER_ADD ? "add" : "remove", name, cause);
+		(void)snprintf(out, REFUSAL_BYTES, "cannot %s node \"%.64s\": %.255s", words_of(verb).action, name, cause);
 	else if (name[0])
 		(void)snprintf(out, REFUSAL_BYTES, "cannot make \"%.64s\" the leader: %.255s", name, cause);
 	else
 		(void)snprintf(out, REFUSAL_BYTES, "cannot transfer the leadership: %.255s", cause);
 	return out;
-}
-
-static const char *event_of(uint16_t verb)
-{
-	if (verb == VERB_CLUSTER_ADD)
-		return "added";
-	return verb == VERB_CLUSTER_REMOVE ? "removed" : "transfer";
 }
 
 enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t correlation)
@@ -358,14 +399,14 @@ enum err roster_request(struct conn *c, const struct msg_request *m, uint32_t co
 	char name[NODE_NAME + 1], why[WHY_BYTES], line[REFUSAL_BYTES];
 	(void)snprintf(name, sizeof name, "%.*s", (int)m->name.len, m->name.len ? (const char *)m->name.data : "");
 
-	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(n, name, &text) : add_or_drop(n, c, m, name, &text, why);
+	enum err e = m->verb == VERB_CLUSTER_TRANSFER ? transfer(n, name, &text) : change_member(n, c, m, name, &text, why);
 	if (e == ERR_AGAIN)
 		return e;
 
 	/* After a successful transfer, `text` is the name of the node that was chosen. */
 	if (e == ERR_OK)
-		node_note(n, SHARD_INFO, event_of(m->verb), "node=%s by=%s peer=%s", text[0] ? text : name,
-			  c->session->who.name, c->peer);
+		node_note(n, SHARD_INFO, words_of(m->verb).event, "node=%s by=%s peer=%s",
+			  m->verb == VERB_CLUSTER_TRANSFER ? text : name, c->session->who.name, c->peer);
 	else
 		text = refusal(m->verb, name, text[0] ? text : err_name(e), line);
 	admin_reply(c, correlation, e, text, 0);

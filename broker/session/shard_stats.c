@@ -139,6 +139,7 @@ static void put_tasks(struct shard *s, struct figures *o)
 	PUT("tasks_", t, stale_total);
 	figure(o, "takeover_claimed_leases_total", (double)tasks_takeover_count(s->tasks).claimed);
 	figure(o, "takeover_missing_workers_total", tasks_takeover_count(s->tasks).missed);
+	figure(o, "takeover_claim_wait_seconds", (double)s->config.tasks.claim_wait_ms / 1e3);
 	PUT("tasks_", t, expired_total);
 	PUT("tasks_", t, cancelled_total);
 	PUT("tasks_", t, dead_total);

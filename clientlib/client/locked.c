@@ -212,6 +212,10 @@ LOCKED(int, hlk_cluster_add, (struct hlk *c, const char *name, const char *addre
 LOCKED(int, hlk_cluster_remove, (struct hlk *c, const char *name), (c, name), c, returned)
 LOCKED(int, hlk_cluster_transfer, (struct hlk *c, const char *name, char *text, size_t size), (c, name, text, size), c,
 		returned)
+LOCKED(int, hlk_cluster_cordon, (struct hlk *c, const char *name, char *text, size_t size), (c, name, text, size), c,
+		returned)
+LOCKED(int, hlk_cluster_uncordon, (struct hlk *c, const char *name, char *text, size_t size), (c, name, text, size), c,
+		returned)
 LOCKED(uint32_t, hlk_cluster_urls, (const struct hlk *c, char *urls, size_t size), (c, urls, size), c, HLK_OK)
 LOCKED(int, hlk_principal_remove, (struct hlk *c, const char *name), (c, name), c, returned)
 LOCKED(int, hlk_principal_list, (struct hlk *c, const char *name, hlk_access_fn *each, void *ctx), (c, name, each, ctx),

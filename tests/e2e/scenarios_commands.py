@@ -51,6 +51,7 @@ RUNS = {
     "worker ls": ([], {0}), "worker show": (["nobody"], {2}), "worker drain": (["nobody"], {2}), "worker stop": (["nobody"], {2}),
     "worker kick": (["nobody"], {2}), "worker block": (["evil-*"], {0}), "worker unblock": (["evil-*"], {0}),
     "cluster show": ([], {5}), "cluster add": (["d", "tcp://127.0.0.1:1"], {5}), "cluster rm": (["d"], {5}), "cluster transfer": ([], {5}),
+    "cluster cordon": (["d"], {5}), "cluster uncordon": (["d"], {5}),
     "namespace ls": ([], {0}), "namespace pause": (["leaving", "--to", "b"], {0}), "namespace resume": (["leaving"], {0}),
     "namespace move": (["leaving", "--to", "b", "--to-url", "nowhere"], {5}),
     "stats": ([], {0}), "checkpoint": ([], {0}), "node reload": ([], {0, 5, 1}),

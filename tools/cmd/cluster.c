@@ -1,4 +1,4 @@
-/* tools/cmd/cluster.c: `hillock cluster show`, `add`, `rm` and `transfer`. */
+/* tools/cmd/cluster.c: `hillock cluster show`, `add`, `rm`, `transfer`, `cordon` and `uncordon`. */
 #include "cluster.h"
 
 #include "commands.h"
@@ -37,6 +37,7 @@ static void take_row(const struct hlk_node_row *row, void *ctx)
 	cli_set(object, "certificate_expires_ms", row->certificate_expires_ms ? cli_integer(row->certificate_expires_ms) : json_null());
 	if (row->may_stop >= 0)
 		cli_set(object, "may_stop", json_boolean(row->may_stop));
+	cli_set(object, "cordoned", json_boolean(row->cordoned));
 	count_up(row, &seen->up);
 	ENSURE(json_array_append_new(seen->rows, object) == 0);
 	seen->expired = seen->expired || (row->certificate_expires_ms != 0 && row->certificate_expires_ms / 1000 <= (uint64_t)time(NULL));
@@ -135,41 +136,86 @@ static int change_run(struct cli *cli)
 	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster %s %s", cli->command->verb, name);
 }
 
-/* The node that was asked first is asked again, for credentials may hold there alone, as on a unix socket.
- * A new leader calls a node down until that node has answered it, so this also waits until as many nodes are up as before. */
-static int transfer_run(struct cli *cli)
+static bool is_cordoned(const struct seen *seen, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(seen->rows); i++) {
+		const json_t *row = json_array_get(seen->rows, i);
+		if (strcmp(json_string_value(json_object_get(row, "name")), name) == 0)
+			return json_is_true(json_object_get(row, "cordoned"));
+	}
+	return false;
+}
+
+/* What a command has asked for, and waits to see. */
+struct goal { const char *node; char leader[64]; uint32_t up; };
+
+/* A new leader calls a node down until that node has answered it, so as many nodes must be up as before. */
+static bool is_reached(const struct cli *cli, const struct seen *seen, const struct goal *goal)
+{
+	if (strcmp(seen->leader, goal->leader) != 0 || seen->up < goal->up)
+		return false;
+	return cli->command == &cluster_transfer_command || is_cordoned(seen, goal->node) == (cli->command == &cluster_cordon_command);
+}
+
+static int ask_for(struct cli *cli, struct goal *goal)
+{
+	const int code = hlk_cluster_show(cli->client, NULL, count_up, &goal->up);
+	if (code != HLK_OK)
+		return code;
+
+	if (cli->command == &cluster_cordon_command)
+		return hlk_cluster_cordon(cli->client, goal->node, goal->leader, sizeof goal->leader);
+	if (cli->command == &cluster_uncordon_command)
+		return hlk_cluster_uncordon(cli->client, goal->node, goal->leader, sizeof goal->leader);
+	return hlk_cluster_transfer(cli->client, goal->node, goal->leader, sizeof goal->leader);
+}
+
+static int exit_code_of(const struct cli *cli, const struct seen *seen, const struct goal *goal)
+{
+	if (cli->command == &cluster_transfer_command && strcmp(seen->leader, goal->leader) != 0) {
+		cli_say("node \"%s\" has not become the leader; see hillock cluster show", goal->leader);
+		return CLI_PARTIAL;
+	}
+	if (cli->command == &cluster_cordon_command && (!seen->leader[0] || strcmp(seen->leader, goal->node) == 0)) {
+		cli_say("node \"%s\" is cordoned, but no other node has taken the lead; see hillock cluster show", goal->node);
+		return CLI_PARTIAL;
+	}
+	return CLI_OK;
+}
+
+/* The node that was asked first is asked again, for credentials may hold there alone, as on a unix socket. */
+static int leadership_run(struct cli *cli)
 {
 	struct seen seen = { 0 };
-	char heir[sizeof seen.leader];
-	uint32_t up_before = 0;
+	struct goal goal = { .node = cli->args.plain_count > 0 ? cli->args.plain[0] : NULL };
 	int code = cli_connect_vnet(cli, NULL, "");
 	if (code != CLI_OK)
 		return code;
-	code = hlk_cluster_show(cli->client, NULL, count_up, &up_before);
-	if (code == HLK_OK)
-		code = hlk_cluster_transfer(cli->client, cli->args.plain_count > 0 ? cli->args.plain[0] : NULL, heir, sizeof heir);
+
+	code = ask_for(cli, &goal);
 	if (code != HLK_OK)
-		return cli_failed(cli, code, "cluster transfer");
+		return cli_failed(cli, code, "cluster %s", cli->command->verb);
+
 	hlk_close(cli->client, 0);
 	cli->client = NULL;
 	cli->connect.this_node = true;
-	for (int i = 0; (code = look(cli, &seen)) == CLI_OK && (strcmp(seen.leader, heir) != 0 || seen.up < up_before) && i < TRANSFER_LOOKS; i++)
+	for (int i = 0; (code = look(cli, &seen)) == CLI_OK && !is_reached(cli, &seen, &goal) && i < TRANSFER_LOOKS; i++)
 		(void)hlk_run(cli->client, LOOK_MS);
-	if (code == CLI_OK)
+
+	if (code == CLI_OK) {
 		print(cli, &seen);
+		code = exit_code_of(cli, &seen, &goal);
+	}
 	json_decref(seen.rows);
-	if (code != CLI_OK || strcmp(seen.leader, heir) == 0)
-		return code;
-	cli_say("node \"%s\" has not become the leader; see hillock cluster show", heir);
-	return CLI_PARTIAL;
+	return code;
 }
 
 const struct command cluster_show_command = {
 	"cluster", "show", "", 0, 0, "Show the cluster's nodes, with their roles, health and lag",
 	"Any node answers with the leader's view, or with its own if there is no leader. LAG counts log entries, DISK is free space, and "
 	"CLOCK is relative to the node that answers. MAY-STOP (may_stop in JSON) shows whether you can stop that node now. In JSON, "
-	"may_lose is the number of voters that may fail. Lines below the table (detail in JSON) name expiring certificates and settings "
-	"that differ.\n"
+	"may_lose is the number of voters that may fail. Lines below the table (detail in JSON) name expiring certificates, settings "
+	"that differ, and cordoned nodes (cordoned in JSON).\n"
 	"The exit code is 0 if another node may stop. It is 3 if there is no leader, if one more failure would stop the cluster, or if a "
 	"voter's certificate has expired.",
 	"hillock cluster show\tCheck the cluster before you stop a node\n"
@@ -197,5 +243,20 @@ const struct command cluster_transfer_command = {
 	"A leader that receives SIGTERM also transfers "
 	"leadership.",
 	"hillock cluster transfer b\tMake node b the leader\n"
-	"hillock cluster transfer\tChoose any node that is up to date", NULL, transfer_run,
+	"hillock cluster transfer\tChoose any node that is up to date", NULL, leadership_run,
+};
+
+const struct command cluster_cordon_command = {
+	"cluster", "cordon", "NODE", 1, 1, "Keep a node from leading during its maintenance",
+	"The node must be running. It goes on copying the log, voting and relaying clients, and leads only if no other node can. If it "
+	"leads now, it transfers the leadership. The cordon lasts until you run cluster uncordon, also over restarts. The output is that "
+	"of cluster show.\n"
+	"The exit code is 0 if another node leads. It is 3 if the node is cordoned, but no other node has taken the lead.",
+	"hillock cluster cordon b\tPrepare node b for maintenance", NULL, leadership_run,
+};
+
+const struct command cluster_uncordon_command = {
+	"cluster", "uncordon", "NODE", 1, 1, "Let a cordoned node lead again",
+	"The node must be running. The leader stays, unless it is cordoned itself. The output is that of cluster show.",
+	"hillock cluster uncordon b\tEnd the maintenance of node b", NULL, leadership_run,
 };

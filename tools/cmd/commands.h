@@ -66,5 +66,6 @@ extern const struct command context_ls_command, context_show_command, context_us
 extern const struct command up_command, top_command;
 extern const struct command doctor_command;                                              /* doctor.c */
 extern const struct command cluster_try_command, cluster_show_command, cluster_add_command, cluster_rm_command, cluster_transfer_command;
+extern const struct command cluster_cordon_command, cluster_uncordon_command;
 extern const struct command namespace_ls_command, namespace_pause_command, namespace_resume_command, namespace_move_command;
 extern const struct command export_command, apply_command;                               /* ../definitions/commands.c */

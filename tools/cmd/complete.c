@@ -32,8 +32,8 @@ static void offer_words(const char *current, const char *words)
 /* The command itself lists them: with the broker, context and credentials of the line that is typed. */
 static void offer_names(const char *current, char *noun, int argc, char **argv)
 {
-	char list[] = "ls", output[] = "-ojsonl", timeout[] = "--timeout", self[] = "hillock";
-	char *args[NAMES_ARGS + 8] = { self, noun, list, output, timeout, names_within };
+	char list[] = "ls", show[] = "show", output[] = "-ojsonl", timeout[] = "--timeout", self[] = "hillock";
+	char *args[NAMES_ARGS + 8] = { self, noun, strcmp(noun, "cluster") == 0 ? show : list, output, timeout, names_within };
 	int count = 6, ends[2];
 	for (int i = 0; i + 1 < argc && count + 2 < NAMES_ARGS; i++) {
 		bool passed = option_takes_value(cli_global_options, argv[i]);
@@ -77,6 +77,7 @@ static const char *named_by(const char *label, const char *noun)
 {
 	static const struct { const char *label, *noun; } kinds[] = {
 		{ "QUEUE", "queue" }, { "TYPE", "queue" }, { "PRINCIPAL", "principal" }, { "SCHEDULE", "schedule" }, { "WORKER", "worker" },
+		{ "NODE", "cluster" },
 	};
 	label += label[0] == '[';
 	size_t len = strspn(label, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");

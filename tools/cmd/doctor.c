@@ -629,6 +629,7 @@ static void look_broker(struct doctor *d)
 	look_blob_store(d);
 	look_inline_results(d);
 	look_io(d);
+	look_claim_wait(d, d, "");
 	look_cluster(d);
 	if (!served && !d->no_admin)
 		look_sides(d);
@@ -680,8 +681,8 @@ static const struct option doctor_options[] = {
 
 const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "Check the broker for common problems, and suggest what to do",
-	"The command checks the connection, TLS and certificate expiry, credentials, clocks, versions, disk, cluster, elections, damage, "
-	"history and memory. With several URLs, it checks that they do not lead to two copies of one store. "
+	"The command checks the connection, TLS and certificate expiry, credentials, clocks, versions, disk, cluster, elections, cordoned "
+	"nodes, claim_wait, damage, history and memory. With several URLs, it checks that they do not lead to two copies of one store. "
 	"It also looks for ready tasks that no worker can take, queues whose tasks fail, dead letters, paused and late queues, one-time "
 	"schedules that never ran, suspended objects, paused namespaces, and limits that refuse clients or are nearly reached. For keys, "
 	"groups, results, producers and the history, it shows the current rate beside the rate that the limit can sustain. It changes "

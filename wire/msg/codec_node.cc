@@ -227,7 +227,7 @@ static enum err read(const hw::MemberInfo *m, struct member_info *out, char *)
 {
 	*out = { text_of(m->name()), text_of(m->role()), text_of(m->state()), text_of(m->url()), text_of(m->address()), text_of(m->release()),
 		 m->lag(), m->disk_free(), m->clock_ms(), text_of(m->detail()), m->certificate_expires_ms(), m->may_stop(),
-		 text_of(m->difference()) };
+		 text_of(m->difference()), m->cordoned() };
 	return ERR_OK;
 }
 
@@ -243,6 +243,6 @@ extern "C" void member_info_encode(struct buf *out, const struct member_info *m)
 	const text_at texts[] = { put_name(b, m->name), put_name(b, m->role), put_name(b, m->state), put_name(b, m->url), put_name(b, m->address),
 				  put_name(b, m->release), put_text(b, m->detail), put_text(b, m->difference) };
 	b.Finish(hw::CreateMemberInfo(b, texts[0], texts[1], texts[2], texts[3], texts[4], texts[5], m->lag, m->disk_free, m->clock_ms,
-				      texts[6], m->certificate_expires_ms, m->may_stop, texts[7]));
+				      texts[6], m->certificate_expires_ms, m->may_stop, texts[7], m->cordoned));
 	buf_append(out, b.GetBufferPointer(), b.GetSize());
 }

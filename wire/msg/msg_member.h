@@ -12,6 +12,7 @@ struct member_info {
 	uint64_t certificate_expires_ms;
 	int8_t may_stop;
 	struct span difference;
+	bool cordoned;
 };
 
 void member_info_encode(struct buf *out, const struct member_info *m);

@@ -44,6 +44,10 @@ enum node_flag {
 	NODE_HISTORY_AT_LIMIT = 1 << 22, /* its history has lost tasks to history_max */
 	NODE_DISOWNS_YOU = 1 << 23,      /* it has or had a member with the receiver's name, and no voter has that name now */
 	NODE_BACKS_UP = 1 << 24,         /* a backup of it is running, so the leader answers each of its states at once */
+	NODE_TAKES_CORDON = 1 << 25,     /* it obeys NODE_CORDONS_YOU and NODE_UNCORDONS_YOU */
+	NODE_CORDONED = 1 << 26,         /* it should lead only if no other node can */
+	NODE_CORDONS_YOU = 1 << 27,      /* these two are orders of the leader, each in one state */
+	NODE_UNCORDONS_YOU = 1 << 28,
 };
 
 /* Texts are cut to size, and what is not printable in them is '?'. */

@@ -25,7 +25,7 @@ bool full_disk_transfers(struct node *n, bool sample_now)
 	is_short = is_short || (uint64_t)free_bytes < (config->reserve_segments - 1) * config->segment_bytes;
 	if (free_bytes < 0 || !is_short || !others_have_space(n, (uint64_t)free_bytes))
 		return false;
-	if (roster_begin_transfer(n, "") == ERR_OK) {
+	if (roster_transfer_to(n, roster_successor(n)) == ERR_OK) {
 		n->transfer.stage = TRANSFER_MOVED; /* connections that wait for space could not answer MOVE */
 		n->transfer.cause = ELECTION_DISK_FULL;
 		node_note(n, SHARD_WARN, "disk", "this node's disk is filling up, so it is transferring the leadership; free some space");

@@ -263,7 +263,9 @@ static const char *detail_of(const struct node *n, const struct peer *p, const s
 		return text;
 
 	const bool copies_history = flags & NODE_LACKS_HISTORY && strcmp(r->state, "mending") == 0;
-	return copies_history ? "it serves clients, and is still copying the history; its log has any errors" : "";
+	if (copies_history)
+		return "it serves clients, and is still copying the history; its log has any errors";
+	return flags & NODE_CORDONED ? "it is cordoned, so it leads only if no other node can" : "";
 }
 
 /* An advisory setting that differs comes last, after any other detail, where `hillock doctor` of 0.5.0 looks for it. */
@@ -306,7 +308,7 @@ static void encode_row(const struct conn *c, const struct node_row *r, struct bu
 		front_url(node ? node->urls : "", c), span_str(link_url), span_str(node ? node->release : ""),
 		r->lag, node ? node->disk_free : 0, l ? l->clock_ms : 0,
 		span_str(full_detail_of(n, p, r, difference, detail)), r->certificate.expires_ms, (int8_t)r->may_stop,
-		span_str(difference),
+		span_str(difference), node && node->flags & NODE_CORDONED,
 	};
 	member_info_encode(out, &info);
 }
@@ -344,6 +346,7 @@ void view_metrics(struct shard *s, struct figures *out)
 		lag = MAX_OF(lag, report.rows[i].lag);
 
 	figure(out, "cluster_leads", !s->idle);
+	figure(out, "cluster_cordoned", n->cordon.is_set);
 	figure(out, "cluster_has_leader", has_leader(&report));
 	figure(out, "cluster_copies_history", (n->state.flags & NODE_LACKS_HISTORY) != 0);
 	figure(out, "cluster_nodes", report.count);

@@ -41,7 +41,7 @@ static void node_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 			.name = (const char *)x.name.data, .role = (const char *)x.role.data, .state = (const char *)x.state.data,
 			.url = (const char *)x.url.data, .address = (const char *)x.address.data, .release = (const char *)x.release.data,
 			.lag = x.lag, .disk_free = x.disk_free, .clock_ms = x.clock_ms, .detail = detail,
-			.certificate_expires_ms = x.certificate_expires_ms, .may_stop = x.may_stop,
+			.certificate_expires_ms = x.certificate_expires_ms, .may_stop = x.may_stop, .cordoned = x.cordoned,
 			.difference = x.difference.len ? (const char *)x.difference.data : old_setting_difference(detail),
 		};
 		rows->each(&row, rows->ctx);
@@ -65,10 +65,27 @@ int hlk_cluster_remove(struct hlk *c, const char *name)
 	return admin_ask(c, &(struct msg_request){ .verb = VERB_CLUSTER_REMOVE, .name = span_str(name) }, false, "cluster rm", NULL, NULL);
 }
 
-int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size)
+/* The reply names the next leader. */
+static int ask_about_leader(struct hlk *c, enum verb verb, const char *what, const char *name, char *text, size_t size)
 {
-	const struct msg_request request = { .verb = VERB_CLUSTER_TRANSFER, .name = span_str(name) };
+	const struct msg_request request = { .verb = (uint16_t)verb, .name = span_str(name) };
+	const bool may_repeat = verb != VERB_CLUSTER_TRANSFER;
 	struct text_room room = { text, size };
 	(void)snprintf(text, size, "%s", "");
-	return admin_ask(c, &request, false, "cluster transfer", take_text, &room);
+	return admin_ask(c, &request, may_repeat, what, take_text, &room);
+}
+
+int hlk_cluster_transfer(struct hlk *c, const char *name, char *text, size_t size)
+{
+	return ask_about_leader(c, VERB_CLUSTER_TRANSFER, "cluster transfer", name, text, size);
+}
+
+int hlk_cluster_cordon(struct hlk *c, const char *name, char *text, size_t size)
+{
+	return ask_about_leader(c, VERB_CLUSTER_CORDON, "cluster cordon", name, text, size);
+}
+
+int hlk_cluster_uncordon(struct hlk *c, const char *name, char *text, size_t size)
+{
+	return ask_about_leader(c, VERB_CLUSTER_UNCORDON, "cluster uncordon", name, text, size);
 }

@@ -355,6 +355,8 @@ ADMIN_CHANGES = table("""
     POST /v1/cluster/transfer
     POST /v1/cluster/nodes/{name}       n9?url={broker}
     DELETE /v1/cluster/nodes/{name}     n9
+    POST /v1/cluster/nodes/{name}/cordon n9
+    POST /v1/cluster/nodes/{name}/uncordon n9
 """, admin=True, changes=True)
 
 # These answer a principal with an error, or with a part of the answer. Only the markers are checked.

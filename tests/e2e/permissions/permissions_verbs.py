@@ -259,6 +259,8 @@ ADMIN_CHANGES: dict[str, Arguments] = {
     "ClusterAdd": lambda s: {"name": "n9", "text": s.world.broker.url},
     "ClusterRemove": lambda _: {"name": "n9"},
     "ClusterTransfer": nothing,
+    "ClusterCordon": lambda _: {"name": "n9"},
+    "ClusterUncordon": lambda _: {"name": "n9"},
     "PrincipalAdd": lambda s: {"name": s.own.subject, "AccessInfo": {"vnets": [VNET], "with_token": True}},
     "PrincipalSet": lambda s: {"name": somebody(s), "AccessInfo": {"set": 8, "disabled": True}},
     "PrincipalRemove": lambda s: {"name": somebody(s)},

@@ -235,6 +235,8 @@ def use_cluster(folder: pathlib.Path) -> None:
     cluster.whole()
     gateway = Gateway(cluster.urls())
     send(gateway, f"GET cluster, POST cluster/nodes/d?url={cluster.address('d')}, DELETE cluster/nodes/d")
+    follower = cluster.followers()[0]
+    send(gateway, f"POST cluster/nodes/{follower}/cordon, POST cluster/nodes/{follower}/uncordon")
     wait_until(lambda: gateway.ask("POST", "/v1/cluster/transfer", status=None).status == 200, "a transfer")
     gateway.stop()
 

@@ -59,6 +59,14 @@ bool describe_gap(const struct doctor *d, char *text, size_t size)
 	return true;
 }
 
+void look_claim_wait(struct doctor *d, const struct doctor *node, const char *name)
+{
+	const double *seconds = figure(node, "takeover_claim_wait_seconds");
+	if (seconds && *seconds == 0)
+		row(d, "claim wait", "warn", "claim_wait is 0%s%s, so a crash or a failover runs the newest tasks of living workers twice; remove the "
+		    "setting, unless you may have to go back to version 0.5.0", name[0] ? " on node " : "", name);
+}
+
 /* At these limits the broker cannot send a message. */
 bool was_closed_at_once(const struct hlk_error *error)
 {
@@ -97,6 +105,8 @@ struct nodes_seen {
 	char split[256];
 	char absent[400];    /* all nodes that are not up, each after a comma */
 	char setting[256];   /* the first advisory setting that differs between nodes */
+	char cordoned[400];  /* all nodes that are cordoned, each after a comma */
+	bool has_cordoned_leader;
 	bool counts_elections;
 	double elections;    /* unplanned ones in the last hour: the most that a node reports */
 	uint32_t follower_count;
@@ -125,6 +135,24 @@ static void look_certificates(struct doctor *d, const struct nodes_seen *seen)
 		    seen->expires_first, unknown);
 	else if (seen->certificates > 0)
 		row(d, "certificates", expiry_state(days), "the first to expire is that of node %s, in %.1f days%s", seen->expires_first, days, unknown);
+}
+
+static void take_cordon(struct nodes_seen *seen, const struct hlk_node_row *node)
+{
+	const size_t at = strlen(seen->cordoned);
+	if (!node->cordoned)
+		return;
+
+	(void)snprintf(seen->cordoned + at, sizeof seen->cordoned - at, ", %.63s", node->name);
+	seen->has_cordoned_leader = seen->has_cordoned_leader || strcmp(node->role, "leader") == 0;
+}
+
+/* It has a row only during a maintenance. */
+static void put_cordons(struct doctor *d, const struct nodes_seen *seen)
+{
+	if (seen->cordoned[0])
+		row(d, "cordon", "warn", "cordoned:%s%s; after the maintenance, run hillock cluster uncordon NODE", seen->cordoned + 1,
+		    seen->has_cordoned_leader ? "; the leader is cordoned, and no other node can take over" : "");
 }
 
 static void take_follower(struct nodes_seen *seen, const struct hlk_node_row *node)
@@ -163,6 +191,7 @@ static void take_node(const struct hlk_node_row *node, void *ctx)
 	take_certificate(seen, node);
 	take_follower(seen, node);
 	take_setting(seen, node);
+	take_cordon(seen, node);
 	if (strcmp(node->state, "up") != 0) /* it names all nodes that are not up, and the detail of the last */
 		(void)snprintf(seen->odd, sizeof seen->odd, ";%.150s%s%.240s", seen->absent + 1, node->detail[0] ? ": " : "", node->detail);
 	else if (!seen->odd[0] && (node->clock_ms > SKEW_MS || node->clock_ms < -SKEW_MS))
@@ -227,6 +256,7 @@ static bool look_follower(struct doctor *d, struct nodes_seen *seen, const struc
 	const char *obstacle = ask_follower(d->cli, f->url, node, &error);
 	const bool refuses = describe_refusals(node, refusals, sizeof refusals), has_gap = describe_gap(node, gap, sizeof gap);
 	take_elections(seen, node);
+	look_claim_wait(d, node, f->name);
 	free(node);
 
 	if (obstacle == closed_at_once)
@@ -302,6 +332,7 @@ void look_cluster(struct doctor *d)
 	take_elections(&seen, d);
 	look_followers(d, &seen);
 	put_elections(d, &seen);
+	put_cordons(d, &seen);
 	look_certificates(d, &seen);
 	if (seen.setting[0])
 		row(d, "settings", "warn", "%s; make them equal, because the cluster behaves differently with each leader", seen.setting);

@@ -14,5 +14,7 @@ bool describe_gap(const struct doctor *d, char *text, size_t size);
 struct hlk *connect_to_node(const struct cli *cli, const char *url, struct hlk_error *error);
 
 void look_sides(struct doctor *d); /* sides.c */
+/* Adds a row if claim_wait is 0 in the figures of `node`. `name` is that of a follower, or "". */
+void look_claim_wait(struct doctor *d, const struct doctor *node, const char *name);
 void look_cluster(struct doctor *d);
 void look_without_leader(struct doctor *d);

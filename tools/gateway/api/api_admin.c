@@ -155,6 +155,8 @@ const struct route admin_routes[] = {
 	{ AS(POST, "cluster/transfer", cluster_transfer), OWN(MAY("to", "NAME", "default: any voter that is up to date")) },
 	{ AS(POST, "cluster/nodes/{name}", cluster_add), OWN(MUST("url", "URL", "the address at which other nodes connect to it")) },
 	{ AS(DELETE, "cluster/nodes/{name}", cluster_rm) },
+	{ AS(POST, "cluster/nodes/{name}/cordon", cluster_cordon) },
+	{ AS(POST, "cluster/nodes/{name}/uncordon", cluster_uncordon) },
 
 	{ "GET", "/v1/live", desk_live, ROUTE_CLIENT, .summary = "opens a WebSocket that sends admin API responses whenever they change" },
 	{ "GET", "/v1/openapi.json", route_openapi, .summary = "this document" },

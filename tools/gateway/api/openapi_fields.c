@@ -731,6 +731,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "clock_ms", "integer", "How far its clock is ahead of the answering node, in milliseconds." },
 	{ "certificate_expires_ms", "~integer", "When its certificate expires, in milliseconds since 1970, or null." },
 	{ "may_stop", "boolean", "Whether the cluster keeps its majority without this node." },
+	{ "cordoned", "boolean", "Whether it leads only if no other node can." },
 	{ "may_lose", "integer", "How many more nodes the cluster can lose." },
 
 	{ "LiveMessage", NULL, "The state of a view, or a heartbeat." },

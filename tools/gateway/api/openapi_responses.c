@@ -167,6 +167,8 @@ const struct openapi_response openapi_responses[] = {
 	{ "POST /v1/cluster/transfer", .type = "[]Node" },
 	{ "POST /v1/cluster/nodes/{name}", .type = "Done" },
 	{ "DELETE /v1/cluster/nodes/{name}", .type = "Done" },
+	{ "POST /v1/cluster/nodes/{name}/cordon", .type = "[]Node" },
+	{ "POST /v1/cluster/nodes/{name}/uncordon", .type = "[]Node" },
 	{ "GET /v1/openapi.json", .type = "OpenApiDocument" },
 
 	{ "GET /v1/live", "LiveMessage", "A WebSocket with JSON messages.", .status = 101 },

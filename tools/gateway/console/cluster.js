@@ -11,8 +11,8 @@ export const clusterTrouble = nodes => [
   ...nodes.some(node => node.may_lose === 0) ? ['Do not stop another node.'] : [],
 ].join(' ');
 
-const actions = ({ name, role, state }) => [
-  role === 'follower' && state === 'up' && asks('Make leader', { title: `Make ${name} the leader?`,
+const actions = ({ name, role, state, cordoned }) => [
+  role === 'follower' && state === 'up' && !cordoned && asks('Make leader', { title: `Make ${name} the leader?`,
     text: 'Clients reconnect to it automatically.',
     run: () => ask('POST', ['cluster', 'transfer'], { to: name }), done: `${name} leads.` }),
   asks('Remove', { title: `Remove ${name} from the cluster?`, text: 'The cluster will keep one copy fewer of its data.', danger: true,

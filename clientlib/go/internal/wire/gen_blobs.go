@@ -196,6 +196,7 @@ type MemberInfo struct {
 	CertificateExpiresMs uint64
 	MayStop              int8
 	Difference           string
+	Cordoned             bool
 }
 
 func NewMemberInfo() (m MemberInfo) {
@@ -217,4 +218,5 @@ func (m *MemberInfo) visit(c *codec) {
 	text(c, 9, &m.Detail, optional)
 	text(c, 12, &m.Difference, optional)
 	integer(c, 11, &m.MayStop, 1, -1)
+	boolean(c, 13, &m.Cordoned)
 }

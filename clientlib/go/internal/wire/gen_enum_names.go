@@ -358,6 +358,8 @@ var namesOfVerb = map[Verb]string{
 	VerbClusterAdd:         "CLUSTER_ADD",
 	VerbClusterRemove:      "CLUSTER_REMOVE",
 	VerbClusterTransfer:    "CLUSTER_TRANSFER",
+	VerbClusterCordon:      "CLUSTER_CORDON",
+	VerbClusterUncordon:    "CLUSTER_UNCORDON",
 	VerbPrincipalAdd:       "PRINCIPAL_ADD",
 	VerbPrincipalSet:       "PRINCIPAL_SET",
 	VerbPrincipalRemove:    "PRINCIPAL_REMOVE",

@@ -396,6 +396,8 @@ const (
 	VerbClusterAdd         Verb = 112
 	VerbClusterRemove      Verb = 113
 	VerbClusterTransfer    Verb = 114
+	VerbClusterCordon      Verb = 115
+	VerbClusterUncordon    Verb = 116
 	VerbPrincipalAdd       Verb = 130
 	VerbPrincipalSet       Verb = 131
 	VerbPrincipalRemove    Verb = 132

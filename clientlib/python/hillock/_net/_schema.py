@@ -125,13 +125,13 @@ enum Verb : ushort { None = 0, TaskShow = 1, TaskList = 2, TaskCancel = 3, TaskR
   SubscriptionRemove = 69, ScheduleAdd = 75, ScheduleList = 76, ScheduleShow = 77, ScheduleRemove = 78,
   SchedulePause = 79, ScheduleResume = 80, ScheduleRun = 81, ScheduleSet = 82, GroupList = 85, GroupShow = 86,
   GroupMembers = 87, GroupCancel = 88, RedriveStart = 90, RedriveList = 91, RedriveStop = 92, NodeReload = 110,
-  ClusterShow = 111, ClusterAdd = 112, ClusterRemove = 113, ClusterTransfer = 114, PrincipalAdd = 130, PrincipalSet = 131,
-  PrincipalRemove = 132, PrincipalList = 133, TokenAdd = 134, TokenRotate = 135, TokenRemove = 136, TokenList = 137,
-  RuleAdd = 138, RuleRemove = 139, RuleList = 140, AccessTest = 141, AccessToken = 142, IdentityList = 143,
-  IdentityFree = 144, CertificateToken = 145, SessionRenew = 146, QueueWeigh = 150, QueueLimit = 151, QueueLimits = 152,
-  QueueDemand = 153, QueueActivity = 154, VnetList = 155, VnetShow = 156, QueuePauseKey = 157, QueueResumeKey = 158,
-  KeyWindow = 159, BlobList = 160, BlobShow = 161, BlobPin = 162, BlobUnpin = 163, BlobRemove = 164, BlobCollect = 165,
-  BlobScrub = 166, Fence = 167, VnetMoves = 170, VnetMove = 171 }
+  ClusterShow = 111, ClusterAdd = 112, ClusterRemove = 113, ClusterTransfer = 114, ClusterCordon = 115,
+  ClusterUncordon = 116, PrincipalAdd = 130, PrincipalSet = 131, PrincipalRemove = 132, PrincipalList = 133,
+  TokenAdd = 134, TokenRotate = 135, TokenRemove = 136, TokenList = 137, RuleAdd = 138, RuleRemove = 139, RuleList = 140,
+  AccessTest = 141, AccessToken = 142, IdentityList = 143, IdentityFree = 144, CertificateToken = 145, SessionRenew = 146,
+  QueueWeigh = 150, QueueLimit = 151, QueueLimits = 152, QueueDemand = 153, QueueActivity = 154, VnetList = 155,
+  VnetShow = 156, QueuePauseKey = 157, QueueResumeKey = 158, KeyWindow = 159, BlobList = 160, BlobShow = 161, BlobPin = 162,
+  BlobUnpin = 163, BlobRemove = 164, BlobCollect = 165, BlobScrub = 166, Fence = 167, VnetMoves = 170, VnetMove = 171 }
 table QueueSettings { length_max:long = -1; max_attempts:int = -1; lease_ms:long = -1; backoff_min_ms:long = -1;
   backoff_max_ms:long = -1; expires_ms:long = -1; retention_ms:long = -1; selection:int = -1; fair:int = -1;
   redelivery:int = -1; heartbeat_ms:long = -1; renew:int = -1; inline_max:long = -1; concurrency:int = -1;
@@ -237,5 +237,5 @@ table BlobInfo { digest:[ubyte]; size:ulong; media_type:string; vnet:string; pri
   references:uint; pins:[string]; created_ms:ulong; unreferenced_ms:ulong; damaged:bool; pin:string; }
 table MemberInfo { name:string; role:string; state:string; url:string; address:string; release:string;
   lag:ulong; disk_free:ulong; clock_ms:long; detail:string; certificate_expires_ms:ulong; may_stop:byte = -1;
-  difference:string; }
+  difference:string; cordoned:bool; }
 """

@@ -187,6 +187,7 @@ export interface MemberInfo {
   certificateExpiresMs: number;
   mayStop: number;
   difference: string;
+  cordoned: boolean;
 }
 export type MemberInfoInit = fb.Init<MemberInfo, "name" | "role" | "state" | "url" | "address" | "release">;
 export const MemberInfo = new fb.Table<MemberInfo, MemberInfoInit>("MemberInfo", [
@@ -203,4 +204,5 @@ export const MemberInfo = new fb.Table<MemberInfo, MemberInfoInit>("MemberInfo",
   fb.scalar("certificateExpiresMs", fb.u64Number, 0),
   fb.scalar("mayStop", fb.i8, -1),
   fb.optional("difference", fb.text),
+  fb.scalar("cordoned", fb.bool, false),
 ]);

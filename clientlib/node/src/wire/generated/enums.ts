@@ -376,6 +376,8 @@ export const Verb = {
   ClusterAdd: 112,
   ClusterRemove: 113,
   ClusterTransfer: 114,
+  ClusterCordon: 115,
+  ClusterUncordon: 116,
   PrincipalAdd: 130,
   PrincipalSet: 131,
   PrincipalRemove: 132,
