@@ -156,12 +156,22 @@ static void await(struct run *x, bool (*done)(const struct run *x), const char *
 	}
 }
 
+static void cut_off_leader(struct run *x, bool is_cut)
+{
+	for (int other = 0; other < x->cluster.count; other++) {
+		sim_sever(x->scene.world, x->leader->number, other, is_cut && other != x->leader->number);
+		sim_sever(x->scene.world, other, x->leader->number, is_cut && other != x->leader->number);
+	}
+}
+
 static void await_leader(struct run *x)
 {
 	await(x, has_new_leader, "K6: no leader is elected");
 	if (x->scene.violation[0])
 		return;
 
+	if (x->leader) /* no earlier, or its last entries would still arrive */
+		cut_off_leader(x, false);
 	x->leader = &x->cluster.machines[x->scene.leader];
 	x->term = x->leader->term;
 	x->since_ns = scene_now(&x->scene);
@@ -175,14 +185,6 @@ static void serve_until(struct run *x, uint64_t ms)
 
 /* ---- the leaders ---- */
 
-static void cut_off_leader(struct run *x, bool is_cut)
-{
-	for (int other = 0; other < x->cluster.count; other++) {
-		sim_sever(x->scene.world, x->leader->number, other, is_cut && other != x->leader->number);
-		sim_sever(x->scene.world, other, x->leader->number, is_cut && other != x->leader->number);
-	}
-}
-
 static void end_leader(struct run *x, bool crashes)
 {
 	struct sim *w = x->scene.world;
@@ -193,7 +195,6 @@ static void end_leader(struct run *x, bool crashes)
 		cluster_crash(&x->cluster, x->leader->number, (enum sim_crash_pattern)sim_rand_below(w, SIM_CRASH_PATTERNS));
 	else
 		sim_freeze(w, x->leader->number, 4ull * ELECTION_MS * SIM_MS);
-	cut_off_leader(x, false);
 }
 
 static void run_leader(struct run *x)

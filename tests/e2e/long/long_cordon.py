@@ -2,14 +2,18 @@
 
 Usage: run.py long_cordon BUILD_DIR [TEST...]. The first run builds release 0.6.0 (tests/compat/release.sh)."""
 
+import json
 import pathlib
 import signal
 import subprocess
 
 from broker import HILLOCK, contains, equal, main, offline, wait_until
 from cluster import Cluster
-from long_elections import doctor
 from long_upgrade import Mixed, release
+
+
+def doctor(cluster: Cluster) -> dict[str, tuple[str, str]]:
+    return {row["check"]: (row["state"], row["detail"]) for row in json.loads(cluster.call(["doctor", "-o", "json"]).stdout)}
 
 
 def cordoned(cluster: Cluster, at: str = "") -> str:
@@ -75,7 +79,7 @@ def a_cordoned_node_leads_if_no_other_can(scratch: pathlib.Path) -> None:
 def a_node_that_cannot_store_it_is_refused(scratch: pathlib.Path) -> None:
     cluster = Cluster(scratch).start()
     down, unwritable = cluster.followers()
-    contains(cluster.run("cluster", "cordon", "x", status=5), "not a member")
+    contains(cluster.run("cluster", "cordon", "x", status=2), "not a member")
     complete = [HILLOCK, "completion", "words", "--", "--server", cluster.urls(), "cluster", "cordon", ""]
     wait_until(lambda: subprocess.check_output(complete, text=True).split() == list("abc"), "the names are completed")
 
