@@ -25,7 +25,8 @@ static void submit(struct producer_of_claims *p)
 	const uint8_t kind = p->all.tasks[index].kind;
 	struct buf head = { 0 };
 	task_head_encode(&head, &(struct task_head){
-		.type = span_str(kind == CLAIMS_LIMITED ? CLAIMS_LIMITED_QUEUE : CLAIMS_QUEUE), .priority = 4, .want_result = true,
+		.type = span_str(kind == CLAIMS_LIMITED ? CLAIMS_LIMITED_QUEUE : CLAIMS_QUEUE), .want_result = true,
+		.priority = index % 5 == 0 ? 9 : 4, /* these pass the withheld tasks of a backlog */
 		.max_attempts = kind == CLAIMS_ONE_ATTEMPT ? 1 : 100, .expires_ms = kind == CLAIMS_EXPIRING ? EXPIRES_MS : 0,
 		.redelivery = kind == CLAIMS_AT_MOST_ONCE ? REDELIVERY_NEVER : REDELIVERY_DEFAULT,
 		.order_key = span_str(kind == CLAIMS_ORDERED ? "one" : NULL) });

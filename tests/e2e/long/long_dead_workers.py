@@ -30,7 +30,8 @@ def kill_a_worker_with_the_leader(cluster: Cluster) -> None:
 def await_absence(cluster: Cluster) -> None:
     """Waits until the log of each node has one more count than now."""
     def counts() -> list[int]:
-        return [sum(len(ABSENCE.findall(path.read_bytes())) for path in (cluster.scratch / name).glob("seg-*.log")) for name in cluster.names]
+        logs = ((cluster.scratch / name).glob("seg-*.log") for name in cluster.names)
+        return [sum(len(ABSENCE.findall(path.read_bytes())) for path in segments) for segments in logs]
 
     before = max(counts())
     wait_until(lambda: min(counts()) > before, "a leader logs the absence", pause_s=0.1)
