@@ -5,7 +5,7 @@
  *
  * Invariants
  *  1. A session that has such a lease is on the roster for its queue, unless a node of the cluster is too old for the roster.
- *  2. While a worker of a queue is awaited, no task from before the takeover is delivered, expired, replaced, moved or purged.
+ *  2. While a worker of a queue is awaited, no task that was ready at the takeover is delivered, expired, replaced, moved or purged.
  *  3. A claim never revives a lease that the broker has taken away. Such a lease ends with a record (verdict.c), or its session
  *     leaves the roster before the task is delivered again. */
 #pragma once
@@ -45,6 +45,8 @@ struct takeover_count {
 struct takeover_count tasks_takeover_count(const struct tasks *t);
 
 bool tasks_is_awaited(const struct tasks *t, uint64_t key);
+/* The session has sent HELLO. Returns false until the log no longer counts it as absent (absence.c). Ask again in the next turn. */
+bool tasks_may_welcome(struct tasks *t, uint64_t key);
 /* The session has listed its leases, and is no longer awaited. Returns whether it is on the roster. */
 bool tasks_worker_is_back(struct tasks *t, uint64_t key);
 
