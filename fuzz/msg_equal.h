@@ -167,7 +167,7 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 	return a->id == b->id && a->by_queue == b->by_queue && a->credit == b->credit && a->capacity == b->capacity &&
 	       a->cost == b->cost && a->pool == b->pool && a->next == b->next && a->batch == b->batch && a->leaving == b->leaving &&
 	       a->stuck == b->stuck && a->awaits_start == b->awaits_start && a->automatic_prefetch == b->automatic_prefetch &&
-	       span_eq(a->service, b->service) && span_eq(a->params, b->params) && span_eq(a->types, b->types) &&
+	       a->tasks_only == b->tasks_only && span_eq(a->service, b->service) && span_eq(a->params, b->params) && span_eq(a->types, b->types) &&
 	       names_equal(a->vnets, a->vnet_count, b->vnets, b->vnet_count) &&
 	       names_equal(a->hot, a->hot_count, b->hot, b->hot_count);
 }

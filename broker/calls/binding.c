@@ -3,6 +3,7 @@
 #include "binding.h"
 
 #include "call.h"
+#include "call_choose.h"
 
 enum { SESSION_BINDINGS = 64, BINDINGS_MAX = 1 << 17, WAITING_DEFAULT = 1000, WAITING_MAX = 65536 };
 
@@ -69,9 +70,12 @@ static void leg_release(struct dir_entry *e)
 		notify_worker(e);
 }
 
-static bool fits(const struct binding *b, const struct dir_entry *e)
+/* `has_answerer`: a worker with a handler for calls matches, so those that take only tasks do not. */
+static bool fits(const struct binding *b, const struct dir_entry *e, bool has_answerer)
 {
 	shard_looks(b->session->shard, 2);
+	if (has_answerer && e->tasks_only)
+		return false;
 	return calls_holder(e) && directory_fits(b->session->shard, e->line, b->service->vnet, buf_span(&b->where));
 }
 
@@ -84,12 +88,12 @@ static bool is_leg(const struct binding *b, const struct dir_entry *e)
 }
 
 /* Drops legs that have gone. */
-static bool keep_legs(struct shard *s, struct binding *b)
+static bool keep_legs(struct shard *s, struct binding *b, bool has_answerer)
 {
 	uint32_t kept = 0;
 	for (uint32_t i = 0; i < b->leg_count; i++) {
 		struct dir_entry *e = leg_entry(s, b, i);
-		if (!e || !fits(b, e)) {
+		if (!e || !fits(b, e, has_answerer)) {
 			leg_release(e);
 			continue;
 		}
@@ -101,12 +105,12 @@ static bool keep_legs(struct shard *s, struct binding *b)
 	return changed;
 }
 
-static bool add_legs(struct binding *b)
+static bool add_legs(struct binding *b, bool has_answerer)
 {
 	uint32_t before = b->leg_count;
 	for (struct chain_node *n = b->service->places.first; n && b->leg_count < b->desired; n = n->next) {
 		struct dir_entry *e = CONTAINER_OF(n, struct dir_place, all)->entry;
-		if (fits(b, e) && !is_leg(b, e))
+		if (fits(b, e, has_answerer) && !is_leg(b, e))
 			leg_add(b, e);
 	}
 	return b->leg_count != before;
@@ -116,8 +120,9 @@ static void heal(struct shard *s, struct chore *chore)
 {
 	struct binding *b = CONTAINER_OF(chore, struct binding, chore);
 	chore_sleep(chore, &b->service->on_change);
-	bool changed = keep_legs(s, b);
-	changed = add_legs(b) || changed;
+	const bool has_answerer = call_has_answerer(s, b->service, buf_span(&b->where));
+	bool changed = keep_legs(s, b, has_answerer);
+	changed = add_legs(b, has_answerer) || changed;
 	uint8_t state = b->leg_count < MAX_OF(b->min, 1u) ? BINDING_WAITING : b->leg_count < b->desired ? BINDING_DEGRADED : BINDING_ACTIVE;
 	if (!changed && state == b->state)
 		return;

@@ -239,13 +239,10 @@ static struct dir_service *service_called(const struct asking *a)
  * cannot know when they are complete. */
 static bool awaits_holders(const struct asking *a)
 {
-	const struct shard *s = a->s;
+	struct shard *s = a->s;
 	if (!shard_is_fresh(s) || !a->service || a->m->wait || s->clock.now_ms + SHARD_FRESH_MS >= s->fresh_ms + a->m->deadline_ms / 2)
 		return false;
-	for (struct chain_node *n = a->m->all ? NULL : a->service->places.first; n; n = n->next)
-		if (holder_at(a, n))
-			return false;
-	return true;
+	return a->m->all || !call_has_answerer(s, a->service, a->where);
 }
 
 /* The right to call is a right on a service. Without one, judge_head has authorized nothing, so the blob is not read. */

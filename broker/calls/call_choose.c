@@ -44,11 +44,11 @@ static uint64_t load_of(const struct dir_entry *e)
 	return load >= e->line->capacity ? load + UINT32_MAX : load;
 }
 
-struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where)
+static struct dir_entry *least_loaded(struct shard *s, struct chain *seats, struct span where)
 {
 	struct dir_seat *best = NULL;
 	uint32_t seen = 0;
-	for (struct chain_node *n = service->room.first; n && seen < CHOOSE_LOOK; n = n->next) {
+	for (struct chain_node *n = seats->first; n && seen < CHOOSE_LOOK; n = n->next) {
 		struct dir_seat *seat = CONTAINER_OF(n, struct dir_seat, room);
 		const struct dir_place *p = seat->places;
 		if (!fits(s, p, where) || !call_can_take(p->entry)) {
@@ -63,8 +63,27 @@ struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service,
 			break;
 	}
 	if (best)
-		chain_append(&service->room, &best->room);
+		chain_append(seats, &best->room);
 	return best ? best->places->entry : NULL;
+}
+
+bool call_has_answerer(struct shard *s, const struct dir_service *service, struct span where)
+{
+	for (struct chain_node *n = service->places.first; n; n = n->next) {
+		const struct dir_place *p = CONTAINER_OF(n, struct dir_place, all);
+		if (!p->entry->tasks_only && fits(s, p, where))
+			return true;
+		shard_looks(s, 1);
+	}
+	return false;
+}
+
+struct dir_entry *call_choose_free(struct shard *s, struct dir_service *service, struct span where)
+{
+	struct dir_entry *e = least_loaded(s, &service->room, where);
+	if (e || !service->last_resort.first || call_has_answerer(s, service, where))
+		return e;
+	return least_loaded(s, &service->last_resort, where);
 }
 
 bool call_has_holder(struct shard *s, const struct dir_service *service, struct span where, uint64_t since)

@@ -179,7 +179,8 @@ static void serve_some(struct shard *s, struct call_line *line)
 			call->nobody = c.holders == 0;
 			call->judged = line->service->changes;
 			before = call->target_session ? before : call;
-			if (line->binding || (!line->service->room.first && line->judged == line->service->changes))
+			const bool all_are_full = !line->service->room.first && !line->service->last_resort.first;
+			if (line->binding || (all_are_full && line->judged == line->service->changes))
 				line->cursor = NULL; /* there is nothing for the rest, either */
 		}
 	}

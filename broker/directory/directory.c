@@ -188,8 +188,9 @@ void directory_room(struct dir_entry *e)
 			chain_leave(&seat->room);
 			continue;
 		}
-		if (!seat->room.in)
-			chain_append(&service->room, &seat->room);
+		struct chain *list = e->tasks_only ? &service->last_resort : &service->room;
+		if (seat->room.in != list)
+			chain_append(list, &seat->room);
 		service->stirs++;
 		chores_wake(&service->on_room);
 	}
@@ -387,8 +388,9 @@ enum err directory_serve(struct session *session, const struct msg_serve *m, uin
 		struct span params = span_sub(buf_span(&d->packed), from, ends[i] - from);
 		*tail = entry_declare(d, session, line_new(d, session, &m->entries[i], params));
 		(*tail)->pooled = m->entries[i].pool != 0;
-		if ((*tail)->leaving != m->entries[i].leaving) {
+		if ((*tail)->leaving != m->entries[i].leaving || (*tail)->tasks_only != m->entries[i].tasks_only) {
 			(*tail)->leaving = m->entries[i].leaving;
+			(*tail)->tasks_only = m->entries[i].tasks_only;
 			stir(d, *tail);
 		}
 		tail = &(*tail)->session_next;

@@ -36,6 +36,7 @@ struct dir_service {
 	struct chain places;                 /* in the order in which they came */
 	struct chain recent;                 /* the same; who has changed goes to the end */
 	struct chain room;                   /* those below their capacity; who was chosen goes to the end */
+	struct chain last_resort;            /* the same for those that take only tasks, which are not in `room` */
 	struct chain watches, on_change, on_room; /* chores that sleep until an entry changes; on_room: or has room again */
 	uint64_t changes, stirs;             /* how often the first has happened, and either */
 	uint32_t refs;
@@ -69,6 +70,7 @@ struct dir_entry {
 	uint32_t reservations;               /* binding.c: the bindings of which it is a leg */
 	uint32_t reserved_at;                /* binding.c: the directory's revision when the first of them took it */
 	bool leaving;                        /* Entry.leaving */
+	bool tasks_only;                     /* Entry.tasks_only */
 	bool pooled;                         /* Entry.pool is set */
 };
 

@@ -89,7 +89,7 @@ static bool is_holder(struct mock *m, const struct mock_call *call, const struct
 	}
 	if (!call->service)
 		return e->id == call->to;
-	return strcmp(e->name, call->service) == 0 && mock_entry_fits(e, buf_span(&call->where));
+	return mock_entry_gets_calls(m, e, call->service, buf_span(&call->where));
 }
 
 struct choice { struct mock_entry *entry; uint32_t holders; };

@@ -34,7 +34,7 @@ static enum err entry_fill(struct mock_entry *e, const struct wire_entry *w, con
 {
 	*e = (struct mock_entry){ .id = w->id, .credit = w->credit, .pool = w->pool, .capacity = w->capacity ? w->capacity : 64, .cost = w->cost,
 				  .by_queue = w->by_queue, .name = mock_text(w->service), .type = mock_text(w->types), .vnet_count = w->vnet_count,
-				  .hot_count = w->hot_count, .code_version = w->code_version };
+				  .hot_count = w->hot_count, .code_version = w->code_version, .tasks_only = w->tasks_only };
 	uint32_t count = w->vnet_count + w->hot_count;
 	e->texts = count ? calloc(count, sizeof(char *)) : NULL;
 	ENSURE(count == 0 || e->texts);
@@ -182,9 +182,17 @@ static void tell_binding(struct mock *m, const struct mock_binding *b)
 	mock_send(m, &msg, 0);
 }
 
-static bool is_leg_for(const struct mock_binding *b, const struct mock_entry *e)
+static bool matches(const struct mock_entry *e, const char *service, struct span where)
 {
-	return !e->by_queue && strcmp(e->name, b->service) == 0 && mock_entry_fits(e, buf_span(&b->where));
+	return !e->by_queue && strcmp(e->name, service) == 0 && mock_entry_fits(e, where);
+}
+
+bool mock_entry_gets_calls(const struct mock *m, const struct mock_entry *e, const char *service, struct span where)
+{
+	for (uint32_t i = 0; e->tasks_only && i < m->entry_count; i++)
+		if (!m->entries[i].tasks_only && matches(&m->entries[i], service, where))
+			return false;
+	return matches(e, service, where);
 }
 
 static void heal(struct mock *m, struct mock_binding *b)
@@ -192,7 +200,7 @@ static void heal(struct mock *m, struct mock_binding *b)
 	uint32_t kept = 0, before = b->leg_count;
 	for (uint32_t i = 0; i < b->leg_count; i++) {
 		const struct mock_entry *e = mock_entry_find(m, b->legs[i]);
-		if (e && is_leg_for(b, e))
+		if (e && mock_entry_gets_calls(m, e, b->service, buf_span(&b->where)))
 			b->legs[kept++] = b->legs[i];
 	}
 	bool changed = kept != before;
@@ -201,7 +209,7 @@ static void heal(struct mock *m, struct mock_binding *b)
 		bool is = false;
 		for (uint32_t l = 0; l < kept; l++)
 			is = is || b->legs[l] == m->entries[i].id;
-		if (!is && is_leg_for(b, &m->entries[i]))
+		if (!is && mock_entry_gets_calls(m, &m->entries[i], b->service, buf_span(&b->where)))
 			b->legs[b->leg_count++] = m->entries[i].id;
 	}
 	uint8_t state = b->leg_count < b->min ? BINDING_WAITING : b->leg_count < b->desired ? BINDING_DEGRADED : BINDING_ACTIVE;

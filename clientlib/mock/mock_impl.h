@@ -67,7 +67,7 @@ struct mock_entry {
 	uint64_t turn;                   /* mock.turns at its last delivery */
 	uint32_t id, credit, in_flight, capacity, cost; /* in_flight: calls */
 	uint32_t code_version;
-	bool by_queue;
+	bool by_queue, tasks_only;
 	char *name, *type;               /* type: the only one that it takes, or empty */
 	struct buf params;               /* packed */
 	char **texts;                    /* its vnets, and then what it has hot */
@@ -185,6 +185,8 @@ enum err mock_control(struct mock *m, struct mock_task *t, enum signal_kind sign
 struct mock_entry *mock_entry_find(struct mock *m, uint32_t id);
 bool mock_entry_fits(const struct mock_entry *e, struct span where); /* where: packed */
 uint32_t mock_entries_of(const struct mock *m, struct span service, struct span where);
+/* It matches, and is not one that takes only tasks while another one answers calls. */
+bool mock_entry_gets_calls(const struct mock *m, const struct mock_entry *e, const char *service, struct span where);
 void mock_serve(struct mock *m, const struct msg_serve *s, uint32_t correlation);
 void mock_watch(struct mock *m, const struct msg_watch *w, uint32_t correlation);
 void mock_unwatch(struct mock *m, uint32_t id);

@@ -37,6 +37,7 @@ bool codec_entry_read(const hw::Entry *from, struct wire_entry *to, struct span 
 	to->awaits_start = from->awaits_start();
 	to->automatic_prefetch = from->automatic_prefetch();
 	to->code_version = from->code_version();
+	to->tasks_only = from->tasks_only();
 	to->types = text_of(from->types());
 	return read_names(from->vnets(), texts, used, &to->vnets, &to->vnet_count) &&
 	       read_names(from->hot(), texts, used, &to->hot, &to->hot_count);
@@ -61,7 +62,7 @@ fb::Offset<hw::Entry> codec_entry_put(builder &b, const struct wire_entry *e)
 	auto hot = put_names(b, e->hot, e->hot_count);
 	auto types = put_text(b, e->types);
 	return hw::CreateEntry(b, e->id, service, e->by_queue, e->credit, params, vnets, e->capacity, e->cost, hot, e->pool, e->next, e->batch,
-			       e->leaving, types, e->stuck, e->awaits_start, e->automatic_prefetch, e->code_version);
+			       e->leaving, types, e->stuck, e->awaits_start, e->automatic_prefetch, e->code_version, e->tasks_only);
 }
 
 // ---------------------------------------------------------------- reading

@@ -156,7 +156,7 @@ struct msg_results {
 struct wire_entry {
 	uint32_t id; struct span service; bool by_queue; uint32_t credit, capacity, cost; struct span params;
 	const struct span *vnets, *hot; uint32_t vnet_count, hot_count; /* decoded: in msg_serve.texts, so not for copies of it */
-	uint64_t pool, next; uint32_t batch, automatic_prefetch, code_version; bool leaving, stuck, awaits_start;
+	uint64_t pool, next; uint32_t batch, automatic_prefetch, code_version; bool leaving, stuck, awaits_start, tasks_only;
 	struct span types;
 };
 struct msg_serve {

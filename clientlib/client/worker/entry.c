@@ -203,7 +203,7 @@ static void send_serve(struct hlk *c)
 				.id = e->id, .service = span_str(e->service), .by_queue = e->by_queue, .credit = entry_room(e),
 				.params = span_str(d->params), .capacity = d->capacity, .cost = d->cost, .pool = e->credit->pool,
 				.batch = batcher_size(e->batcher), .leaving = e->leaving, .stuck = e->stuck, .types = span_str(e->only_type),
-				.awaits_start = e->awaits_start, .code_version = e->code_version,
+				.awaits_start = e->awaits_start, .code_version = e->code_version, .tasks_only = !e->call,
 				.next = e->received + 1, .vnets = spans_of(d->vnets, d->vnet_count, msg->serve.texts, &used),
 				.vnet_count = d->vnet_count, .hot = spans_of(d->hot, d->hot_count, msg->serve.texts, &used), .hot_count = d->hot_count };
 	}

@@ -102,6 +102,33 @@ def each_call_has_one_last_answer(w: World, c: Client) -> None:
     same(code(c.answered()), "NOT_DELIVERED")
 
 
+@rule("12.5 12.8")
+def a_worker_that_takes_only_tasks_is_the_last_resort(w: World, c: Client) -> None:
+    def legs() -> list[int]:
+        return [leg["session"] for leg in c.expect("BINDING")["legs"]]
+
+    plain = w.client().work(tasks_only=True)
+    c.send("BIND", binding=1, service="t", desired=2)
+    same(legs(), [plain.welcome["address"]])
+    service = w.client().work(capacity=1, params="n=1")
+    same(legs(), [service.welcome["address"]])
+
+    for _ in range(3):  # two of them have to wait
+        c.ring(service="t")
+    for _ in range(2):
+        service.answer(service.asked())
+    service.asked()
+    plain.none("INVOKE")
+
+    c.ring(service="t")
+    service.entries()
+    plain.asked()
+
+    service.work(params="n=1")
+    c.ring(service="t", where="!(n == 1)")
+    plain.asked()
+
+
 @rule("12.5")
 def calls_go_to_who_is_free_and_wait_in_order(w: World, c: Client) -> None:
     holders = [w.client().work(capacity=1) for _ in range(2)]

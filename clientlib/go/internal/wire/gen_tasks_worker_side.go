@@ -51,6 +51,7 @@ type Entry struct {
 	AwaitsStart       bool
 	AutomaticPrefetch uint32
 	CodeVersion       uint32
+	TasksOnly         bool
 }
 
 func (m *Entry) visit(c *codec) {
@@ -72,6 +73,7 @@ func (m *Entry) visit(c *codec) {
 	boolean(c, 12, &m.Leaving)
 	boolean(c, 14, &m.Stuck)
 	boolean(c, 15, &m.AwaitsStart)
+	boolean(c, 18, &m.TasksOnly)
 }
 
 type CreditItem struct {

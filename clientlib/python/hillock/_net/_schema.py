@@ -70,7 +70,7 @@ table Updates { items:[UpdateItem]; crc:uint; }
 table ItemCause { item:uint; reason:string; subject:string; }
 table Entry { id:uint; service:string; by_queue:bool; credit:uint; params:string; vnets:[string];
   capacity:uint; cost:uint; hot:[string]; pool:ulong; next:ulong; batch:uint; leaving:bool; types:string;
-  stuck:bool; awaits_start:bool; automatic_prefetch:uint; code_version:uint; }
+  stuck:bool; awaits_start:bool; automatic_prefetch:uint; code_version:uint; tasks_only:bool; }
 table Serve { entries:[Entry]; held:[TaskRef]; complete:bool; partial:bool; }
 struct CreditItem { entry:uint; credit:uint; }
 table Credit { items:[CreditItem]; }

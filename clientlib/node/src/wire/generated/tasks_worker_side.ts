@@ -51,6 +51,7 @@ export interface Entry {
   awaitsStart: boolean;
   automaticPrefetch: number;
   codeVersion: number;
+  tasksOnly: boolean;
 }
 export type EntryInit = fb.Init<Entry, "service">;
 export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
@@ -72,6 +73,7 @@ export const Entry = new fb.Table<Entry, EntryInit>("Entry", [
   fb.scalar("awaitsStart", fb.bool, false),
   fb.scalar("automaticPrefetch", fb.u32, 0),
   fb.scalar("codeVersion", fb.u32, 0),
+  fb.scalar("tasksOnly", fb.bool, false),
 ]);
 
 export interface CreditItem {
