@@ -3,6 +3,7 @@
  * 1. A verb without a row is refused: forgetting one locks a door, it does not open one. */
 #include "admin.h"
 #include "admin_permit.h"
+#include "broker/work/work.h"
 
 #include "broker/directory/directory.h"
 #include "broker/events/event.h"
@@ -112,24 +113,37 @@ static enum err may_change_all_tasks(const struct session *session, const struct
 
 /* ---- workers ---- */
 
-bool worker_is_selected(const struct session *caller, const struct session *worker, struct span name)
+static bool is_number(struct span name, uint64_t number)
 {
-	char number[24];
-	if (strcmp(worker->vnet, caller->vnet) != 0)
-		return false;
-	(void)snprintf(number, sizeof number, "%llx", (unsigned long long)worker->number);
-	return span_eq(name, span_str(worker->client)) || span_eq(name, span_str(number));
+	char digits[24];
+	(void)snprintf(digits, sizeof digits, "%llx", (unsigned long long)number);
+	return span_eq(name, span_str(digits));
 }
 
-/* True if the session may control each task that the worker holds, or no rule names what it may not. */
-static bool may_control_leases(const struct session *session, const struct session *worker)
+bool worker_is_selected(const struct session *caller, const struct session *worker, struct span name)
+{
+	if (strcmp(worker->vnet, caller->vnet) != 0 || http_worker_of(worker))
+		return false;
+	return span_eq(name, span_str(worker->client)) || is_number(name, worker->number);
+}
+
+bool http_worker_is_selected(const struct session *caller, const struct http_worker *worker, struct span name)
+{
+	if (strcmp(worker->vnet, caller->vnet) != 0)
+		return false;
+
+	bool is_named = span_eq(name, span_str(worker->name)) || is_number(name, worker->number);
+	EACH_HTTP_POLLER(p, worker)
+		is_named = is_named || (p->session && is_number(name, p->session->number));
+	return is_named && http_worker_exists(caller->shard, worker);
+}
+
+/* True if the session may control each of these tasks, or no rule names what it may not. */
+static bool may_control_tasks(const struct session *session, const uint64_t *tasks, uint32_t count)
 {
 	struct shard *s = session->shard;
-	uint32_t count = worker->holder ? tasks_holder_leases(worker->holder) : 0;
-	uint64_t *tasks = zalloc(size_mul(MAX_OF(count, 1u), sizeof *tasks));
 	struct task_view view;
 	bool allowed = true;
-	count = count ? tasks_holder_list(worker->holder, tasks, count) : 0;
 	shard_looks(s, 4 * (uint64_t)count);
 	for (uint32_t i = 0; i < count && allowed; i++) {
 		if (!tasks_show(s->tasks, tasks[i], &view) || session_may(session, ACCESS_CONTROL, tasks[i]))
@@ -137,6 +151,15 @@ static bool may_control_leases(const struct session *session, const struct sessi
 		struct span queue = vnet_short(tasks_queue_name(s->tasks, view.queue));
 		allowed = !permit_quiet(session, ACCESS_CONTROL, queue) && !permit_denied_by_name(session, ACCESS_CONTROL, queue);
 	}
+	return allowed;
+}
+
+static bool may_control_leases(const struct session *session, const struct session *worker)
+{
+	uint32_t count = worker->holder ? tasks_holder_leases(worker->holder) : 0;
+	uint64_t *tasks = zalloc(size_mul(MAX_OF(count, 1u), sizeof *tasks));
+	count = count ? tasks_holder_list(worker->holder, tasks, count) : 0;
+	const bool allowed = may_control_tasks(session, tasks, count);
 	free(tasks);
 	return allowed;
 }
@@ -154,6 +177,29 @@ bool permit_worker(const struct session *session, enum access_verb verb, const s
 	return verb == ACCESS_MONITOR || may_control_leases(session, worker);
 }
 
+bool permit_http_worker(const struct session *session, enum access_verb verb, const struct http_worker *worker)
+{
+	if (permit_unrestricted(session, verb))
+		return true;
+	if (!permit_quiet(session, verb, span_str(worker->name)))
+		return false;
+
+	EACH_HTTP_POLLER(p, worker) {
+		shard_looks(session->shard, 4 * (uint64_t)p->line_count);
+		for (uint32_t i = 0; i < p->line_count; i++)
+			if (permit_denied_by_name(session, verb, p->lines[i]->service))
+				return false;
+	}
+	if (verb == ACCESS_MONITOR)
+		return true;
+
+	struct buf tasks = { 0 };
+	const uint32_t count = http_worker_tasks(session->shard, worker, &tasks);
+	const bool allowed = may_control_tasks(session, (const void *)tasks.data, count);
+	buf_free(&tasks);
+	return allowed;
+}
+
 /* A change needs every session that the name selects. `show` needs one, and leaves out the others. */
 static bool may_use_workers(const struct session *session, enum access_verb verb, struct span name, char text[256])
 {
@@ -164,6 +210,11 @@ static bool may_use_workers(const struct session *session, enum access_verb verb
 		const struct session *worker = s->sessions.slots[i];
 		if (worker && worker_is_selected(session, worker, name))
 			++*(permit_worker(session, verb, worker) ? &allowed : &denied);
+	}
+	EACH_HTTP_WORKER(worker, s) {
+		shard_looks(s, 4);
+		if (name.len > 0 && http_worker_is_selected(session, worker, name))
+			++*(permit_http_worker(session, verb, worker) ? &allowed : &denied);
 	}
 	if (name.len == 0 || (allowed > 0 && (denied == 0 || verb == ACCESS_MONITOR)))
 		return true;

@@ -430,12 +430,18 @@ uint32_t directory_withdraw(struct session *session, struct span service, struct
 
 /* ---- sessions ---- */
 
+uint64_t directory_new_number(struct shard *s)
+{
+	const uint64_t count = ++s->directory->counter;
+	ENSURE(count < UINT32_MAX); /* 136 years of a new session each second; a restart begins anew */
+	return (uint64_t)s->epoch << 32 | count;
+}
+
 void directory_begin(struct session *session)
 {
 	struct shard *s = session->shard;
 	struct directory *d = s->directory;
-	session->number = (uint64_t)s->epoch << 32 | ++d->counter;
-	ENSURE(d->counter < UINT32_MAX); /* 136 years of a new session each second; a restart begins anew */
+	session->number = directory_new_number(s);
 	map64_add(&d->sessions, session->number, (uint64_t)(uintptr_t)session, &d->map_memory);
 }
 

@@ -93,6 +93,7 @@ struct directory *directory_new(struct shard *s);
 void directory_free(struct directory *d);
 uint64_t directory_memory(const struct directory *d); /* bytes that entries and watches of them take */
 
+uint64_t directory_new_number(struct shard *s); /* that no session has or will have */
 /* A session begins: it gets its number. Its vnet is set. */
 void directory_begin(struct session *session);
 /* Replaces what the session is responsible for. A refusal changes nothing; *item may say of which entry it is, from 1. */

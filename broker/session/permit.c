@@ -10,6 +10,7 @@
 #include "sysevent.h"
 #include "quota.h"
 
+#include "broker/state/vnet.h"
 #include "broker/tasks/detached/detached.h"
 #include "broker/typeindex/type_index.h"
 #include "wire/base/map64.h"
@@ -321,32 +322,40 @@ static void look_at(struct shard *s, struct session *session)
 			return;
 }
 
-/* The tags of the principals that may log in. They are collected when the first one is looked for. */
+/* The principals that may log in, by their tags. They are collected when the first one is looked for. */
 struct enabled_principals {
 	const struct access *access;
-	struct map64 tags;
+	struct map64 indexes;
 	bool is_collected;
 };
 
-static bool is_enabled(void *ctx, uint32_t principal)
+static const char *why_lease_ends(void *ctx, uint32_t principal, struct span queue)
 {
 	struct enabled_principals *x = ctx;
+	struct access_info info;
 	for (uint32_t i = 0; !x->is_collected && i < access_counts(x->access).principals; i++) {
-		struct access_info info;
 		access_principal(x->access, i, &info);
-		if (!info.disabled && !map64_find(&x->tags, tasks_principal_tag(info.name)))
-			map64_add(&x->tags, tasks_principal_tag(info.name), 1, NULL);
+		if (!info.disabled && !map64_find(&x->indexes, tasks_principal_tag(info.name)))
+			map64_add(&x->indexes, tasks_principal_tag(info.name), i, NULL);
 	}
 	x->is_collected = true;
-	return map64_find(&x->tags, principal) != NULL;
+
+	const struct map64_slot *found = map64_find(&x->indexes, principal);
+	if (!found)
+		return "its principal was disabled or removed";
+
+	struct who who = { .kind = WHO_PRINCIPAL };
+	access_principal(x->access, (uint32_t)found->value, &info);
+	memcpy(who.name, info.name.data, MIN_OF(info.name.len, sizeof who.name - 1));
+	return access_has_vnet(x->access, &who, vnet_of(queue)) ? NULL : "its principal has lost the namespace";
 }
 
 /* They have no session that could end. */
 static void look_at_detached_leases(struct shard *s)
 {
 	struct enabled_principals enabled = { .access = s->state.access };
-	tasks_detached_review(s->tasks, s->log, is_enabled, &enabled, s->clock.wall_ms);
-	map64_free(&enabled.tags, NULL);
+	tasks_detached_review(s->tasks, s->log, why_lease_ends, &enabled, s->clock.wall_ms);
+	map64_free(&enabled.indexes, NULL);
 }
 
 void permits_run(struct shard *s)

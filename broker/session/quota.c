@@ -12,6 +12,7 @@ struct meter { uint64_t debt, at_ms; bool quiet; };
 struct usage {
 	struct usage *next, **link; /* of its bucket; NULL: of one session alone */
 	uint32_t sessions, entries, subscriptions;
+	uint32_t leases_only; /* of the sessions */
 	struct meter bytes, frames;
 	uint64_t limits[ACCESS_LIMITS];
 	uint32_t told; /* bits: of its being at this limit, since it was last below it */
@@ -156,19 +157,25 @@ void usage_of(struct shard *s, struct span principal, struct access_info *out)
 	out->used_mask = 1 << ACCESS_LIMIT_SESSIONS | 1 << ACCESS_LIMIT_ENTRIES | 1 << ACCESS_LIMIT_SUBSCRIPTIONS |
 			 1 << ACCESS_LIMIT_STORED_BYTES;
 	out->used[ACCESS_LIMIT_STORED_BYTES] = tasks_owner_bytes(s->tasks, principal);
-	out->used[ACCESS_LIMIT_SESSIONS] = u ? u->sessions : 0;
+	out->used[ACCESS_LIMIT_SESSIONS] = u ? u->sessions - u->leases_only : 0;
 	out->used[ACCESS_LIMIT_ENTRIES] = u ? u->entries : 0;
 	out->used[ACCESS_LIMIT_SUBSCRIPTIONS] = u ? u->subscriptions : 0;
 }
 
-enum err usage_room(struct shard *s, const struct who *who, struct actor actor, char text[128])
+bool usage_is_full(struct shard *s, const struct who *who, const struct tenant *tenant, bool leases_only)
 {
-	struct usage *u = usage_find(s, who);
-	uint64_t max = limit_of(s, who, ACCESS_LIMIT_SESSIONS);
-	if (!u || max == 0 || u->sessions < max)
-		return ERR_OK;
-	tell(s, u, actor, ACCESS_LIMIT_SESSIONS);
-	(void)snprintf(text, 128, "principal %.60s has reached its limit of %u sessions", who->name, u->sessions);
+	const struct usage *u = usage_find(s, who);
+	const uint64_t max = limit_of(s, who, ACCESS_LIMIT_SESSIONS);
+	if (!u || max == 0)
+		return false;
+	return leases_only ? u->leases_only / 2 >= max + tenant->held[STOCK_HTTP_LEASES] : u->sessions - u->leases_only >= max;
+}
+
+enum err usage_refuse(struct shard *s, const struct who *who, struct actor actor, char text[128])
+{
+	tell(s, usage_find(s, who), actor, ACCESS_LIMIT_SESSIONS);
+	(void)snprintf(text, 128, "principal %.60s has reached its limit of %llu sessions", who->name,
+		       (unsigned long long)limit_of(s, who, ACCESS_LIMIT_SESSIONS));
 	return ERR_RESOURCE_EXHAUSTED;
 }
 
@@ -195,6 +202,7 @@ void usage_join(struct session *session)
 		}
 	}
 	u->sessions++;
+	u->leases_only += session->leases_only;
 	session->usage = u;
 	usage_limits(session);
 }
@@ -206,6 +214,7 @@ void usage_leave(struct session *session)
 		return;
 	session->usage = NULL;
 	untold(u, ACCESS_LIMIT_SESSIONS);
+	u->leases_only -= session->leases_only;
 	if (--u->sessions > 0)
 		return;
 	ENSURE(u->entries == 0 && u->subscriptions == 0);

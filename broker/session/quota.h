@@ -15,8 +15,10 @@
 
 struct usage;
 
-/* ERR_RESOURCE_EXHAUSTED with text: this principal has as many sessions as it may have. */
-enum err usage_room(struct shard *s, const struct who *who, struct actor actor, char text[128]) MUST_CHECK;
+/* Has this principal as many sessions as it may have? Those with FEATURE_LEASES_ONLY are counted apart: it may have two for each session
+ * of its limit and for each lease of its HTTP workers, because a gateway needs a second one for a large payload or result. */
+bool usage_is_full(struct shard *s, const struct who *who, const struct tenant *tenant, bool leases_only);
+enum err usage_refuse(struct shard *s, const struct who *who, struct actor actor, char text[128]) MUST_CHECK; /* after usage_is_full */
 void usage_join(struct session *session);  /* its who is set; again for one that is in already: nothing */
 void usage_limits(struct session *session); /* principals have changed */
 /* What a principal takes now of what has a limit: fills used and used_mask. */

@@ -5,6 +5,7 @@
  * 1. Before WELCOME only HELLO is heard, after it HELLO is refused.
  * 2. A handler that needs room in the log says ERR_AGAIN before it has changed anything; the frame is kept and comes again.
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
+#include "door/spare.h"
 #include "feature.h"
 #include "permit.h"
 #include "sysevent.h"
@@ -205,6 +206,8 @@ enum err route_frame(struct conn *c, const struct frame *frame, struct kept_caus
 		e = s->config.cluster->admit(&r);
 	if (e == ERR_OK && c->session && c->session->visitor && turns_visitor_away(c, frame))
 		return ERR_OK;
+	if (e == ERR_OK && c->session && c->session->leases_only && spare_refuses((uint16_t)frame->kind))
+		return request_refuse(&r, ERR_PERMISSION, "this session may only report on detached leases and transfer blobs");
 	if (e == ERR_OK && c->session && waits_for_types(c, (uint16_t)frame->kind))
 		return ERR_AGAIN;
 	if (e == ERR_OK)

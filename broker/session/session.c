@@ -10,6 +10,7 @@
 #include "defaults.h"
 #include "feature.h"
 #include "door/login.h"
+#include "door/spare.h"
 #include "permit.h"
 #include "quota.h"
 
@@ -146,6 +147,7 @@ void session_end(struct shard *s, struct session *session)
 	}
 	FEATURES_CALL(s, ended, session);
 	timer_clear(s, &errands_of(session)->grace);
+	chain_leave(&errands_of(session)->spare);
 	struct session **at = hash_slot(s, session->id);
 	while (*at != session)
 		at = &(*at)->hash_next;
@@ -262,7 +264,7 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 	const struct shard_config *k = &s->config;
 	const uint64_t echoed = FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS | FEATURE_STEPS_2 |
 				FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_STEPS_3 | FEATURE_REPAIRS | FEATURE_ISOLATION |
-				FEATURE_DETACHED | FEATURE_STEPS_4 | FEATURE_CRC32;
+				FEATURE_DETACHED | FEATURE_STEPS_4 | FEATURE_CRC32 | FEATURE_POLLS;
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
@@ -417,6 +419,16 @@ static enum refusal limit_in_the_way(const struct conn *c, const struct msg_hell
 	return lacks_session ? REFUSED_sessions_max : REFUSED_conns_max;
 }
 
+/* The session that has to end for a new one, or NULL. At the principal's own limit, only one of the same kind makes room. */
+static struct session *spare_for(struct shard *s, const struct tenant *tenant, bool leases_only, bool is_at_own_limit)
+{
+	if (is_at_own_limit)
+		return spare_find(s, tenant, leases_only ? SPARE_LEASES : SPARE_POLLS);
+
+	struct session *spare = spare_find(s, tenant, SPARE_POLLS);
+	return spare ? spare : spare_find(s, tenant, SPARE_LEASES);
+}
+
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])
 {
 	struct shard *s = c->s;
@@ -458,7 +470,11 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	bool resumed = session != NULL, forwarded = m->peer.len > 0;
 	struct tenant *tenant = session ? session->tenant : tenant_get(s, tenant_key(s, &who, vnet));
 	const enum refusal full = limit_in_the_way(c, m, tenant, resumed);
-	if (full != REFUSED_NOT_AT_A_LIMIT) {
+	const bool leases_only = (m->features & FEATURE_LEASES_ONLY) != 0;
+	const bool is_at_own_limit = !resumed && usage_is_full(s, &who, tenant, leases_only);
+	const bool needs_room = !resumed && (is_at_own_limit || full != REFUSED_NOT_AT_A_LIMIT);
+	struct session *spare = needs_room ? spare_for(s, tenant, leases_only, is_at_own_limit) : NULL;
+	if (full != REFUSED_NOT_AT_A_LIMIT && !spare) {
 		cause_keep(cause, cause_of_limit(full));
 		(void)snprintf(text, 128, "too many connections: %s or this principal's share of it is reached", refusal_name(full));
 		return ERR_RESOURCE_EXHAUSTED;
@@ -478,17 +494,17 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		conn_abort(old, "its session was resumed on another connection");
 	}
 	if (!session) {
-		e = usage_room(s, &who, (struct actor){ door_peer(c), who.name, login.report.person }, text);
-		if (e != ERR_OK) {
+		if (is_at_own_limit && !spare) {
 			cause_keep(cause, cause_of_limit(REFUSED_principal_sessions_max));
 			free(client);
-			return e;
+			return usage_refuse(s, &who, (struct actor){ door_peer(c), who.name, login.report.person }, text);
 		}
 		session = session_new(s, m->session);
 		session->vnet = span_eq(vnet, span_str(vnet_default)) ? vnet_default : strndup((const char *)vnet.data, vnet.len);
 		ENSURE(session->vnet != NULL);
 		session->tenant = tenant;
 		session->resumes = m->resume;
+		session->leases_only = leases_only;
 		tenant_take(tenant, STOCK_SESSIONS, 1);
 		FEATURES_CALL(s, began, session);
 	}
@@ -502,6 +518,10 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	identity_set(session, m->identity);
 	if (rival)
 		session_displace(s, rival); /* from here on *m is gone */
+	if (spare)
+		spare_end(spare);
+	if (session->leases_only)
+		spare_offer(session);
 	if (resumed)
 		grace_end(session);
 	free(session->client);

@@ -236,6 +236,8 @@ struct errands {
 	uint32_t last_read;
 	uint16_t upload_count, read_count;
 	struct last_read *last_reads; /* that were over last; NULL until there is one */
+	struct http_poller *poller; /* work/http/workers.h; NULL unless it polls for an HTTP worker */
+	struct chain_node spare;    /* door/spare.h */
 	struct dir_watch *watches;
 	struct binding *bindings;
 	struct live_call *calls;   /* it waits for, newest first */
@@ -282,6 +284,7 @@ struct session {
 	bool confined : 1; /* its client has named the namespace, which then limits its searches and changes */
 	bool resumes : 1;  /* its client asked to resume a session when this one began */
 	bool visitor : 1;  /* its namespace is not served here, so it may only administer the broker as a whole */
+	bool leases_only : 1; /* it began with FEATURE_LEASES_ONLY */
 	bool evicted : 1;  /* it has been disconnected for that reason, and cannot resume until the namespace is served */
 	bool repeats : 1;  /* it has reconnected, and may repeat reports whose records are not applied yet */
 	bool warm : 1;     /* it has completed all its tasks quickly, and has had none since */

@@ -19,8 +19,9 @@ struct shard;
 enum stock {
 	STOCK_SESSIONS, STOCK_CONNS, STOCK_BUFFER_BYTES, STOCK_CHORES, STOCK_ENTRIES, STOCK_ENTRY_BYTES, STOCK_ENTRY_KINDS, STOCK_WATCHES,
 	STOCK_BINDINGS, STOCK_CALLS, STOCK_CALL_BYTES, STOCK_RESULTS, STOCK_STREAMS, STOCK_UPDATE_BYTES, STOCK_SUBSCRIPTIONS, STOCK_EVENT_BYTES,
-	STOCK_PUBLISH_BYTES, STOCK_UPLOADS, STOCK_READS, STOCK_PURGES, STOCK_TREES, STOCKS
+	STOCK_PUBLISH_BYTES, STOCK_UPLOADS, STOCK_READS, STOCK_PURGES, STOCK_TREES, STOCK_HTTP_LEASES, STOCK_POLLER_BYTES, STOCKS
 };
+enum spare_kind { SPARE_POLLS, SPARE_LEASES, SPARE_KINDS }; /* door/spare.h */
 enum { LOOKS_AT_ONCE = 4096 }; /* what can be done in pieces stops after so many */
 
 struct tenant {
@@ -30,6 +31,7 @@ struct tenant {
 	uint64_t paid_ns; /* when what it has taken of the loop is paid for */
 	uint64_t turn, turn_looks;
 	struct chain chores;
+	struct chain spares[SPARE_KINDS];
 	struct chain_node due;
 };
 

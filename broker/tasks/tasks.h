@@ -39,6 +39,8 @@ struct tasks_hooks {
 	void (*yielded)(void *ctx, uint64_t task);
 	/* The next `count` leases of tasks_commit_leases, in the order of the calls, are durable. */
 	void (*committed)(void *ctx, uint32_t count);
+	/* A detached lease from the log has its holder again, which has this key. May be NULL. */
+	void (*restored)(void *ctx, uint32_t queue, struct task_ref lease, uint64_t key);
 	/* May a record of this store format be proposed? NULL: always. */
 	bool (*may_write)(void *ctx, uint32_t format);
 	/* By how much the `now_ms` of the current proposal can be behind the true time. NULL: it is exact. */

@@ -3,7 +3,8 @@
  * 1. A blocked client serves nothing: what it had declared is gone with the record, and SERVE is refused. What it holds it may finish,
  *    unless the block is meant to hold at once.
  * 2. It is its work that is refused: it may still submit, publish and call.
- * 3. A block by session number covers no other worker that is connected when it is made. If there is no such block, it is refused. */
+ * 3. A block by session number covers no other worker that is connected when it is made. If there is no such block, it is refused.
+ * 4. An HTTP worker is one worker, however many sessions poll for it. Only the pattern * covers one whose name was lost in a failover. */
 #include "block.h"
 
 #include "broker/directory/directory.h"
@@ -70,47 +71,78 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	return ERR_OK;
 }
 
-/* The session that has this number, if the name is one. */
-static const struct session *session_numbered(struct shard *s, struct span name)
+/* A worker that an operator has selected by its number. One of the two pointers is set. */
+struct numbered {
+	const struct session *session;
+	const struct http_worker *http;
+	struct block_client who;
+	uint64_t number;
+};
+
+/* Returns false if the name is not the number of a worker. */
+static bool find_numbered(struct shard *s, struct span name, struct numbered *out)
 {
-	char *end = NULL, number[20] = "";
-	if (name.len == 0 || name.len >= sizeof number)
-		return NULL;
-	memcpy(number, name.data, name.len);
-	uint64_t session_number = strtoull(number, &end, 16);
-	return *end == '\0' ? directory_session(s, session_number) : NULL;
+	char *end = NULL, digits[20] = "";
+	if (name.len == 0 || name.len >= sizeof digits)
+		return false;
+	memcpy(digits, name.data, name.len);
+	const uint64_t number = strtoull(digits, &end, 16);
+	if (*end != '\0')
+		return false;
+
+	EACH_HTTP_WORKER(w, s) {
+		if (http_worker_has_number(w, number)) {
+			*out = (struct numbered){ .http = w, .who = http_worker_client(w), .number = number };
+			return true;
+		}
+	}
+
+	const struct session *session = directory_session(s, number);
+	if (session)
+		*out = (struct numbered){ .session = session, .who = client_of(session), .number = number };
+	return session != NULL;
 }
 
 /* A session without a connection does not count: it is usually that of the same worker before its restart. */
-static bool covers_another(const struct session *worker, const struct block_info *info)
+static bool covers_another(struct shard *s, const struct numbered *worker, const struct block_info *info)
 {
-	const struct sessions *all = &worker->shard->sessions;
-	for (uint32_t i = 0; i < all->slot_count; i++) {
-		const struct session *other = all->slots[i];
-		if (!other || other == worker || !other->works || !other->conn)
+	for (uint32_t i = 0; i < s->sessions.slot_count; i++) {
+		const struct session *other = s->sessions.slots[i];
+		if (!other || other == worker->session || !other->works || !other->conn || http_worker_of(other))
 			continue;
 		const struct block_client who = client_of(other);
 		if (block_covers(info, &who))
+			return true;
+	}
+
+	EACH_HTTP_WORKER(other, s) {
+		const struct block_client who = http_worker_client(other);
+		if (other != worker->http && block_covers(info, &who) && http_worker_exists(s, other))
 			return true;
 	}
 	return false;
 }
 
 /* Makes it the widest block that covers only this worker, so that it outlasts a restart of the process where that is possible. */
-static enum err limit_to_worker(const struct session *caller, const struct session *worker, struct block_info *info, char text[256])
+static enum err limit_to_worker(const struct session *caller, const struct numbered *worker, struct block_info *info, char text[256])
 {
-	const struct block_client who = client_of(worker);
+	const struct block_client who = worker->who;
 	*info = (struct block_info){ .pattern = who.identity.len > 0 ? who.identity : who.name, .reason = info->reason, .for_ms = info->for_ms,
 				     .now = info->now, .vnet = who.vnet, .one_worker = true };
 	if (!is_visible(caller, info)) {
 		(void)snprintf(text, 256, "worker \"%llx\" not found in this namespace", (unsigned long long)worker->number);
 		return ERR_NOT_FOUND;
 	}
+	if (worker->http && worker->http->is_restored) {
+		(void)snprintf(text, 256, "cannot block worker %llx: its name was lost in a restart or failover; block it by its name",
+			       (unsigned long long)worker->number);
+		return ERR_WRONG_STATE;
+	}
 	if (who.identity.len == 0) {
 		info->process.host = who.process.host;
-		info->process.pid = covers_another(worker, info) ? who.process.pid : 0;
+		info->process.pid = covers_another(caller->shard, worker, info) ? who.process.pid : 0;
 	}
-	if (!covers_another(worker, info))
+	if (!covers_another(caller->shard, worker, info))
 		return ERR_OK;
 	(void)snprintf(text, 256, "cannot block only worker %llx: another worker has the same name, host and process id, as far as the broker "
 		       "knows; give them different names, or block the name", (unsigned long long)worker->number);
@@ -131,16 +163,17 @@ static void audit_block(struct shard *s, const struct block_info *info)
 static enum err add(const struct session *caller, const struct block_info *asked, uint32_t *records, char text[256])
 {
 	struct shard *s = caller->shard;
-	const struct session *worker = asked->vnet.len == 0 ? session_numbered(s, asked->pattern) : NULL;
+	struct numbered worker;
+	const bool by_number = asked->vnet.len == 0 && find_numbered(s, asked->pattern, &worker);
 	struct block_info info = { .pattern = asked->pattern, .reason = asked->reason, .for_ms = asked->for_ms, .now = asked->now,
 				   .vnet = span_str(caller->confined && asked->vnet.len == 0 ? caller->vnet : NULL) };
-	enum err e = worker ? limit_to_worker(caller, worker, &info, text) : ERR_OK;
+	enum err e = by_number ? limit_to_worker(caller, &worker, &info, text) : ERR_OK;
 	if (e != ERR_OK)
 		return e;
 	audit_block(s, &info);
 	if (info.vnet.len > 0 && !shard_may_write(s, FORMAT_BLOCK_SCOPES)) {
 		(void)snprintf(text, 256, "a block of one %s needs version 0.4.0 on every node of the cluster; until then you can only block a name "
-			       "in all namespaces", worker ? "worker" : "namespace");
+			       "in all namespaces", by_number ? "worker" : "namespace");
 		return ERR_WRONG_STATE;
 	}
 	return blocks_propose_add(s->state.blocks, s->log, &info, s->clock.wall_ms, records, text);
@@ -150,8 +183,8 @@ static enum err add(const struct session *caller, const struct block_info *asked
 static enum err lift(const struct session *caller, struct span name, bool everywhere, uint32_t *records, char text[256])
 {
 	struct shard *s = caller->shard;
-	const struct session *worker = session_numbered(s, name);
-	const struct block_client who = worker ? client_of(worker) : (struct block_client){ .name.len = 0 };
+	struct numbered worker;
+	const bool by_number = find_numbered(s, name, &worker);
 	struct block_info *chosen = zalloc(sizeof *chosen * (blocks_count(s->state.blocks) + 1));
 	char id[ID_BYTES], wider[ID_BYTES] = "", ids[BLOCKS_AUDITED][ID_BYTES];
 	struct span audited[BLOCKS_AUDITED];
@@ -163,7 +196,7 @@ static enum err lift(const struct session *caller, struct span name, bool everyw
 		if (by_pattern && caller->confined && !everywhere && info->vnet.len == 0)
 			(void)id_of(info, wider);
 		else if (is_visible(caller, info))
-			count += by_pattern || span_eq(name, id_of(info, id)) || (worker && info->one_worker && block_covers(info, &who));
+			count += by_pattern || span_eq(name, id_of(info, id)) || (by_number && info->one_worker && block_covers(info, &worker.who));
 	}
 	for (uint32_t i = 0; i < MIN_OF(count, (uint32_t)BLOCKS_AUDITED); i++)
 		audited[i] = id_of(&chosen[i], ids[i]);
@@ -215,14 +248,30 @@ bool block_fits(const struct session *session)
 	return find(session, &info);
 }
 
+static bool find_for_http(const struct shard *s, const struct http_worker *w, struct block_info *out)
+{
+	const struct block_client who = http_worker_client(w);
+	return blocks_find(s->state.blocks, &who, s->clock.wall_ms, out) && (!w->is_restored || span_eq(out->pattern, span_str("*")));
+}
+
+bool block_fits_http(const struct shard *s, const struct http_worker *w)
+{
+	struct block_info info;
+	return find_for_http(s, w, &info);
+}
+
+static void describe(const struct block_info *info, char text[128])
+{
+	int shown = (int)MIN_OF(info->reason.len, 80u);
+	(void)snprintf(text, 128, "%s%s%.*s", err_text(ERR_BLOCKED), shown ? ": " : "", shown, shown ? (const char *)info->reason.data : "");
+}
+
 bool block_refuses(struct session *session, char text[128])
 {
 	struct block_info info;
 	if (!find(session, &info))
 		return false;
-	int shown = (int)MIN_OF(info.reason.len, 80u);
-	(void)snprintf(text, 128, "%s%s%.*s", err_text(ERR_BLOCKED), shown ? ": " : "", shown,
-		       shown ? (const char *)info.reason.data : "");
+	describe(&info, text);
 	(void)directory_withdraw(session, span_of(NULL, 0), span_of(NULL, 0), "the worker is blocked by an operator");
 	return true;
 }
@@ -302,6 +351,13 @@ __attribute__((noinline)) static void enforce_changes(struct shard *s)
 			end_session(s, session, text);
 		else if (session->conn && !session->conn->closing)
 			conn_error(session->conn, ERR_BLOCKED, text, FRAME_SERVE, 0, false);
+	}
+
+	EACH_HTTP_WORKER(w, s) {
+		if (!find_for_http(s, w, &info) || !info.now)
+			continue;
+		describe(&info, text);
+		http_worker_end_leases(s, w, text);
 	}
 	blocks_enforced(s->state.blocks);
 }

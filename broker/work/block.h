@@ -8,3 +8,4 @@ enum err admin_block(struct conn *c, const struct msg_request *m, uint32_t corre
 /* May it not serve? Then nothing of it stands, and text says why. */
 bool block_refuses(struct session *session, char text[128]);
 bool block_fits(const struct session *session);
+bool block_fits_http(const struct shard *s, const struct http_worker *w);

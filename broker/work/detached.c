@@ -3,6 +3,7 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/refusals/refuse.h"
+#include "broker/session/door/spare.h"
 #include "broker/session/feature.h"
 #include "broker/session/permit.h"
 #include "broker/tasks/claims/claims.h"
@@ -106,6 +107,16 @@ void detached_lease_applied(struct shard *s, uint64_t addr)
 		reply_held(session->conn, first.correlation, first.lease.task);
 	else
 		reply_stale(session->conn, first.correlation);
+}
+
+bool detached_reply_is_due(const struct session *session)
+{
+	const struct buf *waiting = &session->shard->work->lease_replies;
+	const struct lease_reply *replies = (const void *)waiting->data;
+	for (size_t i = 0; i < waiting->len / sizeof *replies; i++)
+		if (session_get(session->shard, replies[i].session) == session)
+			return true;
+	return false;
 }
 
 /* ---- the report ---- */
@@ -212,6 +223,8 @@ static void propose(const struct request *r, struct holder *holder, bool is_new)
 	uint32_t refused;
 	const uint32_t records = report_propose(c, holder, &m, r->frame->payload, &refused);
 	if (records > 0) {
+		if (m.count > 1)
+			http_lease_reported(c->s, key_in(r), (enum report_verb)items[1].verb);
 		confirm_push(c->s, &(struct pending){ .applied = outcome_applied, .origin = APPLIED_REPORT, .records = records, .conn = c,
 						      .correlation = r->frame->correlation });
 		return;
@@ -248,6 +261,7 @@ static enum err detach(const struct request *r)
 	if (shard_may_write(s, FORMAT_DETACHED)) {
 		const struct who *who = &c->session->who;
 		const uint32_t principal = who->kind == WHO_PRINCIPAL ? tasks_principal_tag(span_str(who->name)) : 0;
+		http_lease_taken(c->session, lease, key_in(r));
 		propose(r, tasks_detach(holder, lease.task, key_in(r), principal, s->clock.wall_ms), true);
 		return ERR_OK;
 	}
@@ -271,6 +285,9 @@ enum err detached_report(const struct request *r)
 	const uint32_t correlation = r->frame->correlation;
 	if (!is_well_formed(m))
 		return request_refuse(r, ERR_INVALID_INPUT, "REPORT.items: expected a Start with 8 bytes, and at most one report on the same lease");
+
+	if (session->leases_only)
+		spare_offer(session); /* it goes to the end of the line */
 
 	const uint64_t key = key_in(r);
 	struct holder *holder = tasks_detached_holder(tasks, lease->task, key);

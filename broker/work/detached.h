@@ -17,6 +17,7 @@ static inline bool report_is_detached(const struct msg_report *m)
 
 enum err detached_report(const struct request *r);
 void detached_lease_applied(struct shard *s, uint64_t addr); /* of each REC_LEASE */
+bool detached_reply_is_due(const struct session *session);   /* one of its frames waits for a REC_LEASE */
 
 /* The registrations that serve the queue, for people and metrics. A busy HTTP worker may have none, so a detached lease counts for one. */
 uint32_t workers_serving(const struct shard *s, uint32_t queue);

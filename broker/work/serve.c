@@ -12,6 +12,7 @@
 #include "broker/tasks/outage.h"
 #include "broker/tasks/results/reported.h"
 #include "wire/msg/late_ack.h"
+#include "http/empty_poll.h"
 #include "work.h"
 #include "broker/records/stored_cause.h"
 
@@ -62,8 +63,11 @@ enum err on_serve(const struct request *r)
 	for (uint32_t i = 0; i < m->count; i++)
 		session->stuck = session->stuck || m->entries[i].stuck;
 	struct cause cause = no_cause();
+	http_session_loses_credit(session);
 	if (e == ERR_OK)
 		e = declare(session, m, &item, &cause, why);
+	if (session->features & FEATURE_POLLS || http_worker_of(session))
+		http_session_served(session);
 	claim_review(session);
 	if (e != ERR_OK)
 		conn_refuse(r->c, &(struct msg_error){ .code = (uint16_t)e, .text = span_str(why), .kind = FRAME_SERVE, .item = item,
@@ -76,8 +80,27 @@ enum err on_serve(const struct request *r)
 
 enum err on_credit(const struct request *r)
 {
+	const bool asks = r->frame->correlation != 0 && r->c->session->features & FEATURE_POLLS;
+	if (asks && empty_poll_ask(r) == ERR_AGAIN)
+		return ERR_AGAIN;
+
 	deliver_credit(r->c->session, &r->msg->credit);
 	return ERR_OK;
+}
+
+void serve_drain(struct session *session, enum signal_kind signal)
+{
+	struct conn *c = session->conn;
+	session->draining = true;
+	session->must_stop = session->must_stop || signal == SIGNAL_STOP;
+	deliver_drain(session->shard, session);
+	directory_stir(session);
+	if (!c || c->closing)
+		return;
+
+	const struct signal_item item = { .signal = (uint8_t)signal };
+	buf_append(&traffic_of(c)->signals, &item, sizeof item);
+	conn_touch(c);
 }
 
 static void report_applied(struct shard *s, struct pending *p, const struct applied *applied)

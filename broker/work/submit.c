@@ -257,7 +257,7 @@ static enum err may_fail_fast(struct conn *c, char text[256])
 	if (head->requirements.len > 0 && directory_where(s, head->requirements, &requires, why) != ERR_OK)
 		return ERR_OK; /* refused for that, with better words */
 	uint32_t queue = tasks_submit_queue(s->tasks, head, &name, room);
-	if (deliver_could(s, queue, name, requires, head->type))
+	if (deliver_could(s, queue, name, requires, head->type) || http_workers_could(s, queue, name, requires, head->type))
 		return ERR_OK;
 	(void)snprintf(text, 256, "no connected worker of \"%.*s\" matches the task, and fail-fast is set", (int)MIN_OF(name.len, 180u),
 		       (const char *)name.data);

@@ -11,6 +11,7 @@
 #include "broker/session/sysevent.h"
 #include "broker/records/tasks_record.h"
 #include "broker/typeindex/type_index.h"
+#include "http/empty_poll.h"
 #include "restricted.h"
 
 /* ---- what the task machine says ---- */
@@ -62,8 +63,15 @@ static void on_settled(void *ctx, uint64_t task)
 	deliver_settled(ctx, task);
 }
 
+static void on_restored(void *ctx, uint32_t queue, struct task_ref lease, uint64_t key)
+{
+	struct shard *s = ctx;
+	http_lease_restored(s, tasks_queue_name(s->tasks, queue), lease, key);
+}
+
 static void work_hooks(struct tasks_hooks *h)
 {
+	h->restored = on_restored;
 	h->ready = on_ready;
 	h->slot = on_slot;
 	h->settled = on_settled;
@@ -142,6 +150,8 @@ static void work_close(struct shard *s)
 	streams_free(s);
 	archived_abandon(s, NULL);
 	deliver_free(s);
+	http_workers_free(s);
+	buf_free(&s->work->poll_questions);
 	buf_free(&s->work->lease_replies);
 	free(s->work->committed);
 	free(s->work->watches);
@@ -157,7 +167,8 @@ static uint64_t work_next_ms(const struct shard *s)
 	const uint64_t roster_ms = tasks_roster_next_ms(s->tasks, s->clock.now_ms);
 	uint64_t throttled_ms = s->work->throttles.held.first ? s->clock.now_ms + THROTTLE_RETRY_MS : UINT64_MAX;
 	const uint64_t broken_ms = s->work->outlets_broken > 0 ? s->work->broken_retry_ms : UINT64_MAX;
-	return MIN_OF(roster_ms, MIN_OF(throttled_ms, broken_ms));
+	const uint64_t polls_ms = s->work->poll_questions.len > 0 ? s->clock.now_ms + EMPTY_POLL_LOOK_MS : UINT64_MAX;
+	return MIN_OF(MIN_OF(roster_ms, polls_ms), MIN_OF(throttled_ms, broken_ms));
 }
 
 static void work_due(struct shard *s)
@@ -179,6 +190,8 @@ static bool work_run(struct shard *s)
 	bool more = deliver_run(s);
 	more = once_run(s) || more;
 	claim_run(s);
+	if (w->poll_questions.len > 0)
+		empty_polls_answer(s);
 	if (archived_busy(w))
 		archived_begin_turn(s);
 	more = streams_run(s) || more;
@@ -191,7 +204,7 @@ static bool work_run(struct shard *s)
 static uint64_t work_memory(const struct shard *s)
 {
 	const struct work *w = s->work;
-	return w->stream_memory + s->tenants.used[STOCK_UPDATE_BYTES] + (uint64_t)w->watch_cap * sizeof(struct watch);
+	return w->stream_memory + w->http.bytes + s->tenants.used[STOCK_UPDATE_BYTES] + (uint64_t)w->watch_cap * sizeof(struct watch);
 }
 
 static void work_count(const struct shard *s, struct shard_counters *out)
@@ -232,6 +245,7 @@ static void work_sent(struct conn *c)
 
 static void work_detached(struct session *session)
 {
+	http_session_loses_credit(session);
 	deliver_withdraw(session->shard, session);
 	claim_review(session);
 }
@@ -239,6 +253,7 @@ static void work_detached(struct session *session)
 static void work_ended(struct session *session)
 {
 	struct shard *s = session->shard;
+	http_session_ended(session);
 	deliver_withdraw(s, session);
 	chain_leave(&errands_of(session)->fetching);
 	archived_abandon(s, session);
@@ -246,6 +261,11 @@ static void work_ended(struct session *session)
 	streams_end(s, session);
 	producers_ended(session);
 	claim_unenrol(session);
+}
+
+static bool work_is_busy(const struct session *session)
+{
+	return http_session_has_credit(session) || detached_reply_is_due(session);
 }
 
 static void work_room(struct conn *c)
@@ -269,5 +289,5 @@ const struct feature work_feature = {
 	.name = "work", .frames = frames, .hooks = work_hooks, .open = work_open, .begin = work_begin, .close = work_close,
 	.judged = work_judged, .attached = work_attached, .detached = work_detached, .ended = work_ended, .sent = work_sent, .room = work_room,
 	.next_ms = work_next_ms, .due = work_due, .run = work_run, .applied = work_applied, .fetched = work_fetched,
-	.entry_withdrawn = work_entry_withdrawn, .memory = work_memory, .count = work_count,
+	.entry_withdrawn = work_entry_withdrawn, .is_busy = work_is_busy, .memory = work_memory, .count = work_count,
 };

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "broker/directory/directory.h"
+#include "http/workers.h"
 #include "throttle.h"
 
 struct outlet; /* outlet.h */
@@ -54,6 +55,8 @@ struct work {
 	struct throttles throttles;
 	struct claiming claiming;
 	struct buf lease_replies;    /* detached.c: in the order of their records */
+	struct buf poll_questions;   /* http/empty_poll.c */
+	struct http_workers http;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */
 	struct outlet *parked;       /* wait for a read, or for an at-most-once task to leave */
@@ -108,6 +111,7 @@ enum err repeat_fence(struct conn *c, const struct msg_request *m, uint32_t corr
 
 /* Handlers of frames: submit.c, serve.c. */
 frame_handler on_submit, on_await, on_forget, on_serve, on_credit, on_report;
+void serve_drain(struct session *session, enum signal_kind signal); /* serve.c: it gets no new work, and the signal Drain or Stop */
 bool report_has_room(const struct request *r); /* serve.c: in the log and in the history's backlog */
 /* serve.c: tasks_propose_report, within the permissions of the connection's session. The refusals are in work.refused. */
 uint32_t report_propose(struct conn *c, struct holder *holder, const struct msg_report *m, struct span payload, uint32_t *refused);

@@ -198,7 +198,8 @@ const struct command worker_drain_command = {
 
 const struct command worker_kick_command = {
 	"worker", "kick", "WORKER", 1, 1, "Disconnect a worker, requeue its tasks and fail its pending calls",
-	"WORKER is a client name or a session number. The worker may reconnect with a new session.",
+	"WORKER is a client name or a session number. The worker may reconnect with a new session. HTTP workers that gave no name "
+	"keep their tasks.",
 	"hillock worker kick transcoder-7 --reason 'wrong version'\tDisconnect it immediately", kick_options, worker_kick,
 };
 

@@ -80,15 +80,19 @@ uint32_t tasks_principal_tag(struct span name)
 	return (uint32_t)bytes_hash_keyed(name, &(struct hash_key){ 0 }, 0) | 1;
 }
 
-void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void *ctx, uint32_t principal), void *ctx, uint64_t now_ms)
+void tasks_detached_review(struct tasks *t, struct log *log, detached_review_fn *why_ends, void *ctx, uint64_t now_ms)
 {
 	for (struct holder *holder = t->leases.first, *next; holder; holder = next) {
 		next = holder->behind;
 		const bool is_running = holder->detached && holder->held.first && !holder->held.first->settling;
-		if (!is_running || holder->principal == 0 || stays(ctx, holder->principal))
+		if (!is_running || holder->principal == 0)
 			continue;
 
-		tasks_holder_why(holder, "its principal was disabled or removed");
+		const char *why = why_ends(ctx, holder->principal, tasks_queue_name(t, class_queue(holder->held.first->class)));
+		if (!why)
+			continue;
+
+		tasks_holder_why(holder, why);
 		tasks_holder_lost(t, log, holder, now_ms);
 	}
 }
@@ -192,7 +196,7 @@ static void keep_until(uint64_t *deadline_ms, uint64_t at_least_ms)
 void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
 	const struct rec_lease_note *note = &h->life->lease->note;
-	struct holder *holder = holder_new(t, note->key, note->principal, span_str("(unknown)")); /* the log does not have its name */
+	struct holder *holder = holder_new(t, note->key, note->principal, span_str(RESTORED_WORKER_NAME));
 	lease_adopt(t, holder, &(struct task_ref){ h->task, note->attempt, note->epoch }, now_ms);
 	ENSURE(h->holder == holder);
 	queue_at(t, class_queue(h->class))->detached++;
@@ -206,4 +210,8 @@ void detached_restore(struct tasks *t, struct hot *h, uint64_t now_ms)
 	keep_until(&h->overrun_ms, back_ms);
 	keep_until(&h->cancel_ms, back_ms);
 	view_timer(t, h);
+
+	const struct tasks_hooks *hooks = &t->config.hooks;
+	if (hooks->restored)
+		hooks->restored(hooks->ctx, class_queue(h->class), (struct task_ref){ h->task, h->acquired, h->epoch }, holder->key);
 }

@@ -12,6 +12,8 @@
 
 #include "broker/tasks/tasks.h"
 
+#define RESTORED_WORKER_NAME "(unknown)" /* the log does not have the name of a lease's worker */
+
 /* Has this holder the lease, with no outcome of it on the way to the log? `holder` may be NULL. */
 bool tasks_holds(const struct holder *holder, const struct task_ref *ref);
 bool tasks_may_detach(const struct tasks *t); /* false during a planned stop */
@@ -20,8 +22,9 @@ struct holder *tasks_detach(struct holder *from, uint64_t task, uint64_t key, ui
 
 /* What the log keeps of the principal of a lease. Never 0, which stands for a session without a principal. */
 uint32_t tasks_principal_tag(struct span name);
-/* Ends the leases for whose principal `stays` returns false, as those of a lost worker. */
-void tasks_detached_review(struct tasks *t, struct log *log, bool (*stays)(void *ctx, uint32_t principal), void *ctx, uint64_t now_ms);
+/* Ends the leases for which `why_ends` returns a reason, as those of a lost worker. It gets the full name of the task's queue. */
+typedef const char *detached_review_fn(void *ctx, uint32_t principal, struct span queue);
+void tasks_detached_review(struct tasks *t, struct log *log, detached_review_fn *why_ends, void *ctx, uint64_t now_ms);
 
 /* The holder of the task's detached lease, if that has this key. Otherwise NULL. */
 struct holder *tasks_detached_holder(const struct tasks *t, uint64_t task, uint64_t key);

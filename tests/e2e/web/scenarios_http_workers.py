@@ -354,7 +354,7 @@ def a_queue_whose_workers_are_all_busy_is_served(scratch: pathlib.Path) -> None:
     equal(problems(), [], "with a registration that has no credit")
 
     site.gateway.stop()
-    wait_until(lambda: not site.ask("worker", "ls"), "the end of the registration")
+    wait_until(lambda: not site.ask("directory", "ls"), "the end of the registration")
     equal((problems(), site.ask("queue", "show", "echo")["workers"]), ([], 1), "without a registration")
     equal([fields(row, "reason worker") for row in site.ask("task", "why", waiting)], [("no_credit", "w1")], "why the task waits")
 

@@ -1,0 +1,79 @@
+/* broker/work/http/empty_poll.c: see empty_poll.h. */
+#include "empty_poll.h"
+
+#include "broker/work/outlet.h"
+
+enum {
+	BUSY_QUEUE_MS = 2000, /* invariant 2 */
+	QUESTIONS_MAX = 4096, /* the connection of a further one is paused */
+};
+
+struct poll_question {
+	struct session_ref session;
+	struct io_conn conn;
+	uint32_t correlation;
+	uint64_t asked_ms;
+};
+
+enum err empty_poll_ask(const struct request *r)
+{
+	struct shard *s = r->c->s;
+	const struct poll_question q = { r->c->session->ref, r->c->io, r->frame->correlation, s->clock.now_ms };
+	if (s->work->poll_questions.len >= QUESTIONS_MAX * sizeof q)
+		return ERR_AGAIN;
+
+	buf_append(&s->work->poll_questions, &q, sizeof q);
+	return ERR_OK;
+}
+
+/* It has not finished its search for tasks, or is reading one from the disk. */
+static bool is_at_work(const struct outlet *o)
+{
+	return o->listed || o->parked || o->asks || o->throttle.held.in;
+}
+
+static bool may_get_task(const struct session *session, bool waits_for_queues)
+{
+	struct shard *s = session->shard;
+	shard_looks(s, session->consumer_count);
+	for (const struct consumer *x = session->consumers; x; x = x->session_next) {
+		if (once_is_pending(s, x))
+			return true;
+		if (x->queue == 0 || x->credit == 0 || x->needs_slot || session->draining)
+			continue;
+
+		/* An entry that is not linked waits for the roster, for the types of tasks, or for its connection. */
+		if (!x->link || (waits_for_queues && is_at_work(s->work->outlets[x->queue])))
+			return true;
+	}
+	return false;
+}
+
+/* Returns false if the question has to wait. */
+static bool answer(struct shard *s, const struct poll_question *q)
+{
+	const struct session *session = session_get(s, q->session);
+	struct conn *c = session ? session->conn : NULL;
+	if (!c || c->closing || memcmp(&c->io, &q->conn, sizeof q->conn) != 0)
+		return true;
+	if (may_get_task(session, s->clock.now_ms < q->asked_ms + BUSY_QUEUE_MS))
+		return false;
+
+	confirm_encode(c); /* a drained worker must learn that first */
+	admin_reply(c, q->correlation, ERR_OK, "", 0);
+	return true;
+}
+
+void empty_polls_answer(struct shard *s)
+{
+	if (s->stop.stage != STOP_NOT) /* nothing is delivered any more, so the gateway has to ask the next leader */
+		return;
+
+	struct buf *waiting = &s->work->poll_questions;
+	struct poll_question *questions = (void *)waiting->data;
+	size_t kept = 0;
+	for (size_t i = 0; i < waiting->len / sizeof *questions; i++)
+		if (!answer(s, &questions[i]))
+			questions[kept++] = questions[i];
+	waiting->len = kept * sizeof *questions;
+}

@@ -1,0 +1,14 @@
+/* broker/work/http/empty_poll.h: answers a gateway's question whether a task is still coming for its credit (protocol, 7.15).
+ *
+ *   CREDIT with a correlation -> the turn's deliveries -> nothing is under way for the session -> REPLY
+ *
+ * 1. The REPLY follows every DELIVER that the credit leads to. A gateway that has got no task by then knows that there is none.
+ * 2. A queue can be busy for ever with the tasks of other workers. So the question waits for it for a limited time. */
+#pragma once
+
+#include "broker/session/session.h"
+
+enum { EMPTY_POLL_LOOK_MS = 50 }; /* while a question waits, there is a turn at least this often */
+
+enum err empty_poll_ask(const struct request *r);
+void empty_polls_answer(struct shard *s); /* after the deliveries of a turn, if any question waits */

@@ -1,0 +1,475 @@
+/* broker/work/http/workers.c: see workers.h. */
+#include "workers.h"
+
+#include "broker/session/door/admission.h"
+#include "broker/session/door/spare.h"
+#include "broker/session/memory.h"
+#include "broker/session/permit.h"
+#include "broker/state/vnet.h"
+#include "broker/tasks/detached/detached.h"
+#include "broker/typeindex/type_index.h"
+#include "broker/work/type_set.h"
+#include "broker/work/work.h"
+#include "wire/msg/detached.h"
+
+enum {
+	REVIEW_MS = 5000,           /* between two looks at the leases of a poller */
+	ENDED_BYTES_MAX = 16 << 20, /* for the pollers whose sessions have ended */
+};
+
+struct http_lease {
+	struct chain_node node; /* in its poller's list */
+	struct http_poller *poller;
+	struct task_ref ref;
+	uint64_t key;
+};
+
+static struct http_lease *lease_at(struct chain_node *n) { return n ? CONTAINER_OF(n, struct http_lease, node) : NULL; }
+
+/* ---- leases ---- */
+
+/* NULL: the lease has ended. */
+static struct holder *holder_of(struct shard *s, const struct http_lease *lease)
+{
+	shard_looks(s, 2);
+	return tasks_detached_holder(s->tasks, lease->ref.task, lease->key);
+}
+
+static void lease_add(struct shard *s, struct http_poller *p, struct task_ref ref, uint64_t key)
+{
+	struct http_lease *lease = zalloc(sizeof *lease);
+	*lease = (struct http_lease){ .poller = p, .ref = ref, .key = key };
+	chain_append(&p->leases, &lease->node);
+	ids_put(&s->work->http.leases, key, lease);
+	s->work->http.bytes += sizeof *lease;
+	if (p->tenant)
+		tenant_take(p->tenant, STOCK_HTTP_LEASES, 1);
+}
+
+static void lease_free(struct shard *s, struct http_lease *lease)
+{
+	struct http_workers *all = &s->work->http;
+	if (ids_get(&all->leases, lease->key) == lease) /* a client may use one secret for several leases */
+		map64_remove(&all->leases, map64_find(&all->leases, lease->key));
+	if (lease->poller->tenant)
+		tenant_give(lease->poller->tenant, STOCK_HTTP_LEASES, 1);
+	chain_leave(&lease->node);
+	all->bytes -= sizeof *lease;
+	free(lease);
+}
+
+/* Looks at `most` leases from the front. Those that go on move to the back. */
+static void drop_ended_leases(struct shard *s, struct http_poller *p, uint32_t most)
+{
+	const struct chain_node *last = p->leases.last;
+	for (bool is_done = !last; !is_done && most > 0; most--) {
+		struct http_lease *lease = lease_at(p->leases.first);
+		is_done = &lease->node == last;
+		if (holder_of(s, lease))
+			chain_append(&p->leases, &lease->node);
+		else
+			lease_free(s, lease);
+	}
+}
+
+/* ---- workers and pollers ---- */
+
+static char *text_new(struct span text)
+{
+	char *copy = zalloc(text.len + 1);
+	if (text.len > 0)
+		memcpy(copy, text.data, text.len);
+	return copy;
+}
+
+/* `like` has its name, namespace and host. */
+static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like)
+{
+	struct http_workers *all = &s->work->http;
+	const struct hash_key seed = { .half = { s->sessions.hash_seed, scope } };
+	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, 0));
+	const uint64_t key = bytes_hash_keyed(like.name, &seed, place) | 1;
+	struct http_worker *w = ids_get(&all->by_key, key);
+	if (w)
+		return w;
+
+	w = zalloc(sizeof *w);
+	*w = (struct http_worker){ .key = key, .serial = ++all->serial, .since_ms = s->clock.wall_ms, .name = text_new(like.name),
+				   .vnet = text_new(like.vnet), .host = text_new(like.process.host) };
+	chain_append(&all->all, &w->node);
+	ids_put(&all->by_key, key, w);
+	all->bytes += sizeof *w;
+	return w;
+}
+
+static void worker_free(struct shard *s, struct http_worker *w)
+{
+	struct http_workers *all = &s->work->http;
+	map64_remove(&all->by_key, map64_find(&all->by_key, w->key));
+	chain_leave(&w->node);
+	all->bytes -= sizeof *w;
+
+	free(w->name);
+	free(w->vnet);
+	free(w->host);
+	free(w->address);
+	free(w);
+}
+
+static void drop_lines(struct shard *s, struct http_poller *p)
+{
+	while (p->line_count > 0)
+		directory_line_drop(s->directory, p->lines[--p->line_count]);
+	free(p->lines);
+	p->lines = NULL;
+}
+
+/* The worker goes with its last poller. */
+static void poller_free(struct shard *s, struct http_poller *p)
+{
+	ENSURE(!p->session);
+	while (p->leases.first)
+		lease_free(s, lease_at(p->leases.first));
+	drop_lines(s, p);
+	if (p->tenant)
+		tenant_give(p->tenant, STOCK_POLLER_BYTES, p->bytes);
+
+	timer_clear(s, &p->timer);
+	chain_leave(&p->node);
+	if (!p->worker->pollers.first)
+		worker_free(s, p->worker);
+	s->work->http.bytes -= sizeof *p;
+	free(p);
+}
+
+/* Frees the poller if it is over. */
+static void review(struct shard *s, struct http_poller *p)
+{
+	drop_ended_leases(s, p, UINT32_MAX);
+	if (p->leases.first)
+		timer_set(s, &p->timer, s->clock.now_ms + REVIEW_MS);
+	else if (!p->session && p->until_ms > s->clock.now_ms)
+		timer_set(s, &p->timer, p->until_ms);
+	else if (!p->session)
+		poller_free(s, p);
+}
+
+static void on_timer(struct shard *s, struct timer *t)
+{
+	review(s, CONTAINER_OF(t, struct http_poller, timer));
+}
+
+static struct http_poller *poller_new(struct shard *s, struct http_worker *w)
+{
+	struct http_poller *p = zalloc(sizeof *p);
+	*p = (struct http_poller){ .worker = w, .timer.fire = on_timer };
+	chain_append(&w->pollers, &p->node);
+	s->work->http.bytes += sizeof *p;
+	return p;
+}
+
+static void linger(const struct shard *s, struct http_poller *p)
+{
+	p->until_ms = s->clock.now_ms + HTTP_WORKER_LINGER_MS;
+}
+
+/* ---- sessions ---- */
+
+static struct http_poller *poller_of(struct session *session)
+{
+	struct shard *s = session->shard;
+	if (session->errands->poller)
+		return session->errands->poller;
+
+	const struct block_client like = { .name = span_str(session->client), .vnet = span_str(session->vnet),
+					   .process = session_process(session) };
+	struct http_worker *w = worker_get(s, session->scope + 1, like);
+	w->number = w->number ? w->number : session->number;
+	w->who = (struct who){ .kind = session->who.kind };
+	memcpy(w->who.name, session->who.name, sizeof w->who.name);
+	free(w->address);
+	w->address = text_new(span_str(door_peer(session->conn)));
+
+	struct http_poller *p = errands_of(session)->poller = poller_new(s, w);
+	p->session = session;
+	p->tenant = session->tenant;
+	return p;
+}
+
+void http_session_served(struct session *session)
+{
+	struct http_poller *p = poller_of(session);
+	if (p->worker->owes_drain && session->entries) {
+		p->worker->owes_drain = false;
+		serve_drain(session, SIGNAL_DRAIN);
+	}
+	p->is_drained = session->draining;
+
+	drop_lines(session->shard, p);
+	p->lines = zalloc(sizeof(struct dir_line *) * (session->entry_count + 1u));
+	for (const struct dir_entry *e = session->entries; e; e = e->session_next) {
+		p->lines[p->line_count++] = e->line;
+		e->line->refs++;
+	}
+
+	if (session->features & FEATURE_POLLS)
+		spare_offer(session);
+}
+
+bool http_session_has_credit(const struct session *session)
+{
+	const struct consumer *x = session->consumers;
+	while (x && x->credit == 0)
+		x = x->session_next;
+	return x != NULL;
+}
+
+void http_session_loses_credit(struct session *session)
+{
+	if (session->errands->poller && http_session_has_credit(session))
+		linger(session->shard, session->errands->poller);
+}
+
+static uint64_t bytes_of(const struct http_poller *p)
+{
+	uint64_t bytes = sizeof *p + sizeof *p->worker;
+	for (uint32_t i = 0; i < p->line_count; i++)
+		bytes += p->lines[i]->bytes;
+	return bytes;
+}
+
+void http_session_ended(struct session *session)
+{
+	struct shard *s = session->shard;
+	struct http_poller *p = session->errands->poller;
+	if (!p)
+		return;
+
+	http_session_loses_credit(session);
+	p->session = NULL;
+	errands_of(session)->poller = NULL;
+
+	/* A gateway closes a drained session when it has refused a poll, and the worker then exits. */
+	if (p->is_drained && session->goodbye)
+		p->until_ms = 0;
+	else if (p->is_drained)
+		p->worker->owes_drain = true;
+
+	if (bytes_of(p) > tenant_room(p->tenant, STOCK_POLLER_BYTES, memory_bound(s, ENDED_BYTES_MAX, 32))) {
+		drop_lines(s, p);
+		p->until_ms = 0;
+	}
+	p->bytes = bytes_of(p);
+	tenant_take(p->tenant, STOCK_POLLER_BYTES, p->bytes);
+	review(s, p);
+}
+
+void http_lease_taken(struct session *session, struct task_ref lease, uint64_t key)
+{
+	struct shard *s = session->shard;
+	if (!session->errands->poller) /* the gateway of version 0.6.0 does not announce its polls */
+		http_session_served(session);
+
+	struct http_poller *p = session->errands->poller;
+	drop_ended_leases(s, p, 2); /* more than is added, so the list of a fast worker stays short */
+	lease_add(s, p, lease, key);
+	p->worker->counts.delivered++;
+	linger(s, p);
+	timer_sooner(s, &p->timer, s->clock.now_ms + REVIEW_MS);
+
+	if (session->features & FEATURE_POLLS)
+		spare_offer(session);
+}
+
+void http_lease_restored(struct shard *s, struct span queue, struct task_ref lease, uint64_t key)
+{
+	struct http_worker *w = worker_get(s, 0, (struct block_client){ .name = span_str(RESTORED_WORKER_NAME), .vnet = vnet_of(queue) });
+	if (!w->pollers.first) {
+		w->is_restored = true;
+		w->number = directory_new_number(s);
+		(void)poller_new(s, w);
+	}
+
+	struct http_poller *p = http_poller_at(w->pollers.first);
+	lease_add(s, p, lease, key);
+	timer_sooner(s, &p->timer, s->clock.now_ms + REVIEW_MS);
+}
+
+void http_lease_reported(struct shard *s, uint64_t key, enum report_verb outcome)
+{
+	const struct http_lease *lease = ids_get(&s->work->http.leases, key);
+	if (!lease)
+		return;
+
+	struct session_counts *counts = &lease->poller->worker->counts;
+	counts->completed += outcome == REPORT_COMPLETE;
+	counts->failed += outcome == REPORT_FAIL;
+	counts->returned += outcome == REPORT_RELEASE;
+
+	if (lease->poller->line_count > 0 && !lease->poller->is_drained)
+		linger(s, lease->poller);
+}
+
+void http_workers_free(struct shard *s)
+{
+	struct http_workers *all = &s->work->http;
+	while (all->all.first)
+		poller_free(s, http_poller_at(http_worker_at(all->all.first)->pollers.first));
+	map64_free(&all->by_key, NULL);
+	map64_free(&all->leases, NULL);
+}
+
+/* ---- questions ---- */
+
+static uint32_t poller_tasks(struct shard *s, const struct http_poller *p, struct buf *tasks)
+{
+	uint32_t count = 0;
+	for (const struct http_lease *lease = lease_at(p->leases.first); lease; lease = lease_at(lease->node.next)) {
+		if (!holder_of(s, lease))
+			continue;
+		count++;
+		if (tasks)
+			buf_append(tasks, &lease->ref.task, sizeof lease->ref.task);
+	}
+	return count;
+}
+
+uint32_t http_worker_tasks(struct shard *s, const struct http_worker *w, struct buf *tasks)
+{
+	uint32_t count = 0;
+	EACH_HTTP_POLLER(p, w)
+		count += poller_tasks(s, p, tasks);
+	return count;
+}
+
+static bool may_poll(const struct shard *s, const struct http_worker *w)
+{
+	const struct access *access = s->state.access;
+	return !w->is_restored && access_valid(access, &w->who, s->clock.wall_ms) && access_has_vnet(access, &w->who, span_str(w->vnet));
+}
+
+static bool is_present(struct shard *s, const struct http_poller *p)
+{
+	return p->session || p->until_ms > s->clock.now_ms || poller_tasks(s, p, NULL) > 0;
+}
+
+bool http_worker_exists(struct shard *s, const struct http_worker *w)
+{
+	if (!may_poll(s, w))
+		return http_worker_tasks(s, w, NULL) > 0;
+
+	EACH_HTTP_POLLER(p, w)
+		if (is_present(s, p))
+			return true;
+	return false;
+}
+
+bool http_worker_has_number(const struct http_worker *w, uint64_t number)
+{
+	EACH_HTTP_POLLER(p, w)
+		if (p->session && p->session->number == number)
+			return true;
+	return w->number == number;
+}
+
+bool http_worker_is_drained(const struct http_worker *w)
+{
+	return w->owes_drain || http_poller_at(w->pollers.last)->is_drained;
+}
+
+struct block_client http_worker_client(const struct http_worker *w)
+{
+	return (struct block_client){ .name = span_str(w->name), .vnet = span_str(w->vnet), .process.host = span_str(w->host) };
+}
+
+/* `queue` has no namespace. */
+static bool line_takes(struct shard *s, const struct dir_line *line, struct span queue, struct span requires, struct span type)
+{
+	shard_looks(s, 4);
+	if (!span_eq(types_resolve(s->state.types, line->service), queue) || !predicate_holds(requires, line->params))
+		return false;
+
+	struct type_set types;
+	type_set_init(&types, s, line->types);
+	const bool takes = type_set_has(&types, s, type);
+	type_set_free(&types);
+	return takes;
+}
+
+static bool may_serve(struct shard *s, const struct http_worker *w, struct span queue, struct span type)
+{
+	const struct question q = { s, &w->who, ACCESS_SERVE, span_str(w->vnet), true };
+	const struct block_client who = http_worker_client(w);
+	struct block_info block;
+	return may_poll(s, w) && judge_allows(&q, queue) && !judge_type_denied(&q, queue, &(struct task_type){ type, type }) &&
+	       !blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
+}
+
+static bool has_registration_for(struct shard *s, const struct http_worker *w, struct span queue, struct span requires, struct span type)
+{
+	EACH_HTTP_POLLER(p, w)
+		for (uint32_t i = 0; i < p->line_count && !p->is_drained; i++)
+			if (line_takes(s, p->lines[i], queue, requires, type) && is_present(s, p))
+				return true;
+	return false;
+}
+
+/* All that is known of a restored worker is that it serves the queues of its tasks. */
+static bool holds_task_of(struct shard *s, const struct http_worker *w, uint32_t queue)
+{
+	const struct http_poller *p = http_poller_at(w->pollers.first);
+	struct task_view view;
+	for (const struct http_lease *lease = lease_at(p->leases.first); lease; lease = lease_at(lease->node.next))
+		if (holder_of(s, lease) && tasks_show(s->tasks, lease->ref.task, &view) && view.queue == queue)
+			return true;
+	return false;
+}
+
+bool http_workers_could(struct shard *s, uint32_t queue, struct span name, struct span requires, struct span type)
+{
+	const struct span vnet = vnet_of(name), short_name = vnet_short(name);
+	EACH_HTTP_WORKER(w, s) {
+		shard_looks(s, 1);
+		if (w->owes_drain || !span_eq(span_str(w->vnet), vnet))
+			continue;
+
+		const bool could = w->is_restored ? queue > 0 && requires.len == 0 && holds_task_of(s, w, queue)
+						  : has_registration_for(s, w, short_name, requires, type) && may_serve(s, w, short_name, type);
+		if (could)
+			return true;
+	}
+	return false;
+}
+
+/* ---- what operators do ---- */
+
+void http_worker_drain(struct http_worker *w)
+{
+	w->owes_drain = !w->is_restored;
+	EACH_HTTP_POLLER(p, w) {
+		p->is_drained = !w->is_restored;
+		w->owes_drain = w->owes_drain && !p->session;
+	}
+}
+
+void http_worker_end_leases(struct shard *s, const struct http_worker *w, const char *why)
+{
+	EACH_HTTP_POLLER(p, w) {
+		for (const struct http_lease *lease = lease_at(p->leases.first); lease; lease = lease_at(lease->node.next)) {
+			struct holder *holder = holder_of(s, lease);
+			if (!tasks_holds(holder, &lease->ref)) /* also if its outcome is on the way to the log */
+				continue;
+			tasks_holder_why(holder, why);
+			tasks_holder_lost(s->tasks, s->log, holder, s->clock.wall_ms);
+		}
+	}
+}
+
+void http_worker_forget(struct shard *s, struct http_worker *w)
+{
+	for (struct http_poller *p = http_poller_at(w->pollers.first), *next; p; p = next) {
+		next = http_poller_at(p->node.next);
+		p->until_ms = 0;
+		review(s, p);
+	}
+}
