@@ -484,6 +484,7 @@ struct hlk {
 	struct hlk_error error;
 	char *name, *token, *token_file, *vnet, *identity, *peer;
 	char *principal;                 /* the one that the program has chosen; NULL: none */
+	uint64_t deputy_features;        /* for HELLO: see deputy_announce */
 	bool shuns_tcp;                  /* it has a token and TLS options */
 	bool force, paused;              /* paused: see hlk_pause_reading */
 	bool inherited;

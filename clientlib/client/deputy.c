@@ -143,4 +143,30 @@ uint32_t deputy_report(struct hlk *c, const struct msg_report *m, struct span pa
 
 bool deputy_may_detach(const struct hlk *c) { return c->session.features & FEATURE_DETACHED; }
 
+void deputy_announce(struct hlk *c, uint64_t feature) { c->deputy_features |= feature; }
+bool deputy_may_ask_for_tasks(const struct hlk *c) { return c->session.features & FEATURE_POLLS; }
+
+uint32_t deputy_ask_for_tasks(struct hlk *c, uint32_t entry, deputy_reply_fn *reply, void *ctx)
+{
+	const uint32_t correlation = client_correlation(c);
+	c->guest = (struct guest){ .reply = reply, .ctx = ctx };
+	if (!net_ready(c))
+		return correlation;
+
+	struct buf bytes = { 0 };
+	entries_flush(c);
+	msg_encode_credit(&bytes, &(struct msg_credit){ .items = &(struct credit_item){ entry, 0 }, .count = 1 });
+	frame_set_correlation(&bytes, 0, correlation);
+	net_queue(c, buf_span(&bytes));
+	buf_free(&bytes);
+	client_touch(c);
+	return correlation;
+}
+
+bool deputy_tasks_are_coming(struct hlk *c, uint32_t entry)
+{
+	const struct entry *e = worker_entry(c, entry);
+	return e && e->credit->coming > 0;
+}
+
 void *deputy_ask_ctx(const struct hlk *c) { return c->guest.ctx; }

@@ -34,4 +34,10 @@ uint32_t deputy_ask(struct hlk *c, enum verb verb, uint64_t task, deputy_reply_f
 /* The same for a REPORT about a detached lease (wire/msg/detached.h). It is never repeated, and is lost without a connection. */
 uint32_t deputy_report(struct hlk *c, const struct msg_report *m, struct span payload, deputy_reply_fn *reply, void *ctx);
 bool deputy_may_detach(const struct hlk *c); /* the broker of its latest connection knows such leases */
+/* Adds FEATURE_POLLS or FEATURE_LEASES_ONLY (wire/msg/detached.h) to its HELLO. Call it right after hlk_open. */
+void deputy_announce(struct hlk *c, uint64_t feature);
+bool deputy_may_ask_for_tasks(const struct hlk *c); /* the broker of its latest connection knows FEATURE_POLLS */
+/* Sends the credit that is due. The reply follows every task that the broker can deliver for it now. It is lost without a connection. */
+uint32_t deputy_ask_for_tasks(struct hlk *c, uint32_t entry, deputy_reply_fn *reply, void *ctx);
+bool deputy_tasks_are_coming(struct hlk *c, uint32_t entry); /* they are delivered, and wait for their payloads */
 void *deputy_ask_ctx(const struct hlk *c);

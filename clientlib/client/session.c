@@ -44,7 +44,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_STEPS_2 |
 			     FEATURE_KEYS | FEATURE_REASONS | FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_REPAIRS |
 			     FEATURE_STEPS_3 | FEATURE_STEPS_4 | FEATURE_ISOLATION | FEATURE_RECEIPTS | (c->this_node ? FEATURE_THIS_NODE : 0) |
-			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0);
+			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0) | c->deputy_features;
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);

@@ -11,6 +11,7 @@
 #include "route.h"
 #include "tools/cmd/progress.h"
 #include "wire/base/map64.h"
+#include "wire/msg/detached.h"
 #include "clientlib/client/refusal.h"
 
 enum { IDLE_MS = 60000, AWAY_MS = 3000 /* so long a request waits for a broker: a cluster has a new leader by then */ };
@@ -150,10 +151,18 @@ static bool is_last_of_cluster(const struct client *c)
 	return c->shared && !c->any_node && c->g->clients->shared.count == 1 && hlk_cluster_urls(c->hlk, urls, sizeof urls) > 0;
 }
 
+bool client_has_no_place(const struct client *c)
+{
+	return !hlk_connected(c->hlk) && hlk_last_error(c->hlk)->code == HLK_RESOURCE_EXHAUSTED;
+}
+
+/* If it connected again without need, it would take the place of another one. */
+static bool is_crowded_out(const struct client *c) { return c->for_leases && c->hlk && client_has_no_place(c); }
+
 static void on_idle(struct gateway *g, struct timer *t)
 {
 	struct client *c = CONTAINER_OF(t, struct client, idle);
-	if (is_last_of_cluster(c)) {
+	if (is_last_of_cluster(c) && !is_crowded_out(c)) {
 		timer_set(g, t, IDLE_MS);
 		return;
 	}
@@ -179,8 +188,11 @@ void client_hold(struct client *c)
 
 void client_release(struct client *c)
 {
-	if (--c->holds == 0)
-		timer_set(c->g, &c->idle, !c->shared ? 0 : hlk_connected(c->hlk) ? IDLE_MS : c->wanted_ms + LINGER_MS - c->g->now_ms);
+	if (--c->holds > 0)
+		return;
+
+	const bool ends_now = !c->shared || is_crowded_out(c);
+	timer_set(c->g, &c->idle, ends_now ? 0 : hlk_connected(c->hlk) ? IDLE_MS : c->wanted_ms + LINGER_MS - c->g->now_ms);
 }
 
 static void join(struct request *r, bool any_node);
@@ -358,6 +370,13 @@ struct client *client_own(struct gateway *g, struct hlk_options options, struct 
 	return c;
 }
 
+void client_fit_route(struct client *c, const struct request *r)
+{
+	c->for_leases = r->route && r->route->flags & ROUTE_LEASE;
+	if (c->for_leases)
+		deputy_announce(c->hlk, FEATURE_LEASES_ONLY);
+}
+
 /* The caller's shared client, held. NULL: the request has its answer. */
 static struct client *shared_client(struct request *r, bool any_node)
 {
@@ -388,6 +407,7 @@ static struct client *shared_client(struct request *r, bool any_node)
 		c->shared = true;
 		ids_put(shared, id_of(key), c);
 	}
+	client_fit_route(c, r);
 	c->far = r->far;
 	c->wanted_ms = r->g->now_ms;
 	return c;

@@ -17,6 +17,7 @@ struct client {
 	bool shared, far, too_far;
 	bool too_big; /* it is refused because the broker cannot read so long a token */
 	bool named; /* it is connected, as a principal */
+	bool for_leases; /* see ROUTE_LEASE */
 	bool any_node; /* it stays with the first node that answers, and needs no leader */
 	int64_t wanted_ms; /* when a request last asked for it */
 	int64_t silent_ms; /* since then it is disconnected, or waits for the answer to a ping; 0: neither */
@@ -42,6 +43,9 @@ void client_for(struct request *r);
 void client_rejoin(struct request *r, struct client **usual);
 /* One that nobody shares, held once. It counts for the address in options.peer. NULL: *error. */
 struct client *client_own(struct gateway *g, struct hlk_options options, struct hlk_error *error);
+/* For a new client of this request. If its route is a worker's, the client does not count against the principal's limit on sessions. */
+void client_fit_route(struct client *c, const struct request *r);
+bool client_has_no_place(const struct client *c); /* the broker has refused or ended its session because of a limit on sessions */
 /* Calls c->changed once, after the next frames from the broker are read. For an answer that the library has no callback for. */
 void client_await_input(struct client *c);
 void client_refuse(const struct client *c, struct request *r); /* answers why the client was refused with HLK_PERMISSION */

@@ -8,7 +8,7 @@ enum route_flags {
 	ROUTE_PIECES = 2, /* and before the body, which may have any size: it sets request.piece, or answers */
 	ROUTE_HIDDEN = 4, /* no part of the OpenAPI document */
 	ROUTE_CERTIFICATE = 8, /* a client certificate can take the place of a token */
-	ROUTE_LEASE = 16, /* its client carries only reports on leases, which must not wait behind the caller's paused submits */
+	ROUTE_LEASE = 16, /* a worker needs it, so its client neither waits behind paused submits nor counts against the limit on sessions */
 };
 
 struct route {

@@ -139,6 +139,7 @@ bool visit_alone(struct visit *v)
 	client_release(r->client);
 	r->client = own;
 	own->far = r->far;
+	client_fit_route(own, r);
 	chain_append(&own->requests, &r->of_client);
 	v->hlk = own->hlk;
 	if (v->expects) /* a timer belongs to one client */

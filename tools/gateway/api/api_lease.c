@@ -2,6 +2,7 @@
 #include "lease.h"
 #include "tools/gateway/clients.h"
 #include "tools/gateway/visit.h"
+#include "wire/msg/detached.h"
 #include "wire/msg/failure_text.h"
 
 struct reporting {
@@ -186,10 +187,10 @@ static void release(struct request *r)
 
 static const struct option take_options[] = {
 	{ "type", OPTION_LIST, 0, "TYPE", NULL, 0, 0, "a type of task that the worker serves. Repeatable" },
-	{ "queue", OPTION_TEXT, 0, "QUEUE", NULL, 0, 0, "take the tasks of this queue. With type, only those of these types" },
+	{ "queue", OPTION_LIST, 0, "QUEUE", NULL, 0, 0, "take the tasks of this queue. With type, only those of these types. Repeatable" },
 	{ "wait", OPTION_DURATION, 0, "D", "20s", 0, 3600000, "how long to wait for a task" },
 	OPTION_LEASE("how long the worker keeps the task without a request about it. Default: the queue's setting lease"),
-	{ "name", OPTION_TEXT, 0, "NAME", "http", 0, 0, "the worker's name, for lists, failed attempts and blocks" },
+	{ "name", OPTION_TEXT, 0, "NAME", HTTP_WORKER_DEFAULT_NAME, 0, 0, "the worker's name, for lists, failed attempts and blocks" },
 	{ "param", OPTION_LIST, 0, "K=V", NULL, 0, 0, "a parameter of the worker, which tasks can match with require. Repeatable" },
 	{ 0 },
 };
@@ -216,7 +217,7 @@ static const struct option release_options[] = {
 enum { OF_LEASE = ROUTE_CLIENT | ROUTE_LEASE };
 
 const struct route worker_routes[] = {
-	{ "POST", "/v1/take", take_post, ROUTE_CLIENT, "waits for a task, and leases it to the caller", .options = take_options },
+	{ "POST", "/v1/take", take_post, OF_LEASE, "waits for a task, and leases it to the caller", .options = take_options },
 	{ "POST", "/v1/leases/{lease}/extend", extend, OF_LEASE, "renews a lease, and tells whether its task is being cancelled",
 	  .options = extend_options },
 	{ "POST", "/v1/leases/{lease}/progress", progress, OF_LEASE, "reports progress, with the body as its text, and renews the lease",

@@ -5,7 +5,8 @@
  * 1. A taker is a session that registers for the polls of one caller with one query. It keeps no task, so it can end at any time.
  * 2. Each waiting poll is one credit.
  * 3. If a poll ends before the kernel has all of its answer, its task is released, which uses no attempt.
- * 4. Callbacks of the library only wake a taker. It ends in the loop. */
+ * 4. Callbacks of the library only wake a taker. It ends in the loop.
+ * 5. When a poll's wait is over, the broker is asked whether a task is still coming. Only its reply makes the poll empty. */
 #include "lease.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/task/task_options.h"
@@ -15,10 +16,12 @@
 #include "tools/gateway/route.h"
 #include "wire/base/map64.h"
 #include "wire/base/name.h"
+#include "wire/msg/detached.h"
 
 enum {
-	WAIT_MIN_MS = 100,      /* for the credit to reach the broker, and a waiting task to come back */
-	LINGER_MS = 60000,      /* a worker stays registered for so long after its last poll */
+	LOOK_MS = 100,          /* at a poll whose wait is over. A broker of version 0.6.0 cannot be asked, and gets so long to deliver */
+	REPLY_MS = 5000,        /* after its wait, a poll gives the broker at least so long to reply */
+	LINGER_MS = HTTP_WORKER_LINGER_MS, /* a taker stays for so long after its last poll */
 	DRAINED_MS = 3600000,   /* and for so long if it is drained, because only its next poll can tell it */
 	CREDIT_MAX = 1024,
 	INLINE_BYTES = 1 << 20, /* a blob up to this size is passed like an inline payload */
@@ -34,7 +37,9 @@ struct taker {
 	struct client *client;
 	uint8_t key[SHA256_BYTES];
 	struct chain polls; /* that wait for a task */
+	struct chain due;   /* those of them whose wait is over */
 	uint32_t poll_count;
+	uint32_t task_count;   /* that polls have got; it wraps */
 	uint32_t entry;        /* one of its registrations, which share their credit */
 	int64_t registered_ms; /* when the broker accepted them; 0: it has not yet */
 	int64_t polled_ms;     /* when a poll last left */
@@ -45,8 +50,14 @@ struct taker {
 struct poll {
 	struct request *r;
 	struct taker *taker; /* while it waits */
-	struct chain_node node;
+	struct chain_node node, due;
 	struct timer timer;
+	int64_t due_ms;           /* when its wait was over */
+	struct question question; /* invariant 5 */
+	uint32_t asked_in;        /* the taker's connection that has the question, as in client.sessions; 0: none */
+	uint32_t asked_after;     /* the taker's task_count at that time */
+	bool was_covered;         /* the credit was enough for all polls then */
+	bool has_reply;
 	struct client *client; /* held while it has a task */
 	json_t *task;
 	struct lease_report report;
@@ -73,6 +84,10 @@ static void stop_waiting(struct poll *p)
 
 	timer_stop(g, &p->timer);
 	chain_leave(&p->node);
+	chain_leave(&p->due);
+	question_end(&p->question);
+	p->asked_in = 0;
+	p->has_reply = false;
 	p->taker = NULL;
 	t->poll_count--;
 	t->polled_ms = g->now_ms;
@@ -154,8 +169,10 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct client *client = ctx;
 	struct poll *p = client->ctx ? first_poll(client->ctx) : NULL;
-	if (p)
+	if (p) {
+		p->taker->task_count++;
 		stop_waiting(p);
+	}
 	if (!p || p->r->status || !lease_is_supported(p->r, c)) {
 		(void)hlk_release(task, -1);
 		return;
@@ -226,6 +243,57 @@ static void taker_replace(struct gateway *g, struct taker *t)
 	}
 }
 
+static void on_no_task(struct question *q, const struct msg_reply *m)
+{
+	struct poll *p = CONTAINER_OF(q, struct poll, question);
+	(void)m;
+	p->has_reply = true;
+	timer_set(p->r->g, &p->taker->look, 0);
+}
+
+/* Sends the poll's question if that is due. Returns true once the broker has said that it has no task for the poll. */
+static bool is_empty(struct gateway *g, struct poll *p, uint32_t credit)
+{
+	const struct taker *t = p->taker;
+	struct hlk *c = t->client->hlk;
+	if (!deputy_may_ask_for_tasks(c))
+		return credit > 0 && g->now_ms >= MAX_OF(t->registered_ms, (int64_t)(p->r->begun_ns / 1000000)) + LOOK_MS;
+	if (deputy_tasks_are_coming(c, t->entry))
+		return false;
+
+	/* Other polls may have used all the credit, and the reply then says nothing about this one. */
+	const bool is_in_doubt = p->has_reply && !p->was_covered && p->asked_after != t->task_count;
+	if (p->has_reply && !is_in_doubt)
+		return true;
+
+	if (credit > 0 && (is_in_doubt || p->asked_in != t->client->sessions)) {
+		p->asked_in = t->client->sessions;
+		p->asked_after = t->task_count;
+		p->was_covered = credit >= t->poll_count;
+		p->has_reply = false;
+		question_await(g, &p->question, c, deputy_ask_for_tasks(c, t->entry, questions_take_reply, g));
+	}
+	return false;
+}
+
+/* Until the broker has accepted the taker's registrations, a refusal may still come. */
+static void answer_empty_polls(struct gateway *g, struct taker *t, uint32_t credit)
+{
+	for (struct chain_node *n = t->due.first, *next; n && hlk_connected(t->client->hlk); n = next) {
+		struct poll *p = CONTAINER_OF(n, struct poll, due);
+		next = n->next;
+		if (is_empty(g, p, credit) && t->registered_ms != 0)
+			answer_nothing(p);
+	}
+}
+
+/* A taker without polls that connected again would take the place of another session, or bring a kicked worker back. */
+static bool was_ended(const struct taker *t)
+{
+	const struct hlk *c = t->client->hlk;
+	return client_has_no_place(t->client) || (!hlk_connected(c) && hlk_last_error(c)->code == HLK_CANCELLED);
+}
+
 static void on_look(struct gateway *g, struct timer *timer)
 {
 	struct taker *t = CONTAINER_OF(timer, struct taker, look);
@@ -237,6 +305,10 @@ static void on_look(struct gateway *g, struct timer *timer)
 		taker_replace(g, t);
 	} else if (t->client->refused) {
 		taker_refuse(g, t, t->client->refused, hlk_last_error(c)->text);
+	} else if (client_has_no_place(t->client) && t->client->sessions == 0) {
+		taker_refuse(g, t, HLK_RESOURCE_EXHAUSTED, hlk_last_error(c)->text);
+	} else if (was_ended(t)) {
+		taker_replace(g, t);
 	} else if (served != HLK_OK && served != HLK_AGAIN) {
 		taker_refuse(g, t, served, text);
 	} else if (deputy_is_drained(c) && t->polls.first) {
@@ -246,7 +318,10 @@ static void on_look(struct gateway *g, struct timer *timer)
 			t->registered_ms = g->now_ms;
 		if (served == HLK_AGAIN && hlk_connected(c))
 			client_await_input(t->client);
-		(void)hlk_serve_credit(c, t->entry, MIN_OF(t->poll_count, (uint32_t)CREDIT_MAX));
+
+		const uint32_t credit = MIN_OF(t->poll_count, (uint32_t)CREDIT_MAX);
+		(void)hlk_serve_credit(c, t->entry, credit);
+		answer_empty_polls(g, t, credit);
 	}
 }
 
@@ -265,9 +340,9 @@ static void on_linger(struct gateway *g, struct timer *timer)
 
 /* What a poll registers for. It borrows from the query. */
 struct offer {
-	const char *name, *queue;
-	const char *types[ARGS_LIST];
-	uint32_t type_count;
+	const char *name;
+	const char *types[ARGS_LIST], *queues[ARGS_LIST];
+	uint32_t type_count, queue_count;
 	struct buf params; /* a C string */
 };
 
@@ -280,16 +355,20 @@ static bool is_worker_name(const char *name)
 /* The broker accepts a registration for a name that no task can have, and the worker would wait for ever. */
 static bool names_are_valid(const struct offer *offer, char why[256])
 {
-	for (uint32_t i = 0; i < offer->type_count && !offer->queue; i++)
+	for (uint32_t i = 0; i < offer->type_count && offer->queue_count == 0; i++)
 		if (!name_ok("type", span_str(offer->types[i]), why))
 			return false;
-	return !offer->queue || queue_name_ok(span_str(offer->queue), why);
+	for (uint32_t i = 0; i < offer->queue_count; i++)
+		if (!queue_name_ok(span_str(offer->queues[i]), why))
+			return false;
+	return true;
 }
 
 /* False: the request has its answer. Free the parameters either way. */
 static bool offer_read(struct request *r, const struct args *args, struct offer *out)
 {
-	*out = (struct offer){ .name = args_text(args, "name"), .queue = args_text(args, "queue") };
+	*out = (struct offer){ .name = args_text(args, "name") };
+	out->queue_count = args_list(args, "queue", out->queues);
 	out->type_count = args_list(args, "type", out->types);
 
 	const char *params[ARGS_LIST];
@@ -301,8 +380,10 @@ static bool offer_read(struct request *r, const struct args *args, struct offer 
 	buf_append(&out->params, "", 1);
 
 	char why[256];
-	if (out->type_count == 0 && !out->queue)
+	if (out->type_count == 0 && out->queue_count == 0)
 		request_refuse(r, 0, HLK_INVALID_INPUT, "missing query parameter type=TYPE or queue=QUEUE");
+	else if (out->type_count * out->queue_count > LIMIT_SESSION_ENTRIES)
+		request_refuse(r, 0, HLK_INVALID_INPUT, "too many types and queues: their product must be at most %d", LIMIT_SESSION_ENTRIES);
 	else if (!names_are_valid(out, why))
 		request_refuse(r, 0, HLK_INVALID_INPUT, "%s", why);
 	else if (!is_worker_name(out->name))
@@ -316,7 +397,9 @@ static void key_of(const struct request *r, const struct offer *offer, uint8_t k
 	struct buf text = { 0 };
 	buf_append(&text, offer->params.data, offer->params.len);
 	buf_append(&text, offer->name, strlen(offer->name) + 1);
-	buf_append(&text, offer->queue ? offer->queue : "", span_str(offer->queue).len + 1);
+	buf_append(&text, &offer->queue_count, sizeof offer->queue_count);
+	for (uint32_t i = 0; i < offer->queue_count; i++)
+		buf_append(&text, offer->queues[i], strlen(offer->queues[i]) + 1);
 	for (uint32_t i = 0; i < offer->type_count; i++)
 		buf_append(&text, offer->types[i], strlen(offer->types[i]) + 1);
 
@@ -327,16 +410,18 @@ static void key_of(const struct request *r, const struct offer *offer, uint8_t k
 static int serve(struct taker *t, const struct offer *offer)
 {
 	struct hlk_serve_options options = {
-		.queue = offer->queue, .params = (const char *)offer->params.data, .task = on_task, .ctx = t->client, .pool = 1,
+		.params = (const char *)offer->params.data, .task = on_task, .ctx = t->client, .pool = 1,
 		.fetch = INLINE_BYTES, .manual_start = true, .await_start = true, .manual_credit = true,
 	};
-	if (offer->type_count == 0)
-		return hlk_serve(t->client->hlk, &options, &t->entry);
 
+	/* One registration for each pair of a queue and a type. If a poll names none of the one kind, that stands for any. */
 	int code = HLK_OK;
-	for (uint32_t i = 0; i < offer->type_count && code == HLK_OK; i++) {
-		options.type = offer->types[i];
-		code = hlk_serve(t->client->hlk, &options, &t->entry);
+	for (uint32_t q = 0; q < MAX_OF(offer->queue_count, 1u); q++) {
+		for (uint32_t i = 0; i < MAX_OF(offer->type_count, 1u) && code == HLK_OK; i++) {
+			options.queue = offer->queue_count > 0 ? offer->queues[q] : NULL;
+			options.type = offer->type_count > 0 ? offer->types[i] : NULL;
+			code = hlk_serve(t->client->hlk, &options, &t->entry);
+		}
 	}
 	return code;
 }
@@ -359,6 +444,7 @@ static struct taker *taker_new(struct request *r, const struct offer *offer)
 
 	struct taker *t = zeros_new(sizeof *t);
 	*t = (struct taker){ .client = client, .look.due = on_look, .linger.due = on_linger };
+	deputy_announce(client->hlk, FEATURE_POLLS);
 	client->far = r->far;
 	client->ctx = t;
 	client->changed = on_changed;
@@ -418,26 +504,30 @@ static void on_expired(struct request *r, int code, const char *text)
 	stop_waiting(r->ctx);
 }
 
-/* "No task" is an answer only once the broker has had time to deliver one. */
 static void on_run_out(struct gateway *g, struct timer *timer)
 {
 	struct poll *p = CONTAINER_OF(timer, struct poll, timer);
-	const struct taker *t = p->taker;
-	const bool has_been_asked = t->registered_ms != 0 && g->now_ms >= t->registered_ms + WAIT_MIN_MS && hlk_connected(t->client->hlk);
-	const bool has_time = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) < g->cli->timeout_ms;
+	struct taker *t = p->taker;
+	if (!p->due.in) {
+		p->due_ms = g->now_ms;
+		chain_append(&t->due, &p->due);
+	}
 
-	if (has_been_asked)
-		answer_nothing(p);
-	else if (has_time)
-		timer_set(g, timer, WAIT_MIN_MS);
-	else
+	const bool has_timed_out = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) >= g->cli->timeout_ms;
+	const bool may_get_reply = hlk_connected(t->client->hlk) && g->now_ms < p->due_ms + REPLY_MS;
+	if (has_timed_out && !may_get_reply) {
 		deadline_expire(p->r, HLK_UNAVAILABLE, "the broker is unreachable");
+		return;
+	}
+
+	timer_set(g, &t->look, 0);
+	timer_set(g, timer, LOOK_MS);
 }
 
 static void poll_wait(struct poll *p, struct taker *t, int64_t wait_ms)
 {
 	p->taker = t;
-	timer_set(p->r->g, &p->timer, MAX_OF(wait_ms, WAIT_MIN_MS));
+	timer_set(p->r->g, &p->timer, wait_ms);
 	chain_append(&t->polls, &p->node);
 	t->poll_count++;
 	timer_set(p->r->g, &t->look, 0);
@@ -463,7 +553,7 @@ static void poll_again(struct poll *p)
 static void poll_begin(struct request *r, struct taker *t, const struct args *args)
 {
 	struct poll *p = r->ctx = zeros_new(sizeof *p);
-	*p = (struct poll){ .r = r, .timer.due = on_run_out };
+	*p = (struct poll){ .r = r, .timer.due = on_run_out, .question.replied = on_no_task };
 	p->report.replied = on_detached;
 	p->report.lease_ms = (uint32_t)args_number(args, "lease");
 

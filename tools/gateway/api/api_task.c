@@ -509,6 +509,6 @@ const struct route task_routes[] = {
 	{ "GET", "/v1/tasks/{id}/updates", updates, ROUTE_CLIENT, "streams the progress, log lines and yielded items of a task, then its outcome",
 	  &task_watch_command, "from", .answers = TYPE_EVENTS },
 	{ "POST", "/v1/blobs", blob_post, ROUTE_CLIENT | ROUTE_PIECES, "stores the body as a blob", .body = TYPE_BYTES },
-	{ "GET", "/v1/blobs/{digest}/get", blob_fetch, ROUTE_CLIENT, "returns the bytes of a blob", .answers = TYPE_BYTES },
+	{ "GET", "/v1/blobs/{digest}/get", blob_fetch, ROUTE_CLIENT | ROUTE_LEASE, "returns the bytes of a blob", .answers = TYPE_BYTES },
 	{ 0 },
 };
