@@ -148,7 +148,7 @@ class Cell:
         return {row["address"] for row in self.sessions() if not row["away"] and (row["entries"] or row["leased"])}
 
     def sessions(self) -> list[dict[str, Any]]:
-        """The name of a Celery worker has the form NODE@HOST."""
+        """The name of a Celery worker has the form NODE@HOST, and that of an HTTP worker PID@QUEUE."""
         return [row for row in self.row.ask("worker list")["workers"] if row["name"].rpartition("@")[2] == self.column.queue]
 
     def tell_worker(self, verb: str) -> None:
@@ -159,6 +159,8 @@ class Cell:
         return any(row["stuck"] for row in self.sessions())
 
     def wait_for_connections(self, other_than: set[str] = set()) -> None:
+        if not self.column.has_session:  # any request will do, and the list does not show which connection a gateway has
+            return
         self.wait(lambda: len(self.connections() - other_than) == self.column.clients, "every client of the worker is connected")
 
     def outlast_grace(self) -> None:
@@ -184,6 +186,9 @@ class Cell:
     # ---- the verdict
 
     def check(self, expected: Outcome | None) -> None:
+        if expected and not self.column.has_session:
+            expected = dataclasses.replace(expected, failed=tuple("TIMEOUT" if name == "INTERNAL" else name for name in expected.failed))
+
         for job in self.jobs:
             self.wait(lambda: job.state() in FINAL, "the task is final")
             self.wait(lambda: "running" not in job.runs(), "every run of the job has ended")

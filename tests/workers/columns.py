@@ -26,6 +26,9 @@ class Ability(enum.Enum):
     PROGRESS = "a job can report progress to the broker"
     TYPES = "it takes only the types that it has handlers for"
     RETRIES = "the broker retries a job that fails"
+    RENEWAL = "it renews its access token"
+    PROBES = "it answers health probes"
+    QUICK_START = "a job starts without an answer from the broker"
 
 
 Lacks = dict[Ability, str]  # with the reason, which the table prints
@@ -45,6 +48,13 @@ CELERY: Lacks = {
     Ability.TYPES: "a Celery worker takes every task of its queues",
     Ability.RETRIES: "Celery retries by sending a new task",
 }
+HTTP: Lacks = NO_CONTEXT | {
+    Ability.PREFETCH: "a poll takes one task, which has started by then",
+    Ability.GRACE: "an HTTP worker has no library, so the program decides how long its jobs may go on",
+    Ability.RENEWAL: "an HTTP worker sends its token with each request, and nothing renews it",
+    Ability.PROBES: "an HTTP worker has no library that could answer probes",
+    Ability.QUICK_START: "a poll is answered only when the broker has logged its lease",
+}
 
 
 @dataclasses.dataclass
@@ -58,6 +68,7 @@ class Column:
     blocks: bool = True  # its handler occupies a thread or process
     batches: bool = False  # one call of its handler runs all its jobs
     answers_pid: bool = False  # it answers a call of QUEUE.pid with its process id, in one of the slots of its jobs
+    has_session: bool = True  # its leases need a connection, and its loss is the failure INTERNAL. Otherwise they run out, with TIMEOUT
     stores_result: bool = True  # in the task
     tls_refusal: str = "a tls:// URL"  # a part of its error if it has TLS options and a tcp:// URL
     message: Callable[[str, str, str], str] | None = None  # wraps the payload, given the type and the queue
@@ -118,4 +129,5 @@ def columns(hillock: pathlib.Path, c_worker: pathlib.Path) -> list[Column]:
         Column("node", [], OWN_SLOTS, jobs=("", ""), blocks=False, build=functools.partial(build_node, "async")),
         Column("node_sync", [], NODE_SYNC, build=functools.partial(build_node, "blocking")),
         Column("node_batch", [], OWN_SLOTS, jobs=("", ""), blocks=False, batches=True, build=functools.partial(build_node, "batch")),
+        Column("http", [sys.executable, "-B", HERE / "worker_http.py", hillock], HTTP, blocks=False, has_session=False),
     ]

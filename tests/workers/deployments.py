@@ -216,7 +216,7 @@ def probe(address: str, path: str) -> str:
     return ""
 
 
-@situation(UNDISTURBED, grace_s=20)
+@situation(UNDISTURBED, grace_s=20, needs=(Ability.PROBES,))
 def health(cell: Cell) -> None:
     """A worker is ready only while it can get work. It is alive throughout: without a broker, in a long job, and while it drains."""
     def expect(readiness: str) -> None:

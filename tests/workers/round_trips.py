@@ -5,6 +5,7 @@ has needed no answer from the broker."""
 
 from broker import equal
 from cell import FINAL, Cell
+from columns import Ability
 from situations import situation
 
 ROUND_TRIP_S = 0.6  # a Start is still on its way when the test sees the lease
@@ -19,7 +20,7 @@ def fail_each_job_once(cell: Cell) -> None:
         cell.row.brokers.run("work", cell.column.queue + suffix, "--count", count, "--concurrency", count, "--exec", script)
 
 
-@situation(None)
+@situation(None, needs=(Ability.QUICK_START,))
 def distant_retry(cell: Cell) -> None:
     """Protocol 7.13: retries fill all slots without a round trip, as first attempts do."""
     cell.submit_jobs()

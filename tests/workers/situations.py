@@ -110,7 +110,7 @@ def silent_connection(cell: Cell) -> None:
     cell.finish_jobs()
 
 
-@situation(UNDISTURBED, grace_s=ACCESS_TOKEN_S)
+@situation(UNDISTURBED, grace_s=ACCESS_TOKEN_S, needs=(Ability.RENEWAL,))
 def token_expiry(cell: Cell) -> None:
     """Protocol 15.1: a client renews its access token in time, and uses the newest one when it reconnects."""
     def new_token() -> None:
