@@ -152,7 +152,8 @@ static inline bool entry_equal(const struct wire_entry *a, const struct wire_ent
 		a->stuck == b->stuck &&
 		a->awaits_start == b->awaits_start &&
 		a->automatic_prefetch == b->automatic_prefetch &&
-		a->code_version == b->code_version;
+		a->code_version == b->code_version &&
+		a->tasks_only == b->tasks_only;
 	for (uint32_t i = 0; same && i < a->vnet_count; i++)
 		same = span_eq(a->vnets[i], b->vnets[i]);
 	for (uint32_t i = 0; same && i < a->hot_count; i++)
@@ -552,7 +553,8 @@ static inline bool member_info_equal(const struct member_info *a, const struct m
 		span_eq(a->detail, b->detail) &&
 		a->certificate_expires_ms == b->certificate_expires_ms &&
 		a->may_stop == b->may_stop &&
-		span_eq(a->difference, b->difference);
+		span_eq(a->difference, b->difference) &&
+		a->cordoned == b->cordoned;
 }
 
 static inline bool goodbye_equal(const struct msg_goodbye *a, const struct msg_goodbye *b)

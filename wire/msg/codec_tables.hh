@@ -227,6 +227,7 @@ static inline void read_entry(const hw::Entry *table, struct wire_entry *out)
 	out->awaits_start = table->awaits_start();
 	out->automatic_prefetch = table->automatic_prefetch();
 	out->code_version = table->code_version();
+	out->tasks_only = table->tasks_only();
 }
 
 static inline fb::Offset<hw::Entry> write_entry(builder &b, const struct wire_entry *in)
@@ -246,7 +247,7 @@ static inline fb::Offset<hw::Entry> write_entry(builder &b, const struct wire_en
 	const auto types_offset = put_text(b, in->types);
 	return hw::CreateEntry(b, in->id, service_offset, in->by_queue, in->credit, params_offset, vnets_offset, in->capacity, in->cost,
 		hot_offset, in->pool, in->next, in->batch, in->leaving, types_offset, in->stuck, in->awaits_start, in->automatic_prefetch,
-		in->code_version);
+		in->code_version, in->tasks_only);
 }
 
 static inline void read_subscribe(const hw::Subscribe *table, struct msg_subscribe *out)
@@ -917,6 +918,7 @@ static inline void read_member_info(const hw::MemberInfo *table, struct member_i
 	out->certificate_expires_ms = table->certificate_expires_ms();
 	out->may_stop = table->may_stop();
 	out->difference = text_of(table->difference());
+	out->cordoned = table->cordoned();
 }
 
 static inline fb::Offset<hw::MemberInfo> write_member_info(builder &b, const struct member_info *in)
@@ -930,7 +932,7 @@ static inline fb::Offset<hw::MemberInfo> write_member_info(builder &b, const str
 	const auto detail_offset = put_text(b, in->detail);
 	const auto difference_offset = put_text(b, in->difference);
 	return hw::CreateMemberInfo(b, name_offset, role_offset, state_offset, url_offset, address_offset, release_offset, in->lag,
-		in->disk_free, in->clock_ms, detail_offset, in->certificate_expires_ms, in->may_stop, difference_offset);
+		in->disk_free, in->clock_ms, detail_offset, in->certificate_expires_ms, in->may_stop, difference_offset, in->cordoned);
 }
 
 static inline enum err read_goodbye(const hw::Goodbye *table, struct msg_goodbye *out, char text[128])
