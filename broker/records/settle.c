@@ -82,10 +82,6 @@ static void write_item(struct rec_settle_item *item, const struct outcome *outco
 	if (outcome->kind == OUTCOME_DONE)
 		return;
 
-	if (outcome->worker_lost) {
-		item->verb = REPORT_FAIL;
-		item->code = ERR_INTERNAL;
-	}
 	if (outcome->kind == OUTCOME_SUPERSEDED)
 		item->time_ms = TIME_OF_SUPERSEDED;
 	if (outcome->kind == OUTCOME_COMPENSATION_REQUESTED)

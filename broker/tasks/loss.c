@@ -359,7 +359,7 @@ struct losses tasks_salvaged(struct tasks *t, log_readable *readable, void *ctx,
 uint32_t tasks_set_aside(struct tasks *t, struct log *log, const struct ready_run *run)
 {
 	struct outcome items[ASIDE_MAX];
-	const size_t space = log_append_room(log) / sizeof *items;
+	const size_t space = log_append_room(log) / SETTLE_ITEM_BYTES;
 	const size_t fitting = space - MIN_OF(space, 1u);
 	const uint32_t wanted = MIN_OF(run->count, (uint32_t)ASIDE_MAX);
 	const uint32_t count = (uint32_t)MIN_OF(wanted, fitting);
