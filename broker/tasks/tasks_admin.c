@@ -276,7 +276,7 @@ bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 		exclusive_redriven(t, task);
 	if (h->life) /* its time begins anew */
 		h->life->close_ms = 0;
-	h->acquired = MAX_OF(h->acquired, h->attempts);
+	lease_follow_attempts(h);
 	if (h->has_steps)
 		steps_redriven(t, h);
 	steps_child_retried(t, h);

@@ -18,6 +18,7 @@
 #include "finished/details.h"
 #include "results/packed.h"
 #include "wire/base/crc32c.h"
+#include "lease/lease.h"
 
 enum { CHECKPOINT_MAGIC = 0x43544b48, CHECKPOINT_VERSION = 7 };
 struct checkpoint_head {
@@ -369,7 +370,8 @@ static bool get_hot(struct tasks *t, struct reader *r)
 	h->result_size = c.result_size;
 	h->app_code = c.app_code;
 	h->failed = c.failed;
-	h->attempts = h->acquired = c.attempts;
+	h->attempts = c.attempts;
+	lease_follow_attempts(h);
 	h->max_attempts = c.max_attempts;
 	h->code = c.code;
 	h->final = c.final;

@@ -79,7 +79,7 @@ struct hot {
 	struct hot *prev, *next;        /* (v) */
 	struct life *life;              /* what few tasks have: see life.h. NULL = none of it */
 	uint32_t class;
-	uint32_t acquired;              /* (v) times handed out; the current attempt where leased */
+	LEASE_OWNED uint32_t acquired;  /* (v) times handed out; the current attempt where leased */
 	LEASE_OWNED uint32_t epoch;     /* (v) of its lease: with the attempt the fencing token */
 	uint32_t heap_index;            /* (v) 1 + place in `timers` or on its shelf, 0 = in none */
 	uint8_t state;                  /* (v) SCHEDULED, READY, LEASED, STARTED; as counted in its queue */

@@ -280,7 +280,7 @@ static void again(struct tasks *t, struct hot *h, uint32_t class, const struct s
 		lease_drop(t, h->life);
 	h->ready_ms = s->outcome.not_before_ms;
 	h->attempts = MAX_OF(h->attempts, s->outcome.attempt);
-	h->acquired = MAX_OF(h->acquired, h->attempts);
+	lease_follow_attempts(h);
 	h->failed += s->outcome.verb == REPORT_FAIL;
 	if (s->outcome.verb == REPORT_FAIL) {
 		history_add(t, h, s);

@@ -6,6 +6,7 @@
  *  3. Dependencies and groups know tasks by id. A task that is part of one is never replaced while it is open. */
 #include "edit_apply.h"
 
+#include "broker/tasks/lease/lease.h"
 #include "broker/tasks/lease/claims.h"
 #include "broker/tasks/dedup/exclusive.h"
 #include "broker/tasks/flow/hooks.h"
@@ -249,7 +250,7 @@ static void copy_dies(struct tasks *t, const struct submit_view *v, uint64_t cop
 			  .attempt = source->attempts, .size = (uint32_t)reason.len },
 	};
 	task_finish(t, copy, h, class, &s);
-	h->acquired = h->attempts;
+	lease_follow_attempts(h);
 }
 
 /* Waits for the source get the result of the copy. That costs memory, so in a large move only tasks with a retention are followed. */

@@ -305,8 +305,14 @@ void lease_forget_runs(struct hot *h)
 		h->life->never = h->life->left = false;
 }
 
-void lease_unpack_times(struct hot *h, uint64_t leased_ms, uint32_t started_after)
+void lease_follow_attempts(struct hot *h)
 {
+	h->acquired = MAX_OF(h->acquired, h->attempts);
+}
+
+void lease_unpack(struct hot *h, uint32_t acquired, uint64_t leased_ms, uint32_t started_after)
+{
+	h->acquired = acquired;
 	h->leased_ms = leased_ms;
 	h->started_after = started_after;
 }

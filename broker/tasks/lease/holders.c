@@ -148,6 +148,7 @@ static bool is_listed(const struct map64 *listed, const struct hot *h)
 	return slot && slot->value == token_of(h->epoch, h->acquired);
 }
 
+/* The list is complete. So an at-most-once task that it lacks, and that has not started, has never arrived, and counts as not sent. */
 void tasks_holder_begun(struct tasks *t, struct holder *holder, const struct task_ref *held, uint32_t count)
 {
 	struct map64 listed = listed_leases(t, held, count);

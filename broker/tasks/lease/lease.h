@@ -8,18 +8,21 @@
  * 1. Its worker reports a failure, or a deadline of a started task passes (deadlines.c). The task is retried after a backoff, unless the
  *    error is permanent, the attempts are used up, or the task is an at-most-once task (failure.c). A failure that the blob store has
  *    caused is not counted (outage.h).
- * 2. Its worker releases it, with or without a delay, or suspends its steps. That is no failure (release.c).
+ * 2. Its worker releases it, with or without a delay, or suspends its steps. That is no failure, and also holds for an at-most-once task.
+ *    If the broker has recalled the task and it may have started, that uses an attempt (release.c).
  * 3. The lease ends without an outcome, for example because the worker is lost. verdict.c decides what follows, and revoke.c does it.
  * 4. The broker restarts, or another node takes over. A lease that the log has (notes.c) waits for its worker (limbo.c), and ends as in 3
  *    if the worker does not bring it back. Workers claim their other leases (claims.h). A task that nobody claims is ready again.
  *
  * A success, a rejection, a cancellation, an expiry and the task's total timeout end the task instead, until it is retried by hand.
+ * But a task with steps is not ended by a cancellation: it is delivered again if it has to compensate.
  *
  *   terms.h      the durations of a lease, and whether the task is delivered at most once
  *   holders.c    who has leases: a worker's session, or a single lease of an HTTP worker (detached.h)
  *   grant.c      the five ways in which a lease begins or moves, and what is cleared at its end
  *   start.h      what the broker may conclude from a start that was not reported
  *
+ * The fields are in struct hot (tasks_impl.h) and struct life (life.h). There, `never` means at-most-once, and `left` means sent.
  * This header is private to the task machine. Fields marked (v) are volatile, as in tasks_impl.h. */
 #pragma once
 
@@ -51,7 +54,9 @@ void lease_grant_moved(struct hot *h, struct holder *to);
 void lease_leave_list(struct tasks *t, struct hot *h); /* that of its holder, or that of the orphans */
 void lease_clear(struct hot *h);                       /* the task waits again, or is a dead letter */
 void lease_forget_runs(struct hot *h);                 /* the task is retried by hand, and begins anew */
-void lease_unpack_times(struct hot *h, uint64_t leased_ms, uint32_t started_after); /* of a finished task that had no object */
+void lease_follow_attempts(struct hot *h);             /* hot.attempts has risen. The next token must be higher still */
+/* For a finished task that had no object. */
+void lease_unpack(struct hot *h, uint32_t acquired, uint64_t leased_ms, uint32_t started_after);
 
 /* ---- deadlines.c ---- */
 

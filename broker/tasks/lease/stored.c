@@ -60,7 +60,7 @@ static void apply_note(struct tasks *t, const struct lease_note *note)
 
 	if (note->kind == LEASE_FIRST) { /* version 0.1.0 counted the attempt with its lease */
 		h->attempts = MAX_OF(h->attempts, note->attempt);
-		h->acquired = MAX_OF(h->acquired, h->attempts);
+		lease_follow_attempts(h);
 	}
 }
 

@@ -8,7 +8,7 @@ static struct lease_verdict verdict(enum lease_action action)
 	return (struct lease_verdict){ .action = action };
 }
 
-/* An at-most-once task is never retried. It is lost as soon as a worker may have it. */
+/* No failure of an at-most-once task is retried. So its record says LOST if a worker may have it. */
 static struct lease_verdict by_record(const struct lease_facts *facts, enum lease_action action)
 {
 	if (facts->at_most_once)

@@ -7,13 +7,15 @@
 #include <stdbool.h>
 
 enum lease_event {
-	/* The worker is connected. Only for the first one and the last one can it have started the task. */
+	/* The worker is connected. */
 	LEASE_RELEASED,         /* it has given the task back, without a delay */
 	LEASE_START_TOO_LATE,   /* it has asked to start a task that has expired */
 	LEASE_START_OVERDUE,    /* it has not started the task, and has not renewed the lease in time */
 	LEASE_NOT_SENT,         /* the lease of an at-most-once task is logged, but the broker could not send the task */
-	LEASE_CLAIMED_BY_OTHER, /* after a takeover, another worker has shown a newer token for the task */
 	LEASE_CODE_TOO_OLD,     /* its function is older than the one that began the task's steps */
+
+	/* After a takeover, another worker has shown a newer token for the task. The lease may still be waiting for its own worker. */
+	LEASE_CLAIMED_BY_OTHER,
 
 	/* The worker has been away. */
 	LEASE_NOT_LISTED,  /* it has reconnected, and its list of leases lacks this one */
@@ -44,10 +46,12 @@ struct lease_facts {
 	bool is_last_attempt; /* one more failure would use up its attempts */
 	bool had_unsure_run;  /* an earlier worker was lost that may have started it */
 
-	bool workers_claim; /* after a takeover, workers claim the leases that the log does not have: claims.h */
+	/* After a takeover, workers claim the leases that the log does not have (claims.h). False only with claim_wait = 0, or while the
+	 * store or a node is too old for the roster. */
+	bool workers_claim;
 };
 
-/* The three actions that write a record cancel the task instead, if that has been requested by then. */
+/* The first three write a record. That of an orphan (revoke.c) cancels the task instead, if that has been requested by then. */
 enum lease_action {
 	LEASE_FAIL,        /* a record counts a failed attempt. outcome_of_failure decides between a retry and a dead letter */
 	LEASE_LOSE,        /* a record ends the task as LOST. Only an operator can have it delivered again */

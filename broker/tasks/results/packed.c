@@ -145,9 +145,8 @@ struct hot *packed_expand(const struct tasks *t, uint64_t task, struct hot *copy
 	copy->shelf = row->shelf;
 
 	copy->attempts = row->attempts;
-	copy->acquired = row->acquired;
 	copy->settled_ms = row->settled_ms;
-	lease_unpack_times(copy, row->was_leased ? row->settled_ms - (uint64_t)row->leased_before : 0, row->started_after);
+	lease_unpack(copy, row->acquired, row->was_leased ? row->settled_ms - (uint64_t)row->leased_before : 0, row->started_after);
 	return copy;
 }
 

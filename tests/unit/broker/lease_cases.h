@@ -56,7 +56,7 @@ static bool can_occur(enum lease_event event, struct lease_facts f)
 		return !has_facts_of_session && is_as_logged && (f.at_most_once || !f.never_arrived);
 	}
 
-	const bool has_facts_of_note = f.awaits_start || f.never_arrived;
+	const bool has_facts_of_note = (f.awaits_start && event != LEASE_CLAIMED_BY_OTHER) || f.never_arrived;
 	if (has_facts_of_note || (f.may_have_started && f.said_goodbye))
 		return false;
 
