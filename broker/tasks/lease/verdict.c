@@ -95,14 +95,12 @@ struct lease_verdict lease_verdict_of(enum lease_event event, const struct lease
 		return given_up(facts);
 
 	case LEASE_START_OVERDUE:
+	case LEASE_CODE_TOO_OLD:
 		return facts->at_most_once ? by_record(facts, LEASE_LOG_REQUEUE) : taken_away(facts);
 
 	case LEASE_NOT_SENT:
 		ENSURE(facts->at_most_once && !facts->was_sent);
 		return (struct lease_verdict){ .action = LEASE_LOG_REQUEUE, .not_started = true };
-
-	case LEASE_CODE_TOO_OLD:
-		return taken_away(facts);
 
 	case LEASE_NOT_LISTED:
 	case LEASE_WORKER_LOST:
