@@ -52,10 +52,22 @@ uint64_t absence_first_look_ms(const struct tasks *t)
 	return MIN_OF(full_wait_ms(t), counts_from_ms(t));
 }
 
+/* The time for which the broker has held a HELLO is not the worker's fault. It still has to get its WELCOME, and to list its leases. */
+static uint64_t wait_ms_of(const struct tasks *t, struct absence *a, uint64_t served_ms)
+{
+	if (a->was_held) {
+		a->held_until_ms = (uint32_t)served_ms;
+		a->was_held = a->is_counted;
+	}
+
+	const uint64_t after_hold_ms = a->held_until_ms ? a->held_until_ms + t->config.frozen_leader_ms / NOTES_PER_FROZEN_LEADER : 0;
+	return MAX_OF(full_wait_ms(t), after_hold_ms);
+}
+
 uint64_t absence_look(struct tasks *t, uint64_t key, struct member *m, uint64_t served_ms)
 {
 	struct absence *a = &m->absence;
-	const uint64_t full_ms = full_wait_ms(t);
+	const uint64_t full_ms = wait_ms_of(t, a, served_ms);
 
 	/* A leader that is stopping lets no worker in. */
 	const bool counts = served_ms >= counts_from_ms(t) && !a->has_connected && !t->leases.hands_over;
@@ -78,8 +90,10 @@ bool tasks_may_welcome(struct tasks *t, uint64_t key)
 	if (!m || !m->awaited)
 		return true;
 
-	if (m->absence.is_counted && !m->absence.has_connected)
+	if (m->absence.is_counted && !m->absence.has_connected) {
 		propose(t, key, 0);
+		m->absence.was_held = true;
+	}
 	m->absence.has_connected = true;
 	return !m->absence.is_counted;
 }

@@ -14,6 +14,8 @@ struct absence {
 	uint32_t earlier_ms;       /* what this leader has taken over */
 	bool is_counted;           /* this leader has proposed a count, and no reset is applied yet */
 	bool has_connected;        /* its HELLO has reached this leader */
+	bool was_held;             /* that had to wait for the reset, and `held_until_ms` is not set yet */
+	uint32_t held_until_ms;    /* since the takeover: when this leader saw that the reset was applied */
 };
 
 struct member {

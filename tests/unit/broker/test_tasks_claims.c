@@ -836,6 +836,23 @@ static void a_worker_is_welcomed_once_the_log_has_its_return(void **state)
 	expect_wait(f, WAIT_MS);
 }
 
+static void a_worker_is_not_given_up_while_its_hello_is_held(void **state)
+{
+	struct fixture *f = *state;
+	const struct task_ref ref = lose_the_leader_of_a_worker(f);
+	lead_for(f, WAIT_MS - 1);
+
+	f->w->full = true;
+	assert_false(tasks_may_welcome(f->w->t, 1));
+	pass(f, 2 * (uint64_t)WAIT_MS);
+	f->w->full = false;
+	commit(f);
+
+	assert_true(tasks_may_welcome(f->w->t, 1));
+	assert_true(tasks_is_awaited(f->w->t, 1));
+	assert_true(come_back(f, 1, &ref));
+}
+
 static void a_leader_that_writes_no_count_ends_it(void **state)
 {
 	struct fixture *f = *state;
@@ -905,6 +922,7 @@ int main(void)
 		CASE(the_wait_adds_up_over_long_leaders_only),
 		CASE(every_leader_lets_a_worker_leave_the_frozen_one),
 		CASE(a_worker_is_welcomed_once_the_log_has_its_return),
+		CASE(a_worker_is_not_given_up_while_its_hello_is_held),
 		CASE(a_leader_that_writes_no_count_ends_it),
 		CASE(a_count_does_not_change_the_checkpoint),
 	};
