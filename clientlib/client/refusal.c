@@ -93,13 +93,15 @@ void refusal_down(struct hlk *c, bool was_ready)
 		return;
 	const bool has_next_token = was_ready && session_renewal_is_pending(c); /* read already, but too late for the session */
 	if (credentials_changed(c) || has_next_token || (*code == HLK_PERMISSION && token_fall_back(c))) {
+		dial_close_others(c); /* their refusals would look like those of the new credentials */
 		lift(c);
 		return;
 	}
 	r->look_ms = r->token_stamp || r->tls_stamp || c->token_file ? c->now_ms + LOOK_MS : 0;
 	r->until_ms = c->now_ms + pause_ms(c);
 	bool login = *code == HLK_PERMISSION || *code == ERR_VERSION || *code == HLK_BLOCKED || r->evicted;
-	if (login && (c->clustered || c->dial.due_ms > c->now_ms)) { /* else the next URL may be another broker, which accepts it */
+	const bool round_is_over = !dial_is_open(c) && c->dial.due_ms > c->now_ms;
+	if (login && (c->clustered || round_is_over)) { /* else the next URL may be another broker, which accepts it */
 		r->pauses++;
 		dial_close_others(c); /* they show the same credentials */
 		c->dial.due_ms = c->dial.newest ? r->until_ms : MAX_OF(c->dial.due_ms, r->until_ms);
