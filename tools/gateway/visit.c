@@ -22,11 +22,11 @@ bool visit_keep(struct visit *v, struct span bytes)
 {
 	struct request *r = v->r;
 	uint64_t size = r->body.len + bytes.len, more = size - MIN_OF(size, r->charged + FREE_BYTES);
-	if (!source_take_bytes(r->source, more)) {
+	r->charged += more; /* the source counts them even if they are too many, until the request ends */
+	if (!source_take_bytes(r->source, more) && more > 0) {
 		v->fail(v, HLK_RESOURCE_EXHAUSTED, "too many large bodies are being received at once");
 		return false;
 	}
-	r->charged += more;
 	buf_append(&r->body, bytes.data, bytes.len);
 	return true;
 }

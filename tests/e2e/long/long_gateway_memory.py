@@ -150,6 +150,8 @@ def results_count_until_the_broker_has_them(scratch: pathlib.Path) -> None:
         waiting.append(site.gateway.begin("POST", f"{lease}/complete", b"x" * 200_000))
         site.gateway.ask("GET", "/healthz")
         time.sleep(0.2)
+    for _ in range(200):  # a refusal must not use up the budget for good
+        equal(site.gateway.begin("POST", f"{leases[0]}/complete", b"x" * 200_000).getresponse().status, 429, "a result over the budget")
     site.broker.process.send_signal(signal.SIGCONT)
 
     statuses = [request.getresponse().status for request in waiting]
