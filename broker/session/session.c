@@ -433,14 +433,15 @@ static bool waits_for_roster(struct conn *c, uint64_t key)
 	return waits;
 }
 
-/* The session that has to end for a new one, or NULL. At the principal's own limit, only one of the same kind makes room. */
+/* The session that has to end for a new one, or NULL. At the principal's own limit, only one of the same kind makes room. A session for
+ * leases gives way to no other kind, because its worker might not get back in to renew. */
 static struct session *spare_for(struct shard *s, const struct tenant *tenant, bool leases_only, bool is_at_own_limit)
 {
 	if (is_at_own_limit)
 		return spare_find(s, tenant, leases_only ? SPARE_LEASES : SPARE_POLLS);
 
 	struct session *spare = spare_find(s, tenant, SPARE_POLLS);
-	return spare ? spare : spare_find(s, tenant, SPARE_LEASES);
+	return spare || !leases_only ? spare : spare_find(s, tenant, SPARE_LEASES);
 }
 
 enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])

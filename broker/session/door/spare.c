@@ -3,6 +3,8 @@
 
 #include "broker/session/feature.h"
 
+enum { SEARCH_MAX = 256 }; /* a fleet that is refused keeps asking */
+
 void spare_offer(struct session *session)
 {
 	chain_append(&session->tenant->spares[session->leases_only ? SPARE_LEASES : SPARE_POLLS], &errands_of(session)->spare);
@@ -24,11 +26,15 @@ static bool is_busy(const struct session *session)
 
 struct session *spare_find(struct shard *s, const struct tenant *tenant, enum spare_kind kind)
 {
-	for (struct chain_node *n = tenant->spares[kind].first; n; n = n->next) {
+	struct chain_node *n = tenant->spares[kind].first, *const last = tenant->spares[kind].last;
+	for (uint32_t looked = 0; n && looked < SEARCH_MAX; looked++) {
 		struct session *session = CONTAINER_OF(n, struct errands, spare)->session;
 		shard_looks(s, 4);
 		if (!session->identity && !is_busy(session)) /* the new session may be about to displace one with an identity */
 			return session;
+
+		n = n == last ? NULL : n->next;
+		spare_offer(session); /* to the end, so that the next search sees others */
 	}
 	return NULL;
 }
