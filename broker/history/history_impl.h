@@ -15,7 +15,7 @@ enum { FILE_NAME_BYTES = 32, FILE_BYTES_MAX = 64 << 20 };
 enum stream_kind {
 	STREAM_SUCCESSES, STREAM_FAILURES, STREAM_LASTING, STREAM_SPARE, STREAM_SCRATCH, STREAMS, STREAMS_PROMISED = STREAM_SPARE
 };
-enum spare_kind { SPARE_NOT, SPARE_DISCARDED, SPARE_SCRATCH }; /* of file_entry.spare */
+enum spare_file { SPARE_NOT, SPARE_DISCARDED, SPARE_SCRATCH }; /* of file_entry.spare */
 
 struct file_entry { /* in the manifest as it is, except that a spare file is one of successes there, which version 0.3.0 can read */
 	uint32_t number;

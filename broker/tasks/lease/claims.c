@@ -133,7 +133,6 @@ void tasks_claim(struct holder *holder, const struct task_ref *ref, const struct
 {
 	struct tasks *t = holder->tasks;
 	struct hot *h = task_object(t, ref->task);
-	struct queue *q = queue_at(t, class_queue(h->class));
 	t->peeked.count = 0;
 
 	withhold_note_claim(t, h);
