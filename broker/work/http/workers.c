@@ -467,6 +467,9 @@ void http_worker_end_leases(struct shard *s, const struct http_worker *w, const 
 
 void http_worker_forget(struct shard *s, struct http_worker *w)
 {
+	if (w->owes_drain) /* its next poll must still be refused */
+		return;
+
 	for (struct http_poller *p = http_poller_at(w->pollers.first), *next; p; p = next) {
 		next = http_poller_at(p->node.next);
 		p->until_ms = 0;
