@@ -21,7 +21,7 @@ struct settle_parts {
 	bool is_copy;       /* it only keeps a result, inside a REC_KEEP, and is never applied as outcomes */
 };
 
-size_t settle_size(const struct settle_parts *parts);
+size_t settle_size(const struct settle_parts *parts); /* of the whole body */
 
 /* Where the caller puts the rest. */
 struct settle_rest {
@@ -40,7 +40,7 @@ static inline size_t rec_detail_size(const struct attempt_detail *detail)
 	return sizeof(struct rec_detail) + detail->process.host.len + detail->log.len;
 }
 
-void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail);
+void rec_detail_put(struct buf *out, uint32_t item, const struct attempt_detail *detail); /* appends it */
 
 /* ---- reading ---- */
 

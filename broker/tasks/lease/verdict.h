@@ -66,4 +66,5 @@ struct lease_verdict {
 	bool not_started;  /* the record is that of a task which has not started, whatever the broker has assumed so far */
 };
 
+/* Reads nothing else, and changes nothing. */
 struct lease_verdict lease_verdict_of(enum lease_event event, const struct lease_facts *facts);

@@ -49,15 +49,16 @@ static void check_written_again(struct stored_settle record)
 static void test_every_stored_outcome_is_written_again_with_the_same_bytes(void **state)
 {
 	(void)state;
-	for (uint8_t task_state = TASK_SCHEDULED; task_state < TASK_STATES; task_state++) {
+	for (unsigned task_state = TASK_SCHEDULED; task_state < TASK_STATES; task_state++) {
 		if (task_state == TASK_STARTED) /* no version has stored it */
 			continue;
 
-		for (uint8_t verb = 0; verb <= REPORT_LAST; verb++) {
+		for (unsigned verb = 0; verb <= REPORT_LAST; verb++) {
 			for (unsigned variant = 0; variant < 3 * 2 * 3 * 2; variant++) {
 				const enum applied_origin origins[] = { APPLIED_INTERNAL, APPLIED_REPORT, APPLIED_ADMIN };
 				const uint16_t code = variant / 3 % 2 ? ERR_INTERNAL : ERR_OK;
-				check_written_again(stored(origins[variant % 3], task_state, verb, code, variant / 6 % 3, variant / 18));
+				check_written_again(stored(origins[variant % 3], (uint8_t)task_state, (uint8_t)verb, code,
+							   variant / 6 % 3, variant / 18));
 			}
 		}
 	}
@@ -92,11 +93,11 @@ static void test_every_stored_note_is_written_again_with_the_same_bytes(void **s
 	for (size_t i = 0; i < sizeof bytes; i++)
 		bytes[i] = (uint8_t)(i + 1);
 
-	for (uint8_t variant = 0; variant < 3 * 2 * 2; variant++) {
+	for (unsigned variant = 0; variant < 3 * 2 * 2; variant++) {
 		bytes[KIND_AT] = LEASE_SOFT;
-		bytes[HOLDER_AT] = variant % 3;
-		bytes[UNSTARTED_AT] = variant / 3 % 2;
-		bytes[UNSURE_AT] = variant / 6;
+		bytes[HOLDER_AT] = (uint8_t)(variant % 3);
+		bytes[UNSTARTED_AT] = (uint8_t)(variant / 3 % 2);
+		bytes[UNSURE_AT] = (uint8_t)(variant / 6);
 		const struct lease_note note = lease_note_get(&(struct reader){ .rest = span_of(bytes, sizeof bytes) });
 		assert_int_equal(note.detached, bytes[HOLDER_AT] == 2);
 
