@@ -109,6 +109,17 @@ def a_kick_takes_leases_only_from_a_worker_with_a_name(scratch: pathlib.Path) ->
     site.other.stop()
 
 
+def a_kick_does_not_undo_a_drain(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.submit()
+    site.take("type=echo&name=w1")
+
+    site.ask("worker", "drain", "w1")
+    site.ask("worker", "kick", "w1")
+    site.other.ask("POST", "/v1/take?type=echo&name=w1", status=409)
+    site.stop()
+
+
 def a_kick_and_the_list_obey_the_rules(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch, closed=True)
     eve = principal(site, "eve")
@@ -291,4 +302,4 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       a_kick_takes_leases_only_from_a_worker_with_a_name, a_kick_and_the_list_obey_the_rules, a_block_with_now_takes_the_leases,
       a_restart_forgets_the_names_of_leases, the_leases_in_a_lost_namespace_end, only_open_polls_count_against_a_limit_on_sessions,
       a_poll_without_a_wait_is_empty_only_if_the_broker_says_so, a_poll_can_name_several_queues,
-      calls_pass_over_workers_that_take_only_tasks])
+      calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain])
