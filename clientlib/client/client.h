@@ -108,10 +108,10 @@ struct link {
 	enum link_state state;
 	int fd;
 	bool want_write, failed, deaf;   /* deaf: the socket is not watched for input */
+	int fail_code;
 	struct tls *tls;                 /* net_tls.c; NULL: plain bytes */
 	size_t tls_sent;                 /* of its records; the rest waits */
 	uint8_t *tls_room;               /* what was received and is not unwrapped yet; READ_BYTES */
-	int fail_code;
 	char fail_text[MAP_ERROR_TEXT];
 	struct kept_cause *fail_cause;   /* see cause_hold */
 	struct buf out;
@@ -145,6 +145,7 @@ struct session {
 	struct kept_cause *last_cause;   /* see cause_hold */
 	uint32_t heartbeat_ms, payload_max, frame_payload_max;
 	bool blob_crc32;                 /* an upload may end with a CRC in place of its digest */
+	bool open, drained; uint8_t move; /* drained: by an operator. move: see move.h */
 	uint32_t task_blob_above;        /* as blob_above, for the payloads of tasks */
 	uint32_t blob_above, blob_chunk; /* above 0: the broker keeps blobs; 0 before the first connection, too */
 	uint64_t blob_max;
@@ -152,7 +153,6 @@ struct session {
 	int64_t credentials_end_ms;      /* by client_clock_ms; 0: no end is known */
 	char **retired;                  /* earlier values of those texts, which a running handler may have borrowed */
 	uint32_t retired_count, retired_cap;
-	bool open, drained; uint8_t move; /* drained: by an operator. move: see move.h */
 	uint64_t address, store, copy, features;
 };
 
@@ -200,8 +200,8 @@ struct producer {
 	uint64_t batch_seq;
 	uint64_t told_below;             /* the highest resolved_below in a frame */
 	bool children;                   /* there were frames with parents */
-	uint32_t reach;                  /* of all heads so far: what they refer to is not given up as resolved */
 	bool batch_sent_before;          /* the batch is a repeat */
+	uint32_t reach;                  /* of all heads so far: what they refer to is not given up as resolved */
 	uint64_t failed_seq;             /* during the callback of a failed submission: its number, and the error text without the outcome */
 	const char *failed_cause;
 	struct map64 withdrawn;          /* by sequence: the CONFIRMS still to come for given-up submissions with want_result */
@@ -352,16 +352,16 @@ struct worker {
 	int64_t serve_again_ms;          /* 0, or when a blocked client asks again */
 	bool stop_asked;                 /* by the operator */
 	bool stops_all;                  /* hlk_worker_run is draining because it was told to, so the other entries rest */
+	uint32_t spill_count;
 	struct map64 tasks;              /* id -> struct hlk_task */
 	struct hlk_task *live, *free;
 	void **slabs;
-	uint32_t slab_count;
 	struct report_item *items;       /* of the batch that is being collected */
 	uint32_t item_count, item_kept, item_cap;
+	uint32_t slab_count;
 	struct buf payload;
 	struct report_frame *first, *last, *cursor;
 	struct spilled_report *spills;   /* in the order in which they were made */
-	uint32_t spill_count;
 	uint64_t spilled_bytes;
 	uint32_t cursor_key, undone;     /* undone: yields included */
 	uint64_t kept_bytes;             /* of the frames that are kept */
