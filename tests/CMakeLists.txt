@@ -318,6 +318,7 @@ set_tests_properties(e2e_scenarios_cells PROPERTIES TIMEOUT 900 COST 50)
 set_tests_properties(e2e_scenarios_plain_programs PROPERTIES TIMEOUT 900 COST 50)
 # Its first run builds release 0.4.0.
 set_tests_properties(e2e_scenarios_outbox_schema PROPERTIES TIMEOUT 900)
+set_tests_properties(e2e_conformance PROPERTIES TIMEOUT 900)
 # The build fails if a verb, a kind of frame or a route has no row in the permission property test.
 file(GLOB_RECURSE permission_inputs CONFIGURE_DEPENDS e2e/permissions/permissions_*.py ${PROJECT_SOURCE_DIR}/tools/gateway/*.c)
 add_custom_command(OUTPUT permission_rows.stamp
