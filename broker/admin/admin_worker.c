@@ -349,6 +349,13 @@ static size_t bytes_of(const struct worker_info *info)
 	return bytes;
 }
 
+/* The sessions of an HTTP worker are listed together, as one worker. */
+static bool is_listed_for(const struct session *asker, const struct session *session)
+{
+	const bool is_worker = session && session->works && !http_worker_of(session);
+	return is_worker && strcmp(session->vnet, asker->vnet) == 0 && permit_worker(asker, ACCESS_MONITOR, session);
+}
+
 static enum err list(struct conn *c, const struct msg_request *m, uint32_t correlation)
 {
 	struct shard *s = c->s;
@@ -359,8 +366,7 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	size_t bytes = 0;
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
 		const struct session *session = s->sessions.slots[slot];
-		if (!session || !session->works || http_worker_of(session) || strcmp(session->vnet, c->session->vnet) != 0 ||
-		    !permit_worker(c->session, ACCESS_MONITOR, session))
+		if (!is_listed_for(c->session, session))
 			continue;
 		fill_worker(session, &infos[count]);
 		bytes += bytes_of(&infos[count++]);

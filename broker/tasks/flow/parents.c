@@ -13,6 +13,7 @@
 #include "state.h"
 
 #include "broker/tasks/lease/claims.h"
+#include "broker/tasks/lease/lease.h"
 #include "broker/tasks/dedup/dedup.h"
 
 enum { DEPTH_MAX = 32 };
@@ -39,11 +40,6 @@ static uint64_t parent_of(const struct hot *h)
 	return h && h->life ? h->life->parent : 0;
 }
 
-static bool is_leased(const struct hot *h)
-{
-	return h->state == TASK_LEASED || h->state == TASK_STARTED;
-}
-
 /* An open task that waits for this one as an adopter, or NULL. */
 static const struct hot *waiting_adopter(const struct tasks *t, const struct hot *h)
 {
@@ -65,7 +61,7 @@ static const struct hot *task_above(const struct tasks *t, const struct hot *h)
 uint64_t parent_in_place(struct tasks *t, uint64_t task, const struct flow_key *key)
 {
 	const struct hot *parent = open_task(t, parent_of(open_task(t, task)));
-	if (!parent || !is_leased(parent))
+	if (!is_leased(parent))
 		return 0;
 	if (parent->lease_mark & MARK_LENDS || class_queue(parent->class) != key->queue->id)
 		return 0;

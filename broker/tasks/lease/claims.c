@@ -6,8 +6,6 @@
 
 enum { UNLOGGED_ATTEMPTS_MAX = 1 << 16 }; /* deliveries of one task that workers have released, which no record counts */
 
-static bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
-
 static bool is_newer(const struct task_ref *ref, const struct hot *h)
 {
 	const bool has_ended = ref->attempt <= h->attempts; /* a record says so */

@@ -174,7 +174,7 @@ static bool recall_unanswered(struct tasks *t, struct hot *h, uint64_t now_ms, s
 /* The end of an at-most-once lease goes into the timer's own record, and its worker hears of it only when that is applied. */
 static bool start_overdue(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
-	if (h->life->never) {
+	if (is_at_most_once(h)) {
 		outcome_of_action(t, h, lease_decide(t, h, LEASE_START_OVERDUE).action, now_ms, outcome);
 		return true;
 	}

@@ -39,8 +39,7 @@ void outcome_of_failure(struct tasks *t, const struct hot *h, uint16_t class_cod
 	outcome->verb = REPORT_FAIL;
 	outcome->code = class_code;
 
-	const bool at_most_once = h->life && h->life->never;
-	const bool may_retry = failure_is_retried((enum err)class_code) && !at_most_once && !is_last_attempt(t, h);
+	const bool may_retry = failure_is_retried((enum err)class_code) && !is_at_most_once(h) && !is_last_attempt(t, h);
 	if (failure_is_bad_input((enum err)class_code)) { /* no repair of the worker would help, so it is no dead letter */
 		outcome->kind = OUTCOME_FAILED;
 	} else if (!may_retry) {

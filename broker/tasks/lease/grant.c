@@ -151,7 +151,7 @@ void tasks_lease(struct tasks *t, struct log *log, uint32_t count, struct holder
 bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const struct holder *holder)
 {
 	struct hot *h = hot_find(t, task);
-	if (!h || h->place != PLACE_HELD || h->holder != holder || h->acquired != attempt || h->settling)
+	if (!is_held_attempt(h, attempt) || h->holder != holder)
 		return false;
 
 	h->life->left = true;

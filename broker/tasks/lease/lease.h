@@ -26,6 +26,7 @@
  * This header is private to the task machine. Fields marked (v) are volatile, as in tasks_impl.h. */
 #pragma once
 
+#include "broker/tasks/life.h"
 #include "broker/tasks/tasks_impl.h"
 #include "terms.h"
 #include "verdict.h"
@@ -36,6 +37,13 @@ static inline bool has_token(const struct hot *h, const struct task_ref *ref)
 }
 
 static inline bool is_leased(const struct hot *h) { return h && (h->state == TASK_LEASED || h->state == TASK_STARTED); }
+static inline bool is_at_most_once(const struct hot *h) { return h && h->life && h->life->never; }
+
+/* Does a worker hold this attempt, with no outcome on its way to the log? */
+static inline bool is_held_attempt(const struct hot *h, uint32_t attempt)
+{
+	return h && h->place == PLACE_HELD && h->acquired == attempt && !h->settling;
+}
 
 /* ---- holders.c ---- */
 

@@ -186,7 +186,7 @@ static void end_some(struct tasks *t, uint64_t now_ms)
 
 	for (uint32_t done = 0; done < ENDS_PER_TICK && count > 0; done++) {
 		struct hot *h = in_limbo(t, all[--count].task);
-		if (h && !h->life->never && !tasks_is_frozen(t, class_queue(h->class)))
+		if (h && !is_at_most_once(h) && !tasks_is_frozen(t, class_queue(h->class)))
 			(void)lease_revoke(t, h, LEASE_WORKER_NOT_BACK, now_ms);
 	}
 
@@ -208,7 +208,7 @@ void limbo_pass_on_hints(struct tasks *t)
 {
 	for (size_t i = 0; i < waiting_count(t); i++) {
 		const struct hot *h = in_limbo(t, all_waiting(t)[i].task);
-		if (!h || !h->life->never)
+		if (!is_at_most_once(h))
 			continue;
 
 		struct lease_note note = h->life->lease->note;

@@ -25,8 +25,6 @@ enum {
 	NOTES_PER_RECORD = 4096,
 };
 
-static bool is_at_most_once(const struct hot *h) { return h->life && h->life->never; }
-
 static struct lease_note *collected_notes(const struct tasks *t) { return (void *)t->scratch_items.data; }
 static uint32_t collected_count(const struct tasks *t) { return (uint32_t)(t->scratch_items.len / sizeof(struct lease_note)); }
 
@@ -133,7 +131,7 @@ void leases_note_at_most_once(struct tasks *t, struct log *log, uint64_t first_t
 	t->scratch_items.len = 0;
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
-		ENSURE(h && is_at_most_once(h));
+		ENSURE(is_at_most_once(h));
 		withdraw_waiting_notes(t, h);
 		h->life->noted = NOTE_OLD; /* its start is still to come */
 

@@ -9,17 +9,12 @@
 /* UPLOAD_EXCUSE_MS: how long after a refused upload a Fail is excused. UPLOAD_RETRY_MS: the longest that clients wait between tries. */
 enum { DELAY_MIN_MS = 1000, DELAY_MAX_MS = 15000, UPLOAD_EXCUSE_MS = 5000, UPLOAD_RETRY_MS = 2000 };
 
-static bool is_never_again(const struct hot *h)
-{
-	return h->life && h->life->never;
-}
-
 enum payload_use tasks_payload_use(const struct holder *holder, const struct blob *b)
 {
 	enum payload_use use = PAYLOAD_OF_NO_TASK;
 	for (const struct hot *h = holder->held.first; h && use != PAYLOAD_OF_NEVER_AGAIN_TASK; h = h->next)
 		if (!h->settling && blob_of_payload(holder->tasks->blobs, h->task) == b)
-			use = is_never_again(h) ? PAYLOAD_OF_NEVER_AGAIN_TASK : PAYLOAD_OF_TASK;
+			use = is_at_most_once(h) ? PAYLOAD_OF_NEVER_AGAIN_TASK : PAYLOAD_OF_TASK;
 	return use;
 }
 
@@ -54,7 +49,7 @@ void tasks_upload_failed(struct holder *holder, uint64_t now_ms)
 static bool is_excused(const struct holder *holder, const struct hot *h, uint64_t now_ms)
 {
 	const struct blobs *x = holder->tasks->blobs;
-	if (!blob_marks_any(x) || h->cancelling || is_never_again(h))
+	if (!blob_marks_any(x) || h->cancelling || is_at_most_once(h))
 		return false;
 	const struct blob *payload = blob_of_payload(x, h->task);
 	uint64_t read_ms = payload ? blob_mark_time(x, BLOB_MARK_READ, payload->number) : 0;

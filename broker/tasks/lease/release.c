@@ -59,7 +59,7 @@ bool lease_recall_confirmed(struct tasks *t, struct hot *h, uint64_t now_ms, str
  * leave the lease with a worker that has dropped it. */
 bool lease_stopped_for_earlier_leader(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome)
 {
-	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !(h->life && h->life->never);
+	const bool can_spare_a_run = !h->unsure && !is_last_attempt(t, h) && !is_at_most_once(h);
 	if (h->state == TASK_LEASED && can_spare_a_run)
 		h->unsure = true;
 	else

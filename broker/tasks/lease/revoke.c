@@ -14,7 +14,7 @@ enum { RETRY_WITHOUT_ROOM_MS = 10 };
 struct lease_verdict lease_decide(const struct tasks *t, const struct hot *h, enum lease_event event)
 {
 	ENSURE(is_leased(h) && (h->place == PLACE_HELD || h->place == PLACE_LIMBO));
-	const bool at_most_once = h->life && h->life->never;
+	const bool at_most_once = is_at_most_once(h);
 	struct lease_facts facts = {
 		.is_ending = h->settling,
 		.is_cancelled = h->cancelling,
@@ -92,7 +92,7 @@ void lease_revoke_unlisted(struct holder *holder, struct hot *h, enum lease_even
 void tasks_commit_undo(struct tasks *t, struct log *log, uint64_t task, uint32_t attempt, uint64_t now_ms)
 {
 	struct hot *h = hot_find(t, task);
-	if (!h || h->place != PLACE_HELD || h->acquired != attempt || h->settling || h->life->left)
+	if (!is_held_attempt(h, attempt) || h->life->left)
 		return;
 
 	(void)lease_revoke(t, h, LEASE_NOT_SENT, now_ms);

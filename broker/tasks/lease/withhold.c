@@ -138,7 +138,9 @@ bool tasks_is_withheld(struct tasks *t, uint64_t task)
 	const struct roster *r = t->leases.roster;
 	uint32_t class;
 	struct hot *h;
-	if (!r || r->count.awaited == 0 || task == 0 || task >= r->first_new_task || !task_open(t, task, &class, &h))
+	const bool awaits_workers = r && r->count.awaited > 0;
+	const bool is_from_earlier_leader = awaits_workers && task != 0 && task < r->first_new_task;
+	if (!is_from_earlier_leader || !task_open(t, task, &class, &h))
 		return false;
 	if (t->queues[class_queue(class) - 1]->awaited == 0)
 		return false;
