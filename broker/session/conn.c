@@ -171,6 +171,14 @@ static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t wa
 		send_ping(c, RECEIPT_CORRELATION);
 }
 
+/* Each heartbeat interval ends the deferral of the frame that is arriving. The client's probe waits no longer than that. */
+static void begin_deferred_receipts(struct conn *c)
+{
+	const bool is_arriving = c->traffic->frame_ms != 0 && c->session->features & FEATURE_RECEIPTS;
+	if (is_arriving && frame_end_deferral(&traffic_of(c)->in) && is_read(c))
+		send_ping(c, RECEIPT_CORRELATION);
+}
+
 void conn_suspend(struct conn *c)
 {
 	set_paused(c, true);
@@ -228,6 +236,7 @@ static void conn_timer(struct shard *s, struct timer *t)
 		conn_error(c, ERR_TIMEOUT, "missed three heartbeats", 0, 0, true);
 		return;
 	}
+	begin_deferred_receipts(c);
 	if (now - c->in_ms >= beat || now - c->out_ms >= beat)
 		conn_ping(c);
 	if (c->in_ms + 1000 < now)

@@ -220,6 +220,8 @@ static void encode(struct hlk *c, struct submit_frame *f, struct msg_submit m, s
 	frame_set_correlation(&f->bytes, 0, f->correlation);
 	if (f->confirm == HLK_CONFIRM_NONE)
 		frame_decline_receipts(&f->bytes);
+	else if (!f->prev && transit_can_await_heartbeat(c)) /* the program may close at once. Behind another frame, its confirm comes anyway */
+		frame_defer_receipts(&f->bytes);
 }
 
 /* Takes over one reference to the head. */
@@ -717,6 +719,7 @@ void producer_down(struct hlk *c)
 	for (struct submit_frame *f = c->producer.first; f; f = f->next) {
 		f->sent_before = f->sent_before || (f->queued && !f->held && !c->link.took_nothing);
 		f->queued = false;
+		(void)frame_end_deferral(&f->bytes); /* little of the timeout may be left when it is sent again */
 	}
 }
 

@@ -44,6 +44,12 @@ void transit_read(struct hlk *c, bool continues_frame, int64_t waited_ms)
 		transit_moved(c);
 }
 
+bool transit_can_await_heartbeat(const struct hlk *c)
+{
+	const bool is_patient = c->timeout_ms < 0 || c->timeout_ms > (int64_t)c->session.heartbeat_ms + PROBE_MS;
+	return is_patient && c->transit.scope == TRANSIT_CLIENT_TIMEOUT && net_ready(c);
+}
+
 int64_t transit_still_ms(struct hlk *c)
 {
 	return c->transit.moved_ms == 0 ? INT64_MAX : client_now(c) - c->transit.moved_ms;

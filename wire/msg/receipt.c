@@ -3,7 +3,7 @@
 
 #include "frame_header.h"
 
-enum { FLAG_NO_RECEIPTS = 1 };
+enum { FLAG_NO_RECEIPTS = 1, FLAG_DEFERRED_RECEIPTS = 4 };
 
 bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, int64_t waited_ms, uint32_t slow_ms)
 {
@@ -15,11 +15,31 @@ bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, int64_t waited_
 	return is_slow;
 }
 
-void frame_decline_receipts(struct buf *frame)
+static void set_flags(struct buf *frame, uint16_t flags)
 {
-	const uint16_t flags = FLAG_NO_RECEIPTS;
 	ENSURE(frame->len >= sizeof(struct header));
 	memcpy(frame->data + offsetof(struct header, flags), &flags, sizeof flags);
+}
+
+void frame_decline_receipts(struct buf *frame)
+{
+	set_flags(frame, FLAG_NO_RECEIPTS);
+}
+
+void frame_defer_receipts(struct buf *frame)
+{
+	set_flags(frame, FLAG_DEFERRED_RECEIPTS);
+}
+
+bool frame_end_deferral(struct buf *start)
+{
+	struct header header;
+	if (start->len < sizeof header)
+		return false;
+
+	memcpy(&header, start->data, sizeof header);
+	set_flags(start, header.flags & (uint16_t)~FLAG_DEFERRED_RECEIPTS);
+	return header.flags & FLAG_DEFERRED_RECEIPTS;
 }
 
 bool frame_takes_receipts(struct span start)
@@ -29,5 +49,6 @@ bool frame_takes_receipts(struct span start)
 		return false;
 
 	memcpy(&header, start.data, sizeof header);
-	return !(header.flags & FLAG_NO_RECEIPTS) && header.kind != FRAME_ANSWER; /* nothing acknowledges the answer to a call */
+	const bool wants_them_now = !(header.flags & (FLAG_NO_RECEIPTS | FLAG_DEFERRED_RECEIPTS));
+	return wants_them_now && header.kind != FRAME_ANSWER; /* nothing acknowledges the answer to a call */
 }

@@ -1,7 +1,7 @@
 /* wire/msg/receipt.h: the broker tells a client that a slow frame is arriving. See (3.6) in docs/protocol.md, and ADR 111.
  *
  * A receipt is a PING with a fixed correlation. Input makes a closed socket discard what it has yet to send, so a frame whose sender may
- * close without waiting gets no receipts. */
+ * close without waiting gets no receipts, or gets them only from the next heartbeat on. */
 #pragma once
 
 #include "wire/base/span.h"
@@ -18,4 +18,6 @@ enum {
 bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, int64_t waited_ms, uint32_t slow_ms);
 
 void frame_decline_receipts(struct buf *frame); /* for a frame that asks for no answer */
+void frame_defer_receipts(struct buf *frame);   /* for one whose sender may not wait for the answer */
+bool frame_end_deferral(struct buf *start);     /* false: it was not deferred */
 bool frame_takes_receipts(struct span start);   /* `start`: as much of the frame as has arrived */

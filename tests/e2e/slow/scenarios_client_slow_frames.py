@@ -5,7 +5,7 @@ import time
 from broker import Broker, equal, main
 from wire import SCHEMA, Connection, crc32c, encode, frame
 
-RECEIPTS, RECEIPT, NO_RECEIPTS = 1 << 29, 1, 1
+RECEIPTS, RECEIPT, NO_RECEIPTS, DEFERRED = 1 << 29, 1, 1, 4
 STEP = 16 << 10
 
 
@@ -62,6 +62,19 @@ def receipts_follow_the_bytes_of_those_who_want_them(scratch):
     equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
 
 
+def deferred_receipts_begin_with_the_next_heartbeat(scratch):
+    raw = submit_frame(4 * STEP)
+    deferred = raw[:6] + bytes([DEFERRED]) + raw[7:]
+
+    def receipts(heartbeat):
+        with Connection(Broker(scratch / heartbeat, heartbeat=heartbeat).port, features=RECEIPTS) as client:
+            heard = send_slowly(client, deferred[:50_000], 1000, 0.1)
+        return sum((message.kind, message.correlation) == ("PING", RECEIPT) for message in heard)
+
+    equal(receipts("1m"), 0, "receipts within the first interval")
+    equal(receipts("3s") >= 3, True, "several receipts in the second interval")
+
+
 def a_link_that_delivers_in_large_bursts_gets_receipts(scratch):
     """A batch can outlast its timeout at several megabytes a second, too."""
     broker, raw = Broker(scratch / "data", heartbeat="1m"), submit_frame(60 * STEP) * 5
@@ -105,4 +118,5 @@ def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
 
 main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
       receipts_follow_the_bytes_of_those_who_want_them, a_link_that_delivers_in_large_bursts_gets_receipts,
+      deferred_receipts_begin_with_the_next_heartbeat,
       split_pings_do_not_keep_the_memory_of_an_upload, a_frame_without_receipts_gets_no_early_heartbeat])

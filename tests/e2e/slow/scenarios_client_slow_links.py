@@ -1,6 +1,6 @@
 """scenarios_client_slow_links.py BUILD_DIR [TEST...]: the C library on a slow link."""
 
-from broker import Broker, at_the_same_time, equal, main
+from broker import Broker, at_the_same_time, equal, main, wait_until
 from slow_draws import payloads_arrive_whole_and_travel_once
 from slow_link import SlowLink
 from slow_peers import DEFAULT_TIMEOUT_S, c_peer, command_peer, gateway_peer
@@ -19,6 +19,15 @@ def a_slow_message_outlasts_it_too(scratch):
     equal(done.returncode, 0, done.stderr)
 
 
+def a_program_that_closes_before_its_confirm_still_delivers_its_task(scratch):
+    """The kernel sends the rest, unless input resets the connection."""
+    broker, peer, file = Broker(scratch / "data", heartbeat="1m"), c_peer(scratch), scratch / "line"
+    file.write_text("t" * 40_000)
+    done = peer("leave", "slow.Left", file, 120_000, SlowLink(broker.port, 40_000 / 3).url)
+    equal(done.returncode, 0, done.stderr)
+    wait_until(lambda: broker.ask("queue", "ls"), "the queue of the task")
+
+
 def the_default_deadline_of_a_call_allows_for_transfers(scratch):
     def calls(peer, connections):
         return lambda: payloads_arrive_whole_and_travel_once(scratch, peer, ["call"], DEFAULT_TIMEOUT_S, connections)
@@ -35,4 +44,5 @@ def an_overloaded_broker_extends_no_timeout(scratch):
 
 
 main([slow_transfers_outlast_the_timeout_of_the_client, a_slow_message_outlasts_it_too, the_default_deadline_of_a_call_allows_for_transfers,
+      a_program_that_closes_before_its_confirm_still_delivers_its_task,
       deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

@@ -1,5 +1,5 @@
 /* The C peer of slow_draws.py. Its mode `message` sends a line to task 1, which takes the client's timeout.
- * `behind` does that after it has submitted all lines. */
+ * `behind` does that after it has submitted all lines. `leave` submits them, and closes at once. */
 #include <hillock.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,9 +62,11 @@ static int call(struct hlk *c, const char *service)
 static int run(struct hlk *c, const char *mode, const char *type, int timeout_ms)
 {
 	const struct hlk_submit_options options = { .type = type };
-	if (strcmp(mode, "submit") == 0 || strcmp(mode, "behind") == 0)
+	if (strcmp(mode, "submit") == 0 || strcmp(mode, "behind") == 0 || strcmp(mode, "leave") == 0)
 		submit_all(c, type);
 
+	if (strcmp(mode, "leave") == 0)
+		return failure;
 	if (strcmp(mode, "submit") == 0)
 		return print_tasks(c);
 	if (strcmp(mode, "call") == 0)
