@@ -459,12 +459,13 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 		conn_error(c, ERR_PERMISSION, "this broker requires credentials", FRAME_HELLO, correlation, true);
 		return ERR_OK;
 	}
-	if (c->traffic->returning_key != 0 && waits_for_roster(c, c->traffic->returning_key)) /* without a login in each turn */
+	const bool was_held = c->traffic->returning_key != 0;
+	if (was_held && waits_for_roster(c, c->traffic->returning_key)) /* without a login in each turn */
 		return ERR_AGAIN;
 
 	struct login login;
 	struct session *session = session_find(s, m->session);
-	enum err e = login_hello(c, m, session, &login, cause, text);
+	enum err e = login_hello(c, m, session, was_held, &login, cause, text);
 	if (e == ERR_OK && login.who.kind == WHO_OPEN)
 		e = admit_anonymous(c, m, text);
 	if (session && e == ERR_PERMISSION)

@@ -109,7 +109,7 @@ static struct credentials credentials_of(const struct msg_hello *m, const struct
 	return (struct credentials){ .token = m->token, .principal = principal, .keeps_principal = keeps, .uid = -1 };
 }
 
-enum err login_hello(struct conn *c, const struct msg_hello *m, const struct session *resumed, struct login *out,
+enum err login_hello(struct conn *c, const struct msg_hello *m, const struct session *resumed, bool is_repeated, struct login *out,
 		     struct kept_cause *cause, char text[256])
 {
 	struct shard *s = c->s;
@@ -138,7 +138,7 @@ enum err login_hello(struct conn *c, const struct msg_hello *m, const struct ses
 
 	out->vnet = m->vnet.len > 0 ? m->vnet : access_default_vnet(s->state.access, &out->who);
 	if (e == ERR_OK && may_enter(s, out)) {
-		if (out->who.kind != WHO_OPEN)
+		if (out->who.kind != WHO_OPEN && !is_repeated)
 			audit_login(c, out, "ok");
 		return ERR_OK;
 	}

@@ -12,8 +12,8 @@ struct login {
 };
 
 /* ERR_PERMISSION says nothing about a token that may be a guess. ERR_AGAIN: the HELLO waits for an identity provider.
- * `resumed` is the session that the HELLO names, or NULL. */
-enum err login_hello(struct conn *c, const struct msg_hello *m, const struct session *resumed, struct login *out,
+ * `resumed` is the session that the HELLO names, or NULL. `is_repeated`: this HELLO has passed before, and the audit log has that. */
+enum err login_hello(struct conn *c, const struct msg_hello *m, const struct session *resumed, bool is_repeated, struct login *out,
 		     struct kept_cause *cause, char text[256])
 	MUST_CHECK;
 /* The session goes on with these credentials. Call permit_begin next. */

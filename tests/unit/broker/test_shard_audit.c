@@ -3,6 +3,7 @@
 
 #include "broker/permit/verbs.h"
 #include "broker/session/audit.h"
+#include "broker/tasks/lease/roster.h"
 
 struct realm { struct world w; struct client c; uint64_t read; struct buf lines; };
 
@@ -320,6 +321,32 @@ static void different_refusals_push_no_change_out(void **state)
 	has(read_from(r, "audit-access.log", 0), "\"refused\"");
 }
 
+static void a_hello_that_waits_for_the_roster_is_one_login(void **state)
+{
+	struct realm *r = *state;
+	char ops[TOKEN_TEXT];
+	make(&r->c, "ops", "*", true, ops);
+	r->w.config.tasks.claim_wait_ms = 60000;
+	world_stop_and_start(&r->w, false);
+	log_in(r, 2, ops);
+	r->w.shard->conns.first->session->features |= FEATURE_KEEPS;
+	(void)submit(r, 1);
+	client_serve(&r->c, "q", 1);
+	(void)client_expect(&r->c, FRAME_DELIVER);
+
+	/* Only the leader of a cluster counts a worker as absent by itself. */
+	const uint64_t key = session_lease_key(r->w.shard->conns.first->session);
+	world_stop_and_start(&r->w, true);
+	struct member *worker = roster_member(r->w.shard->tasks, key);
+	assert_non_null(worker);
+	worker->absence.is_counted = true;
+
+	(void)new_lines(r);
+	log_in(r, 2, ops);
+	assert_true(r->w.shard->counters.submits_paused_total > 0);
+	assert_int_equal(occurrences(new_lines(r), "\"what\":\"login\""), 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -334,6 +361,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_change_without_an_outcome_at_the_stop_is_unknown, setup, teardown),
 		cmocka_unit_test_setup_teardown(lines_wait_while_the_disk_is_full, setup, teardown),
 		cmocka_unit_test_setup_teardown(lines_about_tasks_fill_half_of_the_file_and_then_another, setup, teardown),
+		cmocka_unit_test_setup_teardown(a_hello_that_waits_for_the_roster_is_one_login, setup, teardown),
 		cmocka_unit_test_setup_teardown(equal_refusals_are_counted, setup, teardown),
 		cmocka_unit_test_setup_teardown(different_refusals_push_no_change_out, setup, teardown),
 	};
