@@ -41,7 +41,8 @@ static void serve_line(struct shard *s, struct chore *chore);
 static struct call_line *line_new(struct session *caller, struct dir_service *service, struct binding *binding)
 {
 	struct call_line *line = zalloc(sizeof *line);
-	*line = (struct call_line){ .service = service, .binding = binding, .tail = &line->first, .judged = service->changes };
+	*line = (struct call_line){ .service = service, .binding = binding, .tail = &line->first, .judged = service->changes,
+				    .last_resort_tried = service->last_resort_stirs };
 	service->refs++;
 	chore_begin(&line->chore, caller->tenant, serve_line);
 	return line;
@@ -163,6 +164,14 @@ static struct choice choose(struct shard *s, const struct live_call *call, const
 	return call_choose(s, service, where);
 }
 
+/* Workers that take only tasks nearly always have room. By invariant 1, that matters only if they have got more since the last pass. */
+static bool has_nothing_to_offer(const struct call_line *line)
+{
+	const struct dir_service *service = line->service;
+	const bool has_new_last_resort = service->last_resort.first && line->last_resort_tried != service->last_resort_stirs;
+	return !service->room.first && !has_new_last_resort && line->judged == service->changes;
+}
+
 static void serve_some(struct shard *s, struct call_line *line)
 {
 	const struct live_call *before = NULL;
@@ -179,8 +188,7 @@ static void serve_some(struct shard *s, struct call_line *line)
 			call->nobody = c.holders == 0;
 			call->judged = line->service->changes;
 			before = call->target_session ? before : call;
-			const bool all_are_full = !line->service->room.first && !line->service->last_resort.first;
-			if (line->binding || (all_are_full && line->judged == line->service->changes))
+			if (line->binding || has_nothing_to_offer(line))
 				line->cursor = NULL; /* there is nothing for the rest, either */
 		}
 	}
@@ -193,6 +201,7 @@ static void serve_line(struct shard *s, struct chore *chore)
 		line->cursor = line->first;
 		line->stirs = line->service->stirs;
 		line->changes = line->service->changes;
+		line->last_resort_stirs = line->service->last_resort_stirs;
 	}
 	line->serving = true;
 	serve_some(s, line);
@@ -203,8 +212,10 @@ static void serve_line(struct shard *s, struct chore *chore)
 	}
 	chore_end(chore);
 	chore_begin(chore, (line->cursor ? line->cursor : line->first)->caller->tenant, serve_line);
-	if (!line->cursor)
+	if (!line->cursor) {
 		line->judged = line->changes;
+		line->last_resort_tried = line->last_resort_stirs;
+	}
 	if (line->cursor || line->stirs != line->service->stirs)
 		chore_wake(chore);
 	else

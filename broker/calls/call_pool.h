@@ -42,6 +42,8 @@ struct call_line {
 	struct live_call *cursor;          /* of a pass over it that is under way */
 	uint64_t stirs, changes;           /* of the service when that began */
 	uint64_t judged;                   /* all of its calls are judged as of so many changes, at least */
+	uint64_t last_resort_stirs;        /* of the service when the pass began */
+	uint64_t last_resort_tried;        /* the same for the last pass that has ended */
 	uint32_t count;
 	uint32_t busy;                     /* calls for which there is a holder */
 	bool serving;

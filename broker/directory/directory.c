@@ -192,6 +192,7 @@ void directory_room(struct dir_entry *e)
 		if (seat->room.in != list)
 			chain_append(list, &seat->room);
 		service->stirs++;
+		service->last_resort_stirs += e->tasks_only;
 		chores_wake(&service->on_room);
 	}
 }

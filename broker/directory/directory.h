@@ -39,6 +39,7 @@ struct dir_service {
 	struct chain last_resort;            /* the same for those that take only tasks, which are not in `room` */
 	struct chain watches, on_change, on_room; /* chores that sleep until an entry changes; on_room: or has room again */
 	uint64_t changes, stirs;             /* how often the first has happened, and either */
+	uint64_t last_resort_stirs;          /* the stirs that came from those in last_resort */
 	uint32_t refs;
 	struct call_line *line;              /* call_line.c: calls that wait for a holder; NULL = none */
 	struct span vnet, name;
