@@ -1,16 +1,19 @@
 <?php
-// A worker for the type demo.v1.Upper. It needs PHP 8 with the extension pcntl. Run: php worker.php
+// A worker for the type demo.v1.Upper. It needs PHP 8. Run: php worker.php
 
 class Cancelled extends Exception {}
 class LeaseEnded extends Exception {}
 
-// After SIGTERM, a task has STOP_GRACE seconds to finish, and is then released.
+// After SIGTERM, a task has STOP_GRACE seconds to finish, and is then released. That needs the extension pcntl.
+// Without it, the signal ends the worker at once, and its task waits until the lease runs out.
 $stopAt = null;
-pcntl_async_signals(true);
-foreach ([SIGTERM, SIGINT] as $signal) {
-    pcntl_signal($signal, function () use (&$stopAt): void {
-        $stopAt ??= hrtime(true) + (float) (getenv('STOP_GRACE') ?: 20) * 1e9;
-    });
+if (function_exists('pcntl_async_signals') && function_exists('pcntl_signal')) {
+    pcntl_async_signals(true);
+    foreach ([SIGTERM, SIGINT] as $signal) {
+        pcntl_signal($signal, function () use (&$stopAt): void {
+            $stopAt ??= hrtime(true) + (float) (getenv('STOP_GRACE') ?: 20) * 1e9;
+        });
+    }
 }
 
 // Your work goes here. The payload is {"text": "hello", "seconds": 1}.

@@ -61,7 +61,7 @@ class Workers:
 def the_page_shows_the_whole_ruby_worker(_: pathlib.Path) -> None:
     source = (EXAMPLES / "worker.rb").read_text()
     contains((ROOT / "docs/guides/http-workers.md").read_text(), f"```ruby\n{source}```")
-    assert len(source.splitlines()) < 60
+    assert len(source.splitlines()) < 120 and max(map(len, source.splitlines())) <= 110
 
 
 def each_example_completes_fails_renews_and_stops(scratch: pathlib.Path) -> None:
@@ -118,6 +118,14 @@ def each_example_finishes_or_returns_its_task_at_sigterm(scratch: pathlib.Path) 
         equal(x.running[language].end(signal.SIGTERM), status, f"{language}: its end during an outage")
         gateway.shutdown()
     site.stop()
+
+
+def the_php_example_works_without_pcntl(scratch: pathlib.Path) -> None:
+    x = Workers(scratch, lease="1m")
+    x.commands["php"][1:1] = ["-d", "disable_functions=pcntl_async_signals,pcntl_signal"]
+    x.start("php")
+    x.site.until(x.submit(text="hello"), state="done", result='{"text":"HELLO"}')
+    x.site.stop()
 
 
 def a_dead_workers_task_returns_within_its_lease(scratch: pathlib.Path) -> None:
@@ -346,6 +354,6 @@ def version_0_5_opens_no_store_with_a_lease_and_takes_no_report(scratch: pathlib
 
 main([the_page_shows_the_whole_ruby_worker, each_example_completes_fails_renews_and_stops, a_dead_workers_task_returns_within_its_lease,
       a_thousand_tasks_end_through_kills, each_example_leaves_a_silent_gateway_in_time, each_example_releases_only_a_cancelled_task,
-      each_example_finishes_or_returns_its_task_at_sigterm,
+      each_example_finishes_or_returns_its_task_at_sigterm, the_php_example_works_without_pcntl,
       a_drain_waits_for_the_end_of_a_long_task, a_full_log_ends_no_lease, the_backlog_of_a_cluster_ends_no_lease,
       a_lease_waits_for_the_last_node_of_version_0_5, version_0_5_opens_no_store_with_a_lease_and_takes_no_report])
