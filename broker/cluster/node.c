@@ -309,6 +309,7 @@ static uint64_t wake_ns(struct node *n, uint64_t until_ns)
 void node_turn_until(struct node *n, uint64_t until_ns)
 {
 	(void)io_reap(n->io, wake_ns(n, until_ns));
+	cordon_store(n);
 	n->more = false;
 
 	refresh(n);

@@ -193,7 +193,7 @@ struct node {
 	/* On a leader: for how long its disk has been behind since its last quick write, and when that was last updated. */
 	struct { uint64_t behind_ms, looked_ms; } slow_disk;
 	/* Whether this node is cordoned, and its last failure to store that. On a leader: the earliest time to repeat an order. */
-	struct { bool is_set; int failure; uint64_t order_ms; } cordon;
+	struct { bool is_set, must_change; int failure; uint64_t order_ms; } cordon;
 	uint64_t serves_since_ms;      /* When this node last started to serve as the leader. */
 	uint64_t logged_term;          /* The latest term whose leader was logged. It never decreases. */
 	uint64_t snapshots_total, pulled_bytes_total; /* Metrics. */
@@ -271,6 +271,7 @@ void slow_disk_tick(struct node *n); /* slow_disk.c */
 
 /* cordon.c */
 void cordon_load(struct node *n);
+void cordon_store(struct node *n); /* Carries out the latest order. Never within a callback. */
 void cordon_hear(struct node *n, const struct node_state *state); /* Of a node of this cluster. */
 /* On the leader: cordons or uncordons a member. ERR_AGAIN until that node has stored it. Sets *text for a refusal. */
 enum err cordon_order(struct node *n, const char *name, bool cordoned, const char **text);

@@ -5,7 +5,8 @@
  * 1. A cordoned node copies the log and votes like any other. It campaigns late (peers.c), and is the last choice of a transfer (roster.c).
  * 2. It may be elected all the same, because only it has the whole log, or by a transfer of a version that knows no cordon. It then hands
  *    over as soon as it can.
- * 3. The mark is the node's own and not in the log, so it outlasts restarts and leaders, and earlier versions ignore it. */
+ * 3. The mark is the node's own and not in the log, so it outlasts restarts and leaders, and earlier versions ignore it.
+ * 4. Other callbacks run while the file is written. So an order is only noted where it arrives, and is stored at the start of a turn. */
 #include <errno.h>
 
 #include "broker/cluster/node_impl.h"
@@ -23,17 +24,27 @@ static int remove_file(struct io *io)
 	return res == 0 || res == -ENOENT ? io->v->sync_dir(io) : res;
 }
 
-static void set(struct node *n, bool cordoned)
+static void take_order(struct node *n, bool cordoned)
+{
+	n->cordon.must_change = cordoned != n->cordon.is_set;
+	n->more = n->more || n->cordon.must_change;
+}
+
+void cordon_store(struct node *n)
 {
 	/* The write holds up the loop. The leader repeats its order until the request's time is up. */
-	if (cordoned == n->cordon.is_set || !n->log || health_disk_hangs(n))
+	const bool is_due = n->cordon.must_change && n->log && !health_disk_hangs(n);
+	n->cordon.must_change = false;
+	if (!is_due)
 		return;
 
+	const bool cordoned = !n->cordon.is_set;
 	const int res = cordoned ? io_replace_file(n->io, file_of_cordon, span_str("cordoned\n")) : remove_file(n->io);
 	if (res < 0 && res != n->cordon.failure)
 		node_note(n, SHARD_ERROR, "cordon", "cannot %s the file \"cordon\": %s; check the disk", cordoned ? "write" : "remove",
 			  strerror(-res));
 	n->cordon.failure = res;
+	n->cordon.must_change = false; /* the order may have been repeated during the write */
 	if (res < 0)
 		return;
 
@@ -46,7 +57,7 @@ void cordon_hear(struct node *n, const struct node_state *state)
 {
 	const bool is_leaders = state->flags & NODE_LEADS && state->term >= n->standing.term;
 	if (is_leaders && state->flags & (NODE_CORDONS_YOU | NODE_UNCORDONS_YOU))
-		set(n, state->flags & NODE_CORDONS_YOU);
+		take_order(n, state->flags & NODE_CORDONS_YOU);
 }
 
 enum err cordon_order(struct node *n, const char *name, bool cordoned, const char **text)
@@ -70,10 +81,10 @@ enum err cordon_order(struct node *n, const char *name, bool cordoned, const cha
 
 	n->cordon.order_ms = n->now_ms + n->config.election_ms / LOG_BEATS;
 	if (is_self)
-		set(n, cordoned);
+		take_order(n, cordoned);
 	else
 		peers_send_order(l, cordoned ? NODE_CORDONS_YOU : NODE_UNCORDONS_YOU);
-	return is_self && n->cordon.is_set == cordoned ? ERR_OK : ERR_AGAIN;
+	return ERR_AGAIN;
 }
 
 void cordon_hand_over(struct node *n)
