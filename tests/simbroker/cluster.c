@@ -152,6 +152,7 @@ static void process(void *ctx)
 		on_fatal(m, text, 0);
 	struct node *n = m->node;
 	watch_relay(m);
+	m->is_cordoned = n->cordon.is_set;
 	while (!node_stopped(n)) {
 		if (m->stops)
 			node_stop(n);
@@ -164,6 +165,7 @@ static void process(void *ctx)
 			sim_freeze(m->cluster->scene->world, m->number, busy_ns);
 		serve(m, m->shard && m->shard->leads);
 		check_turn(m);
+		check_cordon(m);
 		members_turn(m);
 		time_turned(m);
 	}

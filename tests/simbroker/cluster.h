@@ -1,6 +1,6 @@
 /* tests/simbroker/cluster.h: three or five brokers in the place of one. The clients and their checkers are the same.
  *
- * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 to K13.
+ * cluster.c runs the processes, cluster_chaos.c adds what only a cluster can suffer, cluster_check.c looks inside: K1 to K7, K10 to K14.
  * cluster_members.c lets the cluster grow and shrink, and checks K8 and K9. */
 #pragma once
 
@@ -33,6 +33,7 @@ struct machine {
 	uint64_t kept;          /* the last entry that was both applied and durable */
 	struct { uint64_t ms, index; } owed; /* at that time, a leader had applied this entry; ms 0: none is watched */
 	uint32_t unsealed;
+	bool is_cordoned;       /* as of its last turn */
 };
 
 struct cluster {
@@ -84,6 +85,7 @@ int members_missing(struct cluster *x); /* a machine that the leader does not li
 void members_drill(struct cluster *x);
 
 void check_start(struct machine *m);
+void check_cordon(struct machine *m);
 void check_turn(struct machine *m);
 void check_send(const struct machine *m, const struct conn *c);
 bool check_whole(const struct cluster *x); /* all run, vote and have everything */

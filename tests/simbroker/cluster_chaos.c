@@ -194,6 +194,18 @@ static void resize(void *ctx)
 	sim_after(x->scene->world, SIM_MS * (1 + below(x, 2 * (uint64_t)ELECTION_MS)), resize, x);
 }
 
+/* Cordons stay after the healing, also those of all nodes. The cluster must finish its work all the same. */
+static void cordon(void *ctx)
+{
+	struct cluster *x = ctx;
+	if (x->healed)
+		return;
+
+	const enum verb verb = below(x, 3) > 0 ? VERB_CLUSTER_CORDON : VERB_CLUSTER_UNCORDON;
+	ask(x, verb, cluster_any(x));
+	sim_after(x->scene->world, SIM_MS * (1 + below(x, ELECTION_MS)), cordon, x);
+}
+
 static void operator_up(void *owner, bool resumed) { (void)owner, (void)resumed; }
 static void operator_down(void *owner) { (void)owner; }
 static void operator_frame(void *owner, const struct msg *m, const struct frame *f) { (void)owner, (void)m, (void)f; }
@@ -245,6 +257,8 @@ void chaos_begin(struct cluster *x)
 	sim_after(x->scene->world, 0, resize, x);
 	if (below(x, 2) == 0)
 		sim_after(x->scene->world, SIM_MS * below(x, 500), strain_lease, x);
+	if (x->seed % 4 == 2)
+		sim_after(x->scene->world, 0, cordon, x);
 }
 
 void chaos_heal(struct cluster *x)

@@ -5,7 +5,8 @@
  * K6 in the end all have all   K7 no two nodes hand out tasks   K10 a follower holds little for a relayed client
  * K11 the file "identity" has the format that the state needs
  * K12 what a leader's own disk lacks takes little memory, and no file on that disk covers it
- * K13 a node that calls itself current as of some time has synced every entry that a serving leader had applied by then */
+ * K13 a node that calls itself current as of some time has synced every entry that a serving leader had applied by then
+ * K14 a node takes on a cordon, or its end, only once a power cut would not undo that */
 #include "broker/history/history_impl.h"
 #include "broker/state/blob_index.h"
 #include "cluster_damage.h"
@@ -216,6 +217,22 @@ static void check_relayed(const struct machine *m)
 	for (const struct conn *c = m->shard->conns.first; c; c = c->next)
 		if (conn_relayed_out(c) && conn_queued(c) > RELAYED_BYTES)
 			scene_violate(m->cluster->scene, "K10: %s holds %zu bytes for a relayed client", m->name, conn_queued(c));
+}
+
+void check_cordon(struct machine *m)
+{
+	struct scene *sc = m->cluster->scene;
+	if (m->is_cordoned == m->node->cordon.is_set)
+		return;
+
+	m->is_cordoned = m->node->cordon.is_set;
+	sc->marks[MARK_CORDONED] += m->is_cordoned;
+
+	struct buf bytes = { NULL, 0, 0 };
+	const bool is_on_disk = sim_peek_platter(sc->world, m->number, "cordon", &bytes) == 0;
+	buf_free(&bytes);
+	if (is_on_disk != m->is_cordoned)
+		scene_violate(sc, "K14: %s would %s its cordon after a power cut", m->name, is_on_disk ? "still have" : "lose");
 }
 
 void check_turn(struct machine *m)

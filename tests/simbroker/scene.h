@@ -112,6 +112,7 @@
 	M(PARTITION, "partitions")                                                           \
 	M(CRASH_AHEAD, "crashes of a leader that had applied entries and not synced them")   \
 	M(BLACKOUT, "power cuts of all nodes")                                               \
+	M(CORDONED, "nodes that were cordoned")                                              \
 	M(TRUNCATED, "logs that were cut back")                                              \
 	M(SNAPSHOT, "snapshots")                                                             \
 	M(WIPED, "disks replaced")                                                           \
