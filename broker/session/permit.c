@@ -22,20 +22,25 @@ enum { OUTAGE_LOOK_MS = 5000, EVICTED_RETRY_MS = 200 };
 
 static const char plain[] = "default";
 
-struct span vnet_full(const struct session *session, struct span name, struct vnet_name *room)
+struct span vnet_join(const char *vnet, struct span name, struct vnet_name *room)
 {
-	bool is_plain = strcmp(session->vnet, plain) == 0;
-	size_t before = is_plain ? 0 : strlen(session->vnet) + 1;
+	bool is_plain = strcmp(vnet, plain) == 0;
+	size_t before = is_plain ? 0 : strlen(vnet) + 1;
 	if (name.len > 0 && memchr(name.data, '/', name.len))
 		return span_of(NULL, 0);
 	if (is_plain || name.len == 0)
 		return name;
 	if (before + name.len > LIMIT_NAME_BYTES)
 		return span_of(NULL, 0);
-	memcpy(room->at, session->vnet, before - 1);
+	memcpy(room->at, vnet, before - 1);
 	room->at[before - 1] = '/';
 	memcpy(room->at + before, name.data, name.len);
 	return span_of(room->at, before + name.len);
+}
+
+struct span vnet_full(const struct session *session, struct span name, struct vnet_name *room)
+{
+	return vnet_join(session->vnet, name, room);
 }
 
 /* ---- guests (access.h): what rules cannot say ---- */

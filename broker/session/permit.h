@@ -72,6 +72,7 @@ void permits_run(struct shard *s);
 
 struct vnet_name { char at[LIMIT_NAME_BYTES + 1]; };
 /* The name under which it is kept. An empty span where there is no such name: it has a '/' in it, or is too long. */
+struct span vnet_join(const char *vnet, struct span name, struct vnet_name *room);
 struct span vnet_full(const struct session *session, struct span name, struct vnet_name *room);
 
 /* ---- judge.c: rules are about things, not about the names that somebody types ----

@@ -286,7 +286,7 @@ const struct series series_table[] = {
 	OF_QUEUE(DEMAND, "demand", "Tasks that could start now, plus those that workers hold."),
 	OWN(LEAD, REQUIREMENT, "queue_requirement_demand", "The demand of the tasks with the requirement in the label require."),
 	OF_QUEUE(UNLISTED_DEMAND, "unlisted_demand", "The demand of the requirements that have no series of their own."),
-	OF_QUEUE(WORKERS, "workers", "Worker registrations that serve the queue. At least 1 while an HTTP worker has one of its tasks."),
+	OF_QUEUE(WORKERS, "workers", "Worker registrations that serve the queue. An HTTP worker also counts while it is busy or between polls."),
 	OF_QUEUE(PAUSED, "paused", "1 while the queue is paused."),
 	OF_QUEUE(AGE, "oldest_ready_age_seconds", "Age of the oldest ready task; 0: there is none.", .thousandths = true),
 	OF_QUEUE(SUBMITTED, "submitted_total", "Tasks that the queue has accepted."),

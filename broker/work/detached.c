@@ -34,10 +34,10 @@ const struct holder *detached_holder(const struct session *session, uint64_t tas
 	return holder && session_may(session, ACCESS_SERVE, task) ? holder : NULL;
 }
 
-uint32_t workers_serving(const struct shard *s, uint32_t queue)
+uint32_t workers_serving(struct shard *s, uint32_t queue)
 {
-	const uint32_t registered = deliver_workers(s, queue);
-	return registered == 0 && tasks_detached_count(s->tasks, queue) > 0 ? 1 : registered;
+	const uint32_t known = deliver_workers(s, queue) + http_workers_unregistered(s, queue);
+	return known == 0 && tasks_detached_count(s->tasks, queue) > 0 ? 1 : known;
 }
 
 /* ---- replies ---- */
@@ -224,7 +224,7 @@ static void propose(const struct request *r, struct holder *holder, bool is_new)
 	const uint32_t records = report_propose(c, holder, &m, r->frame->payload, &refused);
 	if (records > 0) {
 		if (m.count > 1)
-			http_lease_reported(c->s, key_in(r), (enum report_verb)items[1].verb);
+			http_lease_reported(c->session, key_in(r), (enum report_verb)items[1].verb);
 		confirm_push(c->s, &(struct pending){ .applied = outcome_applied, .origin = APPLIED_REPORT, .records = records, .conn = c,
 						      .correlation = r->frame->correlation });
 		return;

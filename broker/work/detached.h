@@ -19,8 +19,9 @@ enum err detached_report(const struct request *r);
 void detached_lease_applied(struct shard *s, uint64_t addr); /* of each REC_LEASE */
 bool detached_reply_is_due(const struct session *session);   /* one of its frames waits for a REC_LEASE */
 
-/* The registrations that serve the queue, for people and metrics. A busy HTTP worker may have none, so a detached lease counts for one. */
-uint32_t workers_serving(const struct shard *s, uint32_t queue);
+/* The registrations that serve the queue, and the HTTP workers that have none at the moment, for people and metrics. The worker of a
+ * detached lease may be unknown, so such a lease makes it at least 1. */
+uint32_t workers_serving(struct shard *s, uint32_t queue);
 
 /* The holder of the task's detached lease, if it has this secret and the session may report on it. Otherwise NULL. */
 const struct holder *detached_holder(const struct session *session, uint64_t task, uint64_t secret);

@@ -151,7 +151,7 @@ static void work_close(struct shard *s)
 	archived_abandon(s, NULL);
 	deliver_free(s);
 	http_workers_free(s);
-	buf_free(&s->work->poll_questions);
+	empty_polls_free(s);
 	buf_free(&s->work->lease_replies);
 	free(s->work->committed);
 	free(s->work->watches);
@@ -245,7 +245,7 @@ static void work_sent(struct conn *c)
 
 static void work_detached(struct session *session)
 {
-	http_session_loses_credit(session);
+	http_session_left(session);
 	deliver_withdraw(session->shard, session);
 	claim_review(session);
 }

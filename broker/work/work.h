@@ -56,6 +56,7 @@ struct work {
 	struct claiming claiming;
 	struct buf lease_replies;    /* detached.c: in the order of their records */
 	struct buf poll_questions;   /* http/empty_poll.c */
+	struct map64 poll_portions;  /* how many of them each tenant has */
 	struct http_workers http;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */

@@ -4,8 +4,8 @@
 #include "broker/work/outlet.h"
 
 enum {
-	BUSY_QUEUE_MS = 2000, /* invariant 2 */
-	QUESTIONS_MAX = 4096, /* the connection of a further one is paused */
+	QUESTION_MS = 2000,   /* invariant 2 */
+	QUESTIONS_MAX = 4096, /* the connection of a tenant that has no room in these is paused */
 };
 
 struct poll_question {
@@ -13,26 +13,28 @@ struct poll_question {
 	struct io_conn conn;
 	uint32_t correlation;
 	uint64_t asked_ms;
+	uint64_t tenant; /* as in portion.h, and never 0 */
 };
 
 enum err empty_poll_ask(const struct request *r)
 {
 	struct shard *s = r->c->s;
-	const struct poll_question q = { r->c->session->ref, r->c->io, r->frame->correlation, s->clock.now_ms };
-	if (s->work->poll_questions.len >= QUESTIONS_MAX * sizeof q)
+	const struct poll_question q = { r->c->session->ref, r->c->io, r->frame->correlation, s->clock.now_ms, r->c->tenant->key | 1 };
+	if (!portion_fits(&s->work->poll_portions, q.tenant, 1, s->work->poll_questions.len / sizeof q, QUESTIONS_MAX))
 		return ERR_AGAIN;
 
+	portion_take(&s->work->poll_portions, q.tenant, 1, NULL);
 	buf_append(&s->work->poll_questions, &q, sizeof q);
 	return ERR_OK;
 }
 
-/* It has not finished its search for tasks, or is reading one from the disk. */
+/* It has not finished its search for tasks, or has not been able to read one from the disk yet. */
 static bool is_at_work(const struct outlet *o)
 {
-	return o->listed || o->parked || o->asks || o->throttle.held.in;
+	return o->listed || o->parked || o->asks || o->broken_task || o->throttle.held.in;
 }
 
-static bool may_get_task(const struct session *session, bool waits_for_queues)
+static bool may_get_task(const struct session *session)
 {
 	struct shard *s = session->shard;
 	shard_looks(s, session->consumer_count);
@@ -43,7 +45,7 @@ static bool may_get_task(const struct session *session, bool waits_for_queues)
 			continue;
 
 		/* An entry that is not linked waits for the roster, for the types of tasks, or for its connection. */
-		if (!x->link || (waits_for_queues && is_at_work(s->work->outlets[x->queue])))
+		if (!x->link || is_at_work(s->work->outlets[x->queue]))
 			return true;
 	}
 	return false;
@@ -56,11 +58,13 @@ static bool answer(struct shard *s, const struct poll_question *q)
 	struct conn *c = session ? session->conn : NULL;
 	if (!c || c->closing || memcmp(&c->io, &q->conn, sizeof q->conn) != 0)
 		return true;
-	if (may_get_task(session, s->clock.now_ms < q->asked_ms + BUSY_QUEUE_MS))
+
+	const bool is_unknown = may_get_task(session);
+	if (is_unknown && s->clock.now_ms < q->asked_ms + QUESTION_MS)
 		return false;
 
 	confirm_encode(c); /* a drained worker must learn that first */
-	admin_reply(c, q->correlation, ERR_OK, "", 0);
+	admin_reply(c, q->correlation, is_unknown ? ERR_AGAIN : ERR_OK, "", 0);
 	return true;
 }
 
@@ -73,7 +77,15 @@ void empty_polls_answer(struct shard *s)
 	struct poll_question *questions = (void *)waiting->data;
 	size_t kept = 0;
 	for (size_t i = 0; i < waiting->len / sizeof *questions; i++)
-		if (!answer(s, &questions[i]))
+		if (answer(s, &questions[i]))
+			portion_give(&s->work->poll_portions, questions[i].tenant, 1);
+		else
 			questions[kept++] = questions[i];
 	waiting->len = kept * sizeof *questions;
+}
+
+void empty_polls_free(struct shard *s)
+{
+	buf_free(&s->work->poll_questions);
+	map64_free(&s->work->poll_portions, NULL);
 }

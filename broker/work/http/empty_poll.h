@@ -2,8 +2,9 @@
  *
  *   CREDIT with a correlation -> the turn's deliveries -> nothing is under way for the session -> REPLY
  *
- * 1. The REPLY follows every DELIVER that the credit leads to. A gateway that has got no task by then knows that there is none.
- * 2. A queue can be busy for ever with the tasks of other workers. So the question waits for it for a limited time. */
+ * 1. A REPLY with OK follows every DELIVER that the credit leads to. A gateway that has got no task by then knows that there is none.
+ * 2. A queue can be busy for ever with the tasks of other workers. So a question waits for a limited time, and then gets AGAIN.
+ * 3. Tenants share the room for questions as in portion.h. */
 #pragma once
 
 #include "broker/session/session.h"
@@ -12,3 +13,4 @@ enum { EMPTY_POLL_LOOK_MS = 50 }; /* while a question waits, there is a turn at 
 
 enum err empty_poll_ask(const struct request *r);
 void empty_polls_answer(struct shard *s); /* after the deliveries of a turn, if any question waits */
+void empty_polls_free(struct shard *s);

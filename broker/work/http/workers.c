@@ -171,6 +171,7 @@ static struct http_poller *poller_new(struct shard *s, struct http_worker *w)
 static void linger(const struct shard *s, struct http_poller *p)
 {
 	p->until_ms = s->clock.now_ms + HTTP_WORKER_LINGER_MS;
+	p->needs = (struct session_ref){ 0, 0 };
 }
 
 /* ---- sessions ---- */
@@ -230,6 +231,15 @@ void http_session_loses_credit(struct session *session)
 		linger(session->shard, session->errands->poller);
 }
 
+/* The poller stays in memory, so that its worker keeps its number and its drain if it turns to another gateway. */
+void http_session_left(struct session *session)
+{
+	struct http_poller *p = session->errands->poller;
+	http_session_loses_credit(session);
+	if (p && p->needs.generation == 0)
+		p->needs = session->ref;
+}
+
 static uint64_t bytes_of(const struct http_poller *p)
 {
 	uint64_t bytes = sizeof *p + sizeof *p->worker;
@@ -245,7 +255,10 @@ void http_session_ended(struct session *session)
 	if (!p)
 		return;
 
-	http_session_loses_credit(session);
+	if (session->goodbye)
+		http_session_left(session);
+	else
+		http_session_loses_credit(session);
 	p->session = NULL;
 	errands_of(session)->poller = NULL;
 
@@ -295,8 +308,9 @@ void http_lease_restored(struct shard *s, struct span queue, struct task_ref lea
 	timer_sooner(s, &p->timer, s->clock.now_ms + REVIEW_MS);
 }
 
-void http_lease_reported(struct shard *s, uint64_t key, enum report_verb outcome)
+void http_lease_reported(const struct session *session, uint64_t key, enum report_verb outcome)
 {
+	struct shard *s = session->shard;
 	const struct http_lease *lease = ids_get(&s->work->http.leases, key);
 	if (!lease)
 		return;
@@ -306,8 +320,10 @@ void http_lease_reported(struct shard *s, uint64_t key, enum report_verb outcome
 	counts->failed += outcome == REPORT_FAIL;
 	counts->returned += outcome == REPORT_RELEASE;
 
-	if (lease->poller->line_count > 0 && !lease->poller->is_drained)
+	if (lease->poller->line_count > 0 && !lease->poller->is_drained) {
 		linger(s, lease->poller);
+		lease->poller->needs = session->ref;
+	}
 }
 
 void http_workers_free(struct shard *s)
@@ -317,6 +333,7 @@ void http_workers_free(struct shard *s)
 		poller_free(s, http_poller_at(http_worker_at(all->all.first)->pollers.first));
 	map64_free(&all->by_key, NULL);
 	map64_free(&all->leases, NULL);
+	map64_free(&all->by_queue, NULL);
 }
 
 /* ---- questions ---- */
@@ -348,9 +365,12 @@ static bool may_poll(const struct shard *s, const struct http_worker *w)
 	return !w->is_restored && access_valid(access, &w->who, s->clock.wall_ms) && access_has_vnet(access, &w->who, span_str(w->vnet));
 }
 
+static bool is_connected(const struct session *session) { return session && session->conn; }
+
 static bool is_present(struct shard *s, const struct http_poller *p)
 {
-	return p->session || p->until_ms > s->clock.now_ms || poller_tasks(s, p, NULL) > 0;
+	const bool lingers = p->until_ms > s->clock.now_ms && (p->needs.generation == 0 || is_connected(session_get(s, p->needs)));
+	return is_connected(p->session) || lingers || poller_tasks(s, p, NULL) > 0;
 }
 
 bool http_worker_exists(struct shard *s, const struct http_worker *w)
@@ -396,13 +416,23 @@ static bool line_takes(struct shard *s, const struct dir_line *line, struct span
 	return takes;
 }
 
-static bool may_serve(struct shard *s, const struct http_worker *w, struct span queue, struct span type)
+static struct question about_serving(struct shard *s, const struct http_worker *w)
 {
-	const struct question q = { s, &w->who, ACCESS_SERVE, span_str(w->vnet), true };
+	return (struct question){ s, &w->who, ACCESS_SERVE, span_str(w->vnet), true };
+}
+
+static bool may_serve_queue(struct shard *s, const struct http_worker *w, struct span queue)
+{
+	const struct question q = about_serving(s, w);
 	const struct block_client who = http_worker_client(w);
 	struct block_info block;
-	return may_poll(s, w) && judge_allows(&q, queue) && !judge_type_denied(&q, queue, &(struct task_type){ type, type }) &&
-	       !blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
+	return may_poll(s, w) && judge_allows(&q, queue) && !blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
+}
+
+static bool may_serve(struct shard *s, const struct http_worker *w, struct span queue, struct span type)
+{
+	const struct question q = about_serving(s, w);
+	return may_serve_queue(s, w, queue) && !judge_type_denied(&q, queue, &(struct task_type){ type, type });
 }
 
 static bool has_registration_for(struct shard *s, const struct http_worker *w, struct span queue, struct span requires, struct span type)
@@ -439,6 +469,55 @@ bool http_workers_could(struct shard *s, uint32_t queue, struct span name, struc
 			return true;
 	}
 	return false;
+}
+
+/* A value of by_queue has the count in its low half. Its high half tells the last worker that was seen, so that each counts once. */
+static void count_for_queues(struct shard *s, const struct http_poller *p, uint32_t amount)
+{
+	const struct http_worker *w = p->worker;
+	struct map64 *counts = &s->work->http.by_queue;
+	for (uint32_t i = 0; i < p->line_count; i++) {
+		struct vnet_name room;
+		const struct span name = types_resolve(s->state.types, p->lines[i]->service);
+		const uint32_t queue = tasks_queue_find(s->tasks, vnet_join(w->vnet, name, &room));
+		shard_looks(s, 4);
+		if (queue == 0 || (amount > 0 && !may_serve_queue(s, w, name)))
+			continue;
+
+		struct map64_slot *slot = map64_find(counts, queue);
+		if (!slot)
+			map64_add(counts, queue, w->serial << 32 | amount, NULL);
+		else if (slot->value >> 32 != (uint32_t)w->serial)
+			slot->value = w->serial << 32 | ((uint32_t)slot->value + amount);
+	}
+}
+
+static void count_worker(struct shard *s, const struct http_worker *w)
+{
+	/* Its registrations are counted elsewhere. */
+	EACH_HTTP_POLLER(p, w)
+		if (is_connected(p->session))
+			count_for_queues(s, p, 0);
+
+	EACH_HTTP_POLLER(p, w)
+		if (!is_connected(p->session) && !p->is_drained && is_present(s, p))
+			count_for_queues(s, p, 1);
+}
+
+/* A list asks for every queue, so all are counted at once, and at most once in a turn. */
+uint32_t http_workers_unregistered(struct shard *s, uint32_t queue)
+{
+	struct http_workers *all = &s->work->http;
+	if (all->counted_turn != s->counters.turns_total + 1) {
+		all->counted_turn = s->counters.turns_total + 1;
+		map64_free(&all->by_queue, NULL);
+		EACH_HTTP_WORKER(w, s)
+			if (!w->owes_drain)
+				count_worker(s, w);
+	}
+
+	const struct map64_slot *slot = map64_find(&all->by_queue, queue);
+	return slot ? (uint32_t)slot->value : 0;
 }
 
 /* ---- what operators do ---- */

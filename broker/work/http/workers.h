@@ -4,7 +4,8 @@
  *
  * 1. A worker is a principal, a namespace, a name and a host. It exists while it has a poller.
  * 2. A poller is one session in which a gateway has polled for the worker. It outlives the session while it has a lease, and until
- *    HTTP_WORKER_LINGER_MS after its last open poll or outcome.
+ *    HTTP_WORKER_LINGER_MS after its last open poll or outcome. Without a lease it counts only while the gateway of that request has
+ *    neither closed the request's session nor lost its connection.
  * 3. The tasks own the leases. Those listed here may have ended, so each is checked when it is used.
  * 4. The log has no names. The leases that a leader restores belong to one worker for each namespace, which has no principal. */
 #pragma once
@@ -37,6 +38,7 @@ struct http_poller {
 	bool is_drained;
 	uint64_t bytes;          /* of STOCK_POLLER_BYTES, which it holds once its session has ended */
 	uint64_t until_ms;       /* monotonic */
+	struct session_ref needs; /* until_ms counts only while this session is connected; generation 0: it needs none */
 	struct timer timer;
 };
 
@@ -45,6 +47,8 @@ struct http_workers {
 	struct map64 by_key, leases; /* leases: by the key of their holder */
 	uint64_t serial;
 	uint64_t bytes;
+	struct map64 by_queue;       /* queue -> what http_workers_unregistered has counted */
+	uint64_t counted_turn;       /* the turn in which it did, plus 1 */
 };
 
 static inline struct http_worker *http_worker_at(struct chain_node *n) { return n ? CONTAINER_OF(n, struct http_worker, node) : NULL; }
@@ -62,16 +66,17 @@ static inline struct http_worker *http_worker_of(const struct session *session)
 
 void http_session_served(struct session *session);      /* after each SERVE of a session that polls */
 void http_session_loses_credit(struct session *session); /* before its registrations are replaced or withdrawn */
+void http_session_left(struct session *session);         /* its connection is gone, or its gateway has closed it */
 void http_session_ended(struct session *session);
 void http_lease_taken(struct session *session, struct task_ref lease, uint64_t key);
 void http_lease_restored(struct shard *s, struct span queue, struct task_ref lease, uint64_t key);
-void http_lease_reported(struct shard *s, uint64_t key, enum report_verb outcome);
+void http_lease_reported(const struct session *session, uint64_t key, enum report_verb outcome);
 void http_workers_free(struct shard *s);
 
 /* ---- questions ---- */
 
 bool http_session_has_credit(const struct session *session);
-/* False if nothing is left of it but the memory of a principal that can no longer poll. */
+/* False if it has no lease, and either its gateways have gone or its principal can no longer poll. */
 bool http_worker_exists(struct shard *s, const struct http_worker *w);
 bool http_worker_has_number(const struct http_worker *w, uint64_t number); /* its own, or that of one of its sessions */
 bool http_worker_is_drained(const struct http_worker *w);
@@ -80,6 +85,8 @@ struct block_client http_worker_client(const struct http_worker *w);
 uint32_t http_worker_tasks(struct shard *s, const struct http_worker *w, struct buf *tasks);
 /* As deliver_could, for workers that are busy or between polls. `name` is the queue's full name, and `queue` is 0 if it does not exist. */
 bool http_workers_could(struct shard *s, uint32_t queue, struct span name, struct span requires, struct span type);
+/* The workers that serve the queue without a registration for it, because they are busy or between polls. */
+uint32_t http_workers_unregistered(struct shard *s, uint32_t queue);
 
 /* ---- what operators do ---- */
 
