@@ -12,7 +12,7 @@ import socket
 import time
 from typing import Any
 
-from broker import HILLOCK, WAIT_S, equal, main, wait_until
+from broker import HILLOCK, WAIT_S, contains, equal, main, wait_until
 from rxon_workers import Site
 
 FLEET = 200
@@ -106,6 +106,27 @@ def a_small_task_passes_large_ones_that_wait_for_memory(scratch: pathlib.Path) -
     site.stop()
 
 
+def a_poll_without_a_wait_is_not_empty_for_lack_of_memory(scratch: pathlib.Path) -> None:
+    site = Fleet(scratch)
+    polls = [site.begin("POST", f"/v1/take?type=echo&name=w{n}&wait=2m") for n in range(30)]
+    wait_until(lambda: sum(row["credit"] for row in site.ask("worker", "ls")) == len(polls), "all polls")
+    for _ in polls:
+        site.submit(payload=b"\x01" * 1_000_000)
+
+    site.submit(kind="first", payload=b"a" * 1_000_000)
+    refused = site.begin("POST", "/v1/take?type=first&wait=0").getresponse()
+    equal((refused.status, refused.getheader("Retry-After")), (503, "1"), "a poll that gets no memory in time")
+    contains(refused.read().decode(), "--bodies-max")
+
+    number = site.submit(kind="second", payload=b"a" * 1_000_000)
+    patient = site.begin("POST", "/v1/take?type=second&wait=0")
+    wait_until(lambda: site.ask("queue", "show", "second")["leased"] == 1, "the delivery")
+    for poll in polls:
+        poll.close()
+    equal(json.loads(patient.getresponse().read())["id"], number, "a poll that gets memory while it waits")
+    site.stop()
+
+
 def polls_that_wait_for_memory_outlast_the_broker(scratch: pathlib.Path) -> None:
     site = Fleet(scratch, session_grace="2s", claim_wait="1s")
     polls = [site.begin("POST", f"/v1/take?type=echo&name=w{n}&wait=2m&lease=10m") for n in range(30)]
@@ -163,4 +184,5 @@ def results_count_until_the_broker_has_them(scratch: pathlib.Path) -> None:
 
 main([workers_with_names_of_their_own_take_large_tasks, workers_with_one_name_take_large_tasks, tasks_grow_sixfold_as_json,
       large_tasks_come_from_the_blob_store, a_small_task_passes_large_ones_that_wait_for_memory, workers_download_blobs,
-      polls_that_wait_for_memory_outlast_the_broker, results_count_until_the_broker_has_them])
+      polls_that_wait_for_memory_outlast_the_broker, results_count_until_the_broker_has_them,
+      a_poll_without_a_wait_is_not_empty_for_lack_of_memory])

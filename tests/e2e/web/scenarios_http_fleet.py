@@ -11,6 +11,7 @@ import time
 from typing import Any
 
 from broker import HILLOCK, WAIT_S, Process, contains, equal, main, wait_until
+from gateway import Gateway
 from http_workers import TwoGateways
 
 
@@ -23,6 +24,10 @@ def accepts(site: TwoGateways, query: str) -> bool:
     answer = site.other.ask("POST", f"/v1/submit/{query}{'&' if '?' in query else '?'}fail-fast&delay=1h", status=None, token=site.bearer)
     equal(answer.status == 202 or answer.json["error"]["code"] == "NOT_DELIVERED", True, f"{query}: {answer.body!r}")
     return bool(answer.status == 202)
+
+
+def serving(site: TwoGateways, queue: str = "echo") -> int:
+    return int(next(row["workers"] for row in site.ask("queue", "ls") if row["name"] == queue))
 
 
 def principal(site: TwoGateways, name: str, *flags: str) -> str:
@@ -66,27 +71,65 @@ def fail_fast_knows_a_worker_that_is_busy_or_between_polls(scratch: pathlib.Path
     site.ask("principal", "set", "ops", "--namespaces", "*")
     ann = principal(site, "ann")
     equal(accepts(site, "echo"), False, "before the first poll")
-    site.gateway.ask("POST", "/v1/take?type=echo&param=gpu=1&name=w1&wait=0", status=204, token=ann)
-    site.gateway.ask("POST", "/v1/take?queue=shared&type=one&name=w2&wait=0", status=204, token=ann)
-    site.gateway.stop()
+
+    # Each poll ends the session of the one before it.
+    site.ask("principal", "set", "ann", "--limit", "sessions=1")
+    for query in "type=echo&param=gpu=1&name=w1", "queue=shared&type=one&name=w2", "type=last":
+        wait_until(lambda: site.gateway.ask("POST", f"/v1/take?{query}&wait=0", status=None, token=ann).status == 204, query)
+    equal([entry["service"] for entry in site.ask("directory", "ls")], ["last"], "the registrations")
+    site.ask("principal", "set", "ann", "--limit", "sessions=10")
 
     want = {"echo": True, "echo?require=gpu==1": True, "echo?require=gpu==2": False, "other": False, "echo?namespace=lab": False,
             "one?queue=shared": True, "two?queue=shared": False}
     equal({query: accepts(site, query) for query in want}, want, "between polls")
+    equal((serving(site), serving(site, "shared")), (1, 1), "the workers of the queues")
 
     for change, undo in (("worker block w1", "worker unblock w1"), ("acl add deny ann serve echo", "acl rm ann serve echo"),
                          ("principal set ann --disable", "principal set ann --enable")):
         site.ask(*change.split())
-        equal(accepts(site, "echo"), False, change)
+        equal((accepts(site, "echo"), serving(site)), (False, 0), change)
         site.ask(*undo.split())
-        equal(accepts(site, "echo"), True, undo)
+        equal((accepts(site, "echo"), serving(site)), (True, 1), undo)
 
     site.ask("worker", "drain", "w1")
-    equal(accepts(site, "echo"), False, "a drained worker")
+    equal((accepts(site, "echo"), serving(site)), (False, 0), "a drained worker")
     site.other.ask("POST", "/v1/take?type=echo&name=w1&wait=0", status=409, token=ann)
     site.other.ask("POST", "/v1/take?type=echo&name=w1&wait=0", status=204, token=ann)
     equal(accepts(site, "echo"), True, "its successor")
-    site.other.stop()
+    site.stop()
+
+
+def a_worker_without_a_lease_ends_with_its_gateway(scratch: pathlib.Path) -> None:
+    def expect(kinds: list[str], when: str) -> None:
+        """Each worker has the name of its type."""
+        wait_until(lambda: [name for name, _, _ in workers(site)] == kinds, when)
+        want = {kind: (kind in kinds, int(kind in kinds)) for kind in ("busy", "idle", "waits")}
+        equal({kind: (is_accepted(kind), serving(site, kind)) for kind in want}, want, when)
+
+    def is_accepted(kind: str) -> bool:
+        submit = Process([HILLOCK, "submit", kind, "--fail-fast", "--delay", "1h", "--server", site.broker.url])
+        return {0: True, 2: False}[submit.end()]
+
+    site = TwoGateways(scratch, session_grace="10m")
+    for kind in "idle", "waits":
+        site.ask("queue", "add", kind)
+
+    for end in signal.SIGTERM, signal.SIGKILL:
+        site.submit(kind="busy")
+        task = site.take("type=busy&name=busy&lease=1h")
+        site.nothing("type=idle&name=idle")
+        with contextlib.closing(site.gateway.begin("POST", "/v1/take?type=waits&name=waits&wait=1h")):
+            wait_until(lambda: any(row["credit"] for row in site.ask("worker", "ls")), "the open poll")
+            expect(["busy", "idle", "waits"], "at first")
+            site.gateway.end(end)
+        expect(["busy"], f"after {end.name}")
+
+        site.report(task, "complete")
+        expect(["busy"], "after an outcome at another gateway")
+        site.other.end(end)
+        expect([], f"after {end.name} for the last gateway")
+        site.gateway, site.other = Gateway(site.broker.url), Gateway(site.broker.url)
+    site.stop()
 
 
 def a_kick_takes_leases_only_from_a_worker_with_a_name(scratch: pathlib.Path) -> None:
@@ -271,6 +314,21 @@ def a_poll_without_a_wait_is_empty_only_if_the_broker_says_so(scratch: pathlib.P
     site.gateway.stop()
 
 
+def a_gateway_that_stops_calls_no_poll_without_a_wait_empty(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.nothing()
+    site.submit()
+    site.broker.process.send_signal(signal.SIGSTOP)
+    poll = site.gateway.begin("POST", "/v1/take?type=echo&wait=0")
+    site.gateway.ask("GET", "/healthz")  # so it has read the poll
+
+    site.gateway.process.send_signal(signal.SIGTERM)
+    response = poll.getresponse()
+    equal((response.status, response.getheader("Retry-After")), (503, "1"), "the answer")
+    site.broker.process.send_signal(signal.SIGCONT)
+    site.other.stop()
+
+
 def a_poll_can_name_several_queues(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     low, high = site.submit("--queue", "a"), site.submit("--queue", "b", "--priority", 9)
@@ -302,4 +360,5 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       a_kick_takes_leases_only_from_a_worker_with_a_name, a_kick_and_the_list_obey_the_rules, a_block_with_now_takes_the_leases,
       a_restart_forgets_the_names_of_leases, the_leases_in_a_lost_namespace_end, only_open_polls_count_against_a_limit_on_sessions,
       a_poll_without_a_wait_is_empty_only_if_the_broker_says_so, a_poll_can_name_several_queues,
-      calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain])
+      calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain, a_worker_without_a_lease_ends_with_its_gateway,
+      a_gateway_that_stops_calls_no_poll_without_a_wait_empty])

@@ -6,7 +6,8 @@
  * 2. Each waiting poll is one credit.
  * 3. If a poll ends before the kernel has all of its answer, its task is released, which uses no attempt.
  * 4. Callbacks of the library only wake a taker. It ends in the loop.
- * 5. When a poll's wait is over, the broker is asked whether a task is still coming. Only its reply makes the poll empty. */
+ * 5. When a poll's wait is over, the broker is asked whether a task is still coming. Only its OK makes the poll empty.
+ * 6. A poll with a wait may also end with 204 if that is not known, since its caller asks again. One without a wait then gets 503. */
 #include "intake.h"
 #include "large_payload.h"
 #include "lease.h"
@@ -61,6 +62,8 @@ struct poll {
 	uint32_t asked_after;     /* the taker's task_count at that time */
 	bool was_covered;         /* the credit was enough for all polls then */
 	bool has_reply;
+	bool has_wait;            /* invariant 6 */
+	bool is_broker_busy;      /* it has replied that it cannot tell yet */
 	struct client *client; /* held while it has a task */
 	json_t *task;
 	struct large_payload payload;
@@ -79,6 +82,13 @@ static struct poll *first_poll(const struct taker *t)
 	return t->polls.first ? CONTAINER_OF(t->polls.first, struct poll, node) : NULL;
 }
 
+static void drop_question(struct poll *p)
+{
+	question_end(&p->question);
+	p->asked_in = 0;
+	p->has_reply = false;
+}
+
 static void stop_waiting(struct poll *p)
 {
 	struct taker *t = p->taker;
@@ -89,9 +99,7 @@ static void stop_waiting(struct poll *p)
 	timer_stop(g, &p->timer);
 	chain_leave(&p->node);
 	chain_leave(&p->due);
-	question_end(&p->question);
-	p->asked_in = 0;
-	p->has_reply = false;
+	drop_question(p);
 	p->taker = NULL;
 	t->poll_count--;
 	t->polled_ms = g->now_ms;
@@ -102,6 +110,18 @@ static void answer_nothing(struct poll *p)
 {
 	stop_waiting(p);
 	request_answer(p->r, 204, NULL, span_of(NULL, 0));
+}
+
+/* Ends a poll for which there may be a task (invariant 6). */
+static void answer_unknown(struct poll *p, const char *why)
+{
+	if (p->has_wait) {
+		answer_nothing(p);
+		return;
+	}
+
+	stop_waiting(p);
+	request_refuse(p->r, 0, HLK_UNAVAILABLE, "%s; poll again", why);
 }
 
 /* ---- a task for a poll ---- */
@@ -169,7 +189,7 @@ static void on_detached(struct lease_report *report, const struct msg_reply *m)
 
 	/* A stale task has expired, or went back to its queue with a connection. */
 	if (m->code == HLK_OK || m->code == HLK_STALE_LEASE) {
-		answer_nothing(p);
+		answer_unknown(p, "the task for this poll has ended or gone back to its queue");
 		return;
 	}
 	request_because(p->r, m->cause);
@@ -259,8 +279,10 @@ static void taker_replace(struct gateway *g, struct taker *t)
 static void on_no_task(struct question *q, const struct msg_reply *m)
 {
 	struct poll *p = CONTAINER_OF(q, struct poll, question);
-	(void)m;
-	p->has_reply = true;
+	p->has_reply = m->code == HLK_OK;
+	p->is_broker_busy = !p->has_reply;
+	if (p->is_broker_busy)
+		drop_question(p);
 	timer_set(p->r->g, &p->taker->look, 0);
 }
 
@@ -269,8 +291,15 @@ static bool is_empty(struct gateway *g, struct poll *p, uint32_t credit)
 {
 	const struct taker *t = p->taker;
 	struct hlk *c = t->client->hlk;
+
+	/* Without memory, a large task waits in the socket, or the library returns it. So an earlier question says nothing either. */
+	if (credit == 0 || intake_is_paused(&t->intake)) {
+		drop_question(p);
+		return false;
+	}
+
 	if (!deputy_may_ask_for_tasks(c))
-		return credit > 0 && g->now_ms >= MAX_OF(t->registered_ms, (int64_t)(p->r->begun_ns / 1000000)) + LOOK_MS;
+		return g->now_ms >= MAX_OF(t->registered_ms, (int64_t)(p->r->begun_ns / 1000000)) + LOOK_MS;
 	if (deputy_tasks_are_coming(c, t->entry))
 		return false;
 
@@ -279,7 +308,7 @@ static bool is_empty(struct gateway *g, struct poll *p, uint32_t credit)
 	if (p->has_reply && !is_in_doubt)
 		return true;
 
-	if (credit > 0 && (is_in_doubt || p->asked_in != t->client->sessions)) {
+	if (is_in_doubt || p->asked_in != t->client->sessions) {
 		p->asked_in = t->client->sessions;
 		p->asked_after = t->task_count;
 		p->was_covered = credit >= t->poll_count;
@@ -508,7 +537,7 @@ static void on_hurry(struct request *r)
 {
 	struct poll *p = r->ctx;
 	if (p->taker)
-		answer_nothing(p);
+		answer_unknown(p, "the gateway is stopping");
 }
 
 /* The usual refusal follows. It is not in doubt, because the poll's task is released. */
@@ -518,12 +547,22 @@ static void on_expired(struct request *r, int code, const char *text)
 	stop_waiting(r->ctx);
 }
 
+/* Why a connected broker has not said whether it has a task. NULL: no reason is known. */
+static const char *obstacle_of(const struct poll *p)
+{
+	if (intake_lacks_memory(&p->taker->intake))
+		return "the gateway has no memory for another large task (--bodies-max)";
+	return p->is_broker_busy ? "the broker is still searching or reading the queue" : NULL;
+}
+
 static void on_run_out(struct gateway *g, struct timer *timer)
 {
 	struct poll *p = CONTAINER_OF(timer, struct poll, timer);
 	struct taker *t = p->taker;
-	if (intake_is_paused(&t->intake)) { /* it gives no credit, so the broker has nothing to say */
-		answer_nothing(p);
+	const bool has_timed_out = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) >= g->cli->timeout_ms;
+	const char *obstacle = obstacle_of(p);
+	if (obstacle && (p->has_wait || has_timed_out)) {
+		answer_unknown(p, obstacle);
 		return;
 	}
 
@@ -532,7 +571,6 @@ static void on_run_out(struct gateway *g, struct timer *timer)
 		chain_append(&t->due, &p->due);
 	}
 
-	const bool has_timed_out = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) >= g->cli->timeout_ms;
 	const bool may_get_reply = hlk_connected(t->client->hlk) && g->now_ms < p->due_ms + REPLY_MS;
 	if (has_timed_out && !may_get_reply) {
 		deadline_expire(p->r, HLK_UNAVAILABLE, "the broker is unreachable");
@@ -573,6 +611,7 @@ static void poll_begin(struct request *r, struct taker *t, const struct args *ar
 {
 	struct poll *p = r->ctx = zeros_new(sizeof *p);
 	*p = (struct poll){ .r = r, .timer.due = on_run_out, .question.replied = on_no_task };
+	p->has_wait = args_number(args, "wait") > 0;
 	p->report.replied = on_detached;
 	p->report.lease_ms = (uint32_t)args_number(args, "lease");
 

@@ -26,4 +26,5 @@ void intake_close(struct intake *x);
 /* The credit for so many waiting polls. Call it from the loop after each task, and whenever the client has changed. */
 uint32_t intake_credit(struct intake *x, uint32_t polls);
 static inline bool intake_is_paused(const struct intake *x) { return x->memory.in_line.in != NULL; } /* so no reply can come */
+static inline bool intake_lacks_memory(const struct intake *x) { return intake_is_paused(x) || (x->has_turn && x->memory.bytes == 0); }
 void intake_spend(struct intake *x, size_t bytes); /* a task has arrived, and its payload is counted elsewhere from now on */
