@@ -1,5 +1,7 @@
 """scenarios_client_slow_links.py BUILD_DIR [TEST...]: the C library on a slow link."""
 
+import socket
+
 from broker import Broker, at_the_same_time, equal, main, wait_until
 from slow_draws import payloads_arrive_whole_and_travel_once
 from slow_link import SlowLink
@@ -22,8 +24,10 @@ def a_slow_message_outlasts_it_too(scratch):
 def a_program_that_closes_before_its_confirm_still_delivers_its_task(scratch):
     """The kernel sends the rest, unless input resets the connection."""
     broker, peer, file = Broker(scratch / "data", heartbeat="1m"), c_peer(scratch), scratch / "line"
+    link = SlowLink(broker.port, 40_000 / 3)
+    link.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)  # so most of the task stays in the program's socket
     file.write_text("t" * 40_000)
-    done = peer("leave", "slow.Left", file, 120_000, SlowLink(broker.port, 40_000 / 3).url)
+    done = peer("leave", "slow.Left", file, 120_000, link.url)
     equal(done.returncode, 0, done.stderr)
     wait_until(lambda: broker.ask("queue", "ls"), "the queue of the task")
 
