@@ -21,6 +21,7 @@ set(codec_sources ${CMAKE_CURRENT_BINARY_DIR}/codec_whole.cc)
 file(CONFIGURE OUTPUT ${codec_sources} CONTENT "${whole}")
 list(PREPEND sources ${codec_sources}) # it takes longest, so it starts first
 add_library(hillock_wire OBJECT ${sources} ${generated}/hillock_generated.h ${generated}/node_generated.h)
+set_source_files_properties(msg/msg.c PROPERTIES COMPILE_DEFINITIONS HILLOCK_CLIENT_ONLY=$<BOOL:${HILLOCK_MINIMAL}>)
 set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libhillock.so exports its own interface only
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
 # Optimised in every build: unoptimised, the unused parts of the library would ask for the run time after all.

@@ -183,6 +183,7 @@ void msg_encode(struct buf *out, const struct msg *msg, uint32_t correlation, co
 		msg_encode_call(out, &msg->call, payload, payload_count);
 		break;
 	case FRAME_INVOKE:
+		ENSURE(!HILLOCK_CLIENT_ONLY); /* so the minimal library leaves the encoder out */
 		msg_encode_invoke(out, &msg->invoke, payload, payload_count);
 		break;
 	case FRAME_ANSWER:
