@@ -390,7 +390,8 @@ static inline bool call_equal(const struct msg_call *a, const struct msg_call *b
 		a->stream == b->stream &&
 		span_eq(a->head, b->head) &&
 		bytes_equal(a->sizes.at, a->sizes.count, b->sizes.at, b->sizes.count, sizeof *a->sizes.at) &&
-		a->wait == b->wait;
+		a->wait == b->wait &&
+		a->default_deadline == b->default_deadline;
 }
 
 static inline bool call_cancel_equal(const struct msg_call_cancel *a, const struct msg_call_cancel *b)
@@ -896,7 +897,8 @@ static inline bool invoke_equal(const struct msg_invoke *a, const struct msg_inv
 		span_eq(a->client, b->client) &&
 		span_eq(a->head, b->head) &&
 		bytes_equal(a->items, a->count, b->items, b->count, sizeof *a->items) &&
-		span_eq(a->principal, b->principal);
+		span_eq(a->principal, b->principal) &&
+		a->default_deadline == b->default_deadline;
 }
 
 static inline bool answer_equal(const struct msg_answer *a, const struct msg_answer *b)

@@ -26,6 +26,7 @@ struct blob_read {
 	uint32_t id;
 	struct blob_key key;
 	uint64_t size, offset, end, credit;
+	uint64_t sent_ms;           /* when `offset` has last grown */
 	uint64_t wait_ms;           /* since when it waits for the store; 0 = it does not */
 	uint64_t retry_ms;          /* the store has failed, and is asked again at this time; 0 = it has not */
 	struct blob_reader *reader;
@@ -184,6 +185,7 @@ static void note_sent(struct blob_read *r, uint32_t bytes)
 	d->turn_bytes += bytes;
 	d->totals.read_bytes += bytes;
 	r->offset += bytes;
+	r->sent_ms = d->s->clock.now_ms;
 	chain_append(&d->reads, &r->node);
 }
 
@@ -603,6 +605,15 @@ void blob_reads_authorize(struct session *session)
 		if (b && !permit_blob_use(session, b))
 			give_up(r, ERR_PERMISSION, "the permission to read the blob was revoked");
 	}
+}
+
+struct blob_progress blob_read_progress(const struct session *session, struct span digest_start)
+{
+	struct blob_progress furthest = { 0, 0 };
+	for (const struct blob_read *r = session->errands->reads; r; r = r->session_next)
+		if (r->offset > furthest.offset && memcmp(r->key.digest, digest_start.data, digest_start.len) == 0)
+			furthest = (struct blob_progress){ r->offset, r->sent_ms };
+	return furthest;
 }
 
 void blob_reads_end(struct session *session)

@@ -101,6 +101,9 @@ enum err blob_chunk(struct conn *c, const struct msg_blob_chunk *m, struct span 
 enum err blob_end(struct conn *c, const struct msg_blob_end *m);
 enum err blob_get(struct conn *c, const struct msg_blob_get *m);
 enum err blob_more(struct conn *c, const struct msg_blob_more *m);
+/* How far the session's open downloads of a blob have come, and when. Zero if it has none. */
+struct blob_progress { uint64_t offset, at_ms; };
+struct blob_progress blob_read_progress(const struct session *session, struct span digest_start);
 /* Of a cluster: blobs are moving between nodes. Clients that wait for that get a frame, so that they do not time out. */
 void uploads_copying(struct blob_desk *d);
 void reads_copying(struct blob_desk *d);

@@ -732,6 +732,8 @@ enum err blob_chunk(struct conn *c, const struct msg_blob_chunk *m, struct span 
 	d->totals.uploaded_bytes += m->size - skip;
 	u->window = MIN_OF(u->window * 2, (uint64_t)BLOB_WINDOW_MAX);
 	u->active_ms = d->s->clock.now_ms;
+	if (c->session->calls_in_work > 0)
+		errands_of(c->session)->link.chunk_ms = u->active_ms;
 	d->due = true;
 	return ERR_OK;
 }

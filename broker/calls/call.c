@@ -44,6 +44,15 @@ static void refuse_unserved(const struct asking *a, uint64_t number)
 	call_refuse(a->c, number, ERR_NOT_DELIVERED, no_cause(), m->session ? no_address : m->binding ? no_binding : text);
 }
 
+static struct live_call *call_begin(const struct asking *a, uint64_t number, struct span payload)
+{
+	struct live_call *call = call_new(a->s, a->c->session, number, a->deadline_ms);
+	call->stream = a->m->stream;
+	if (a->m->default_deadline)
+		call_transit_begin(&call->transit, a->s->clock.now_ms, a->m->deadline_ms, a->kind, payload);
+	return call;
+}
+
 static void place(struct asking *a, uint32_t index, struct span payload)
 {
 	struct shard *s = a->s;
@@ -72,8 +81,7 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 		call_refuse(a->c, number, ERR_RESOURCE_EXHAUSTED, no_cause(), "too many calls are in progress; try again later");
 		return;
 	}
-	struct live_call *call = call_new(s, a->c->session, number, a->deadline_ms);
-	call->stream = m->stream;
+	struct live_call *call = call_begin(a, number, payload);
 	call->wait = m->wait;
 	if (choice.entry) {
 		call_hand_to(s, call, choice.entry);
@@ -151,8 +159,7 @@ static void ask_all(struct asking *a, uint64_t number, struct span payload)
 		struct dir_entry *e = holder_at(a, n);
 		if (!e)
 			continue;
-		struct live_call *call = call_new(s, caller, number, a->deadline_ms);
-		call->stream = a->m->stream;
+		struct live_call *call = call_begin(a, number, payload);
 		call->group = group;
 		call->refused = !call_can_take(e);
 		busy = busy || call->refused;
@@ -323,7 +330,11 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 		at += item->size;
 		struct live_call *call = call_at(s->calls, item->call);
 		if (!call || !call->holder || call->holder->session != c->session) {
-			s->counters.answers_late_total++;
+			s->counters.answers_late_total += item->more != ANSWER_IN_TRANSIT;
+			continue;
+		}
+		if (item->more == ANSWER_IN_TRANSIT && call->transit.timeout_ms != 0) {
+			call_transit_announced(&call->transit, s->clock.now_ms);
 			continue;
 		}
 		char why[256];
@@ -339,6 +350,8 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 		if (item->payload == PAYLOAD_BLOB && strcmp(call->caller->vnet, c->session->vnet) == 0) /* another vnet has other blobs */
 			blob_grant_refs(call->caller, bytes);
 		s->counters.answers_total++;
+		if (item->more)
+			call_transit_part(&call->transit, c->session, item->payload);
 		call_pass_on(s, call, answer, bytes, !item->more || !call->stream);
 	}
 }

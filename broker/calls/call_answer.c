@@ -185,6 +185,15 @@ void call_timed_out(struct shard *s, struct timer *t)
 		timer_set(s, t, call->deadline_ms);
 		return;
 	}
+
+	const uint64_t left_ms = call->holder ? call_transit_left_ms(&call->transit, call->holder->session) : 0;
+	if (left_ms > 0) {
+		call->deadline_ms = s->clock.now_ms + left_ms;
+		timer_set(s, t, call->deadline_ms);
+		answer_put(call->caller->conn, &(struct answer_item){ .call = call->number, .more = ANSWER_IN_TRANSIT }, span_str(""));
+		return;
+	}
+
 	call_tell_holder(call);
 	s->counters.calls_timeout_total++;
 	call_end(s, call, ERR_TIMEOUT, call->holder ? "no reply before the deadline" : "no worker became free before the deadline");

@@ -62,6 +62,8 @@ static void calls_end(struct session *session)
 {
 	calls_drop(session->shard, session);
 	bindings_end(session);
+	if (session->errands->session)
+		errands_of(session)->link = (struct worker_link){ 0 };
 }
 
 static bool calls_judged(struct session *session)

@@ -20,7 +20,8 @@ void call_invoke(struct shard *s, const struct dir_entry *e, const struct sessio
 {
 	struct conn *c = e->session->conn;
 	const struct msg_invoke m = { .entry = e->line->id, .stream = stream, .caller = caller->number, .principal = span_str(caller->who.name),
-				      .client = span_str(caller->client), .head = head, .items = items, .count = count };
+				      .client = span_str(caller->client), .head = head, .items = items, .count = count,
+				      .default_deadline = call_at(s->calls, items[0].call)->transit.timeout_ms != 0 };
 	if (!permit_all_blobs(e->session) && strcmp(caller->vnet, e->session->vnet) == 0) /* another vnet has other blobs */
 		blob_grant_payloads(e->session, head, pieces, count);
 	const size_t begin = conn_out(c)->len;

@@ -6,6 +6,7 @@
 
 #include "binding.h"
 #include "call.h"
+#include "call_transit.h"
 
 enum { CALLS_MAX = 1 << 20, SESSION_CALLS = 65536 };
 
@@ -21,6 +22,7 @@ struct live_call {
 	struct call_group *group;
 	uint64_t number, deadline_ms;
 	struct timer timer;
+	struct call_transit transit;
 	uint64_t target_session;           /* while it waits: an address */
 	uint32_t target_entry;
 	bool stream, refused;

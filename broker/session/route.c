@@ -12,6 +12,7 @@
 #include "broker/ownership/cells.h"
 #include "wire/msg/known_heads.h"
 #include "wire/msg/node.h"
+#include "wire/msg/receipt.h"
 
 enum err request_refuse(const struct request *r, enum err code, const char *text)
 {
@@ -61,6 +62,11 @@ static enum err on_pong(const struct request *r)
 {
 	const struct shard *s = r->c->s;
 	uint64_t sent_ms = r->msg->ping.echo;
+	if (sent_ms == RECEIPT_ECHO)
+		session_link_moved(r->c->session, s->clock.now_ms);
+	else if (sent_ms > r->c->session->errands->link.echo_ms && r->c->session->errands->link.marker_ms != 0)
+		errands_of(r->c->session)->link.echo_ms = sent_ms;
+
 	if (r->c->session->holder && sent_ms <= s->clock.now_ms)
 		tasks_holder_answered(r->c->session->holder, s->clock.wall_ms - (s->clock.now_ms - sent_ms));
 	return ERR_OK;

@@ -244,6 +244,11 @@ struct errands {
 	struct live_call *calls;   /* it waits for, newest first */
 	uint32_t call_count;
 	uint64_t call_last;        /* the highest number it has used */
+	struct worker_link {       /* for broker/calls/call_transit.h; noted only while it has calls in work */
+		uint64_t moved_ms;     /* when a slow transfer has last moved, in either direction */
+		uint64_t chunk_ms;     /* when a chunk of a blob has last arrived */
+		uint64_t marker_ms, echo_ms; /* the last marker, and the latest PING that it has answered since the first one */
+	} link;
 	struct session_move {      /* broker/cluster/move.c */
 		uint64_t told_ms, until_ms, echoed_ns;
 		uint64_t call_last;    /* its calls up to this number are waited for */
@@ -295,6 +300,11 @@ struct session {
 };
 
 struct errands *errands_of(struct session *session);
+static inline void session_link_moved(struct session *session, uint64_t now_ms)
+{
+	if (session->calls_in_work > 0)
+		errands_of(session)->link.moved_ms = now_ms;
+}
 /* Of its library, as it says. */
 static inline const char *session_release(const struct session *session) { return session->client + strlen(session->client) + 1; }
 /* As its client says, or else from its address. The host is never empty, and has only printable ASCII. */

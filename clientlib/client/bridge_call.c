@@ -3,8 +3,17 @@
  *
  * 1. A call that came is answered once: by what comes back, or because one of the connections is lost, or the bridge is full.
  * 2. What nobody waits for any more (cancelled, the caller's connection lost) is cancelled over there, too.
- * 3. It is asked once: where its fate is not known the answer is NOT_DELIVERED, with words that say so. */
+ * 3. It is asked once: where its fate is not known the answer is NOT_DELIVERED, with words that say so.
+ * 4. A default deadline stays one. The broker over there enforces it, so the caller's broker is told that the call is in transit. */
 #include "bridge_impl.h"
+#include "holder_impl.h"
+
+enum { TELL_MIN_MS = 50 };
+
+static int64_t next_tell_ms(const struct passing *p)
+{
+	return client_now(p->bridge->from) + MAX_OF(p->call->info.deadline_ms / 2, (uint32_t)TELL_MIN_MS);
+}
 
 static void passing_free(struct passing *p)
 {
@@ -88,8 +97,11 @@ void passing_begin(struct hlk *to, struct hlk_call *call, void *bridge)
 		.fingerprint = info->fingerprint };
 	struct hlk_payload payload; /* inline, what was fetched, too; or a reference */
 	int code = hlk_payload_of(b->from, info->kind, info->payload, info->size, &payload);
+	p->tell_ms = call->default_deadline ? next_tell_ms(p) : 0;
+	b->from->caller.passes_default = call->default_deadline;
 	if (code == HLK_OK)
 		code = hlk_call_payload(b->from, &o, &payload, answered, p, &p->number);
+	b->from->caller.passes_default = false;
 	if (code == HLK_OK) {
 		b->counts.calls_total++;
 		return;
@@ -114,17 +126,34 @@ void passing_cancelled(struct hlk *to, struct hlk_call *call, void *bridge)
 	cancel(hlk_call_ctx(call));
 }
 
+static void tell_if_due(struct passing *p)
+{
+	struct hlk *from = p->bridge->from;
+	if (from->now_ms >= p->tell_ms) {
+		holder_tell_in_transit(p->call);
+		p->tell_ms = next_tell_ms(p);
+		client_touch(from); /* for its timer */
+	}
+
+	if (from->guest.due_ms == 0 || p->tell_ms < from->guest.due_ms)
+		from->guest.due_ms = p->tell_ms;
+}
+
 void passing_step(struct hlk_bridge *b)
 {
+	b->from->guest.due_ms = 0;
 	for (struct passing *p = b->passing, *next; p; p = next) {
 		next = p->next;
 		if (p->call && !hlk_call_wanted(p->call))
 			cancel(p);
+		else if (p->call && p->tell_ms != 0)
+			tell_if_due(p);
 	}
 }
 
 void passing_end(struct hlk_bridge *b)
 {
+	b->from->guest.due_ms = 0;
 	while (b->passing) {
 		struct passing *p = b->passing;
 		struct hlk_call *call = p->call;

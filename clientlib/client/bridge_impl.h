@@ -34,6 +34,7 @@ struct passing {                          /* a call that is in work over there *
 	struct hlk_bridge *bridge;
 	struct hlk_call *call;
 	uint64_t number;
+	int64_t tell_ms;                  /* when its broker is told next that it is in transit; 0: its deadline is fixed */
 };
 
 /* Outlives its bridge while events of it are not answered. */

@@ -10,6 +10,7 @@
 #include "move.h"
 
 enum { LATE_MS = 100 }; /* the broker tells of the deadline, and knows why; we do where it does not */
+enum { DEFAULT_LATE_MS = 1000 }; /* the broker may extend a default deadline, and its notice has to reach us */
 enum { DEFAULT_DEADLINE_MS = 10000 };
 #define SPILLED (1ull << 63)
 
@@ -71,7 +72,8 @@ static void keep_copies(struct caller *w, const struct call_batch *b)
 		if (!p)
 			continue;
 		ENSURE((p->again = malloc(sizeof *p->again)) != NULL);
-		*p->again = (struct call_batch){ .service = copy(b->service), .where = copy(b->where), .stream = b->stream, .wait = true };
+		*p->again = (struct call_batch){ .service = copy(b->service), .where = copy(b->where), .stream = b->stream, .wait = true,
+						 .default_deadline = b->default_deadline };
 		buf_append(&p->again->head, b->head.data, b->head.len);
 		buf_append(&p->again->sizes, &sizes[i], sizeof sizes[i]);
 		buf_append(&p->again->payload, span_sub(buf_span(&b->payload), at, sizes[i]).data, sizes[i]);
@@ -94,6 +96,7 @@ static void frame_close(struct hlk *c, struct call_batch *b)
 		.first = b->first, .session = b->to.session, .entry = b->to.entry, .binding = b->binding, .deadline_ms = b->deadline_ms,
 		.all = b->all, .stream = b->stream, .wait = b->wait, .service = span_str(b->service), .where = span_str(b->where),
 		.head = buf_span(&b->head), .sizes = { (const uint32_t *)(const void *)b->sizes.data, b->count },
+		.default_deadline = b->default_deadline,
 	};
 	const struct span payload = buf_span(&b->payload);
 	size_t begin = w->unsent.len;
@@ -190,6 +193,11 @@ static int options_check(struct hlk *c, const struct hlk_call_options *o, size_t
 	return HLK_OK;
 }
 
+static bool has_default_deadline(const struct hlk *c, const struct hlk_call_options *o)
+{
+	return o->deadline_ms == 0 || c->caller.passes_default;
+}
+
 static bool fits_batch(const struct call_batch *b, const struct hlk_call_options *o, uint32_t deadline_ms, int64_t over_ms, size_t size)
 {
 	if (b->head.len == 0 || o->header_count > 0 || b->headers || b->count >= BATCH_TASKS ||
@@ -208,7 +216,7 @@ static int batch_open(struct hlk *c, const struct hlk_call_options *o, uint32_t 
 	*b = (struct call_batch){ .service = copy(o->service), .where = copy(o->where), .type = copy(o->type), .address = copy(o->address),
 				  .trace = copy(o->trace), .correlation = copy(o->correlation), .to = *to, .all = o->all,
 				  .stream = o->stream, .wait = o->wait, .headers = o->header_count > 0, .binding = o->binding,
-				  .deadline_ms = deadline_ms, .fingerprint = o->fingerprint };
+				  .deadline_ms = deadline_ms, .fingerprint = o->fingerprint, .default_deadline = has_default_deadline(c, o) };
 	b->to.node = (struct span){ NULL, 0 };
 	const char *type = o->type && *o->type ? o->type : o->service && *o->service ? o->service : "call";
 	struct event_head *head = calloc(1, sizeof *head);
@@ -243,7 +251,7 @@ static struct pending_call *pending_new(struct hlk *c, uint64_t number, hlk_answ
 	else
 		ENSURE((p = malloc(sizeof *p)) != NULL);
 	*p = (struct pending_call){ .fn = fn, .ctx = ctx, .deadline_ms = c->now_ms + deadline_of(o), .number = number, .told = number };
-	p->timer = (struct transit_timer){ .timeout_ms = deadline_of(o), .since_ms = c->now_ms, .is_deadline = o->deadline_ms != 0 };
+	p->timer = (struct transit_timer){ .timeout_ms = deadline_of(o), .since_ms = c->now_ms, .is_deadline = !w->batch.default_deadline };
 	map64_add(&w->pending, number, (uint64_t)(uintptr_t)p, &w->map_memory);
 	p->addressed = w->batch.to.session != 0;
 	alarm_set(&w->deadlines, &p->alarm, p->deadline_ms);
@@ -263,7 +271,8 @@ int hlk_call(struct hlk *c, const struct hlk_call_options *o, const void *payloa
 		return error_set(c, HLK_CLOSED, "the client is closing");
 	if (spill_needed(c, size, 0))
 		return call_spilled(c, o, span_of(payload, size), fn, ctx, number_out);
-	if (!fits_batch(b, o, deadline_ms, client_now(c) + deadline_ms, size) || size > c->session.payload_max) {
+	if (!fits_batch(b, o, deadline_ms, client_now(c) + deadline_ms, size) || size > c->session.payload_max ||
+	    b->default_deadline != has_default_deadline(c, o)) {
 		struct address to;
 		int code = options_check(c, o, size, &to);
 		if (code == HLK_OK)
@@ -431,6 +440,21 @@ static void time_out(struct hlk *c, struct pending_call *p)
 	finish_with(c, p, HLK_TIMEOUT, "no reply before the deadline");
 }
 
+/* When a call that was sent stops waiting for the broker's word. */
+static int64_t given_up_ms(const struct pending_call *p)
+{
+	return p->deadline_ms + (p->timer.is_deadline ? LATE_MS : DEFAULT_LATE_MS);
+}
+
+static void start_timeout_again(struct hlk *c, struct pending_call *p)
+{
+	if (p->timer.is_deadline)
+		return;
+
+	transit_restart(&p->timer, client_now(c));
+	p->deadline_ms = c->now_ms + p->timer.timeout_ms;
+}
+
 /* For a call whose deadline has passed: the time until it is looked at again, or 0 if no slow transfer gives it more. */
 static int64_t overtime_ms(struct hlk *c, struct pending_call *p)
 {
@@ -449,8 +473,8 @@ void caller_timers(struct hlk *c, int64_t now_ms)
 	struct caller *w = &c->caller;
 	for (struct alarm *due; (due = alarms_take(&w->deadlines, now_ms));) {
 		struct pending_call *p = CONTAINER_OF(due, struct pending_call, alarm);
-		if (was_sent(c, p) && now_ms < p->deadline_ms + LATE_MS && p->timer.marker == 0) {
-			alarm_set(&w->deadlines, due, p->deadline_ms + LATE_MS);
+		if (was_sent(c, p) && now_ms < given_up_ms(p) && p->timer.marker == 0) {
+			alarm_set(&w->deadlines, due, given_up_ms(p));
 			continue;
 		}
 
@@ -504,7 +528,9 @@ void caller_answers(struct hlk *c, const struct msg_answer *m, struct span paylo
 		struct pending_call *p = pending_find(&c->caller, item.call);
 		struct span bytes = span_sub(payload, at, item.size);
 		at += item.size;
-		if (i < first || !takes_answer(c, p))
+		if (item.more == ANSWER_IN_TRANSIT && p)
+			start_timeout_again(c, p);
+		if (item.more == ANSWER_IN_TRANSIT || i < first || !takes_answer(c, p))
 			continue;
 		taken_early += c->handlers.early && !item.more;
 		struct call_batch *again = item.code == ERR_UNAVAILABLE && !item.session ? p->again : NULL;
@@ -647,10 +673,7 @@ static void uploaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 			upload_failed(c, &f, span_str(done->text));
 		return;
 	}
-	if (!s->call->timer.is_deadline) { /* the upload does not count */
-		transit_restart(&s->call->timer, client_now(c));
-		s->call->deadline_ms = c->now_ms + DEFAULT_DEADLINE_MS;
-	}
+	start_timeout_again(c, s->call); /* the upload does not count */
 	send_alone(c, s->call, &s->batch, PAYLOAD_BLOB, spill_ref(&done->blob, &ref));
 	spilled_free(c, s->call);
 }
@@ -760,7 +783,7 @@ static int answer_wait_in_handler(struct hlk *c, struct waiting *w, uint64_t num
 	p->direct = true;
 	c->handlers.waits++;
 	while (!w->done && code == HLK_OK) {
-		const bool is_over = client_now(c) >= deadline_ms + (was_sent(c, p) ? LATE_MS : 0) && overtime_ms(c, p) == 0;
+		const bool is_over = client_now(c) >= (was_sent(c, p) ? given_up_ms(p) : p->deadline_ms) && overtime_ms(c, p) == 0;
 		deadline_ms = p->deadline_ms;
 		if (is_over)
 			time_out(c, p);

@@ -11,7 +11,7 @@ struct hlk;
 struct call_batch { /* calls that travel together */
 	char *service, *where, *type, *address, *trace, *correlation;
 	struct address to;
-	bool all, stream, wait, headers;
+	bool all, stream, wait, headers, default_deadline;
 	uint32_t binding, deadline_ms, count, number;
 	uint64_t fingerprint, first;
 	struct buf head, sizes, payload;
@@ -29,6 +29,7 @@ struct caller {
 	struct kept_cause *refused_cause; /* goes with `refused`; see cause_hold */
 	struct buf waiting;              /* struct call_frame of each CALL in `unsent` */
 	bool stale;                      /* calls that were not sent are over: see drop_over */
+	bool passes_default;             /* while a bridge makes a call: its deadline_ms is another client's default */
 	uint32_t refused;                /* the CALL that is being refused as a whole */
 	struct alarms deadlines;
 };

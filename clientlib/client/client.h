@@ -743,6 +743,7 @@ void holder_invoke(struct hlk *c, const struct frame *frame);
 void holder_cancelled(struct hlk *c, const struct msg_call_cancel *m);
 /* hlk_answer and its sisters in one, with the number of the holder's own whatever the code. */
 int holder_answer(struct hlk_call *call, const struct hlk_answer *answer);
+void holder_tell_in_transit(struct hlk_call *call); /* keeps the broker from ending it at a default deadline */
 void holder_credit(struct hlk *c, const struct msg_call_credit *m);
 void holder_run_handlers(struct hlk *c);
 void holder_down(struct hlk *c);

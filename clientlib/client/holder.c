@@ -64,6 +64,16 @@ static void answer_add(struct hlk *c, uint64_t number, const struct hlk_answer *
 	client_touch(c);
 }
 
+void holder_tell_in_transit(struct hlk_call *call)
+{
+	if (!call->default_deadline)
+		return;
+
+	struct buf *items = &call->client->holder.items;
+	answer_add(call->client, call->number, &(struct hlk_answer){ .data = "" });
+	items->data[items->len - sizeof(struct answer_item) + offsetof(struct answer_item, more)] = ANSWER_IN_TRANSIT;
+}
+
 static void spill_pop(struct hlk_call *call)
 {
 	struct spilled_answer *s = call->spills;
@@ -170,8 +180,11 @@ static void spill(struct hlk_call *call, const struct hlk_answer *a, bool up)
 	call->queued += a->size + CALL_PART_COST;
 	call->client->holder.queued += a->size + CALL_PART_COST;
 	call->answered = !a->more;
-	if (up)
-		s->transfer = put_memory(call->client, buf_span(&s->data), false, uploaded, s);
+	if (!up)
+		return;
+
+	holder_tell_in_transit(call);
+	s->transfer = put_memory(call->client, buf_span(&s->data), false, uploaded, s);
 }
 
 static int give(struct hlk_call *call, const struct hlk_answer *a)
@@ -307,6 +320,7 @@ static void invoke_items(struct hlk *c, struct entry *e, const struct msg_invoke
 			continue;
 		}
 		struct hlk_call *call = call_new(c, e, d, item->call);
+		call->default_deadline = m->default_deadline;
 		call->info = *info;
 		call->info.payload = delivery_place(&payloads, bytes);
 		call->info.size = bytes.len;

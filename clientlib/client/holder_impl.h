@@ -25,6 +25,7 @@ struct hlk_call {
 	struct spilled_answer *spills, *last_spill;
 	int64_t credit;                  /* a part may leave while there is any */
 	uint64_t queued;                 /* what those that wait will cost */
+	bool default_deadline;           /* the broker takes notices that it is in transit */
 	bool known;                      /* to its handler */
 	struct chain_node waiting;       /* for its handler; a known one: to be told that it is cancelled */
 	void *ctx;

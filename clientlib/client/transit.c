@@ -40,8 +40,12 @@ void transit_moved(struct hlk *c)
 
 void transit_read(struct hlk *c, bool continues_frame, int64_t waited_ms)
 {
-	if (arrival_is_slow(&c->transit.arrival_ms, continues_frame, waited_ms, SLOW_ARRIVAL_MS))
-		transit_moved(c);
+	if (!arrival_is_slow(&c->transit.arrival_ms, continues_frame, waited_ms, SLOW_ARRIVAL_MS))
+		return;
+
+	transit_moved(c);
+	if (net_ready(c)) /* the download may be a call, whose deadline the broker enforces */
+		session_echo(c, FRAME_PONG, RECEIPT_ECHO);
 }
 
 int64_t transit_still_ms(struct hlk *c)

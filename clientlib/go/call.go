@@ -17,6 +17,8 @@ const (
 	// A caller has no way to slow down one call. If this many bytes of its answers are unread, the call is cancelled.
 	unreadAnswersMax = 64 << 20
 	answerOverhead   = 128 // bytes that are counted for each unread answer
+	// The broker may extend a call that only Config.Timeout limits, and its notice has to reach the client.
+	noticeSlack = time.Second
 )
 
 // CallOptions are the options of a call. A nil pointer selects the defaults.
@@ -168,7 +170,8 @@ func (a answer) decode(ctx context.Context, c *Client, into any) error {
 // openCall is a call that its caller still waits for.
 type openCall struct {
 	news     wakeup
-	deadline time.Time // that the broker has got; it counts from the call's arrival there
+	deadline time.Time     // that the broker has got; it counts from the call's arrival there
+	timer    *transitTimer // nil if its context has a deadline
 	answers  []answer
 	unread   int    // bytes in answers
 	err      *Error // ends the call after the answers
@@ -222,6 +225,10 @@ func (p *calls) onAnswer(f wire.Frame) error {
 	for i, item := range m.Items {
 		data, call := cutPayload(&rest, item.Size), p.open[item.Call]
 		if call == nil {
+			continue
+		}
+		if item.More == answerInTransit {
+			call.timer.restart(time.Now())
 			continue
 		}
 		if call.unread += len(data) + answerOverhead; call.unread > p.unreadMax {
@@ -297,7 +304,10 @@ func (p *calls) send(ctx context.Context, m *wire.Call, data []byte) (*openCall,
 	}
 	p.last++
 	m.First, m.DeadlineMs = p.last, uint32(toMilliseconds(left))
-	call := &openCall{news: newWakeup(), deadline: time.Now().Add(left)}
+	call := &openCall{news: newWakeup(), deadline: time.Now().Add(left), timer: c.timerOf(ctx)}
+	if m.DefaultDeadline = call.timer != nil; m.DefaultDeadline {
+		call.timer.slack = noticeSlack
+	}
 	p.open[m.First] = call
 	c.send(wire.FrameKindCall, uint32(m.First), m, data)
 	return call, nil

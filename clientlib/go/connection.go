@@ -142,6 +142,8 @@ type connection struct {
 	silent atomic.Int32 // ticks of half a heartbeat since the last bytes arrived; a suspended process counts none
 	kept   atomic.Bool  // the broker's GOODBYE has asked for a new HELLO on the same socket
 
+	owedPong *wire.Ping // for the last PING that found the send buffer full; it may be a marker. Client.mu guards it
+
 	heard func(continuesFrame bool, waited time.Duration) // called when bytes have arrived; nil during the handshake
 }
 
@@ -260,6 +262,8 @@ func (c *Client) onPing(correlation uint32, m *wire.Ping) {
 	}
 	if len(c.out) < writeBytes {
 		c.send(wire.FrameKindPong, correlation, m)
+	} else if c.connected {
+		c.conn.owedPong = &wire.Ping{Echo: m.Echo}
 	}
 }
 
@@ -275,6 +279,10 @@ func (c *Client) writeFrames(conn *connection) {
 		c.woken = false
 		if c.connected {
 			c.flushParts()
+		}
+		if conn.owedPong != nil {
+			c.send(wire.FrameKindPong, 0, conn.owedPong)
+			conn.owedPong = nil
 		}
 		written := c.written
 		buffer, c.out, c.written = c.out, buffer[:0], nil

@@ -44,6 +44,7 @@ type delivery struct {
 	awaitStart   bool
 	startBy      time.Time // when the tasks expire, or zero
 	call         bool
+	takesNotices bool     // its call has a default deadline, which the broker extends for an upload
 	stream       bool     // a call that can be answered in parts
 	test         *TestJob // set by NewTestJob
 }
@@ -379,12 +380,23 @@ func (j *Job) pack(p payload) (payload, error) {
 		defer j.uploads.Store(false)
 		j.client().leases.uploading.Add(1)
 		defer j.client().leases.uploading.Add(-1)
+		j.tellInTransit()
 	}
 	for {
 		packed, err := j.client().pack(j.Context(), p)
 		if err == nil || j.IsCall() || !asError(err, ErrInternal).Code.temporary() || !sleep(j.Context(), time.Second) {
 			return packed, err
 		}
+	}
+}
+
+// tellInTransit keeps the broker from ending a call at a default deadline while its answer is uploaded.
+func (j *Job) tellInTransit() {
+	c := j.client()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if j.from.takesNotices && !j.settled {
+		c.leases.answer(wire.AnswerItem{Call: j.ref.Task, More: answerInTransit}, nil)
 	}
 }
 

@@ -548,7 +548,7 @@ func (l *leases) onInvoke(f wire.Frame) error {
 	if r != nil && h.Type != pingType && r.calls+len(m.Items) > r.tolerance() {
 		return errors.New("it has more calls than this worker has capacity for")
 	}
-	from := &delivery{leases: l, registration: r, principal: m.Principal, call: true, stream: m.Stream}
+	from := &delivery{leases: l, registration: r, principal: m.Principal, call: true, stream: m.Stream, takesNotices: m.DefaultDeadline}
 	from.head = &wire.TaskHead{Type: h.Type, Trace: h.Trace, Headers: h.Headers, Payload: h.Payload}
 	for _, item := range m.Items {
 		switch input := cutPayload(&f.Payload, item.Size); {

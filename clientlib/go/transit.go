@@ -23,6 +23,8 @@ const (
 	featureReceipts    = 1 << 29
 	receiptCorrelation = 1
 	markerCorrelation  = math.MaxUint32
+	receiptEcho        = math.MaxUint64 // of a PONG that reports a slow download
+	answerInTransit    = 2              // as More of an answer's item: it is a notice, and no answer
 	slowArrival        = 250 * time.Millisecond
 	markersHereMax     = 2
 	markersMax         = 6           // so a link that always breaks before the end of a transfer does not keep the operation for ever
@@ -49,6 +51,9 @@ func (x *transit) read(continuesFrame bool, waited time.Duration) {
 	}
 	if x.balance >= slowArrival {
 		x.movedAt, x.balance = time.Now(), 0
+		if len(x.c.out) < writeBytes { // the download may be a call, whose deadline the broker enforces
+			x.c.send(wire.FrameKindPong, 0, &wire.Ping{Echo: receiptEcho})
+		}
 	}
 }
 
@@ -92,6 +97,7 @@ type transitTimer struct {
 	connection           int
 	markers, markersHere int // that it has asked for: in all, and in that connection
 	hasUploaded          bool
+	slack                time.Duration // that it waits after its end, for the broker's word
 }
 
 type transitTimerKey struct{}
@@ -149,6 +155,8 @@ func (t *transitTimer) end() time.Time {
 	return t.since.Add(t.c.config.Timeout)
 }
 
+func (t *transitTimer) remaining() time.Duration { return time.Until(t.end()) + t.slack }
+
 func (t *transitTimer) mayMark() bool {
 	if x := &t.c.transit; t.connection != x.connection {
 		t.connection, t.markersHere = x.connection, 0
@@ -159,13 +167,13 @@ func (t *transitTimer) mayMark() bool {
 // left returns the time until it has to be asked again, which is not positive if the timeout is over.
 func (t *transitTimer) left() time.Duration {
 	x, timeout := &t.c.transit, t.c.config.Timeout
-	if isDue := time.Until(t.end()) <= 0; isDue && t.marker == 0 && x.movedAt.After(t.since) && t.mayMark() {
+	if isDue := t.remaining() <= 0; isDue && t.marker == 0 && x.movedAt.After(t.since) && t.mayMark() {
 		t.markers++
 		t.markersHere++
 		t.marker = x.mark()
 	}
 	if t.marker == 0 {
-		return time.Until(t.end())
+		return t.remaining()
 	}
 
 	hasReturned := x.returned >= t.marker
@@ -177,9 +185,9 @@ func (t *transitTimer) left() time.Duration {
 	}
 	if hasReturned {
 		t.marker = 0
-		return time.Until(t.end())
+		return t.remaining()
 	}
-	return min(time.Until(t.end()), timeout/8, markerPollMax)
+	return min(t.remaining(), timeout/8, markerPollMax)
 }
 
 func (t *transitTimer) check() {

@@ -636,6 +636,7 @@ static inline void read_call(const hw::Call *table, struct msg_call *out)
 	(void)borrow(table->sizes(), &out->sizes.at, &out->sizes.count); // the verifier has checked its alignment
 	out->crc = table->crc();
 	out->wait = table->wait();
+	out->default_deadline = table->default_deadline();
 }
 
 static inline fb::Offset<hw::Call> write_call(builder &b, const struct msg_call *in, uint32_t crc)
@@ -646,7 +647,7 @@ static inline fb::Offset<hw::Call> write_call(builder &b, const struct msg_call 
 	const auto head_offset = put_head(b, in->head);
 	const auto sizes_offset = b.CreateVector(in->sizes.at, in->sizes.count);
 	return hw::CreateCall(b, in->first, service_offset, where_offset, in->all, in->session, in->entry, in->binding, in->deadline_ms,
-		in->stream, head_offset, sizes_offset, crc, in->wait);
+		in->stream, head_offset, sizes_offset, crc, in->wait, in->default_deadline);
 }
 
 static inline enum err read_call_cancel(const hw::CallCancel *table, struct msg_call_cancel *out, char text[128])
@@ -1511,6 +1512,7 @@ static inline enum err read_invoke(const hw::Invoke *table, struct msg_invoke *o
 	out->head = bytes_of(table->head());
 	out->crc = table->crc();
 	out->principal = text_of(table->principal());
+	out->default_deadline = table->default_deadline();
 	if (!borrow(table->items(), &out->items, &out->count))
 		return misaligned("INVOKE.items", text);
 	return ERR_OK;
@@ -1523,7 +1525,8 @@ static inline fb::Offset<hw::Invoke> write_invoke(builder &b, const struct msg_i
 	const auto head_offset = put_head(b, in->head);
 	const auto items_offset = put_structs<hw::InvokeItem>(b, in->items, in->count);
 	const auto principal_offset = put_text(b, in->principal);
-	return hw::CreateInvoke(b, in->entry, in->stream, in->caller, client_offset, head_offset, items_offset, crc, principal_offset);
+	return hw::CreateInvoke(b, in->entry, in->stream, in->caller, client_offset, head_offset, items_offset, crc, principal_offset,
+		in->default_deadline);
 }
 
 static inline enum err read_answer(const hw::Answer *table, struct msg_answer *out, char text[128])

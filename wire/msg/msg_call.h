@@ -9,15 +9,16 @@ struct leg { uint64_t session; uint32_t entry, pad; };
 _Static_assert(sizeof(struct invoke_item) == 16 && sizeof(struct answer_item) == 32 && sizeof(struct leg) == 16, "wire layout");
 
 struct msg_call {
-	uint64_t first, session; uint32_t entry, binding, deadline_ms; bool all, stream, wait; struct span service, where;
+	uint64_t first, session; uint32_t entry, binding, deadline_ms; bool all, stream, wait, default_deadline; struct span service, where;
 	struct span head; /* EventHead bytes, verified */
 	struct u32s sizes; uint32_t crc;
 };
 struct msg_invoke {
-	uint32_t entry; bool stream; uint64_t caller; struct span client, head;
+	uint32_t entry; bool stream, default_deadline; uint64_t caller; struct span client, head;
 	const struct invoke_item *items; uint32_t count; uint32_t crc;
 	struct span principal;
 };
+enum { ANSWER_IN_TRANSIT = 2 }; /* as `more`: the item is a notice, and no answer. See (12.10) in docs/protocol.md */
 struct msg_answer { const struct answer_item *items; uint32_t count; uint32_t crc; struct item_causes causes; };
 struct msg_call_cancel { struct u64s calls; };
 /* A streamed answer begins with CALL_WINDOW bytes of credit; a part costs its size and CALL_PART_COST. */

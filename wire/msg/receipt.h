@@ -13,6 +13,9 @@ enum {
 	FRAME_STEP_BYTES = 16 << 10, /* the broker requires so much of a partial frame in each frame_timeout */
 };
 
+/* A client reports a slow download with a PONG that has this echo. Brokers up to 0.6.0 ignore it. */
+#define RECEIPT_ECHO UINT64_MAX
+
 /* Call it when input arrives, with the time since the last. `*balance_ms` gains the time that was spent inside a frame, and loses
  * the time between frames. True: it has reached `slow_ms`, so the link is what the frames wait for. The balance then starts again. */
 bool arrival_is_slow(uint32_t *balance_ms, bool continues_frame, int64_t waited_ms, uint32_t slow_ms);

@@ -7,7 +7,7 @@ import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, predicate, type SubmitOptions, timeoutOf } from "./options.js";
 import { onAbort, performance } from "./timing.js";
-import { TransitTimer } from "./transit.js";
+import { IN_TRANSIT, TransitTimer } from "./transit.js";
 import { encoded } from "./values.js";
 import * as wire from "./wire/index.js";
 
@@ -54,6 +54,11 @@ interface Answer {
   cause: Cause | undefined;
 }
 
+class Answers extends Inbox<Answer> {
+  /** When the broker has last extended the call. */
+  inTransitAt = -Infinity;
+}
+
 const CALL_OPTIONS = ["require", "headers", "trace", "fingerprint", "timeout", "signal"];
 const OPTIONS = { one: [...CALL_OPTIONS, "to", "wait"], stream: [...CALL_OPTIONS, "to", "wait", "bufferMax"], all: CALL_OPTIONS };
 const BUFFER_MAX = 64 << 20;
@@ -71,7 +76,7 @@ function parseAddress(address: string): { session: bigint; entry: number } {
 
 /** Calls are never repeated, so a lost connection ends all of them. @internal */
 export class Calls {
-  readonly #open = new Map<bigint, Inbox<Answer>>();
+  readonly #open = new Map<bigint, Answers>();
   readonly #correlations = new Map<number, bigint>();
   readonly #lookups = new Map<number, Inbox<wire.Changes>>();
   #last = 0n;
@@ -82,6 +87,10 @@ export class Calls {
       for (const [place, item] of message.items.entries()) {
         const cause = item.code ? itemCause(message, place) : undefined;
         const data = payload.subarray(at, (at += item.size)), answers = this.#open.get(item.call);
+        if (item.more === IN_TRANSIT) {
+          if (answers) answers.inTransitAt = performance.now();
+          continue;
+        }
         // A part that waits unread must not keep the whole receive buffer alive.
         if (answers?.put({ item, data: answers.length ? Buffer.from(data) : data, cause }, item.size + ANSWER_COST) === false) {
           this.#cancel(item.call, errorOf(ErrorCode.ResourceExhausted, "the worker sends faster than you read, and bufferMax is reached"));
@@ -211,14 +220,14 @@ export class Calls {
     });
     const { bytes } = payload;
     let call = 0n, correlation = 0;
-    const send = (): Inbox<Answer> => {
+    const send = (): Answers => {
       this.#correlations.delete(correlation);
       [call, correlation] = [++this.#last, link.nextNumber()];
       link.send(FrameKind.Call, {
         ...target, first: call, wait, all: mode === "all", stream: mode === "stream", head, sizes: [bytes.length],
-        deadlineMs: left(deadline),
+        deadlineMs: left(deadline), defaultDeadline: !isDeadline,
       }, [bytes], correlation);
-      const inbox = new Inbox<Answer>(link, `the answer of ${definition.name}`, bufferMax);
+      const inbox = new Answers(link, `the answer of ${definition.name}`, bufferMax);
       this.#open.set(call, inbox);
       this.#correlations.set(correlation, call);
       return inbox;
@@ -232,6 +241,7 @@ export class Calls {
         try {
           for (; ; answers = send()) { // again if the broker has returned the call before a move
             const timer = new TransitTimer(link.transit, left(deadline) + DEADLINE_SLACK, isDeadline);
+            timer.advancedAt = () => answers.inTransitAt + timeout + DEADLINE_SLACK - timer.timeout; // it may have only a rest
             const answer = (await answers.take({ signal, timer }))!;
             if (!isDeadline) deadline = Math.max(deadline, timer.end - DEADLINE_SLACK); // the broker counts from the call's arrival
             if (!wait || answer.item.code !== ErrorCode.Unavailable || answer.item.session) return answer;

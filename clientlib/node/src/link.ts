@@ -15,7 +15,7 @@ import { Counter, isUrgent, THREAD_CORRELATIONS } from "./thread/messages.js";
 import type { Failure, FromThread, Settings, ShortData, ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
 import { clearImmediate, clearTimeout, onAbort, performance, requireRealTimers, setImmediate, setTimeout, startTimer } from "./timing.js";
-import { MARKER, RECEIPT, Transit, TransitTimer } from "./transit.js";
+import { MARKER, RECEIPT, RECEIPT_ECHO, Transit, TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
@@ -90,6 +90,7 @@ export class Link {
       this.send(FrameKind.Ping, {}, [], MARKER);
       return this.connected;
     },
+    sendReceipt: () => this.send(FrameKind.Pong, { echo: RECEIPT_ECHO }),
     poll: () => this.poll(),
   });
 

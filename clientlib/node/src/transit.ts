@@ -13,6 +13,10 @@ import { performance, startTimer } from "./timing.js";
 /** Correlations of a PING. */
 export const RECEIPT = 1;
 export const MARKER = 0xffff_ffff;
+/** The echo of a PONG that reports a slow download. */
+export const RECEIPT_ECHO = 2n ** 64n - 1n;
+/** As `more` of an answer's item: it is a notice, and no answer. */
+export const IN_TRANSIT = 2;
 const SLOW_ARRIVAL_MS = 250;
 const MARKERS_HERE_MAX = 2;
 /** So a link that always breaks before the end of a transfer does not keep the operation for ever. */
@@ -23,6 +27,8 @@ const POLL_MAX_MS = 1000;
 export interface TransitHost {
   /** Returns false if there is no connection. */
   sendMarker(): boolean;
+  /** Reports a slow download. It may be a call, whose deadline the broker enforces. */
+  sendReceipt(): void;
   /** Handles what has arrived while the event loop was busy. */
   poll(): void;
 }
@@ -53,7 +59,10 @@ export class Transit {
     const waited = Math.max(at - this.#readAt, 0) * 1000;
     this.#readAt = Math.max(at, this.#readAt);
     this.#balance = continuesFrame ? this.#balance + waited : Math.max(this.#balance - waited, 0);
-    if (this.#balance >= SLOW_ARRIVAL_MS) [this.movedAt, this.#balance] = [performance.now(), 0];
+    if (this.#balance < SLOW_ARRIVAL_MS) return;
+
+    [this.movedAt, this.#balance] = [performance.now(), 0];
+    this.host.sendReceipt();
   }
 
   /** Returns the number of a marker that follows all that has been sent. */

@@ -7,6 +7,7 @@ import dataclasses
 import io
 import os
 import struct
+from collections.abc import Callable
 from typing import IO, Union
 
 from ._blob_checksum import Crc, Digest, DownloadCheck
@@ -60,17 +61,20 @@ class Blobs(Part):
         most: int = self.link.welcome["task_blob_above"]
         return len(data) <= most if most else self.is_small(data)
 
-    async def pack(self, payload: Payload, timeout: float | None, spill: bool = False, *, for_task: bool = False) -> tuple[int, bytes]:
+    async def pack(self, payload: Payload, timeout: float | None, spill: bool = False, *, for_task: bool = False,
+                   before_upload: Callable[[], object] = lambda: None) -> tuple[int, bytes]:
         """Its kind and its bytes, for a message."""
         if not self.link.welcome:
             await self.link.ready(timeout)
         if isinstance(payload, os.PathLike):
             with open(payload, "rb") as file:
+                before_upload()
                 payload = await self.put(file, "", timeout)
         if not isinstance(payload, Blob):
             data = payload.encode() if isinstance(payload, str) else bytes(memoryview(payload))
             if not spill and (self.fits_task(data) if for_task else self.is_small(data)):
                 return INLINE, data
+            before_upload()
             payload = await self.put(io.BytesIO(data), "", timeout)
         return BLOB, NAME.pack(bytes.fromhex(payload.digest), payload.size)
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from ._loop import End, Inbox
 from ._net._link import Link, Part, refusal
+from ._net._transit import IN_TRANSIT
 from ._net._wire import NAMES, Table, decode
 from ._waits import OutcomeInbox, note_use
 from .errors import Error, Network, because, item_cause, remote_error, with_outcome
@@ -214,7 +215,9 @@ class Live(Part):
 
     def on_answer(self, m: Table) -> None:
         for place, ((number, holder, _, _, app_code, code, more, kind), data) in enumerate(zip(m["items"], m["parts"])):
-            if box := self.calls.get(number):
+            if (box := self.calls.get(number)) and more == IN_TRANSIT:
+                box.in_transit_at = self.link.loop.time()
+            elif box:
                 error = because(remote_error(code, data, app_code), *item_cause(m, place)) if code else None
                 if error and error.name == "UNAVAILABLE" and not holder and self.keep_returned(number):
                     continue

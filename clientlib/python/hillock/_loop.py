@@ -30,6 +30,8 @@ def start_task(loop: Loop, work: Coroutine[Any, Any, T], variables: contextvars.
 class Inbox:
     """What the connection has for one reader. An Error among it is raised in its turn, and from then on."""
 
+    in_transit_at = 0.0  # when the broker has last extended the call whose answers it gets
+
     def __init__(self, late: Callable[[], Error] = Timeout) -> None:
         self.items: collections.deque[Any] = collections.deque()
         self.late = late
@@ -60,6 +62,8 @@ class Inbox:
 
         loop = waiter.get_loop()
         overtime = overtime or TransitTimer(timeout, loop.time() - timeout)
+        if self.in_transit_at > overtime.since:
+            overtime = TransitTimer(timeout, self.in_transit_at)
         if left := overtime.left():
             loop.call_later(left, self.expire, waiter, timeout, overtime)
         else:

@@ -434,6 +434,7 @@ class Client(TaskAdmin):
         head = _head("EventHead", tuple(headers.items()), type=subject or service, payload=kind, trace=trace, fingerprint=fingerprint)
         deadline_ms = ms(max(until - self._link.loop.time(), 0.001))
         callee = _head("EventHead", (), type=service) if subject else head
+        values["default_deadline"] = isinstance(timeout, ClientTimeout)
         return self._live.call({**whom, **values, "head": head, "deadline_ms": deadline_ms}, data, callee)
 
     async def _answer(self, box: Inbox, timeout: float | None, stream: bool = False) -> bytes:

@@ -190,6 +190,35 @@ def a_worker_that_asks_is_told_of_reservations(w: World, c: Client) -> None:
     released.none("BINDING")
 
 
+@rule("12.10")
+def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Client) -> None:
+    def notices_until_the_timeout(moves: bool, announces: bool = False, **values: Any) -> int:
+        """The worker answers each PING. One that announces an upload gives up after the caller's fourth notice."""
+        c.ring(service="t", deadline_ms=1000, **values)
+        invoke, notices = worker.expect("INVOKE"), 0
+        same(invoke["default_deadline"], "default_deadline" in values)
+        if announces:
+            worker.answer(invoke["items"][0]["call"], more=2)
+
+        while True:
+            if moves:
+                worker.send("PONG", echo=2**64 - 1)
+            worker.sync()
+            for item in (c.receive(("ANSWER",), 0.02) or {"items": []})["items"]:
+                if item["more"] != 2:
+                    same(code(item), "TIMEOUT")
+                    return notices
+                notices += 1
+            assert notices < 200, "the call never ends"
+            moves = moves and not (announces and notices >= 4)
+
+    worker = w.client().work()
+    same(notices_until_the_timeout(moves=False, default_deadline=True), 0)
+    same(notices_until_the_timeout(moves=True), 0)
+    assert any(notices_until_the_timeout(moves=True, default_deadline=True) > 0 for _ in range(3))  # a stall may hide the receipts
+    assert any(notices_until_the_timeout(moves=True, announces=True, default_deadline=True) >= 4 for _ in range(3))
+
+
 CONTENT = bytes(range(256)) * 8
 DIGEST = hashlib.sha256(CONTENT).digest()
 

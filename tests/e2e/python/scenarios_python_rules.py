@@ -16,6 +16,7 @@ UNUSED |= {"5.12"}  # only the Celery backend stores records, and long_celery.py
 UNUSED |= {"5.13", "5.14"}  # flow_cases.py and scenarios_py_flow.py test them
 UNUSED |= {"5.15"}  # scenarios_py_options.py tests it
 UNUSED |= {"6.3", "6.4"}  # scenarios_reasons.py and scenarios_reasons_steps.py test them
+UNUSED |= {"12.10"}  # scenarios_py_slow_links.py tests it
 UNUSED |= {"18.1", "18.2", "18.3", "18.4", "18.5", "18.6"}  # scenarios_py_steps.py and scenarios_py_steps_faults.py test them
 UNUSED |= {"18.7", "18.8"}  # scenarios_py_steps_cases.py and long_step_repairs.py test them
 UNUSED |= {"18.9", "18.10", "18.11"}  # long_step_facts.py and long_step_deploys.py test them

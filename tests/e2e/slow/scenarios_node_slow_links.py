@@ -5,6 +5,7 @@ import shutil
 
 import toolchains
 from broker import main
+from slow_calls import calls_outlast_a_slow_link_of_the_worker
 from slow_draws import payloads_arrive_whole_and_travel_once, program
 from slow_waits import overload_extends_no_timeout, waits_still_end
 
@@ -26,6 +27,10 @@ def so_do_tasks_that_wait_behind_others(scratch):
         payloads_arrive_whole_and_travel_once(scratch, peer(scratch, style), ["batch"])
 
 
+def so_do_calls_whose_worker_has_the_slow_link(scratch):
+    calls_outlast_a_slow_link_of_the_worker(scratch, peer(scratch), peer(scratch))
+
+
 def deadlines_and_unanswered_requests_still_time_out(scratch):
     waits_still_end(scratch, peer(scratch))
 
@@ -35,5 +40,5 @@ def an_overloaded_broker_extends_no_timeout(scratch):
         overload_extends_no_timeout(scratch, peer(scratch, style))
 
 
-main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others,
+main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_calls_whose_worker_has_the_slow_link,
       deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

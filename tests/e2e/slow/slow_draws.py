@@ -5,6 +5,7 @@ A peer is a program with the arguments MODE TYPE FILE TIMEOUT_MS. Each line of t
     submit    submits all lines at once, and prints the ids of the tasks
     deadline  submits a line with that timeout as the operation's own
     call      calls with a line, and prints the answer
+    serve     answers each call with a line. In Python, it hangs if that is "hang"
     work      runs one task, with the first line as the value of a step and the last as the result, and stops
     echo      runs one task, with its payload as the result, and stops"""
 
@@ -30,11 +31,22 @@ OVERHEAD = 48 << 10  # of a session, in bytes; a task adds 128
 Peer = Callable[[str, str, pathlib.Path, int, str], "subprocess.CompletedProcess[str]"]  # the four arguments, and the broker's URL
 
 
-def program(*command: object) -> Peer:
-    def run(mode: str, kind: str, file: pathlib.Path, timeout_ms: int, url: str) -> "subprocess.CompletedProcess[str]":
-        return subprocess.run([*map(str, (*command, mode, kind, file, timeout_ms))], env=os.environ | {"HILLOCK_URL": url},
+class Program:
+    """A peer that is a command."""
+
+    def __init__(self, *command: object) -> None:
+        self.command = command
+
+    def __call__(self, mode: str, kind: str, file: pathlib.Path, timeout_ms: int, url: str) -> "subprocess.CompletedProcess[str]":
+        return subprocess.run([*map(str, (*self.command, mode, kind, file, timeout_ms))], env=os.environ | {"HILLOCK_URL": url},
                               stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=WAIT_S, check=False)
-    return run
+
+    def start(self, mode: str, kind: str, file: pathlib.Path, timeout_ms: int, url: str) -> Process:
+        return Process([*self.command, mode, kind, file, timeout_ms], env=os.environ | {"HILLOCK_URL": url})
+
+
+def program(*command: object) -> Program:
+    return Program(*command)
 
 
 @dataclasses.dataclass

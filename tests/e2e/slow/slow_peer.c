@@ -50,6 +50,12 @@ static void echo(struct hlk *c, struct hlk_task *task, void *ctx)
 	(void)hlk_complete(task, info->payload, info->size);
 }
 
+static void on_call(struct hlk *c, struct hlk_call *call, void *ctx)
+{
+	(void)c, (void)ctx;
+	(void)hlk_answer(call, lines[0], strlen(lines[0]));
+}
+
 static int call(struct hlk *c, const char *service)
 {
 	struct hlk_answer answer;
@@ -69,6 +75,8 @@ static int run(struct hlk *c, const char *mode, const char *type, int timeout_ms
 		return print_tasks(c);
 	if (strcmp(mode, "call") == 0)
 		return call(c, type);
+	if (strcmp(mode, "serve") == 0)
+		return hlk_worker_run(c, &(struct hlk_serve_options){ .type = type, .call = on_call }, 0);
 	if (strcmp(mode, "echo") == 0)
 		return hlk_worker_run(c, &(struct hlk_serve_options){ .type = type, .task = echo }, 1);
 	if (strcmp(mode, "deadline") == 0)

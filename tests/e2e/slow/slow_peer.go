@@ -57,6 +57,15 @@ func echo(ctx context.Context, c *hillock.Client, name string) {
 	must(0, w.RunUntilEmpty(ctx))
 }
 
+// serve takes raw bytes, because JSON of this size would use up the timeout on a busy machine.
+func serve(ctx context.Context, c *hillock.Client, name string, line string) {
+	w := hillock.NewWorker(c, hillock.WorkerOptions{})
+	hillock.Define[hillock.Raw, hillock.Raw](name).Handle(w, func(context.Context, *hillock.Job, hillock.Raw) (hillock.Raw, error) {
+		return hillock.Raw(line), nil
+	}, hillock.HandlerOptions{})
+	must(0, w.Run(ctx))
+}
+
 func main() {
 	mode, name, timeout := os.Args[1], os.Args[2], must(time.ParseDuration(os.Args[4]+"ms"))
 	lines := strings.Split(string(must(os.ReadFile(os.Args[3]))), "\n")
@@ -69,8 +78,10 @@ func main() {
 		work(ctx, c, name, lines)
 	case "echo":
 		echo(ctx, c, name)
+	case "serve":
+		serve(ctx, c, name, lines[0])
 	case "call":
-		fmt.Println(must(kind.Call(ctx, c, lines[0], nil)))
+		fmt.Println(string(must(hillock.Define[hillock.Raw, hillock.Raw](name).Call(ctx, c, hillock.Raw(lines[0]), nil))))
 	case "deadline":
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()

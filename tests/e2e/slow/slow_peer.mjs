@@ -17,6 +17,9 @@ if (mode === "work") {
 } else if (mode === "echo") {
   await client.work(task, (payload) => payload);
   await client.runUntilEmpty();
+} else if (mode === "serve") {
+  await client.work(task, () => lines[0]);
+  await new Promise(() => undefined);
 } else if (mode === "call") {
   console.log(JSON.stringify(await client.call(task, lines[0])));
 } else if (mode === "deadline") {

@@ -24,6 +24,17 @@ async def with_client() -> list[object]:
         return await asyncio.gather(*(client.submit(kind, line, timeout=own_timeout, order_key=order_key) for line in lines))
 
 
+async def answer(ctx: hillock.Context) -> bytes:
+    if ctx.payload == b"hang":
+        await asyncio.Event().wait()
+    return lines[0].encode() + ctx.payload[:8]  # the upload of a blob that the broker has would be skipped
+
+
+async def serve() -> None:
+    async with hillock.Client(timeout=timeout) as client:
+        await client.served(await client.serve(kind, answer, concurrency=8))
+
+
 def echo(text: str) -> str:
     return text
 
@@ -44,6 +55,8 @@ def main() -> None:
         os.execv(sys.executable, [sys.executable, "-B", "-m", "hillock", "worker", "slow_peer:app", "--processes", "1", "--until-empty"])
     elif mode in ("work", "echo"):
         app.run(until_empty=True)
+    elif mode == "serve":
+        asyncio.run(serve())
     elif style == "threads":
         print(*(task.id for task in ThreadPoolExecutor(len(lines)).map(function.submit, lines)))
     elif style == "coroutines":

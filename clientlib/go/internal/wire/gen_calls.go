@@ -3,19 +3,20 @@
 package wire
 
 type Call struct {
-	First      uint64
-	Service    string
-	Where      string
-	All        bool
-	Session    uint64
-	Entry      uint32
-	Binding    uint32
-	DeadlineMs uint32
-	Stream     bool
-	Head       []byte
-	Sizes      []uint32
-	CRC        uint32
-	Wait       bool
+	First           uint64
+	Service         string
+	Where           string
+	All             bool
+	Session         uint64
+	Entry           uint32
+	Binding         uint32
+	DeadlineMs      uint32
+	Stream          bool
+	Head            []byte
+	Sizes           []uint32
+	CRC             uint32
+	Wait            bool
+	DefaultDeadline bool
 }
 
 func (m *Call) visit(c *codec) {
@@ -32,6 +33,7 @@ func (m *Call) visit(c *codec) {
 	boolean(c, 3, &m.All)
 	boolean(c, 8, &m.Stream)
 	boolean(c, 12, &m.Wait)
+	boolean(c, 13, &m.DefaultDeadline)
 }
 
 func (m *Call) payloadPart() (size uint64, crc *uint32) {
@@ -155,14 +157,15 @@ func (m *Unbind) visit(c *codec) {
 }
 
 type Invoke struct {
-	Entry     uint32
-	Stream    bool
-	Caller    uint64
-	Client    string
-	Head      []byte
-	Items     []InvokeItem
-	CRC       uint32
-	Principal string
+	Entry           uint32
+	Stream          bool
+	Caller          uint64
+	Client          string
+	Head            []byte
+	Items           []InvokeItem
+	CRC             uint32
+	Principal       string
+	DefaultDeadline bool
 }
 
 func (m *Invoke) visit(c *codec) {
@@ -174,6 +177,7 @@ func (m *Invoke) visit(c *codec) {
 	integer(c, 6, &m.CRC, 4, 0)
 	text(c, 7, &m.Principal, optional)
 	boolean(c, 1, &m.Stream)
+	boolean(c, 8, &m.DefaultDeadline)
 }
 
 func (m *Invoke) payloadPart() (size uint64, crc *uint32) {

@@ -38,6 +38,8 @@ export interface Delivery {
   payloadKind: number;
   /** The caller accepts yields. */
   stream: boolean;
+  /** Of a call: the broker takes notices that it is in transit. */
+  defaultDeadline?: boolean;
   /** The broker will not deliver the task again. */
   once: boolean;
   /** The task allows a second delivery, whatever its definition sets. */

@@ -365,7 +365,8 @@ export class Registry implements Part {
   }
 
   #invoke({ message, payload }: wire.FrameOf<typeof FrameKind.Invoke>): void {
-    const delivery = { ...deliveryOf(wire.decode(wire.EventHead, message.head), message.principal), stream: message.stream };
+    const { stream, defaultDeadline } = message;
+    const delivery = { ...deliveryOf(wire.decode(wire.EventHead, message.head), message.principal), stream, defaultDeadline };
     const worker = this.#registrations.get(message.entry)?.worker;
     let at = 0;
     for (const { call, size } of message.items) {

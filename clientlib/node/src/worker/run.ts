@@ -10,6 +10,7 @@ import { decodeInput, encodeOutput, unpack, type Payload } from "../definition.j
 import { codeNumber, errorOf, HillockError, isError, isTemporary, RetryLater } from "../errors.js";
 import { inlineMax } from "../submitter.js";
 import { sleep } from "../timing.js";
+import { IN_TRANSIT } from "../transit.js";
 import { ErrorCode, PayloadKind } from "../wire/index.js";
 import { checkHistory, fail, Mismatch, needsHistory } from "./failure.js";
 import type { Job } from "./job.js";
@@ -66,6 +67,7 @@ async function uploadPatiently(job: Job, data: Uint8Array): Promise<Payload> {
 
 /** @internal */
 export function upload(job: Job, data: Uint8Array): Promise<Payload> {
+  if (job.delivery.defaultDeadline && !job.settled) job.leases.answer(job.ref.task, NO_BYTES, { more: IN_TRANSIT });
   job.leases.uploading.add(job);
   return uploadPatiently(job, data).finally(() => job.leases.uploading.delete(job));
 }

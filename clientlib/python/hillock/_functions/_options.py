@@ -86,7 +86,8 @@ def of_call(service: str, options: dict[str, Any], chosen: Mapping[str, Any], cl
             _warned.add((service, name))
             log.warning("%s: the option %r applies to tasks and has no effect on a call", service, name)
     if limits := [milliseconds(name, chosen[name]) / 1000 for name in ("execution", "close") if chosen.get(name)]:
-        return {**options, "timeout": min(client._time(seconds(options.get("timeout"))), *limits)}
+        deadline = float(min(client._time(seconds(options.get("timeout"))), *limits))  # a slow transfer would extend a ClientTimeout
+        return {**options, "timeout": deadline}
     return options
 
 

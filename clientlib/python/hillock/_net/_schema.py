@@ -201,10 +201,10 @@ enum ChangeKind : ubyte { None = 0, Joined, Changed, Left }
 table Change { kind:ChangeKind; session:ulong; entry:Entry; client:string; away:bool; busy:uint; }
 table Changes { watch:uint; begin:bool; end:bool; before:ulong; revision:ulong; items:[Change]; }
 table Call { first:ulong; service:string; where:string; all:bool; session:ulong; entry:uint; binding:uint;
-  deadline_ms:uint; stream:bool; head:[ubyte]; sizes:[uint]; crc:uint; wait:bool; }
+  deadline_ms:uint; stream:bool; head:[ubyte]; sizes:[uint]; crc:uint; wait:bool; default_deadline:bool; }
 struct InvokeItem { call:ulong; size:uint; deadline_ms:uint; }
 table Invoke { entry:uint; stream:bool; caller:ulong; client:string; head:[ubyte]; items:[InvokeItem];
-  crc:uint; principal:string; }
+  crc:uint; principal:string; default_deadline:bool; }
 struct AnswerItem { call:ulong; session:ulong; entry:uint; size:uint; app_code:uint; code:ushort; more:ubyte;
   payload:PayloadKind; }
 table Answer { items:[AnswerItem]; crc:uint; causes:[ItemCause]; }

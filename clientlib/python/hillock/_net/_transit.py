@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 FEATURE_RECEIPTS = 1 << 29
 RECEIPT, MARKER = 1, 0xFFFFFFFF  # correlations of a PING
+RECEIPT_ECHO = 2**64 - 1  # of a PONG that reports a slow download
+IN_TRANSIT = 2  # as `more` of an answer's item: it is a notice, and no answer
 SLOW_ARRIVAL_S = 0.25
 MARKERS_HERE_MAX = 2
 MARKERS_MAX = 6  # so a link that always breaks before the end of a transfer does not keep the operation for ever
@@ -40,6 +42,7 @@ class Transit:
         self.balance = max(self.balance + waited if continues_frame else self.balance - waited, 0)
         if self.balance >= SLOW_ARRIVAL_S:
             self.moved_at, self.balance = now, 0
+            self.link.send("Pong", {"echo": RECEIPT_ECHO})  # the download may be a call, whose deadline the broker enforces
 
     def mark(self) -> int:
         """Returns the number of a marker that follows all that has been sent. Any thread may call it."""

@@ -98,6 +98,7 @@ class Delivery(Job):
     took = 1.0  # seconds in the handler
     waits: dict[str, int] = {}  # its open waits by the type that it has called, or "" for tasks. It is replaced, never changed
     is_stream = True  # its receiver accepts several items
+    default_deadline = False  # of a call: the broker takes notices that it is in transit
     stream_credit = 512 << 10  # bytes that a call may still yield
     yielded_before = 0  # by earlier attempts
     is_pausing = False
@@ -140,6 +141,7 @@ class Delivery(Job):
             self.after = after
         if "stream" in frame:
             self.is_stream = frame["stream"]
+            self.default_deadline = frame.get("default_deadline", False)
 
         self.execution_ms = head.get("execution_ms", 0)
         self.at_most_once = frame.get("once") or head.get("redelivery") == 1

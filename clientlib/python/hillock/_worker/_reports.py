@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from .._job import Ref, clip
 from .._net._link import PASSING, log
+from .._net._transit import IN_TRANSIT
 from .._net._wire import ENUMS, Table
 from .._tasks import FRAME_BYTES, FRAME_ITEMS
 from ..errors import Internal, error_of
@@ -67,6 +68,11 @@ class Reports:
 
     def answer(self, call: int, data: bytes, code: int = 0, app_code: int = 0, more: bool = False, kind: int = 0) -> None:
         self.link.send("Answer", {"items": [(call, 0, 0, len(data), app_code, code, more, kind)]}, data)
+
+    def tell_in_transit(self, job: Delivery) -> None:
+        """Keeps the broker from ending a call at a default deadline while its answer is uploaded."""
+        if job.default_deadline and not job.is_lost:
+            self.link.send("Answer", {"items": [(job.ref[0], 0, 0, 0, 0, 0, IN_TRANSIT, 0)]})
 
     def repeat(self, key: tuple[Ref, int, int]) -> None:
         if key in self.kept:

@@ -397,7 +397,7 @@ class Worker(Part):
         try:
             while True:
                 try:
-                    return await self.blobs.pack(result, None)
+                    return await self.blobs.pack(result, None, before_upload=lambda: self.reports.tell_in_transit(job))
                 except Error as error:
                     if not job.task or error.name not in ("UNAVAILABLE", "DISK_FULL", "RESOURCE_EXHAUSTED"):
                         raise

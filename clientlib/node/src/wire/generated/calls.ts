@@ -16,6 +16,7 @@ export interface Call {
   sizes: number[];
   crc: number;
   wait: boolean;
+  defaultDeadline: boolean;
 }
 export type CallInit = fb.Init<Call, "head" | "sizes">;
 export const Call = new fb.Table<Call, CallInit>("Call", [
@@ -32,6 +33,7 @@ export const Call = new fb.Table<Call, CallInit>("Call", [
   fb.required("sizes", fb.vector(fb.u32)),
   fb.scalar("crc", fb.u32, 0),
   fb.scalar("wait", fb.bool, false),
+  fb.scalar("defaultDeadline", fb.bool, false),
 ]);
 
 export interface InvokeItem {
@@ -159,6 +161,7 @@ export interface Invoke {
   items: InvokeItem[];
   crc: number;
   principal: string;
+  defaultDeadline: boolean;
 }
 export type InvokeInit = fb.Init<Invoke, "head" | "items">;
 export const Invoke = new fb.Table<Invoke, InvokeInit>("Invoke", [
@@ -170,6 +173,7 @@ export const Invoke = new fb.Table<Invoke, InvokeInit>("Invoke", [
   fb.required("items", fb.vector(InvokeItem)),
   fb.scalar("crc", fb.u32, 0),
   fb.optional("principal", fb.text),
+  fb.scalar("defaultDeadline", fb.bool, false),
 ]);
 
 export interface Answer {
