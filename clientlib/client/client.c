@@ -108,7 +108,6 @@ static void free_client(struct hlk *c)
 	free(c->token_file);
 	free(c->refusal.text);
 	free(c->refusal.plain_text);
-	free(c->link.fail_cause);
 	free(c->session.last_cause);
 	free(c->admin.text);
 	free(c->admin.cause);
@@ -206,7 +205,7 @@ static int open_client(const struct hlk_options *options, struct hlk **out, stru
 		free_client(c);
 		return code;
 	}
-	c->link.due_ms = client_now(c); /* the first hlk_process dials */
+	c->dial.due_ms = client_now(c); /* the first hlk_process dials */
 	loop_plan(c);
 	*out = c;
 	return HLK_OK;

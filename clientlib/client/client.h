@@ -3,8 +3,8 @@
  *   hlk_submit -> producer -> link.out -> socket          socket -> link.in -> session -> producer | results
  *   hlk_complete -> worker -> link.out                                              | worker | admin -> callbacks
  *
- * net.c moves bytes and knows nodes, sockets and timers; session.c knows frames and the handshake; producer.c, results.c,
- * worker.c with report.c, and admin.c each own one conversation and keep what must be said again after a reconnect.
+ * dial.c chooses nodes; net.c moves bytes and knows sockets and timers; session.c knows frames and the handshake; producer.c,
+ * results.c, worker.c with report.c, and admin.c each own one conversation and keep what must be said again after a reconnect.
  *
  * 1. Nothing here blocks but loop.c, handlers.c and waits.c. The resolver, which does, has a thread of its own (resolve.c). For the
  *    threads of a worker see shared.h.
@@ -32,6 +32,7 @@
 #include "clientlib/hillock.h"
 #include "clientlib/client/worker/batch.h"
 #include "arrival.h"
+#include "dial.h"
 #include "fetch.h"
 #include "outcome.h"
 #include "fork.h"
@@ -119,20 +120,16 @@ struct link {
 	uint64_t queued_total, sent_total; /* bytes of this connection */
 	struct buf in;                   /* always parsed from an 8-aligned place */
 	size_t in_from;
-	int64_t due_ms;                  /* WAITING: dial; CONNECTING, HELLO: give up */
+	int64_t due_ms;                  /* CONNECTING, TLS, HELLO: give up */
 	int64_t last_sent_ms, last_heard_ms;
 	struct probe probe;
 	int64_t empty_ms;                /* epoll had nothing of the socket then: the step of that turn need not read it; else 0 */
 	uint32_t goodbye_ms;             /* the broker asked us to wait this long (plus one) before we come back */
-	uint32_t node, attempts, round;  /* attempts since the last success; rounds over all nodes */
-	uint32_t sent_to, sent_by;       /* nodes, from 1: the one that a refusal names; where the round goes on if that fails */
-	uint32_t drops;                  /* of its socket */
-	bool stays, kept;                /* until the next WELCOME it asks to be relayed; the broker's GOODBYE has kept the socket open */
+	uint32_t node, number;           /* number: see dial.begun */
+	uint64_t token_hash;             /* token_file_hash at its HELLO */
+	bool welcomed, kept;             /* its socket has had a WELCOME; the broker's GOODBYE has kept that socket open */
 	bool took_nothing;               /* the broker's GOODBYE has said that it accepted no task or event of this connection */
 	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
-	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
-	char *refusal;                   /* it says more than a failure to reach another node does; NULL: there is none */
-	struct addrinfo *addresses, *address;
 };
 
 struct session {
@@ -523,6 +520,7 @@ struct hlk {
 	bool in_step, due;               /* due: there is work that no descriptor shows */
 	bool touched, flushing;          /* touched: something was put aside since the last flush */
 	struct link link;
+	struct dial dial;
 	struct transit transit;
 	struct session session;
 	struct producer producer;
@@ -609,6 +607,7 @@ uint32_t nodes_next(const struct hlk *c); /* the node to try after the current o
 void nodes_free(struct hlk *c);
 int net_parse_urls(struct hlk *c, const char *urls, struct hlk_error *error);
 void net_free(struct hlk *c);
+void net_link_free(struct hlk *c);     /* closes c->link without a word, and leaves a free place */
 void net_step(struct hlk *c);          /* connects, takes down what failed, reads */
 void net_write(struct hlk *c);
 void net_timers(struct hlk *c);

@@ -51,23 +51,32 @@ static void carry_on(struct hlk *c)
 		c->nodes[i].job = NULL; /* its thread is gone */
 }
 
-static void in_child(void)
+static void leave_to_parent(const struct hlk *c, struct link *l)
 {
 	static const char why[] = "the connection stays with the parent process";
+	close_copy(&l->fd);
+	if (c->inherited || (l->state != LINK_WAITING && !c->mock)) {
+		l->failed = true;
+		l->fail_code = HLK_NETWORK;
+		memcpy(l->fail_text, why, sizeof why);
+	}
+}
+
+static void in_child(void)
+{
 	int saved = errno;
 	opened.visitors = 0; /* their threads are gone */
 	for (struct hlk *c = opened.first; c; c = c->forked.next) {
 		c->loop->interrupt.pending = c->loop->interrupt.noticed = false; /* it was meant for the parent */
-		close_copy(&c->link.fd);
+		close_copy(&c->link.fd); /* first, so that loop_reopen finds free descriptors */
 		if (c->loop->shared.inherited || c->loop->in_step || c->loop->shared.on || !loop_reopen(c))
 			give_up(c);
 		else
 			carry_on(c);
-		if (c->inherited || (c->link.state != LINK_WAITING && !c->mock)) {
-			c->link.failed = true;
-			c->link.fail_code = HLK_NETWORK;
-			memcpy(c->link.fail_text, why, sizeof why);
-		}
+
+		leave_to_parent(c, &c->link);
+		for (int i = 0; c->dial.others && i < DIAL_OTHERS; i++)
+			leave_to_parent(c, &c->dial.others[i]);
 	}
 	unlock();
 	errno = saved;

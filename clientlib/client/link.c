@@ -7,7 +7,7 @@ void link_urls(const struct hlk *c, char *urls, size_t size)
 {
 	size_t len = 0;
 	bool ready = net_ready(c), refused = c->session.refused_code == HLK_PERMISSION && !c->indirect;
-	uint32_t first = ready ? c->link.node : (c->link.node + c->node_count - 1) % c->node_count; /* a refused client has moved on by one */
+	uint32_t first = ready ? c->link.node : c->refusal.node;
 	(void)snprintf(urls, size, "%s", "");
 	if ((ready ? hlk_cluster_urls(c, urls, size) > 0 : !refused) || c->nodes_given < 2 || first >= c->nodes_given)
 		return;
@@ -19,22 +19,21 @@ void link_urls(const struct hlk *c, char *urls, size_t size)
 
 void link_follow(struct hlk *c, const char *urls)
 {
-	struct link *l = &c->link;
 	uint32_t node = 0;
 	while (node < c->node_count && !span_eq(span_str(c->nodes[node].url), span_of(urls, strcspn(urls, ","))))
 		node++;
-	if (node == c->node_count || node == l->node || l->state >= LINK_READY || l->failed || c->session.refused_code)
+	if (node == c->node_count || c->link.state >= LINK_READY || c->session.refused_code || dial_tries(c, node))
 		return;
-	if (l->state == LINK_WAITING && l->addresses) /* it is between two addresses of one node */
+
+	const bool is_open = dial_is_open(c);
+	if (!is_open && node == c->dial.node) /* it may be between two addresses of that node */
 		return;
-	l->sent_by = 0;
-	l->trial = false;
-	if (l->state == LINK_WAITING) {
-		l->node = node;
+
+	dial_go_to(c, node, 0);
+	if (!is_open)
 		return;
-	}
-	l->sent_to = node + 1;
-	net_fail(c, HLK_NETWORK, "another node answered first");
+
+	c->dial.due_ms = 0;
 	client_touch(c);
 }
 
@@ -52,8 +51,8 @@ bool link_has_large_reports(const struct hlk *c)
 	return c->worker.spills || c->worker.kept_bytes + c->worker.payload.len + c->holder.queued > LARGE_BYTES;
 }
 
-uint32_t link_drops(const struct hlk *c) { return c->link.drops; }
-void link_stay(struct hlk *c) { c->link.stays = true; }
+uint32_t link_drops(const struct hlk *c) { return c->dial.drops; }
+void link_stay(struct hlk *c) { c->dial.stays = true; }
 
 void link_share_tls(struct hlk *c) { c->loop->shares_tls = true; }
 

@@ -73,7 +73,7 @@ bool loop_dial_begin(struct hlk *c)
 	l->dials += c->dials;
 	if (!c->dials) {
 		chain_append(&l->to_dial, &c->to_dial);
-		c->link.due_ms = INT64_MAX;
+		c->dial.due_ms = INT64_MAX;
 	}
 	return c->dials;
 }
@@ -87,7 +87,7 @@ void loop_dial_end(struct hlk *c)
 		return;
 	struct hlk *next = CONTAINER_OF(l->to_dial.first, struct hlk, to_dial);
 	(void)loop_dial_begin(next);
-	next->link.due_ms = 0;
+	next->dial.due_ms = 0;
 	client_touch(next);
 }
 

@@ -1,10 +1,9 @@
-/* clientlib/client/net.c: one connection at a time to one of several nodes: dialling, bytes out, bytes in. In the flow:
+/* clientlib/client/net.c: one connection to a node, or one attempt at it: connecting, bytes out, bytes in. In the flow:
  * producer, worker -> link.out -> SOCKET -> link.in -> session.
  *
  * 1. Nothing waits: sockets are non-blocking, and a host given by name is looked up by resolve.c. Until that is done the state
  *    is LINK_CONNECTING without a socket.
- * 2. Addresses of a node and then the other nodes are tried at once; after a round over all of them the client waits a random
- *    time between the minimum and a bound that doubles, so that a thousand clients do not come back in the same moment.
+ * 2. dial.c decides when and where an attempt starts, and keeps those that are open beside c->link.
  * 3. A failure is marked where it is seen and acted upon in net_step alone, when nobody reads or writes.
  * 4. Input is parsed in place. Frames are multiples of 8 long, so the next one is aligned if the first is. */
 #include <arpa/inet.h>
@@ -19,32 +18,8 @@
 #include <unistd.h>
 
 #include "move.h"
-#include "wire/base/backoff.h"
 
-enum { HASTY_DIAL_MS = 1000, HASTY_HELLO_MS = 2500, TRIAL_DIAL_MS = 250, TRIAL_HELLO_MS = 500, CLUSTER_BACKOFF_MS = 1000 };
-enum { FIRST_HELLO_MS = 1000, KEPT_HELLO_MS = 5000, PATIENT_ROUND = 16 };
-
-/* Where there are others, a node gets little time at first. That stays so while another member answers "no leader": the network is
- * not slow then, and silent members must not hide the next leader. A slow member still gets the full time in an occasional round. */
-static bool is_hasty(const struct hlk *c)
-{
-	const struct link *l = &c->link;
-	bool other_answers = c->clustered && l->refused_by != 0 && l->refused_by != l->node + 1 && !l->sent_by && l->round % PATIENT_ROUND != 0;
-	return (c->node_count > 1 && l->round < (c->clustered ? 3 : 1)) || other_answers || (c->indirect && l->node >= c->nodes_given);
-}
-
-static int dial_ms(const struct hlk *c) { return c->link.trial ? TRIAL_DIAL_MS : is_hasty(c) ? HASTY_DIAL_MS : CONNECT_TIMEOUT_MS; }
-
-/* The first round only looks for a node that answers at once, because the waits for silent nodes add up. A named leader gets longer. */
-static int hello_ms(const struct hlk *c)
-{
-	const struct link *l = &c->link;
-	if (l->trial)
-		return TRIAL_HELLO_MS;
-	if (!is_hasty(c))
-		return LIMIT_HANDSHAKE_MS;
-	return l->round == 0 && !l->sent_by && !c->indirect ? FIRST_HELLO_MS : HASTY_HELLO_MS;
-}
+enum { HELLO_PING_MS = 500 };
 
 /* ---- failing and coming back ---- */
 
@@ -87,8 +62,9 @@ static void drop_socket(struct hlk *c)
 		(void)shutdown(fd, SHUT_WR);
 		(void)close(fd);
 	}
-	l->want_write = l->failed = l->deaf = l->kept = false;
-	l->drops++;
+	c->dial.drops += l->welcomed;
+	l->state = LINK_WAITING;
+	l->want_write = l->failed = l->deaf = l->kept = l->welcomed = false;
 	l->out.len = l->in.len = 0;
 	l->out_sent = l->in_from = 0;
 	l->queued_total = l->sent_total = 0;
@@ -96,67 +72,41 @@ static void drop_socket(struct hlk *c)
 		buf_free(&l->out);
 }
 
-static void forget_addresses(struct link *l)
-{
-	if (l->addresses)
-		freeaddrinfo(l->addresses);
-	l->addresses = l->address = NULL;
-}
-
-/* Decides when the next attempt is due. */
-static void plan_attempt(struct hlk *c)
+void net_link_free(struct hlk *c)
 {
 	struct link *l = &c->link;
-	l->state = LINK_WAITING;
-	l->due_ms = c->now_ms;
-	if (l->sent_to && !l->sent_by) { /* one hop: nodes that name each other make no loop */
-		forget_addresses(l);
-		l->sent_by = l->node + 1;
-		l->node = l->sent_to - 1;
-		return;
-	}
-	if (l->address && l->address->ai_next) {
-		l->address = l->address->ai_next;
-		return;
-	}
-	forget_addresses(l);
-	l->node = l->sent_by ? l->sent_by - 1 : l->node;
-	l->sent_by = 0;
-	l->node = l->trial ? l->node : nodes_next(c);
-	l->trial = false;
-	if (l->node < c->node_count)
-		return;
-	l->node = 0;
-	uint64_t bound = backoff_double(c->backoff_min_ms, l->round, c->backoff_max_ms);
-	if (c->clustered)
-		bound = MIN_OF(bound, MAX_OF(c->backoff_min_ms, (uint64_t)CLUSTER_BACKOFF_MS));
-	l->round++;
-	l->due_ms += (int64_t)(1 + client_random(c) % bound);
+	drop_socket(c);
+	free(l->tls_room);
+	free(l->fail_cause);
+	buf_free(&l->in);
+	buf_free(&l->out);
+	*l = (struct link){ .fd = -1 };
 }
 
 /* A node that has answered "there is no leader" explains more than the nodes that did not answer after it. */
 static void note_failure(struct hlk *c, bool was_ready)
 {
 	struct link *l = &c->link;
+	struct dial *d = &c->dial;
 	const struct find *found = c->nodes[l->node].find;
 	char at[32] = "", text[MAP_ERROR_TEXT];
 	if (found && found->host[0])
 		(void)snprintf(at, sizeof at, " at %s:%s", found->host, found->port);
 	(void)snprintf(text, sizeof text, "%s %s%s: %.400s", was_ready ? "connection to" : "cannot connect to",
 		       c->nodes[l->node].url, at, l->fail_text);
-	bool adds = l->refused_by != 0 && l->refused_by != l->node + 1 && l->fail_code == HLK_NETWORK;
-	l->attempts++;
+	bool adds = d->refused_by != 0 && d->refused_by != l->node + 1 && l->fail_code == HLK_NETWORK;
+	d->failures++;
 	c->session.last_code = l->fail_code;
 	free(c->session.last_cause);
 	c->session.last_cause = l->fail_cause;
 	l->fail_cause = NULL;
-	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%.250s%s%.*s (%u attempt%s)", adds ? l->refusal : "", adds ? "; " : "",
-		       adds ? 230 : 480, text, l->attempts, l->attempts == 1 ? "" : "s");
+	(void)snprintf(c->session.last_text, sizeof c->session.last_text, "%.250s%s%.*s (%u attempt%s)", adds ? d->refusal : "", adds ? "; " : "",
+		       adds ? 230 : 480, text, d->failures, d->failures == 1 ? "" : "s");
 	if (adds)
 		return;
-	free(l->refusal);
-	l->refusal = !was_ready && l->fail_code == HLK_UNAVAILABLE ? strdup(text) : NULL;
-	l->refused_by = l->refusal ? l->node + 1 : 0;
+	free(d->refusal);
+	d->refusal = !was_ready && l->fail_code == HLK_UNAVAILABLE ? strdup(text) : NULL;
+	d->refused_by = d->refusal ? l->node + 1 : 0;
 }
 
 /* The leader has changed behind the node that relays this connection. That node drops all frames before the next HELLO. */
@@ -165,10 +115,10 @@ static void greet_again(struct hlk *c)
 	struct link *l = &c->link;
 	note_failure(c, true);
 	l->kept = l->failed = false;
-	l->stays = true;
 	l->goodbye_ms = 0;
 	l->state = LINK_HELLO;
-	l->due_ms = c->now_ms + KEPT_HELLO_MS;
+	l->due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
+	dial_again(c);
 	session_say_hello(c);
 	session_down(c);
 	notify_state(c, false, c->session.last_text);
@@ -182,28 +132,24 @@ static void take_down(struct hlk *c)
 		greet_again(c);
 		return;
 	}
+	struct dial *d = &c->dial;
 	bool was_ready = l->state == LINK_READY;
-	bool referred = !was_ready && ((l->sent_to && !l->sent_by) || l->trial); /* no news for the program */
+	bool referred = !was_ready && ((d->sent_to && !d->sent_by) || l->trial);
 	note_failure(c, was_ready);
 	drop_socket(c);
-	if (was_ready) {
-		forget_addresses(l); /* begin again with the first address of this node */
-		l->state = LINK_WAITING;
-		l->due_ms = c->now_ms + (int64_t)(client_random(c) % c->backoff_min_ms);
-		l->round = l->sent_by = 0;
-		if (c->indirect)
-			l->node = l->node < c->nodes_given ? (l->node + 1) % c->nodes_given : 0;
-		else if (c->clustered) /* or with another, which knows whether this one still leads */
-			l->node = l->sent_to ? l->sent_to - 1 : (l->node + 1) % c->node_count;
-	} else {
-		plan_attempt(c);
+	bool overtaken = l->fail_code == HLK_DUPLICATE_SESSION && dial_is_open(c); /* the WELCOME of another attempt may be on its way */
+	if (was_ready)
+		dial_lost(c);
+	else
+		dial_failed(c);
+	if (l->goodbye_ms) { /* all clients of a broker that stops hear this at once: spread them */
+		int64_t back_ms = c->now_ms + l->goodbye_ms + (int64_t)(client_random(c) % (l->goodbye_ms / 2 + 1));
+		d->due_ms = d->newest ? MAX_OF(d->due_ms, back_ms) : back_ms;
 	}
-	if (l->goodbye_ms) /* all clients of a broker that stops hear this at once: spread them */
-		l->due_ms = c->now_ms + l->goodbye_ms + (int64_t)(client_random(c) % (l->goodbye_ms / 2 + 1));
-	l->goodbye_ms = l->sent_to = 0;
+	l->goodbye_ms = d->sent_to = 0;
 	refusal_down(c, was_ready);
 	session_down(c);
-	if (!referred)
+	if (!referred && !overtaken) /* else there is no news for the program */
 		notify_state(c, false, c->session.last_text);
 }
 
@@ -219,7 +165,7 @@ static void secured(struct hlk *c)
 {
 	struct link *l = &c->link;
 	l->state = LINK_HELLO;
-	l->due_ms = c->now_ms + hello_ms(c);
+	l->due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
 	l->last_heard_ms = l->last_sent_ms = c->now_ms;
 	session_say_hello(c);
 	net_write(c);
@@ -232,7 +178,7 @@ static void connected(struct hlk *c)
 		return;
 	}
 	c->link.state = LINK_TLS;
-	c->link.due_ms = c->now_ms + hello_ms(c);
+	c->link.due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
 	net_tls_begin(c);
 }
 
@@ -240,7 +186,8 @@ static void dial(struct hlk *c, int family, const struct sockaddr *address, sock
 {
 	struct link *l = &c->link;
 	l->state = LINK_CONNECTING;
-	l->due_ms = c->now_ms + dial_ms(c);
+	l->due_ms = c->now_ms + CONNECT_TIMEOUT_MS;
+	dial_stagger(c);
 	l->fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (l->fd < 0) {
 		net_fail(c, HLK_NETWORK, "socket: %s", strerror(errno));
@@ -273,7 +220,7 @@ static void dial_unix(struct hlk *c, const struct node *node)
 
 static void dial_address(struct hlk *c)
 {
-	const struct addrinfo *to = c->link.address;
+	const struct addrinfo *to = c->dial.address;
 	dial(c, to->ai_family, to->ai_addr, to->ai_addrlen);
 }
 
@@ -281,7 +228,7 @@ static void dial_address(struct hlk *c)
 static void prepare_find(const struct hlk *c, const struct node *node)
 {
 	struct find next = { .may_tcp = !net_tls_demanded(c), .may_tls = tls_built() && (node->host[0] || c->tls_server_name),
-			     .turn = c->link.round };
+			     .turn = c->dial.round };
 	(void)snprintf(next.name, sizeof next.name, "%s", c->session.known && !node->host[0] ? node->find->name : node->host);
 	*node->find = next;
 }
@@ -299,11 +246,15 @@ static void check_resolved(struct hlk *c)
 	struct link *l = &c->link;
 	struct node *node = &c->nodes[l->node];
 	int result;
-	if (!resolve_done(node->job, &result, &l->addresses, node->find))
+	if (l->number != c->dial.newest) { /* the addresses belong to the newest attempt */
+		net_fail(c, HLK_NETWORK, "another node answered first");
+		return;
+	}
+	if (!resolve_done(node->job, &result, &c->dial.addresses, node->find))
 		return;
 	resolve_drop(node->job);
 	node->job = NULL;
-	l->address = l->addresses;
+	c->dial.address = c->dial.addresses;
 	if (node->find)
 		node->kind = node->find->tls ? NODE_TLS : NODE_TCP;
 	if (result == 0)
@@ -320,15 +271,15 @@ static void dial_tcp(struct hlk *c, struct node *node)
 	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | AI_NUMERICHOST };
 	if (node->find)
 		prepare_find(c, node);
-	else if (!l->addresses && getaddrinfo(node->host, node->port, &hints, &l->addresses) == 0)
-		l->address = l->addresses;
-	if (l->address) {
+	else if (!c->dial.addresses && getaddrinfo(node->host, node->port, &hints, &c->dial.addresses) == 0)
+		c->dial.address = c->dial.addresses;
+	if (c->dial.address) {
 		dial_address(c);
 		return;
 	}
-	l->addresses = NULL;
+	c->dial.addresses = NULL;
 	l->state = LINK_CONNECTING;
-	l->due_ms = c->now_ms + dial_ms(c);
+	l->due_ms = c->now_ms + (c->node_count > 1 ? DIAL_STAGGER_MS : CONNECT_TIMEOUT_MS); /* the look-up outlasts this attempt */
 	if (!node->job)
 		node->job = resolve_start(node->host, node->port, node->find, c->loop->wake_fd);
 	if (node->job)
@@ -339,8 +290,8 @@ static void dial_tcp(struct hlk *c, struct node *node)
 
 static void attempt(struct hlk *c)
 {
+	dial_begin(c);
 	struct node *node = &c->nodes[c->link.node];
-	refusal_attempt(c);
 	if (node->kind == NODE_UNIX) {
 		dial_unix(c, node);
 	} else if (node->kind == NODE_TCP || node->kind == NODE_TLS) {
@@ -593,7 +544,40 @@ static void read_all(struct hlk *c)
 	c->due = true; /* perhaps more */
 }
 
-void net_step(struct hlk *c)
+static bool is_attempt(const struct link *l)
+{
+	return l->state > LINK_WAITING && l->state < LINK_READY;
+}
+
+/* A follower that has kept the connection expects nothing behind the HELLO. */
+static int64_t hello_ping_ms(const struct link *l)
+{
+	return l->state == LINK_HELLO && !l->welcomed ? l->last_sent_ms + HELLO_PING_MS : INT64_MAX;
+}
+
+/* On a slow link the broker has the session long before its WELCOME arrives. Without the PINGs, it would give that session to the
+ * next attempt, which the WELCOME then closes. */
+static void attempt_timers(struct hlk *c)
+{
+	struct link *l = &c->link;
+	if (c->looked_ms < l->due_ms) {
+		if (c->now_ms >= hello_ping_ms(l)) {
+			l->last_sent_ms = c->now_ms;
+			session_echo(c, FRAME_PING, 0);
+			write_out(c);
+		}
+	} else if (l->state == LINK_HELLO) {
+		net_fail(c, HLK_NETWORK, "the server did not complete the handshake in %d ms", LIMIT_HANDSHAKE_MS);
+	} else if (l->state == LINK_TLS) {
+		net_fail(c, HLK_NETWORK, "no TLS handshake in %d ms; does this port use TLS?", LIMIT_HANDSHAKE_MS);
+	} else if (l->fd >= 0) {
+		net_fail(c, HLK_NETWORK, "no answer in %d ms", CONNECT_TIMEOUT_MS);
+	} else {
+		net_fail(c, HLK_NETWORK, "the host name was not resolved in time");
+	}
+}
+
+static void step_link(struct hlk *c)
 {
 	struct link *l = &c->link;
 	if (l->state == LINK_CONNECTING && l->fd < 0 && !l->failed)
@@ -602,8 +586,14 @@ void net_step(struct hlk *c)
 		check_connected(c);
 	if (l->state == LINK_TLS && !l->failed && net_tls_handshake(c))
 		secured(c);
+	else if (l->state == LINK_TLS && !l->failed)
+		watch_writable(c, net_tls_unsent(c));
 	if (l->state >= LINK_HELLO && l->state != LINK_CLOSED && !l->failed)
 		read_all(c);
+	if (is_attempt(l) && !l->failed) {
+		write_out(c);
+		attempt_timers(c);
+	}
 	if (l->failed)
 		take_down(c);
 	if (l->in.cap > 0 && l->in_from == l->in.len) {
@@ -612,6 +602,19 @@ void net_step(struct hlk *c)
 		c->loop->spare_in = (struct buf){ l->in.data, 0, l->in.cap };
 		l->in = (struct buf){ NULL, 0, 0 };
 		l->in_from = 0;
+	}
+}
+
+/* A swap leaves the attempt that has had its turn in the place of the next. A WELCOME frees dial.others, which ends the loop. */
+void net_step(struct hlk *c)
+{
+	step_link(c);
+	for (int i = 0; c->dial.others && i < DIAL_OTHERS && !client_inherited(c); i++) {
+		if (c->dial.others[i].state != LINK_WAITING) {
+			dial_swap(c, &c->dial.others[i]);
+			c->link.empty_ms = 0;
+			step_link(c);
+		}
 	}
 }
 
@@ -624,32 +627,33 @@ void net_timers(struct hlk *c)
 		refusal_timers(c);
 	if (l->state == LINK_READY && !l->failed)
 		session_heartbeat(c);
-	if (l->state == LINK_CONNECTING && c->now_ms >= l->due_ms)
-		net_fail(c, HLK_NETWORK, "%s in %d ms", l->fd < 0 ? "the host name was not resolved" : "no answer",
-			 dial_ms(c));
-	if (l->state == LINK_TLS && c->now_ms >= l->due_ms)
-		net_fail(c, HLK_NETWORK, "no TLS handshake in %d ms; does this port use TLS?", hello_ms(c));
-	if (l->state == LINK_HELLO && c->now_ms >= l->due_ms)
-		net_fail(c, HLK_NETWORK, "the server did not complete the handshake in %d ms", hello_ms(c));
 	if (l->failed)
 		take_down(c);
 	/* Attempts that fail at once (a path that is not there) are followed by the next node's in the same step. */
-	for (uint32_t i = 0; i <= c->node_count && l->state == LINK_WAITING && c->now_ms >= l->due_ms && loop_dial_begin(c); i++) {
+	for (uint32_t i = 0; i <= c->node_count && l->state < LINK_READY && c->now_ms >= c->dial.due_ms && loop_dial_begin(c); i++) {
 		attempt(c);
 		if (l->failed)
 			take_down(c);
 	}
-	if (c->dials && (l->state == LINK_WAITING || l->state == LINK_READY))
+	if (c->dials && (l->state == LINK_READY || !dial_is_open(c)))
 		loop_dial_end(c);
+}
+
+static int64_t attempt_due_ms(const struct hlk *c, const struct link *l)
+{
+	if (l->state == LINK_CONNECTING && l->fd < 0 && c->loop->clients > 1)
+		return c->now_ms + 5; /* the resolver's wake-up does not say for whom it is */
+	return is_attempt(l) ? MIN_OF(l->due_ms, hello_ping_ms(l)) : INT64_MAX;
 }
 
 int64_t net_next_due(struct hlk *c)
 {
-	if (c->link.state == LINK_CONNECTING && c->link.fd < 0 && c->loop->clients > 1)
-		return c->now_ms + 5; /* the resolver's wake-up does not say for whom it is */
-	if (c->link.state == LINK_WAITING && c->refusal.look_ms)
-		return MIN_OF(c->link.due_ms, c->refusal.look_ms);
-	return c->link.state == LINK_READY ? session_next_due(c) : c->link.due_ms;
+	if (c->link.state == LINK_READY)
+		return session_next_due(c);
+	int64_t due_ms = MIN_OF(c->dial.due_ms, attempt_due_ms(c, &c->link));
+	for (int i = 0; c->dial.others && i < DIAL_OTHERS; i++)
+		due_ms = MIN_OF(due_ms, attempt_due_ms(c, &c->dial.others[i]));
+	return c->refusal.look_ms ? MIN_OF(due_ms, c->refusal.look_ms) : due_ms;
 }
 
 void net_linger(struct hlk *c, int timeout_ms)
@@ -671,6 +675,7 @@ void net_linger(struct hlk *c, int timeout_ms)
 
 void net_close(struct hlk *c)
 {
+	dial_close_others(c);
 	net_tls_drop(c, true);
 	drop_socket(c);
 	c->link.state = LINK_CLOSED;
@@ -678,11 +683,8 @@ void net_close(struct hlk *c)
 
 void net_free(struct hlk *c)
 {
-	drop_socket(c);
-	forget_addresses(&c->link);
+	dial_free(c);
+	net_link_free(c);
 	net_tls_free(c);
-	free(c->link.refusal);
-	buf_free(&c->link.in);
-	buf_free(&c->link.out);
 	nodes_free(c);
 }

@@ -75,7 +75,6 @@ void net_tls_free(struct hlk *c)
 	for (int i = 0; i < CLIENT_TLS_FILES; i++)
 		free(c->tls_files[i]);
 	free(c->tls_server_name);
-	free(c->link.tls_room);
 
 	/* The program's thread may end next, and the library would not know. One that runs further clients needs its cache. */
 	if (c->loop->clients == 1)

@@ -178,7 +178,7 @@ void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 		size_t end = comma ? (size_t)(comma - urls.data) : urls.len;
 		uint32_t place = learn(c, span_sub(urls, at, end - at));
 		if (count == 0 && !welcome && place != c->link.node + 1)
-			c->link.sent_to = place;
+			c->dial.sent_to = place;
 		named |= place > c->nodes_given ? 1ull << (place - 1 - c->nodes_given) : 0;
 		names_given = names_given || (place > 0 && place <= c->nodes_given);
 		c->indirect = !names_given;
@@ -191,23 +191,23 @@ void nodes_learn(struct hlk *c, struct span urls, bool welcome)
 
 void nodes_refused(struct hlk *c, const struct msg_error *m)
 {
-	struct link *l = &c->link;
+	struct dial *d = &c->dial;
 	nodes_learn(c, m->nodes, false);
-	if (m->nodes.len > 0 && l->node < c->nodes_given)
+	if (m->nodes.len > 0 && c->link.node < c->nodes_given)
 		c->nodes_store = m->store;
-	if (m->store == 0 || l->sent_to == 0 || l->sent_by)
+	if (m->store == 0 || d->sent_to == 0 || d->sent_by)
 		return;
-	l->trial = !l->stays && !c->indirect;
-	l->stays = true;
-	l->sent_to = c->indirect ? 0 : l->sent_to;
+	d->trial = !d->stays && !c->indirect;
+	d->stays = true;
+	d->sent_to = c->indirect ? 0 : d->sent_to;
 }
 
 uint32_t nodes_next(const struct hlk *c)
 {
-	uint32_t next = c->link.node + 1, learned = c->node_count - c->nodes_given;
+	uint32_t next = c->dial.node + 1, learned = c->node_count - c->nodes_given;
 	if (!c->indirect || next < c->nodes_given)
 		return next;
-	return next == c->nodes_given && c->link.round > 0 && learned > 0 ? next + (c->link.round - 1) % learned : c->node_count;
+	return next == c->nodes_given && c->dial.round > 0 && learned > 0 ? next + (c->dial.round - 1) % learned : c->node_count;
 }
 
 uint32_t hlk_cluster_urls(const struct hlk *c, char *urls, size_t size)

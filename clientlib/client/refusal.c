@@ -43,8 +43,8 @@ static void lift(struct hlk *c)
 {
 	c->session.refused_code = 0;
 	c->refusal.look_ms = 0;
-	if (c->link.state == LINK_WAITING)
-		c->link.due_ms = MIN_OF(c->link.due_ms, c->now_ms);
+	if (!dial_is_open(c))
+		c->dial.due_ms = MIN_OF(c->dial.due_ms, c->now_ms);
 }
 
 /* With the default backoff_max_ms: 5 to 10 s, 20 to 40 s, 80 to 160 s, and from then on 160 to 320 s. */
@@ -85,6 +85,7 @@ void refusal_down(struct hlk *c, bool was_ready)
 	free(r->plain_text);
 	r->plain_text = strdup(l->fail_text);
 	ENSURE(r->plain_text != NULL);
+	r->node = l->node;
 	r->cause = *cause_held(c->session.last_cause);
 	if (r->evicted || *code == HLK_DISPLACED || (*code == HLK_PERMISSION && !c->token_file))
 		lose_tasks(c);
@@ -92,15 +93,18 @@ void refusal_down(struct hlk *c, bool was_ready)
 		return;
 	const bool has_next_token = was_ready && session_renewal_is_pending(c); /* read already, but too late for the session */
 	if (credentials_changed(c) || has_next_token || (*code == HLK_PERMISSION && token_fall_back(c))) {
+		dial_close_others(c); /* their refusals would look like those of the new credentials */
 		lift(c);
 		return;
 	}
 	r->look_ms = r->token_stamp || r->tls_stamp || c->token_file ? c->now_ms + LOOK_MS : 0;
 	r->until_ms = c->now_ms + pause_ms(c);
 	bool login = *code == HLK_PERMISSION || *code == ERR_VERSION || *code == HLK_BLOCKED || r->evicted;
-	if (login && (c->clustered || l->due_ms > c->now_ms)) { /* else the next URL may be another broker, which accepts it */
+	const bool round_is_over = !dial_is_open(c) && c->dial.due_ms > c->now_ms;
+	if (login && (c->clustered || round_is_over)) { /* else the next URL may be another broker, which accepts it */
 		r->pauses++;
-		l->due_ms = MAX_OF(l->due_ms, r->until_ms);
+		dial_close_others(c); /* they show the same credentials */
+		c->dial.due_ms = c->dial.newest ? r->until_ms : MAX_OF(c->dial.due_ms, r->until_ms);
 	}
 }
 
@@ -110,7 +114,7 @@ void refusal_timers(struct hlk *c)
 	if (r->look_ms == 0 || c->now_ms < r->look_ms)
 		return;
 	r->look_ms = c->link.state == LINK_READY ? 0 : c->now_ms + LOOK_MS;
-	if (c->link.state == LINK_WAITING && credentials_changed(c))
+	if (!dial_is_open(c) && credentials_changed(c))
 		lift(c);
 }
 

@@ -17,6 +17,7 @@ struct refusal {
 	char *text;                      /* the cause; later failures to connect do not replace it */
 	struct kept_cause cause;         /* goes with that text */
 	char *plain_text;                /* the same without the URL and the number of attempts */
+	uint32_t node;                   /* that has refused it */
 	uint32_t pauses;                 /* since the last session */
 	bool evicted;                    /* the broker ended the last session because of its credentials */
 	int64_t until_ms;                /* a blocking call that starts after this makes a new attempt */
@@ -24,8 +25,8 @@ struct refusal {
 	uint64_t token_stamp, tls_stamp; /* of the files, from before the last attempt read them */
 };
 
-void refusal_attempt(struct hlk *c);              /* an attempt to connect starts */
-void refusal_down(struct hlk *c, bool was_ready); /* it has failed, or the session has; may postpone link.due_ms */
+void refusal_attempt(struct hlk *c);              /* an attempt to connect starts, and no other is open */
+void refusal_down(struct hlk *c, bool was_ready); /* it has failed, or the session has; may postpone dial.due_ms */
 void refusal_timers(struct hlk *c);
 void refusal_review(struct hlk *c);               /* a blocking call starts: lifts a refusal that may be out of date */
 /* Why the last login was refused, or "". It does not name the broker, so the gateway can show it to a caller without a login. */

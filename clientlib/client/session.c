@@ -37,7 +37,7 @@ void session_say_hello(struct hlk *c)
 		net_fail(c, HLK_NETWORK, "reading the token file was interrupted");
 		return;
 	}
-	session_renewal_hello(c);
+	c->link.token_hash = c->token_file_hash;
 	struct msg msg = { .kind = FRAME_HELLO };
 	msg.hello.versions[0] = 1;
 	msg.hello.version_count = 1;
@@ -58,7 +58,7 @@ void session_say_hello(struct hlk *c)
 		msg.hello.process = (struct process_info){ span_str(host), (uint32_t)getpid() };
 	const struct node *to = &c->nodes[c->link.node];
 	char url[320] = "";
-	if (!c->link.stays && !to->find && (to->kind == NODE_TCP || to->kind == NODE_TLS))
+	if (!c->dial.stays && !to->find && (to->kind == NODE_TCP || to->kind == NODE_TLS))
 		(void)snprintf(url, sizeof url, "%.6s%s%s%s:%s", to->url, strchr(to->host, ':') ? "[" : "", to->host,
 			       strchr(to->host, ':') ? "]" : "", to->port);
 	msg.hello.url = span_str(url);
@@ -145,6 +145,7 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 			return;
 		moved(c);
 	}
+	dial_welcomed(c);
 	nodes_learn(c, m->nodes, true);
 	s->features = m->features;
 	s->known = true;
@@ -180,8 +181,8 @@ static void welcome(struct hlk *c, const struct msg_welcome *m)
 	c->link.state = LINK_READY;
 	c->link.probe = (struct probe){ .was_sending = c->link.probe.was_sending };
 	transit_connection_changed(c);
-	c->link.attempts = c->link.round = c->link.refused_by = 0;
-	c->link.stays = c->link.trial = c->link.took_nothing = false;
+	c->link.trial = c->link.took_nothing = false;
+	c->link.welcomed = true;
 	bool resumed = m->resumed;
 	blob_up(c, resumed);
 	producer_up(c);

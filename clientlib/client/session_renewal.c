@@ -26,13 +26,9 @@ static void plan_look(struct hlk *c)
 	c->renewal.look_ms = c->now_ms + pause_ms;
 }
 
-void session_renewal_hello(struct hlk *c)
-{
-	c->renewal = (struct session_renewal){ .session_token = c->token_file_hash, .warned_token = c->renewal.warned_token };
-}
-
 void session_renewal_welcome(struct hlk *c)
 {
+	c->renewal = (struct session_renewal){ .session_token = c->link.token_hash, .warned_token = c->renewal.warned_token };
 	if (c->token_file && c->session.features & FEATURE_RENEW && c->session.principal[0])
 		plan_look(c);
 }

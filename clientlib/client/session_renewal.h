@@ -23,7 +23,6 @@ struct session_renewal {
 	uint64_t sent_token, warned_token;
 };
 
-void session_renewal_hello(struct hlk *c);   /* the token has been read for a HELLO */
 void session_renewal_welcome(struct hlk *c);
 void session_renewal_timers(struct hlk *c);
 bool session_renewal_reply(struct hlk *c, uint32_t correlation, const struct msg_reply *m); /* true: it was ours */

@@ -25,7 +25,7 @@ const (
 		wire.FeatureRenew | wire.FeatureFacts | wire.FeatureScratch | wire.FeatureIsolation | featureReceipts
 
 	credentialsGrace = 10 * time.Second // how long a refused token or certificate file has to be replaced before operations fail
-	keptTimeout      = 5 * time.Second  // for the WELCOME of a new leader, on a connection that its follower has kept
+	keptTimeout      = 5 * time.Second  // for the last write before the new HELLO, on a connection that its follower has kept
 )
 
 // dialer belongs to one goroutine, which keeps the client connected.
@@ -42,10 +42,16 @@ type dialer struct {
 	tokens      tokens
 	certificate string
 	refusals    int // refused logins since the last session
+
+	todo     []endpoint // the rest of this round
+	round    int        // since the last session
+	warned   bool       // that the rounds keep failing
+	trial    bool       // the next attempt follows a redirect that the client could do without
+	attempts attempts
 }
 
-// attempt is the outcome of one connection.
-type attempt struct {
+// outcome says how one connection has ended.
+type outcome struct {
 	err      *Error
 	welcomed bool
 	refused  bool // the credentials or settings are not accepted, so an immediate retry is pointless
@@ -82,41 +88,121 @@ func (d *dialer) shunsTCP() bool {
 }
 
 func (d *dialer) run() {
-	c, round, trial := d.c, 0, false
-	for todo := slices.Clone(d.given); c.closing.Err() == nil; {
-		to := todo[0]
-		todo = todo[1:]
-		dialTimeout, welcomeTimeout := d.timeouts(to, round, trial)
-		a := d.connect(to, dialTimeout, welcomeTimeout)
-		if trial && !a.welcomed {
-			a = attempt{err: a.err} // the answer may come from a different broker
+	d.todo, d.attempts = slices.Clone(d.given), attempts{answers: make(chan *attempt)}
+	defer d.attempts.closeAll(nil)
+
+	for d.c.closing.Err() == nil {
+		wait := time.Until(d.attempts.due)
+		if wait <= 0 {
+			d.startNext()
+			continue
 		}
-		trial = false
-		if !d.report(to, a, round) {
-			return
-		}
-		switch {
-		case a.welcomed:
-			round, todo = 0, nil
-		case a.canRelay && !d.relayed && d.leader != to:
-			d.relayed, trial = true, !d.indirect()
-			if trial {
-				todo = append([]endpoint{d.leader, to}, todo...)
+
+		timer := time.NewTimer(wait)
+		select {
+		case <-d.c.closing.Done():
+		case <-timer.C:
+		case at := <-d.attempts.answers:
+			if !d.answered(at) {
+				return
 			}
-		case a.redirect:
-			moveToFront(todo, d.leader)
 		}
-		if len(todo) == 0 {
-			todo = d.nextRound(to, a, round)
-			longest := 5 * time.Second
-			if len(d.learned) > 0 {
-				longest = time.Second
-			}
-			longest = min(longest, 50*time.Millisecond<<min(round, 10))
-			sleep(c.closing, min(a.err.RetryAfter, time.Minute)+time.Duration(rand.Int63n(int64(longest))))
-			round++
-		}
+		timer.Stop()
 	}
+}
+
+func (d *dialer) startNext() {
+	if len(d.todo) == 0 {
+		d.nextRound(endpoint{}, outcome{})
+	}
+	at := &attempt{to: d.todo[0], trial: d.trial}
+	d.todo, d.trial = d.todo[1:], false
+	d.start(at)
+}
+
+// start runs an attempt in a goroutine of its own, which shares nothing with the dialer until it has an answer.
+func (d *dialer) start(at *attempt) {
+	d.tokens.refresh(&d.c.config)
+	d.certificate = d.tls.certificateStamp()
+	at.tokens, at.certificate, at.hello = d.tokens, d.certificate, d.hello(at.to)
+	if at.to.scheme == "tls" && at.socket == nil {
+		at.tls, at.err = d.tls.config(at.to)
+	}
+
+	isSingle := len(d.given) == 1 && !slices.ContainsFunc(d.learned, func(e endpoint) bool { return e != d.given[0] })
+	d.attempts.start(d.c, at, isSingle)
+}
+
+// answered uses the connection of an attempt to its end, and plans the next attempt. It returns false if the client must stay down.
+func (d *dialer) answered(at *attempt) bool {
+	if !slices.Contains(d.attempts.open, at) { // it was closed just as it got its answer
+		at.closeSocket()
+		return true
+	}
+
+	a := d.converse(at)
+	isNewest := d.attempts.remove(at)
+	if at.conn != nil && at.conn.kept.Load() && at.socket.SetWriteDeadline(time.Time{}) == nil {
+		d.greetAgain(at, a)
+		return true
+	}
+	at.closeSocket()
+
+	if at.trial && !a.welcomed {
+		a = outcome{err: a.err} // the answer may come from a different broker
+	}
+	if a.refused { // the others show the same credentials, and each failed login counts against this address
+		d.attempts.closeAll(nil)
+		d.tokens, d.certificate, isNewest = at.tokens, at.certificate, true
+	}
+	if !d.report(at.to, a) {
+		return false
+	}
+
+	if isRedirected := d.followRedirect(at.to, a); isRedirected || (isNewest && len(d.todo) > 0) {
+		d.attempts.due = time.Now()
+	} else if isNewest {
+		d.attempts.due = time.Now().Add(min(a.err.RetryAfter, time.Minute) + d.pause())
+		d.nextRound(at.to, a)
+	}
+	return true
+}
+
+// followRedirect returns true if the named leader is the next node.
+func (d *dialer) followRedirect(from endpoint, a outcome) bool {
+	if a.canRelay && !d.relayed && d.leader != from {
+		if d.relayed, d.trial = true, !d.indirect(); d.trial {
+			d.todo = append([]endpoint{d.leader, from}, d.todo...)
+		}
+		return d.trial
+	}
+	if !a.redirect || d.trial || !slices.Contains(d.todo, d.leader) {
+		return false
+	}
+	moveToFront(d.todo, d.leader)
+	return true
+}
+
+// pause returns the time between a failed round and the next one.
+func (d *dialer) pause() time.Duration {
+	longest := 5 * time.Second
+	if len(d.learned) > 0 || len(d.attempts.open) > 0 { // silent nodes may cost further seconds of the broker's claim_wait
+		longest = time.Second
+	}
+	return time.Duration(rand.Int63n(int64(min(longest, 50*time.Millisecond<<min(d.round, 10)))))
+}
+
+// greetAgain sends a new HELLO on a socket that a follower has kept through a change of leader.
+func (d *dialer) greetAgain(at *attempt, a outcome) {
+	c := d.c
+	c.log.Debug("hillock: the leader is changing", "url", at.to.String())
+	c.mu.Lock()
+	c.conn, c.trouble = nil, at.to.String()+": "+a.err.Message
+	c.down(newError(ErrNetwork, "%s", c.trouble))
+	c.mu.Unlock()
+
+	d.relayed = true
+	d.start(&attempt{to: at.to, socket: at.socket})
 }
 
 // sleep returns false if ctx has ended first.
@@ -132,7 +218,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // report tells the client that a connection has ended, and waits after a refused login. It returns false if the client must stay down.
-func (d *dialer) report(to endpoint, a attempt, round int) bool {
+func (d *dialer) report(to endpoint, a outcome) bool {
 	c := d.c
 	err := *a.err
 	err.Message = to.String() + ": " + err.Message
@@ -146,7 +232,9 @@ func (d *dialer) report(to endpoint, a attempt, round int) bool {
 	}
 	over := c.over != nil
 	c.mu.Unlock()
-	if !over && (a.welcomed || round == 3) {
+	isLasting := d.round == 3 || (d.round > 3 && !d.warned) // silent rounds fail later
+	d.warned = d.warned || isLasting
+	if !over && (a.welcomed || isLasting) {
 		c.log.Warn("hillock: reconnecting", "error", &err)
 	}
 	if over || !a.refused {
@@ -205,9 +293,9 @@ func moveToFront(list []endpoint, e endpoint) {
 	}
 }
 
-// nextRound returns the endpoints to try: the leader first, and the one that was just lost last.
-func (d *dialer) nextRound(last endpoint, a attempt, round int) []endpoint {
-	list := slices.Clone(d.given)
+// nextRound lists the endpoints to try: the leader first, and the one that was just lost last.
+func (d *dialer) nextRound(last endpoint, a outcome) {
+	list, round := slices.Clone(d.given), d.round
 	direct := !d.indirect() || (a.redirect && !a.canRelay)
 	for i, e := range d.learned {
 		if !slices.Contains(list, e) && (direct || (round > 0 && i == (round-1)%len(d.learned))) {
@@ -220,22 +308,8 @@ func (d *dialer) nextRound(last endpoint, a attempt, round int) []endpoint {
 	if direct {
 		moveToFront(list, d.leader)
 	}
-	return list
-}
-
-// timeouts returns the time to connect, and the time for the broker's first answer. The waits for silent nodes add up, so they are
-// short while there are other nodes to try. A node without a leader answers after 2 s.
-func (d *dialer) timeouts(to endpoint, round int, trial bool) (dial, welcome time.Duration) {
-	several := len(d.given)+len(d.learned) > 1
-	switch {
-	case trial:
-		return 300 * time.Millisecond, 700 * time.Millisecond
-	case several && round == 0 && to != d.leader && !d.indirect():
-		return time.Second, time.Second
-	case several && round%4 != 3, d.indirect() && !slices.Contains(d.given, to):
-		return time.Second, 3500 * time.Millisecond
-	}
-	return 5 * time.Second, 8 * time.Second
+	d.todo = list
+	d.round++
 }
 
 // learn takes the cluster's list of nodes. Credentials that were sent over TLS never follow it to a plain connection.
@@ -254,58 +328,26 @@ func (d *dialer) learn(from endpoint, nodes string, leaderFirst bool) {
 	}
 }
 
-func (d *dialer) dial(to endpoint, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(d.c.closing, timeout)
-	defer cancel()
-	if to.scheme != "tls" {
-		return new(net.Dialer).DialContext(ctx, to.scheme, to.address)
+// converse takes the answer of an attempt. After a WELCOME it uses the socket to its end, or to a GOODBYE that keeps it open.
+func (d *dialer) converse(at *attempt) outcome {
+	c, conn, to := d.c, at.conn, at.to
+	if conn != nil {
+		defer conn.end(nil)
 	}
-	config, err := d.tls.config(to)
-	if err != nil {
-		return nil, err
-	}
-	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", to.address)
-}
-
-// connect makes one connection, and returns when it has ended.
-func (d *dialer) connect(to endpoint, dialTimeout, welcomeTimeout time.Duration) attempt {
-	c := d.c
-	d.tokens.refresh(&c.config)
-	d.certificate = d.tls.certificateStamp()
-	socket, err := d.dial(to, dialTimeout)
-	if err != nil {
-		return d.failedHandshake(to, err)
-	}
-	defer socket.Close()
-	for {
-		conn := newConnection(c.closing, socket)
-		a := d.converse(conn, to, welcomeTimeout)
-		if conn.end(nil); !conn.kept.Load() || socket.SetWriteDeadline(time.Time{}) != nil {
-			return a
-		}
-		c.log.Debug("hillock: the leader is changing", "url", to.String())
-		c.mu.Lock()
-		c.conn, c.trouble = nil, to.String()+": "+a.err.Message
-		c.down(newError(ErrNetwork, "%s", c.trouble))
-		c.mu.Unlock()
-		d.relayed, welcomeTimeout = true, keptTimeout
-		d.tokens.refresh(&c.config)
-	}
-}
-
-// converse uses a socket from its HELLO to its end, or to a GOODBYE that keeps it open.
-func (d *dialer) converse(conn *connection, to endpoint, welcomeTimeout time.Duration) attempt {
-	c := d.c
-	welcome, a := d.handshake(conn, to, welcomeTimeout)
+	welcome, a := d.readAnswer(at)
 	if welcome == nil {
 		return a
 	}
+
+	d.attempts.closeAll(at)
+	d.tokens, d.certificate = at.tokens, at.certificate // a later attempt may have read newer ones
 	d.hadSession, d.relayed, d.refusals = true, false, 0
+	d.todo, d.round, d.trial, d.warned = nil, 0, false, false
 	c.log.Debug("hillock: connected", "url", to.String())
 	c.mu.Lock()
 	if over := c.over; over != nil {
 		c.mu.Unlock()
-		return attempt{err: over}
+		return outcome{err: over}
 	}
 	c.up(conn, welcome)
 	c.mu.Unlock()
@@ -314,23 +356,23 @@ func (d *dialer) converse(conn *connection, to endpoint, welcomeTimeout time.Dur
 	heartbeat := time.Duration(welcome.HeartbeatMs) * time.Millisecond
 	why := c.serve(conn, heartbeat, func(nodes string, leaderFirst bool) { d.learn(to, nodes, leaderFirst) })
 	d.tokens = <-renewed
-	return attempt{err: why, welcomed: true}
+	return outcome{err: why, welcomed: true}
 }
 
-func (d *dialer) failedHandshake(to endpoint, err error) attempt {
+func (d *dialer) failedHandshake(to endpoint, err error) outcome {
 	var untrusted *tls.CertificateVerificationError
 	var alert *net.OpError
 	if errors.As(err, &untrusted) {
-		return attempt{err: newError(ErrPermission, "%w", err), refused: !d.hadSession && slices.Contains(d.given, to)}
+		return outcome{err: newError(ErrPermission, "%w", err), refused: !d.hadSession && slices.Contains(d.given, to)}
 	}
 	if errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(err.Error(), "certificate") {
-		return attempt{err: newError(ErrPermission, "%w", err), refused: true}
+		return outcome{err: newError(ErrPermission, "%w", err), refused: true}
 	}
-	return attempt{err: connectionError(err)}
+	return outcome{err: connectionError(err)}
 }
 
-// handshake returns the WELCOME, or else why there is none.
-func (d *dialer) handshake(conn *connection, to endpoint, timeout time.Duration) (*wire.Welcome, attempt) {
+// hello returns the frame that starts an attempt.
+func (d *dialer) hello(to endpoint) []byte {
 	config := &d.c.config
 	hello := wire.Hello{
 		Versions: []uint16{1}, Features: features, Session: d.c.session[:], Resume: d.hadSession, Token: d.tokens.renewed,
@@ -346,38 +388,36 @@ func (d *dialer) handshake(conn *connection, to endpoint, timeout time.Duration)
 	if !d.relayed && to.scheme != "unix" {
 		hello.URL = to.String()
 	}
-	ctx, cancel := context.WithTimeout(conn.ctx, timeout)
-	defer cancel()
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	_, writeErr := conn.Write(wire.AppendFrame(nil, wire.FrameKindHello, 0, &hello))
-	f, err := conn.frames.Next()
-	if !stop() {
-		return nil, attempt{err: newError(ErrNetwork, "no answer within %s", timeout)}
-	}
-	if err != nil {
-		return nil, d.failedHandshake(to, errors.Join(err, writeErr))
+	return wire.AppendFrame(nil, wire.FrameKindHello, 0, &hello)
+}
+
+// readAnswer returns the WELCOME, or else why there is none.
+func (d *dialer) readAnswer(at *attempt) (*wire.Welcome, outcome) {
+	config, to, f := &d.c.config, at.to, at.answer
+	if at.err != nil {
+		return nil, d.failedHandshake(to, at.err)
 	}
 	given := slices.Contains(d.given, to)
 	switch m := f.Message.(type) {
 	case *wire.Welcome:
 		if m.Version != 1 || m.HeartbeatMs == 0 || m.PayloadMax == 0 || m.WindowMax == 0 {
-			return nil, attempt{err: newError(ErrMalformed, "invalid WELCOME from the broker: its version or its limits are missing")}
+			return nil, outcome{err: newError(ErrMalformed, "invalid WELCOME from the broker: its version or its limits are missing")}
 		}
 		if !given && d.learnedStore != 0 && d.learnedStore != m.Store {
-			return nil, attempt{err: newError(ErrNetwork, "the cluster advertises this address, but a different broker answers there")}
+			return nil, outcome{err: newError(ErrNetwork, "the cluster advertises this address, but a different broker answers there")}
 		}
 		if err := checkPrincipal(config.Principal, m.Principal); err != nil {
-			return nil, attempt{err: err, refused: true}
+			return nil, outcome{err: err, refused: true}
 		}
 		d.learn(to, m.Nodes, false)
 		d.learnedStore = m.Store
-		return m, attempt{}
+		return m, outcome{}
 	case *wire.Error:
 		if d.learn(to, m.Nodes, true); given && m.Nodes != "" {
 			d.learnedStore = m.Store
 		}
 		refused := refusal(m.Code, m.Text, m.RetryAfterMs).because(m.Reason, m.Subject)
-		a := attempt{err: refused, redirect: m.Nodes != "" && d.leader != endpoint{}}
+		a := outcome{err: refused, redirect: m.Nodes != "" && d.leader != endpoint{}}
 		a.canRelay = a.redirect && m.Store != 0
 		if a.err.Code == ErrResourceExhausted && m.Item == 1 {
 			a.err.Code, a.err.Message = ErrPermission, "the token is not accepted; "+m.Text
@@ -386,9 +426,9 @@ func (d *dialer) handshake(conn *connection, to endpoint, timeout time.Duration)
 		return nil, a
 	case *wire.Goodbye:
 		d.learn(to, m.Nodes, true)
-		return nil, attempt{err: refusal(m.Code, m.Text, m.RetryAfterMs)}
+		return nil, outcome{err: refusal(m.Code, m.Text, m.RetryAfterMs)}
 	}
-	return nil, attempt{err: newError(ErrMalformed, "the broker has sent %s instead of WELCOME", f.Kind)}
+	return nil, outcome{err: newError(ErrMalformed, "the broker has sent %s instead of WELCOME", f.Kind)}
 }
 
 // checkPrincipal compares the session's principal with the chosen one, because a broker up to 0.4.0 ignores the choice.

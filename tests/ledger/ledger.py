@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Checks the delivery guarantees against the workers' journals and the results that the producer gets.
 
-Each seed is one round: a new cluster, sixteen queues under load, and a few operations in a drawn order. Three consecutive seeds cover all
-operations. For each queue the round draws a setting and where it is set, a library, a route and a latency. A seed fixes the draws, but
-not the timing."""
+Each seed is one round: a new cluster, up to sixteen queues under load, and a few operations in a drawn order. Three consecutive seeds
+cover all operations. For each queue the round draws a setting and where it is set, a library, a route and a latency. A seed fixes the
+draws, but not the timing."""
 
 import argparse
 import asyncio
@@ -25,12 +25,15 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("build", type=pathlib.Path, help="the build directory; it must be the first argument")
 # Among the default draws is a rare one: an ordering key and an expiry, for a slow task that blocks a Python worker.
 parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: %(default)s")
-parser.add_argument("--stalls", action="store_true", help="every round pauses and kills the leader, stalls its disk and loses packets")
+special = parser.add_mutually_exclusive_group()
+special.add_argument("--balancer", action="store_true", help="all clients go through HAProxy, while nodes freeze and workers die")
+special.add_argument("--stalls", action="store_true", help="every round pauses and kills the leader, stalls its disk and loses packets")
 parser.add_argument("--released", metavar="VERSION",
                     help="run the workers of that release, with the faults that the upgrade page lists for it")
 arguments = parser.parse_args()
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]
+import balancer  # noqa: E402
 import peers  # noqa: E402
 import stalls  # noqa: E402
 from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
@@ -44,6 +47,9 @@ ROUNDS = [("node_crashes", ["follower_crash", "leader_crash"], ["at_most_once"])
           ("worker_crash", ["worker_crash"], ["one_attempt", "two_attempts"])]
 if arguments.stalls:
     ROUNDS = [("stalls", ["leader_crash", *stalls.OPERATIONS], ["at_most_once", "one_attempt", "expiry"])]
+if arguments.balancer:
+    ROUNDS = [("balancer", ["dead_workers", *balancer.OPERATIONS], ["at_most_once", "order", "two_attempts"])]
+HAS_STALLS = arguments.stalls or arguments.balancer
 RELEASE = tuple(map(int, (arguments.released or "999").split(".")))
 GUESSES_STARTS = RELEASE < (0, 5)  # such workers may lose at-most-once tasks, use all attempts, and leave dead letters that never ran
 SETTINGS = ("one_attempt", "two_attempts", "expiry", "order", "order_and_expiry", "at_most_once")
@@ -111,14 +117,14 @@ class Round:
         self.kind, operations, favoured = ROUNDS[seed % len(ROUNDS)]
         self.operations, attempts = self.draw.sample(operations, len(operations)), self.draw.choice([1, 2])
         self.spans: dict[str, tuple[int, int]] = {}  # when each operation began and ended
-        self.queues = draw_queues(self.draw, peers.WORKERS, favoured, attempts)
-        # There are more kinds of workers than settings, so the apps have a draw of their own.
-        self.queues += draw_queues(random.Random(f"apps {seed}"), peers.APP_WORKERS, favoured, attempts, first=len(self.queues))
+        self.queues = draw_queues(self.draw, balancer.LIBRARIES if arguments.balancer else peers.WORKERS, favoured, attempts)
+        if not arguments.balancer:  # there are more kinds of workers than settings, so the apps have a draw of their own
+            self.queues += draw_queues(random.Random(f"apps {seed}"), peers.APP_WORKERS, favoured, attempts, first=len(self.queues))
         if RELEASE < (0, 5):  # its Celery reports tasks as failed that have expired or succeeded
             self.queues = [queue for queue in self.queues if queue.library != "celery"]
         times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"},
-                 "stalls": {"cluster_election": "500ms"}}.get(self.kind, {})
-        deployment = stalls.Stalling if self.kind == "stalls" else Deployment
+                 "stalls": {"cluster_election": "500ms"}, "balancer": balancer.SETTINGS}.get(self.kind, {})
+        deployment = {"stalls": stalls.Stalling, "balancer": balancer.Balanced}.get(self.kind, Deployment)
         self.nodes = deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
                                 **times)
         self.operating = False
@@ -146,14 +152,14 @@ class Round:
 
     async def play(self) -> None:
         self.loop = asyncio.get_running_loop()
-        async with hillock.Client(self.nodes.urls("cab")) as self.client:
+        async with hillock.Client(self.nodes.route("cab", 0)) as self.client:
             await asyncio.gather(*(self.client.request("queue create", queue.name, settings=queue.settings()) for queue in self.queues))
             operator = asyncio.ensure_future(asyncio.to_thread(self.operate))
             for turn in itertools.takewhile(lambda _: not operator.done(), itertools.count()):
                 for queue in self.queues:  # a steady flow, so that at-most-once tasks are on their way at any moment
                     if queue.open < queue.open_max and (queue.once and self.operating or turn % 8 == 0):
                         self.submit(queue, [0] if queue.once else [0] * 4)
-                    if queue.open < queue.open_max and self.kind == "stalls" and turn % 24 == 0:
+                    if queue.open < queue.open_max and HAS_STALLS and turn % 24 == 0:
                         self.submit(queue, [YOUNG_MS])
                 await asyncio.sleep(0.01)
             await asyncio.gather(operator, *self.pending)
@@ -207,13 +213,26 @@ class Round:
             return bool(queue.former)
         wait_until(has_crashed, f"a crash in {queue.name}")
 
+    def kill_workers(self) -> None:
+        """A third of the queues lose a worker just as the leader freezes, so the next leader waits for those in vain."""
+        victims = [(queue, queue.workers[0]) for queue in self.draw.sample(self.queues, len(self.queues) // 3)]
+
+        def kill() -> None:
+            for queue, worker in victims:
+                worker.kill_group()
+                self.replace(queue, worker)
+
+        stalls.pause(self.nodes, self.nodes.whole(), balancer.CLAIM_WAIT_S + 4, meanwhile=kill)
+
     def perform(self, operation: str) -> None:
         nodes, (whom, _, what) = self.nodes, operation.partition("_")
         if whom == "worker":
             action = self.stop_worker if what == "stop" else self.crash_worker
             at_the_same_time(*(functools.partial(action, queue) for queue in self.queues))
-        elif operation in stalls.OPERATIONS:
-            stalls.OPERATIONS[operation](nodes, self.draw)
+        elif operation == "dead_workers":
+            self.kill_workers()
+        elif fault := (stalls.OPERATIONS | balancer.OPERATIONS).get(operation):
+            fault(nodes, self.draw)
         elif whom == "key":
             nodes.rotate_key()
         elif whom == "transfer":
@@ -243,14 +262,16 @@ class Round:
 
     def may_lose(self, queue: Queue, task: Task) -> bool:
         """May this at-most-once task end as lost without a crash of its worker? Up to 0.5.0, an idle C worker lists no leases."""
-        has_failover = self.kind == "stalls" or "leader_crash" in self.operations_during(task)
+        has_failover = HAS_STALLS or "leader_crash" in self.operations_during(task)
         return GUESSES_STARTS or (RELEASE < (0, 6) and queue.library in peers.C_WORKERS and has_failover)
 
     def faults(self, queue: Queue) -> Iterator[tuple[str, Task]]:
         runs, by_key = peers.runs_of(queue.workers + queue.former), collections.defaultdict(list)
+        runs_of_living = peers.runs_of(queue.workers)
         for task in queue.tasks:
             own = runs[task.payload]
-            may_use_attempts = GUESSES_STARTS or "worker_crash" in self.operations_during(task)
+            met_dead_worker = bool(queue.former) and "dead_workers" in self.operations_during(task)
+            may_use_attempts = GUESSES_STARTS or met_dead_worker or "worker_crash" in self.operations_during(task)
             allowed = {"done": True, "expired": queue.expires,
                        "lost": queue.once and (may_use_attempts or (not own and self.may_lose(queue, task))),
                        "dead": may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)}
@@ -258,9 +279,12 @@ class Round:
                 yield f"{task.state} after {len(own)} runs", task
             if task.state == "done" and not any(run.ended for run in own):
                 yield "done, but no run has ended", task
-            if len(own) > (queue.attempts if may_use_attempts and not queue.once else 1):
+
+            # If a worker dies together with the leader, the broker never learns of its young runs, so they use no attempt.
+            counted = runs_of_living[task.payload] if met_dead_worker and not queue.once else own
+            if len(counted) > (queue.attempts if may_use_attempts and not queue.once and not met_dead_worker else 1):
                 yield f"ran {len(own)} times", task
-            if task.state == "expired" and own:
+            if task.state == "expired" and counted:
                 yield "ran, but is reported as expired", task
             if queue.ordered:
                 by_key[task.number % ORDER_KEYS] += [(run, task) for run in sorted(own)]
@@ -272,7 +296,7 @@ class Round:
     def cluster_events(self) -> list[str]:
         """They show the elections, and how long each new leader has waited for the workers."""
         return sorted(f"{line} (node {name})" for name in self.nodes.names for line in self.nodes.said(name).splitlines()
-                      if " cluster " in line or " claimed " in line)
+                      if line.split()[2:3] == ["cluster"] or " claimed " in line)
 
     def check(self) -> list[str]:
         found = collections.defaultdict(list)
@@ -288,7 +312,10 @@ def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> ob
         try:
             played = Round(seed, commands, scratch)
             with contextlib.closing(played.nodes):
-                asyncio.run(played.play())
+                try:
+                    asyncio.run(played.play())
+                except AssertionError as error:
+                    raise AssertionError("\n  ".join([f"{error}, after {list(played.spans)}", *played.cluster_events()])) from error
             if faults := played.check():
                 raise AssertionError("\n  ".join([f"after {', '.join(played.operations)}:", *faults, *played.cluster_events()]))
         except Exception:
@@ -300,11 +327,14 @@ def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> ob
 
 if arguments.stalls:
     stalls.isolate()
+if arguments.balancer:
+    balancer.require_haproxy()
 
 with tempfile.TemporaryDirectory(prefix="hillock_ledger_") as folder:
     work = pathlib.Path(folder)
     built = peers.build_released(work, arguments.released) if arguments.released else peers.build(work, BUILD.resolve())
     first, last = map(int, arguments.seeds.split(".."))
     del sys.argv[2:]  # main takes them for names of tests
-    again = [*sys.argv, *["--stalls"] * arguments.stalls, *(["--released", arguments.released] if arguments.released else [])]
+    again = [*sys.argv, *["--stalls"] * arguments.stalls, *["--balancer"] * arguments.balancer,
+             *(["--released", arguments.released] if arguments.released else [])]
     main([round_as_test(seed, built, again) for seed in range(first, last + 1)])

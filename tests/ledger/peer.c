@@ -176,7 +176,7 @@ int main(int argc, char **argv)
 		return 0;
 	}
 	/* The library reads credentials from the environment only without a URL, and version 0.3.0 needs one. */
-	const char *url = getenv("HILLOCK_TOKEN_FILE") ? NULL : getenv("HILLOCK_URL");
+	const char *url = getenv("HILLOCK_TOKEN_FILE") || getenv("HILLOCK_TLS_CA") ? NULL : getenv("HILLOCK_URL");
 	require(hlk_connect(url, TIMEOUT_MS, &c, NULL) == HLK_OK, "hlk_connect");
 	client = c;
 	if (strcmp(argv[1], "traffic") == 0)

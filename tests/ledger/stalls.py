@@ -52,22 +52,23 @@ class Stalling(Deployment):
             system("umount", "--lazy", disk)
 
 
-def pause_leader(nodes: Stalling, seconds: float) -> None:
-    leader = nodes.nodes[nodes.whole()].process
-    leader.send_signal(signal.SIGSTOP)
+def pause(nodes: Deployment, name: str, seconds: float, meanwhile: Callable[[], None] = lambda: None) -> None:
+    node = nodes.nodes[name].process
+    node.send_signal(signal.SIGSTOP)
+    meanwhile()
     time.sleep(seconds)
-    leader.send_signal(signal.SIGCONT)
+    node.send_signal(signal.SIGCONT)
 
 
 def short_pauses(nodes: Stalling, draw: random.Random) -> None:
     """Around the election timeout, where the leader may or may not change."""
     for seconds in 0.1, draw.uniform(0.3, 0.7), draw.uniform(0.7, 1.5):
-        pause_leader(nodes, seconds)
+        pause(nodes, nodes.whole(), seconds)
 
 
 def long_pause(nodes: Stalling, draw: random.Random) -> None:
     """Clients give up the frozen leader after three seconds."""
-    pause_leader(nodes, draw.choice([draw.uniform(1.5, 5), 5]))
+    pause(nodes, nodes.whole(), draw.choice([draw.uniform(1.5, 5), 5]))
 
 
 def stall_disk(nodes: Stalling, draw: random.Random) -> None:

@@ -113,12 +113,23 @@ static inline void say(struct broker *b, const struct msg *msg, uint32_t correla
 	buf_free(&out);
 }
 
+/* On a busy machine the client starts further attempts, and closes them at the first WELCOME. */
+static inline int accept_open(int listener)
+{
+	for (;;) {
+		const int conn = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+		if (conn < 0 || poll(&(struct pollfd){ .fd = conn, .events = POLLRDHUP }, 1, 0) == 0)
+			return conn;
+		(void)close(conn);
+	}
+}
+
 static inline bool next_frame(struct broker *b)
 {
 	size_t used, need;
 	char text[128];
 	if (b->conn < 0)
-		b->conn = accept4(b->listener, NULL, NULL, SOCK_CLOEXEC);
+		b->conn = accept_open(b->listener);
 	if (b->conn < 0)
 		return false;
 	buf_consume(&b->in, b->used);

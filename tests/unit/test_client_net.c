@@ -371,7 +371,7 @@ static void test_named_nodes_are_bounded_and_lead_no_weaker_way(void **state)
 	c->nodes[0].kind = NODE_TLS;
 	nodes_learn(c, span_str("tcp://c.invalid"), false);
 	assert_int_equal(c->node_count, 2);
-	assert_int_equal(c->link.sent_to, 0);
+	assert_int_equal(c->dial.sent_to, 0);
 	c->nodes[0].kind = NODE_TCP;
 	for (int port = 1; port <= 100; port++)
 		nodes_learn(c, span_of(url, (size_t)snprintf(url, sizeof url, "tcp://d.invalid:%d", port)), false);

@@ -9,7 +9,7 @@ struct worker_activity worker_activity(const struct hlk *c)
 	struct worker_activity activity = {
 		.serving = net_ready(c) && !w->unclaimed && w->serve_code != HLK_BLOCKED,
 		.holds = w->tasks.count > 0 || w->undone > 0,
-		.events = c->link.drops,
+		.events = c->dial.drops,
 	};
 	for (uint32_t i = 0; i < w->entry_count; i++)
 		activity.events += w->entries[i]->taken;

@@ -3,6 +3,7 @@
 from broker import wait_until
 from cluster import Cluster
 from rules import Client, Table, World, code, pick, rule, same, specs
+from wire import frame
 
 
 def greet(w: World, cluster: Cluster, name: str, features: int = 15, url: str = "") -> tuple[Client, Table]:
@@ -38,6 +39,23 @@ def the_leader_serves_and_the_others_relay_or_say_where_it_is(w: World, alone: C
     wait_until(lambda: cluster.leader() == "c", "c leads")
     later = greet(w, cluster, "c")[1]
     same((later["store"], later["epoch"] > welcome["epoch"]), (welcome["store"], True))
+    cluster.end("abc")
+
+
+@rule("3.7")
+def pings_may_follow_a_hello_before_its_answer(w: World, _: Client) -> None:
+    cluster = Cluster(w.data.parent, cluster_election="2s").start()
+    leader = cluster.whole()
+    for name in cluster.names:  # the followers relay
+        with Client(cluster.port + cluster.names.index(name), host=cluster.hosts[name], hello=False) as c:
+            c.socket.sendall(frame("HELLO", {"versions": [1], "session": c.session}) + frame("PING", {"echo": 7}))
+            same((c.expect("WELCOME")["node"], c.expect("PONG")["echo"]), (leader, 7))
+
+            late = Client(cluster.port + cluster.names.index(leader), host=cluster.hosts[leader], hello=False)
+            late.socket.sendall(frame("HELLO", {"versions": [1], "session": c.session}) + frame("PING", {}))
+            same(code(late.expect("ERROR")), "DUPLICATE_SESSION")
+            late.close()
+            c.sync()
     cluster.end("abc")
 
 

@@ -6,6 +6,7 @@ import hashlib
 import io
 import pathlib
 import queue
+import select
 import socket
 import struct
 import threading
@@ -28,8 +29,17 @@ class Script(Client):
         self.listener.settimeout(WAIT_S)
         self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
 
+    def accept_open(self) -> socket.socket:
+        """On a busy machine the client starts further attempts, and closes them at the first WELCOME."""
+        while True:
+            accepted, hang_up = self.listener.accept()[0], select.poll()
+            hang_up.register(accepted, select.POLLRDHUP)
+            if not hang_up.poll(0):
+                return accepted
+            accepted.close()
+
     def accept(self) -> Table:
-        self.socket, self.buffer, self.waiting = self.listener.accept()[0], bytearray(), []
+        self.socket, self.buffer, self.waiting = self.accept_open(), bytearray(), []
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.hello = self.expect("HELLO")
         return self.hello

@@ -11,6 +11,9 @@ import { HOLD_MS, type Failure } from "./messages.js";
 const { ErrorCode, FrameKind } = wire;
 /** The time in which a broker must answer is counted in this many ticks, so that a suspended process does not blame the broker. */
 const TICKS = 6;
+/** The time for connecting and for the broker's first answer. */
+const HELLO_TICK_MS = 500;
+const HELLO_TICKS = 24;
 const HANDSHAKE_BYTES_MAX = 1 << 20;
 /** Frequent frames that mean nothing to this thread. The main thread verifies them. */
 const PASSED_ON = [FrameKind.Confirms, FrameKind.Results];
@@ -55,24 +58,30 @@ function dial(address: Address, credentials: Credentials): net.Socket {
 export class Connection {
   readonly ended: Promise<Ending>;
   welcomed = false;
+  timedOut = false;
   readonly #socket: net.Socket;
   readonly #reader = new wire.FrameReader();
   readonly #early: Buffer[] = [];
   readonly #held: Uint8Array[] = [];
   #holdTimer: NodeJS.Timeout | undefined;
   #silentTicks = 0;
+  /** Its HELLO has left, and PINGs may follow it. A follower that has kept the socket expects none. */
+  #pingsEarly = false;
   #timer: NodeJS.Timeout;
   #why: Ending | undefined;
   /** A socket that is kept stays writable, but belongs to the next connection. */
   #hasEnded = false;
   #end!: (ending: Ending) => void;
 
-  /** @param timeout Milliseconds for connecting and for the broker's first answer. */
-  constructor(to: Address | net.Socket, credentials: Credentials, hello: Buffer, timeout: number, private readonly listener: Listener) {
+  constructor(to: Address | net.Socket, credentials: Credentials, hello: Buffer, private readonly listener: Listener) {
     const socket = (this.#socket = to instanceof net.Socket ? to : dial(to, credentials));
-    this.#timer = setInterval(() => this.#tick(), timeout / TICKS);
-    if (to instanceof net.Socket) socket.write(hello);
-    else socket.once(to.scheme === "tls" ? "secureConnect" : "connect", () => socket.write(hello));
+    this.#timer = setInterval(() => this.#tick(), HELLO_TICK_MS);
+    const greet = (): void => {
+      socket.write(hello);
+      this.#pingsEarly = to !== socket;
+    };
+    if (to instanceof net.Socket) greet();
+    else socket.once(to.scheme === "tls" ? "secureConnect" : "connect", greet);
     const onData = (chunk: Buffer): void => this.#receive(chunk);
     const onClose = (): void => this.#end(this.#why ?? { code: ErrorCode.Network, text: "the broker has closed the connection" });
     const onError = (error: NodeJS.ErrnoException & { reason?: string }): void => {
@@ -124,13 +133,15 @@ export class Connection {
   /** Ends the session. The broker gets a second to read what was sent. */
   close(held: wire.TaskRef[] | undefined): void {
     this.write(wire.encodeFrame(FrameKind.Goodbye, { held }));
-    setTimeout(() => this.#socket.destroy(), this.welcomed ? 1000 : 0);
+    setTimeout(() => this.#socket.destroy(), 1000);
   }
 
   #tick(): void {
-    if (!this.#socket.isPaused() && ++this.#silentTicks > TICKS) {
+    if (!this.#socket.isPaused() && ++this.#silentTicks > (this.welcomed ? TICKS : HELLO_TICKS)) {
+      this.timedOut = !this.welcomed;
       this.fail({ code: ErrorCode.Network, text: this.welcomed ? "the broker was silent for three heartbeat intervals" : "no answer" });
-    } else if (this.welcomed) {
+    } else if (this.welcomed || this.#pingsEarly) {
+      // On a slow link the broker has the session long before its WELCOME arrives, and must not give it to the next attempt.
       this.write(wire.encodeFrame(FrameKind.Ping, {}));
     }
   }

@@ -53,6 +53,12 @@ export class Credentials {
     return this.#renewed;
   }
 
+  /** Returns a function that goes back to the token of this moment. */
+  restorer(): () => void {
+    const tokens = [this.#given, this.#renewed] as const;
+    return () => void ([this.#given, this.#renewed] = tokens);
+  }
+
   get isAccessToken(): boolean {
     return this.#renewed.startsWith("hla1_");
   }

@@ -12,6 +12,7 @@ import { messageOf } from "../errors.js";
 import { Stage, Vital } from "../health/vitals.js";
 import * as wire from "../wire/index.js";
 import { parseAddress } from "./address.js";
+import { Attempts } from "./attempts.js";
 import { Claims } from "./claims.js";
 import { Connection, type Ending } from "./connection.js";
 import { Credentials } from "./credentials.js";
@@ -32,8 +33,6 @@ const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.
   Feature.Facts | Feature.Repairs | Feature.Steps3 | Feature.Steps4 | Feature.Isolation | RECEIPTS;
 /** After these answers to a HELLO, the same HELLO would fail again. */
 const BAD_HELLO: number[] = [ErrorCode.Version, ErrorCode.TooBig, ErrorCode.InvalidInput];
-/** For the WELCOME of a new leader, on a connection that its follower has kept. */
-const KEPT_MS = 5000;
 const UNREAD_MAX = 16 << 20;
 /** How long a worker or subscriber waits for its token file or certificate to be replaced, after a refused login. */
 const REPLACEMENT_MS = 10_000;
@@ -50,6 +49,7 @@ function warn(text: string): void {
 
 class Session {
   readonly #nodes: Nodes;
+  readonly #attempts = new Attempts(() => this.connect());
   readonly #credentials: Credentials;
   readonly #claims: Claims;
   readonly #held: HeldLeases;
@@ -65,11 +65,16 @@ class Session {
   #stuck = false;
   /** The SERVEs of `#withdrawCredit` that the broker has not answered. */
   #openWithdrawals = 0;
+  /** From its WELCOME on. */
   #connection: Connection | undefined;
   #number = 0;
   #store: bigint | undefined;
   #renewal: Renewal | undefined;
   #refusals = 0;
+  /** The broker has ended the last session because of its credentials. */
+  #evicted = false;
+  /** That the rounds keep failing. */
+  #hasWarned = false;
   #closing = false;
   #features = FEATURES;
   /** Leases were dropped that the broker may still know. */
@@ -92,34 +97,64 @@ class Session {
     this.#mailbox = new Mailbox(settings, (batch, isOverdue) => this.#takeBatch(batch, isOverdue));
   }
 
-  async run(): Promise<void> {
-    let lost = "";
-    let retryAfter = 0;
-    let evicted = false;
-    while (!this.#closing) {
-      const attempt = this.#nodes.next();
-      if (!attempt) {
-        await sleep(Math.min(retryAfter, 60_000) + this.#nodes.startRound(lost));
-        lost = "";
-        continue;
-      }
-      const shown = this.#credentials.snapshot();
-      let [ending, welcomed] = await this.#converse(attempt);
-      while (ending.kept && !this.#closing) {
-        this.#post({ type: "down", why: { code: ending.code, text: `${attempt.url}: ${ending.text}` }, warn: false });
-        [ending, welcomed] = await this.#converse(attempt, ending.kept);
-      }
-      const why = { code: ending.code, text: `${attempt.url}: ${ending.text}`, reason: ending.reason, subject: ending.subject };
-      const denied = ending.code === ErrorCode.Permission;
-      this.#nodes.ended(attempt, ending, welcomed);
-      retryAfter = ending.retryAfterMs ?? 0;
-      if (welcomed) [lost, evicted] = [attempt.url, denied];
-      if (ending.code === ErrorCode.Displaced && welcomed) return this.#post({ type: "ended", why, retry: false });
-      this.#post({ type: "down", why, warn: welcomed || this.#nodes.rounds === 3 });
-      // A certificate that fails between two sessions may be in the middle of its renewal.
-      const refused = BAD_HELLO.includes(ending.code) || (denied && (!ending.certificate || evicted || this.#store === undefined));
-      if (refused && !welcomed && !attempt.trial) await this.#awaitCredentials(why, shown);
+  /** Starts the next attempt. An error in it is a bug, which ends the thread, and the main thread reports it. */
+  connect(): void {
+    if (!this.#closing) void this.#converse(this.#nodes.next());
+  }
+
+  /** One connection, to its end. `kept` is a socket that a GOODBYE has left open. */
+  async #converse(attempt: Attempt, kept?: Ending["kept"]): Promise<void> {
+    const shown = this.#credentials.snapshot();
+    let connection: Connection;
+    try {
+      connection = this.#open(attempt, kept);
+    } catch (error) {
+      return this.#ended(attempt, { code: ErrorCode.Network, text: messageOf(error) }, { shown, welcomed: false, isNewest: true });
     }
+
+    this.#attempts.add(connection, { trial: Boolean(attempt.trial), kept: Boolean(kept), single: this.#nodes.isSingle });
+    const ending = await connection.ended;
+    if (!this.#attempts.has(connection)) return;
+
+    const isNewest = this.#attempts.remove(connection);
+    this.#connection = undefined;
+    this.#openWithdrawals = 0;
+    this.#starts.expect();
+    this.#setVital(Vital.Connection, 0);
+    this.#renewal?.stop();
+    if (this.#closing) return this.#post({ type: "closed" });
+    if (!ending.kept) return this.#ended(attempt, ending, { shown, welcomed: connection.welcomed, isNewest });
+
+    this.#post({ type: "down", why: { code: ending.code, text: `${attempt.url}: ${ending.text}` }, warn: false });
+    void this.#converse({ url: attempt.url }, ending.kept);
+  }
+
+  /** Reports the end of a connection, and plans the next attempt unless a newer one is open. */
+  async #ended(attempt: Attempt, ending: Ending, was: { shown: string | undefined; welcomed: boolean; isNewest: boolean }): Promise<void> {
+    const { welcomed } = was;
+    const why = { code: ending.code, text: `${attempt.url}: ${ending.text}`, reason: ending.reason, subject: ending.subject };
+    const denied = ending.code === ErrorCode.Permission;
+    const isRedirected = this.#nodes.ended(attempt, ending, welcomed);
+    if (welcomed) this.#evicted = denied;
+    if (ending.code === ErrorCode.Displaced && welcomed) return this.#post({ type: "ended", why, retry: false });
+
+    const { rounds } = this.#nodes;
+    const isLasting = rounds === 3 || (rounds > 3 && !this.#hasWarned); // silent rounds fail later
+    this.#hasWarned = !welcomed && (this.#hasWarned || isLasting);
+    this.#post({ type: "down", why, warn: welcomed || isLasting });
+
+    // A certificate that fails between two sessions may be in the middle of its renewal.
+    const isFinal = BAD_HELLO.includes(ending.code) || (denied && (!ending.certificate || this.#evicted || this.#store === undefined));
+    if (isFinal && !welcomed && !attempt.trial) {
+      this.#attempts.stop(); // the others show the same credentials
+      await this.#awaitCredentials(why, was.shown);
+    } else if (!was.isNewest && !isRedirected) {
+      return;
+    }
+
+    if (!this.#nodes.isRoundOver) return this.#attempts.startIn(0);
+    const pause = this.#nodes.startRound(welcomed ? attempt.url : "", this.#attempts.anyOpen);
+    this.#attempts.startIn(1 + Math.min(ending.retryAfterMs ?? 0, 60_000) + pause);
   }
 
   /** Returns when another login is worth trying. The broker counts each failed login against this machine's address. */
@@ -136,37 +171,26 @@ class Session {
     }
   }
 
-  /** One connection, to its end. Also returns whether it was welcomed. `kept` is a socket that a GOODBYE has left open. */
-  async #converse(attempt: Attempt, kept?: Ending["kept"]): Promise<[Ending, boolean]> {
+  #open(attempt: Attempt, kept: Ending["kept"]): Connection {
     const { counters, hello } = this.settings;
-    try {
-      const address = parseAddress(attempt.url);
-      const token = this.#credentials.token();
-      const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
-      const resume = this.#store !== undefined;
-      const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
-      const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url });
-      const connection = new Connection(kept ?? address, this.#credentials, frame, kept ? KEPT_MS : this.#nodes.timeout(attempt), {
-        welcome: (welcome) => this.#welcome(attempt, welcome),
-        frame: (frame) => this.#observe(attempt, frame),
-        data: (data) => this.#passOn(data),
-        congested: () => Atomics.load(counters, Counter.Unread) > UNREAD_MAX,
-      });
-      this.#connection = connection;
-      return [await connection.ended, connection.welcomed];
-    } catch (error) {
-      return [{ code: ErrorCode.Network, text: messageOf(error) }, false];
-    } finally {
-      this.#connection = undefined;
-      this.#openWithdrawals = 0;
-      this.#starts.expect();
-      this.#setVital(Vital.Connection, 0);
-      this.#renewal?.stop();
-      if (this.#closing) this.#post({ type: "closed" });
-    }
+    const address = parseAddress(attempt.url);
+    const token = this.#credentials.token();
+    const restoreToken = this.#credentials.restorer();
+    const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
+    const resume = this.#store !== undefined;
+    const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
+    const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url });
+
+    const connection: Connection = new Connection(kept ?? address, this.#credentials, frame, {
+      welcome: (welcome) => this.#welcome(attempt, connection, welcome, restoreToken),
+      frame: (frame) => this.#observe(attempt, frame),
+      data: (data) => this.#passOn(data),
+      congested: () => Atomics.load(counters, Counter.Unread) > UNREAD_MAX,
+    });
+    return connection;
   }
 
-  #welcome(attempt: Attempt, welcome: wire.Welcome): Ending | undefined {
+  #welcome(attempt: Attempt, connection: Connection, welcome: wire.Welcome, restoreToken: () => void): Ending | undefined {
     // A broker up to 0.4.0 ignores the choice of a principal.
     const chosen = this.settings.hello.principal;
     if (chosen && welcome.principal !== chosen) {
@@ -178,6 +202,9 @@ class Session {
     if (!this.#nodes.welcomed(attempt, welcome.store, welcome.nodes)) {
       return { code: ErrorCode.Network, text: "the cluster advertises this address, but another broker answers there" };
     }
+
+    this.#attempts.stop((this.#connection = connection));
+    restoreToken(); // a later attempt may have read a newer one
 
     if (welcome.store !== this.#store) this.#held.refs.clear();
     this.#store = welcome.store;
@@ -323,6 +350,7 @@ class Session {
         this.#closing = true;
         clearInterval(this.#watch);
         this.#prefetchWatch.set([]);
+        this.#attempts.stop(this.#connection);
         if (this.#connection) this.#connection.close(message.held);
         else this.#post({ type: "closed" });
     }
@@ -337,5 +365,4 @@ class Session {
   }
 }
 
-// An error here is a bug. It ends the thread, and the main thread reports it.
-void new Session(workerData as Settings).run();
+new Session(workerData as Settings).connect();

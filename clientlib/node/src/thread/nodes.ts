@@ -31,27 +31,31 @@ export class Nodes {
     return this.#advertised.length > 0 && !this.given.some((url) => this.#advertised.includes(url));
   }
 
-  /** Undefined at the end of a round. */
-  next(): Attempt | undefined {
-    return this.#round.shift();
+  next(): Attempt {
+    if (this.isRoundOver) this.startRound("", true);
+    const attempt = this.#round.shift()!;
+    this.#tried.add(attempt.url);
+    return attempt;
   }
 
-  /** Starts another round, with `lost` as its last node. Returns the milliseconds to wait first. */
-  startRound(lost: string): number {
+  get isRoundOver(): boolean {
+    return this.#round.length === 0;
+  }
+
+  get isSingle(): boolean {
+    return new Set([...this.given, ...this.#advertised]).size === 1;
+  }
+
+  /** Starts another round, with `lost` as its last node. Returns the milliseconds to wait first, if the last attempt has failed. */
+  startRound(lost: string, anyOpen: boolean): number {
     const rank = (url: string): number => (url === this.#leader ? 0 : url === lost ? 2 : 1);
     const urls = [...new Set([...this.given, ...this.#advertised])].sort((a, b) => rank(a) - rank(b));
     const fallback = this.rounds > 0 ? this.#advertised.filter((_, at, all) => at === this.rounds % all.length) : [];
     this.#round = (this.#indirect && !this.#mustFollow ? [...this.given, ...fallback] : urls).map((url) => ({ url }));
     this.#tried.clear();
-    return Math.random() * Math.min(50 * 2 ** this.rounds++, this.#advertised.length > 0 ? 1000 : 5000);
-  }
 
-  /** The milliseconds that a node gets to answer. The waits for silent nodes add up, so they are short at first. */
-  timeout({ url, trial }: Attempt): number {
-    if (trial) return 1000;
-    if (this.given.length + this.#advertised.length === 1) return 12_000;
-    if (this.rounds <= 1 && url !== this.#leader && !this.#indirect) return 2000;
-    return this.rounds % 8 === 7 ? 12_000 : 4500;
+    // Silent nodes may cost further seconds of the broker's claim_wait.
+    return Math.random() * Math.min(50 * 2 ** this.rounds++, this.#advertised.length > 0 || anyOpen ? 1000 : 5000);
   }
 
   /** Returns false if an advertised URL has led to another store. */
@@ -69,19 +73,23 @@ export class Nodes {
     this.#advertised = parseNodes(nodes, parseAddress(url));
   }
 
-  /** Follows a redirect, or the GOODBYE of a leader that hands over. */
-  ended({ url, trial, relayed }: Attempt, { nodes, store }: Ending, welcomed: boolean): void {
-    this.#tried.add(url);
-    if (!nodes || trial) return;
+  /** Follows a redirect, or the GOODBYE of a leader that hands over. Returns true if the redirect has chosen the next attempt. */
+  ended({ url, trial, relayed }: Attempt, { nodes, store }: Ending, welcomed: boolean): boolean {
+    if (!nodes || (trial && !welcomed)) return false;
     this.#advertised = parseNodes(nodes, parseAddress(url));
     const leader = (this.#leader = this.#advertised[0] ?? "");
     this.#mustFollow = !welcomed && !store;
-    if (welcomed) return;
+    if (welcomed) return false;
     if (store && this.given.includes(url)) this.#store = store;
+    if (this.#round[0]?.relayed) return false; // it is following the redirect of another attempt
+
     if (store && !relayed && leader !== url) {
       this.#round.unshift(...(leader && !this.#indirect ? [{ url: leader, trial: true }] : []), { url, relayed: true });
-    } else if (leader && !this.#tried.has(leader)) {
-      this.#round = [{ url: leader }, ...this.#round.filter((attempt) => attempt.url !== leader)];
+      return true;
     }
+    if (!leader || this.#tried.has(leader)) return false;
+
+    this.#round = [{ url: leader }, ...this.#round.filter((attempt) => attempt.url !== leader)];
+    return true;
   }
 }

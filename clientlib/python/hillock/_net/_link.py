@@ -1,4 +1,4 @@
-"""One session over any number of connections: dialling, signs of life, the leader of a cluster, requests. Sections 3, 9, 15 and 17."""
+"""One session over any number of connections: the handshake, signs of life, the leader of a cluster, requests. Sections 3, 9, 15 and 17."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .._loops._green import log_errors_in_main_thread
 from .._units import Seconds, milliseconds
 from ..errors import Closed, Error, InvalidInput, Network, Timeout, because, before_sending, error_of, with_outcome
 from . import _beacon, _forks, _frames, _local, _tls, _wire
-from ._jitter import unseeded
+from ._dialer import Dialer
 from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
@@ -38,6 +38,8 @@ FEATURE_CRC32 = _wire.ENUMS["Feature"]["Crc32"] if _wire.WANTS_CRC32 else 0
 MOVE_CALLS, MOVE_EVERYTHING = _wire.ENUMS["MoveStage"]["Calls"], _wire.ENUMS["MoveStage"]["Everything"]
 OLD_TOKEN_MAX = 3072  # bytes that a broker up to version 0.4.0 accepts
 READ_MIN, READ_MAX = 16 << 10, 256 << 10  # bytes of one read: at first, and once a read has filled that
+CONNECT_S = 5  # for TCP and TLS
+HELLO_TICK_S, HELLO_TICKS = 0.5, 16  # the wait for the answer to a HELLO
 HELD_MAX = 32768  # leases that one frame can list
 PASSING = ("AGAIN", "QUEUE_FULL", "DISK_FULL", "RESOURCE_EXHAUSTED", "UNAVAILABLE", "INTEGRITY_MISMATCH")
 # The frames that go straight to a part, with the names of their handlers. The link itself looks at the others.
@@ -111,17 +113,27 @@ class Part:
 class Connection(asyncio.BufferedProtocol):
     """For a plain Protocol, asyncio allocates 256 KiB in each read. With glibc that can cost three system calls and a page fault."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Link, url: str, trial: bool) -> None:
         self.link, self.buffer = link, bytearray()
+        self.url, self.advertised_url = url, as_advertised(url)
+        self.trial = trial  # it follows an optional redirect
+        self.redirect = ""  # its own: "optional" from a node that relays, "required" from another
+        self.tokens = ("", "")  # the given and the current token at its HELLO
+        self.shown = link.refused.shown
+        self.is_made = False
+        self.is_welcomed: bool = False
+        self.is_kept = False  # by a follower, through a change of leader
+        self.timed_out: bool = False
         self.chunk = memoryview(bytearray(READ_MIN))
         self.ended: asyncio.Future[None] = link.loop.create_future()
         self.why: Error | None = None
-        self.refused = False  # the broker has refused the credentials
+        self.refused: bool = False  # the broker has refused the credentials
         self.silent = 0  # looks, not seconds: a loop that stood still has not listened
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         self.socket: _forks.OpenSocket | None = _forks.OpenSocket(transport)
+        self.is_made = True
 
     def get_buffer(self, sizehint: int) -> memoryview:
         self.link.end_if_inherited()  # the read then fails, and the parent gets its bytes
@@ -144,7 +156,8 @@ class Connection(asyncio.BufferedProtocol):
 
     def fail(self, why: Error) -> None:
         self.why = self.why or why
-        self.transport.abort()
+        if self.is_made:
+            self.transport.abort()
 
     def connection_lost(self, error: Exception | None) -> None:
         self.socket = None
@@ -186,8 +199,6 @@ class Link:
         self.waiting: dict[Inbox, None] = {}  # in the order in which they came
         self.learned: list[str] = []
         self.learned_store = 0  # the store that learned URLs must lead to; 0: unknown
-        self.redirect = ""  # of the latest attempt: "optional" from a node that relays, "required" from another
-        self.trial = False  # it follows an optional redirect
         self.stays = False  # until the next WELCOME it asks to be relayed
         self.refusal = ("", "")  # a node's URL and its UNAVAILABLE, which says more than a failure to reach another node does
         self.out: list[bytes] = []
@@ -197,17 +208,18 @@ class Link:
             self.refuse_clear_token(url)
         self.pause: asyncio.Future[None] | None = None  # between two rounds of dialling; resolving it starts the next one
         self.probe = Probe(self)
-        self.task = self.loop.create_task(self.run())
+        self.dialer = Dialer(self)
+        self.task = self.loop.create_task(self.dialer.run())
 
     def refuse_clear_token(self, url: str) -> None:
         if self.tls_given and self.tokens.current and address_of(url)[0] == "tcp":
             raise InvalidInput(f"the option tls is set, but {url} would send the token in clear text; use a tls:// URL")
 
-    def warn_of_unused_tls(self) -> None:
+    def warn_of_unused_tls(self, url: str) -> None:
         setting = "the option tls" if self.tls_given else next(filter(os.environ.get, _tls.VARIABLES), "")
         if setting and not self.warned_of_tcp:
             self.warned_of_tcp = True
-            log.warning("%s is set, but %s is not encrypted%s; use a tls:// URL", setting, self.url,
+            log.warning("%s is set, but %s is not encrypted%s; use a tls:// URL", setting, url,
                         " and sends the token in clear text" if self.tokens.current else "")
 
     def end_if_inherited(self) -> None:
@@ -223,7 +235,8 @@ class Link:
     def revive(self) -> None:
         """Dials again after a refused login, if the credentials have changed or the pause is over."""
         if self.refused.stands and runs_on(self.loop) and self.refused.lift():
-            self.over, self.task = None, self.loop.create_task(self.run())
+            self.over, self.dialer = None, Dialer(self)
+            self.task = self.loop.create_task(self.dialer.run())
 
     def late(self, what: str) -> Error:
         return Timeout(f"timed out waiting for {what}" + ("" if self.connection else f": {self.trouble}"))
@@ -306,20 +319,21 @@ class Link:
             handler(m)
 
     def take_own(self, connection: Connection, kind: str, m: Table) -> None:
-        if not self.connection and self.url not in self.given and kind == "Welcome" and self.learned_store not in (0, m["store"]):
+        url = connection.url
+        if not self.connection and url not in self.given and kind == "Welcome" and self.learned_store not in (0, m["store"]):
             connection.fail(Network("the cluster advertises this address, but another broker answers there"))
             return
-        if self.trial and kind == "Error":  # it may come from another broker, so it ends only this attempt
+        if connection.trial and kind == "Error":  # it may come from another broker, so it ends only this attempt
             connection.fail(Network(m["text"]))
             return
-        if m.get("nodes") and self.url not in self.finders:  # credentials go no weaker way
-            self.learned = [url for url in m["nodes"].split(",")[:32] if url.startswith(("tls://", "tcp://")[:1 + (self.url[:3] != "tls")])]
+        if m.get("nodes") and url not in self.finders:  # credentials go no weaker way
+            self.learned = [one for one in m["nodes"].split(",")[:32] if one.startswith(("tls://", "tcp://")[:1 + (url[:3] != "tls")])]
             self.leader = "".join(self.learned[:kind != "Welcome"])
             if kind == "Error":
-                self.redirect = "optional" if m["store"] else "required"
-            if not self.connection and self.url in self.given:
+                connection.redirect = "optional" if m["store"] else "required"
+            if not self.connection and url in self.given:
                 self.learned_store = m.get("store", 0)
-        if kind == "Welcome" and not self.connection and self.ignores_choice(m):
+        if kind == "Welcome" and not self.connection and self.ignores_choice(url, m):
             self.refuse_welcome(connection, m)
         elif kind == "Welcome" and not self.connection:
             self.welcomed(connection, m)
@@ -329,7 +343,9 @@ class Link:
             self.down(Network(self.trouble))
             with contextlib.suppress(Error):  # without a usable token in the file, the session's token is the newest
                 self.tokens.use(self.tokens.replacement() or self.tokens.given)
-            connection.transport.write(self.greeting())
+            connection.is_welcomed, connection.is_kept = False, True
+            connection.transport.write(self.greeting(connection))
+            self.dialer.kept()
         elif kind == "Move":
             self.move = m["stage"]
             self.send("Move", {"stage": self.move})
@@ -358,9 +374,9 @@ class Link:
             elif kind == "Error":
                 log.warning("%s", refusal(m))
 
-    def ignores_choice(self, welcome: Table) -> bool:
+    def ignores_choice(self, url: str, welcome: Table) -> bool:
         """A broker up to version 0.4.0 does not read the principal of a HELLO. The mock has no logins, so it accepts any."""
-        return self.hello["principal"] not in ("", welcome["principal"]) and not self.url.startswith("mock://")
+        return self.hello["principal"] not in ("", welcome["principal"]) and not url.startswith("mock://")
 
     def refuse_welcome(self, connection: Connection, welcome: Table) -> None:
         cause = f"the broker has chosen {welcome['principal']}; a choice needs a broker of version 0.5.0 or later"
@@ -373,7 +389,10 @@ class Link:
 
     def welcomed(self, connection: Connection, m: Table) -> None:
         moved = self.welcome.get("store", m["store"]) != m["store"]
-        self.welcome, self.connection, self.trial, self.stays, self.refusal = m, connection, False, False, ("", "")
+        self.welcome, self.connection, self.url, self.stays, self.refusal = m, connection, connection.url, False, ("", "")
+        self.tokens.given, self.tokens.current = connection.tokens  # a later attempt may have read a newer one
+        connection.is_welcomed, connection.trial = True, False
+        self.dialer.welcomed(connection)
         self.refused.count = self.move = 0
         self.payload_flags = _wire.FLAG_CRC32 if m["features"] & FEATURE_CRC32 else 0
         self.took_nothing = False
@@ -386,9 +405,13 @@ class Link:
         self.wake_waiting()
         self.touch()
 
+    def new_connection(self, url: str, trial: bool) -> Connection:
+        self.url = url
+        return Connection(self, url, trial)
+
     async def dial(self, connection: Connection) -> None:
-        scheme, host, port = address_of(self.url)
-        if finder := self.finders.get(self.url):
+        scheme, host, port = address_of(connection.url)
+        if finder := self.finders.get(connection.url):
             scheme, host, port = await finder.address(bool(self.tokens.current or self.tls), bool(self.welcome))
         if scheme == "mock":
             await self.loop.create_connection(lambda: connection, sock=await self.dial_mock(host))
@@ -400,109 +423,93 @@ class Link:
             context = tls.context() if isinstance(tls, _tls.FromEnvironment) else tls
             await self.loop.create_connection(lambda: connection, host, port, ssl=context, server_hostname=name)
         else:
-            self.refuse_clear_token(self.url)  # the token or the URL may be newer than the client
-            self.warn_of_unused_tls()
+            self.refuse_clear_token(connection.url)  # the token or the URL may be newer than the client
+            self.warn_of_unused_tls(connection.url)
             await self.loop.create_connection(lambda: connection, host, port)
 
-    def greeting(self) -> bytes:
-        url = "" if self.stays else as_advertised(self.url)
+    def greeting(self, connection: Connection) -> bytes:
+        url = "" if self.stays else connection.advertised_url
+        connection.tokens = self.tokens.given, self.tokens.current
         return _wire.frame("Hello", {**self.hello, "token": self.tokens.current, "resume": bool(self.welcome), "url": url,
                                      "host": socket.gethostname().encode("ascii", "replace").decode(), "pid": os.getpid()})
 
-    async def converse(self, connection: Connection, patience: float, welcome_s: float) -> Error:
-        """One connection, to its end. It gets `patience` seconds to connect, and `welcome_s` more for the broker's first answer."""
+    async def converse(self, connection: Connection) -> Error:
+        """One connection, to its end."""
         try:
             self.refused.attempt(self.tokens.refresh())
-            hello = self.greeting()
-            await asyncio.wait_for(self.dial(connection), patience)
+            connection.shown, hello = self.refused.shown, self.greeting(connection)
+            await asyncio.wait_for(self.dial(connection), CONNECT_S)
         except (OSError, ValueError, NotImplementedError, Error, asyncio.TimeoutError) as error:
-            if isinstance(error, Error) and self.given == [self.url] and self.finders:
+            connection.timed_out = isinstance(error, asyncio.TimeoutError)
+            if isinstance(error, Error) and self.given == [connection.url] and self.finders:
                 self.over = self.over or (None if self.welcome or isinstance(error, Network) else error)
                 return error
             return error_of("Permission" if isinstance(error, ssl.SSLCertVerificationError) else "Network", str(error) or "no answer")
         try:
             self.end_if_inherited()
+            if connection.why:
+                return connection.why
             if not self.over:
                 connection.transport.write(hello)
             while not connection.ended.done() and not self.over:
-                pause = self.welcome["heartbeat_ms"] / 2000 if self.connection else welcome_s / 7
-                welcome_s = max(welcome_s, 5) if self.connection else welcome_s  # for a second HELLO on this connection
+                pause = self.welcome["heartbeat_ms"] / 2000 if connection.is_welcomed else HELLO_TICK_S
                 await asyncio.wait([connection.ended], timeout=pause)
-                connection.silent += 1
-                self.send("Ping", {"echo": int(self.loop.time() * 1000)})
-                if connection.silent > 6:
-                    connection.fail(Network("the broker was silent for three heartbeat intervals"))
+                self.tick(connection)
             return connection.why or Network()
         finally:
             connection.transport.abort()
+
+    def tick(self, connection: Connection) -> None:
+        connection.silent += 1
+        if connection.is_welcomed:
+            self.send("Ping", {"echo": int(self.loop.time() * 1000)})
+            if connection.silent > 6:
+                connection.fail(Network("the broker was silent for three heartbeat intervals"))
+        elif connection.silent >= HELLO_TICKS:
+            connection.timed_out = True
+            connection.fail(Network("no answer"))
+        elif not connection.is_kept and not connection.transport.is_closing():
+            # On a slow link the broker has the session long before its WELCOME arrives, and must not give it to the next attempt.
+            self.end_if_inherited()
+            if not self.over:
+                connection.transport.write(_wire.frame("Ping", {}))
 
     def indirect(self) -> bool:
         """True if the cluster names none of the given URLs. They may be a load balancer, and the cluster's own of no use from here."""
         return bool(self.learned) and not any(as_advertised(url) in self.learned or url in self.learned for url in self.given)
 
-    def next_round(self, rounds: int, was_up: bool) -> list[str]:
-        if self.indirect() and self.redirect != "required":
-            fallback = [self.learned[(rounds - 1) % len(self.learned)]] if rounds else []
-            return sorted(self.given, key=lambda url: was_up and url == self.url) + fallback
-        return sorted(dict.fromkeys(self.given + self.learned), key=lambda url: (url != self.leader, was_up and url == self.url))
-
-    def describe(self, why: Error) -> str:
-        trouble = f"{self.url}: {why.text}"
-        if isinstance(why, Network) and self.refusal[0] not in ("", self.url):
+    def describe(self, url: str, why: Error) -> str:
+        trouble = f"{url}: {why.text}"
+        if isinstance(why, Network) and self.refusal[0] not in ("", url):
             return f"{self.refusal[1]}; {trouble}"
-        self.refusal = (self.url, trouble) if why.name == "UNAVAILABLE" and not self.connection else ("", "")
+        self.refusal = (url, trouble) if why.name == "UNAVAILABLE" and not self.connection else ("", "")
         return trouble
 
-    def limits(self, rounds: int) -> tuple[float, float]:
-        """For `converse`. The waits for silent nodes add up, so they are short in the first round, and while another member answers."""
-        if self.trial:
-            return 0.3, 0.7
-        several = len(self.given + self.learned) > 1
-        if rounds == 0 and several and self.url != self.leader and not self.indirect():
-            return 1, 1
-        other_answers = bool(self.learned) and self.refusal[0] not in ("", self.url) and self.url != self.leader and rounds % 16 != 0
-        hasty = (rounds < 3 and several) or other_answers or (self.url not in self.given and self.indirect())
-        return (1, 3.5) if hasty else (5, 8)
+    def local_alternative(self, failed: Connection) -> str:
+        """The URL of `hillock up`, if a client without a URL should turn to it now."""
+        self.end_if_inherited()
+        if not self.searches or self.welcome or self.over:
+            return ""
 
-    async def run(self) -> None:
-        rounds, left = 0, list(self.given)
-        while not self.over:
-            self.url, self.redirect = left.pop(0), ""
-            why = await self.converse(connection := Connection(self), *self.limits(rounds))
-            self.end_if_inherited()
-            if self.searches and not self.welcome and not self.over:
-                if other := _local.instead_of(self.url, connection.refused, bool(self.tokens.current)):
-                    self.given, left = [other], [other]
-                    continue
-                self.given = [_local.DEFAULT_URL]
-            trouble, was_up, self.trial = self.describe(why), self.connection is not None, False
-            if not self.over and (was_up or (rounds == 3 and trouble != self.trouble)):
-                log.warning("%s; reconnecting", trouble)
-            self.trouble = trouble
-            self.evicted = why.name == "PERMISSION" if was_up else self.evicted
-            if connection.refused:
-                if not await self.refused.replaced(any(part.stands() for part in self.parts)) and not self.over:
-                    self.over = self.refused.begin(why)
-            elif why.name in ("DISPLACED", "VERSION") or (why.name == "PERMISSION" and not self.welcome):
-                self.over = self.over or why
-            self.down(self.over or Network(trouble))
-            if self.over:
-                return
-            if was_up:
-                rounds, left = 0, []
-            elif self.redirect == "optional" and self.leader not in ("", as_advertised(self.url)) and not self.stays:
-                self.stays, self.trial = True, not self.indirect()
-                left[:0] = [self.leader, self.url] if self.trial else []
-            elif self.redirect and self.leader in left:
-                left.sort(key=lambda url: url != self.leader)
-            if not left:
-                left = self.next_round(rounds, was_up)
-                longest = min(0.05 * 2 ** min(rounds, 10), 1 if self.learned else 5)
-                await asyncio.sleep(min(why.retry_after, 60))
-                self.pause = self.loop.create_future()
-                await asyncio.wait([self.pause], timeout=unseeded.uniform(0, longest))
-                self.pause = None
-                rounds += 1
+        other = _local.instead_of(failed.url, failed.refused, bool(self.tokens.current))
+        self.given = [other or _local.DEFAULT_URL]
+        return other
+
+    async def ended(self, connection: Connection, why: Error, is_lasting: bool) -> None:
+        """`is_lasting`: several rounds have failed, which is worth a warning."""
+        trouble, was_up = self.describe(connection.url, why), self.connection is not None
+        if not self.over and (was_up or (is_lasting and trouble != self.trouble)):
+            log.warning("%s; reconnecting", trouble)
+        self.trouble = trouble
+        self.evicted = why.name == "PERMISSION" if was_up else self.evicted
+
+        if connection.refused:
+            self.refused.shown = connection.shown
+            if not await self.refused.replaced(any(part.stands() for part in self.parts)) and not self.over:
+                self.over = self.refused.begin(why)
+        elif why.name in ("DISPLACED", "VERSION") or (why.name == "PERMISSION" and not self.welcome):
+            self.over = self.over or why
+        self.down(self.over or Network(trouble))
 
     def down(self, error: Error) -> None:
         self.connection, self.forgetful = None, self.forgetful or bool(self.over)

@@ -1,0 +1,228 @@
+/* clientlib/client/dial.c: see dial.h. In the flow: a lost connection -> DIAL -> net.c, which runs each attempt. */
+#include <netdb.h>
+
+#include "client.h"
+#include "wire/base/backoff.h"
+
+enum { QUICK_ATTEMPTS = 5, STAGGER_MAX_MS = 5000, TRIAL_MS = 250, KEPT_MS = 2000, SHORT_PAUSE_MS = 1000 };
+
+/* ---- the open attempts ---- */
+
+void dial_swap(struct hlk *c, struct link *other)
+{
+	const struct link current = c->link;
+	c->link = *other;
+	*other = current;
+}
+
+/* `node`: UINT32_MAX stands for any. */
+bool dial_tries(const struct hlk *c, uint32_t node)
+{
+	for (int i = c->dial.others ? DIAL_OTHERS : 0; i >= 0; i--) {
+		const struct link *l = i > 0 ? &c->dial.others[i - 1] : &c->link;
+		if (l->state != LINK_WAITING && (node == UINT32_MAX || l->node == node))
+			return true;
+	}
+	return false;
+}
+
+bool dial_is_open(const struct hlk *c)
+{
+	return dial_tries(c, UINT32_MAX);
+}
+
+void dial_close_others(struct hlk *c)
+{
+	struct link *others = c->dial.others;
+	for (int i = 0; others && i < DIAL_OTHERS; i++) {
+		dial_swap(c, &others[i]);
+		net_link_free(c);
+		dial_swap(c, &others[i]);
+	}
+
+	c->dial.others = NULL;
+	free(others);
+}
+
+/* Leaves a free place in c->link. If none is left, the second oldest attempt gives way, since a slow link needs the oldest. */
+static void make_room(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	if (c->link.state == LINK_WAITING)
+		return;
+
+	if (!d->others) {
+		struct link *others = calloc(DIAL_OTHERS, sizeof *others);
+		ENSURE(others != NULL);
+		for (int i = 0; i < DIAL_OTHERS; i++)
+			others[i].fd = -1;
+		d->others = others;
+	}
+
+	struct link *oldest = &c->link, *second = NULL;
+	for (struct link *l = d->others; l < d->others + DIAL_OTHERS; l++) {
+		if (l->state == LINK_WAITING) {
+			dial_swap(c, l);
+			return;
+		}
+
+		if (l->number < oldest->number) {
+			second = oldest;
+			oldest = l;
+		} else if (!second || l->number < second->number) {
+			second = l;
+		}
+	}
+
+	dial_swap(c, second);
+	net_link_free(c);
+}
+
+/* ---- the round ---- */
+
+static void forget_addresses(struct dial *d)
+{
+	if (d->addresses)
+		freeaddrinfo(d->addresses);
+	d->addresses = d->address = NULL;
+}
+
+/* Chooses the address of the next attempt. Returns true if that starts a new round. */
+static bool move_on(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	d->newest = 0;
+	if (d->address && d->address->ai_next) {
+		d->address = d->address->ai_next;
+		return false;
+	}
+
+	forget_addresses(d);
+	d->node = d->sent_by ? d->sent_by - 1 : d->node;
+	d->node = d->trial ? d->node : nodes_next(c);
+	d->sent_by = 0;
+	d->trial = false;
+	if (d->node < c->node_count)
+		return false;
+
+	d->node = 0;
+	d->round++;
+	return true;
+}
+
+void dial_go_to(struct hlk *c, uint32_t node, uint32_t sent_by)
+{
+	struct dial *d = &c->dial;
+	forget_addresses(d);
+	d->node = node;
+	d->sent_by = sent_by;
+	d->newest = 0;
+	d->trial = false;
+}
+
+/* If a call times out now, its error names the silent node, unless a failure says more. */
+static void note_silence(struct hlk *c)
+{
+	struct session *s = &c->session;
+	if (s->last_code != 0 || c->node_count == 1)
+		return;
+
+	s->last_code = HLK_NETWORK;
+	(void)cause_hold(&s->last_cause, no_cause());
+	(void)snprintf(s->last_text, sizeof s->last_text, "cannot connect to %.300s: no answer", c->nodes[c->dial.node].url);
+}
+
+void dial_begin(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	if (d->newest != 0) {
+		note_silence(c);
+		d->silent++;
+		(void)move_on(c);
+	}
+
+	if (!dial_is_open(c)) /* any of the open attempts may be the one that is refused, so the oldest counts */
+		refusal_attempt(c);
+	make_room(c);
+	c->link.number = d->newest = ++d->begun;
+	c->link.node = d->node;
+	c->link.trial = d->trial;
+	d->due_ms = INT64_MAX;
+}
+
+/* A single node that stays silent may be starting, or busy with the handshakes of a whole fleet. */
+void dial_stagger(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	const bool backs_off = c->node_count == 1 && d->silent >= QUICK_ATTEMPTS;
+	const uint64_t half = backoff_double(DIAL_STAGGER_MS, backs_off ? d->silent - QUICK_ATTEMPTS + 1 : 0, STAGGER_MAX_MS) / 2;
+	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
+}
+
+/* Its follower has just spoken, and holds the HELLO until there is a leader. */
+void dial_again(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	dial_go_to(c, c->link.node, 0);
+	c->link.number = d->newest = ++d->begun;
+	d->stays = true;
+	dial_stagger(c);
+	d->due_ms += KEPT_MS;
+}
+
+static int64_t pause_ms(struct hlk *c)
+{
+	uint64_t bound = backoff_double(c->backoff_min_ms, c->dial.round - 1, c->backoff_max_ms);
+	if (c->clustered || dial_is_open(c)) /* silent nodes may cost further seconds of claim_wait */
+		bound = MIN_OF(bound, MAX_OF(c->backoff_min_ms, (uint64_t)SHORT_PAUSE_MS));
+	return (int64_t)(1 + client_random(c) % bound);
+}
+
+void dial_failed(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	const struct link *l = &c->link;
+	if (c->now_ms < l->due_ms) /* it has not timed out */
+		d->silent = 0;
+	else
+		loop_dial_end(c); /* the clients beside it get their turn */
+
+	if (d->sent_to && !d->sent_by) { /* one hop: nodes that name each other make no loop */
+		const bool trial = d->trial;
+		dial_go_to(c, d->sent_to - 1, l->node + 1);
+		d->trial = trial;
+		d->due_ms = c->now_ms;
+	} else if (l->number == d->newest) {
+		d->due_ms = c->now_ms + (move_on(c) ? pause_ms(c) : 0);
+	}
+}
+
+void dial_lost(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	uint32_t node = c->link.node;
+	if (c->indirect)
+		node = node < c->nodes_given ? (node + 1) % c->nodes_given : 0;
+	else if (c->clustered) /* another node knows whether this one still leads */
+		node = d->sent_to ? d->sent_to - 1 : (node + 1) % c->node_count;
+
+	dial_go_to(c, node, 0);
+	d->due_ms = c->now_ms + (int64_t)(client_random(c) % c->backoff_min_ms);
+}
+
+void dial_welcomed(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	dial_close_others(c);
+	dial_go_to(c, c->link.node, 0);
+	d->failures = d->round = d->silent = d->refused_by = d->sent_to = 0;
+	d->stays = false;
+	chain_leave(&c->to_dial);
+}
+
+void dial_free(struct hlk *c)
+{
+	dial_close_others(c);
+	forget_addresses(&c->dial);
+	free(c->dial.refusal);
+}

@@ -1,0 +1,188 @@
+// The attempts to connect that are open at the same time, and when the next one starts (section 3.7 of the protocol).
+
+package hillock
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"math/rand"
+	"net"
+	"slices"
+	"time"
+
+	"hillock.invalid/hillock/internal/wire"
+)
+
+const (
+	openAttemptsMax = 5
+	quickAttempts   = 5 // that a single node may leave unanswered before the waits grow
+
+	stagger      = time.Second // a wait lasts between half of this and all of it
+	staggerMax   = 5 * time.Second
+	trialStagger = 250 * time.Millisecond // for a leader whose follower could relay instead
+	keptStagger  = 2 * time.Second        // for which a follower holds the HELLO on a connection that it has kept
+
+	connectTimeout = 5 * time.Second // for TCP and TLS
+	answerTimeout  = 8 * time.Second
+	helloPing      = 500 * time.Millisecond
+)
+
+// attempt is one connection up to the broker's first frame.
+type attempt struct {
+	to          endpoint
+	trial       bool // it follows a redirect that the client could do without
+	tokens      tokens
+	certificate string
+	tls         *tls.Config
+	hello       []byte
+	cancel      context.CancelFunc
+
+	// Its goroutine owns these until it has sent the attempt to the dialer.
+	socket   net.Conn // set beforehand if a follower has kept it
+	conn     *connection
+	answer   wire.Frame
+	err      error
+	timedOut bool
+}
+
+// attempts belongs to the dialer's goroutine.
+type attempts struct {
+	open    []*attempt // oldest first
+	newest  *attempt   // nil once it has failed
+	silent  int        // attempts in a row that had no answer when the next one began
+	due     time.Time  // of the next attempt
+	answers chan *attempt
+}
+
+// start backs off if the client knows a single node, because that may be starting, or busy with the handshakes of a whole fleet.
+func (s *attempts) start(c *Client, at *attempt, isSingle bool) {
+	if s.newest != nil {
+		s.silent++
+	}
+	if len(s.open) == openAttemptsMax {
+		s.open[1].cancel() // a slow link needs the oldest
+		s.open = slices.Delete(s.open, 1, 2)
+	}
+	s.open, s.newest = append(s.open, at), at
+
+	wait := stagger
+	if isSingle && s.silent >= quickAttempts {
+		wait = min(stagger<<min(s.silent-quickAttempts+1, 10), staggerMax)
+	}
+	wait -= time.Duration(rand.Int63n(int64(wait / 2)))
+	if at.trial {
+		wait = trialStagger
+	} else if at.socket != nil {
+		wait += keptStagger
+	}
+	s.due = time.Now().Add(wait)
+
+	var ctx context.Context
+	ctx, at.cancel = context.WithCancel(c.closing)
+	answers := s.answers
+	c.spawn(func() {
+		at.run(ctx, c.closing)
+		select {
+		case answers <- at:
+		case <-ctx.Done():
+			at.closeSocket()
+		}
+	})
+}
+
+// remove takes out an attempt whose connection has ended. It returns true if no later one was started.
+func (s *attempts) remove(at *attempt) bool {
+	at.cancel()
+	s.open = slices.DeleteFunc(s.open, func(other *attempt) bool { return other == at })
+	if !at.timedOut {
+		s.silent = 0
+	}
+	if at != s.newest {
+		return false
+	}
+	s.newest = nil
+	return true
+}
+
+// closeAll spares the winner, which may be nil. It sends no GOODBYE, because that would end the session.
+func (s *attempts) closeAll(winner *attempt) {
+	for _, at := range s.open {
+		if at != winner {
+			at.cancel()
+		}
+	}
+	s.open, s.newest, s.silent = nil, winner, 0
+}
+
+func (at *attempt) closeSocket() {
+	if at.conn != nil {
+		at.conn.end(nil)
+	}
+	if at.socket != nil {
+		at.socket.Close()
+	}
+}
+
+// run gives up when ctx ends. A connection that is welcomed lasts until session ends.
+func (at *attempt) run(ctx, session context.Context) {
+	isKept := at.socket != nil
+	if at.err == nil && !isKept {
+		at.socket, at.err = at.dial(ctx)
+	}
+	if at.err != nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	at.conn = newConnection(session, at.socket)
+	stop := context.AfterFunc(ctx, func() { at.socket.Close() })
+
+	answered, written := make(chan struct{}), make(chan error, 1)
+	go func() { written <- at.greet(answered, !isKept) }()
+	frame, err := at.conn.frames.Next()
+	close(answered)
+	writeErr := <-written
+
+	if at.timedOut = !stop(); at.timedOut {
+		at.err = newError(ErrNetwork, "no answer within %s", answerTimeout)
+	} else if at.answer = frame; err != nil {
+		at.err = errors.Join(err, writeErr)
+	}
+}
+
+func (at *attempt) dial(ctx context.Context) (socket net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if at.tls != nil {
+		socket, err = (&tls.Dialer{Config: at.tls}).DialContext(ctx, "tcp", at.to.address)
+	} else {
+		socket, err = new(net.Dialer).DialContext(ctx, at.to.scheme, at.to.address)
+	}
+
+	var failure net.Error
+	at.timedOut = errors.As(err, &failure) && failure.Timeout()
+	return socket, err
+}
+
+// greet sends the HELLO, and PINGs until the answer. On a slow link the broker has the session long before its WELCOME arrives, and must
+// not give it to the next attempt. A follower that has kept the socket expects no PINGs.
+func (at *attempt) greet(answered <-chan struct{}, pings bool) error {
+	if _, err := at.socket.Write(at.hello); err != nil || !pings {
+		return err
+	}
+
+	ticker := time.NewTicker(helloPing)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-answered:
+			return nil
+		case <-ticker.C:
+		}
+		if _, err := at.socket.Write(wire.AppendFrame(nil, wire.FrameKindPing, 0, &wire.Ping{})); err != nil {
+			return nil // the reader has the reason
+		}
+	}
+}

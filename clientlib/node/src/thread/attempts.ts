@@ -1,0 +1,77 @@
+// The attempts to connect that are open at the same time, and when the next one starts (section 3.7 of the protocol).
+
+import { ErrorCode } from "../wire/index.js";
+import type { Connection } from "./connection.js";
+
+const OPEN_MAX = 5;
+/** The attempts that a single node may leave unanswered before the waits grow. */
+const QUICK_ATTEMPTS = 5;
+/** A wait lasts between half of this and all of it. */
+const STAGGER_MS = 1000;
+const STAGGER_MAX_MS = 5000;
+/** For a leader whose follower could relay instead. */
+const TRIAL_MS = 250;
+/** For which a follower holds the HELLO on a connection that it has kept. */
+const KEPT_MS = 2000;
+
+export class Attempts {
+  /** Oldest first. */
+  #open: Connection[] = [];
+  /** Undefined once it has failed. */
+  #newest: Connection | undefined;
+  /** Attempts in a row that had no answer when the next one began. */
+  #silent = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(private readonly startNext: () => void) {}
+
+  get anyOpen(): boolean {
+    return this.#open.length > 0;
+  }
+
+  /** `single`: the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet. */
+  add(connection: Connection, how: { trial: boolean; kept: boolean; single: boolean }): void {
+    if (this.#newest) this.#silent++;
+    if (this.#open.length === OPEN_MAX) this.#close(this.#open[1]!); // a slow link needs the oldest
+    this.#open.push((this.#newest = connection));
+
+    const doublings = how.single ? Math.max(this.#silent - QUICK_ATTEMPTS + 1, 0) : 0;
+    const stagger = Math.min(STAGGER_MS * 2 ** doublings, STAGGER_MAX_MS) * (0.5 + Math.random() / 2);
+    this.startIn(how.trial ? TRIAL_MS : stagger + (how.kept ? KEPT_MS : 0));
+  }
+
+  has(connection: Connection): boolean {
+    return this.#open.includes(connection);
+  }
+
+  /** Takes out a connection that has ended. Returns true if no later attempt is open, so that the caller has to start the next. */
+  remove(connection: Connection): boolean {
+    this.#open = this.#open.filter((other) => other !== connection);
+    if (!connection.timedOut) this.#silent = 0;
+    if (connection !== this.#newest) return false;
+
+    this.#newest = undefined;
+    clearTimeout(this.#timer);
+    return true;
+  }
+
+  startIn(ms: number): void {
+    clearTimeout(this.#timer);
+    if (ms > 0) this.#timer = setTimeout(this.startNext, ms);
+    else this.startNext();
+  }
+
+  /** Starts no further attempt, and closes all but `winner`. */
+  stop(winner?: Connection): void {
+    clearTimeout(this.#timer);
+    for (const connection of this.#open) if (connection !== winner) this.#close(connection);
+    this.#newest = winner;
+    this.#silent = 0;
+  }
+
+  /** Sends no GOODBYE, because that would end the session. */
+  #close(connection: Connection): void {
+    this.#open = this.#open.filter((other) => other !== connection);
+    connection.fail({ code: ErrorCode.Network, text: "the attempt is no longer needed" });
+  }
+}

@@ -1,0 +1,162 @@
+#!/usr/bin/env python3
+"""The workers of all four libraries connect by the same rule: section 3.7 of the protocol.
+
+Usage: dialing.py BUILD_DIR [TEST...]"""
+
+import contextlib
+import functools
+import os
+import pathlib
+import select
+import socket
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+
+sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
+import peers  # noqa: E402
+import scenarios_tls  # noqa: E402
+from broker import BUILD, WAIT_S, Broker, at_the_same_time, equal, main, wait_until  # noqa: E402
+from proxy import Proxy  # noqa: E402
+from wire import CODES, Closed, Connection  # noqa: E402
+
+LIBRARIES = "c", "python", "go", "typescript"
+OPEN_MAX = 5
+Start = Callable[..., peers.Peer]
+
+
+class Attempt(Connection):
+    """The broker's end of a connection, after its HELLO."""
+
+    def __init__(self, accepted: socket.socket) -> None:
+        self.socket, self.buffer, self.waiting = accepted, bytearray(), []
+        self.hello = self.expect("HELLO")
+
+    def is_open(self) -> bool:
+        poller = select.poll()
+        poller.register(self.socket, select.POLLRDHUP)
+        return not poller.poll(0)
+
+    def welcome(self) -> None:
+        """Returns when the worker has registered here."""
+        self.send("WELCOME", version=1, features=15, heartbeat_ms=60000, payload_max=1 << 20, window_max=100, store=1)
+        while self.read(time.monotonic() + WAIT_S).kind != "SERVE":
+            pass
+
+    def kinds_until_closed(self) -> set[str]:
+        kinds = set()
+        with contextlib.suppress(Closed):
+            while True:
+                kinds.add(self.read(time.monotonic() + WAIT_S).kind)
+        return kinds
+
+
+class Node:
+    """Accepts connections, and answers only if the test does, like a balancer in front of a frozen node."""
+
+    def __init__(self) -> None:
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.listener.settimeout(WAIT_S)
+        self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
+
+    def accept(self) -> Attempt:
+        return Attempt(self.listener.accept()[0])
+
+    def attempts_during(self, seconds: float) -> Iterator[Attempt]:
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0 and select.select([self.listener], [], [], left)[0]:
+            yield self.accept()
+
+
+def a_silent_attempt_stays_open_until_another_is_welcomed(start: Start, _: pathlib.Path) -> None:
+    node = Node()
+    start(node.url)
+    first, second = node.accept(), node.accept()
+    equal((first.is_open(), second.hello["session"]), (True, first.hello["session"]), "the first attempt, and the session of the second")
+
+    second.welcome()
+    equal(first.kinds_until_closed() - {"PING"}, set(), "what the first attempt has sent besides PINGs")
+
+
+def a_refusal_ends_only_its_own_attempt(start: Start, _: pathlib.Path) -> None:
+    node = Node()
+    start(node.url)
+    first, second = node.accept(), node.accept()
+    second.send("ERROR", code=CODES["DUPLICATE_SESSION"], fatal=True)
+    second.kinds_until_closed()
+    first.welcome()
+
+
+def a_list_is_tried_without_closing_its_silent_nodes(start: Start, _: pathlib.Path) -> None:
+    nodes = [Node() for _ in range(3)]
+    start(",".join(node.url for node in nodes))
+    first, _, _ = [node.accept() for node in nodes]
+    first.welcome()
+
+
+def a_redirect_to_a_frozen_leader_leads_back_to_the_follower(start: Start, _: pathlib.Path) -> None:
+    for store in 0, 1:  # with a store, the follower could relay
+        follower, leader = Node(), Node()
+        start(follower.url)
+        follower.accept().send("ERROR", code=CODES["UNAVAILABLE"], fatal=True, nodes=f"{leader.url},{follower.url}", store=store)
+        at_leader, again = leader.accept(), follower.accept()
+        equal(at_leader.is_open(), True, "the attempt at the leader is still open")
+
+        again.welcome()
+        equal(at_leader.kinds_until_closed() - {"PING"}, set(), "what that attempt has sent besides PINGs")
+
+
+def a_silent_node_is_not_flooded(start: Start, _: pathlib.Path) -> None:
+    node = Node()
+    start(node.url)
+    attempts = [node.accept()]
+    for attempt in node.attempts_during(15):
+        attempts.append(attempt)
+        still_open = sum(one.is_open() for one in attempts)
+        equal(still_open <= OPEN_MAX + 1, True, f"{still_open} open attempts, one of which may be closing")
+
+    # The shortest waits are five of 0.5 s, then 1, 2, and 2.5 s each. Without a backoff there would be at least 15.
+    equal(len(attempts) <= 12, True, f"{len(attempts)} attempts in 15 s")
+
+
+def connect_slowly(start: Start, broker: Broker, scheme: str) -> None:
+    """A round trip takes over two heartbeats, so later attempts could take the session from the first."""
+    line = Proxy(broker.port, delay=1.1)
+    worker = start(line.url.replace("tcp", scheme))
+    with Connection(getattr(broker, "plain", broker.port)) as producer:
+        producer.submit(1, 1, [b"slow 0"], type=worker.service)
+        producer.confirms(1)
+    wait_until(lambda: worker.check_alive() or worker.notes("ended"), "the task has run")
+
+
+def a_slow_link_connects(start: Start, scratch: pathlib.Path) -> None:
+    connect_slowly(start, Broker(scratch / "data", heartbeat="1s"), "tcp")
+
+
+def a_slow_link_connects_with_tls(start: Start, scratch: pathlib.Path) -> None:
+    connect_slowly(start, scenarios_tls.Broker(scratch, heartbeat="1s"), "tls")
+
+
+def in_each_library(test: Callable[[Start, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
+    def run(library: str, scratch: pathlib.Path) -> None:
+        scratch.mkdir()
+        try:
+            test(lambda urls: peers.Peer(commands[library], "t.Dial", urls, scratch), scratch)
+        except Exception as error:
+            raise AssertionError(f"{library}: {error!r}") from error
+
+    @functools.wraps(test)
+    def run_all(scratch: pathlib.Path) -> None:
+        at_the_same_time(*(functools.partial(run, library, scratch / library) for library in LIBRARIES))
+    return run_all
+
+
+if __name__ == "__main__":
+    os.environ["HILLOCK_TLS_CA"], os.environ["HILLOCK_TLS_SERVER_NAME"] = str(scenarios_tls.CA), "localhost"
+    with tempfile.TemporaryDirectory(prefix="hillock_dialing_") as folder:
+        built = peers.build(pathlib.Path(folder), BUILD.resolve())
+        main([in_each_library(test, built) for test in (
+            a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
+            a_list_is_tried_without_closing_its_silent_nodes, a_redirect_to_a_frozen_leader_leads_back_to_the_follower,
+            a_silent_node_is_not_flooded, a_slow_link_connects, a_slow_link_connects_with_tls)])
