@@ -67,9 +67,14 @@ endif()
 if(HILLOCK_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
 endif()
+if(HILLOCK_MINIMAL)
+  include(CheckCCompilerFlag)
+  check_c_compiler_flag(-Oz HAVE_OZ) # GCC has it since version 12
+  set(optimize_for_size $<IF:$<BOOL:${HAVE_OZ}>,-Oz,-Os>)
+endif()
 if(HILLOCK_MINIMAL AND NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
   # Unwind tables would be a seventh of a worker. Debuggers and profilers still have the frame pointers.
-  add_compile_options(-Os -fno-asynchronous-unwind-tables -fno-unwind-tables)
+  add_compile_options(${optimize_for_size} -fno-asynchronous-unwind-tables -fno-unwind-tables)
 endif()
 add_link_options(-Wl,-z,relro,-z,now)
 # musl gives a thread 128 KiB of stack unless the program or a library asks for more here; glibc ignores it.

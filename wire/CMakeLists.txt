@@ -26,7 +26,7 @@ target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
 # Optimised in every build: unoptimised, the unused parts of the library would ask for the run time after all.
 set(codec_options -std=c++11 -O2 -fno-exceptions -fno-rtti -fno-threadsafe-statics -fvisibility=hidden)
 if(HILLOCK_MINIMAL)
-  list(APPEND codec_options -Os)
+  list(APPEND codec_options ${optimize_for_size})
 endif()
 if(CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
   list(APPEND codec_options -g1) # describing the variables of the templates takes a third of the compile time
