@@ -37,7 +37,8 @@ static inline bool hello_equal(const struct msg_hello *a, const struct msg_hello
 		span_eq(a->url, b->url) &&
 		span_eq(a->process.host, b->process.host) &&
 		a->process.pid == b->process.pid &&
-		span_eq(a->principal, b->principal);
+		span_eq(a->principal, b->principal) &&
+		a->series == b->series;
 }
 
 static inline bool welcome_equal(const struct msg_welcome *a, const struct msg_welcome *b)

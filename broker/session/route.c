@@ -5,6 +5,7 @@
  * 1. Before WELCOME only HELLO is heard, after it HELLO is refused.
  * 2. A handler that needs room in the log says ERR_AGAIN before it has changed anything; the frame is kept and comes again.
  * 3. Refusals name the field; items that are refused alone are answered alone, the rest of the frame goes on. */
+#include "door/series.h"
 #include "door/spare.h"
 #include "feature.h"
 #include "permit.h"
@@ -193,6 +194,8 @@ enum err route_frame(struct conn *c, const struct frame *frame, struct kept_caus
 			       frame_kind_name(frame->kind));
 		return ERR_UNKNOWN_KIND;
 	}
+	if (c->session && c->session->series != 0 && frame->kind != FRAME_PING) /* every attempt sends PINGs */
+		series_end(c->session);
 	if (!hold_admits(c, frame))
 		return ERR_AGAIN;
 

@@ -10,6 +10,7 @@
 #include "defaults.h"
 #include "feature.h"
 #include "door/login.h"
+#include "door/series.h"
 #include "door/spare.h"
 #include "permit.h"
 #include "quota.h"
@@ -21,6 +22,7 @@
 #include "broker/tasks/flow/flow.h"
 #include "wire/msg/detached.h"
 #include "wire/msg/frame_crc32.h"
+#include "wire/msg/series.h"
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
 
@@ -274,7 +276,7 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
-		.features = (c->session->features & echoed) | (forwarded ? FEATURE_PEER : 0),
+		.features = (c->session->features & echoed) | (forwarded ? FEATURE_PEER : 0) | (c->session->series ? FEATURE_SERIES : 0),
 		.principal = span_str(c->session->who.name),
 		.lifetime_ms = login_left_ms(c->session),
 		.person = span_str(report->person),
@@ -444,7 +446,7 @@ static struct session *spare_for(struct shard *s, const struct tenant *tenant, b
 	return spare || !leases_only ? spare : spare_find(s, tenant, SPARE_LEASES);
 }
 
-enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])
+static enum err greet(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])
 {
 	struct shard *s = c->s;
 	bool speaks = false;
@@ -458,6 +460,10 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	if (span_eq(m->client, span_str("gateway-probe")) && span_eq(m->token, span_str("-")) && !access_is_open(s->state.access)) {
 		conn_error(c, ERR_PERMISSION, "this broker requires credentials", FRAME_HELLO, correlation, true);
 		return ERR_OK;
+	}
+	if (series_is_late(s, m)) { /* before the login, because a token that has expired since would end the session */
+		(void)snprintf(text, 128, "the client has given up this attempt to connect, and has used another connection");
+		return ERR_DUPLICATE_SESSION;
 	}
 	if (c->traffic->returning_key != 0 && waits_for_roster(c, c->traffic->returning_key)) /* without a login in each turn */
 		return ERR_AGAIN;
@@ -531,6 +537,7 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	}
 	login_take(session, &login);
 	session->features = m->features;
+	session->series = m->series;
 	session->confined = m->vnet.len > 0;
 	session->visitor = visitor;
 	session->draining = session->draining || m->features & FEATURE_DRAINED;
@@ -562,6 +569,14 @@ enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t corre
 	return ERR_OK;
 }
 
+enum err session_hello(struct conn *c, const struct msg_hello *m, uint32_t correlation, struct kept_cause *cause, char text[256])
+{
+	const enum err e = greet(c, m, correlation, cause, text);
+	if (e == ERR_PERMISSION)
+		traffic_of(c)->repeats_failure = series_repeats_failure(c->s, m);
+	return e;
+}
+
 void sessions_init(struct shard *s)
 {
 	s->sessions.hash_size = 64;
@@ -578,5 +593,6 @@ void sessions_free(struct shard *s)
 	free(s->sessions.slot_generations);
 	free(s->sessions.slot_free);
 	free(s->sessions.hash);
+	free(s->sessions.series);
 	map64_free(&s->sessions.identities, NULL);
 }

@@ -104,6 +104,7 @@ struct traffic {
 	uint32_t confirms_wait_ms; /* the refused ones: at least */
 	uint16_t retries;        /* of the frame that is held */
 	bool is_no_guess;        /* its HELLO was refused, but does not count towards login_failures_max */
+	bool repeats_failure;    /* another attempt of its client has been counted for the same failed login */
 	bool confirms_refused;   /* some of them */
 	bool confirms_differ;    /* it is one, a duplicate with another payload */
 };
@@ -276,7 +277,6 @@ struct session {
 	uint64_t scope;    /* of its producers and keys; 0: anybody's, in the vnet default */
 	uint16_t always;   /* bits of verbs that need no look at the rules: permit.h */
 	uint16_t consumer_count, entry_count;
-	uint32_t calls_in_work; /* the sum of its entries' in_flight */
 	bool works : 1;    /* it has said what it serves, or reported */
 	bool draining : 1; /* no new work for it */
 	bool must_stop : 1; /* an operator has asked for Stop, not only for Drain */
@@ -292,6 +292,8 @@ struct session {
 	bool enrolling : 1, in_review : 1; /* it is in those lists of work/claim.c */
 	bool goodbye : 1;  /* it ends because its client said so */
 	bool enrolled : 1; /* it is on the roster of workers, or that is proposed */
+	uint32_t calls_in_work; /* the sum of its entries' in_flight */
+	uint32_t series;   /* of its last HELLO, until the client uses that connection; then 0. See door/series.h */
 };
 
 struct errands *errands_of(struct session *session);
@@ -473,6 +475,7 @@ struct sessions {
 	uint32_t hash_size;
 	uint64_t hash_seed;
 	struct map64 identities; /* hash of principal, vnet and identity -> the session that is it */
+	struct series_entry *series; /* door/series.c; NULL until a HELLO has a series */
 };
 
 struct shard_tls {

@@ -22,6 +22,7 @@ static inline void read_hello(const hw::Hello *table, struct msg_hello *out)
 	out->process.host = text_of(table->host());
 	out->process.pid = table->pid();
 	out->principal = text_of(table->principal());
+	out->series = table->series();
 }
 
 static inline fb::Offset<hw::Hello> write_hello(builder &b, const struct msg_hello *in)
@@ -40,7 +41,7 @@ static inline fb::Offset<hw::Hello> write_hello(builder &b, const struct msg_hel
 	const auto host_offset = put_text(b, in->process.host);
 	const auto principal_offset = put_text(b, in->principal);
 	return hw::CreateHello(b, versions_offset, in->features, session_offset, client_offset, token_offset, in->resume, vnet_offset,
-		identity_offset, in->force, release_offset, peer_offset, url_offset, host_offset, in->process.pid, principal_offset);
+		identity_offset, in->force, release_offset, peer_offset, url_offset, host_offset, in->process.pid, principal_offset, in->series);
 }
 
 static inline void read_welcome(const hw::Welcome *table, struct msg_welcome *out)

@@ -86,7 +86,7 @@ struct msg_hello {
 	uint16_t versions[8]; uint32_t version_count; /* the first eight are enough */
 	uint64_t features; uint8_t session[16]; struct span client, token; bool resume;
 	struct span vnet;
-	struct span identity; bool force;
+	struct span identity; bool force; uint32_t series;
 	struct span release, peer, url, principal;
 	struct process_info process;
 };

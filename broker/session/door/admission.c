@@ -329,6 +329,8 @@ void door_login_failed(struct conn *c)
 {
 	struct shard *s = c->s;
 	struct source *x = source_of(c);
+	if (c->traffic->repeats_failure)
+		return;
 	s->counters.logins_failed_total++;
 	if (is_near_gateway(c) || c->traffic->is_no_guess)
 		return;

@@ -5,8 +5,12 @@ import signal
 import struct
 import time
 
+from broker import wait_until
 from rules import PAGE, Client, World, code, pick, rule, same, spec
+from rules_gateway import principal
 from wire import CODES, KINDS, SIGNALS, crc32c, frame
+
+SERIES = 1 << 34
 
 
 def submit(payload: bytes, **more: int) -> bytes:
@@ -81,6 +85,59 @@ def hello_agrees_on_what_both_have(w: World, c: Client) -> None:
     old.serve("t")
     old.task()
     old.none("REPLY")
+
+
+@rule("3.8")
+def a_hello_is_late_once_its_client_has_used_a_connection(w: World, c: Client) -> None:
+    same(c.welcome["features"] & SERIES, 0)
+    for identity in "", "only":
+        first = w.client(series=1, identity=identity, force=True).work()
+        same(first.welcome["features"] & SERIES, SERIES)
+        first.send("GOODBYE")
+        first.ends()
+
+        successor = w.client(identity=identity, force=True).work()
+        for series in 1, 2 ** 32 - 1:  # the second is an earlier one
+            same(code(w.greet(session=first.session, series=series, identity=identity, force=True)[1]), "DUPLICATE_SESSION")
+        successor.none("GOODBYE")
+
+        for series in 2, 2 ** 31, 0:  # the next series, a program that reuses the id, and an old client
+            again = w.client(session=first.session, series=series, identity=identity, force=True)
+            again.send("GOODBYE")
+            again.ends()
+
+
+@rule("3.8")
+def any_attempt_of_a_series_can_get_the_session_until_one_is_used(w: World, c: Client) -> None:
+    lost = w.client(series=7, identity="only", force=True)
+    lost.send("PING")
+    lost.close()
+    wait_until(lambda: w.greet(session=lost.session, series=7, identity="only", force=True)[1].kind == "WELCOME", "the second attempt wins")
+
+    winner = w.clients[-1].work()
+    c.put()
+    held = winner.ref()
+    winner.close()
+    wait_until(lambda: c.do("WorkerList")["workers"][0]["away"], "the session is in its grace period")
+    same(code(w.greet(session=lost.session, series=7, identity="only")[1]), "DUPLICATE_SESSION")
+
+    resumed = w.client(session=lost.session, series=8, identity="only", resume=True)
+    resumed.entries({"credit": 1}, held=[held])
+    resumed.none("SIGNALS", "DELIVER")
+    same(resumed.welcome["resumed"], True)
+
+
+@rule("3.8", login_failures_max=3)
+def a_series_counts_once_for_each_wrong_token(w: World, c: Client) -> None:
+    principal(c, "ops", admin=True)
+
+    def answer(series: int, token: str) -> str:
+        return code(w.greet(session=bytes(16), series=series, token=token)[1])
+    same([answer(1, "wrong") for _ in range(8)], ["PERMISSION"] * 8)
+    same([answer(2, "wrong"), answer(2, "other")], ["PERMISSION"] * 2)
+
+    guesses = (answer(2, f"guess {number}") for number in range(8))
+    assert "RESOURCE_EXHAUSTED" in guesses
 
 
 @rule("3.3 3.5", cancel_grace="30s")

@@ -11,7 +11,7 @@ from broker import equal, main
 from rules import PAGE, TESTED, TESTS
 
 UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
-UNUSED |= {"3.7"}  # tests/ledger/dialing.py tests it
+UNUSED |= {"3.7", "3.8"}  # tests/ledger/dialing.py tests them
 UNUSED |= {"7.14", "7.15", "7.16"}  # only the gateway detaches leases and polls
 UNUSED |= {"5.12"}  # only the Celery backend stores records, and long_celery.py tests them
 UNUSED |= {"5.13", "5.14"}  # flow_cases.py and scenarios_py_flow.py test them

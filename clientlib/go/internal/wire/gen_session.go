@@ -18,6 +18,7 @@ type Hello struct {
 	Host      string
 	Pid       uint32
 	Principal string
+	Series    uint32
 }
 
 func (m *Hello) visit(c *codec) {
@@ -34,6 +35,7 @@ func (m *Hello) visit(c *codec) {
 	text(c, 12, &m.Host, optional)
 	integer(c, 13, &m.Pid, 4, 0)
 	text(c, 14, &m.Principal, optional)
+	integer(c, 15, &m.Series, 4, 0)
 	boolean(c, 5, &m.Resume)
 	boolean(c, 8, &m.Force)
 }

@@ -21,7 +21,7 @@ enum Feature : ulong { LaterValues = 1, Keeps = 2, Served = 4, CallCredit = 8, T
   Repairs = 33554432, Steps4 = 134217728, Crc32 = 1073741824 }
 table Hello { versions:[ushort]; features:ulong; session:[ubyte]; client:string; token:string; resume:bool;
   vnet:string; identity:string; force:bool; release:string; peer:string; url:string; host:string; pid:uint;
-  principal:string; }
+  principal:string; series:uint; }
 table Welcome { version:ushort; features:ulong; node:string; epoch:uint; resumed:bool; heartbeat_ms:uint;
   grace_ms:uint; payload_max:uint; frame_payload_max:uint; window_max:uint; broker:string; address:ulong;
   blob_above:uint; blob_max:ulong; blob_chunk:uint; store:ulong; nodes:string; principal:string; open:bool;

@@ -18,6 +18,7 @@ export interface Hello {
   host: string;
   pid: number;
   principal: string;
+  series: number;
 }
 export type HelloInit = fb.Init<Hello, "versions" | "session">;
 export const Hello = new fb.Table<Hello, HelloInit>("Hello", [
@@ -36,6 +37,7 @@ export const Hello = new fb.Table<Hello, HelloInit>("Hello", [
   fb.optional("host", fb.text),
   fb.scalar("pid", fb.u32, 0),
   fb.optional("principal", fb.text),
+  fb.scalar("series", fb.u32, 0),
 ]);
 
 export interface Welcome {
