@@ -181,6 +181,7 @@ static int start(struct hlk *c, const struct hlk_options *o, struct hlk_error *e
 	}
 	c->random |= 1; /* neither may be 0 */
 	c->producer.id |= 1;
+	c->dial.series = (uint32_t)client_random(c);
 	return HLK_OK;
 }
 

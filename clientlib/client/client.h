@@ -113,7 +113,8 @@ struct link {
 	struct tls *tls;                 /* net_tls.c; NULL: plain bytes */
 	size_t tls_sent;                 /* of its records; the rest waits */
 	uint8_t *tls_room;               /* what was received and is not unwrapped yet; READ_BYTES */
-	char fail_text[MAP_ERROR_TEXT];
+	const char *fail_text;           /* fail_copy, or a constant; NULL until the first failure */
+	char *fail_copy;                 /* owned, so that a client without a failure pays nothing for the text */
 	struct kept_cause *fail_cause;   /* see cause_hold */
 	struct buf out;
 	size_t out_sent;                 /* of out.len; the rest waits */

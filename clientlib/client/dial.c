@@ -3,8 +3,10 @@
 
 #include "client.h"
 #include "wire/base/backoff.h"
+#include "wire/msg/series.h"
 
 enum { QUICK_ATTEMPTS = 5, STAGGER_MAX_MS = 5000, TRIAL_MS = 250, KEPT_MS = 2000, SHORT_PAUSE_MS = 1000 };
+enum { ALONE_MS = 60000 }; /* longer than any attempt lasts */
 
 /* ---- the open attempts ---- */
 
@@ -141,8 +143,10 @@ void dial_begin(struct hlk *c)
 		(void)move_on(c);
 	}
 
-	if (!dial_is_open(c)) /* any of the open attempts may be the one that is refused, so the oldest counts */
-		refusal_attempt(c);
+	if (!dial_is_open(c)) {
+		d->series++;
+		refusal_attempt(c); /* any of the open attempts may be the one that is refused, so the oldest counts */
+	}
 	make_room(c);
 	c->link.number = d->newest = ++d->begun;
 	c->link.node = d->node;
@@ -150,10 +154,22 @@ void dial_begin(struct hlk *c)
 	d->due_ms = INT64_MAX;
 }
 
-/* A single node that stays silent may be starting, or busy with the handshakes of a whole fleet. */
 void dial_stagger(struct hlk *c)
 {
 	struct dial *d = &c->dial;
+
+	/* A broker before 0.7.0 would take each attempt for a login of its own. */
+	if (c->node_count == 1 && !(c->session.features & FEATURE_SERIES)) {
+		d->due_ms = c->now_ms + ALONE_MS;
+		return;
+	}
+
+	if (c->indirect && d->node >= c->nodes_given && d->silent > 0) { /* this address may be unreachable, so it costs the balancer no turn */
+		d->due_ms = c->now_ms;
+		return;
+	}
+
+	/* A single node that stays silent may be starting, or busy with the handshakes of a whole fleet. */
 	const bool backs_off = c->node_count == 1 && d->silent >= QUICK_ATTEMPTS;
 	const uint64_t half = backoff_double(DIAL_STAGGER_MS, backs_off ? d->silent - QUICK_ATTEMPTS + 1 : 0, STAGGER_MAX_MS) / 2;
 	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
@@ -165,6 +181,7 @@ void dial_again(struct hlk *c)
 	struct dial *d = &c->dial;
 	dial_go_to(c, c->link.node, 0);
 	c->link.number = d->newest = ++d->begun;
+	d->series++;
 	d->stays = true;
 	dial_stagger(c);
 	d->due_ms += KEPT_MS;

@@ -20,6 +20,7 @@ struct dial {
 	struct link *others;             /* owned: DIAL_OTHERS places; NULL until two attempts overlap */
 	int64_t due_ms;                  /* of the next attempt */
 	uint32_t drops;                  /* of connections that had a session */
+	uint32_t series;                 /* HELLO.series of the open attempts */
 	uint32_t begun;                  /* numbers the attempts */
 	uint32_t newest;                 /* the number of the attempt at `node`; 0: `node` is that of the next attempt */
 	uint32_t node;

@@ -53,12 +53,11 @@ static void carry_on(struct hlk *c)
 
 static void leave_to_parent(const struct hlk *c, struct link *l)
 {
-	static const char why[] = "the connection stays with the parent process";
 	close_copy(&l->fd);
 	if (c->inherited || (l->state != LINK_WAITING && !c->mock)) {
 		l->failed = true;
 		l->fail_code = HLK_NETWORK;
-		memcpy(l->fail_text, why, sizeof why);
+		l->fail_text = "the connection stays with the parent process";
 	}
 }
 
@@ -155,6 +154,8 @@ void fork_session(struct hlk *c)
 {
 	pid_t owner = c->forked.session_of;
 	c->forked.session_of = 0;
+	if (owner != 0) /* the parent may have used later ones since the fork */
+		randomize(&c->dial.series, sizeof c->dial.series);
 	if (owner == 0 || c->mock || !is_alive(owner))
 		return;
 	randomize(c->session.id, sizeof c->session.id);

@@ -42,10 +42,15 @@ void net_fail(struct hlk *c, int code, const char *format, ...)
 {
 	if (c->link.failed)
 		return; /* the first reason is the one to tell */
+	char text[MAP_ERROR_TEXT];
 	va_list args;
 	va_start(args, format);
-	(void)vsnprintf(c->link.fail_text, sizeof c->link.fail_text, format, args);
+	(void)vsnprintf(text, sizeof text, format, args);
 	va_end(args);
+
+	free(c->link.fail_copy);
+	c->link.fail_text = c->link.fail_copy = strdup(text);
+	ENSURE(c->link.fail_copy != NULL);
 	c->link.failed = true;
 	c->link.fail_code = code;
 	c->due = true;
@@ -77,6 +82,7 @@ void net_link_free(struct hlk *c)
 	struct link *l = &c->link;
 	drop_socket(c);
 	free(l->tls_room);
+	free(l->fail_copy);
 	free(l->fail_cause);
 	buf_free(&l->in);
 	buf_free(&l->out);

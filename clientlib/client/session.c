@@ -64,6 +64,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.url = span_str(url);
 	msg.hello.release = span_str("libhillock " HILLOCK_VERSION);
 	msg.hello.force = c->force && !c->session.known; /* once: it does not fight for the place */
+	msg.hello.series = c->dial.series;
 	session_send(c, &msg, 0);
 }
 

@@ -22,6 +22,7 @@ const (
 	staggerMax   = 5 * time.Second
 	trialStagger = 250 * time.Millisecond // for a leader whose follower could relay instead
 	keptStagger  = 2 * time.Second        // for which a follower holds the HELLO on a connection that it has kept
+	aloneStagger = time.Minute            // longer than any attempt lasts
 
 	connectTimeout = 5 * time.Second // for TCP and TLS
 	answerTimeout  = 8 * time.Second
@@ -46,6 +47,13 @@ type attempt struct {
 	timedOut bool
 }
 
+// pace has the facts that decide how soon the next attempt follows a silent one.
+type pace struct {
+	single   bool // the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet
+	alone    bool // no attempt may overlap this one
+	fallback bool // its address is behind a balancer and may be unreachable, so it costs the balancer no turn
+}
+
 // attempts belongs to the dialer's goroutine.
 type attempts struct {
 	open    []*attempt // oldest first
@@ -55,8 +63,7 @@ type attempts struct {
 	answers chan *attempt
 }
 
-// start backs off if the client knows a single node, because that may be starting, or busy with the handshakes of a whole fleet.
-func (s *attempts) start(c *Client, at *attempt, isSingle bool) {
+func (s *attempts) start(c *Client, at *attempt, how pace) {
 	if s.newest != nil {
 		s.silent++
 	}
@@ -67,13 +74,18 @@ func (s *attempts) start(c *Client, at *attempt, isSingle bool) {
 	s.open, s.newest = append(s.open, at), at
 
 	wait := stagger
-	if isSingle && s.silent >= quickAttempts {
+	if how.single && s.silent >= quickAttempts {
 		wait = min(stagger<<min(s.silent-quickAttempts+1, 10), staggerMax)
 	}
 	wait -= time.Duration(rand.Int63n(int64(wait / 2)))
-	if at.trial {
+	switch {
+	case at.trial:
 		wait = trialStagger
-	} else if at.socket != nil {
+	case how.alone:
+		wait = aloneStagger
+	case how.fallback && s.silent > 0:
+		wait = 0
+	case at.socket != nil:
 		wait += keptStagger
 	}
 	s.due = time.Now().Add(wait)

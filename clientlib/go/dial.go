@@ -19,6 +19,7 @@ import (
 const (
 	featureRepeatedWelcome = 1 << 6
 	featureFailureDetails  = 1 << 8
+	featureSeries          = 1 << 34
 	features               = wire.FeatureLaterValues | wire.FeatureKeeps | wire.FeatureServed | wire.FeatureCallCredit | wire.FeatureRepairs |
 		wire.FeatureFlow | wire.FeatureStartFirst | wire.FeatureMoves | wire.FeatureSteps | wire.FeatureKeys | featureRepeatedWelcome |
 		featureFailureDetails | wire.FeatureReasons | wire.FeatureSteps2 | wire.FeatureSteps3 | wire.FeatureSteps4 |
@@ -39,6 +40,8 @@ type dialer struct {
 	relayed        bool // until the next WELCOME, ask followers to relay instead of redirecting
 
 	hadSession  bool
+	series      uint32 // of the open attempts
+	knowsSeries bool   // the last WELCOME said that the broker recognizes late attempts
 	tokens      tokens
 	certificate string
 	refusals    int // refused logins since the last session
@@ -60,7 +63,7 @@ type outcome struct {
 }
 
 func newDialer(c *Client) (*dialer, error) {
-	d := &dialer{c: c, tls: newTLSSource(c.config.TLS)}
+	d := &dialer{c: c, tls: newTLSSource(c.config.TLS), series: rand.Uint32()}
 	for _, text := range strings.Split(c.config.URL, ",") {
 		to, err := parseEndpoint(text)
 		if err == nil && to.scheme == "tls" {
@@ -122,6 +125,9 @@ func (d *dialer) startNext() {
 
 // start runs an attempt in a goroutine of its own, which shares nothing with the dialer until it has an answer.
 func (d *dialer) start(at *attempt) {
+	if len(d.attempts.open) == 0 {
+		d.series++
+	}
 	d.tokens.refresh(&d.c.config)
 	d.certificate = d.tls.certificateStamp()
 	at.tokens, at.certificate, at.hello = d.tokens, d.certificate, d.hello(at.to)
@@ -130,7 +136,11 @@ func (d *dialer) start(at *attempt) {
 	}
 
 	isSingle := len(d.given) == 1 && !slices.ContainsFunc(d.learned, func(e endpoint) bool { return e != d.given[0] })
-	d.attempts.start(d.c, at, isSingle)
+	d.attempts.start(d.c, at, pace{
+		single:   isSingle,
+		alone:    isSingle && !d.knowsSeries, // a broker before 0.7.0 would take each attempt for a login of its own
+		fallback: d.indirect() && !slices.Contains(d.given, at.to),
+	})
 }
 
 // answered uses the connection of an attempt to its end, and plans the next attempt. It returns false if the client must stay down.
@@ -342,6 +352,7 @@ func (d *dialer) converse(at *attempt) outcome {
 	d.attempts.closeAll(at)
 	d.tokens, d.certificate = at.tokens, at.certificate // a later attempt may have read newer ones
 	d.hadSession, d.relayed, d.refusals = true, false, 0
+	d.knowsSeries = welcome.Features&featureSeries != 0
 	d.todo, d.round, d.trial, d.warned = nil, 0, false, false
 	c.log.Debug("hillock: connected", "url", to.String())
 	c.mu.Lock()
@@ -377,7 +388,7 @@ func (d *dialer) hello(to endpoint) []byte {
 	hello := wire.Hello{
 		Versions: []uint16{1}, Features: features, Session: d.c.session[:], Resume: d.hadSession, Token: d.tokens.renewed,
 		Principal: config.Principal, Client: config.Name, Vnet: config.Namespace, Identity: config.Identity, Force: config.Force,
-		Release: "hillock for Go " + Version,
+		Release: "hillock for Go " + Version, Series: d.series,
 	}
 	if host, err := os.Hostname(); err == nil {
 		hello.Host, hello.Pid = host, uint32(os.Getpid())

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The workers of all four libraries connect by the same rule: section 3.7 of the protocol.
+"""The workers of all four libraries connect by the same rule: sections 3.7 and 3.8 of the protocol.
 
 Usage: dialing.py BUILD_DIR [TEST...]"""
 
@@ -19,10 +19,11 @@ import peers  # noqa: E402
 import scenarios_tls  # noqa: E402
 from broker import BUILD, WAIT_S, Broker, at_the_same_time, equal, main, wait_until  # noqa: E402
 from proxy import Proxy  # noqa: E402
-from wire import CODES, Closed, Connection  # noqa: E402
+from wire import CODES, Closed, Connection, Message  # noqa: E402
 
 LIBRARIES = "c", "python", "go", "typescript"
 OPEN_MAX = 5
+SERIES = 1 << 34
 Start = Callable[..., peers.Peer]
 
 
@@ -38,9 +39,16 @@ class Attempt(Connection):
         poller.register(self.socket, select.POLLRDHUP)
         return not poller.poll(0)
 
-    def welcome(self) -> None:
+    def arrive_at(self, broker: Broker) -> Message:
+        """Passes the HELLO on, as a node does when it thaws. Returns the broker's answer."""
+        with Connection(broker.port, hello=False) as late:
+            late.send("HELLO", **self.hello)
+            answer: Message = late.expect("WELCOME", "ERROR")
+            return answer
+
+    def welcome(self, features: int = 15 | SERIES, nodes: str = "") -> None:
         """Returns when the worker has registered here."""
-        self.send("WELCOME", version=1, features=15, heartbeat_ms=60000, payload_max=1 << 20, window_max=100, store=1)
+        self.send("WELCOME", version=1, features=features, heartbeat_ms=60000, payload_max=1 << 20, window_max=100, store=1, nodes=nodes)
         while self.read(time.monotonic() + WAIT_S).kind != "SERVE":
             pass
 
@@ -63,15 +71,29 @@ class Node:
     def accept(self) -> Attempt:
         return Attempt(self.listener.accept()[0])
 
+    def accept_after(self, earlier: Attempt) -> Attempt:
+        """Skips the attempts of that one's series, of which a busy machine can have more."""
+        while (attempt := self.accept()).hello["series"] == earlier.hello["series"]:
+            attempt.close()
+        return attempt
+
     def attempts_during(self, seconds: float) -> Iterator[Attempt]:
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0 and select.select([self.listener], [], [], left)[0]:
             yield self.accept()
 
 
-def a_silent_attempt_stays_open_until_another_is_welcomed(start: Start, _: pathlib.Path) -> None:
+def lose_a_session(start: Start, nodes: str = "") -> Node:
+    """Returns the only node that a new worker was given. It has welcomed the worker, named these nodes, and closed the connection."""
     node = Node()
     start(node.url)
+    with node.accept() as attempt:
+        attempt.welcome(nodes=nodes)
+    return node
+
+
+def a_silent_attempt_stays_open_until_another_is_welcomed(start: Start, _: pathlib.Path) -> None:
+    node = lose_a_session(start)
     first, second = node.accept(), node.accept()
     equal((first.is_open(), second.hello["session"]), (True, first.hello["session"]), "the first attempt, and the session of the second")
 
@@ -80,8 +102,7 @@ def a_silent_attempt_stays_open_until_another_is_welcomed(start: Start, _: pathl
 
 
 def a_refusal_ends_only_its_own_attempt(start: Start, _: pathlib.Path) -> None:
-    node = Node()
-    start(node.url)
+    node = lose_a_session(start)
     first, second = node.accept(), node.accept()
     second.send("ERROR", code=CODES["DUPLICATE_SESSION"], fatal=True)
     second.kinds_until_closed()
@@ -108,8 +129,7 @@ def a_redirect_to_a_frozen_leader_leads_back_to_the_follower(start: Start, _: pa
 
 
 def a_silent_node_is_not_flooded(start: Start, _: pathlib.Path) -> None:
-    node = Node()
-    start(node.url)
+    node = lose_a_session(start)
     attempts = [node.accept()]
     for attempt in node.attempts_during(15):
         attempts.append(attempt)
@@ -120,14 +140,89 @@ def a_silent_node_is_not_flooded(start: Start, _: pathlib.Path) -> None:
     equal(len(attempts) <= 12, True, f"{len(attempts)} attempts in 15 s")
 
 
-def connect_slowly(start: Start, broker: Broker, scheme: str) -> None:
-    """A round trip takes over two heartbeats, so later attempts could take the session from the first."""
-    line = Proxy(broker.port, delay=1.1)
-    worker = start(line.url.replace("tcp", scheme))
+def overlapping_attempts_share_a_series(start: Start, _: pathlib.Path) -> None:
+    node = lose_a_session(start)
+    first, second = node.accept(), node.accept()
+    series = first.hello["series"]
+    equal((series != 0, second.hello["series"]), (True, series), "the first attempt has a series, and that of the second")
+
+    first.welcome()
+    first.close()
+    equal(node.accept_after(first).hello["series"], series + 1, "the series after a lost connection")
+
+
+def a_late_hello_opens_no_session_and_displaces_no_successor(start: Start, scratch: pathlib.Path) -> None:
+    for identity in "", "only":
+        frozen, broker = Node(), Broker(scratch / f"data_{identity}")
+        worker = start(f"{frozen.url},{broker.url}", identity)
+        abandoned = frozen.accept()
+        run_a_task(worker, broker)
+        worker.stop()
+
+        with Connection(broker.port, identity=identity, force=True) as successor:
+            equal(abandoned.arrive_at(broker).get("code"), CODES["DUPLICATE_SESSION"], "the answer to the late HELLO")
+            successor.submit(2, 1, [b"still here"], type="t.Other")
+            successor.confirms(1)
+
+
+def attempts_at_one_address_overlap_only_if_the_broker_knows_series(start: Start, _: pathlib.Path) -> None:
+    node = Node()
+    start(node.url, "only")
+    for situation in "before the first WELCOME", "after the WELCOME of an old broker":
+        attempts = [node.accept(), *node.attempts_during(2)]
+        equal(len({attempt.hello["series"] for attempt in attempts}), len(attempts), f"the series of the attempts {situation}")
+
+        attempts[-1].welcome(features=15)
+        attempts[-1].close()
+
+
+def refused_attempts_that_overlap_are_one_failed_login(start: Start, scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    token = broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"]
+    (scratch / "token").touch(0o600)
+    (scratch / "token").write_text(token)
+
+    node = lose_a_session(start)
+    for attempt in [node.accept() for _ in range(3)]:
+        attempt.hello["token"] = "wrong"
+        equal(attempt.arrive_at(broker).get("code"), CODES["PERMISSION"], "the answer to a wrong token")
+    equal(broker.ask("stats", "--token-file", scratch / "token")["logins_failed_total"], 1, "failed logins")
+
+
+def a_silent_learned_address_costs_the_balancer_no_turn(start: Start, _: pathlib.Path) -> None:
+    learned = Node()
+    balancer = lose_a_session(start, learned.url)
+    held: list[Attempt] = []
+
+    def next_attempt_follows_without_a_wait() -> bool:
+        """The shortest wait is 0.5 s. A busy machine needs more rounds."""
+        while learned.listener not in select.select([learned.listener, balancer.listener], [], [], WAIT_S)[0]:
+            held.append(balancer.accept())
+
+        held.append(learned.accept())
+        return bool(select.select([balancer.listener], [], [], 0.2)[0])
+    wait_until(next_attempt_follows_without_a_wait, "the balancer is tried right after the learned address")
+
+
+def a_learned_address_is_not_flooded_while_the_balancer_is_down(start: Start, _: pathlib.Path) -> None:
+    learned = Node()
+    balancer = lose_a_session(start, learned.url)
+    balancer.listener.close()
+    attempts = [learned.accept(), *learned.attempts_during(4)]
+    equal(len(attempts) <= 11, True, f"{len(attempts)} attempts in 4 s")
+
+
+def run_a_task(worker: peers.Peer, broker: Broker) -> None:
     with Connection(getattr(broker, "plain", broker.port)) as producer:
-        producer.submit(1, 1, [b"slow 0"], type=worker.service)
+        producer.submit(1, 1, [b"task 0"], type=worker.service)
         producer.confirms(1)
     wait_until(lambda: worker.check_alive() or worker.notes("ended"), "the task has run")
+
+
+def connect_slowly(start: Start, broker: Broker, scheme: str) -> None:
+    """A round trip takes over two heartbeats, so later attempts could take the session from the first."""
+    urls = [Proxy(broker.port, delay=1.1).url.replace("tcp", scheme) for _ in range(2)]
+    run_a_task(start(",".join(urls)), broker)
 
 
 def a_slow_link_connects(start: Start, scratch: pathlib.Path) -> None:
@@ -140,9 +235,13 @@ def a_slow_link_connects_with_tls(start: Start, scratch: pathlib.Path) -> None:
 
 def in_each_library(test: Callable[[Start, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
     def run(library: str, scratch: pathlib.Path) -> None:
+        def start(urls: str, identity: str = "") -> peers.Peer:
+            before = ["env", f"LEDGER_IDENTITY={identity}"] if identity else []
+            return peers.Peer([*before, *commands[library]], "t.Dial", urls, scratch)
+
         scratch.mkdir()
         try:
-            test(lambda urls: peers.Peer(commands[library], "t.Dial", urls, scratch), scratch)
+            test(start, scratch)
         except Exception as error:
             raise AssertionError(f"{library}: {error!r}") from error
 
@@ -159,4 +258,7 @@ if __name__ == "__main__":
         main([in_each_library(test, built) for test in (
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
             a_list_is_tried_without_closing_its_silent_nodes, a_redirect_to_a_frozen_leader_leads_back_to_the_follower,
-            a_silent_node_is_not_flooded, a_slow_link_connects, a_slow_link_connects_with_tls)])
+            a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
+            attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,
+            a_silent_learned_address_costs_the_balancer_no_turn, a_learned_address_is_not_flooded_while_the_balancer_is_down,
+            a_slow_link_connects, a_slow_link_connects_with_tls)])

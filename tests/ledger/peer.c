@@ -177,7 +177,9 @@ int main(int argc, char **argv)
 	}
 	/* The library reads credentials from the environment only without a URL, and version 0.3.0 needs one. */
 	const char *url = getenv("HILLOCK_TOKEN_FILE") || getenv("HILLOCK_TLS_CA") ? NULL : getenv("HILLOCK_URL");
-	require(hlk_connect(url, TIMEOUT_MS, &c, NULL) == HLK_OK, "hlk_connect");
+	const char *identity = getenv("LEDGER_IDENTITY");
+	const struct hlk_options forced = { .url = url, .identity = identity, .force = true };
+	require((identity ? hlk_open(&forced, &c, NULL) : hlk_connect(url, TIMEOUT_MS, &c, NULL)) == HLK_OK, "connecting");
 	client = c;
 	if (strcmp(argv[1], "traffic") == 0)
 		traffic(argv[2]);

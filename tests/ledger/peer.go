@@ -84,7 +84,8 @@ func traffic(ctx context.Context, client *hillock.Client, service *hillock.TaskT
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	client, err := hillock.Connect(ctx, hillock.Config{})
+	identity := os.Getenv("LEDGER_IDENTITY")
+	client, err := hillock.Connect(ctx, hillock.Config{Identity: identity, Force: identity != ""})
 	check(err)
 	journal, err = syscall.Open(os.Getenv("LEDGER_JOURNAL"), syscall.O_WRONLY|syscall.O_APPEND, 0)
 	check(err)

@@ -6,7 +6,8 @@ import { Client, defineEvent, defineTask, text } from "hillock";
 const [role, service] = process.argv.slice(2);
 const journal = openSync(process.env.LEDGER_JOURNAL, "a");
 const note = (event, detail) => writeSync(journal, `${process.hrtime.bigint()} ${event} ${detail}\n`);
-const client = new Client();
+const identity = process.env.LEDGER_IDENTITY;
+const client = new Client(identity ? { identity, force: true } : {});
 const task = defineTask(service, { codec: text });
 
 function run(payload, context) {

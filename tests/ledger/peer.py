@@ -49,7 +49,8 @@ async def serve(client: hillock.Client) -> None:
 
 
 async def main() -> None:
-    await (traffic if role == "traffic" else serve)(hillock.Client())
+    identity = os.environ.get("LEDGER_IDENTITY")
+    await (traffic if role == "traffic" else serve)(hillock.Client(identity=identity, force=True) if identity else hillock.Client())
 
 
 asyncio.run(main())

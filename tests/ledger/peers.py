@@ -2,6 +2,7 @@
 
 peer.{c,py,go,mjs} are the same program, and use only the API of version 0.3.0. The arguments are a role and a service. A peer connects to
 HILLOCK_URL, and appends lines `NANOSECONDS EVENT DETAIL` to the file LEDGER_JOURNAL. The time is that of the monotonic clock.
+If LEDGER_IDENTITY is set, the peer takes that identity with `force`.
 
 A worker serves tasks and calls with a prefetch of 200, and stops in the orderly way on SIGTERM. The payload is `NAME MS`, and is also the
 result. The handler notes `begun PAYLOAD`, blocks for MS milliseconds, and notes `ended PAYLOAD`. If MS is negative, it kills the worker

@@ -1,5 +1,6 @@
 // The attempts to connect that are open at the same time, and when the next one starts (section 3.7 of the protocol).
 
+import { randomInt } from "node:crypto";
 import { ErrorCode } from "../wire/index.js";
 import type { Connection } from "./connection.js";
 
@@ -14,7 +15,20 @@ const TRIAL_MS = 250;
 /** For which a follower holds the HELLO on a connection that it has kept. */
 const KEPT_MS = 2000;
 
+/** The facts that decide how soon the next attempt follows a silent one. */
+export interface Pace {
+  trial: boolean;
+  kept: boolean;
+  /** The client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet. */
+  single: boolean;
+  /** No attempt may overlap this one. */
+  alone: boolean;
+  /** Its address is behind a balancer and may be unreachable, so it costs the balancer no turn. */
+  fallback: boolean;
+}
+
 export class Attempts {
+  #series = randomInt(2 ** 32);
   /** Oldest first. */
   #open: Connection[] = [];
   /** Undefined once it has failed. */
@@ -29,11 +43,18 @@ export class Attempts {
     return this.#open.length > 0;
   }
 
-  /** `single`: the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet. */
-  add(connection: Connection, how: { trial: boolean; kept: boolean; single: boolean }): void {
+  /** HELLO.series for the attempt that is added next. */
+  nextSeries(): number {
+    if (!this.anyOpen) this.#series = (this.#series + 1) % 2 ** 32;
+    return this.#series;
+  }
+
+  add(connection: Connection, how: Pace): void {
     if (this.#newest) this.#silent++;
     if (this.#open.length === OPEN_MAX) this.#close(this.#open[1]!); // a slow link needs the oldest
     this.#open.push((this.#newest = connection));
+    if (how.alone) return clearTimeout(this.#timer);
+    if (how.fallback && this.#silent > 0) return this.startIn(1);
 
     const doublings = how.single ? Math.max(this.#silent - QUICK_ATTEMPTS + 1, 0) : 0;
     const stagger = Math.min(STAGGER_MS * 2 ** doublings, STAGGER_MAX_MS) * (0.5 + Math.random() / 2);

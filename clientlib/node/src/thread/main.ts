@@ -28,6 +28,7 @@ const { ErrorCode, Feature, FrameKind, Signal } = wire;
 const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
 const RECEIPTS = 1n << 29n;
+const SERIES = 1n << 34n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
   Feature.StartFirst | Feature.Moves | Feature.Steps | Feature.Keys | Feature.Reasons | Feature.Steps2 | Feature.Renew | Feature.Scratch |
   Feature.Facts | Feature.Repairs | Feature.Steps3 | Feature.Steps4 | Feature.Isolation | RECEIPTS;
@@ -70,6 +71,8 @@ class Session {
   #number = 0;
   #store: bigint | undefined;
   #renewal: Renewal | undefined;
+  /** The last WELCOME said that the broker recognizes late attempts. */
+  #knowsSeries = false;
   #refusals = 0;
   /** The broker has ended the last session because of its credentials. */
   #evicted = false;
@@ -112,7 +115,14 @@ class Session {
       return this.#ended(attempt, { code: ErrorCode.Network, text: messageOf(error) }, { shown, welcomed: false, isNewest: true });
     }
 
-    this.#attempts.add(connection, { trial: Boolean(attempt.trial), kept: Boolean(kept), single: this.#nodes.isSingle });
+    const single = this.#nodes.isSingle;
+    this.#attempts.add(connection, {
+      trial: Boolean(attempt.trial),
+      kept: Boolean(kept),
+      single,
+      alone: single && !this.#knowsSeries, // a broker before 0.7.0 would take each attempt for a login of its own
+      fallback: this.#nodes.isBehindBalancer(attempt.url),
+    });
     const ending = await connection.ended;
     if (!this.#attempts.has(connection)) return;
 
@@ -179,7 +189,8 @@ class Session {
     const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
     const resume = this.#store !== undefined;
     const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
-    const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url });
+    const series = this.#attempts.nextSeries();
+    const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url, series });
 
     const connection: Connection = new Connection(kept ?? address, this.#credentials, frame, {
       welcome: (welcome) => this.#welcome(attempt, connection, welcome, restoreToken),
@@ -208,6 +219,7 @@ class Session {
 
     if (welcome.store !== this.#store) this.#held.refs.clear();
     this.#store = welcome.store;
+    this.#knowsSeries = (welcome.features & SERIES) !== 0n;
     this.#refusals = 0;
     if (this.#held.refs.size > 0) {
       // Without credit, so that no task arrives before the main thread has sent a SERVE of its own.

@@ -46,6 +46,10 @@ export class Nodes {
     return new Set([...this.given, ...this.#advertised]).size === 1;
   }
 
+  isBehindBalancer(url: string): boolean {
+    return this.#indirect && !this.given.includes(url);
+  }
+
   /** Starts another round, with `lost` as its last node. Returns the milliseconds to wait first, if the last attempt has failed. */
   startRound(lost: string, anyOpen: boolean): number {
     const rank = (url: string): number => (url === this.#leader ? 0 : url === lost ? 2 : 1);

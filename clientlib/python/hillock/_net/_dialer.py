@@ -15,10 +15,12 @@ from ._jitter import unseeded
 if TYPE_CHECKING:
     from ._link import Connection, Link
 
+FEATURE_SERIES = 1 << 34
 OPEN_MAX = 5
 WARNING_ROUND = 3
 QUICK_ATTEMPTS = 5  # that a single node may leave unanswered before the waits grow
 STAGGER_S, STAGGER_MAX_S = 1, 5  # a wait lasts between half of this and all of it
+ALONE_S = 60  # longer than any attempt lasts
 TRIAL_S = 0.25  # for a leader whose follower could relay instead
 KEPT_S = 2  # for which a follower holds the HELLO on a connection that it has kept
 PAUSE_MIN_S, SHORT_PAUSE_S, PAUSE_MAX_S = 0.05, 1, 5
@@ -85,17 +87,25 @@ class Dialer:
         if not self.left:
             self.next_round(self.newest, was_up=False)
 
+        self.link.series += not self.open
         if len(self.open) == OPEN_MAX:
             self.close(list(self.open)[1])  # a slow link needs the oldest
         self.newest = connection = self.link.new_connection(self.left.pop(0), self.trial)
         self.open[connection] = self.loop.create_task(self.link.converse(connection))
 
-        self.due = self.loop.time() + (TRIAL_S if self.trial else self.stagger())
+        self.due = self.loop.time() + (TRIAL_S if self.trial else self.stagger(connection.url))
         self.trial = False
 
-    def stagger(self) -> float:
-        """A single node that stays silent may be starting, or busy with the handshakes of a whole fleet."""
-        is_single = len({*self.link.given, *self.link.learned}) == 1
+    def stagger(self, url: str) -> float:
+        """The seconds from an attempt at this URL to the next one."""
+        link = self.link
+        is_single = len({*link.given, *link.learned}) == 1
+        if is_single and not link.welcome.get("features", 0) & FEATURE_SERIES:
+            return ALONE_S  # a broker before 0.7.0 would take each attempt for a login of its own
+        if self.silent and url not in link.given and link.indirect():
+            return 0  # this address may be unreachable, so it costs the balancer no turn
+
+        # A single node that stays silent may be starting, or busy with the handshakes of a whole fleet.
         doublings = min(max(self.silent - QUICK_ATTEMPTS + 1, 0), 10) if is_single else 0
         return min(STAGGER_S << doublings, STAGGER_MAX_S) * unseeded.uniform(0.5, 1)
 
@@ -118,9 +128,10 @@ class Dialer:
         self.rounds, self.silent, self.has_warned = 0, 0, False
         self.not_before = self.loop.time()
 
-    def kept(self) -> None:
+    def kept(self, connection: Connection) -> None:
         """The connection is an attempt again."""
-        self.due = self.loop.time() + KEPT_S + self.stagger()
+        self.link.series += 1
+        self.due = self.loop.time() + KEPT_S + self.stagger(connection.url)
         resolve(self.changed)
 
     def next_round(self, last: Connection | None, was_up: bool) -> None:

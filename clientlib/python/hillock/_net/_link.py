@@ -182,6 +182,7 @@ class Link:
         self.tls = tls or (_tls.FromEnvironment() if "tls" in [address_of(url)[0] for url in self.given] else None)
         self.finders = {url: _beacon.Finder(match[1]) for url in self.given if (match := _beacon.URL.fullmatch(url))}
         self.session = os.urandom(16)
+        self.series = int.from_bytes(os.urandom(4), "little")  # of the open attempts to connect
         self.took_nothing = False  # the broker's GOODBYE has said that it accepted no task of that connection
         self.hello: Table = {**hello, "versions": [1], "features": FEATURES | FEATURE_CRC32, "session": self.session}
         self.parts: list[Part] = []
@@ -344,8 +345,8 @@ class Link:
             with contextlib.suppress(Error):  # without a usable token in the file, the session's token is the newest
                 self.tokens.use(self.tokens.replacement() or self.tokens.given)
             connection.is_welcomed, connection.is_kept = False, True
+            self.dialer.kept(connection)
             connection.transport.write(self.greeting(connection))
-            self.dialer.kept()
         elif kind == "Move":
             self.move = m["stage"]
             self.send("Move", {"stage": self.move})
@@ -431,7 +432,8 @@ class Link:
         url = "" if self.stays else connection.advertised_url
         connection.tokens = self.tokens.given, self.tokens.current
         return _wire.frame("Hello", {**self.hello, "token": self.tokens.current, "resume": bool(self.welcome), "url": url,
-                                     "host": socket.gethostname().encode("ascii", "replace").decode(), "pid": os.getpid()})
+                                     "host": socket.gethostname().encode("ascii", "replace").decode(), "pid": os.getpid(),
+                                     "series": self.series % 2 ** 32})
 
     async def converse(self, connection: Connection) -> Error:
         """One connection, to its end."""
