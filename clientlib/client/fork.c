@@ -51,23 +51,31 @@ static void carry_on(struct hlk *c)
 		c->nodes[i].job = NULL; /* its thread is gone */
 }
 
+static void leave_to_parent(const struct hlk *c, struct link *l)
+{
+	close_copy(&l->fd);
+	if (c->inherited || (l->state != LINK_WAITING && !c->mock)) {
+		l->failed = true;
+		l->fail_code = HLK_NETWORK;
+		l->fail_text = "the connection stays with the parent process";
+	}
+}
+
 static void in_child(void)
 {
-	static const char why[] = "the connection stays with the parent process";
 	int saved = errno;
 	opened.visitors = 0; /* their threads are gone */
 	for (struct hlk *c = opened.first; c; c = c->forked.next) {
 		c->loop->interrupt.pending = c->loop->interrupt.noticed = false; /* it was meant for the parent */
-		close_copy(&c->link.fd);
+		close_copy(&c->link.fd); /* first, so that loop_reopen finds free descriptors */
 		if (c->loop->shared.inherited || c->loop->in_step || c->loop->shared.on || !loop_reopen(c))
 			give_up(c);
 		else
 			carry_on(c);
-		if (c->inherited || (c->link.state != LINK_WAITING && !c->mock)) {
-			c->link.failed = true;
-			c->link.fail_code = HLK_NETWORK;
-			memcpy(c->link.fail_text, why, sizeof why);
-		}
+
+		leave_to_parent(c, &c->link);
+		for (int i = 0; c->dial.others && i < DIAL_OTHERS; i++)
+			leave_to_parent(c, &c->dial.others[i]);
 	}
 	unlock();
 	errno = saved;
@@ -146,6 +154,8 @@ void fork_session(struct hlk *c)
 {
 	pid_t owner = c->forked.session_of;
 	c->forked.session_of = 0;
+	if (owner != 0) /* the parent may have used later ones since the fork */
+		randomize(&c->dial.series, sizeof c->dial.series);
 	if (owner == 0 || c->mock || !is_alive(owner))
 		return;
 	randomize(c->session.id, sizeof c->session.id);
