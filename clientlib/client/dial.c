@@ -46,7 +46,30 @@ void dial_close_others(struct hlk *c)
 	free(others);
 }
 
-/* Leaves a free place in c->link. If none is left, the second oldest attempt gives way, since a slow link needs the oldest. */
+static bool is_fallback(const struct hlk *c, uint32_t node)
+{
+	return c->indirect && node >= c->nodes_given;
+}
+
+/* The oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it. */
+static struct link *least_needed(struct hlk *c)
+{
+	struct link *oldest[2] = { NULL, NULL }, *found = NULL;
+	for (int i = 0; i <= DIAL_OTHERS; i++) {
+		struct link *l = i < DIAL_OTHERS ? &c->dial.others[i] : &c->link;
+		struct link **of_kind = &oldest[is_fallback(c, l->node)], *younger = l;
+		if (!*of_kind || l->number < (*of_kind)->number) {
+			younger = *of_kind;
+			*of_kind = l;
+		}
+
+		if (younger && (!found || younger->number < found->number))
+			found = younger;
+	}
+	return found;
+}
+
+/* Leaves a free place in c->link. */
 static void make_room(struct hlk *c)
 {
 	struct dial *d = &c->dial;
@@ -61,22 +84,14 @@ static void make_room(struct hlk *c)
 		d->others = others;
 	}
 
-	struct link *oldest = &c->link, *second = NULL;
 	for (struct link *l = d->others; l < d->others + DIAL_OTHERS; l++) {
 		if (l->state == LINK_WAITING) {
 			dial_swap(c, l);
 			return;
 		}
-
-		if (l->number < oldest->number) {
-			second = oldest;
-			oldest = l;
-		} else if (!second || l->number < second->number) {
-			second = l;
-		}
 	}
 
-	dial_swap(c, second);
+	dial_swap(c, least_needed(c));
 	net_link_free(c);
 }
 
@@ -164,7 +179,7 @@ void dial_stagger(struct hlk *c)
 		return;
 	}
 
-	if (c->indirect && d->node >= c->nodes_given && d->silent > 0) { /* this address may be unreachable, so it costs the balancer no turn */
+	if (is_fallback(c, d->node) && d->silent > 0) { /* this address may be unreachable, so it costs the balancer no turn */
 		d->due_ms = c->now_ms;
 		return;
 	}

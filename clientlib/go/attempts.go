@@ -33,6 +33,7 @@ const (
 type attempt struct {
 	to          endpoint
 	trial       bool // it follows a redirect that the client could do without
+	fallback    bool // as in pace
 	tokens      tokens
 	certificate string
 	tls         *tls.Config
@@ -63,14 +64,24 @@ type attempts struct {
 	answers chan *attempt
 }
 
+// leastNeeded finds the oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it.
+func (s *attempts) leastNeeded() int {
+	if s.open[0].fallback == s.open[1].fallback {
+		return 1
+	}
+	return 2
+}
+
 func (s *attempts) start(c *Client, at *attempt, how pace) {
 	if s.newest != nil {
 		s.silent++
 	}
 	if len(s.open) == openAttemptsMax {
-		s.open[1].cancel() // a slow link needs the oldest
-		s.open = slices.Delete(s.open, 1, 2)
+		i := s.leastNeeded()
+		s.open[i].cancel()
+		s.open = slices.Delete(s.open, i, i+1)
 	}
+	at.fallback = how.fallback
 	s.open, s.newest = append(s.open, at), at
 
 	wait := stagger

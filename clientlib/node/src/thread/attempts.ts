@@ -31,6 +31,7 @@ export class Attempts {
   #series = randomInt(2 ** 32);
   /** Oldest first. */
   #open: Connection[] = [];
+  #fallbacks = new WeakSet<Connection>();
   /** Undefined once it has failed. */
   #newest: Connection | undefined;
   /** Attempts in a row that had no answer when the next one began. */
@@ -51,7 +52,8 @@ export class Attempts {
 
   add(connection: Connection, how: Pace): void {
     if (this.#newest) this.#silent++;
-    if (this.#open.length === OPEN_MAX) this.#close(this.#open[1]!); // a slow link needs the oldest
+    if (this.#open.length === OPEN_MAX) this.#close(this.#leastNeeded());
+    if (how.fallback) this.#fallbacks.add(connection);
     this.#open.push((this.#newest = connection));
     if (how.alone) return clearTimeout(this.#timer);
     if (how.fallback && this.#silent > 0) return this.startIn(1);
@@ -88,6 +90,12 @@ export class Attempts {
     for (const connection of this.#open) if (connection !== winner) this.#close(connection);
     this.#newest = winner;
     this.#silent = 0;
+  }
+
+  /** The oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it. */
+  #leastNeeded(): Connection {
+    const [first, second] = this.#open.map((connection) => this.#fallbacks.has(connection));
+    return this.#open[first === second ? 1 : 2]!;
   }
 
   /** Sends no GOODBYE, because that would end the session. */

@@ -89,12 +89,20 @@ class Dialer:
 
         self.link.series += not self.open
         if len(self.open) == OPEN_MAX:
-            self.close(list(self.open)[1])  # a slow link needs the oldest
+            self.close(self.least_needed())
         self.newest = connection = self.link.new_connection(self.left.pop(0), self.trial)
         self.open[connection] = self.loop.create_task(self.link.converse(connection))
 
         self.due = self.loop.time() + (TRIAL_S if self.trial else self.stagger(connection.url))
         self.trial = False
+
+    def is_fallback(self, url: str) -> bool:
+        return url not in self.link.given and self.link.indirect()
+
+    def least_needed(self) -> Connection:
+        """The oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it."""
+        first, second, third, *_ = self.open
+        return second if self.is_fallback(first.url) == self.is_fallback(second.url) else third
 
     def stagger(self, url: str) -> float:
         """The seconds from an attempt at this URL to the next one."""
@@ -102,7 +110,7 @@ class Dialer:
         is_single = len({*link.given, *link.learned}) == 1
         if is_single and not link.welcome.get("features", 0) & FEATURE_SERIES:
             return ALONE_S  # a broker before 0.7.0 would take each attempt for a login of its own
-        if self.silent and url not in link.given and link.indirect():
+        if self.silent and self.is_fallback(url):
             return 0  # this address may be unreachable, so it costs the balancer no turn
 
         # A single node that stays silent may be starting, or busy with the handshakes of a whole fleet.
