@@ -135,7 +135,8 @@ class Pulse:
 
         has_listed_leases = self.link.connection and not self.leases.must_list
         self.write({"silence": max(silence_ms / 1000, SILENCE_MIN_S), "nodes": self.link.learned, "store": welcome["store"],
-                    "heartbeat_ms": welcome["heartbeat_ms"], "epoch": welcome["epoch"] if has_listed_leases else 0})
+                    "features": welcome["features"], "heartbeat_ms": welcome["heartbeat_ms"],
+                    "epoch": welcome["epoch"] if has_listed_leases else 0})
 
     def stop(self) -> None:
         self.pipe.close()

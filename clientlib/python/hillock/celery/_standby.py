@@ -87,7 +87,7 @@ class Takeover(Part):
 
         # The link has not dialled yet. It resumes a session if it has had a WELCOME for it.
         self.link.session = self.link.hello["session"] = bytes.fromhex(worker["session"])
-        self.link.welcome = {"store": pulse["store"]}
+        self.link.welcome = {"store": pulse["store"], "features": pulse["features"]}
         self.link.learned = pulse["nodes"]
 
     def up(self, moved: bool) -> None:
