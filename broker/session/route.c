@@ -40,7 +40,7 @@ static enum err on_hello(const struct request *r)
 	enum err e = session_hello(r->c, &r->msg->hello, r->frame->correlation, r->cause, r->text);
 	if (e == ERR_VERSION)
 		return request_refuse(r, e, "unsupported protocol version: this broker speaks version 1");
-	if (e == ERR_DUPLICATE_SESSION)
+	if (e == ERR_DUPLICATE_SESSION && !r->text[0])
 		return request_refuse(r, e, "another connection is using this session");
 	return e == ERR_OK || r->text[0] ? e : request_refuse(r, e, err_text(e));
 }

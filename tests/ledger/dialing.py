@@ -188,6 +188,10 @@ def refused_attempts_that_overlap_are_one_failed_login(start: Start, scratch: pa
         equal(attempt.arrive_at(broker).get("code"), CODES["PERMISSION"], "the answer to a wrong token")
     equal(broker.ask("stats", "--token-file", scratch / "token")["logins_failed_total"], 1, "failed logins")
 
+    for _ in range(8):
+        attempt.arrive_at(broker)
+    equal(broker.ask("stats", "--token-file", scratch / "token")["logins_failed_total"], 3, "failed logins after more than a client makes")
+
 
 def a_silent_learned_address_costs_the_balancer_no_turn(start: Start, _: pathlib.Path) -> None:
     learned = Node()
@@ -202,6 +206,20 @@ def a_silent_learned_address_costs_the_balancer_no_turn(start: Start, _: pathlib
         held.append(learned.accept())
         return bool(select.select([balancer.listener], [], [], 0.2)[0])
     wait_until(next_attempt_follows_without_a_wait, "the balancer is tried right after the learned address")
+
+
+def silent_learned_addresses_leave_a_slow_balancer_its_time(start: Start, _: pathlib.Path) -> None:
+    """The first attempt has met a frozen node. A later one must get as long, or a slow link would never connect."""
+    learned = Node()
+    balancer = lose_a_session(start, learned.url)
+    first = balancer.accept()
+    later: dict[Attempt, float] = {}
+
+    def a_later_attempt_has_lasted() -> bool:
+        later.update({attempt: time.monotonic() for attempt in balancer.attempts_during(0.1)})
+        return any(attempt.is_open() and time.monotonic() - since > 4 for attempt, since in later.items())
+    with first:
+        wait_until(a_later_attempt_has_lasted, "a later attempt at the balancer stays open for 4 s")
 
 
 def a_learned_address_is_not_flooded_while_the_balancer_is_down(start: Start, _: pathlib.Path) -> None:
@@ -261,4 +279,4 @@ if __name__ == "__main__":
             a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
             attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,
             a_silent_learned_address_costs_the_balancer_no_turn, a_learned_address_is_not_flooded_while_the_balancer_is_down,
-            a_slow_link_connects, a_slow_link_connects_with_tls)])
+            silent_learned_addresses_leave_a_slow_balancer_its_time, a_slow_link_connects, a_slow_link_connects_with_tls)])

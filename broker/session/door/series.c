@@ -7,7 +7,9 @@ enum part { PART_PLAIN, PART_IDENTITIES, PART_FAILURES, PARTS };
 /* How many series back a HELLO counts as late. A program that reuses a session id starts at another random number. */
 enum { EARLIER_MAX = 256 };
 
-struct series_entry { uint32_t tag, series; };
+enum { FREE_REPEATS_MAX = 8 }; /* of a failed login. A client makes fewer attempts before the first of them times out */
+
+struct series_entry { uint32_t tag : 28, repeats : 4, series; };
 
 static struct series_entry *entry_of(struct shard *s, enum part part, uint64_t hash)
 {
@@ -18,7 +20,12 @@ static struct series_entry *entry_of(struct shard *s, enum part part, uint64_t h
 
 static uint32_t tag_of(uint64_t hash)
 {
-	return (uint32_t)(hash >> 32) | 1; /* an unused entry has 0 */
+	return (uint32_t)(hash >> 36) | 1; /* an unused entry has 0 */
+}
+
+static struct series_entry entry_new(uint64_t hash, uint32_t series)
+{
+	return (struct series_entry){ .tag = tag_of(hash) & 0xfffffff, .series = series };
 }
 
 static uint64_t id_hash(const struct shard *s, const uint8_t id[16])
@@ -40,7 +47,7 @@ void series_end(struct session *session)
 {
 	struct shard *s = session->shard;
 	const uint64_t hash = id_hash(s, session->id);
-	*entry_of(s, session->identity ? PART_IDENTITIES : PART_PLAIN, hash) = (struct series_entry){ tag_of(hash), session->series };
+	*entry_of(s, session->identity ? PART_IDENTITIES : PART_PLAIN, hash) = entry_new(hash, session->series);
 	session->series = 0;
 }
 
@@ -52,7 +59,13 @@ bool series_repeats_failure(struct shard *s, const struct msg_hello *m)
 	/* Everything that could be guessed is in the hash, so each new guess counts. */
 	const uint64_t hash = bytes_hash(m->token, bytes_hash(m->principal, bytes_hash(m->vnet, id_hash(s, m->session))));
 	struct series_entry *failed = entry_of(s, PART_FAILURES, hash);
-	const bool repeats = failed->tag == tag_of(hash) && failed->series == m->series;
-	*failed = (struct series_entry){ tag_of(hash), m->series };
-	return repeats;
+	if (failed->tag != tag_of(hash) || failed->series != m->series) {
+		*failed = entry_new(hash, m->series);
+		return false;
+	}
+
+	if (failed->repeats == FREE_REPEATS_MAX)
+		return false;
+	failed->repeats++;
+	return true;
 }

@@ -2,7 +2,7 @@
  *
  * 1. A series is over when its client uses a connection. A HELLO of that series or an earlier one is then late, also if the session has
  *    ended since.
- * 2. The attempts of a series that show the same wrong credentials are one failed login.
+ * 2. The attempts of a series that show the same wrong credentials are one failed login, unless they are more than a client makes.
  * 3. The memory is a fixed table of hashes, in which a new entry can replace an old one. A HELLO whose entry was replaced is treated
  *    like one without a series. Sessions with an identity have their own part, so that short commands cannot replace their entries. */
 #pragma once
