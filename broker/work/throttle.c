@@ -45,7 +45,8 @@ uint32_t throttle_allow(struct shard *s, struct throttles *all, struct throttle 
 {
 	struct queue_load load = tasks_queue_load(s->tasks, queue);
 	uint64_t allowed = leases_allowed(s, all, x, queue, load);
-	if (allowed > load.leased)
+	x->allows_nothing = allowed <= load.leased;
+	if (!x->allows_nothing)
 		return (uint32_t)MIN_OF(allowed - load.leased, (uint64_t)wanted);
 	chain_append(&all->held, &x->held);
 	return 0;

@@ -20,6 +20,7 @@ enum { THROTTLE_RETRY_MS = 50 };
 struct throttle {
 	struct chain_node held;
 	uint64_t failures, done; /* counters of the queue at the last look, and at its last failure over the cap */
+	bool allows_nothing;     /* at the last look */
 	uint64_t resume_ms;      /* end of the pause; 0 = no attempt has failed since memory went over the cap */
 };
 

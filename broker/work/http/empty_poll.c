@@ -28,10 +28,11 @@ enum err empty_poll_ask(const struct request *r)
 	return ERR_OK;
 }
 
-/* It has not finished its search for tasks, or has not been able to read one from the disk yet. */
+/* It has not finished its search for tasks, or is reading one from the disk. A queue that is held back for lack of memory, or by a record
+ * that cannot be read, has nothing to give, like a paused one. */
 static bool is_at_work(const struct outlet *o)
 {
-	return o->listed || o->parked || o->asks || o->broken_task || o->throttle.held.in;
+	return o->listed || o->parked || o->asks || (o->throttle.held.in && !o->throttle.allows_nothing);
 }
 
 static bool may_get_task(const struct session *session)

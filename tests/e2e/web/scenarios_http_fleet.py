@@ -13,6 +13,7 @@ from typing import Any
 from broker import HILLOCK, WAIT_S, Process, contains, equal, main, wait_until
 from gateway import Gateway
 from http_workers import TwoGateways
+from proxy import Proxy
 
 
 def workers(site: TwoGateways, *flags: str) -> list[tuple[str, list[str], int]]:
@@ -329,6 +330,20 @@ def a_gateway_that_stops_calls_no_poll_without_a_wait_empty(scratch: pathlib.Pat
     site.other.stop()
 
 
+def a_poll_without_a_wait_asks_again_if_its_task_is_cancelled(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    far = Gateway(Proxy(site.broker.port, delay=0.5).url, "--timeout", "1m")
+    first, second = site.submit(), site.submit()
+    poll = far.begin("POST", "/v1/take?type=echo&wait=0")
+    wait_until(lambda: site.ask("task", "show", first)["state"] != "ready", "the delivery")
+    site.ask("task", "cancel", first)
+
+    response = poll.getresponse()
+    equal(response.status, 200, "the answer")
+    equal(json.loads(response.read())["id"] in (first, second), True, "its task, which is the first only if this test was slow")
+    site.stop()
+
+
 def a_poll_can_name_several_queues(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     low, high = site.submit("--queue", "a"), site.submit("--queue", "b", "--priority", 9)
@@ -361,4 +376,4 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       a_restart_forgets_the_names_of_leases, the_leases_in_a_lost_namespace_end, only_open_polls_count_against_a_limit_on_sessions,
       a_poll_without_a_wait_is_empty_only_if_the_broker_says_so, a_poll_can_name_several_queues,
       calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain, a_worker_without_a_lease_ends_with_its_gateway,
-      a_gateway_that_stops_calls_no_poll_without_a_wait_empty])
+      a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled])

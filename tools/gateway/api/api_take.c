@@ -165,6 +165,8 @@ static void release_unrun(struct poll *p)
 	drop_task(p);
 }
 
+static void poll_again(struct poll *p);
+
 static void on_detached(struct lease_report *report, const struct msg_reply *m)
 {
 	struct poll *p = CONTAINER_OF(report, struct poll, report);
@@ -189,7 +191,11 @@ static void on_detached(struct lease_report *report, const struct msg_reply *m)
 
 	/* A stale task has expired, or went back to its queue with a connection. */
 	if (m->code == HLK_OK || m->code == HLK_STALE_LEASE) {
-		answer_unknown(p, "the task for this poll has ended or gone back to its queue");
+		p->r->deadline.lifted = true;
+		if (p->has_wait)
+			answer_nothing(p);
+		else
+			poll_again(p);
 		return;
 	}
 	request_because(p->r, m->cause);
@@ -257,8 +263,6 @@ static void taker_refuse(struct gateway *g, struct taker *t, int code, const cha
 	}
 	taker_end(g, t);
 }
-
-static void poll_again(struct poll *p);
 
 /* The broker ends a session in the same way if its credentials are revoked or if it may no longer serve. A new login tells them apart. */
 static void taker_replace(struct gateway *g, struct taker *t)
