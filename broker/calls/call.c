@@ -11,6 +11,7 @@
 #include "call_choose.h"
 #include "call_line.h"
 #include "broker/state/types.h"
+#include "wire/msg/receipt.h"
 
 /* ---- CALL ---- */
 
@@ -69,8 +70,11 @@ static void place(struct asking *a, uint32_t index, struct span payload)
 	else if (a->service)
 		choice = call_choose(s, a->service, a->where);
 	const struct call_line *ahead = a->binding ? a->binding->line : a->service ? a->service->line : NULL;
-	if (ahead && chore_awake(&ahead->chore))
-		choice.entry = NULL; /* they come first, at the end of this turn */
+	if (ahead && chore_awake(&ahead->chore)) { /* they come first, at the end of this turn */
+		if (choice.entry && choice.entry->tasks_only)
+			ahead->service->last_resort_stirs++; /* so that the pass gets as far as this call */
+		choice.entry = NULL;
+	}
 	a->full = choice.entry == NULL;
 	a->nobody = choice;
 	if (choice.holders == 0 && !m->wait) {
@@ -350,7 +354,8 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 		if (item->payload == PAYLOAD_BLOB && strcmp(call->caller->vnet, c->session->vnet) == 0) /* another vnet has other blobs */
 			blob_grant_refs(call->caller, bytes);
 		s->counters.answers_total++;
-		if (item->more)
+		const bool is_transfer = item->payload == PAYLOAD_BLOB || item->size >= FRAME_STEP_BYTES;
+		if (item->more && is_transfer) /* an endless stream of small parts must still time out */
 			call_transit_part(&call->transit, c->session, item->payload);
 		call_pass_on(s, call, answer, bytes, !item->more || !call->stream);
 	}

@@ -4,8 +4,8 @@
  * 2. If it has moved when a call's timeout runs out, the broker sends a *marker*, which is a PING. Until that returns, the timeout counts
  *    from the last movement. The worker then has the whole INVOKE.
  * 3. The next time, a second marker waits for an answer that is on its way. Its return ends the call, whatever else is moving.
- * 4. The timeout starts again when the download of the request's blob gets further. After a part of the answer, it counts from the last
- *    movement and has its markers again.
+ * 4. The timeout starts again when the download of the request's blob gets further. After a large part of the answer, it counts from the
+ *    last movement and has its markers again.
  * 5. Between a worker's notice and the blob that it announces, no marker is needed: the handler does not hang, so all movement counts. */
 #pragma once
 

@@ -306,7 +306,7 @@ func (p *calls) send(ctx context.Context, m *wire.Call, data []byte) (*openCall,
 	m.First, m.DeadlineMs = p.last, uint32(toMilliseconds(left))
 	call := &openCall{news: newWakeup(), deadline: time.Now().Add(left), timer: c.timerOf(ctx)}
 	if m.DefaultDeadline = call.timer != nil; m.DefaultDeadline {
-		call.timer.slack = noticeSlack
+		call.timer.slack = min(noticeSlack, left/4)
 	}
 	p.open[m.First] = call
 	c.send(wire.FrameKindCall, uint32(m.First), m, data)

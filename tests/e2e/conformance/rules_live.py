@@ -203,13 +203,15 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
         while True:
             if moves:
                 worker.send("PONG", echo=2**64 - 1)
+            if values.get("stream"):
+                worker.answer(invoke["items"][0]["call"], more=1)
             worker.sync()
             for item in (c.receive(("ANSWER",), 0.02) or {"items": []})["items"]:
-                if item["more"] != 2:
+                if item["more"] == 0:
                     same(code(item), "TIMEOUT")
                     return notices
-                notices += 1
-            assert notices < 200, "the call never ends"
+                notices += item["more"] == 2
+            assert notices < (20 if values.get("stream") else 200), "the call never ends"
             moves = moves and not (announces and notices >= 4)
 
     worker = w.client().work()
@@ -217,6 +219,7 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
     same(notices_until_the_timeout(moves=True), 0)
     assert any(notices_until_the_timeout(moves=True, default_deadline=True) > 0 for _ in range(3))  # a stall may hide the receipts
     assert any(notices_until_the_timeout(moves=True, announces=True, default_deadline=True) >= 4 for _ in range(3))
+    notices_until_the_timeout(moves=True, stream=True, default_deadline=True)  # it ends, because small parts are no transfer
 
 
 CONTENT = bytes(range(256)) * 8

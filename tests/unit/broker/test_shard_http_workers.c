@@ -124,7 +124,7 @@ static void a_flood_of_questions_leaves_room_for_another_tenant(void **state)
 
 /* ---- calls ---- */
 
-static void call(struct client *c, uint32_t count, const char *where)
+static void send_calls(struct client *c, uint32_t count, const char *where)
 {
 	static uint64_t calls;
 	static const uint32_t sizes[1000];
@@ -138,18 +138,27 @@ static void call(struct client *c, uint32_t count, const char *where)
 
 	client_send(c, &m, 0, no_payload);
 	buf_free(&head);
+}
+
+static void call(struct client *c, uint32_t count, const char *where)
+{
+	send_calls(c, count, where);
 	world_run(c->w, 10 * SIM_MS);
+}
+
+static void send_answer(struct client *c)
+{
+	struct answer_item item = { .call = client_expect(c, FRAME_INVOKE)->invoke.items[0].call };
+	struct msg m = { .kind = FRAME_ANSWER };
+	m.answer = (struct msg_answer){ .items = &item, .count = 1 };
+	client_send(c, &m, 0, no_payload);
 }
 
 /* Returns the looks that the answer has cost, with the delivery of the next call. */
 static uint64_t answer_a_call(struct client *c)
 {
-	struct answer_item item = { .call = client_expect(c, FRAME_INVOKE)->invoke.items[0].call };
-	struct msg m = { .kind = FRAME_ANSWER };
-	m.answer = (struct msg_answer){ .items = &item, .count = 1 };
-
 	const uint64_t before = c->w->shard->counters.looks_total;
-	client_send(c, &m, 0, no_payload);
+	send_answer(c);
 	world_run(c->w, 10 * SIM_MS);
 	return c->w->shard->counters.looks_total - before;
 }
@@ -175,6 +184,12 @@ static void an_answer_costs_the_same_with_any_backlog_beside_a_worker_for_tasks(
 	(void)answer_a_call(&tasks_only);
 	(void)answer_a_call(&tasks_only);
 	assert_in_range(answer_a_call(&service), 1, with_few);
+
+	/* So does one that arrives in the same turn as an answer, when the backlog comes first. */
+	send_answer(&service);
+	call(&service, 1, "n == 2");
+	assert_true(client_poll(&tasks_only));
+	assert_int_equal(tasks_only.msg.kind, FRAME_INVOKE);
 
 	client_free(&caller);
 	client_free(&service);
