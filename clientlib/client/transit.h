@@ -50,7 +50,7 @@ void transit_pong(struct hlk *c, uint32_t correlation);
 void transit_confirmed(struct hlk *c, uint64_t seq);
 void transit_connection_changed(struct hlk *c);
 
-bool transit_can_await_heartbeat(const struct hlk *c); /* would no timeout end a request that is sent now, and gets no receipt until then? */
+bool transit_can_await_heartbeat(const struct hlk *c); /* can a request that is sent now do without receipts until then? */
 int64_t transit_still_ms(struct hlk *c); /* since the connection has last moved; INT64_MAX: it never has */
 
 /* ---- timers. Each belongs to one client ---- */
