@@ -11,7 +11,6 @@
 #include "call_choose.h"
 #include "call_line.h"
 #include "broker/state/types.h"
-#include "wire/msg/receipt.h"
 
 /* ---- CALL ---- */
 
@@ -49,7 +48,7 @@ static struct live_call *call_begin(const struct asking *a, uint64_t number, str
 {
 	struct live_call *call = call_new(a->s, a->c->session, number, a->deadline_ms);
 	call->stream = a->m->stream;
-	if (a->m->default_deadline)
+	if (a->m->default_deadline && !a->m->stream) /* a stream may have no end, so its deadline is what ends it */
 		call_transit_begin(&call->transit, a->s->clock.now_ms, a->m->deadline_ms, a->kind, payload);
 	return call;
 }
@@ -354,9 +353,6 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 		if (item->payload == PAYLOAD_BLOB && strcmp(call->caller->vnet, c->session->vnet) == 0) /* another vnet has other blobs */
 			blob_grant_refs(call->caller, bytes);
 		s->counters.answers_total++;
-		const bool is_transfer = item->payload == PAYLOAD_BLOB || item->size >= FRAME_STEP_BYTES;
-		if (item->more && is_transfer) /* an endless stream of small parts must still time out */
-			call_transit_part(&call->transit, c->session, item->payload);
 		call_pass_on(s, call, answer, bytes, !item->more || !call->stream);
 	}
 }

@@ -27,22 +27,13 @@ static void restart(struct call_transit *t, uint64_t at_ms)
 
 void call_transit_announced(struct call_transit *t, uint64_t now_ms)
 {
-	if (t->announced < UINT16_MAX)
-		t->announced++;
 	t->announced_ms = now_ms;
-}
-
-void call_transit_part(struct call_transit *t, const struct session *worker, uint8_t kind)
-{
-	if (kind == PAYLOAD_BLOB && t->announced > 0)
-		t->announced--;
-	restart(t, worker->errands->link.moved_ms);
 }
 
 static void follow_blobs(struct call_transit *t, const struct session *worker)
 {
 	const struct worker_link *link = &worker->errands->link;
-	if (t->announced > 0)
+	if (t->announced_ms != 0)
 		restart(t, MAX_OF(t->announced_ms, MAX_OF(link->moved_ms, link->chunk_ms)));
 	if (t->blob == 0)
 		return;

@@ -196,7 +196,7 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
         """The worker answers each PING. One that announces an upload gives up after the caller's fourth notice."""
         c.ring(service="t", deadline_ms=1000, **values)
         invoke, notices = worker.expect("INVOKE"), 0
-        same(invoke["default_deadline"], "default_deadline" in values)
+        same(invoke["default_deadline"], "default_deadline" in values and "stream" not in values)
         if announces:
             worker.answer(invoke["items"][0]["call"], more=2)
 
@@ -211,7 +211,7 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
                     same(code(item), "TIMEOUT")
                     return notices
                 notices += item["more"] == 2
-            assert notices < (20 if values.get("stream") else 200), "the call never ends"
+            assert notices < 200, "the call never ends"
             moves = moves and not (announces and notices >= 4)
 
     worker = w.client().work()
@@ -219,7 +219,7 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
     same(notices_until_the_timeout(moves=True), 0)
     assert any(notices_until_the_timeout(moves=True, default_deadline=True) > 0 for _ in range(3))  # a stall may hide the receipts
     assert any(notices_until_the_timeout(moves=True, announces=True, default_deadline=True) >= 4 for _ in range(3))
-    notices_until_the_timeout(moves=True, stream=True, default_deadline=True)  # it ends, because small parts are no transfer
+    same(notices_until_the_timeout(moves=True, stream=True, default_deadline=True), 0)
 
 
 CONTENT = bytes(range(256)) * 8
