@@ -172,7 +172,7 @@ func (t *TaskType[In, Out]) prepare(ctx context.Context, c *Client, inputs []In,
 		if err != nil {
 			return err
 		}
-		packed, err := c.packAbove(ctx, plain, &c.taskInlineMax)
+		packed, err := c.packInput(ctx, plain)
 		if err != nil {
 			return err
 		}
@@ -184,6 +184,16 @@ func (t *TaskType[In, Out]) prepare(ctx context.Context, c *Client, inputs []In,
 		}
 	}
 	return nil
+}
+
+// packInput uploads a large input. That may wait behind other uploads for long, so only an outage counts against Config.Timeout.
+func (c *Client) packInput(ctx context.Context, input payload) (payload, error) {
+	if int64(len(input.data)) > c.taskInlineMax.Load() {
+		limited, cancel := c.withOutageLimit(ctx)
+		defer cancel()
+		ctx = limited
+	}
+	return c.packAbove(ctx, input, &c.taskInlineMax)
 }
 
 func optionsOf[In any](input In) []Option {

@@ -117,6 +117,24 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
+// withOutageLimit ends ctx once the broker has been unreachable for Config.Timeout, unless ctx has a limit already.
+func (c *Client) withOutageLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok || c.timerOf(ctx) != nil {
+		return ctx, func() {}
+	}
+
+	limited, cancel := c.withTimeout(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.timerOf(limited).advancedAt = func() time.Time {
+		if c.connected {
+			return time.Now()
+		}
+		return c.probe.heardAt
+	}
+	return limited, cancel
+}
+
 // timerOf returns nil if Config.Timeout does not limit ctx.
 func (c *Client) timerOf(ctx context.Context) *transitTimer {
 	if t, _ := ctx.Value(transitTimerKey{}).(*transitTimer); t != nil && t.c == c {

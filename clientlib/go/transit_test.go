@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +33,23 @@ func TestAnUploadThatNeverAdvancesEndsTheCall(t *testing.T) {
 	defer time.AfterFunc(time.Minute, cancel).Stop()
 	_, err := Define[Raw, Raw]("slow.Call").Call(ctx, c, noise(2*chunkMax), nil)
 	failsWith(t, err, ErrTimeout)
+}
+
+func TestALargeSubmissionGivesUpWhileTheBrokerIsUnreachable(t *testing.T) {
+	var isGone atomic.Bool
+	url := listenScripted(t, func(f wire.Frame) []byte {
+		if _, isHello := f.Message.(*wire.Hello); isHello && !isGone.Swap(true) {
+			return welcomeFrame(wire.Welcome{})
+		}
+		return bytes.Repeat([]byte{0xff}, 16) // no frame, so the connection ends
+	})
+	c := connectWith(t, Config{URL: url, Timeout: 2 * time.Second})
+
+	ctx, cancel := context.WithCancel(context.Background())
+	defer time.AfterFunc(20*time.Second, cancel).Stop()
+	_, err := Define[Raw, Raw]("slow.Large").Submit(ctx, c, noise(3<<20))
+	failsWith(t, err, ErrTimeout)
+	failsWith(t, err, ErrNotSubmitted)
 }
 
 func TestConfirmsOnASlowLinkRenewTheWaitForRoom(t *testing.T) {

@@ -6,7 +6,7 @@ import { because, errorOf, HillockError, invalid, itemCause, refusal, remoteErro
 import { Inbox } from "./inbox.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, headerList, predicate, type SubmitOptions, timeoutOf } from "./options.js";
-import { onAbort, performance } from "./timing.js";
+import { onAbort, performance, startTimer } from "./timing.js";
 import { IN_TRANSIT, TransitTimer } from "./transit.js";
 import { encoded } from "./values.js";
 import * as wire from "./wire/index.js";
@@ -66,6 +66,8 @@ const ANSWER_COST = 128;
 const DEADLINE_MAX = 86_400_000;
 // The broker reports a passed deadline itself. The client waits a little longer, in case the broker hangs.
 const DEADLINE_SLACK = 1000;
+// A smaller input is not worth a timer of its own, because it takes only a few waits.
+const QUICK_UPLOAD_BYTES = 64 << 10;
 const DIRECTORY_MAX = 1 << 20;
 
 function parseAddress(address: string): { session: bigint; entry: number } {
@@ -191,6 +193,22 @@ export class Calls {
     if (this.#open.delete(call)) this.link.send(FrameKind.CallCancel, { calls: [call] });
   }
 
+  /** The `timeout` of an upload limits only each of its waits. */
+  async #packWithin(data: Uint8Array | BlobRef, timeout: number, signal: AbortSignal | undefined): ReturnType<Blobs["pack"]> {
+    if (data instanceof BlobRef || data.length < QUICK_UPLOAD_BYTES) return this.blobs.pack(data, { timeout, signal });
+
+    signal?.throwIfAborted();
+    const limit = new AbortController();
+    const removeListener = signal && onAbort(signal, () => limit.abort(signal.reason));
+    const cancelTimer = startTimer(timeout, () => limit.abort(errorOf(ErrorCode.Timeout, "timed out waiting for the upload")));
+    try {
+      return await this.blobs.pack(data, { timeout, signal: limit.signal });
+    } finally {
+      cancelTimer();
+      removeListener?.();
+    }
+  }
+
   async #start(mode: Mode, definition: AnyDefinition, input: unknown, options: StreamOptions) {
     checkOptions(`a call of ${definition.name}`, options, OPTIONS[mode]);
     const { link } = this, { signal, to, wait, bufferMax = BUFFER_MAX } = options, defaults = definition.options;
@@ -205,7 +223,7 @@ export class Calls {
     const data = input instanceof BlobRef ? input : await encodeInput(definition, input);
     let payload;
     try {
-      payload = await this.blobs.pack(data, { timeout: isDeadline ? timeout : undefined, signal });
+      payload = await (isDeadline ? this.#packWithin(data, timeout, signal) : this.blobs.pack(data, { signal }));
       const wasUploaded = payload.kind === wire.PayloadKind.Blob && !(data instanceof BlobRef);
       if (wasUploaded && !isDeadline) deadline = performance.now() + timeout;
       while (!link.takesCalls) await link.ready({ timeout: left(deadline), signal }, false);

@@ -4,9 +4,10 @@ import pathlib
 import shutil
 
 import toolchains
-from broker import main
+from broker import Broker, contains, equal, main
 from slow_calls import calls_outlast_a_slow_link_of_the_worker
 from slow_draws import payloads_arrive_whole_and_travel_once, program
+from slow_link import SlowLink
 from slow_waits import overload_extends_no_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -31,6 +32,13 @@ def so_do_calls_whose_worker_has_the_slow_link(scratch):
     calls_outlast_a_slow_link_of_the_worker(scratch, peer(scratch), peer(scratch))
 
 
+def the_deadline_of_a_call_includes_its_upload(scratch):
+    file, link = scratch / "line", SlowLink(Broker(scratch / "data").port, 300_000)
+    file.write_text("x" * 12_000_000)
+    contains(peer(scratch)("call-deadline", "slow.Call", file, 4000, link.url).stderr, "timed out")
+    equal(link.passed["up"] < 12_000_000, True, "it has given up during the upload")
+
+
 def deadlines_and_unanswered_requests_still_time_out(scratch):
     waits_still_end(scratch, peer(scratch))
 
@@ -41,4 +49,5 @@ def an_overloaded_broker_extends_no_timeout(scratch):
 
 
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_calls_whose_worker_has_the_slow_link,
+      the_deadline_of_a_call_includes_its_upload,
       deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])

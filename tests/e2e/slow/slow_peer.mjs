@@ -22,6 +22,8 @@ if (mode === "work") {
   await new Promise(() => undefined);
 } else if (mode === "call") {
   console.log(JSON.stringify(await client.call(task, lines[0])));
+} else if (mode === "call-deadline") {
+  await client.call(task, lines[0], { timeout });
 } else if (mode === "deadline") {
   await client.submit(task, lines[0], { timeout });
 } else {
