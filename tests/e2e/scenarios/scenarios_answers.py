@@ -155,9 +155,8 @@ def the_recipes_of_the_help_work_at_any_size(scratch):
         submit(broker, "mail", MANY)
         run(line)
         equal(states(broker, "mail"), (0, 0, MANY * (number + 1)), line)
-    for line in [line for line in examples("task retry") if "task ls" in line]:
-        run(line.replace("failed", "cancelled"))
-        equal(states(broker, "mail")[0], 2 * MANY, line)
+    run("hillock task ls --state cancelled -o jsonl | hillock task retry -")  # the help of 0.6.0 has this recipe
+    equal(states(broker, "mail")[0], 2 * MANY, "retried tasks")
     broker.run("submit", "shop.Bill", "-p", "x", "--key", "order-17", "--header", "customer=acme")  # a search that finds nothing says so
     broker.run("submit", "mail", "-p", "ann@example.com")
     for command in ("queue ls", "task ls", "dlq ls", "task tree"):
