@@ -19,8 +19,11 @@ struct bench_plan {
 	struct hlk_options connect; /* as cli.connect */
 	uint32_t producers, workers, threads; /* threads 0: one per actor */
 	bool shared;                          /* producer i and worker i use one client */
-	uint32_t size, window, prefetch;
+	const struct bench_content *content;
+	const json_t *saved;                  /* the result to compare with; may be NULL */
+	uint32_t window, prefetch;
 	uint64_t count;                       /* tasks to submit; without producers: tasks to settle */
+	uint64_t duration_ms;                 /* after which the producers stop before `count`; 0 = never */
 	uint64_t rate;                        /* per second over all producers; 0: as fast as the window allows */
 	uint64_t retention_ms;                /* of each task's result; 0: the queue's setting */
 	uint32_t result_size;                 /* bytes with which a worker completes each task */
@@ -35,7 +38,7 @@ struct bench_plan {
 	bool alike;                           /* the same kinds, but they require nothing */
 	bool named;                           /* the queue may have other tasks and workers, from which the run keeps apart */
 	bool by_type;                         /* the broker delivers only `type`; otherwise the workers give other tasks back */
-	bool drain;                           /* no producers; `size` is that of the first task */
+	bool drain;                           /* no producers; the content has the size of the first task */
 	bool until_empty;                     /* of a drain: `count` is only an upper bound */
 	bool spread;                          /* each connection uses one URL of connect.url, and stays with that node */
 	bool late_acks;                       /* workers use hlk_allow_late_acks until the last task is completed */
@@ -45,6 +48,7 @@ struct bench_plan {
 
 struct bench_result {
 	uint64_t confirmed, refused, settled, duplicates, redelivered, corrupt, disorder;
+	uint64_t unsent;                      /* the part of `count` that was left when the duration had passed */
 	uint64_t repeated;                    /* completions that the broker refused, so that the task ran again */
 	uint64_t missing;                     /* confirmed, but neither completed by our workers nor still queued */
 	uint64_t unknown;                     /* the other confirmed tasks that were not settled */

@@ -18,7 +18,7 @@ static const struct option options[] = {
 	{ "count", OPTION_COUNT, 'n', "N", "4", 1, BLOBS_MAX, "Number of blobs in each direction" },
 	{ "up", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Measure only uploads" },
 	{ "down", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Measure only downloads" },
-	OPTION_STALL,
+	OPTIONS_WATCH,
 	{ 0 },
 };
 
@@ -28,7 +28,8 @@ struct way {
 	struct hlk *client;
 	bool up;
 	uint64_t size, seed, bytes;
-	uint32_t count, done;
+	uint32_t count;
+	_Atomic uint32_t done;
 	struct hlk_blob *blobs;
 	double seconds;
 	struct bench_pause pause;
@@ -117,6 +118,16 @@ static void *run(void *way)
 	return NULL;
 }
 
+static struct bench_progress progress_of(const struct way *ways, uint32_t count)
+{
+	struct bench_progress progress = { .unit = "blobs" };
+	for (uint32_t i = 0; i < count; i++) {
+		progress.done += ways[i].done;
+		progress.total += ways[i].count;
+	}
+	return progress;
+}
+
 /* Runs the ways at the same time. Returns an exit code, after a message. */
 static int run_ways(struct bench_watch *watch, struct way *ways, uint32_t count)
 {
@@ -135,7 +146,7 @@ static int run_ways(struct bench_watch *watch, struct way *ways, uint32_t count)
 		ENSURE(pthread_create(&threads[i], NULL, run, &ways[i]) == 0);
 	}
 	const struct way *last = &ways[count - 1];
-	while (!(ways[0].ended && last->ended) && bench_goes_on(watch, ways[0].steps + last->steps))
+	while (!(ways[0].ended && last->ended) && bench_goes_on(watch, ways[0].steps + last->steps, progress_of(ways, count)))
 		(void)poll(NULL, 0, 20);
 	for (uint32_t i = 0; i < count; i++) {
 		ways[i].stop = true;
@@ -150,7 +161,7 @@ static int run_ways(struct bench_watch *watch, struct way *ways, uint32_t count)
 	return code;
 }
 
-static void report(struct cli *cli, const struct way *ways, uint32_t count)
+static void report(struct cli *cli, const struct way *ways, uint32_t count, const json_t *saved)
 {
 	static const struct column fields[] = {
 		{ "blobs", "blobs in each direction", COLUMN_NUMBER }, { "size", "bytes of each", COLUMN_NUMBER },
@@ -173,10 +184,10 @@ static void report(struct cli *cli, const struct way *ways, uint32_t count)
 	if (megabytes > 0)
 		cli_set(object, "mb_per_s", json_real(megabytes / seconds));
 	bench_set_failover(object, last->watch, MAX_OF(ways[0].pause.longest_ns, last->pause.longest_ns));
-	output_one(&cli->out, fields, COUNT_OF(fields), object);
+	bench_report(cli, fields, COUNT_OF(fields), object, saved);
 }
 
-static int bench_blob(struct cli *cli)
+static int blob_run(struct cli *cli, const json_t *saved)
 {
 	const struct args *args = &cli->args;
 	bool up = args_number(args, "up") || !args_number(args, "down"), down = args_number(args, "down") || !args_number(args, "up");
@@ -205,7 +216,7 @@ static int bench_blob(struct cli *cli)
 	if (code == CLI_OK && !watch.interrupted && !watch.stalled) {
 		code = run_ways(&watch, ways, count);
 		if (code == CLI_OK)
-			report(cli, ways, count);
+			report(cli, ways, count, saved);
 	}
 	if (code == CLI_OK && bench_report_cut(&watch))
 		code = CLI_PARTIAL;
@@ -213,7 +224,18 @@ static int bench_blob(struct cli *cli)
 		hlk_close(ways[i].client, 0);
 		free(ways[i].blobs);
 	}
+	bench_watch_free(&watch);
 	return bench_end(scope, code);
+}
+
+static int bench_blob(struct cli *cli)
+{
+	json_t *saved;
+	int code = bench_saved_read(cli, "blobs", &saved);
+	if (code == CLI_OK)
+		code = blob_run(cli, saved);
+	json_decref(saved);
+	return code;
 }
 
 const struct command bench_blob_command = {

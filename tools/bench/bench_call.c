@@ -21,7 +21,8 @@ static const struct option options[] = {
 	{ "count", OPTION_COUNT, 'n', "N", "500k", 1, 1ull << 32, "Total number of calls" },
 	{ "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each request and each answer" },
 	{ "window", OPTION_COUNT, 0, "N", "64", 1, WINDOW_MAX, "Number of calls in flight" },
-	OPTION_STALL,
+	OPTIONS_OWN_LOAD,
+	OPTIONS_WATCH,
 	{ 0 },
 };
 
@@ -33,7 +34,9 @@ struct run {
 	struct hlk *caller, *holder;
 	char service[64];
 	uint64_t count, made, answered, lost, last_ns;
-	uint32_t size, window;
+	uint32_t window;
+	const struct bench_content *content;
+	const json_t *saved;
 	int code;               /* of the last failure */
 	char text[160];
 	bool failed;            /* in a way that no failover explains */
@@ -72,7 +75,7 @@ static void *holder_main(void *arg)
 static int holder_open(struct run *run)
 {
 	const struct hlk_serve_options serve = {
-		.type = run->service, .capacity = run->window, .call = on_call, .ctx = run, .fetch = run->size
+		.type = run->service, .capacity = run->window, .call = on_call, .ctx = run, .fetch = run->content->largest
 	};
 	int code = bench_client_open(&run->watch, &run->holder);
 	if (code != CLI_OK)
@@ -105,7 +108,7 @@ static void call_ended(struct pending *pending, int code, const void *data, size
 	run->free_pending = pending;
 	if (code != HLK_OK) {
 		call_failed(run, code, data, size);
-	} else if (size != run->size || (size >= BENCH_NUMBERED && bench_payload_stamp(data, size).index != pending->index) ||
+	} else if ((size >= BENCH_NUMBERED && bench_payload_stamp(data, size).index != pending->index) ||
 		   !bench_payload_intact(&run->expected, data, size)) {
 		call_failed(run, HLK_INTEGRITY_MISMATCH, wrong, strlen(wrong));
 	} else {
@@ -140,17 +143,26 @@ static void on_answer(struct hlk *c, const struct hlk_answer *answer, void *ctx)
 		call_ended(ctx, code, hlk_last_error(c)->text, strlen(hlk_last_error(c)->text));
 }
 
+static bool goes_on(struct run *run)
+{
+	if (run->made > run->lost && bench_time_is_up(&run->watch))
+		run->count = MIN_OF(run->count, run->made - run->lost);
+
+	const struct bench_progress shown = { "calls", run->answered, run->count };
+	return run->answered < run->count && !run->failed && bench_goes_on(&run->watch, run->answered, shown);
+}
+
 static void call_all(struct run *run)
 {
-	while (run->answered < run->count && !run->failed && bench_goes_on(&run->watch, run->answered)) {
+	while (goes_on(run)) {
 		run->call.wait = run->lost > 0; /* for the holder to reconnect */
 		while (run->made - run->lost < run->count && run->free_pending && !run->failed) {
 			struct pending *pending = run->free_pending;
 			run->free_pending = pending->next_free;
 			*pending = (struct pending){ .run = run, .index = run->made++, .made_ns = clock_ns() };
 			const struct bench_stamp stamp = { pending->index, pending->made_ns, run->watch.scope->id };
-			int code = hlk_call(run->caller, &run->call, bench_payload_make(&run->payloads, stamp), run->size, on_answer,
-					    pending, NULL);
+			const struct span payload = bench_payload_make(&run->payloads, stamp);
+			int code = hlk_call(run->caller, &run->call, payload.data, payload.len, on_answer, pending, NULL);
 			if (code == HLK_OK)
 				continue;
 			if (code == HLK_AGAIN) {
@@ -179,7 +191,8 @@ static int print(struct run *run)
 	json_t *object = json_object();
 	double seconds = (double)(run->last_ns - run->watch.start_ns) / 1e9;
 	cli_set(object, "calls", cli_integer(run->answered));
-	cli_set(object, "size", json_integer(run->size));
+	cli_set(object, "size", json_integer(run->content->size));
+	bench_set_load(object, run->content, run->watch.duration_ms);
 	cli_set(object, "window", json_integer(run->window));
 	if (run->answered > 0)
 		cli_set(object, "seconds", json_real(seconds));
@@ -188,9 +201,9 @@ static int print(struct run *run)
 	bench_set_cpu(object, "broker_cpu_s_per_million", run->watch.cpu.all_s, run->answered);
 	bench_set_failover(object, &run->watch, run->pause.longest_ns);
 	cli_set(object, "lost", cli_integer(run->lost));
-	if (run->size >= BENCH_NUMBERED)
+	if (run->content->size >= BENCH_NUMBERED)
 		cli_set(object, "repeated", cli_integer(run->repeated));
-	output_one(&run->cli->out, columns, COUNT_OF(columns), object);
+	bench_report(run->cli, columns, COUNT_OF(columns), object, run->saved);
 	bool unexplained = run->failed || (run->lost > 0 && run->watch.reconnects == 0);
 	if (unexplained)
 		cli_report("", run->text, run->code);
@@ -210,7 +223,7 @@ static int measure(struct run *run)
 	return print(run);
 }
 
-static int bench_call(struct cli *cli)
+static int call_run(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
 	const struct args *args = &cli->args;
 	int code = cli_connect(cli);
@@ -220,17 +233,19 @@ static int bench_call(struct cli *cli)
 	struct run *run = calloc(1, sizeof *run);
 	ENSURE(run != NULL);
 	run->cli = cli;
-	run->size = (uint32_t)args_number(args, "size");
-	run->count = bench_scaled(args, "count", run->size, BENCH_RUN_BYTES);
-	run->window = (uint32_t)bench_scaled(args, "window", run->size, BENCH_FLIGHT_BYTES);
+	run->content = content;
+	run->saved = saved;
+	run->count = bench_load_count(args, content, 1ull << 32);
+	run->window = (uint32_t)bench_scaled(args, "window", content->size, BENCH_FLIGHT_BYTES);
 	run->free_pending = run->pendings = calloc(run->window, sizeof *run->pendings);
 	ENSURE(run->pendings != NULL);
 	for (uint32_t i = 1; i < run->window; i++)
 		run->pendings[i - 1].next_free = &run->pendings[i];
-	bench_payloads_init(&run->payloads, run->size);
-	bench_payloads_init(&run->expected, run->size);
+	bench_payloads_init(&run->payloads, content);
+	bench_payloads_init(&run->expected, content);
 	bench_watch_init(&run->watch, scope);
-	bench_mark(scope, scope->id, run->size);
+	run->watch.duration_ms = args_number(args, "duration");
+	bench_content_mark(content, scope);
 	(void)snprintf(run->service, sizeof run->service, "hillock_bench.v1.Echo%llu", (unsigned long long)scope->id);
 	bool blobs = scope->mark_count > 0; /* their transfers count against the deadline */
 	run->call =
@@ -242,12 +257,18 @@ static int bench_call(struct cli *cli)
 		code = measure(run);
 	hlk_close(run->caller, 0);
 	hlk_close(run->holder, 0);
+	bench_watch_free(&run->watch);
 	free(run->payloads.bytes);
 	free(run->expected.bytes);
 	free(run->pendings);
 	buf_free(&run->seen);
 	free(run);
 	return bench_end(scope, code);
+}
+
+static int bench_call(struct cli *cli)
+{
+	return bench_with_inputs(cli, false, "calls", call_run);
 }
 
 const struct command bench_call_command = {

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "bench.h"
+#include "bench_report.h"
 #include "tools/cmd/progress.h"
 
 enum { BLOCK = 4096, CHUNK = 1 << 20 };
@@ -199,7 +200,7 @@ static int disk_run(struct cli *cli)
 		cli_set(object, "sequential_mb_per_s", json_real(mb_per_s));
 	else
 		cli_say("sequential write: %s", strerror(errors[4]));
-	output_one(&cli->out, fields, COUNT_OF(fields), object);
+	bench_report(cli, fields, COUNT_OF(fields), object, NULL);
 	free(hists);
 	int failed = 0;
 	for (size_t i = 0; i < COUNT_OF(errors); i++)

@@ -14,6 +14,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/eventfd.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -23,6 +24,7 @@
 #include "tools/cmd/progress.h"
 
 enum { FILL_MAX = 4096, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8, CACHE_LINES = 128, ASK_AFTER_MS = 1000 };
+enum { CATCH_UP_MS = 1000 }; /* with a rate, the last tasks are due just before the end, and may be a little late */
 
 /* What we remember of a task between its arrival and the broker's word that it is settled. */
 struct flight {
@@ -56,7 +58,7 @@ struct actor {
 };
 
 /* In the order in which they are published: a thread that sees all tasks RESOLVED also sees how many were CONFIRMED. */
-enum counter { CONFIRMED, RESOLVED, COMPLETED, SETTLED, COUNTERS };
+enum counter { CONFIRMED, RESOLVED, UNSENT, COMPLETED, SETTLED, COUNTERS };
 
 /* A thread. It has the actors first, first + lane_count, and so on, whose clients share one event loop. */
 struct lane {
@@ -85,7 +87,7 @@ struct bench {
 	const struct bench_plan *plan;
 	struct bench_scope *scope;
 	pthread_mutex_t marking; /* for bench_mark */
-	uint64_t start_ns;
+	uint64_t start_ns, end_ns; /* from end_ns on, nothing more is submitted */
 	struct bench_payloads expected;
 	char *result; /* of every task */
 	_Atomic uint64_t *seen;
@@ -121,6 +123,17 @@ static uint64_t now_after(struct actor *actor, uint64_t from_ns)
 	if (now_of(actor) <= from_ns)
 		actor->lane->now_ns = clock_ns();
 	return actor->lane->now_ns;
+}
+
+/* Has the broker answered every task that will be submitted? */
+static bool all_resolved(const struct bench *b)
+{
+	return b->totals[RESOLVED] + b->totals[UNSENT] >= b->plan->count;
+}
+
+static size_t seen_bytes(const struct bench_plan *plan)
+{
+	return (plan->count / 64 + 1) * sizeof(uint64_t);
 }
 
 /* Sets a flag that every lane must act on. */
@@ -234,16 +247,26 @@ static void confirmed(struct hlk *c, const struct hlk_confirmed *confirmed, void
 }
 
 /* The key has the run's id, because the broker still remembers the keys of earlier runs. */
-static int submit_next(struct actor *actor, struct hlk_head *head, const void *payload, struct pending *pending)
+static int submit_next(struct actor *actor, struct hlk_head *head, struct span payload, struct pending *pending)
 {
 	const struct bench *b = actor->bench;
 	if (!b->plan->keyed)
-		return hlk_submit(actor->client, head, payload, b->plan->size, confirmed, pending);
+		return hlk_submit(actor->client, head, payload.data, payload.len, confirmed, pending);
 
 	const uint64_t unique[2] = { b->scope->id, bench_mix(actor->next) };
 	char key[2 * sizeof unique + 1];
 	hex_print((const uint8_t *)unique, sizeof unique, key);
-	return hlk_submit_keyed(actor->client, head, key, payload, b->plan->size, confirmed, pending);
+	return hlk_submit_keyed(actor->client, head, key, payload.data, payload.len, confirmed, pending);
+}
+
+static void producer_give_up(struct actor *actor)
+{
+	const uint64_t count = actor->bench->plan->count;
+	if (actor->next >= count)
+		return;
+
+	actor->lane->counts[UNSENT] += (count - actor->next + actor->step - 1) / actor->step;
+	actor->next = count;
 }
 
 /* Submits what is due and fits into the window. Returns when the next one is due, 0 where it waits for a confirm. */
@@ -251,6 +274,10 @@ static uint64_t producer_fill(struct actor *actor)
 {
 	struct bench *b = actor->bench;
 	uint64_t now = clock_ns();
+	const bool has_submitted = actor->next >= actor->step;
+	if (now >= b->end_ns && has_submitted)
+		producer_give_up(actor);
+
 	for (uint32_t n = 0; actor->next < b->plan->count; n++) {
 		uint64_t due = b->plan->rate ? due_of(b, actor->next) : now;
 		struct pending *pending = actor->free_pending;
@@ -262,7 +289,7 @@ static uint64_t producer_fill(struct actor *actor)
 		uint64_t kind = b->head_count > 1 ? actor->next / actor->step / MAX_OF(b->plan->stretch, 1u) % b->head_count : 0;
 		const struct bench_stamp stamp = { actor->next, due,
 						   b->scope->id | (uint16_t)(actor->next % actor->step + kind * actor->step) };
-		const void *payload = bench_payload_make(&actor->lane->payloads, stamp);
+		const struct span payload = bench_payload_make(&actor->lane->payloads, stamp);
 		int code = submit_next(actor, b->heads[kind], payload, pending);
 		if (code != HLK_OK) {
 			if (code != HLK_AGAIN) {
@@ -296,7 +323,7 @@ static void drained_check(struct lane *lane, const struct hlk_task_info *info, s
 	lane->unordered |= !known || blob || info->flow_key[0];
 	if (!known)
 		return;
-	lane->corrupt += !bench_payload_intact(&b->expected, info->payload, info->size);
+	lane->corrupt += !bench_payload_has_pattern(&b->expected, info->payload, info->size);
 	lane->disorder += stamp.sender == lane->previous.sender && stamp.index <= lane->previous.index && info->attempt <= 1;
 	lane->previous = stamp;
 	if (b->scope->blob_above > 0 && info->size > b->scope->blob_above) {
@@ -341,8 +368,7 @@ static void task_arrived(struct hlk *c, struct hlk_task *task, void *ctx)
 	if (plan->drain) {
 		drained_check(lane, info, stamp);
 		stamp.due_ns = 0;
-	} else if (info->size != plan->size || stamp.index >= plan->count ||
-		   !bench_payload_intact(&b->expected, info->payload, info->size)) {
+	} else if (stamp.index >= plan->count || !bench_payload_intact(&b->expected, info->payload, info->size)) {
 		lane->corrupt++;
 		stamp.due_ns = 0;
 	}
@@ -404,7 +430,7 @@ static void finish_check(struct lane *lane)
 			atomic_fetch_add(&b->totals[i], lane->counts[i]);
 		lane->counts[i] = 0;
 	}
-	if (plan->producers > 0 && b->totals[RESOLVED] < plan->count)
+	if (plan->producers > 0 && !all_resolved(b))
 		return;
 	uint64_t tasks = plan->producers > 0 ? b->totals[CONFIRMED] : plan->count;
 	if (plan->workers == 0 || b->totals[SETTLED] >= tasks)
@@ -458,6 +484,8 @@ static void *lane_run(void *ctx)
 			lane_request_acks(lane);
 		credit_follow(lane);
 		lane_fill(lane);
+		if (lane->counts[UNSENT] > 0) /* no answer may be left to end the wait */
+			finish_check(lane);
 		lane_wait(lane);
 		finish_check(lane);
 	}
@@ -558,13 +586,14 @@ static void bench_init(struct bench *b, const struct bench_plan *plan)
 	b->finished = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	ENSURE(b->actors != NULL && b->finished >= 0);
 	memset(b->actors, 0, b->actor_count * sizeof *b->actors);
-	bench_payloads_init(&b->expected, plan->size);
+	bench_payloads_init(&b->expected, plan->content);
 	b->result = malloc(plan->result_size + 1);
 	ENSURE(b->result != NULL);
 	memset(b->result, 'r', plan->result_size);
 	if (plan->producers > 0 && plan->workers > 0) {
-		b->seen = calloc(plan->count / 64 + 1, sizeof *b->seen);
-		ENSURE(b->seen != NULL);
+		/* A run with a duration uses only the start of it. */
+		b->seen = mmap(NULL, seen_bytes(plan), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+		ENSURE(b->seen != MAP_FAILED);
 	}
 }
 
@@ -580,7 +609,7 @@ static void lanes_make(struct bench *b)
 		lane->first = i;
 		lane->late_acks = b->plan->late_acks;
 		if (i < b->plan->producers)
-			bench_payloads_init(&lane->payloads, b->plan->size);
+			bench_payloads_init(&lane->payloads, b->plan->content);
 	}
 }
 
@@ -602,7 +631,8 @@ static void bench_free(struct bench *b)
 	free(b->actors);
 	free(b->expected.bytes);
 	free(b->result);
-	free(b->seen);
+	if (b->seen)
+		(void)munmap((void *)(uintptr_t)b->seen, seen_bytes(b->plan));
 }
 
 /* The workers wait for tasks. Does the broker have none, because they were lost or belong to somebody else? Without a failover, a task
@@ -612,8 +642,7 @@ static bool waits_in_vain(const struct bench *b)
 	const struct bench_plan *plan = b->plan;
 	struct hlk *client = b->scope->cli->client;
 	uint64_t queued = 0;
-	bool all_stored = b->totals[RESOLVED] == plan->count &&
-			  (plan->confirm == HLK_CONFIRM_DURABLE || plan->watch->connects >= 2 * plan->watch->clients);
+	bool all_stored = all_resolved(b) && (plan->confirm == HLK_CONFIRM_DURABLE || plan->watch->connects >= 2 * plan->watch->clients);
 	if (plan->workers == 0 || b->scope->mock || !hlk_connected(client) || !(plan->drain ? plan->until_empty : all_stored))
 		return false;
 	hlk_set_timeout(client, ASK_AFTER_MS);
@@ -622,17 +651,15 @@ static bool waits_in_vain(const struct bench *b)
 	return code == HLK_OK && queued == 0;
 }
 
-/* The main thread while the lanes run: the progress bar, signals, and a run in which nothing moves any more. */
+/* The main thread while the lanes run: the progress, signals, and a run in which nothing moves any more. */
 static void supervise(struct bench *b)
 {
 	struct bench_watch *watch = b->plan->watch;
-	struct progress bar;
 	uint64_t asked_ns = 0;
 	struct pollfd fds[2] = { { b->finished, POLLIN, 0 }, { b->scope->stop_fd, POLLIN, 0 } };
-	progress_begin(&bar, b->plan->workers > 0 ? "settled" : "confirmed", b->plan->count);
 	while (poll(fds, watch->interrupted ? 1 : 2, 200) < 0 || !fds[0].revents) {
-		progress_step(&bar, b->totals[b->plan->workers > 0 ? SETTLED : RESOLVED]);
-		if (!bench_goes_on(watch, b->totals[RESOLVED] + b->totals[COMPLETED] + b->totals[SETTLED])) {
+		const struct bench_progress shown = { "tasks", b->totals[b->plan->workers > 0 ? SETTLED : RESOLVED], b->plan->count };
+		if (!bench_goes_on(watch, b->totals[RESOLVED] + b->totals[COMPLETED] + b->totals[SETTLED], shown)) {
 			announce(b, &b->stop);
 		} else if (!b->emptied && clock_ns() - MAX_OF(watch->moved_ns, asked_ns) > ASK_AFTER_MS * 1000000ull) {
 			if (waits_in_vain(b))
@@ -640,7 +667,6 @@ static void supervise(struct bench *b)
 			asked_ns = clock_ns();
 		}
 	}
-	progress_end(&bar);
 }
 
 static double cpu_seconds(void)
@@ -673,6 +699,7 @@ static void collect(const struct bench *b, struct bench_result *result)
 	uint64_t last = b->start_ns, open = 0;
 	result->confirmed = b->totals[CONFIRMED];
 	result->settled = b->totals[SETTLED];
+	result->unsent = b->totals[UNSENT];
 	result->emptied = b->emptied;
 	result->unordered = b->plan->workers > 1 || b->plan->watch->reconnects > 0;
 	for (uint32_t i = 0; i < b->lane_count; i++) {
@@ -697,9 +724,10 @@ static void collect(const struct bench *b, struct bench_result *result)
 	}
 	if (b->seen && result->settled < result->confirmed)
 		classify_unsettled(b, open, result);
-	if (b->seen && b->totals[RESOLVED] == b->plan->count && result->settled > b->plan->count) { /* of payloads without an index */
-		result->duplicates += result->settled - b->plan->count;
-		result->settled = b->plan->count;
+	const uint64_t submitted = b->plan->count - result->unsent;
+	if (b->seen && all_resolved(b) && result->settled > submitted) { /* of payloads without an index */
+		result->duplicates += result->settled - submitted;
+		result->settled = submitted;
 	}
 	if (result->unordered)
 		result->disorder = 0;
@@ -721,6 +749,7 @@ int bench_run(const struct bench_plan *plan, struct bench_result *result)
 		b.lanes_running = b.lane_count;
 		result->client_cpu_s = -cpu_seconds();
 		b.start_ns = clock_ns();
+		b.end_ns = plan->duration_ms ? b.start_ns + (plan->duration_ms + (plan->rate ? CATCH_UP_MS : 0)) * 1000000 : UINT64_MAX;
 		for (uint32_t i = 0; i < b.lane_count; i++)
 			ENSURE(pthread_create(&b.lanes[i].thread, NULL, lane_run, &b.lanes[i]) == 0);
 		supervise(&b);

@@ -20,20 +20,47 @@ void bench_watch_init(struct bench_watch *watch, struct bench_scope *scope)
 	*watch = (struct bench_watch){ .scope = scope, .stall_ms = (int)args_number(&scope->cli->args, "stall") };
 }
 
+struct bench_link {
+	struct bench_watch *watch;
+	struct bench_link *next;
+	bool is_down; /* it belongs to the client's thread */
+};
+
+void bench_watch_free(struct bench_watch *watch)
+{
+	while (watch->links) {
+		struct bench_link *link = watch->links;
+		watch->links = link->next;
+		free(link);
+	}
+}
+
 static void count_session(struct hlk *c, bool connected, const char *detail, void *ctx)
 {
-	struct bench_watch *watch = ctx;
+	struct bench_link *link = ctx;
+	struct bench_watch *watch = link->watch;
 	(void)c;
 	(void)detail;
 	atomic_fetch_add(connected ? &watch->connects : &watch->drops, 1);
+
+	if (connected && link->is_down)
+		watch->down--;
+	else if (!connected && !link->is_down)
+		watch->down++;
+	link->is_down = !connected;
 }
 
 struct hlk_options bench_client_options(struct bench_watch *watch)
 {
+	struct bench_link *link = malloc(sizeof *link);
+	ENSURE(link != NULL);
+	*link = (struct bench_link){ .watch = watch, .next = watch->links };
+	watch->links = link;
+
 	struct hlk_options options = watch->scope->cli->connect;
 	options.name = watch->scope->client;
 	options.state = count_session;
-	options.ctx = watch;
+	options.ctx = link;
 	watch->clients++;
 	return options;
 }
@@ -82,9 +109,15 @@ void bench_watch_start(struct bench_watch *watch)
 		watch->drops = 0;
 	}
 	watch->start_ns = watch->moved_ns = clock_ns();
+	bench_status_begin(&watch->status, watch->scope->cli, watch->duration_ms);
 }
 
-bool bench_goes_on(struct bench_watch *watch, uint64_t progress)
+bool bench_time_is_up(const struct bench_watch *watch)
+{
+	return watch->duration_ms > 0 && clock_ns() - watch->start_ns >= watch->duration_ms * 1000000;
+}
+
+bool bench_goes_on(struct bench_watch *watch, uint64_t progress, struct bench_progress shown)
 {
 	uint64_t now = clock_ns();
 	if (progress != watch->progress)
@@ -95,6 +128,7 @@ bool bench_goes_on(struct bench_watch *watch, uint64_t progress)
 		watch->interrupted |= bench_stop_asked(watch->scope);
 		watch->stalled |= now - watch->moved_ns > (uint64_t)watch->stall_ms * 1000000;
 		(void)hlk_process(watch->scope->cli->client); /* it must keep its session, and follow the leader */
+		bench_status_update(&watch->status, shown, watch->down, watch->clients);
 	}
 	return !watch->interrupted && !watch->stalled;
 }
@@ -102,6 +136,7 @@ bool bench_goes_on(struct bench_watch *watch, uint64_t progress)
 void bench_watch_stop(struct bench_watch *watch)
 {
 	const struct broker_cpu before = watch->cpu;
+	bench_status_end(&watch->status);
 	watch->reconnects = watch->connects - watch->clients;
 	watch->scope->unfinished = watch->interrupted || watch->stalled || watch->drops > 0;
 	watch->cpu = cpu_unknown;

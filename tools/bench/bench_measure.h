@@ -3,14 +3,13 @@
  * A figure that was not measured is left out of the report. */
 #pragma once
 
-#include "bench_payload.h"
-#include "bench_scope.h"
+#include "bench_load.h"
+#include "bench_report.h"
+#include "bench_status.h"
 #include "hist.h"
 
-#define OPTION_STALL                                                                                                                       \
-	{                                                                                                                                  \
-		"stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress"                         \
-	}
+#define OPTIONS_WATCH                                                                                                                      \
+	{ "stall", OPTION_DURATION, 0, "D", "60s", 100, 86400000, "Give up after this long without progress" }, OPTION_PROGRESS, OPTION_COMPARE
 #define BENCH_LARGE_HELP                                                                                                                   \
 	"Payloads above 256 KiB lower the defaults, so that a run sends about 1 GiB and has about 64 MiB in flight. The payload of a "     \
 	"task is a blob above blob_threshold, and that of an event or a call above blob_message_threshold."
@@ -41,12 +40,16 @@ struct broker_cpu {
 	double term;                 /* of the log; another leader has another one */
 };
 
-/* The state of a run that is the same for all benchmarks. It belongs to the main thread, except for `connects` and `drops`. */
+/* The state of a run that is the same for all benchmarks. It belongs to the main thread, except for the atomic counters. */
 struct bench_watch {
 	struct bench_scope *scope;
 	int stall_ms;
+	uint64_t duration_ms; /* for which the run sends; 0 = until its count is reached */
+	struct bench_status status;
 	uint32_t clients;
-	_Atomic uint32_t connects, drops;
+	struct bench_link *links;         /* one for each client */
+	_Atomic uint32_t connects, drops; /* each failed attempt to connect again is a drop too */
+	_Atomic uint32_t down;            /* clients that have no session now */
 	uint64_t start_ns, progress, moved_ns, checked_ns;
 	bool interrupted, stalled;
 	uint32_t reconnects;   /* set by bench_watch_stop */
@@ -54,14 +57,18 @@ struct bench_watch {
 };
 
 void bench_watch_init(struct bench_watch *watch, struct bench_scope *scope);
+void bench_watch_free(struct bench_watch *watch); /* after its clients are closed */
 /* The options for one more connection of the run. */
 struct hlk_options bench_client_options(struct bench_watch *watch);
 /* Opens such a connection and waits for its session. Returns an exit code, after a message. Close *client in either case. */
 int bench_client_open(struct bench_watch *watch, struct hlk **client) MUST_CHECK;
 
 void bench_watch_start(struct bench_watch *watch);
-/* Call it at least every 200 ms, with a number that changes whenever the run makes progress. False after a signal or a stall. */
-bool bench_goes_on(struct bench_watch *watch, uint64_t progress);
+/* Call it at least every 200 ms, with a number that changes whenever the run makes progress, and with what the user is shown of that.
+ * False after a signal or a stall. */
+bool bench_goes_on(struct bench_watch *watch, uint64_t progress, struct bench_progress shown);
+/* Has --duration passed? */
+bool bench_time_is_up(const struct bench_watch *watch);
 void bench_watch_stop(struct bench_watch *watch);
 
 /* Sets `reconnects`. If there were any and the run was not cut short, it also sets `pause_ms`. */

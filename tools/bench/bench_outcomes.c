@@ -24,10 +24,10 @@ static void find_unarchived(const struct hlk_task_row *row, void *ctx)
 		search->found = true;
 }
 
-/* Is there a finished task that the history does not keep? */
-static bool has_outcome_only_in_memory(struct hlk *client)
+/* Is there a task that did not succeed, and that the history does not keep? By default it keeps no success, so these are no surprise. */
+static bool has_failure_only_in_memory(struct hlk *client)
 {
-	static const char *const states[] = { "done", "failed", "cancelled", "expired", "lost" };
+	static const char *const states[] = { "failed", "cancelled", "expired", "lost" };
 	struct search search = { 0 };
 
 	for (size_t i = 0; i < COUNT_OF(states) && !search.found; i++) {
@@ -47,8 +47,8 @@ static bool has_outcome_only_in_memory(struct hlk *client)
 
 void bench_warn_of_outcomes(struct cli *cli, const char *queue)
 {
-	if (has_outcome_only_in_memory(cli->client))
-		cli_say("warning: this benchmark can push finished tasks out of task show and task ls. The broker has some that are not in "
+	if (has_failure_only_in_memory(cli->client))
+		cli_say("warning: this benchmark can push failed tasks out of task show and task ls. The broker has some that are not in "
 			"its history, and remembers those only among its last recent_max tasks (default 100,000)");
 
 	if (queue && strcmp(queue, BENCH_BACKLOG_QUEUE) != 0)

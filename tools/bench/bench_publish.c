@@ -25,7 +25,8 @@ static const struct option options[] = {
 	{ "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" },
 	{ "threads", OPTION_COUNT, 0, "N", "1", 1, THREADS_MAX, "Number of threads for the subscribers" },
 	{ "flight", OPTION_COUNT, 0, "N", "8k", 1, 1 << 20, "Number of unacknowledged events in flight" },
-	OPTION_STALL,
+	OPTIONS_OWN_LOAD,
+	OPTIONS_WATCH,
 	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Stay in this namespace even if other subscribers get the events" },
 	{ 0 },
 };
@@ -48,9 +49,12 @@ struct run {
 	struct hlk *publisher;
 	struct listener *listeners;
 	uint32_t count, threads;
-	uint64_t events, sent, answered, refused;
+	_Atomic uint64_t events; /* it is lowered to `sent` when the duration has passed */
+	uint64_t sent, answered, refused;
 	uint64_t sample_mask; /* a subscriber reads the clock for an event if its count has none of these bits */
-	uint32_t size, flight;
+	uint32_t flight;
+	const struct bench_content *content;
+	const json_t *saved;
 	int code;             /* of the last refusal */
 	char text[160];
 	_Atomic bool stop;
@@ -62,7 +66,7 @@ static void take_event(struct listener *x, const void *payload, size_t size)
 {
 	struct run *run = x->run;
 	const struct bench_stamp stamp = bench_payload_stamp(payload, size);
-	x->corrupt += size != run->size || !bench_payload_intact(&run->expected, payload, size);
+	x->corrupt += !bench_payload_intact(&run->expected, payload, size);
 	if (size >= BENCH_NUMBERED && stamp.index < x->next) {
 		x->repeated++;
 		return;
@@ -182,8 +186,8 @@ static bool publish_some(struct run *run, struct hlk_topic *topic)
 	for (uint32_t i = 0; i < 512; i++) {
 		if (run->sent == run->events || run->sent - run->answered >= run->flight)
 			return false;
-		const void *payload = bench_payload_make(&run->payloads, (struct bench_stamp){ run->sent, now, run->watch.scope->id });
-		int code = hlk_publish(run->publisher, topic, payload, run->size, was_published, run);
+		const struct span payload = bench_payload_make(&run->payloads, (struct bench_stamp){ run->sent, now, run->watch.scope->id });
+		int code = hlk_publish(run->publisher, topic, payload.data, payload.len, was_published, run);
 		if (code != HLK_OK && code != HLK_AGAIN)
 			publish_failed(run, code, hlk_last_error(run->publisher)->text);
 		if (code != HLK_OK)
@@ -204,13 +208,23 @@ static uint64_t count_received(const struct run *run, bool *all_ended)
 	return received;
 }
 
+static bool publishes_on(struct run *run)
+{
+	if (run->sent > 0 && bench_time_is_up(&run->watch))
+		run->events = run->sent;
+
+	const struct bench_progress shown = { "events", run->answered, run->events };
+	return run->answered < run->events && run->refused == 0 && bench_goes_on(&run->watch, run->answered, shown);
+}
+
 static void publish_all(struct run *run, struct hlk_topic *topic, struct hlk_topic *marker)
 {
-	while (run->answered < run->events && run->refused == 0 && bench_goes_on(&run->watch, run->answered))
+	while (publishes_on(run))
 		(void)hlk_run(run->publisher, publish_some(run, topic) ? 0 : 100);
 	uint64_t marked_ns = clock_ns();
 	bool all_ended = false;
-	while (run->refused == 0 && bench_goes_on(&run->watch, run->answered + count_received(run, &all_ended)) && !all_ended) {
+	const struct bench_progress shown = { "events", run->answered, run->events };
+	while (run->refused == 0 && bench_goes_on(&run->watch, run->answered + count_received(run, &all_ended), shown) && !all_ended) {
 		if (clock_ns() - marked_ns > MARKER_EVERY_MS * 1000000ull) {
 			marked_ns = clock_ns();
 			(void)hlk_publish(run->publisher, marker, "", 0, NULL, NULL);
@@ -246,7 +260,8 @@ static int print(struct run *run)
 	json_t *object = json_object();
 	cli_set(object, "subscribers", json_integer(run->count));
 	cli_set(object, "events", cli_integer(published));
-	cli_set(object, "size", json_integer(run->size));
+	cli_set(object, "size", json_integer(run->content->size));
+	bench_set_load(object, run->content, run->watch.duration_ms);
 	if (seconds > 0)
 		cli_set(object, "seconds", json_real(seconds));
 	bench_set_rate(object, "events_per_s", received / run->count, seconds);
@@ -256,14 +271,14 @@ static int print(struct run *run)
 	bench_set_failover(object, &run->watch, pause_ns);
 	if (all_ended)
 		cli_set(object, "lost", cli_integer(lost));
-	if (run->size >= BENCH_NUMBERED)
+	if (run->content->size >= BENCH_NUMBERED)
 		cli_set(object, "repeated", cli_integer(repeated));
 	char checked[192];
 	(void)snprintf(checked, sizeof checked, "%s: received %llu of %llu, corrupt %llu, refused %llu", good ? "good" : "BAD",
 		       (unsigned long long)received, (unsigned long long)expected, (unsigned long long)corrupt,
 		       (unsigned long long)run->refused);
 	cli_set(object, "checked", json_string(checked));
-	output_one(&run->cli->out, columns, COUNT_OF(columns), object);
+	bench_report(run->cli, columns, COUNT_OF(columns), object, run->saved);
 	if (run->refused > 0)
 		cli_report("", run->text, run->code);
 	return !bench_report_cut(&run->watch) && good ? CLI_OK : CLI_PARTIAL;
@@ -328,14 +343,14 @@ static int avoid_subscribers(struct cli *cli, const char *type)
 	return cli_connect(cli);
 }
 
-static int bench_publish(struct cli *cli)
+static int publish_run(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
 	const struct args *args = &cli->args;
-	struct run run = { .cli = cli, .count = (uint32_t)args_number(args, "subscribers"), .size = (uint32_t)args_number(args, "size") };
-	run.events = bench_scaled(args, "count", run.size, BENCH_RUN_BYTES);
-	run.flight = (uint32_t)bench_scaled(args, "flight", run.size, BENCH_FLIGHT_BYTES);
+	struct run run = { .cli = cli, .count = (uint32_t)args_number(args, "subscribers"), .content = content, .saved = saved };
+	run.events = bench_load_count(args, content, 1ull << 34);
+	run.flight = (uint32_t)bench_scaled(args, "flight", content->size, BENCH_FLIGHT_BYTES);
 	run.threads = MIN_OF((uint32_t)args_number(args, "threads"), run.count);
-	while (run.sample_mask < SAMPLE_MASK_MAX && run.events / (run.sample_mask + 1) >= 2 * SAMPLES_MIN && run.size <= 1024 &&
+	while (run.sample_mask < SAMPLE_MASK_MAX && run.events / (run.sample_mask + 1) >= 2 * SAMPLES_MIN && content->size <= 1024 &&
 	       run.flight > 1)
 		run.sample_mask = 2 * run.sample_mask + 1;
 	(void)snprintf(run.type, sizeof run.type, "hillock_bench.v1.Event%llu", (unsigned long long)clock_ns());
@@ -346,9 +361,10 @@ static int bench_publish(struct cli *cli)
 		return code;
 	struct bench_scope *scope = bench_begin(cli);
 	bench_watch_init(&run.watch, scope);
-	bench_mark(scope, scope->id, run.size);
-	bench_payloads_init(&run.payloads, run.size);
-	bench_payloads_init(&run.expected, run.size);
+	run.watch.duration_ms = args_number(args, "duration");
+	bench_content_mark(content, scope);
+	bench_payloads_init(&run.payloads, content);
+	bench_payloads_init(&run.expected, content);
 	run.listeners = calloc(run.count, sizeof *run.listeners);
 	run.latency = calloc(1, sizeof *run.latency);
 	ENSURE(run.listeners && run.latency);
@@ -362,11 +378,17 @@ static int bench_publish(struct cli *cli)
 		hlk_close(run.listeners[i].client, 0);
 		buf_free(&run.listeners[i].blobs);
 	}
+	bench_watch_free(&run.watch);
 	free(run.payloads.bytes);
 	free(run.expected.bytes);
 	free(run.listeners);
 	free(run.latency);
 	return bench_end(scope, code);
+}
+
+static int bench_publish(struct cli *cli)
+{
+	return bench_with_inputs(cli, false, "events", publish_run);
 }
 
 const struct command bench_publish_command = {

@@ -12,9 +12,10 @@
 #include "bench_outcomes.h"
 #include "bench_queues.h"
 
+static const uint64_t count_max = 1ull << 34;
 enum { RETENTION_MAX_MS = 3600000 }; /* the results outlast the run */
 
-#define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" }
+#define OPTION_PAYLOAD { "size", OPTION_SIZE, 0, "BYTES", "128", 0, BENCH_SIZE_MAX, "Size of each payload" }, OPTIONS_OWN_LOAD
 #define OPTION_RATE { "rate", OPTION_COUNT, 0, "R", "0", 0, 0, "Tasks per second, on a fixed schedule. 0 means no limit" }
 #define OPTION_YES { "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask if the run can affect other tasks, workers or results" }
 #define OPTION_THREADS(fallback)                                                                             \
@@ -44,7 +45,7 @@ enum { RETENTION_MAX_MS = 3600000 }; /* the results outlast the run */
 	{ "stretch", OPTION_COUNT, 0, "N", "64", 1, 0, "Number of consecutive tasks of one kind. With --flow-keys, the default is 1" }
 #define OPTION_PREFETCH                                                                                      \
 	{ "prefetch", OPTION_COUNT, 0, "N", "8192", 1, LIMIT_ENTRY_CREDIT, "Number of tasks in flight to each worker" }
-#define OPTIONS_RUN OPTION_THREADS("0"), OPTION_STALL
+#define OPTIONS_RUN OPTION_THREADS("0"), OPTIONS_WATCH
 
 static const struct option task_options[] = {
 	{ "producers", OPTION_COUNT, 'P', "N", "1", 1, 10000, "Number of producer connections" },
@@ -88,7 +89,7 @@ static const struct option fleet_options[] = {
 	{ "spread", OPTION_FLAG, 0, NULL, NULL, 0, 0,
 	  "Divide the connections among the URLs of --server. Connections to a follower stay there and are relayed" },
 	OPTION_THREADS("1"),
-	OPTION_STALL,
+	OPTIONS_WATCH,
 	{ 0 },
 };
 static const struct option submit_options[] = {
@@ -118,6 +119,7 @@ static const struct column task_fields[] = {
 	{ "tasks", "tasks", COLUMN_NUMBER },
 	{ "seconds", "seconds", COLUMN_DECIMAL },
 	{ "tasks_per_s", "tasks/s", COLUMN_NUMBER },
+	{ "unsent", "due but not sent", COLUMN_NUMBER },
 	{ "confirm_us.p50", "confirm p50 us", COLUMN_DECIMAL },
 	{ "confirm_us.p99", "        p99 us", COLUMN_DECIMAL },
 	{ "confirm_us.p999", "        p99.9 us", COLUMN_DECIMAL },
@@ -165,7 +167,8 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 	cli_set(object, "queue", json_string(plan->queue));
 	cli_set(object, "producers", json_integer(plan->producers));
 	cli_set(object, "workers", json_integer(plan->workers));
-	cli_set(object, "size", json_integer(plan->size));
+	cli_set(object, "size", json_integer(plan->content->size));
+	bench_set_load(object, plan->content, plan->duration_ms);
 	cli_set(object, "window", json_integer(plan->window));
 	cli_set(object, "prefetch", json_integer(plan->prefetch));
 	cli_set(object, "rate", cli_integer(plan->rate));
@@ -180,7 +183,7 @@ static void plan_set(json_t *object, const struct bench_plan *plan)
 
 static bool ran_to_end(const struct bench_plan *plan, const struct bench_result *r)
 {
-	uint64_t done = plan->drain ? r->settled : r->confirmed + r->refused;
+	uint64_t done = plan->drain ? r->settled : r->confirmed + r->refused + r->unsent;
 	return (done == plan->count || r->emptied) && !plan->watch->interrupted && !plan->watch->stalled;
 }
 
@@ -205,6 +208,8 @@ static json_t *result_json(const struct bench_plan *plan, const struct bench_res
 	if (r->seconds > 0)
 		cli_set(object, "seconds", json_real(r->seconds));
 	bench_set_rate(object, "tasks_per_s", tasks, r->seconds);
+	if (plan->rate > 0 && plan->duration_ms > 0 && ran_to_end(plan, r))
+		cli_set(object, "unsent", cli_integer(r->unsent));
 	latency_set(object, plan, "confirm_us", &r->confirm);
 	latency_set(object, plan, "deliver_us", &r->deliver);
 	latency_set(object, plan, "e2e_us", &r->e2e);
@@ -263,9 +268,11 @@ static int bench_go(struct bench_scope *scope, struct bench_plan plan, const cha
 	struct bench_watch watch;
 	ENSURE(result != NULL);
 	bench_watch_init(&watch, scope);
+	watch.duration_ms = plan.duration_ms;
 	plan.watch = &watch;
 	plan.by_type = plan.named && !broker_is_before_0_4(scope->cli->client);
 	int code = bench_run(&plan, result);
+	bench_watch_free(&watch);
 	if (code != HLK_OK) {
 		cli_say("the benchmark could not start: %s", result->error);
 		free(result);
@@ -277,10 +284,12 @@ static int bench_go(struct bench_scope *scope, struct bench_plan plan, const cha
 	json_t *object = result_json(&plan, result);
 	if (disk && !watch.interrupted)
 		disk_add(disk, object);
-	output_one(&scope->cli->out, task_fields, COUNT_OF(task_fields), object);
+	bench_report(scope->cli, task_fields, COUNT_OF(task_fields), object, plan.saved);
 	(void)bench_report_cut(&watch);
 	if (result->unknown > 0)
 		cli_say("the outcome of %llu confirmed tasks is unknown: %s", (unsigned long long)result->unknown, result->unknown_cause);
+	if (plan.rate > 0 && result->unsent > 0)
+		cli_say("the run did not keep up with --rate: %llu tasks were due, but not sent", (unsigned long long)result->unsent);
 	if (plan.spread && watch.reconnects > 0)
 		cli_say("%u connections were lost and opened again, possibly to another node", watch.reconnects);
 	if (result->error[0])
@@ -291,7 +300,7 @@ static int bench_go(struct bench_scope *scope, struct bench_plan plan, const cha
 	return good ? CLI_OK : CLI_PARTIAL;
 }
 
-static struct bench_plan plan_common(struct cli *cli, uint64_t size)
+static struct bench_plan plan_common(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
 	const struct args *args = &cli->args;
 	return (struct bench_plan){
@@ -299,22 +308,36 @@ static struct bench_plan plan_common(struct cli *cli, uint64_t size)
 		.count_queued = count_queued,
 		.timeout_ms = cli->timeout_ms,
 		.threads = (uint32_t)args_number(args, "threads"),
-		.count = bench_scaled(args, "count", size, BENCH_RUN_BYTES),
 		.queue = args_text(args, "queue"),
 		.named = args_text(args, "queue") != NULL,
 		.type = BENCH_TYPE,
-		.size = (uint32_t)size,
+		.content = content,
+		.saved = saved,
 		.window = 1,
 		.prefetch = 1,
 	};
+}
+
+static struct bench_plan plan_with_producers(struct cli *cli, const struct bench_content *content, const json_t *saved)
+{
+	const struct args *args = &cli->args;
+	struct bench_plan plan = plan_common(cli, content, saved);
+	plan.rate = args_number(args, "rate");
+	plan.duration_ms = args_number(args, "duration");
+	plan.count = bench_load_count(args, content, count_max);
+
+	if (plan.rate > 0 && plan.duration_ms > 0) {
+		const uint64_t due_in_time = (MIN_OF(plan.rate, count_max) * plan.duration_ms + 999) / 1000;
+		plan.count = MIN_OF(plan.count, due_in_time);
+	}
+	return plan;
 }
 
 static void plan_load(const struct args *args, struct bench_plan *plan)
 {
 	const char *confirm = args_text(args, "confirm");
 	plan->producers = (uint32_t)args_number(args, "producers");
-	plan->window = (uint32_t)bench_scaled(args, "window", plan->size, BENCH_FLIGHT_BYTES / plan->producers);
-	plan->rate = args_number(args, "rate");
+	plan->window = (uint32_t)bench_scaled(args, "window", plan->content->size, BENCH_FLIGHT_BYTES / plan->producers);
 	plan->lanes = (uint32_t)args_number(args, "lanes");
 	plan->flow_keys = (uint32_t)args_number(args, "flow-keys");
 	plan->stretch = plan->flow_keys && !args_given(args, "stretch") ? 1 : (uint32_t)args_number(args, "stretch");
@@ -357,18 +380,18 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 		(void)snprintf(type, sizeof type, BENCH_TYPE "%llu", (unsigned long long)(uint32_t)(scope->id >> 16));
 		plan.type = type;
 	}
-	bench_mark(scope, scope->id, plan.size);
+	bench_content_mark(plan.content, scope);
 	return bench_end(scope, code == CLI_OK ? bench_go(scope, plan, disk) : code);
 }
 
-static int bench_task(struct cli *cli)
+static int task_run(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
 	const struct args *args = &cli->args;
-	struct bench_plan plan = plan_common(cli, args_number(args, "size"));
+	struct bench_plan plan = plan_with_producers(cli, content, saved);
 	const char *acks = args_text(args, "acks");
 	plan_load(args, &plan);
 	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
+	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.content->size, BENCH_FLIGHT_BYTES / plan.workers);
 	plan.shared = args_number(args, "shared");
 	plan.keyed = args_number(args, "keys");
 	cli->connect.always_upload = args_number(args, "always-upload");
@@ -385,6 +408,11 @@ static int bench_task(struct cli *cli)
 	return bench_in_queues(cli, plan, args_number(args, "limits"), args_text(args, "disk"));
 }
 
+static int bench_task(struct cli *cli)
+{
+	return bench_with_inputs(cli, false, "tasks", task_run);
+}
+
 const struct command bench_task_command = {
 	"bench", "task", "", 0, 0, "Measure tasks end to end: submit, sync, confirm, deliver, start and complete",
 	"confirm_us is the time from when a task is due until it is confirmed, and deliver_us until a worker receives it. e2e_us is the time "
@@ -399,11 +427,16 @@ const struct command bench_task_command = {
 	"configured it meanwhile. In a named queue, its tasks and workers keep apart from the others, and it asks first if there are "
 	"any.\n"
 	"Its temporary queues have the setting scratch, so task ls leaves out their finished tasks unless you give a filter. That raises "
-	"the store to format 6, which --no-scratch avoids. The tasks still count toward recent_max, so the command warns if the broker "
-	"has finished tasks that are not in its history.\n"
+	"the store to format 6, which --no-scratch avoids. The tasks still count toward recent_max, so task show and task ls forget "
+	"earlier tasks that have neither a stored result nor a place in the history.\n"
+	"With --file, each payload is one of yours behind 24 bytes that number and time it. With --rate and --duration, the report also "
+	"counts the tasks that were due but could not be sent in time.\n"
 	"With --retention, the results stay until it has passed, and count toward retained_max. They can push out other results, so the "
 	"command asks first if the broker stores any.\n" BENCH_LARGE_HELP,
 	"hillock bench task --producers 1 --workers 1 --size 128 --count 1M\tMeasure throughput\n"
+	"hillock bench task --file orders.jsonl --lines --rate 2k --duration 1m\tCheck whether the broker carries your load\n"
+	"hillock bench task --duration 30s -o json > before.json\tSave a run\n"
+	"hillock bench task --duration 30s --compare before.json\tCompare another run with it\n"
 	"hillock bench task --history 1d --retention 10m --result-size 16 --count 1M\t"
 	"Measure it with the defaults of hillock up and the libraries\n"
 	"hillock bench task --window 1 --count 2000 --disk /var/lib/hillock\tCompare the latency of one confirm with that of the disk\n"
@@ -414,16 +447,20 @@ const struct command bench_task_command = {
 	task_options, bench_task,
 };
 
-static int bench_fleet(struct cli *cli)
+static int fleet_run(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
 	const struct args *args = &cli->args;
-	struct bench_plan plan = plan_common(cli, args_number(args, "size"));
+	struct bench_plan plan = plan_with_producers(cli, content, saved);
 	plan.producers = (uint32_t)args_number(args, "producers");
 	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.rate = args_number(args, "rate");
 	plan.spread = args_number(args, "spread");
 	plan.late_acks = strcmp(args_text(args, "acks"), "late") == 0;
 	return bench_in_queues(cli, plan, false, NULL);
+}
+
+static int bench_fleet(struct cli *cli)
+{
+	return bench_with_inputs(cli, false, "tasks", fleet_run);
 }
 
 const struct command bench_fleet_command = {
@@ -441,9 +478,9 @@ const struct command bench_fleet_command = {
 	fleet_options, bench_fleet,
 };
 
-static int bench_submit(struct cli *cli)
+static int submit_run(struct cli *cli, const struct bench_content *content, const json_t *saved)
 {
-	struct bench_plan plan = plan_common(cli, args_number(&cli->args, "size"));
+	struct bench_plan plan = plan_with_producers(cli, content, saved);
 	plan_load(&cli->args, &plan);
 	plan.first_lane = (uint32_t)args_number(&cli->args, "first-lane");
 	if (plan.flow_keys > 0 && plan.lanes > 0)
@@ -451,10 +488,16 @@ static int bench_submit(struct cli *cli)
 	return bench_in_queues(cli, plan, args_number(&cli->args, "limits"), NULL);
 }
 
+static int bench_submit(struct cli *cli)
+{
+	return bench_with_inputs(cli, true, "tasks", submit_run);
+}
+
 const struct command bench_submit_command = {
 	"bench", "submit", "", 0, 0, "Measure how fast a backlog is built",
 	"The tasks have the type " BENCH_TYPE ", and stay for bench drain. A run that is cut short removes them. Any worker of the "
-	"queue can receive them, so the command asks first if the queue has workers or other tasks.\n" BENCH_LARGE_HELP,
+	"queue can receive them, so the command asks first if the queue has workers or other tasks. The payloads of --file are sent "
+	"unchanged.\n" BENCH_LARGE_HELP,
 	"hillock bench submit --count 10M --size 128\tPut ten million tasks into the queue bench\n"
 	"hillock bench drain\tEmpty it again", submit_options, bench_submit,
 };
@@ -510,7 +553,7 @@ static int drain_go(struct cli *cli, struct bench_plan plan)
 	return code;
 }
 
-static int bench_drain(struct cli *cli)
+static int drain_run(struct cli *cli, const json_t *saved)
 {
 	const struct args *args = &cli->args;
 	const char *queue = args_text(args, "queue"), *type = args_number(args, "yes") ? NULL : BENCH_TYPE;
@@ -536,15 +579,27 @@ static int bench_drain(struct cli *cli)
 	}
 	if (first.found)
 		(void)hlk_task_show(cli->client, first.id, first_size, &first);
-	struct bench_plan plan = plan_common(cli, first.size);
+	const struct bench_content content = { .size = (uint32_t)first.size, .largest = (uint32_t)first.size };
+	struct bench_plan plan = plan_common(cli, &content, saved);
+	plan.count = bench_scaled(args, "count", content.size, BENCH_RUN_BYTES);
 	plan.workers = (uint32_t)args_number(args, "workers");
-	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", plan.size, BENCH_FLIGHT_BYTES / plan.workers);
+	plan.prefetch = (uint32_t)bench_scaled(args, "prefetch", content.size, BENCH_FLIGHT_BYTES / plan.workers);
 	plan.type = type;
 	plan.drain = true;
 	plan.until_empty = plan.count == 0;
 	plan.count = plan.until_empty ? row.ready : plan.count;
 	plan.count_queued = count_drainable;
 	return drain_go(cli, plan);
+}
+
+static int bench_drain(struct cli *cli)
+{
+	json_t *saved;
+	int code = bench_saved_read(cli, "tasks", &saved);
+	if (code == CLI_OK)
+		code = drain_run(cli, saved);
+	json_decref(saved);
+	return code;
 }
 
 const struct command bench_drain_command = {

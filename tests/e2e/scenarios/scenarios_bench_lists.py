@@ -8,7 +8,7 @@ import signal
 from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
 
 DEFAULTS = {"history": "0", "queue_retention": "0"}  # of hillockd, instead of those of the tests
-WARNING = "can push finished tasks out"
+WARNING = "can push failed tasks out"
 LISTS = [["--state", "done"], ["--state", "done", "--newest"], ["--state", "done", "--from", "1h"], ["--state", "cancelled"],
          ["--state", "cancelled", "--newest"], ["--newest"], [], ["--queue", "mail", "--state", "done"]]
 
@@ -135,22 +135,36 @@ def a_retention_is_refused_where_it_could_push_out_a_result(scratch: pathlib.Pat
     equal([row["id"] for row in broker.ask("task", "ls")], [task], "the tasks with a result")
 
 
-def it_warns_if_an_outcome_is_only_in_memory(scratch: pathlib.Path) -> None:
-    broker = Broker(scratch / "data", **DEFAULTS)
+def let_a_task_expire(broker: Broker) -> None:
+    task = broker.ask("submit", "mail.Late", "-p", "x", "--expires", "1ms")["id"]
+    wait_until(lambda: broker.ask("task", "show", task)["state"] == "expired", "the task expires")
+
+
+def it_warns_if_a_failure_is_only_in_memory(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", **DEFAULTS, failure_history="0")
     for _ in range(2):
         equal(bench(broker, "task", "-n", 10), "", "warnings without real tasks")
 
-    finish_a_task(broker)
+    let_a_task_expire(broker)
     for words in ["task"], ["fleet", "-P", 1, "-W", 1], ["submit"], ["drain"]:
         contains(bench(broker, *words, "-n", 10), WARNING)
     contains(bench(broker, "task", "-n", 10, "-q", "new"), "count toward history_max and retained_max")
 
 
-def it_warns_if_a_result_is_stored_only_for_its_waiting_submitter(scratch: pathlib.Path) -> None:
+def default_settings_give_no_warning(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", **DEFAULTS)
+    finish_a_task(broker)
+    let_a_task_expire(broker)
+    broker.run("task", "cancel", broker.ask("submit", "mail.Off", "-p", "x")["id"])
+    broker.run("submit", "mail.Off", "-p", "x")
+    broker.run("queue", "purge", "mail.Off", "--yes")
+    broker.worker("mail.Bad", "exit 65")
+    broker.run("submit", "mail.Bad", "-p", "x", "--wait", status=3)
     Process([HILLOCK, "--server", broker.url, "work", "mail.Send", "--exec", "cat"])
     broker.run("submit", "mail.Send", "-p", "x", "--wait")
-    contains(bench(broker, "task", "-n", 10), WARNING)
+
+    for words in ["task"], ["fleet", "-P", 1, "-W", 1], ["submit"], ["drain"]:
+        equal(bench(broker, *words, "-n", 10), "", f"warnings of {words}")
 
 
 def a_search_for_their_type_finds_the_tasks_of_a_benchmark(scratch: pathlib.Path) -> None:
@@ -168,8 +182,8 @@ def a_users_queue_named_bench_is_listed(scratch: pathlib.Path) -> None:
 
 main([a_filter_finds_its_tasks_and_a_named_queue_stays_ordinary,
       no_form_changes_the_lists, a_run_that_is_cut_short_leaves_nothing_in_the_lists, the_history_keeps_an_outcome_over_a_large_benchmark,
-      a_stored_result_outlasts_a_large_benchmark, it_warns_if_an_outcome_is_only_in_memory,
+      a_stored_result_outlasts_a_large_benchmark, it_warns_if_a_failure_is_only_in_memory,
       a_run_with_a_retention_leaves_only_its_results, a_retention_is_refused_where_it_could_push_out_a_result,
       a_run_can_have_keys_results_and_a_histogram,
-      it_warns_if_a_result_is_stored_only_for_its_waiting_submitter,
+      default_settings_give_no_warning,
       a_search_for_their_type_finds_the_tasks_of_a_benchmark, a_users_queue_named_bench_is_listed])
