@@ -5,6 +5,7 @@
 #include "progress.h"
 #include "served.h"
 #include "wire/msg/msg.h"
+#include "removal.h"
 
 #include <inttypes.h>
 #include <time.h>
@@ -274,7 +275,7 @@ static int principal_rm_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_principal_remove(cli->client, cli->args.plain[0]);
-	if (code != HLK_OK)
+	if (!removal_succeeded(cli, code))
 		return cli_failed(cli, code, "principal rm %s", cli->args.plain[0]);
 	if (!served)
 		(void)hlk_rule_list(cli->client, rule_left, cli); /* fails if the caller has removed itself */
@@ -333,7 +334,7 @@ static int token_rm_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_token_remove(cli->client, number);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "token rm %s", cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "token rm %s", cli->args.plain[0]);
 }
 
 struct asked { struct cli *cli; bool done; int code; };
@@ -411,6 +412,7 @@ static const struct option set_options[] = {
 };
 static const struct option sure_options[] = {
 	{ "yes", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Do not ask for confirmation" },
+	OPTION_IF_EXISTS,
 	{ 0 },
 };
 static const struct option token_options[] = {
@@ -447,8 +449,11 @@ const struct command principal_add_command = {
 	"principal", "add", "NAME", 1, 1, "Create a principal (a user or service account)",
 	"Creating the first principal turns authentication on. From then on every client needs credentials, except root and the broker's "
 	"own user over a Unix socket. If the broker has no Unix socket, create the first principal with --admin and --with-token, or you "
-	"lock yourself out.",
+	"lock yourself out.\n"
+	"A principal may do everything except admin in its namespaces, until you restrict it with hillock acl add. A namespace (a virtual "
+	"host) is not created: it exists once you use its name.",
 	"hillock principal add ops --admin --with-token\tCreate the first administrator\n"
+	"hillock principal add shop-app --namespaces shop --with-token\tGive an application a namespace of its own, and print its token\n"
 	"hillock principal add gpu-1 --namespaces lab --certificates gpu-1.lab.example\t"
 	"Create a member of one namespace that logs in with a certificate",
 	add_options, principal_add_run,
@@ -482,7 +487,7 @@ const struct command token_rotate_command = {
 const struct command token_rm_command = {
 	"token", "rm", "TOKEN", 1, 1, "Revoke a token and close the sessions that use it", NULL,
 	"hillock token rm 8a0b1c2d3e4f5061\tRevoke it immediately",
-	NULL, token_rm_run,
+	removal_options, token_rm_run,
 };
 const struct command token_access_command = {
 	"token", "access", "", 0, 0, "Create a short-lived token for your own principal", NULL,

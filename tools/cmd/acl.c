@@ -2,6 +2,7 @@
  *
  * Data flow: arguments -> hlk_rule_*; rows -> output. */
 #include "commands.h"
+#include "removal.h"
 
 static json_t *rule_json(const struct hlk_access_row *row)
 {
@@ -24,6 +25,12 @@ static void rule_row(const struct hlk_access_row *row, void *ctx)
 	output_row(&((struct cli *)ctx)->out, rule_json(row));
 }
 
+static void say_if_rules_have_no_effect(const struct cli *cli)
+{
+	if (hlk_broker_open(cli->client))
+		cli_say("authentication is off, so rules have no effect; hillock principal add NAME --admin turns it on");
+}
+
 static int ls_run(struct cli *cli)
 {
 	int code = cli_connect_vnet(cli, NULL, "");
@@ -33,7 +40,11 @@ static int ls_run(struct cli *cli)
 	code = hlk_rule_list(cli->client, rule_row, cli);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "acl ls");
+
+	const bool has_rules = cli->out.rows > 0;
 	output_end(&cli->out);
+	if (has_rules)
+		say_if_rules_have_no_effect(cli);
 	return CLI_OK;
 }
 
@@ -56,7 +67,11 @@ static int add_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_rule_add(cli->client, &rule);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "acl add");
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "acl add");
+
+	say_if_rules_have_no_effect(cli);
+	return CLI_OK;
 }
 
 static int rm_run(struct cli *cli)
@@ -66,7 +81,7 @@ static int rm_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_rule_remove(cli->client, &rule);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "acl rm");
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "acl rm");
 }
 
 struct answer { struct cli *cli; bool denied; };
@@ -112,7 +127,7 @@ const struct command acl_add_command = {
 	"type or a queue. PRINCIPAL, TARGET and --namespace each take a name, or a prefix written as NAME*.\n"
 	"If several rules match, the most specific one decides. Rules are compared by principal, then target, then namespace, then "
 	"number of verbs. In a tie, deny wins. If no rule matches, a principal may do everything except admin in its own namespaces, and "
-	"nothing in others. Changes apply to open sessions immediately.\n"
+	"nothing in others. Changes apply to open sessions immediately. While authentication is off, rules have no effect.\n"
 	"The verb use is not part of *. It opens TARGET to a principal of another namespace, which logs in with --namespace as a guest. "
 	"A guest may find, call and submit TARGET, and may wait for, show and cancel its own tasks.",
 	"hillock acl add allow bob use imaging.resize --namespace lab\tOpen one function to a guest\n"
@@ -122,7 +137,7 @@ const struct command acl_add_command = {
 };
 const struct command acl_rm_command = {
 	"acl", "rm", "PRINCIPAL VERBS TARGET", 3, 3, "Remove the rule with exactly this principal, these verbs and this target", NULL,
-	"hillock acl rm 'web-*' serve '*'\tRemove one rule", NULL, rm_run,
+	"hillock acl rm 'web-*' serve '*'\tRemove one rule", removal_options, rm_run,
 };
 const struct command acl_test_command = {
 	"acl", "test", "PRINCIPAL VERB TARGET", 3, 3, "Check whether an operation is allowed, and show the rule that decides",

@@ -8,6 +8,7 @@
 #include "progress.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
+#include "removal.h"
 
 static int digest_read(const struct cli *cli, uint32_t index, uint8_t out[HLK_DIGEST_BYTES])
 {
@@ -251,6 +252,8 @@ static int pin_run(struct cli *cli, int (*set)(struct hlk *, const uint8_t *, co
 	if (code != CLI_OK)
 		return code;
 	code = set(cli->client, digest, cli->args.plain[1]);
+	if (cli->command == &blob_unpin_command && removal_is_excused(cli, code))
+		return done_out(cli, key, 0);
 	return code == HLK_OK ? done_out(cli, key, 1) : cli_failed(cli, code, "blob %.12s", cli->args.plain[0]);
 }
 
@@ -264,13 +267,13 @@ const struct command blob_pin_command = {
 
 const struct command blob_unpin_command = {
 	"blob", "unpin", "DIGEST NAME", 2, 2, "Remove a pin from a blob", NULL,
-	"hillock blob unpin 2c26b46b... model-7\tLet the blob be deleted once it has no references", NULL, blob_unpin,
+	"hillock blob unpin 2c26b46b... model-7\tLet the blob be deleted once it has no references", removal_options, blob_unpin,
 };
 
 static int blob_rm(struct cli *cli)
 {
 	uint8_t digest[HLK_DIGEST_BYTES];
-	uint32_t removed = 0;
+	uint32_t removed = 0, absent = 0;
 	int code = cli_spread(cli, "digest", &cli->args.plain, &cli->args.plain_count), failed = CLI_OK;
 	const uint32_t count = cli->args.plain_count;
 	for (uint32_t i = 0; i < count && code == CLI_OK; i++)
@@ -284,15 +287,18 @@ static int blob_rm(struct cli *cli)
 	for (uint32_t i = 0; i < count && digest_read(cli, i, digest) == CLI_OK; i++) {
 		code = hlk_blob_remove(cli->client, digest);
 		removed += code == HLK_OK;
-		if (code != HLK_OK)
+		if (removal_is_excused(cli, code))
+			absent++;
+		else if (code != HLK_OK)
 			failed = cli_failed_at(cli, code, "%.12s", cli->args.plain[i]);
 	}
 	(void)done_out(cli, "removed", removed);
-	return removed == count ? CLI_OK : removed > 0 ? CLI_PARTIAL : failed;
+	return removed + absent == count ? CLI_OK : removed > 0 ? CLI_PARTIAL : failed;
 }
 
 static const struct option sure_options[] = {
 	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask for confirmation" },
+	OPTION_IF_EXISTS,
 	{ 0 },
 };
 

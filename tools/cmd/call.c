@@ -108,7 +108,7 @@ static int call_run(struct cli *cli)
 	const bool is_ping = options_of_call.type && strcmp(options_of_call.type, "hillock.Ping") == 0;
 	struct asking asking = { .cli = cli, .names_workers = is_ping };
 	struct input in;
-	int code = input_read(cli, payload, args_text(args, "file"), &in);
+	int code = input_read(cli, args_given(args, "payload") ? payload : NULL, args_text(args, "file"), &in);
 	if (code == CLI_OK)
 		code = cli_connect_vnet(cli, "hillock call", args_text(args, "vnet"));
 	if (code == CLI_OK)

@@ -2,6 +2,7 @@
 #include "cluster.h"
 
 #include "commands.h"
+#include "removal.h"
 
 #include <time.h>
 
@@ -131,9 +132,11 @@ static int change_run(struct cli *cli)
 	int code = cli_connect_vnet(cli, NULL, "");
 	if (code != CLI_OK)
 		return code;
-	code = cli->command == &cluster_add_command ? hlk_cluster_add(cli->client, name, cli->args.plain[1]) :
-			hlk_cluster_remove(cli->client, name);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "cluster %s %s", cli->command->verb, name);
+
+	const bool adds = cli->command == &cluster_add_command;
+	code = adds ? hlk_cluster_add(cli->client, name, cli->args.plain[1]) : hlk_cluster_remove(cli->client, name);
+	const bool succeeded = adds ? code == HLK_OK : removal_succeeded(cli, code);
+	return succeeded ? CLI_OK : cli_failed(cli, code, "cluster %s %s", cli->command->verb, name);
 }
 
 static bool is_cordoned(const struct seen *seen, const char *name)
@@ -234,7 +237,7 @@ const struct command cluster_rm_command = {
 	"cluster", "rm", "NAME", 1, 1, "Remove a node from the cluster",
 	"The node stays out until you add it again. You cannot remove the leader. A majority of the remaining nodes must be up and have "
 	"every blob.",
-	"hillock cluster rm c\tRetire node c", NULL, change_run,
+	"hillock cluster rm c\tRetire node c", removal_options, change_run,
 };
 
 const struct command cluster_transfer_command = {

@@ -7,6 +7,7 @@
 
 #include "clientlib/client/environment.h"
 #include "tools/cmd/output/say.h"
+#include "removal.h"
 
 static const struct { const char *option; size_t offset; } keys[CONTEXT_KEYS] = {
 	[CONTEXT_SERVER] = { "server", offsetof(struct hlk_options, url) },
@@ -266,11 +267,13 @@ static int with_one(struct cli *cli, int (*change)(struct cli *cli, struct conte
 	int code = contexts_read(&c) ? CLI_OK : CLI_USAGE;
 	const char *name = cli->args.plain_count ? cli->args.plain[0] : c.current;
 	const struct context *found = context_find(&c, name);
-	if (code == CLI_OK && !found) {
+	const bool is_excused = code == CLI_OK && !found && cli->command->options == removal_options &&
+				removal_succeeded(cli, HLK_NOT_FOUND);
+	if (code == CLI_OK && !found && !is_excused) {
 		cli_say(name[0] ? "context \"%.60s\" not found; see hillock context ls" : "no context is in use%s", name);
 		code = CLI_NOT_FOUND;
 	}
-	if (code == CLI_OK)
+	if (code == CLI_OK && found)
 		code = change(cli, &c, (uint32_t)(found - c.at));
 	contexts_free(&c);
 	return code;
@@ -291,11 +294,12 @@ static int use(struct cli *cli, struct contexts *c, uint32_t index)
 
 static int drop(struct cli *cli, struct contexts *c, uint32_t index)
 {
-	(void)cli;
 	if (strcmp(c->current, c->at[index].name) == 0)
 		c->current[0] = '\0';
 	memmove(&c->at[index], &c->at[index + 1], (--c->count - index) * sizeof *c->at);
-	return contexts_write(c);
+
+	const int code = contexts_write(c);
+	return code == CLI_OK && removal_succeeded(cli, HLK_OK) ? CLI_OK : code;
 }
 
 static int show_run(struct cli *cli) { return with_one(cli, show); }
@@ -365,5 +369,6 @@ const struct command context_add_command = {
 	NULL, add_run,
 };
 const struct command context_rm_command = {
-	"context", "rm", "NAME", 1, 1, "Remove a context", NULL, "hillock context rm prod\tRemove it, but keep its token file", NULL, rm_run,
+	"context", "rm", "NAME", 1, 1, "Remove a context", NULL, "hillock context rm prod\tRemove it, but keep its token file",
+	removal_options, rm_run,
 };

@@ -6,8 +6,16 @@
 #include "wire/base/nearest.h"
 
 /* Verbs that say the same, wherever a noun has only one of them. */
-static const char *const synonyms[][5] = {
-	{ "ls", "list" }, { "rm", "remove", "delete" }, { "add", "create", "register", "put" }, { "show", "get", "info" }, { "set", "update" },
+static const char *const synonyms[][6] = {
+	{ "ls", "list" }, { "rm", "remove", "delete" }, { "add", "create", "register", "put", "declare" }, { "show", "get", "info" },
+	{ "set", "update", "edit" },
+};
+
+/* What the commands of NATS and RabbitMQ call a noun. These are refused, and the error suggests ours. */
+static const struct { const char *theirs, *ours; } foreign[] = {
+	{ "stream", "queue" }, { "consumer", "worker" }, { "connection", "worker" }, { "close", "worker kick" }, { "request", "call" },
+	{ "reply", "serve" }, { "sub", "subscribe" }, { "user", "principal" }, { "permission", "acl" }, { "vhost", "namespace" },
+	{ "definitions", "export" }, { "import", "apply" }, { "health", "doctor" }, { "health_check", "doctor" },
 };
 
 static bool is_plural(const char *one, const char *many)
@@ -89,6 +97,9 @@ int command_unknown(const char *noun, const char *verb, const char *next)
 		return unknown_verb(known, verb);
 	for (size_t i = 0; cli_commands[i]; i++)
 		nearest_try(&near, cli_commands[i]->noun, cli_commands[i]->noun);
+	for (size_t i = 0; i < COUNT_OF(foreign); i++)
+		if (strcmp(foreign[i].theirs, noun) == 0 || is_plural(foreign[i].theirs, noun))
+			near.best = foreign[i].ours;
 	if (turned && turned->verb)
 		cli_say("%.60s: no such command; do you mean hillock %s %s?", noun, behind, turned->verb);
 	else if (near.best)

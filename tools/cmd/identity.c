@@ -2,6 +2,7 @@
  *
  * Data flow: arguments -> hlk_identity_*; rows -> output. */
 #include "commands.h"
+#include "removal.h"
 
 static void identity_row(const struct hlk_access_row *row, void *ctx)
 {
@@ -36,7 +37,7 @@ static int free_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_identity_free(cli->client, cli->args.plain[0], cli->connect.vnet);
-	return code == HLK_OK ? CLI_OK : cli_failed_at(cli, code, "\"%s\"", cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed_at(cli, code, "\"%s\"", cli->args.plain[0]);
 }
 
 const struct command identity_ls_command = {
@@ -48,5 +49,6 @@ const struct command identity_ls_command = {
 const struct command identity_free_command = {
 	"identity", "free", "IDENTITY", 1, 1, "Release an identity, so that another principal can claim it",
 	"IDENTITY may end in * to match a prefix. Tasks that are addressed to the identity go to its next owner.",
-	"hillock identity free 'gpu-*' --namespace lab\tRelease the identities of machines that have a new owner", NULL, free_run,
+	"hillock identity free 'gpu-*' --namespace lab\tRelease the identities of machines that have a new owner",
+	removal_options, free_run,
 };

@@ -14,6 +14,8 @@
 #include "clientlib/client/sink_file.h"
 #include "wire/base/limits.h"
 #include "progress.h"
+#include "served.h"
+#include "unread_input.h"
 
 struct saving { bool done; int code; char text[512]; };
 
@@ -38,6 +40,8 @@ int input_read(struct cli *cli, const char *text, const char *file, struct input
 {
 	*in = (struct input){ .file = file };
 	(void)cli;
+	if (!text && !file && !served)
+		unread_input_warn();
 	if (!file) {
 		in->size = text ? strlen(text) : 0;
 		buf_append(&in->small, text, (size_t)in->size);

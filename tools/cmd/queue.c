@@ -3,10 +3,12 @@
 #include "commands.h"
 #include "rights.h"
 #include "tools/cmd/queue/queue_flow.h"
+#include "tools/cmd/queue/queue_list.h"
 #include "tools/cmd/queue/queue_settings.h"
 #include "tools/cmd/output/rows.h"
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
+#include "removal.h"
 
 /* PATTERN=WEIGHT lines, as a list. */
 static json_t *weights_json(const char *lines)
@@ -77,22 +79,9 @@ static const struct column fields[] = {
 	{ "key_limits", "key exceptions", COLUMN_TEXT },
 };
 
-static void queue_row(const struct hlk_queue_row *row, void *ctx)
-{
-	output_row(&((struct cli *)ctx)->out, queue_json(row));
-}
-
 static int queue_ls(struct cli *cli)
 {
-	int code = cli_connect(cli);
-	if (code != CLI_OK)
-		return code;
-	output_begin(&cli->out, columns, COUNT_OF(columns));
-	code = hlk_queue_list(cli->client, queue_row, cli);
-	if (code != HLK_OK)
-		return cli_failed(cli, code, "queue ls");
-	output_end(&cli->out);
-	return CLI_OK;
+	return queue_list_output(cli, columns, COUNT_OF(columns), queue_json);
 }
 
 struct shown { struct cli *cli; json_t *bindings, *fed, *owners, *lines, *key_limits; };
@@ -155,10 +144,14 @@ static int queue_show(struct cli *cli)
 }
 
 const struct command queue_ls_command = {
-	"queue", "ls", "", 0, 0, "List queues with their task counts", NULL,
+	"queue", "ls", "", 0, 0, "List queues with their task counts",
+	"A queue is listed if it passes all filters. OLDEST is the age of its oldest ready task, and BYTES an estimate of its payloads.",
 	"hillock queue ls\tList all queues\n"
-	"hillock queue ls -o json | jq -r '.[] | select(.dead > 0) | .name'\tList the queues that have dead letters",
-	NULL, queue_ls,
+	"hillock queue ls --sort bytes -n 5\tList the five queues that take the most space\n"
+	"hillock queue ls --min-age 10m --sort age\tList the queues in which a task has waited for ten minutes\n"
+	"hillock queue ls --name 'mail.*' --min-ready 1 --no-workers\tList the mail queues that have tasks but no worker\n"
+	"hillock queue ls --min-dead 1 -o jsonl | jq -r .name\tPrint the names of the queues that have dead letters",
+	queue_list_options, queue_ls,
 };
 
 const struct command queue_show_command = {
@@ -282,11 +275,11 @@ const struct command queue_peek_command = {
 	"hillock queue peek mail --limit 3\tShow the three oldest tasks", peek_options, queue_peek,
 };
 
-static const struct option sure_options[] = {
-	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask for confirmation" },
-	{ "dry-run", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Print what would be done, and change nothing" },
-	{ 0 },
-};
+#define SURE_OPTIONS                                                                  \
+	{ "yes", OPTION_FLAG, 'y', NULL, NULL, 0, 0, "Do not ask for confirmation" }, \
+	{ "dry-run", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Print what would be done, and change nothing" }
+static const struct option sure_options[] = { SURE_OPTIONS, { 0 } };
+static const struct option rm_options[] = { SURE_OPTIONS, OPTION_IF_EXISTS, { 0 } };
 
 static void waiting_count(const struct hlk_queue_row *row, void *ctx)
 {
@@ -326,7 +319,8 @@ const struct command queue_purge_command = {
 	"Running tasks and dead letters stay. On a terminal the command asks for confirmation. In a script, pass --yes.\n"
 	"If you lack the control permission for a type, its tasks stay, although --dry-run and the prompt count them.",
 	"hillock queue purge mail --dry-run\tCount what would be cancelled\n"
-	"hillock queue purge mail --yes\tPurge without a prompt",
+	"hillock queue purge mail --yes\tPurge without a prompt\n"
+	"hillock task ls -q mail --state ready --type mail.Promo -o jsonl | hillock task cancel -\tCancel only some of the tasks instead",
 	sure_options, queue_purge,
 };
 
@@ -343,10 +337,12 @@ static int queue_rm(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_queue_remove(cli->client, queue);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "removal of queue %s", queue);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "removal of queue %s", queue);
 }
 
 const struct command queue_rm_command = {
-	"queue", "rm", "QUEUE", 1, 1, "Remove an empty queue", NULL,
-	"hillock queue rm mail --yes\tRemove it, or exit with 5 if it still has tasks", sure_options, queue_rm,
+	"queue", "rm", "QUEUE", 1, 1, "Remove an empty queue",
+	"To remove a queue that has tasks, first empty it with hillock queue purge and hillock dlq purge.",
+	"hillock queue rm mail --yes\tRemove it, or exit with 5 if it still has tasks\n"
+	"hillock queue rm mail --yes --if-exists\tThe same in a script that may run twice", rm_options, queue_rm,
 };

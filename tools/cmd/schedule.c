@@ -8,6 +8,7 @@
 #include "tools/cmd/work/suspended.h"
 #include "tools/cmd/task/task_options.h"
 #include "when.h"
+#include "removal.h"
 
 static json_t *schedule_json(const struct hlk_schedule_row *row)
 {
@@ -314,7 +315,10 @@ static int done(struct cli *cli, int code)
 static int rm_run(struct cli *cli)
 {
 	int code = cli_connect(cli);
-	return code == CLI_OK ? done(cli, hlk_schedule_remove(cli->client, cli->args.plain[0])) : code;
+	if (code != CLI_OK)
+		return code;
+	code = hlk_schedule_remove(cli->client, cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : done(cli, code);
 }
 
 static int pause_run(struct cli *cli)
@@ -369,7 +373,7 @@ const struct command schedule_show_command = {
 const struct command schedule_rm_command = {
 	"schedule", "rm", "NAME", 1, 1, "Remove a schedule, and keep the tasks that it has submitted",
 	NULL, "hillock schedule rm nightly\tStop all future runs",
-	NULL, rm_run,
+	removal_options, rm_run,
 };
 const struct command schedule_pause_command = {
 	"schedule", "pause", "NAME", 1, 1, "Pause a schedule", NULL,

@@ -25,7 +25,7 @@ static const struct term nouns[] = {
 	{ "type", "Register message types and their schemas" },
 	{ "blob", "Upload, download and manage large payloads" },
 	{ "cluster", "Show the cluster, add and remove nodes, and transfer leadership" },
-	{ "namespace", "Move a namespace to a new cell" },
+	{ "namespace", "List namespaces (virtual hosts), and move one to a new cell" },
 	{ "outbox", "Run and manage the relay of a PostgreSQL outbox" },
 	{ "node", "Reload a broker's certificates and settings" },
 	{ "bench", "Measure throughput and latency" },

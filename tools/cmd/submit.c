@@ -580,7 +580,8 @@ static int submit_run(struct cli *cli)
 
 const struct command submit_command = {
 	"submit", NULL, "TYPE [-]", 1, 2, "Submit tasks, and print their IDs once they are stored on disk",
-	"Without a payload option, the payload is empty. With -, it is read from standard input. A large payload is uploaded as a blob.\n"
+	"Without a payload option, the payload is empty, and the command warns if it leaves input unread. With -, the payload is read from "
+	"standard input. A large payload is uploaded as a blob.\n"
 	"--wait prints the outcome, and -o raw reduces that to the bytes of the result. Exit code 3 means that the task was submitted "
 	"but did not succeed. Exit code 4 means that --timeout passed first. The task then continues, and you can wait again with "
 	"hillock task wait.\n"

@@ -3,6 +3,7 @@
 #include "served.h"
 #include "tools/cmd/work/suspended.h"
 #include "wire/base/pattern.h"
+#include "removal.h"
 
 static void topic_row(const struct hlk_topic_row *row, void *ctx)
 {
@@ -24,7 +25,10 @@ static int change(struct cli *cli, int (*call)(struct hlk *c, const char *queue,
 	if (code != CLI_OK)
 		return code;
 	code = call(cli->client, queue, pattern);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "%s %s", what, queue);
+
+	const bool removes = cli->command->options == removal_options;
+	const bool succeeded = removes ? removal_succeeded(cli, code) : code == HLK_OK;
+	return succeeded ? CLI_OK : cli_failed(cli, code, "%s %s", what, queue);
 }
 
 struct added { struct cli *cli; const char *kind, *what; };
@@ -129,7 +133,7 @@ const struct command queue_bind_command = {
 };
 const struct command queue_unbind_command = {
 	"queue", "unbind", "QUEUE PATTERN", 2, 2, "Remove a binding, and leave the waiting tasks in the queue", NULL,
-	"hillock queue unbind media 'media.*'\tSend new tasks to their own queues again", NULL, unbind_run,
+	"hillock queue unbind media 'media.*'\tSend new tasks to their own queues again", removal_options, unbind_run,
 };
 const struct command subscription_add_command = {
 	"subscription", "add", "NAME PATTERN", 2, 2, "Create a durable subscription, which stores matching events in queue NAME",
@@ -147,5 +151,5 @@ const struct command subscription_ls_command = {
 const struct command subscription_rm_command = {
 	"subscription", "rm", "NAME [PATTERN]", 1, 2, "Remove a durable subscription, and keep its queue and stored events", NULL,
 	"hillock subscription rm billing 'order.*'\tRemove one pattern\n"
-	"hillock subscription rm billing\tRemove all of its patterns", NULL, rm_run,
+	"hillock subscription rm billing\tRemove all of its patterns", removal_options, rm_run,
 };

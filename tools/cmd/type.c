@@ -9,6 +9,7 @@
 #include "wire/base/params.h"
 #include "wire/schema/schema_json.h"
 #include "served.h"
+#include "removal.h"
 
 static json_t *hex(uint64_t value)
 {
@@ -327,7 +328,7 @@ static int rm_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_type_remove(cli->client, cli->args.plain[0]);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "type %s", cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "type %s", cli->args.plain[0]);
 }
 
 static const struct option register_options[] = {
@@ -380,5 +381,5 @@ const struct command type_diff_command = {
 };
 const struct command type_rm_command = {
 	"type", "rm", "NAME", 1, 1, "Remove a type with all its names, or remove one alias", NULL,
-	"hillock type rm transcode\tRemove an alias, and keep the type", NULL, rm_run,
+	"hillock type rm transcode\tRemove an alias, and keep the type", removal_options, rm_run,
 };

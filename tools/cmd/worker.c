@@ -4,6 +4,7 @@
 #include "commands.h"
 
 #include "clientlib/client/admin/blocks.h"
+#include "removal.h"
 
 /* ---- rows ---- */
 
@@ -92,7 +93,7 @@ static int worker_unblock(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_worker_unblock(cli->client, cli->args.plain[0]);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "worker unblock %s", cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "worker unblock %s", cli->args.plain[0]);
 }
 
 static const struct option block_options[] = {
@@ -115,7 +116,7 @@ const struct command worker_unblock_command = {
 	"worker", "unblock", "PATTERN", 1, 1, "Remove a block on workers",
 	"Write PATTERN exactly as hillock worker ls --blocked shows it. This removes all blocks with that pattern, or only those of the "
 	"namespace that you name. To remove one block, pass its ID or the session number of its worker.",
-	"hillock worker unblock 'gpu-*'\tUnblock them. They register again within four seconds", NULL, worker_unblock,
+	"hillock worker unblock 'gpu-*'\tUnblock them. They register again within four seconds", removal_options, worker_unblock,
 };
 
 /* ---- all of them ---- */

@@ -304,6 +304,9 @@ void access_check_final(struct plan *plan)
 				"The file's principals turn authentication on, and anonymous clients are disconnected");
 	}
 
+	if (remote->open && !has_principals && json_object_size(plan->final.of[DEF_RULE]) > 0)
+		plan_note(plan, "authentication is off, so rules have no effect until there is a principal");
+
 	note_foreign_vnet(plan, plan->first_admin ? plan->first_admin : remote->caller);
 	note_unusable(plan);
 }

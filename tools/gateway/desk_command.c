@@ -212,6 +212,8 @@ static void on_done(struct errand *e)
 			request_add_header(r, "X-Next-Cursor", "%llu", (unsigned long long)o->next);
 		if (e->served.history_from_ms)
 			request_add_header(r, "X-History-From", "%llu", (unsigned long long)e->served.history_from_ms);
+		if (e->served.history_omits)
+			request_add_header(r, "X-History-Omits", "%s", e->served.history_omits);
 		if (e->served.unreached[0])
 			request_add_header(r, "X-Unreached-Namespaces", "%s", header_safe(e->served.unreached));
 		if (e->served.search.is_made)

@@ -66,13 +66,15 @@ static void tell(const struct view *v, const struct order *o)
 		refuse_with(tab, json_integer(v->id), s->shut_out ? 401 : status_of(s->code), error);
 		return;
 	}
-	char next[32] = "", total[32] = "", reach[48] = "", search[160] = "", *text;
+	char next[32] = "", total[32] = "", reach[96] = "", search[160] = "", *text;
 	if (s->search.is_made)
 		(void)snprintf(search, sizeof search, "\"search\":{\"searched\":%llu,\"blobs\":%llu,\"not_kept\":%llu,\"unreadable\":%llu},",
 			       (unsigned long long)s->search.searched, (unsigned long long)s->search.blobs,
 			       (unsigned long long)s->search.not_kept, (unsigned long long)s->search.unreadable);
 	if (s->history_from_ms)
 		(void)snprintf(reach, sizeof reach, "\"history_from_ms\":%llu,", (unsigned long long)s->history_from_ms);
+	if (s->history_omits)
+		(void)snprintf(strchr(reach, 0), sizeof reach - strlen(reach), "\"history_omits\":\"%s\",", s->history_omits);
 	if (o->next)
 		(void)snprintf(next, sizeof next, "\"next\":%llu,", (unsigned long long)o->next);
 	if (o->total != SIZE_UNKNOWN)

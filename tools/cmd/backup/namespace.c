@@ -465,7 +465,8 @@ const struct command namespace_ls_command = {
 	"namespace", "ls", "", 0, 0, "List the moves of namespaces between cells, or all namespaces",
 	"STATE is draining, paused or moved in the source, and arriving or arrived in the new cell. CLEANUP shows whether this cell has "
 	"dropped the data that it does not own. With --all, a namespace without a move is served, or foreign if this cell has data of it "
-	"but does not serve it.",
+	"but does not serve it.\n"
+	"A namespace needs no creating: name it with --namespace, or in hillock principal add --namespaces.",
 	"hillock namespace ls\tSee how far a move has come\n"
 	"hillock namespace ls --all\tList all namespaces", ls_options, ls_run,
 };

@@ -5,6 +5,7 @@
 #include "tools/cmd/served.h"
 #include "wire/base/rate.h"
 #include "wire/msg/msg_flow.h"
+#include "tools/cmd/removal.h"
 
 /* ---- exceptions ---- */
 
@@ -108,12 +109,12 @@ static int unlimit_run(struct cli *cli)
 	if (code != CLI_OK)
 		return code;
 	code = hlk_queue_unlimit(cli->client, cli->args.plain[0], cli->args.plain[1]);
-	return code == HLK_OK ? CLI_OK : cli_failed(cli, code, "queue %s", cli->args.plain[0]);
+	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "queue %s", cli->args.plain[0]);
 }
 
 const struct command queue_unlimit_command = {
 	"queue", "unlimit", "QUEUE PATTERN", 2, 2, "Remove an exception, so that the queue's own per-key limits apply again", NULL,
-	"hillock queue unlimit mail 'trial-*'\tRemove the exception with exactly this pattern", NULL, unlimit_run,
+	"hillock queue unlimit mail 'trial-*'\tRemove the exception with exactly this pattern", removal_options, unlimit_run,
 };
 
 /* ---- keys ---- */

@@ -13,6 +13,7 @@
 #include "task_retry.h"
 #include "tools/cmd/input.h"
 #include "tools/cmd/served.h"
+#include "tools/cmd/removal.h"
 
 enum { REFUSALS_SHOWN = 10 };
 
@@ -317,13 +318,19 @@ static int select_tasks(struct edit *x, const char *const *states)
 
 /* ---- the change ---- */
 
+/* The broker still knows a dead letter that was deleted, as a task in another state. */
+static bool is_no_dead_letter(const struct cli *cli, int code)
+{
+	return removal_is_excused(cli, code == HLK_WRONG_STATE ? HLK_NOT_FOUND : code);
+}
+
 static void edit_row(const struct hlk_deed_row *row, void *ctx)
 {
 	struct edit *x = ctx;
 	char task[32];
 	x->done += row->code == HLK_OK;
 	x->new_task = row->new_task;
-	if (row->code == HLK_OK)
+	if (row->code == HLK_OK || (x->cli->command == &dlq_rm_command && is_no_dead_letter(x->cli, row->code)))
 		return;
 
 	char room[REPAIR_TEXT_BYTES];
@@ -668,7 +675,7 @@ const struct command task_erase_command = {
 
 /* ---- dead letters ---- */
 
-static const struct option rm_options[] = { CONFIRM_OPTIONS, { 0 } };
+static const struct option rm_options[] = { CONFIRM_OPTIONS, OPTION_IF_EXISTS, { 0 } };
 
 static int dlq_rm(struct cli *cli)
 {

@@ -4,10 +4,12 @@
 #include "clientlib/client/admin/find.h"
 #include "clientlib/client/admin/task_journal.h"
 #include "filter.h"
+#include "history_reach.h"
 #include "task_counts.h"
 #include "task_pages.h"
 #include "tools/cmd/moment.h"
 #include "tools/cmd/output/rows.h"
+#include "tools/cmd/progress.h"
 #include "tools/cmd/served.h"
 
 static const struct option ls_options[] = {
@@ -24,22 +26,41 @@ static const struct option ls_options[] = {
 	{ 0 },
 };
 
+static const char *omission_text(const char *omitted, const char *queue)
+{
+	if (!omitted)
+		return "";
+	if (strcmp(omitted, "successes") == 0)
+		return queue ? ", but has no successful tasks of this queue, unless they have a retention; see queue set --history"
+			     : ", but has no successful tasks, unless they have a retention or their queue has --history";
+	return queue ? ", but has only the successful tasks of this queue; see queue set --failure-history"
+		     : ", but has only successful tasks, unless a queue has --failure-history";
+}
+
 /* A table on a terminal always says how far back the search has reached. Other output says it on standard error if nothing was
  * found, and the search was for particular tasks or for an earlier time. So scripts that poll for failures stay quiet. */
-static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, bool searches_payloads, uint64_t from_ms)
+static void say_reach(struct cli *cli, const struct hlk_task_filter *filter, bool searches_payloads, uint64_t from_ms, uint64_t began_ms)
 {
 	const bool is_particular = filter->key || filter->header || filter->flow_key || filter->worker || searches_payloads;
 	bool may_have_missed = filter->from_ms ? filter->from_ms < from_ms : is_particular;
-	char text[MOMENT_TEXT];
-	if (served)
-		served->history_from_ms = from_ms;
-	if (served || from_ms == 0)
+	const bool is_on_terminal = cli->out.format == OUTPUT_TABLE && cli->out.table.room > 0;
+	const bool needs_explaining = cli->rows.count == 0 && may_have_missed;
+	if (from_ms == 0 || !(served || is_on_terminal || needs_explaining))
 		return;
+
+	const char *omitted = history_omits(cli->client, filter, from_ms, began_ms);
+	if (served) {
+		served->history_from_ms = from_ms;
+		served->history_omits = omitted;
+		return;
+	}
+
+	char text[MOMENT_TEXT];
 	(void)moment_format(text, (int64_t)from_ms, NULL);
-	if (cli->out.format == OUTPUT_TABLE && cli->out.table.room > 0)
-		output_note(&cli->out, "the history reaches back to %s", text);
-	else if (cli->rows.count == 0 && may_have_missed)
-		cli_say("no task found; the history reaches back to %s", text);
+	if (is_on_terminal)
+		output_note(&cli->out, "the history reaches back to %s%s", text, omission_text(omitted, filter->queue));
+	else
+		cli_say("no task found; the history reaches back to %s%s", text, omission_text(omitted, filter->queue));
 }
 
 struct failing_page {
@@ -124,10 +145,11 @@ static int list_tasks(struct cli *cli, struct task_list list)
 
 	const struct task_pages pages = { .next = list_page, .list = &list, .previews = args_number(&cli->args, "preview") != 0,
 					  .contains = list.contains, .has_id_cursors = true };
+	const uint64_t began_ms = clock_ms();
 	code = list.only_counts ? task_counts_output(cli, filter) : task_pages_output(cli, &pages);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "tasks%s%s", filter->queue ? " of queue " : "", filter->queue ? filter->queue : "");
-	say_reach(cli, filter, list.contains != NULL, list.history_from_ms);
+	say_reach(cli, filter, list.contains != NULL, list.history_from_ms, began_ms);
 	if (unreached[0])
 		cli_say(FILTER_UNREACHED, unreached);
 	return CLI_OK;

@@ -3,6 +3,7 @@
  * A command that is named here must keep to tools/cmd/served.h, and `takes` names no option that is a file. */
 #include "tools/gateway/desk.h"
 #include "tools/cmd/commands.h"
+#include "tools/cmd/queue/queue_list.h"
 #include "tools/cmd/rights.h"
 #include "tools/cmd/task/filter.h"
 #include "wire/base/queue_settings.h"
@@ -41,21 +42,21 @@ const struct route admin_routes[] = {
 #define COMMAND(name, noun, word, argument, where, ...) { AS(POST, where, noun##_##word) },
 #include "wire/msg/verbs.def"
 
-	{ AS(GET, "queues", queue_ls), OWN(SORTED) },
+	{ AS(GET, "queues", queue_ls), .takes = QUEUE_LIST_FILTERS, OWN(SORTED) },
 	{ AS(GET, "queues/{name}", queue_show) },
 	{ AS(POST, "queues/{name}", queue_create), .takes = QUEUE },
 	{ AS(PATCH, "queues/{name}", queue_set), .takes = QUEUE },
-	{ AS(DELETE, "queues/{name}", queue_rm), .takes = "yes|dry-run" },
+	{ AS(DELETE, "queues/{name}", queue_rm), .takes = "yes|dry-run|if-exists" },
 	{ AS(GET, "queues/{name}/peek", queue_peek), OWN(PAGES) },
 	{ AS(POST, "queues/{name}/purge", queue_purge), .takes = "yes|dry-run" },
 	{ AS(POST, "queues/{name}/limit", queue_limit), .takes = "concurrency|rate|burst|weight", OWN(KEY_PATTERN) },
-	{ AS(POST, "queues/{name}/unlimit", queue_unlimit), OWN(KEY_PATTERN) },
+	{ AS(POST, "queues/{name}/unlimit", queue_unlimit), .takes = "if-exists", OWN(KEY_PATTERN) },
 	{ AS(POST, "queues/{name}/pause-key", queue_pause_key), OWN(FLOW_KEY) },
 	{ AS(POST, "queues/{name}/resume-key", queue_resume_key), OWN(FLOW_KEY) },
 	{ AS(GET, "queues/{name}/keys", queue_keys), .takes = "flow-key|limit" },
 	{ AS(GET, "queues/{name}/demand", queue_demand), .takes = "require|worker-params" },
 	{ AS(POST, "queues/{name}/bind", queue_bind), OWN(PATTERN) },
-	{ AS(POST, "queues/{name}/unbind", queue_unbind), OWN(PATTERN) },
+	{ AS(POST, "queues/{name}/unbind", queue_unbind), .takes = "if-exists", OWN(PATTERN) },
 	{ AS(GET, "activity", queue_activity), .takes = "last", OWN(MAY("queue", "NAME", "only this queue; default: the sum of all")) },
 
 	{ AS(GET, "tasks", task_ls), .takes = "queue|state|newest|failing|cause|contains|preview|counts|" FILTER_NAMES, OWN(PAGES) },
@@ -82,7 +83,7 @@ const struct route admin_routes[] = {
 	{ AS(POST, "workers/{name}/stop", worker_stop) },
 	{ AS(POST, "workers/{name}/kick", worker_kick), .takes = "reason" },
 	{ AS(POST, "workers/{name}/block", worker_block), .takes = "for|reason|now" },
-	{ AS(POST, "workers/{name}/unblock", worker_unblock) },
+	{ AS(POST, "workers/{name}/unblock", worker_unblock), .takes = "if-exists" },
 	{ AS(GET, "directory", directory_ls), .takes = "params", OWN(SORTED, MAY("service", "NAME", "only registrations of this service")) },
 	{ AS(GET, "directory/{service}/resolve", directory_resolve), .takes = "params", OWN(SORTED) },
 
@@ -91,7 +92,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "dlq/{id}", dlq_show), .takes = "steps" },
 	{ AS(POST, "dlq/{queue}/redrive", dlq_redrive), .takes = "limit|id|rate|detach|dry-run|cause|" FILTER_NAMES },
 	{ AS(POST, "dlq/{queue}/purge", dlq_purge), .takes = "yes|dry-run|cause|" FILTER_NAMES },
-	{ AS(DELETE, "dlq/{id}", dlq_rm), .takes = "yes" },
+	{ AS(DELETE, "dlq/{id}", dlq_rm), .takes = "yes|if-exists" },
 	{ AS(GET, "redrives", dlq_jobs), OWN(SORTED) },
 	{ AS(POST, "redrives/{number}/stop", dlq_stop) },
 
@@ -99,7 +100,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "schedules/{name}", schedule_show) },
 	{ AS(POST, "schedules/{name}", schedule_add), .takes = SCHEDULE, .body = BYTES },
 	{ AS(PATCH, "schedules/{name}", schedule_set), .takes = SCHEDULE, .body = BYTES },
-	{ AS(DELETE, "schedules/{name}", schedule_rm) },
+	{ AS(DELETE, "schedules/{name}", schedule_rm), .takes = "if-exists" },
 	{ AS(POST, "schedules/{name}/pause", schedule_pause) },
 	{ AS(POST, "schedules/{name}/resume", schedule_resume) },
 	{ AS(POST, "schedules/{name}/run", schedule_run) },
@@ -111,13 +112,13 @@ const struct route admin_routes[] = {
 	{ AS(GET, "topics", subscription_ls), OWN(SORTED) },
 	{ AS(GET, "topics/{name}", subscription_ls), OWN(SORTED) },
 	{ AS(POST, "topics/{name}", subscription_add), OWN(PATTERN) },
-	{ AS(DELETE, "topics/{name}", subscription_rm), OWN(MAY("pattern", "PATTERN", "only this one")) },
+	{ AS(DELETE, "topics/{name}", subscription_rm), .takes = "if-exists", OWN(MAY("pattern", "PATTERN", "only this one")) },
 
 	{ AS(GET, "types", type_ls), OWN(SORTED) },
 	{ AS(GET, "types/{name}", type_show) },
 	{ AS(POST, "types/{name}", type_register), .takes = "root|policy|answers|alias|parent", .body = BYTES },
 	{ AS(PATCH, "types/{name}", type_register), .takes = "root|policy|answers|alias|parent", .body = BYTES },
-	{ AS(DELETE, "types/{name}", type_rm) },
+	{ AS(DELETE, "types/{name}", type_rm), .takes = "if-exists" },
 	{ AS(POST, "types/{name}/check", type_check), .body = BYTES },
 	{ AS(POST, "types/{name}/diff", type_diff), .takes = "root", .body = BYTES },
 
@@ -125,27 +126,27 @@ const struct route admin_routes[] = {
 	{ AS(POST, "blobs/gc", blob_gc) },
 	{ AS(POST, "blobs/scrub", blob_scrub), OWN(MAY("digest", "DIGEST", "only this one")) },
 	{ AS(GET, "blobs/{digest}", blob_show) },
-	{ AS(DELETE, "blobs/{digest}", blob_rm), .takes = "yes" },
+	{ AS(DELETE, "blobs/{digest}", blob_rm), .takes = "yes|if-exists" },
 	{ AS(POST, "blobs/{digest}/pin", blob_pin), OWN(MUST("name", "NAME", "of the pin")) },
-	{ AS(POST, "blobs/{digest}/unpin", blob_unpin), OWN(MUST("name", "NAME", "of the pin")) },
+	{ AS(POST, "blobs/{digest}/unpin", blob_unpin), .takes = "if-exists", OWN(MUST("name", "NAME", "of the pin")) },
 
 	{ AS(GET, "principals", principal_ls), OWN(SORTED) },
 	{ AS(GET, "principals/{name}", principal_show) },
 	{ AS(POST, "principals/{name}", principal_add), .takes = "vnets|certificates|claim|uids|with-token|admin|limit" },
 	{ AS(PATCH, "principals/{name}", principal_set), .takes = "vnets|certificates|claim|uids|disable|enable|limit" },
-	{ AS(DELETE, "principals/{name}", principal_rm), .takes = "yes" },
+	{ AS(DELETE, "principals/{name}", principal_rm), .takes = "yes|if-exists" },
 	{ AS(GET, "tokens", token_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
 	{ AS(POST, "tokens", token_add), .takes = "lifetime", OWN(MUST("principal", "NAME", "whose it is")) },
 	{ AS(POST, "tokens/access", token_access), .takes = "lifetime|certificate" },
 	{ AS(POST, "tokens/{token}/rotate", token_rotate), .takes = "lifetime|overlap" },
-	{ AS(DELETE, "tokens/{token}", token_rm) },
+	{ AS(DELETE, "tokens/{token}", token_rm), .takes = "if-exists" },
 	{ DIRECT(GET, "acl", acl_ls), OWN(SORTED) },
 	{ DIRECT(POST, "acl", acl_add), OWN(MUST("effect", "allow|deny", "allow or deny"), RULE("verbs")) },
-	{ DIRECT(DELETE, "acl", acl_rm), OWN(RULE("verbs")) },
+	{ DIRECT(DELETE, "acl", acl_rm), .takes = "if-exists", OWN(RULE("verbs")) },
 	{ DIRECT(GET, "acl/test", acl_test), OWN(RULE("verb")) },
 	{ AS(GET, "acl/mine", acl_mine), .takes = "test" },
 	{ DIRECT(GET, "identities", identity_ls), OWN(SORTED, MAY("principal", "NAME", "only those of this principal")) },
-	{ DIRECT(POST, "identities/{name}/free", identity_free) },
+	{ DIRECT(POST, "identities/{name}/free", identity_free), .takes = "if-exists" },
 
 	{ AS(GET, "stats", stats), OWN(MAY("prefix", "TEXT", "only metrics whose names start with this prefix")) },
 	{ AS(GET, "doctor", doctor), .takes = "queues" },
@@ -154,7 +155,7 @@ const struct route admin_routes[] = {
 	{ DIRECT(GET, "cluster", cluster_show), OWN(SORTED) },
 	{ AS(POST, "cluster/transfer", cluster_transfer), OWN(MAY("to", "NAME", "default: any voter that is up to date")) },
 	{ AS(POST, "cluster/nodes/{name}", cluster_add), OWN(MUST("url", "URL", "the address at which other nodes connect to it")) },
-	{ AS(DELETE, "cluster/nodes/{name}", cluster_rm) },
+	{ AS(DELETE, "cluster/nodes/{name}", cluster_rm), .takes = "if-exists" },
 	{ AS(POST, "cluster/nodes/{name}/cordon", cluster_cordon) },
 	{ AS(POST, "cluster/nodes/{name}/uncordon", cluster_uncordon) },
 

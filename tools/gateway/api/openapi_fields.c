@@ -64,6 +64,7 @@ const struct openapi_field openapi_fields[] = {
 
 	{ "Done", NULL, "The change was made." },
 	{ "note?", "string", "A remark for people." },
+	{ "removed?", "integer", "Of a removal with if-exists: 1, or 0 if there was nothing to remove." },
 
 	{ "DryRun", NULL, "What the request would do without dry-run." },
 	{ "would", "integer", "How many objects it would affect." },
@@ -644,7 +645,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "pinned", "integer", "Always 1." },
 
 	{ "BlobUnpinned", NULL, "The pin is removed." },
-	{ "unpinned", "integer", "Always 1." },
+	{ "unpinned", "integer", "1, or 0 if there was no such pin and the request had if-exists." },
 
 	/* ---- access ---- */
 	{ "Principal", NULL, "A user or service account." },
@@ -744,6 +745,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "next?", "integer", "The cursor of the next page." },
 	{ "total?", "integer", "The number of rows on all pages." },
 	{ "history_from_ms?", "integer", "As the header X-History-From." },
+	{ "history_omits?", "string", "As the header X-History-Omits." },
 	{ "incomplete?", "boolean", "True if a GET of the view would have the header X-Unreached-Namespaces." },
 	{ "search?", "PayloadSearch", "With contains: which payloads were searched." },
 	{ "heartbeat?", "integer", "In a heartbeat: the interval in milliseconds." },

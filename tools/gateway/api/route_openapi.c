@@ -1,6 +1,7 @@
 /* tools/gateway/api/route_openapi.c: the OpenAPI document, made of the tables of routes and those of openapi.h. */
 #include <ctype.h>
 
+#include "tools/cmd/queue/queue_list.h"
 #include "tools/gateway/desk.h"
 #include "openapi.h"
 #include "tools/gateway/public_url.h"
@@ -97,13 +98,28 @@ static void named_parameters_add(json_t *all, const char *names, const char *whe
 static const struct { const char *path, *names; } added_parameters[] = {
 	{ "/v1/submit/{type}", "parent" },
 	{ "/v1/tasks/send", "unique|queue" },
-	{ "/v1/queues/{name}", "scratch" },
+	{ "/v1/queues", QUEUE_LIST_FILTERS },
+	{ "/v1/queues/{name}", "scratch|if-exists" },
 	{ "/v1/tasks", "contains|preview|counts|cause" },
 	{ "/v1/tasks/{id}/tree", "preview" },
 	{ "/v1/tasks/{id}/retry", "pass" },
 	{ "/v1/tasks/{id}/rerun", "force" },
 	{ "/v1/dlq", "held|preview" },
 	{ "/v1/groups/{name}", "preview" },
+	{ "/v1/queues/{name}/unlimit", "if-exists" },
+	{ "/v1/queues/{name}/unbind", "if-exists" },
+	{ "/v1/workers/{name}/unblock", "if-exists" },
+	{ "/v1/dlq/{id}", "if-exists" },
+	{ "/v1/schedules/{name}", "if-exists" },
+	{ "/v1/topics/{name}", "if-exists" },
+	{ "/v1/types/{name}", "if-exists" },
+	{ "/v1/blobs/{digest}", "if-exists" },
+	{ "/v1/blobs/{digest}/unpin", "if-exists" },
+	{ "/v1/principals/{name}", "if-exists" },
+	{ "/v1/tokens/{token}", "if-exists" },
+	{ "/v1/acl", "if-exists" },
+	{ "/v1/identities/{name}/free", "if-exists" },
+	{ "/v1/cluster/nodes/{name}", "if-exists" },
 };
 
 static void move_to_end(json_t *all, const char *name)
@@ -222,7 +238,7 @@ static void response_add(json_t *responses, const struct openapi_response *row, 
 	if (option_named(route->options, "cursor"))
 		headers_add(response, "X-Next-Cursor");
 	if (route->takes && strstr(route->takes, "newest"))
-		headers_add(response, "X-History-From|X-Payload-Search");
+		headers_add(response, "X-History-From|X-History-Omits|X-Payload-Search");
 	if (route->takes && strstr(route->takes, "queue") && strstr(route->takes, "flow-key"))
 		headers_add(response, "X-Unreached-Namespaces");
 	if (route->handle == desk_answer && row->type && strchr(row->type, '['))
