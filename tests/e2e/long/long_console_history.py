@@ -72,6 +72,8 @@ def search(c: Console) -> None:
     c.sees(f"#{first}", "tbody tr:first-child")
     for name, value in (("header", f"order={MARKUP}"), ("flow_key", MARKUP), ("worker", "packer")):
         c.go("tasks")
+        if not c.value("document.querySelector('.more').open"):
+            c.click("", ".more summary")
         c.fill(**{name: value})
         c.until("String([...document.querySelectorAll('td a')].map(one => one.textContent)) === a", f"#{first}")
         equal(c.value("location.hash"), f"#/tasks?{name}={quote(value, safe='')}", "the search as a URL")

@@ -55,6 +55,31 @@ def a_step_is_repaired(c: Console) -> None:
     c.press("Close")
 
 
+def the_tasks_come_before_the_filters(scratch: pathlib.Path) -> None:
+    with Console(scratch, history="0") as c:
+        tasks = [c.submit("mail", "-p", "x", "--header", f"order={order}") for order in range(8)]
+        c.resize(1366, 650)  # what a browser leaves of a small laptop's screen
+        c.go("tasks")
+        c.sees(f"#{tasks[0]}", "tbody")
+        c.sees("It has no successful tasks", ".foot")
+        bottoms = c.value("[...document.querySelectorAll('tbody tr')].map(row => row.getBoundingClientRect().bottom)")
+        assert sum(bottom <= 650 for bottom in bottoms) >= 5, f"the rows end at {bottoms}"
+
+        c.click("", ".more summary")
+        c.fill(header="order=3")
+        c.until("String([...document.querySelectorAll('td a')].map(one => one.textContent)) === a", f"#{tasks[3]}")
+        c.check()
+
+        # A link applies a filter whose field is hidden, so the page names it.
+        c.broker.run("acl", "add", "deny", "bob", "call", "x")
+        c.go("access")
+        c.sees("rules have no effect", ".note")
+        c.go("tasks?header=order%3D3")
+        c.sees("header: order=3", ".more:not([open]) summary")
+        equal(c.log(), [], "the browser's log")
+    c.gateway.stop()
+
+
 def in_a_browser(scratch: pathlib.Path) -> None:
     with Console(scratch) as c:
         task = c.submit("film", "-p", MARKUP, "--key", MARKUP)
@@ -88,9 +113,9 @@ def its_files(scratch: pathlib.Path) -> None:
         contains(page.headers["Content-Security-Policy"], rule)
     served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
     files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[3] / "tools/gateway/console").iterdir()}
-    files |= {name: re.sub(rb"(?m)^ *(//.*)?", b"", text) for name, text in files.items() if name.endswith(".js")}
-    files["style.css"] = re.sub(rb"([{;:]) +", rb"\1", files["style.css"])
-    assert served | {"index.html": page.body} == files, "the page names each file, and only some spaces and comment lines are left out"
+    files |= {name: re.sub(rb"(?m)^ *(//.*)?|(?<=[;{,]) // .*", b"", text) for name, text in files.items() if name.endswith(".js")}
+    files["style.css"] = re.sub(rb"([{;:]) +", rb"\1", re.sub(rb"/\*[^*]*\*/| +(?={)", b"", files["style.css"]))
+    assert served | {"index.html": page.body} == files, "the page names each file, and only some spaces and the comments are left out"
     gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/..%2fconsole.c", status=404)
@@ -122,4 +147,4 @@ def its_files_are_compressed_for_a_browser(scratch: pathlib.Path) -> None:
 
 
 if __name__ == "__main__":
-    main([its_files, its_files_are_compressed_for_a_browser, in_a_browser])
+    main([its_files, its_files_are_compressed_for_a_browser, in_a_browser, the_tasks_come_before_the_filters])

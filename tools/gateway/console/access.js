@@ -44,14 +44,17 @@ const principals = rows => card('Principals', paged('Principals', rows, p => p.n
   run: ({ name, vnets = '*', admin }) => ask('POST', ['principals', name], { vnets, admin: admin !== 'no', with_token: true }),
 }));
 
-const rules = () => card('Rules', loaded(live('acl'), rows => paged('Rules', rows, JSON.stringify, [
+const NO_EFFECT = 'Authentication is off, so rules have no effect until you create the first principal.';
+
+const rules = isOpen => card('Rules', loaded(live('acl'), rows => [isOpen && rows.length > 0 && h('p.note.warn', NO_EFFECT),
+  paged('Rules', rows, JSON.stringify, [
   ['Effect', r => badge(r.effect), 'short'], ['Principal', r => r.principal], ['Verbs', r => r.verbs], ['Target', r => r.target],
   ['Namespace', r => r.vnet], ['Actions', ({ effect, ...rule }) =>
     removal('Remove', 'Remove this rule?', h('code', `${effect} ${rule.principal} ${rule.verbs} ${rule.target}`), 'acl', rule), 'actions'],
-], empty('No rules', 'Without a rule, a principal may do everything except administration in its own namespaces.'), 'rules')),
+], empty('No rules', 'Without a rule, a principal may do everything except administration in its own namespaces.'), 'rules')]),
   asks('New rule', {
   text: 'The most specific rule applies. Names may end in *.', verb: 'Create', run: values => ask('POST', 'acl', values),
-  done: 'The rule is in effect.',
+  done: isOpen ? NO_EFFECT : 'The rule is in effect.',
   fields: [field('Effect', 'effect', { choices: ['allow', 'deny'] }), field('Principal', 'principal', { required: true }),
     field('Verbs', 'verbs', { required: true, hint: `With commas, or *: ${VERBS.join(', ')}.` }),
     field('Type or queue', 'target', { required: true })],
@@ -66,4 +69,5 @@ const tokens = () => card('Tokens', loaded(live('tokens'), rows => paged('Tokens
 ], empty('No tokens'), 'tokens')));
 
 export const access = ({ query }) => [head('Access', 'Principals, tokens and permission rules.'),
-  loaded(live('principals'), rows => [rows.length > 0 && question(query), principals(rows), rules(), rows.length > 0 && tokens()])];
+  loaded(live('principals'), rows => [rows.length > 0 && question(query), principals(rows), rules(session.who?.open),
+    rows.length > 0 && tokens()])];

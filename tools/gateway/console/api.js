@@ -142,14 +142,14 @@ export const isOfOtherCell = error => error?.reason === 'other_cell';
 
 const peekedBytes = rows => rows.reduce((all, t) => all + Math.min(t.size, PEEK_BYTES) + Math.min(t.result_bytes ?? 0, PEEK_BYTES), 0);
 
-function receive({ id, status, body, next, history_from_ms: reach, incomplete, search }) {
+function receive({ id, status, body, next, history_from_ms: reach, history_omits: omits, incomplete, search }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
   if (status === 401) return reconnect(); // the document stays, and with it a form that shows it
   watch.loading = false;
   watch.away = [503, 504].includes(status) && !isOfOtherCell(body.error) && body.error.text;
   if (!watch.away) Object.assign(watch, { answered: id, confirmed: Date.now() });
-  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, incomplete, search, error: null }
+  if (!watch.away) Object.assign(watch, status < 400 ? { body, next, reach, omits, incomplete, search, error: null }
     : { body: undefined, error: body.error });
   if (status < 400) {
     // Nothing comes while nothing changes: the last document was still true one period ago.

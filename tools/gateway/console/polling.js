@@ -39,6 +39,7 @@ export class PollingSocket {
     if (!answer.ok && !(body.error && body.error.text)) throw new Error('A proxy has answered.');
     const header = name => Number(answer.headers.get(name)) || undefined;
     return { id, status: answer.status, body, next: header('X-Next-Cursor'), history_from_ms: header('X-History-From'),
+      history_omits: answer.headers.get('X-History-Omits') ?? undefined,
       incomplete: answer.headers.has('X-Unreached-Namespaces'), search: tallyOf(answer) };
   }
 

@@ -45,8 +45,11 @@ export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id
   ['Submitted', submitted, 'number'], ...more,
 ], none);
 
-const reach = ms => h('div.foot', dim(ms ? `History reaches back to ${date(ms)} (${ago(ms)}). ` : 'No history was searched. ',
-  'A finished task is found only while its queue keeps its result or its history.'));
+const OMITTED = { successes: 'It has no successful tasks, unless they have a retention or their queue has a history of its own.',
+  failures: 'It has only successful tasks, unless a queue has a failure history of its own.' };
+const reach = ({ reach: ms, omits }) => h('div.foot',
+  dim(ms ? `History reaches back to ${date(ms)} (${ago(ms)}). ` : 'No history was searched. ',
+    OMITTED[omits] ?? 'A finished task is found only while its queue keeps its result or its history.'));
 
 // The gateway counts only so far. Beyond that, a queue's own counters have some states, unless another filter applies. They
 // include types that the user may not see, so they come from the document of the queue's page, and need its permission.
@@ -72,6 +75,17 @@ function stateCounts(others, list, state) {
 // A search of payloads is too much work for every key, so its fields count once you press Enter or leave them.
 const onChange = { oninput: undefined, onchange: ({ target }) => refine({ [target.name]: target.value }) };
 
+// The tasks come first, so most filters are folded away. One that applies is named, also while its field is hidden.
+const FOLDED = { steps: 'steps', code: 'error class', text: 'error message', cause: 'cause', flow_key: 'flow key', header: 'header',
+  worker: 'worker', group: 'group', from: 'submitted from', to: 'submitted until' };
+
+function moreFilters(query, state, ...fields) {
+  const applied = Object.entries(FOLDED).filter(([name]) => query[name]).map(([name, label]) => `${label}: ${query[name]}`);
+  const ontoggle = ({ target }) => { state.showsMoreFilters = target.open; };
+  return h('details.more', { open: Boolean(state.showsMoreFilters), ontoggle },
+    h('summary', 'More filters', applied.length > 0 && [' ', h('strong', `(${applied.join(', ')})`)]), filters(...fields));
+}
+
 export function tasks({ query, state: pageState }) {
   const { queue, state, type, code, text, cause, key, flow_key: flowKey, header, worker, group, from, to, contains, cursor } = query;
   const seconds = moment => moment && Date.parse(moment) / 1000, oldest = query.order === 'oldest';
@@ -92,9 +106,9 @@ export function tasks({ query, state: pageState }) {
       })),
     card('', [
       filters(filter('Payload contains', 'contains', { placeholder: 'Any text, then Enter', ...onChange }),
-        typed('Queue', 'queue'), typed('Type', 'type'), filter('Steps', 'steps', { choices: ['', 'failing'] }),
-        classFilter(), typed('Error message', 'text'), cause && typed('Cause', 'cause'),
-        typed('Idempotency key', 'key'), typed('Flow key', 'flow_key'),
+        typed('Queue', 'queue'), typed('Type', 'type'), typed('Idempotency key', 'key')),
+      moreFilters(query, pageState, filter('Steps', 'steps', { choices: ['', 'failing'] }),
+        classFilter(), typed('Error message', 'text'), cause && typed('Cause', 'cause'), typed('Flow key', 'flow_key'),
         typed('Header', 'header', { placeholder: 'order=17' }), typed('Worker', 'worker'), typed('Group', 'group'),
         typed('Submitted from', 'from', { type: 'datetime-local' }), typed('Submitted until', 'to', { type: 'datetime-local' })),
       stateFilter([...OPEN, ...FINAL], stateCounts({ ...chosen, state: '' }, list, pageState)),
@@ -106,7 +120,7 @@ export function tasks({ query, state: pageState }) {
           : list.search ? noMatch(list.search, cursor)
             : filtered ? empty('No matching tasks', 'Names must match exactly. A type may end in *.')
               : empty('No tasks', '', jump('Send a task', 'try'))), byCursor(list, onward),
-        !OPEN.includes(state) && !chosen.failing && reach(list.reach),
+        !OPEN.includes(state) && !chosen.failing && reach(list),
         list.incomplete && h('div.foot', 'Namespaces that are paused or belong to another cell were not searched.')]),
     ]),
   ];
