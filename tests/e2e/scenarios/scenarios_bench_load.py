@@ -5,10 +5,13 @@ Usage: run.py scenarios_bench_load BUILD_DIR [TEST...]"""
 import json
 import os
 import pathlib
+import pty
 import re
+import select
 import signal
+import subprocess
 
-from broker import HILLOCK, Broker, Process, contains, equal, main, wait_until
+from broker import HILLOCK, WAIT_S, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
 from terminal import run_on_terminal
 
@@ -90,6 +93,18 @@ def progress_is_printed_on_request(scratch: pathlib.Path) -> None:
         equal(run.end(signal.SIGINT), 3, run.text)
 
 
+def a_terminal_gets_progress_unasked(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    ours, theirs = pty.openpty()
+    with subprocess.Popen([str(HILLOCK), "--server", broker.url, "bench", "call", "--window", "1", "--duration", "1h"],
+                          stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=theirs) as run:
+        shown = os.read(ours, 4096) if select.select([ours], [], [], WAIT_S)[0] else b""
+        run.send_signal(signal.SIGINT)
+    os.close(ours)
+    os.close(theirs)
+    equal(bool(re.match(rb"\r\d+ s, 0%: \d+ calls", shown)), True, str(shown))
+
+
 def only_a_terminal_gets_other_units(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     status, lines, errors = run_on_terminal(broker, "bench", "task", "-n", 50, columns=100)
@@ -138,6 +153,17 @@ def a_lost_broker_is_reported_and_the_run_goes_on(scratch: pathlib.Path) -> None
         equal((report["tasks"], report["missing"], report["reconnects"] > 0, report["pause_ms"] > 0), (600, 0, True, True), str(report))
 
 
+def a_principal_that_is_no_admin_measures_its_own_load(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    (scratch / "ops").write_text(broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+    (scratch / "ann").write_text(broker.ask("--token-file", scratch / "ops", "principal", "add", "ann", "--with-token")["secret"])
+    load = ["bench", "task", "--file", write_lines(scratch), "--lines", "--duration", "100ms", "--window", 8]
+    (scratch / "saved").write_text(json.dumps(broker.ask("--token-file", scratch / "ops", *load)))
+
+    figures = broker.ask("--token-file", scratch / "ann", *load, "--compare", scratch / "saved")["compared"]["figures"]
+    equal(("tasks_per_s" in figures, "broker_cpu_s_per_million" in figures), (True, False), "only an administrator gets the CPU time")
+
+
 def a_load_of_ones_own_runs_through_a_failover(scratch: pathlib.Path) -> None:
     cluster = Cluster(scratch).start()
     cluster.whole()
@@ -153,4 +179,5 @@ def a_load_of_ones_own_runs_through_a_failover(scratch: pathlib.Path) -> None:
 
 main([every_form_carries_the_payloads_of_a_file, a_backlog_has_the_payloads_unchanged, bad_input_is_refused_before_the_run,
       a_duration_ends_every_form, a_rate_that_is_not_reached_is_reported, progress_is_printed_on_request, only_a_terminal_gets_other_units,
-      a_run_is_compared_with_a_saved_one, a_lost_broker_is_reported_and_the_run_goes_on, a_load_of_ones_own_runs_through_a_failover])
+      a_run_is_compared_with_a_saved_one, a_lost_broker_is_reported_and_the_run_goes_on, a_load_of_ones_own_runs_through_a_failover,
+      a_principal_that_is_no_admin_measures_its_own_load, a_terminal_gets_progress_unasked])
