@@ -42,7 +42,7 @@ def queues_by_keyboard(c: Console) -> None:
     c.keys("/AIL")
     equal(c.value("location.hash"), "#/queues?sort=-Ready&filter=AIL", "the view as a URL")
     equal(c.texts("td a"), ["mail.a", "mail.b"], "filtered and sorted")
-    c.keys(TAB * 21)
+    c.keys(TAB * 22)
     c.value("getSelection().selectAllChildren(document.activeElement)")
     for _ in range(2):
         c.submit("mail.b")
