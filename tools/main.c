@@ -151,6 +151,18 @@ static bool has_raw_output(const struct command *command)
 	       command == &task_payload_command;
 }
 
+/* With --progress, a benchmark's standard error is a log. */
+static bool logs_progress(const struct cli *cli)
+{
+	if (strcmp(cli->command->noun, "bench") != 0)
+		return false;
+
+	for (const struct option *option = cli->command->options; option && option->name; option++)
+		if (option_is(option, "progress"))
+			return args_number(&cli->args, "progress");
+	return false;
+}
+
 static int run(struct cli *cli, int argc, char **argv, char **all)
 {
 	const struct command *command = cli->command;
@@ -162,6 +174,8 @@ static int run(struct cli *cli, int argc, char **argv, char **all)
 		return CLI_USAGE;
 	if (!args_parse(args, argc, argv))
 		return cli_usage(cli, "%s", args->error);
+	if (logs_progress(cli) && !say_choose_format(command->noun, 0, NULL))
+		return CLI_USAGE;
 	if (args->plain_count < command->plain_min)
 		return cli_usage(cli, "%s%s%s: %s is missing", command->noun, command->verb ? " " : "",
 				 command->verb ? command->verb : "", command->arguments);

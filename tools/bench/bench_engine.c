@@ -24,7 +24,7 @@
 #include "tools/cmd/progress.h"
 
 enum { FILL_MAX = 4096, IDLE_MS = 50, FLIGHT_EMPTY = 0, CLOCK_SHARE = 8, CACHE_LINES = 128, ASK_AFTER_MS = 1000 };
-enum { CATCH_UP_MS = 1000 }; /* with a rate, the last tasks are due just before the end, and may be a little late */
+enum { GRACE_MAX_NS = 1000000000, GRACE_PERCENT = 5 }; /* by how much the last task of a run with a rate may be late */
 
 /* What we remember of a task between its arrival and the broker's word that it is settled. */
 struct flight {
@@ -213,6 +213,19 @@ static uint64_t due_of(const struct bench *b, uint64_t index)
 {
 	uint64_t rate = b->plan->rate;
 	return b->start_ns + index / rate * 1000000000 + index % rate * 1000000000 / rate;
+}
+
+/* The grace is a share of the run, so that a broker cannot use it to make up for a rate that is too low. */
+static uint64_t end_of_sending(const struct bench *b)
+{
+	const struct bench_plan *plan = b->plan;
+	if (plan->duration_ms == 0)
+		return UINT64_MAX;
+	if (plan->rate == 0)
+		return b->start_ns + plan->duration_ms * 1000000;
+
+	const uint64_t last_due_ns = due_of(b, plan->count - 1);
+	return last_due_ns + MIN_OF((last_due_ns - b->start_ns) * GRACE_PERCENT / 100, (uint64_t)GRACE_MAX_NS);
 }
 
 static void producer_run(struct actor *actor);
@@ -749,7 +762,7 @@ int bench_run(const struct bench_plan *plan, struct bench_result *result)
 		b.lanes_running = b.lane_count;
 		result->client_cpu_s = -cpu_seconds();
 		b.start_ns = clock_ns();
-		b.end_ns = plan->duration_ms ? b.start_ns + (plan->duration_ms + (plan->rate ? CATCH_UP_MS : 0)) * 1000000 : UINT64_MAX;
+		b.end_ns = end_of_sending(&b);
 		for (uint32_t i = 0; i < b.lane_count; i++)
 			ENSURE(pthread_create(&b.lanes[i].thread, NULL, lane_run, &b.lanes[i]) == 0);
 		supervise(&b);

@@ -316,12 +316,18 @@ static bool clean_queues(const struct bench_scope *scope)
 
 void bench_mark(struct bench_scope *scope, uint64_t id, uint64_t size)
 {
-	const struct bench_mark mark = { id >> 16, size };
-	for (uint32_t i = 0; i < scope->mark_count; i++)
-		if (scope->marks[i].id == mark.id && scope->marks[i].size == size)
+	if (scope->blob_above == 0 || size <= scope->blob_above)
+		return;
+
+	for (struct bench_mark *mark = scope->marks; mark < scope->marks + scope->mark_count; mark++) {
+		if (mark->id == id >> 16) {
+			mark->smallest = MIN_OF(mark->smallest, size);
+			mark->largest = MAX_OF(mark->largest, size);
 			return;
-	if (scope->blob_above > 0 && size > scope->blob_above && scope->mark_count < BENCH_MARKS)
-		scope->marks[scope->mark_count++] = mark;
+		}
+	}
+	if (scope->mark_count < BENCH_MARKS)
+		scope->marks[scope->mark_count++] = (struct bench_mark){ id >> 16, size, size };
 }
 
 struct candidate {
@@ -339,7 +345,7 @@ static void collect_blob(const struct hlk_blob_row *row, void *ctx)
 	const struct candidate candidate = { row->blob, strcmp(row->media_type, all->scope->media_type) == 0 };
 	bool possible = candidate.certain;
 	for (uint32_t i = 0; i < all->scope->mark_count; i++)
-		possible |= all->scope->marks[i].size == row->blob.size;
+		possible |= row->blob.size >= all->scope->marks[i].smallest && row->blob.size <= all->scope->marks[i].largest;
 	if (possible && row->references == 0 && row->pin_count == 0)
 		buf_append(&all->found, &candidate, sizeof candidate);
 }

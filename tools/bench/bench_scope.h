@@ -34,8 +34,8 @@ struct bench_scope {
 	bool keeps_backlog;
 	bool uploads; /* the run may have blobs with `media_type` */
 	struct bench_mark {
-		uint64_t id, size;
-	} marks[BENCH_MARKS]; /* payloads that may have become blobs */
+		uint64_t id, smallest, largest;
+	} marks[BENCH_MARKS]; /* for each run, the sizes of the payloads that may have become blobs. Their stamps decide */
 	uint32_t mark_count;
 	uint64_t blob_above;      /* as hlk_blob_above. A queue can want the payloads of tasks above it as blobs too */
 	uint64_t task_blob_above; /* above it, they always are */

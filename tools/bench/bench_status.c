@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "tools/cmd/output/say.h"
 #include "tools/cmd/progress.h"
 
 enum { SHOW_EVERY_NS = 1000000000 };
@@ -12,7 +13,9 @@ void bench_status_begin(struct bench_status *status, const struct cli *cli, uint
 	*status = (struct bench_status){ .stall_ms = (int)args_number(&cli->args, "stall"), .duration_ms = duration_ms };
 	status->start_ns = status->shown_ns = clock_ns();
 
-	if (args_number(&cli->args, "progress"))
+	if (say_is_json())
+		status->form = STATUS_LOG;
+	else if (args_number(&cli->args, "progress"))
 		status->form = cli->out.format == OUTPUT_TABLE ? STATUS_LINES : STATUS_JSON;
 	else if (isatty(STDERR_FILENO))
 		status->form = STATUS_REDRAWN;
@@ -52,7 +55,11 @@ static void show_progress(struct bench_status *status, struct bench_progress pro
 
 	char line[128];
 	(void)snprintf(line, sizeof line, "%.0f s, %d%%: %llu %s, now %.0f/s", seconds, percent, done, progress.unit, rate);
-	if (status->form == STATUS_JSON)
+	const struct say_number fields[] = { { "seconds", (uint64_t)seconds }, { "percent", (uint64_t)percent }, { "done", done },
+					     { "per_s", (uint64_t)rate } };
+	if (status->form == STATUS_LOG)
+		say_json_event("progress", line, fields, COUNT_OF(fields));
+	else if (status->form == STATUS_JSON)
 		(void)fprintf(stderr, "{\"seconds\":%.1f,\"percent\":%d,\"done\":%llu,\"per_s\":%.0f}\n", seconds, percent, done, rate);
 	else if (status->form == STATUS_LINES)
 		(void)fprintf(stderr, "%s\n", line);

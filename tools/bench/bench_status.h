@@ -15,7 +15,7 @@ struct bench_progress {
 };
 
 struct bench_status {
-	enum { STATUS_SILENT, STATUS_REDRAWN, STATUS_LINES, STATUS_JSON } form;
+	enum { STATUS_SILENT, STATUS_REDRAWN, STATUS_LINES, STATUS_JSON, STATUS_LOG } form;
 	int stall_ms;
 	uint64_t duration_ms; /* 0: only the total ends the run */
 	uint64_t start_ns, shown_ns, shown_done;

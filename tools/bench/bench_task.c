@@ -372,7 +372,7 @@ static int bench_in_queues(struct cli *cli, struct bench_plan plan, bool limits,
 	if (code != CLI_OK)
 		return code;
 	if (!mock)
-		bench_warn_of_outcomes(cli, plan.queue);
+		bench_warn_of_outcomes(cli, plan.queue, plan.workers > 0 ? plan.count : 0);
 	struct bench_scope *scope = bench_begin(cli);
 	code = bench_queues_make(scope, &queues);
 	plan.queue = scope->queue;
@@ -545,7 +545,7 @@ static int count_drainable(const struct bench_plan *plan, uint64_t enough, uint6
 static int drain_go(struct cli *cli, struct bench_plan plan)
 {
 	struct hlk_queue_row row;
-	bench_warn_of_outcomes(cli, plan.queue);
+	bench_warn_of_outcomes(cli, plan.queue, plan.count);
 	struct bench_scope *scope = bench_begin(cli);
 	int code = bench_end(scope, bench_go(scope, plan, NULL));
 	if (code == CLI_OK && plan.until_empty && plan.type && bench_queue_show(cli->client, plan.queue, &row) == HLK_OK && row.ready > 0)

@@ -167,6 +167,22 @@ def default_settings_give_no_warning(scratch: pathlib.Path) -> None:
         equal(bench(broker, *words, "-n", 10), "", f"warnings of {words}")
 
 
+def it_warns_if_the_run_would_push_out_a_success(scratch: pathlib.Path) -> None:
+    def warns(broker: Broker, count: int) -> bool:
+        return "can push successful tasks out" in bench(broker, "task", "-n", count, "--size", 0)
+
+    plain, kept = Broker(scratch / "plain", **DEFAULTS), Broker(scratch / "kept", history="1d", queue_retention="0")
+    equal(warns(plain, 140_000), False, "a warning without other tasks")
+    finish_a_task(kept)
+    equal(warns(kept, 140_000), False, "a warning although the history has the task")
+
+    task = finish_a_task(plain)
+    equal((warns(plain, 100_000), plain.ask("task", "show", task)["state"]), (False, "done"), "a run that leaves the task")
+    finish_a_task(plain)
+    equal(warns(plain, 40_000), True, "a run that reaches the older task")
+    plain.run("task", "show", task, status=2)
+
+
 def a_search_for_their_type_finds_the_tasks_of_a_benchmark(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", **DEFAULTS)
     bench(broker, "task", "-n", 10, "--history", "1h")
@@ -185,5 +201,5 @@ main([a_filter_finds_its_tasks_and_a_named_queue_stays_ordinary,
       a_stored_result_outlasts_a_large_benchmark, it_warns_if_a_failure_is_only_in_memory,
       a_run_with_a_retention_leaves_only_its_results, a_retention_is_refused_where_it_could_push_out_a_result,
       a_run_can_have_keys_results_and_a_histogram,
-      default_settings_give_no_warning,
+      default_settings_give_no_warning, it_warns_if_the_run_would_push_out_a_success,
       a_search_for_their_type_finds_the_tasks_of_a_benchmark, a_users_queue_named_bench_is_listed])

@@ -13,6 +13,7 @@ import subprocess
 
 from broker import HILLOCK, WAIT_S, Broker, Process, contains, equal, main, wait_until
 from cluster import Cluster
+from proxy import Proxy
 from terminal import run_on_terminal
 
 STAMP = 24
@@ -82,6 +83,38 @@ def a_rate_that_is_not_reached_is_reported(scratch: pathlib.Path) -> None:
     contains(run.text, "did not keep up with --rate")
     report = json.loads(run.output())
     equal((report["tasks"] + report["unsent"], report["missing"]), (10_000_000, 0), "the tasks that were due, and the missing ones")
+
+
+def the_grace_does_not_hide_a_slow_broker(scratch: pathlib.Path) -> None:
+    proxy = Proxy(Broker(scratch / "data").port, delay=0.01)  # at most 50 tasks per second with a window of 1
+    for limits in ["--duration", "200ms"], ["--duration", "1h", "-n", 20]:
+        run = Process([HILLOCK, "--server", proxy.url, "bench", "task", "--rate", 100, "--window", 1, *limits, "-o", "json"])
+        equal(run.end(), 0, run.text)
+        report = json.loads(run.output())
+        equal((report["unsent"] >= 9, report["tasks"] + report["unsent"]), (True, 20), f"{limits}: {report}")
+    proxy.close()
+
+
+def blobs_of_many_sizes_are_removed(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", blob_threshold="64KiB")
+    (scratch / "load").write_text("".join("x" * (70_000 + 2 * n) + "\n" for n in range(70)))
+    (scratch / "photo").write_text("x" * 70_101)
+    digest = broker.ask("blob", "put", scratch / "photo")["digest"]
+
+    broker.run("bench", "call", "--file", scratch / "load", "--lines", "-n", 70)
+    equal([row["digest"] for row in broker.ask("blob", "ls")], [digest], "only the user's blob is left")
+
+
+def progress_follows_the_log_format(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    run = Process([HILLOCK, "--server", broker.url, "bench", "task", "--rate", 50, "--duration", "1h", "-q", "mine", "--progress"],
+                  env=os.environ | {"HILLOCK_LOG_FORMAT": "json"})
+    run.wait_for(r"tasks, now.*\n")
+    equal(run.end(signal.SIGINT), 3, run.text)
+
+    lines = [json.loads(line) for line in run.text.splitlines()]
+    equal({(line["module"], line["event"]) for line in lines}, {("bench", "message"), ("bench", "progress")}, "the events")
+    equal({tuple(line["fields"]) for line in lines if line["event"] == "progress"}, {("seconds", "percent", "done", "per_s")}, "the fields")
 
 
 def progress_is_printed_on_request(scratch: pathlib.Path) -> None:
@@ -180,4 +213,5 @@ def a_load_of_ones_own_runs_through_a_failover(scratch: pathlib.Path) -> None:
 main([every_form_carries_the_payloads_of_a_file, a_backlog_has_the_payloads_unchanged, bad_input_is_refused_before_the_run,
       a_duration_ends_every_form, a_rate_that_is_not_reached_is_reported, progress_is_printed_on_request, only_a_terminal_gets_other_units,
       a_run_is_compared_with_a_saved_one, a_lost_broker_is_reported_and_the_run_goes_on, a_load_of_ones_own_runs_through_a_failover,
-      a_principal_that_is_no_admin_measures_its_own_load, a_terminal_gets_progress_unasked])
+      a_principal_that_is_no_admin_measures_its_own_load, a_terminal_gets_progress_unasked, the_grace_does_not_hide_a_slow_broker,
+      blobs_of_many_sizes_are_removed, progress_follows_the_log_format])

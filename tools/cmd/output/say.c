@@ -39,15 +39,22 @@ bool say_is_json(void)
 	return json_module != NULL;
 }
 
-static void write_json(enum say_level level, const char *event, const char *text)
+static void write_json(enum say_level level, const char *event, const char *text, const struct say_number *fields, size_t count)
 {
 	static const char *const levels[] = { [SAY_ERROR] = "error", [SAY_WARN] = "warn", [SAY_INFO] = "info" };
 	struct log_json l;
 	struct timespec now;
 	(void)clock_gettime(CLOCK_REALTIME, &now);
 	log_json_begin(&l, (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000, levels[level], json_module, event, span_str(text));
+	for (size_t i = 0; i < count; i++)
+		log_json_number(&l, span_str(fields[i].name), fields[i].value);
 	log_json_end(&l);
 	(void)fwrite(l.data, 1, l.len, stderr);
+}
+
+void say_json_event(const char *event, const char *text, const struct say_number *fields, size_t count)
+{
+	write_json(SAY_INFO, event, text, fields, count);
 }
 
 /* A message can quote a name or a worker's error, whose control characters must not reach the terminal. */
@@ -65,7 +72,7 @@ PRINTF_LIKE(1, 0) static void write_text(const char *format, va_list list)
 bool hillock_ensure_report(const char *text)
 {
 	if (json_module)
-		write_json(SAY_ERROR, "invariant", text);
+		write_json(SAY_ERROR, "invariant", text, NULL, 0);
 	return json_module != NULL;
 }
 
@@ -77,7 +84,7 @@ void say_list(enum say_level level, const char *format, va_list list)
 	} else if (json_module) {
 		char text[LOG_JSON_BYTES];
 		(void)vsnprintf(text, sizeof text, format, list);
-		write_json(level, "message", text);
+		write_json(level, "message", text, NULL, 0);
 	} else {
 		write_text(format, list);
 	}
