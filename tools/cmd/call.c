@@ -4,6 +4,7 @@
 #include "clientlib/client/outcome.h"
 #include "input.h"
 #include "message.h"
+#include "unread_input.h"
 
 static const struct option options[] = {
 	{ "payload", OPTION_ANY, 'p', "TEXT", "", 0, 0, "Use this text as the payload" },
@@ -123,6 +124,8 @@ static int call_run(struct cli *cli)
 	if (!args_given(args, "deadline") && !args_given(args, "timeout"))
 		options_of_call.deadline_ms = 0; /* the library's default is the same, and allows for a slow transfer */
 	code = hlk_call_payload(cli->client, &options_of_call, &in.payload, answered, &asking, NULL);
+	if (in.is_omitted)
+		unread_input_warn();
 	input_free(&in);
 	if (code != HLK_OK)
 		return cli_failed(cli, code, "call");

@@ -15,7 +15,6 @@
 #include "wire/base/limits.h"
 #include "progress.h"
 #include "served.h"
-#include "unread_input.h"
 
 struct saving { bool done; int code; char text[512]; };
 
@@ -38,10 +37,8 @@ bool input_is_file(int fd, uint64_t *size)
 
 int input_read(struct cli *cli, const char *text, const char *file, struct input *in)
 {
-	*in = (struct input){ .file = file };
+	*in = (struct input){ .file = file, .is_omitted = !text && !file && !served };
 	(void)cli;
-	if (!text && !file && !served)
-		unread_input_warn();
 	if (!file) {
 		in->size = text ? strlen(text) : 0;
 		buf_append(&in->small, text, (size_t)in->size);

@@ -8,6 +8,7 @@ struct input {
 	const char *file;            /* NULL: none */
 	int fd;                      /* where the rest is */
 	struct buf small;            /* the beginning of it; all of it, unless `more` */
+	bool is_omitted;             /* the command line gives no payload: see unread_input.h */
 	bool is_task;                /* the library decides about a payload that was read whole, as it knows the threshold for tasks */
 	bool more, whole;            /* whole: a file, read from its beginning */
 	uint64_t size;               /* UINT64_MAX: not known */

@@ -21,6 +21,7 @@
 #include "message.h"
 #include "progress.h"
 #include "refused.h"
+#include "unread_input.h"
 
 enum { PRINTED_MAX = 64 << 20 }; /* bytes of events that wait for who reads them; beyond it nothing more is received */
 
@@ -197,6 +198,8 @@ static int publish_run(struct cli *cli)
 	int code = by_line ? feed_open(&lines, file) : input_read(cli, text, file, &in);
 	if (code == CLI_OK)
 		code = publish_go(&run, by_line ? &lines : NULL, &in);
+	if (code == CLI_OK && in.is_omitted)
+		unread_input_warn();
 	if (by_line)
 		feed_close(&lines);
 	input_free(&in);

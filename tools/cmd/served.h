@@ -20,7 +20,7 @@ struct served {
 	bool far;               /* an open broker is not for this caller */
 
 	uint64_t history_from_ms; /* of a search: how far back it has reached; 0 = it was none */
-	const char *history_omits; /* of a search: "successes" or "failures" if that time does not hold for them, or NULL */
+	const char *history_omits; /* of a search: "successes" or "failures" if that time does not hold for them, "unknown", or NULL */
 	char unreached[256];      /* of a search: the namespaces that it could not reach */
 	struct payload_tally search;
 	json_t *document; /* what it has put out; a list begins as [] */

@@ -15,6 +15,7 @@
 #include "tools/cmd/work/inherit.h"
 #include "input.h"
 #include "message.h"
+#include "unread_input.h"
 
 enum { NOBODY_AFTER_MS = 300 }; /* a result that comes sooner needs no explanation */
 
@@ -328,6 +329,8 @@ static int submit_one(struct cli *cli, const struct request *request)
 		cli_say("would submit one %s of %llu bytes", request->options.type, (unsigned long long)in.size);
 	else if (code == CLI_OK)
 		code = submit_input(cli, request, &in, &task, &duplicate);
+	if (code == CLI_OK && in.is_omitted)
+		unread_input_warn();
 	input_free(&in);
 	if (code != CLI_OK || dry)
 		return code;
@@ -580,7 +583,8 @@ static int submit_run(struct cli *cli)
 
 const struct command submit_command = {
 	"submit", NULL, "TYPE [-]", 1, 2, "Submit tasks, and print their IDs once they are stored on disk",
-	"Without a payload option, the payload is empty, and the command warns if it leaves input unread. With -, the payload is read from "
+	"Without a payload option, the payload is empty. The command then warns if bytes wait on its standard input, unless that is a pipe "
+	"that its parent also has as input, or a file that is partly read, as in a while read loop. With -, the payload is read from "
 	"standard input. A large payload is uploaded as a blob.\n"
 	"--wait prints the outcome, and -o raw reduces that to the bytes of the result. Exit code 3 means that the task was submitted "
 	"but did not succeed. Exit code 4 means that --timeout passed first. The task then continues, and you can wait again with "

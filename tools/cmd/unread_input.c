@@ -1,14 +1,11 @@
 /* tools/cmd/unread_input.c: see unread_input.h. */
 #include "unread_input.h"
 
-#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "cli.h"
-
-enum { CLOSE_WAIT_MS = 200 }; /* a caller without input closes its end of the pipe just after it has started us */
 
 static bool has_bytes(void)
 {
@@ -16,15 +13,13 @@ static bool has_bytes(void)
 	return ioctl(STDIN_FILENO, FIONREAD, &bytes) == 0 && bytes > 0;
 }
 
-/* Scripts under ssh or a service manager inherit a pipe into which nothing is ever written. */
-static bool is_own_pipe(const struct stat *input)
+/* As in `seq 9 | while read`. For a file this would prove nothing: dash redirects its own input before it starts a command. */
+static bool is_input_of_parent(const struct stat *input)
 {
 	char path[64];
 	struct stat of_parent;
 	(void)snprintf(path, sizeof path, "/proc/%d/fd/0", (int)getppid());
-	if (!S_ISFIFO(input->st_mode) || stat(path, &of_parent) != 0)
-		return false;
-	return of_parent.st_dev != input->st_dev || of_parent.st_ino != input->st_ino;
+	return stat(path, &of_parent) == 0 && of_parent.st_dev == input->st_dev && of_parent.st_ino == input->st_ino;
 }
 
 static bool is_meant_as_payload(void)
@@ -32,12 +27,9 @@ static bool is_meant_as_payload(void)
 	struct stat input;
 	if (fstat(STDIN_FILENO, &input) != 0 || S_ISCHR(input.st_mode))
 		return false;
-	if (!is_own_pipe(&input))
-		return has_bytes();
 
-	/* A slow program, such as curl, has written nothing yet and keeps the pipe open. */
-	const bool stays_open = poll(&(struct pollfd){ .fd = STDIN_FILENO, .events = POLLIN }, 1, CLOSE_WAIT_MS) == 0;
-	return stays_open || has_bytes();
+	const bool has_other_reader = S_ISREG(input.st_mode) ? lseek(STDIN_FILENO, 0, SEEK_CUR) > 0 : is_input_of_parent(&input);
+	return !has_other_reader && has_bytes();
 }
 
 void unread_input_warn(void)

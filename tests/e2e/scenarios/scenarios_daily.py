@@ -2,15 +2,18 @@
 
 Usage: run.py scenarios_daily BUILD_DIR [TEST...]"""
 
+import itertools
 import json
 import os
 import pathlib
+import signal
 import subprocess
 from typing import Any
 
 from broker import HILLOCK, WAIT_S, Broker, contains, equal, main, wait_until
 from cluster import Cluster
 from gateway import Gateway
+from proxy import Proxy
 from terminal import run_on_terminal
 
 DIGEST = "0" * 64
@@ -164,20 +167,65 @@ def permissions_still_apply(scratch: pathlib.Path) -> None:
 def input_that_is_not_read_is_pointed_out(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     (scratch / "letter").write_text("x")
-    os.mkfifo(scratch / "sent")
-    slow = f"cat {scratch}/sent | {{ exec hillock submit t > {scratch}/sent; }}"  # the pipe stays open and empty until the command ends
+    os.mkfifo(scratch / "written")
+    task = broker.ask("submit", "t", "-p", "x")["id"]
 
-    for script in ("echo x | hillock submit t", f"hillock submit t < {scratch}/letter", slow, "echo x | hillock publish e",
-                   "echo x | hillock call s"):
+    # The command does not wait for a writer, so the test does.
+    for words in "submit t", "publish e", "call s", f"task send {task} m":
+        script = f"{{ echo x; echo > {scratch}/written; }} | {{ read -r < {scratch}/written; exec hillock {words}; }}"
         contains(shell(broker.url, script).stderr, "standard input is not read")
-    for script in ("hillock submit t", "echo x | hillock submit t -", "echo x | hillock submit t -p ''", "hillock submit t <&-",
-                   f"exec <> {scratch}/sent; hillock submit t; true"):
+    contains(shell(broker.url, f"sh -c 'hillock submit t < {scratch}/letter; true'").stderr, "standard input is not read")
+
+    for script in "hillock submit t", "echo x | hillock submit t -", "echo x | hillock submit t -p ''", "hillock submit t <&-":
         done = shell(broker.url, script)
         equal((done.returncode, done.stderr), (0, ""), script)
 
-    done = shell(broker.url, "seq 3 | while read -r n; do hillock submit loop --key $n -o jsonl; done")
-    equal([json.loads(line)["duplicate"] for line in done.stdout.splitlines()], [False] * 3, "a task for each line")
-    equal([row["size"] for row in broker.ask("task", "ls", "--queue", "loop")], [0] * 3, "their payloads")
+
+def an_open_and_empty_pipe_gets_no_warning(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    with subprocess.Popen([str(HILLOCK), "--server", broker.url, "submit", "t"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
+                          stderr=subprocess.PIPE, text=True) as run:
+        assert run.stderr is not None
+        equal((run.wait(WAIT_S), run.stderr.read()), (0, ""), "the command")
+
+
+def a_loop_keeps_its_input_and_gets_no_warning(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    (scratch / "lines").write_text("1\n2\n3\n")
+    loops = [f"{before}while read -r n; do {body}; done{after}" for before, after in (("seq 3 | ", ""), ("", f" < {scratch}/lines"))
+             for body in ("hillock submit $TYPE --key $TYPE$n -o jsonl", 'echo "$(hillock submit $TYPE --key $TYPE$n -o jsonl)"')]
+
+    for number, (program, loop) in enumerate(itertools.product(["bash", "sh"], loops)):
+        done = shell(broker.url, f'{program} -c "$LOOP"', LOOP=loop, TYPE=f"loop{number}")
+        equal(done.stderr, "", f"the warnings of {program}: {loop}")
+        equal([json.loads(line)["duplicate"] for line in done.stdout.splitlines()], [False] * 3, "a task for each line")
+        equal([row["size"] for row in broker.ask("task", "ls", "--queue", f"loop{number}")], [0] * 3, "their payloads")
+
+
+def a_redriven_task_does_not_pass_for_a_deleted_one(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    deleted, redriven = (broker.ask("submit", "dies", "-p", "x")["id"] for _ in range(2))
+    worker = broker.worker("dies", "exit 69")
+    wait_until(lambda: len(broker.ask("dlq", "ls")) == 2, "the dead letters")
+    worker.end(signal.SIGTERM)
+    broker.run("dlq", "rm", deleted, "--yes")
+    broker.run("dlq", "redrive", "dies")
+
+    done = broker.run("dlq", "rm", deleted, redriven, 999, "--yes", "--if-exists", "-o", "json", status=5)
+    equal(json.loads(done.stdout), {"removed": 0, "refused": 1}, "the counts")
+    contains(done.stderr, f"task {redriven}: it is not a dead letter, and may still run")
+
+    broker.run("task", "cancel", redriven)
+    equal(broker.ask("dlq", "rm", redriven, "--yes", "--if-exists"), {"removed": 0, "refused": 0}, "a task that has ended")
+
+
+def a_search_says_if_it_cannot_tell_what_the_history_lacks(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", history="0")
+    proxy = Proxy(broker.port, mute=(2**63 - 1).to_bytes(8, "little"))  # the cursor of the extra request
+    done = shell(proxy.url, "hillock task ls --key k --timeout 5s")
+    proxy.close()
+    equal(done.returncode, 0, done.stderr)
+    contains(done.stderr, "both successes and failures is unknown")
 
 
 def a_search_says_which_tasks_the_history_lacks(scratch: pathlib.Path) -> None:
@@ -213,4 +261,6 @@ def a_rule_says_that_it_has_no_effect(scratch: pathlib.Path) -> None:
 
 main([queues_are_sorted_and_filtered, a_removal_can_be_repeated, the_options_are_completed, it_all_works_through_a_follower,
       permissions_still_apply, input_that_is_not_read_is_pointed_out, a_search_says_which_tasks_the_history_lacks,
-      a_rule_says_that_it_has_no_effect, the_words_of_other_brokers_lead_to_ours])
+      a_rule_says_that_it_has_no_effect, the_words_of_other_brokers_lead_to_ours, an_open_and_empty_pipe_gets_no_warning,
+      a_loop_keeps_its_input_and_gets_no_warning, a_redriven_task_does_not_pass_for_a_deleted_one,
+      a_search_says_if_it_cannot_tell_what_the_history_lacks])

@@ -30,6 +30,8 @@ const char *history_omits(struct hlk *c, const struct hlk_task_filter *filter, u
 	/* For an outcome that is kept, the time is no later than `from_ms`, which has moved on with the clock meanwhile. */
 	for (size_t i = 0; i < COUNT_OF(outcomes); i++) {
 		const uint64_t own_from_ms = reach_of_state(c, filter->queue, outcomes[i].state);
+		if (own_from_ms == 0)
+			return "unknown";
 		if (own_from_ms > from_ms + (clock_ms() - began_ms) + CLOCK_SLACK_MS)
 			return outcomes[i].name;
 	}

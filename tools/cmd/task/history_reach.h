@@ -7,5 +7,5 @@
 #include "tools/cmd/cli.h"
 
 /* Call it after a search with this filter, which began at `began_ms` of clock_ms() and has reported `from_ms`. Returns "successes" or
- * "failures", or NULL if `from_ms` holds for all that was asked for, or if the broker does not answer. */
+ * "failures", "unknown" if the broker does not answer, or NULL if `from_ms` holds for all that was asked for. */
 const char *history_omits(struct hlk *c, const struct hlk_task_filter *filter, uint64_t from_ms, uint64_t began_ms);

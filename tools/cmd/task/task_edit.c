@@ -7,6 +7,7 @@
 #include "task_edit.h"
 
 #include "clientlib/client/admin/erase_rest.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/commands.h"
 #include "filter.h"
 #include "task_payload.h"
@@ -29,6 +30,7 @@ struct edit {
 	const char *cause;      /* of the dead letters to drop; NULL: any */
 	struct buf ids;         /* uint64_t */
 	struct buf confirmed;   /* the ids of all namespaces, while `ids` has those of one */
+	struct buf not_dead;    /* the ids that dlq rm --if-exists has to look up */
 	struct hlk_task_filter filter;
 	const char *const *states, *one_state[2]; /* that are searched */
 	bool everywhere;        /* --all-namespaces */
@@ -318,19 +320,13 @@ static int select_tasks(struct edit *x, const char *const *states)
 
 /* ---- the change ---- */
 
-/* The broker still knows a dead letter that was deleted, as a task in another state. */
-static bool is_no_dead_letter(const struct cli *cli, int code)
-{
-	return removal_is_excused(cli, code == HLK_WRONG_STATE ? HLK_NOT_FOUND : code);
-}
-
 static void edit_row(const struct hlk_deed_row *row, void *ctx)
 {
 	struct edit *x = ctx;
 	char task[32];
 	x->done += row->code == HLK_OK;
 	x->new_task = row->new_task;
-	if (row->code == HLK_OK || (x->cli->command == &dlq_rm_command && is_no_dead_letter(x->cli, row->code)))
+	if (row->code == HLK_OK)
 		return;
 
 	char room[REPAIR_TEXT_BYTES];
@@ -433,9 +429,51 @@ static void refuse_unreached(struct edit *x)
 	edit_row(&(struct hlk_deed_row){ .code = HLK_UNAVAILABLE, .text = text }, x);
 }
 
+static void drop_row(const struct hlk_deed_row *row, void *ctx)
+{
+	struct edit *x = ctx;
+	if (row->code == HLK_WRONG_STATE)
+		buf_append(&x->not_dead, &row->task, sizeof row->task);
+	else if (row->code != HLK_NOT_FOUND)
+		edit_row(row, x);
+}
+
+static void note_if_gone(const struct hlk_task_row *row, void *is_gone)
+{
+	const bool is_deleted_letter = strcmp(row->state, "dead") == 0 && (row->gone || row->archived || row->erased);
+	*(bool *)is_gone = is_deleted_letter || choice_has("done|failed|cancelled|expired|lost|unknown", row->state);
+}
+
+/* The broker refuses a dead letter that was deleted just as one that was redriven and may still run. Only the first is excused. */
+static int drop_if_exists(struct edit *x)
+{
+	struct hlk *c = x->cli->client;
+	const int code = hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, drop_row, x);
+	if (code != HLK_OK)
+		return code;
+
+	const uint64_t *tasks = (const void *)x->not_dead.data;
+	for (size_t i = 0; i < x->not_dead.len / sizeof *tasks; i++) {
+		bool is_gone = false;
+		const int found = find_by_id(c, tasks[i], note_if_gone, &is_gone);
+		if (found == HLK_NOT_FOUND || is_gone)
+			continue;
+		if (found != HLK_OK && found != HLK_PERMISSION)
+			return found;
+
+		const char *text = found == HLK_OK ? "it is not a dead letter, and may still run; to stop it, use hillock task cancel"
+						   : "it is not a dead letter, and you may not see whether it has ended";
+		edit_row(&(struct hlk_deed_row){ .task = tasks[i], .code = HLK_WRONG_STATE, .text = text }, x);
+	}
+	return HLK_OK;
+}
+
 /* The change without --all-namespaces: the ids, and then the filters if the erasure sends them. */
 static int send_selection(struct edit *x)
 {
+	if (x->cli->command == &dlq_rm_command && args_number(&x->cli->args, "if-exists"))
+		return drop_if_exists(x);
+
 	struct hlk *c = x->cli->client;
 	int code = x->target ? hlk_tasks_move(c, ids_of(x), count_of(x), x->target, edit_row, x)
 			     : hlk_tasks_do(c, x->deed, ids_of(x), count_of(x), NULL, edit_row, x);
@@ -494,6 +532,7 @@ static int edit_run(struct edit *x, int code, const char *doing, const char *nou
 
 	buf_free(&x->ids);
 	buf_free(&x->confirmed);
+	buf_free(&x->not_dead);
 	buf_free(&x->vnets);
 	return code;
 }
@@ -692,7 +731,8 @@ int dlq_purge_matching(struct cli *cli, const char *queue, const char *cause)
 
 const struct command dlq_rm_command = {
 	"dlq", "rm", "ID...|-", 1, ARGS_PLAIN, "Delete single dead letters permanently",
-	"To select dead letters with filters, use hillock dlq purge.",
+	"To select dead letters with filters, use hillock dlq purge. With --if-exists, a task that has ended or is unknown is no error, but "
+	"one that may still run is.",
 	"hillock dlq rm 4711 4712 --yes\tDelete two dead letters without a prompt", rm_options, dlq_rm,
 };
 

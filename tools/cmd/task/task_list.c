@@ -30,6 +30,8 @@ static const char *omission_text(const char *omitted, const char *queue)
 {
 	if (!omitted)
 		return "";
+	if (strcmp(omitted, "unknown") == 0)
+		return ", but whether it has both successes and failures is unknown, because the broker did not answer that";
 	if (strcmp(omitted, "successes") == 0)
 		return queue ? ", but has no successful tasks of this queue, unless they have a retention; see queue set --history"
 			     : ", but has no successful tasks, unless they have a retention or their queue has --history";

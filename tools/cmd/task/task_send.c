@@ -6,6 +6,7 @@
 #include "tools/cmd/commands.h"
 #include "tools/cmd/input.h"
 #include "wire/msg/steps.h"
+#include "tools/cmd/unread_input.h"
 
 int task_send(struct hlk *c, struct task_message *m)
 {
@@ -97,6 +98,8 @@ static int send_run(struct cli *cli)
 		code = input_read(cli, args_text(&cli->args, "payload"), file, &in);
 	if (code == CLI_OK)
 		code = send_input(cli, &m, &in);
+	if (code == CLI_OK && in.is_omitted)
+		unread_input_warn();
 	input_free(&in);
 	return code;
 }

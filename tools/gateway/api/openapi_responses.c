@@ -239,7 +239,7 @@ const struct openapi_field openapi_headers[] = {
 	{ "Location", "string", "The path of the new task or blob. Absent for JSON Lines." },
 	{ "X-Unreached-Namespaces", "string", "The namespaces that were not searched, because they are paused or belong to another cell." },
 	{ "X-History-From", "integer", "If the history was searched: the time since which it is complete, in milliseconds since 1970." },
-	{ "X-History-Omits", "string", "The tasks that the history does not keep by default, if any: successes or failures." },
+	{ "X-History-Omits", "string", "The tasks that the history does not keep by default, if any: successes, failures or unknown." },
 	{ "X-Payload-Search", "string", "With contains: the fields of PayloadSearch, as in searched=9, blobs=1, not_kept=0, unreadable=0." },
 	{ "X-Next-Cursor", "integer", "The cursor of the next page. Absent on the last page." },
 	{ "X-Total-Count", "integer", "The number of rows on all pages, if the gateway has read the whole list." },

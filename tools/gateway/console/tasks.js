@@ -46,7 +46,8 @@ export const taskTable = (rows, none, ...more) => table('Tasks', rows, t => t.id
 ], none);
 
 const OMITTED = { successes: 'It has no successful tasks, unless they have a retention or their queue has a history of its own.',
-  failures: 'It has only successful tasks, unless a queue has a failure history of its own.' };
+  failures: 'It has only successful tasks, unless a queue has a failure history of its own.',
+  unknown: 'Whether it has both successes and failures is unknown, because the broker did not answer that.' };
 const reach = ({ reach: ms, omits }) => h('div.foot',
   dim(ms ? `History reaches back to ${date(ms)} (${ago(ms)}). ` : 'No history was searched. ',
     OMITTED[omits] ?? 'A finished task is found only while its queue keeps its result or its history.'));
