@@ -14,6 +14,7 @@
 #include "clientlib/client/sink_file.h"
 #include "wire/base/limits.h"
 #include "progress.h"
+#include "served.h"
 
 struct saving { bool done; int code; char text[512]; };
 
@@ -36,7 +37,7 @@ bool input_is_file(int fd, uint64_t *size)
 
 int input_read(struct cli *cli, const char *text, const char *file, struct input *in)
 {
-	*in = (struct input){ .file = file };
+	*in = (struct input){ .file = file, .is_omitted = !text && !file && !served };
 	(void)cli;
 	if (!file) {
 		in->size = text ? strlen(text) : 0;
