@@ -22,6 +22,7 @@
 #include "broker/tasks/flow/flow.h"
 #include "wire/msg/detached.h"
 #include "wire/msg/frame_crc32.h"
+#include "wire/msg/offer.h"
 #include "wire/msg/series.h"
 
 static const char vnet_default[] = "default"; /* most sessions are in it: theirs is not copied */
@@ -272,7 +273,7 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 	const struct shard_config *k = &s->config;
 	const uint64_t echoed = FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS | FEATURE_STEPS_2 |
 				FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_STEPS_3 | FEATURE_REPAIRS | FEATURE_ISOLATION |
-				FEATURE_DETACHED | FEATURE_STEPS_4 | FEATURE_CRC32 | FEATURE_POLLS;
+				FEATURE_DETACHED | FEATURE_STEPS_4 | FEATURE_CRC32 | FEATURE_POLLS | FEATURE_OFFERS;
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,

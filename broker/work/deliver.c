@@ -370,6 +370,18 @@ void deliver_warm(struct session *session)
 		link_consumer(session->shard, last);
 }
 
+void deliver_charge(struct consumer *x)
+{
+	struct session *session = x->session;
+	x->sent++;
+	x->sent_at = session->shard->counters.deliver_frames_total;
+	session->counts.delivered++;
+	session->warm = false;
+	credit_set(session->shard, x, x->credit - 1);
+	hold_delivered(session->conn);
+	intake_leased(session->conn);
+}
+
 void deliver_refund(struct session *session, uint32_t entry)
 {
 	struct consumer *x = consumer_find(session, entry);

@@ -13,6 +13,7 @@
 #include "broker/tasks/results/reported.h"
 #include "wire/msg/late_ack.h"
 #include "http/empty_poll.h"
+#include "offers/offers.h"
 #include "work.h"
 #include "broker/records/stored_cause.h"
 
@@ -257,6 +258,10 @@ enum err on_report(const struct request *r)
 		return ERR_AGAIN;
 	if (report_is_detached(m))
 		return detached_report(r);
+	if (report_is_offer(c->session, m)) {
+		offer_answer(c, &m->items[0].ref);
+		return ERR_OK;
+	}
 	if (!report_has_room(r))
 		return ERR_AGAIN;
 

@@ -1,4 +1,4 @@
-/* broker/tasks/lease/grant.c: the five ways in which a lease begins or moves, and what is cleared at its end.
+/* broker/tasks/lease/grant.c: the six ways in which a lease begins or moves, and what is cleared at its end.
  *
  *                Token          Holder         Terms              Times of the attempt
  *   delivered    a new one      the session    head and queue     from now
@@ -6,6 +6,7 @@
  *   restored     the note's     none (limbo)   none               unknown
  *   adopted      stays          the session    the note's         from now, unless it has started
  *   moved        stays          another one    stay               stay
+ *   passed       see offer.h    another one    stay               from now
  *
  * A plain delivery allocates nothing but the task's object. */
 #include "broker/tasks/flow/hooks.h"
@@ -262,6 +263,40 @@ void lease_grant_moved(struct hot *h, struct holder *to)
 	ENSURE(h->place == PLACE_HELD && !h->settling);
 	leave_holder(h);
 	join_holder(h, to);
+}
+
+/* ---- an offered lease ---- */
+
+void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct holder *to, uint64_t now_ms)
+{
+	struct life *l = h->life;
+	const bool at_most_once = l && l->never;
+
+	/* The note names the former worker. A claim prevails over it only with a higher attempt. */
+	if (l && l->noted != NOTE_NONE && !at_most_once) {
+		lease_note_end(t, h, now_ms);
+		if (h->unsure)
+			lease_note_unsure(t, h, now_ms);
+		l->noted = NOTE_NONE;
+		h->acquired++;
+	}
+
+	lease_grant_moved(h, to);
+	h->epoch = t->config.epoch;
+	h->leased_ms = now_ms;
+	h->overrun_ms = 0;
+	h->starts_first = h->awaits_start = false;
+	lease_renew(t, h, now_ms);
+	lease_warn_again(t, h);
+	if (to->keeps) {
+		leases_note_soon(t, now_ms);
+		roster_note_leases(t, to);
+	}
+
+	if (at_most_once) {
+		l->left = false;
+		leases_note_at_most_once(t, log, h->task, 1);
+	}
 }
 
 /* ---- the end ---- */

@@ -3,7 +3,7 @@
  * Every file of the task machine may read the fields that are marked LEASE_OWNED, but only this folder writes them. Other files say what
  * has happened. tests/tidy/lease_owner.py checks that.
  *
- * A task is delivered again only after its lease has ended, in one of these ways:
+ * A lease that has not started can pass to another worker (offer.h). Otherwise a task is delivered again only after its lease has ended:
  *
  * 1. Its worker reports a failure, or a deadline of a started task passes (deadlines.c). The task is retried after a backoff, unless the
  *    error is permanent, the attempts are used up, or the task is an at-most-once task (failure.c). A failure that the blob store has
@@ -19,7 +19,7 @@
  *
  *   terms.h      the durations of a lease, and whether the task is delivered at most once
  *   holders.c    who has leases: a worker's session, or a single lease of an HTTP worker (detached.h)
- *   grant.c      the five ways in which a lease begins or moves, and what is cleared at its end
+ *   grant.c      the six ways in which a lease begins or moves, and what is cleared at its end
  *   start.h      what the broker may conclude from a start that was not reported
  *
  * The fields are in struct hot (tasks_impl.h) and struct life (life.h). There, `never` means at-most-once, and `left` means sent.
@@ -58,6 +58,7 @@ void lease_grant_claimed(struct tasks *t, struct hot *h, struct holder *holder, 
 void lease_grant_restored(struct tasks *t, struct hot *h, uint64_t now_ms);                       /* from its note, to nobody yet */
 void lease_grant_adopted(struct tasks *t, struct hot *h, struct holder *holder, uint64_t now_ms); /* such a lease, to its worker */
 void lease_grant_moved(struct hot *h, struct holder *to);
+void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct holder *to, uint64_t now_ms); /* see offer.h */
 
 void lease_leave_list(struct tasks *t, struct hot *h); /* that of its holder, or that of the orphans */
 void lease_clear(struct hot *h);                       /* the task waits again, or is a dead letter */

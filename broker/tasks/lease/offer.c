@@ -1,0 +1,48 @@
+/* broker/tasks/lease/offer.c: see offer.h. */
+#include "offer.h"
+
+#include "broker/tasks/life.h"
+#include "lease.h"
+#include "start.h"
+
+/* The broker has asked the worker for something, and waits for that worker's answer. */
+static bool has_request(const struct hot *h)
+{
+	return h->cancelling || (h->life && (h->life->recalled_ms || h->life->phase != PHASE_NONE));
+}
+
+bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64_t now_ms, struct offered *out)
+{
+	struct tasks *t = holder->tasks;
+	struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
+	if (!h || h->holder != holder || !has_token(h, ref) || h->state != TASK_LEASED || h->settling)
+		return false;
+
+	h->seen_ms = 0; /* it has not run so far, so it needs no note */
+
+	const struct queue *q = queue_at(t, class_queue(h->class));
+	const bool delivers = !q->paused && !q->freeze && lease_may_start(t);
+	const bool at_most_once = h->life && h->life->never;
+	const bool is_unsent = at_most_once && !h->life->left;
+	if (!delivers || is_unsent || has_request(h) || task_expired(h, now_ms))
+		return false;
+
+	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h), .at_most_once = at_most_once };
+	return task_locate(t, h->task, &out->addr, &out->item);
+}
+
+uint32_t tasks_pass_lease(struct holder *to, struct log *log, uint64_t task, uint64_t now_ms)
+{
+	struct tasks *t = to->tasks;
+	struct hot *h = hot_find(t, task);
+	lease_grant_passed(t, log, h, to, now_ms);
+	return h->acquired;
+}
+
+bool tasks_holder_is_idle(const struct holder *holder)
+{
+	const struct hot *h = holder->held.last;
+	while (h && h->settling)
+		h = h->prev;
+	return h == NULL;
+}

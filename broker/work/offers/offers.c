@@ -1,0 +1,115 @@
+/* broker/work/offers/offers.c: see offers.h. In the flow: REPORT -> OFFERS -> DELIVER to another worker, and REPORTED. */
+#include "offers.h"
+
+#include "broker/session/conn_checksum.h"
+#include "broker/session/intake/intake.h"
+#include "broker/state/vnet.h"
+#include "broker/tasks/lease/offer.h"
+#include "broker/tasks/lease/terms.h"
+#include "broker/work/claim.h"
+#include "broker/work/restricted.h"
+
+/* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
+enum { CANDIDATES_MAX = 256 };
+
+static bool can_start_now(const struct consumer *x)
+{
+	const struct session *session = x->session;
+	const bool is_idle = session->calls_in_work == 0 && (!session->holder || tasks_holder_is_idle(session->holder));
+	return is_idle && x->batch == 0 && x->credit > x->automatic_prefetch && !conn_full(session->conn);
+}
+
+static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *g, uint32_t *looks_left)
+{
+	for (uint32_t bucket = CREDIT_BUCKETS; bucket-- > 0;) {
+		for (struct consumer *x = g->buckets[bucket]; x && *looks_left > 0; x = x->next, --*looks_left) {
+			shard_looks(s, 1);
+			if (can_start_now(x))
+				return x;
+		}
+	}
+	return NULL;
+}
+
+/* Among the registrations to which an ordinary delivery could give the task. */
+static struct consumer *find_idle(struct shard *s, const struct outlet *o, uint32_t slot, uint64_t task)
+{
+	const uint64_t *fits = outlet_fits(o, slot);
+	uint32_t looks_left = CANDIDATES_MAX;
+	shard_looks(s, o->group_count / 16);
+	for (uint32_t i = 0; i < o->group_count && looks_left > 0; i++) {
+		const struct entry_kind *g = o->groups[i];
+		if (!(fits[i / 64] >> i % 64 & 1) || !g->filled)
+			continue;
+
+		looks_left--;
+		const bool may_take = !restricted_applies(s, o) || restricted_takes(s, o, g, task);
+		struct consumer *x = may_take ? idle_of_group(s, g, &looks_left) : NULL;
+		if (x)
+			return x;
+	}
+	return NULL;
+}
+
+static void send_task(struct shard *s, const struct outlet *o, struct consumer *x, const struct deliver_item *item,
+		      const struct submit_record *r, struct span payload)
+{
+	const struct start_terms start = tasks_start_terms(s->tasks, item->task, 1, x->session->features, x->awaits_start, s->clock.wall_ms);
+	const uint32_t yields = tasks_yields_next(s->tasks, item->task);
+	const struct msg_deliver m = {
+		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_duration_ms(tasks_queue_settings(s->tasks, o->queue), s->config.lease_ms),
+		.head = r->head, .principal = r->submitter, .queue = vnet_short(span_of(o->name, o->name_len)),
+		.items = item, .count = 1, .yields = &yields, .yield_count = yields > 0,
+		.start_first = start.first, .await_start = start.awaited, .start_alone = start.alone, .expires_ms = start.expires_ms,
+		.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r->head)),
+	};
+	conn_put_deliver(x->session->conn, &m, payload);
+	conn_touch(x->session->conn);
+	conn_account(x->session->conn);
+	s->counters.delivered_total++;
+	s->counters.deliver_frames_total++;
+}
+
+/* Returns false if the task stays. If its payload has to be read first, a later offer finds it in the cache. */
+static bool move_task(struct shard *s, uint64_t task, const struct offered *offered)
+{
+	const struct outlet *o = offered->queue < s->work->outlet_cap ? s->work->outlets[offered->queue] : NULL;
+	struct consumer *x = o && offered->slot < o->slot_count ? find_idle(s, o, offered->slot, task) : NULL;
+	if (!x)
+		return false;
+
+	const bool survives_takeover = offered->at_most_once ? tasks_commit_room(s->log, 1) : x->enrolled || claim_enrol_for_unlogged(x);
+	if (!survives_takeover)
+		return false;
+
+	struct log_record record;
+	struct submit_record r;
+	struct span payload;
+	if (log_fetch(s->log, offered->addr, &record) != ERR_OK || submit_record_open(&record, &r) != ERR_OK ||
+	    !submit_record_payload(&r, offered->item, &payload))
+		return false;
+	if (payload.len > LIMIT_SMALL_SUBMIT && !conn_takes_large_task(x->session->conn, (uint32_t)payload.len))
+		return false;
+
+	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), s->log, task, s->clock.wall_ms);
+	const struct deliver_item item = { task, attempt, (uint32_t)payload.len };
+	if (offered->at_most_once)
+		once_hold(s, x, &item, 1);
+	else
+		send_task(s, o, x, &item, &r, payload);
+	deliver_charge(x);
+	return true;
+}
+
+void offer_answer(struct conn *c, const struct task_ref *ref)
+{
+	struct shard *s = c->s;
+	struct holder *holder = c->session->holder;
+	struct offered offered;
+	const bool may_move = s->stop.stage == STOP_NOT && holder && tasks_admit_offer(holder, ref, s->clock.wall_ms, &offered);
+	const bool has_moved = may_move && move_task(s, ref->task, &offered);
+
+	const struct reported_item answer = { .ref = *ref, .code = has_moved ? ERR_OK : ERR_AGAIN, .verb = REPORT_RELEASE,
+					      .state = may_move ? TASK_LEASED : TASK_UNKNOWN };
+	confirm_reported(c, &answer, 1);
+}

@@ -1,0 +1,16 @@
+/* broker/work/offers/offers.h: a worker offers a task that it cannot start, and an idle worker gets it (ADR 121).
+ *
+ * 1. The broker remembers no offer. It moves the task at once or declines, and the worker asks again later.
+ * 2. Only a session that has neither a task nor a call counts as idle, because credit may also be a prefetch. */
+#pragma once
+
+#include "broker/work/work.h"
+#include "wire/msg/offer.h"
+
+static inline bool report_is_offer(const struct session *session, const struct msg_report *m)
+{
+	return m->count == 1 && m->items[0].verb == REPORT_RELEASE && m->items[0].flags & REPORT_FLAG_OFFER &&
+	       session->features & FEATURE_OFFERS;
+}
+
+void offer_answer(struct conn *c, const struct task_ref *ref);

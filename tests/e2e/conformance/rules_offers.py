@@ -1,0 +1,132 @@
+"""Tasks that a busy worker offers to an idle one: rule 7.17 of docs/protocol.md."""
+
+import signal
+
+from broker import wait_until
+from rules import Client, Table, World, rule, same
+from rules_admin import Realm
+
+OFFERS = 15 | 1 << 28
+
+
+def offer(worker: Client, ref: Table) -> str:
+    return worker.settle("Release", ref, flags=16)[0]
+
+
+def move(worker: Client, ref: Table) -> None:
+    """A new worker may not be on the roster yet, and the payload may have to be read."""
+    wait_until(lambda: offer(worker, ref) == "OK", "the move")
+
+
+@rule("7.17")
+def an_offered_task_moves_with_its_token_its_rate_token_and_its_turn(w: World, c: Client) -> None:
+    c.do("QueueCreate", "t", settings={"rate": 2, "rate_burst": 2, "rate_period_ms": 3600000, "concurrency": 1})
+    first, second = c.put(order_key="key", payload=b"first"), c.put(order_key="key")
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+    same((busy.welcome["features"] >> 28 & 1, offer(busy, ref), c.state(first)), (1, "AGAIN", "Leased"))
+
+    idle = w.client().work()
+    move(busy, ref)
+    delivery = idle.expect("DELIVER")
+    same((delivery["items"][0]["task"], delivery["items"][0]["attempt"], delivery.payload[:5]), (first, 1, b"first"))
+    idle.no_task()
+
+    same((offer(busy, ref), busy.settle("Complete", ref)[0]), ("AGAIN", "STALE_LEASE"))
+    same((idle.settle("Complete", ref), idle.ref()["task"]), (("OK", "Done"), second))
+
+
+@rule("7.17")
+def an_offer_is_declined_unless_another_worker_can_start_the_task_now(w: World, c: Client) -> None:
+    c.put(requirements="gpu == true")
+    busy = w.client(features=OFFERS).work(credit=2, params="gpu=true")
+    ref = busy.ref()
+
+    c.put("other")
+    working = w.client()
+    working.entries({"credit": 1, "params": "gpu=true"}, {"service": "other", "credit": 1})
+    other_ref = working.ref()
+    unfit = [w.client().work(), w.client().work(credit=0, params="gpu=true"), w.client(vnet="elsewhere").work(params="gpu=true")]
+    same(offer(busy, ref), "AGAIN")
+
+    c.do("QueuePause", "t")
+    working.settle("Complete", other_ref)
+    same(offer(busy, ref), "AGAIN")
+    c.do("QueueResume", "t")
+    move(busy, ref)
+    same(working.ref(), ref)
+    for worker in unfit:
+        worker.no_task()
+
+
+@rule("7.17")
+def a_task_that_has_started_or_is_being_cancelled_stays(w: World, c: Client) -> None:
+    c.put(count=2)
+    busy = w.client(features=OFFERS).work(credit=2)
+    started, cancelled = busy.ref(), busy.ref()
+    idle = w.client().work()
+
+    busy.report("Start", started)
+    c.do("TaskCancel", tasks=[cancelled["task"]])
+    same([offer(busy, ref) for ref in (started, cancelled, {**started, "task": 0}, {**started, "attempt": 9})], ["AGAIN"] * 4)
+    idle.no_task()
+
+
+@rule("7.17")
+def an_offered_task_does_not_go_to_a_worker_that_is_denied_its_type(w: World, first: Client) -> None:
+    realm = Realm(w, first)
+    realm.ops.do("QueueCreate", "mixed")
+    realm.rule("eve", "secret")
+    realm.ops.put("secret", queue="mixed")
+    busy = realm.enter("ann", features=OFFERS).work("mixed", credit=1, by_queue=True)
+    ref = busy.ref()
+
+    unfit = [realm.enter("eve").work("mixed", by_queue=True), realm.enter("ann").work("mixed", by_queue=True, types="other")]
+    same(offer(busy, ref), "AGAIN")
+    allowed = realm.enter("ann").work("mixed", by_queue=True, types="secret")
+    move(busy, ref)
+    same(allowed.ref(), ref)
+    for worker in unfit:
+        worker.no_task()
+
+
+def move_and_restart(w: World, busy: Client, ref: Table) -> tuple[Client, Table]:
+    """Returns the new worker with the lease that it has listed after a crash, and that lease."""
+    idle = w.client().work()
+    move(busy, ref)
+    moved = idle.ref()
+    w.restart()
+
+    w.greet(session=busy.session, resume=True)[0].entries({"credit": 1}, held=[], complete=True)
+    back = w.greet(session=idle.session, resume=True)[0]
+    back.entries({"credit": 1}, held=[moved], complete=True)
+    return back, moved
+
+
+@rule("7.17")
+def a_moved_lease_survives_a_crash(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    worker, moved = move_and_restart(w, busy, busy.ref())
+    same(worker.settle("Complete", moved), ("OK", "Done"))
+
+
+@rule("7.17")
+def a_moved_lease_of_an_at_most_once_task_survives_a_crash(w: World, c: Client) -> None:
+    c.put(redelivery=1)
+    busy = w.client(features=OFFERS).work(credit=1)
+    worker, moved = move_and_restart(w, busy, busy.ref())
+    same((moved["attempt"], worker.settle("Complete", moved)), (1, ("OK", "Done")))
+
+
+@rule("7.17")
+def a_lease_that_the_log_has_moves_with_a_higher_attempt(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+    w.restart(signal.SIGTERM)
+    busy = w.greet(session=busy.session, resume=True, features=OFFERS)[0]
+    busy.entries({"credit": 0}, held=[ref], complete=True)
+
+    worker, moved = move_and_restart(w, busy, ref)
+    same((moved["attempt"], worker.settle("Complete", moved)), (2, ("OK", "Done")))

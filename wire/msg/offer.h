@@ -1,0 +1,7 @@
+/* wire/msg/offer.h: a worker offers a task that it cannot start to an idle worker. See (7.17) in docs/protocol.md. */
+#pragma once
+
+enum {
+	FEATURE_OFFERS = 1 << 28,
+	REPORT_FLAG_OFFER = 16, /* in ReportItem.flags of a Release that is the only item of its frame */
+};
