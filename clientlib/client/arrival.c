@@ -33,8 +33,7 @@ static void download_fails(struct arrivals *a, int code, const char *why)
 
 static void downloaded(struct hlk *c, const struct hlk_blob_done *done, void *ctx)
 {
-	struct arrivals *a = &c->arrivals;
-	(void)ctx;
+	struct arrivals *a = ctx ? ctx : &c->arrivals; /* see set_aside */
 	if (done->code != HLK_OK) {
 		download_fails(a, done->code, done->text);
 		return;
@@ -66,7 +65,11 @@ static int64_t next_deadline_ms(const struct hlk *c)
 int64_t arrivals_due_ms(const struct hlk *c)
 {
 	const struct arrivals *a = &c->arrivals;
-	return a->deadlines_wait ? MAX_OF(next_deadline_ms(c), a->progress_ms + STALL_MS) : next_deadline_ms(c);
+	if (a->waiting_rank == 0)
+		return next_deadline_ms(c);
+
+	const int64_t stall_ms = MAX_OF(next_deadline_ms(c), a->progress_ms + STALL_MS);
+	return a->waiting_rank == RANK_ANSWERS ? stall_ms : MIN_OF(stall_ms, alarms_next(&c->caller.deadlines));
 }
 
 /* A cluster that copies the blob between its nodes sends notices instead of bytes. */
@@ -107,12 +110,81 @@ static void allow_for_slow_link(struct hlk *c)
 		a->progress_ms = c->now_ms + left_ms - STALL_MS;
 }
 
-static void run_deadlines(struct hlk *c, const void *looked_ms, struct span unused)
+/* ---- deadlines that pass while a frame is held ---- */
+
+struct deadlines { int64_t looked_ms; enum arrival_rank rank; };
+
+static void run_deadlines(struct hlk *c, const void *args, struct span unused)
 {
+	const struct deadlines *due = args;
 	(void)unused;
-	c->arrivals.deadlines_wait = c->arrivals.stalled = false;
-	results_timers(c, *(const int64_t *)looked_ms);
-	caller_timers(c, *(const int64_t *)looked_ms);
+	c->arrivals.waiting_rank = 0;
+	c->arrivals.stalled = false;
+	if (due->rank == RANK_RESULTS)
+		results_timers(c, due->looked_ms);
+	else
+		caller_timers(c, due->looked_ms);
+}
+
+/* Also for a transfer that is over, and has not reported that yet. */
+static void redirect_download(struct hlk *c, uint32_t transfer, struct arrivals *to)
+{
+	for (struct transfer *t = c->blobs.first; t; t = t->next)
+		if (t->id == transfer)
+			t->ctx = to;
+}
+
+/* Moves the held frame and its download out of the way, until hold_again. */
+static struct arrivals *set_aside(struct hlk *c)
+{
+	struct arrivals *a = &c->arrivals, *aside = malloc(sizeof *aside);
+	ENSURE(aside != NULL);
+	*aside = *a;
+	*a = (struct arrivals){ .warned = aside->warned, .unread_size = aside->unread_size };
+	redirect_download(c, aside->transfer, aside);
+	return aside;
+}
+
+static void hold_again(struct hlk *c, const void *args, struct span unused)
+{
+	struct arrivals *a = &c->arrivals, *aside = *(struct arrivals *const *)args;
+	(void)unused;
+	aside->warned = a->warned;
+	aside->unread_size = a->unread_size;
+	free(a->last);
+	*a = *aside;
+	free(aside);
+	redirect_download(c, a->transfer, NULL);
+}
+
+/* Other callbacks are never overtaken. Among them is the end of calls that a lost connection has cut. */
+static enum arrival_rank rank_of(struct span bytes)
+{
+	const uint16_t kind = handlers_frame_kind(bytes);
+	return kind == FRAME_EVENTS ? RANK_EVENTS : kind == FRAME_RESULTS || kind == FRAME_UPDATES ? RANK_RESULTS : RANK_ANSWERS;
+}
+
+/* Earlier deadlines and a frame that is set aside stay with the frames that they have overtaken. */
+static bool is_overtaken(notice_fn *fn, struct span data, int rank)
+{
+	return fn == run_deadlines || fn == hold_again || (fn == handlers_frame_later && (int)rank_of(data) < rank);
+}
+
+static void queue_deadlines(struct hlk *c, enum arrival_rank rank)
+{
+	struct buf *later = &c->handlers.later;
+	const struct deadlines due = { c->looked_ms, rank };
+	struct buf overtaken = notices_take_later(c, is_overtaken, (int)rank);
+	notice_add(later, run_deadlines, &due, sizeof due, span_of(NULL, 0));
+
+	if (rank_of(buf_span(&c->arrivals.frame)) < rank) {
+		struct arrivals *aside = set_aside(c);
+		notice_add(later, hold_again, &aside, sizeof(struct arrivals *), span_of(NULL, 0));
+	}
+
+	buf_append(later, overtaken.data, overtaken.len);
+	buf_free(&overtaken);
+	c->arrivals.waiting_rank = (uint8_t)rank;
 }
 
 void arrivals_timers(struct hlk *c)
@@ -121,15 +193,15 @@ void arrivals_timers(struct hlk *c)
 	const uint64_t progress = progress_of(c, a->transfer);
 	if (progress != a->progress)
 		note_progress(c, progress);
-	if (a->deadlines_wait)
+	if (a->waiting_rank != 0)
 		allow_for_slow_link(c);
 
 	if (arrivals_due_ms(c) > c->looked_ms)
 		return;
 
-	if (!a->deadlines_wait) {
-		a->deadlines_wait = true;
-		notice_add(&c->handlers.later, run_deadlines, &c->looked_ms, sizeof c->looked_ms, span_of(NULL, 0));
+	const enum arrival_rank rank = alarms_next(&c->caller.deadlines) <= c->looked_ms ? RANK_ANSWERS : RANK_RESULTS;
+	if (rank > a->waiting_rank) {
+		queue_deadlines(c, rank);
 	} else if (a->state == HELD_LOADING) {
 		blob_forget(c, a->transfer);
 		a->state = HELD_OVER;

@@ -3,7 +3,8 @@
  * 1. It is followed by a zero byte.
  * 2. A blob of up to download_max is downloaded first, one at a time. Its frame is held at that item meanwhile, and the frames behind it
  *    wait in handlers.later. So callbacks keep their order.
- * 3. A deadline that passes meanwhile waits behind those frames, because its result may be among them.
+ * 3. A deadline that passes meanwhile waits behind the frames of its own rank or a higher one, because its result may be among them.
+ *    Together they overtake the lower ranks, whose download goes on. The order within a rank stays.
  * 4. If the download then stands still, the items in front of the deadline get descriptors. */
 #pragma once
 
@@ -23,6 +24,8 @@ struct arrival {
 
 enum held_state { HELD_NONE, HELD_LOADING, HELD_OVER };
 
+enum arrival_rank { RANK_EVENTS, RANK_RESULTS /* and updates */, RANK_ANSWERS };
+
 struct arrivals {
 	enum held_state state;
 	struct buf frame;     /* that is held */
@@ -35,7 +38,7 @@ struct arrivals {
 	int64_t progress_ms;  /* when that has last changed */
 	uint64_t unread_size; /* of a blob whose descriptor the program has got and not looked at; 0: there is none */
 	bool warned;          /* of such a blob */
-	bool deadlines_wait;  /* in handlers.later */
+	uint8_t waiting_rank; /* the highest whose deadlines wait in handlers.later; 0: none do */
 	bool stalled;         /* nothing is downloaded until they have had their turn */
 	struct blob_origin *last; /* of the last download that has succeeded, or NULL */
 	struct span last_bytes;   /* its content, while a callback has it; else empty */
@@ -55,6 +58,7 @@ const struct hlk_blob *arrivals_blob_of(struct hlk *c, const void *data);
 const struct blob_origin *arrivals_in_memory(struct hlk *c, const struct hlk_blob *blob, struct span *bytes);
 
 static inline bool arrivals_held(const struct arrivals *a) { return a->state != HELD_NONE; }
+static inline bool arrivals_hold_deadlines(const struct arrivals *a) { return arrivals_held(a) || a->waiting_rank != 0; }
 int64_t arrivals_due_ms(const struct hlk *c); /* for the deadlines of results and answers */
 void arrivals_timers(struct hlk *c);          /* while a frame is held */
 void arrivals_give_up(struct hlk *c, int code, const char *why);

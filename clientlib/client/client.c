@@ -443,9 +443,9 @@ static void run_callbacks(struct hlk *c)
 	if (c->worker.batchers.first)
 		batches_run(c);
 	c->loop->safe = true;
-	if (c->results.deadlines.count > 0 && !arrivals_held(&c->arrivals))
+	if (c->results.deadlines.count > 0 && !arrivals_hold_deadlines(&c->arrivals))
 		results_timers(c, looked_ms);
-	if (c->caller.deadlines.count > 0 && !arrivals_held(&c->arrivals))
+	if (c->caller.deadlines.count > 0 && !arrivals_hold_deadlines(&c->arrivals))
 		caller_timers(c, looked_ms);
 	c->loop->safe = false;
 	if (c->worker.any_gone)

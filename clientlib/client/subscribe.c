@@ -224,7 +224,7 @@ static bool hand_over(struct hlk *c, struct subscription *x, const struct msg_ev
 		event.id_lo = m->id.lo + i;
 		if (arrival.code == HLK_OK)
 			give(c, x, &event);
-		else
+		else if (arrival.code != HLK_CLOSED) /* a close drops the events that are on their way, too */
 			client_warnf(c, "an event of type %.120s was dropped: %.300s", event.type, (const char *)arrival.data);
 		arrival_close(c, &arrival);
 	}

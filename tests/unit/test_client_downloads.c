@@ -4,7 +4,7 @@
 
 #include "client_blob_world.h"
 
-#include "clientlib/client/client.h" /* a test lets a download stand still without waiting */
+#include "clientlib/client/blob_impl.h" /* a test lets a download stand still without waiting */
 
 static void data(struct broker *b, uint32_t read, uint64_t offset, struct span bytes, uint64_t total, bool end)
 {
@@ -158,7 +158,7 @@ static void say_with_descriptor(struct broker *b, const struct msg *msg, const c
 
 	struct buf out = { 0 };
 	const struct span payload = span_of(&ref, sizeof ref);
-	msg_encode(&out, msg, 0, &payload, 1);
+	msg_encode(&out, msg, msg->kind == FRAME_EVENTS, &payload, 1); /* the correlation of EVENTS is the subscription */
 	send_bytes(b, buf_span(&out));
 	buf_free(&out);
 }
@@ -394,6 +394,131 @@ static void test_a_stall_and_the_deadline_of_another_task_leave_descriptors(void
 	broker_free(b);
 }
 
+static void note_event(struct hlk *c, const struct hlk_event *event, void *ctx)
+{
+	(void)c;
+	((struct log *)ctx)->results++;
+	note(ctx, event->kind == HLK_BLOB ? "blob" : event->payload);
+}
+
+/* `text` is NULL for a blob. */
+static void say_event(struct broker *b, const char *text)
+{
+	struct buf head = { 0 };
+	event_head_encode(&head, &(struct event_head){ .type = span_str("clip"), .payload = text ? PAYLOAD_INLINE : PAYLOAD_BLOB });
+	const uint32_t size = (uint32_t)(text ? strlen(text) : sizeof(struct blob_ref));
+	const struct msg msg = { .kind = FRAME_EVENTS, .events = { .head = buf_span(&head), .sizes = { &size, 1 } } };
+	if (text)
+		say(b, &msg, 1, text);
+	else
+		say_with_descriptor(b, &msg, "content");
+	buf_free(&head);
+}
+
+/* Two blobs and a small event arrive. Returns the read of the first blob. */
+static uint32_t hold_events(struct broker *b, struct hlk *c, struct log *log)
+{
+	assert_int_equal(hlk_subscribe(c, &(struct hlk_subscribe_options){ .pattern = "clip", .event = note_event, .ctx = log }, NULL), HLK_OK);
+	hear(b, c, FRAME_SUBSCRIBE);
+	say_event(b, NULL);
+	say_event(b, NULL);
+	say_event(b, "small");
+	hear(b, c, FRAME_BLOB_GET);
+	return b->msg.blob_get.read;
+}
+
+/* Its answer is `text`, or a blob if that is "content". NULL: it gets none. Returns once the answer waits, and the deadline has passed. */
+static void call_until_deadline(struct broker *b, struct hlk *c, const char *text, struct log *log)
+{
+	uint64_t call;
+	const struct hlk_call_options options = { .service = "s", .deadline_ms = text ? 60000 : 1 };
+	assert_int_equal(hlk_call(c, &options, "", 0, note_answer, log, &call), HLK_OK);
+	if (!text)
+		return;
+
+	const bool is_blob = strcmp(text, "content") == 0;
+	const struct answer_item item = { .call = call, .size = (uint32_t)(is_blob ? sizeof(struct blob_ref) : strlen(text)),
+					  .payload = is_blob ? PAYLOAD_BLOB : PAYLOAD_INLINE };
+	const struct msg msg = { .kind = FRAME_ANSWER, .answer = { .items = &item, .count = 1 } };
+	hear(b, c, FRAME_CALL);
+	const size_t waiting = c->handlers.later.len;
+	if (is_blob)
+		say_with_descriptor(b, &msg, text);
+	else
+		say(b, &msg, 0, text);
+	UNTIL(c, c->handlers.later.len > waiting);
+
+	struct alarm *deadline = alarms_take(&c->caller.deadlines, INT64_MAX);
+	alarm_set(&c->caller.deadlines, deadline, c->now_ms);
+}
+
+static void test_a_large_event_holds_up_no_call_and_no_await_beyond_its_deadline(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct hlk *c = open_client(b->url);
+	struct log log = { .results = 0 };
+	(void)test;
+	welcome_blobs(b, c, false);
+	const uint32_t event_read = hold_events(b, c, &log);
+
+	call_until_deadline(b, c, "answer", &log);
+	UNTIL(c, log.results == 1);
+	call_until_deadline(b, c, NULL, &log);
+	UNTIL(c, log.results == 2);
+	assert_int_equal(hlk_await(c, 9, 0, note_result, &log), HLK_OK);
+	UNTIL(c, log.results == 3);
+
+	/* The event's download ends while it is set aside for that of an answer. */
+	call_until_deadline(b, c, "content", &log);
+	hear(b, c, FRAME_BLOB_GET);
+	data(b, event_read, 0, span_str("content"), 7, true);
+	UNTIL(c, !c->blobs.first->next);
+	send_content(b);
+
+	hear(b, c, FRAME_BLOB_GET);
+	send_content(b);
+	UNTIL(c, log.results == 7);
+	assert_string_equal(log.text, "answer TIMEOUT 9:TIMEOUT content content content small ");
+	assert_false(c->arrivals.warned);
+	hlk_close(c, 0);
+	broker_free(b);
+}
+
+static void note_warning(const char *text, void *log)
+{
+	note(log, text);
+}
+
+static void test_a_call_overtakes_a_large_result_that_has_overtaken_an_event(void **test)
+{
+	struct broker *b = broker_tcp();
+	struct log log = { .results = 0 };
+	struct hlk *c;
+	(void)test;
+	assert_int_equal(hlk_open(&(struct hlk_options){ .url = b->url, .warn = note_warning, .ctx = &log }, &c, NULL), HLK_OK);
+	welcome_blobs(b, c, false);
+	(void)hold_events(b, c, &log);
+	await_some(b, c, 1, &log);
+	const size_t waiting = c->handlers.later.len;
+	say_blob_result(b, 1);
+	UNTIL(c, c->handlers.later.len > waiting);
+
+	assert_int_equal(hlk_await(c, 9, 0, note_result, &log), HLK_OK);
+	hear(b, c, FRAME_BLOB_GET);
+	const uint32_t result_read = b->msg.blob_get.read;
+	call_until_deadline(b, c, "answer", &log);
+	UNTIL(c, log.results == 1);
+	data(b, result_read, 0, span_str("content"), 7, true);
+	UNTIL(c, log.results == 3);
+
+	/* A close ends the download of an answer, and that of the event which is set aside for it. That is no cause for a warning. */
+	call_until_deadline(b, c, "content", &log);
+	hear(b, c, FRAME_BLOB_GET);
+	hlk_close(c, 0);
+	assert_string_equal(log.text, "answer 1:content 9:TIMEOUT CLOSED small ");
+	broker_free(b);
+}
+
 static void test_the_download_of_a_result_does_not_wait_for_those_of_the_program(void **test)
 {
 	enum { PROGRAM_READS = 8 };
@@ -450,6 +575,8 @@ int main(void)
 		cmocka_unit_test(test_other_slow_frames_keep_a_stalled_download_for_two_markers),
 		cmocka_unit_test(test_a_deadline_waits_only_for_the_blobs_that_arrived_before_it),
 		cmocka_unit_test(test_a_stall_and_the_deadline_of_another_task_leave_descriptors),
+		cmocka_unit_test(test_a_large_event_holds_up_no_call_and_no_await_beyond_its_deadline),
+		cmocka_unit_test(test_a_call_overtakes_a_large_result_that_has_overtaken_an_event),
 		cmocka_unit_test(test_the_download_of_a_result_does_not_wait_for_those_of_the_program),
 		cmocka_unit_test(test_a_handler_that_waits_gets_a_result_before_other_callbacks),
 	};

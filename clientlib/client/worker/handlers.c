@@ -39,14 +39,25 @@ static void frame_run(struct hlk *c, const struct frame *frame, struct span byte
 		buf_append(&c->arrivals.frame, bytes.data, bytes.len);
 }
 
-static void frame_run_later(struct hlk *c, const void *args, struct span bytes)
+static struct frame decode_again(struct span bytes)
 {
 	struct frame frame;
 	size_t used, need;
 	char text[128];
-	(void)args;
 	enum err e = frame_decode(bytes, LIMIT_FRAME_BYTES, &frame, &used, &need, text);
 	ENSURE(e == ERR_OK);
+	return frame;
+}
+
+uint16_t handlers_frame_kind(struct span bytes)
+{
+	return decode_again(bytes).kind;
+}
+
+void handlers_frame_later(struct hlk *c, const void *args, struct span bytes)
+{
+	const struct frame frame = decode_again(bytes);
+	(void)args;
 	frame_run(c, &frame, bytes);
 }
 
@@ -56,7 +67,7 @@ static void held_frame_run(struct hlk *c)
 	struct arrivals *a = &c->arrivals;
 	struct buf frame = spare_take(&a->frame);
 	a->first_item = a->item;
-	frame_run_later(c, NULL, buf_span(&frame));
+	handlers_frame_later(c, NULL, buf_span(&frame));
 	a->first_item = 0;
 	buf_free(&frame);
 
@@ -74,7 +85,7 @@ void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes)
 		return;
 
 	if (calls && (under || h->later.len > 0 || h->notices.len > 0 || arrivals_held(&c->arrivals)))
-		notice_add(&h->later, frame_run_later, NULL, 0, bytes);
+		notice_add(&h->later, handlers_frame_later, NULL, 0, bytes);
 	else if (calls || (ready && !under && frame->kind == FRAME_SIGNALS))
 		frame_run(c, frame, bytes);
 	else
@@ -121,9 +132,10 @@ void handlers_run(struct hlk *c)
 void handlers_close(struct hlk *c)
 {
 	struct handlers *h = &c->handlers;
-	arrivals_give_up(c, HLK_CLOSED, "the client was closed");
-	while (h->notices.len > 0 || h->later.len > 0 || arrivals_held(&c->arrivals))
+	while (h->notices.len > 0 || h->later.len > 0 || arrivals_held(&c->arrivals)) {
+		arrivals_give_up(c, HLK_CLOSED, "the client was closed");
 		queues_run(c);
+	}
 	buf_free(&h->read);
 }
 

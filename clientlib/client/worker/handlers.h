@@ -27,6 +27,7 @@ struct handlers {
 
 /* ---- handlers.c ---- */
 void handlers_frame(struct hlk *c, const struct frame *frame, struct span bytes);
+uint16_t handlers_frame_kind(struct span bytes); /* of a frame that is held, or waits in handlers.later */
 bool handlers_waiting(const struct hlk *c);
 void handlers_run(struct hlk *c);      /* those that wait */
 void handlers_step_under(struct hlk *c); /* a step while a callback is running */
@@ -49,6 +50,9 @@ bool handler_may_block(struct hlk *c); /* can handler_wait take steps here, with
 typedef void notice_fn(struct hlk *c, const void *args, struct span data);
 void notice_add(struct buf *queue, notice_fn *fn, const void *args, size_t size, struct span data);
 void notices_run(struct hlk *c, struct buf *queue); /* those that are there now, in order; of `later`, until a frame is held */
+notice_fn handlers_frame_later;                     /* handlers.c: the notice of a frame, whose bytes are its data */
+/* Removes the notices that `takes` selects from handlers.later, and returns them as a queue. Not for use under a callback. */
+struct buf notices_take_later(struct hlk *c, bool (*takes)(notice_fn *fn, struct span data, int arg), int arg);
 /* Each calls its callback, or adds a notice where the loop is shared. */
 void notify_state(struct hlk *c, bool connected, const char *detail);
 void notify_confirmed(struct hlk *c, hlk_submit_fn *fn, void *ctx, const struct hlk_confirmed *answer);

@@ -66,6 +66,24 @@ void notices_run(struct hlk *c, struct buf *queue)
 	buf_free(&taken);
 }
 
+struct buf notices_take_later(struct hlk *c, bool (*takes)(notice_fn *fn, struct span data, int arg), int arg)
+{
+	struct handlers *h = &c->handlers;
+	struct buf all = spare_take(&h->later), taken = { NULL, 0, 0 };
+	for (size_t at = h->later_from, size; at < all.len; at += size) {
+		struct notice head;
+		memcpy(&head, all.data + at, sizeof head);
+		size = sizeof head + head.size + padded((size_t)head.data_size + 1);
+
+		const struct span data = span_of(all.data + at + sizeof head + head.size, head.data_size);
+		buf_append(takes(head.fn, data, arg) ? &taken : &h->later, all.data + at, size);
+	}
+
+	h->later_from = 0;
+	buf_free(&all);
+	return taken;
+}
+
 static void notify(struct hlk *c, notice_fn *fn, const void *args, size_t size, const char *text)
 {
 	if (c->loop->shared.on)
