@@ -279,7 +279,8 @@ struct hlk_options {
 	void (*warn)(const char *text, void *ctx);
 	/* The library downloads blobs of up to this many bytes before you get them, so they arrive as HLK_INLINE. It is also the total for
 	 * the payloads of all tasks and calls that the client holds. Beyond it they arrive as descriptors, unless they only wait for
-	 * their turn on one thread. 0: 64 MiB. Or HLK_NO_DOWNLOADS. */
+	 * their turn on one thread. 0: HILLOCK_DOWNLOAD_MAX, or else 64 MiB, which the payloads of running handlers may exceed. Or
+	 * HLK_NO_DOWNLOADS. */
 	int64_t download_max;
 	/* For large payloads that never repeat. The library uploads a blob without hashing it first, which takes much less CPU time. It
 	 * then also sends content that the broker already has. The broker still stores equal content once. */

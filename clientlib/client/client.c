@@ -81,6 +81,7 @@ static void set_options(struct hlk *c, const struct hlk_options *o)
 	c->state_ctx = o->ctx;
 	c->timeout_ms = 10000;
 	c->always_upload = o->always_upload;
+	c->fetches.total_is_default = o->download_max == 0;
 	c->download_max = o->download_max == 0 ? DOWNLOAD_BYTES : (uint64_t)MAX_OF(o->download_max, 0);
 	c->producer.window = o->window ? MIN_OF(o->window, (uint32_t)LIMIT_PRODUCER_WINDOW) : 8192;
 	c->producer.window_now = c->producer.window;
@@ -219,6 +220,11 @@ int hlk_open(const struct hlk_options *options, struct hlk **out, struct hlk_err
 		environment_fill(&filled);
 	struct hlk_options used = filled;
 	used.url = filled.url ? filled.url : DEFAULT_URL;
+	if (!environment_download_max(&used, error)) {
+		*out = NULL;
+		return HLK_INVALID_INPUT;
+	}
+
 	struct hlk *locked = shared_enter(options->beside);
 	int code = open_client(&used, out, error);
 	shared_leave(locked, HLK_OK);
@@ -372,8 +378,12 @@ int64_t client_next_due(struct hlk *c)
 		due = MIN_OF(due, c->worker.stuck_due_ms);
 	if (c->worker.running_due_ms)
 		due = MIN_OF(due, c->worker.running_due_ms);
-	if (c->worker.unsettled_due_ms)
+	if (c->worker.unsettled_due_ms && !c->handlers.postponed.in)
 		due = MIN_OF(due, c->worker.unsettled_due_ms);
+	if (c->handlers.postponed.in && c->loop->shared.on)
+		due = MIN_OF(due, offers_due_ms(c));
+	if (c->fetches.due_ms)
+		due = MIN_OF(due, c->fetches.due_ms);
 	if (c->worker.timing.held_until_ms || c->worker.item_count > 0)
 		due = MIN_OF(due, c->worker.timing.held_until_ms);
 	if (c->guest.due_ms)
@@ -476,13 +486,15 @@ void client_step(struct hlk *c)
 		stuck_timers(c);
 	if (c->worker.running_due_ms)
 		steps_timers(c);
-	if (c->worker.unsettled_due_ms)
+	if (c->worker.unsettled_due_ms && !c->loop->under) /* the running callback may be about to settle the task */
 		unsettled_timers(c);
+	if (callback_postponed(c))
+		offers_run(c);
 	if (c->worker.dropped_count > 0 || c->worker.again_ms)
 		report_timers(c);
 	if (c->blobs.first || c->blobs.due_ms != INT64_MAX)
 		blob_step(c);
-	if (c->fetches.due)
+	if (c->fetches.due_ms && c->fetches.due_ms <= c->now_ms)
 		fetch_advance(c);
 	if (!c->loop->under)
 		run_callbacks(c);

@@ -42,6 +42,7 @@
 #include "session_renewal.h"
 #include "clientlib/client/worker/handlers.h"
 #include "clientlib/client/worker/health.h"
+#include "clientlib/client/worker/offers.h"
 #include "loop.h"
 #include "probe.h"
 #include "clientlib/client/worker/report_timing.h"
@@ -248,6 +249,7 @@ struct credit {
 struct description { char *params, **vnets, **hot; uint32_t vnet_count, hot_count, capacity, cost; size_t bytes; };
 struct entry {
 	uint32_t id, held, calls;        /* tasks and calls that name it */
+	uint32_t code_version;           /* hlk_serve_options.version */
 	struct credit *credit;
 	uint64_t taken, max;             /* delivered so far, and how many may be */
 	uint64_t received;               /* in this connection */
@@ -255,17 +257,19 @@ struct entry {
 	uint32_t item, since;            /* its place in the last SERVE, from 1; the first SERVE that said it so, 0 = none yet */
 	int refused;                     /* why it is left out of SERVE; 0 = it is not */
 	bool stands;                     /* the broker has taken it */
+	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
+	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
 	char *service, *only_type;       /* only_type: of a queue's tasks; NULL = all */
 	bool by_queue, manual_start, gone, fast, leaving; /* leaving: it takes no new calls */
 	bool awaits_start;               /* whoever starts its tasks calls start_ask first */
 	bool stuck, halted;              /* see stuck.h */
 	bool resting;                    /* it takes no tasks while the hlk_worker_run of another entry stops */
 	bool warned_of_unsettled;        /* see unsettled.h */
-	uint64_t held_in_pass;           /* the last fetches.pass in which one of its tasks waited for a blob */
-	uint32_t code_version;           /* hlk_serve_options.version */
+	int16_t offer_pause_ms;          /* between two offers */
+	uint32_t held_in_pass;           /* the last fetches.pass in which one of its tasks waited for a blob */
+	struct fetch_habits habits;
+	int64_t offer_due_ms;            /* see offers.h; 0: no task has waited since its handler's last turn */
 	uint64_t stuck_abort_ms;
-	uint8_t untimed;                 /* handlers that may still run before the clock is read again */
-	bool bridged;                    /* it stands for one elsewhere: see bridge.c */
 	struct pool *threads;            /* that run `task`; NULL: the owner does */
 	hlk_task_fn *task;
 	struct batcher *batcher;         /* in place of `task`; NULL: there is no batch handler */
@@ -274,9 +278,9 @@ struct entry {
 	void *ctx;
 	char **call_types;
 	uint32_t call_type_count;
+	uint32_t above;                  /* results of more bytes are known to be refused inline; 0 = nothing is known */
 	size_t fetch;                    /* blobs up to this size come before the handler is called; 0: see fetch.h */
 	char *reference_type;
-	uint32_t above;                  /* results of more bytes are known to be refused inline; 0 = nothing is known */
 };
 
 /* A DELIVER frame, kept while one of its tasks lives. */
@@ -304,8 +308,10 @@ struct hlk_task {
 	bool recalled;                   /* `cancelled` only because the broker wants it back unstarted */
 	bool taken;                      /* lost before its handler settled it: see stuck.c */
 	bool in_signal, ended;           /* ended: settled, and freed when its last user returns */
+	bool offer_declined;             /* see offers.h */
 	uint8_t start_answer;            /* enum start_answer */
 	uint8_t users;                   /* callbacks that are running with it, in a shared loop */
+	uint32_t offer;                  /* the correlation of its open offer; 0: there is none */
 	uint64_t signals;                /* that the program has not received: see signals.c */
 	struct chain_node waiting;       /* for its handler; a known one: for its signals */
 	uint32_t progress;               /* millionths, as last said */

@@ -52,6 +52,24 @@ void environment_fill(struct hlk_options *o)
 	o->tls_ocsp_required = o->tls_ocsp_required || environment_value(ocsp_variable);
 }
 
+bool environment_download_max(struct hlk_options *o, struct hlk_error *error)
+{
+	enum { DIGITS_MAX = 18 }; /* they fit an int64_t */
+	const char *text = o->download_max == 0 ? environment_value("HILLOCK_DOWNLOAD_MAX") : NULL;
+	if (!text)
+		return true;
+
+	const size_t digits = strspn(text, "0123456789");
+	if (text[digits] != 0 || digits > DIGITS_MAX) {
+		error_fill(error, HLK_INVALID_INPUT, "invalid HILLOCK_DOWNLOAD_MAX \"%.40s\": expected a number of bytes, or 0 for no downloads", text);
+		return false;
+	}
+
+	const int64_t bytes = strtoll(text, NULL, 10);
+	o->download_max = bytes > 0 ? bytes : HLK_NO_DOWNLOADS;
+	return true;
+}
+
 void environment_explain(const struct hlk_options *given, const struct hlk_options *filled, struct hlk_error *error)
 {
 	const char *separator = "; the environment sets ";

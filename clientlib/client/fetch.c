@@ -3,6 +3,9 @@
 #include "holder_impl.h"
 #include "warning.h"
 
+/* A handler that streams calls hlk_payload_of at its start. The other threads of a pool wait this long for that, once. */
+enum { TRIAL_MS = 500 };
+
 enum fetch_state { FETCH_WAITING, FETCH_LOADING, FETCH_LOADED, FETCH_DESCRIPTOR /* the handler gets that */ };
 
 struct fetch {
@@ -14,6 +17,7 @@ struct fetch {
 	uint32_t transfer;
 	struct buf content;
 	bool by_default;                 /* the program has set no limit for these blobs, so download_max applies */
+	bool exceeds_total;              /* see rule 4 in fetch.h */
 	bool kept;                       /* see fetch_kept */
 	bool seen;                       /* the program has passed the descriptor to hlk_payload_of */
 };
@@ -39,9 +43,24 @@ static bool is_pending(const struct fetch *f)
 	return f && (f->state == FETCH_WAITING || f->state == FETCH_LOADING);
 }
 
-static bool takes_room(const struct fetch *f)
+static struct entry *entry_of(const struct fetch *f)
+{
+	return f->task ? f->task->entry : f->call->entry;
+}
+
+static bool handler_has_it(const struct fetch *f)
+{
+	return f->task ? f->task->known : f->call->known;
+}
+
+static bool takes_memory(const struct fetch *f)
 {
 	return f->by_default && (f->state == FETCH_LOADING || f->state == FETCH_LOADED);
+}
+
+static bool takes_room(const struct fetch *f)
+{
+	return takes_memory(f) && !f->exceeds_total;
 }
 
 static void fetch_review(struct hlk *c)
@@ -49,7 +68,8 @@ static void fetch_review(struct hlk *c)
 	if (!c->fetches.all.first && !c->fetches.line.first)
 		return;
 
-	c->fetches.due = c->due = true;
+	c->fetches.due_ms = 1;
+	c->due = true;
 	client_touch(c);
 }
 
@@ -77,6 +97,8 @@ void fetch_free(struct hlk *c, struct fetch *f)
 		blob_forget(c, f->transfer);
 	if (takes_room(f))
 		c->fetches.bytes -= f->origin.blob.size;
+	if (f->task && f->task->known)
+		f->task->entry->habits.trial_end_ms = 1; /* long ago */
 
 	chain_leave(&f->node);
 	buf_free(&f->content);
@@ -84,10 +106,26 @@ void fetch_free(struct hlk *c, struct fetch *f)
 	fetch_review(c);
 }
 
+void fetch_handed(struct hlk *c, struct fetch *f)
+{
+	struct fetch_habits *habits = &entry_of(f)->habits;
+	if (habits->trial_end_ms != 0)
+		return;
+
+	habits->trial_end_ms = client_now(c) + TRIAL_MS;
+	fetch_review(c);
+}
+
+static void stay_within_total(struct hlk *c, const struct fetch *f)
+{
+	entry_of(f)->habits.stays_within_total = true;
+	fetch_review(c);
+}
+
 void fetch_kept(struct hlk *c, struct fetch *f)
 {
 	f->kept = true;
-	fetch_review(c);
+	stay_within_total(c, f);
 }
 
 bool fetch_any_pending(const struct hlk *c)
@@ -173,17 +211,35 @@ static bool room_will_come(const struct hlk *c)
 {
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
 		const struct fetch *f = fetch_at(n);
-		if (takes_room(f) && takes_turns(f) && !f->kept)
+		if (takes_memory(f) && takes_turns(f) && !f->kept)
 			return true;
 	}
 	return false;
 }
 
+/* For a task of a pool or a batch. `taken`: the handlers that the blobs in front of it need. */
+static bool handler_is_free(struct hlk *c, const struct entry *e, double taken)
+{
+	const int64_t trial_end_ms = e->habits.trial_end_ms;
+	const bool is_on_trial = trial_end_ms == 0 || trial_end_ms > c->now_ms;
+	if (trial_end_ms > c->now_ms && (c->fetches.due_ms == 0 || trial_end_ms < c->fetches.due_ms))
+		c->fetches.due_ms = trial_end_ms;
+
+	return taken < (is_on_trial ? 1 : MIN_OF(pool_size(e->threads), batcher_concurrency(e->batcher)));
+}
+
 static void start_downloads(struct hlk *c)
 {
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
+		entry_of(fetch_at(n))->habits.handlers_taken = 0;
+
 	bool earlier_one_waits = false;
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
 		struct fetch *f = fetch_at(n);
+		struct entry *e = entry_of(f);
+		const double taken = e->habits.handlers_taken;
+		if (f->task)
+			e->habits.handlers_taken += batcher_share(e->batcher, f->origin.blob.size);
 		if (f->state != FETCH_WAITING)
 			continue;
 
@@ -193,16 +249,19 @@ static void start_downloads(struct hlk *c)
 			start(c, f);
 		} else if (is_behind || (takes_turns(f) && room_will_come(c))) {
 			earlier_one_waits = true;
-		} else {
+		} else if (!c->fetches.total_is_default || e->habits.stays_within_total) {
 			f->state = FETCH_DESCRIPTOR;
 			hand_over(c, f);
+		} else if (takes_turns(f) || handler_is_free(c, e, taken)) {
+			f->exceeds_total = true;
+			start(c, f);
 		}
 	}
 }
 
 static void advance_line(struct hlk *c)
 {
-	const uint64_t pass = ++c->fetches.pass;
+	const uint32_t pass = ++c->fetches.pass;
 	for (struct chain_node *n = c->fetches.line.first, *next; n; n = next) {
 		struct hlk_task *task = CONTAINER_OF(n, struct hlk_task, waiting);
 		next = n->next;
@@ -215,7 +274,7 @@ static void advance_line(struct hlk *c)
 
 void fetch_advance(struct hlk *c)
 {
-	c->fetches.due = false;
+	c->fetches.due_ms = 0;
 	if (c->closing)
 		return;
 
@@ -289,17 +348,25 @@ bool fetch_call(struct hlk *c, struct hlk_call *call)
 
 void fetch_seen(struct hlk *c, const struct hlk_blob *blob)
 {
-	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
-		if (blob_is_same(&fetch_at(n)->origin.blob, blob))
-			fetch_at(n)->seen = true;
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		struct fetch *f = fetch_at(n);
+		if (!blob_is_same(&f->origin.blob, blob))
+			continue;
+
+		f->seen = true;
+		if (f->state == FETCH_DESCRIPTOR && handler_has_it(f))
+			stay_within_total(c, f);
+	}
 }
 
-const struct hlk_blob *fetch_blob_of(const struct hlk *c, const void *data)
+const struct hlk_blob *fetch_seen_inline(struct hlk *c, const void *data)
 {
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
 		const struct fetch *f = fetch_at(n);
-		if (f->by_default && f->state == FETCH_LOADED && f->content.data == data)
+		if (f->by_default && f->state == FETCH_LOADED && f->content.data == data) {
+			stay_within_total(c, f);
 			return &f->origin.blob;
+		}
 	}
 	return NULL;
 }
@@ -318,9 +385,8 @@ const struct blob_origin *fetch_in_memory(const struct hlk *c, const struct hlk_
 
 void fetch_warn_unread(struct hlk *c, struct fetch *f)
 {
-	const bool handler_has_it = f->task ? f->task->known : f->call->known;
 	const bool is_unread = f->state == FETCH_DESCRIPTOR && !f->seen;
-	if (!handler_has_it || !is_unread || c->download_max == 0)
+	if (!handler_has_it(f) || !is_unread || c->download_max == 0)
 		return;
 
 	char name[32] = "a call";

@@ -24,7 +24,7 @@ bool blob_of_descriptor(struct span bytes, struct hlk_blob *out)
 /* A blob that was downloaded by default stays a blob here, because released programs keep that value beyond its message. */
 static void describe_inline(struct hlk *c, struct hlk_payload *p)
 {
-	const struct hlk_blob *blob = fetch_blob_of(c, p->data);
+	const struct hlk_blob *blob = fetch_seen_inline(c, p->data);
 	if (!blob)
 		blob = arrivals_blob_of(c, p->data);
 	if (!blob || blob->size != p->size)

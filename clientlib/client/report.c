@@ -625,6 +625,8 @@ void report_reported(struct hlk *c, const struct msg_reported *m)
 				worker_start_answered(c, &item->ref);
 			continue;
 		}
+		if (item->verb == REPORT_RELEASE && offer_answered(c, item))
+			continue;
 		c->worker.gave_up = false;
 		struct report_key *key = find_key(&c->worker, item);
 		if (!key)
@@ -643,7 +645,7 @@ bool report_refused(struct hlk *c, uint32_t correlation, int code)
 	while (f && f->correlation != correlation)
 		f = f->next;
 	if (!f)
-		return false;
+		return offer_refused(c, correlation);
 	if (err_retryable((uint32_t)code)) {
 		say_again(c, f);
 		return true;

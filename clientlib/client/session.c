@@ -11,6 +11,7 @@
 #include "client.h"
 #include "steps/hooks.h"
 #include "wire/msg/detached.h"
+#include "wire/msg/offer.h"
 #include "wire/msg/receipt.h"
 
 enum { TOKEN_MAX_OF_0_4 = 3072 };
@@ -44,7 +45,7 @@ void session_say_hello(struct hlk *c)
 	msg.hello.features = FEATURES | FEATURE_NODES | FEATURE_START_FIRST | FEATURE_MOVES | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_STEPS_2 |
 			     FEATURE_KEYS | FEATURE_REASONS | FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_REPAIRS |
 			     FEATURE_STEPS_3 | FEATURE_STEPS_4 | FEATURE_ISOLATION | FEATURE_RECEIPTS | (c->this_node ? FEATURE_THIS_NODE : 0) |
-			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0) | c->deputy_features;
+			     (c->session.drained ? FEATURE_DRAINED : 0) | (c->peer ? FEATURE_DETACHED : 0) | c->deputy_features | FEATURE_OFFERS;
 	memcpy(msg.hello.session, c->session.id, sizeof msg.hello.session);
 	msg.hello.client = span_str(c->name);
 	msg.hello.token = span_str(c->token);
@@ -456,6 +457,7 @@ void session_down(struct hlk *c)
 	binding_down(c);
 	holder_down(c);
 	starts_down(c);
+	offers_down(c);
 	caller_down(c);
 	c->worker.serve_correlation = 0;
 }

@@ -100,5 +100,6 @@ int pool_start(struct hlk *c, struct entry *e, uint32_t threads);
 void pool_add(struct pool *p, struct hlk_task *task);
 void pool_wake(struct pool *p);        /* a batch may be due */
 bool pool_busy(const struct pool *p);  /* is a handler running? false for NULL */
+uint32_t pool_size(const struct pool *p); /* its threads; 1 for NULL, where the owner runs the handlers */
 bool pool_full(const struct pool *p);  /* is every thread in a handler? */
 void pool_end(struct pool *p);         /* cancels the handlers that still run, and runs the loop until they have returned */

@@ -103,13 +103,13 @@ bool waits_take(struct hlk *c, const struct frame *frame, struct span bytes)
 
 int wait_check_task(struct hlk *c, uint64_t id)
 {
-	const struct hlk_task *task = ids_get(&c->worker.tasks, id);
+	struct hlk_task *task = ids_get(&c->worker.tasks, id);
 	if (!task || task->lost)
 		return HLK_OK;
 
 	if (task->handler_thread == pthread_self())
 		return error_set(c, HLK_WRONG_STATE, "task %llu cannot wait for its own result", (unsigned long long)id);
-	if (task->known || task->entry->threads || !shared_is_owner(&c->loop->shared))
+	if (task->known || task->entry->threads || !shared_is_owner(&c->loop->shared) || offer_now(task))
 		return HLK_OK;
 	return error_set(c, HLK_WRONG_STATE, "task %llu was delivered to this worker, and cannot start while this handler waits for it; "
 			 "serve %.120s in another worker, or use hlk_worker_run_pool or durable steps", (unsigned long long)id, task->info.type);

@@ -247,7 +247,8 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->ctx = NULL;
 	task->epoch = epoch;
 	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = task->taken = false;
-	task->recalled = false;
+	task->recalled = task->offer_declined = false;
+	task->offer = 0;
 	task->start_answer = START_NOT_ASKED;
 	task->signals = 0;
 	task->progress = 0;
@@ -315,6 +316,9 @@ int64_t worker_hand_over(struct hlk *c, struct hlk_task *task, int64_t before_us
 	}
 	bool used = task_use(task);
 	task->known = true;
+	task->entry->offer_due_ms = 0;
+	if (task->fetch)
+		fetch_handed(c, task->fetch);
 	credit->coming--;
 	credit->limit -= credit->manual;
 	if (!c->blobs.shapes || shape_expand_task(c, task))
@@ -391,7 +395,8 @@ static void deliver_items(struct hlk *c, struct entry *e, const struct msg_deliv
 bool worker_can_hand_over(const struct hlk *c)
 {
 	const struct chain_node *first = c->handlers.tasks.first;
-	return first && CONTAINER_OF(first, struct hlk_task, waiting)->start_answer != START_ASKED && !batch_is_starting(c);
+	const struct hlk_task *task = first ? CONTAINER_OF(first, struct hlk_task, waiting) : NULL;
+	return task && task->start_answer != START_ASKED && task->offer == 0 && !batch_is_starting(c);
 }
 
 void worker_run_handlers(struct hlk *c)
@@ -409,7 +414,7 @@ void worker_run_handlers(struct hlk *c)
 		if (!h->tasks.first || batch_has_turn)
 			return;
 		struct hlk_task *task = CONTAINER_OF(h->tasks.first, struct hlk_task, waiting);
-		if (task->delivery->start.awaited && !task->entry->manual_start && start_turn_wait(task))
+		if (task->offer != 0 || (task->delivery->start.awaited && !task->entry->manual_start && start_turn_wait(task)))
 			return;
 		chain_leave(&task->waiting);
 		handler_enter(c);

@@ -79,6 +79,16 @@ uint32_t batcher_size(const struct batcher *b)
 	return b ? b->size : 0;
 }
 
+double batcher_share(const struct batcher *b, uint64_t bytes)
+{
+	return b ? MAX_OF(1.0 / b->size, (double)MIN_OF(bytes, b->max_bytes) / (double)b->max_bytes) : 1;
+}
+
+uint32_t batcher_concurrency(const struct batcher *b)
+{
+	return b ? b->concurrency : UINT32_MAX;
+}
+
 /* ---- collecting ---- */
 
 static struct batch *first_batch(const struct chain *batches)
@@ -257,6 +267,8 @@ void batch_run(struct hlk *c, struct entry *e)
 		tasks[i] = first_task(batch);
 		chain_leave(&tasks[i]->waiting);
 		tasks[i]->known = true;
+		if (tasks[i]->fetch)
+			fetch_handed(c, tasks[i]->fetch);
 		used = task_use(tasks[i]);
 	}
 	e->credit->coming -= (uint32_t)count;

@@ -11,6 +11,9 @@ uint32_t batch_credit(const struct hlk_serve_options *o, uint32_t threads); /* t
 void batcher_new(struct hlk *c, struct entry *e, const struct hlk_serve_options *o);
 void batcher_free(struct batcher *b); /* it holds no tasks; may be NULL */
 uint32_t batcher_size(const struct batcher *b); /* 0 for NULL */
+/* How much of one handler's work a task of this size is at least: 0.1 in batches of ten, and 1 if `b` is NULL. */
+double batcher_share(const struct batcher *b, uint64_t bytes);
+uint32_t batcher_concurrency(const struct batcher *b); /* UINT32_MAX for NULL, and without a limit */
 
 void batch_add(struct hlk_task *task);
 void batch_leave(struct hlk_task *task); /* the task is being freed */

@@ -114,6 +114,11 @@ bool pool_busy(const struct pool *p)
 	return p && p->busy > 0;
 }
 
+uint32_t pool_size(const struct pool *p)
+{
+	return p ? p->count : 1;
+}
+
 bool pool_full(const struct pool *p)
 {
 	return p->busy == p->count;

@@ -35,7 +35,11 @@ void unsettled_call(struct hlk_call *call)
 static bool expects_callback(const struct hlk *c)
 {
 	const bool sends = c->producer.unresolved > 0 || c->events.unanswered > 0 || c->blobs.first;
-	return sends || c->results.awaits.count > 0 || c->caller.pending.count > 0 || (c->results.fn && c->results.expected.count > 0);
+	const bool asks = c->results.awaits.count > 0 || c->caller.pending.count > 0 || (c->results.fn && c->results.expected.count > 0);
+	const bool has_queued = c->handlers.notices.len > 0 || c->handlers.later.len > 0;
+
+	/* An event may settle the task, and so may a callback of a client beside this one. */
+	return sends || asks || has_queued || c->events.subscriptions || c->loop->clients > 1;
 }
 
 /* True if the warning is due now. If it may become due later, the client looks again. */

@@ -1,8 +1,8 @@
 /* clientlib/client/worker/unsettled.h: tasks and calls whose handlers have returned without ending them. Private.
  *
  * A handler may end them later, from another callback, so the library cannot fail them. But under hlk_worker_run, one that is still open
- * while the client waits for nothing has most likely been forgotten. It holds its credit for ever, so the program gets one warning for
- * each registration. */
+ * while the client runs and expects no callback has most likely been forgotten. It holds its credit for ever, so the program gets one
+ * warning for each registration. */
 #pragma once
 
 struct hlk;

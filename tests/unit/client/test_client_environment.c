@@ -133,6 +133,29 @@ static void an_error_names_the_variables_in_use(void **state)
 	expect_error((struct hlk_options){ .token = "own" }, "tcp://127.0.0.1:4333 would send", "HILLOCK_TLS_OCSP_REQUIRED");
 }
 
+static void the_limit_for_downloads_is_a_number_and_gives_way_to_the_option(void **state)
+{
+	struct hlk_options off = { 0 }, limited = { 0 }, own = { .download_max = 7 }, empty = { 0 };
+	(void)state;
+	set("HILLOCK_DOWNLOAD_MAX", "0");
+	assert_true(environment_download_max(&off, NULL) && off.download_max == HLK_NO_DOWNLOADS);
+	assert_true(environment_download_max(&own, NULL) && own.download_max == 7);
+	set("HILLOCK_DOWNLOAD_MAX", "1000");
+	assert_true(environment_download_max(&limited, NULL) && limited.download_max == 1000);
+	set("HILLOCK_DOWNLOAD_MAX", "");
+	assert_true(environment_download_max(&empty, NULL) && empty.download_max == 0);
+
+	const char *const invalid[] = { "-1", "1MiB", " 1", "off", "99999999999999999999" };
+	for (size_t i = 0; i < COUNT_OF(invalid); i++) {
+		struct hlk *c;
+		struct hlk_error error;
+		set("HILLOCK_DOWNLOAD_MAX", invalid[i]);
+		assert_int_equal(hlk_open(&(struct hlk_options){ .url = "mock://" }, &c, &error), HLK_INVALID_INPUT);
+		assert_null(c);
+		assert_non_null(strstr(error.text, "HILLOCK_DOWNLOAD_MAX"));
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -142,6 +165,7 @@ int main(void)
 		cmocka_unit_test_setup(tls_variables_keep_a_token_from_a_tcp_url, clear_environment),
 		cmocka_unit_test_setup(the_principal_of_the_environment_is_not_that_of_a_gateways_caller, clear_environment),
 		cmocka_unit_test_setup(an_error_names_the_variables_in_use, clear_environment),
+		cmocka_unit_test_setup(the_limit_for_downloads_is_a_number_and_gives_way_to_the_option, clear_environment),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
