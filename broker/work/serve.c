@@ -259,7 +259,7 @@ enum err on_report(const struct request *r)
 	if (report_is_detached(m))
 		return detached_report(r);
 	if (report_is_offer(c->session, m)) {
-		offer_answer(c, &m->items[0].ref);
+		offer_answer(c, &m->items[0]);
 		return ERR_OK;
 	}
 	if (!report_has_room(r))

@@ -6,7 +6,7 @@
  *   restored     the note's     none (limbo)   none               unknown
  *   adopted      stays          the session    the note's         from now, unless it has started
  *   moved        stays          another one    stay               stay
- *   passed       see offer.h    another one    stay               from now
+ *   passed       stays          another one    stay               from now
  *
  * A plain delivery allocates nothing but the task's object. */
 #include "broker/tasks/flow/hooks.h"
@@ -271,15 +271,6 @@ void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct 
 {
 	struct life *l = h->life;
 	const bool at_most_once = l && l->never;
-
-	/* The note names the former worker. A claim prevails over it only with a higher attempt. */
-	if (l && l->noted != NOTE_NONE && !at_most_once) {
-		lease_note_end(t, h, now_ms);
-		if (h->unsure)
-			lease_note_unsure(t, h, now_ms);
-		l->noted = NOTE_NONE;
-		h->acquired++;
-	}
 
 	lease_grant_moved(h, to);
 	h->epoch = t->config.epoch;

@@ -24,7 +24,8 @@ bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64
 	const bool delivers = !q->paused && !q->freeze && lease_may_start(t);
 	const bool at_most_once = h->life && h->life->never;
 	const bool is_unsent = at_most_once && !h->life->left;
-	if (!delivers || is_unsent || has_request(h) || task_expired(h, now_ms))
+	const bool is_noted = !at_most_once && h->life && h->life->noted != NOTE_NONE;
+	if (!delivers || is_unsent || is_noted || has_request(h) || task_expired(h, now_ms))
 		return false;
 
 	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h), .at_most_once = at_most_once };

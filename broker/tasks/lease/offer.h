@@ -1,7 +1,7 @@
 /* broker/tasks/lease/offer.h: passes a lease that has not started straight to another worker (ADR 121).
  *
  * 1. The task never returns to its queue. So it keeps its rate token, its place under a limit, and the turn of its ordering key.
- * 2. It keeps its token too, unless a note in the log could make the next leader refuse the new worker's claim.
+ * 2. It keeps its token too. So a lease with a note in the log stays: the next leader would refuse the new worker's claim.
  * 3. An at-most-once lease is logged again, and the task is sent only after that. */
 #pragma once
 

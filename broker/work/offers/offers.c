@@ -71,13 +71,8 @@ static void send_task(struct shard *s, const struct outlet *o, struct consumer *
 }
 
 /* Returns false if the task stays. If its payload has to be read first, a later offer finds it in the cache. */
-static bool move_task(struct shard *s, uint64_t task, const struct offered *offered)
+static bool move_task(struct shard *s, const struct outlet *o, struct consumer *x, uint64_t task, const struct offered *offered)
 {
-	const struct outlet *o = offered->queue < s->work->outlet_cap ? s->work->outlets[offered->queue] : NULL;
-	struct consumer *x = o && offered->slot < o->slot_count ? find_idle(s, o, offered->slot, task) : NULL;
-	if (!x)
-		return false;
-
 	const bool survives_takeover = offered->at_most_once ? tasks_commit_room(s->log, 1) : x->enrolled || claim_enrol_for_unlogged(x);
 	if (!survives_takeover)
 		return false;
@@ -101,15 +96,20 @@ static bool move_task(struct shard *s, uint64_t task, const struct offered *offe
 	return true;
 }
 
-void offer_answer(struct conn *c, const struct task_ref *ref)
+void offer_answer(struct conn *c, const struct report_item *item)
 {
 	struct shard *s = c->s;
 	struct holder *holder = c->session->holder;
 	struct offered offered;
-	const bool may_move = s->stop.stage == STOP_NOT && holder && tasks_admit_offer(holder, ref, s->clock.wall_ms, &offered);
-	const bool has_moved = may_move && move_task(s, ref->task, &offered);
+	const bool may_move = s->stop.stage == STOP_NOT && holder && tasks_admit_offer(holder, &item->ref, s->clock.wall_ms, &offered);
+	const struct outlet *o = may_move && offered.queue < s->work->outlet_cap ? s->work->outlets[offered.queue] : NULL;
+	struct consumer *idle = o && offered.slot < o->slot_count ? find_idle(s, o, offered.slot, item->ref.task) : NULL;
 
-	const struct reported_item answer = { .ref = *ref, .code = has_moved ? ERR_OK : ERR_AGAIN, .verb = REPORT_RELEASE,
-					      .state = may_move ? TASK_LEASED : TASK_UNKNOWN };
+	struct reported_item answer = { .ref = item->ref, .code = ERR_AGAIN, .verb = REPORT_RELEASE,
+					.state = may_move ? TASK_LEASED : TASK_UNKNOWN };
+	if (item->app_code == OFFER_QUESTION)
+		answer.number = idle ? OFFER_WANTED : OFFER_UNWANTED;
+	else if (idle && move_task(s, o, idle, item->ref.task, &offered))
+		answer.code = ERR_OK;
 	confirm_reported(c, &answer, 1);
 }

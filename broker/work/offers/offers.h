@@ -1,7 +1,8 @@
 /* broker/work/offers/offers.h: a worker offers a task that it cannot start, and an idle worker gets it (ADR 121).
  *
  * 1. The broker remembers no offer. It moves the task at once or declines, and the worker asks again later.
- * 2. Only a session that has neither a task nor a call counts as idle, because credit may also be a prefetch. */
+ * 2. Only a session that has neither a task nor a call counts as idle, because credit may also be a prefetch.
+ * 3. A question only tells the worker whether there is such a session. */
 #pragma once
 
 #include "broker/work/work.h"
@@ -13,4 +14,4 @@ static inline bool report_is_offer(const struct session *session, const struct m
 	       session->features & FEATURE_OFFERS;
 }
 
-void offer_answer(struct conn *c, const struct task_ref *ref);
+void offer_answer(struct conn *c, const struct report_item *item);

@@ -3,7 +3,7 @@
 import signal
 
 from broker import wait_until
-from rules import Client, Table, World, rule, same
+from rules import Client, Table, World, code, rule, same
 from rules_admin import Realm
 
 OFFERS = 15 | 1 << 28
@@ -11,6 +11,13 @@ OFFERS = 15 | 1 << 28
 
 def offer(worker: Client, ref: Table) -> str:
     return worker.settle("Release", ref, flags=16)[0]
+
+
+def is_wanted(worker: Client, ref: Table) -> bool:
+    worker.report("Release", ref, flags=16, app_code=1)
+    answer = worker.expect("REPORTED")["items"][0]
+    same((code(answer), answer["number"] in (1, 2)), ("AGAIN", True))
+    return bool(answer["number"] == 2)
 
 
 def move(worker: Client, ref: Table) -> None:
@@ -120,7 +127,7 @@ def a_moved_lease_of_an_at_most_once_task_survives_a_crash(w: World, c: Client) 
 
 
 @rule("7.17")
-def a_lease_that_the_log_has_moves_with_a_higher_attempt(w: World, c: Client) -> None:
+def a_lease_that_the_log_has_stays(w: World, c: Client) -> None:
     c.put()
     busy = w.client(features=OFFERS).work(credit=1)
     ref = busy.ref()
@@ -128,5 +135,20 @@ def a_lease_that_the_log_has_moves_with_a_higher_attempt(w: World, c: Client) ->
     busy = w.greet(session=busy.session, resume=True, features=OFFERS)[0]
     busy.entries({"credit": 0}, held=[ref], complete=True)
 
-    worker, moved = move_and_restart(w, busy, ref)
-    same((moved["attempt"], worker.settle("Complete", moved)), (2, ("OK", "Done")))
+    idle = w.client().work()
+    same([is_wanted(busy, ref), offer(busy, ref), offer(busy, ref)], [False, "AGAIN", "AGAIN"])
+    idle.no_task()
+    same(busy.settle("Complete", ref), ("OK", "Done"))
+
+
+@rule("7.17")
+def a_question_tells_whether_a_worker_is_idle_and_moves_nothing(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+    same(is_wanted(busy, ref), False)
+
+    idle = w.client().work()
+    wait_until(lambda: is_wanted(busy, ref), "an idle worker")
+    idle.no_task()
+    same(busy.settle("Complete", ref), ("OK", "Done"))
