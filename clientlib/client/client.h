@@ -323,6 +323,8 @@ struct hlk_task {
 	struct replay *steps;            /* NULL: that handler has used no step */
 	void *object;                    /* what its shape made of the payload */
 	struct hlk_task_info info;
+	struct deferred_report *deferred; /* owned: what is reported if its offer is declined, or NULL */
+	uint32_t question;               /* the correlation of the open question that precedes an offer, or 0 */
 };
 
 struct report_key { struct task_ref ref; uint32_t number; uint8_t verb; bool done, blob, ours; }; /* number: of a yield */
@@ -771,6 +773,7 @@ void directory_close(struct hlk *c);
 
 /* ---- report.c ---- */
 /* Adds one report to the batch. Copies `data`. */
+int report_settle(struct hlk_task *task, const struct report_item *item, struct span data); /* frees the task */
 void report_add(struct hlk_task *task, const struct report_item *item, struct span data);
 void report_fail_own(struct hlk *c, const struct task_ref *ref, uint16_t class_code, const char *text); /* no settled callback */
 int report_check_class(struct hlk *c, int class_code); /* HLK_INVALID_INPUT unless it is a failure class */

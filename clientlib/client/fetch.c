@@ -225,13 +225,18 @@ static bool handler_is_free(struct hlk *c, const struct entry *e, double taken)
 	if (trial_end_ms > c->now_ms && (c->fetches.due_ms == 0 || trial_end_ms < c->fetches.due_ms))
 		c->fetches.due_ms = trial_end_ms;
 
-	return taken < (is_on_trial ? 1 : MIN_OF(pool_size(e->threads), batcher_concurrency(e->batcher)));
+	if (is_on_trial)
+		return taken < 1 && !e->habits.one_exceeds;
+	return taken < MIN_OF(pool_size(e->threads), batcher_concurrency(e->batcher));
 }
 
 static void start_downloads(struct hlk *c)
 {
-	for (struct chain_node *n = c->fetches.all.first; n; n = n->next)
-		entry_of(fetch_at(n))->habits.handlers_taken = 0;
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		struct fetch_habits *habits = &entry_of(fetch_at(n))->habits;
+		habits->handlers_taken = 0;
+		habits->one_exceeds = false;
+	}
 
 	bool earlier_one_waits = false;
 	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
@@ -240,6 +245,7 @@ static void start_downloads(struct hlk *c)
 		const double taken = e->habits.handlers_taken;
 		if (f->task)
 			e->habits.handlers_taken += batcher_share(e->batcher, f->origin.blob.size);
+		e->habits.one_exceeds |= f->task && f->exceeds_total;
 		if (f->state != FETCH_WAITING)
 			continue;
 
@@ -254,6 +260,7 @@ static void start_downloads(struct hlk *c)
 			hand_over(c, f);
 		} else if (takes_turns(f) || handler_is_free(c, e, taken)) {
 			f->exceeds_total = true;
+			e->habits.one_exceeds |= f->task != NULL;
 			start(c, f);
 		}
 	}
@@ -272,6 +279,30 @@ static void advance_line(struct hlk *c)
 	}
 }
 
+static bool waits_for_trial(const struct hlk *c, const struct entry *e)
+{
+	bool one_waits = false;
+	for (struct chain_node *n = c->fetches.all.first; n; n = n->next) {
+		const struct fetch *f = fetch_at(n);
+		if (!f->task || f->task->entry != e)
+			continue;
+		if (f->state == FETCH_LOADING)
+			return false;
+		one_waits = one_waits || f->state == FETCH_WAITING;
+	}
+	return one_waits;
+}
+
+/* The trial begins with the first batch, which must not wait for the tasks that wait for the trial. */
+static void begin_trials(struct hlk *c)
+{
+	for (uint32_t i = 0; i < c->worker.entry_count; i++) {
+		const struct entry *e = c->worker.entries[i];
+		if (e->batcher && e->habits.trial_end_ms == 0 && waits_for_trial(c, e))
+			batcher_run_short(e->batcher);
+	}
+}
+
 void fetch_advance(struct hlk *c)
 {
 	c->fetches.due_ms = 0;
@@ -280,6 +311,7 @@ void fetch_advance(struct hlk *c)
 
 	start_downloads(c);
 	advance_line(c);
+	begin_trials(c);
 }
 
 /* ---- tasks ---- */

@@ -7,6 +7,7 @@
  * 4. Otherwise it is downloaded beyond the default total once a handler is free for it. It never waits for room, because the handlers that
  *    hold the room may be waiting for it. Such payloads are not counted in the total: the number of handlers bounds them.
  * 5. The handler gets the descriptor instead if the program has set the total, or if the registration streams or keeps its tasks.
+ *    Until its first handler has had the time to show that, only one of its payloads exceeds the total, and a batch runs short.
  * 6. Tasks of one registration reach a single thread in the order of their delivery, so later ones wait in `line`. */
 #pragma once
 
@@ -29,6 +30,7 @@ struct fetches {
 /* What the handlers of one registration have done with blobs so far. */
 struct fetch_habits {
 	bool stays_within_total; /* one has called hlk_payload_of, or has kept its task or call */
+	bool one_exceeds;        /* during a walk along `all`: a task that it has passed exceeds the total */
 	int64_t trial_end_ms;    /* until then, the first handler with a blob may still show that; 0: none has started */
 	double handlers_taken;   /* during a walk along `all`: by the tasks with blobs that it has passed */
 };

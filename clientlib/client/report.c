@@ -131,7 +131,9 @@ static struct task_ref ref_of(const struct hlk_task *task)
 void report_add(struct hlk_task *task, const struct report_item *item, struct span data)
 {
 	const struct task_ref ref = ref_of(task);
-	if (task->client->worker.spills && report_waits(&task->client->worker, &ref))
+	if (task->offer != 0)
+		offer_defer(task, item, data);
+	else if (task->client->worker.spills && report_waits(&task->client->worker, &ref))
 		report_behind(task->client, &ref, NULL, item, data);
 	else
 		report_put(task->client, &ref, item, data);
@@ -192,6 +194,11 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 		steps_overrule(task, (enum report_verb)item->verb);
 	if (task->ended)
 		return HLK_OK; /* by its handler or its signal callback, while the other was running */
+	if (task->offer != 0) {
+		offer_defer(task, item, data);
+		return HLK_OK;
+	}
+
 	if (task->lost)
 		report_drop(c, task->info.id, task->info.attempt);
 	else if (report_parts_wait(c))
@@ -204,9 +211,14 @@ static int settle(struct hlk_task *task, const struct report_item *item, struct 
 	return HLK_OK;
 }
 
+int report_settle(struct hlk_task *task, const struct report_item *item, struct span data)
+{
+	return settle(task, item, data);
+}
+
 static inline void start(struct hlk_task *task, bool may_wait)
 {
-	if (task->started || task->lost)
+	if (task->started || task->lost || task->offer != 0)
 		return;
 	task->started = true;
 	if (task->info.execution_ms > 0)

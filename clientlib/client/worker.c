@@ -96,6 +96,8 @@ void task_free(struct hlk_task *task)
 	if (task->next)
 		task->next->prev = task->prev;
 	shape_release_task(task);
+	if (task->deferred) /* spares nearly every task the call */
+		free(task->deferred);
 	if (task->fetch)
 		fetch_free(task->client, task->fetch);
 	delivery_drop(task->client, task->delivery);
@@ -248,7 +250,8 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->epoch = epoch;
 	task->started = task->lost = task->paused = task->known = task->cancelled = task->aborted = task->ended = task->taken = false;
 	task->recalled = task->offer_declined = false;
-	task->offer = 0;
+	task->offer = task->question = 0;
+	task->deferred = NULL;
 	task->start_answer = START_NOT_ASKED;
 	task->signals = 0;
 	task->progress = 0;

@@ -162,6 +162,13 @@ void batch_add(struct hlk_task *task)
 	wake(b);
 }
 
+void batcher_run_short(struct batcher *b)
+{
+	while (b->open.first)
+		close_batch(first_batch(&b->open), &b->full);
+	wake(b);
+}
+
 void batch_leave(struct hlk_task *task)
 {
 	struct batch *batch = task->batch;

@@ -16,6 +16,7 @@ double batcher_share(const struct batcher *b, uint64_t bytes);
 uint32_t batcher_concurrency(const struct batcher *b); /* UINT32_MAX for NULL, and without a limit */
 
 void batch_add(struct hlk_task *task);
+void batcher_run_short(struct batcher *b); /* its open batches take no more tasks, and are due */
 void batch_leave(struct hlk_task *task); /* the task is being freed */
 /* When this function last found that the task's batch has a task which is not lost; 0 without a batch. */
 int64_t batch_wanted_ms(const struct hlk_task *task);

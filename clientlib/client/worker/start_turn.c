@@ -9,7 +9,8 @@ static struct hlk_task *task_at(const struct chain_node *node)
 static bool may_start_with(const struct hlk_task *first, const struct hlk_task *later)
 {
 	const bool has_waited = first->client->now_ms - later->delivery->start.arrived_ms >= START_TOGETHER_MS;
-	return later->entry == first->entry && !first->delivery->start.alone && !later->delivery->start.alone && has_waited;
+	const bool one_starts_alone = first->delivery->start.alone || later->delivery->start.alone;
+	return later->entry == first->entry && !one_starts_alone && has_waited && later->offer == 0;
 }
 
 bool start_turn_wait(struct hlk_task *task)

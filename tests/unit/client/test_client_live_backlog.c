@@ -9,6 +9,7 @@ struct scene {
 	const char *url;
 	struct hlk *c;
 	_Atomic uint32_t whole, descriptors, warnings;
+	struct log batches; /* their sizes */
 };
 
 static void count_warning(const char *text, void *ctx)
@@ -100,14 +101,15 @@ static void each_thread_of_a_pool_gets_its_payload_and_the_prefetch_is_not_downl
 
 static void count_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count, void *ctx)
 {
-	ENSURE(count == 4 && held_by(c).downloads <= count + 1);
+	ENSURE(held_by(c).downloads <= 4 + 1);
+	note(&((struct scene *)ctx)->batches, (char[]){ (char)('0' + count), 0 });
 	for (size_t i = 0; i < count; i++) {
 		count_task(ctx, tasks[i]);
 		ENSURE(hlk_complete(tasks[i], "", 0) == HLK_OK);
 	}
 }
 
-static void a_batch_gets_all_its_payloads_and_the_next_one_waits(void **state)
+static void after_a_short_batch_each_gets_all_its_payloads_and_the_next_one_waits(void **state)
 {
 	struct scene s;
 	const struct hlk_serve_options by_count = { .type = "batch", .batch = count_batch, .batch_size = 4, .credit = 8,
@@ -120,7 +122,31 @@ static void a_batch_gets_all_its_payloads_and_the_next_one_waits(void **state)
 	(void)submit_large(s.c, "batch", 16);
 	OK(hlk_worker_run(s.c, &by_count, 8));
 	OK(hlk_worker_run(s.c, &by_bytes, 8));
+	assert_string_equal(s.batches.text, "2 4 2 2 4 2 ");
 	finish(&s, 16, 0);
+}
+
+static void stream_batch(struct hlk *c, struct hlk_task *const *tasks, size_t count, void *ctx)
+{
+	struct hlk_payload payload;
+	assert_in_range(held_by(c).downloads, 0, 2);
+	for (size_t i = 0; i < count; i++) {
+		const struct hlk_task_info *info = hlk_task_info(tasks[i]);
+		count_task(ctx, tasks[i]);
+		OK(hlk_payload_of(c, info->kind, info->payload, info->size, &payload));
+		OK(hlk_complete(tasks[i], "", 0));
+	}
+}
+
+static void a_batch_handler_that_streams_exceeds_the_total_by_one_task(void **state)
+{
+	struct scene s;
+	const struct hlk_serve_options o = { .type = "streams", .batch = stream_batch, .batch_size = 8, .batch_wait_ms = 600000, .ctx = &s };
+	begin(&s, *state);
+	(void)submit_large(s.c, "streams", 8);
+	OK(hlk_worker_run(s.c, &o, 8));
+	assert_in_range(s.whole, 2, 3); /* the room of the first batch may be free for one more */
+	finish(&s, s.whole, 8 - s.whole);
 }
 
 static void complete_child(struct hlk *c, struct hlk_task *task, void *ctx)
@@ -260,7 +286,8 @@ int main(void)
 	live_start(&b, "blob_threshold = 1KiB\n");
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_prestate(each_thread_of_a_pool_gets_its_payload_and_the_prefetch_is_not_downloaded, b.url),
-		cmocka_unit_test_prestate(a_batch_gets_all_its_payloads_and_the_next_one_waits, b.url),
+		cmocka_unit_test_prestate(after_a_short_batch_each_gets_all_its_payloads_and_the_next_one_waits, b.url),
+		cmocka_unit_test_prestate(a_batch_handler_that_streams_exceeds_the_total_by_one_task, b.url),
 		cmocka_unit_test_prestate(a_task_and_a_call_of_the_workers_own_thread_do_not_wait_for_the_room_of_a_pool, b.url),
 		cmocka_unit_test_prestate(a_pool_that_streams_stays_within_the_total_from_its_first_task, b.url),
 		cmocka_unit_test_prestate(a_registration_that_keeps_its_tasks_stays_within_the_total, b.url),

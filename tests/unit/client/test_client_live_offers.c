@@ -41,21 +41,23 @@ static void finish(struct scene *s, uint32_t runs_of_busy, uint32_t runs_of_othe
 	hlk_close(s->other, PATIENCE_MS);
 }
 
-enum standing { NOT_HELD, HELD, OFFERED, DECLINED };
+enum standing { NOT_HELD, HELD, ASKED, DECLINED };
 
 static enum standing standing_of(struct scene *s, uint64_t id)
 {
 	struct hlk *locked = shared_enter(s->busy);
 	const struct hlk_task *task = ids_get(&s->busy->worker.tasks, id);
-	const enum standing standing = !task ? NOT_HELD : task->offer ? OFFERED : task->offer_declined ? DECLINED : HELD;
+	const enum standing standing = !task ? NOT_HELD : task->question ? ASKED : task->offer_declined ? DECLINED : HELD;
 	shared_leave(locked, HLK_OK);
 	return standing;
 }
 
-/* Returns once the busy worker has offered it in vain. */
+/* Returns once the busy worker has asked in vain for an idle worker. */
 static uint64_t submit_declined(struct scene *s)
 {
-	const uint64_t task = live_submit(s->other, s->type);
+	/* It has several attempts, because a worker without a connection does not start a task that has only one. */
+	uint64_t task;
+	OK(hlk_submit_wait(s->other, &(struct hlk_submit_options){ .type = s->type, .retention_ms = 60000 }, "x", 1, PATIENCE_MS, &task, NULL));
 	UNTIL(s->other, standing_of(s, task) == DECLINED);
 	return task;
 }
@@ -96,31 +98,27 @@ static void a_lone_worker_keeps_its_task_and_the_first_attempt(void **state)
 	assert_int_equal(s.attempt, 1);
 }
 
-static void export_until_the_connection_breaks(struct hlk *c, struct hlk_task *task, void *ctx)
+static void export_until_the_broker_freezes_and_dies(struct hlk *c, struct hlk_task *task, void *ctx)
 {
 	struct scene *s = ctx;
 	const uint64_t held = submit_declined(s);
 	int status;
+	(void)c;
 	assert_int_equal(kill(s->broker->pid, SIGSTOP), 0);
 	assert_int_equal(waitpid(s->broker->pid, &status, WUNTRACED), s->broker->pid);
 
-	for (bool is_cut = false; !is_cut; (void)poll(NULL, 0, 1)) {
-		struct hlk *locked = shared_enter(c);
-		is_cut = standing_of(s, held) == OFFERED && shutdown(c->link.fd, SHUT_RDWR) == 0;
-		shared_leave(locked, HLK_OK);
-	}
-	UNTIL(s->other, standing_of(s, held) == NOT_HELD);
-
-	assert_int_equal(kill(s->broker->pid, SIGCONT), 0);
+	UNTIL(s->other, standing_of(s, held) == ASKED);
+	live_restart(s->broker);
+	UNTIL(s->other, standing_of(s, held) == DECLINED);
 	OK(hlk_complete(task, "", 0));
 }
 
-static void a_task_whose_offer_has_no_answer_runs_only_when_it_is_delivered_again(void **state)
+static void a_lone_worker_keeps_its_task_when_a_question_has_no_answer(void **state)
 {
 	struct scene s = { .broker = *state, .type = "cut" };
-	play(&s, export_until_the_connection_breaks);
+	play(&s, export_until_the_broker_freezes_and_dies);
 	finish(&s, 1, 0);
-	assert_int_equal(s.attempt, 2);
+	assert_int_equal(s.attempt, 1);
 }
 
 int main(void)
@@ -130,7 +128,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_prestate(an_idle_worker_gets_the_tasks_that_a_busy_one_cannot_start, &b),
 		cmocka_unit_test_prestate(a_lone_worker_keeps_its_task_and_the_first_attempt, &b),
-		cmocka_unit_test_prestate(a_task_whose_offer_has_no_answer_runs_only_when_it_is_delivered_again, &b),
+		cmocka_unit_test_prestate(a_lone_worker_keeps_its_task_when_a_question_has_no_answer, &b),
 	};
 	int failed = cmocka_run_group_tests(tests, NULL, NULL);
 	live_kill(&b);
