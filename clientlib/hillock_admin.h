@@ -48,6 +48,7 @@ struct hlk_queue_row {
 	const char *weights; /* PATTERN=WEIGHT lines; filled only by hlk_queue_show */
 	uint64_t oldest_ready_ms; /* the age of its oldest ready task; 0 = there is none */
 	int64_t payload_bytes;    /* an estimate of the payloads that it keeps, blobs included; -1: not reported (a broker before 0.7.0) */
+	bool closed;              /* it refuses new tasks */
 };
 /* Where a worker runs. For a library before 0.4.0 the host is its network address. host "" and pid 0: not known. */
 struct hlk_process_row { const char *host; uint64_t pid; };

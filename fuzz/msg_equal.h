@@ -798,7 +798,8 @@ static inline bool queue_info_equal(const struct queue_info *a, const struct que
 		span_eq(a->weights, b->weights) &&
 		a->oldest_ready_ms == b->oldest_ready_ms &&
 		a->payload_bytes == b->payload_bytes &&
-		a->has_payload_bytes == b->has_payload_bytes;
+		a->has_payload_bytes == b->has_payload_bytes &&
+		a->closed == b->closed;
 }
 
 static inline bool task_info_equal(const struct task_info *a, const struct task_info *b)

@@ -9,6 +9,7 @@
 #include "admin.h"
 #include "broker/cells/cell.h"
 #include "broker/activity/activity.h"
+#include "broker/tasks/limits/closed.h"
 #include "broker/tasks/dedup/dedup.h"
 #include "broker/tasks/lease/detached.h"
 #include "broker/work/detached.h"
@@ -709,6 +710,18 @@ static enum err each_task(struct ask *a)
 	return admin_tree(a->c, a->m, a->correlation);
 }
 
+static enum err ask_retry_dependents(struct ask *a)
+{
+	if (a->m->tasks.count != 1 || a->m->state != TASK_UNKNOWN)
+		return fail(a, ERR_INVALID_INPUT, "a retry with dependents takes exactly one task id, and no state");
+	if (is_reading_holds(a))
+		return wait_for_holds(a);
+
+	const struct repair repair = { a->c, a->m, a->m->tasks.at[0], &a->cause, a->text };
+	const enum err e = repair_retry_dependents(&repair, a->correlation);
+	return e == ERR_OK || e == ERR_AGAIN ? e : fail_because(a, e, cause_kept(&a->cause), a->text);
+}
+
 /* cursor: how many to pass over. The second page collects the whole tree, and later pages take it from there. */
 static enum err ask_task_tree(struct ask *a)
 {
@@ -791,6 +804,8 @@ PROPOSE(queue_set, tasks_propose_queue(a->s->tasks, a->s->log, a->m->name, &a->m
 PROPOSE(queue_weigh, tasks_propose_weight(a->s->tasks, a->s->log, a->m->name, a->m->text, a->m->limit, &records, a->text))
 PROPOSE(queue_pause, tasks_propose_pause(a->s->tasks, a->s->log, a->m->name, true, &records, a->text))
 PROPOSE(queue_resume, tasks_propose_pause(a->s->tasks, a->s->log, a->m->name, false, &records, a->text))
+PROPOSE(queue_close, tasks_propose_close(a->s->tasks, a->s->log, a->m->name, true, &records, a->text))
+PROPOSE(queue_open, tasks_propose_close(a->s->tasks, a->s->log, a->m->name, false, &records, a->text))
 PROPOSE(queue_remove, tasks_propose_remove(a->s->tasks, a->s->log, a->m->name, &records, a->text))
 
 static enum err ask_queue_activity(struct ask *a)

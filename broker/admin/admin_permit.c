@@ -87,6 +87,8 @@ static bool leaves_queue_as_it_is(const struct tasks *tasks, uint32_t queue, con
 	case VERB_QUEUE_LIMIT: return flow_limit_decode(m->spec, &limit, why) == ERR_OK && flow_has_exception(tasks, queue, &limit);
 	case VERB_QUEUE_PAUSE: return info.paused;
 	case VERB_QUEUE_RESUME: return !info.paused;
+	case VERB_QUEUE_CLOSE: return info.closed;
+	case VERB_QUEUE_OPEN: return !info.closed;
 	default: return false;
 	}
 }

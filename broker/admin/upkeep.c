@@ -141,6 +141,7 @@ static void upkeep_close(struct shard *s)
 	admin_compact_free(s);
 	trees_free(s);
 	repair_free(s);
+	repair_free_dependencies(s);
 	buf_free(&s->upkeep->family);
 	free(s->upkeep->rates);
 	free(s->upkeep);

@@ -254,7 +254,7 @@ enum err rec_queue_read(struct span body, struct queue_view *out)
 		out->fixed.setting_count = read_u32(&r);
 		out->fixed.weight = read_u32(&r);
 	}
-	if (r.failed || out->fixed.version > REC_QUEUE_SCRATCH || out->fixed.version == 0 ||
+	if (r.failed || out->fixed.version > REC_QUEUE_CLOSED || out->fixed.version == 0 ||
 	    out->fixed.queue == 0 || out->fixed.origin > APPLIED_ADMIN)
 		return ERR_DAMAGED;
 	out->settings = settings_read(&r, out->fixed.setting_count);

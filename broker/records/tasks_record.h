@@ -23,6 +23,7 @@
  *                (version 1, still read: rec_queue without the last two fields, and seven settings; version 3: with settings of format 3)
  *   REC_YIELD    rec_yield | rec_yield_item[count] | u8 kinds[count] (version 2) | items, one after the other
  *   REC_REDRIVE  rec_redrive | u64 tasks[count]
+ *   REC_DEPENDENTS rec_dependents | for each task: rec_dependent | u64 earlier[earlier_count]
  *   REC_FLOW_EXCEPTION  rec_flow_exception | pattern
  *   REC_FLOW_LEVELS     rec_flow_levels | rec_flow_level[count]
  *   REC_GROUP    rec_group | name
@@ -39,7 +40,7 @@ struct key_name { uint64_t at[2]; };
 
 /* REC_YIELD_KINDS: the version of a REC_YIELD with kinds. */
 enum { REC_VERSION = 1, REC_YIELD_KINDS = 2,
-       REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SCRATCH = 4, REC_QUEUE_SETTINGS_V1 = 7,
+       REC_QUEUE_VERSION = 2, REC_QUEUE_FLOW = 3, REC_QUEUE_SCRATCH = 4, REC_QUEUE_CLOSED = 5, REC_QUEUE_SETTINGS_V1 = 7,
        REC_SUBMIT_NUMBERED = 2, REC_SUBMIT_FLOW = 3,
        REC_SUBMIT_WINDOW = 4, REC_SUBMIT_STEPS = 5 };
 
@@ -185,7 +186,7 @@ struct rec_keep {
 };
 
 enum rec_queue_op { QUEUE_OP_CREATE = 1, QUEUE_OP_SET = 2, QUEUE_OP_PAUSE = 3, QUEUE_OP_RESUME = 4, QUEUE_OP_REMOVE = 5,
-		    QUEUE_OP_WEIGH = 6 };
+		    QUEUE_OP_WEIGH = 6, QUEUE_OP_CLOSE = 7, QUEUE_OP_OPEN = 8 };
 struct rec_queue {
 	uint8_t version, origin;
 	uint8_t op, name_size;
@@ -227,6 +228,19 @@ struct rec_redrive {
 	uint8_t pad[2];
 	uint32_t count;
 };
+
+struct rec_dependents {
+	uint8_t version;
+	uint8_t root_end, pad[6]; /* the final state by which a group has counted the root, if it is known; else 0 */
+	uint64_t root;            /* the task that the request has named */
+};
+struct rec_dependent {
+	uint64_t task;
+	uint64_t ready_ms; /* the end of its delay; 0 = it has none */
+	uint32_t earlier_count;
+	uint8_t is_callback, pad[3];
+};
+_Static_assert(sizeof(struct rec_dependents) == 16 && sizeof(struct rec_dependent) == 24, "on disk");
 
 struct rec_purge {
 	uint8_t version, dead;

@@ -17,6 +17,7 @@
 #include "broker/tasks/lease/detached.h"
 #include "broker/tasks/finished/finished.h"
 #include "broker/tasks/flow/flow.h"
+#include "broker/tasks/limits/closed.h"
 #include "broker/tasks/limits/queue_bytes.h"
 #include "broker/tasks/loss.h"
 #include "broker/tasks/steps/steps.h"
@@ -127,6 +128,14 @@ static enum err roster_get(struct state *x, struct span section, char text[256])
 {
 	x->format = MAX_OF(x->format, (uint32_t)FORMAT_ROSTER);
 	return roster_restore(x->tasks, section, text);
+}
+
+static bool closed_there(const struct state *x) { return closed_queues_exist(x->tasks); }
+static void closed_put(const struct state *x, struct buf *out) { closed_queues_put(x->tasks, out); }
+static enum err closed_get(struct state *x, struct span section, char text[256])
+{
+	x->format = MAX_OF(x->format, (uint32_t)FORMAT_CLOSED);
+	return closed_queues_get(x->tasks, section, text);
 }
 
 static bool exceptions_there(const struct state *x) { return flow_has_exceptions(x->tasks); }
@@ -256,6 +265,7 @@ static const struct part parts[] = {
 	PART(PART_ONCE, REQUIRED, "once", ALWAYS, once_put, once_get, IN_TASKS, BY(KEYS)),
 	PART(20, REQUIRED, "leases", leases_there, leases_put, leases_get, IN_TASKS, BY(OBJECTS)),
 	PART(31, REQUIRED, "roster", roster_there, roster_put, roster_get, roster_bytes, EXPIRES),
+	PART(33, REQUIRED, "closed queues", closed_there, closed_put, closed_get, SMALL, BY(QUEUES)),
 	PART(25, REQUIRED, "flow key exceptions", exceptions_there, exceptions_put, exceptions_get, IN_TASKS, BY(QUEUES)),
 	PART(26, REQUIRED, "rate limit levels", levels_there, levels_put, levels_get, IN_TASKS, BY(QUEUES)),
 	PART(27, REQUIRED, "unique and replaced tasks", dedup_there, dedup_put, dedup_get, IN_TASKS, BY(WAITING) | BY(OBJECTS)),

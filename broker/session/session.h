@@ -360,6 +360,7 @@ struct pending {
 	union {
 		uint64_t producer; /* SUBMIT */
 		uint64_t asked;    /* ADMIN: workers that were asked to stop */
+		uint64_t root;     /* TaskRetryDependents: the task that it has named */
 	};
 	uint64_t affected, proposed_ns;
 	struct buf spec;       /* answered when all is well; owned, wiped */

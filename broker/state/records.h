@@ -13,7 +13,7 @@
  * 4. OPERATION_AT: the byte of the body that has an operation, and the last one there is. FLAGS_AT: the same for a mask of flags.
  * 5. The call that applies it. */
 #define RECORD_KINDS(OF_TASKS, OF_STATE) \
-	OF_TASKS(QUEUE, 1, "queue", FORMATS(1, 1, 3, 6), OPERATION_AT(2, QUEUE_OP_WEIGH), apply_queue(t, record, live, out)) \
+	OF_TASKS(QUEUE, 1, "queue", FORMATS(1, 1, 3, 6, 7), OPERATION_AT(2, QUEUE_OP_OPEN), apply_queue(t, record, live, out)) \
 	OF_TASKS(SUBMIT, 2, "submit", FORMATS(1, 2, 3, 4, 5), \
 		 FLAGS_AT(2, SUBMIT_OPTIONS | SUBMIT_LANE | SUBMIT_LIFE | SUBMIT_AFTER | SUBMIT_OWNER), \
 		 apply_submit(t, entry, record, live, out)) \
@@ -50,7 +50,8 @@
 	OF_TASKS(ERASE, 77, "erase", FORMATS(3), NO_OPERATION, apply_erase(t, record, live, out)) \
 	OF_TASKS(STEP, 78, "step", FORMATS(4, 5, 6, 7), OPERATION_AT(1, 9), apply_step(t, record, live, out)) \
 	OF_STATE(CELL, 85, "cell", FORMATS(4), OPERATION_AT(1, CELL_OP_MARK), cells_apply(x->cells, record, out)) \
-	OF_TASKS(ROSTER, 86, "roster", FORMATS(6), NO_OPERATION, apply_roster(t, record))
+	OF_TASKS(ROSTER, 86, "roster", FORMATS(6), NO_OPERATION, apply_roster(t, record)) \
+	OF_TASKS(DEPENDENTS, 87, "dependents", FORMATS(7), NO_OPERATION, apply_dependents(t, entry, record, out))
 
 #define RECORD_NUMBER(name, number, ...) REC_##name = (number),
 enum record_kind { RECORD_KINDS(RECORD_NUMBER, RECORD_NUMBER) };
@@ -82,6 +83,8 @@ enum {
 	FORMAT_ROSTER = 6,       /* the workers that a new leader waits for */
 	FORMAT_DETACHED = 6,     /* leases that no session holds */
 	FORMAT_STEPS_4 = 7,      /* the version of a task's code, and uncancellable steps */
+	FORMAT_CLOSED = 7,       /* a queue that refuses new tasks */
+	FORMAT_DEPENDENTS = 7,   /* cancelled tasks that wait for their earlier tasks again */
 };
 
 enum { APPLIED_RUNS_MAX = 64 };

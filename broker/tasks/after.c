@@ -9,7 +9,8 @@
  *     ones that wait for nothing (group_admits): so nothing that waits is ever waited for by what it waits for.
  *  2. A task has an edge only to tasks that are not final. Without edges, group and doom it is not blocked: there is no wait.
  *  3. hot.blocked says that there is a wait; queue.blocked counts them.
- *  4. A task is told of an end once: a dead letter that is called back has no edges to it any more. */
+ *  4. A task is told of an end once: a dead letter that is called back has no edges to it any more, unless its dependents are
+ *     resumed (edit/dependents.h). */
 #include "after.h"
 
 struct wait *wait_find(const struct tasks *t, uint64_t task)

@@ -115,6 +115,12 @@ bool group_over(const struct group *g);             /* closed, and all members a
 void group_settled(struct tasks *t, uint64_t task, uint8_t state, bool counted);
 /* The task, which had ended, is called back: what its object says of it from then on. */
 enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted was);
+struct group *group_of_callback(const struct tasks *t, uint64_t task); /* NULL = none */
+/* A member that has ended in this state is open again. Returns false if no such end was counted. */
+bool group_uncount(struct tasks *t, struct group *g, uint8_t state);
+/* Is each member open or done? Appends the open ones whose next end the group will not count (u64). */
+bool group_can_reopen(const struct tasks *t, const struct group *g, struct buf *uncounted);
+void group_reopen(struct group *g); /* its callback is open again */
 void groups_expire(struct tasks *t);
 void groups_begin(struct tasks *t);
 void groups_put(const struct tasks *t, struct buf *out);

@@ -7,7 +7,8 @@
  *
  * Invariants
  *  1. member_ranges ascend and do not overlap. Those of forgotten groups are swept when they are the half.
- *  2. open + done + failed + cancelled + expired + lost + dead == members: each member counts once, by its first end.
+ *  2. open + done + failed + cancelled + expired + lost + dead == members: each member counts once, by its first end, unless
+ *     group_uncount has taken that back.
  *  3. A closed group has at most `size` members, and those that come behind the callback wait for nothing.
  *  4. next_group_ms is not behind the first moment at which a group is forgotten.
  *  5. Until it has a callback, a group's keep_ms is the idle time that applied when it was made. 0 means GROUP_IDLE_MS.
@@ -428,8 +429,7 @@ static uint64_t *outcome_counter(struct group *g, uint8_t state)
 
 void group_settled(struct tasks *t, uint64_t task, uint8_t state, bool counted)
 {
-	const struct map64_slot *slot = map64_find(&t->callbacks, task);
-	struct group *own = slot ? group_by_number(t, slot->value) : NULL;
+	struct group *own = group_of_callback(t, task);
 	if (own && !own->ended)
 		group_end(t, own);
 	struct group *g = counted ? NULL : group_of(t, task);
@@ -457,11 +457,60 @@ void group_settled(struct tasks *t, uint64_t task, uint8_t state, bool counted)
 
 enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted was)
 {
-	const struct map64_slot *slot = map64_find(&t->callbacks, task);
-	const struct group *own = slot ? group_by_number(t, slot->value) : NULL, *g = group_of(t, task);
+	const struct group *own = group_of_callback(t, task), *g = group_of(t, task);
 	if ((own && own->cancelled_whole) || (g && g->cancelled_whole))
 		return COUNTED_RECALLED;
 	return g && was == COUNTED_NOT ? COUNTED : was;
+}
+
+/* ---- a callback that was cancelled because of a member waits again: see edit/dependents.h ---- */
+
+struct group *group_of_callback(const struct tasks *t, uint64_t task)
+{
+	const struct map64_slot *slot = map64_find(&t->callbacks, task);
+	return slot ? group_by_number(t, slot->value) : NULL;
+}
+
+bool group_uncount(struct tasks *t, struct group *g, uint8_t state)
+{
+	uint64_t *counter = outcome_counter(g, state);
+	if (*counter == 0)
+		return false;
+
+	--*counter;
+	g->open++;
+	group_touch(t, g);
+	return true;
+}
+
+bool group_can_reopen(const struct tasks *t, const struct group *g, struct buf *uncounted)
+{
+	uint64_t retried = 0, forgotten = 0;
+	for (uint32_t i = range_position(t, g->first_member); range_may_be_of(t, i, g); i++) {
+		for (uint32_t k = 0; t->ranges[i].group == g->number && k < t->ranges[i].count; k++) {
+			const uint64_t member = t->ranges[i].first + k;
+			const struct hot *h = hot_find(t, member);
+			const enum task_state state = after_outcome(t, member);
+			const bool needs_edge = h && h->counted && state == TASK_READY;
+			if (state > TASK_DONE || task_in_doubt(t, member) || (needs_edge && member > g->callback))
+				return false;
+
+			if (needs_edge)
+				buf_append(uncounted, &member, sizeof member);
+			retried += h && h->counted;
+			forgotten += state == TASK_UNKNOWN;
+		}
+	}
+
+	/* A forgotten member has succeeded if the retried ones account for all failures that the group has counted. */
+	return forgotten == 0 || retried == g->members - g->open - g->done;
+}
+
+void group_reopen(struct group *g)
+{
+	g->ended = false;
+	g->ended_ms = g->bad = 0;
+	g->bad_state = TASK_UNKNOWN;
 }
 
 /* ---- cancelling a whole group ---- */

@@ -91,6 +91,12 @@ void inputs_link(struct tasks *t, uint64_t input, uint64_t reader)
 		readers_append(t, input, reader);
 }
 
+struct u64s inputs_readers(const struct tasks *t, uint64_t input)
+{
+	const struct readers *r = readers_in(map64_find(&t->readers, input));
+	return (struct u64s){ r ? r->tasks : NULL, r ? r->count : 0 };
+}
+
 void inputs_unlink(struct tasks *t, uint64_t task)
 {
 	struct map64_slot *slot = map64_find(&t->readers, task);

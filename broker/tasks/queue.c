@@ -213,8 +213,10 @@ uint32_t queue_slot_new(struct tasks *t, uint32_t id, struct span name)
 	return id;
 }
 
-static uint8_t record_version(const struct queue_settings *settings)
+static uint8_t record_version(enum rec_queue_op op, const struct queue_settings *settings)
 {
+	if (op == QUEUE_OP_CLOSE || op == QUEUE_OP_OPEN)
+		return REC_QUEUE_CLOSED;
 	if (settings && queue_settings_need_format_6(settings))
 		return REC_QUEUE_SCRATCH;
 	return settings && queue_settings_need_format_3(settings) ? REC_QUEUE_FLOW : REC_QUEUE_VERSION;
@@ -224,7 +226,7 @@ bool queue_propose(struct tasks *t, struct log *log, struct span name, uint32_t 
 		   const struct queue_settings *settings, enum applied_origin origin)
 {
 	(void)t;
-	struct rec_queue rec = { .version = record_version(settings), .origin = (uint8_t)origin, .op = (uint8_t)op,
+	struct rec_queue rec = { .version = record_version(op, settings), .origin = (uint8_t)origin, .op = (uint8_t)op,
 				 .name_size = (uint8_t)name.len, .queue = id,
 				 .setting_count = settings ? queue_settings_stored(settings) : 0 };
 	size_t settings_size = rec.setting_count * sizeof(int64_t);
@@ -331,6 +333,8 @@ void queue_remove(struct tasks *t, uint32_t id)
 	lanes_forget(t, q);
 	flow_queue_free(t, q);
 	q->was_scratch = q->settings.scratch != 0;
+	q->closed = false;
+	q->closes_proposed = 0;
 	queue_former_set(t, id, span_of(q->name, q->name_size));
 	queue_names_set(t, id, (struct span){ NULL, 0 });
 	topics_queue_removed(t->topics, id);
@@ -400,6 +404,14 @@ void apply_queue(struct tasks *t, const struct log_record *record, bool live, st
 		out->affected = q != NULL;
 		if (q && q->ready > 0)
 			view_ready_hook(t, rec.queue, TASKS_ANY_SLOT);
+		return;
+	case QUEUE_OP_CLOSE:
+	case QUEUE_OP_OPEN:
+		if (q)
+			q->closed = rec.op == QUEUE_OP_CLOSE;
+		if (q && q->closed && q->closes_proposed > 0)
+			q->closes_proposed--;
+		out->affected = q != NULL;
 		return;
 	case QUEUE_OP_WEIGH:
 		out->affected = q && shares_set(t, q, v.pattern, rec.weight);
@@ -480,6 +492,7 @@ void tasks_queue_info(const struct tasks *t, uint32_t queue, struct queue_info *
 	ENSURE(queue > 0 && queue <= t->queue_count);
 	const struct queue *q = t->queues[queue - 1];
 	*out = (struct queue_info){ .name = span_of(q->name, q->proposed_create ? 0 : q->name_size), .paused = q->paused };
+	out->closed = q->closed;
 	out->settings = q->settings;
 	out->ready = q->ready;
 	out->leased = q->leased;

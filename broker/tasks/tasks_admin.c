@@ -11,6 +11,7 @@
 #include "dedup/exclusive.h"
 #include "flow/hooks.h"
 #include "life.h"
+#include "limits/closed.h"
 #include "steps/journal.h"
 #include "wire/base/rate.h"
 
@@ -114,6 +115,24 @@ enum err tasks_propose_pause(struct tasks *t, struct log *log, struct span name,
 			     char text[256])
 {
 	return propose_op(t, log, name, paused ? QUEUE_OP_PAUSE : QUEUE_OP_RESUME, records, text);
+}
+
+enum err tasks_propose_close(struct tasks *t, struct log *log, struct span name, bool closed, uint32_t *records, char text[256])
+{
+	struct queue *q = queue_at(t, queue_lookup(t, name));
+	*records = 0;
+
+	/* A request that changes nothing must not raise the store's format. */
+	if (q && !closed && !queue_is_closing(q))
+		return ERR_OK;
+	if (q && closed && !tasks_may_write(t, FORMAT_CLOSED))
+		return refuse_with(text, ERR_UNSUPPORTED,
+				   "closing a queue needs version 0.7.0 on every node of the cluster; finish the upgrade first");
+
+	const enum err e = propose_op(t, log, name, closed ? QUEUE_OP_CLOSE : QUEUE_OP_OPEN, records, text);
+	if (q && closed && e == ERR_OK)
+		q->closes_proposed++;
+	return e;
 }
 
 enum err tasks_propose_remove(struct tasks *t, struct log *log, struct span name, uint32_t *records, char text[256])
@@ -225,25 +244,9 @@ bool task_can_redrive(struct tasks *t, uint64_t task)
 	return h && is_retriable(h) && task_locate(t, task, &addr, &item) && queue_applied(t, class_queue(h->class));
 }
 
-bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
+void task_reopen(struct tasks *t, struct hot *h, uint64_t now_ms)
 {
-	struct hot *h = hot_find(t, task);
-	uint64_t addr;
-	uint32_t item;
-	if (!h || !task_locate(t, task, &addr, &item) || !queue_applied(t, class_queue(h->class)))
-		return false;
-	if (h->final == TASK_UNKNOWN) { /* a delayed one */
-		if (h->ready_ms <= now_ms || h->blocked)
-			return false;
-		h->ready_ms = 0;
-		if (!t->begun)
-			task_unprepare(t, h);
-		if (t->begun && h->state == TASK_SCHEDULED && !h->settling) {
-			view_leave(t, h);
-			view_enter(t, h, now_ms, false);
-		}
-		return true;
-	}
+	const uint64_t task = h->task;
 	ENSURE(is_retriable(h));
 	uint32_t index;
 	const struct task_segment *s = segment_of(t, task, &index);
@@ -280,6 +283,28 @@ bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
 	if (h->has_steps)
 		steps_redriven(t, h);
 	steps_child_retried(t, h);
+}
+
+bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms)
+{
+	struct hot *h = hot_find(t, task);
+	uint64_t addr;
+	uint32_t item;
+	if (!h || !task_locate(t, task, &addr, &item) || !queue_applied(t, class_queue(h->class)))
+		return false;
+	if (h->final == TASK_UNKNOWN) { /* a delayed one */
+		if (h->ready_ms <= now_ms || h->blocked)
+			return false;
+		h->ready_ms = 0;
+		if (!t->begun)
+			task_unprepare(t, h);
+		if (t->begun && h->state == TASK_SCHEDULED && !h->settling) {
+			view_leave(t, h);
+			view_enter(t, h, now_ms, false);
+		}
+		return true;
+	}
+	task_reopen(t, h, now_ms);
 	if (t->begun)
 		view_enter(t, h, now_ms, false);
 	return true;

@@ -234,6 +234,8 @@ struct queue {
 	bool was_scratch;               /* the setting of that removed queue, whose finished tasks outlive it */
 	uint8_t *former;                /* the name of the queue that was removed from here, until there is another */
 	bool paused;
+	bool closed;                    /* see limits/closed.h */
+	uint32_t closes_proposed;       /* (v) */
 	uint8_t freeze;                 /* (v) enum freeze: edit/freeze.h */
 	bool casual;                    /* made on first use, and nobody has said anything about it since */
 	bool proposed_create, leaving;  /* (v) */
@@ -558,6 +560,7 @@ void retained_free(struct tasks *t);
 bool inputs_can_run(struct tasks *t, uint64_t task);                /* open, dead, or to be retried by hand. Once false, always false */
 void inputs_link(struct tasks *t, uint64_t input, uint64_t reader); /* does nothing unless `input` is kept or can run */
 void inputs_unlink(struct tasks *t, uint64_t task);                 /* the task is about to be forgotten */
+struct u64s inputs_readers(const struct tasks *t, uint64_t input);  /* with repeats; borrowed until the next apply */
 void inputs_keep_or_forget(struct tasks *t, uint64_t task);         /* its time in t->retained is over */
 void inputs_review(struct tasks *t);                                /* time has passed */
 void inputs_put_links(const struct tasks *t, struct buf *out);      /* reader_links entries for the checkpoint's recent tasks */
@@ -777,6 +780,9 @@ bool task_can_redrive(struct tasks *t, uint64_t task); /* it has ended without s
 enum retry_kind { RETRY_WAKE /* leaves the backoff of a step */, RETRY_PLAIN, RETRY_FORCED /* ends a cancellation */ };
 enum err task_propose_retry(struct tasks *t, struct log *log, uint64_t task, enum retry_kind kind, uint32_t *records, char text[256]);
 bool redrive_task(struct tasks *t, uint64_t task, uint64_t now_ms);
+/* The same for a task that task_can_redrive accepts, but the caller must then call view_enter if the machine has begun. */
+void task_reopen(struct tasks *t, struct hot *h, uint64_t now_ms);
+void apply_dependents(struct tasks *t, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void apply_redrive(struct tasks *t, const struct log_entry *entry, const struct log_record *record, struct applied *out);
 void apply_purge(struct tasks *t, const struct log_entry *entry, const struct log_record *record, bool live,
 		 struct applied *out);
@@ -841,6 +847,12 @@ enum err task_cancel(struct tasks *t, struct log *log, uint64_t task, struct spa
 static inline bool recent_is_listed(const struct tasks *t, const struct recent *r, uint32_t queue, bool skips_scratch)
 {
 	return queue != 0 ? r->queue == queue : !(skips_scratch && tasks_queue_is_scratch(t, r->queue));
+}
+
+/* Submissions are refused from the proposal on, so that none lies behind the record that closes the queue. */
+static inline bool queue_is_closing(const struct queue *q)
+{
+	return q->closed || q->closes_proposed > 0;
 }
 
 /* tasks_list, with the option `skips_scratch` of struct task_listing. */

@@ -211,7 +211,7 @@ static void take_queue(struct scrape *x, struct shard *s, uint32_t id, const str
 	const struct queue_waits waits = tasks_queue_waits(s->tasks, id);
 	struct queue_row row = { .labels_at = x->labels.len, .values = {
 		[VALUE_READY] = q->ready, [VALUE_LEASED] = q->leased, [VALUE_SCHEDULED] = q->scheduled, [VALUE_DEAD] = q->dead,
-		[VALUE_WORKERS] = workers_serving(s, id), [VALUE_PAUSED] = q->paused,
+		[VALUE_WORKERS] = workers_serving(s, id), [VALUE_PAUSED] = q->paused, [VALUE_CLOSED] = q->closed,
 		[VALUE_AGE] = tasks_oldest_ready_ms(s->tasks, id, s->clock.wall_ms), [VALUE_SUBMITTED] = q->submitted_total,
 		[VALUE_DONE] = q->done_total, [VALUE_FAILED] = q->failed_total + q->dead_total, [VALUE_EXPIRED] = q->expired_total,
 		[VALUE_CANCELLED] = q->cancelled_total, [VALUE_DIED] = q->dead_total, [VALUE_STARTED] = waits.started, [VALUE_WAITED] = waits.wait_ms,

@@ -288,6 +288,7 @@ const struct series series_table[] = {
 	OF_QUEUE(UNLISTED_DEMAND, "unlisted_demand", "The demand of the requirements that have no series of their own."),
 	OF_QUEUE(WORKERS, "workers", "Worker registrations that serve the queue. An HTTP worker also counts while it is busy or between polls."),
 	OF_QUEUE(PAUSED, "paused", "1 while the queue is paused."),
+	OF_QUEUE(CLOSED, "closed", "1 while the queue is closed to new tasks."),
 	OF_QUEUE(AGE, "oldest_ready_age_seconds", "Age of the oldest ready task; 0: there is none.", .thousandths = true),
 	OF_QUEUE(SUBMITTED, "submitted_total", "Tasks that the queue has accepted."),
 	OF_QUEUE(DONE, "settled_total", "Tasks of the queue that ended. Dead letters and lost tasks have failed.", LABEL(outcome, done)),

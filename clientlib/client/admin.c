@@ -225,7 +225,7 @@ static void queue_rows(struct hlk *c, const struct msg_reply *m, void *arg)
 		struct queue_info q;
 		msg_reply_queue(m, i, &q);
 		struct hlk_queue_row row = {
-			.name = text_of(q.name), .paused = q.paused,
+			.name = text_of(q.name), .paused = q.paused, .closed = q.closed,
 			.ready = q.ready, .leased = q.leased, .scheduled = q.scheduled, .dead = q.dead,
 			.submitted_total = q.submitted_total, .done_total = q.done_total,
 			.failed_total = q.failed_total, .expired_total = q.expired_total,

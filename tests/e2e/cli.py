@@ -105,6 +105,8 @@ def completion_completes():
                               timeout=WAIT_S).stdout.split()
     equal(complete("hillock", "que"), ["queue"])
     equal(complete("hillock", "queue", "p"), ["peek", "purge", "pause-key", "pause"])
+    equal(complete("hillock", "queue", "cl"), ["close"])
+    equal(complete("hillock", "task", "retry", "--dep"), ["--dependents"])
     equal(complete("hillock", "-o", "json", "queue", "pu"), ["purge"])
     equal(complete("hillock", "bench", "task", "--pre"), ["--prefetch"])
     equal(complete("hillock", "submit", "x", "--li"), ["--lines"])

@@ -25,6 +25,7 @@ static json_t *queue_json(const struct hlk_queue_row *row)
 	json_t *object = json_object();
 	output_set_bytes(object, "name", row->name, strlen(row->name));
 	cli_set(object, "paused", json_boolean(row->paused));
+	cli_set(object, "closed", json_boolean(row->closed));
 	cli_set(object, "ready", cli_integer(row->ready));
 	cli_set(object, "leased", cli_integer(row->leased));
 	cli_set(object, "scheduled", cli_integer(row->scheduled));
@@ -55,6 +56,7 @@ static const struct column columns[] = {
 static const struct column fields[] = {
 	{ "name", "name", COLUMN_TEXT },
 	{ "paused", "paused", COLUMN_TEXT },
+	{ "closed", "closed", COLUMN_TEXT },
 	{ "ready", "ready", COLUMN_NUMBER },
 	{ "oldest_ready_ms", "oldest waiting", COLUMN_DURATION },
 	{ "leased", "leased", COLUMN_NUMBER },

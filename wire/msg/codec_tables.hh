@@ -1348,6 +1348,7 @@ static inline void read_queue_info(const hw::QueueInfo *table, struct queue_info
 	out->oldest_ready_ms = table->oldest_ready_ms();
 	out->payload_bytes = table->payload_bytes();
 	out->has_payload_bytes = table->has_payload_bytes();
+	out->closed = table->closed();
 }
 
 static inline fb::Offset<hw::QueueInfo> write_queue_info(builder &b, const struct queue_info *in)
@@ -1357,7 +1358,7 @@ static inline fb::Offset<hw::QueueInfo> write_queue_info(builder &b, const struc
 	const auto weights_offset = put_text(b, in->weights);
 	return hw::CreateQueueInfo(b, name_offset, in->paused, settings_offset, in->ready, in->leased, in->scheduled, in->dead,
 		in->submitted_total, in->done_total, in->failed_total, in->expired_total, in->cancelled_total, in->dead_total, in->workers,
-		in->blocked, weights_offset, in->oldest_ready_ms, in->payload_bytes, in->has_payload_bytes);
+		in->blocked, weights_offset, in->oldest_ready_ms, in->payload_bytes, in->has_payload_bytes, in->closed);
 }
 
 static inline void read_task_info(const hw::TaskInfo *table, struct task_info *out)

@@ -234,6 +234,7 @@ struct queue_info {
 	struct span weights; /* PATTERN=WEIGHT lines; only of VERB_QUEUE_SHOW */
 	uint64_t oldest_ready_ms; /* an age */
 	uint64_t payload_bytes; bool has_payload_bytes;
+	bool closed;
 };
 struct worker_info {
 	struct span name, address; struct span entries[LIMIT_SESSION_ENTRIES]; uint32_t entry_count; uint64_t credit, leased, connected_ms;

@@ -30,4 +30,8 @@ struct rerun_source {
 /* Checks a TaskRerun, and appends the ids (u64) of the children that it replaces. ERR_AGAIN: the journal is being read. */
 enum err repair_check_rerun(const struct repair *r, struct rerun_source source, struct buf *children) MUST_CHECK;
 
+/* TaskRetryDependents, including its permission checks. On ERR_OK it sees to the reply. ERR_AGAIN: records are being read. */
+enum err repair_retry_dependents(const struct repair *r, uint32_t correlation) MUST_CHECK;
+void repair_free_dependencies(struct shard *s);
+
 void repair_free(struct shard *s);

@@ -45,6 +45,7 @@ struct submission {
 	struct rec_once once;
 	const struct key_name *name; /* of its key, in the scope of its head; NULL = not computed yet */
 	uint64_t replaces;          /* the task that is purged if this one is proposed */
+	uint64_t held_parent;       /* the running task that submits these; 0 = none */
 };
 
 static void answer(struct submit_answer *out, struct submission *s, uint32_t count, enum err code, uint64_t original, uint8_t duplicate)
@@ -220,11 +221,29 @@ static uint32_t submit_payloads(const struct tasks *t, const struct submission *
 	return count;
 }
 
+/* The rules are in limits/closed.h. */
+static bool passes_closed_queue(struct tasks *t, const struct submission *s)
+{
+	const bool is_of_schedule = s->from == &nobody;
+	const bool is_duplicate = s->record.fixed.flags & SUBMIT_DEDUP && !s->replaces && exclusive_holder(t, &s->record);
+	if (is_of_schedule || is_duplicate)
+		return true;
+
+	const struct hot *parent = s->held_parent ? hot_find(t, s->held_parent) : NULL;
+	return parent && queue_is_closing(t->queues[class_queue(parent->class) - 1]);
+}
+
 /* A stretch of sequences nobody knows. */
 static void submit_new(struct tasks *t, struct log *log, struct submission *s, uint32_t count, struct submit_answer *out)
 {
 	const struct queue *q = t->queues[s->queue - 1];
 	struct span name = span_of(q->name, q->name_size);
+	if (queue_is_closing(q) && !passes_closed_queue(t, s)) {
+		blame(out, cause_of(REASON_QUEUE_CLOSED, NULL));
+		refuse(out, s, count, ERR_QUEUE_FULL, "queue \"%.*s\" is closed to new tasks; try again after hillock queue open", (int)name.len,
+		       name.data);
+		return;
+	}
 	if (s->kind == PAYLOAD_BLOB || q->settings.inline_max > 0) {
 		enum err code;
 		char text[256];
@@ -466,6 +485,8 @@ static void submit_frame(struct tasks *t, struct log *log, const struct submitte
 {
 	struct submission s = { .from = from ? from : &nobody, .m = m, .payload = payload, .now_ms = now_ms, .kind = head->payload,
 				.vnet = head->vnet, .name = name };
+	if (s.from->root != 0) /* the parent was checked */
+		s.held_parent = head->parent ? head->parent : head->inherited_parent;
 	char text[256] = "";
 	enum err code = ERR_INVALID_INPUT;
 	uint32_t count = m->sizes.count;

@@ -196,6 +196,7 @@ QUESTIONS: dict[str, tuple[Arguments, ...]] = {
 CHANGES: dict[str, tuple[Arguments, ...]] = {
     "TaskCancel": (task("ready"), task("held", tree=True)),
     "TaskRetry": (task("dead"), task("delayed", state=SCHEMA.enums["TaskState"][1]["Scheduled"])),
+    "TaskRetryDependents": (task("dead"),),
     "TaskInterrupt": (task("held"),),
     "TaskMove": (lambda s: {"tasks": [s.a.ready], "target": s.own.paused_queue},
                  lambda s: {"tasks": [s.a.dead], "target": s.own.paused_queue},
@@ -217,6 +218,8 @@ CHANGES: dict[str, tuple[Arguments, ...]] = {
     "QueuePurge": (queue,),
     "QueuePause": (named("queue"),),
     "QueueResume": (named("paused_queue"),),
+    "QueueClose": (named("queue"),),
+    "QueueOpen": (named("queue"),),
     "QueueRemove": (named("paused_queue"), named("queue")),
     "QueueBind": (lambda s: {"name": s.b.queue, "text": s.a.pattern}, lambda s: {"name": s.a.queue, "text": s.b.unused}),
     "QueueUnbind": (lambda s: {"name": s.a.queue, "text": s.a.binding},),

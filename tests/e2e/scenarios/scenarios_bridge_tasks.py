@@ -302,6 +302,22 @@ def an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker(w: World) -> No
 
 
 @world
+def a_task_stays_above_while_its_queue_below_is_closed(w: World) -> None:
+    link = w.bridge("--patience", "100ms")
+    first = w.begun()
+    w.below.run("queue", "close", "lab.held")
+    waiting = w.find("held", max_attempts=1).submit()
+    link.wait_for("refused lab.held .*QUEUE_FULL")
+    w.open = True
+    first.result(WAIT_S)
+
+    w.below.run("queue", "open", "lab.held")
+    waiting.result(WAIT_S)
+    equal(w.above.ask("task", "show", waiting.id)["failed"], 0, "its failed attempts")
+    stop(link)
+
+
+@world
 def a_forwarded_task_with_one_attempt_never_runs_twice(w: World) -> None:
     """The second task waits below, where it can start at any time without the broker above hearing of it."""
     link = w.bridge()
@@ -364,6 +380,6 @@ main([a_task_goes_down_with_its_options_and_its_news_come_up, the_last_attempt_i
       yields_go_on_where_another_worker_has_stopped, a_bridge_with_few_rights_says_so_and_loses_nothing,
       work_below_outlives_the_bridge_and_the_broker_above, a_storm_of_kills_loses_and_doubles_nothing,
       a_stop_lets_work_end_and_gives_back_the_rest, an_ordinary_task_loses_no_attempt_to_a_full_or_absent_broker,
-      no_task_goes_round_a_ring, a_run_that_the_bridge_leaves_behind_uses_its_attempt,
+      a_task_stays_above_while_its_queue_below_is_closed, no_task_goes_round_a_ring, a_run_that_the_bridge_leaves_behind_uses_its_attempt,
       a_forwarded_task_with_one_attempt_never_runs_twice, a_run_at_an_unreachable_broker_uses_its_attempt,
       waiting_below_uses_no_attempt_timeout_and_ends_at_the_expiry, the_key_of_a_forwarded_task_outlasts_an_automatic_window])

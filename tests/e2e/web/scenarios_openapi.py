@@ -130,6 +130,7 @@ def use_tasks(site: Site) -> None:
     worker.end(signal.SIGTERM)
     send(gateway, "POST queues/q/pause, GET dlq, GET dlq?counts, GET dlq?causes, GET dlq/1, POST tasks/1/retry,"
          "POST dlq/q/redrive?id=2, POST dlq/q/redrive?dry-run, GET redrives")
+    send(gateway, "POST queues/q/close, POST queues/q/open, POST tasks/3/retry?dependents")
     send(gateway, "POST dlq/q/purge?text=no, DELETE dlq/4")
     send(gateway, "POST dlq/q/purge?dry-run, POST dlq/q/purge, POST tasks/2/cancel, POST queues/q/purge, POST queues/q/resume,"
          "POST queues/q/unbind?pattern=a.*, DELETE topics/q, DELETE queues/q?dry-run, DELETE queues/q")

@@ -25,6 +25,7 @@ struct deed {
 	int failed;
 	uint64_t first_asked[8]; /* the rest of the array is 0 */
 	json_t *steps;           /* of a retry: the names of those that will run again */
+	json_t *left;            /* of a retry with --dependents: the ids of those that stay cancelled */
 };
 
 static void deed_row(const struct hlk_deed_row *row, void *ctx)
@@ -47,7 +48,8 @@ static void deed_row(const struct hlk_deed_row *row, void *ctx)
 			deed->first_asked[i] = row->task;
 			break;
 		}
-	deed->done += deed->deed == HLK_DEED_CANCEL || deed->deed == HLK_DEED_CANCEL_TREE ? row->count - row->asked : 1;
+	const bool has_count = deed->deed == HLK_DEED_CANCEL || deed->deed == HLK_DEED_CANCEL_TREE || deed->left;
+	deed->done += has_count ? row->count - row->asked : 1;
 }
 
 /* The first task with steps among those that a cancellation has only asked to stop, or 0. */
@@ -73,7 +75,7 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code == CLI_OK) {
-		code = deed->deed == HLK_DEED_RETRY ? tasks_retry(cli, tasks, args->plain_count, is_bulk, deed->steps, deed_row, deed)
+		code = deed->deed == HLK_DEED_RETRY ? tasks_retry(cli, tasks, args->plain_count, is_bulk, deed->steps, deed->left, deed_row, deed)
 						    : hlk_tasks_do(cli->client, deed->deed, tasks, args->plain_count, reason, deed_row, deed);
 		code = code == HLK_OK ? CLI_OK : cli_failed(cli, code, "%s", deed->what);
 	}
@@ -85,8 +87,9 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 	const bool has_steps = json_array_size(deed->steps) > 0;
 	const struct column steps = { "steps", "steps that run again", COLUMN_LONG };
 	const struct column asked = { "asked", compensating ? "tasks asked to stop" : "workers asked to stop", COLUMN_NUMBER };
+	const struct column left = { "left", "still cancelled", COLUMN_TEXT };
 	const struct column fields[] = { { deed->key, deed->key, COLUMN_NUMBER }, { "refused", "refused", COLUMN_NUMBER },
-					 has_steps ? steps : asked };
+					 deed->left ? left : has_steps ? steps : asked };
 	json_t *object = json_object();
 	cli_set(object, deed->key, cli_integer(deed->done));
 	cli_set(object, "refused", cli_integer(deed->refused));
@@ -94,7 +97,9 @@ static int each_task(struct cli *cli, struct deed *deed, const char *reason)
 		cli_set(object, "asked", cli_integer(deed->asked));
 	if (has_steps)
 		cli_set(object, "steps", json_incref(deed->steps));
-	output_one(&cli->out, fields, stops || has_steps ? 3 : 2, object);
+	if (deed->left)
+		cli_set(object, "left", json_incref(deed->left));
+	output_one(&cli->out, fields, stops || has_steps || json_array_size(deed->left) > 0 ? 3 : 2, object);
 	if (compensating)
 		cli_say("task %llu has steps, so it runs again and may compensate before it ends; hillock task interrupt %llu ends it now",
 			compensating, compensating);
@@ -125,6 +130,7 @@ DEED(step, STEP, "asked")
 static const struct option retry_options[] = {
 	{ "from", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "For a task with steps, run this step and all later ones again" },
 	{ "pass", OPTION_TEXT, 0, "STEP", NULL, 0, 0, "Let the next delivery go on although it does not reach this stored step" },
+	{ "dependents", OPTION_FLAG, 0, NULL, NULL, 0, 0, "Also resume the tasks of its chain or group that were cancelled because of it" },
 	RERUN_OPTIONS,
 	{ 0 },
 };
@@ -137,14 +143,21 @@ static int task_retry(struct cli *cli)
 		return cli_usage(cli, "--from and a new payload are different ways to retry; choose one");
 	if (args_given(args, "pass") && (reruns || resets))
 		return cli_usage(cli, "--pass cannot be combined with --from or a new payload");
+	const bool resumes = args_number(args, "dependents");
+	if (resumes && (reruns || resets || args_given(args, "pass")))
+		return cli_usage(cli, "--dependents cannot be combined with --from, --pass or a new payload");
 	if (reruns)
 		return task_rerun(cli);
 
-	struct deed deed = { .deed = HLK_DEED_RETRY, .key = "retried", .what = "retry", .steps = json_array() };
+	struct deed deed = { .deed = HLK_DEED_RETRY, .key = "retried", .what = "retry", .steps = json_array(),
+			     .left = resumes ? json_array() : NULL };
 	const int code = each_task(cli, &deed, NULL);
 	if (resets && deed.done > 0 && json_array_size(deed.steps) == 0)
 		cli_say("you may not see the steps, so the name after --from was not checked");
+	if (resumes && !served && code == CLI_OK && args->plain_count == 1 && deed.done == 1 && json_array_size(deed.left) == 0)
+		cli_say("only one task was retried; the broker keeps cancelled tasks for their retention, and for at least ten minutes");
 	json_decref(deed.steps);
+	json_decref(deed.left);
 	return code;
 }
 
@@ -205,6 +218,9 @@ const struct command task_retry_command = {
 	"You can retry a dead letter at any time, and a lost task for a week. You can retry a failed or cancelled task for as long as "
 	"its result is kept, and for at least ten minutes.\n"
 	"A task that is delayed or in backoff becomes ready, as with hillock task run-now.\n"
+	"With --dependents, the tasks that were cancelled with the code DEPENDENCY because of this one wait for it again, and then run in "
+	"their order. That also works if the task itself was already retried. Tasks that someone has cancelled stay cancelled, and so do "
+	"those that also come after another failed task. It needs store format 7.\n"
 	"A task with steps goes on at the step that has failed. If another step has started since, or a child has not been retried, the task "
 	"would only end in the same way, so the command refuses it. --from then runs a step and all later ones again, and lists them. "
 	"Those that had succeeded get new keys, so their effects happen again.\n"
@@ -220,6 +236,7 @@ const struct command task_retry_command = {
 	"With --payload or --file, this is hillock task rerun: a new task with a new id takes the place of a dead letter. Use that command "
 	"also for a task that is done, or is only in the history.",
 	"hillock task retry 4711\tRequeue a task, and reset its attempts\n"
+	"hillock task retry 4711 --dependents\tResume the chain or workflow that has stopped at this task\n"
 	"hillock task retry 4711 --from charge --force\tCharge a refunded order again, and run all later steps\n"
 	"hillock task retry 4711 --pass store-9\tGo on without a finished step that the function no longer reaches", retry_options, task_retry,
 };

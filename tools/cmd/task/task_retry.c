@@ -4,6 +4,7 @@
 #include "clientlib/client/admin/ask.h"
 #include "clientlib/client/admin/many.h"
 #include "clientlib/client/admin/task_journal.h"
+#include "task_dependents.h"
 #include "tools/cmd/served.h"
 #include "wire/msg/failure_text.h"
 #include "wire/msg/step_retry.h"
@@ -308,7 +309,7 @@ static int refuse_hopeless(struct hlk *c, uint64_t *tasks, size_t *count, bool i
 }
 
 int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, bool is_bulk, json_t *steps,
-		hlk_deed_fn *each, void *ctx)
+		json_t *left, hlk_deed_fn *each, void *ctx)
 {
 	struct hlk *c = cli->client;
 	if (args_given(&cli->args, "from"))
@@ -316,11 +317,14 @@ int tasks_retry(struct cli *cli, uint64_t *tasks, size_t count, bool is_bulk, js
 	if (args_given(&cli->args, "pass"))
 		return retry_past(cli, tasks, count, each, ctx);
 
-	if (args_number(&cli->args, "force"))
-		return hlk_tasks_do(c, HLK_DEED_FORCE_RETRY, tasks, count, NULL, each, ctx);
-
-	const int code =
-	    broker_has_steps(c) ? refuse_hopeless(c, tasks, &count, is_bulk, each, ctx) : HLK_OK;
-	return code == HLK_OK ? hlk_tasks_do(c, HLK_DEED_RETRY, tasks, count, NULL, each, ctx)
-			      : code;
+	const bool is_forced = args_number(&cli->args, "force");
+	const int code = !is_forced && broker_has_steps(c)
+			     ? refuse_hopeless(c, tasks, &count, is_bulk, each, ctx)
+			     : HLK_OK;
+	if (code != HLK_OK)
+		return code;
+	if (left)
+		return tasks_retry_dependents(cli, tasks, count, left, each, ctx);
+	return hlk_tasks_do(c, is_forced ? HLK_DEED_FORCE_RETRY : HLK_DEED_RETRY, tasks, count, NULL,
+			    each, ctx);
 }

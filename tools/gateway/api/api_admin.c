@@ -65,7 +65,7 @@ const struct route admin_routes[] = {
 	{ AS(GET, "tasks/{id}/graph", task_graph) },
 	{ AS(POST, "tasks/{id}/cancel", task_cancel), .takes = "reason|tree" },
 	{ AS(POST, "tasks/{id}/interrupt", task_interrupt), .takes = "reason" },
-	{ AS(POST, "tasks/{id}/retry", task_retry), .takes = "from|force|pass" },
+	{ AS(POST, "tasks/{id}/retry", task_retry), .takes = "from|force|pass|dependents" },
 	{ AS(POST, "tasks/{id}/run-now", task_run_now) },
 	{ AS(POST, "tasks/{id}/rerun", task_rerun), .takes = "payload|allow-truncated|force", .body = BYTES },
 	{ AS(POST, "tasks/{id}/move", task_move), .takes = "target" },

@@ -259,6 +259,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "retried", "integer", "Tasks that will run again." },
 	{ "refused", "integer", "Tasks that could not be retried." },
 	{ "steps?", "[]string", "With the parameter from: the steps that will run again. Absent if you may not see them." },
+	{ "left?", "[]integer", "With the parameter dependents: the ids of those that stay cancelled." },
 
 	{ "TasksMadeReady", NULL, "The effect of run-now." },
 	{ "ready", "integer", "Tasks that no longer wait for a time." },
@@ -433,6 +434,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "Queue", NULL, "A queue with its counts." },
 	{ "name", "text", "Its name." },
 	{ "paused", "boolean", "Whether delivery is paused." },
+	{ "closed", "boolean", "Whether it refuses new tasks." },
 	{ "ready", "integer", "Tasks that wait for a worker." },
 	{ "leased", "integer", "Tasks that workers hold." },
 	{ "scheduled", "integer", "Tasks that wait for a time or for other tasks." },

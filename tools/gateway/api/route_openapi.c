@@ -100,7 +100,7 @@ static const struct { const char *path, *names; } added_parameters[] = {
 	{ "/v1/queues/{name}", "scratch" },
 	{ "/v1/tasks", "contains|preview|counts|cause" },
 	{ "/v1/tasks/{id}/tree", "preview" },
-	{ "/v1/tasks/{id}/retry", "pass" },
+	{ "/v1/tasks/{id}/retry", "pass|dependents" },
 	{ "/v1/tasks/{id}/rerun", "force" },
 	{ "/v1/dlq", "held|preview" },
 	{ "/v1/groups/{name}", "preview" },

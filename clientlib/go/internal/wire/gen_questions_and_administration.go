@@ -495,6 +495,7 @@ type QueueInfo struct {
 	OldestReadyMs   uint64
 	PayloadBytes    uint64
 	HasPayloadBytes bool
+	Closed          bool
 }
 
 func (m *QueueInfo) visit(c *codec) {
@@ -517,6 +518,7 @@ func (m *QueueInfo) visit(c *codec) {
 	text(c, 15, &m.Weights, optional)
 	boolean(c, 1, &m.Paused)
 	boolean(c, 18, &m.HasPayloadBytes)
+	boolean(c, 19, &m.Closed)
 }
 
 type TaskInfo struct {

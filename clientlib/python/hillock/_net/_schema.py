@@ -131,7 +131,8 @@ enum Verb : ushort { None = 0, TaskShow = 1, TaskList = 2, TaskCancel = 3, TaskR
   AccessTest = 141, AccessToken = 142, IdentityList = 143, IdentityFree = 144, CertificateToken = 145, SessionRenew = 146,
   QueueWeigh = 150, QueueLimit = 151, QueueLimits = 152, QueueDemand = 153, QueueActivity = 154, VnetList = 155,
   VnetShow = 156, QueuePauseKey = 157, QueueResumeKey = 158, KeyWindow = 159, BlobList = 160, BlobShow = 161, BlobPin = 162,
-  BlobUnpin = 163, BlobRemove = 164, BlobCollect = 165, BlobScrub = 166, Fence = 167, VnetMoves = 170, VnetMove = 171 }
+  BlobUnpin = 163, BlobRemove = 164, BlobCollect = 165, BlobScrub = 166, Fence = 167, VnetMoves = 170, VnetMove = 171,
+  QueueClose = 180, QueueOpen = 181, TaskRetryDependents = 182 }
 table QueueSettings { length_max:long = -1; max_attempts:int = -1; lease_ms:long = -1; backoff_min_ms:long = -1;
   backoff_max_ms:long = -1; expires_ms:long = -1; retention_ms:long = -1; selection:int = -1; fair:int = -1;
   redelivery:int = -1; heartbeat_ms:long = -1; renew:int = -1; inline_max:long = -1; concurrency:int = -1;
@@ -162,7 +163,7 @@ table TaskInfo { task:ulong; state:TaskState; type:string; queue:string; priorit
 table QueueInfo { name:string; paused:bool; settings:QueueSettings; ready:ulong; leased:ulong;
   scheduled:ulong; dead:ulong; submitted_total:ulong; done_total:ulong; failed_total:ulong;
   expired_total:ulong; cancelled_total:ulong; dead_total:ulong; workers:uint; blocked:ulong; weights:string;
-  oldest_ready_ms:ulong; payload_bytes:ulong; has_payload_bytes:bool; }
+  oldest_ready_ms:ulong; payload_bytes:ulong; has_payload_bytes:bool; closed:bool; }
 table WorkerInfo { name:string; address:string; entries:[string]; credit:ulong; leased:ulong;
   connected_ms:ulong; session:ulong; vnet:string; calls:uint; away:bool; draining:bool; stuck:bool;
   host:string; pid:uint; blocked:bool; }

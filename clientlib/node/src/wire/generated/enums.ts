@@ -415,6 +415,9 @@ export const Verb = {
   Fence: 167,
   VnetMoves: 170,
   VnetMove: 171,
+  QueueClose: 180,
+  QueueOpen: 181,
+  TaskRetryDependents: 182,
 } as const;
 export type Verb = (typeof Verb)[keyof typeof Verb];
 

@@ -449,6 +449,7 @@ export interface QueueInfo {
   oldestReadyMs: number;
   payloadBytes: bigint;
   hasPayloadBytes: boolean;
+  closed: boolean;
 }
 export type QueueInfoInit = fb.Init<QueueInfo, never, {
   settings: QueueSettingsInit;
@@ -473,6 +474,7 @@ export const QueueInfo = new fb.Table<QueueInfo, QueueInfoInit>("QueueInfo", [
   fb.scalar("oldestReadyMs", fb.u64Number, 0),
   fb.scalar("payloadBytes", fb.u64, 0n),
   fb.scalar("hasPayloadBytes", fb.bool, false),
+  fb.scalar("closed", fb.bool, false),
 ]);
 
 export interface TaskInfo {
