@@ -390,6 +390,19 @@ def results_chains_and_chords_outlast_a_full_disk(scratch):
         equal([one.get(WAIT_S) for one in results], ["gate", "gate", ["gate"]], "the results")
 
 
+def the_next_step_of_a_chain_waits_for_a_closed_queue(scratch):
+    with Site(scratch) as site:
+        site.settings.update(broker_transport_options={"timeout": 2})
+        site.worker("--queues", "first,second")
+        site.broker.run("queue", "create", "second")
+        site.broker.run("queue", "close", "second")
+        result = (tasks.echo.s(1).set(queue="first") | tasks.echo.s().set(queue="second")).delay()
+        log = scratch / "w.log"
+        eventually(lambda: log.exists() and "is closed" in log.read_text(), "the refusal")
+        site.broker.run("queue", "open", "second")
+        equal(result.get(WAIT_S), 1, "the result")
+
+
 def workers_shut_down_while_the_broker_is_down(scratch):
     with Site(scratch) as site:
         site.settings.update(LONG_TIMEOUTS, result_backend_always_retry=True, worker_send_task_events=True)
@@ -760,7 +773,7 @@ def the_wheel_has_the_transport_and_the_backend(scratch):
 
 
 main([results_chains_and_chords_outlast_a_full_disk, exchanges_route_to_the_queues_of_other_connections,
-      queues_share_the_prefetch_limit_and_it_can_change,
+      queues_share_the_prefetch_limit_and_it_can_change, the_next_step_of_a_chain_waits_for_a_closed_queue,
       every_pool_runs_tasks_and_stops_without_losing_any, revoke_events_broadcasts_and_mingle_work, the_rpc_backend_works_too,
       results_are_replaced_forgotten_and_expire, a_wait_is_woken_by_events_and_outlasts_a_crash, large_messages_groups_and_chords_work,
       concurrent_and_repeated_parts_send_one_callback, a_chord_survives_kill_9_around_its_callback, a_forked_child_has_its_own_session,

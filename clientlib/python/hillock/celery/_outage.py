@@ -91,12 +91,13 @@ class Outage(Part):
 
 
 async def until_accepted(store: Callable[[], Awaitable[T]]) -> T:
-    """In a worker, waits out a full disk or a limit like an outage. `store` is called again after each refusal."""
+    """In a worker, waits out a full disk, a limit or a closed queue like an outage. `store` is called again after each refusal."""
     for attempt in itertools.count():
         try:
             return await store()
         except Error as error:
-            is_refusal = error.name in ("DISK_FULL", "RESOURCE_EXHAUSTED") and not error.outcome_unknown
+            is_temporary = error.name in ("DISK_FULL", "RESOURCE_EXHAUSTED") or error.reason == "queue_closed"
+            is_refusal = is_temporary and not error.outcome_unknown
             if not is_refusal or not in_worker() or stopping():
                 raise
             if attempt % 60 == 0:
