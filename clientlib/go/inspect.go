@@ -78,6 +78,10 @@ func (c *Client) ShowTask(ctx context.Context, id uint64) (TaskInfo, error) {
 	if err != nil {
 		return TaskInfo{}, err
 	}
+	return c.taskInfoOf(m)
+}
+
+func (c *Client) taskInfoOf(m *wire.TaskInfo) (TaskInfo, error) {
 	var head wire.TaskHead
 	if len(m.Head) > 0 {
 		if err := wire.Unmarshal(m.Head, &head); err != nil {

@@ -50,6 +50,8 @@ type QueueInfo struct {
 	OldestReady time.Duration
 	// PayloadBytes is an estimate of the payloads that it keeps, blobs included. It is nil if the broker is older than 0.7.0.
 	PayloadBytes *int64
+	// Closed is true while it refuses new tasks.
+	Closed bool
 }
 
 // Queue returns the state of a queue, or fails with ErrNotFound.
@@ -64,7 +66,7 @@ func (c *Client) Queue(ctx context.Context, queue string) (QueueInfo, error) {
 	m := reply.Queues[0]
 	info := QueueInfo{Name: m.Name, Paused: m.Paused, Workers: int(m.Workers), Ready: m.Ready, Leased: m.Leased, Scheduled: m.Scheduled,
 		Dead: m.Dead, SubmittedTotal: m.SubmittedTotal, DoneTotal: m.DoneTotal, FailedTotal: m.FailedTotal, ExpiredTotal: m.ExpiredTotal,
-		CancelledTotal: m.CancelledTotal, DeadTotal: m.DeadTotal, OldestReady: fromMilliseconds(m.OldestReadyMs)}
+		CancelledTotal: m.CancelledTotal, DeadTotal: m.DeadTotal, OldestReady: fromMilliseconds(m.OldestReadyMs), Closed: m.Closed}
 	if m.HasPayloadBytes {
 		size := int64(m.PayloadBytes)
 		info.PayloadBytes = &size
@@ -81,6 +83,17 @@ func (c *Client) PauseQueue(ctx context.Context, queue string) error {
 // ResumeQueue ends a pause, including those that workers have asked for with [RateLimited].
 func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
 	return c.command(ctx, wire.Request{Verb: wire.VerbQueueResume, Name: queue})
+}
+
+// CloseQueue makes a queue refuse new tasks with ErrQueueFull, so that it can drain. It needs a broker of version 0.7.0, and raises its
+// store to format 7.
+func (c *Client) CloseQueue(ctx context.Context, queue string) error {
+	return c.command(ctx, wire.Request{Verb: wire.VerbQueueClose, Name: queue})
+}
+
+// OpenQueue makes a closed queue accept new tasks again.
+func (c *Client) OpenQueue(ctx context.Context, queue string) error {
+	return c.command(ctx, wire.Request{Verb: wire.VerbQueueOpen, Name: queue})
 }
 
 // KeyLimit is an exception to a queue's limits for each flow key. A nil field is inherited from a less specific pattern, or from the queue.

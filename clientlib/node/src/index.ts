@@ -27,4 +27,4 @@ export type { EventDefinition, PublishOptions, ReceivedEvent, SubscribeOptions, 
 export type { Demand, KeyLimit, KeyState, Queue, QueueInfo, QueueSettings, RateLimit } from "./queue.js";
 export type { Reply, RequestFields, Verb } from "./requests.js";
 export type { Schedule, ScheduledOptions, Schedules, Timing } from "./schedules.js";
-export type { Changes, FailedAttempt, Reason, SearchResult, TaskAdmin, TaskFilter, TaskRecord } from "./task_admin.js";
+export type { Changes, FailedAttempt, Reason, Retried, SearchResult, TaskAdmin, TaskFilter, TaskRecord } from "./task_admin.js";

@@ -5,6 +5,7 @@ import { checkOptions, predicate, type SubmitOptions } from "./options.js";
 import { only, type Reply, request, type RequestFields, unless, type Verb } from "./requests.js";
 import { choice, codeOf, count, dateOf } from "./values.js";
 import type * as wire from "./wire/index.js";
+import { TaskState } from "./wire/index.js";
 
 /** At most `max` deliveries in each `duration`. */
 export interface RateLimit {
@@ -88,6 +89,8 @@ export interface QueueInfo {
   oldestReady: number;
   /** An estimate of the payloads that it keeps, blobs included. Absent if the broker is older than 0.7.0, and does not report it. */
   payloadBytes?: number;
+  /** Present while it refuses new tasks. */
+  closed?: true;
 }
 
 /** The limits of a flow key. What is undefined comes from a less specific pattern, or else from the queue. */
@@ -210,6 +213,7 @@ export class Queue {
       counts: Object.fromEntries(states.map((name) => [name, Number(row[name])])) as QueueInfo["counts"],
       totals: Object.fromEntries(ends.map((name) => [name, Number(row[`${name}Total`])])) as QueueInfo["totals"],
       ...(row.hasPayloadBytes ? { payloadBytes: Number(row.payloadBytes) } : {}),
+      ...(row.closed ? { closed: true } : {}),
     };
   }
 
@@ -221,6 +225,16 @@ export class Queue {
   /** Ends a pause, including the pauses that workers have asked for. */
   async resume(options?: WaitOptions): Promise<void> {
     await this.#request("QueueResume", {}, options);
+  }
+
+  /** Refuses new tasks with `QUEUE_FULL`, so that the queue can drain. It needs a broker of version 0.7.0, and store format 7. */
+  async close(options?: WaitOptions): Promise<void> {
+    await this.#request("QueueClose", {}, options);
+  }
+
+  /** Accepts new tasks again after `close`. */
+  async open(options?: WaitOptions): Promise<void> {
+    await this.#request("QueueOpen", {}, options);
   }
 
   /** Cancels all waiting tasks, and returns their number. */
@@ -236,8 +250,19 @@ export class Queue {
   /** Makes up to `limit` dead letters (default 100) ready again, and returns their number. `type` and `code` select among them. */
   async redrive(filter: { type?: string; code?: string; limit?: number } = {}, options?: WaitOptions): Promise<number> {
     checkOptions("redrive", filter, ["type", "code", "limit"]);
-    const fields = { type: filter.type, code: codeOf(filter.code), limit: count("limit", filter.limit ?? 100, 1) };
-    return Number((await this.#request("DlqRedrive", fields, options)).count);
+    const { type } = filter, code = codeOf(filter.code), limit = count("limit", filter.limit ?? 100, 1);
+    if (!type) return Number((await this.#request("DlqRedrive", { code, limit }, options)).count);
+
+    // The letters are found first, because the broker's redrive of a queue does not select by type.
+    let total = 0, cursor = 0n;
+    do {
+      const search = { type, code, state: TaskState.Dead, cursor, limit: Math.min(limit - total, 1000) };
+      const page = await this.#request("TaskFind", search, options);
+      const tasks = page.tasks.filter((row) => !row.archived).map((row) => row.task);
+      if (tasks.length) total += Number((await this.#request("DlqRedrive", { tasks }, options)).count);
+      cursor = page.next;
+    } while (cursor && total < limit);
+    return total;
   }
 
   /** Adds a durable subscription: each later event that matches the pattern becomes a task in this queue. */

@@ -1,4 +1,4 @@
-// Inspects, searches, moves, reruns and erases tasks.
+// Inspects, searches, retries, moves, reruns and erases tasks.
 import { BlobRef, type Blobs } from "./blobs.js";
 import { because, DETAILS, errorOf, invalid, type HillockError } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
@@ -150,6 +150,14 @@ export interface Changes {
   refused: Map<string, HillockError>;
 }
 
+/** The effect of `retryWithDependents`. */
+export interface Retried {
+  /** The tasks that will run again. */
+  count: number;
+  /** Why dependents stay cancelled, by id, for up to 1,000 of them. */
+  left: Map<string, HillockError>;
+}
+
 const FILTERS = [
   "queue", "type", "state", "key", "flowKey", "header", "worker", "group", "code", "error", "since", "until", "limit", "cursor", "partial",
 ];
@@ -235,6 +243,46 @@ export class TaskAdmin {
       if (page.text) left = { unreached: page.text.split(", ") };
       if (!next || tasks.length >= limit) return { tasks, cursor: idOf(next), historyFrom: dateOf(page.historyFromMs), ...left };
     }
+  }
+
+  /** Yields all tasks that `search` finds, newest first, and fetches them page by page. `limit` has no default here. */
+  async *list(filter: Omit<TaskFilter, "cursor"> = {}, options: WaitOptions = {}): AsyncGenerator<TaskRecord, void, undefined> {
+    let left = filter.limit === undefined ? Infinity : count("limit", filter.limit, 1);
+    for (let from: Pick<TaskFilter, "cursor"> = {}; left > 0; ) {
+      const { tasks, cursor } = await this.search({ ...filter, ...from, limit: Math.min(left, PAGE) }, options);
+      yield* tasks;
+      if (cursor === undefined) return;
+      left -= tasks.length;
+      from = { cursor };
+    }
+  }
+
+  /**
+   * Makes a failed, cancelled, lost, dead or delayed task ready, with its id. Fails with `WRONG_STATE` in any other state. Without
+   * `force`, it is refused if the task could go forward past a compensation, or if its parent has compensated.
+   */
+  async retry(task: TaskIdLike, { force = false, ...options }: WaitOptions & { force?: boolean } = {}): Promise<void> {
+    await request(this.#link, "TaskRetry", { tasks: [task], force }, options);
+  }
+
+  /**
+   * Retries a task unless it is open or done, and resumes the tasks that were cancelled because of it. They wait for their earlier tasks
+   * again. It needs a broker of version 0.7.0, and store format 7.
+   */
+  async retryWithDependents(task: TaskIdLike, { force = false, ...options }: WaitOptions & { force?: boolean } = {}): Promise<Retried> {
+    const reply = await request(this.#link, "TaskRetryDependents", { tasks: [task], force }, options);
+    const left = new Map(reply.tasks.map((row) => [String(row.task), because(errorOf(row.code, row.reason), causeOf(row))]));
+    return { count: Number(reply.count), left };
+  }
+
+  /** Makes these dead letters ready again, and returns their number. It leaves alone those that have a `holdReason`. */
+  async redrive(tasks: readonly TaskIdLike[], options: WaitOptions = {}): Promise<number> {
+    const ids = [...new Set(tasks.map(taskId))];
+    let total = 0;
+    for (let at = 0; at < ids.length; at += PAGE) {
+      total += Number((await request(this.#link, "DlqRedrive", { tasks: ids.slice(at, at + PAGE) }, options)).count);
+    }
+    return total;
   }
 
   /** Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. */

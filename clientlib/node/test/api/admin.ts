@@ -102,6 +102,43 @@ describe("queues", () => {
 });
 
 describe("task records", () => {
+  test("dead letters are listed, retried, and redriven by id or by type", async () => {
+    const mail = defineTask<number>("repairs.mail"), sms = defineTask<number>("repairs.sms"), { tasks } = client;
+    const queue = client.queue("repairs.out"), ids: string[] = [];
+    for (const type of [mail, sms, mail, sms, mail]) ids.push((await client.submit(type, 1, { queue: queue.name })).id);
+    await client.work(queue.name, () => Promise.reject(new PermanentError("broken")), { byQueue: true });
+    await until("all are dead", async () => (await queue.info()).counts.dead === 5);
+    await queue.pause();
+    const dead = async (limit?: number): Promise<string[]> => {
+      const found: string[] = [];
+      for await (const task of tasks.list({ queue: queue.name, state: "dead", ...(limit && { limit }) })) found.push(task.id);
+      return found;
+    };
+    assert.deepEqual([await dead(), await dead(2)], [[...ids].reverse(), [ids[4], ids[3]]]);
+
+    assert.equal(await queue.redrive({ type: sms.name }), 2);
+    assert.deepEqual(await dead(), [ids[4], ids[2], ids[0]]);
+    await tasks.retry(ids[0]!);
+    await assert.rejects(tasks.retry(ids[0]!), { code: "WRONG_STATE" });
+    assert.deepEqual([await tasks.redrive([]), await tasks.redrive([ids[2]!]), await dead()], [0, 1, [ids[4]]]);
+  });
+
+  test("a retry resumes dependents, also in a closed queue", async () => {
+    const link = defineTask<number>("repairs.link"), queue = client.queue(link);
+    const first = await client.submit(link, 1), other = await client.submit(link, 2);
+    const second = await client.submit(link, 3, { after: [first] }), join = await client.submit(link, 4, { after: [first, other] });
+    await Promise.all([first.cancel(), other.cancel()]);
+    await until("all are cancelled", async () => (await queue.info()).totals.cancelled === 4);
+    await queue.close();
+    assert.equal((await queue.info()).closed, true);
+
+    const { count, left } = await client.tasks.retryWithDependents(first);
+    assert.deepEqual([count, [...left.keys()], left.get(join.id)?.code], [2, [join.id], "DEPENDENCY"]);
+    assert.equal((await client.tasks.show(second)).state, "scheduled");
+    await queue.open();
+    await client.submit(link, 5);
+  });
+
   test("a dead letter can be shown, redriven, rerun with another input, and dropped", async () => {
     const check = defineTask<{ ok: boolean }, string>("records.check"), { tasks } = client;
     await client.work(check, ({ ok }) => (ok ? "fine" : Promise.reject(new PermanentError("not ok"))));
