@@ -817,8 +817,12 @@ static enum err ask_dlq_redrive_queue(struct ask *a)
 {
 	uint32_t records = 0;
 	struct task_sieve *sieve = task_sieve_new(a->c->session, ACCESS_CONTROL, tasks_queue_find(a->s->tasks, a->m->name));
-	enum err e = tasks_propose_redrive_except(a->s->tasks, a->s->log, a->m->name, a->m->code, a->m->limit, task_sieve_spared(sieve),
-						  &records, a->text);
+	const struct spared denied = task_sieve_spared(sieve);
+	enum err e;
+	if (a->m->type.len > 0)
+		e = repair_redrive_type(&(struct repair){ .c = a->c, .m = a->m, .text = a->text }, denied, &records);
+	else
+		e = tasks_propose_redrive_except(a->s->tasks, a->s->log, a->m->name, a->m->code, a->m->limit, denied, &records, a->text);
 	task_sieve_free(sieve);
 	return e == ERR_AGAIN ? wait_for_holds(a) : wait_for(a, e, records);
 }

@@ -37,6 +37,7 @@ struct upkeep {
 	uint32_t edits;           /* requests of admin_edit.c that wait for the log */
 	struct folding *folding;  /* repair/repair.c: the journal that is being read for a repair; NULL = none */
 	struct dependency_cache *dependencies; /* repair/retry_dependents.c: what has been read of dependents; NULL = nothing */
+	struct map64 letter_types;             /* see repair/redrive_type.c */
 	struct rates *rates;      /* broker/capacity/rates.h; NULL until it leads */
 	struct compact_job *compact; /* admin_compact.c; NULL: none is running */
 };

@@ -142,6 +142,7 @@ static void upkeep_close(struct shard *s)
 	trees_free(s);
 	repair_free(s);
 	repair_free_dependencies(s);
+	map64_free(&s->upkeep->letter_types, NULL);
 	buf_free(&s->upkeep->family);
 	free(s->upkeep->rates);
 	free(s->upkeep);

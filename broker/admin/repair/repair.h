@@ -34,4 +34,7 @@ enum err repair_check_rerun(const struct repair *r, struct rerun_source source, 
 enum err repair_retry_dependents(const struct repair *r, uint32_t correlation) MUST_CHECK;
 void repair_free_dependencies(struct shard *s);
 
+/* Proposes a DlqRedrive of a queue that has a `type`, and ignores r->task. ERR_AGAIN: the types of dead letters are being read. */
+enum err repair_redrive_type(const struct repair *r, struct spared denied, uint32_t *records) MUST_CHECK;
+
 void repair_free(struct shard *s);

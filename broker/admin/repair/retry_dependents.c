@@ -7,6 +7,7 @@
 
 #include "broker/admin/admin.h"
 #include "broker/records/payloads.h"
+#include "broker/records/tasks_record.h"
 #include "broker/refusals/refuse.h"
 #include "broker/session/audit.h"
 #include "broker/tasks/edit/dependents.h"
@@ -15,11 +16,13 @@
 
 enum { READS_MAX = 64, RETRIES_MAX = 4096, ROWS_MAX = 1000, RETRY_RECORD_BYTES = 4096 };
 enum { CASCADE_RETRIES_MAX = 256 }; /* a chain is cancelled with one write for each task, which can outlast the client's timeout */
+/* The search is repeated for every READS_MAX reads. Both limits leave room for all tasks that can wait for one task, and a callback. */
+enum { RESUMED_MAX = 20000, VISITS_MAX = 1 << 16 };
 
 /* ---- heads ---- */
 
 /* It outlasts a request that has to wait, so a workflow that is larger than the log's cache is still read to its end. Heads never change,
- * so requests share it. */
+ * so requests share it. It is kept until the reply, whose reasons need it. */
 struct dependency_cache {
 	struct map64 offsets; /* by task, into `heads` */
 	struct buf heads;     /* each a struct dependent_head, and the ids of its `after` */
@@ -58,6 +61,7 @@ static enum err cache_head(struct shard *s, struct dependency_cache *cache, uint
 		.after.count = (uint32_t)(head.after.len / sizeof(uint64_t)),
 		.back_count = (uint32_t)(head.after_back.len / sizeof(uint32_t)),
 		.is_callback = head.after_group.len > 0,
+		.is_member = head.group.len > 0,
 	};
 	map64_add(&cache->offsets, task, cache->heads.len, NULL);
 	buf_append(&cache->heads, &facts, sizeof facts);
@@ -99,6 +103,16 @@ static size_t links_of_one(const struct dependents *found, size_t first)
 	return end - first;
 }
 
+/* Why its head forbids resuming a dependent, or NULL. */
+static const char *obstacle(const struct tasks *t, const struct dependent_link *links, size_t count, const struct dependent_head *head)
+{
+	if (dependent_has_lost_group(t, links->task, head))
+		return "its group no longer exists, and may have been cancelled";
+	if (!dependent_is_traced(links, count, head))
+		return "not all of its after_back tasks could be identified; retry it by its own id once they have succeeded";
+	return NULL;
+}
+
 /* Leaves out what a redrive would leave alone, and what the caller may not control. ERR_AGAIN: something is being read. */
 static enum err write_body(const struct repair *r, const struct dependents *found, struct buf *body)
 {
@@ -112,6 +126,8 @@ static enum err write_body(const struct repair *r, const struct dependents *foun
 		enum err e = task_lookup(r->c->session, NULL, links->task, ACCESS_CONTROL, &unused, NULL);
 		if (e == ERR_OK)
 			e = read_head(s, links->task, &head);
+		if (e == ERR_OK && obstacle(s->tasks, links, count, &head))
+			continue;
 		if (e == ERR_OK)
 			e = repair_batch_add(s->tasks, s->log, &batch, links->task);
 		if (e == ERR_OK)
@@ -124,9 +140,11 @@ static enum err write_body(const struct repair *r, const struct dependents *foun
 
 /* ---- the reply ---- */
 
-static struct task_info row_of_left(const struct session *session, uint64_t task)
+static struct task_info row_of_left(const struct session *session, const struct dependent_link *links, size_t count)
 {
 	struct tasks *t = session->shard->tasks;
+	const uint64_t task = links->task;
+	struct dependent_head head;
 	const struct repair_hold hold = repair_hold_of(t, task);
 	struct task_info row = { .task = task, .state = TASK_CANCELLED, .code = ERR_WRONG_STATE };
 	if (!tasks_has_payload(t, task)) {
@@ -138,9 +156,13 @@ static struct task_info row_of_left(const struct session *session, uint64_t task
 	} else if (hold.strength != HOLD_NONE) {
 		row.reason = span_str(hold.text);
 		row.cause = cause_of(hold.reason, NULL);
+	} else if (read_head(session->shard, task, &head) != ERR_OK) {
+		row.code = ERR_UNAVAILABLE;
+		row.reason = span_str("its submission cannot be read now");
 	} else {
+		const char *why = obstacle(t, links, count, &head);
 		row.code = ERR_DEPENDENCY;
-		row.reason = span_str("it also comes after a task that has not succeeded, or whose outcome is no longer known");
+		row.reason = span_str(why ? why : "it also comes after a task that has not succeeded, or whose outcome is no longer known");
 	}
 	return row;
 }
@@ -151,13 +173,13 @@ static void reply(struct conn *c, uint32_t correlation, uint64_t root, uint64_t 
 	if (c->gone || c->closing || !c->session)
 		return;
 
-	struct dependents left = dependents_find(c->s->tasks, root);
+	struct dependents left = dependents_find(c->s->tasks, root, VISITS_MAX);
 	struct task_info *rows = zalloc(size_mul(MIN_OF(left.visited, (uint64_t)ROWS_MAX) + 1, sizeof *rows));
 	uint32_t row_count = 0;
 	shard_looks(c->s, left.visited);
 	for (size_t at = 0, count; row_count < ROWS_MAX && (count = links_of_one(&left, at)) > 0; at += count)
 		if (session_may(c->session, ACCESS_SEE, links_begin(&left)[at].task))
-			rows[row_count++] = row_of_left(c->session, links_begin(&left)[at].task);
+			rows[row_count++] = row_of_left(c->session, links_begin(&left) + at, count);
 
 	c->s->answer.kind = FRAME_REPLY;
 	c->s->answer.reply = (struct msg_reply){ .count = changed, .tasks = rows, .task_count = row_count };
@@ -169,7 +191,6 @@ static void reply(struct conn *c, uint32_t correlation, uint64_t root, uint64_t 
 
 static void on_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
-	(void)s;
 	p->affected += applied->affected;
 	p->code = p->code ? p->code : applied->code;
 	if (p->records > 1)
@@ -181,9 +202,28 @@ static void on_applied(struct shard *s, struct pending *p, const struct applied 
 		audit_finished(p->conn, p->correlation, &(struct audit_reply){ (enum err)p->code, "", p->affected, 0 });
 		admin_reply(p->conn, p->correlation, (enum err)p->code, err_text(p->code), p->affected);
 	}
+	repair_free_dependencies(s);
 }
 
 /* ---- the request ---- */
+
+/* Needs no read. check_room has the last word, once the earlier tasks of each dependent are known. */
+static enum err check_count(const struct repair *r, const struct dependents *found)
+{
+	const uint64_t fitting = (r->c->s->config.batch_bytes - RETRY_RECORD_BYTES) / sizeof(struct rec_dependent);
+	const uint64_t most = MIN_OF(fitting, (uint64_t)RESUMED_MAX);
+	uint64_t dependents = 0;
+	for (size_t at = 0, count; (count = links_of_one(found, at)) > 0; at += count)
+		dependents++;
+
+	if (dependents > most)
+		return refuse_with(r->text, ERR_TOO_BIG, "task %llu was not retried: it has more than %llu dependents",
+				   (unsigned long long)r->task, (unsigned long long)most);
+	if (found->is_cut_short)
+		return refuse_with(r->text, ERR_TOO_BIG, "task %llu was not retried: the tasks after it have more than %d dependencies",
+				   (unsigned long long)r->task, VISITS_MAX);
+	return ERR_OK;
+}
 
 static enum err check_room(const struct repair *r, struct span body)
 {
@@ -212,11 +252,13 @@ static enum err propose(const struct repair *r, uint32_t correlation, bool needs
 		return e;
 
 	records += body.len > 0 && dependents_propose(s->tasks, s->log, r->task, body);
-	if (records == 0)
+	if (records == 0) {
 		reply(r->c, correlation, r->task, 0);
-	else
+		repair_free_dependencies(s);
+	} else {
 		confirm_push(s, &(struct pending){ .applied = on_applied, .origin = APPLIED_ADMIN, .records = records, .conn = r->c,
 						   .correlation = correlation, .root = r->task });
+	}
 	return ERR_OK;
 }
 
@@ -228,11 +270,13 @@ enum err repair_retry_dependents(const struct repair *r, uint32_t correlation)
 	if (e != ERR_OK)
 		return e;
 
-	struct dependents found = dependents_find(s->tasks, r->task);
+	struct dependents found = dependents_find(s->tasks, r->task, VISITS_MAX);
 	struct buf body = { NULL, 0, 0 };
 	const bool needs_retry = root.view.state > TASK_DONE || found.links.len == 0;
 	shard_looks(s, found.visited);
-	e = found.is_cascading ? ERR_AGAIN : write_body(r, &found, &body);
+	e = check_count(r, &found);
+	if (e == ERR_OK)
+		e = found.is_cascading ? ERR_AGAIN : write_body(r, &found, &body);
 	if (e == ERR_OK)
 		e = propose(r, correlation, needs_retry, buf_span(&body));
 	buf_free(&body);
@@ -241,7 +285,7 @@ enum err repair_retry_dependents(const struct repair *r, uint32_t correlation)
 	if (e == ERR_AGAIN && r->c->traffic->retries >= (found.is_cascading ? CASCADE_RETRIES_MAX : RETRIES_MAX))
 		e = refuse_with(r->text, ERR_UNAVAILABLE, "task %llu was not retried: its dependents are still being cancelled or read; try again",
 				(unsigned long long)r->task);
-	if (e != ERR_AGAIN)
+	if (e != ERR_AGAIN && e != ERR_OK)
 		repair_free_dependencies(s);
 	return e;
 }

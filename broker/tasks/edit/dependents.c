@@ -26,12 +26,17 @@ static bool is_dependent(const struct tasks *t, uint64_t task)
 struct search {
 	struct tasks *t;
 	struct dependents found;
+	uint64_t visits_max;
 	struct map64 seen;
 	struct buf pending; /* u64: tasks whose readers are still to be visited */
 };
 
 static void visit(struct search *s, uint64_t task, uint64_t earlier)
 {
+	s->found.is_cut_short = s->found.visited == s->visits_max;
+	if (s->found.is_cut_short)
+		return;
+
 	const struct wait *w = wait_find(s->t, task);
 	const bool is_open = after_outcome(s->t, task) == TASK_READY;
 	s->found.visited++;
@@ -71,17 +76,17 @@ static void sort_links(struct buf *links)
 	links->len = kept * sizeof *all;
 }
 
-struct dependents dependents_find(struct tasks *t, uint64_t root)
+struct dependents dependents_find(struct tasks *t, uint64_t root, uint64_t visits_max)
 {
-	struct search s = { .t = t };
+	struct search s = { .t = t, .visits_max = visits_max };
 	buf_append(&s.pending, &root, sizeof root);
-	while (s.pending.len > 0) {
+	while (s.pending.len > 0 && !s.found.is_cut_short) {
 		uint64_t task;
 		s.pending.len -= sizeof task;
 		memcpy(&task, s.pending.data + s.pending.len, sizeof task);
 
 		const struct u64s readers = inputs_readers(t, task);
-		for (uint32_t i = 0; i < readers.count; i++)
+		for (uint32_t i = 0; i < readers.count && !s.found.is_cut_short; i++)
 			visit(&s, readers.at[i], task);
 
 		const struct group *g = group_of(t, task);
@@ -105,6 +110,24 @@ static bool is_among(struct u64s tasks, uint64_t task)
 	return false;
 }
 
+static bool is_by_sequence(const struct dependent_link *link, const struct dependent_head *head)
+{
+	return head->back_count > 0 && link->earlier != 0 && !is_among(head->after, link->earlier);
+}
+
+bool dependent_is_traced(const struct dependent_link *links, size_t link_count, const struct dependent_head *head)
+{
+	uint32_t backs_found = 0;
+	for (size_t i = 0; i < link_count; i++)
+		backs_found += is_by_sequence(&links[i], head);
+	return backs_found >= head->back_count;
+}
+
+bool dependent_has_lost_group(const struct tasks *t, uint64_t task, const struct dependent_head *head)
+{
+	return (head->is_member && !group_of(t, task)) || (head->is_callback && !group_of_callback(t, task));
+}
+
 /* One that is done is left out, because apply may no longer know its outcome. */
 static void add_earlier(const struct tasks *t, struct buf *body, struct rec_dependent *item, uint64_t earlier)
 {
@@ -124,18 +147,11 @@ void dependents_add(const struct tasks *t, struct buf *body, const struct depend
 	(void)buf_extend(body, sizeof item);
 	for (uint32_t i = 0; i < head->after.count; i++)
 		add_earlier(t, body, &item, head->after.at[i]);
-
-	uint32_t backs_found = 0;
-	for (size_t i = 0; head->back_count > 0 && i < link_count; i++) {
-		if (links[i].earlier == 0 || is_among(head->after, links[i].earlier))
-			continue;
-		add_earlier(t, body, &item, links[i].earlier);
-		backs_found++;
-	}
+	for (size_t i = 0; i < link_count; i++)
+		if (is_by_sequence(&links[i], head))
+			add_earlier(t, body, &item, links[i].earlier);
 
 	memcpy(body->data + start, &item, sizeof item);
-	if (backs_found < head->back_count)
-		body->len = start;
 }
 
 bool dependents_propose(const struct tasks *t, struct log *log, uint64_t root, struct span body)

@@ -22,22 +22,28 @@ struct dependents {
 	struct buf links;  /* struct dependent_link, in ascending order, without repeats */
 	uint64_t visited;  /* the cost of the search */
 	bool is_cascading; /* further tasks are about to be cancelled, so the links are incomplete */
+	bool is_cut_short; /* the search has reached its limit, so the links are incomplete */
 };
 
 /* Finds the dependents of `root`, also those behind other dependents or open tasks, and those that have just been forgotten. The caller
- * frees the links. */
-struct dependents dependents_find(struct tasks *t, uint64_t root);
+ * frees the links. It follows at most `visits_max` links. */
+struct dependents dependents_find(struct tasks *t, uint64_t root, uint64_t visits_max);
 
 /* What the submission of a dependent says. */
 struct dependent_head {
 	uint64_t submitted_ms, delay_ms;
 	struct u64s after;
 	uint32_t back_count; /* of TaskHead.after_back, whose sequences have lost their meaning */
-	bool is_callback;
+	bool is_callback, is_member;
 };
 
-/* Adds a dependent to the body of a record, which starts empty. `links` are all of its links. If they do not account for each task that
- * it comes after by sequence, it is left out. */
+/* A group that is forgotten may have been cancelled as a whole. */
+bool dependent_has_lost_group(const struct tasks *t, uint64_t task, const struct dependent_head *head);
+/* Do its links, which are all in `links`, account for each task that it comes after by sequence? The search finds only the links from
+ * the root and from what follows it. So this is never true of a task that joins independent tasks by sequence. */
+bool dependent_is_traced(const struct dependent_link *links, size_t link_count, const struct dependent_head *head);
+
+/* Adds a dependent to the body of a record, which starts empty. `links` are all of its links, and dependent_is_traced holds. */
 void dependents_add(const struct tasks *t, struct buf *body, const struct dependent_link *links, size_t link_count,
 		    const struct dependent_head *head);
 /* Call it behind the record that retries `root`. False: the batch has no room. */

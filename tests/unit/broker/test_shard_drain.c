@@ -1,7 +1,8 @@
-/* tests/unit/broker/test_shard_drain.c: closed queues and resumed workflows in the simulator, with crashes during their writes. */
+/* tests/unit/broker/test_shard_drain.c: closed queues, redrives and resumed workflows in the simulator, also with crashes. */
 #include "history_world.h"
 
 #include "broker/session/session.h"
+#include "broker/tasks/edit/dependents.h"
 
 #define QUEUE "shop.Bill"
 
@@ -25,7 +26,7 @@ static enum err submit_head(struct realm *r, struct task_head head)
 	struct buf bytes = { NULL, 0, 0 };
 	struct msg m = { .kind = FRAME_SUBMIT };
 	const uint32_t size = 1;
-	head.type = span_str(QUEUE);
+	head.type = head.type.len > 0 ? head.type : span_str(QUEUE);
 	head.retention_ms = HOUR_MS;
 	task_head_encode(&bytes, &head);
 	r->seq++;
@@ -92,6 +93,147 @@ static void a_close_that_a_crash_interrupts_holds_wholly_or_not_at_all(void **st
 		realm_free(r);
 	}
 	assert_in_range(closed, 1, 15);
+}
+
+/* ---- dependents that are not resumed ---- */
+
+static struct realm *realm_for_workflows(void)
+{
+	struct realm *r = realm_new(0);
+	crash(r, SIM_KILL);
+	r->w.config.tasks.retained_max = 10000;
+	start(r);
+	return r;
+}
+
+static void assert_mentions(struct span text, const char *words)
+{
+	assert_non_null(memmem(text.data, text.len, words, strlen(words)));
+}
+
+/* Task 1 is retried alone. */
+static void assert_repair_leaves(struct realm *r, uint64_t task, const char *reason)
+{
+	const struct msg_reply *reply = ask_about(r, VERB_TASK_RETRY_DEPENDENTS, 1);
+	struct task_info row;
+	assert_int_equal(reply->count, 1);
+	assert_int_equal(reply->task_count, 1);
+	msg_reply_task(reply, 0, &row);
+	assert_int_equal(row.task, task);
+	assert_mentions(row.reason, reason);
+}
+
+static void a_member_of_a_cancelled_and_forgotten_group_stays_cancelled(void **state)
+{
+	struct realm *r = realm_for_workflows();
+	const struct span name = span_str("given-up");
+	const uint64_t first = 1;
+	struct group_info group;
+	(void)state;
+	assert_int_equal(submit_plain(r), ERR_OK);
+	assert_int_equal(submit_head(r, (struct task_head){ .after = span_of(&first, sizeof first), .group = name }), ERR_OK);
+	assert_int_equal(ask_about(r, VERB_TASK_CANCEL, first)->code, ERR_OK);
+	world_run(&r->w, 100 * SIM_MS);
+	assert_int_equal(client_ask(&r->c, (struct msg_request){ .verb = VERB_GROUP_CANCEL, .name = name })->code, ERR_OK);
+	let_time_pass(r, HOUR_MS / 2);
+	assert_false(tasks_group(r->w.shard->tasks, name, &group));
+
+	/* A new group of that name is not the member's. */
+	assert_int_equal(submit_head(r, (struct task_head){ .group = name }), ERR_OK);
+	assert_repair_leaves(r, 2, "its group no longer exists");
+	realm_free(r);
+}
+
+/* `count` tasks with one head, none of which is confirmed before the last has arrived. */
+static void submit_many(struct realm *r, struct task_head head, uint32_t count, uint64_t resolved_below)
+{
+	struct buf bytes = { NULL, 0, 0 };
+	struct msg m = { .kind = FRAME_SUBMIT };
+	uint32_t *sizes = zalloc(count * sizeof *sizes);
+	head.type = span_str(QUEUE);
+	head.retention_ms = HOUR_MS;
+	task_head_encode(&bytes, &head);
+	m.submit = (struct msg_submit){ .producer = 9, .first_seq = r->seq + 1, .resolved_below = resolved_below,
+					.confirm = CONFIRM_DURABLE, .head = buf_span(&bytes), .sizes = { sizes, count } };
+	r->seq += count;
+	client_send(&r->c, &m, 0, span_of(NULL, 0));
+	assert_int_equal(expect(r, FRAME_CONFIRMS)->confirms.runs[0].code, ERR_OK);
+	buf_free(&bytes);
+	free(sizes);
+}
+
+static void a_join_by_sequence_says_why_it_is_left(void **state)
+{
+	struct realm *r = realm_for_workflows();
+	const uint32_t both[] = { 1, 2 };
+	(void)state;
+	submit_many(r, (struct task_head){ .priority = 4 }, 2, 1);
+	submit_many(r, (struct task_head){ .after_back = span_of(both, sizeof both) }, 1, 1);
+	assert_int_equal(ask_about(r, VERB_TASK_CANCEL, 1)->code, ERR_OK);
+	world_run(&r->w, 100 * SIM_MS);
+
+	assert_repair_leaves(r, 3, "after_back");
+	attempt(r, REPORT_COMPLETE, "x");
+	attempt(r, REPORT_COMPLETE, "x");
+	assert_int_equal(ask_about(r, VERB_TASK_RETRY_DEPENDENTS, 3)->count, 1);
+	realm_free(r);
+}
+
+static void too_many_dependents_are_refused_by_their_count(void **state)
+{
+	enum { EACH = 200, SUBMITS = 13 }; /* one batch of 64 KiB has room for 2,560 */
+	struct realm *r = realm_for_workflows();
+	const uint64_t first = 1;
+	(void)state;
+	assert_int_equal(submit_plain(r), ERR_OK);
+	for (uint32_t i = 0; i < SUBMITS; i++)
+		submit_many(r, (struct task_head){ .after = span_of(&first, sizeof first) }, EACH, r->seq + 1);
+	assert_int_equal(ask_about(r, VERB_TASK_CANCEL, first)->code, ERR_OK);
+	world_run(&r->w, SIM_S);
+
+	struct dependents found = dependents_find(r->w.shard->tasks, first, 10);
+	assert_true(found.is_cut_short);
+	assert_int_equal(found.visited, 10);
+	buf_free(&found.links);
+
+	const struct msg_reply *reply = ask_about(r, VERB_TASK_RETRY_DEPENDENTS, first);
+	assert_int_equal(reply->code, ERR_TOO_BIG);
+	assert_mentions(reply->text, "more than 2560 dependents");
+	assert_int_equal(queue_now(r).ready, 0);
+	realm_free(r);
+}
+
+/* ---- redrives ---- */
+
+static uint64_t redrive(struct realm *r, const char *type, uint32_t limit)
+{
+	struct msg_request m = about_queue(VERB_DLQ_REDRIVE);
+	m.type = span_str(type);
+	m.limit = limit;
+	return client_ask(&r->c, m)->count;
+}
+
+static void a_redrive_selects_by_type_also_after_a_restart(void **state)
+{
+	static const char *const types[] = { QUEUE, "mail", "sms", "mail", "mail.bulk", "mail" };
+	struct realm *r = realm_new(0);
+	(void)state;
+	for (uint32_t i = 0; i < COUNT_OF(types); i++)
+		assert_int_equal(submit_head(r, (struct task_head){ .type = span_str(types[i]), .queue = span_str(QUEUE) }), ERR_OK);
+	for (uint32_t i = 0; i < COUNT_OF(types); i++)
+		attempt(r, REPORT_REJECT, "broken");
+	checkpoint(r);
+	crash(r, SIM_KILL);
+	start(r);
+
+	assert_int_equal(redrive(r, "fax", 10), 0);
+	assert_int_equal(redrive(r, "mail", 2), 2);
+	assert_int_equal(redrive(r, "mail", 2), 1);
+	assert_int_equal(redrive(r, "mail*", 10), 1);
+	assert_int_equal(redrive(r, QUEUE, 10), 1);
+	assert_int_equal(queue_now(r).dead, 1);
+	assert_int_equal(redrive(r, "sms", 10), 1);
+	realm_free(r);
 }
 
 /* ---- random workflows ---- */
@@ -184,10 +326,7 @@ static void each_task_of_a_repaired_workflow_succeeds_once_and_in_order(void **s
 	const uint32_t all = ((1u << TASKS) - 1) << 1;
 	(void)state;
 	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-		struct workflow f = { .r = realm_new(0), .random = seed };
-		crash(f.r, SIM_KILL);
-		f.r->w.config.tasks.retained_max = 1000;
-		start(f.r);
+		struct workflow f = { .r = realm_for_workflows(), .random = seed };
 		submit_workflow(&f);
 
 		while (f.done != all) {
@@ -211,6 +350,10 @@ int main(void)
 		cmocka_unit_test(a_queue_stays_closed_or_open_through_any_crash),
 		cmocka_unit_test(no_task_gets_behind_the_record_that_closes_the_queue),
 		cmocka_unit_test(a_close_that_a_crash_interrupts_holds_wholly_or_not_at_all),
+		cmocka_unit_test(a_member_of_a_cancelled_and_forgotten_group_stays_cancelled),
+		cmocka_unit_test(a_join_by_sequence_says_why_it_is_left),
+		cmocka_unit_test(too_many_dependents_are_refused_by_their_count),
+		cmocka_unit_test(a_redrive_selects_by_type_also_after_a_restart),
 		cmocka_unit_test(each_task_of_a_repaired_workflow_succeeds_once_and_in_order),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
