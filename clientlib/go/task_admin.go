@@ -153,13 +153,12 @@ func (c *Client) RetryWithDependents(ctx context.Context, id uint64, options Ret
 
 // RedriveFilter selects the dead letters of a queue. A letter must match all fields that are not zero.
 type RedriveFilter struct {
-	Type  string // a trailing "*" matches a prefix. It needs the permission "see"
+	Type  string // a trailing "*" matches a prefix. It needs a broker of version 0.7.0
 	Code  Code   // the code that it has ended with, such as ErrTimeout
 	Limit int    // the most dead letters to redrive; default: 100
 }
 
-// RedriveQueue makes dead letters ready again, and returns their number, also after an error. It leaves alone those that have a
-// HoldReason.
+// RedriveQueue makes dead letters ready again, and returns their number. It leaves alone those that have a HoldReason.
 func (c *Client) RedriveQueue(ctx context.Context, queue string, filter RedriveFilter) (int, error) {
 	limit, err := limitOrDefault(filter.Limit)
 	if err != nil {
@@ -169,51 +168,32 @@ func (c *Client) RedriveQueue(ctx context.Context, queue string, filter RedriveF
 		return 0, newError(ErrInvalidInput, "a redrive needs the name of a queue").withOutcome(false)
 	}
 
-	// The letters are found first, because the broker's redrive of a queue does not select by type.
 	if filter.Type != "" {
-		return c.redriveFound(ctx, wire.Request{Verb: wire.VerbTaskFind, Name: queue, Type: filter.Type, State: wire.TaskStateDead,
-			Code: wire.ErrorCode(filter.Code)}, limit)
-	}
-	return c.redrive(ctx, wire.Request{Name: queue, Code: wire.ErrorCode(filter.Code), Limit: uint32(min(limit, 1<<30))})
-}
-
-// RedriveTasks is [Client.RedriveQueue] for the dead letters with these ids.
-func (c *Client) RedriveTasks(ctx context.Context, ids ...uint64) (int, error) {
-	total := 0
-	for start := 0; start < len(ids); start += taskPageSize {
-		count, err := c.redrive(ctx, wire.Request{Tasks: ids[start:min(start+taskPageSize, len(ids))]})
-		if total += count; err != nil {
-			return total, err
+		if err := c.checkRedrivesByType(ctx); err != nil {
+			return 0, err
 		}
 	}
-	return total, nil
-}
 
-func (c *Client) redrive(ctx context.Context, m wire.Request) (int, error) {
-	m.Verb = wire.VerbDlqRedrive
-	reply, err := c.ask(ctx, m)
+	reply, err := c.ask(ctx, wire.Request{Verb: wire.VerbDlqRedrive, Name: queue, Type: filter.Type, Code: wire.ErrorCode(filter.Code),
+		Limit: uint32(min(limit, 1<<30))})
 	if err != nil {
 		return 0, err
 	}
 	return int(reply.Count), nil
 }
 
-func (c *Client) redriveFound(ctx context.Context, search wire.Request, limit int) (int, error) {
-	for total := 0; ; {
-		reply, err := c.nextTasks(ctx, &search, limit-total)
-		if err != nil {
-			return total, err
-		}
+// checkRedrivesByType fails for an older broker, which would ignore the type and redrive the others too.
+func (c *Client) checkRedrivesByType(ctx context.Context) error {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-		var ids []uint64
-		for _, row := range reply.Tasks {
-			if !row.Archived {
-				ids = append(ids, row.Task)
-			}
-		}
-		count, err := c.RedriveTasks(ctx, ids...)
-		if total += count; err != nil || reply.Next == 0 || total >= limit {
-			return total, err
-		}
+	if err := c.ready(ctx); err != nil {
+		return err.withOutcome(false)
 	}
+	if !c.hasSteps4() {
+		return needsSteps4("a redrive by type").withOutcome(false)
+	}
+	return nil
 }

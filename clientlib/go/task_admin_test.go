@@ -43,9 +43,10 @@ func TestDeadLettersAreListedRetriedAndRedriven(t *testing.T) {
 	same(t, []State{stateNow(ctx, t, c, ids[0]), stateNow(ctx, t, c, ids[1])}, []State{StateDead, StateReady})
 	succeeds(t, c.RetryTask(ctx, ids[0], RetryOptions{}))
 	failsWith(t, c.RetryTask(ctx, ids[0], RetryOptions{}), ErrWrongState)
-	same(t, got(c.RedriveTasks(ctx, ids[2]))(t), 1)
-	same(t, got(c.RedriveTasks(ctx))(t), 0)
+	succeeds(t, c.command(ctx, wire.Request{Verb: wire.VerbTaskCancel, Tasks: ids[:1]}))
+	same(t, got(c.RedriveQueue(ctx, "out", RedriveFilter{Type: "ma*", Limit: 1}))(t), 1)
 	same(t, got(c.RedriveQueue(ctx, "out", RedriveFilter{}))(t), 1)
+	same(t, stateNow(ctx, t, c, ids[0]), StateCancelled)
 	_, err = c.RedriveQueue(ctx, "", RedriveFilter{Type: "sms"})
 	failsWith(t, err, ErrInvalidInput)
 }

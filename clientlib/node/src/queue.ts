@@ -247,13 +247,17 @@ export class Queue {
     await this.#request("QueueRemove", {}, options);
   }
 
-  /** Makes up to `limit` dead letters (default 100) ready again, and returns their number. `type` and `code` select among them. */
+  /**
+   * Makes up to `limit` dead letters (default 100) ready again, and returns their number. `type` and `code` select among them. With a
+   * broker older than 0.7.0, `type` needs the permission `see`.
+   */
   async redrive(filter: { type?: string; code?: string; limit?: number } = {}, options?: WaitOptions): Promise<number> {
     checkOptions("redrive", filter, ["type", "code", "limit"]);
     const { type } = filter, code = codeOf(filter.code), limit = count("limit", filter.limit ?? 100, 1);
-    if (!type) return Number((await this.#request("DlqRedrive", { code, limit }, options)).count);
+    if (type) await this.#link.ready(options ?? {});
+    if (!type || this.#link.hasSteps4) return Number((await this.#request("DlqRedrive", { type, code, limit }, options)).count);
 
-    // The letters are found first, because the broker's redrive of a queue does not select by type.
+    // An older broker would ignore the type and redrive the others too, so the letters are found first.
     let total = 0, cursor = 0n;
     do {
       const search = { type, code, state: TaskState.Dead, cursor, limit: Math.min(limit - total, 1000) };

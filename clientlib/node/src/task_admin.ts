@@ -275,16 +275,6 @@ export class TaskAdmin {
     return { count: Number(reply.count), left };
   }
 
-  /** Makes these dead letters ready again, and returns their number. It leaves alone those that have a `holdReason`. */
-  async redrive(tasks: readonly TaskIdLike[], options: WaitOptions = {}): Promise<number> {
-    const ids = [...new Set(tasks.map(taskId))];
-    let total = 0;
-    for (let at = 0; at < ids.length; at += PAGE) {
-      total += Number((await request(this.#link, "DlqRedrive", { tasks: ids.slice(at, at + PAGE) }, options)).count);
-    }
-    return total;
-  }
-
   /** Submits a task that has ended again, and returns the new id. `payload` is a corrected, encoded input. */
   rerun(task: TaskIdLike, options?: WaitOptions & { payload?: Uint8Array | BlobRef }): Promise<string>;
   /** Without `force`, it is refused if one of the task's steps or children may have had its effect, or if its parent has compensated. */

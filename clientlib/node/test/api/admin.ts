@@ -1,11 +1,14 @@
 // Tests of schedules, queue settings, task records and generic requests.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
+import { promisify } from "node:util";
 import { plainCron, zoneChanges } from "../../src/cron.js";
 import { BlobRef, defineTask, PermanentError, type QueueSettings } from "../../src/index.js";
 import type { Link } from "../../src/link.js";
 import { request } from "../../src/requests.js";
-import { until } from "../support.js";
+import { clientFor } from "../clients.js";
+import { brokerFor, program, until } from "../support.js";
 import { client, range } from "./setup.js";
 
 const HOUR = 3_600_000;
@@ -102,7 +105,7 @@ describe("queues", () => {
 });
 
 describe("task records", () => {
-  test("dead letters are listed, retried, and redriven by id or by type", async () => {
+  test("dead letters are listed, retried by id, and redriven by type", async () => {
     const mail = defineTask<number>("repairs.mail"), sms = defineTask<number>("repairs.sms"), { tasks } = client;
     const queue = client.queue("repairs.out"), ids: string[] = [];
     for (const type of [mail, sms, mail, sms, mail]) ids.push((await client.submit(type, 1, { queue: queue.name })).id);
@@ -120,7 +123,27 @@ describe("task records", () => {
     assert.deepEqual(await dead(), [ids[4], ids[2], ids[0]]);
     await tasks.retry(ids[0]!);
     await assert.rejects(tasks.retry(ids[0]!), { code: "WRONG_STATE" });
-    assert.deepEqual([await tasks.redrive([]), await tasks.redrive([ids[2]!]), await dead()], [0, 1, [ids[4]]]);
+    await client.request("TaskCancel", { tasks: [ids[0]!] });
+    assert.deepEqual([await queue.redrive({ type: mail.name }), (await tasks.show(ids[0]!)).state], [2, "cancelled"]);
+  });
+
+  test("a redrive by type needs only the permission control", async (t) => {
+    const { url } = await brokerFor(t);
+    const hillock = async (...words: string[]): Promise<string> =>
+      (await promisify(execFile)(program("hillock"), ["--server", url, ...words])).stdout;
+    const token = (await hillock("principal", "add", "mender", "--namespaces", "lab", "--with-token", "-o", "json")).trim();
+    await hillock("acl", "add", "deny", "mender", "*", "*", "--namespace", "lab");
+    await hillock("acl", "add", "allow", "mender", "control", "*", "--namespace", "lab");
+    const admin = clientFor(t, { url, namespace: "lab" }), queue = admin.queue("out");
+    for (const type of ["mail", "sms", "mail"]) await admin.submit(type, 1, { queue: queue.name });
+    await admin.work(queue.name, () => Promise.reject(new PermanentError("broken")), { byQueue: true });
+    await until("all are dead", async () => (await queue.info()).counts.dead === 3);
+    await queue.pause();
+
+    const mender = clientFor(t, { url, token });
+    await assert.rejects(mender.tasks.search({ queue: queue.name }), { code: "PERMISSION" });
+    assert.equal(await mender.queue(queue.name).redrive({ type: "sms" }), 1);
+    assert.deepEqual((await admin.tasks.search({ state: "dead" })).tasks.map((task) => task.type), ["mail", "mail"]);
   });
 
   test("a retry resumes dependents, also in a closed queue", async () => {
