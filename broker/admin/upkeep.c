@@ -141,6 +141,8 @@ static void upkeep_close(struct shard *s)
 	admin_compact_free(s);
 	trees_free(s);
 	repair_free(s);
+	repair_free_dependencies(s);
+	map64_free(&s->upkeep->letter_types, NULL);
 	buf_free(&s->upkeep->family);
 	free(s->upkeep->rates);
 	free(s->upkeep);

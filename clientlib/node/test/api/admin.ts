@@ -1,11 +1,14 @@
 // Tests of schedules, queue settings, task records and generic requests.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { describe, test } from "node:test";
+import { promisify } from "node:util";
 import { plainCron, zoneChanges } from "../../src/cron.js";
 import { BlobRef, defineTask, PermanentError, type QueueSettings } from "../../src/index.js";
 import type { Link } from "../../src/link.js";
 import { request } from "../../src/requests.js";
-import { until } from "../support.js";
+import { clientFor } from "../clients.js";
+import { brokerFor, program, until } from "../support.js";
 import { client, range } from "./setup.js";
 
 const HOUR = 3_600_000;
@@ -102,6 +105,63 @@ describe("queues", () => {
 });
 
 describe("task records", () => {
+  test("dead letters are listed, retried by id, and redriven by type", async () => {
+    const mail = defineTask<number>("repairs.mail"), sms = defineTask<number>("repairs.sms"), { tasks } = client;
+    const queue = client.queue("repairs.out"), ids: string[] = [];
+    for (const type of [mail, sms, mail, sms, mail]) ids.push((await client.submit(type, 1, { queue: queue.name })).id);
+    await client.work(queue.name, () => Promise.reject(new PermanentError("broken")), { byQueue: true });
+    await until("all are dead", async () => (await queue.info()).counts.dead === 5);
+    await queue.pause();
+    const dead = async (limit?: number): Promise<string[]> => {
+      const found: string[] = [];
+      for await (const task of tasks.list({ queue: queue.name, state: "dead", ...(limit && { limit }) })) found.push(task.id);
+      return found;
+    };
+    assert.deepEqual([await dead(), await dead(2)], [[...ids].reverse(), [ids[4], ids[3]]]);
+
+    assert.equal(await queue.redrive({ type: sms.name }), 2);
+    assert.deepEqual(await dead(), [ids[4], ids[2], ids[0]]);
+    await tasks.retry(ids[0]!);
+    await assert.rejects(tasks.retry(ids[0]!), { code: "WRONG_STATE" });
+    await client.request("TaskCancel", { tasks: [ids[0]!] });
+    assert.deepEqual([await queue.redrive({ type: mail.name }), (await tasks.show(ids[0]!)).state], [2, "cancelled"]);
+  });
+
+  test("a redrive by type needs only the permission control", async (t) => {
+    const { url } = await brokerFor(t);
+    const hillock = async (...words: string[]): Promise<string> =>
+      (await promisify(execFile)(program("hillock"), ["--server", url, ...words])).stdout;
+    const token = (await hillock("principal", "add", "mender", "--namespaces", "lab", "--with-token", "-o", "json")).trim();
+    await hillock("acl", "add", "deny", "mender", "*", "*", "--namespace", "lab");
+    await hillock("acl", "add", "allow", "mender", "control", "*", "--namespace", "lab");
+    const admin = clientFor(t, { url, namespace: "lab" }), queue = admin.queue("out");
+    for (const type of ["mail", "sms", "mail"]) await admin.submit(type, 1, { queue: queue.name });
+    await admin.work(queue.name, () => Promise.reject(new PermanentError("broken")), { byQueue: true });
+    await until("all are dead", async () => (await queue.info()).counts.dead === 3);
+    await queue.pause();
+
+    const mender = clientFor(t, { url, token });
+    await assert.rejects(mender.tasks.search({ queue: queue.name }), { code: "PERMISSION" });
+    assert.equal(await mender.queue(queue.name).redrive({ type: "sms" }), 1);
+    assert.deepEqual((await admin.tasks.search({ state: "dead" })).tasks.map((task) => task.type), ["mail", "mail"]);
+  });
+
+  test("a retry resumes dependents, also in a closed queue", async () => {
+    const link = defineTask<number>("repairs.link"), queue = client.queue(link);
+    const first = await client.submit(link, 1), other = await client.submit(link, 2);
+    const second = await client.submit(link, 3, { after: [first] }), join = await client.submit(link, 4, { after: [first, other] });
+    await Promise.all([first.cancel(), other.cancel()]);
+    await until("all are cancelled", async () => (await queue.info()).totals.cancelled === 4);
+    await queue.close();
+    assert.equal((await queue.info()).closed, true);
+
+    const { count, left } = await client.tasks.retryWithDependents(first);
+    assert.deepEqual([count, [...left.keys()], left.get(join.id)?.code], [2, [join.id], "DEPENDENCY"]);
+    assert.equal((await client.tasks.show(second)).state, "scheduled");
+    await queue.open();
+    await client.submit(link, 5);
+  });
+
   test("a dead letter can be shown, redriven, rerun with another input, and dropped", async () => {
     const check = defineTask<{ ok: boolean }, string>("records.check"), { tasks } = client;
     await client.work(check, ({ ok }) => (ok ? "fine" : Promise.reject(new PermanentError("not ok"))));
