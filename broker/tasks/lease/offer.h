@@ -1,4 +1,4 @@
-/* broker/tasks/lease/offer.h: passes a lease that has not started straight to another worker (ADR 121).
+/* broker/tasks/lease/offer.h: passes a lease that has not started straight to another worker (ADR 120).
  *
  * 1. The task never returns to its queue. So it keeps its rate token, its place under a limit, and the turn of its ordering key.
  * 2. It keeps its token too. So a lease with a note in the log stays: the next leader would refuse the new worker's claim.

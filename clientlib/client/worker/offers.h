@@ -1,4 +1,4 @@
-/* clientlib/client/worker/offers.h: tasks that wait while the worker's thread is busy with something else. Private; see ADR 121.
+/* clientlib/client/worker/offers.h: tasks that wait while the worker's thread is busy with something else. Private; see ADR 120.
  *
  * 1. A registration whose handler has had no turn for OFFER_AFTER_MS asks whether a worker is idle for its oldest waiting task. The
  *    question gives nothing up, and is repeated. Only after a yes is the task offered. The broker moves it, or declines.
