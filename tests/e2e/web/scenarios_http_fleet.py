@@ -340,7 +340,10 @@ def a_poll_without_a_wait_asks_again_if_its_task_is_cancelled(scratch: pathlib.P
 
     response = poll.getresponse()
     equal(response.status, 200, "the answer")
-    equal(json.loads(response.read())["id"] in (first, second), True, "its task, which is the first only if this test was slow")
+    task = json.loads(response.read())
+    if task["id"] != first:  # it gets that one if this test was slow
+        equal((task["id"], site.ask("task", "show", second)["state"]), (second, "started"), "its task, and the state of that")
+        site.report(task, "complete")
     site.stop()
 
 

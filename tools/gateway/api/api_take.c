@@ -220,6 +220,7 @@ static void on_task(struct hlk *c, struct hlk_task *task, void *ctx)
 	p->task = task_json(p, c, task);
 	intake_spend(&((struct taker *)client->ctx)->intake, p->payload.size);
 	p->report.lease = lease_new(deputy_lease(task));
+	p->report.item = (struct report_item){ 0 }; /* the poll may have released an earlier task */
 
 	/* If the connection ends before the broker has the report, the session's next list lacks the task, and the broker takes it back. */
 	deputy_forget(task);
