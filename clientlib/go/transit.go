@@ -130,6 +130,9 @@ func (c *Client) withOutageLimit(ctx context.Context) (context.Context, context.
 		if c.connected {
 			return time.Now()
 		}
+		if c.probe == nil { // it has never been connected
+			return time.Time{}
+		}
 		return c.probe.heardAt
 	}
 	return limited, cancel

@@ -52,6 +52,17 @@ func TestALargeSubmissionGivesUpWhileTheBrokerIsUnreachable(t *testing.T) {
 	failsWith(t, err, ErrNotSubmitted)
 }
 
+func TestASubmissionTimesOutBeforeTheFirstConnection(t *testing.T) {
+	c, err := NewClient(Config{URL: listenScripted(t, func(wire.Frame) []byte { return nil }), Timeout: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	_, err = Define[Raw, Raw]("slow.Small").Submit(context.Background(), c, noise(10))
+	failsWith(t, err, ErrTimeout, ErrNotSubmitted)
+}
+
 func TestConfirmsOnASlowLinkRenewTheWaitForRoom(t *testing.T) {
 	url := listenScripted(t, func(f wire.Frame) []byte {
 		switch m := f.Message.(type) {
