@@ -72,7 +72,7 @@ static void test_every_cut_and_a_lying_count_are_refused(void **state)
 	uint32_t many = UINT32_MAX;
 	memcpy(bytes + offsetof(struct rec_queue, setting_count), &many, sizeof many);
 	assert_int_equal(rec_queue_read(lying, &v), ERR_DAMAGED);
-	assert_int_equal(rec_queue_read(body_of(bytes, 5, 2), &v), ERR_DAMAGED);
+	assert_int_equal(rec_queue_read(body_of(bytes, REC_QUEUE_CLOSED + 1, 2), &v), ERR_DAMAGED);
 }
 
 static void test_unset_settings_leave_the_others_as_they_are(void **state)

@@ -151,7 +151,7 @@ static void ten_thousand_queues_go_in_pieces(void **state)
 		for (size_t i = 0; i + 3 < piece.len; i++)
 			lines += piece.data[i] == '{' && piece.data[i + 1] == 'v' && piece.data[i + 2] == 'n';
 	}
-	assert_int_equal(lines, 33 * 10000);
+	assert_int_equal(lines, 34 * 10000);
 	assert_true(looks >= 10000 / SCRAPE_PIECE_QUEUES);
 	scrape_free(scrape);
 	buf_free(&piece);
