@@ -14,4 +14,5 @@ static inline bool report_is_offer(const struct session *session, const struct m
 	       session->features & FEATURE_OFFERS;
 }
 
+/* Moves the task to an idle session or declines, and tells the worker which. A question moves nothing. */
 void offer_answer(struct conn *c, const struct report_item *item);

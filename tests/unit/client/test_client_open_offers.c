@@ -79,7 +79,7 @@ static uint16_t take_frame(void)
 	for (uint32_t i = 0; m->kind == FRAME_SERVE && i < m->serve.held_count; i++)
 		if (m->serve.held[i].task == MAIL_TASK)
 			note(&s.said, "held");
-	return m->kind;
+	return (uint16_t)m->kind;
 }
 
 #define LISTEN_UNTIL(condition)                                         \
