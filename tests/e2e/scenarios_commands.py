@@ -42,6 +42,7 @@ RUNS = {
     "dlq rm": (["{task}", "--yes"], {5}), "task send": (["{task}", "topic"], {0}), "task journal": (["{task}"], {2}),
     "queue ls": ([], {0}), "queue show": (["w.v1.A"], {0}), "queue create": (["made"], {0}), "queue set": (["made", "--length-max", "7"], {0}),
     "queue peek": (["w.v1.A"], {0}), "queue purge": (["made", "--yes"], {0}), "queue pause": (["made"], {0}), "queue resume": (["made"], {0}),
+    "queue close": (["made"], {0}), "queue open": (["made"], {0}),
     "queue bind": (["made", "w.v1.B"], {0}), "queue unbind": (["made", "w.v1.B"], {0}), "queue rm": (["made", "--yes"], {0}),
     "dlq ls": (["w.v1.A"], {0}), "dlq show": (["{task}"], {0, 2}), "dlq redrive": (["w.v1.A"], {0, 2}), "dlq purge": (["w.v1.A", "--yes"], {0}),
     "dlq jobs": ([], {0}), "dlq stop": (["99"], {2}),

@@ -13,6 +13,7 @@ from rules import PAGE, TESTED, TESTS
 UNUSED = {"15.10", "16.7", "17.3"}  # the package asks for none: sessions of gateways, blobs by URL, sessions with a follower
 UNUSED |= {"3.7", "3.8"}  # tests/ledger/dialing.py tests them
 UNUSED |= {"7.14", "7.15", "7.16"}  # only the gateway detaches leases and polls
+UNUSED |= {"7.17"}  # only the C library offers tasks
 UNUSED |= {"5.12"}  # only the Celery backend stores records, and long_celery.py tests them
 UNUSED |= {"5.13", "5.14"}  # flow_cases.py and scenarios_py_flow.py test them
 UNUSED |= {"5.15"}  # scenarios_py_options.py tests it
