@@ -38,7 +38,8 @@ def burst(trial: Trial, producers: int, tasks_each: int, size: int) -> None:
     for producer in crowd:
         trial.submit_other(producer, "bench.burst", tasks_each, size)
     trial.wait(lambda: trial.has_answered(*crowd))
-    trial.premise(any(good for good, _ in trial.answers(crowd)), "the burst reaches the broker")
+    trial.burst_bytes = size * sum(good for good, _ in trial.answers(crowd))
+    trial.premise(trial.burst_bytes, "the burst reaches the broker")
 
 
 def burst_at_the_cap(trial: Trial) -> None:

@@ -41,6 +41,7 @@ class Trial:
         self.orders: dict[str, int] = {}  # how many each program has got
         self.next_number = OTHER_NUMBERS
         self.baseline: dict[str, float] = {}
+        self.burst_bytes = 0  # the payloads of other producers that the broker has confirmed
         self.began = 0.0
         self.deadline = time.monotonic() + SETUP_S
         self.unmet: list[str] = []  # the premises of the condition that did not hold
@@ -222,6 +223,7 @@ class Trial:
 
     def figures(self, ended: float) -> dict[str, float]:
         figures = {name: max(0, total - self.baseline[name]) for name, total in self.totals().items()} | self.processes.peaks()
+        figures["bytes stored"] -= self.burst_bytes  # or a broker that refuses a burst would look cheaper than one that takes it
         if self.cell.client == "command":
             figures["producer memory"] = 1024 * max(peak for _, peak in self.journal.commands)
         if self.operator:
