@@ -259,6 +259,9 @@ func (c *Client) onPing(correlation uint32, m *wire.Ping) {
 	if correlation == receiptCorrelation {
 		c.transit.moved()
 		c.probe.expect() // a receipt is no answer, so the probe still has to notice a broker that freezes now
+
+		// The broker is hearing the upload, and a PONG would wake the writer several times a second.
+		return
 	}
 	if len(c.out) < writeBytes {
 		c.send(wire.FrameKindPong, correlation, m)
