@@ -174,7 +174,8 @@ bool dependents_propose(const struct tasks *t, struct log *log, uint64_t root, s
 static void count_next_end(struct tasks *t, struct hot *h, uint8_t first_end)
 {
 	struct group *g = group_of(t, h->task);
-	if (g && g->callback && h->counted == COUNTED && is_dependent(t, g->callback) && group_uncount(t, g, first_end))
+	const bool has_cancelled_callback = g && g->callback && is_dependent(t, g->callback);
+	if (has_cancelled_callback && h->counted == COUNTED && group_uncount(t, g, first_end))
 		h->counted = COUNTED_NOT;
 }
 

@@ -269,8 +269,7 @@ void lease_grant_moved(struct hot *h, struct holder *to)
 
 void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct holder *to, uint64_t now_ms)
 {
-	struct life *l = h->life;
-	const bool at_most_once = l && l->never;
+	const bool at_most_once = is_at_most_once(h);
 
 	lease_grant_moved(h, to);
 	h->epoch = t->config.epoch;
@@ -285,7 +284,7 @@ void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct 
 	}
 
 	if (at_most_once) {
-		l->left = false;
+		h->life->left = false;
 		leases_note_at_most_once(t, log, h->task, 1);
 	}
 }

@@ -15,17 +15,20 @@ bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64
 {
 	struct tasks *t = holder->tasks;
 	struct hot *h = ref->task ? hot_find(t, ref->task) : NULL;
-	if (!h || h->holder != holder || !has_token(h, ref) || h->state != TASK_LEASED || h->settling)
+	const bool is_its_lease = h && h->holder == holder && has_token(h, ref);
+	const bool awaits_its_run = is_its_lease && h->state == TASK_LEASED && !h->settling;
+	if (!awaits_its_run)
 		return false;
 
 	h->seen_ms = 0; /* it has not run so far, so it needs no note */
 
 	const struct queue *q = queue_at(t, class_queue(h->class));
 	const bool delivers = !q->paused && !q->freeze && lease_may_start(t);
-	const bool at_most_once = h->life && h->life->never;
+	const bool at_most_once = is_at_most_once(h);
 	const bool is_unsent = at_most_once && !h->life->left;
 	const bool is_noted = !at_most_once && h->life && h->life->noted != NOTE_NONE;
-	if (!delivers || is_unsent || is_noted || has_request(h) || task_expired(h, now_ms))
+	const bool must_stay = is_unsent || is_noted || has_request(h);
+	if (!delivers || must_stay || task_expired(h, now_ms))
 		return false;
 
 	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h), .at_most_once = at_most_once };

@@ -32,7 +32,8 @@ enum err empty_poll_ask(const struct request *r)
  * that cannot be read, has nothing to give, like a paused one. */
 static bool is_at_work(const struct outlet *o)
 {
-	return o->listed || o->parked || o->asks || (o->throttle.held.in && !o->throttle.allows_nothing);
+	const bool waits_for_next_turn = o->throttle.held.in && !o->throttle.allows_nothing;
+	return o->listed || o->parked || o->asks || waits_for_next_turn;
 }
 
 static bool may_get_task(const struct session *session)
