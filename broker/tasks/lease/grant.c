@@ -267,10 +267,8 @@ void lease_grant_moved(struct hot *h, struct holder *to)
 
 /* ---- an offered lease ---- */
 
-void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct holder *to, uint64_t now_ms)
+void lease_grant_passed(struct tasks *t, struct hot *h, struct holder *to, uint64_t now_ms)
 {
-	const bool at_most_once = is_at_most_once(h);
-
 	lease_grant_moved(h, to);
 	h->epoch = t->config.epoch;
 	h->leased_ms = now_ms;
@@ -281,11 +279,6 @@ void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct 
 	if (to->keeps) {
 		leases_note_soon(t, now_ms);
 		roster_note_leases(t, to);
-	}
-
-	if (at_most_once) {
-		h->life->left = false;
-		leases_note_at_most_once(t, log, h->task, 1);
 	}
 }
 

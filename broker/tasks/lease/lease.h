@@ -58,7 +58,7 @@ void lease_grant_claimed(struct tasks *t, struct hot *h, struct holder *holder, 
 void lease_grant_restored(struct tasks *t, struct hot *h, uint64_t now_ms);                       /* from its note, to nobody yet */
 void lease_grant_adopted(struct tasks *t, struct hot *h, struct holder *holder, uint64_t now_ms); /* such a lease, to its worker */
 void lease_grant_moved(struct hot *h, struct holder *to);
-void lease_grant_passed(struct tasks *t, struct log *log, struct hot *h, struct holder *to, uint64_t now_ms); /* see offer.h */
+void lease_grant_passed(struct tasks *t, struct hot *h, struct holder *to, uint64_t now_ms); /* see offer.h */
 
 void lease_leave_list(struct tasks *t, struct hot *h); /* that of its holder, or that of the orphans */
 void lease_clear(struct hot *h);                       /* the task waits again, or is a dead letter */

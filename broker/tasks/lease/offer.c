@@ -24,22 +24,20 @@ bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64
 
 	const struct queue *q = queue_at(t, class_queue(h->class));
 	const bool delivers = !q->paused && !q->freeze && lease_may_start(t);
-	const bool at_most_once = is_at_most_once(h);
-	const bool is_unsent = at_most_once && !h->life->left;
-	const bool is_noted = !at_most_once && h->life && h->life->noted != NOTE_NONE;
-	const bool must_stay = is_unsent || is_noted || has_request(h);
+	const bool is_noted = h->life && h->life->noted != NOTE_NONE;
+	const bool must_stay = is_at_most_once(h) || is_noted || has_request(h);
 	if (!delivers || must_stay || task_expired(h, now_ms))
 		return false;
 
-	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h), .at_most_once = at_most_once };
+	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h) };
 	return task_locate(t, h->task, &out->addr, &out->item);
 }
 
-uint32_t tasks_pass_lease(struct holder *to, struct log *log, uint64_t task, uint64_t now_ms)
+uint32_t tasks_pass_lease(struct holder *to, uint64_t task, uint64_t now_ms)
 {
 	struct tasks *t = to->tasks;
 	struct hot *h = hot_find(t, task);
-	lease_grant_passed(t, log, h, to, now_ms);
+	lease_grant_passed(t, h, to, now_ms);
 	return h->acquired;
 }
 

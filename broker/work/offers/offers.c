@@ -73,7 +73,7 @@ static void send_task(struct shard *s, const struct outlet *o, struct consumer *
 /* Returns false if the task stays. If its payload has to be read first, a later offer finds it in the cache. */
 static bool move_task(struct shard *s, const struct outlet *o, struct consumer *x, uint64_t task, const struct offered *offered)
 {
-	const bool survives_takeover = offered->at_most_once ? tasks_commit_room(s->log, 1) : x->enrolled || claim_enrol_for_unlogged(x);
+	const bool survives_takeover = x->enrolled || claim_enrol_for_unlogged(x);
 	if (!survives_takeover)
 		return false;
 
@@ -86,12 +86,9 @@ static bool move_task(struct shard *s, const struct outlet *o, struct consumer *
 	if (payload.len > LIMIT_SMALL_SUBMIT && !conn_takes_large_task(x->session->conn, (uint32_t)payload.len))
 		return false;
 
-	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), s->log, task, s->clock.wall_ms);
+	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), task, s->clock.wall_ms);
 	const struct deliver_item item = { task, attempt, (uint32_t)payload.len };
-	if (offered->at_most_once)
-		once_hold(s, x, &item, 1);
-	else
-		send_task(s, o, x, &item, &r, payload);
+	send_task(s, o, x, &item, &r, payload);
 	deliver_charge(x);
 	return true;
 }

@@ -119,11 +119,21 @@ def a_moved_lease_survives_a_crash(w: World, c: Client) -> None:
 
 
 @rule("7.17")
-def a_moved_lease_of_an_at_most_once_task_survives_a_crash(w: World, c: Client) -> None:
+def an_at_most_once_task_stays_and_outlasts_the_connection(w: World, c: Client) -> None:
+    """A worker drops an offered task if its connection ends, and this one would then be lost. So no answer may invite an offer."""
     c.put(redelivery=1)
-    busy = w.client(features=OFFERS).work(credit=1)
-    worker, moved = move_and_restart(w, busy, busy.ref())
-    same((moved["attempt"], worker.settle("Complete", moved)), (1, ("OK", "Done")))
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=2)
+    once, ordinary = busy.ref(), busy.ref()
+
+    idle = w.client().work()
+    wait_until(lambda: is_wanted(busy, ordinary), "an idle worker")
+    same([is_wanted(busy, once), offer(busy, once)], [False, "AGAIN"])
+    idle.no_task()
+
+    back = w.resume(busy)
+    back.entries({"credit": 0}, held=[once, ordinary], complete=True)
+    same(back.settle("Complete", once), ("OK", "Done"))
 
 
 @rule("7.17")
