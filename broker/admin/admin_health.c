@@ -118,7 +118,8 @@ static void add_queue(struct page *p, const struct session *caller, uint32_t id,
 	struct shard *s = caller->shard;
 	const struct queue_outcomes outcomes = tasks_queue_outcomes(s->tasks, id);
 	const struct unreached_steps unreached = tasks_queue_unreached_steps(s->tasks, id);
-	if (q->ready + q->leased + q->scheduled + q->dead == 0 && outcomes.failed == 0 && unreached.count == 0)
+	const bool is_empty = q->ready + q->leased + q->scheduled + q->dead == 0;
+	if (is_empty && !q->closed && outcomes.failed == 0 && unreached.count == 0)
 		return;
 	q->oldest_ready_ms = tasks_oldest_ready_ms(s->tasks, id, s->clock.wall_ms);
 	q->workers = workers_serving(s, id);

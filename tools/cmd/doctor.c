@@ -577,6 +577,7 @@ static void look_queues(struct doctor *d)
 		else
 			row(d, checks[i].check, "ok", "%s", checks[i].fine);
 	}
+	(void)queues_row(d, "closed queues", PROBLEM_CLOSED, PROBLEM_CLOSED, "");
 }
 
 static void look_schedules(struct doctor *d)
@@ -683,7 +684,7 @@ const struct command doctor_command = {
 	"doctor", NULL, "", 0, 0, "Check the broker for common problems, and suggest what to do",
 	"The command checks the connection, TLS and certificate expiry, credentials, clocks, versions, disk, cluster, elections, cordoned "
 	"nodes, claim_wait, damage, history and memory. With several URLs, it checks that they do not lead to two copies of one store. "
-	"It also looks for ready tasks that no worker can take, queues whose tasks fail, dead letters, paused and late queues, one-time "
+	"It also looks for ready tasks that no worker can take, queues whose tasks fail, dead letters, paused, closed and late queues, one-time "
 	"schedules that never ran, suspended objects, paused namespaces, and limits that refuse clients or are nearly reached. For keys, "
 	"groups, results, producers and the history, it shows the current rate beside the rate that the limit can sustain. It changes "
 	"nothing. A check that cannot be made is reported as \"not checked\".\n"

@@ -34,6 +34,31 @@ def the_overview_shows_what_doctor_finds(scratch: pathlib.Path) -> None:
     gateway.stop()
 
 
+def a_closed_queue_is_shown_until_it_is_opened(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    broker.run("queue", "create", "mail")
+    broker.run("queue", "close", "mail")
+    gateway = Gateway(broker.url)
+    with Browser(scratch) as b:
+        b.open(gateway.url)
+        b.sees("mail is closed to new tasks")
+        equal(b.value(WELL), False, "all is well")
+
+        b.press("See the queue")
+        b.sees("closed", "h1")
+        b.press("All queues")
+        b.sees("closed", "td .badge")
+
+        b.press("mail")
+        b.press("Open to new tasks")
+        b.sees("New tasks are accepted again.")
+        b.until("!document.querySelector('h1').textContent.includes('closed')")
+        equal(broker.ask("queue", "show", "mail")["closed"], False, "the queue is closed")
+        b.open(gateway.url)
+        b.until(f"{LIVE} && {WELL}")
+    gateway.stop()
+
+
 def a_cell_without_the_default_namespace_shows_its_problems(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data", cell="big", cell_owners='"*=main,shop=big,lab=big"')
     broker.run("submit", "far", "--vnet", "shop")
@@ -155,4 +180,5 @@ def many_queues_give_a_short_report(scratch: pathlib.Path) -> None:
 
 main([a_search_is_retried_moved_and_cancelled_as_a_whole, a_cell_without_the_default_namespace_shows_its_problems,
       the_overview_shows_what_doctor_finds, frozen_processes_are_not_live, it_opens_and_logs_in_without_a_majority,
-      workers_that_take_nothing_are_found, many_queues_give_a_short_report, what_a_user_may_not_see_is_no_warning])
+      workers_that_take_nothing_are_found, many_queues_give_a_short_report, what_a_user_may_not_see_is_no_warning,
+      a_closed_queue_is_shown_until_it_is_opened])

@@ -45,6 +45,39 @@ def it_refuses_only_new_tasks_and_outlasts_a_restart(scratch: pathlib.Path) -> N
     equal(submitted(broker, "mail"), 3, "accepted tasks")
 
 
+def the_list_and_doctor_name_a_closed_queue(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    for queue in "mail", "sms":
+        broker.run("queue", "create", queue)
+    broker.run("queue", "create", "far", "--namespace", "lab")
+
+    def listed(*options: object) -> tuple[str, str]:
+        done = broker.run("queue", "ls", *options, status=None)
+        equal(done.returncode, 0, "the exit code")
+        return done.stdout, done.stderr
+
+    def findings() -> list[list[tuple[str, str, str]]]:
+        rows = [row for row in broker.ask("doctor") if row["check"] == "closed queues"]
+        return [[(row["state"], one["vnet"], one["queue"]) for one in row["findings"]] for row in rows]
+
+    table, warnings = listed()
+    equal((warnings, findings()), ("", []), "what is said of open queues")
+
+    broker.run("queue", "close", "mail")
+    broker.run("queue", "close", "far", "--namespace", "lab")
+    equal(listed()[0], table, "the table")
+    contains(listed()[1], 'queue "mail" is closed to new tasks; open it with hillock queue open')
+    equal([listed("--name", "sms")[1], listed("-o", "json")[1]], ["", ""], "warnings for other queues, and beside JSON")
+    equal(findings(), [[("warn", "default", "mail"), ("warn", "lab", "far")]], "what doctor finds in empty queues")
+
+    for number in range(11):
+        broker.run("queue", "create", f"q{number}")
+        broker.run("queue", "close", f"q{number}")
+    warnings = listed("--sort", "name")[1].splitlines()
+    equal(len(warnings), 11, "the lines for 12 closed queues")
+    contains(warnings[-1], "12 of these queues are closed")
+
+
 def retries_redrives_and_chains_drain(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
     broker.run("queue", "create", "mail", "--max-attempts", 2, "--backoff-min", "1ms", "--retention", "1h")
@@ -152,4 +185,4 @@ def a_new_leader_keeps_it_closed(scratch: pathlib.Path) -> None:
 keep_store_format()
 main([it_refuses_only_new_tasks_and_outlasts_a_restart, retries_redrives_and_chains_drain, schedules_and_subscriptions_go_on,
       a_child_passes_only_if_its_parent_is_draining, the_outbox_keeps_its_rows, it_needs_control_and_stays_in_its_namespace,
-      a_new_leader_keeps_it_closed])
+      a_new_leader_keeps_it_closed, the_list_and_doctor_name_a_closed_queue])

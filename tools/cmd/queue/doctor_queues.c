@@ -42,7 +42,7 @@ PRINTF_LIKE(5, 6)
 static void found(struct queue_findings *f, enum queue_problem problem, const struct queue_info *q, uint64_t tasks, const char *format, ...)
 {
 	static const char *const names[PROBLEMS] = { "no_worker", "no_taker", "unfit", "unreadable", "failing", "failing_steps",
-						     "changed_code", "dead", "paused", "late", "full" };
+						     "changed_code", "dead", "paused", "late", "full", "closed" };
 	json_t *worst = f->worst[problem];
 	size_t place = json_array_size(worst);
 	f->counts[problem]++;
@@ -114,6 +114,8 @@ static void judge(struct queue_findings *f, const struct queue_facts *x)
 		found(f, PROBLEM_DEAD, q, q->dead, "%" PRIu64 " failed permanently", q->dead);
 	if (q->settings.length_max > 0 && length > 0 && length * 100 / NEAR_PERCENT >= (uint64_t)q->settings.length_max)
 		found(f, PROBLEM_FULL, q, length, "%" PRIu64 " tasks of a length_max of %" PRId64, length, q->settings.length_max);
+	if (q->closed)
+		found(f, PROBLEM_CLOSED, q, length, "it refuses new tasks until you run hillock queue open; %" PRIu64 " left to drain", length);
 }
 
 static void take_fact(struct queue_facts *x, const struct stat_item *item)

@@ -21,6 +21,8 @@ const struct option queue_list_options[] = {
 	{ 0 },
 };
 
+enum { CLOSED_NAMED_MAX = 10 };
+
 struct listing {
 	struct cli *cli;
 	json_t *(*row_json)(const struct hlk_queue_row *row);
@@ -28,6 +30,7 @@ struct listing {
 	bool reversed, lacks_bytes;
 	uint64_t room;   /* for further rows */
 	struct buf held; /* json_t *, until they are sorted */
+	json_t *closed;  /* the names of the printed queues that are closed */
 };
 
 static const char *field_of_column(const char *column)
@@ -63,6 +66,8 @@ static void print_row(struct listing *list, json_t *row)
 		return;
 	}
 	list->room--;
+	if (json_is_true(json_object_get(row, "closed")))
+		(void)json_array_append(list->closed, json_object_get(row, "name"));
 	output_row(&list->cli->out, row);
 }
 
@@ -94,6 +99,33 @@ static int compare_rows(const void *one, const void *other, void *ctx)
 	return list->reversed ? -order : order;
 }
 
+/* Scripts read the table by position, so it has no column for this. */
+static void warn_of_closed(const json_t *names)
+{
+	const size_t count = json_array_size(names);
+	for (size_t i = 0; i < MIN_OF(count, (size_t)CLOSED_NAMED_MAX); i++)
+		cli_say("warning: queue \"%s\" is closed to new tasks; open it with hillock queue open", json_string_value(json_array_get(names, i)));
+	if (count > CLOSED_NAMED_MAX)
+		cli_say("warning: %zu of these queues are closed; with -o json, each has the field closed", count);
+}
+
+static int end_listing(const struct listing *list, int code)
+{
+	struct cli *cli = list->cli;
+	if (code != HLK_OK)
+		return cli_failed(cli, code, "queue ls");
+	if (list->lacks_bytes) {
+		served_fails(HLK_UNSUPPORTED);
+		cli_report("", "the broker does not report the bytes of its queues; that needs version 0.7.0", HLK_UNSUPPORTED);
+		return CLI_REFUSED;
+	}
+
+	output_end(&cli->out);
+	if (!served && cli->out.format == OUTPUT_TABLE)
+		warn_of_closed(list->closed);
+	return CLI_OK;
+}
+
 int queue_list_output(struct cli *cli, const struct column *columns, uint32_t count, json_t *(*row_json)(const struct hlk_queue_row *row))
 {
 	const struct args *args = &cli->args;
@@ -108,6 +140,7 @@ int queue_list_output(struct cli *cli, const struct column *columns, uint32_t co
 	if (code != CLI_OK)
 		return code;
 
+	list.closed = json_array();
 	output_begin(&cli->out, columns, count);
 	code = hlk_queue_list(cli->client, take_row, &list);
 
@@ -121,13 +154,7 @@ int queue_list_output(struct cli *cli, const struct column *columns, uint32_t co
 		print_row(&list, held[i]);
 	buf_free(&list.held);
 
-	if (code != HLK_OK)
-		return cli_failed(cli, code, "queue ls");
-	if (list.lacks_bytes) {
-		served_fails(HLK_UNSUPPORTED);
-		cli_report("", "the broker does not report the bytes of its queues; that needs version 0.7.0", HLK_UNSUPPORTED);
-		return CLI_REFUSED;
-	}
-	output_end(&cli->out);
-	return CLI_OK;
+	code = end_listing(&list, code);
+	json_decref(list.closed);
+	return code;
 }

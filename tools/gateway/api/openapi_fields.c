@@ -717,7 +717,8 @@ const struct openapi_field openapi_fields[] = {
 	{ "count?", "integer", "For a check of queues: the number of problems, including those that `findings` leaves out." },
 
 	{ "QueueFinding", NULL, "A problem of one queue." },
-	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,failing_steps,changed_code,dead,paused,late,full", "The kind of problem." },
+	{ "problem", "=no_worker,no_taker,unfit,unreadable,failing,failing_steps,changed_code,dead,paused,late,full,closed",
+	  "The kind of problem." },
 	{ "queue", "text", "The queue." },
 	{ "vnet?", "text", "Its namespace. Absent if the broker is older than 0.3.0." },
 	{ "tasks", "integer", "How many tasks the problem affects." },

@@ -50,6 +50,7 @@ const PROBLEMS = {
   paused: ['warning', name => `${name} is paused`, 'Open the queue'],
   late: ['warning', name => `${name} is falling behind`, 'Add workers'],
   full: ['warning', name => `${name} is nearly full`, 'Open the queue'],
+  closed: ['warning', name => `${name} is closed to new tasks`, 'See the queue'],
 };
 const capital = text => text[0].toUpperCase() + text.slice(1), sentence = text => `${capital(text)}.`;
 

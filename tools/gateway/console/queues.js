@@ -44,8 +44,8 @@ const SETTINGS = Object.entries({
 
 export const allQueues = () => live('queues',
   { sort: 'name',
-    fields: 'name,paused,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,failed_total,dead_total,'
-      + 'payload_bytes' });
+    fields: 'name,paused,closed,ready,oldest_ready_ms,leased,scheduled,dead,workers,submitted_total,done_total,failed_total,'
+      + 'dead_total,payload_bytes' });
 
 // Returns a function that gives a queue's state. Whether a queue is failing is a finding of `hillock doctor`.
 function queueStates() {
@@ -65,12 +65,15 @@ function serviceState(q) {
   return q.oldest_ready_ms > LATE_MS ? 'late' : 'served';
 }
 
+// A closed queue is still served, late or paused. `badge('closed')` is for groups, where that state needs no attention.
+const stateBadges = (q, state) => [badge(state), q.closed && [' ', h('span.badge.warn', 'closed')]];
+
 const oldest = q => q.ready && q.oldest_ready_ms ? span(q.oldest_ready_ms) : dim('–');
 const payloadBytes = q => q.payload_bytes === undefined ? dim('–') : size(q.payload_bytes);
 
 export const queueColumns = (rate, queueState = queueStates()) => [
   ['Queue', q => link(q.name, ['queues', q.name]), '', q => q.name],
-  ['State', q => badge(queueState(q)), 'short', queueState],
+  ['State', q => stateBadges(q, queueState(q)), 'short', queueState],
   numbers('Ready', q => q.ready), numbers('Oldest', q => q.oldest_ready_ms, oldest), numbers('Running', q => q.leased),
   numbers('Scheduled', q => q.scheduled), numbers('Failed', q => q.failed_total), numbers('Dead', q => q.dead),
   numbers('Size', q => q.payload_bytes ?? 0, payloadBytes),
@@ -156,11 +159,12 @@ export function queue({ name, query, state: pageState }) {
   const one = live(['queues', name]), q = one.body, state = q && queueStates()(q);
   const tasks = (n, only) => link(number(n), 'tasks', { queue: name, state: only });
   return [
-    head([name, ' ', q && badge(state)], link('All queues', 'queues'), q && jump('Its tasks', 'tasks', { queue: name }),
+    head([name, ' ', q && stateBadges(q, state)], link('All queues', 'queues'), q && jump('Its tasks', 'tasks', { queue: name }),
       q && may('see', name) && findTask(name),
       q && may('control', name) && [
       action(q.paused ? 'Resume' : 'Pause', () => ask('POST', ['queues', name, q.paused ? 'resume' : 'pause']),
         q.paused ? 'Tasks are delivered again.' : 'Paused. New tasks are still accepted.'),
+      q.closed && action('Open to new tasks', () => ask('POST', ['queues', name, 'open']), 'New tasks are accepted again.'),
       action('Purge…', () => purge(name)),
       asks('Remove', { title: `Remove ${name}?`, text: 'Its settings are removed too. Only an empty queue can be removed.', danger: true,
         run: () => ask('DELETE', ['queues', name]).then(() => { location.hash = '#/queues'; }), done: `${name} is removed.` }),
