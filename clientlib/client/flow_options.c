@@ -80,6 +80,10 @@ int request_supported(struct hlk *c, const struct msg_request *r)
 		return error_set(c, HLK_UNSUPPORTED, "a retry from a step needs a broker of version 0.5.0 or later");
 	if (code == HLK_OK && r->pass_step.len > 0 && !(c->session.features & FEATURE_STEPS_4))
 		return error_set(c, HLK_UNSUPPORTED, "a retry that passes a step needs a broker of version 0.7.0 or later");
+	const bool is_verb_of_0_7 = r->verb == VERB_QUEUE_CLOSE || r->verb == VERB_QUEUE_OPEN || r->verb == VERB_TASK_RETRY_DEPENDENTS;
+	if (code == HLK_OK && is_verb_of_0_7 && !(c->session.features & FEATURE_STEPS_4))
+		return error_set(c, HLK_UNSUPPORTED, "%s needs a broker of version 0.7.0 or later; in a cluster, upgrade every node",
+				 r->verb == VERB_TASK_RETRY_DEPENDENTS ? "a retry with dependents" : "closing or opening a queue");
 	const bool has_settings = r->verb == VERB_QUEUE_CREATE || r->verb == VERB_QUEUE_SET;
 	if (code == HLK_OK && has_settings && r->settings.scratch > 0 && !(c->session.features & FEATURE_SCRATCH))
 		return error_set(c, HLK_UNSUPPORTED, "the queue setting scratch needs a broker of version 0.6.0 or later");

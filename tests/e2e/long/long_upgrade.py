@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Skip, equal, main, wait_until
+from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Skip, contains, equal, main, wait_until
 from cluster import Cluster
 from package import hillock
 
@@ -305,6 +305,37 @@ def an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint(scr
     x.end()
 
 
+def a_queue_can_be_closed_only_once_no_node_runs_0_6_0(scratch: pathlib.Path) -> None:
+    cluster = Mixed(scratch, release("0.6.0"))
+    cluster.old = {"c"}
+    cluster.start().whole()
+    cluster.fill("mail", 1)
+
+    def refusal() -> str:
+        done = cluster.call(["queue", "close", "mail"])
+        equal(done.returncode != 0, True, "the close is refused")
+        cluster.run("submit", "mail")
+        return done.stderr
+
+    def is_refused_by(leader: str, words: str) -> bool:
+        """On a busy machine another node may lead by now."""
+        cluster.lead(leader)
+        return words in refusal()
+
+    needs_upgrade = "closing a queue needs version 0.7.0 on every node of the cluster; finish the upgrade first"
+    wait_until(lambda: is_refused_by("c", "closing or opening a queue needs a broker of version 0.7.0"), "the old leader refuses")
+    wait_until(lambda: is_refused_by("a", needs_upgrade), "the new leader refuses")
+    cluster.whole()
+
+    cluster.end("c", signal.SIGTERM)
+    contains(refusal(), needs_upgrade)  # the old node may come back
+
+    cluster.old.clear()
+    cluster.start("c").whole()
+    wait_until(lambda: cluster.call(["queue", "close", "mail"]).returncode == 0, "the close after the upgrade")
+    contains(cluster.call(["submit", "mail"]).stderr, "is closed")
+
+
 def for_each_release(*checks: Callable[[pathlib.Path, str], None]) -> list[Callable[[pathlib.Path], None]]:
     """One test for each check and release. It leaves out 0.1.0, which has no cluster and no principals."""
     def named(check: Callable[[pathlib.Path, str], None], version: str) -> Callable[[pathlib.Path], None]:
@@ -319,4 +350,5 @@ if __name__ == "__main__":
     main([*for_each_release(followers_first_and_the_leader_last, a_new_leader_serves_old_followers_and_nodes_fail_meanwhile,
                             a_node_goes_back_while_another_still_runs_the_release),
           an_old_leader_deletes_what_the_inputs_of_a_new_follower_name,
-          an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint])
+          an_old_node_follows_a_leader_that_moves_inputs_and_copies_its_checkpoint,
+          a_queue_can_be_closed_only_once_no_node_runs_0_6_0])
