@@ -8,6 +8,7 @@ import signal
 from broker import WAIT_S, Broker, contains, equal, keep_store_format, main, wait_until
 from cluster import Cluster
 from package import hillock
+from rules import Client
 
 
 def submit(broker: Broker, kind: str, *options: object) -> int:
@@ -49,6 +50,27 @@ def a_chain_runs_in_order_after_one_repair(scratch: pathlib.Path) -> None:
     broker.worker("link", f'echo "$(cat)" >> {scratch}/ran', "--concurrency", 4)
     wait_until(lambda: broker.ask("queue", "show", "link")["done_total"] == count, "the end of the chain")
     equal((scratch / "ran").read_text(), lines, "the order")
+
+
+def a_join_by_sequence_is_named_with_the_way_to_resume_it(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    producer = Client(broker.port)
+    first, second = (producer.put(kind, retention_ms=3_600_000) for kind in "ab")
+    join = producer.put("join", after_back=[1, 2])
+    last = submit(broker, "last", "--after", join)
+    finish(broker, "a", first, "dead")
+    reaches(broker, last, "cancelled")
+
+    done = broker.run("task", "retry", first, "--dependents", status=None)
+    contains(done.stderr, f"warning: task {join} stays cancelled: not all of its after_back tasks could be identified; retry it by its")
+    contains(done.stderr, f"warning: task {last} stays cancelled")
+    equal(resume(broker, first), (0, [join, last]), "the tasks that are left")
+
+    finish(broker, "a", first, "done")
+    finish(broker, "b", second, "done")
+    equal(resume(broker, join), (2, []), "the retry of the join")
+    finish(broker, "join", join, "done")
+    finish(broker, "last", last, "done")
 
 
 def a_repair_during_the_cancellations_misses_none(scratch: pathlib.Path) -> None:
@@ -179,4 +201,5 @@ def a_new_leader_finds_the_dependents_and_keeps_their_order(scratch: pathlib.Pat
 keep_store_format()
 main([a_chain_runs_in_order_after_one_repair, a_repair_during_the_cancellations_misses_none, what_someone_has_cancelled_stays_cancelled,
       a_plain_retry_leaves_the_dependents_and_the_format, a_callback_waits_for_every_failed_member, a_python_workflow_gets_its_results,
-      it_resumes_only_what_the_caller_may_control, a_new_leader_finds_the_dependents_and_keeps_their_order])
+      it_resumes_only_what_the_caller_may_control, a_new_leader_finds_the_dependents_and_keeps_their_order,
+      a_join_by_sequence_is_named_with_the_way_to_resume_it])
