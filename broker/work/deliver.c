@@ -370,18 +370,6 @@ void deliver_warm(struct session *session)
 		link_consumer(session->shard, last);
 }
 
-void deliver_charge(struct consumer *x)
-{
-	struct session *session = x->session;
-	x->sent++;
-	x->sent_at = session->shard->counters.deliver_frames_total;
-	session->counts.delivered++;
-	session->warm = false;
-	credit_set(session->shard, x, x->credit - 1);
-	hold_delivered(session->conn);
-	intake_leased(session->conn);
-}
-
 void deliver_refund(struct session *session, uint32_t entry)
 {
 	struct consumer *x = consumer_find(session, entry);
@@ -668,6 +656,25 @@ static bool takes_companions(const struct shard *s, const struct outlet *o, cons
 	return !terms->at_most_once && !o->batchers && !restricted_applies(s, o) && !once_is_pending(s, x);
 }
 
+/* A DELIVER for the first `count` of work->items, which are tasks of the record. */
+static inline struct msg_deliver delivery_of(struct shard *s, const struct outlet *o, const struct consumer *x,
+					     const struct submit_record *r, uint32_t count, uint32_t lease_ms)
+{
+	return (struct msg_deliver){
+		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_ms, .head = r->head, .principal = r->submitter,
+		.queue = vnet_short(span_of(o->name, o->name_len)), .items = s->work->items, .count = count, .yields = s->work->yields,
+	};
+}
+
+static inline void set_start_terms(struct msg_deliver *m, const struct start_terms *start)
+{
+	m->start_first = start->first;
+	m->await_start = start->awaited;
+	m->start_alone = start->alone;
+	m->last_attempt = start->last && (start->is_last_retry || !task_head_sender_retries(m->head));
+	m->expires_ms = start->expires_ms;
+}
+
 /* One frame, and those of its companions. False: nothing can be handed out from this queue now. */
 static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 {
@@ -738,12 +745,10 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	uint32_t count = measure(s, &r, &run, allowed, &bytes);
 	const struct span payload = span_sub(r.payload, o->last_offset, bytes);
 	bool whole = record.kind == REC_SUBMIT && bytes == r.payload.len && bytes >= LOG_SUMMED_MIN;
-	struct msg_deliver m = {
-		.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0, .crc_known = whole,
-		.entry = x->entry, .epoch = s->epoch, .lease_ms = terms.lease_ms, .head = r.head, .principal = r.submitter,
-		.queue = vnet_short(span_of(o->name, o->name_len)), .items = s->work->items, .count = count,
-		.yields = s->work->yields, .yield_count = yields_of(s, &run, count),
-	};
+	struct msg_deliver m = delivery_of(s, o, x, &r, count, terms.lease_ms);
+	m.crc = whole ? log_tail_crc(&record, (uint32_t)bytes) : 0;
+	m.crc_known = whole;
+	m.yield_count = yields_of(s, &run, count);
 	if (terms.at_most_once && !tasks_commit_room(s->log, count)) {
 		s->work->log_full = true;
 		return false; /* tried again in the next turn */
@@ -764,11 +769,7 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	} else {
 		const struct start_terms start =
 			tasks_start_terms(s->tasks, run.first_task, count, x->session->features, x->awaits_start, s->clock.wall_ms);
-		m.start_first = start.first;
-		m.await_start = start.awaited;
-		m.start_alone = start.alone;
-		m.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r.head));
-		m.expires_ms = start.expires_ms;
+		set_start_terms(&m, &start);
 		if (run.flow && x->session->features & FEATURE_KEYS)
 			join_deliver(s, c, &m, payload);
 		else
@@ -792,6 +793,33 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	s->counters.deliver_frames_total += 1 + companions.count;
 	*sent_bytes += bytes;
 	return true;
+}
+
+void deliver_passed(struct consumer *x, const struct deliver_item *item, const struct submit_record *r, struct span payload)
+{
+	struct session *session = x->session;
+	struct shard *s = session->shard;
+	struct conn *c = session->conn;
+	const uint32_t lease_ms = lease_duration_ms(tasks_queue_settings(s->tasks, x->queue), s->config.lease_ms);
+	const struct start_terms start = tasks_start_terms(s->tasks, item->task, 1, session->features, x->awaits_start, s->clock.wall_ms);
+	s->work->items[0] = *item;
+	s->work->yields[0] = tasks_yields_next(s->tasks, item->task);
+
+	struct msg_deliver m = delivery_of(s, s->work->outlets[x->queue], x, r, 1, lease_ms);
+	m.yield_count = s->work->yields[0] > 0;
+	set_start_terms(&m, &start);
+	conn_put_deliver(c, &m, payload);
+	conn_touch(c);
+	conn_account(c);
+
+	s->counters.delivered_total++;
+	x->sent++;
+	x->sent_at = ++s->counters.deliver_frames_total;
+	session->counts.delivered++;
+	session->warm = false;
+	credit_set(s, x, x->credit - 1);
+	hold_delivered(c);
+	intake_leased(c);
 }
 
 /* What could not be asked in an earlier turn. What is left of this turn's time is for its own. */

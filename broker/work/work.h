@@ -148,7 +148,8 @@ uint32_t deliver_workers(const struct shard *s, uint32_t queue); /* entries that
  * these packed requirements, now or when it has done what it has? */
 bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct span requires, struct span type);
 void deliver_rebind(struct shard *s, struct span queue); /* it came or went; empty: any may be another now */
-void deliver_charge(struct consumer *x);        /* it has got one task from another worker: see offers/offers.h */
+/* Sends a task of this record whose lease has just passed to the entry: see offers/offers.h. */
+void deliver_passed(struct consumer *x, const struct deliver_item *item, const struct submit_record *r, struct span payload);
 void deliver_refund(struct session *session, uint32_t entry); /* a task that has taken its credit does not leave after all */
 void deliver_judged(struct session *session);   /* rules have changed */
 void deliver_unblock(struct conn *c);           /* its output has room again */

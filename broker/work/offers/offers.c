@@ -1,11 +1,8 @@
 /* broker/work/offers/offers.c: see offers.h. In the flow: REPORT -> OFFERS -> DELIVER to another worker, and REPORTED. */
 #include "offers.h"
 
-#include "broker/session/conn_checksum.h"
 #include "broker/session/intake/intake.h"
-#include "broker/state/vnet.h"
 #include "broker/tasks/lease/offer.h"
-#include "broker/tasks/lease/terms.h"
 #include "broker/work/claim.h"
 #include "broker/work/restricted.h"
 
@@ -51,27 +48,8 @@ static struct consumer *find_idle(struct shard *s, const struct outlet *o, uint3
 	return NULL;
 }
 
-static void send_task(struct shard *s, const struct outlet *o, struct consumer *x, const struct deliver_item *item,
-		      const struct submit_record *r, struct span payload)
-{
-	const struct start_terms start = tasks_start_terms(s->tasks, item->task, 1, x->session->features, x->awaits_start, s->clock.wall_ms);
-	const uint32_t yields = tasks_yields_next(s->tasks, item->task);
-	const struct msg_deliver m = {
-		.entry = x->entry, .epoch = s->epoch, .lease_ms = lease_duration_ms(tasks_queue_settings(s->tasks, o->queue), s->config.lease_ms),
-		.head = r->head, .principal = r->submitter, .queue = vnet_short(span_of(o->name, o->name_len)),
-		.items = item, .count = 1, .yields = &yields, .yield_count = yields > 0,
-		.start_first = start.first, .await_start = start.awaited, .start_alone = start.alone, .expires_ms = start.expires_ms,
-		.last_attempt = start.last && (start.is_last_retry || !task_head_sender_retries(r->head)),
-	};
-	conn_put_deliver(x->session->conn, &m, payload);
-	conn_touch(x->session->conn);
-	conn_account(x->session->conn);
-	s->counters.delivered_total++;
-	s->counters.deliver_frames_total++;
-}
-
 /* Returns false if the task stays. If its payload has to be read first, a later offer finds it in the cache. */
-static bool move_task(struct shard *s, const struct outlet *o, struct consumer *x, uint64_t task, const struct offered *offered)
+static bool move_task(struct shard *s, struct consumer *x, uint64_t task, const struct offered *offered)
 {
 	const bool survives_takeover = x->enrolled || claim_enrol_for_unlogged(x);
 	if (!survives_takeover)
@@ -88,8 +66,7 @@ static bool move_task(struct shard *s, const struct outlet *o, struct consumer *
 
 	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), task, s->clock.wall_ms);
 	const struct deliver_item item = { task, attempt, (uint32_t)payload.len };
-	send_task(s, o, x, &item, &r, payload);
-	deliver_charge(x);
+	deliver_passed(x, &item, &r, payload);
 	return true;
 }
 
@@ -106,7 +83,7 @@ void offer_answer(struct conn *c, const struct report_item *item)
 					.state = may_move ? TASK_LEASED : TASK_UNKNOWN };
 	if (item->app_code == OFFER_QUESTION)
 		answer.number = idle ? OFFER_WANTED : OFFER_UNWANTED;
-	else if (idle && move_task(s, o, idle, item->ref.task, &offered))
+	else if (idle && move_task(s, idle, item->ref.task, &offered))
 		answer.code = ERR_OK;
 	confirm_reported(c, &answer, 1);
 }
