@@ -116,11 +116,12 @@ void group_settled(struct tasks *t, uint64_t task, uint8_t state, bool counted);
 /* The task, which had ended, is called back: what its object says of it from then on. */
 enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted was);
 struct group *group_of_callback(const struct tasks *t, uint64_t task); /* NULL = none */
-/* A member that has ended in this state is open again. Returns false if no such end was counted. */
-bool group_uncount(struct tasks *t, struct group *g, uint8_t state);
-/* Is each member open or done? Appends the open ones whose next end the group will not count (u64). */
-bool group_can_reopen(const struct tasks *t, const struct group *g, struct buf *uncounted);
-void group_reopen(struct group *g); /* its callback is open again */
+/* For edit/reopen_group.c. */
+uint32_t range_position(const struct tasks *t, uint64_t task); /* of the first range that ends behind the task */
+bool range_may_be_of(const struct tasks *t, uint32_t i, const struct group *g); /* false: no range from this one on is the group's */
+uint64_t *outcome_counter(struct group *g, uint8_t state);
+void group_touch(struct tasks *t, struct group *g); /* its idle time starts again */
+
 void groups_expire(struct tasks *t);
 void groups_begin(struct tasks *t);
 void groups_put(const struct tasks *t, struct buf *out);

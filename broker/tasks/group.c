@@ -77,7 +77,7 @@ static void name_remove(struct tasks *t, struct group *g)
 	before->name_next = g->name_next;
 }
 
-static uint32_t range_position(const struct tasks *t, uint64_t task)
+uint32_t range_position(const struct tasks *t, uint64_t task)
 {
 	uint32_t low = 0, high = t->range_count;
 	while (low < high) {
@@ -90,7 +90,7 @@ static uint32_t range_position(const struct tasks *t, uint64_t task)
 	return low;
 }
 
-static bool range_may_be_of(const struct tasks *t, uint32_t i, const struct group *g)
+bool range_may_be_of(const struct tasks *t, uint32_t i, const struct group *g)
 {
 	return i < t->range_count && t->ranges[i].first < g->members_end;
 }
@@ -99,6 +99,12 @@ struct group *group_of(const struct tasks *t, uint64_t task)
 {
 	uint32_t i = t->range_count ? range_position(t, task) : 0;
 	return i < t->range_count && t->ranges[i].first <= task ? group_by_number(t, t->ranges[i].group) : NULL;
+}
+
+struct group *group_of_callback(const struct tasks *t, uint64_t task)
+{
+	const struct map64_slot *slot = map64_find(&t->callbacks, task);
+	return slot ? group_by_number(t, slot->value) : NULL;
 }
 
 /* ---- a binary heap by due_ms, which is never later than the time at which a group is forgotten, but may be earlier ---- */
@@ -175,7 +181,7 @@ static uint64_t group_due(const struct group *g)
 	return g->callback || g->open > 0 || g->ended ? NEVER : ms_after(g->touched_ms, g->keep_ms ? g->keep_ms : GROUP_IDLE_MS);
 }
 
-static void group_touch(struct tasks *t, struct group *g)
+void group_touch(struct tasks *t, struct group *g)
 {
 	g->touched_ms = t->time_ms;
 	group_expiry_set(t, g, group_due(g));
@@ -408,7 +414,7 @@ bool group_over(const struct group *g)
 	return g->callback && g->members == g->size && g->open == 0;
 }
 
-static uint64_t *outcome_counter(struct group *g, uint8_t state)
+uint64_t *outcome_counter(struct group *g, uint8_t state)
 {
 	switch ((enum task_state)state) {
 	case TASK_DONE: return &g->done;
@@ -461,56 +467,6 @@ enum counted group_recalled(const struct tasks *t, uint64_t task, enum counted w
 	if ((own && own->cancelled_whole) || (g && g->cancelled_whole))
 		return COUNTED_RECALLED;
 	return g && was == COUNTED_NOT ? COUNTED : was;
-}
-
-/* ---- a callback that was cancelled because of a member waits again: see edit/dependents.h ---- */
-
-struct group *group_of_callback(const struct tasks *t, uint64_t task)
-{
-	const struct map64_slot *slot = map64_find(&t->callbacks, task);
-	return slot ? group_by_number(t, slot->value) : NULL;
-}
-
-bool group_uncount(struct tasks *t, struct group *g, uint8_t state)
-{
-	uint64_t *counter = outcome_counter(g, state);
-	if (*counter == 0)
-		return false;
-
-	--*counter;
-	g->open++;
-	group_touch(t, g);
-	return true;
-}
-
-bool group_can_reopen(const struct tasks *t, const struct group *g, struct buf *uncounted)
-{
-	uint64_t retried = 0, forgotten = 0;
-	for (uint32_t i = range_position(t, g->first_member); range_may_be_of(t, i, g); i++) {
-		for (uint32_t k = 0; t->ranges[i].group == g->number && k < t->ranges[i].count; k++) {
-			const uint64_t member = t->ranges[i].first + k;
-			const struct hot *h = hot_find(t, member);
-			const enum task_state state = after_outcome(t, member);
-			const bool needs_edge = h && h->counted && state == TASK_READY;
-			if (state > TASK_DONE || task_in_doubt(t, member) || (needs_edge && member > g->callback))
-				return false;
-
-			if (needs_edge)
-				buf_append(uncounted, &member, sizeof member);
-			retried += h && h->counted;
-			forgotten += state == TASK_UNKNOWN;
-		}
-	}
-
-	/* A forgotten member has succeeded if the retried ones account for all failures that the group has counted. */
-	return forgotten == 0 || retried == g->members - g->open - g->done;
-}
-
-void group_reopen(struct group *g)
-{
-	g->ended = false;
-	g->ended_ms = g->bad = 0;
-	g->bad_state = TASK_UNKNOWN;
 }
 
 /* ---- cancelling a whole group ---- */

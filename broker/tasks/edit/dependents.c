@@ -3,6 +3,7 @@
 
 #include "broker/tasks/after.h"
 #include "broker/tasks/dedup/exclusive.h"
+#include "reopen_group.h"
 
 /* The cancellation of a whole group is also meant for those of its tasks that had ended by then. */
 static bool is_of_cancelled_group(const struct tasks *t, uint64_t task)
