@@ -49,7 +49,7 @@ static struct live_call *call_begin(const struct asking *a, uint64_t number, str
 	struct live_call *call = call_new(a->s, a->c->session, number, a->deadline_ms);
 	call->stream = a->m->stream;
 	if (a->m->default_deadline && !a->m->stream) /* a stream may have no end, so its deadline is what ends it */
-		call_transit_begin(&call->transit, a->s->clock.now_ms, a->m->deadline_ms, a->kind, payload);
+		call_transit_begin(a->s, call, a->m->deadline_ms, a->kind, payload);
 	return call;
 }
 
@@ -337,7 +337,7 @@ void call_answers(struct conn *c, const struct msg_answer *m, struct span payloa
 			continue;
 		}
 		if (item->more == ANSWER_IN_TRANSIT && call->transit.timeout_ms != 0) {
-			call_transit_announced(&call->transit, s->clock.now_ms);
+			call_transit_announced(call);
 			continue;
 		}
 		char why[256];

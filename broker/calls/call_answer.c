@@ -178,19 +178,25 @@ void call_tell_holder(struct live_call *call)
 	conn_touch(c);
 }
 
+void call_tell_in_transit(struct live_call *call)
+{
+	answer_put(call->caller->conn, &(struct answer_item){ .call = call->number, .more = ANSWER_IN_TRANSIT }, span_str(""));
+}
+
 void call_timed_out(struct shard *s, struct timer *t)
 {
 	struct live_call *call = CONTAINER_OF(t, struct live_call, timer);
 	if (s->clock.now_ms < call->deadline_ms) {
+		call_transit_look(call);
 		timer_set(s, t, call->deadline_ms);
 		return;
 	}
 
-	const uint64_t left_ms = call->holder ? call_transit_left_ms(&call->transit, call->holder->session) : 0;
+	const uint64_t left_ms = call_transit_left_ms(call);
 	if (left_ms > 0) {
 		call->deadline_ms = s->clock.now_ms + left_ms;
 		timer_set(s, t, call->deadline_ms);
-		answer_put(call->caller->conn, &(struct answer_item){ .call = call->number, .more = ANSWER_IN_TRANSIT }, span_str(""));
+		call_tell_in_transit(call);
 		return;
 	}
 

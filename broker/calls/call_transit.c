@@ -2,18 +2,62 @@
 #include "call_transit.h"
 
 #include "broker/blobs/blob_service.h"
+#include "call_answer.h"
 
 enum {
-	MARKERS_MAX = 2,
-	POLL_MAX_MS = 1000, /* between two looks whether a marker has returned */
+	LOOK_DIVISOR = 8,  /* of the timeout. Most calls have ended by then, and need no marker */
+	POLL_MAX_MS = 250, /* between two looks whether the second marker has returned */
+	VISIT_GAP_MS = 50, /* between two visits of a worker's calls, however many receipts it sends */
 };
 
-void call_transit_begin(struct call_transit *t, uint64_t now_ms, uint32_t timeout_ms, uint8_t kind, struct span request)
+static void tell_caller_once(struct live_call *call)
 {
-	t->since_ms = now_ms;
+	if (!call->transit.is_told)
+		call_tell_in_transit(call);
+	call->transit.is_told = true;
+}
+
+void call_transit_begin(struct shard *s, struct live_call *call, uint32_t timeout_ms, uint8_t kind, struct span request)
+{
+	struct call_transit *t = &call->transit;
+	t->since_ms = s->clock.now_ms;
 	t->timeout_ms = timeout_ms;
-	if (kind == PAYLOAD_BLOB && request.len >= sizeof t->blob)
+	timer_set(s, &call->timer, MIN_OF(call->deadline_ms, t->since_ms + timeout_ms / LOOK_DIVISOR + 1));
+
+	if (kind == PAYLOAD_BLOB && request.len >= sizeof t->blob) {
 		memcpy(&t->blob, request.data, sizeof t->blob);
+		tell_caller_once(call);
+	}
+}
+
+void call_transit_announced(struct live_call *call)
+{
+	call->transit.announced_ms = call->caller->shard->clock.now_ms;
+	tell_caller_once(call);
+}
+
+/* The calls that need one together share it. Returns its echo. */
+static uint64_t send_marker(struct session *worker)
+{
+	struct worker_link *link = &errands_of(worker)->link;
+	if (link->marker_ms != worker->shard->clock.now_ms)
+		conn_ping(worker->conn);
+	return link->marker_ms = worker->shard->clock.now_ms;
+}
+
+/* The worker of a call whose deadline can be extended, or NULL. */
+static struct session *worker_of(const struct live_call *call)
+{
+	struct session *worker = call->holder ? call->holder->session : NULL;
+	return call->transit.timeout_ms != 0 && worker && worker->conn ? worker : NULL;
+}
+
+/* A download that begins after this marker cannot be taken for the request. */
+void call_transit_look(struct live_call *call)
+{
+	struct session *worker = worker_of(call);
+	if (worker && call->transit.request_marker_ms == 0)
+		call->transit.request_marker_ms = send_marker(worker);
 }
 
 static void restart(struct call_transit *t, uint64_t at_ms)
@@ -22,19 +66,48 @@ static void restart(struct call_transit *t, uint64_t at_ms)
 		return;
 
 	t->since_ms = at_ms;
-	t->marker_ms = t->markers = 0;
+	t->answer_marker_ms = 0;
 }
 
-void call_transit_announced(struct call_transit *t, uint64_t now_ms)
+static void follow_movement(struct live_call *call, const struct worker_link *link, enum link_direction direction)
 {
-	t->announced_ms = now_ms;
+	if (direction == LINK_DOWN) {
+		call_transit_look(call);
+		const bool has_arrived = link->echo_ms >= call->transit.request_marker_ms;
+		if (has_arrived)
+			return;
+		restart(&call->transit, link->moved_ms[LINK_DOWN]);
+	}
+	tell_caller_once(call);
+}
+
+void call_transit_moved(struct session *worker, enum link_direction direction)
+{
+	const uint64_t now_ms = worker->shard->clock.now_ms;
+	if (worker->calls_in_work == 0)
+		return;
+
+	struct worker_link *link = &errands_of(worker)->link;
+	if (now_ms < link->moved_ms[direction] + VISIT_GAP_MS)
+		return;
+
+	link->moved_ms[direction] = now_ms;
+	for (const struct dir_entry *e = worker->entries; e; e = e->session_next)
+		for (struct live_call *call = e->calls; call; call = call->next)
+			if (worker_of(call))
+				follow_movement(call, link, direction);
+}
+
+static uint64_t last_movement_ms(const struct worker_link *link)
+{
+	return MAX_OF(link->moved_ms[LINK_UP], link->moved_ms[LINK_DOWN]);
 }
 
 static void follow_blobs(struct call_transit *t, const struct session *worker)
 {
 	const struct worker_link *link = &worker->errands->link;
 	if (t->announced_ms != 0)
-		restart(t, MAX_OF(t->announced_ms, MAX_OF(link->moved_ms, link->chunk_ms)));
+		restart(t, MAX_OF(t->announced_ms, MAX_OF(last_movement_ms(link), link->chunk_ms)));
 	if (t->blob == 0)
 		return;
 
@@ -45,18 +118,11 @@ static void follow_blobs(struct call_transit *t, const struct session *worker)
 	}
 }
 
-/* The calls that are due together share one. Returns its echo. */
-static uint64_t send_marker(struct session *worker)
+uint64_t call_transit_left_ms(struct live_call *call)
 {
-	struct worker_link *link = &errands_of(worker)->link;
-	if (link->marker_ms != worker->shard->clock.now_ms)
-		conn_ping(worker->conn);
-	return link->marker_ms = worker->shard->clock.now_ms;
-}
-
-uint64_t call_transit_left_ms(struct call_transit *t, struct session *worker)
-{
-	if (t->timeout_ms == 0 || !worker->conn)
+	struct call_transit *t = &call->transit;
+	struct session *worker = worker_of(call);
+	if (!worker)
 		return 0;
 
 	follow_blobs(t, worker);
@@ -64,19 +130,16 @@ uint64_t call_transit_left_ms(struct call_transit *t, struct session *worker)
 	const struct worker_link link = worker->errands->link;
 	const uint64_t now_ms = worker->shard->clock.now_ms;
 	const bool is_due = now_ms >= t->since_ms + t->timeout_ms;
-	if (is_due && t->marker_ms == 0 && link.moved_ms > t->since_ms) {
-		t->markers++;
-		t->marker_ms = send_marker(worker);
-	}
+	if (is_due && t->answer_marker_ms == 0 && link.moved_ms[LINK_UP] > t->since_ms)
+		t->answer_marker_ms = send_marker(worker);
 
-	if (t->marker_ms != 0) {
-		const bool has_returned = link.echo_ms >= t->marker_ms;
-		if (has_returned && t->markers == MARKERS_MAX)
+	if (t->answer_marker_ms != 0) {
+		const bool has_returned = link.echo_ms >= t->answer_marker_ms;
+		if (has_returned)
 			return 0;
-		t->since_ms = MAX_OF(t->since_ms, link.moved_ms);
-		t->marker_ms = has_returned ? 0 : t->marker_ms;
+		t->since_ms = MAX_OF(t->since_ms, last_movement_ms(&link));
 	}
 
 	const uint64_t left_ms = MAX_OF(t->since_ms + t->timeout_ms, now_ms) - now_ms;
-	return t->marker_ms == 0 ? left_ms : MIN_OF(left_ms, MIN_OF((uint64_t)t->timeout_ms / 8 + 1, (uint64_t)POLL_MAX_MS));
+	return t->answer_marker_ms == 0 ? left_ms : MIN_OF(left_ms, (uint64_t)POLL_MAX_MS);
 }

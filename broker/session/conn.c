@@ -168,7 +168,7 @@ static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t wa
 	const uint32_t slow_ms = MIN_OF((uint32_t)SLOW_ARRIVAL_MS, c->s->config.heartbeat_ms / 2);
 	const bool is_slow = arrival_is_slow(&traffic_of(c)->arrival_ms, continues_frame, waited_ms, slow_ms);
 	if (is_slow)
-		session_link_moved(c->session, c->s->clock.now_ms);
+		FEATURES_CALL(c->s, moved, c->session, LINK_UP);
 	if (is_slow && conn_frame_progress_ms(c) != 0 && frame_takes_receipts(buf_span(&c->traffic->in)))
 		send_ping(c, RECEIPT_CORRELATION);
 }

@@ -36,6 +36,7 @@ struct feature {
 	void (*detached)(struct session *session);          /* its connection is going; it may come back */
 	void (*ended)(struct session *session);
 	bool (*judged)(struct session *session);            /* rules have changed: what is not allowed any more ends. False: the session has */
+	void (*moved)(struct session *session, enum link_direction direction); /* a slow transfer of it has got further */
 	bool (*is_busy)(const struct session *session);     /* something would be lost if it ended as a spare one (door/spare.h) */
 
 	/* A connection. */

@@ -64,7 +64,7 @@ static enum err on_pong(const struct request *r)
 	const struct shard *s = r->c->s;
 	uint64_t sent_ms = r->msg->ping.echo;
 	if (sent_ms == RECEIPT_ECHO)
-		session_link_moved(r->c->session, s->clock.now_ms);
+		FEATURES_CALL(s, moved, r->c->session, LINK_DOWN);
 	else if (sent_ms > r->c->session->errands->link.echo_ms && r->c->session->errands->link.marker_ms != 0)
 		errands_of(r->c->session)->link.echo_ms = sent_ms;
 

@@ -246,7 +246,7 @@ struct errands {
 	uint32_t call_count;
 	uint64_t call_last;        /* the highest number it has used */
 	struct worker_link {       /* for broker/calls/call_transit.h; noted only while it has calls in work */
-		uint64_t moved_ms;     /* when a slow transfer has last moved, in either direction */
+		uint64_t moved_ms[2];  /* when a slow transfer has last moved, for each enum link_direction */
 		uint64_t chunk_ms;     /* when a chunk of a blob has last arrived */
 		uint64_t marker_ms, echo_ms; /* the last marker, and the latest PING that it has answered since the first one */
 	} link;
@@ -256,6 +256,8 @@ struct errands {
 		uint8_t told, echoed;  /* enum move_stage */
 	} move;
 };
+
+enum link_direction { LINK_UP, LINK_DOWN }; /* as the client sees it */
 
 struct session {
 	uint8_t id[16];
@@ -302,11 +304,6 @@ struct session {
 };
 
 struct errands *errands_of(struct session *session);
-static inline void session_link_moved(struct session *session, uint64_t now_ms)
-{
-	if (session->calls_in_work > 0)
-		errands_of(session)->link.moved_ms = now_ms;
-}
 /* Of its library, as it says. */
 static inline const char *session_release(const struct session *session) { return session->client + strlen(session->client) + 1; }
 /* As its client says, or else from its address. The host is never empty, and has only printable ASCII. */

@@ -10,7 +10,7 @@
 #include "move.h"
 
 enum { LATE_MS = 100 }; /* the broker tells of the deadline, and knows why; we do where it does not */
-enum { DEFAULT_LATE_MS = 1000 }; /* the broker may extend a default deadline, and its notice has to reach us */
+enum { NOTICE_LATE_MS = 1000 }; /* after a notice, the broker may extend the deadline, and its next notice has to reach us */
 enum { DEFAULT_DEADLINE_MS = 10000 };
 #define SPILLED (1ull << 63)
 
@@ -21,6 +21,7 @@ struct pending_call {
 	struct transit_timer timer;      /* moves deadline_ms, unless the program has given that */
 	struct alarm alarm;
 	bool addressed;
+	bool has_notice;                 /* the broker has said that it may extend the deadline */
 	bool direct;                     /* a handler waits for it: see waits.h */
 	uint64_t number, told;           /* told: the program's number for it */
 	uint32_t correlation;
@@ -443,7 +444,7 @@ static void time_out(struct hlk *c, struct pending_call *p)
 /* When a call that was sent stops waiting for the broker's word. */
 static int64_t given_up_ms(const struct pending_call *p)
 {
-	return p->deadline_ms + (p->timer.is_deadline ? LATE_MS : DEFAULT_LATE_MS);
+	return p->deadline_ms + (p->has_notice ? NOTICE_LATE_MS : LATE_MS);
 }
 
 static void start_timeout_again(struct hlk *c, struct pending_call *p)
@@ -528,8 +529,10 @@ void caller_answers(struct hlk *c, const struct msg_answer *m, struct span paylo
 		struct pending_call *p = pending_find(&c->caller, item.call);
 		struct span bytes = span_sub(payload, at, item.size);
 		at += item.size;
-		if (item.more == ANSWER_IN_TRANSIT && p)
+		if (item.more == ANSWER_IN_TRANSIT && p) {
+			p->has_notice = true;
 			start_timeout_again(c, p);
+		}
 		if (item.more == ANSWER_IN_TRANSIT || i < first || !takes_answer(c, p))
 			continue;
 		taken_early += c->handlers.early && !item.more;

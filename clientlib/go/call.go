@@ -17,7 +17,7 @@ const (
 	// A caller has no way to slow down one call. If this many bytes of its answers are unread, the call is cancelled.
 	unreadAnswersMax = 64 << 20
 	answerOverhead   = 128 // bytes that are counted for each unread answer
-	// The broker may extend a call that only Config.Timeout limits, and its notice has to reach the client.
+	// After a notice, the broker may extend a call that only Config.Timeout limits, and its next notice has to reach the client.
 	noticeSlack = time.Second
 )
 
@@ -228,7 +228,10 @@ func (p *calls) onAnswer(f wire.Frame) error {
 			continue
 		}
 		if item.More == answerInTransit {
-			call.timer.restart(time.Now())
+			if call.timer != nil {
+				call.timer.restart(time.Now())
+				call.timer.slack = noticeSlack
+			}
 			continue
 		}
 		if call.unread += len(data) + answerOverhead; call.unread > p.unreadMax {
@@ -305,9 +308,7 @@ func (p *calls) send(ctx context.Context, m *wire.Call, data []byte) (*openCall,
 	p.last++
 	m.First, m.DeadlineMs = p.last, uint32(toMilliseconds(left))
 	call := &openCall{news: newWakeup(), deadline: time.Now().Add(left), timer: c.timerOf(ctx)}
-	if m.DefaultDeadline = call.timer != nil; m.DefaultDeadline {
-		call.timer.slack = min(noticeSlack, left/4)
-	}
+	m.DefaultDeadline = call.timer != nil
 	p.open[m.First] = call
 	c.send(wire.FrameKindCall, uint32(m.First), m, data)
 	return call, nil
