@@ -229,10 +229,13 @@ static enum err record(struct steps_request *r)
 
 	struct step first;
 	rest = r->m->spec;
-	if (step_next(&rest, &first) && rest.len == 0 && first.e.kind == STEP_CONTINUE)
+	const bool is_alone = step_next(&rest, &first) && rest.len == 0;
+	if (is_alone && first.e.kind == STEP_CONTINUE)
 		return next_round(r, first);
 
 	const uint64_t features = r->c->session->features;
+	if (is_alone && first.e.kind == STEP_NONE && features & FEATURE_STEPS_4)
+		return reply_when_applied(r, steps_propose_start_note(r->s->tasks, r->s->log, r->task, first.name, r->text));
 	return reply_when_applied(r, steps_propose_put(r->s->tasks, r->s->log, r->task, r->m->spec, features, r->s->clock.wall_ms, r->text));
 }
 
@@ -286,6 +289,13 @@ static void prepare_for_operator(const struct steps_request *r, struct buf *entr
 	}
 	buf_free(entries);
 	*entries = shown;
+}
+
+static void append_start_note(const struct steps_request *r, struct buf *entries)
+{
+	const struct span name = steps_start_note(r->s->tasks, r->task);
+	if (name.len > 0 && r->c->session->features & FEATURE_STEPS_4)
+		step_append(entries, (struct step){ .name = name });
 }
 
 static void reply_page(struct steps_request *r, struct span page, uint32_t arrivals, uint32_t next)
@@ -355,6 +365,8 @@ static enum err journal(struct steps_request *r)
 	e = steps_read(s->tasks, s->log, r->task, &next, PAGE_BYTES, &entries);
 	if (e == ERR_OK) {
 		(by_operator ? prepare_for_operator : prepare_for_client)(r, &entries);
+		if (by_worker && next >= view.entries)
+			append_start_note(r, &entries);
 		reply_page(r, buf_span(&entries), view.arrivals, next < view.entries ? next : 0);
 	}
 	buf_free(&entries);

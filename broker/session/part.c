@@ -227,6 +227,15 @@ static enum err queue_bytes_read(struct state *x, struct span section, char text
 	return ERR_OK;
 }
 
+static bool start_notes_there(const struct state *x) { return x->format >= FORMAT_OPTIONAL_PARTS && steps_any_start_note(x->tasks); }
+static void start_notes_put(const struct state *x, struct buf *out) { steps_start_notes_put(x->tasks, out); }
+static enum err start_notes_get(struct state *x, struct span section, char text[256])
+{
+	(void)text;
+	steps_start_notes_get(x->tasks, section);
+	return ERR_OK;
+}
+
 static uint64_t blobs_bytes(const struct state *x)
 {
 	struct blobs_stats stats;
@@ -287,6 +296,7 @@ static const struct part parts[] = {
 	PART(24, REQUIRED, "owners of redrives", owners_there, redrive_owners_put, redrive_owners_get, SMALL, BY(SCHEDULES)),
 	PART(PART_TASK_TYPES, REQUIRED, "task types", task_types_there, task_types_put, task_types_get, task_types_bytes, BY(OBJECTS)),
 	PART(32, OPTIONAL, "bytes of queues", queue_bytes_there, queue_bytes_section, queue_bytes_read, IN_TASKS, BY(WAITING) | BY(OBJECTS)),
+	PART(34, OPTIONAL, "start notes", start_notes_there, start_notes_put, start_notes_get, IN_TASKS, BY(OBJECTS)),
 };
 
 bool parts_need_drop_step(enum drop_step step)

@@ -416,6 +416,7 @@ struct tasks {
 	struct {                   /* steps/journal.h */
 		struct map64 journals; /* task -> struct journal */
 		struct map64 by_key;   /* steps_key -> task */
+		struct map64 started;  /* task -> the name of a step; see steps/started.c */
 		struct map64 unreached; /* (v) task -> the name of a step; see steps/watch.c */
 		struct map64 passes;    /* (v) task -> struct pass; see steps/deliveries.c */
 		struct map64 waits;     /* (v) task -> struct wait_reading; see steps/waits.c */

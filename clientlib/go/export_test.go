@@ -62,6 +62,7 @@ func (t TestTask[Out]) Retry(fromStep string) {
 	staysCancelled := task.cancelled && fromStep == "" && !hasFinishedCancellation
 	if fromStep != "" {
 		task.closed = false
+		task.startNote = ""
 		task.arrive(arrival(wire.StepKindReset, fromStep, t.journalIndex().generation+1))
 	}
 	task.arrive(arrival(wire.StepKindRedrive, "", 0))

@@ -36,7 +36,7 @@ type stepState struct {
 	isNew         bool // no earlier delivery has left an entry for it
 	compensation  bool // its context comes from Job.Compensation
 	uncancellable bool // or else from Job.Uncancellable
-	followsMarker bool // it is the first Run or Child after a version marker that is true
+	followsMarker bool // it is the first Run or Child after a version marker that is true, and has stored no start note
 	asked         bool // it is a version marker, and the handler has got its answer
 	owed          bool // it may have been cut off, and has had no attempt since
 	keepsCutOff   bool // the same as markers see it; that keeps it from a hand-over, but not from a cancellation

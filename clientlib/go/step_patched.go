@@ -14,8 +14,8 @@ import (
 // A marker is stored as a Run with this prefix. Code may drop a marker, so it never counts as unreached.
 const markerPrefix = "patched:"
 
-// Each listing is an entry, so a loop with a marker for each item would fill the journal sooner.
-const listingMarkersMax = 16
+// Each start note costs a sync, which would slow down a loop with a marker for each item.
+const notedMarkersMax = 16
 
 func isMarker(name string) bool { return strings.HasPrefix(name, markerPrefix) }
 
@@ -58,7 +58,7 @@ func Patched(ctx context.Context, job *Job, change string) (bool, error) {
 
 	if value == "true" && !state.asked {
 		s.trueMarkers++
-		s.isAfterTrueMarker = s.isAfterTrueMarker || s.trueMarkers <= listingMarkersMax
+		s.isAfterTrueMarker = s.isAfterTrueMarker || s.trueMarkers <= notedMarkersMax
 	}
 	state.asked = true
 	return value == "true", nil

@@ -349,7 +349,13 @@ func (s *steps) read(name string, needed func() bool) error {
 			s.delivery = page.delivery
 		}
 		for i := range page.entries {
-			if entry := &page.entries[i]; isArrival(entry) {
+			entry := &page.entries[i]
+			if entry.Kind == wire.StepKindNone { // a start note, which has no number
+				s.notedStep = entry.Name
+				continue
+			}
+
+			if isArrival(entry) {
 				s.addArrival(entry, s.cursor)
 			} else if !s.loaded { // later ones are this delivery's own
 				s.addEarlier(entry, s.now())
@@ -437,8 +443,7 @@ func (s *steps) noteStored(state *stepState, arrivals uint64) error {
 }
 
 // start precedes the work of a Run or a Child. A compensation must be in the journal even if its first attempt is cut short.
-// Without a mark, any step after a failure may be one. Older code must find the step behind a version marker. A cluster must refuse an
-// uncancellable step before it has its effect.
+// Without a mark, any step after a failure may be one. A cluster must refuse an uncancellable step before it has its effect.
 func (s *steps) start(state *stepState) error {
 	if state.scheduled > 0 {
 		return nil
@@ -450,10 +455,25 @@ func (s *steps) start(state *stepState) error {
 	}
 
 	state.unlisted, s.runs = true, append(s.runs, state)
-	if len(s.redrivable) == 0 && !s.storesMark(state) && !state.followsMarker && !state.uncancellable {
-		return nil
+	if len(s.redrivable) > 0 || s.storesMark(state) || state.uncancellable {
+		return s.store(state, stepEntry(wire.TaskStateScheduled, 0))
 	}
-	return s.store(state, stepEntry(wire.TaskStateScheduled, 0))
+	if state.followsMarker && s.journal.hasSteps4() {
+		return s.storeStartNote(state)
+	}
+	return nil
+}
+
+// storeStartNote lets older code find the step behind a version marker, without an entry.
+func (s *steps) storeStartNote(state *stepState) (err error) {
+	state.followsMarker = false
+	var arrivals uint64
+	if s.unlocked(func() { arrivals, err = s.journal.record(wire.Step{Name: state.name}) }); err != nil {
+		return s.abort(state.name, err)
+	}
+
+	s.repliedAt = s.now()
+	return s.read(state.name, func() bool { return s.arrivals < arrivals })
 }
 
 // listOthers gives each parallel step an entry before the failure, so that a redrive does not take it for a compensation.

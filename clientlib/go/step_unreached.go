@@ -57,6 +57,8 @@ type changedCode struct {
 	isAfterTrueMarker bool // a version marker was true, and no Run or Child has been called since
 	trueMarkers       int  // that the handler has asked for
 
+	notedStep string // an earlier delivery has started it behind a marker, and has stored nothing since
+
 	dueWarning struct { // of the first step that has started without its warning
 		starting string
 		knownAt  int
@@ -81,6 +83,9 @@ func (s *steps) listUnreached() {
 	m := &s.missing
 	m.all, m.finished, m.compensations = stepSet{}, stepSet{}, stepSet{}
 	m.dropped = maps.Clone(s.dropped)
+	if s.notedStep != "" {
+		m.all[s.notedStep] = s.position + 1
+	}
 	for name, state := range s.states {
 		if state.excused || isMarker(name) {
 			continue

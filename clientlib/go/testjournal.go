@@ -27,6 +27,10 @@ func (j *testJournal) read(cursor uint64) (journalPage, error) {
 		}
 	}
 
+	if j.startNote != "" {
+		entries = append(entries, wire.Step{Name: j.startNote})
+	}
+
 	if !j.begun {
 		j.begun, j.codeVersion = true, j.worker.versions[j.head.Type]
 	}
@@ -41,6 +45,10 @@ func (j *testJournal) record(entry wire.Step) (uint64, error) {
 	if cause := j.job.stopped.Load(); cause != nil {
 		return 0, cause
 	}
+	if entry.Kind == wire.StepKindNone {
+		j.startNote = entry.Name
+		return j.arrivals, nil
+	}
 	if uint64(len(j.entries))-j.arrivals >= stepEntriesMax {
 		return 0, newError(ErrTooBig, "a journal can have at most %d entries", stepEntriesMax)
 	}
@@ -54,7 +62,7 @@ func (j *testJournal) record(entry wire.Step) (uint64, error) {
 	if entry.Value = slices.Clone(entry.Value); entry.State == wire.TaskStateScheduled && entry.Ref != wire.NoDeadline {
 		entry.Ref += toMilliseconds(j.worker.elapsed)
 	}
-	j.entries = append(j.entries, entry)
+	j.entries, j.startNote = append(j.entries, entry), ""
 	return j.arrivals, nil
 }
 
@@ -73,7 +81,7 @@ func (j *testJournal) replace(entry wire.Step, cursor uint64, unread []uint64) (
 	for _, number := range unread {
 		entries = append(entries, j.entries[number])
 	}
-	j.entries = append(entries, j.entries[cursor:]...)
+	j.entries, j.startNote = append(entries, j.entries[cursor:]...), ""
 	j.arrivals, j.codeVersion = uint64(len(j.entries)-1), j.worker.versions[j.head.Type]
 	return j.arrivals, nil
 }

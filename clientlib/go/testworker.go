@@ -63,6 +63,7 @@ type testTask struct {
 	codeVersion uint32
 	handBacks   int
 	passStep    string
+	startNote   string
 
 	successor *testTask // it has taken the unique key, and starts when this task has ended
 	isHeld    bool      // it is the successor of a task that has not ended

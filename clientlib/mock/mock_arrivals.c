@@ -198,5 +198,6 @@ void mock_steps_reset(struct mock *m, struct mock_task *t, struct span step)
 					  .ref = ++j->generation };
 	j->retry_ends_cancellation = true;
 	j->closed = false;
+	j->start_note.len = 0;
 	mock_journal_append(m, j, (struct step){ .e = reset, .name = step });
 }

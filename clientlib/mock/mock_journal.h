@@ -22,6 +22,7 @@ struct mock_journal {
 	uint32_t code_version;
 	uint32_t pass_attempt; /* the delivery that may go past pass_step */
 	struct buf pass_step;
+	struct buf start_note; /* the name of a step; empty: there is none */
 	uint32_t marker_reader; /* as first_reader, but an orderly delivery does not count */
 	uint32_t first_reader; /* the first attempt that has read it since the last suspension; 0:
 				  none */

@@ -95,6 +95,9 @@ static void page_fill(const struct mock *m, struct steps_answer *a, const struct
 		else
 			step_append(&a->page, s);
 	}
+
+	if (a->reply.next == 0 && r->attempt > 0 && j->start_note.len > 0)
+		step_append(&a->page, (struct step){ .name = buf_span(&j->start_note) });
 }
 
 static enum err journal_read(struct mock *m, struct steps_answer *a, struct mock_task *t,
@@ -215,6 +218,12 @@ static enum err journal_record(struct mock *m, struct steps_answer *a, struct mo
 	j->running.len = 0;
 
 	for (struct step s; step_next(&entries, &s);) {
+		j->start_note.len = 0;
+		if (s.e.kind == STEP_NONE) {
+			buf_append(&j->start_note, s.name.data, s.name.len);
+			continue;
+		}
+
 		const enum err code = s.e.kind == STEP_CONTINUE ? round_begin(m, a, j, s, r)
 								: entry_record(m, a, j, s);
 		if (code != ERR_OK)
@@ -369,5 +378,6 @@ void mock_steps_free(struct mock_task *t)
 	buf_free(&t->journal->running);
 	buf_free(&t->journal->waits);
 	buf_free(&t->journal->pass_step);
+	buf_free(&t->journal->start_note);
 	free(t->journal);
 }

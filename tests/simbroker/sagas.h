@@ -20,6 +20,7 @@ enum { SAGAS = 24, SAGA_FEATURES = FEATURE_STEPS | FEATURE_STEPS_2 | FEATURE_STE
 struct saga {
 	uint64_t order, child;
 	bool is_refunded;     /* the broker has confirmed the refund */
+	bool is_noted;        /* it has confirmed a start note, and the order stores no entry that would remove it */
 	bool was_forced;      /* the operator has asked for that */
 	bool child_has_tried; /* the worker has sent a failure for it */
 	uint32_t held_after;  /* the attempt of the child whose failure was sent after the refund, and confirmed; 0 = none */

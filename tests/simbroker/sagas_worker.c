@@ -3,7 +3,7 @@
 
 #include "steps.h"
 
-enum action { READS, SUBMITS, REFUNDS, UNLOCKS, REPORTS };
+enum action { READS, NOTES, SUBMITS, REFUNDS, UNLOCKS, REPORTS };
 enum { ORDER_ENTRY = 1, CHILD_ENTRY };
 
 struct sagas_worker {
@@ -18,8 +18,8 @@ struct sagas_worker {
 	bool is_child, is_sent;
 	enum action action;
 	uint8_t verb;
-	bool was_refunded; /* when it decided on its action */
-	struct { uint32_t entries, arrivals; bool has_refund, is_redriven; } read;
+	bool was_refunded, was_noted; /* when it decided on its action */
+	struct { uint32_t entries, arrivals; bool has_refund, has_note, is_redriven; } read;
 };
 
 static struct saga *saga_of(const struct sagas_worker *w)
@@ -34,6 +34,7 @@ static void begin(struct sagas_worker *w, enum action action)
 	w->action = action;
 	w->is_sent = false;
 	w->was_refunded = saga_of(w)->is_refunded;
+	w->was_noted = saga_of(w)->is_noted;
 	memset(&w->read, 0, sizeof w->read);
 }
 
@@ -81,6 +82,8 @@ static void send_request(struct sagas_worker *w)
 		refund.e = (struct step_entry){ .attempt = 1, .kind = STEP_RUN, .state = TASK_DONE };
 		step_append(&entries, refund);
 	}
+	if (w->action == NOTES)
+		step_append(&entries, (struct step){ .name = span_str("ship") });
 	if (w->action == UNLOCKS)
 		step_append(&entries, (struct step){ .e = { .attempt = 1, .kind = STEP_RUN, .state = TASK_DONE }, .name = span_str("unlock"),
 						     .flags = STEP_FLAG_UNCANCELLABLE });
@@ -165,6 +168,11 @@ static void delivered(struct sagas_worker *w, const struct msg_deliver *deliver,
 static void read_entry(struct sagas_worker *w, const struct step *s)
 {
 	const unsigned long long task = w->ref.task;
+	if (s->e.kind == STEP_NONE) {
+		w->read.has_note = span_eq(s->name, span_str("ship"));
+		return;
+	}
+
 	w->read.entries++;
 	w->read.arrivals += s->e.kind >= STEP_MESSAGE;
 	w->read.is_redriven |= s->e.kind == STEP_REDRIVE;
@@ -189,10 +197,12 @@ static void page_read(struct sagas_worker *w, const struct msg_reply *reply)
 
 	if (w->was_refunded && !w->read.has_refund)
 		scene_violate(w->link.scene, "G1: task %llu has lost its refund", (unsigned long long)w->ref.task);
+	if (w->was_noted && !w->read.has_note)
+		scene_violate(w->link.scene, "G1: task %llu has lost its start note", (unsigned long long)w->ref.task);
 	if (w->read.is_redriven)
 		report(w, REPORT_COMPLETE);
 	else
-		begin(w, SUBMITS);
+		begin(w, NOTES);
 }
 
 static void finish_order(struct sagas_worker *w)
@@ -208,6 +218,9 @@ static void replied(struct sagas_worker *w, const struct msg_reply *reply)
 	w->is_sent = false;
 	if (reply->code == ERR_OK && w->action == READS) {
 		page_read(w, reply);
+	} else if (reply->code == ERR_OK && w->action == NOTES) {
+		saga_of(w)->is_noted = !saga_refunds(w->number) && !saga_unlocks(w->number);
+		begin(w, SUBMITS);
 	} else if (reply->code == ERR_OK) {
 		saga_of(w)->is_refunded |= w->action == REFUNDS;
 		finish_order(w);

@@ -283,6 +283,7 @@ enum err apply_continue(struct tasks *t, const struct rec_step *rec, struct span
 	if (rec->version == REC_STEP_4)
 		journal_set_code_version(t, h, j, (uint32_t)rec->extra);
 	j->generation++;
+	start_note_drop(t, rec->task);
 	steps_progress(t, h);
 	return ERR_OK;
 }

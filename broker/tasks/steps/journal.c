@@ -101,6 +101,7 @@ void journal_free(struct tasks *t, struct hot *h)
 	watch_failing(t, h, j, false);
 	watch_drop_unreached(t, h->task);
 	steps_set_pass(t, h->task, span_of(NULL, 0));
+	start_note_drop(t, h->task);
 	waits_forget(t, h->task);
 	journal_unpin(t, j, 0, j->n.part_count);
 	journal_count_charges(t, j, -1);
@@ -119,6 +120,7 @@ void steps_free(struct tasks *t)
 	map64_free(&t->steps.journals, &t->memory);
 	map64_free(&t->steps.by_key, &t->memory);
 	map64_free(&t->steps.unreached, &t->memory);
+	map64_free(&t->steps.started, &t->memory);
 	map64_free(&t->steps.passes, &t->memory);
 	map64_free(&t->steps.waits, &t->memory);
 	buf_free(&t->steps.scratch);
@@ -422,6 +424,8 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 		compensation_count(t, j, rec->task, entries);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
 	journal_charge(t, j, rec->owner, entries.len);
+	if (!message)
+		start_note_drop(t, rec->task);
 	if (message && rec->extra) {
 		journal_splice(t, j, LIST_IDS, j->n.id_count * sizeof rec->extra, 0, span_of(&rec->extra, sizeof rec->extra));
 		j->n.id_count++;
@@ -457,6 +461,19 @@ static enum err apply_begin(struct tasks *t, const struct rec_step *rec, struct 
 	if (t->begun)
 		view_timer(t, h);
 	return ERR_OK;
+}
+
+/* The record is a BEGIN, and earlier releases apply it as one. So it must have the same effects here. */
+static enum err apply_start_note(struct tasks *t, const struct rec_step *rec, struct span name, bool live)
+{
+	struct journal *j = journal_of(t, rec->task);
+	if (j && live)
+		j->unapplied--;
+
+	const enum err e = apply_begin(t, rec, span_of(NULL, 0));
+	if (e == ERR_OK)
+		start_note_set(t, rec->task, name);
+	return e;
 }
 
 /* Another merge may have changed the parts since the proposal. This one counts only if it still replaces whole parts. */
@@ -496,7 +513,9 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 		return;
 	}
 
-	if (rec.op == STEP_OP_BEGIN)
+	if (rec.op == STEP_OP_BEGIN && rec.version <= REC_STEP_2 && r.rest.len > 0)
+		out->code = (uint16_t)apply_start_note(t, &rec, r.rest, live);
+	else if (rec.op == STEP_OP_BEGIN)
 		out->code = (uint16_t)apply_begin(t, &rec, r.rest);
 	else if (rec.op == STEP_OP_CONTINUE)
 		out->code = (uint16_t)apply_continue(t, &rec, r.rest, record->addr, live);

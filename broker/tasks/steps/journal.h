@@ -16,7 +16,8 @@ enum rec_step_op {
 	STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET,
 	STEP_OP_FORCE, STEP_OP_RUN_NOW, STEP_OP_DISOWN,
 };
-struct rec_step { /* `count` entries follow, or the ids (u64) of a DISOWN. In version 4, the code's version (u32) follows a BEGIN */
+/* `count` entries follow, or the ids (u64) of a DISOWN. A BEGIN may have a start note up to version 2, and the code's version (u32) in 4. */
+struct rec_step {
 	uint8_t version, op, compacts;
 	uint8_t needs_steps_2; /* a worker without FEATURE_STEPS_2 would misread the journal from here on */
 	uint32_t count;
@@ -193,6 +194,11 @@ void compensation_inherit(struct tasks *t, const struct hot *child); /* call it 
 
 /* A delivery has ended, and the task stays open. Call it once hot.suspended and the lines of the suspension are set. */
 void delivery_ended(struct tasks *t, const struct hot *h, struct journal *j);
+
+/* ---- started.c ---- */
+
+void start_note_set(struct tasks *t, uint64_t task, struct span name); /* does nothing unless the task has steps, and the name is valid */
+void start_note_drop(struct tasks *t, uint64_t task);
 
 /* ---- versions.c ---- */
 

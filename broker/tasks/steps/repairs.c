@@ -369,6 +369,7 @@ static enum err apply_reset(struct tasks *t, const struct rec_step *rec, struct 
 	journal_revise(t, j, true);
 	j->generation++;
 	j->closed = false;
+	start_note_drop(t, rec->task);
 	compensation_redriven(j, true);
 	return redrive(t, rec->task, rec->version == REC_STEP_3 && rec->extra);
 }

@@ -45,6 +45,14 @@ struct hand_back steps_hand_back(const struct tasks *t, uint64_t task);
 /* The next delivery may go on without reaching this step. An empty name withdraws that. */
 void steps_set_pass(struct tasks *t, uint64_t task, struct span step);
 
+/* ---- the step that has started behind a version marker, and has no entry yet ---- */
+
+struct span steps_start_note(const struct tasks *t, uint64_t task); /* its name, which is borrowed; empty if there is none */
+enum err steps_propose_start_note(struct tasks *t, struct log *log, uint64_t task, struct span name, char text[256]) MUST_CHECK;
+bool steps_any_start_note(const struct tasks *t);
+void steps_start_notes_put(const struct tasks *t, struct buf *out);
+void steps_start_notes_get(struct tasks *t, struct span section); /* after the journals. It skips what it cannot use */
+
 /* ---- the version of the code ---- */
 
 uint32_t steps_code_version(const struct tasks *t, uint64_t task); /* 0 also if it has not begun its steps */

@@ -158,19 +158,18 @@ bool call_is_pending(const struct step_call *call, int *code)
 }
 
 /* A compensation may have its effect without ever getting an outcome. So may the step after a failure, which can be one.
- * Older code must find the step behind a version marker. A cluster must refuse an uncancellable step before it has its effect. */
+ * A cluster must refuse an uncancellable step before it has its effect. */
 static bool must_be_listed(const struct step_call *call)
 {
 	const struct journal *j = &call->replay->journal;
 	const bool follows_failure = j->failed_at > 0 && j->failed_at >= j->began_at;
 	const struct journal_step *step = call->step;
-	return step->history.kind == STEP_NONE &&
-	       (follows_failure || step->follows_marker || step->is_uncancellable || replay_marks(call->replay, step));
+	return step->history.kind == STEP_NONE && (follows_failure || step->is_uncancellable || replay_marks(call->replay, step));
 }
 
 bool call_may_start(const struct step_call *call, int *code)
 {
-	/* The next worker may have older code, so a version marker must not be the last entry. */
+	/* The next worker may have older code, which must find the step behind a version marker. */
 	const bool completes_marker = call->step->follows_marker && call->step->history.kind == STEP_NONE;
 	if (replay_must_hand_over(call->replay) && !completes_marker) {
 		call->replay->releases = call->step->may_be_cut_off || call->replay->cut_off_for_markers;
@@ -183,6 +182,11 @@ bool call_may_start(const struct step_call *call, int *code)
 		return false;
 	if (must_be_listed(call)) {
 		*code = call_store(call, TASK_SCHEDULED, 0, span_of(NULL, 0));
+		return false;
+	}
+	if (completes_marker && call->client->session.features & FEATURE_STEPS_4) {
+		call->step->follows_marker = false;
+		*code = replay_note_start(call->replay, call->step);
 		return false;
 	}
 

@@ -39,6 +39,7 @@ struct journal_step {
 	uint32_t uncertain_at; /* the same for a Run that has not succeeded, but may have had its effect */
 	uint32_t attempted_at; /* history.first of a Run with a failed attempt, even if a Redrive or a Reset has removed it */
 	uint32_t ended_at;     /* the same for an outcome, but not a Cancelled one, whose step may never have started */
+	uint32_t noted_at;     /* the position after the last entry, if the start note names this step, or 0 */
 	bool is_marked;      /* as compensation */
 	bool is_excused;     /* it is marked, but a forced Redrive lets the task go past it */
 	bool is_dropped;     /* a Reset has removed it while it was uncertain, and it has not succeeded since */
@@ -51,7 +52,7 @@ struct journal_step {
 	bool compensates;       /* the handler has called it as a compensation */
 	bool is_uncancellable;  /* or else as a step that must finish */
 	bool is_asked;          /* the handler has asked for this version marker */
-	bool follows_marker;    /* it is the first Run or Child after a version marker that is true */
+	bool follows_marker;    /* it is the first Run or Child after a version marker that is true, and has stored no start note */
 	bool follows_failure;   /* the handler had got a failure by then */
 	bool has_started;       /* it has passed unreached_check_start */
 	bool is_cancellable;    /* a Cancel ends it: see cancel.h */

@@ -248,11 +248,15 @@ static int request(struct replay *r, const struct msg_request *m, struct exchang
  * already. */
 static bool page_add(struct replay *r, struct span page)
 {
-	for (struct step entry; step_next(&page, &entry); r->cursor++) {
+	for (struct step entry; step_next(&page, &entry);) {
+		const bool is_start_note = entry.e.kind == STEP_NONE;
 		if (entry.e.kind >= STEP_MESSAGE)
 			journal_arrive(&r->journal, &entry, r->cursor);
+		else if (!r->loaded && is_start_note)
+			journal_step(&r->journal, entry.name)->noted_at = r->journal.written + 1;
 		else if (!r->loaded)
 			journal_add(&r->journal, &entry, wait_start_ms(r, &entry));
+		r->cursor += !is_start_note;
 	}
 	return page.len == 0;
 }
@@ -362,6 +366,14 @@ int replay_offer(struct replay *r, const struct journal_step *step, struct step_
 	journal_add(&r->journal, &whole, start_ms);
 	r->has_stored_step = r->has_stored_step || !step_is_marker(step);
 	running_forgotten(r);
+	return arrivals > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
+}
+
+int replay_note_start(struct replay *r, const struct journal_step *step)
+{
+	uint64_t arrivals = 0;
+	if (record(r, (struct step){ .name = span_str(step->name) }, span_of(NULL, 0), &arrivals) != HLK_OK)
+		return replay_stop(r, step->name);
 	return arrivals > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
 }
 

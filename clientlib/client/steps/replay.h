@@ -68,6 +68,8 @@ void replay_check_doubt(struct replay *r);
 struct replay *replay_begin_dry_run(struct hlk_task *task, uint64_t id, struct span entries);
 /* Gives the task its own id back. It may be called twice. */
 void replay_end_dry_run(struct replay *r);
+/* Stores a start note for a step without an entry. */
+int replay_note_start(struct replay *r, const struct journal_step *step);
 /* Tells the broker of a finished step that was not reached. Errors are ignored. */
 void replay_report_unreached(struct replay *r, struct span names);
 /* Reads the entries that have arrived since the last read. Like the next four, it stops the

@@ -18,9 +18,11 @@ static bool is_unreached(const struct journal_step *step, enum unreached_sort so
 		return step->marked_at > 0;
 	if (sort == UNREACHED_FINISHED)
 		return step_has_outcome(step) || step->uncertain_at > 0;
+
+	const bool is_work_without_entry = step->marked_at > 0 || step->uncertain_at > 0 || step->noted_at > 0;
 	if (sort == UNREACHED_WORK)
-		return step_kind_has_effect(step->history.kind) || step->marked_at > 0 || step->uncertain_at > 0;
-	return step->history.kind != STEP_NONE || step->marked_at > 0 || step->uncertain_at > 0;
+		return step_kind_has_effect(step->history.kind) || is_work_without_entry;
+	return step->history.kind != STEP_NONE || is_work_without_entry;
 }
 
 void unreached_load(struct replay *r)
@@ -34,7 +36,9 @@ static uint32_t began_at(const struct journal_step *step)
 {
 	if (step->marked_at > 0)
 		return step->marked_at;
-	return step->uncertain_at > 0 ? step->uncertain_at : step->history.first;
+	if (step->uncertain_at > 0)
+		return step->uncertain_at;
+	return step->noted_at > 0 ? step->noted_at : step->history.first;
 }
 
 void unreached_reach(struct replay *r, struct journal_step *step)

@@ -23,7 +23,7 @@ int hlk_step_version(struct hlk_task *task, uint32_t *version_out)
 
 /* ---- version markers ---- */
 
-enum { LISTING_MARKERS_MAX = 16 }; /* each listing is an entry, so a loop with a marker for each item would fill the journal sooner */
+enum { NOTED_MARKERS_MAX = 16 }; /* each start note costs a sync, which would slow down a loop with a marker for each item */
 
 static bool is_old_run(const struct replay *r, const struct journal_step *marker)
 {
@@ -65,7 +65,7 @@ int hlk_step_patched(struct hlk_task *task, const char *name, bool *patched_out)
 
 	*patched_out = code == HLK_OK && step_is_true_marker(marker);
 	if (*patched_out && !marker->is_asked)
-		r->unreached.is_after_true |= ++r->unreached.true_markers <= LISTING_MARKERS_MAX;
+		r->unreached.is_after_true |= ++r->unreached.true_markers <= NOTED_MARKERS_MAX;
 	marker->is_asked = true;
 	return code;
 }

@@ -1,4 +1,4 @@
-"""(18.9) to (18.11) of the protocol: versions of code, hand-backs, orderly ends, uncancellable steps and passes."""
+"""What feature bit 27 adds to steps: versions of code, start notes, hand-backs, orderly ends, uncancellable steps and passes."""
 
 from rules import code, pick, rule, same, specs
 from step_entries import step_entry
@@ -54,6 +54,26 @@ def an_orderly_end_is_no_cut_off_for_markers(w, c):
     worker.settle("Release", ref)
 
     same(pick(take(worker)[1], "cut_off cut_off_for_markers"), (True, False))
+
+
+@rule("18.2")
+def a_start_note_follows_the_entries_until_the_next_one(w, c):
+    def seen_by(client, **values):
+        return [(entry.kind, entry.name) for entry in journal(client, task, **values)]
+
+    task, worker = c.put(), w.client(features=STEPS4).work()
+    ref, _ = take(worker)
+    same(code(record(worker, ref, step_entry("None", "two\nlines"))), "INVALID_INPUT")
+    for entry in step_entry("Run", "patched:card", b"true"), step_entry("None", "earlier"), step_entry("None", "charge-card"):
+        same(code(record(worker, ref, entry)), "OK")
+
+    marker, as_holder = ("Run", "patched:card"), {"attempt": ref["attempt"], "epoch": ref["epoch"]}
+    same(seen_by(worker, **as_holder), [marker, ("None", "charge-card")])
+    same(seen_by(w.client(features=STEPS3), **as_holder), [marker])
+    same(seen_by(w.client(features=STEPS4)), [marker])
+
+    record(worker, ref, step_entry("Run", "charge-card"))
+    same(seen_by(worker, **as_holder), [marker, ("Run", "charge-card")])
 
 
 @rule("18.11")

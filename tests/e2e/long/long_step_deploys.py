@@ -169,6 +169,33 @@ def old_code_waits_for_a_renamed_step_that_was_cut_off(scratch: pathlib.Path) ->
     shop.ends(task, "done", ["charge-card"] * 2)
 
 
+def typescript_and_go_write_and_read_the_start_note(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    go = shop.go("""name, pause := "charge", time.Duration(0)
+        if os.Getenv("NEW") != "" {
+            hillock.Patched(ctx, job, "card")
+            name, pause = "charge-card", time.Hour
+        }
+        effect(ctx, job, name, pause)
+        return 0, nil""")
+    node = """await client.work("shop.order", async (_, { step }) => {
+        if (process.env.NEW && await step.patched("card")) await step.run("charge-card", () => (note("charge-card"), sleep(600_000)));
+        else await step.run("charge", () => note("charge"));
+    });"""
+
+    for start in lambda **variables: shop.node(node, **variables), lambda **variables: shop.start(go, **variables):
+        shop.file.write_text("")
+        task = shop.order()
+        shop.kill_inside(start(NEW="1"))
+
+        old = start()
+        shop.says(task, 'did not ask for the version marker "patched:card"')
+        old.end(signal.SIGTERM)
+        new = shop.python(GUARDED.format("note"))
+        shop.ends(task, "done", ["charge-card"] * 2)
+        new.end(signal.SIGTERM)
+
+
 def an_orderly_end_keeps_an_earlier_cut_off(scratch: pathlib.Path) -> None:
     shop = Shop(scratch)
     task = shop.order()
@@ -305,7 +332,7 @@ def runs_that_wait_for_newer_code_leave_the_slot_to_others(scratch: pathlib.Path
     equal(set(shop.effects()), {"waits"}, "the effects")
 
 
-def a_loop_of_markers_lists_only_its_first_steps(scratch: pathlib.Path) -> None:
+def a_marker_takes_one_entry_and_its_step_another(scratch: pathlib.Path) -> None:
     shop = Shop(scratch)
     go = shop.go("""for n := 0; n < 30; n++ {
             hillock.Patched(ctx, job, fmt.Sprint("p", n))
@@ -322,7 +349,7 @@ def a_loop_of_markers_lists_only_its_first_steps(scratch: pathlib.Path) -> None:
     for start in lambda: shop.python(python), lambda: shop.node(node), lambda: shop.start(go):
         task, worker = shop.order(), start()
         shop.reaches(task, "scheduled")
-        equal(len(journal(client, task)), 2 * 30 + 16 + 1, "the entries")
+        equal(len(journal(client, task)), 2 * 30 + 1, "the entries")
         worker.kill_group()
 
 
@@ -481,10 +508,11 @@ def a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked(scratch: path
 
 
 main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_an_earlier_cut_off, an_orderly_end_does_not_make_a_run_old,
+      typescript_and_go_write_and_read_the_start_note,
       a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
       a_stopping_worker_keeps_the_cut_off_of_the_last_attempt, a_marker_behind_a_lock_does_not_hand_the_task_back,
       at_an_older_broker_the_patience_for_a_marker_grows_too, runs_that_wait_for_newer_code_leave_the_slot_to_others,
-      a_loop_of_markers_lists_only_its_first_steps, a_shared_queue_serves_the_functions_of_all_versions,
+      a_marker_takes_one_entry_and_its_step_another, a_shared_queue_serves_the_functions_of_all_versions,
       typescript_and_go_state_their_versions, typescript_and_go_refuse_both_facts_at_an_older_broker,
       a_loop_over_a_map_with_uncancellable_steps_survives_a_restart,
       a_late_goroutine_of_an_unmarked_function_does_not_pay, limited_branches_in_strict_mode_finish_with_a_pass,

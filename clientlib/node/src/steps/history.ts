@@ -94,6 +94,10 @@ export class History {
     }
   }
 
+  get nextPosition(): number {
+    return this.#position + 1;
+  }
+
   /** True if this would be the first step to begin since a failure that a redrive can still remove. */
   followsFailure(name: string): boolean {
     return this.#redrivable.length > 0 && !this.steps.has(name);

@@ -7,8 +7,8 @@
 import { errorOf, codeNumber, HillockError, type ErrorName } from "../errors.js";
 import { UINT_MAX } from "../options.js";
 import { performance } from "../timing.js";
-import { StepKind } from "../wire/index.js";
-import { sizeOf, type Entry } from "./entries.js";
+import { StepKind, TaskState } from "../wire/index.js";
+import { entryOf, sizeOf, type Entry } from "./entries.js";
 import { History } from "./history.js";
 import { MARKER_PREFIX } from "./unreached.js";
 
@@ -65,6 +65,8 @@ export class Journal {
   delivery: DeliveryFacts | undefined;
   /** This delivery has added an entry other than a version marker. */
   hasWrittenStep = false;
+  /** An earlier delivery has started this step behind a marker, and has stored nothing since. */
+  notedStep: string | undefined;
   #cursor = 0;
   /** When the store last told the number of arrivals. */
   #repliedAt = -Infinity;
@@ -112,6 +114,11 @@ export class Journal {
     return new Promise((resolve, reject) => this.#enqueue({ entry, offered: { refusal }, resolve, reject }));
   }
 
+  /** Stores a start note for a step without an entry. */
+  async noteStart(name: string): Promise<void> {
+    await this.offer(entryOf(StepKind.None, name, TaskState.Scheduled), undefined);
+  }
+
   /** Resolves when no write is on its way. */
   async flushed(): Promise<void> {
     await this.#writing;
@@ -132,6 +139,11 @@ export class Journal {
 
       const now = (this.#repliedAt = this.store.now());
       for (const entry of entries) {
+        if (entry.kind === StepKind.None) { // a start note, which has no number
+          this.notedStep = entry.name;
+          continue;
+        }
+
         if (!this.loaded || entry.kind >= StepKind.Message) this.history.add(entry, this.#cursor, now);
         this.#cursor++;
       }
@@ -141,7 +153,7 @@ export class Journal {
   }
 
   #enqueue(write: Write): void {
-    this.hasWrittenStep ||= !write.entry.name.startsWith(MARKER_PREFIX);
+    this.hasWrittenStep ||= write.entry.kind !== StepKind.None && !write.entry.name.startsWith(MARKER_PREFIX);
     this.#writes.push(write);
     this.#writing ??= this.#writeAll();
   }
@@ -160,7 +172,7 @@ export class Journal {
     try {
       const arrivals = await this.store.record(batch.map(({ entry }) => entry));
       this.#repliedAt = this.store.now();
-      if (first.offered) this.history.add(first.entry, Infinity, this.store.now());
+      if (first.offered && first.entry.kind !== StepKind.None) this.history.add(first.entry, Infinity, this.store.now());
       if (arrivals > this.history.arrivals) await this.refresh();
       for (const write of batch) write.resolve(true);
     } catch (error) {

@@ -6,8 +6,8 @@ import type { Replay } from "./replay.js";
 import { Turn } from "./scheduler.js";
 import { GUARD_ADVICE, MARKER_PREFIX } from "./unreached.js";
 
-/** Each listing is an entry, so a loop with a marker for each item would fill the journal sooner. */
-const LISTING_MARKERS_MAX = 16;
+/** Each start note costs a sync, which would slow down a loop with a marker for each item. */
+const NOTED_MARKERS_MAX = 16;
 
 /** A run is old if it has steps behind this point. Those of other branches are reached by themselves, if they get the time. */
 async function isNewRun({ journal, scheduler, unreached }: Replay, marker: string): Promise<boolean> {
@@ -60,7 +60,7 @@ export class Markers {
     const pending = replay.scheduler.track(async () => {
       replay.checked("step.patched", () => checkName("the name of a change", change));
       const isNew = await answer(replay, name);
-      if (isNew && ++this.#trueAnswers <= LISTING_MARKERS_MAX) replay.isAfterTrueMarker = true;
+      if (isNew && ++this.#trueAnswers <= NOTED_MARKERS_MAX) replay.isAfterTrueMarker = true;
       return isNew;
     });
 

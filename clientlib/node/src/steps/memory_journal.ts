@@ -22,6 +22,7 @@ export class MemoryJournal implements JournalStore {
   inboxClosed = false;
   arrivals = 0;
   #entries: Entry[] = [];
+  #startNote: Entry | undefined;
   #generation = 0;
 
   constructor(readonly now: () => number) {}
@@ -50,6 +51,7 @@ export class MemoryJournal implements JournalStore {
 
   reset(step: string): void {
     this.inboxClosed = false;
+    this.#startNote = undefined;
     this.arrive(entryOf(StepKind.Reset, step, TaskState.Done, { ref: BigInt(++this.#generation) }));
   }
 
@@ -57,6 +59,7 @@ export class MemoryJournal implements JournalStore {
     const hasDeadline = ({ state, ref }: Entry): boolean => state === TaskState.Scheduled && ref !== NO_DEADLINE;
     const left = (entry: Entry): bigint => BigInt(Math.max(entry.timeMs + Number(entry.ref) - this.now(), 0));
     const entries = this.#entries.slice(cursor).map((entry) => (hasDeadline(entry) ? { ...entry, ref: left(entry) } : entry));
+    if (this.#startNote) entries.push(this.#startNote);
 
     if (!this.begun) this.codeVersion = this.handlerVersion;
     this.begun = true;
@@ -71,6 +74,9 @@ export class MemoryJournal implements JournalStore {
     const close = entries.find(({ kind, state }) => kind === StepKind.Close && state === TaskState.Done);
     if (close && close.ref < this.arrivals) return Promise.reject(errorOf(ErrorCode.WrongState, "the journal has new arrivals"));
 
+    this.#startNote = entries.find(({ kind }) => kind === StepKind.None);
+    if (this.#startNote) return Promise.resolve(this.arrivals);
+
     this.inboxClosed ||= close !== undefined;
     for (const entry of entries) this.#entries.push({ ...entry, timeMs: this.now() });
     return Promise.resolve(this.arrivals);
@@ -79,6 +85,7 @@ export class MemoryJournal implements JournalStore {
   replace(entry: Entry, cursor: number, unread: number[]): Promise<number> {
     const kept = [...unread.map((number) => this.#entries[number]!), ...this.#entries.slice(cursor).filter(isArrival)];
     this.#entries = [{ ...entry, ref: BigInt(++this.#generation) }, ...kept];
+    this.#startNote = undefined;
     this.arrivals = kept.length;
     this.codeVersion = this.handlerVersion;
     return Promise.resolve(this.arrivals);

@@ -214,7 +214,7 @@ export class Replay {
   async load(): Promise<void> {
     this.checkOpen();
     await (this.#loading ??= this.journal.load().then(() => {
-      this.unreached.load(this.journal.delivery?.passStep ?? "");
+      this.unreached.load(this.journal.delivery?.passStep ?? "", this.journal.notedStep);
       if (this.journal.cutOff) this.cancellation.noteCutOff();
 
       const stale = [...this.earlyKeys].find((name) => this.history.generationOf(name) > 0);
@@ -363,8 +363,12 @@ export class Replay {
     // A compensation must be in the journal even if the worker dies during its first attempt.
     // A cluster must refuse an uncancellable step before it has its effect.
     if (isNew && this.#flags.get(name) === StepFlag.Compensation) this.#listRunning();
-    const isListed = completesMarker || (isNew && this.#flags.has(name)) || this.history.followsFailure(name);
+    const isListed = (isNew && this.#flags.has(name)) || this.history.followsFailure(name);
     if (isListed) return this.write(entryOf(kind, name, Scheduled));
+    if (completesMarker && this.host.hasSteps4) {
+      step.followsMarker = false;
+      return this.orAbort(this.journal.noteStart(name));
+    }
     if (this.journal.isStale) return this.readOn();
 
     // Once this attempt has ended, the Cancel would end the step that was cut off in a slower branch.

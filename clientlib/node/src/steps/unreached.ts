@@ -54,12 +54,14 @@ export class UnreachedSteps {
   constructor(private readonly history: History) {}
 
   /** Call it once the journal is read. */
-  load(passStep: string): void {
+  load(passStep: string, notedStep: string | undefined): void {
     const { history } = this;
     this.#passStep = passStep;
     this.#stored = new Set(history.steps.keys());
     this.#dropped = new Set(history.dropped);
     const all = new Map([...history.uncertain, ...history.compensations]);
+    if (notedStep !== undefined && !all.has(notedStep)) all.set(notedStep, history.nextPosition);
+
     const finished = new Map(history.uncertain);
     for (const [name, { outcome, excused, began }] of history.steps) {
       const isMarker = name.startsWith(MARKER_PREFIX);

@@ -32,6 +32,7 @@ class Journal:
     has_ended_orderly: bool = False  # a delivery since then, which is a cut-off only for a cancellation
     code_version: int = 0
     hand_backs: int = 0
+    start_note: Entry | None = None
     passing: tuple[int, str] = (0, "")  # an attempt, and the step that it may pass
     arrivals: int = 0
     unread: int = 0
@@ -97,7 +98,7 @@ class Journals:
                 self.of(task).begun, self.of(task).code_version = True, m["code_version"]
         if verb == "TaskRecord":
             return self.record(task, m)
-        page = {**self.read(self.of(task), m["cursor"]), "code_version": self.of(task).code_version}
+        page = {**self.read(self.of(task), m["cursor"], by_worker=bool(m["attempt"])), "code_version": self.of(task).code_version}
         return {**page, **self.about_delivery(task)} if m["attempt"] else page
 
     def about_delivery(self, task: Task) -> Table:
@@ -126,16 +127,22 @@ class Journals:
             return {"count": int(self.has_steps(task))}
         raise error_of("InvalidInput" if self.has_steps(task) else "WrongState", "the request has no entries")
 
-    def read(self, journal: Journal, cursor: int) -> Table:
+    def read(self, journal: Journal, cursor: int, by_worker: bool) -> Table:
         page = bytearray()
         while cursor < len(journal.entries) and len(page) < PAGE_BYTES:
             page += journal.for_worker(journal.entries[cursor]).pack()
             cursor += 1
+        if by_worker and journal.start_note and cursor >= len(journal.entries):
+            page += journal.start_note.pack()
         return {"count": journal.arrivals, "next": cursor * (cursor < len(journal.entries)), "specs": [{"bytes": bytes(page)}] * bool(page)}
 
     def record(self, task: Task, m: Table) -> Table:
         journal, task.running_steps = self.of(task), ""
         for entry in unpack(m["spec"]):
+            journal.start_note = entry if entry.kind == "None" else None
+            if journal.start_note:
+                continue
+
             if entry.kind == "Continue":
                 self.next_round(journal, entry, m["cursor"], m["payload"])
                 journal.code_version = m["code_version"]
@@ -238,6 +245,7 @@ class Journals:
         journal.cancelled, journal.lines = False, None
         if from_step:
             journal.generation, journal.closed = journal.generation + 1, False
+            journal.start_note = None
             self.arrive(task, Entry("Reset", from_step, ref=journal.generation))
 
         has_marks = any(entry.flags & ENUMS["StepFlag"]["Compensation"] for entry in journal.entries)  # only then does a broker store that

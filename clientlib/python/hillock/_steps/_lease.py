@@ -177,6 +177,10 @@ class Lease:
     def take_page(self, page: bytes) -> None:
         arrivals, now = self.journal.arrivals, self.link.loop.time()
         for entry in unpack(page):
+            if entry.kind == "None":  # a start note, which has no number
+                self.unreached.noted_step = entry.name
+                continue
+
             if entry.is_arrival:
                 self.journal.arrive(self.cursor, entry)
             elif not self.loaded:

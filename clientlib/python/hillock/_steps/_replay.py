@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 REPLY_AGE_MAX = 1.0  # seconds; no signal announces a Cancel, so after that time the broker is asked before an attempt
 REFUSED_ROUND = "continue_as_new"  # the name of the Sleep whose Cancelled outcome stands for a refused Continue
-LISTING_MARKERS_MAX = 16  # each listing is an entry, so a loop with a marker for each item would fill the journal sooner
+NOTED_MARKERS_MAX = 16  # each start note costs a sync, which would slow down a loop with a marker for each item
 CHANGED = "restore the old code, or guard the change with step.patched"
 
 
@@ -41,7 +41,7 @@ class Replay:
         self.has_called_continue = False
         self.true_markers = 0  # that the handler has asked for
         self.is_after_true = False  # a marker was true, and no Run or Child has been called since
-        self.marker_followers: set[str] = set()  # the first Run or Child after each such marker
+        self.marker_followers: set[str] = set()  # the first Run or Child after each such marker, until it has stored a start note
 
     def close(self) -> None:
         """For any thread."""
@@ -54,9 +54,15 @@ class Replay:
 
     def may_start_work(self, name: str, keeps_cut_off: bool) -> bool:
         """`keeps_cut_off`: the step may have been cut off. After a hand-over, the next delivery would no longer know that.
-        That delivery may also have older code, so a marker must not be the last entry."""
-        completes_marker = name in self.marker_followers and name not in self.journal.steps
-        return not self.continuing and (keeps_cut_off or completes_marker or not self.waiting.is_handing_over())
+        That delivery may also have older code, which must find the step behind a marker."""
+        return not self.continuing and (keeps_cut_off or self.completes_marker(name) or not self.waiting.is_handing_over())
+
+    def completes_marker(self, name: str) -> bool:
+        return name in self.marker_followers and name not in self.journal.steps
+
+    async def note_start(self, name: str) -> None:
+        self.marker_followers.remove(name)
+        await self.lease.request(name, "TaskRecord", spec=Entry("None", name).pack())
 
     async def end_attempt(self, call: Call) -> None:
         """Other branches may have been cut off too, so after a Cancel they get the time to reach their steps."""
@@ -117,9 +123,9 @@ class Replay:
             self.lease.called[call.name] = kind
 
     def must_list(self, name: str) -> bool:
-        """A compensation is listed, because it may have its effect without ever getting an outcome. Older code must find the step behind
-        a marker. A cluster must refuse an uncancellable step before it has its effect."""
-        needs_entry = self.lease.is_marked(name) or name in self.marker_followers or name in self.lease.uncancellable
+        """A compensation is listed, because it may have its effect without ever getting an outcome. A cluster must refuse an
+        uncancellable step before it has its effect."""
+        needs_entry = self.lease.is_marked(name) or name in self.lease.uncancellable
         return self.journal.follows_failure(name) or (needs_entry and name not in self.journal.steps)
 
     async def list_step(self, call: Call) -> None:
@@ -160,6 +166,8 @@ class Replay:
                 await self.hold_up(call)
             elif self.must_list(name):
                 await self.list_step(call)
+            elif self.completes_marker(name) and self.lease.has_steps4():
+                await self.note_start(name)
             elif step and not is_due:
                 call.is_early = False  # no attempt of it was running
                 await self.waiting.pause(Wait("Run", name, deadline=step.deadline))
@@ -188,6 +196,8 @@ class Replay:
                 await self.hold_up(call)
             elif self.must_list(name):
                 await self.list_step(call)
+            elif self.completes_marker(name) and self.lease.has_steps4():
+                await self.note_start(name)
             else:
                 is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
                 self.lease.unstored_attempts += 1
@@ -222,7 +232,7 @@ class Replay:
         self.lease.check()
         if is_first_call and outcome.value == b"true":
             self.true_markers += 1
-            self.is_after_true |= self.true_markers <= LISTING_MARKERS_MAX
+            self.is_after_true |= self.true_markers <= NOTED_MARKERS_MAX
         return outcome.value == b"true"
 
     async def version(self, name: str) -> int:

@@ -53,6 +53,7 @@ class Unreached:
         self.reached_began = 0  # the latest place at which a reached step of an earlier delivery began, or 0
         self.work_began = 0  # the same for all Runs and Children that a replay must reach
         self.not_done: set[str] = set()  # the unreached steps that have not succeeded
+        self.noted_step = ""  # an earlier delivery has started it behind a marker, and has stored nothing since
         self.pass_step = ""  # an operator lets this delivery go on without it
         self.is_passing = False  # it has done so
         self.hand_backs = 0  # the deliveries in a row that have handed the task back
@@ -73,7 +74,8 @@ class Unreached:
 
         self.marked = in_order(journal.marked)
         self.finished = in_order(journal.uncertain | {name: step.place for name, step in expected.items() if step.outcome})
-        self.steps = in_order(self.marked | self.finished | {name: step.place for name, step in expected.items()})
+        noted = {self.noted_step: journal.added + 1} if self.noted_step else {}
+        self.steps = in_order(noted | self.marked | self.finished | {name: step.place for name, step in expected.items()})
         self.not_done = {name for name in self.steps if not (outcome := journal.outcome(name)) or outcome.state != "Done"}
         self.work_began = max((place for name, place in self.steps.items() if self.is_work(name)), default=0)
         self.markers = in_order({name: step.place for name, step in journal.steps.items()
