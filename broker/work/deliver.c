@@ -795,9 +795,28 @@ static bool deliver_one(struct shard *s, struct outlet *o, uint64_t *sent_bytes)
 	return true;
 }
 
-void deliver_passed(struct consumer *x, const struct deliver_item *item, const struct submit_record *r, struct span payload)
+void deliver_charge_passed(struct consumer *x)
 {
 	struct session *session = x->session;
+	x->sent++;
+	x->sent_at = session->shard->counters.deliver_frames_total;
+	session->counts.delivered++;
+	session->warm = false;
+	credit_set(session->shard, x, x->credit - 1);
+	hold_delivered(session->conn);
+	intake_leased(session->conn);
+}
+
+bool deliver_may_pass(const struct session *session, uint32_t entry, uint32_t queue)
+{
+	const struct consumer *x = consumer_find(session, entry);
+	return x && x->queue == queue;
+}
+
+void deliver_passed(struct session *session, uint32_t entry, const struct deliver_item *item, const struct submit_record *r,
+		    struct span payload)
+{
+	struct consumer *x = consumer_find(session, entry);
 	struct shard *s = session->shard;
 	struct conn *c = session->conn;
 	const uint32_t lease_ms = lease_duration_ms(tasks_queue_settings(s->tasks, x->queue), s->config.lease_ms);
@@ -813,13 +832,7 @@ void deliver_passed(struct consumer *x, const struct deliver_item *item, const s
 	conn_account(c);
 
 	s->counters.delivered_total++;
-	x->sent++;
-	x->sent_at = ++s->counters.deliver_frames_total;
-	session->counts.delivered++;
-	session->warm = false;
-	credit_set(s, x, x->credit - 1);
-	hold_delivered(c);
-	intake_leased(c);
+	s->counters.deliver_frames_total++;
 }
 
 /* What could not be asked in an earlier turn. What is left of this turn's time is for its own. */

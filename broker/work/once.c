@@ -2,6 +2,8 @@
  *
  * In the flow: DELIVER -> lease proposed -> log ... commit -> ONCE -> socket.
  *
+ * An ordinary task takes the same way if its logged lease passes to another worker (offers/offers.h).
+ *
  * Leases are proposed and committed in one order, so a ring is enough: what is committed is at its head.
  *
  * 1. A task leaves only when its lease is applied and still held by the session that it was leased to.
@@ -15,7 +17,7 @@
 #include "broker/session/conn_checksum.h"
 #include "broker/tasks/lease/terms.h"
 
-struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; };
+struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; bool is_passed; };
 
 /* The lease that has `ahead` others in front of it. The ring's size is a power of two. */
 static struct committed *ring_at(const struct shard *s, struct committed *ring, uint32_t cap, uint32_t ahead)
@@ -36,8 +38,14 @@ void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *i
 	}
 	for (uint32_t i = 0; i < count; i++)
 		*ring_at(s, s->work->committed, s->work->committed_cap, s->work->committed_count++) =
-			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref, x->session->conn->io };
+			(struct committed){ items[i].task, items[i].attempt, x->entry, x->session->ref, x->session->conn->io, false };
 	x->once_end = s->work->committed_left + s->work->committed_count;
+}
+
+void once_hold_passed(struct shard *s, struct consumer *x, const struct deliver_item *item)
+{
+	once_hold(s, x, item, 1);
+	ring_at(s, s->work->committed, s->work->committed_cap, s->work->committed_count - 1)->is_passed = true;
 }
 
 void once_committed(struct shard *s, uint32_t count)
@@ -58,7 +66,8 @@ static enum err leave(struct shard *s, const struct committed *x)
 	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
 		return ERR_NOT_DELIVERED;
 	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !session_may(session, ACCESS_SERVE, x->task);
-	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied) {
+	const bool is_withdrawn = x->is_passed && !deliver_may_pass(session, x->entry, view.queue);
+	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied || is_withdrawn) {
 		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
 		return ERR_NOT_DELIVERED;
 	}
@@ -72,9 +81,14 @@ static enum err leave(struct shard *s, const struct committed *x)
 	}
 	if (!tasks_commit_leave(s->tasks, x->task, x->attempt, session->holder))
 		return ERR_NOT_DELIVERED;
+	const struct deliver_item item = { x->task, x->attempt, (uint32_t)payload.len };
+	if (x->is_passed) {
+		deliver_passed(session, x->entry, &item, &r, payload);
+		return ERR_OK;
+	}
+
 	struct queue_info queue;
 	tasks_queue_info(s->tasks, view.queue, &queue);
-	const struct deliver_item item = { x->task, x->attempt, (uint32_t)payload.len };
 	uint32_t yields = tasks_yields_next(s->tasks, x->task);
 	const struct start_terms start = tasks_start_terms(s->tasks, x->task, 1, session->features, false, s->clock.wall_ms);
 	const struct msg_deliver m = {

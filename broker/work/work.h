@@ -148,8 +148,11 @@ uint32_t deliver_workers(const struct shard *s, uint32_t queue); /* entries that
  * these packed requirements, now or when it has done what it has? */
 bool deliver_could(struct shard *s, uint32_t queue, struct span name, struct span requires, struct span type);
 void deliver_rebind(struct shard *s, struct span queue); /* it came or went; empty: any may be another now */
-/* Sends a task of this record whose lease has just passed to the entry: see offers/offers.h. */
-void deliver_passed(struct consumer *x, const struct deliver_item *item, const struct submit_record *r, struct span payload);
+/* For a task whose lease passes to the entry (offers/offers.h): the first takes its credit, and the last sends it from this record. */
+void deliver_charge_passed(struct consumer *x);
+bool deliver_may_pass(const struct session *session, uint32_t entry, uint32_t queue); /* the entry still serves that queue */
+void deliver_passed(struct session *session, uint32_t entry, const struct deliver_item *item, const struct submit_record *r,
+		    struct span payload);
 void deliver_refund(struct session *session, uint32_t entry); /* a task that has taken its credit does not leave after all */
 void deliver_judged(struct session *session);   /* rules have changed */
 void deliver_unblock(struct conn *c);           /* its output has room again */
@@ -157,6 +160,7 @@ bool deliver_run(struct shard *s);              /* true = there is more */
 void deliver_retry(struct shard *s);            /* tries held queues again now and then: a failed read may have been a passing fault */
 /* Tasks that are handed out once (once.c): their leases are in the log before they leave. */
 void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count);
+void once_hold_passed(struct shard *s, struct consumer *x, const struct deliver_item *item); /* an ordinary task whose logged lease has passed */
 void once_committed(struct shard *s, uint32_t count);
 /* Has an at-most-once task for this entry not left yet? */
 static inline bool once_is_pending(const struct shard *s, const struct consumer *x) { return x->once_end > s->work->committed_left; }

@@ -112,7 +112,7 @@ __attribute__((noinline)) static void set_rare_terms(struct tasks *t, struct log
 	}
 
 	if (terms->at_most_once)
-		leases_note_at_most_once(t, log, first_task, count);
+		leases_note_before_delivery(t, log, first_task, count);
 }
 
 void tasks_lease(struct tasks *t, struct log *log, uint32_t count, struct holder *holder, const struct lease_terms *terms, uint64_t now_ms)
@@ -273,7 +273,10 @@ void lease_grant_passed(struct tasks *t, struct hot *h, struct holder *to, uint6
 	h->epoch = t->config.epoch;
 	h->leased_ms = now_ms;
 	h->overrun_ms = 0;
+	h->seen_ms = 0;
 	h->starts_first = h->awaits_start = false;
+	if (h->life)
+		h->life->left = false;
 	lease_renew(t, h, now_ms);
 	lease_warn_again(t, h);
 	if (to->keeps) {

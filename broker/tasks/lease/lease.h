@@ -131,7 +131,7 @@ void lease_changed(struct tasks *t, struct hot *h, uint64_t now_ms); /* if the l
 void lease_note_end(struct tasks *t, const struct hot *h, uint64_t now_ms);    /* for a lease that ends without a record */
 void lease_note_unsure(struct tasks *t, const struct hot *h, uint64_t now_ms); /* its attempt has ended, and hot.unsure must last */
 void lease_note_later(struct tasks *t, const struct lease_note *note);
-void leases_note_at_most_once(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count); /* needs tasks_commit_room */
+void leases_note_before_delivery(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count); /* needs tasks_commit_room */
 /* Proposes the note of a started lease at once, in a record of its own. False: the log has no room. */
 bool lease_note_now(struct tasks *t, struct log *log, struct hot *h, uint64_t *addr);
 /* A planned stop notes which tasks await their start. The next epoch relies on that, so no such start is answered afterwards. */

@@ -4,7 +4,7 @@
  *
  *   LEASE_ONCE   the lease of an at-most-once task, before the task is sent
  *   LEASE_SOFT   any other lease that may have run for a second, if its worker keeps its tasks across a restart; every detached lease;
- *                and all leases at a planned stop, or when their queue is frozen
+ *                and all leases at a planned stop, or when their queue is frozen; again if such a lease passes to another worker
  *
  * Invariants
  *  1. A note is of one attempt and one session. The record that ends the attempt drops it. If the lease ends without a record, a note of
@@ -126,12 +126,11 @@ bool tasks_commit_room(struct log *log, uint32_t count)
 	return notes_room(log) >= count;
 }
 
-void leases_note_at_most_once(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count)
+void leases_note_before_delivery(struct tasks *t, struct log *log, uint64_t first_task, uint32_t count)
 {
 	t->scratch_items.len = 0;
 	for (uint32_t i = 0; i < count; i++) {
 		struct hot *h = hot_find(t, first_task + i);
-		ENSURE(is_at_most_once(h));
 		withdraw_waiting_notes(t, h);
 		h->life->noted = NOTE_OLD; /* its start is still to come */
 

@@ -11,6 +11,11 @@ static bool has_request(const struct hot *h)
 	return h->cancelling || (h->life && (h->life->recalled_ms || h->life->phase != PHASE_NONE));
 }
 
+static bool is_logged(const struct hot *h)
+{
+	return h->life && h->life->noted != NOTE_NONE;
+}
+
 bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64_t now_ms, struct offered *out)
 {
 	struct tasks *t = holder->tasks;
@@ -20,24 +25,23 @@ bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64
 	if (!awaits_its_run)
 		return false;
 
-	h->seen_ms = 0; /* it has not run so far, so it needs no note */
-
 	const struct queue *q = queue_at(t, class_queue(h->class));
 	const bool delivers = !q->paused && !q->freeze && lease_may_start(t);
-	const bool is_noted = h->life && h->life->noted != NOTE_NONE;
-	const bool must_stay = is_at_most_once(h) || is_noted || has_request(h);
+	const bool must_stay = is_at_most_once(h) || has_request(h);
 	if (!delivers || must_stay || task_expired(h, now_ms))
 		return false;
 
-	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h) };
+	*out = (struct offered){ .queue = class_queue(h->class), .slot = hot_slot(t, h), .is_logged = is_logged(h) };
 	return task_locate(t, h->task, &out->addr, &out->item);
 }
 
-uint32_t tasks_pass_lease(struct holder *to, uint64_t task, uint64_t now_ms)
+uint32_t tasks_pass_lease(struct holder *to, struct log *log, uint64_t task, uint64_t now_ms)
 {
 	struct tasks *t = to->tasks;
 	struct hot *h = hot_find(t, task);
 	lease_grant_passed(t, h, to, now_ms);
+	if (is_logged(h))
+		leases_note_before_delivery(t, log, task, 1);
 	return h->acquired;
 }
 

@@ -99,7 +99,7 @@ struct lease_verdict lease_verdict_of(enum lease_event event, const struct lease
 		return facts->at_most_once ? by_record(facts, LEASE_LOG_REQUEUE) : taken_away(facts);
 
 	case LEASE_NOT_SENT:
-		ENSURE(facts->at_most_once && !facts->was_sent);
+		ENSURE(!facts->was_sent);
 		return (struct lease_verdict){ .action = LEASE_LOG_REQUEUE, .not_started = true };
 
 	case LEASE_NOT_LISTED:

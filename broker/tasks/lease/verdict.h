@@ -11,7 +11,7 @@ enum lease_event {
 	LEASE_RELEASED,         /* it has given the task back, without a delay */
 	LEASE_START_TOO_LATE,   /* it has asked to start a task that has expired */
 	LEASE_START_OVERDUE,    /* it has not started the task, and has not renewed the lease in time */
-	LEASE_NOT_SENT,         /* the lease of an at-most-once task is logged, but the broker could not send the task */
+	LEASE_NOT_SENT,         /* the lease was logged before its delivery, but the broker could not send the task */
 	LEASE_CODE_TOO_OLD,     /* its function is older than the one that began the task's steps */
 
 	/* After a takeover, another worker has shown a newer token for the task. The lease may still be waiting for its own worker. */

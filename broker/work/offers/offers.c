@@ -8,6 +8,23 @@
 
 /* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
 enum { CANDIDATES_MAX = 256 };
+enum { AWAKE_MS = 1000, PINGS_MAX = 4 }; /* a worker that has been silent for longer may be frozen. One search asks so many of those */
+
+struct search { uint32_t looks_left, pings_left; };
+
+/* If it answers the PING, a later question finds it awake. */
+static bool is_awake(struct conn *c, struct search *search)
+{
+	const uint64_t now_ms = c->s->clock.now_ms;
+	if (now_ms < c->in_ms + AWAKE_MS)
+		return true;
+
+	if (search->pings_left > 0 && now_ms >= c->out_ms + AWAKE_MS) {
+		search->pings_left--;
+		conn_ping(c);
+	}
+	return false;
+}
 
 static bool can_start_now(const struct consumer *x)
 {
@@ -16,12 +33,12 @@ static bool can_start_now(const struct consumer *x)
 	return is_idle && x->batch == 0 && x->credit > x->automatic_prefetch && !conn_full(session->conn);
 }
 
-static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *g, uint32_t *looks_left)
+static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *g, struct search *search)
 {
 	for (uint32_t bucket = CREDIT_BUCKETS; bucket-- > 0;) {
-		for (struct consumer *x = g->buckets[bucket]; x && *looks_left > 0; x = x->next, --*looks_left) {
+		for (struct consumer *x = g->buckets[bucket]; x && search->looks_left > 0; x = x->next, search->looks_left--) {
 			shard_looks(s, 1);
-			if (can_start_now(x))
+			if (can_start_now(x) && is_awake(x->session->conn, search))
 				return x;
 		}
 	}
@@ -32,16 +49,16 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 static struct consumer *find_idle(struct shard *s, const struct outlet *o, uint32_t slot, uint64_t task)
 {
 	const uint64_t *fits = outlet_fits(o, slot);
-	uint32_t looks_left = CANDIDATES_MAX;
+	struct search search = { CANDIDATES_MAX, PINGS_MAX };
 	shard_looks(s, o->group_count / 16);
-	for (uint32_t i = 0; i < o->group_count && looks_left > 0; i++) {
+	for (uint32_t i = 0; i < o->group_count && search.looks_left > 0; i++) {
 		const struct entry_kind *g = o->groups[i];
 		if (!(fits[i / 64] >> i % 64 & 1) || !g->filled)
 			continue;
 
-		looks_left--;
+		search.looks_left--;
 		const bool may_take = !restricted_applies(s, o) || restricted_takes(s, o, g, task);
-		struct consumer *x = may_take ? idle_of_group(s, g, &looks_left) : NULL;
+		struct consumer *x = may_take ? idle_of_group(s, g, &search) : NULL;
 		if (x)
 			return x;
 	}
@@ -51,7 +68,7 @@ static struct consumer *find_idle(struct shard *s, const struct outlet *o, uint3
 /* Returns false if the task stays. If its payload has to be read first, a later offer finds it in the cache. */
 static bool move_task(struct shard *s, struct consumer *x, uint64_t task, const struct offered *offered)
 {
-	const bool survives_takeover = x->enrolled || claim_enrol_for_unlogged(x);
+	const bool survives_takeover = offered->is_logged ? tasks_commit_room(s->log, 1) : x->enrolled || claim_enrol_for_unlogged(x);
 	if (!survives_takeover)
 		return false;
 
@@ -64,9 +81,13 @@ static bool move_task(struct shard *s, struct consumer *x, uint64_t task, const 
 	if (payload.len > LIMIT_SMALL_SUBMIT && !conn_takes_large_task(x->session->conn, (uint32_t)payload.len))
 		return false;
 
-	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), task, s->clock.wall_ms);
+	const uint32_t attempt = tasks_pass_lease(session_holder(s, x->session), s->log, task, s->clock.wall_ms);
 	const struct deliver_item item = { task, attempt, (uint32_t)payload.len };
-	deliver_passed(x, &item, &r, payload);
+	if (offered->is_logged)
+		once_hold_passed(s, x, &item);
+	else
+		deliver_passed(x->session, x->entry, &item, &r, payload);
+	deliver_charge_passed(x);
 	return true;
 }
 

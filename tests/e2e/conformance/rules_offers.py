@@ -1,6 +1,7 @@
 """Tasks that a busy worker offers to an idle one: rule 7.17 of docs/protocol.md."""
 
 import signal
+import time
 
 from broker import wait_until
 from rules import Client, Table, World, code, rule, same
@@ -20,9 +21,22 @@ def is_wanted(worker: Client, ref: Table) -> bool:
     return bool(answer["number"] == 2)
 
 
-def move(worker: Client, ref: Table) -> None:
+def awake(worker: Client) -> bool:
+    worker.sync()
+    return True
+
+
+def move(worker: Client, ref: Table, to: Client) -> None:
     """A new worker may not be on the roster yet, and the payload may have to be read."""
-    wait_until(lambda: offer(worker, ref) == "OK", "the move")
+    wait_until(lambda: awake(to) and offer(worker, ref) == "OK", "the move")
+
+
+def ask_for_seconds(worker: Client, ref: Table, seconds: float) -> None:
+    """As a busy worker does while no other one is idle."""
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        same(is_wanted(worker, ref), False)
+        time.sleep(0.1)
 
 
 @rule("7.17")
@@ -34,7 +48,7 @@ def an_offered_task_moves_with_its_token_its_rate_token_and_its_turn(w: World, c
     same((busy.welcome["features"] >> 28 & 1, offer(busy, ref), c.state(first)), (1, "AGAIN", "Leased"))
 
     idle = w.client().work()
-    move(busy, ref)
+    move(busy, ref, idle)
     delivery = idle.expect("DELIVER")
     same((delivery["items"][0]["task"], delivery["items"][0]["attempt"], delivery.payload[:5]), (first, 1, b"first"))
     idle.no_task()
@@ -60,7 +74,7 @@ def an_offer_is_declined_unless_another_worker_can_start_the_task_now(w: World, 
     working.settle("Complete", other_ref)
     same(offer(busy, ref), "AGAIN")
     c.do("QueueResume", "t")
-    move(busy, ref)
+    move(busy, ref, working)
     same(working.ref(), ref)
     for worker in unfit:
         worker.no_task()
@@ -91,7 +105,7 @@ def an_offered_task_does_not_go_to_a_worker_that_is_denied_its_type(w: World, fi
     unfit = [realm.enter("eve").work("mixed", by_queue=True), realm.enter("ann").work("mixed", by_queue=True, types="other")]
     same(offer(busy, ref), "AGAIN")
     allowed = realm.enter("ann").work("mixed", by_queue=True, types="secret")
-    move(busy, ref)
+    move(busy, ref, allowed)
     same(allowed.ref(), ref)
     for worker in unfit:
         worker.no_task()
@@ -100,7 +114,7 @@ def an_offered_task_does_not_go_to_a_worker_that_is_denied_its_type(w: World, fi
 def move_and_restart(w: World, busy: Client, ref: Table) -> tuple[Client, Table]:
     """Returns the new worker with the lease that it has listed after a crash, and that lease."""
     idle = w.client().work()
-    move(busy, ref)
+    move(busy, ref, idle)
     moved = idle.ref()
     w.restart()
 
@@ -127,7 +141,7 @@ def an_at_most_once_task_stays_and_outlasts_the_connection(w: World, c: Client) 
     once, ordinary = busy.ref(), busy.ref()
 
     idle = w.client().work()
-    wait_until(lambda: is_wanted(busy, ordinary), "an idle worker")
+    wait_until(lambda: awake(idle) and is_wanted(busy, ordinary), "an idle worker")
     same([is_wanted(busy, once), offer(busy, once)], [False, "AGAIN"])
     idle.no_task()
 
@@ -137,7 +151,7 @@ def an_at_most_once_task_stays_and_outlasts_the_connection(w: World, c: Client) 
 
 
 @rule("7.17")
-def a_lease_that_the_log_has_stays(w: World, c: Client) -> None:
+def a_lease_that_the_log_has_moves_and_survives_a_crash(w: World, c: Client) -> None:
     c.put()
     busy = w.client(features=OFFERS).work(credit=1)
     ref = busy.ref()
@@ -145,10 +159,40 @@ def a_lease_that_the_log_has_stays(w: World, c: Client) -> None:
     busy = w.greet(session=busy.session, resume=True, features=OFFERS)[0]
     busy.entries({"credit": 0}, held=[ref], complete=True)
 
-    idle = w.client().work()
-    same([is_wanted(busy, ref), offer(busy, ref), offer(busy, ref)], [False, "AGAIN", "AGAIN"])
-    idle.no_task()
-    same(busy.settle("Complete", ref), ("OK", "Done"))
+    worker, moved = move_and_restart(w, busy, ref)
+    same((moved["attempt"], worker.settle("Complete", moved)), (1, ("OK", "Done")))
+
+
+@rule("7.17", claim_wait="200ms", session_grace="10m")
+def questions_do_not_keep_a_lease_out_of_the_log(w: World, c: Client) -> None:
+    """The worker may start the task during the outage, so the next leader must wait for it."""
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+    ask_for_seconds(busy, ref, 3)
+    c.put("other")  # its confirm follows the note
+    w.restart()
+
+    other = w.client().work()
+    time.sleep(1)
+    other.no_task()
+    back = w.greet(session=busy.session, resume=True)[0]
+    back.entries({"credit": 0}, held=[ref], complete=True)
+    same(back.settle("Complete", ref), ("OK", "Done"))
+
+
+@rule("7.17", heartbeat="1m")
+def a_silent_worker_gets_no_task_until_it_has_answered_a_ping(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+    silent = w.client().work()
+    time.sleep(1.2)
+    same([is_wanted(busy, ref), offer(busy, ref)], [False, "AGAIN"])
+
+    wait_until(lambda: not silent.receive(("DELIVER",), 0.02) and is_wanted(busy, ref), "its PONG")  # it answers while it receives
+    move(busy, ref, silent)
+    same(silent.ref(), ref)
 
 
 @rule("7.17")
@@ -159,6 +203,6 @@ def a_question_tells_whether_a_worker_is_idle_and_moves_nothing(w: World, c: Cli
     same(is_wanted(busy, ref), False)
 
     idle = w.client().work()
-    wait_until(lambda: is_wanted(busy, ref), "an idle worker")
+    wait_until(lambda: awake(idle) and is_wanted(busy, ref), "an idle worker")
     idle.no_task()
     same(busy.settle("Complete", ref), ("OK", "Done"))

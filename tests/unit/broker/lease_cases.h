@@ -67,7 +67,7 @@ static bool can_occur(enum lease_event event, struct lease_facts f)
 	if (event == LEASE_START_OVERDUE)
 		return !f.has_started;
 	if (event == LEASE_NOT_SENT)
-		return f.at_most_once && !f.was_sent;
+		return !f.was_sent;
 	if (event == LEASE_CLAIMED_BY_OTHER)
 		return f.workers_claim && !f.at_most_once && !f.start_is_logged;
 	return true;
