@@ -7,7 +7,7 @@
 
 enum { PASSES_PER_PEEK = 64, RESULTS_PER_PAGE = 256, RESULT_PAGES_MAX = 8 };
 
-struct asking { struct shard *s; struct outlet *o; };
+struct asking { struct shard *s; struct outlet *o; const struct entry_kind *only; };
 
 bool restricted_allows(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
 {
@@ -18,6 +18,18 @@ bool restricted_allows(struct shard *s, const struct outlet *o, const struct ent
 bool restricted_takes(struct shard *s, const struct outlet *o, const struct entry_kind *g, uint64_t task)
 {
 	return restricted_allows(s, o, g, task) && g->code_version >= steps_code_version(s->tasks, task);
+}
+
+/* Every group gives the tasks of one bin the same answer. */
+static uint64_t bin_of(struct shard *s, struct outlet *o, uint64_t task)
+{
+	struct type_index *index = s->state.type_index;
+	uint64_t bin = type_class(index, type_index_find(index, task));
+	if (o->named.hashes.count > 0)
+		bin += type_set_find(&o->named, s, o->queue, task);
+	if (o->lacking_steps_2 > 0)
+		bin ^= (uint64_t)steps_needed(s->tasks, task) << 62;
+	return bin ^ steps_code_version(s->tasks, task) * 0x9e3779b97f4a7c15u; /* spreads it over the bits of the others */
 }
 
 /* Refuses a task only because of its type: outlet_peek itself deals with a slot that no group fits. */
@@ -35,27 +47,51 @@ static bool takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 				any = true;
 			}
 	}
-	struct type_index *index = a->s->state.type_index;
-	*bin = any ? type_class(index, type_index_find(index, task)) : 0;
-	if (any && a->o->named.hashes.count > 0)
-		*bin += type_set_find(&a->o->named, a->s, a->o->queue, task);
-	if (any && a->o->lacking_steps_2 > 0)
-		*bin ^= (uint64_t)steps_needed(a->s->tasks, task) << 62;
-	if (any)
-		*bin ^= steps_code_version(a->s->tasks, task) * 0x9e3779b97f4a7c15u; /* spreads it over the bits of the others */
+	*bin = any ? bin_of(a->s, a->o, task) : 0;
 	return !any;
 }
 
-bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t preferred, struct ready_run *out, bool *unfinished)
+static bool one_group_takes(void *ctx, uint32_t slot, uint64_t task, uint64_t *bin)
 {
-	struct asking asking = { s, o };
-	struct peek_filter filter = { .ctx = &asking, .takes = takes, .passes_left = PASSES_PER_PEEK };
-	uint64_t version = type_classes_version(s->state.type_index);
+	const struct asking *a = ctx;
+	(void)slot;
+	if (restricted_takes(a->s, a->o, a->only, task))
+		return true;
+
+	*bin = bin_of(a->s, a->o, task);
+	return false;
+}
+
+static void refresh_bins(struct shard *s, struct outlet *o)
+{
+	const uint64_t version = type_classes_version(s->state.type_index);
 	if (o->classes_version != version) {
 		o->classes_version = version;
 		tasks_rejoin_passed(s->tasks, o->queue);
 		outlet_fresh(o, TASKS_ANY_SLOT);
 	}
+}
+
+bool restricted_may_find(struct shard *s, struct outlet *o, const struct entry_kind *g)
+{
+	struct asking asking = { s, o, g };
+	struct peek_filter filter = { .ctx = &asking, .takes = one_group_takes, .passes_left = PASSES_PER_PEEK };
+	const struct peek_terms terms = { .filter = restricted_applies(s, o) ? &filter : NULL };
+	if (terms.filter)
+		refresh_bins(s, o);
+
+	struct ready_run run;
+	const uint64_t *slots = o->slot_count == 1 ? NULL : g->slots;
+	const bool found = tasks_peek(s->tasks, o->queue, slots, slots ? o->slot_words : 0, 1, &terms, &run);
+	shard_looks(s, 1 + PASSES_PER_PEEK - filter.passes_left);
+	return found || filter.unfinished;
+}
+
+bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t preferred, struct ready_run *out, bool *unfinished)
+{
+	struct asking asking = { s, o, NULL };
+	struct peek_filter filter = { .ctx = &asking, .takes = takes, .passes_left = PASSES_PER_PEEK };
+	refresh_bins(s, o);
 	bool found = outlet_peek(s, o, most, &(struct peek_terms){ .filter = &filter, .preferred = preferred }, out);
 	*unfinished = filter.unfinished;
 	if (filter.unfinished)

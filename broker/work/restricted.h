@@ -23,6 +23,8 @@ bool restricted_takes(struct shard *s, const struct outlet *o, const struct entr
 
 /* As outlet_peek. If it returns false and sets *unfinished, it has used up its time and must be called again. */
 bool restricted_peek(struct shard *s, struct outlet *o, uint32_t most, uint64_t preferred, struct ready_run *out, bool *unfinished);
+/* False if the queue has no task that this group could get now, whatever the others are about to get. For any queue. */
+bool restricted_may_find(struct shard *s, struct outlet *o, const struct entry_kind *g);
 /* As outlet_choose_among, among the entries that may take the run. */
 struct consumer *restricted_choose(struct shard *s, struct outlet *o, const struct ready_run *run);
 

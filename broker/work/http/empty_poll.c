@@ -1,7 +1,7 @@
 /* broker/work/http/empty_poll.c: see empty_poll.h. */
 #include "empty_poll.h"
 
-#include "broker/work/outlet.h"
+#include "broker/work/restricted.h"
 
 enum {
 	QUESTION_MS = 2000,   /* invariant 2 */
@@ -33,7 +33,7 @@ enum err empty_poll_ask(const struct request *r)
 static bool is_at_work(const struct outlet *o)
 {
 	const bool waits_for_next_turn = o->throttle.held.in && !o->throttle.allows_nothing;
-	return o->listed || o->parked || o->asks || waits_for_next_turn;
+	return o->listed || o->parked || waits_for_next_turn;
 }
 
 static bool may_get_task(const struct session *session)
@@ -47,7 +47,12 @@ static bool may_get_task(const struct session *session)
 			continue;
 
 		/* An entry that is not linked waits for the roster, for the types of tasks, or for its connection. */
-		if (!x->link || is_at_work(s->work->outlets[x->queue]))
+		if (!x->link)
+			return true;
+
+		struct outlet *o = s->work->outlets[x->queue];
+		const bool are_fits_unknown = o->asks;
+		if (are_fits_unknown || (is_at_work(o) && restricted_may_find(s, o, x->group)))
 			return true;
 	}
 	return false;

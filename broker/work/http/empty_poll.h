@@ -3,7 +3,7 @@
  *   CREDIT with a correlation -> the turn's deliveries -> nothing is under way for the session -> REPLY
  *
  * 1. A REPLY with OK follows every DELIVER that the credit leads to. A gateway that has got no task by then knows that there is none.
- * 2. A queue can be busy for ever with the tasks of other workers. So a question waits for a limited time, and then gets AGAIN.
+ * 2. A busy queue keeps a question waiting only while it may have a task for that session. After a limited time, the answer is AGAIN.
  * 3. Tenants share the room for questions as in portion.h. */
 #pragma once
 

@@ -97,6 +97,22 @@ static void a_task_that_is_being_read_makes_no_poll_empty(void **state)
 	client_free(&poller);
 }
 
+/* The queue is busy with the task of the first poller. */
+static void a_task_that_is_being_read_for_others_keeps_no_poll_waiting(void **state)
+{
+	struct world *w = *state;
+	struct client first, other;
+	poll_a_slow_disk(&first, w, "");
+	enter(&other, w, "", FEATURE_POLLS);
+	serve(&other, (struct wire_entry){ .credit = 1, .by_queue = true, .types = span_str("other") });
+
+	ask_for_tasks(&other);
+	assert_int_equal(client_expect(&other, FRAME_REPLY)->reply.code, ERR_OK);
+	(void)client_expect(&first, FRAME_DELIVER);
+	client_free(&first);
+	client_free(&other);
+}
+
 static void a_flood_of_questions_leaves_room_for_another_tenant(void **state)
 {
 	enum { FLOOD = 5000 };
@@ -258,6 +274,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		CASE(a_task_that_is_being_read_makes_no_poll_empty),
+		CASE(a_task_that_is_being_read_for_others_keeps_no_poll_waiting),
 		CASE(a_flood_of_questions_leaves_room_for_another_tenant),
 		CASE(an_answer_costs_the_same_with_any_backlog_beside_a_worker_for_tasks),
 		CASE(a_session_for_leases_gives_way_only_to_its_own_kind),
