@@ -106,6 +106,7 @@ static void session_leave(struct blob_read *r)
 	if (!session->errands->last_reads)
 		errands_of(session)->last_reads = zalloc(BLOB_LAST_READS * sizeof *session->errands->last_reads);
 	session->errands->last_reads[errands_of(session)->last_read++ % BLOB_LAST_READS] = (struct last_read){ r->id, r->key.number };
+	FEATURES_CALL(session->shard, blob_read, session, r->key.digest, r->offset);
 	r->session = NULL;
 }
 

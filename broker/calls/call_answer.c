@@ -187,8 +187,7 @@ void call_timed_out(struct shard *s, struct timer *t)
 {
 	struct live_call *call = CONTAINER_OF(t, struct live_call, timer);
 	if (s->clock.now_ms < call->deadline_ms) {
-		call_transit_look(call);
-		timer_set(s, t, call->deadline_ms);
+		timer_set(s, t, call_transit_look(call));
 		return;
 	}
 

@@ -99,6 +99,6 @@ static const struct frame_row frames[] = {
 
 const struct feature calls_feature = {
 	.name = "calls", .frames = frames, .open = calls_open_all, .close = calls_close, .detached = calls_end, .ended = calls_end,
-	.attached = bindings_notify_worker, .moved = call_transit_moved,
+	.attached = bindings_notify_worker, .moved = call_transit_moved, .blob_read = call_transit_blob_read,
 	.judged = calls_judged, .room = calls_room, .flush = call_encode, .entry_lost = calls_entry_lost, .count = calls_count,
 };

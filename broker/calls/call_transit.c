@@ -3,11 +3,13 @@
 
 #include "broker/blobs/blob_service.h"
 #include "call_answer.h"
+#include "wire/msg/receipt.h"
 
 enum {
 	LOOK_DIVISOR = 8,  /* of the timeout. Most calls have ended by then, and need no marker */
 	POLL_MAX_MS = 250, /* between two looks whether the second marker has returned */
 	VISIT_GAP_MS = 50, /* between two visits of a worker's calls, however many receipts it sends */
+	CALLS_PER_LOOK = 16,
 };
 
 static void tell_caller_once(struct live_call *call)
@@ -17,12 +19,17 @@ static void tell_caller_once(struct live_call *call)
 	call->transit.is_told = true;
 }
 
+static uint64_t next_look_ms(const struct live_call *call)
+{
+	return MIN_OF(call->deadline_ms, call->caller->shard->clock.now_ms + call->transit.timeout_ms / LOOK_DIVISOR + 1);
+}
+
 void call_transit_begin(struct shard *s, struct live_call *call, uint32_t timeout_ms, uint8_t kind, struct span request)
 {
 	struct call_transit *t = &call->transit;
 	t->since_ms = s->clock.now_ms;
 	t->timeout_ms = timeout_ms;
-	timer_set(s, &call->timer, MIN_OF(call->deadline_ms, t->since_ms + timeout_ms / LOOK_DIVISOR + 1));
+	timer_set(s, &call->timer, next_look_ms(call));
 
 	if (kind == PAYLOAD_BLOB && request.len >= sizeof t->blob) {
 		memcpy(&t->blob, request.data, sizeof t->blob);
@@ -53,11 +60,20 @@ static struct session *worker_of(const struct live_call *call)
 }
 
 /* A download that begins after this marker cannot be taken for the request. */
-void call_transit_look(struct live_call *call)
+static void mark_request(struct call_transit *t, struct session *worker)
+{
+	if (t->request_marker_ms == 0 && worker->features & FEATURE_RECEIPTS)
+		t->request_marker_ms = send_marker(worker);
+}
+
+uint64_t call_transit_look(struct live_call *call)
 {
 	struct session *worker = worker_of(call);
-	if (worker && call->transit.request_marker_ms == 0)
-		call->transit.request_marker_ms = send_marker(worker);
+	if (worker)
+		mark_request(&call->transit, worker);
+
+	const bool awaits_worker = !worker && call->transit.timeout_ms != 0;
+	return awaits_worker ? next_look_ms(call) : call->deadline_ms;
 }
 
 static void restart(struct call_transit *t, uint64_t at_ms)
@@ -69,14 +85,51 @@ static void restart(struct call_transit *t, uint64_t at_ms)
 	t->answer_marker_ms = 0;
 }
 
-static void follow_movement(struct live_call *call, const struct worker_link *link, enum link_direction direction)
+/* Only a new furthest point counts, so that other calls with the same payload do not keep this one for ever. */
+static void follow_read(struct call_transit *t, struct blob_progress read)
 {
+	if (read.offset <= t->furthest)
+		return;
+
+	t->furthest = read.offset;
+	t->request_marker_ms = 0; /* the chunks are behind it */
+	restart(t, read.at_ms);
+}
+
+static uint64_t last_movement_ms(const struct worker_link *link)
+{
+	return MAX_OF(link->moved_ms[LINK_UP], link->moved_ms[LINK_DOWN]);
+}
+
+static void follow_blobs(struct call_transit *t, const struct session *worker)
+{
+	const struct worker_link *link = &worker->errands->link;
+	if (t->announced_ms != 0)
+		restart(t, MAX_OF(t->announced_ms, MAX_OF(last_movement_ms(link), link->chunk_ms)));
+	if (t->blob != 0)
+		follow_read(t, blob_read_progress(worker, span_of(&t->blob, sizeof t->blob)));
+}
+
+void call_transit_blob_read(struct session *worker, const uint8_t *digest, uint64_t offset)
+{
+	shard_looks(worker->shard, worker->calls_in_work / CALLS_PER_LOOK);
+	for (const struct dir_entry *e = worker->calls_in_work > 0 ? worker->entries : NULL; e; e = e->session_next)
+		for (struct live_call *call = e->calls; call; call = call->next)
+			if (call->transit.blob != 0 && memcmp(digest, &call->transit.blob, sizeof call->transit.blob) == 0)
+				follow_read(&call->transit, (struct blob_progress){ offset, worker->shard->clock.now_ms });
+}
+
+static void follow_movement(struct live_call *call, struct session *worker, enum link_direction direction)
+{
+	struct call_transit *t = &call->transit;
 	if (direction == LINK_DOWN) {
-		call_transit_look(call);
-		const bool has_arrived = link->echo_ms >= call->transit.request_marker_ms;
+		follow_blobs(t, worker);
+		mark_request(t, worker);
+
+		const bool has_arrived = worker->errands->link.echo_ms >= t->request_marker_ms;
 		if (has_arrived)
 			return;
-		restart(&call->transit, link->moved_ms[LINK_DOWN]);
+		restart(t, worker->shard->clock.now_ms);
 	}
 	tell_caller_once(call);
 }
@@ -95,27 +148,7 @@ void call_transit_moved(struct session *worker, enum link_direction direction)
 	for (const struct dir_entry *e = worker->entries; e; e = e->session_next)
 		for (struct live_call *call = e->calls; call; call = call->next)
 			if (worker_of(call))
-				follow_movement(call, link, direction);
-}
-
-static uint64_t last_movement_ms(const struct worker_link *link)
-{
-	return MAX_OF(link->moved_ms[LINK_UP], link->moved_ms[LINK_DOWN]);
-}
-
-static void follow_blobs(struct call_transit *t, const struct session *worker)
-{
-	const struct worker_link *link = &worker->errands->link;
-	if (t->announced_ms != 0)
-		restart(t, MAX_OF(t->announced_ms, MAX_OF(last_movement_ms(link), link->chunk_ms)));
-	if (t->blob == 0)
-		return;
-
-	const struct blob_progress read = blob_read_progress(worker, span_of(&t->blob, sizeof t->blob));
-	if (read.offset > t->furthest) { /* so other calls with the same payload do not keep this one for ever */
-		t->furthest = read.offset;
-		restart(t, read.at_ms);
-	}
+				follow_movement(call, worker, direction);
 }
 
 uint64_t call_transit_left_ms(struct live_call *call)

@@ -37,6 +37,7 @@ struct feature {
 	void (*ended)(struct session *session);
 	bool (*judged)(struct session *session);            /* rules have changed: what is not allowed any more ends. False: the session has */
 	void (*moved)(struct session *session, enum link_direction direction); /* a slow transfer of it has got further */
+	void (*blob_read)(struct session *session, const uint8_t *digest, uint64_t offset); /* a read of it has ended there */
 	bool (*is_busy)(const struct session *session);     /* something would be lost if it ended as a spare one (door/spare.h) */
 
 	/* A connection. */

@@ -214,7 +214,7 @@ def only_a_default_deadline_of_a_worker_that_moves_is_extended(w: World, c: Clie
             assert notices < 200, "the call never ends"
             moves = moves and not (announces and notices >= 4)
 
-    worker = w.client().work()
+    worker = w.client(features=15 | 1 << 29).work()
     same(notices_until_the_timeout(moves=False, default_deadline=True), 0)
     same(notices_until_the_timeout(moves=True), 0)
     assert any(notices_until_the_timeout(moves=True, default_deadline=True) > 0 for _ in range(3))  # a stall may hide the receipts
