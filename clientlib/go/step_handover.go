@@ -42,7 +42,9 @@ func (s *steps) mustPause(state *stepState) bool {
 
 	roundIsEnding := s.continuing && !s.cancelling
 	isInstant := state.kind == wire.StepKindClose || state.kind == wire.StepKindContinue
-	completesMarker := state.followsMarker && state.began == 0 // the next worker may have older code, which must find this step
+
+	// The next worker may have older code, which must find this step.
+	completesMarker := state.followsMarker && state.began == 0 && s.journal.hasSteps4()
 	return roundIsEnding || (s.handingOver && !isInstant && !state.owed && !state.keepsCutOff && !completesMarker)
 }
 

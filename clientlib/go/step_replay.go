@@ -468,7 +468,10 @@ func (s *steps) start(state *stepState) error {
 func (s *steps) storeStartNote(state *stepState) (err error) {
 	state.followsMarker = false
 	var arrivals uint64
-	if s.unlocked(func() { arrivals, err = s.journal.record(wire.Step{Name: state.name}) }); err != nil {
+	s.unlocked(func() { arrivals, err = s.journal.record(wire.Step{Name: state.name}) })
+	if errors.Is(err, ErrInvalidInput) && s.refusal() == nil { // an older node has become the leader
+		return nil
+	} else if err != nil {
 		return s.abort(state.name, err)
 	}
 

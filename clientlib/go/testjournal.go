@@ -62,7 +62,12 @@ func (j *testJournal) record(entry wire.Step) (uint64, error) {
 	if entry.Value = slices.Clone(entry.Value); entry.State == wire.TaskStateScheduled && entry.Ref != wire.NoDeadline {
 		entry.Ref += toMilliseconds(j.worker.elapsed)
 	}
-	j.entries, j.startNote = append(j.entries, entry), ""
+
+	isWork := entry.Kind == wire.StepKindRun || entry.Kind == wire.StepKindChild
+	if endsWait := !isWork && entry.State != wire.TaskStateScheduled; !endsWait && !isMarker(entry.Name) {
+		j.startNote = ""
+	}
+	j.entries = append(j.entries, entry)
 	return j.arrivals, nil
 }
 

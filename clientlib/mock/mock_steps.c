@@ -218,7 +218,8 @@ static enum err journal_record(struct mock *m, struct steps_answer *a, struct mo
 	j->running.len = 0;
 
 	for (struct step s; step_next(&entries, &s);) {
-		j->start_note.len = 0;
+		if (s.e.kind == STEP_NONE || !step_keeps_start_note(&s))
+			j->start_note.len = 0;
 		if (s.e.kind == STEP_NONE) {
 			buf_append(&j->start_note, s.name.data, s.name.len);
 			continue;

@@ -26,6 +26,18 @@ void step_append(struct buf *out, struct step s)
 	buf_append(out, s.value.data, s.value.len);
 }
 
+bool step_name_is_marker(struct span name)
+{
+	const struct span prefix = span_str("patched:");
+	return name.len > prefix.len && memcmp(name.data, prefix.data, prefix.len) == 0;
+}
+
+bool step_keeps_start_note(const struct step *s)
+{
+	const bool ends_wait = !step_kind_has_effect(s->e.kind) && s->e.kind != STEP_CONTINUE && s->e.state != TASK_SCHEDULED;
+	return ends_wait || step_name_is_marker(s->name);
+}
+
 bool step_name_ok(struct span name)
 {
 	for (size_t i = 0; i < name.len; i++)

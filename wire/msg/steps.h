@@ -58,6 +58,10 @@ static inline bool step_is_listing(const struct step_entry *e)
 	return step_kind_has_effect(e->kind) && e->state == TASK_SCHEDULED && e->attempt == 0 && e->code == ERR_OK;
 }
 
+/* Such an entry does not show that the function has gone on from the step of a start note. */
+bool step_keeps_start_note(const struct step *s);
+bool step_name_is_marker(struct span name); /* the protocol reserves some names for version markers, which only store a choice */
+
 static inline size_t step_size(const struct step *s) { return sizeof s->e + s->name.len + s->value.len; }
 /* Takes the next entry off `rest`, and borrows from it. False at the end, or if `rest` does not begin with a whole entry. */
 bool step_next(struct span *rest, struct step *out);

@@ -167,13 +167,6 @@ static bool was_refused_outright(uint32_t attempts, uint16_t code)
 	return attempts == 1 && code == ERR_PERMANENT;
 }
 
-/* The protocol reserves these names for version markers, which only store a choice. */
-static bool is_version_marker(const struct step_fold *fold, const struct step_summary *s)
-{
-	const struct span name = step_text(fold, s->name), prefix = span_str("patched:");
-	return name.len > prefix.len && span_eq(span_sub(name, 0, prefix.len), prefix);
-}
-
 /* Why a child must not simply be replaced by a new one, or NULL. */
 static const char *child_obstacle(struct tasks *t, const struct step_summary *s, uint64_t child)
 {
@@ -197,7 +190,7 @@ static const char *child_obstacle(struct tasks *t, const struct step_summary *s,
 static struct obstacle step_obstacle(const struct step_fold *fold, const struct step_summary *s, bool keeps_key)
 {
 	const struct obstacle none = { .step = NULL };
-	if (!step_kind_has_effect(s->kind) || is_version_marker(fold, s))
+	if (!step_kind_has_effect(s->kind) || step_name_is_marker(step_text(fold, s->name)))
 		return none;
 	if (s->state == TASK_DONE)
 		return (struct obstacle){ REASON_REPEATS_STEP, s, 0, "has had its effect, and would run again under a new key" };
@@ -353,7 +346,8 @@ static bool has_gone_past_cancellation(const struct step_fold *fold)
 	uint32_t cancelled_at = UINT32_MAX;
 	for (size_t i = 0; i < step_count(&fold->steps); i++) {
 		const struct step_summary *s = step_at(&fold->steps, i);
-		const bool is_exempt = s->is_compensation || s->is_uncancellable || s->kind == STEP_CLOSE || is_version_marker(fold, s);
+		const bool is_marker = step_name_is_marker(step_text(fold, s->name));
+		const bool is_exempt = s->is_compensation || s->is_uncancellable || s->kind == STEP_CLOSE || is_marker;
 		if (s->state == TASK_CANCELLED)
 			cancelled_at = MIN_OF(cancelled_at, s->last);
 		else if (s->first > cancelled_at && !is_exempt)
@@ -483,7 +477,7 @@ static bool may_lack_attempts(const struct step_fold *fold, struct rerun_source 
 	bool has_effects = false;
 	for (size_t i = 0; i < step_count(&fold->steps); i++) {
 		const struct step_summary *s = step_at(&fold->steps, i);
-		has_effects = has_effects || (step_kind_has_effect(s->kind) && !is_version_marker(fold, s));
+		has_effects = has_effects || (step_kind_has_effect(s->kind) && !step_name_is_marker(step_text(fold, s->name)));
 	}
 	return has_effects && source.deliveries > 1;
 }

@@ -379,6 +379,8 @@ static void count_entry(struct tasks *t, struct hot *h, struct journal *j, const
 	j->n.bytes += (uint32_t)step_size(s);
 	if (!is_free_listing(j, s))
 		j->n.written++;
+	if (steps_any_start_note(t) && !step_keeps_start_note(s))
+		start_note_drop(t, h->task);
 	watch_entry(t, h, j, &s->e, live);
 
 	const bool takes_message = s->e.kind == STEP_RECEIVE || (s->e.kind == STEP_RACE && s->value.len > 0);
@@ -424,8 +426,6 @@ static enum err apply_entries(struct tasks *t, const struct rec_step *rec, struc
 		compensation_count(t, j, rec->task, entries);
 	journal_append(t, j, (struct journal_part){ .addr = addr, .bytes = entries.len & 0xfffff }, rec->count);
 	journal_charge(t, j, rec->owner, entries.len);
-	if (!message)
-		start_note_drop(t, rec->task);
 	if (message && rec->extra) {
 		journal_splice(t, j, LIST_IDS, j->n.id_count * sizeof rec->extra, 0, span_of(&rec->extra, sizeof rec->extra));
 		j->n.id_count++;
@@ -513,7 +513,7 @@ void apply_step(struct tasks *t, const struct log_record *record, bool live, str
 		return;
 	}
 
-	if (rec.op == STEP_OP_BEGIN && rec.version <= REC_STEP_2 && r.rest.len > 0)
+	if (rec.op == STEP_OP_BEGIN && rec.version == REC_VERSION && r.rest.len > 0)
 		out->code = (uint16_t)apply_start_note(t, &rec, r.rest, live);
 	else if (rec.op == STEP_OP_BEGIN)
 		out->code = (uint16_t)apply_begin(t, &rec, r.rest);

@@ -16,7 +16,7 @@ enum rec_step_op {
 	STEP_OP_BEGIN = 1, STEP_OP_PUT, STEP_OP_MESSAGE, STEP_OP_MERGE, STEP_OP_CONTINUE, STEP_OP_RESET,
 	STEP_OP_FORCE, STEP_OP_RUN_NOW, STEP_OP_DISOWN,
 };
-/* `count` entries follow, or the ids (u64) of a DISOWN. A BEGIN may have a start note up to version 2, and the code's version (u32) in 4. */
+/* `count` entries follow, or the ids (u64) of a DISOWN. A BEGIN may have a start note in version 1, and the code's version (u32) in 4. */
 struct rec_step {
 	uint8_t version, op, compacts;
 	uint8_t needs_steps_2; /* a worker without FEATURE_STEPS_2 would misread the journal from here on */

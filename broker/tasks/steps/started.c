@@ -4,7 +4,7 @@
  * which they ignore: the body of a repeated BEGIN, and an optional part of the checkpoint.
  *
  * Invariants
- *  1. A journal has at most one note. The next entry of a worker, a Reset or a Continue removes it.
+ *  1. A journal has at most one note. A Reset, a Continue or a worker's entry removes it, but see step_keeps_start_note.
  *  2. Nothing that apply does depends on a note, so nodes that lack it stay equal to the others. */
 #include "journal.h"
 
@@ -48,10 +48,8 @@ enum err steps_propose_start_note(struct tasks *t, struct log *log, uint64_t tas
 	if (!step_name_ok(name))
 		return refuse_with(text, ERR_INVALID_INPUT, "the name of a step must have 1 to 255 bytes and no control character");
 
-	/* Version 2 gives the store the format that allows optional parts. */
 	struct journal *j = journal_of(t, task);
-	const uint8_t version = tasks_may_write(t, FORMAT_OPTIONAL_PARTS) ? REC_STEP_2 : REC_VERSION;
-	const struct rec_step rec = { .version = version, .op = STEP_OP_BEGIN, .task = task, .extra = j->n.key };
+	const struct rec_step rec = { .version = REC_VERSION, .op = STEP_OP_BEGIN, .task = task, .extra = j->n.key };
 	const enum err e = step_propose(t, log, rec, name, text);
 	if (e == ERR_OK)
 		j->unapplied++;

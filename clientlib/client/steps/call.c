@@ -170,7 +170,8 @@ static bool must_be_listed(const struct step_call *call)
 bool call_may_start(const struct step_call *call, int *code)
 {
 	/* The next worker may have older code, which must find the step behind a version marker. */
-	const bool completes_marker = call->step->follows_marker && call->step->history.kind == STEP_NONE;
+	const bool completes_marker =
+	    call->step->follows_marker && call->step->history.kind == STEP_NONE && call->client->session.features & FEATURE_STEPS_4;
 	if (replay_must_hand_over(call->replay) && !completes_marker) {
 		call->replay->releases = call->step->may_be_cut_off || call->replay->cut_off_for_markers;
 		*code = replay_hand_over(call->replay, "the worker is stopping");
@@ -184,7 +185,7 @@ bool call_may_start(const struct step_call *call, int *code)
 		*code = call_store(call, TASK_SCHEDULED, 0, span_of(NULL, 0));
 		return false;
 	}
-	if (completes_marker && call->client->session.features & FEATURE_STEPS_4) {
+	if (completes_marker) {
 		call->step->follows_marker = false;
 		*code = replay_note_start(call->replay, call->step);
 		return false;

@@ -372,7 +372,10 @@ int replay_offer(struct replay *r, const struct journal_step *step, struct step_
 int replay_note_start(struct replay *r, const struct journal_step *step)
 {
 	uint64_t arrivals = 0;
-	if (record(r, (struct step){ .name = span_str(step->name) }, span_of(NULL, 0), &arrivals) != HLK_OK)
+	const int code = record(r, (struct step){ .name = span_str(step->name) }, span_of(NULL, 0), &arrivals);
+	if (code == HLK_INVALID_INPUT) /* an older node has become the leader */
+		return HLK_OK;
+	if (code != HLK_OK)
 		return replay_stop(r, step->name);
 	return arrivals > r->journal.arrivals ? replay_read(r, step->name) : HLK_OK;
 }

@@ -57,7 +57,7 @@ def an_orderly_end_is_no_cut_off_for_markers(w, c):
 
 
 @rule("18.2")
-def a_start_note_follows_the_entries_until_the_next_one(w, c):
+def a_start_note_follows_the_entries_until_the_function_has_gone_on(w, c):
     def seen_by(client, **values):
         return [(entry.kind, entry.name) for entry in journal(client, task, **values)]
 
@@ -72,8 +72,10 @@ def a_start_note_follows_the_entries_until_the_next_one(w, c):
     same(seen_by(w.client(features=STEPS3), **as_holder), [marker])
     same(seen_by(w.client(features=STEPS4)), [marker])
 
+    record(worker, ref, step_entry("Run", "patched:other", b"false"), step_entry("Sleep", "pause"))
+    same(seen_by(worker, **as_holder)[3:], [("None", "charge-card")])
     record(worker, ref, step_entry("Run", "charge-card"))
-    same(seen_by(worker, **as_holder), [marker, ("Run", "charge-card")])
+    same(seen_by(worker, **as_holder)[3:], [("Run", "charge-card")])
 
 
 @rule("18.11")

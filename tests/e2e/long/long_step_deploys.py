@@ -169,6 +169,17 @@ def old_code_waits_for_a_renamed_step_that_was_cut_off(scratch: pathlib.Path) ->
     shop.ends(task, "done", ["charge-card"] * 2)
 
 
+def a_marker_of_the_old_code_does_not_hide_the_renamed_step(scratch: pathlib.Path) -> None:
+    shop = Shop(scratch)
+    task = shop.order()
+    shop.kill_inside(shop.python(GUARDED.format("hangs")))
+
+    shop.python('step.patched("retired")\nnote("asked")\nstep.run("charge", lambda: note("charge"))')
+    shop.has(3)
+    shop.says(task, 'did not ask for the version marker "patched:card"')
+    equal(set(shop.effects()), {"charge-card", "asked"}, "the effects after two deliveries to old code")
+
+
 def typescript_and_go_write_and_read_the_start_note(scratch: pathlib.Path) -> None:
     shop = Shop(scratch)
     go = shop.go("""name, pause := "charge", time.Duration(0)
@@ -508,7 +519,7 @@ def a_redrive_sends_the_receipt_of_an_order_that_has_only_unlocked(scratch: path
 
 
 main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_an_earlier_cut_off, an_orderly_end_does_not_make_a_run_old,
-      typescript_and_go_write_and_read_the_start_note,
+      typescript_and_go_write_and_read_the_start_note, a_marker_of_the_old_code_does_not_hide_the_renamed_step,
       a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
       a_stopping_worker_keeps_the_cut_off_of_the_last_attempt, a_marker_behind_a_lock_does_not_hand_the_task_back,
       at_an_older_broker_the_patience_for_a_marker_grows_too, runs_that_wait_for_newer_code_leave_the_slot_to_others,

@@ -114,9 +114,9 @@ export class Journal {
     return new Promise((resolve, reject) => this.#enqueue({ entry, offered: { refusal }, resolve, reject }));
   }
 
-  /** Stores a start note for a step without an entry. */
+  /** Stores a start note for a step without an entry. It is refused if an older node has become the leader. */
   async noteStart(name: string): Promise<void> {
-    await this.offer(entryOf(StepKind.None, name, TaskState.Scheduled), undefined);
+    await this.offer(entryOf(StepKind.None, name, TaskState.Scheduled), "INVALID_INPUT");
   }
 
   /** Resolves when no write is on its way. */

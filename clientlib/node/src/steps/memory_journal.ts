@@ -3,8 +3,9 @@
 import { errorOf } from "../errors.js";
 import { ErrorCode, StepKind, TaskState } from "../wire/index.js";
 import { entryOf, NO_DEADLINE, type Entry } from "./entries.js";
-import { History } from "./history.js";
+import { hasAttempts, History } from "./history.js";
 import type { JournalStore, Page } from "./journal.js";
+import { MARKER_PREFIX } from "./unreached.js";
 
 const isArrival = ({ kind }: Entry): boolean => kind >= StepKind.Message;
 
@@ -74,8 +75,13 @@ export class MemoryJournal implements JournalStore {
     const close = entries.find(({ kind, state }) => kind === StepKind.Close && state === TaskState.Done);
     if (close && close.ref < this.arrivals) return Promise.reject(errorOf(ErrorCode.WrongState, "the journal has new arrivals"));
 
-    this.#startNote = entries.find(({ kind }) => kind === StepKind.None);
-    if (this.#startNote) return Promise.resolve(this.arrivals);
+    if (entries[0]?.kind === StepKind.None) {
+      this.#startNote = entries[0];
+      return Promise.resolve(this.arrivals);
+    }
+
+    const endsWait = ({ kind, state }: Entry): boolean => !hasAttempts(kind) && state !== TaskState.Scheduled;
+    if (!entries.every((entry) => endsWait(entry) || entry.name.startsWith(MARKER_PREFIX))) this.#startNote = undefined;
 
     this.inboxClosed ||= close !== undefined;
     for (const entry of entries) this.#entries.push({ ...entry, timeMs: this.now() });

@@ -355,7 +355,7 @@ export class Replay {
     const isNew = !this.history.steps.has(name);
 
     // Older code must find the step behind a marker, also after a hand-over.
-    const completesMarker = isNew && step.followsMarker === true;
+    const completesMarker = isNew && step.followsMarker === true && this.host.hasSteps4 === true;
 
     // After a hand-over, the broker would no longer report the cut-off.
     if (this.host.stopping && !step.mayBeCutOff && !step.keepsCutOff && !completesMarker) return this.scheduler.defer();
@@ -365,7 +365,7 @@ export class Replay {
     if (isNew && this.#flags.get(name) === StepFlag.Compensation) this.#listRunning();
     const isListed = (isNew && this.#flags.has(name)) || this.history.followsFailure(name);
     if (isListed) return this.write(entryOf(kind, name, Scheduled));
-    if (completesMarker && this.host.hasSteps4) {
+    if (completesMarker) {
       step.followsMarker = false;
       return this.orAbort(this.journal.noteStart(name));
     }

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from .._net._wire import ENUMS, NAMES, Table
 from .._steps._entries import KINDS, NO_DEADLINE, SUSPEND, Entry, unpack
+from .._steps._unreached import MARKER
 from ..errors import error_of
 
 if TYPE_CHECKING:
@@ -139,9 +140,13 @@ class Journals:
     def record(self, task: Task, m: Table) -> Table:
         journal, task.running_steps = self.of(task), ""
         for entry in unpack(m["spec"]):
-            journal.start_note = entry if entry.kind == "None" else None
-            if journal.start_note:
+            if entry.kind == "None":
+                journal.start_note = entry
                 continue
+
+            ends_wait = entry.kind not in ("Run", "Child", "Continue") and entry.state != "Scheduled"
+            if not (ends_wait or entry.name.startswith(MARKER)):
+                journal.start_note = None
 
             if entry.kind == "Continue":
                 self.next_round(journal, entry, m["cursor"], m["payload"])

@@ -5,6 +5,7 @@ The coroutines run on the link's loop. They run no code of the application, and 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import struct
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
@@ -14,7 +15,7 @@ from .._net._wire import Table
 from ._attempts import Attempts
 from ._cancellation import RESULT, Call
 from ._entries import ALL_SUCCEEDED, NO_DEADLINE, Entry
-from ._lease import Lease
+from ._lease import Lease, Refused
 from ._waiting import QUIET, Wait, Waiting
 
 if TYPE_CHECKING:
@@ -58,11 +59,12 @@ class Replay:
         return not self.continuing and (keeps_cut_off or self.completes_marker(name) or not self.waiting.is_handing_over())
 
     def completes_marker(self, name: str) -> bool:
-        return name in self.marker_followers and name not in self.journal.steps
+        return name in self.marker_followers and name not in self.journal.steps and self.lease.has_steps4()
 
     async def note_start(self, name: str) -> None:
         self.marker_followers.remove(name)
-        await self.lease.request(name, "TaskRecord", spec=Entry("None", name).pack())
+        with contextlib.suppress(Refused):  # an older node has become the leader
+            await self.lease.request(name, "TaskRecord", "INVALID_INPUT", spec=Entry("None", name).pack())
 
     async def end_attempt(self, call: Call) -> None:
         """Other branches may have been cut off too, so after a Cancel they get the time to reach their steps."""
@@ -166,7 +168,7 @@ class Replay:
                 await self.hold_up(call)
             elif self.must_list(name):
                 await self.list_step(call)
-            elif self.completes_marker(name) and self.lease.has_steps4():
+            elif self.completes_marker(name):
                 await self.note_start(name)
             elif step and not is_due:
                 call.is_early = False  # no attempt of it was running
@@ -196,7 +198,7 @@ class Replay:
                 await self.hold_up(call)
             elif self.must_list(name):
                 await self.list_step(call)
-            elif self.completes_marker(name) and self.lease.has_steps4():
+            elif self.completes_marker(name):
                 await self.note_start(name)
             else:
                 is_spared = self.journal.cancelling and not self.cancellation.ends(call)  # otherwise it is forward work
