@@ -119,6 +119,39 @@ def a_plain_retry_leaves_the_dependents_and_the_format(scratch: pathlib.Path) ->
     contains((broker.data / "identity").read_text(), "format 7")
 
 
+def a_forgotten_first_task_points_to_the_next_one(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", queue_retention="0")
+    first, second, third = 1, 2, 3
+    (scratch / "lines").write_text("x\n" * 3)
+    broker.run("submit", "link", "--file", scratch / "lines", "--lines", "--chain")
+    finish(broker, "link", first, "dead")
+    reaches(broker, third, "cancelled")
+    broker.run("dlq", "redrive", "link")
+    worker = broker.worker("link", "true")
+    wait_until(lambda: broker.ask("queue", "show", "link")["done_total"] == 1, "the redriven task")
+    worker.end(signal.SIGTERM)
+
+    contains(broker.run("task", "retry", first, "--dependents", status=5).stderr, "retry the first of them with --dependents")
+    equal(resume(broker, second), (2, []), "the retry that the error suggests")
+    equal(states(broker, second, third), ["ready", "scheduled"], "the states")
+    assert "first of them" not in broker.run("task", "retry", second, "--dependents", status=5).stderr, "an open task gets no such advice"
+
+
+def only_a_retry_that_resumes_nothing_warns(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    member, alone = submit(broker, "part", "--group", "parts"), submit(broker, "alone")
+    callback = submit(broker, "sum", "--after-group", "parts", "--group-size", 1)
+    finish(broker, "part", member, "dead")
+    reaches(broker, callback, "cancelled")
+    broker.run("dlq", "redrive", "part")
+    finish(broker, "part", member, "done")
+    equal(broker.run("task", "retry", member, "--dependents", status=None).stderr, "", "the warnings")
+    reaches(broker, callback, "ready")
+
+    broker.run("task", "cancel", alone)
+    contains(broker.run("task", "retry", alone, "--dependents", status=None).stderr, "only one task was retried")
+
+
 def a_callback_waits_for_every_failed_member(scratch: pathlib.Path) -> None:
     """The second member is submitted behind the callback."""
     broker = Broker(scratch / "data")
@@ -202,4 +235,5 @@ keep_store_format()
 main([a_chain_runs_in_order_after_one_repair, a_repair_during_the_cancellations_misses_none, what_someone_has_cancelled_stays_cancelled,
       a_plain_retry_leaves_the_dependents_and_the_format, a_callback_waits_for_every_failed_member, a_python_workflow_gets_its_results,
       it_resumes_only_what_the_caller_may_control, a_new_leader_finds_the_dependents_and_keeps_their_order,
-      a_join_by_sequence_is_named_with_the_way_to_resume_it])
+      a_join_by_sequence_is_named_with_the_way_to_resume_it, a_forgotten_first_task_points_to_the_next_one,
+      only_a_retry_that_resumes_nothing_warns])

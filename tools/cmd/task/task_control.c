@@ -154,8 +154,6 @@ static int task_retry(struct cli *cli)
 	const int code = each_task(cli, &deed, NULL);
 	if (resets && deed.done > 0 && json_array_size(deed.steps) == 0)
 		cli_say("you may not see the steps, so the name after --from was not checked");
-	if (resumes && !served && code == CLI_OK && args->plain_count == 1 && deed.done == 1 && json_array_size(deed.left) == 0)
-		cli_say("only one task was retried; the broker keeps cancelled tasks for their retention, and for at least ten minutes");
 	json_decref(deed.steps);
 	json_decref(deed.left);
 	return code;
@@ -219,7 +217,8 @@ const struct command task_retry_command = {
 	"its result is kept, and for at least ten minutes.\n"
 	"A task that is delayed or in backoff becomes ready, as with hillock task run-now.\n"
 	"With --dependents, the tasks that were cancelled with the code DEPENDENCY because of this one wait for it again, and then run in "
-	"their order. That also works if the task itself was already retried. Tasks that someone has cancelled stay cancelled, and so do "
+	"their order. If the task itself was already retried, that works while it is open or its result is kept. After that, give the first "
+	"cancelled task instead. Tasks that someone has cancelled stay cancelled, and so do "
 	"those that also come after another failed task. It needs store format 7.\n"
 	"A task with steps goes on at the step that has failed. If another step has started since, or a child has not been retried, the task "
 	"would only end in the same way, so the command refuses it. --from then runs a step and all later ones again, and lists them. "
