@@ -140,7 +140,8 @@ void complete_words(int argc, char **argv)
 		plain += rest[i][0] != '-';
 		i += value;
 	}
-	const char *label = option ? option->value : command && plain == 0 ? command->arguments : "";
+	const bool repeats_first = command && strstr(command->arguments, "...") && !strchr(command->arguments, ' ');
+	const char *label = option ? option->value : command && (plain == 0 || repeats_first) ? command->arguments : "";
 	const char *names = strcmp(option ? option->name : "", "context") == 0 ? "context" : label[0] ? named_by(label, found ? found : "") : NULL;
 	(void)snprintf(noun, sizeof noun, "%s", names ? names : "");
 	if (option && option->kind == OPTION_CHOICE)

@@ -326,25 +326,51 @@ const struct command queue_purge_command = {
 	sure_options, queue_purge,
 };
 
+/* Goes on after a refusal, but not without a broker, which would cost a timeout for each queue. */
+static int remove_several(struct cli *cli)
+{
+	const struct args *args = &cli->args;
+	uint32_t removed = 0;
+	int failed = CLI_OK;
+	for (uint32_t i = 0; i < args->plain_count && failed != CLI_UNAVAILABLE; i++) {
+		const int code = hlk_queue_remove(cli->client, args->plain[i]);
+		removed += code == HLK_OK;
+		if (code != HLK_OK && !removal_is_excused(cli, code))
+			failed = cli_failed(cli, code, "removal of queue %s", args->plain[i]);
+	}
+
+	removal_report(cli, removed);
+	const bool is_partial = removed > 0 && failed != CLI_OK && failed != CLI_UNAVAILABLE;
+	return is_partial ? CLI_PARTIAL : failed;
+}
+
 static int queue_rm(struct cli *cli)
 {
 	const char *queue = cli->args.plain[0];
+	const uint32_t count = cli->args.plain_count;
 	if (args_number(&cli->args, "dry-run")) {
-		cli_say("would remove queue %s, if it is empty", queue);
+		for (uint32_t i = 0; i < count; i++)
+			cli_say("would remove queue %s, if it is empty", cli->args.plain[i]);
 		return CLI_OK;
 	}
-	int code = cli_sure(cli, "Removing queue %s with its settings", queue);
+
+	int code = count == 1 ? cli_sure(cli, "Removing queue %s with its settings", queue)
+			      : cli_sure(cli, "Removing %u queues with their settings", count);
 	if (code == CLI_OK)
 		code = cli_connect(cli);
 	if (code != CLI_OK)
 		return code;
+	if (count > 1)
+		return remove_several(cli);
+
 	code = hlk_queue_remove(cli->client, queue);
 	return removal_succeeded(cli, code) ? CLI_OK : cli_failed(cli, code, "removal of queue %s", queue);
 }
 
 const struct command queue_rm_command = {
-	"queue", "rm", "QUEUE", 1, 1, "Remove an empty queue",
+	"queue", "rm", "QUEUE...", 1, ARGS_PLAIN, "Remove an empty queue",
 	"To remove a queue that has tasks, first empty it with hillock queue purge and hillock dlq purge.",
 	"hillock queue rm mail --yes\tRemove it, or exit with 5 if it still has tasks\n"
-	"hillock queue rm mail --yes --if-exists\tThe same in a script that may run twice", rm_options, queue_rm,
+	"hillock queue rm mail --yes --if-exists\tThe same in a script that may run twice\n"
+	"hillock queue rm mail sms --yes\tRemove several. The exit code is 3 if only some could be removed", rm_options, queue_rm,
 };

@@ -82,6 +82,7 @@ const struct command stats_command = {
 	"In a cluster, a single URL gives the metrics of that node, whether or not it is the leader. Several URLs give the leader's metrics.",
 	"hillock stats\tPrint all metrics\n"
 	"hillock stats process_\tPrint the metrics with this prefix\n"
+	"hillock stats conns\tCount the connections of clients. hillock worker ls lists those of workers\n"
 	"hillock stats -o json | jq .process_cpu_seconds_total\tPrint one value", NULL, stats_run,
 };
 

@@ -149,8 +149,10 @@ static int worker_ls(struct cli *cli)
 }
 
 const struct command worker_ls_command = {
-	"worker", "ls", "", 0, 0, "List connected workers, what they serve and how busy they are", NULL,
+	"worker", "ls", "", 0, 0, "List connected workers, what they serve and how busy they are",
+	"No command lists the other connections, such as those of clients that only submit tasks.",
 	"hillock worker ls\tList all workers\n"
+	"hillock stats conns\tCount all connections, also those of other clients\n"
 	"hillock worker ls -o json | jq 'map(.leased) | add'\tCount the tasks that workers hold",
 	ls_options, worker_ls,
 };

@@ -109,6 +109,32 @@ def a_removal_can_be_repeated(scratch: pathlib.Path) -> None:
     equal((done.stdout.split(), done.returncode), (['{"removed":1}', '{"removed":0}'], 2), f"a context: {done.stderr}")
 
 
+def several_queues_are_removed_at_once(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    for queue in "abcde":
+        broker.run("queue", "create", queue)
+    broker.run("submit", "full", "-p", "x")
+
+    contains(broker.run("queue", "rm", "a", "b", status=1).stderr, "Removing 2 queues with their settings cannot be undone")
+    contains(broker.run("queue", "rm", "a", "b", "--dry-run", status=None).stderr, "would remove queue b")
+    equal(shell(broker.url, "hillock completion words -- queue rm a f").stdout.split(), ["full"], "the completion of a second queue")
+    equal(broker.run("queue", "rm", "a", "b", "--yes", "-o", "jsonl"), "", "the output, as for one queue")
+    equal(broker.ask("queue", "rm", "a", "c", "d", "--yes", "--if-exists"), {"removed": 2}, "one of three is gone")
+    broker.run("queue", "rm", "a", "b", "--yes", status=2)
+    broker.run("queue", "rm", "a", "full", "--yes", "--if-exists", status=5)
+
+    contains(broker.run("queue", "rm", "full", "e", "--yes", status=3).stderr, 'queue "full" is not empty')
+    equal(names(broker), ["full"], "the queues that are left")
+
+
+def the_help_leads_to_the_connections(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data")
+    contains(shell(broker.url, "hillock connections").stderr, "do you mean hillock worker?")
+    for command in "worker ls", "stats":
+        contains(broker.run(*command.split(), "--help"), "hillock stats conns")
+    assert broker.ask("stats", "conns")["conns"] >= 1
+
+
 def the_options_are_completed(_scratch: pathlib.Path) -> None:
     for words, wanted in (("queue ls --sort b", "bytes"), ("queue ls --min-a", "--min-age"), ("schedule rm s --if", "--if-exists"),
                           ("bench task --dur", "--duration"), ("bench call --comp", "--compare")):
@@ -263,4 +289,4 @@ main([queues_are_sorted_and_filtered, a_removal_can_be_repeated, the_options_are
       permissions_still_apply, input_that_is_not_read_is_pointed_out, a_search_says_which_tasks_the_history_lacks,
       a_rule_says_that_it_has_no_effect, the_words_of_other_brokers_lead_to_ours, an_open_and_empty_pipe_gets_no_warning,
       a_loop_keeps_its_input_and_gets_no_warning, a_redriven_task_does_not_pass_for_a_deleted_one,
-      a_search_says_if_it_cannot_tell_what_the_history_lacks])
+      a_search_says_if_it_cannot_tell_what_the_history_lacks, several_queues_are_removed_at_once, the_help_leads_to_the_connections])
