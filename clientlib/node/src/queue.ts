@@ -2,7 +2,7 @@
 import { invalid } from "./errors.js";
 import type { Link, WaitOptions } from "./link.js";
 import { checkOptions, predicate, type SubmitOptions } from "./options.js";
-import { only, type Reply, request, type RequestFields, unless, type Verb } from "./requests.js";
+import { type FullReply, only, request, type RequestFields, unless, type Verb } from "./requests.js";
 import { choice, codeOf, count, dateOf } from "./values.js";
 import type * as wire from "./wire/index.js";
 import { TaskState } from "./wire/index.js";
@@ -190,7 +190,7 @@ export class Queue {
     this.#link = link;
   }
 
-  #request<V extends Verb>(verb: V, fields: RequestFields<V>, options: WaitOptions = {}): Promise<Reply<V>> {
+  #request<V extends Verb>(verb: V, fields: RequestFields<V>, options: WaitOptions = {}): Promise<FullReply<V>> {
     return request(this.#link, verb, { ...fields, name: this.name }, options);
   }
 

@@ -26,8 +26,25 @@ export type RequestFields<V extends Verb = Verb> = Omit<wire.RequestInit, "verb"
   spec?: SpecTypes<V>[1];
 };
 
-/** The protocol's table `Reply`, with decoded specs. Its 64-bit numbers are `bigint`, except for those in milliseconds. */
-export type Reply<V extends Verb = Verb> = Omit<wire.Reply, "specs"> & { specs: SpecTypes<V>[0][] };
+/** A reply as it is decoded, with every field. @internal */
+export type FullReply<V extends Verb> = Omit<wire.Reply, "specs"> & { specs: SpecTypes<V>[0][] };
+
+// A program may build a `Reply` itself, as in a test. So each field that its tables have gained since 0.6.0 is optional.
+type WithOptional<Table, Added extends keyof Table> = Omit<Table, Added> & Partial<Pick<Table, Added>>;
+type ReplyFields = WithOptional<wire.Reply, "passStep" | "cutOffForMarkers" | "codeVersion" | "handBacks">;
+type EntryRow = Omit<wire.WorkerEntry, "entry"> & { entry: WithOptional<wire.Entry, "codeVersion" | "tasksOnly"> | undefined };
+type SpecRow<Spec> = Spec extends wire.MemberInfo ? WithOptional<wire.MemberInfo, "cordoned">
+  : Spec extends wire.WorkerShow ? Omit<wire.WorkerShow, "entries"> & { entries: EntryRow[] } : Spec;
+
+/**
+ * The protocol's table `Reply`, with decoded specs. Its 64-bit numbers are `bigint`, except for those in milliseconds. Fields that are
+ * newer than 0.6.0 are optional in the type, but `Client.request` sets them all.
+ */
+export type Reply<V extends Verb = Verb> = Omit<ReplyFields, "tasks" | "queues" | "specs"> & {
+  tasks: WithOptional<wire.TaskInfo, "blobSize">[];
+  queues: WithOptional<wire.QueueInfo, "closed" | "hasPayloadBytes" | "payloadBytes">[];
+  specs: SpecRow<SpecTypes<V>[0]>[];
+};
 
 const FIELDS = Object.keys(wire.decode(wire.Request, wire.encode(wire.Request, {}))).filter((field) => field !== "verb");
 const SETTINGS = Object.keys(wire.decode(wire.QueueSettings, wire.encode(wire.QueueSettings, {}))) as (keyof wire.QueueSettings)[];
@@ -54,7 +71,9 @@ function flowFeatureIn(verb: Verb, fields: RequestFields): string {
 }
 
 /** Sends a request. Unless `fields` has a `limit`, a list comes with all its pages. @internal */
-export async function request<V extends Verb>(link: Link, verb: V, fields: RequestFields<V>, options: WaitOptions): Promise<Reply<V>> {
+export async function request<V extends Verb>(
+  link: Link, verb: V, fields: RequestFields<V>, options: WaitOptions,
+): Promise<FullReply<V>> {
   if (!Object.hasOwn(wire.Verb, verb)) throw invalid(`unknown verb "${verb}": expected a name such as QueueShow`);
   checkOptions(verb, options, ["timeout", "signal"]);
   checkOptions(verb, fields, FIELDS);
