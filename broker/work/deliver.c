@@ -6,7 +6,7 @@
  *
  * 1. An entry is in a bucket of its group exactly when it is bound, has credit, and its connection has room for output. The entry of a
  *    restricted principal also waits while the types of its queue's tasks are being read, and any entry while it `needs_slot`.
- * 2. A queue is on the runnable list, or parked until a record is read or an at-most-once task has left, or has no tasks or no entry
+ * 2. A queue is on the runnable list, or parked until a record is read or a task of once.c has left, or has no tasks or no entry
  *    that could take one.
  * 3. A task is leased in the same step in which its DELIVER is put into the buffer of a live connection.
  * 4. The work of a turn is bounded; what is left goes on in the next.

@@ -15,6 +15,7 @@
 
 #include "broker/lookup/task_lookup.h"
 #include "broker/session/conn_checksum.h"
+#include "broker/tasks/lease/offer.h"
 #include "broker/tasks/lease/terms.h"
 
 struct committed { uint64_t task; uint32_t attempt, entry; struct session_ref session; struct io_conn conn; bool is_passed; };
@@ -66,8 +67,9 @@ static enum err leave(struct shard *s, const struct committed *x)
 	if (!session || !session->holder || !tasks_show(s->tasks, x->task, &view) || view.holder != session->holder)
 		return ERR_NOT_DELIVERED;
 	bool denied = (session->always >> ACCESS_SERVE & 1) == 0 && !session_may(session, ACCESS_SERVE, x->task);
-	const bool is_withdrawn = x->is_passed && !deliver_may_pass(session, x->entry, view.queue);
-	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied || is_withdrawn) {
+	const bool is_overtaken =
+	    x->is_passed && (!deliver_may_pass(session, x->entry, view.queue) || tasks_passed_has_request(s->tasks, x->task));
+	if (!c || c->closing || memcmp(&c->io, &x->conn, sizeof x->conn) != 0 || s->stop.stage != STOP_NOT || denied || is_overtaken) {
 		tasks_commit_undo(s->tasks, s->log, x->task, x->attempt, s->clock.wall_ms);
 		return ERR_NOT_DELIVERED;
 	}

@@ -21,7 +21,7 @@ struct consumer {
 	struct chain_node named;       /* in work.by_name */
 	struct consumer *sibling;      /* a ring of those that have one credit: each has a copy of it */
 	uint64_t sent, sent_at;        /* how many tasks, in this connection; and which frame of all was the last */
-	uint64_t once_end;             /* its at-most-once tasks have left when work.committed_left reaches this */
+	uint64_t once_end;             /* the tasks that once.c holds for it have left when work.committed_left reaches this */
 	struct entry_kind *group; /* those like it in its outlet; NULL while unbound */
 	uint64_t stamp;      /* when it got into its bucket */
 	struct dir_line *line; /* what was declared; a reference */
@@ -60,7 +60,7 @@ struct work {
 	struct http_workers http;
 	struct batches *batches;     /* NULL until a batch worker gets a task */
 	struct joined *joined;       /* join.c; NULL until it holds a frame back */
-	struct outlet *parked;       /* wait for a read, or for an at-most-once task to leave */
+	struct outlet *parked;       /* wait for a read, or for a task of once.c to leave */
 	struct outlet *asking;       /* have pairs of group and slot that were not asked for yet */
 	uint32_t asks_left;
 	struct chain by_name[NAME_BUCKETS]; /* all entries, by the name of their queue, be it there or not */
@@ -160,9 +160,9 @@ bool deliver_run(struct shard *s);              /* true = there is more */
 void deliver_retry(struct shard *s);            /* tries held queues again now and then: a failed read may have been a passing fault */
 /* Tasks that are handed out once (once.c): their leases are in the log before they leave. */
 void once_hold(struct shard *s, struct consumer *x, const struct deliver_item *items, uint32_t count);
-void once_hold_passed(struct shard *s, struct consumer *x, const struct deliver_item *item); /* an ordinary task whose logged lease has passed */
+void once_hold_passed(struct shard *s, struct consumer *x, const struct deliver_item *item); /* a logged lease has passed to it */
 void once_committed(struct shard *s, uint32_t count);
-/* Has an at-most-once task for this entry not left yet? */
+/* Does once.c still hold a task for this entry? */
 static inline bool once_is_pending(const struct shard *s, const struct consumer *x) { return x->once_end > s->work->committed_left; }
 bool once_run(struct shard *s); /* true = there is more */
 void deliver_free(struct shard *s);

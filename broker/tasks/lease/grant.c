@@ -156,6 +156,8 @@ bool tasks_commit_leave(struct tasks *t, uint64_t task, uint32_t attempt, const 
 		return false;
 
 	h->life->left = true;
+	if (!is_at_most_once(h)) /* see tasks_pass_lease */
+		h->awaits_start = false;
 	return true;
 }
 

@@ -40,9 +40,16 @@ uint32_t tasks_pass_lease(struct holder *to, struct log *log, uint64_t task, uin
 	struct tasks *t = to->tasks;
 	struct hot *h = hot_find(t, task);
 	lease_grant_passed(t, h, to, now_ms);
-	if (is_logged(h))
+	if (is_logged(h)) {
+		h->awaits_start = true; /* until it is sent, so that the loss of this worker uses no attempt */
 		leases_note_before_delivery(t, log, task, 1);
+	}
 	return h->acquired;
+}
+
+bool tasks_passed_has_request(const struct tasks *t, uint64_t task)
+{
+	return has_request(hot_find(t, task));
 }
 
 bool tasks_holder_is_idle(const struct holder *holder)

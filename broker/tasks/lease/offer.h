@@ -1,8 +1,8 @@
 /* broker/tasks/lease/offer.h: passes a lease that has not started straight to another worker (ADR 120).
  *
- * 1. The task never returns to its queue. So it keeps its rate token, its place under a limit, and the turn of its ordering key.
+ * 1. The task does not pass through its queue. So it keeps its rate token, its place under a limit, and the turn of its ordering key.
  * 2. It keeps its token too. So a lease that the log has is logged again, and the task is sent only after that. Otherwise the next
- *    leader would refuse the new worker's claim.
+ *    leader would refuse the new worker's claim. If it cannot be sent by then, it returns to its queue.
  * 3. An at-most-once task stays. A worker drops an offered task if its connection ends, and such a task would then be lost. */
 #pragma once
 
@@ -19,5 +19,7 @@ struct offered {
 bool tasks_admit_offer(struct holder *holder, const struct task_ref *ref, uint64_t now_ms, struct offered *out);
 /* For a task that has just been admitted. Returns its attempt. A logged lease needs tasks_commit_room, as for tasks_lease. */
 uint32_t tasks_pass_lease(struct holder *to, struct log *log, uint64_t task, uint64_t now_ms);
+/* For a logged lease whose task is about to be sent. Its new worker has got the signal without the task, and has ignored it. */
+bool tasks_passed_has_request(const struct tasks *t, uint64_t task);
 /* Has it reported the end of all its tasks? */
 bool tasks_holder_is_idle(const struct holder *holder);

@@ -8,9 +8,13 @@
 
 /* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
 enum { CANDIDATES_MAX = 256 };
-enum { AWAKE_MS = 1000, PINGS_MAX = 4 }; /* a worker that has been silent for longer may be frozen. One search asks so many of those */
+enum {
+	AWAKE_MS = 1000,   /* a worker that has been silent for longer may be frozen */
+	PINGS_MAX = 4,     /* one search asks so many of those, */
+	PING_GAP_MS = 100, /* unless something was sent to them within this time */
+};
 
-struct search { uint32_t looks_left, pings_left; };
+struct search { uint32_t looks_left, pings_left; uint64_t features; /* that the session must have */ };
 
 /* If it answers the PING, a later question finds it awake. */
 static bool is_awake(struct conn *c, struct search *search)
@@ -19,7 +23,7 @@ static bool is_awake(struct conn *c, struct search *search)
 	if (now_ms < c->in_ms + AWAKE_MS)
 		return true;
 
-	if (search->pings_left > 0 && now_ms >= c->out_ms + AWAKE_MS) {
+	if (search->pings_left > 0 && now_ms >= c->out_ms + PING_GAP_MS) {
 		search->pings_left--;
 		conn_ping(c);
 	}
@@ -38,7 +42,8 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 	for (uint32_t bucket = CREDIT_BUCKETS; bucket-- > 0;) {
 		for (struct consumer *x = g->buckets[bucket]; x && search->looks_left > 0; x = x->next, search->looks_left--) {
 			shard_looks(s, 1);
-			if (can_start_now(x) && is_awake(x->session->conn, search))
+			const bool has_features = (x->session->features & search->features) == search->features;
+			if (has_features && can_start_now(x) && is_awake(x->session->conn, search))
 				return x;
 		}
 	}
@@ -46,10 +51,12 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 }
 
 /* Among the registrations to which an ordinary delivery could give the task. */
-static struct consumer *find_idle(struct shard *s, const struct outlet *o, uint32_t slot, uint64_t task)
+static struct consumer *find_idle(struct shard *s, const struct outlet *o, const struct offered *offered, uint64_t task)
 {
-	const uint64_t *fits = outlet_fits(o, slot);
-	struct search search = { CANDIDATES_MAX, PINGS_MAX };
+	const uint64_t *fits = outlet_fits(o, offered->slot);
+
+	/* The next leader would wait for the worker of a logged lease, also if that keeps no tasks. */
+	struct search search = { CANDIDATES_MAX, PINGS_MAX, offered->is_logged ? FEATURE_KEEPS : 0 };
 	shard_looks(s, o->group_count / 16);
 	for (uint32_t i = 0; i < o->group_count && search.looks_left > 0; i++) {
 		const struct entry_kind *g = o->groups[i];
@@ -98,7 +105,7 @@ void offer_answer(struct conn *c, const struct report_item *item)
 	struct offered offered;
 	const bool may_move = s->stop.stage == STOP_NOT && holder && tasks_admit_offer(holder, &item->ref, s->clock.wall_ms, &offered);
 	const struct outlet *o = may_move && offered.queue < s->work->outlet_cap ? s->work->outlets[offered.queue] : NULL;
-	struct consumer *idle = o && offered.slot < o->slot_count ? find_idle(s, o, offered.slot, item->ref.task) : NULL;
+	struct consumer *idle = o && offered.slot < o->slot_count ? find_idle(s, o, &offered, item->ref.task) : NULL;
 
 	struct reported_item answer = { .ref = item->ref, .code = ERR_AGAIN, .verb = REPORT_RELEASE,
 					.state = may_move ? TASK_LEASED : TASK_UNKNOWN };

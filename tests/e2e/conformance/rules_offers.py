@@ -2,10 +2,13 @@
 
 import signal
 import time
+import unittest.mock
+from typing import Any
 
 from broker import wait_until
 from rules import Client, Table, World, code, rule, same
 from rules_admin import Realm
+from wire import SCHEMA
 
 OFFERS = 15 | 1 << 28
 
@@ -21,8 +24,9 @@ def is_wanted(worker: Client, ref: Table) -> bool:
     return bool(answer["number"] == 2)
 
 
-def awake(worker: Client) -> bool:
-    worker.sync()
+def awake(*workers: Client) -> bool:
+    for worker in workers:
+        worker.sync()
     return True
 
 
@@ -68,10 +72,12 @@ def an_offer_is_declined_unless_another_worker_can_start_the_task_now(w: World, 
     working.entries({"credit": 1, "params": "gpu=true"}, {"service": "other", "credit": 1})
     other_ref = working.ref()
     unfit = [w.client().work(), w.client().work(credit=0, params="gpu=true"), w.client(vnet="elsewhere").work(params="gpu=true")]
+    awake(working, *unfit)
     same(offer(busy, ref), "AGAIN")
 
     c.do("QueuePause", "t")
     working.settle("Complete", other_ref)
+    awake(working, *unfit)
     same(offer(busy, ref), "AGAIN")
     c.do("QueueResume", "t")
     move(busy, ref, working)
@@ -89,6 +95,7 @@ def a_task_that_has_started_or_is_being_cancelled_stays(w: World, c: Client) -> 
 
     busy.report("Start", started)
     c.do("TaskCancel", tasks=[cancelled["task"]])
+    awake(idle)
     same([offer(busy, ref) for ref in (started, cancelled, {**started, "task": 0}, {**started, "attempt": 9})], ["AGAIN"] * 4)
     idle.no_task()
 
@@ -103,6 +110,7 @@ def an_offered_task_does_not_go_to_a_worker_that_is_denied_its_type(w: World, fi
     ref = busy.ref()
 
     unfit = [realm.enter("eve").work("mixed", by_queue=True), realm.enter("ann").work("mixed", by_queue=True, types="other")]
+    awake(*unfit)
     same(offer(busy, ref), "AGAIN")
     allowed = realm.enter("ann").work("mixed", by_queue=True, types="secret")
     move(busy, ref, allowed)
@@ -150,17 +158,37 @@ def an_at_most_once_task_stays_and_outlasts_the_connection(w: World, c: Client) 
     same(back.settle("Complete", once), ("OK", "Done"))
 
 
-@rule("7.17")
-def a_lease_that_the_log_has_moves_and_survives_a_crash(w: World, c: Client) -> None:
-    c.put()
+def logged_lease(w: World, c: Client, **values: Any) -> tuple[Client, Table]:
+    c.put(**values)
     busy = w.client(features=OFFERS).work(credit=1)
     ref = busy.ref()
     w.restart(signal.SIGTERM)
     busy = w.greet(session=busy.session, resume=True, features=OFFERS)[0]
     busy.entries({"credit": 0}, held=[ref], complete=True)
+    return busy, ref
 
-    worker, moved = move_and_restart(w, busy, ref)
+
+@rule("7.17")
+def a_lease_that_the_log_has_moves_and_survives_a_crash(w: World, c: Client) -> None:
+    worker, moved = move_and_restart(w, *logged_lease(w, c))
     same((moved["attempt"], worker.settle("Complete", moved)), (1, ("OK", "Done")))
+
+
+@rule("7.17")
+def a_task_that_is_cancelled_while_its_move_is_logged_is_not_sent(w: World, c: Client) -> None:
+    busy, ref = logged_lease(w, c, retention_ms=600_000)
+    busy.do("TaskPeek", tasks=[ref["task"]])  # a move needs it in the cache
+    idle = w.client().work()
+    wait_until(lambda: awake(idle) and is_wanted(busy, ref), "an idle worker")
+
+    with unittest.mock.patch.object(busy, "socket") as held:  # so that the broker reads both frames before it syncs
+        busy.report("Release", ref, flags=16)
+        busy.send("REQUEST", verb=SCHEMA.enums["Verb"][1]["TaskCancel"], tasks=[ref["task"]])
+    busy.socket.sendall(b"".join(call.args[0] for call in held.sendall.call_args_list))
+
+    same(code(busy.expect("REPORTED")["items"][0]), "OK")
+    wait_until(lambda: w.client().state(ref["task"]) == "Cancelled", "the cancellation")
+    idle.no_task()
 
 
 @rule("7.17", claim_wait="200ms", session_grace="10m")
