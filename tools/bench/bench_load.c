@@ -8,7 +8,6 @@
 
 #include "bench_measure.h"
 #include "tools/cmd/lines.h"
-#include "wire/base/file_fault.h"
 
 enum {
 	OWN_SIZE_MAX = BENCH_SIZE_MAX - sizeof(struct bench_stamp),
@@ -89,7 +88,7 @@ static int read_content(struct cli *cli, bool is_bare, struct bench_content *con
 	const int code = args_number(args, "lines") ? read_lines(cli, file, content) : read_whole(cli, file, content);
 	if (code != CLI_OK)
 		return code;
-	if (content_is_blank(buf_span(&content->own)))
+	if (content->own.len == 0)
 		return cli_usage(cli, "--file %.200s: it is empty; for empty payloads, use --size 0", file);
 
 	content->size = (uint32_t)(content->own.len / content->own_count + (is_bare ? 0 : sizeof(struct bench_stamp)));
