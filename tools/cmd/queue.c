@@ -335,8 +335,13 @@ static int remove_several(struct cli *cli)
 	for (uint32_t i = 0; i < args->plain_count && failed != CLI_UNAVAILABLE; i++) {
 		const int code = hlk_queue_remove(cli->client, args->plain[i]);
 		removed += code == HLK_OK;
-		if (code != HLK_OK && !removal_is_excused(cli, code))
-			failed = cli_failed(cli, code, "removal of queue %s", args->plain[i]);
+		if (code == HLK_OK || removal_is_excused(cli, code))
+			continue;
+
+		/* A script may take "not found" for success, so that must hide no other failure. */
+		const int status = cli_failed_at(cli, code, "queue %s", args->plain[i]);
+		if (failed == CLI_OK || code != HLK_NOT_FOUND)
+			failed = status;
 	}
 
 	removal_report(cli, removed);

@@ -2,6 +2,7 @@
 #include "task_dependents.h"
 
 #include "clientlib/client/admin/ask.h"
+#include "clientlib/client/admin/find.h"
 #include "tools/cmd/served.h"
 
 enum { WARNINGS_MAX = 10 };
@@ -72,7 +73,7 @@ static int retry_one(struct cli *cli, uint64_t task, struct start *start, struct
 {
 	struct hlk *c = cli->client;
 	*start = (struct start){ .has_failed = false };
-	const int shown = hlk_task_show(c, task, note_start, start);
+	const int shown = find_by_id(c, task, note_start, start);
 	if (is_unanswered(shown))
 		return shown;
 
