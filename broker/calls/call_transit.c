@@ -43,15 +43,6 @@ void call_transit_announced(struct live_call *call)
 	tell_caller_once(call);
 }
 
-/* The calls that need one together share it. Returns its echo. */
-static uint64_t send_marker(struct session *worker)
-{
-	struct worker_link *link = &errands_of(worker)->link;
-	if (link->marker_ms != worker->shard->clock.now_ms)
-		conn_ping(worker->conn);
-	return link->marker_ms = worker->shard->clock.now_ms;
-}
-
 /* The worker of a call whose deadline can be extended, or NULL. */
 static struct session *worker_of(const struct live_call *call)
 {
@@ -63,7 +54,7 @@ static struct session *worker_of(const struct live_call *call)
 static void mark_request(struct call_transit *t, struct session *worker)
 {
 	if (t->request_marker_ms == 0 && worker->features & FEATURE_RECEIPTS)
-		t->request_marker_ms = send_marker(worker);
+		t->request_marker_ms = conn_send_marker(worker->conn);
 }
 
 uint64_t call_transit_look(struct live_call *call)
@@ -110,13 +101,19 @@ static void follow_blobs(struct call_transit *t, const struct session *worker)
 		follow_read(t, blob_read_progress(worker, span_of(&t->blob, sizeof t->blob)));
 }
 
+static void follow_ended_read(struct shard *s, struct live_call *call, uint64_t offset)
+{
+	follow_read(&call->transit, (struct blob_progress){ offset, s->clock.now_ms });
+	timer_sooner(s, &call->timer, next_look_ms(call)); /* for the marker, if no receipt comes */
+}
+
 void call_transit_blob_read(struct session *worker, const uint8_t *digest, uint64_t offset)
 {
 	shard_looks(worker->shard, worker->calls_in_work / CALLS_PER_LOOK);
 	for (const struct dir_entry *e = worker->calls_in_work > 0 ? worker->entries : NULL; e; e = e->session_next)
 		for (struct live_call *call = e->calls; call; call = call->next)
 			if (call->transit.blob != 0 && memcmp(digest, &call->transit.blob, sizeof call->transit.blob) == 0)
-				follow_read(&call->transit, (struct blob_progress){ offset, worker->shard->clock.now_ms });
+				follow_ended_read(worker->shard, call, offset);
 }
 
 static void follow_movement(struct live_call *call, struct session *worker, enum link_direction direction)
@@ -164,7 +161,7 @@ uint64_t call_transit_left_ms(struct live_call *call)
 	const uint64_t now_ms = worker->shard->clock.now_ms;
 	const bool is_due = now_ms >= t->since_ms + t->timeout_ms;
 	if (is_due && t->answer_marker_ms == 0 && link.moved_ms[LINK_UP] > t->since_ms)
-		t->answer_marker_ms = send_marker(worker);
+		t->answer_marker_ms = conn_send_marker(worker->conn);
 
 	if (t->answer_marker_ms != 0) {
 		const bool has_returned = link.echo_ms >= t->answer_marker_ms;

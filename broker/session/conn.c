@@ -157,6 +157,14 @@ void conn_ping(struct conn *c)
 	send_ping(c, 0);
 }
 
+uint64_t conn_send_marker(struct conn *c)
+{
+	struct worker_link *link = &errands_of(c->session)->link;
+	if (link->marker_ms != c->s->clock.now_ms)
+		conn_ping(c);
+	return link->marker_ms = c->s->clock.now_ms;
+}
+
 /* Input has just arrived. If the link is slow, the client's own PINGs wait behind its frame, so it needs to hear from us.
  * `waited_ms` has no time in which the broker did not read, because `in_ms` starts again after a pause. */
 static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t waited_ms)

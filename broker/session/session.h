@@ -187,6 +187,8 @@ void conn_close_slowly(struct conn *c);
 /* A connection that this node has relayed begins anew, with the HELLO that its leader has given back. */
 void conn_greet_again(struct conn *c, struct span hello);
 void conn_ping(struct conn *c);
+/* Sends a PING, which all callers of one millisecond share, and returns its echo. worker_link.echo_ms shows when it has returned. */
+uint64_t conn_send_marker(struct conn *c);
 /* When the frame that is arriving last made progress; 0 = no frame is. */
 static inline uint64_t conn_frame_progress_ms(const struct conn *c) { return c->paused ? 0 : c->traffic->frame_ms; }
 /* At once; nothing more is sent. */
@@ -245,7 +247,7 @@ struct errands {
 	struct live_call *calls;   /* it waits for, newest first */
 	uint32_t call_count;
 	uint64_t call_last;        /* the highest number it has used */
-	struct worker_link {       /* for broker/calls/call_transit.h; noted only while it has calls in work */
+	struct worker_link {       /* for calls/call_transit.h and work/offers; transfers are noted only while it has calls in work */
 		uint64_t moved_ms[2];  /* when a slow transfer has last moved, for each enum link_direction */
 		uint64_t chunk_ms;     /* when a chunk of a blob has last arrived */
 		uint64_t marker_ms, echo_ms; /* the last marker, and the latest PING that it has answered since the first one */

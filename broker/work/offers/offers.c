@@ -9,23 +9,25 @@
 /* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
 enum { CANDIDATES_MAX = 256 };
 enum {
-	AWAKE_MS = 1000,   /* a worker that has been silent for longer may be frozen */
-	PINGS_MAX = 4,     /* one search asks so many of those, */
-	PING_GAP_MS = 100, /* unless something was sent to them within this time */
+	AWAKE_MS = 1000, /* for which an answered PING shows that a worker is not frozen */
+	PINGS_MAX = 4,   /* of one search */
 };
 
 struct search { uint32_t looks_left, pings_left; uint64_t features; /* that the session must have */ };
 
-/* If it answers the PING, a later question finds it awake. */
-static bool is_awake(struct conn *c, struct search *search)
+/* Other input proves nothing, because it may be from before the task began to wait. If it answers, a later question finds it awake. */
+static bool is_awake(struct session *session, struct search *search)
 {
-	const uint64_t now_ms = c->s->clock.now_ms;
-	if (now_ms < c->in_ms + AWAKE_MS)
+	const struct worker_link *link = &session->errands->link;
+	const bool owes_answer = link->echo_ms < link->marker_ms;
+	if (owes_answer)
+		return false;
+	if (link->marker_ms != 0 && session->shard->clock.now_ms < link->marker_ms + AWAKE_MS)
 		return true;
 
-	if (search->pings_left > 0 && now_ms >= c->out_ms + PING_GAP_MS) {
+	if (search->pings_left > 0) {
 		search->pings_left--;
-		conn_ping(c);
+		(void)conn_send_marker(session->conn);
 	}
 	return false;
 }
@@ -43,7 +45,7 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 		for (struct consumer *x = g->buckets[bucket]; x && search->looks_left > 0; x = x->next, search->looks_left--) {
 			shard_looks(s, 1);
 			const bool has_features = (x->session->features & search->features) == search->features;
-			if (has_features && can_start_now(x) && is_awake(x->session->conn, search))
+			if (has_features && can_start_now(x) && is_awake(x->session, search))
 				return x;
 		}
 	}

@@ -1,8 +1,8 @@
 /* broker/work/offers/offers.h: a worker offers a task that it cannot start, and an idle worker gets it (ADR 120).
  *
  * 1. The broker remembers no offer. It moves the task at once or declines, and the worker asks again later.
- * 2. Only a session that has neither a task nor a call counts as idle, because credit may also be a prefetch. It must have sent
- *    something lately, too.
+ * 2. Only a session that has neither a task nor a call counts as idle, because credit may also be a prefetch. It must also have
+ *    answered a PING that a question has caused.
  * 3. A question only tells the worker whether there is such a session. */
 #pragma once
 

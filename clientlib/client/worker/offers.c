@@ -6,7 +6,7 @@
 enum {
 	OFFER_AFTER_MS = 100,
 	PAUSE_MIN_MS = 5,   /* after a move, because the worker that has got the task may soon be idle again */
-	PAUSE_MAX_MS = 500, /* well below the second for which the broker takes a silent worker for awake */
+	PAUSE_MAX_MS = 500, /* well below the second for which the broker trusts the PONG of an idle worker */
 };
 
 struct deferred_report {

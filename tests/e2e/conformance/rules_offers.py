@@ -35,6 +35,13 @@ def move(worker: Client, ref: Table, to: Client) -> None:
     wait_until(lambda: awake(to) and offer(worker, ref) == "OK", "the move")
 
 
+def stays(worker: Client, ref: Table, *others: Client) -> None:
+    """The first offer makes the broker ask whether the others are awake."""
+    for _ in range(2):
+        same(offer(worker, ref), "AGAIN")
+        awake(*others)
+
+
 def ask_for_seconds(worker: Client, ref: Table, seconds: float) -> None:
     """As a busy worker does while no other one is idle."""
     end = time.monotonic() + seconds
@@ -72,13 +79,11 @@ def an_offer_is_declined_unless_another_worker_can_start_the_task_now(w: World, 
     working.entries({"credit": 1, "params": "gpu=true"}, {"service": "other", "credit": 1})
     other_ref = working.ref()
     unfit = [w.client().work(), w.client().work(credit=0, params="gpu=true"), w.client(vnet="elsewhere").work(params="gpu=true")]
-    awake(working, *unfit)
-    same(offer(busy, ref), "AGAIN")
+    stays(busy, ref, working, *unfit)
 
     c.do("QueuePause", "t")
     working.settle("Complete", other_ref)
-    awake(working, *unfit)
-    same(offer(busy, ref), "AGAIN")
+    stays(busy, ref, working, *unfit)
     c.do("QueueResume", "t")
     move(busy, ref, working)
     same(working.ref(), ref)
@@ -95,8 +100,8 @@ def a_task_that_has_started_or_is_being_cancelled_stays(w: World, c: Client) -> 
 
     busy.report("Start", started)
     c.do("TaskCancel", tasks=[cancelled["task"]])
-    awake(idle)
-    same([offer(busy, ref) for ref in (started, cancelled, {**started, "task": 0}, {**started, "attempt": 9})], ["AGAIN"] * 4)
+    for ref in started, cancelled, {**started, "task": 0}, {**started, "attempt": 9}:
+        stays(busy, ref, idle)
     idle.no_task()
 
 
@@ -110,8 +115,7 @@ def an_offered_task_does_not_go_to_a_worker_that_is_denied_its_type(w: World, fi
     ref = busy.ref()
 
     unfit = [realm.enter("eve").work("mixed", by_queue=True), realm.enter("ann").work("mixed", by_queue=True, types="other")]
-    awake(*unfit)
-    same(offer(busy, ref), "AGAIN")
+    stays(busy, ref, *unfit)
     allowed = realm.enter("ann").work("mixed", by_queue=True, types="secret")
     move(busy, ref, allowed)
     same(allowed.ref(), ref)
@@ -215,8 +219,7 @@ def a_silent_worker_gets_no_task_until_it_has_answered_a_ping(w: World, c: Clien
     busy = w.client(features=OFFERS).work(credit=1)
     ref = busy.ref()
     silent = w.client().work()
-    time.sleep(1.2)
-    same([is_wanted(busy, ref), offer(busy, ref)], [False, "AGAIN"])
+    same([is_wanted(busy, ref), is_wanted(busy, ref), offer(busy, ref)], [False, False, "AGAIN"])
 
     wait_until(lambda: not silent.receive(("DELIVER",), 0.02) and is_wanted(busy, ref), "its PONG")  # it answers while it receives
     move(busy, ref, silent)
