@@ -1,7 +1,7 @@
 /* tests/simbroker/claims.c: the producer of the workload in claims.h. It has one request under way, and repeats it until it is accepted. */
 #include "claims.h"
 
-enum { TICK_MS = 6, EXPIRES_MS = 120, OPEN_MAX = 40 };
+enum { TICK_MS = 6, EXPIRES_MS = 120, OPEN_MAX = 40, OPEN_MAX_WITH_OFFERS = 4 }; /* so that workers are idle */
 
 struct producer_of_claims {
 	struct link link;
@@ -57,7 +57,7 @@ static bool wants_more(const struct producer_of_claims *p)
 	const struct scene *sc = p->all.scene;
 	const uint32_t most = sc->healed_ns ? CLAIMS_TASKS_MAX : CLAIMS_TASKS_MAX / 2;
 	const bool is_time = !sc->healed_ns || (scene_now(sc) > sc->healed_ns + 2300 * SIM_MS && !sc->killed_ns);
-	return is_time && p->all.task_count < most && p->all.task_count - p->results < OPEN_MAX;
+	return is_time && p->all.task_count < most && p->all.task_count - p->results < (p->all.has_offers ? OPEN_MAX_WITH_OFFERS : OPEN_MAX);
 }
 
 static void tick(void *ctx)
@@ -140,6 +140,7 @@ static void *open_claims(struct scene *scene)
 	p->producer = sim_rand(scene->world) | 1;
 	p->all.scene = scene;
 	p->all.loses_workers = scene_one_in(scene, 3);
+	p->all.has_offers = p->producer % 5 == 0;
 	for (uint32_t i = 0; i < CLAIMS_WORKERS; i++)
 		p->all.workers[i] = claims_worker_new(&p->all, i);
 

@@ -8,7 +8,9 @@
  *  A3  a task that ran under a safe lease ends as done. No task ends as lost or dead unless a worker was late
  *  A4  safe leases keep to the concurrency limit, and no two have the same ordering key
  *  A5  in some seeds, HTTP workers take part. A detached lease that was renewed in time is not given to another worker, and its result is
- *      accepted from any session. The task of one that dies returns */
+ *      accepted from any session. The task of one that dies returns
+ *
+ * In some seeds, tasks are few, and the first worker lets them wait and offers them to the others. The same checks apply. */
 #pragma once
 
 #include "link.h"
@@ -40,7 +42,7 @@ struct claims {
 	uint32_t task_count;
 	struct claims_worker *workers[CLAIMS_WORKERS];
 	struct detached_worker *detached[CLAIMS_DETACHED]; /* NULL in most seeds */
-	bool loses_workers; /* in this seed */
+	bool loses_workers, has_offers; /* in this seed */
 	bool was_any_late;
 };
 

@@ -2,9 +2,11 @@
 #include "claims.h"
 
 #include "wire/msg/later.h"
+#include "wire/msg/offer.h"
 
 /* LATE_MS leaves a margin to the broker's 1.5 s, because a deposed leader answers for a moment longer. */
 enum { TICK_MS = 5, PING_MS = 50, LATE_MS = 900, WORK_MS_MAX = 250, SLOTS = 4, CREDIT = 4, HELD_MAX = 64 };
+enum { OFFER_AFTER_MS_MAX = 1800, OFFER_FOR_MS = 300 }; /* the broker logs a lease after about a second */
 
 struct lease_held {
 	struct task_ref ref;
@@ -12,6 +14,8 @@ struct lease_held {
 	uint64_t ends_ns; /* 0 = it has not started */
 	uint8_t report;   /* REPORT_COMPLETE or REPORT_RELEASE, once that is decided */
 	bool is_sent, is_unsafe;
+	uint64_t offered_from_ns; /* it waits until OFFER_FOR_MS after that; 0 = it does not */
+	bool is_offered;          /* and the answer is outstanding */
 };
 
 struct claims_worker {
@@ -66,7 +70,7 @@ static void forget(struct claims_worker *w, struct lease_held *h)
 
 /* ---- the checks ---- */
 
-static bool is_safe(const struct lease_held *h) { return !h->is_unsafe && h->report != REPORT_RELEASE; }
+static bool is_safe(const struct lease_held *h) { return !h->is_unsafe && !h->is_offered && h->report != REPORT_RELEASE; }
 
 static void check_delivery(struct claims *all, const struct lease_held *new)
 {
@@ -130,6 +134,10 @@ static void delivered(struct claims_worker *w, const struct msg_deliver *m, stru
 		*h = (struct lease_held){ .ref = { m->items[i].task, m->items[i].attempt, m->epoch }, .task = &w->all->tasks[index] };
 		claims_note_late_workers(w->all);
 		check_delivery(w->all, h);
+
+		const bool is_busy = w->all->has_offers && w == w->all->workers[0] && h->task->kind != CLAIMS_EXPIRING;
+		if (is_busy)
+			h->offered_from_ns = scene_now(w->all->scene) + SIM_MS * sim_rand_below(w->all->scene->world, OFFER_AFTER_MS_MAX);
 	}
 }
 
@@ -139,7 +147,13 @@ static void answered(struct claims_worker *w, const struct reported_item *item)
 	if (!h || (item->verb == REPORT_START && h->report != REPORT_NONE))
 		return;
 
-	if (item->code == ERR_RESOURCE_EXHAUSTED || item->code == ERR_DISK_FULL) {
+	if (h->is_offered) {
+		h->is_offered = false;
+		if (item->code == ERR_OK) {
+			scene_mark(w->all->scene, MARK_OFFER_TAKEN);
+			forget(w, h);
+		}
+	} else if (item->code == ERR_RESOURCE_EXHAUSTED || item->code == ERR_DISK_FULL) {
 		h->is_sent = false;
 	} else if (item->code != ERR_OK) {
 		lose(w, h, err_name(item->code));
@@ -208,9 +222,15 @@ static void up(void *owner, bool resumed)
 			say(w, h, REPORT_START);
 }
 
+/* Another worker may have an offered task. */
 static void down(void *owner)
 {
-	(void)owner;
+	struct claims_worker *w = owner;
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < w->count; i++)
+		if (!w->held[i].is_offered)
+			w->held[kept++] = w->held[i];
+	w->count = kept;
 }
 
 /* ---- the work ---- */
@@ -229,12 +249,25 @@ static void start(struct claims_worker *w, struct lease_held *h)
 	say(w, h, REPORT_START);
 }
 
+/* Returns true while the task must not start. */
+static bool offers(struct claims_worker *w, struct lease_held *h)
+{
+	const uint64_t now_ns = scene_now(w->all->scene);
+	const bool waits = h->offered_from_ns != 0 && now_ns < h->offered_from_ns + OFFER_FOR_MS * SIM_MS;
+	if (waits && now_ns >= h->offered_from_ns && !h->is_offered && w->link.welcome) {
+		const struct report_item item = { .ref = h->ref, .verb = REPORT_RELEASE, .flags = REPORT_FLAG_OFFER };
+		link_send(&w->link, &(struct msg){ .kind = FRAME_REPORT, .report = { .items = &item, .count = 1 } }, NULL, 0);
+		h->is_offered = true;
+	}
+	return waits || h->is_offered;
+}
+
 static void work(struct claims_worker *w)
 {
 	const uint64_t now_ns = scene_now(w->all->scene);
 	uint32_t running = 0;
 	for (struct lease_held *h = w->held; h < w->held + w->count; h++) {
-		if (h->report == REPORT_NONE && h->ends_ns == 0 && running < SLOTS && w->link.welcome)
+		if (h->report == REPORT_NONE && h->ends_ns == 0 && !offers(w, h) && running < SLOTS && w->link.welcome)
 			start(w, h);
 		if (h->report == REPORT_NONE && h->ends_ns != 0 && h->ends_ns <= now_ns)
 			h->report = REPORT_COMPLETE;
@@ -281,7 +314,7 @@ struct claims_worker *claims_worker_new(struct claims *all, uint32_t number)
 {
 	struct claims_worker *w = calloc(1, sizeof *w);
 	ENSURE(w);
-	w->link = (struct link){ .up = up, .down = down, .frame = frame, .features = FEATURE_KEEPS };
+	w->link = (struct link){ .up = up, .down = down, .frame = frame, .features = FEATURE_KEEPS | FEATURE_OFFERS };
 	w->all = all;
 	w->vouched_ns = scene_now(all->scene);
 	w->losses_seen = all->scene->marks[MARK_LOSS_ACCEPTED];

@@ -29,6 +29,7 @@
 	M(LONG_KEPT, "long tasks that their worker went on with over a restart")               \
 	M(CLAIMED, "young tasks that their worker kept over a restart")                      \
 	M(EXPIRING_CLAIMED, "young tasks with an expiry that their worker kept")             \
+	M(OFFER_TAKEN, "offered tasks that an idle worker got")                              \
 	M(DETACHED_KEPT, "detached leases that were completed after a restart")              \
 	M(DETACHED_DIED, "workers that died with a detached lease")                          \
 	M(TIMEOUT_EXPIRES, "tasks that nobody started in time")                              \
