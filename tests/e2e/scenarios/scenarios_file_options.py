@@ -14,7 +14,7 @@ from broker import BUILD, HILLOCK, HILLOCKD, WAIT_S, Broker, contains, equal, ma
 SETTINGS = pathlib.Path(__file__).resolve().parents[3] / "broker/settings/settings.def"
 # These write their file.
 OUTPUTS = {"task wait --file", "task payload --file", "task journal --file", "blob get --file"}
-# An empty payload is a payload. A benchmark takes any bytes too, but refuses a file without one.
+# An empty payload is a payload.
 PAYLOADS = {"submit --file", "call --file", "publish --file", "task send --file", "task rerun --file", "task retry --file",
             "type check FILE", "blob put FILE"}
 
@@ -62,8 +62,7 @@ def every_file_of_the_command_is_checked(scratch: pathlib.Path) -> None:
 
     for place in sorted(set(places) - OUTPUTS):
         for file, cause in files.items():
-            is_payload = place in PAYLOADS or (place.startswith("bench ") and cause == "empty" and file.stat().st_size > 0)
-            if cause == "empty" and is_payload:
+            if cause == "empty" and place in PAYLOADS:
                 continue
             done = run(HILLOCK, "--server", broker.url, *(file if word == "FILE" else word for word in places[place]))
             names_option = "--" in place and (place, cause) != ("apply --file", "empty")  # that one reports by file and line

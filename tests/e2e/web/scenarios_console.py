@@ -113,9 +113,9 @@ def its_files(scratch: pathlib.Path) -> None:
         contains(page.headers["Content-Security-Policy"], rule)
     served = {name: gateway.ask("GET", f"/console/{name}").body for name in re.findall(r'"console/(.*?)"', page.body.decode())}
     files = {file.name: file.read_bytes() for file in (pathlib.Path(__file__).resolve().parents[3] / "tools/gateway/console").iterdir()}
-    files |= {name: re.sub(rb"(?m)^ *(//.*)?|(?<=[;{,]) // .*", b"", text) for name, text in files.items() if name.endswith(".js")}
-    files["style.css"] = re.sub(rb"([{;:]) +", rb"\1", re.sub(rb"/\*[^*]*\*/| +(?={)", b"", files["style.css"]))
-    assert served | {"index.html": page.body} == files, "the page names each file, and only some spaces and the comments are left out"
+    files |= {name: re.sub(rb"(?m)^ *(//.*)?", b"", text) for name, text in files.items() if name.endswith(".js")}
+    files["style.css"] = re.sub(rb"([{;:]) +", rb"\1", files["style.css"])
+    assert served | {"index.html": page.body} == files, "the page names each file, and only some spaces and comment lines are left out"
     gateway.ask("GET", "/", status=304, headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/main.js", headers={"If-None-Match": page.headers["ETag"]})
     gateway.ask("GET", "/console/..%2fconsole.c", status=404)

@@ -79,7 +79,8 @@ function loginIs(who) {
 }
 
 export async function connect() {
-  const mine = ++connects; // the answer to an earlier call may be about an earlier cookie
+  // The answer to an earlier call may be about an earlier cookie.
+  const mine = ++connects;
   clearTimeout(again);
   socket = socket?.close();
   watches.forEach(stop);
@@ -111,7 +112,8 @@ function use(mine) {
     session.away = '';
     (message.heartbeat ? heartbeat : receive)(message);
   };
-  mine.onclose = () => socket === mine && use(new PollingSocket(poll)); // the gateway answers requests, but no WebSocket opens
+  // The gateway answers requests, but no WebSocket opens.
+  mine.onclose = () => socket === mine && use(new PollingSocket(poll));
   mine.onopen = () => {
     mine.onclose = () => socket === mine && reconnect(mine instanceof PollingSocket ? 'The gateway does not answer.' : '');
     mine.send(JSON.stringify({ heartbeat: HEARTBEAT_MS }));
@@ -145,7 +147,8 @@ const peekedBytes = rows => rows.reduce((all, t) => all + Math.min(t.size, PEEK_
 function receive({ id, status, body, next, history_from_ms: reach, history_omits: omits, incomplete, search }) {
   const watch = [...watches.values()].find(one => one.id === id), at = performance.now();
   if (!watch) return;
-  if (status === 401) return reconnect(); // the document stays, and with it a form that shows it
+  // The document stays, and with it a form that shows it.
+  if (status === 401) return reconnect();
   watch.loading = false;
   watch.away = [503, 504].includes(status) && !isOfOtherCell(body.error) && body.error.text;
   if (!watch.away) Object.assign(watch, { answered: id, confirmed: Date.now() });
@@ -158,7 +161,8 @@ function receive({ id, status, body, next, history_from_ms: reach, history_omits
     watch.past = [...watch.past.filter((one, i, all) => at - one.at < RATE_MS || i === all.length - 1), { id, at, body }];
   }
   const previewsMs = watch.previews && body.length ? Math.ceil(peekedBytes(body) / BYTES_PER_MS) : 0;
-  const every = status === 403 ? REFUSED_MS : body.length + previewsMs; // a long or heavy list is asked for less often
+  // A long or heavy list is asked for less often.
+  const every = status === 403 ? REFUSED_MS : body.length + previewsMs;
   if (every > 2 * watch.every) stop(Object.assign(watch, { every }));
   redraw();
 }

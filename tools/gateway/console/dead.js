@@ -21,7 +21,8 @@ async function pace(queue, chosen, limit, rate) {
     for (let cursor = '', left = limit; cursor !== null && left > 0 && job.state === 'running'; left = limit - job.redriven) {
       const page = await request('GET', 'dlq', { ...chosen, queue, cursor, fields: 'id', limit: Math.min(rate, left, BATCH_MAX) });
       const id = (await page.json()).map(task => task.id);
-      const { type, code, text, cause } = chosen; // a list is not verified, so the redrive applies the filter again
+      // A list is not verified, so the redrive applies the filter again.
+      const { type, code, text, cause } = chosen;
       const batch = { id, type, code, text, cause };
       if (id.length) job.redriven += (await (await request('POST', ['dlq', queue, 'redrive'], batch)).json()).redriven;
       cursor = page.headers.get('X-Next-Cursor');

@@ -102,7 +102,8 @@ export function graphOf(t) {
   add([t, ...tree.body ?? [], ...stepsAround(t.id)]);
   if (t.parent && !tasks.has(t.parent)) add([live(['tasks', t.parent], { steps: 1 }).body ?? { id: t.parent, state: 'unknown' }]);
   let crossed = 0;
-  for (const [name, g] of groups) { // also those that are added meanwhile
+  // Also those that are added meanwhile.
+  for (const [name, g] of groups) {
     if (crossed++ < GROUPS_CROSSED) add(stepsBeyond(name, g, tasks));
     if (tasks.has(g?.callback)) tasks.get(g.callback).after_group = name;
   }

@@ -10,7 +10,8 @@ import { button } from './parts.js';
 import { claimsOf, provider, random, revoke, tokensByPopup, tokensByRefresh } from './provider.js';
 
 const KEY = `hillock login ${root}`, RETRY_MS = 5000, EARLY_MS = 5 * 60000;
-const LOGIN_MAX_MS = 60 * 60000; // the broker's limit, whatever the token says
+// The broker's limit, whatever the token says.
+const LOGIN_MAX_MS = 60 * 60000;
 const channel = new BroadcastChannel(KEY), withoutStorage = {};
 const pause = ms => new Promise(go => setTimeout(go, ms));
 
@@ -50,7 +51,8 @@ function publish(next, login, hasNewCookie) {
 
 function receive(news) {
   if (news.isAsking) return areCurrent() && channel.postMessage({ tokens, isReply: true });
-  if (news.isReply && areCurrent()) return undefined; // it may be older than what this tab has
+  // It may be older than what this tab has.
+  if (news.isReply && areCurrent()) return undefined;
   keep(news.tokens);
   if (!news.hasNewCookie) return redraw();
 
@@ -106,7 +108,8 @@ async function renewWith(fresh) {
 
   const answer = await present(fresh, { principal: login.principal, renew: true });
   if (providerLogin()) await adopt(fresh, answer, login.isChosen);
-  else await request('DELETE', 'login'); // the user has logged out in the meantime
+  // The user has logged out in the meantime.
+  else await request('DELETE', 'login');
 }
 
 // ---- renewal ----

@@ -39,7 +39,8 @@ const brand = h('a.brand', { href: '#/' }, h('img', { src: `${root}console/icon.
 const toHeading = () => document.querySelector('h1')?.focus();
 const RETRY_MS = 5000;
 let loggedIn = false;
-let state = {}, returning; // returning: the promise of the provider's tokens, until the login page has taken them
+// returning: the promise of the provider's tokens, until the login page has taken them.
+let state = {}, returning;
 
 // Only a leader can store a login. Until there is one, any node accepts the token and says which nodes answer.
 async function enter(token, logIn) {
@@ -114,7 +115,8 @@ function login() {
       redraw();
     }), 'primary')),
     state.waiting && h('div.note.bad', { role: 'alert' }, h('strong', 'You will be logged in when the broker is back. '), state.waiting),
-    h('input', { hidden: true, autocomplete: 'username', value: 'hillock' }), // password managers want a name
+    // Password managers want a name.
+    h('input', { hidden: true, autocomplete: 'username', value: 'hillock' }),
     field('Token', 'token', { type: 'password', autocomplete: 'current-password', required: !secure,
       hint: ['An administrator creates one with ', h('code', 'hillock token add NAME'), '.', secure && ' Empty: use your certificate.'] }),
   ], h(state.provider ? 'button.plain' : 'button.primary', 'Log in'), vnet && namespacePicker())));
@@ -185,7 +187,8 @@ if (answerFromPopup()) {
   draw(() => h('main.login', brand, card('', h('p', 'The provider has answered. You can close this window.'))));
 } else {
   returning = tokensByRedirect();
-  returning.catch(() => {}); // the login page shows it
+  // The login page shows it.
+  returning.catch(() => {});
   watchLogin();
   connect();
   draw(frame);

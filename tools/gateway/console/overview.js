@@ -69,7 +69,8 @@ function doctorNeeds(rows) {
   return [
     ...rows.filter(row => row.state !== 'ok' && !suspended.includes(row)).flatMap(row => {
       const { check, detail, error, namespace, findings, count: all } = row;
-      if (error?.code === 'PERMISSION') return []; // the row about queues tells a non-administrator once
+      // The row about queues tells a non-administrator once.
+      if (error?.code === 'PERMISSION') return [];
       if (error || row.state === 'skip') return [['not checked', capital(check), sentence(detail.replace(/^not checked: /, ''))]];
       if (check === 'moves') return [['urgent', `Check the move of namespace "${namespace}"`, sentence(detail)]];
       if (!findings) return [['warning', `Check the ${check}`, sentence(detail)]];

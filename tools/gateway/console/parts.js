@@ -38,7 +38,8 @@ export const tabs = (names, chosen, choose) => h('div.tabs', names.map(name =>
 
 export const copyable = text => h('div.copy', h('code', text), button('Copy', event => {
   getSelection().selectAllChildren(event.target.previousSibling);
-  tell(document.execCommand('copy') ? 'Copied.' : 'The text is selected: copy it with the keyboard.'); // navigator.clipboard needs https
+  // navigator.clipboard needs https.
+  tell(document.execCommand('copy') ? 'Copied.' : 'The text is selected: copy it with the keyboard.');
 }));
 
 // show(body) of a live document, or why there is none.

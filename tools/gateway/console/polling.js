@@ -10,7 +10,8 @@ export class PollingSocket {
   // get(path) fetches a path below the gateway's root.
   constructor(get) {
     this.readyState = WebSocket.OPEN;
-    this.jobs = new Map(); // by the id of a view, or 'heartbeat'
+    // By the id of a view, or 'heartbeat'.
+    this.jobs = new Map();
     this.get = get;
   }
 

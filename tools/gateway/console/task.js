@@ -190,7 +190,8 @@ async function repair(t, verb, send, done) {
 function runAgain(t) {
   const bytes = contentOf(t, 'payload'), whole = bytes.length === t.size, text = whole ? textOf(bytes) : undefined;
   const run = ({ payload = '', file }) => {
-    const edited = payload !== (text ?? '').replace(/\r\n?/g, '\n'); // a text area has only \n
+    // A text area has only \n.
+    const edited = payload !== (text ?? '').replace(/\r\n?/g, '\n');
     if (edited && !payload && !file.name) throw new Error('The corrected payload is empty.');
     const body = file.name ? file : edited ? new Blob([payload]) : undefined;
     return repair(t, 'Run', options => ask('POST', ['tasks', t.id, 'rerun'], options, body).then(openNew), () => 'This is the new task.');

@@ -12,7 +12,8 @@ import { ago, date, number, size, span } from './words.js';
 
 const OPEN = ['scheduled', 'ready', 'leased', 'started'];
 export const FINAL = ['done', 'failed', 'cancelled', 'expired', 'lost', 'dead'];
-const COUNTS_MS = 10000, SEARCH_MS = 30000; // between two refreshes: both cost more than a page of the list
+// Between two refreshes: both cost more than a page of the list.
+const COUNTS_MS = 10000, SEARCH_MS = 30000;
 const RECENT = { 'Last 5 minutes': 3e5, 'Last hour': 36e5, 'Last day': 864e5 };
 
 export const taskLink = id => link(`#${id}`, ['tasks', id]);
@@ -27,7 +28,8 @@ const submitted = ({ submitted_ms: ms }) => ms && Date.now() - ms > 36e5 ? h('ti
 
 // A task with steps is delivered again after each wait, without a failure. Its last delivery says little about how long it took.
 function runTime(t) {
-  const hasWaited = t.has_steps !== false && t.acquired > t.failed + 1; // a broker before 0.6.0 does not tell
+  // A broker before 0.6.0 does not tell.
+  const hasWaited = t.has_steps !== false && t.acquired > t.failed + 1;
   if (t.settled_ms && t.submitted_ms && hasWaited) return [span(t.settled_ms - t.submitted_ms), h('small', 'in all')];
   return t.settled_ms && t.started_ms ? span(t.settled_ms - t.started_ms) : dim('–');
 }

@@ -9,7 +9,8 @@ import { activity } from './task.js';
 import { taskLink } from './tasks.js';
 import { bytesOf, commandLine, count, textOf } from './words.js';
 
-const DEPTH_MAX = 3, INNER_MAX = 16; // beyond these, an object is one field
+// Beyond these, an object is one field.
+const DEPTH_MAX = 3, INNER_MAX = 16;
 const FLAG = { choices: ['', 'yes'], placeholder: 'no' };
 const TASK_OPTIONS = {
   // begin generated: task options (tools/generate.py)
