@@ -8,6 +8,7 @@
 
 #include "bench_measure.h"
 #include "tools/cmd/lines.h"
+#include "wire/base/file_fault.h"
 
 enum {
 	OWN_SIZE_MAX = BENCH_SIZE_MAX - sizeof(struct bench_stamp),
@@ -73,6 +74,13 @@ static int read_lines(struct cli *cli, const char *file, struct bench_content *c
 	return code;
 }
 
+/* A file of zeros or other filler is a usual payload for a benchmark. */
+static bool is_blank_text(struct span bytes)
+{
+	const bool is_binary = bytes.len > 0 && (memchr(bytes.data, 0, bytes.len) || memchr(bytes.data, 0xff, bytes.len));
+	return !is_binary && content_is_blank(bytes);
+}
+
 static int read_content(struct cli *cli, bool is_bare, struct bench_content *content)
 {
 	const struct args *args = &cli->args;
@@ -88,7 +96,7 @@ static int read_content(struct cli *cli, bool is_bare, struct bench_content *con
 	const int code = args_number(args, "lines") ? read_lines(cli, file, content) : read_whole(cli, file, content);
 	if (code != CLI_OK)
 		return code;
-	if (content->own.len == 0)
+	if (is_blank_text(buf_span(&content->own)))
 		return cli_usage(cli, "--file %.200s: it is empty; for empty payloads, use --size 0", file);
 
 	content->size = (uint32_t)(content->own.len / content->own_count + (is_bare ? 0 : sizeof(struct bench_stamp)));

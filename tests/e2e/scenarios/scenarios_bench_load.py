@@ -61,6 +61,9 @@ def bad_input_is_refused_before_the_run(scratch: pathlib.Path) -> None:
         contains(broker.run("bench", "task", *words, status=1).stderr, cause)
     equal(broker.ask("queue", "ls"), [], "the queues")
 
+    empty.write_bytes(bytes(1000))
+    equal(broker.ask("bench", "task", "--file", empty, "-n", 3)["tasks"], 3, "the tasks with a payload of zeros")
+
 
 def a_duration_ends_every_form(scratch: pathlib.Path) -> None:
     broker = Broker(scratch / "data")
