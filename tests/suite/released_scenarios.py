@@ -4,13 +4,15 @@ import functools
 import subprocess
 import sys
 
-from builds import HOUR, RELEASE, SCRIPT_PROGRAMS, registered
+from builds import ALONE, HOUR, RELEASE, SCRIPT_PROGRAMS, registered
 from jobs import Job
 from subjects import subject_of_test
 from tree import ROOT
 
 TEST = "compare_release"
 COMMAND = [sys.executable, "-B", "tests/compare/scenarios/run.py"]
+# These play all their cases at once, with one deadline for about 10 s of CPU time. Beside the ledgers they get too little.
+NEED_A_CORE = {"step_cases_python", "step_cases_python_threads"}
 
 
 @functools.cache
@@ -25,10 +27,10 @@ def job_for(name: str, *arguments: str) -> Job:
     job = Job(name, [*COMMAND, *arguments], timeout=HOUR, test=TEST, programs=[RELEASE / SCRIPT_PROGRAMS])
     for own, _ in registered("release"):
         if own.name == name.partition(".")[0]:
-            job.subjects, job.slots = frozenset([subject_of_test(own.name)]), own.slots
+            job.subjects, job.slots = frozenset([subject_of_test(own.name)]), ALONE if name in NEED_A_CORE else own.slots
     return job
 
 
 def jobs() -> list[Job]:
     """Without a list, one job reports the cause, and is skipped or fails."""
-    return [job_for(name, name) for name in programs()] or [job_for("all_scenarios")]
+    return [job_for(name, name) for name in sorted(programs(), key=NEED_A_CORE.__contains__)] or [job_for("all_scenarios")]
