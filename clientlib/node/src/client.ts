@@ -100,6 +100,6 @@ export class Client extends TaskClient {
    * ```
    */
   request<V extends Verb>(verb: V, fields: RequestFields<V> = {}, options: WaitOptions = {}): Promise<Reply<V>> {
-    return request(this.link, verb, fields, options) as Promise<Reply<V>>;
+    return request(this.link, verb, fields, options);
   }
 }

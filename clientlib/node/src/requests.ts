@@ -15,10 +15,20 @@ const SPECS = {
   Type: wire.TypeInfo, Schedule: wire.ScheduleInfo, Redrive: wire.RedriveInfo, Group: wire.GroupInfo, Blob: wire.BlobInfo,
   Cluster: wire.MemberInfo, "": wire.AccessInfo,
 };
+
+// A program may build a `Reply` itself, as in a test. So each field that its tables have gained since 0.6.0 is optional.
+type WithOptional<Table, Added extends keyof Table> = Omit<Table, Added> & Partial<Pick<Table, Added>>;
+type ReplyFields = WithOptional<wire.Reply, "passStep" | "cutOffForMarkers" | "codeVersion" | "handBacks">;
+type EntryRow = Omit<wire.WorkerEntry, "entry"> & { entry: WithOptional<wire.Entry, "codeVersion" | "tasksOnly"> | undefined };
+type SpecRow<Spec> = Spec extends wire.MemberInfo ? WithOptional<wire.MemberInfo, "cordoned">
+  : Spec extends wire.WorkerShow ? Omit<wire.WorkerShow, "entries"> & { entries: EntryRow[] } : Spec;
+type TaskInfo = WithOptional<wire.TaskInfo, "blobSize">;
+type QueueInfo = WithOptional<wire.QueueInfo, "closed" | "hasPayloadBytes" | "payloadBytes">;
+
 type Prefixes = Exclude<keyof typeof SPECS, "">;
 type Prefix<V extends Verb> = V extends Prefixes ? V : { [P in Prefixes]: V extends `${P}${string}` ? P : never }[Prefixes];
 type SpecTable<V extends Verb> = (typeof SPECS)[[Prefix<V>] extends [never] ? "" : Prefix<V>];
-type SpecTypes<V extends Verb> = SpecTable<V> extends wire.Table<infer Spec, infer Init> ? [Spec, Init] : never;
+type SpecTypes<V extends Verb> = SpecTable<V> extends wire.Table<infer Spec, infer Init> ? [SpecRow<Spec>, Init] : never;
 
 /** The fields of a request, named as in the protocol's table `Request`, in camel case. */
 export type RequestFields<V extends Verb = Verb> = Omit<wire.RequestInit, "verb" | "spec" | "tasks"> & {
@@ -29,21 +39,14 @@ export type RequestFields<V extends Verb = Verb> = Omit<wire.RequestInit, "verb"
 /** A reply as it is decoded, with every field. @internal */
 export type FullReply<V extends Verb> = Omit<wire.Reply, "specs"> & { specs: SpecTypes<V>[0][] };
 
-// A program may build a `Reply` itself, as in a test. So each field that its tables have gained since 0.6.0 is optional.
-type WithOptional<Table, Added extends keyof Table> = Omit<Table, Added> & Partial<Pick<Table, Added>>;
-type ReplyFields = WithOptional<wire.Reply, "passStep" | "cutOffForMarkers" | "codeVersion" | "handBacks">;
-type EntryRow = Omit<wire.WorkerEntry, "entry"> & { entry: WithOptional<wire.Entry, "codeVersion" | "tasksOnly"> | undefined };
-type SpecRow<Spec> = Spec extends wire.MemberInfo ? WithOptional<wire.MemberInfo, "cordoned">
-  : Spec extends wire.WorkerShow ? Omit<wire.WorkerShow, "entries"> & { entries: EntryRow[] } : Spec;
-
 /**
  * The protocol's table `Reply`, with decoded specs. Its 64-bit numbers are `bigint`, except for those in milliseconds. Fields that are
  * newer than 0.6.0 are optional in the type, but `Client.request` sets them all.
  */
 export type Reply<V extends Verb = Verb> = Omit<ReplyFields, "tasks" | "queues" | "specs"> & {
-  tasks: WithOptional<wire.TaskInfo, "blobSize">[];
-  queues: WithOptional<wire.QueueInfo, "closed" | "hasPayloadBytes" | "payloadBytes">[];
-  specs: SpecRow<SpecTypes<V>[0]>[];
+  tasks: TaskInfo[];
+  queues: QueueInfo[];
+  specs: SpecTypes<V>[0][];
 };
 
 const FIELDS = Object.keys(wire.decode(wire.Request, wire.encode(wire.Request, {}))).filter((field) => field !== "verb");
