@@ -27,6 +27,7 @@ from wire import CODES, SIGNALS, STATE_NAMES  # noqa: E402
 from worker_kinds import KINDS, Kind, read_effects  # noqa: E402
 
 FAR_MS = 600_000  # a task that is due later than this has nothing to do
+REST_S = 4 * WAIT_S  # all cases share one worker, so on a busy machine each waits for the CPU time of all others
 
 
 def encoded(text: str) -> bytes:
@@ -160,9 +161,9 @@ class Play:
         return all(map(self.children.is_at_rest, children)) and self.idle_after() == deliveries
 
     def come_to_rest(self) -> Iterator[None]:
-        deadline = time.monotonic() + WAIT_S
+        deadline = time.monotonic() + REST_S
         while not self.is_at_rest():
-            assert time.monotonic() < deadline, f"the task has not come to rest in {WAIT_S} s"
+            assert time.monotonic() < deadline, f"the task has not come to rest in {REST_S} s"
             yield
 
     def play(self) -> Iterator[None]:
