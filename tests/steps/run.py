@@ -103,8 +103,8 @@ class Play:
             self.sent_topics.add(name)
         elif action in ("cancel", "cancel-tree"):
             self.client.do("TaskCancel", tasks=[self.task], tree=action == "cancel-tree")
-        elif action == "retry" and ["rollback"] in self.case.then and self.client.state(self.task) in OPEN_STATES:
-            self.client.ask("TaskRetry", tasks=[self.task])  # its own timer may have woken it already
+        elif action == "retry" and ["rollback"] in self.case.then and self.client.state(self.task) in (*OPEN_STATES, "Done"):
+            self.client.ask("TaskRetry", tasks=[self.task])  # its own timer may have woken it already, and it may have finished
         elif action in ("retry", "reset"):
             self.client.do("TaskRetry", tasks=[self.task], from_step=name or None)
         elif action == "force":
