@@ -57,7 +57,7 @@ type changedCode struct {
 	isAfterTrueMarker bool // a version marker was true, and no Run or Child has been called since
 	trueMarkers       int  // that the handler has asked for
 
-	notedStep string // an earlier delivery has started it behind a marker, and has stored nothing since
+	notedStep string // an earlier delivery has started it behind a marker, and has not stored its outcome
 
 	dueWarning struct { // of the first step that has started without its warning
 		starting string

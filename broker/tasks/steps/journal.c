@@ -89,6 +89,27 @@ uint32_t journal_position(const struct journal *j, uint32_t entry)
 	return low;
 }
 
+void step_names_drop(struct tasks *t, struct map64 *names, uint64_t task)
+{
+	struct map64_slot *slot = map64_find(names, task);
+	if (!slot)
+		return;
+
+	char *name = (char *)(uintptr_t)slot->value;
+	map64_remove(names, slot);
+	(void)mem_resize(t, name, strlen(name) + 1, 0);
+}
+
+void step_names_set(struct tasks *t, struct map64 *names, uint64_t task, struct span name)
+{
+	char *copy = mem_resize(t, NULL, 0, name.len + 1);
+	memcpy(copy, name.data, name.len);
+	copy[name.len] = '\0';
+
+	step_names_drop(t, names, task);
+	map64_add(names, task, (uintptr_t)copy, &t->memory);
+}
+
 void journal_free(struct tasks *t, struct hot *h)
 {
 	struct map64_slot *slot = map64_find(&t->steps.journals, h->task);
@@ -99,7 +120,7 @@ void journal_free(struct tasks *t, struct hot *h)
 		map64_remove(&t->steps.by_key, slot);
 	t->steps.need_steps_2 -= j->needs_steps_2;
 	watch_failing(t, h, j, false);
-	watch_drop_unreached(t, h->task);
+	step_names_drop(t, &t->steps.unreached, h->task);
 	steps_set_pass(t, h->task, span_of(NULL, 0));
 	start_note_drop(t, h->task);
 	waits_forget(t, h->task);

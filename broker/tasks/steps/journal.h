@@ -150,6 +150,9 @@ void journal_revise(struct tasks *t, struct journal *j, bool needs_steps_2);
 void journal_mark(struct tasks *t, struct journal *j); /* sets has_marks */
 void journal_count_message(struct tasks *t, struct hot *h, struct journal *j, const struct step *message);
 uint32_t journal_position(const struct journal *j, uint32_t entry); /* of the part that has it */
+/* `names` has at most one name of a step for each task, and owns it. */
+void step_names_set(struct tasks *t, struct map64 *names, uint64_t task, struct span name);
+void step_names_drop(struct tasks *t, struct map64 *names, uint64_t task);
 /* Why these entries do not fit, or the inbox is closed; else ERR_OK. `j` may be NULL. */
 enum err journal_room(const struct journal *j, bool message, uint32_t count, size_t bytes, char text[256]);
 bool journal_has_message(const struct journal *j, uint64_t id);
@@ -237,7 +240,6 @@ void submitted_send(struct tasks *t, const struct submit_view *v, uint64_t addr,
 
 void watch_entry(struct tasks *t, struct hot *h, struct journal *j, const struct step_entry *e, bool live);
 void watch_failing(struct tasks *t, const struct hot *h, struct journal *j, bool failing);
-void watch_drop_unreached(struct tasks *t, uint64_t task); /* its journal is freed */
 /* Finds the next line of that kind among those that the suspended task waits for. Start with *at = 0. */
 bool journal_next_wait(const struct journal *j, enum step_kind kind, size_t *at, struct span *name);
 struct span journal_wait(const struct journal *j, enum step_kind kind); /* the name in its first line of that kind. data = NULL: none */

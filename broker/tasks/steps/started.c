@@ -20,25 +20,13 @@ struct span steps_start_note(const struct tasks *t, uint64_t task)
 
 void start_note_drop(struct tasks *t, uint64_t task)
 {
-	struct map64_slot *slot = map64_find(&t->steps.started, task);
-	if (!slot)
-		return;
-
-	char *name = (char *)(uintptr_t)slot->value;
-	map64_remove(&t->steps.started, slot);
-	(void)mem_resize(t, name, strlen(name) + 1, 0);
+	step_names_drop(t, &t->steps.started, task);
 }
 
 void start_note_set(struct tasks *t, uint64_t task, struct span name)
 {
-	if (!steps_begun(t, task) || !step_name_ok(name))
-		return;
-
-	start_note_drop(t, task);
-	char *copy = mem_resize(t, NULL, 0, name.len + 1);
-	memcpy(copy, name.data, name.len);
-	copy[name.len] = '\0';
-	map64_add(&t->steps.started, task, (uintptr_t)copy, &t->memory);
+	if (steps_begun(t, task) && step_name_ok(name))
+		step_names_set(t, &t->steps.started, task, name);
 }
 
 enum err steps_propose_start_note(struct tasks *t, struct log *log, uint64_t task, struct span name, char text[256])
@@ -63,23 +51,14 @@ bool steps_any_start_note(const struct tasks *t)
 	return t->steps.started.count > 0;
 }
 
-static bool has_steps(const struct hot *h)
-{
-	return h->has_steps;
-}
-
 void steps_start_notes_put(const struct tasks *t, struct buf *out)
 {
-	uint32_t count;
-	struct hot **hots = hots_sorted(t, has_steps, &count);
+	struct map64_slot *notes = slots_sorted(&t->steps.started);
 	buf_append(out, &(uint64_t){ SECTION_VERSION }, sizeof(uint64_t));
 
-	for (uint32_t i = 0; i < count; i++) {
-		const struct span name = steps_start_note(t, hots[i]->task);
-		if (name.len > 0)
-			step_append(out, (struct step){ .e = { .ref = hots[i]->task }, .name = name });
-	}
-	free(hots);
+	for (uint32_t i = 0; i < t->steps.started.count; i++)
+		step_append(out, (struct step){ .e = { .ref = notes[i].key }, .name = steps_start_note(t, notes[i].key) });
+	free(notes);
 }
 
 void steps_start_notes_get(struct tasks *t, struct span section)

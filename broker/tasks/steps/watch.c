@@ -102,27 +102,12 @@ struct span steps_unreached(const struct tasks *t, uint64_t task)
 	return span_str(task ? ids_get(&t->steps.unreached, task) : NULL);
 }
 
-void watch_drop_unreached(struct tasks *t, uint64_t task)
-{
-	struct map64_slot *slot = map64_find(&t->steps.unreached, task);
-	if (!slot)
-		return;
-
-	char *name = (char *)(uintptr_t)slot->value;
-	map64_remove(&t->steps.unreached, slot);
-	(void)mem_resize(t, name, strlen(name) + 1, 0);
-}
-
 bool steps_note_unreached(struct tasks *t, uint64_t task, struct span step, uint64_t now_ms)
 {
 	if (span_eq(steps_unreached(t, task), step))
 		return false;
 
-	char *name = mem_resize(t, NULL, 0, step.len + 1);
-	memcpy(name, step.data, step.len);
-	name[step.len] = '\0';
-	watch_drop_unreached(t, task);
-	map64_add(&t->steps.unreached, task, (uintptr_t)name, &t->memory);
+	step_names_set(t, &t->steps.unreached, task, step);
 
 	struct queue *q = t->queues[class_queue(hot_find(t, task)->class) - 1];
 	q->steps.unreached++;

@@ -65,7 +65,7 @@ export class Journal {
   delivery: DeliveryFacts | undefined;
   /** This delivery has added an entry other than a version marker. */
   hasWrittenStep = false;
-  /** An earlier delivery has started this step behind a marker, and has stored nothing since. */
+  /** An earlier delivery has started this step behind a marker, and has not stored its outcome. */
   notedStep: string | undefined;
   #cursor = 0;
   /** When the store last told the number of arrivals. */

@@ -53,7 +53,7 @@ class Unreached:
         self.reached_began = 0  # the latest place at which a reached step of an earlier delivery began, or 0
         self.work_began = 0  # the same for all Runs and Children that a replay must reach
         self.not_done: set[str] = set()  # the unreached steps that have not succeeded
-        self.noted_step = ""  # an earlier delivery has started it behind a marker, and has stored nothing since
+        self.noted_step = ""  # an earlier delivery has started it behind a marker, and has not stored its outcome
         self.pass_step = ""  # an operator lets this delivery go on without it
         self.is_passing = False  # it has done so
         self.hand_backs = 0  # the deliveries in a row that have handed the task back
