@@ -1,6 +1,6 @@
 /* broker/tasks/lease/notes.c: decides which leases the log needs, and proposes their notes. stored.c applies them.
  *
- * Most leases are too short to be worth a record (ADR 4), and their workers claim them after a restart (claims.h). The log gets:
+ * Most leases are too short to be worth a record (ADR 91), and their workers claim them after a restart (claims.h). The log gets:
  *
  *   LEASE_ONCE   the lease of an at-most-once task, before the task is sent
  *   LEASE_SOFT   any other lease that may have run for a second, if its worker keeps its tasks across a restart; every detached lease;
