@@ -390,7 +390,8 @@ add_test(NAME long_ledger_stalls CONFIGURATIONS Long COMMAND ${ledger} --stalls 
 add_test(NAME long_ledger_stalls_released CONFIGURATIONS Long COMMAND ${ledger} --stalls --released 0.5.0 --seeds 3..3)
 set_tests_properties(long_ledger_stalls long_ledger_stalls_released PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1200 RUN_SERIAL ON)
 add_test(NAME long_ledger_balancer CONFIGURATIONS Long COMMAND ${ledger} --balancer --seeds 1..2)
-set_tests_properties(long_ledger_balancer PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1200 RUN_SERIAL ON)
+add_test(NAME long_ledger_way_back CONFIGURATIONS Long COMMAND ${ledger} --way-back --seeds 1..2)
+set_tests_properties(long_ledger_balancer long_ledger_way_back PROPERTIES LABELS long SKIP_RETURN_CODE 77 TIMEOUT 1200 RUN_SERIAL ON)
 add_test(NAME long_dialing CONFIGURATIONS Long
          COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/ledger/dialing.py ${PROJECT_BINARY_DIR})
 set_tests_properties(long_dialing PROPERTIES LABELS long TIMEOUT 600)

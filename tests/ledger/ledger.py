@@ -28,14 +28,18 @@ parser.add_argument("--seeds", default="37..39", metavar="A..B", help="default: 
 special = parser.add_mutually_exclusive_group()
 special.add_argument("--balancer", action="store_true", help="all clients go through HAProxy, while nodes freeze and workers die")
 special.add_argument("--stalls", action="store_true", help="every round pauses and kills the leader, stalls its disk and loses packets")
+special.add_argument("--way-back", action="store_true", help="nodes and workers go from the newest release to this build, and back")
 parser.add_argument("--released", metavar="VERSION",
                     help="run the workers of that release, with the faults that the upgrade page lists for it")
 arguments = parser.parse_args()
+if arguments.way_back and arguments.released:
+    parser.error("--way-back always takes the newest release, so it cannot be combined with --released")
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long", "workers")]
 import balancer  # noqa: E402
 import peers  # noqa: E402
 import stalls  # noqa: E402
+import way_back  # noqa: E402
 from broker import BUILD, WAIT_S, at_the_same_time, main, wait_until  # noqa: E402
 from celery_support import celery_message  # noqa: E402
 from deployment import Deployment  # noqa: E402
@@ -49,7 +53,10 @@ if arguments.stalls:
     ROUNDS = [("stalls", ["leader_crash", *stalls.OPERATIONS], ["at_most_once", "one_attempt", "expiry"])]
 if arguments.balancer:
     ROUNDS = [("balancer", ["dead_workers", *balancer.OPERATIONS], ["at_most_once", "order", "two_attempts"])]
+if arguments.way_back:
+    ROUNDS = [("way_back", [], ["at_most_once", "one_attempt", "order"])]  # the order of its operations is not drawn
 HAS_STALLS = arguments.stalls or arguments.balancer
+HAS_YOUNG_TASKS = HAS_STALLS or arguments.way_back
 RELEASE = tuple(map(int, (arguments.released or "999").split(".")))
 GUESSES_STARTS = RELEASE < (0, 5)  # such workers may lose at-most-once tasks, use all attempts, and leave dead letters that never ran
 SETTINGS = ("one_attempt", "two_attempts", "expiry", "order", "order_and_expiry", "at_most_once")
@@ -112,10 +119,13 @@ def draw_queues(draw: random.Random, libraries: tuple[str, ...], favoured: list[
 
 
 class Round:
-    def __init__(self, seed: int, commands: peers.Commands, scratch: pathlib.Path) -> None:
-        self.draw, self.commands, self.scratch = random.Random(seed), commands, scratch
+    def __init__(self, seed: int, versions: list[peers.Commands], scratch: pathlib.Path) -> None:
+        """The workers begin with the first of the versions, and an upgrade gives them the last."""
+        self.draw, self.versions, self.commands, self.scratch = random.Random(seed), versions, versions[0], scratch
         self.kind, operations, favoured = ROUNDS[seed % len(ROUNDS)]
         self.operations, attempts = self.draw.sample(operations, len(operations)), self.draw.choice([1, 2])
+        if arguments.way_back:
+            self.operations = way_back.operations(seed)
         self.spans: dict[str, tuple[int, int]] = {}  # when each operation began and ended
         self.queues = draw_queues(self.draw, balancer.LIBRARIES if arguments.balancer else peers.WORKERS, favoured, attempts)
         if not arguments.balancer:  # there are more kinds of workers than settings, so the apps have a draw of their own
@@ -124,7 +134,7 @@ class Round:
             self.queues = [queue for queue in self.queues if queue.library != "celery"]
         times = {"worker_crash": {"session_grace": f"{SLOW_MS}ms"}, "node_crashes": {"cluster_election": "1s"},
                  "stalls": {"cluster_election": "500ms"}, "balancer": balancer.SETTINGS}.get(self.kind, {})
-        deployment = {"stalls": stalls.Stalling, "balancer": balancer.Balanced}.get(self.kind, Deployment)
+        deployment = {"stalls": stalls.Stalling, "balancer": balancer.Balanced, "way_back": way_back.TwoVersions}.get(self.kind, Deployment)
         self.nodes = deployment(scratch, self.draw.choice([0, 5, 10]), queue_max_attempts=str(attempts), queue_expires=f"{EXPIRY_MS}ms",
                                 **times)
         self.operating = False
@@ -159,7 +169,7 @@ class Round:
                 for queue in self.queues:  # a steady flow, so that at-most-once tasks are on their way at any moment
                     if queue.open < queue.open_max and (queue.once and self.operating or turn % 8 == 0):
                         self.submit(queue, [0] if queue.once else [0] * 4)
-                    if queue.open < queue.open_max and HAS_STALLS and turn % 24 == 0:
+                    if queue.open < queue.open_max and HAS_YOUNG_TASKS and turn % 24 == 0:
                         self.submit(queue, [YOUNG_MS])
                 await asyncio.sleep(0.01)
             await asyncio.gather(operator, *self.pending)
@@ -192,6 +202,11 @@ class Round:
             queue.workers[0].wait_for_work(after=300)  # a few runs
             queue.workers[0].stop()
             self.replace(queue, queue.workers[0])
+
+    def restart_workers(self, queue: Queue) -> None:
+        for worker in list(queue.workers):
+            worker.stop()
+            self.replace(queue, worker)
 
     def crash_worker(self, queue: Queue) -> None:
         """On a busy machine the fatal task can expire before it runs. It is then submitted again, with fewer tasks ahead of it."""
@@ -229,6 +244,13 @@ class Round:
         if whom == "worker":
             action = self.stop_worker if what == "stop" else self.crash_worker
             at_the_same_time(*(functools.partial(action, queue) for queue in self.queues))
+        elif whom == "fleet":
+            self.commands = self.versions[-1 if what == "upgrade" else 0]
+            at_the_same_time(*(functools.partial(self.restart_workers, queue) for queue in self.queues))
+        elif whom == "nodes":
+            nodes.roll(self.draw, released=what == "downgrade")
+        elif operation == "checkpoint":
+            nodes.run("checkpoint")
         elif operation == "dead_workers":
             self.kill_workers()
         elif fault := (stalls.OPERATIONS | balancer.OPERATIONS).get(operation):
@@ -307,10 +329,10 @@ class Round:
                 for fault, tasks in found.items()]
 
 
-def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> object:
+def round_as_test(seed: int, versions: list[peers.Commands], program: list[str]) -> object:
     def test(scratch: pathlib.Path) -> None:
         try:
-            played = Round(seed, commands, scratch)
+            played = Round(seed, versions, scratch)
             with contextlib.closing(played.nodes):
                 try:
                     asyncio.run(played.play())
@@ -318,6 +340,7 @@ def round_as_test(seed: int, commands: peers.Commands, program: list[str]) -> ob
                     raise AssertionError("\n  ".join([f"{error}, after {list(played.spans)}", *played.cluster_events()])) from error
             if faults := played.check():
                 raise AssertionError("\n  ".join([f"after {', '.join(played.operations)}:", *faults, *played.cluster_events()]))
+            print(f"seed {seed}:", dict(collections.Counter(task.state for queue in played.queues for task in queue.tasks)), flush=True)
         except Exception:
             print(f"repeat with: {shlex.join(program)} --seeds {seed}..{seed}", flush=True)
             raise
@@ -332,9 +355,12 @@ if arguments.balancer:
 
 with tempfile.TemporaryDirectory(prefix="hillock_ledger_") as folder:
     work = pathlib.Path(folder)
-    built = peers.build_released(work, arguments.released) if arguments.released else peers.build(work, BUILD.resolve())
+    built = [peers.build_released(work, arguments.released) if arguments.released else peers.build(work, BUILD.resolve())]
+    if arguments.way_back:
+        built.insert(0, peers.build_released(work / "earlier", way_back.VERSION))
+
     first, last = map(int, arguments.seeds.split(".."))
     del sys.argv[2:]  # main takes them for names of tests
-    again = [*sys.argv, *["--stalls"] * arguments.stalls, *["--balancer"] * arguments.balancer,
+    again = [*sys.argv, *["--stalls"] * arguments.stalls, *["--balancer"] * arguments.balancer, *["--way-back"] * arguments.way_back,
              *(["--released", arguments.released] if arguments.released else [])]
     main([round_as_test(seed, built, again) for seed in range(first, last + 1)])

@@ -1,0 +1,40 @@
+"""For `ledger.py --way-back`: the nodes and the workers go from the newest release to this build, and then back."""
+
+import pathlib
+import random
+
+from broker import HILLOCKD, equal
+from deployment import Deployment
+from long_upgrade import COMMITS, release
+
+VERSION = list(COMMITS)[-1]
+
+
+def operations(seed: int) -> list[str]:
+    """Two consecutive seeds have both orders in each direction. The release reads a checkpoint of this build, and a log behind it."""
+    parts = ["nodes", "fleet"] if seed % 2 else ["fleet", "nodes"]
+    return [*(f"{part}_upgrade" for part in parts), "checkpoint", *(f"{part}_downgrade" for part in parts)]
+
+
+class TwoVersions(Deployment):
+    """At first, all nodes run the release."""
+
+    def __init__(self, scratch: pathlib.Path, node_latency_ms: int, **settings: str) -> None:
+        self.released_program = release(VERSION) / "sbin/hillockd"
+        self.programs = dict.fromkeys("abc", self.released_program)
+        super().__init__(scratch, node_latency_ms, **settings)
+
+    def command(self, name: str, **settings: str) -> list[object]:
+        return [self.programs[name] if word == HILLOCKD else word for word in super().command(name, **settings)]
+
+    def roll(self, draw: random.Random, released: bool) -> None:
+        """The first node with the other version takes the lead, so that each version leads the other."""
+        order = draw.sample(self.names, len(self.names))
+        for name in order:
+            self.programs[name] = self.released_program if released else HILLOCKD
+            self.restart(name)
+            if name == order[0]:
+                self.lead(name)
+
+        runs_the_release = {name: row["release"] == VERSION for name, row in self.rows().items()}
+        equal(runs_the_release, dict.fromkeys(self.names, released), f"which nodes report version {VERSION}")
