@@ -47,6 +47,7 @@ type newerCode struct {
 	firstUnasked int     // the position of the first of them, or math.MaxInt
 	reachedBegan int     // the latest position at which a reached step of an earlier delivery began, or 0
 	workBegan    int     // the same for all Runs and Children that a replay must reach
+	reachedEnded int     // the latest position of the outcome of a reached step that is no marker, or 0
 	isHandedBack bool
 
 	hasOverlap  bool      // two steps have been active at once
@@ -95,8 +96,9 @@ func (s *steps) isOfNewerCode() bool {
 
 // mayBeReordered reports whether the marker may be in a branch of this code, behind a lock that a held step keeps.
 func (s *steps) mayBeReordered() bool {
-	first := s.missing.all[s.missing.all.first()]
-	return first < s.firstUnasked || (s.hasOverlap && first < s.reachedBegan)
+	first, marker := s.missing.all[s.missing.all.first()], s.firstUnasked
+	wasOpenBeside := (s.reachedBegan < marker && marker < s.reachedEnded) || s.reachedEnded >= s.workBegan
+	return first < marker || wasOpenBeside || (s.hasOverlap && marker < s.reachedBegan)
 }
 
 // awaitMarkers returns nil when a step without an entry may start or be cancelled.

@@ -142,6 +142,9 @@ func (s *steps) reach(state *stepState) {
 
 // noteOutcome is for a reached step. If it is cancelled, it has passed no check, so changed code may go on from it.
 func (s *steps) noteOutcome(state *stepState) {
+	if !isMarker(state.name) {
+		s.reachedEnded = max(s.reachedEnded, state.ended)
+	}
 	if orZero(state.outcome).State == wire.TaskStateCancelled {
 		s.cancelledBegan = max(s.cancelledBegan, state.began)
 	}

@@ -309,6 +309,61 @@ def a_marker_behind_a_lock_does_not_hand_the_task_back(scratch: pathlib.Path) ->
         worker.kill_group()
 
 
+def a_step_that_ended_while_the_marker_had_the_lock_does_not_hand_the_task_back(scratch: pathlib.Path) -> None:
+    """The journal has `download` between the marker and `card`. Its replay takes no time, so `ship` then gets the lock first."""
+    shop = Shop(scratch)
+    go = shop.go("""marked, downloaded := make(chan int), make(chan int)
+        go func() {
+            hillock.Step(ctx, job, "download", func(context.Context) (int, error) { return <-marked, nil })
+            close(downloaded)
+        }()
+        effect(ctx, job, "quote", 0)
+        if job.Attempt() > 1 {
+            <-downloaded
+            if err := effect(ctx, job, "ship", 0); err != nil { return 0, err }
+        }
+        hillock.Patched(ctx, job, "p")
+        close(marked)
+        <-downloaded
+        effect(ctx, job, "card", 0)
+        if job.Attempt() == 1 { return 0, fmt.Errorf("interrupted") }
+        return 0, nil""")
+    node = """await client.work("shop.order", async (_, { step, attempt }) => {
+        const run = (name) => step.run(name, () => note(name));
+        let mark;
+        const marked = new Promise((resolve) => (mark = resolve));
+        const download = step.run("download", () => marked);
+        await run("quote");
+        if (attempt > 1) await download.then(() => run("ship"));
+        mark(await step.patched("p"));
+        await download.then(() => run("card"));
+        if (attempt === 1) throw new Error("interrupted");
+    });"""
+    python = """
+    @app.register
+    async def order(ctx: hillock.Context):
+        def run(name):
+            return ctx.step.run(name, lambda: note(name))
+        marked = asyncio.Event()
+        download = asyncio.ensure_future(ctx.step.run("download", marked.wait))
+        await run("quote")
+        if ctx.attempt > 1:
+            await download
+            await run("ship")
+        await ctx.step.patched("p")
+        marked.set()
+        await download
+        await run("card")
+        if ctx.attempt == 1:
+            raise hillock.Retry(0)"""
+
+    for start in lambda: shop.python_module(python), lambda: shop.node(node), lambda: shop.start(go):
+        shop.file.write_text("")
+        task, worker = shop.order(), start()
+        shop.ends(task, "done", ["quote", "card", "ship"])
+        worker.kill_group()
+
+
 def at_an_older_broker_the_patience_for_a_marker_grows_too(scratch: pathlib.Path) -> None:
     with unittest.mock.patch("broker.HILLOCKD", release("0.6.0") / "sbin/hillockd"):
         shop = Shop(scratch)
@@ -522,6 +577,7 @@ main([old_code_waits_for_a_renamed_step_that_was_cut_off, an_orderly_end_keeps_a
       typescript_and_go_write_and_read_the_start_note, a_marker_of_the_old_code_does_not_hide_the_renamed_step,
       a_marker_sees_the_cut_off_on_the_last_attempt, a_run_that_was_killed_in_its_first_step_keeps_its_version,
       a_stopping_worker_keeps_the_cut_off_of_the_last_attempt, a_marker_behind_a_lock_does_not_hand_the_task_back,
+      a_step_that_ended_while_the_marker_had_the_lock_does_not_hand_the_task_back,
       at_an_older_broker_the_patience_for_a_marker_grows_too, runs_that_wait_for_newer_code_leave_the_slot_to_others,
       a_marker_takes_one_entry_and_its_step_another, a_shared_queue_serves_the_functions_of_all_versions,
       typescript_and_go_state_their_versions, typescript_and_go_refuse_both_facts_at_an_older_broker,

@@ -45,6 +45,8 @@ export class UnreachedSteps {
   /** The latest position at which a reached step of an earlier delivery began, and the same for all Runs and Children. */
   #reachedBegan = 0;
   #workBegan = 0;
+  /** The latest position of the outcome of a reached step that is no marker, or 0. */
+  #reachedEnded = 0;
   #passStep = "";
   /** The unasked markers may be those of this code, so they hold up no step. */
   fitsMarkers = false;
@@ -121,7 +123,8 @@ export class UnreachedSteps {
   mayBeReordered(hasBranches: boolean): boolean {
     const [first = Infinity] = this.#all.values();
     const [marker = 0] = this.#markers.values();
-    return first < marker || (hasBranches && first < this.#reachedBegan);
+    const wasOpenBeside = (this.#reachedBegan < marker && marker < this.#reachedEnded) || this.#reachedEnded >= this.#workBegan;
+    return first < marker || wasOpenBeside || (hasBranches && marker < this.#reachedBegan);
   }
 
   /** The step and the marker that make `isOfNewerCode` true. */
@@ -137,6 +140,7 @@ export class UnreachedSteps {
   /** For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it. */
   noteOutcome(name: string): void {
     const step = this.history.steps.get(name);
+    if (!name.startsWith(MARKER_PREFIX)) this.#reachedEnded = Math.max(this.#reachedEnded, step?.ended ?? 0);
     if (step?.outcome?.state === TaskState.Cancelled) this.#cancelledBegan = Math.max(this.#cancelledBegan, step.began);
   }
 

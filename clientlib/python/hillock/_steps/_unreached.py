@@ -52,6 +52,7 @@ class Unreached:
         self.new_again: set[str] = set()  # the steps that were called after such a step, although that one began later
         self.reached_began = 0  # the latest place at which a reached step of an earlier delivery began, or 0
         self.work_began = 0  # the same for all Runs and Children that a replay must reach
+        self.reached_ended = 0  # the latest place of the outcome of a reached step that is no marker, or 0
         self.not_done: set[str] = set()  # the unreached steps that have not succeeded
         self.noted_step = ""  # an earlier delivery has started it behind a marker, and has not stored its outcome
         self.pass_step = ""  # an operator lets this delivery go on without it
@@ -106,7 +107,12 @@ class Unreached:
     def note_outcome(self, name: str) -> None:
         """For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it."""
         step = self.journal.steps.get(name)
-        if step and step.outcome and step.outcome.state == "Cancelled":
+        if not step or not step.outcome:
+            return
+
+        if not name.startswith(MARKER):
+            self.reached_ended = max(self.reached_ended, step.outcome_place)
+        if step.outcome.state == "Cancelled":
             self.cancelled_began = max(self.cancelled_began, step.place)
 
     def place_of(self, name: str) -> int:
@@ -170,8 +176,9 @@ class Unreached:
 
     def may_be_reordered(self, has_branches: bool) -> bool:
         """For a journal that looks newer. True if the marker may be in a branch of this code, behind a lock that a held step keeps."""
-        first = next(iter(self.steps.values()))
-        return first < next(iter(self.markers.values())) or (has_branches and first < self.reached_began)
+        first, marker = next(iter(self.steps.values())), next(iter(self.markers.values()))
+        was_open_beside = self.reached_began < marker < self.reached_ended or self.reached_ended >= self.work_began
+        return first < marker or was_open_beside or (has_branches and marker < self.reached_began)
 
     def newer_step(self) -> str:
         return next(name for name, place in self.steps.items() if place > self.newer_than() and self.is_work(name))
