@@ -97,10 +97,22 @@ def lists_show_and_searches_find_the_arguments(scratch):
         contains(site.broker.run("task", "ls", "--preview", "-o", "table"), '[[], {"text": "word ",')
 
 
+def a_search_does_not_match_what_celery_adds_to_the_arguments(scratch):
+    """Its output may go to `task cancel`, and each body ends with the names callbacks, errbacks, chain and chord."""
+    with Site(scratch) as site:
+        for serializer in "json", "pickle":
+            site.app.send_task("mail", ["word " * 400, "https://shop.example/callbacks/paid"], serializer=serializer)
+            site.app.send_task("mail", ["invoice"], serializer=serializer, link=celery.signature("mail", ["eve@example.com"]))
+
+        for text, found in ("callback", [1, 3]), ("/paid", [1, 3]), ("errbacks", []), ("chain", []), ("chord", []), ("eve@", []):
+            equal([row["id"] for row in site.broker.ask("task", "ls", "--contains", text)], found, f"the tasks with {text}")
+
+
 def importing_hillock_does_not_import_celery(_):
     subprocess.run([sys.executable, "-c", "import sys, hillock; assert not {'celery', 'kombu'} & set(sys.modules)"], check=True)
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
+      a_search_does_not_match_what_celery_adds_to_the_arguments,
       the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery,
       the_key_of_a_chord_callback_outlasts_an_automatic_window, lists_show_and_searches_find_the_arguments])

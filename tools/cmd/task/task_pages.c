@@ -98,10 +98,11 @@ static void show_celery_body(const struct reading *r, json_t *row, struct span b
 static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
 {
 	struct buf body = { NULL, 0, 0 }, excerpt = { NULL, 0, 0 };
-	if (celery_body(payload, &body))
+	struct span arguments;
+	if (celery_body(payload, &body, &arguments))
 		show_celery_body(r, task->row, buf_span(&body));
 
-	const bool matches = r->text.len > 0 && (payload_match(buf_span(&body), r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
+	const bool matches = r->text.len > 0 && (payload_match(arguments, r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
 	if (matches)
 		set_excerpt(r, task->row, "payload_match", buf_span(&excerpt));
 
