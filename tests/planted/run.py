@@ -52,7 +52,7 @@ class Copy:
         if name == "table.py":
             return ["hillockd", "hillock", "table_worker"], [sys.executable, self.source / "tests/workers/table.py", self.build]
         if name.endswith(".py"):
-            return ["hillockd", "hillock"], [sys.executable, self.source / "tests/e2e/run.py", name, self.build]
+            return ["hillockd", "hillock", "hillock_shared"], [sys.executable, self.source / "tests/e2e/run.py", name, self.build]
         return [name], [self.build / "tests" / name]
 
     def run(self, command: list[str]) -> subprocess.CompletedProcess[str]:
