@@ -1,21 +1,24 @@
 """The tables and the picture of peers.py. A figure belongs to a pass, a case, a metric and a broker's name."""
 
-from tools.bench.peer_cases import CPU, RATE, SEGMENTS, Case, Table
+from statistics import median
+
+from tools.bench import medians
+from tools.bench.peer_cases import RATE, Case, Table
 
 OURS, CEILING, WITH_BENCH, NOT_DURABLE = "Hillock", "Ceiling", "Hillock, with hillock bench", "not durable"
-DECIMALS = {CPU: 1, SEGMENTS: 2}
-Column = dict[str, float]  # by the broker's name
+Rounds = list[float]
+Column = dict[str, Rounds]  # by the broker's name
 Figures = dict[tuple[str, Case, str], Column]
 
 
-def cell(value: float | None, metric: str) -> str:
-    return "-" if value is None else f"{value:,.{DECIMALS.get(metric, 0)}f}"
+def cell(rounds: Rounds | None) -> str:
+    return medians.spread(rounds) if rounds else "-"
 
 
-def ratio(ours: float | None, others: list[float | None], metric: str) -> str:
-    """Our figure divided by the best of the others."""
-    values = [value for value in others if value]
-    return f"**{ours / (max(values) if metric == RATE else min(values)):.2f}**" if values and ours else "-"
+def ratio(ours: Rounds | None, others: list[Rounds | None], metric: str) -> str:
+    """Our median divided by the best median of the others."""
+    ranked = sorted((rounds for rounds in others if rounds), key=median, reverse=metric == RATE)
+    return medians.ratio(ours, ranked[0]) if ranked and ours else "-"
 
 
 def is_durable_peer(name: str) -> bool:
@@ -38,7 +41,7 @@ def markdown(table: Table, names: list[str], load: str, figures: Figures) -> str
     names = [name for name in names if any(name in column for _, _, column in columns)]
 
     head = [f"Broker ({load})", *(f"{case.title}: {metric}" for case, metric, _ in columns)]
-    rows = [[name, *(cell(column.get(name), metric) for _, metric, column in columns)] for name in names]
+    rows = [[name, *(cell(column.get(name)) for _, _, column in columns)] for name in names]
     if table.has_ratio and len(table.cases) == 2:
         first, second = (figures[load, case, RATE] for case in table.cases)
         head.append("Ratio of the rates")
@@ -56,7 +59,7 @@ def picture(cases: list[Case], names: list[str], passes: list[str], figures: Fig
     parts, y = [], 6
     for case in (case for case in cases if case.drawn):
         columns = {210 + 340 * i: figures[load, case, RATE] for i, load in enumerate(passes)}
-        most = max((rate for column in columns.values() for rate in column.values()), default=1)
+        most = max((median(rates) for column in columns.values() for rates in column.values()), default=1)
         y += 24
         parts += [f'<text x="{x}" y="{y}" font-weight="bold">{case.title}, {load}</text>' for x, load in zip(columns, passes)]
         for name in (name for name in names if name != WITH_BENCH and all(name in column for column in columns.values())):
@@ -64,9 +67,10 @@ def picture(cases: list[Case], names: list[str], passes: list[str], figures: Fig
             colour = "#1a7f4b" if name.startswith(OURS) else "#57606a" if is_durable_peer(name) else "#c4c9cf"
             parts.append(f'<text x="200" y="{y}" text-anchor="end">{name}</text>')
             for x, column in columns.items():
-                width = max(1, round(250 * column[name] / most))
+                rate = median(column[name])
+                width = max(1, round(250 * rate / most))
                 parts.append(f'<rect x="{x}" y="{y - 11}" width="{width}" height="14" fill="{colour}"/>'
-                             f'<text x="{x + width + 5}" y="{y}">{column[name]:,.0f}/s</text>')
+                             f'<text x="{x + width + 5}" y="{y}">{medians.rounded(rate)}/s</text>')
         y += 14
     width = 220 + 340 * len(passes)
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{y}" font-family="sans-serif" font-size="12">',

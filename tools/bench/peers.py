@@ -10,8 +10,8 @@ rates into the SVG file PICTURE. A full run takes over an hour.
   NODES        1 (default), or 3 for clusters of Hillock, RabbitMQ and JetStream, with TLS for clients and between the nodes
   BASELINE     a checkout of another version, with build/release/hillockd. This build's clients drive its broker too
   NEIGHBOUR    yes (default): repeat the cases beside an endless loop on each core. no: omit that pass. only: run only that pass
-  ROUNDS       runs for each median of rates. Default: 5
-  RUN_SECONDS  approximate length of such a run. Default: 1
+  ROUNDS       rounds for each median. Default: 5
+  RUN_SECONDS  approximate length of a round that measures a rate. Default: 1
   SMALLER      divides the sizes, to try the script. Default: 1
   HILLOCKD_HISTORY  how long Hillock keeps finished tasks. Default: 1d. 0 turns the history off
 
@@ -28,7 +28,6 @@ import pathlib
 import random
 import re
 import resource
-import statistics
 import subprocess
 import sys
 import time
@@ -36,9 +35,9 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
-from tools.bench import counters, servers  # noqa: E402
+from tools.bench import counters, medians, servers  # noqa: E402
 from tools.bench.peer_cases import CPU, DELIVERED, QUANTILES, RATE, SEGMENTS, SETTLED, STREAM_RATE, TABLES, Case, Table  # noqa: E402
-from tools.bench.peer_report import CEILING, NOT_DURABLE, OURS, WITH_BENCH, Figures, cell, markdown, picture  # noqa: E402
+from tools.bench.peer_report import CEILING, NOT_DURABLE, OURS, WITH_BENCH, Figures, markdown, picture  # noqa: E402
 from tools.bench.servers import Hillock, Server, Site, count_setting, setting  # noqa: E402
 
 QUIET, BUSY = "quiet", "beside a neighbour"
@@ -47,9 +46,8 @@ NO_RESULTS, ONE_NODE = "Hillock, no results kept", "Hillock, one node"
 RETENTION_MS, RESULT_BYTES, TIMEOUT_S = "600000", 16, 300
 LIBRARIES: dict[str, list[str]] = {"redis": ["hiredis"], "jetstream": ["nats"], "rabbit": ["rabbitmq"], "beanstalk": [], "ceiling": []}
 
-# A turn at a fixed rate lasts a second. Hillock starts anew after a few, because some of its costs arise only after a start.
-LATENCY_TURNS, TURNS_PER_BROKER = 20, 5
 ROUNDS, SMALLER = count_setting("ROUNDS", 5), count_setting("SMALLER", 1)
+LATENCY_TURNS = max(1, 4 // SMALLER)  # in a round; each lasts a second
 RUN_SECONDS = float(setting("RUN_SECONDS", "1", r"(?=.*[1-9])\d*\.?\d+", "a positive number")) / SMALLER
 NODES = int(setting("NODES", "1", "[13]", "1 or 3"))
 Sample = dict[str, float]  # by metric
@@ -189,7 +187,7 @@ class Series:
     def __init__(self, peer: Peer, case: Case) -> None:
         self.peer, self.case = peer, case
         self.samples: list[Sample] = []
-        self.latencies: dict[str, list[float]] = {DELIVERED: [], SETTLED: []}  # of all tasks since the warm-up, in microseconds
+        self.latencies: dict[str, list[float]] = {DELIVERED: [], SETTLED: []}  # of all tasks of this round, in microseconds
         self.last_rate = self.warm_up_segments = 0.0
         self.size = case.size + (self.hillock.blob_threshold if case.beyond_threshold else 0)
         if case.run_bytes:
@@ -271,9 +269,8 @@ class Series:
         return sample | {SEGMENTS: counters.segments_sent() - segments_before}
 
     def warm_up(self) -> None:
-        earlier = {end: list(latencies) for end, latencies in self.latencies.items()}
         self.warm_up_segments = self.run_and_rest(self.warm_up_count)[SEGMENTS]
-        self.latencies = earlier
+        self.latencies = {DELIVERED: [], SETTLED: []}
 
     def run(self) -> None:
         planned = self.case.rate or self.case.run_bytes // self.size // SMALLER or int(self.last_rate * RUN_SECONDS)
@@ -284,16 +281,15 @@ class Series:
         sample[SEGMENTS] = (sample[SEGMENTS] - self.warm_up_segments) / (count - self.warm_up_count)
         self.samples.append(sample)
 
-    def figure(self, metric: str) -> float | None:
-        """A quantile is that of all turns together. Any other figure is the median of the runs."""
-        if metric in QUANTILES:
-            end, percent = QUANTILES[metric]
-            ordered = sorted(self.latencies[end])
-            return ordered[(len(ordered) * percent - 1) // 100] if ordered else None
+    def take_quantiles(self) -> None:
+        """Ends a round of latencies. Its quantiles are those of all its turns together."""
+        for metric, (end, percent) in QUANTILES.items():
+            if ordered := sorted(self.latencies[end]):
+                self.samples[-1][metric] = ordered[(len(ordered) * percent - 1) // 100]
+        self.latencies = {DELIVERED: [], SETTLED: []}
 
-        values = [sample[metric] for sample in self.samples if metric in sample]
-        print(f"  {self.peer.name}, {self.case.title}, {metric}:", *(cell(value, metric) for value in values), file=sys.stderr)
-        return statistics.median(values) if values else None
+    def rounds(self, metric: str) -> list[float]:
+        return [sample[metric] for sample in self.samples if metric in sample]
 
 
 def measure(peers: list[Peer], table: Table, load: str, figures: Figures, failures: list[str]) -> None:
@@ -308,20 +304,25 @@ def measure(peers: list[Peer], table: Table, load: str, figures: Figures, failur
                 running.remove(series)
 
     is_latency = table.cases[0].rate > 0
-    for turn in range(max(1, LATENCY_TURNS // SMALLER) if is_latency else ROUNDS):
-        if turn == 0 or (is_latency and turn % TURNS_PER_BROKER == 0):
+    for number in range(ROUNDS):
+        needs_fresh_start = number == 0 or is_latency  # some of Hillock's delays arise only after a start
+        if needs_fresh_start:
             ours = [series for series in running if isinstance(series.peer.server, Hillock)]
             for server in {series.hillock for series in ours}:
                 server.start_empty()
-            take_turns(Series.warm_up, running if turn == 0 else ours)
-        take_turns(Series.run, running)
+            take_turns(Series.warm_up, running if number == 0 else ours)
+
+        for _ in range(LATENCY_TURNS if is_latency else 1):
+            take_turns(Series.run, running)
+        if is_latency:
+            for series in running:
+                series.take_quantiles()
 
     for series in running:
-        if is_latency:
-            print(f"  {series.peer.name}: {len(series.latencies[DELIVERED]):,} tasks", file=sys.stderr)
         for metric in series.case.metrics:
-            if (figure := series.figure(metric)) is not None:
-                figures[load, series.case, metric][series.peer.name] = figure
+            if rounds := series.rounds(metric):
+                figures[load, series.case, metric][series.peer.name] = rounds
+                print(f"  {series.peer.name}, {series.case.title}, {metric}:", *map(medians.rounded, rounds), file=sys.stderr)
 
 
 def main(build: pathlib.Path, picture_file: str | None) -> int:
@@ -344,8 +345,8 @@ def main(build: pathlib.Path, picture_file: str | None) -> int:
                     neighbour.kill()
 
     names = [peer.name for peer in lineup.peers]
-    print(f"{'Three nodes with TLS' if NODES > 1 else 'One node'}. Runs for each median: {ROUNDS}. "
-          f"Seconds of load for each quantile: {max(1, LATENCY_TURNS // SMALLER)}.\n\n{''.join(lineup.notes + failures)}")
+    print(f"{'Three nodes with TLS' if NODES > 1 else 'One node'}. Each figure is the median (lowest–highest) of {ROUNDS} rounds. "
+          f"A round of latencies has {LATENCY_TURNS} s of load.\n\n{''.join(lineup.notes + failures)}")
     for table in tables:
         print(f"{table.caption}\n", *(markdown(table, names, load, figures) for load in passes), sep="\n")
     if picture_file:
