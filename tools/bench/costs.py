@@ -3,7 +3,8 @@
 
 kept     CPU time for a pipelined task while a million results are kept, against a broker that keeps none; memory for each result
 syncs    disk syncs for each task at 500 tasks a second, when nobody waits for a result
-workers  CPU time and TCP segments for each task with 100 producers and up to 10,000 workers, without connecting
+workers  CPU time and TCP segments for each task with 100 producers and up to 10,000 workers, without connecting, for the
+         default selection (credit) and for recent
 
 The data is below TMPDIR. Segments are counted for the whole network namespace, so it must be otherwise silent."""
 
@@ -18,13 +19,15 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from statistics import mean, median
 from typing import Any, NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
 from tools.bench import counters  # noqa: E402
+from tools.bench.medians import ratio, spread  # noqa: E402
 
 KEEP, RESULT_BYTES = "--retention 10m", 16
+# A large checkpoint comes about every two million tasks. A round must be longer, or the median could leave out its cost.
+KEPT_RESULTS, KEPT_ROUND_TASKS = 1_000_000, 4_000_000
 
 
 class Broker(NamedTuple):
@@ -60,27 +63,29 @@ def print_head(*titles: str) -> None:
 
 
 def kept(options: argparse.Namespace) -> None:
-    """The first round fills retained_max. After that each new result replaces an old one, as it does under a steady load."""
-    count = 1_000_000 // options.smaller
+    """The warm-up fills retained_max. After that each new result replaces an old one, as it does under a steady load."""
+    limit, tasks = KEPT_RESULTS // options.smaller, KEPT_ROUND_TASKS // options.smaller
 
-    def run(broker: Broker, retention: str) -> tuple[float, float, float]:
-        before = counters.cpu_seconds(broker.pid)
+    def run(broker: Broker, count: int, retention: str) -> tuple[float, float, float, float]:
+        checkpoints_before, cpu_before = broker.ask("stats")["log_checkpoints_total"], counters.cpu_seconds(broker.pid)
         rate = broker.bench(f"task -n {count} --window 1024 --prefetch 1024 {retention}")["tasks_per_s"]
         counters.wait_until_idle(broker.pid)
-        return rate, (counters.cpu_seconds(broker.pid) - before) / count * 1e6, broker.ask("stats")["process_resident_bytes"] / 1e6
 
-    with new_broker(options.build, "--retained-max", str(count)) as keeping, new_broker(options.build) as plain:
-        rounds = [(run(keeping, KEEP), run(plain, "")) for _ in range(1 + options.rounds)][1:]
+        cpu, stats = (counters.cpu_seconds(broker.pid) - cpu_before) / count * 1e6, broker.ask("stats")
+        return rate, cpu, stats["log_checkpoints_total"] - checkpoints_before, stats["process_resident_bytes"] / 1e6
+
+    with new_broker(options.build, "--retained-max", str(limit)) as keeping, new_broker(options.build) as plain:
+        _, *rounds = [(run(keeping, count, KEEP), run(plain, count, "")) for count in [limit] + [tasks] * options.rounds]
         results = keeping.ask("stats")["tasks_retained"]
 
-    # Only some rounds have a large checkpoint, so a median could leave out its cost.
-    full, empty = ([mean(column) for column in zip(*runs)] for runs in zip(*rounds))
+    full, empty = (list(zip(*runs)) for runs in zip(*rounds))
+    print_head(f"Rounds of {tasks:,} tasks, window 1,024", "Tasks/s", "Broker CPU per task, µs", "Checkpoints", "Resident memory, MB")
+    for title, columns in (f"{results:,} results kept", full), ("None kept", empty):
+        print(f"| {title} | {' | '.join(map(spread, columns))} |")
+    print(f"| Ratio | {' | '.join(map(ratio, full, empty))} |")
 
-    print_head("Pipelined, window 1,024 (means)", "Tasks/s", "Broker CPU per task, µs", "Resident memory, MB")
-    for title, (rate, cpu, memory) in (f"{results:,} results kept", full), ("None kept", empty):
-        print(f"| {title} | {rate:,.0f} | {cpu:.2f} | {memory:,.0f} |")
-    print(f"| Ratio | {' | '.join(f'**{a / b:.2f}**' for a, b in zip(full, empty))} |")
-    print(f"\nResident memory for each kept result: {(full[2] - empty[2]) * 1e6 / results:.0f} B")
+    bytes_each = [(full_mb - empty_mb) * 1e6 / results for full_mb, empty_mb in zip(full[-1], empty[-1])]
+    print(f"\nResident memory for each kept result: {spread(bytes_each)} B")
 
 
 def syncs(options: argparse.Namespace) -> None:
@@ -92,30 +97,31 @@ def syncs(options: argparse.Namespace) -> None:
         return (broker.ask("stats")["log_syncs_total"] - before) / count, cpu
 
     with new_broker(options.build) as broker:
-        each, cpu = map(median, zip(*(run(broker) for _ in range(options.rounds))))
+        each, cpu = map(spread, zip(*(run(broker) for _ in range(options.rounds))))
     print_head("No result is awaited", "Syncs per task", "Broker CPU per task, µs")
-    print(f"| 500 tasks/s | {each:.2f} | {cpu:.0f} |")
+    print(f"| 500 tasks/s | {each} | {cpu} |")
 
 
 def workers(options: argparse.Namespace) -> None:
     count = 30_000 // options.smaller
 
-    def run(broker: Broker, size: int, tasks: int) -> tuple[float, float, float]:
-        before = counters.segments_sent()
-        broker.ask(f"queue create fleet-{size} --selection recent {KEEP}")
-        result = broker.ask(f"bench fleet -P 100 -W {size} -n {tasks} --queue fleet-{size} --result-size {RESULT_BYTES} --yes")
+    def run(broker: Broker, selection: str, size: int, tasks: int) -> tuple[float, float, float]:
+        queue, before = f"{selection}-{size}", counters.segments_sent()
+        broker.ask(f"queue create {queue} --selection {selection} {KEEP}")
+        result = broker.ask(f"bench fleet -P 100 -W {size} -n {tasks} --queue {queue} --result-size {RESULT_BYTES} --yes")
         counters.wait_until_idle(broker.pid)
         return result["tasks_per_s"], result["broker_cpu_s_per_million"], counters.segments_sent() - before
 
-    sizes = [max(1, size // options.smaller) for size in (100, 1000, 3000, 10_000)]
+    fleets = [(selection, max(1, size // options.smaller)) for selection in ("credit", "recent") for size in (100, 1000, 3000, 10_000)]
     with new_broker(options.build) as broker:
-        connecting = {size: run(broker, size, 1)[2] for size in sizes}
-        rounds = [{size: run(broker, size, count) for size in sizes} for _ in range(options.rounds)]
+        connecting = {fleet: run(broker, *fleet, 1)[2] for fleet in fleets}
+        rounds = [{fleet: run(broker, *fleet, count) for fleet in fleets} for _ in range(options.rounds)]
 
-    print_head("Workers", "Tasks/s", "Broker CPU per task, µs", "TCP segments per task")
-    for size in sizes:
-        rate, cpu, segments = (median(column) for column in zip(*(turn[size] for turn in rounds)))
-        print(f"| {size:,} | {rate:,.0f} | {cpu:.1f} | {(segments - connecting[size]) / count:.2f} |")
+    print_head("Selection", "Workers", "Tasks/s", "Broker CPU per task, µs", "TCP segments per task")
+    for selection, size in fleets:
+        rates, cpu, segments = zip(*(turn[selection, size] for turn in rounds))
+        segments_each = [(sent - connecting[selection, size]) / count for sent in segments]
+        print(f"| {selection} | {size:,} | {spread(rates)} | {spread(cpu)} | {spread(segments_each)} |")
 
 
 def main() -> None:
