@@ -23,7 +23,6 @@ import re
 import shutil
 import signal
 import socket
-import statistics
 import subprocess
 import sys
 import threading
@@ -32,7 +31,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
-from tools.bench import counters, servers  # noqa: E402
+from tools.bench import counters, medians, servers  # noqa: E402
 from tools.bench.servers import Hillock, Rabbit, Site, count_setting  # noqa: E402
 
 ROUND_TRIP_US, WORKERS, CONCURRENCY, HANDLER_S, RETRY_S, STALL_S = 2000, 2, 16, 0.02, 1, 6
@@ -212,19 +211,22 @@ def start_applications(site: Site, build: pathlib.Path) -> list[Application]:
 
 
 def print_table(apps: list[Application], runs: dict[tuple[str, str], list[Run]]) -> None:
-    rates = {key: statistics.median(run.rate for run in some) for key, some in runs.items()}
-    pauses = {key: statistics.median(run.pause_s for run in some) for key, some in runs.items()}
+    rates = {key: [run.rate for run in some] for key, some in runs.items()}
+    pauses = {key: [run.pause_s for run in some] for key, some in runs.items()}
 
-    def ratio(figures: dict[tuple[str, str], float], shape: str, name: str, other: str) -> str:
-        return f"**{figures[shape, name] / figures[shape, other]:.2f}**" if (shape, other) in figures and other != name else ""
+    def ratio(figures: dict[tuple[str, str], list[float]], shape: str, name: str, other: str) -> str:
+        return medians.ratio(figures[shape, name], figures[shape, other]) if (shape, other) in figures and other != name else ""
 
+    against_baseline = {"Rate / baseline's": rates, "Pause / baseline's": pauses} if servers.baseline() else {}
+    titles = ["Tasks/s", "Longest pause, s", "Ran twice", "Rate / Celery's", *against_baseline]
     print(f"\nRates and pauses are medians of {ROUNDS} runs of {TASKS:,} tasks. The tasks that ran twice are their sum. None was lost.\n\n"
-          "| Shape | Library | Tasks/s | Longest pause, s | Ran twice | Rate / Celery's | Rate / baseline's | Pause / baseline's |\n"
-          "|---|---|" + "---:|" * 6)
+          f"| Shape | Library | {' | '.join(titles)} |\n|---|---|{'---:|' * len(titles)}")
+
     for shape, app in itertools.product(SHAPES, apps):
         name = app.name
-        cells = [shape, name, f"{rates[shape, name]:,.0f}", f"{pauses[shape, name]:.2f}", str(sum(map(app.ran_twice, runs[shape, name]))),
-                 ratio(rates, shape, name, CELERY), *(ratio(figures, shape, name, name + BASELINE) for figures in (rates, pauses))]
+        cells = [shape, name, medians.spread(rates[shape, name]), medians.spread(pauses[shape, name]),
+                 str(sum(map(app.ran_twice, runs[shape, name]))), ratio(rates, shape, name, CELERY),
+                 *(ratio(figures, shape, name, name + BASELINE) for figures in against_baseline.values())]
         print(f"| {' | '.join(cells)} |")
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures flow control on a broker of its own, and prints one JSON line for each result.
+"""Measures flow control on a broker of its own, and prints a table for rate, and one JSON line for each other result.
 
 rate    tasks per second with 100,000 flow keys and all limits on, and its ratio to a plain queue (target: at least 0.2)
 keys    the broker's CPU time per task with 100 to a million keys that all have waiting tasks (target: flat)
@@ -19,6 +19,9 @@ import tempfile
 import time
 from collections.abc import Iterator
 from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+from tools.bench.medians import ratio, spread  # noqa: E402
 
 PATIENCE_S = 900
 # A kept program. It sleeps for the seconds that its arguments give the task's flow key, and logs "KEY START END".
@@ -88,7 +91,9 @@ def rate(options: argparse.Namespace) -> None:
             plain.append(broker.call("bench", "task", *settings, "--count", count)["tasks_per_s"])
         with new_broker(options) as broker:
             keyed.append(broker.call("bench", "task", *settings, "--count", count, "--flow-keys", keys, "--limits")["tasks_per_s"])
-    report("rate", keys=keys, plain_per_s=plain, keyed_per_s=keyed, ratio=round(statistics.median(keyed) / statistics.median(plain), 3))
+
+    print(f"| Flow keys | Tasks/s | Tasks/s of a plain queue | Ratio |\n|---|---:|---:|---:|\n"
+          f"| {keys:,} | {spread(keyed)} | {spread(plain)} | {ratio(keyed, plain)} |", flush=True)
 
 
 def keys(options: argparse.Namespace) -> None:

@@ -9,6 +9,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
 import { Client, defineTask } from "hillock";
+import { header, inTurns, ratio, row, spread } from "./medians.mjs";
 import { freePort, supervise } from "./processes.mjs";
 
 const CONCURRENCY = 300, BULK = 1000, ROUNDS = Number(process.env.ROUNDS ?? 5);
@@ -84,15 +85,13 @@ if (process.argv[2] === "work") {
 } else {
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
   const seconds = Number(process.argv[3] ?? 3), producers = [await start("Hillock"), await start("BullMQ")];
-  const median = (rates) => rates.sort((a, b) => a - b)[rates.length >> 1], shown = (rate) => Math.round(rate).toLocaleString("en-US");
-  console.log("| Tasks per second | Hillock | BullMQ | Ratio |\n|---|---|---|---|");
+
+  header("Tasks per second", "Hillock", "BullMQ", "Ratio");
   for (const [name, way] of Object.entries(WAYS)) {
-    const rates = [[], []];
-    for (let turn = 0; turn <= ROUNDS; turn++) {
-      for (const [index, producer] of producers.entries()) rates[index].push(await round(producer, way, seconds));
-    }
-    const [ours, theirs] = rates.map((all) => median(all.slice(1)));
-    console.log(`| ${name} | ${shown(ours)} | ${shown(theirs)} | ${(ours / theirs).toFixed(1)} |`);
+    const cases = producers.map((producer) => () => round(producer, way, seconds));
+    await inTurns(cases, 1);
+    const [ours, theirs] = await inTurns(cases, ROUNDS);
+    row(name, spread(ours), spread(theirs), ratio(ours, theirs));
   }
   process.exit();
 }

@@ -29,7 +29,8 @@ if __name__ == "__main__":
         (folder / "package.json").write_text("{}\n")
         toolchains.run(["npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES], folder)
         (folder / "node_modules/hillock").symlink_to(toolchains.node_package())
-        shutil.copy(HERE / "processes.mjs", folder)
+        for module in "medians.mjs", "processes.mjs":
+            shutil.copy(HERE / module, folder)
         script = shutil.copy(HERE / "node_vs_bullmq.mjs", folder)
         hillockd = pathlib.Path(sys.argv[1]).resolve() / "hillockd"
         sys.exit(subprocess.run(["node", script, hillockd, *sys.argv[2:]], cwd=folder, check=False).returncode)

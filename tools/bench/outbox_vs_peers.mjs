@@ -7,7 +7,9 @@
 //    The statement has one job (submitIn, send) or 100 (hillock.submit over a JSON array, insert).
 //    A worker process runs an empty handler on batches of up to 1000 jobs. pg-boss polls at its shortest interval, with enough
 //    workers that the interval does not limit it. The time ends when the system has recorded the last job as finished.
-//    The systems take turns, and each figure is the median of the rounds that follow one warm-up round.
+//    The systems take turns, after one warm-up round.
+//
+// Each figure is the median of the rounds. A percentile of the latency is taken in each round.
 import { execFileSync, fork, spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
@@ -15,18 +17,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client, submitIn } from "hillock";
 import pg from "pg";
 import PgBoss from "pg-boss";
+import { header, inTurns, median, ratio, row, spread } from "./medians.mjs";
 import { freePort, supervise } from "./processes.mjs";
 
 const CONNECTIONS = 32, BATCH = 1000, BOSS_WORKERS = 16, INPUT = { order: 17, text: "x".repeat(64) };
 const SUBMIT = `hillock.submit('backlog', '${JSON.stringify(INPUT)}'`;
-
-const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
-const shown = (value) => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
-const row = (...cells) => console.log(`| ${cells.map((cell) => (typeof cell === "number" ? shown(cell) : cell)).join(" | ")} |`);
-
-function header(...cells) {
-  console.log(`\n| ${cells.join(" | ")} |\n|---|${"---:|".repeat(cells.length - 1)}`);
-}
 
 async function until(condition, pause = 50) {
   while (!(await condition())) await sleep(pause);
@@ -86,11 +81,12 @@ class Bench {
     return rate;
   }
 
-  async latencies(count) {
+  /** Returns the sorted latencies of each round. */
+  async latencies(count, rounds) {
     let started;
     await this.client.work("ping", () => started(performance.now()));
     const connection = await this.pool.connect(), all = [];
-    while (all.length < count) {
+    while (all.length < count * rounds) {
       const start = new Promise((resolve) => (started = resolve));
       await connection.query("BEGIN");
       await submitIn(connection, "ping", INPUT);
@@ -100,7 +96,7 @@ class Bench {
       await sleep(Math.random() * 50);
     }
     connection.release();
-    return all.toSorted((a, b) => a - b);
+    return Array.from({ length: rounds }, () => all.splice(0, count).sort((a, b) => a - b));
   }
 
   /** Returns a function that measures one round of this system. */
@@ -145,29 +141,32 @@ class Bench {
 
 async function measure(build, programs, database, ...numbers) {
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+  process.setMaxListeners(0); // each start of the relay adds one
   const [rows = 1_000_000, seconds = 5, rounds = 3] = numbers.map(Number), bench = await new Bench().start(build, programs, database);
 
-  const single = await bench.singleCommits(seconds), tenth = Math.ceil(rows / 10);
+  const tenth = Math.ceil(rows / 10), orderKeys = "jsonb_build_object('order_key', (n % 1000)::text)";
+  const backlogs = [[tenth, "", "'{}'"], [rows, "", "'{}'"], [tenth, " of 1,000 ordering keys", orderKeys]];
+  const drains = backlogs.map(([count, , options]) => () => bench.drain(count, options));
+  const [single, ...drained] = await inTurns([() => bench.singleCommits(seconds), ...drains], rounds);
+
   header("Rows", "Per second", "Times single commits");
-  row("Single commits on one connection", single, 1);
-  for (const [count, what, options] of [[tenth, "", "'{}'"], [rows, "", "'{}'"],
-    [tenth, " of 1,000 ordering keys", "jsonb_build_object('order_key', (n % 1000)::text)"]]) {
-    const rate = await bench.drain(count, options);
-    row(`The relay, with ${shown(count)} rows${what} waiting`, rate, rate / single);
+  row("Single commits on one connection", spread(single), "");
+  for (const [at, [count, what]] of backlogs.entries()) {
+    row(`The relay, with ${count.toLocaleString("en-US")} rows${what} waiting`, spread(drained[at]), ratio(drained[at], single));
   }
 
   bench.relay();
-  const latencies = await bench.latencies(40 * seconds);
+  const latencies = await bench.latencies(40 * seconds, rounds);
   header("From commit to delivery", "Median", "95th percentile");
-  row("Milliseconds", median(latencies), latencies[Math.floor(latencies.length * 0.95)]);
+  row("Milliseconds", spread(latencies.map(median)), spread(latencies.map((round) => round[Math.floor(round.length * 0.95)])));
 
   const systems = await bench.systems();
   header("Finished jobs per second", "Hillock", "pg-boss", "Hillock / pg-boss");
   for (const jobs of [1, 100]) {
-    const samples = systems.map(() => []);
-    for (let round = 0; round <= rounds; round++) for (const [at, run] of systems.entries()) samples[at].push(await run(jobs, seconds));
-    const [ours, theirs] = samples.map((all) => median(all.slice(1)));
-    row(`${jobs} in a transaction`, ours, theirs, ours / theirs);
+    const cases = systems.map((run) => () => run(jobs, seconds));
+    await inTurns(cases, 1);
+    const [ours, theirs] = await inTurns(cases, rounds);
+    row(`${jobs} in a transaction`, spread(ours), spread(theirs), ratio(ours, theirs));
   }
   process.exit();
 }

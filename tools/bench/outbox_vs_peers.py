@@ -29,7 +29,7 @@ if __name__ == "__main__":
         (folder / "package.json").write_text("{}\n")
         toolchains.run(["npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES], folder)
         (folder / "node_modules/hillock").symlink_to(toolchains.node_package())
-        for script in "outbox_vs_peers.mjs", "processes.mjs":
+        for script in "outbox_vs_peers.mjs", "medians.mjs", "processes.mjs":
             shutil.copy(HERE / script, folder)
         database.install_outbox()
         command = ["node", "outbox_vs_peers.mjs", pathlib.Path(sys.argv[1]).resolve(), database.bin, database.url, *sys.argv[2:]]

@@ -4,7 +4,7 @@
 # One publisher that keeps 8192 events unanswered, 1, 10 and 100 subscribers, 128 bytes, loopback. Redis without persistence; its
 # output buffers are unlimited, so that it drops nobody. Each figure is the median of ROUNDS (5). Needs redis-server.
 # SMALLER (1) divides the number of events.
-set -eu
+set -euo pipefail
 build=$(cd "${1:?usage: publish_vs_redis.sh BUILD-DIR}" && pwd)
 here=$(cd "$(dirname "$0")" && pwd)
 rounds=${ROUNDS:-5}
@@ -21,7 +21,6 @@ for _ in $(seq 100); do
 	grep -q 'ready: ' "$dir/hillockd.log" && redis-cli -p 26379 ping >/dev/null 2>&1 && break
 	sleep 0.1
 done
-median() { sort -n | sed -n "$(((rounds + 1) / 2))p"; }
 echo "| subscribers | Hillock deliveries/s | Redis deliveries/s | ratio |"
 echo "|---|---|---|---|"
 for n in 1 10 100; do
@@ -32,7 +31,6 @@ for n in 1 10 100; do
 		"$build/hillock" bench publish --subscribers $n --count $count --size 128 -o json | sed -n 's/.*"deliveries_per_s": \([0-9]*\).*/\1/p' >>"$dir/h"
 		"$dir/redis_publish" 26379 $n $count 128 1 >>"$dir/r"
 	done
-	h=$(median <"$dir/h")
-	r=$(median <"$dir/r")
-	echo "| $n | $h | $r | $(awk "BEGIN { printf \"%.2f\", $h / $r }") |"
+	cells=$("$here/medians.py" "$dir/h" "$dir/r")
+	echo "| $n | $cells |"
 done

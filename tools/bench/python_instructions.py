@@ -4,11 +4,12 @@
 PACKAGE_DIR contains the folder `hillock` (default: this tree's). Give that of a release to compare with it.
 PART is producer, run or command (default: all). The last two are the worker, with `app.run()` and with `python -m hillock worker`.
 The function is empty, and its arguments are 120 bytes of JSON. The counts cover all threads and processes after a warm-up.
-Needs valgrind."""
+Each figure is the median of ROUNDS (1) rounds in the same processes. Needs valgrind."""
 
 import asyncio
 import contextlib
 import importlib
+import itertools
 import os
 import pathlib
 import re
@@ -21,6 +22,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 HERE = pathlib.Path(__file__).resolve()
+sys.path.append(str(HERE.parents[2]))
+from tools.bench.medians import spread  # noqa: E402
+
+ROUNDS = int(os.environ.get("ROUNDS", 1))
 COUNT, WARM_UP, BATCH = 100, 80, 1000
 TEXT = "x" * 100
 SLOWDOWN = 100  # of a program under callgrind
@@ -61,8 +66,9 @@ def produce() -> None:
         count = BATCH if "map" in name else COUNT
         way(range(1000, 1020))
         mark()
-        way(range(2000, 2000 + count))
-        mark()
+        for first in range(2000, 2000 + ROUNDS * count, count):
+            way(range(first, first + count))
+            mark()
         print(count, name)
 
 
@@ -90,36 +96,41 @@ def running(*command: str, **how: Any) -> Iterator["subprocess.Popen[str]"]:
 def count_producer(folder: pathlib.Path) -> None:
     with running(sys.executable, str(HERE), "--run", stderr=subprocess.DEVNULL):
         lines = subprocess.check_output([*callgrind(folder), sys.executable, str(HERE), "--produce"], text=True).splitlines()
-    for place, line in enumerate(lines, 1):
+
+    marks = itertools.count(1)
+    for line in lines:
         count, name = line.split(" ", 1)
-        print(f"| {name} | {sum(dumps(folder, 2 * place)) // int(count):,} |", flush=True)
+        next(marks)  # the warm-up
+        print(f"| {name} | {spread(sum(dumps(folder, next(marks))) / int(count) for _ in range(ROUNDS))} |", flush=True)
 
 
 def count_worker(folder: pathlib.Path, name: str, *arguments: str) -> None:
-    function = make_app()[1]
+    function, marks = make_app()[1], itertools.count(1)
 
     def one_by_one(count: int) -> None:
         for number in range(count):
             function.submit(1000 + number, TEXT).result(300)
 
-    def counted(number: int) -> int:
+    def mapped(count: int) -> None:
+        function.map(range(count), [TEXT] * count)
+
+    def per_task(run: Callable[[int], None], count: int) -> float:
+        run(count)
+
+        number = next(marks)
         pids = [int(path.name.partition(".")[2]) for path in folder.glob("ready.*")]
         for pid in pids:
             os.kill(pid, signal.SIGUSR1)
         while len(totals := dumps(folder, number)) < len(pids):
             time.sleep(0.05)
-        return sum(totals)
+        return sum(totals) / count
 
     with running(*callgrind(folder), sys.executable, *arguments, env={**os.environ, "BENCH_FOLDER": str(folder)}):
-        one_by_one(WARM_UP)
-        counted(1)
-        one_by_one(COUNT)
-        print(f"| running a task, {name} | {counted(2) // COUNT:,} |", flush=True)
+        per_task(one_by_one, WARM_UP)
+        print(f"| running a task, {name} | {spread(per_task(one_by_one, COUNT) for _ in range(ROUNDS))} |", flush=True)
 
-        function.map(range(BATCH), [TEXT] * BATCH)  # the prefetch grows
-        counted(3)
-        function.map(range(BATCH), [TEXT] * BATCH)
-        print(f"| running a task of map, {name} | {counted(4) // BATCH:,} |", flush=True)
+        per_task(mapped, BATCH)  # the prefetch grows
+        print(f"| running a task of map, {name} | {spread(per_task(mapped, BATCH) for _ in range(ROUNDS))} |", flush=True)
 
 
 def prepare_counted_worker(folder: pathlib.Path) -> None:

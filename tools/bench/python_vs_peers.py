@@ -19,7 +19,10 @@ import tempfile
 import time
 from collections.abc import Callable
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "clientlib/python"))
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "clientlib/python"), str(ROOT)]
+from tools.bench.medians import ratio, spread  # noqa: E402
+
 hillock, celery, redis, rq = map(importlib.import_module, ("hillock", "celery", "redis", "rq"))
 HILLOCK, REDIS = "tcp://127.0.0.1:26401", "redis://127.0.0.1:26402"
 ROUNDS, SMALLER = int(os.environ.get("ROUNDS", 5)), int(os.environ.get("SMALLER", 1))
@@ -37,6 +40,7 @@ echo = ours.register(lambda text: text, name="echo")
 pool, prefork = hillock.App("pool", HILLOCK), celery.Celery("prefork", broker=REDIS, backend=REDIS, set_as_current=False)
 prefork.conf.update(task_acks_late=True, worker_prefetch_multiplier=256, task_default_queue="prefork")
 pooled, preforked = pool.register(nothing), prefork.task(name="preforked")(nothing)
+LOOP, SOLO = "Hillock, `submit` in a loop", "Celery, `delay` in a loop"
 POOL, PREFORK = "Hillock, process pool, `map`", "Celery, prefork pool, `delay` in a loop"
 queue = rq.Queue(connection=redis.from_url(REDIS))
 WORKERS: dict[str, Callable[[], object]] = {
@@ -56,10 +60,10 @@ def by_rq(count: int) -> object:
 WAYS: dict[str, tuple[int, Callable[[int], object]]] = {
     "Hillock, `map`": (20000, lambda count: function.map(range(count))),
     "Hillock, `map`; `prefetch` not set": (20000, lambda count: untuned.map(range(count))),
-    "Hillock, `submit` in a loop": (2000, lambda count: [one.result() for one in [function.submit(x) for x in range(count)]]),
+    LOOP: (2000, lambda count: [one.result() for one in [function.submit(x) for x in range(count)]]),
     "Hillock, `call`; not durable": (2000, lambda count: [function.call(x) for x in range(count)]),
     "Celery, `group`": (1000, lambda count: celery.group(task.s(x) for x in range(count))().get()),
-    "Celery, `delay` in a loop": (1000, lambda count: [one.get() for one in [task.delay(x) for x in range(count)]]),
+    SOLO: (1000, lambda count: [one.get() for one in [task.delay(x) for x in range(count)]]),
     POOL: (20000, lambda count: pooled.map(range(count))),
     PREFORK: (1000, lambda count: [one.get() for one in [preforked.delay(x) for x in range(count)]]),
     "RQ, `enqueue_many`": (500, by_rq)}
@@ -81,9 +85,12 @@ def cpu_of_tree(pid: int) -> float:
 
 
 def cpu_each(work: Callable[[], object], count: int, of_worker: Callable[[], float] = cpu_time.call) -> str:
-    worker, producer = of_worker(), time.process_time()
-    work()
-    return f"{(time.process_time() - producer) / count * 1e6:,.0f} | {(of_worker() - worker) / count * 1e6:,.0f}"
+    def one_round() -> tuple[float, float]:
+        worker, producer = of_worker(), time.process_time()
+        work()
+        return (time.process_time() - producer) / count * 1e6, (of_worker() - worker) / count * 1e6
+
+    return " | ".join(map(spread, zip(*(one_round() for _ in range(ROUNDS)))))
 
 
 def compare(build: str) -> None:
@@ -100,17 +107,22 @@ def compare(build: str) -> None:
             time.sleep(1)
         stack.callback(hillock.close)
         stack.callback(gc.collect)  # results of Celery speak to Redis when they go
-        single = {name: statistics.median(seconds(way, 1) for _ in range(9)) for name, (_, way) in WAYS.items()}
+        single = {name: [seconds(way, 1) * 1000 for _ in range(1 + ROUNDS)][1:] for name, (_, way) in WAYS.items()}
         turns = [{name: count / seconds(way, count) for name, (count, way) in WAYS.items()} for _ in range(ROUNDS)]
-        costs = {"an empty task of `map`": cpu_each(lambda: function.map(range(50000)), 50000),
-                 "echoing 250 kB": cpu_each(lambda: [echo.submit("x" * 250_000).result() for _ in range(100)], 100)}
+
+        mapped, echoes = max(1, 50000 // SMALLER), max(1, 100 // SMALLER)
+        costs = {"an empty task of `map`": cpu_each(lambda: function.map(range(mapped)), mapped),
+                 "echoing 250 kB": cpu_each(lambda: [echo.submit("x" * 250_000).result() for _ in range(echoes)], echoes)}
         for name in (POOL, PREFORK):
             count, way = WAYS[name]
             costs[name] = cpu_each(lambda: way(count), count, lambda: cpu_of_tree(pids[name]))
-    rates = {name: statistics.median(turn[name] for turn in turns) for name in WAYS}
-    print("| | tasks/s | one alone, ms |\n|---|---|---|")
-    for name, rate in rates.items():
-        print(f"| {name} | {rate:,.0f} | {single[name] * 1000:.2f} |")
+
+    rates = {name: [turn[name] for turn in turns] for name in WAYS}
+    print(f"Celery {celery.__version__} and RQ {rq.VERSION}\n\n| | tasks per round | tasks/s | one alone, ms |\n|---|---|---|---|")
+    for name, (count, _) in WAYS.items():
+        print(f"| {name} | {count:,} | {spread(rates[name])} | {spread(single[name])} |")
+    print(f"\n{LOOP} / the better loop of Celery: {ratio(rates[LOOP], max(rates[SOLO], rates[PREFORK], key=statistics.median))}")
+
     print("\n| CPU time, us | producer | worker |\n|---|---|---|")
     for name, cost in costs.items():
         print(f"| {name} | {cost} |")

@@ -60,7 +60,10 @@ rss_kb() { awk '/^VmRSS/ { print $2 }' "/proc/$broker/status"; }
 anon_kb() { awk '/^RssAnon/ { print $2 }' "/proc/$broker/status"; }
 
 part_disk() {
-	measure disk 1 bench disk --dir "$root"
+	local run
+	for run in $(seq "$runs"); do
+		measure disk "$run" bench disk --dir "$root"
+	done
 }
 
 part_task() {

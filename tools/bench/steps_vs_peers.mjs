@@ -11,6 +11,7 @@ import { Agent, request } from "node:http";
 import { createServer } from "node:http2";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { header, inTurns, ratio, row, spread } from "./medians.mjs";
 import { freePort, supervise } from "./processes.mjs";
 
 const STEPS = 20, IN_FLIGHT = 64;
@@ -133,12 +134,10 @@ async function start(name) {
   };
 }
 
-/** Runs the cases in turns, and returns the medians of each. */
-async function medians(cases, rounds) {
-  const samples = cases.map(() => []);
-  for (let round = 0; round < rounds; round++) for (const [at, measure] of cases.entries()) samples[at].push(await measure());
-  const median = (all, key) => all.map((sample) => sample[key]).sort((a, b) => a - b)[all.length >> 1];
-  return samples.map((all) => Object.fromEntries(Object.keys(all[0]).map((key) => [key, median(all, key)])));
+/** Runs the cases in turns. For each, it returns an object that has the rounds of every figure. */
+async function roundsByFigure(cases, rounds) {
+  const samples = await inTurns(cases, rounds);
+  return samples.map((all) => Object.fromEntries(Object.keys(all[0]).map((key) => [key, all.map((sample) => sample[key])])));
 }
 
 if (process.argv[2] === "application") {
@@ -157,23 +156,18 @@ if (process.argv[2] === "application") {
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
   const [seconds = 3, rounds = 3] = process.argv.slice(4).map(Number), names = Object.keys(SYSTEMS), systems = [];
   for (const name of names) systems.push(await start(name));
-  const shown = (value) => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
-  const row = (...cells) => console.log(`| ${cells.map((cell) => (typeof cell === "number" ? shown(cell) : cell)).join(" | ")} |`);
 
   const cases = systems.map((measure) => () => measure(STEPS, IN_FLIGHT, seconds));
-  await medians(cases, 1);
-  const [ours, ...peers] = await medians(cases, rounds);
-  row(`${STEPS} steps, ${IN_FLIGHT} workflows at a time`, ...names, ...names.slice(1).map((name) => `Hillock / ${name}`));
-  console.log("|---|---:|---:|---:|---:|---:|");
+  await inTurns(cases, 1);
+  const [ours, ...peers] = await roundsByFigure(cases, rounds);
+  header(`${STEPS} steps, ${IN_FLIGHT} workflows at a time`, ...names, ...names.slice(1).map((name) => `Hillock / ${name}`));
   const figures = { server: "Server CPU per step, µs", application: "Application CPU per step, µs", rate: "Steps per second" };
   for (const [key, title] of Object.entries(figures)) {
-    row(title, ours[key], ...peers.map((peer) => peer[key]), ...peers.map((peer) => ours[key] / peer[key]));
+    row(title, ...[ours, ...peers].map((system) => spread(system[key])), ...peers.map((peer) => ratio(ours[key], peer[key])));
   }
 
-  const byLength = await medians(LENGTHS.map((steps) => () => systems[0](steps, IN_FLIGHT_BY_LENGTH, seconds)), rounds);
-  console.log();
-  row(`Hillock, ${IN_FLIGHT_BY_LENGTH} workflows at a time`, ...LENGTHS.map((steps) => `${shown(steps)} steps`));
-  console.log(`|---|${"---:|".repeat(LENGTHS.length)}`);
-  for (const [key, title] of Object.entries(figures)) row(title, ...byLength.map((one) => one[key]));
+  const byLength = await roundsByFigure(LENGTHS.map((steps) => () => systems[0](steps, IN_FLIGHT_BY_LENGTH, seconds)), rounds);
+  header(`Hillock, ${IN_FLIGHT_BY_LENGTH} workflows at a time`, ...LENGTHS.map((steps) => `${steps.toLocaleString("en-US")} steps`));
+  for (const [key, title] of Object.entries(figures)) row(title, ...byLength.map((one) => spread(one[key])));
   process.exit();
 }

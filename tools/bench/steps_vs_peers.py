@@ -36,7 +36,7 @@ if __name__ == "__main__":
         (folder / "package.json").write_text("{}\n")
         toolchains.run(["npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", *PACKAGES], folder)
         (folder / "node_modules/hillock").symlink_to(toolchains.node_package())
-        for script in "steps_vs_peers.mjs", "processes.mjs":
+        for script in "steps_vs_peers.mjs", "medians.mjs", "processes.mjs":
             shutil.copy(HERE / script, folder)
         hillockd = pathlib.Path(sys.argv[1]).resolve() / "hillockd"
         unshare = ["unshare", "--net", *(["--map-current-user", "--keep-caps"] if os.getuid() else [])]

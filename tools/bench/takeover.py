@@ -9,12 +9,14 @@ import argparse
 import json
 import os
 import pathlib
-import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2]))
+from tools.bench.medians import spread  # noqa: E402
 
 NAMES, BATCH, PATIENCE_S = "abc", 100_000, 600
 
@@ -113,8 +115,8 @@ def main() -> int:
         finally:
             for name in list(cluster.nodes):
                 cluster.kill(name).wait()
-    times = [took_s for took_s, _ in rounds]
-    print(f"median {statistics.median(times):.2f} s, {min(times):.2f} to {max(times):.2f} s")
+
+    print(f"\nSeconds until the first confirm: {spread(took_s for took_s, _ in rounds)}")
     return 1 if any(deposed for _, deposed in rounds) else 0
 
 
