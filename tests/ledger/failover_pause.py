@@ -1,26 +1,27 @@
 #!/usr/bin/env python3
-"""Measures the pause of deliveries after a failover, with this build and with a released broker.
+"""Measures the pause of deliveries after a failover.
 
 Usage: failover_pause.py BUILD_DIR [ROUNDS]
 
 Three nodes have default timeouts. Four Python workers without prefetch work off a backlog. The pause is the longest time in which none of
-them starts a task. The table has its median and its maximum, and the tasks that ran twice in all rounds."""
+them starts a task. The table has its median with the lowest and highest round, and the tasks that ran twice in all rounds."""
 
 import collections
 import itertools
 import pathlib
 import signal
-import statistics
 import sys
 import tempfile
 import time
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "e2e/long")]
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path += [str(ROOT / "tests/e2e"), str(ROOT)]
 from broker import Process, wait_until  # noqa: E402
-from long_upgrade import Mixed, release  # noqa: E402
+from cluster import Cluster  # noqa: E402
 from package import program  # noqa: E402
+from tools.bench.medians import spread  # noqa: E402
 
-RELEASE, WORKERS, BACKLOG, PAUSE_S = "0.5.0", 4, 20_000, 1.5
+WORKERS, BACKLOG, PAUSE_S = 4, 20_000, 1.5
 CASES = ("leader killed", "leader and one worker killed", "leader paused")
 WORKER = """
 import asyncio, os, time, hillock
@@ -42,7 +43,7 @@ def read_starts(journal: pathlib.Path) -> list[tuple[float, int]]:
     return sorted((float(moment), int(task)) for moment, task in map(str.split, journal.read_text().split("\n")[:-1]))
 
 
-def fail_over(nodes: Mixed, workers: list[Process], case: str) -> None:
+def fail_over(nodes: Cluster, workers: list[Process], case: str) -> None:
     leader = nodes.whole()
     if case == "leader paused":
         nodes.nodes[leader].process.send_signal(signal.SIGSTOP)
@@ -55,10 +56,9 @@ def fail_over(nodes: Mixed, workers: list[Process], case: str) -> None:
         workers.pop().end(signal.SIGKILL)
 
 
-def measure(scratch: pathlib.Path, released: bool, case: str) -> tuple[float, int]:
+def measure(scratch: pathlib.Path, case: str) -> tuple[float, int]:
     """Returns the pause in seconds, and the number of tasks that ran twice."""
-    nodes, journal = Mixed(scratch, release(RELEASE)), scratch / "journal"
-    nodes.old = set(nodes.names if released else "")
+    nodes, journal = Cluster(scratch, queue_retention="0", queue_max_attempts="0"), scratch / "journal"
     nodes.start().whole()
     nodes.fill("pause.Task", BACKLOG)
     journal.touch()
@@ -80,15 +80,16 @@ def measure(scratch: pathlib.Path, released: bool, case: str) -> tuple[float, in
 
 def main() -> None:
     rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 5
-    for case in CASES:
-        results = collections.defaultdict(list)
-        for _, released in itertools.product(range(rounds), (True, False)):
-            with tempfile.TemporaryDirectory(prefix="hillock_pause_") as folder:
-                results[RELEASE if released else "this build"].append(measure(pathlib.Path(folder), released, case))
+    print("| Failure | Pause, s | Tasks that ran twice, in all rounds |\n|---|---:|---:|")
 
-        for name, measured in results.items():
-            pauses, repeats = zip(*measured)
-            print(f"{case:30} {name:12} {statistics.median(pauses):5.2f} s {max(pauses):5.2f} s {sum(repeats):4} twice", flush=True)
+    for case in CASES:
+        results = []
+        for _ in range(rounds):
+            with tempfile.TemporaryDirectory(prefix="hillock_pause_") as folder:
+                results.append(measure(pathlib.Path(folder), case))
+
+        pauses, repeats = zip(*results)
+        print(f"| {case} | {spread(pauses)} | {sum(repeats)} |", flush=True)
 
 
 main()
