@@ -50,6 +50,9 @@ type newerCode struct {
 	reachedEnded int     // the latest position of the outcome of a reached step that is no marker, or 0
 	isHandedBack bool
 
+	groupFirst, groupLast int // the first and last position at which those steps began that were reached since no step was active, or 0
+	markerInGroup         int // the position of the first unasked marker, if it lay between those two
+
 	hasOverlap  bool      // two steps have been active at once
 	fitsMarkers bool      // the unasked markers may be those of this code, so they hold up no step
 	heldSince   time.Time // when the first step began to wait for a marker
@@ -86,6 +89,14 @@ func (s *steps) reachMarker(name string) {
 	}
 }
 
+// joinGroup notes where a reached step of an earlier delivery began.
+func (s *steps) joinGroup(began int) {
+	s.groupFirst, s.groupLast = min(orDefault(s.groupFirst, began), began), max(s.groupLast, began)
+	if s.groupFirst < s.firstUnasked && s.firstUnasked < s.groupLast {
+		s.markerInGroup = s.firstUnasked
+	}
+}
+
 // newerThan returns the position after which a Run or Child can only be one of newer code.
 func (s *steps) newerThan() int { return max(s.firstUnasked, s.reachedBegan) }
 
@@ -98,7 +109,8 @@ func (s *steps) isOfNewerCode() bool {
 func (s *steps) mayBeReordered() bool {
 	first, marker := s.missing.all[s.missing.all.first()], s.firstUnasked
 	wasOpenBeside := (s.reachedBegan < marker && marker < s.reachedEnded) || s.reachedEnded >= s.workBegan
-	return first < marker || wasOpenBeside || (s.hasOverlap && marker < s.reachedBegan)
+	isInBranch := wasOpenBeside || marker == s.markerInGroup
+	return isInBranch || first < marker || (s.hasOverlap && first < s.reachedBegan)
 }
 
 // awaitMarkers returns nil when a step without an entry may start or be cancelled.

@@ -225,6 +225,9 @@ func (s *steps) enter(name string) error {
 	}
 	s.active++
 	s.hasOverlap = s.hasOverlap || s.active > 1
+	if s.active == 1 {
+		s.groupFirst, s.groupLast = 0, 0
+	}
 	return nil
 }
 

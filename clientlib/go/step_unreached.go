@@ -121,6 +121,9 @@ func (s *steps) reach(state *stepState) {
 	s.reachMarker(name)
 	s.reachedBegan = max(s.reachedBegan, s.missing.all[name])
 	delete(s.missing.notDone, name)
+	if began, isStored := s.missing.all[name]; isStored {
+		s.joinGroup(began)
+	}
 
 	wasLast := wasNewer && !s.isOfNewerCode()
 	for _, set := range []stepSet{s.missing.all, s.missing.finished, s.missing.compensations} {

@@ -82,6 +82,7 @@ export class Replay {
       missesStep: () => this.unreached.first !== undefined,
       handBacks: () => this.journal.delivery?.handBacks ?? 0,
       mayBeReordered: () => this.#mayBeReordered,
+      beginGroup: () => this.unreached.beginGroup(),
       closing: () => this.#giveDueWarning(),
     });
   }

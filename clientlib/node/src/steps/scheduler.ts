@@ -92,6 +92,8 @@ export interface JournalView {
   handBacks?(): number;
   /** True if the steps that wait for a marker go on after the usual patience. */
   mayBeReordered?(): boolean;
+  /** A step is called while no other is in progress. */
+  beginGroup?(): void;
   /** No further step can start, and the task is not reported yet. It may be called more than once. */
   closing?(): void;
 }
@@ -194,7 +196,9 @@ export class Scheduler {
         this.#stalledSince = undefined;
         this.#leave();
       };
-      this.hasOverlap ||= this.busy + this.#waits.size + this.#held.length > 0;
+      const isAlone = this.busy + this.#waits.size + this.#held.length === 0;
+      if (isAlone) this.journal.beginGroup?.();
+      else this.hasOverlap = true;
       this.busy++;
       this.#stalledSince = undefined;
       step().then(end(resolve), end(reject));

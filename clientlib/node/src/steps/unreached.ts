@@ -47,6 +47,11 @@ export class UnreachedSteps {
   #workBegan = 0;
   /** The latest position of the outcome of a reached step that is no marker, or 0. */
   #reachedEnded = 0;
+  /** The first and last position at which those steps began that were reached since no step was in progress. */
+  #groupFirst = Infinity;
+  #groupLast = 0;
+  /** The position of the first unasked marker, if it lay between those two. */
+  #markerInGroup: number | undefined;
   #passStep = "";
   /** The unasked markers may be those of this code, so they hold up no step. */
   fitsMarkers = false;
@@ -95,6 +100,7 @@ export class UnreachedSteps {
     this.#markers.delete(name);
     this.#reachedBegan = Math.max(this.#reachedBegan, this.#all.get(name) ?? 0);
     this.#notDone.delete(name);
+    this.#joinGroup(this.#all.get(name));
 
     this.#dropped.delete(name);
     if (this.#cancelledBegan > this.#positionOf(name)) this.#newAgain.add(name);
@@ -106,6 +112,20 @@ export class UnreachedSteps {
       if (positions.delete(name)) wasLast ||= firstAfter(positions, began) === undefined;
     }
     return wasLast || (wasNewer && !this.isOfNewerCode);
+  }
+
+  beginGroup(): void {
+    this.#groupFirst = Infinity;
+    this.#groupLast = 0;
+  }
+
+  #joinGroup(began: number | undefined): void {
+    if (began === undefined) return;
+
+    this.#groupFirst = Math.min(this.#groupFirst, began);
+    this.#groupLast = Math.max(this.#groupLast, began);
+    const [marker = 0] = this.#markers.values();
+    if (this.#groupFirst < marker && marker < this.#groupLast) this.#markerInGroup = marker;
   }
 
   /** A Run or Child that began after this position can only be one of newer code. */
@@ -124,7 +144,8 @@ export class UnreachedSteps {
     const [first = Infinity] = this.#all.values();
     const [marker = 0] = this.#markers.values();
     const wasOpenBeside = (this.#reachedBegan < marker && marker < this.#reachedEnded) || this.#reachedEnded >= this.#workBegan;
-    return first < marker || wasOpenBeside || (hasBranches && marker < this.#reachedBegan);
+    const isInBranch = wasOpenBeside || marker === this.#markerInGroup;
+    return isInBranch || first < marker || (hasBranches && first < this.#reachedBegan);
   }
 
   /** The step and the marker that make `isOfNewerCode` true. */

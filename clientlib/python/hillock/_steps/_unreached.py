@@ -10,6 +10,7 @@ from ._cancellation import Call
 from ._journal import Journal
 
 MARKER = "patched:"  # a Run whose name begins so is a version marker
+NO_GROUP = (math.inf, 0)
 
 
 class Verdict(NamedTuple):
@@ -53,6 +54,8 @@ class Unreached:
         self.reached_began = 0  # the latest place at which a reached step of an earlier delivery began, or 0
         self.work_began = 0  # the same for all Runs and Children that a replay must reach
         self.reached_ended = 0  # the latest place of the outcome of a reached step that is no marker, or 0
+        self.group = NO_GROUP  # the first and last place at which those steps began that were reached since no step was active
+        self.marker_in_group = 0  # the place of the first unasked marker, if it lay between those two
         self.not_done: set[str] = set()  # the unreached steps that have not succeeded
         self.noted_step = ""  # an earlier delivery has started it behind a marker, and has not stored its outcome
         self.pass_step = ""  # an operator lets this delivery go on without it
@@ -92,6 +95,8 @@ class Unreached:
         self.markers.pop(name, None)
         self.reached_began = max(self.reached_began, self.steps.get(name, 0))
         self.not_done.discard(name)
+        if name in self.steps:
+            self.join_group(self.steps[name])
 
         self.dropped.discard(name)
         if self.cancelled_began > self.place_of(name):
@@ -103,6 +108,15 @@ class Unreached:
             if name in places:
                 was_last |= places.pop(name) >= last_place(places)
         return was_last or (was_newer and not self.is_of_newer_code())
+
+    def begin_group(self) -> None:
+        self.group = NO_GROUP
+
+    def join_group(self, place: int) -> None:
+        first, last = self.group = min(self.group[0], place), max(self.group[1], place)
+        marker = next(iter(self.markers.values()), 0)
+        if first < marker < last:
+            self.marker_in_group = marker
 
     def note_outcome(self, name: str) -> None:
         """For a reached step. If it is cancelled, it has passed no check, so changed code may go on from it."""
@@ -178,7 +192,8 @@ class Unreached:
         """For a journal that looks newer. True if the marker may be in a branch of this code, behind a lock that a held step keeps."""
         first, marker = next(iter(self.steps.values())), next(iter(self.markers.values()))
         was_open_beside = self.reached_began < marker < self.reached_ended or self.reached_ended >= self.work_began
-        return first < marker or was_open_beside or (has_branches and marker < self.reached_began)
+        is_in_branch = was_open_beside or marker == self.marker_in_group
+        return is_in_branch or first < marker or (has_branches and first < self.reached_began)
 
     def newer_step(self) -> str:
         return next(name for name, place in self.steps.items() if place > self.newer_than() and self.is_work(name))

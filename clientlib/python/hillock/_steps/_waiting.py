@@ -87,6 +87,8 @@ class Waiting:
     def taking_step(self, call: Call) -> Iterator[None]:
         self.active[call] = call.branch = self.branches.enter()
         self.has_overlap |= len(self.active) > 1
+        if len(self.active) == 1:
+            self.lease.unreached.begin_group()
         self.activity += 1
         try:
             yield
