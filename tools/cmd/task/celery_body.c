@@ -4,14 +4,28 @@
 #include "tools/cmd/cli.h"
 #include "tools/cmd/output/base64.h"
 
-/* The body is (args, kwargs, {"callbacks": ..., "errbacks": ..., "chain": ..., "chord": ...}). Cutting at that first key works for pickle and
- * MessagePack too, which this command cannot parse. */
+/* The key "callbacks" as a whole string in JSON, YAML, pickle since and before its protocol 4, and MessagePack. */
+static bool starts_with_workflow_key(struct span text)
+{
+	static const struct { const char *bytes; size_t size; } keys[] = {
+#define KEY(literal) { literal, sizeof(literal) - 1 }
+		KEY("{\"callbacks\":"), KEY("\n- callbacks:"), KEY("\214\11callbacks"), KEY("X\11\0\0\0callbacks"), KEY("\251callbacks"),
+#undef KEY
+	};
+
+	for (size_t i = 0; i < COUNT_OF(keys); i++)
+		if (text.len >= keys[i].size && memcmp(text.data, keys[i].bytes, keys[i].size) == 0)
+			return true;
+	return false;
+}
+
+/* The body is (args, kwargs, {"callbacks": ..., "errbacks": ..., "chain": ..., "chord": ...}). Cutting at that first key needs no parser for
+ * each of Celery's serializers. */
 static struct span without_workflow(struct span body)
 {
-	const struct span key = span_str("callbacks");
-	for (size_t end = body.len; end >= key.len; end--)
-		if (span_eq(span_sub(body, end - key.len, key.len), key))
-			return span_sub(body, 0, end - key.len);
+	for (size_t at = body.len; at-- > 0;)
+		if (starts_with_workflow_key(span_sub(body, at, body.len - at)))
+			return span_sub(body, 0, at);
 	return body;
 }
 
