@@ -29,12 +29,13 @@ class TwoVersions(Deployment):
 
     def roll(self, draw: random.Random, released: bool) -> None:
         """The first node with the other version takes the lead, so that each version leads the other."""
+        program = self.released_program if released else HILLOCKD
         order = draw.sample(self.names, len(self.names))
         for name in order:
-            self.programs[name] = self.released_program if released else HILLOCKD
+            self.programs[name] = program
             self.restart(name)
             if name == order[0]:
                 self.lead(name)
 
-        runs_the_release = {name: row["release"] == VERSION for name, row in self.rows().items()}
-        equal(runs_the_release, dict.fromkeys(self.names, released), f"which nodes report version {VERSION}")
+        running = {pathlib.Path(f"/proc/{node.process.pid}/exe").resolve() for node in self.nodes.values()}
+        equal(running, {program.resolve()}, "the programs of the nodes")
