@@ -397,7 +397,7 @@ class Family:
             for queue in reply["queues"] or []:
                 del queue["oldest_ready_ms"]
                 if self.route == "bound":  # a denied binding does not keep the principal from submitting other types to the queue
-                    del queue["ready"], queue["submitted_total"]
+                    del queue["ready"], queue["submitted_total"], queue["payload_bytes"]
         if self.shared:  # its counters change with the tasks of allowed types
             queue = self.ops.ask("QueueShow", name=self.queue)["queues"][0]
             state["the shared queue"] = {field: queue[field] for field in ("paused", "settings", "weights")}
