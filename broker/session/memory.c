@@ -87,6 +87,11 @@ static enum memory_level level_at(const struct shard *s, uint64_t used)
 	if (s->memory.compacting && s->state.cells->copy != 0) /* the copies fill the log's buffers, and refusing work would not free those */
 		used -= MIN_OF(used, log_memory(s->log));
 	const enum memory_level level = level_of(used, cap);
+
+	/* Only the measurement sees the buffers of a cluster's links, and those drain while work waits. If not, TIGHT_MS leads to FULL. */
+	const bool may_drain = s->config.cluster && level_of(used - MIN_OF(used, s->memory.untracked), cap) < MEMORY_FULL;
+	if (level == MEMORY_FULL && may_drain)
+		return MEMORY_TIGHT;
 	return level == MEMORY_TIGHT && level_of(without_copies(s, used), cap) < MEMORY_TIGHT ? MEMORY_SHORT : level;
 }
 
