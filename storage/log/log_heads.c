@@ -119,8 +119,10 @@ void heads_free(struct log *log)
 	struct heads *all = &log->heads;
 
 	while (all->reads.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		read_free(CONTAINER_OF(all->reads.first, struct head_read, node));
 	while (all->by_use.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		head_free(all, CONTAINER_OF(all->by_use.first, struct head, by_use));
 	map64_free(&all->by_addr, NULL);
 	buf_free(&all->wanted);

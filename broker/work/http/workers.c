@@ -63,6 +63,7 @@ static void drop_ended_leases(struct shard *s, struct http_poller *p, uint32_t m
 {
 	const struct chain_node *last = p->leases.last;
 	for (bool is_done = !last; !is_done && most > 0; most--) {
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		struct http_lease *lease = lease_at(p->leases.first);
 		is_done = &lease->node == last;
 		if (holder_of(s, lease))
@@ -129,6 +130,7 @@ static void poller_free(struct shard *s, struct http_poller *p)
 {
 	ENSURE(!p->session);
 	while (p->leases.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		lease_free(s, lease_at(p->leases.first));
 	drop_lines(s, p);
 	if (p->tenant)
@@ -330,6 +332,7 @@ void http_workers_free(struct shard *s)
 {
 	struct http_workers *all = &s->work->http;
 	while (all->all.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		poller_free(s, http_poller_at(http_worker_at(all->all.first)->pollers.first));
 	map64_free(&all->by_key, NULL);
 	map64_free(&all->leases, NULL);
