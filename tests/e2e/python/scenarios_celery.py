@@ -102,7 +102,7 @@ def a_search_does_not_match_what_celery_adds_to_the_arguments(scratch):
     with Site(scratch) as site:
         for serializer in "json", "pickle":
             site.app.send_task("mail", ["word " * 400, "https://shop.example/callbacks/paid"], serializer=serializer)
-            site.app.send_task("mail", ["invoice"], serializer=serializer, link=celery.signature("shop.callbacks.sent", ["eve@example.com"]))
+            site.app.send_task("mail", ["invoice"], serializer=serializer, link=celery.signature("app.callbacks.log", ["eve@example.com"]))
 
         for text, found in ("callback", [1, 3]), ("/paid", [1, 3]), ("errbacks", []), ("chain", []), ("chord", []), ("eve@", []):
             equal([row["id"] for row in site.broker.ask("task", "ls", "--contains", text)], found, f"the tasks with {text}")
