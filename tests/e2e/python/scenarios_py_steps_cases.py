@@ -110,6 +110,8 @@ class Play:
                 "children": str(sum(child.known_as == child.id for child in self.stored.children))}
 
 
+# The patience doubles with each try, so with all of them every rollback would take two thirds of this test's wait for it.
+@mock.patch("hillock._steps._hand_back.MOCK_TRIES", 2)
 def run_cases(scratch: pathlib.Path, style: str, impossible: set[str]) -> None:
     (effects := scratch / "effects").touch()
     app = hillock.App("spec", URL, grace=0)
