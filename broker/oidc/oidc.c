@@ -215,7 +215,7 @@ static enum err check_jwt(struct oidc *o, struct span token, struct jwt *jwt, st
 	if (p && has_expired && excused_ms(&o->providers, span_str(p->spec->name)) > 0) { /* the client may have no new one yet */
 		const bool is_down = down_ms(&o->providers, span_str(p->spec->name)) > 0;
 		e = ERR_UNAVAILABLE;
-		(void)snprintf(out->refusal, sizeof out->refusal, "%s, and the identity provider %s %s", fault, p->spec->name,
+		(void)snprintf(out->refusal, sizeof out->refusal, "%s, and the identity provider %s %s", jwt_expired, p->spec->name,
 			       is_down ? "is unavailable" : "was unavailable until recently");
 	} else if (fault) {
 		(void)snprintf(out->refusal, sizeof out->refusal, "%s", fault);
