@@ -44,7 +44,7 @@ class Selection:
 
     def is_strict(self) -> bool:
         """Whether a compiler's warning fails the release build. That build then stays strict."""
-        return self.werror or not set(self.parts) <= set(PLAIN)
+        return self.werror or self.is_release or not set(self.parts) <= set(PLAIN)
 
     def packages(self) -> str:
         """The argument for tools/setup.sh. Subjects and single tests also lint the files that have changed."""
@@ -167,7 +167,8 @@ def make_parser() -> argparse.ArgumentParser:
                              "Together with parts or a suite, subjects and tests narrow those")
     suites = parser.add_mutually_exclusive_group()
     suites.add_argument("--full", action="store_true", help="run the full suite")
-    suites.add_argument("--release", action="store_true", help="run every test, or those that have not ended yet on this clean commit")
+    suites.add_argument("--release", action="store_true",
+                        help="run every test, or those that have not ended yet on this clean commit. With parts, run only those")
     suites.add_argument("--changed", metavar="COMMIT",
                         help="run the subjects of the files that differ from COMMIT, and the bugs that are planted in those files")
 
@@ -195,14 +196,15 @@ def parse(words: list[str]) -> Selection:
             runs_whole = test in names
             tests.setdefault(test, []).extend([] if runs_whole else [case])
 
-    has_suite = arguments.full or arguments.release
-    if parts and (has_suite or arguments.changed is not None):
-        parser.error("choose the parts in one way: by name, or with --full, --release or --changed")
+    if parts and (arguments.full or arguments.changed is not None):
+        parser.error("choose the parts in one way: by name, or with --full or --changed")
     if arguments.release and any(tests.values()):
         parser.error("a release records whole tests; run single cases without --release")
 
-    if has_suite:
-        parts = list(EVERYTHING if arguments.release else FULL)
+    if arguments.release:
+        parts = parts or list(EVERYTHING)
+    elif arguments.full:
+        parts = list(FULL)
     elif arguments.changed is not None:
         subjects = list(dict.fromkeys(subjects + sorted(map(subject_of_file, tree.changed_files(arguments.changed)))))
     elif not names:

@@ -102,6 +102,11 @@ class Suites(unittest.TestCase):
             chosen = selection.parse(words)
             self.assertEqual((chosen.parts, chosen.remembers()), (list(parts), remembers), words)
 
+    def test_a_part_of_a_release_runs_as_in_the_whole_release(self):
+        chosen = selection.parse(["--release", "crashes", "unit"])
+        self.assertEqual(chosen.parts, ["crashes", "unit"])
+        self.assertEqual((chosen.is_release, chosen.is_strict(), chosen.remembers()), (True, True, False))
+
     def test_ci_runs_the_whole_commit_suite_strictly_and_remembers_nothing(self):
         calls = [selection.parse(words.split()) for words in re.findall(r"check\.sh([^|\n]*)", (ROOT / ".ci/run").read_text())]
         self.assertEqual([part for chosen in calls for part in chosen.parts], list(COMMIT))
