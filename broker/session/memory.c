@@ -89,7 +89,7 @@ static enum memory_level level_at(const struct shard *s, uint64_t used)
 	const enum memory_level level = level_of(used, cap);
 
 	/* Only the measurement sees the buffers of a cluster's links, and those drain while work waits. If not, TIGHT_MS leads to FULL. */
-	const bool may_drain = s->config.cluster && level_of(used - MIN_OF(used, s->memory.untracked), cap) < MEMORY_FULL;
+	const bool may_drain = s->config.cluster && used <= cap && level_of(used - MIN_OF(used, s->memory.untracked), cap) < MEMORY_FULL;
 	if (level == MEMORY_FULL && may_drain)
 		return MEMORY_TIGHT;
 	return level == MEMORY_TIGHT && level_of(without_copies(s, used), cap) < MEMORY_TIGHT ? MEMORY_SHORT : level;

@@ -482,6 +482,23 @@ static void a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_l
 	world_close(&w);
 }
 
+static void a_node_above_its_cap_refuses_work_at_once(void **state)
+{
+	struct world w;
+	(void)state;
+	open_capped(&w);
+	w.shard->config.process_memory = measure;
+	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
+	measured_bytes = CAP + 1;
+
+	memory_look(w.shard);
+	assert_non_null(memory_refusal(w.shard));
+
+	measured_bytes = 0;
+	w.shard->config.cluster = NULL;
+	world_close(&w);
+}
+
 static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
 {
 	struct world w;
@@ -625,6 +642,7 @@ int main(void)
 		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
 		cmocka_unit_test(a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn),
 		cmocka_unit_test(a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_links),
+		cmocka_unit_test(a_node_above_its_cap_refuses_work_at_once),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
