@@ -13,7 +13,7 @@ from collections.abc import Iterable
 
 import inputs
 import tree
-from jobs import Job
+from jobs import SKIPPED, Job
 from tree import ROOT
 
 CORES = len(os.sched_getaffinity(0))
@@ -22,6 +22,7 @@ HOUR = 3600
 RELEASE = ROOT / "build/release"
 SCRIPT_PROGRAMS = "script_programs.sha256"  # see targets.cmake
 SETTINGS = "CMakeCache.txt"
+EARLIER_RELEASES = "old-releases"  # a build that is not in BUILDS, because it has no folder in the checkout
 
 
 @dataclasses.dataclass
@@ -69,6 +70,12 @@ def build_whole(name: str, commit_only: bool, strict: bool) -> Job:
     """Configures and builds build/NAME. The commit suite needs only a part of the ASan build."""
     targets = BUILDS[name].targets.split() or ["sanitized_unit_tests" if name == "asan" and commit_only else "all"]
     return Job(name, ["sh", "-c", f"{configure_command(name, strict)} && {compile_command(name, targets)}"], timeout=HOUR)
+
+
+def build_earlier_releases() -> Job:
+    """A test would build them itself, but within its own time limit. If the clone lacks a commit, that test reports the skip."""
+    script = f"while read -r commit _; do tests/compat/release.sh $commit || [ $? = {SKIPPED} ] || exit; done <tests/compat/releases"
+    return Job(EARLIER_RELEASES, ["sh", "-c", script], timeout=HOUR)
 
 
 def configure_release() -> Job:

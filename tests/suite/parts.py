@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 import planted_bugs
 import released_scenarios
 import tree
-from builds import ALONE, CORES, HOUR, RELEASE, SETTINGS, registered, tests
+from builds import ALONE, CORES, EARLIER_RELEASES, HOUR, RELEASE, SETTINGS, registered, tests
 from guarantees import named_cases
 from jobs import Job
 from subjects import subject_of_file
@@ -197,7 +197,7 @@ FULL = COMMIT | {
     "analyzer": Part("clang's static analyzer, on the product", "release", analyzer),
     "fuzz": Part(f"each fuzzer for {FUZZ_SECONDS} s", "fuzz", fuzzers),
     "simulation": Part("many simulator seeds with 1, 3 and 5 nodes, and more kill -9", "release", simulation),
-    "releases": Part("the binaries of each release against this build", "release", releases),
+    "releases": Part("the binaries of each release against this build", f"release {EARLIER_RELEASES}", releases),
     "compare": Part("the newest release's own scenarios against this build", "release", released_scenarios.jobs, MOSTLY_WAITING),
     "long": Part("long scenarios: upgrades, limits, large sizes, other people's software", "release", long, WAITING),
 }

@@ -17,7 +17,7 @@ import time
 import planted_bugs
 import selection
 import tree
-from builds import RELEASE, build_for, build_whole, configure_release, registered
+from builds import EARLIER_RELEASES, RELEASE, build_earlier_releases, build_for, build_whole, configure_release, registered
 from jobs import Job, Outcome, run_jobs
 from memory import Inputs, Memory
 from parts import EVERYTHING, WAITING
@@ -134,6 +134,8 @@ class Run:
         return self.built[job.name]
 
     def whole_build(self, name: str) -> Job:
+        if name == EARLIER_RELEASES:
+            return build_earlier_releases()
         return build_whole(name, self.chosen.needs_only_the_commit_suite(), self.chosen.is_strict())
 
     def everything_chosen(self) -> None:
