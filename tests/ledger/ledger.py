@@ -248,9 +248,9 @@ class Round:
             self.commands = self.versions[-1 if what == "upgrade" else 0]
             at_the_same_time(*(functools.partial(self.restart_workers, queue) for queue in self.queues))
         elif whom == "nodes":
-            nodes.roll(self.draw, released=what == "downgrade")
+            nodes.roll(self.draw, released=what == "downgrade", wait_for_work=self.wait_for_work)
         elif operation == "checkpoint":
-            nodes.run("checkpoint")
+            nodes.write_checkpoint()
         elif operation == "dead_workers":
             self.kill_workers()
         elif fault := (stalls.OPERATIONS | balancer.OPERATIONS).get(operation):

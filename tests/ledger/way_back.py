@@ -2,8 +2,9 @@
 
 import pathlib
 import random
+from collections.abc import Callable
 
-from broker import HILLOCKD, equal
+from broker import HILLOCKD, equal, wait_until
 from deployment import Deployment
 from long_upgrade import COMMITS, release
 
@@ -27,7 +28,13 @@ class TwoVersions(Deployment):
     def command(self, name: str, **settings: str) -> list[object]:
         return [self.programs[name] if word == HILLOCKD else word for word in super().command(name, **settings)]
 
-    def roll(self, draw: random.Random, released: bool) -> None:
+    def write_checkpoint(self) -> None:
+        """The command replies before the checkpoint is written."""
+        before = self.ask("stats")["log_checkpoints_total"]
+        self.run("checkpoint")
+        wait_until(lambda: self.ask("stats")["log_checkpoints_total"] > before, "the leader's checkpoint")
+
+    def roll(self, draw: random.Random, released: bool, wait_for_work: Callable[[], None]) -> None:
         """The first node with the other version takes the lead, so that each version leads the other."""
         program = self.released_program if released else HILLOCKD
         order = draw.sample(self.names, len(self.names))
@@ -36,6 +43,7 @@ class TwoVersions(Deployment):
             self.restart(name)
             if name == order[0]:
                 self.lead(name)
+                wait_for_work()
 
         running = {pathlib.Path(f"/proc/{node.process.pid}/exe").resolve() for node in self.nodes.values()}
         equal(running, {program.resolve()}, "the programs of the nodes")
