@@ -57,8 +57,12 @@ class Bench {
     return () => (child.kill(), once(child.removeAllListeners("exit"), "exit"));
   }
 
+  command(...words) {
+    return execFileSync(`${this.build}/hillock`, ["--server", this.url, ...words]);
+  }
+
   queue(name) {
-    return JSON.parse(execFileSync(`${this.build}/hillock`, ["--server", this.url, "queue", "show", name, "-o", "json"]));
+    return JSON.parse(this.command("queue", "show", name, "-o", "json"));
   }
 
   async singleCommits(seconds) {
@@ -77,7 +81,10 @@ class Bench {
     await until(async () => (await this.pool.query("SELECT FROM hillock.outbox LIMIT 1")).rowCount === 0, 20);
     const rate = rows / ((performance.now() - begun) / 1000);
     await stop();
+
+    // Each round starts without the rows and tasks of the one before.
     await this.pool.query("TRUNCATE hillock.outbox, hillock.outbox_sent");
+    this.command("queue", "purge", "backlog", "--yes");
     return rate;
   }
 
