@@ -195,7 +195,8 @@ static const struct option kick_options[] = {
 
 const struct command worker_drain_command = {
 	"worker", "drain", "WORKER", 1, 1, "Stop sending work to a worker, and let it finish its current tasks",
-	"WORKER is a client name, or a session number (the middle part of the worker's address).",
+	"WORKER is a client name, or a session number (the middle part of the worker's address). A Python app gives its tasks only its "
+	"grace period, as at SIGTERM.",
 	"hillock worker drain transcoder-7\tDrain a worker before you restart its machine", NULL, worker_drain,
 };
 
@@ -219,7 +220,7 @@ static int worker_stop(struct cli *cli)
 const struct command worker_stop_command = {
 	"worker", "stop", "WORKER", 1, 1, "Ask a worker to exit after it finishes its current tasks",
 	"WORKER is a client name or a session number. The command prints how many workers were asked. hillock work, hillock serve and "
-	"programs that use hlk_worker_run then exit by themselves.",
+	"programs that use hlk_worker_run then exit by themselves. A Python app gives its tasks only its grace period.",
 	"hillock worker stop transcoder-7\tMake it exit. To keep it running without work, use hillock worker drain", NULL, worker_stop,
 };
 
