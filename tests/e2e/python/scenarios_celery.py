@@ -92,9 +92,19 @@ def lists_show_and_searches_find_the_arguments(scratch):
         equal(len(site.broker.ask("task", "ls", "--contains", "delivery_info")), 4, "the tasks with a text in their envelope")
 
         first, second, _, _, other = site.broker.ask("task", "ls", "--preview")
-        equal((first["payload"][:9], first["celery_body"][:22]), ('{"body": ', '[[], {"text": "word ",'), "a preview")
-        equal((second["celery_body_truncated"], "celery_body" in other), (True, False), "a long body, and another kind of payload")
-        contains(site.broker.run("task", "ls", "--preview", "-o", "table"), '[[], {"text": "word ",')
+        equal((first["payload"][:9], first["celery_args"][:20]), ('{"body": ', "() {'text': 'word ',"), "a preview")
+        equal((second["celery_args_truncated"], "celery_args" in other), (True, False), "a long body, and another kind of payload")
+        contains(site.broker.run("task", "ls", "--preview", "-o", "table"), "() {'text': 'word ',")
+
+
+def a_list_does_not_show_the_arguments_that_a_producer_hides(scratch):
+    with Site(scratch) as site:
+        site.app.send_task("login", ["ann"], {"password": "sesame"}, kwargsrepr="{hidden}")
+
+        for form in "table", "json":
+            listing = str(site.broker.run("task", "ls", "--preview", "-o", form))
+            contains(listing, "['ann'] {hidden}")
+            equal("sesame" in listing, False, f"whether the {form} has the password")
 
 
 def a_search_does_not_match_what_celery_adds_to_the_arguments(scratch):
@@ -113,6 +123,6 @@ def importing_hillock_does_not_import_celery(_):
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
-      a_search_does_not_match_what_celery_adds_to_the_arguments,
+      a_search_does_not_match_what_celery_adds_to_the_arguments, a_list_does_not_show_the_arguments_that_a_producer_hides,
       the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery,
       the_key_of_a_chord_callback_outlasts_an_automatic_window, lists_show_and_searches_find_the_arguments])

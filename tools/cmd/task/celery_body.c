@@ -19,8 +19,8 @@ static bool starts_with_workflow_key(struct span text)
 	return false;
 }
 
-/* The body is (args, kwargs, {"callbacks": ..., "errbacks": ..., "chain": ..., "chord": ...}). Cutting at that first key needs no parser for
- * each of Celery's serializers. */
+/* The body is (args, kwargs, {"callbacks": ..., "errbacks": ..., "chain": ..., "chord": ...}). Cutting at that first key needs no parser
+ * for each of Celery's serializers. */
 static struct span without_workflow(struct span body)
 {
 	for (size_t at = body.len; at-- > 0;)
@@ -29,24 +29,39 @@ static struct span without_workflow(struct span body)
 	return body;
 }
 
-bool celery_body(struct span payload, struct buf *out, struct span *arguments)
+static void summarize(const json_t *headers, struct buf *summary)
 {
-	*arguments = span_of(NULL, 0);
+	const char *positional = cli_text(headers, "argsrepr"), *named = cli_text(headers, "kwargsrepr");
 
+	buf_append(summary, positional, strlen(positional));
+	if (positional[0] && named[0])
+		buf_append(summary, " ", 1);
+	buf_append(summary, named, strlen(named));
+}
+
+bool celery_body_read(struct span payload, struct celery_body *out)
+{
 	static const char key[] = "\"body_encoding\"";
 	if (payload.len == 0 || !memmem(payload.data, payload.len, key, sizeof key - 1)) /* so that other payloads are not parsed */
 		return false;
 
 	json_t *envelope = json_loadb((const char *)payload.data, payload.len, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, NULL);
-	const json_t *body = json_object_get(envelope, "body");
+	const json_t *body = json_object_get(envelope, "body"), *headers = json_object_get(envelope, "headers");
 	const bool is_encoded = json_is_string(body) && strcmp(cli_text(json_object_get(envelope, "properties"), "body_encoding"), "base64") == 0;
-	const bool is_decoded = is_encoded && base64_decode(span_of(json_string_value(body), json_string_length(body)), out);
-	const bool is_protocol_2 = json_object_get(json_object_get(envelope, "headers"), "task") != NULL;
-	json_decref(envelope);
+	const bool is_decoded = is_encoded && base64_decode(span_of(json_string_value(body), json_string_length(body)), &out->bytes);
 
-	if (!is_decoded)
-		out->len = 0;
-	else if (is_protocol_2)
-		*arguments = without_workflow(buf_span(out));
+	const bool is_protocol_2 = json_object_get(headers, "task") != NULL;
+	if (is_decoded && is_protocol_2) {
+		out->arguments = without_workflow(buf_span(&out->bytes));
+		summarize(headers, &out->summary);
+	}
+
+	json_decref(envelope);
 	return is_decoded;
+}
+
+void celery_body_free(struct celery_body *body)
+{
+	buf_free(&body->bytes);
+	buf_free(&body->summary);
 }

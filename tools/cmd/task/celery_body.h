@@ -3,7 +3,13 @@
 
 #include "wire/base/span.h"
 
+struct celery_body {
+	struct buf bytes;
+	struct span arguments; /* the part of `bytes` that has them; empty unless this is a task of Celery's protocol 2 */
+	struct buf summary;    /* the headers argsrepr and kwargsrepr, in which a producer can hide arguments; empty if it has neither */
+};
+
 /* The payload is kombu's envelope: a JSON object whose `body` is base64 if `properties.body_encoding` says so. For a whole envelope of
- * that kind, this decodes the body into the empty `out`. Otherwise it returns false, and `out` stays empty.
- * `arguments` becomes the part of `out` that has the task's arguments. It is empty unless this is a task of Celery's protocol 2. */
-bool celery_body(struct span payload, struct buf *out, struct span *arguments);
+ * that kind, this fills the zeroed `out`. Otherwise it returns false. Call celery_body_free in either case. */
+bool celery_body_read(struct span payload, struct celery_body *out);
+void celery_body_free(struct celery_body *body);

@@ -86,28 +86,31 @@ static void set_excerpt(const struct reading *r, json_t *row, const char *key, s
 	buf_free(&text);
 }
 
-/* A table has only one column for it, where the body says more than the envelope. */
-static void show_celery_body(const struct reading *r, json_t *row, struct span body)
+/* Lists end up in logs, so they prefer the summary, as Celery's own logs do. A table has only one column for a payload, where the
+ * arguments say more than the envelope. */
+static void show_celery_arguments(const struct reading *r, json_t *row, const struct celery_body *body)
 {
-	const struct span start = payload_start(body, PREVIEW_BYTES);
-	set_excerpt(r, row, r->cli->out.format == OUTPUT_TABLE ? "payload" : "celery_body", start);
-	if (start.len < body.len)
-		cli_set(row, "celery_body_truncated", json_true());
+	const struct span shown = buf_span(body->summary.len > 0 ? &body->summary : &body->bytes);
+	const struct span start = payload_start(shown, PREVIEW_BYTES);
+
+	set_excerpt(r, row, r->cli->out.format == OUTPUT_TABLE ? "payload" : "celery_args", start);
+	if (start.len < shown.len)
+		cli_set(row, "celery_args_truncated", json_true());
 }
 
 static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
 {
-	struct buf body = { NULL, 0, 0 }, excerpt = { NULL, 0, 0 };
-	struct span arguments;
-	if (celery_body(payload, &body, &arguments))
-		show_celery_body(r, task->row, buf_span(&body));
+	struct buf excerpt = { NULL, 0, 0 };
+	struct celery_body body = { .arguments = span_of(NULL, 0) };
+	if (celery_body_read(payload, &body))
+		show_celery_arguments(r, task->row, &body);
 
-	const bool matches = r->text.len > 0 && (payload_match(arguments, r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
+	const bool matches = r->text.len > 0 && (payload_match(body.arguments, r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
 	if (matches)
 		set_excerpt(r, task->row, "payload_match", buf_span(&excerpt));
 
 	buf_free(&excerpt);
-	buf_free(&body);
+	celery_body_free(&body);
 	return matches ? MATCHES : DIFFERS;
 }
 

@@ -26,7 +26,7 @@ function absence(t) {
 export function preview(t, wanted) {
   if (t.payload === undefined) return dim(absence(t));
 
-  const shown = t.celery_body === undefined ? 'payload' : 'celery_body', content = contentOf(t, shown);
+  const shown = t.celery_args === undefined ? 'payload' : 'celery_args', content = contentOf(t, shown);
   if (!ArrayBuffer.isView(content)) return dim(`${content.blob ? 'blob' : 'reference'}, ${size(content.size)}`);
 
   const start = readable(content), match = wanted && t.payload_match !== undefined && readable(contentOf(t, 'payload_match'));
