@@ -97,7 +97,7 @@ def lists_show_and_searches_find_the_arguments(scratch):
         contains(site.broker.run("task", "ls", "--preview", "-o", "table"), "() {'text': 'word ',")
 
 
-def a_list_does_not_show_the_arguments_that_a_producer_hides(scratch):
+def a_list_does_not_decode_the_arguments_that_a_producer_hides(scratch):
     with Site(scratch) as site:
         site.app.send_task("login", ["ann"], {"password": "sesame"}, kwargsrepr="{hidden}")
 
@@ -123,6 +123,6 @@ def importing_hillock_does_not_import_celery(_):
 
 
 main([an_application_runs_and_survives_kill_9_of_broker_and_worker, the_broker_holds_etas_and_orders_by_priority,
-      a_search_does_not_match_what_celery_adds_to_the_arguments, a_list_does_not_show_the_arguments_that_a_producer_hides,
+      a_search_does_not_match_what_celery_adds_to_the_arguments, a_list_does_not_decode_the_arguments_that_a_producer_hides,
       the_broker_may_answer_an_ack_late_until_the_connection_closes, importing_hillock_does_not_import_celery,
       the_key_of_a_chord_callback_outlasts_an_automatic_window, lists_show_and_searches_find_the_arguments])

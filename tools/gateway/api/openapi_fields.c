@@ -188,8 +188,8 @@ const struct openapi_field openapi_fields[] = {
 	{ "result_truncated?", "boolean", "True if `result` is only the first 64 KiB. /v1/tasks/{id}/result has all of it." },
 	{ "payload?", "payload", "The payload, or its beginning if `size` is larger." },
 	{ "payload_truncated?", "boolean", "True if `payload` is only its beginning. /v1/tasks/{id}/payload has all of it." },
-	{ "celery_args?", "text", "In a preview of a Celery message: the first 200 bytes of Celery's summary of its arguments." },
-	{ "celery_args_truncated?", "boolean", "True if `celery_args` is only the beginning of that summary." },
+	{ "celery_args?", "text", "In a preview of a Celery message: the first 200 bytes of Celery's summary, or else of the body." },
+	{ "celery_args_truncated?", "boolean", "True if `celery_args` is only the beginning of that text." },
 	{ "payload_match?", "text", "With contains: the first match in the payload, with the bytes around it." },
 #include "openapi_steps.def"
 #include "openapi_workers.def"
