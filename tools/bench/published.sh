@@ -75,7 +75,8 @@ sizes_table() {
 		(.[] | select(.part == "backlog:memory") | "| Memory per waiting task, of \(.tasks) | \(.rss_per_task | round) B |",
 			"| The same without the cache of the log | \(.rss_per_task_without_cache | round) B |",
 			"| Disk space per byte of payload | \(.disk_per_payload_byte * 100 | round / 100) B |"),
-		(.[] | select(.part == "idle:memory") | "| Memory per idle worker, of \(.workers) | \(.bytes_each) B |")' "$1" || return 1
+		(.[] | select(.part == "idle:memory") | "| Memory per idle worker, of \(.workers) | \(.bytes_each) B |",
+			"| The same without the cache of the log | \(.without_cache) B |")' "$1" || return 1
 
 	waiting=$(jq -s 'map(select(.start_ms).waiting) | min' "$1")
 	printf '\n| Restart with %s waiting tasks | Time until ready, ms |\n|---|---:|\n' "$waiting"

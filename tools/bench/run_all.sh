@@ -129,14 +129,19 @@ part_restart() {
 }
 
 part_idle() {
-	local count=${IDLE:-10000} run before after
+	local count=${IDLE:-10000} run before after each without_cache
 	fresh; start
 	"$build/hillock" queue create idle > /dev/null
 	before=$(anon_kb)
 	coproc WORKERS { "$build/tests/idle_workers" "$HILLOCK_URL" "$count" idle; }
 	read -r -u "${WORKERS[0]}"
 	after=$(anon_kb)
-	say idle:memory 1 "{\"workers\": $count, \"bytes_each\": $(((after - before) * 1024 / count)), \"conns\": $(stat conns)}"
+
+	# A worker that registers alone fills a block of the log's cache, which has a limit of its own.
+	each=$(((after - before) * 1024 / count))
+	without_cache=$((each - $(stat log_cache_bytes) / count))
+	say idle:memory 1 "{\"workers\": $count, \"bytes_each\": $each, \"without_cache\": $without_cache, \"conns\": $(stat conns)}"
+
 	for run in $(seq "${IDLE_RUNS:-$runs}"); do
 		measure idle:beside "$run" bench task --no-scratch --history "$HILLOCKD_HISTORY" --count 1000000
 	done
