@@ -100,11 +100,14 @@ def lists_show_and_searches_find_the_arguments(scratch):
 def a_list_does_not_decode_the_arguments_that_a_producer_hides(scratch):
     with Site(scratch) as site:
         site.app.send_task("login", ["ann"], {"password": "sesame"}, kwargsrepr="{hidden}")
+        site.app.send_task("login", ["ann"], {"password": "sesame"}, argsrepr="", kwargsrepr="")
+        equal(len(site.broker.ask("task", "ls", "--contains", "ann")), 2, "the tasks with an argument")
 
         for form in "table", "json":
-            listing = str(site.broker.run("task", "ls", "--preview", "-o", form))
-            contains(listing, "['ann'] {hidden}")
-            equal("sesame" in listing, False, f"whether the {form} has the password")
+            preview = str(site.broker.run("task", "ls", "--preview", "-o", form))
+            matches = str(site.broker.run("task", "ls", "--contains", "ann", "-o", form))
+            contains(preview, "['ann'] {hidden}")
+            equal("sesame" in preview + matches, False, f"whether the {form} has the password")
 
 
 def a_search_does_not_match_what_celery_adds_to_the_arguments(scratch):

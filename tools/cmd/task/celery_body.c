@@ -53,6 +53,7 @@ bool celery_body_read(struct span payload, struct celery_body *out)
 	const bool is_protocol_2 = json_object_get(headers, "task") != NULL;
 	if (is_decoded && is_protocol_2) {
 		out->arguments = without_workflow(buf_span(&out->bytes));
+		out->has_summary = json_object_get(headers, "argsrepr") || json_object_get(headers, "kwargsrepr");
 		summarize(headers, &out->summary);
 	}
 

@@ -6,7 +6,8 @@
 struct celery_body {
 	struct buf bytes;
 	struct span arguments; /* the part of `bytes` that has them; empty unless this is a task of Celery's protocol 2 */
-	struct buf summary;    /* the headers argsrepr and kwargsrepr, in which a producer can hide arguments; empty if it has neither */
+	bool has_summary;
+	struct buf summary; /* the headers argsrepr and kwargsrepr, in which a producer can hide arguments */
 };
 
 /* The payload is kombu's envelope: a JSON object whose `body` is base64 if `properties.body_encoding` says so. For a whole envelope of

@@ -90,7 +90,7 @@ static void set_excerpt(const struct reading *r, json_t *row, const char *key, s
  * arguments say more than the envelope. */
 static void show_celery_arguments(const struct reading *r, json_t *row, const struct celery_body *body)
 {
-	const struct span shown = buf_span(body->summary.len > 0 ? &body->summary : &body->bytes);
+	const struct span shown = buf_span(body->has_summary ? &body->summary : &body->bytes);
 	const struct span start = payload_start(shown, PREVIEW_BYTES);
 
 	set_excerpt(r, row, r->cli->out.format == OUTPUT_TABLE ? "payload" : "celery_args", start);
@@ -105,9 +105,11 @@ static enum finding search(const struct reading *r, struct listed_task *task, st
 	if (celery_body_read(payload, &body))
 		show_celery_arguments(r, task->row, &body);
 
-	const bool matches = r->text.len > 0 && (payload_match(body.arguments, r->text, &excerpt) || payload_match(payload, r->text, &excerpt));
+	/* Beside a match that only the decoded arguments have, there may be one that the summary hides. */
+	const bool is_in_payload = r->text.len > 0 && payload_match(payload, r->text, &excerpt);
+	const bool matches = is_in_payload || (r->text.len > 0 && payload_match(body.arguments, r->text, &excerpt));
 	if (matches)
-		set_excerpt(r, task->row, "payload_match", buf_span(&excerpt));
+		set_excerpt(r, task->row, "payload_match", is_in_payload ? buf_span(&excerpt) : r->text);
 
 	buf_free(&excerpt);
 	celery_body_free(&body);
