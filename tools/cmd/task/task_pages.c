@@ -98,20 +98,27 @@ static void show_celery_arguments(const struct reading *r, json_t *row, const st
 		cli_set(row, "celery_args_truncated", json_true());
 }
 
-static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
+static bool show_match(const struct reading *r, json_t *row, struct span payload, struct span celery_arguments)
 {
 	struct buf excerpt = { NULL, 0, 0 };
+	const bool is_in_payload = payload_match(payload, r->text, &excerpt);
+	const bool matches = is_in_payload || payload_match(celery_arguments, r->text, &excerpt);
+
+	/* Beside a match that only the decoded arguments have, there may be one that the summary hides. */
+	if (matches)
+		set_excerpt(r, row, "payload_match", is_in_payload ? buf_span(&excerpt) : r->text);
+
+	buf_free(&excerpt);
+	return matches;
+}
+
+static enum finding search(const struct reading *r, struct listed_task *task, struct span payload)
+{
 	struct celery_body body = { .arguments = span_of(NULL, 0) };
 	if (celery_body_read(payload, &body))
 		show_celery_arguments(r, task->row, &body);
 
-	/* Beside a match that only the decoded arguments have, there may be one that the summary hides. */
-	const bool is_in_payload = r->text.len > 0 && payload_match(payload, r->text, &excerpt);
-	const bool matches = is_in_payload || (r->text.len > 0 && payload_match(body.arguments, r->text, &excerpt));
-	if (matches)
-		set_excerpt(r, task->row, "payload_match", is_in_payload ? buf_span(&excerpt) : r->text);
-
-	buf_free(&excerpt);
+	const bool matches = r->text.len > 0 && show_match(r, task->row, payload, body.arguments);
 	celery_body_free(&body);
 	return matches ? MATCHES : DIFFERS;
 }

@@ -190,7 +190,7 @@ const struct openapi_field openapi_fields[] = {
 	{ "payload_truncated?", "boolean", "True if `payload` is only its beginning. /v1/tasks/{id}/payload has all of it." },
 	{ "celery_args?", "text", "In a preview of a Celery message: the first 200 bytes of Celery's summary, or else of the body." },
 	{ "celery_args_truncated?", "boolean", "True if `celery_args` is only the beginning of that text." },
-	{ "payload_match?", "text", "With contains: the first match in the payload, with the bytes around it." },
+	{ "payload_match?", "text", "With contains: the first match and the bytes around it. In decoded Celery arguments, only the match." },
 #include "openapi_steps.def"
 #include "openapi_workers.def"
 
