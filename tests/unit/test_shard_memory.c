@@ -441,14 +441,27 @@ static uint64_t release_buffers(struct shard *s)
 	return CAP / 8;
 }
 
+static void open_measured_node(struct world *w, uint64_t bytes)
+{
+	static struct shard_cluster cluster = { .release_buffers = release_buffers };
+	open_capped(w);
+	w->shard->config.process_memory = measure;
+	w->shard->config.cluster = &cluster;
+	measured_bytes = bytes;
+}
+
+static void close_measured_node(struct world *w)
+{
+	measured_bytes = 0;
+	w->shard->config.cluster = NULL;
+	world_close(w);
+}
+
 static void a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn(void **state)
 {
 	struct world w;
 	(void)state;
-	open_capped(&w);
-	w.shard->config.process_memory = measure;
-	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
-	measured_bytes = CAP - CAP / 10;
+	open_measured_node(&w, CAP - CAP / 10);
 
 	/* A busy link fills its buffers again between any two turns. */
 	for (uint32_t ms = 0; ms < 1000; ms++, w.shard->clock.now_ms++)
@@ -456,19 +469,14 @@ static void a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn
 	assert_int_equal(w.shard->memory.level, MEMORY_TIGHT);
 	assert_in_range(releases, 5, 15);
 
-	measured_bytes = 0;
-	w.shard->config.cluster = NULL;
-	world_close(&w);
+	close_measured_node(&w);
 }
 
 static void a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_links(void **state)
 {
 	struct world w;
 	(void)state;
-	open_capped(&w);
-	w.shard->config.process_memory = measure;
-	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
-	measured_bytes = CAP;
+	open_measured_node(&w, CAP);
 
 	for (uint32_t ms = 0; ms < 3000; ms++, w.shard->clock.now_ms++) {
 		memory_look(w.shard);
@@ -477,26 +485,19 @@ static void a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_l
 	memory_look(w.shard);
 	assert_non_null(memory_refusal(w.shard));
 
-	measured_bytes = 0;
-	w.shard->config.cluster = NULL;
-	world_close(&w);
+	close_measured_node(&w);
 }
 
 static void a_node_above_its_cap_refuses_work_at_once(void **state)
 {
 	struct world w;
 	(void)state;
-	open_capped(&w);
-	w.shard->config.process_memory = measure;
-	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
-	measured_bytes = CAP + 1;
+	open_measured_node(&w, CAP + 1);
 
 	memory_look(w.shard);
 	assert_non_null(memory_refusal(w.shard));
 
-	measured_bytes = 0;
-	w.shard->config.cluster = NULL;
-	world_close(&w);
+	close_measured_node(&w);
 }
 
 static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
