@@ -282,8 +282,11 @@ class Round:
     def operations_during(self, task: Task) -> list[str]:
         return [operation for operation, (began, ended) in self.spans.items() if task.settled > began and task.submitted < ended]
 
-    def may_lose(self, queue: Queue, task: Task) -> bool:
-        """May this at-most-once task end as lost without a crash of its worker? Up to 0.5.0, an idle C worker lists no leases."""
+    def may_seem_started(self, queue: Queue, task: Task) -> bool:
+        """May the broker take this task for a possible run, although it has not run and its worker has not crashed?
+
+        Up to 0.5.0, a C worker misleads a new leader in two ways. It lists no leases while it is idle, so an at-most-once task is lost.
+        And it answers the earlier leader's recall with Cancelled, so a task with an expiry becomes a dead letter."""
         has_failover = HAS_STALLS or "leader_crash" in self.operations_during(task)
         return GUESSES_STARTS or (RELEASE < (0, 6) and queue.library in peers.C_WORKERS and has_failover)
 
@@ -294,9 +297,9 @@ class Round:
             own = runs[task.payload]
             met_dead_worker = bool(queue.former) and "dead_workers" in self.operations_during(task)
             may_use_attempts = GUESSES_STARTS or met_dead_worker or "worker_crash" in self.operations_during(task)
-            allowed = {"done": True, "expired": queue.expires,
-                       "lost": queue.once and (may_use_attempts or (not own and self.may_lose(queue, task))),
-                       "dead": may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)}
+            may_count_as_run = may_use_attempts or (not own and self.may_seem_started(queue, task))
+            allowed = {"done": True, "expired": queue.expires, "lost": queue.once and may_count_as_run,
+                       "dead": (queue.expires and may_count_as_run) or (queue.attempts < DEFAULT_ATTEMPTS and may_use_attempts)}
             if not allowed.get(task.state):
                 yield f"{task.state} after {len(own)} runs", task
             if task.state == "done" and not any(run.ended for run in own):
