@@ -298,8 +298,9 @@ class Round:
             met_dead_worker = bool(queue.former) and "dead_workers" in self.operations_during(task)
             may_use_attempts = GUESSES_STARTS or met_dead_worker or "worker_crash" in self.operations_during(task)
             may_count_as_run = may_use_attempts or (not own and self.may_seem_started(queue, task))
-            allowed = {"done": True, "expired": queue.expires, "lost": queue.once and may_count_as_run,
-                       "dead": (queue.expires and may_count_as_run) or (queue.attempts < DEFAULT_ATTEMPTS and may_use_attempts)}
+            is_overdue = queue.expires and task.settled - task.submitted >= EXPIRY_MS * 1_000_000
+            may_be_dead = (is_overdue and may_count_as_run) or (may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS))
+            allowed = {"done": True, "expired": queue.expires, "lost": queue.once and may_count_as_run, "dead": may_be_dead}
             if not allowed.get(task.state):
                 yield f"{task.state} after {len(own)} runs", task
             if task.state == "done" and not any(run.ended for run in own):
