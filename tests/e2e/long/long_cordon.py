@@ -62,6 +62,7 @@ def a_cordoned_node_leads_if_no_other_can(scratch: pathlib.Path) -> None:
     cluster.whole()
 
     cluster.end("c")
+    wait_until(lambda: cluster.rows("b")["c"]["state"] == "down", "the leader has noticed that c is down")
     contains(cluster.run("cluster", "transfer", status=5), "every follower that could lead is cordoned")
     cluster.fill("t.Kept", 3)
     cluster.end("b")
