@@ -37,7 +37,7 @@ class Line:
 def portable_command(job: Job) -> list[str]:
     """The same in every clone. It tells a whole job from a shortened one, such as a simulation with fewer seeds."""
     words = [*(f"{name}={value}" for name, value in sorted(job.environment.items())), *map(str, job.command)]
-    return [word.replace(f"{tree.ROOT}/", "") for word in words]
+    return ["." if word == str(tree.ROOT) else word.replace(f"{tree.ROOT}/", "") for word in words]
 
 
 def test_settings() -> dict[str, str]:

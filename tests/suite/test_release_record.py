@@ -10,6 +10,7 @@ import tempfile
 import unittest
 from unittest import mock
 
+import release_record
 import run
 import selection
 import tree
@@ -97,6 +98,10 @@ class Resuming(unittest.TestCase):
 
         self.assertEqual(there.last_line, "2 passed, 1 failed, 0 skipped")
         self.assertEqual(there.printed.count("\nrun of "), 2)
+
+    def test_a_recorded_command_does_not_name_its_clone(self):
+        job = Job("cli", ["cli.py", tree.ROOT / "build/hillock", tree.ROOT])
+        self.assertEqual(release_record.portable_command(job), ["cli.py", "build/hillock", "."])
 
     def test_a_shortened_job_does_not_stand_for_the_whole_one(self):
         self.here.release(simulation=": --seeds 1..3")
