@@ -299,7 +299,10 @@ class Round:
             may_use_attempts = GUESSES_STARTS or met_dead_worker or "worker_crash" in self.operations_during(task)
             may_count_as_run = may_use_attempts or (not own and self.may_seem_started(queue, task))
             is_overdue = queue.expires and task.settled - task.submitted >= EXPIRY_MS * 1_000_000
-            may_be_dead = (is_overdue and may_count_as_run) or (may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS))
+            may_expire_after_a_run = is_overdue and may_count_as_run
+            may_run_out = may_use_attempts and (queue.expires or queue.attempts < DEFAULT_ATTEMPTS)
+            may_be_dead = may_expire_after_a_run or may_run_out
+
             allowed = {"done": True, "expired": queue.expires, "lost": queue.once and may_count_as_run, "dead": may_be_dead}
             if not allowed.get(task.state):
                 yield f"{task.state} after {len(own)} runs", task
