@@ -83,12 +83,12 @@ static char *text_new(struct span text)
 	return copy;
 }
 
-/* `like` has its name, namespace and host. */
-static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like)
+/* `like` has its name, namespace and host. `query` is 0 if those are enough to tell it from others. */
+static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like, uint64_t query)
 {
 	struct http_workers *all = &s->work->http;
 	const struct hash_key seed = { .half = { s->sessions.hash_seed, scope } };
-	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, 0));
+	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, query));
 	const uint64_t key = bytes_hash_keyed(like.name, &seed, place) | 1;
 	struct http_worker *w = ids_get(&all->by_key, key);
 	if (w)
@@ -178,6 +178,18 @@ static void linger(const struct shard *s, struct http_poller *p)
 
 /* ---- sessions ---- */
 
+/* A hash of the session's registrations, in any order. */
+static uint64_t query_of(const struct session *session)
+{
+	uint64_t sum = 0;
+	for (const struct dir_entry *e = session->entries; e; e = e->session_next) {
+		const struct dir_line *line = e->line;
+		const struct hash_key seed = { .half = { session->shard->sessions.hash_seed, line->by_queue } };
+		sum += bytes_hash_keyed(line->service, &seed, bytes_hash_keyed(line->types, &seed, bytes_hash_keyed(line->params, &seed, 0)));
+	}
+	return sum;
+}
+
 static struct http_poller *poller_of(struct session *session)
 {
 	struct shard *s = session->shard;
@@ -186,7 +198,8 @@ static struct http_poller *poller_of(struct session *session)
 
 	const struct block_client like = { .name = span_str(session->client), .vnet = span_str(session->vnet),
 					   .process = session_process(session) };
-	struct http_worker *w = worker_get(s, session->scope + 1, like);
+	const bool has_name = strcmp(session->client, HTTP_WORKER_DEFAULT_NAME) != 0;
+	struct http_worker *w = worker_get(s, session->scope + 1, like, has_name ? 0 : query_of(session));
 	w->number = w->number ? w->number : session->number;
 	w->who = (struct who){ .kind = session->who.kind };
 	memcpy(w->who.name, session->who.name, sizeof w->who.name);
@@ -298,7 +311,7 @@ void http_lease_taken(struct session *session, struct task_ref lease, uint64_t k
 
 void http_lease_restored(struct shard *s, struct span queue, struct task_ref lease, uint64_t key)
 {
-	struct http_worker *w = worker_get(s, 0, (struct block_client){ .name = span_str(RESTORED_WORKER_NAME), .vnet = vnet_of(queue) });
+	struct http_worker *w = worker_get(s, 0, (struct block_client){ .name = span_str(RESTORED_WORKER_NAME), .vnet = vnet_of(queue) }, 0);
 	if (!w->pollers.first) {
 		w->is_restored = true;
 		w->number = directory_new_number(s);
@@ -362,10 +375,19 @@ uint32_t http_worker_tasks(struct shard *s, const struct http_worker *w, struct 
 	return count;
 }
 
+static bool is_blocked(const struct shard *s, const struct http_worker *w)
+{
+	const struct block_client who = http_worker_client(w);
+	struct block_info block;
+	return blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
+}
+
 static bool may_poll(const struct shard *s, const struct http_worker *w)
 {
 	const struct access *access = s->state.access;
-	return !w->is_restored && access_valid(access, &w->who, s->clock.wall_ms) && access_has_vnet(access, &w->who, span_str(w->vnet));
+	if (w->is_restored || !access_valid(access, &w->who, s->clock.wall_ms))
+		return false;
+	return access_has_vnet(access, &w->who, span_str(w->vnet)) && !is_blocked(s, w);
 }
 
 static bool is_connected(const struct session *session) { return session && session->conn; }
@@ -427,9 +449,7 @@ static struct question about_serving(struct shard *s, const struct http_worker *
 static bool may_serve_queue(struct shard *s, const struct http_worker *w, struct span queue)
 {
 	const struct question q = about_serving(s, w);
-	const struct block_client who = http_worker_client(w);
-	struct block_info block;
-	return may_poll(s, w) && judge_allows(&q, queue) && !blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
+	return may_poll(s, w) && judge_allows(&q, queue);
 }
 
 static bool may_serve(struct shard *s, const struct http_worker *w, struct span queue, struct span type)

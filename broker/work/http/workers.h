@@ -2,7 +2,8 @@
  *
  *   SERVE of a gateway -> poller -> detached leases -> the session ends -> the last lease ends -> HTTP_WORKER_LINGER_MS -> gone
  *
- * 1. A worker is a principal, a namespace, a name and a host. It exists while it has a poller.
+ * 1. A worker is a principal, a namespace, a name and a host. It exists while it has a poller. Any program can have the default
+ *    name, so polls with that name are one worker only if they also register for the same.
  * 2. A poller is one session in which a gateway has polled for the worker. It outlives the session while it has a lease, and until
  *    HTTP_WORKER_LINGER_MS after its last open poll or outcome. Without a lease it counts only while the gateway of that request has
  *    neither closed the request's session nor lost its connection.
@@ -76,7 +77,7 @@ void http_workers_free(struct shard *s);
 /* ---- questions ---- */
 
 bool http_session_has_credit(const struct session *session);
-/* False if it has no lease, and either its gateways have gone or its principal can no longer poll. */
+/* False if it has no lease, and either its gateways have gone or it may no longer poll. */
 bool http_worker_exists(struct shard *s, const struct http_worker *w);
 bool http_worker_has_number(const struct http_worker *w, uint64_t number); /* its own, or that of one of its sessions */
 bool http_worker_is_drained(const struct http_worker *w);

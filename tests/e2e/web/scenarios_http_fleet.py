@@ -153,6 +153,43 @@ def a_kick_takes_leases_only_from_a_worker_with_a_name(scratch: pathlib.Path) ->
     site.other.stop()
 
 
+def workers_without_a_name_are_told_apart_by_their_queries(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    others = ["type=video", "type=mail&type=sms", "type=mail&param=gpu=1", "queue=mail", "queue=mail&type=a", "queue=mail&type=b"]
+    site.nothing("type=mail")
+    site.other.ask("POST", "/v1/take?type=mail&wait=0", status=204)
+    [mail] = [row["session"] for row in site.ask("worker", "ls")]
+
+    site.submit(kind="video")
+    task = site.take("type=video")
+    for query in others:
+        site.nothing(query)
+    equal(len(workers(site)), 1 + len(others), "the number of workers")
+
+    contains(site.broker.run("worker", "block", mail, "--now", status=5).stderr, "another worker has the same name")
+    site.report(task, "complete")
+
+    site.ask("worker", "drain", mail)
+    for query in others:
+        site.nothing(query)
+    for gateway in site.gateway, site.other:
+        gateway.ask("POST", "/v1/take?type=mail&wait=0", status=409)
+    site.stop()
+
+
+def a_blocked_worker_is_listed_only_while_it_has_a_task(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.submit()
+    task = site.take("type=echo&name=busy")
+    site.nothing("type=echo&name=idle")
+
+    site.ask("worker", "block", "*")
+    equal([(row["name"], row["state"]) for row in site.ask("worker", "ls")], [("busy", "blocked")], "the list")
+    site.report(task, "complete")
+    equal(workers(site), [], "the list after its task")
+    site.stop()
+
+
 def a_kick_does_not_undo_a_drain(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     site.submit()
@@ -315,6 +352,19 @@ def a_poll_without_a_wait_is_empty_only_if_the_broker_says_so(scratch: pathlib.P
     site.gateway.stop()
 
 
+def a_loop_of_empty_polls_does_not_spin(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.nothing()
+    for wait in "0", "1ms":
+        began = time.monotonic()
+        for _ in range(5):
+            site.gateway.ask("POST", f"/v1/take?type=echo&wait={wait}", status=204)
+
+        # Each waits 100 ms, less the rounding of the gateway's clock. A slow machine only adds to that.
+        equal(time.monotonic() - began > 0.45, True, f"five polls with wait={wait} have waited")
+    site.stop()
+
+
 def a_gateway_that_stops_calls_no_poll_without_a_wait_empty(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     site.nothing()
@@ -379,4 +429,6 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       a_restart_forgets_the_names_of_leases, the_leases_in_a_lost_namespace_end, only_open_polls_count_against_a_limit_on_sessions,
       a_poll_without_a_wait_is_empty_only_if_the_broker_says_so, a_poll_can_name_several_queues,
       calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain, a_worker_without_a_lease_ends_with_its_gateway,
-      a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled])
+      a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled,
+      workers_without_a_name_are_told_apart_by_their_queries, a_blocked_worker_is_listed_only_while_it_has_a_task,
+      a_loop_of_empty_polls_does_not_spin])

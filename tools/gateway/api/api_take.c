@@ -23,6 +23,7 @@
 
 enum {
 	LOOK_MS = 100,          /* at a poll whose wait is over. A broker of version 0.6.0 cannot be asked, and gets so long to deliver */
+	WAIT_MIN_MS = 100,      /* keeps a loop of empty polls from spinning, and outlasts the short pauses of a rate limit */
 	REPLY_MS = 5000,        /* after its wait, a poll gives the broker at least so long to reply */
 	LINGER_MS = HTTP_WORKER_LINGER_MS, /* a taker stays for so long after its last poll */
 	DRAINED_MS = 3600000,   /* and for so long if it is drained, because only its next poll can tell it */
@@ -624,7 +625,7 @@ static void poll_begin(struct request *r, struct taker *t, const struct args *ar
 	r->hurry = on_hurry;
 	r->deadline.expire = on_expired;
 	r->deadline.lifted = true;
-	poll_wait(p, t, (int64_t)args_number(args, "wait"));
+	poll_wait(p, t, MAX_OF((int64_t)args_number(args, "wait"), (int64_t)WAIT_MIN_MS));
 }
 
 void take_post(struct request *r)
