@@ -361,7 +361,8 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 	struct shard *s = c->s;
 	uint32_t limit = m->limit ? MIN_OF(m->limit, (uint32_t)LIST_MAX) : LIST_MAX, count = 0;
 	uint32_t slot = (uint32_t)MIN_OF(m->cursor, (uint64_t)s->sessions.slot_count);
-	limit = MIN_OF(limit, BLOCK_TESTS_MAX / (blocks_count(s->state.blocks) + 1));
+	const uint32_t examined_max = BLOCK_TESTS_MAX / (blocks_count(s->state.blocks) + 1);
+	limit = MIN_OF(limit, examined_max);
 	struct worker_info *infos = zalloc(sizeof *infos * limit);
 	size_t bytes = 0;
 	for (; slot < s->sessions.slot_count && count < limit && bytes < REPLY_BYTES; slot++) {
@@ -372,10 +373,16 @@ static enum err list(struct conn *c, const struct msg_request *m, uint32_t corre
 		bytes += bytes_of(&infos[count++]);
 	}
 
+	/* An HTTP worker that is left out has also been compared with the blocks, so a page can end before it is full. */
+	uint32_t examined = count;
 	const struct http_worker *w = slot < s->sessions.slot_count ? NULL : http_worker_from(s, m->cursor);
-	for (; w && count < limit && bytes < REPLY_BYTES; w = http_worker_at(w->node.next)) {
+	for (; w && count < limit && examined < examined_max && bytes < REPLY_BYTES; w = http_worker_at(w->node.next)) {
 		shard_looks(s, 4);
-		if (strcmp(w->vnet, c->session->vnet) != 0 || !http_worker_exists(s, w) || !permit_http_worker(c->session, ACCESS_MONITOR, w))
+		if (strcmp(w->vnet, c->session->vnet) != 0)
+			continue;
+
+		examined++;
+		if (!http_worker_exists(s, w) || !permit_http_worker(c->session, ACCESS_MONITOR, w))
 			continue;
 		fill_http_worker(s, w, &infos[count]);
 		bytes += bytes_of(&infos[count++]);

@@ -64,6 +64,10 @@ def the_list_has_pages(scratch: pathlib.Path) -> None:
     (scratch / "blocks.json").write_text(json.dumps({"blocks": [{"pattern": f"gone-{number}"} for number in range(1000)]}))
     site.broker.run("apply", "--file", scratch / "blocks.json")
     equal([name for name, _, _ in workers(site)], names, "all pages")
+
+    for pattern in "w000*", "w001*", "w002*", "w0030", "w0031", "w0032":
+        site.ask("worker", "block", pattern)
+    equal([name for name, _, _ in workers(site)], names[33:], "the pages behind an empty one")
     site.stop()
 
 
