@@ -215,7 +215,7 @@ static void release(struct request *r)
 static const struct option take_options[] = {
 	{ "type", OPTION_LIST, 0, "TYPE", NULL, 0, 0, "a type of task that the worker serves. Repeatable" },
 	{ "queue", OPTION_LIST, 0, "QUEUE", NULL, 0, 0, "take the tasks of this queue. With type, only those of these types. Repeatable" },
-	{ "wait", OPTION_DURATION, 0, "D", "20s", 0, 3600000, "how long to wait for a task" },
+	{ "wait", OPTION_DURATION, 0, "D", "20s", 0, 3600000, "how long to wait for a task, but at least 100 ms" },
 	OPTION_LEASE("how long the worker keeps the task without a request about it. Default: the queue's setting lease"),
 	{ "name", OPTION_TEXT, 0, "NAME", HTTP_WORKER_DEFAULT_NAME, 0, 0, "the worker's name, for lists, failed attempts and blocks" },
 	{ "param", OPTION_LIST, 0, "K=V", NULL, 0, 0, "a parameter of the worker, which tasks can match with require. Repeatable" },
