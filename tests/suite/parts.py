@@ -101,8 +101,11 @@ def crashes() -> list[Job]:
 def sanitized() -> list[Job]:
     """The scenarios with faults also run on epoll and with I/O threads, where buffers have other owners and lifetimes."""
     faults = of_the_back_ends(tests("asan", "e2e_conformance", *FAULT_SCENARIOS))
-    return [*tests("asan", "e2e", "sim", "test_log_faults", "large", but=["e2e_conformance"]),
+    jobs = [*tests("asan", "e2e", "sim", "test_log_faults", "large", but=["e2e_conformance"]),
             *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")]
+
+    # The time limits only end a test that hangs. They are set for the release build, which is several times as fast.
+    return [dataclasses.replace(job, timeout=3 * job.timeout) for job in jobs]
 
 
 def simulation() -> list[Job]:
