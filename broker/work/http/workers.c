@@ -15,6 +15,7 @@
 enum {
 	REVIEW_MS = 5000,           /* between two looks at the leases of a poller */
 	ENDED_BYTES_MAX = 16 << 20, /* for the pollers whose sessions have ended */
+	TWINS_MAX = 64,             /* gateways at which the same query without a name is a worker of its own. Further ones share the last */
 };
 
 struct http_lease {
@@ -83,12 +84,12 @@ static char *text_new(struct span text)
 	return copy;
 }
 
-/* `like` has its name, namespace and host. `query` is 0 if those are enough to tell it from others. */
-static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like, uint64_t query)
+/* `like` has its name, namespace and host. `variant` tells apart the workers that share those. */
+static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like, uint64_t variant)
 {
 	struct http_workers *all = &s->work->http;
 	const struct hash_key seed = { .half = { s->sessions.hash_seed, scope } };
-	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, query));
+	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, variant));
 	const uint64_t key = bytes_hash_keyed(like.name, &seed, place) | 1;
 	struct http_worker *w = ids_get(&all->by_key, key);
 	if (w)
@@ -178,6 +179,16 @@ static void linger(const struct shard *s, struct http_poller *p)
 
 /* ---- sessions ---- */
 
+static bool is_connected(const struct session *session) { return session && session->conn; }
+
+static bool has_connection(const struct http_worker *w)
+{
+	EACH_HTTP_POLLER(p, w)
+		if (is_connected(p->session))
+			return true;
+	return false;
+}
+
 /* A hash of the session's registrations, in any order. */
 static uint64_t query_of(const struct session *session)
 {
@@ -190,16 +201,30 @@ static uint64_t query_of(const struct session *session)
 	return sum;
 }
 
+/* Any program can have the default name. So such a session only continues a worker that had the same query and has no connection now. */
+static struct http_worker *worker_for(const struct session *session)
+{
+	struct shard *s = session->shard;
+	const uint64_t scope = session->scope + 1;
+	const struct block_client like = { .name = span_str(session->client), .vnet = span_str(session->vnet),
+					   .process = session_process(session) };
+	if (strcmp(session->client, HTTP_WORKER_DEFAULT_NAME) != 0)
+		return worker_get(s, scope, like, 0);
+
+	const uint64_t query = query_of(session);
+	struct http_worker *w = worker_get(s, scope, like, query);
+	for (uint64_t twin = 1; twin < TWINS_MAX && has_connection(w); twin++)
+		w = worker_get(s, scope, like, query + twin);
+	return w;
+}
+
 static struct http_poller *poller_of(struct session *session)
 {
 	struct shard *s = session->shard;
 	if (session->errands->poller)
 		return session->errands->poller;
 
-	const struct block_client like = { .name = span_str(session->client), .vnet = span_str(session->vnet),
-					   .process = session_process(session) };
-	const bool has_name = strcmp(session->client, HTTP_WORKER_DEFAULT_NAME) != 0;
-	struct http_worker *w = worker_get(s, session->scope + 1, like, has_name ? 0 : query_of(session));
+	struct http_worker *w = worker_for(session);
 	w->number = w->number ? w->number : session->number;
 	w->who = (struct who){ .kind = session->who.kind };
 	memcpy(w->who.name, session->who.name, sizeof w->who.name);
@@ -389,8 +414,6 @@ static bool may_poll(const struct shard *s, const struct http_worker *w)
 		return false;
 	return access_has_vnet(access, &w->who, span_str(w->vnet)) && !is_blocked(s, w);
 }
-
-static bool is_connected(const struct session *session) { return session && session->conn; }
 
 static bool is_present(struct shard *s, const struct http_poller *p)
 {

@@ -161,7 +161,6 @@ def workers_without_a_name_are_told_apart_by_their_queries(scratch: pathlib.Path
     site = TwoGateways(scratch)
     others = ["type=video", "type=mail&type=sms", "type=mail&param=gpu=1", "queue=mail", "queue=mail&type=a", "queue=mail&type=b"]
     site.nothing("type=mail")
-    site.other.ask("POST", "/v1/take?type=mail&wait=0", status=204)
     [mail] = [row["session"] for row in site.ask("worker", "ls")]
 
     site.submit(kind="video")
@@ -176,8 +175,31 @@ def workers_without_a_name_are_told_apart_by_their_queries(scratch: pathlib.Path
     site.ask("worker", "drain", mail)
     for query in others:
         site.nothing(query)
-    for gateway in site.gateway, site.other:
-        gateway.ask("POST", "/v1/take?type=mail&wait=0", status=409)
+    site.gateway.ask("POST", "/v1/take?type=mail&wait=0", status=409)
+    site.stop()
+
+
+def workers_without_a_name_are_told_apart_by_their_gateways(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.submit()
+    task = site.take("type=echo&lease=1h")
+    [first] = [row["session"] for row in site.ask("worker", "ls")]
+    site.other.ask("POST", "/v1/take?type=echo&wait=0", status=204)
+    equal(workers(site), [("http", ["echo"], 0), ("http", ["echo"], 1)], "the list")
+
+    contains(site.broker.run("worker", "block", first, status=5).stderr, "another worker has the same name")
+    site.ask("worker", "drain", first)
+    site.other.ask("POST", "/v1/take?type=echo&wait=0", status=204)
+    site.gateway.ask("POST", "/v1/take?type=echo&wait=0", status=409)
+
+    # A later session with that query continues the worker, which still has its task.
+    site.gateway.stop()
+    wait_until(lambda: len(site.ask("directory", "ls")) == 1, "the end of its session")
+    site.new_gateway()
+    site.nothing()
+    equal([row["leased"] for row in site.ask("worker", "ls") if row["session"] == first], [1], "its tasks")
+    equal(len(workers(site)), 2, "the number of workers")
+    site.report(task, "complete")
     site.stop()
 
 
@@ -435,4 +457,4 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain, a_worker_without_a_lease_ends_with_its_gateway,
       a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled,
       workers_without_a_name_are_told_apart_by_their_queries, a_blocked_worker_is_listed_only_while_it_has_a_task,
-      a_loop_of_empty_polls_does_not_spin])
+      workers_without_a_name_are_told_apart_by_their_gateways, a_loop_of_empty_polls_does_not_spin])
