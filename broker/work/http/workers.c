@@ -15,7 +15,7 @@
 enum {
 	REVIEW_MS = 5000,           /* between two looks at the leases of a poller */
 	ENDED_BYTES_MAX = 16 << 20, /* for the pollers whose sessions have ended */
-	TWINS_MAX = 64,             /* gateways at which the same query without a name is a worker of its own. Further ones share the last */
+	TWINS_MAX = 64,             /* gateways at which the same query without a name can be a worker of its own */
 };
 
 struct http_lease {
@@ -85,12 +85,16 @@ static char *text_new(struct span text)
 }
 
 /* `like` has its name, namespace and host. `variant` tells apart the workers that share those. */
-static struct http_worker *worker_get(struct shard *s, uint64_t scope, struct block_client like, uint64_t variant)
+static uint64_t worker_key(const struct shard *s, uint64_t scope, struct block_client like, uint64_t variant)
 {
-	struct http_workers *all = &s->work->http;
 	const struct hash_key seed = { .half = { s->sessions.hash_seed, scope } };
 	const uint64_t place = bytes_hash_keyed(like.process.host, &seed, bytes_hash_keyed(like.vnet, &seed, variant));
-	const uint64_t key = bytes_hash_keyed(like.name, &seed, place) | 1;
+	return bytes_hash_keyed(like.name, &seed, place) | 1;
+}
+
+static struct http_worker *worker_get(struct shard *s, uint64_t key, struct block_client like)
+{
+	struct http_workers *all = &s->work->http;
 	struct http_worker *w = ids_get(&all->by_key, key);
 	if (w)
 		return w;
@@ -209,13 +213,19 @@ static struct http_worker *worker_for(const struct session *session)
 	const struct block_client like = { .name = span_str(session->client), .vnet = span_str(session->vnet),
 					   .process = session_process(session) };
 	if (strcmp(session->client, HTTP_WORKER_DEFAULT_NAME) != 0)
-		return worker_get(s, scope, like, 0);
+		return worker_get(s, worker_key(s, scope, like, 0), like);
 
 	const uint64_t query = query_of(session);
-	struct http_worker *w = worker_get(s, scope, like, query);
-	for (uint64_t twin = 1; twin < TWINS_MAX && has_connection(w); twin++)
-		w = worker_get(s, scope, like, query + twin);
-	return w;
+	uint64_t new_key = worker_key(s, scope, like, query); /* if all are taken, it shares the first */
+	for (uint64_t twin = 0; twin < TWINS_MAX; twin++) {
+		const uint64_t key = worker_key(s, scope, like, query + twin);
+		struct http_worker *w = ids_get(&s->work->http.by_key, key);
+		if (!w)
+			new_key = key;
+		else if (!has_connection(w))
+			return w;
+	}
+	return worker_get(s, new_key, like);
 }
 
 static struct http_poller *poller_of(struct session *session)
@@ -336,7 +346,8 @@ void http_lease_taken(struct session *session, struct task_ref lease, uint64_t k
 
 void http_lease_restored(struct shard *s, struct span queue, struct task_ref lease, uint64_t key)
 {
-	struct http_worker *w = worker_get(s, 0, (struct block_client){ .name = span_str(RESTORED_WORKER_NAME), .vnet = vnet_of(queue) }, 0);
+	const struct block_client like = { .name = span_str(RESTORED_WORKER_NAME), .vnet = vnet_of(queue) };
+	struct http_worker *w = worker_get(s, worker_key(s, 0, like, 0), like);
 	if (!w->pollers.first) {
 		w->is_restored = true;
 		w->number = directory_new_number(s);

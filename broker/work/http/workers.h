@@ -2,8 +2,8 @@
  *
  *   SERVE of a gateway -> poller -> detached leases -> the session ends -> the last lease ends -> HTTP_WORKER_LINGER_MS -> gone
  *
- * 1. A worker is a principal, a namespace, a name and a host. It exists while it has a poller. With the default name, each
- *    query at each gateway is a worker of its own.
+ * 1. A worker is a principal, a namespace, a name and a host. It exists while it has a poller. With the default name, a
+ *    session only continues a worker that has had the same query and has no connection.
  * 2. A poller is one session in which a gateway has polled for the worker. It outlives the session while it has a lease, and until
  *    HTTP_WORKER_LINGER_MS after its last open poll or outcome. Without a lease it counts only while the gateway of that request has
  *    neither closed the request's session nor lost its connection.

@@ -203,6 +203,22 @@ def workers_without_a_name_are_told_apart_by_their_gateways(scratch: pathlib.Pat
     site.stop()
 
 
+def a_drain_waits_for_a_worker_without_a_name_or_a_session(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch)
+    site.other.ask("POST", "/v1/take?type=echo&wait=0", status=204)
+    [idle] = [row["session"] for row in site.ask("worker", "ls")]
+    site.submit()
+    site.take("type=echo&lease=1h")
+
+    site.ask("worker", "kick", idle)
+    site.gateway.stop()
+    wait_until(lambda: not site.ask("directory", "ls"), "the end of both sessions")
+    [busy] = site.ask("worker", "ls")
+    site.ask("worker", "drain", busy["session"])
+    site.other.ask("POST", "/v1/take?type=echo&wait=0", status=409)
+    site.other.stop()
+
+
 def a_blocked_worker_is_listed_only_while_it_has_a_task(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     site.submit()
@@ -457,4 +473,5 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       calls_pass_over_workers_that_take_only_tasks, a_kick_does_not_undo_a_drain, a_worker_without_a_lease_ends_with_its_gateway,
       a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled,
       workers_without_a_name_are_told_apart_by_their_queries, a_blocked_worker_is_listed_only_while_it_has_a_task,
-      workers_without_a_name_are_told_apart_by_their_gateways, a_loop_of_empty_polls_does_not_spin])
+      workers_without_a_name_are_told_apart_by_their_gateways, a_drain_waits_for_a_worker_without_a_name_or_a_session,
+      a_loop_of_empty_polls_does_not_spin])
