@@ -5,9 +5,11 @@ Usage: run.py scenarios_py_steps_wrappers BUILD_DIR [TEST...]"""
 import contextlib
 import itertools
 import os
+import pathlib
 import signal
 import subprocess
 import sys
+import textwrap
 from unittest import mock
 
 import pooled
@@ -29,11 +31,49 @@ def worker(in_processes=False, extra="", patience="", flags=()):
 
 
 @pooled.with_broker()
-def only_a_handler_with_a_context_has_asyncio_wrapped(_):
+def only_a_program_that_can_get_a_context_has_asyncio_wrapped(_):
     for in_processes in (False, True):
-        for extra in ("", "context", "raw"):
+        for extra in ("", "context", "raw", "hook", "import"):
             with worker(in_processes, extra):
                 equal(remote.is_wrapped.submit().result(WAIT_S), bool(extra), f"with {extra!r}, in processes: {in_processes}")
+
+
+@pooled.with_broker()
+def each_way_to_name_current_task_has_asyncio_wrapped(_):
+    program = """
+        import asyncio
+        from hillock import App
+        {first}
+        app, gather = App("w"), [asyncio.gather]
+
+        @app.register
+        async def is_wrapped():
+            {inside}
+            return asyncio.gather not in gather
+        app.run()"""
+    cases = [("", "asyncio.current_task()", False), ("import hillock", "hillock.current_task()", True),
+             ("from hillock import current_task as running", "running()", True), ("", "from hillock import current_task", True),
+             ("import helper", "helper.context()", True)]
+    pathlib.Path("helper.py").write_text("def context():\n    import hillock\n    return hillock.current_task()\n")
+
+    def is_wrapped(*arguments):
+        process = Process([sys.executable, *arguments])
+        result = remote.is_wrapped.submit().result(WAIT_S)
+        process.end(signal.SIGTERM)
+        return result
+
+    for first, inside, wanted in cases:
+        pathlib.Path("program.py").write_text(textwrap.dedent(program).format(first=first, inside=inside))
+        equal(is_wrapped("program.py"), wanted, f"with {first!r} and {inside!r}")
+    equal(is_wrapped("-c", textwrap.dedent(program).format(first="", inside="")), True, "without a source file")
+
+
+@pooled.with_broker()
+def the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait(_):
+    for in_processes in (False, True):
+        with worker(in_processes, "import", patience=DAY), raises("CANCELLED"):
+            remote.copies.submit().result(WAIT_S)
+        os.remove("undone")
 
 
 @pooled.with_broker()
@@ -97,8 +137,9 @@ def asyncio_ps_shows_the_coroutines_of_a_worker_without_steps(_):
         task.cancel()
 
 
-main([only_a_handler_with_a_context_has_asyncio_wrapped, a_task_that_is_older_than_the_wrappers_suspends_and_ends,
+main([only_a_program_that_can_get_a_context_has_asyncio_wrapped, a_task_that_is_older_than_the_wrappers_suspends_and_ends,
       a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation,
       a_sequential_task_that_is_older_than_the_wrappers_is_cancelled_without_a_wait,
       a_child_that_is_replaced_after_each_task_needs_no_replay, a_worker_that_runs_one_task_wraps_asyncio_for_a_replay,
-      asyncio_ps_shows_the_coroutines_of_a_worker_without_steps])
+      asyncio_ps_shows_the_coroutines_of_a_worker_without_steps, each_way_to_name_current_task_has_asyncio_wrapped,
+      the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait])

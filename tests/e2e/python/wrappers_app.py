@@ -1,9 +1,10 @@
-"""A worker for scenarios_py_steps_wrappers.py. The variable EXTRA names one more handler for it, or the way to serve it.
+"""A worker for scenarios_py_steps_wrappers.py. The variable EXTRA names one more handler, hook or module for it, or the way to serve it.
 
 No other function takes a Context. PATIENCE replaces the seconds for which the worker waits for a branch that it cannot see."""
 
 import asyncio
 import concurrent.futures
+import importlib
 import os
 import pathlib
 import sys
@@ -43,8 +44,12 @@ async def hangs():
     await asyncio.gather(fetch_prices())
 
 
+def context():
+    return importlib.import_module("wrappers_late").context()
+
+
 async def take(kind, name, *args):
-    return await getattr(hillock.current_task().step, kind)(name, *args)
+    return await getattr(context().step, kind)(name, *args)
 
 
 @app.register
@@ -52,7 +57,7 @@ async def waits():
     """Its branches are older than its first step."""
     async def slow():
         await asyncio.sleep(1)
-        await take("run", "ask", lambda: waits.task(hillock.current_task().task).asend("answer", 42))
+        await take("run", "ask", lambda: waits.task(context().task).asend("answer", 42))
     await asyncio.wait_for(asyncio.gather(take("receive", "answer"), slow()), 3600)
     return await take("receive", "go")
 
@@ -68,13 +73,13 @@ async def payout():
 
     slow = asyncio.gather(pay("slow", 1), return_exceptions=True)
     await asyncio.sleep(0)
-    await take("run", "cancel", payout.task(hillock.current_task().task).acancel)
+    await take("run", "cancel", payout.task(context().task).acancel)
     raise (await asyncio.gather(pay("quick", 0), pay("queued", 0), slow, return_exceptions=True))[0]
 
 
 @app.register
 def in_threads():
-    ctx = hillock.current_task()
+    ctx = context()
 
     def pay(seconds):
         time.sleep(seconds)
@@ -89,10 +94,24 @@ def in_threads():
 
 @app.register
 async def sequential():
-    ctx = hillock.current_task()
+    ctx = context()
     ctx.step.compensation()
     await ctx.step.run("cancel", sequential.task(ctx.task).acancel)
     await ctx.step.run("pay", pathlib.Path("paid").touch)
+
+
+@app.register
+async def copies():
+    """Cancels itself in the first of two branches, and takes a step to undo its work."""
+    async def copy(part):
+        await take("run", f"cancel-{part}", copies.task(context().task).acancel)
+        await take("sleep", f"copy-{part}", 3600)
+
+    try:
+        await asyncio.wait_for(asyncio.gather(copy("a"), copy("b")), 3600)
+    except hillock.Cancelled:
+        await take("run", "undo", pathlib.Path("undone").touch)
+        raise
 
 
 @app.register
@@ -118,6 +137,10 @@ if os.environ.get("EXTRA") == "context":
     app.register(with_context)
 elif os.environ.get("EXTRA") == "raw":
     app.on_start(serve_raw)
+elif os.environ.get("EXTRA") == "hook":
+    app.before_task(with_context)
+elif os.environ.get("EXTRA") == "import":
+    importlib.import_module("wrappers_late")
 
 
 async def serve_in_own_loop():

@@ -4,8 +4,8 @@ Python cannot be asked afterwards, so the public functions that start and join w
 
 1. Every process that serves functions wraps the start of threads (`track_threads`).
 2. The other wrappers slow down asyncio in the whole process, so they wait until steps are possible (`start_tracking`). That is before
-   the first task if a handler gets a Context, because it may start a branch before it touches its steps. Otherwise it is at the first
-   use of steps, and the jobs that are running by then have incomplete notes.
+   the first task if a handler can get a Context, because it may start a branch before it touches its steps. Otherwise it is at the
+   first use of steps, and the jobs that are running by then have incomplete notes.
 3. Such a job may need a replay with complete notes, which it would never get if each process ran only one task. So a process also starts
    if its first task has been delivered before (`track_if_replay`), and so does a child that `--max-tasks` will replace."""
 
