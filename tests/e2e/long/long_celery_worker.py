@@ -151,8 +151,12 @@ def an_operator_can_retry_a_task_that_the_broker_has_ended(scratch: Path) -> Non
 
 def a_drained_worker_stays_drained(scratch: Path) -> None:
     def check_drained(what: str, old: frozenset[str] = frozenset()) -> None:
-        eventually(lambda: len({row["session"] for row in workers_of(site)} - old) == len(POOLS), f"the workers after {what}")
-        equal({row["state"] for row in workers_of(site)}, {"draining"}, f"their states after {what}")
+        def new_workers() -> list[dict[str, Any]]:
+            return [row for row in workers_of(site) if row["session"] not in old]
+
+        eventually(lambda: {queue for row in new_workers() for queue in row["entries"]} == set(POOLS), f"the workers after {what}")
+        equal(sorted(row["entries"] for row in new_workers()), [[pool] for pool in sorted(POOLS)], f"one row for each after {what}")
+        equal({row["state"] for row in new_workers()}, {"draining"}, f"their states after {what}")
         equal([site.queue(pool)["ready"] for pool in POOLS], [4] * len(POOLS), f"the waiting tasks after {what}")
     with Site(scratch, Broker(scratch / "data", heartbeat="20s", **GRACE)) as site:
         start_pools(site)

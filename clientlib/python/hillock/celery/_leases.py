@@ -198,7 +198,8 @@ class Leases(Part):
     def stop_taking(self) -> None:
         """Takes no more tasks, and requeues those that have not started."""
         self.closed = True
-        self.declare()
+        if self.registrations:  # an empty SERVE would list a session as a worker that only sends events or replies
+            self.declare()
         for lease in list(self.leases.values()):
             if lease.claim("return"):
                 self.settle(lease, "Release")
