@@ -274,10 +274,14 @@ static void welcome(struct conn *c, const struct login_report *report, bool resu
 	const uint64_t echoed = FEATURES | FEATURE_RESERVED | FEATURE_RECORDS | FEATURE_STEPS | FEATURE_KEYS | FEATURE_STEPS_2 |
 				FEATURE_RENEW | FEATURE_FACTS | FEATURE_SCRATCH | FEATURE_STEPS_3 | FEATURE_REPAIRS | FEATURE_ISOLATION |
 				FEATURE_DETACHED | FEATURE_STEPS_4 | FEATURE_CRC32 | FEATURE_POLLS | FEATURE_OFFERS;
+
+	/* Without a cluster, a second attempt to connect can reach no other node. It would only add load when a whole fleet comes back. */
+	const bool invites_overlap = c->session->series != 0 && k->cluster;
+
 	s->answer.kind = FRAME_WELCOME;
 	s->answer.welcome = (struct msg_welcome){
 		.version = 1,
-		.features = (c->session->features & echoed) | (forwarded ? FEATURE_PEER : 0) | (c->session->series ? FEATURE_SERIES : 0),
+		.features = (c->session->features & echoed) | (forwarded ? FEATURE_PEER : 0) | (invites_overlap ? FEATURE_SERIES : 0),
 		.principal = span_str(c->session->who.name),
 		.lifetime_ms = login_left_ms(c->session),
 		.person = span_str(report->person),

@@ -122,6 +122,7 @@ struct link {
 	uint64_t queued_total, sent_total; /* bytes of this connection */
 	struct buf in;                   /* always parsed from an 8-aligned place */
 	size_t in_from;
+	int64_t begun_ms, hold_ms;       /* of its attempt: see dial_advanced */
 	int64_t due_ms;                  /* CONNECTING, TLS, HELLO: give up */
 	int64_t last_sent_ms, last_heard_ms;
 	struct probe probe;

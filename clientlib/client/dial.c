@@ -7,6 +7,7 @@
 
 enum { QUICK_ATTEMPTS = 5, STAGGER_MAX_MS = 5000, TRIAL_MS = 250, KEPT_MS = 2000, SHORT_PAUSE_MS = 1000 };
 enum { ALONE_MS = 60000 }; /* longer than any attempt lasts */
+enum { HOLD_FACTOR = 3, HOLD_MAX_MS = 3000 };
 
 /* ---- the open attempts ---- */
 
@@ -33,14 +34,18 @@ bool dial_is_open(const struct hlk *c)
 	return dial_tries(c, UINT32_MAX);
 }
 
+static void close_other(struct hlk *c, struct link *other)
+{
+	dial_swap(c, other);
+	net_link_free(c);
+	dial_swap(c, other);
+}
+
 void dial_close_others(struct hlk *c)
 {
 	struct link *others = c->dial.others;
-	for (int i = 0; others && i < DIAL_OTHERS; i++) {
-		dial_swap(c, &others[i]);
-		net_link_free(c);
-		dial_swap(c, &others[i]);
-	}
+	for (int i = 0; others && i < DIAL_OTHERS; i++)
+		close_other(c, &others[i]);
 
 	c->dial.others = NULL;
 	free(others);
@@ -165,6 +170,7 @@ void dial_begin(struct hlk *c)
 	make_room(c);
 	c->link.number = d->newest = ++d->begun;
 	c->link.node = d->node;
+	c->link.begun_ms = c->link.hold_ms = c->now_ms;
 	c->link.trial = d->trial;
 	d->due_ms = INT64_MAX;
 }
@@ -173,7 +179,7 @@ void dial_stagger(struct hlk *c)
 {
 	struct dial *d = &c->dial;
 
-	/* A broker before 0.7.0 would take each attempt for a login of its own. */
+	/* A standalone broker has no other node to reach, and one before 0.7.0 would take each attempt for a login of its own. */
 	if (c->node_count == 1 && !(c->session.features & FEATURE_SERIES)) {
 		d->due_ms = c->now_ms + ALONE_MS;
 		return;
@@ -188,6 +194,36 @@ void dial_stagger(struct hlk *c)
 	const bool backs_off = c->node_count == 1 && d->silent >= QUICK_ATTEMPTS;
 	const uint64_t half = backoff_double(DIAL_STAGGER_MS, backs_off ? d->silent - QUICK_ATTEMPTS + 1 : 0, STAGGER_MAX_MS) / 2;
 	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
+}
+
+/* The address answers, so its link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
+void dial_advanced(struct hlk *c)
+{
+	struct dial *d = &c->dial;
+	struct link *l = &c->link;
+	l->hold_ms = c->now_ms + MIN_OF(HOLD_FACTOR * (c->now_ms - l->begun_ms), (int64_t)HOLD_MAX_MS);
+
+	for (int i = 0; d->others && c->node_count == 1 && i < DIAL_OTHERS; i++) {
+		struct link *other = &d->others[i];
+		const bool is_behind = other->state != LINK_WAITING && other->state <= l->state && other->number > l->number;
+		if (!is_behind)
+			continue;
+
+		if (other->number == d->newest) /* the next attempt takes its place in the round, so each address of the host has its turn */
+			d->newest = 0;
+		close_other(c, other);
+	}
+}
+
+int64_t dial_due_ms(const struct hlk *c)
+{
+	int64_t due_ms = c->dial.due_ms;
+	for (int i = c->dial.others ? DIAL_OTHERS : 0; i >= 0; i--) {
+		const struct link *l = i > 0 ? &c->dial.others[i - 1] : &c->link;
+		if (l->state != LINK_WAITING)
+			due_ms = MAX_OF(due_ms, l->hold_ms);
+	}
+	return due_ms;
 }
 
 /* Its follower has just spoken, and holds the HELLO until there is a leader. */

@@ -183,6 +183,7 @@ static void connected(struct hlk *c)
 		secured(c);
 		return;
 	}
+	dial_advanced(c);
 	c->link.state = LINK_TLS;
 	c->link.due_ms = c->now_ms + LIMIT_HANDSHAKE_MS;
 	net_tls_begin(c);
@@ -590,10 +591,12 @@ static void step_link(struct hlk *c)
 		check_resolved(c);
 	else if (l->state == LINK_CONNECTING && !l->failed)
 		check_connected(c);
-	if (l->state == LINK_TLS && !l->failed && net_tls_handshake(c))
+	if (l->state == LINK_TLS && !l->failed && net_tls_handshake(c)) {
+		dial_advanced(c);
 		secured(c);
-	else if (l->state == LINK_TLS && !l->failed)
+	} else if (l->state == LINK_TLS && !l->failed) {
 		watch_writable(c, net_tls_unsent(c));
+	}
 	if (l->state >= LINK_HELLO && l->state != LINK_CLOSED && !l->failed)
 		read_all(c);
 	if (is_attempt(l) && !l->failed) {
@@ -636,7 +639,7 @@ void net_timers(struct hlk *c)
 	if (l->failed)
 		take_down(c);
 	/* Attempts that fail at once (a path that is not there) are followed by the next node's in the same step. */
-	for (uint32_t i = 0; i <= c->node_count && l->state < LINK_READY && c->now_ms >= c->dial.due_ms && loop_dial_begin(c); i++) {
+	for (uint32_t i = 0; i <= c->node_count && l->state < LINK_READY && c->now_ms >= dial_due_ms(c) && loop_dial_begin(c); i++) {
 		attempt(c);
 		if (l->failed)
 			take_down(c);
@@ -656,7 +659,7 @@ int64_t net_next_due(struct hlk *c)
 {
 	if (c->link.state == LINK_READY)
 		return session_next_due(c);
-	int64_t due_ms = MIN_OF(c->dial.due_ms, attempt_due_ms(c, &c->link));
+	int64_t due_ms = MIN_OF(dial_due_ms(c), attempt_due_ms(c, &c->link));
 	for (int i = 0; c->dial.others && i < DIAL_OTHERS; i++)
 		due_ms = MIN_OF(due_ms, attempt_due_ms(c, &c->dial.others[i]));
 	return c->refusal.look_ms ? MIN_OF(due_ms, c->refusal.look_ms) : due_ms;

@@ -24,6 +24,9 @@ const (
 	keptStagger  = 2 * time.Second        // for which a follower holds the HELLO on a connection that it has kept
 	aloneStagger = time.Minute            // longer than any attempt lasts
 
+	holdFactor = 3
+	holdMax    = 3 * time.Second
+
 	connectTimeout = 5 * time.Second // for TCP and TLS
 	answerTimeout  = 8 * time.Second
 	helloPing      = 500 * time.Millisecond
@@ -33,12 +36,16 @@ const (
 type attempt struct {
 	to          endpoint
 	trial       bool // it follows a redirect that the client could do without
-	fallback    bool // as in pace
+	pace        pace
 	tokens      tokens
 	certificate string
 	tls         *tls.Config
 	hello       []byte
 	cancel      context.CancelFunc
+
+	// See attempts.advance.
+	begun, holdsUntil time.Time
+	stage             int
 
 	// Its goroutine owns these until it has sent the attempt to the dialer.
 	socket   net.Conn // set beforehand if a follower has kept it
@@ -51,22 +58,32 @@ type attempt struct {
 // pace has the facts that decide how soon the next attempt follows a silent one.
 type pace struct {
 	single   bool // the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet
-	alone    bool // no attempt may overlap this one
+	alone    bool // no attempt may overlap this one: its broker is standalone, or would take each for a login of its own
 	fallback bool // its address is behind a balancer and may be unreachable, so it costs the balancer no turn
 }
 
 // attempts belongs to the dialer's goroutine.
 type attempts struct {
-	open    []*attempt // oldest first
-	newest  *attempt   // nil once it has failed
-	silent  int        // attempts in a row that had no answer when the next one began
-	due     time.Time  // of the next attempt
-	answers chan *attempt
+	open     []*attempt // oldest first
+	newest   *attempt   // nil once it has failed
+	silent   int        // attempts in a row that had no answer when the next one began
+	due      time.Time  // of the next attempt
+	advances chan *attempt
+	answers  chan *attempt
+}
+
+// untilNext returns the time until the next attempt, which one that has advanced can hold back.
+func (s *attempts) untilNext() time.Duration {
+	wait := time.Until(s.due)
+	for _, at := range s.open {
+		wait = max(wait, time.Until(at.holdsUntil))
+	}
+	return wait
 }
 
 // leastNeeded finds the oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it.
 func (s *attempts) leastNeeded() int {
-	if s.open[0].fallback == s.open[1].fallback {
+	if s.open[0].pace.fallback == s.open[1].pace.fallback {
 		return 1
 	}
 	return 2
@@ -77,11 +94,9 @@ func (s *attempts) start(c *Client, at *attempt, how pace) {
 		s.silent++
 	}
 	if len(s.open) == openAttemptsMax {
-		i := s.leastNeeded()
-		s.open[i].cancel()
-		s.open = slices.Delete(s.open, i, i+1)
+		s.closeAt(s.leastNeeded())
 	}
-	at.fallback = how.fallback
+	at.pace, at.begun = how, time.Now()
 	s.open, s.newest = append(s.open, at), at
 
 	wait := stagger
@@ -103,15 +118,45 @@ func (s *attempts) start(c *Client, at *attempt, how pace) {
 
 	var ctx context.Context
 	ctx, at.cancel = context.WithCancel(c.closing)
-	answers := s.answers
+	advances, answers := s.advances, s.answers
 	c.spawn(func() {
-		at.run(ctx, c.closing)
+		at.run(ctx, c.closing, func() {
+			select {
+			case advances <- at:
+			case <-ctx.Done():
+			}
+		})
 		select {
 		case answers <- at:
 		case <-ctx.Done():
 			at.closeSocket()
 		}
 	})
+}
+
+// advance takes an attempt with TLS that has its TCP connection, or has finished its handshake. Its address answers, so the link may only
+// be slow. Further handshakes would slow it down for all clients that share it.
+func (s *attempts) advance(at *attempt) {
+	at.stage++
+	at.holdsUntil = time.Now().Add(min(holdFactor*time.Since(at.begun), holdMax))
+	place := slices.Index(s.open, at)
+	if !at.pace.single || place < 0 {
+		return
+	}
+
+	for i := len(s.open) - 1; i > place; i-- {
+		if s.open[i].stage < at.stage {
+			s.closeAt(i)
+		}
+	}
+	if s.newest != nil {
+		s.newest = s.open[len(s.open)-1]
+	}
+}
+
+func (s *attempts) closeAt(i int) {
+	s.open[i].cancel()
+	s.open = slices.Delete(s.open, i, i+1)
 }
 
 // remove takes out an attempt whose connection has ended. It returns true if no later one was started.
@@ -148,10 +193,10 @@ func (at *attempt) closeSocket() {
 }
 
 // run gives up when ctx ends. A connection that is welcomed lasts until session ends.
-func (at *attempt) run(ctx, session context.Context) {
+func (at *attempt) run(ctx, session context.Context, advanced func()) {
 	isKept := at.socket != nil
 	if at.err == nil && !isKept {
-		at.socket, at.err = at.dial(ctx)
+		at.socket, at.err = at.dial(ctx, advanced)
 	}
 	if at.err != nil {
 		return
@@ -175,11 +220,11 @@ func (at *attempt) run(ctx, session context.Context) {
 	}
 }
 
-func (at *attempt) dial(ctx context.Context) (socket net.Conn, err error) {
+func (at *attempt) dial(ctx context.Context, advanced func()) (socket net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if at.tls != nil {
-		socket, err = (&tls.Dialer{Config: at.tls}).DialContext(ctx, "tcp", at.to.address)
+		socket, err = at.dialTLS(ctx, advanced)
 	} else {
 		socket, err = new(net.Dialer).DialContext(ctx, at.to.scheme, at.to.address)
 	}
@@ -187,6 +232,22 @@ func (at *attempt) dial(ctx context.Context) (socket net.Conn, err error) {
 	var failure net.Error
 	at.timedOut = errors.As(err, &failure) && failure.Timeout()
 	return socket, err
+}
+
+func (at *attempt) dialTLS(ctx context.Context, advanced func()) (net.Conn, error) {
+	plain, err := new(net.Dialer).DialContext(ctx, "tcp", at.to.address)
+	if err != nil {
+		return nil, err
+	}
+	advanced()
+
+	socket := tls.Client(plain, at.tls)
+	if err := socket.HandshakeContext(ctx); err != nil {
+		plain.Close()
+		return nil, err
+	}
+	advanced()
+	return socket, nil
 }
 
 // greet sends the HELLO, and PINGs until the answer. On a slow link the broker has the session long before its WELCOME arrives, and must

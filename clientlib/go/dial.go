@@ -41,7 +41,7 @@ type dialer struct {
 
 	hadSession  bool
 	series      uint32 // of the open attempts
-	knowsSeries bool   // the last WELCOME said that the broker recognizes late attempts
+	mayOverlap  bool   // the last WELCOME came from a cluster that recognizes late attempts
 	tokens      tokens
 	certificate string
 	refusals    int // refused logins since the last session
@@ -91,11 +91,11 @@ func (d *dialer) shunsTCP() bool {
 }
 
 func (d *dialer) run() {
-	d.todo, d.attempts = slices.Clone(d.given), attempts{answers: make(chan *attempt)}
+	d.todo, d.attempts = slices.Clone(d.given), attempts{advances: make(chan *attempt), answers: make(chan *attempt)}
 	defer d.attempts.closeAll(nil)
 
 	for d.c.closing.Err() == nil {
-		wait := time.Until(d.attempts.due)
+		wait := d.attempts.untilNext()
 		if wait <= 0 {
 			d.startNext()
 			continue
@@ -105,6 +105,8 @@ func (d *dialer) run() {
 		select {
 		case <-d.c.closing.Done():
 		case <-timer.C:
+		case at := <-d.attempts.advances:
+			d.attempts.advance(at)
 		case at := <-d.attempts.answers:
 			if !d.answered(at) {
 				return
@@ -138,7 +140,7 @@ func (d *dialer) start(at *attempt) {
 	isSingle := len(d.given) == 1 && !slices.ContainsFunc(d.learned, func(e endpoint) bool { return e != d.given[0] })
 	d.attempts.start(d.c, at, pace{
 		single:   isSingle,
-		alone:    isSingle && !d.knowsSeries, // a broker before 0.7.0 would take each attempt for a login of its own
+		alone:    isSingle && !d.mayOverlap,
 		fallback: d.indirect() && !slices.Contains(d.given, at.to),
 	})
 }
@@ -352,7 +354,7 @@ func (d *dialer) converse(at *attempt) outcome {
 	d.attempts.closeAll(at)
 	d.tokens, d.certificate = at.tokens, at.certificate // a later attempt may have read newer ones
 	d.hadSession, d.relayed, d.refusals = true, false, 0
-	d.knowsSeries = welcome.Features&featureSeries != 0
+	d.mayOverlap = welcome.Features&featureSeries != 0
 	d.todo, d.round, d.trial, d.warned = nil, 0, false, false
 	c.log.Debug("hillock: connected", "url", to.String())
 	c.mu.Lock()

@@ -9,6 +9,7 @@ import os
 import pathlib
 import select
 import socket
+import ssl
 import sys
 import tempfile
 import time
@@ -27,6 +28,12 @@ SERIES = 1 << 34
 Start = Callable[..., peers.Peer]
 
 
+def is_open(end: socket.socket) -> bool:
+    poller = select.poll()
+    poller.register(end, select.POLLRDHUP)
+    return not poller.poll(0)
+
+
 class Attempt(Connection):
     """The broker's end of a connection, after its HELLO."""
 
@@ -35,9 +42,7 @@ class Attempt(Connection):
         self.hello = self.expect("HELLO")
 
     def is_open(self) -> bool:
-        poller = select.poll()
-        poller.register(self.socket, select.POLLRDHUP)
-        return not poller.poll(0)
+        return is_open(self.socket)
 
     def arrive_at(self, broker: Broker) -> Message:
         """Passes the HELLO on, as a node does when it thaws. Returns the broker's answer."""
@@ -83,6 +88,34 @@ class Node:
             yield self.accept()
 
 
+class TlsNode(Node):
+    """Its connections wait for `secure`, as if the answer to their ClientHello were held up on a narrow link."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.url = self.url.replace("tcp", "tls")
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.load_cert_chain(scenarios_tls.CERTS / "server.pem", scenarios_tls.CERTS / "server.key")
+        self.context.set_alpn_protocols(["hillock/1"])
+
+    def connection(self) -> socket.socket:
+        return self.listener.accept()[0]
+
+    def secure(self, connection: socket.socket) -> Attempt:
+        connection.settimeout(WAIT_S)
+        attempt = Attempt(self.context.wrap_socket(connection, server_side=True))
+        attempt.read(time.monotonic() + WAIT_S)  # by its first PING, the client has closed the attempts that it no longer needs
+        return attempt
+
+
+def lose_a_tls_session(start: Start) -> TlsNode:
+    node = TlsNode()
+    start(node.url)
+    with node.secure(node.connection()) as attempt:
+        attempt.welcome()
+    return node
+
+
 def lose_a_session(start: Start, nodes: str = "") -> Node:
     """Returns the only node that a new worker was given. It has welcomed the worker, named these nodes, and closed the connection."""
     node = Node()
@@ -107,6 +140,51 @@ def a_refusal_ends_only_its_own_attempt(start: Start, _: pathlib.Path) -> None:
     second.send("ERROR", code=CODES["DUPLICATE_SESSION"], fatal=True)
     second.kinds_until_closed()
     first.welcome()
+
+
+def a_finished_handshake_closes_the_later_ones(start: Start, _: pathlib.Path) -> None:
+    """Otherwise the workers of a site would fill their shared link with handshakes that they do not need."""
+    node = lose_a_tls_session(start)
+    slow, later = node.connection(), node.connection()
+    first = node.secure(slow)
+    equal((first.is_open(), is_open(later)), (True, False), "whether the first attempt and the later one are open")
+
+    # A balancer can finish the handshake for a frozen node, so the attempts go on. A busy machine has more that were closed.
+    while not is_open(third := node.connection()):
+        third.close()
+    node.secure(third).welcome()
+
+
+def a_slow_handshake_holds_back_the_next_attempt(start: Start, _: pathlib.Path) -> None:
+    """It has taken a second, so it holds for three. Otherwise the next attempt would follow within one."""
+    node = lose_a_tls_session(start)
+    slow, later = node.connection(), node.connection()
+    time.sleep(0.5)
+    finished = time.monotonic()
+
+    with later, node.secure(slow):
+        while not is_open(next_one := node.connection()):
+            next_one.close()
+        equal(time.monotonic() - finished > 2, True, "the next attempt has waited")
+
+
+def a_finished_handshake_spares_the_earlier_ones(start: Start, _: pathlib.Path) -> None:
+    node = lose_a_tls_session(start)
+    slow, later = node.connection(), node.connection()
+    with node.secure(later):
+        node.secure(slow).welcome()
+
+
+def attempts_at_a_standalone_broker_do_not_overlap(start: Start, scratch: pathlib.Path) -> None:
+    """They could reach no other node, and would only slow down a broker or a link that is busy with a whole fleet."""
+    broker, silent = Broker(scratch / "data"), Node()
+    proxy = Proxy(broker.port)
+    run_a_task(start(proxy.url), broker)
+
+    proxy.to = silent.listener.getsockname()
+    proxy.cut()
+    attempts = [silent.accept(), *silent.attempts_during(2)]
+    equal(len({attempt.hello["series"] for attempt in attempts}), len(attempts), "the series of the attempts")
 
 
 def a_list_is_tried_without_closing_its_silent_nodes(start: Start, _: pathlib.Path) -> None:
@@ -275,6 +353,8 @@ if __name__ == "__main__":
         built = peers.build(pathlib.Path(folder), BUILD.resolve())
         main([in_each_library(test, built) for test in (
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
+            a_finished_handshake_closes_the_later_ones, a_finished_handshake_spares_the_earlier_ones,
+            a_slow_handshake_holds_back_the_next_attempt, attempts_at_a_standalone_broker_do_not_overlap,
             a_list_is_tried_without_closing_its_silent_nodes, a_redirect_to_a_frozen_leader_leads_back_to_the_follower,
             a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
             attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,

@@ -5,6 +5,8 @@ from cluster import Cluster
 from rules import Client, Table, World, code, pick, rule, same, specs
 from wire import frame
 
+OVERLAP = 1 << 34
+
 
 def greet(w: World, cluster: Cluster, name: str, features: int = 15, url: str = "") -> tuple[Client, Table]:
     c = Client(int(cluster.url(name).rsplit(":", 1)[1]), hello=False, host=cluster.hosts[name])
@@ -39,6 +41,19 @@ def the_leader_serves_and_the_others_relay_or_say_where_it_is(w: World, alone: C
     wait_until(lambda: cluster.leader() == "c", "c leads")
     later = greet(w, cluster, "c")[1]
     same((later["store"], later["epoch"] > welcome["epoch"]), (welcome["store"], True))
+    cluster.end("abc")
+
+
+@rule("3.7")
+def only_a_cluster_invites_attempts_that_overlap(w: World, _: Client) -> None:
+    same(w.client(series=1).welcome["features"] & OVERLAP, 0)
+
+    cluster = Cluster(w.data.parent, cluster_election="2s", cluster_advertise='"none"').start()
+    cluster.whole()
+    for name in cluster.names:  # the followers relay
+        for series, wanted in (1, OVERLAP), (0, 0):
+            with Client(cluster.port + cluster.names.index(name), host=cluster.hosts[name], series=series) as c:
+                same(c.welcome["features"] & OVERLAP, wanted)
     cluster.end("abc")
 
 

@@ -10,8 +10,6 @@ from rules import PAGE, Client, World, code, pick, rule, same, spec
 from rules_gateway import principal
 from wire import CODES, KINDS, SIGNALS, crc32c, frame
 
-SERIES = 1 << 34
-
 
 def submit(payload: bytes, **more: int) -> bytes:
     return frame("SUBMIT", {"producer": 1, "first_seq": 1, "head": spec("TaskHead", type="t"), "sizes": [1], "crc": crc32c(b"x"), **more},
@@ -88,11 +86,9 @@ def hello_agrees_on_what_both_have(w: World, c: Client) -> None:
 
 
 @rule("3.8")
-def a_hello_is_late_once_its_client_has_used_a_connection(w: World, c: Client) -> None:
-    same(c.welcome["features"] & SERIES, 0)
+def a_hello_is_late_once_its_client_has_used_a_connection(w: World, _: Client) -> None:
     for identity in "", "only":
         first = w.client(series=1, identity=identity, force=True).work()
-        same(first.welcome["features"] & SERIES, SERIES)
         first.send("GOODBYE")
         first.ends()
 

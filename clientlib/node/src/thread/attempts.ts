@@ -14,6 +14,8 @@ const STAGGER_MAX_MS = 5000;
 const TRIAL_MS = 250;
 /** For which a follower holds the HELLO on a connection that it has kept. */
 const KEPT_MS = 2000;
+const HOLD_FACTOR = 3;
+const HOLD_MAX_MS = 3000;
 
 /** The facts that decide how soon the next attempt follows a silent one. */
 export interface Pace {
@@ -21,7 +23,7 @@ export interface Pace {
   kept: boolean;
   /** The client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet. */
   single: boolean;
-  /** No attempt may overlap this one. */
+  /** No attempt may overlap this one: its broker is standalone, or would take each for a login of its own. */
   alone: boolean;
   /** Its address is behind a balancer and may be unreachable, so it costs the balancer no turn. */
   fallback: boolean;
@@ -32,11 +34,15 @@ export class Attempts {
   /** Oldest first. */
   #open: Connection[] = [];
   #fallbacks = new WeakSet<Connection>();
+  /** Until when an attempt that has advanced holds back the next. */
+  #holds = new WeakMap<Connection, number>();
   /** Undefined once it has failed. */
   #newest: Connection | undefined;
   /** Attempts in a row that had no answer when the next one began. */
   #silent = 0;
   #timer: NodeJS.Timeout | undefined;
+  /** The next attempt is due, and waits only for a hold to end. */
+  #isHeld = false;
 
   constructor(private readonly startNext: () => void) {}
 
@@ -55,7 +61,10 @@ export class Attempts {
     if (this.#open.length === OPEN_MAX) this.#close(this.#leastNeeded());
     if (how.fallback) this.#fallbacks.add(connection);
     this.#open.push((this.#newest = connection));
-    if (how.alone) return clearTimeout(this.#timer);
+    const begun = performance.now();
+    connection.onAdvance = () => this.#advanced(connection, performance.now() - begun, how.single);
+
+    if (how.alone) return this.#cancelNext();
     if (how.fallback && this.#silent > 0) return this.startIn(1);
 
     const doublings = how.single ? Math.max(this.#silent - QUICK_ATTEMPTS + 1, 0) : 0;
@@ -71,25 +80,42 @@ export class Attempts {
   remove(connection: Connection): boolean {
     this.#open = this.#open.filter((other) => other !== connection);
     if (!connection.timedOut) this.#silent = 0;
+    if (this.#isHeld) this.startIn(1);
     if (connection !== this.#newest) return false;
 
     this.#newest = undefined;
-    clearTimeout(this.#timer);
+    this.#cancelNext();
     return true;
   }
 
   startIn(ms: number): void {
-    clearTimeout(this.#timer);
-    if (ms > 0) this.#timer = setTimeout(this.startNext, ms);
+    this.#cancelNext();
+    const holdMs = Math.max(0, ...this.#open.map((connection) => (this.#holds.get(connection) ?? 0) - performance.now()));
+    this.#isHeld = ms <= 0 && holdMs > 0;
+    if (ms > 0 || this.#isHeld) this.#timer = setTimeout(() => this.startIn(0), this.#isHeld ? holdMs : ms);
     else this.startNext();
   }
 
   /** Starts no further attempt, and closes all but `winner`. */
   stop(winner?: Connection): void {
-    clearTimeout(this.#timer);
+    this.#cancelNext();
     for (const connection of this.#open) if (connection !== winner) this.#close(connection);
     this.#newest = winner;
     this.#silent = 0;
+  }
+
+  #cancelNext(): void {
+    clearTimeout(this.#timer);
+    this.#isHeld = false;
+  }
+
+  /** Its address answers, so the link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
+  #advanced(connection: Connection, ageMs: number, isSingle: boolean): void {
+    this.#holds.set(connection, performance.now() + Math.min(HOLD_FACTOR * ageMs, HOLD_MAX_MS));
+    if (!isSingle || !this.has(connection)) return;
+
+    for (const later of this.#open.slice(this.#open.indexOf(connection) + 1)) if (later.stage < connection.stage) this.#close(later);
+    this.#newest &&= this.#open.at(-1);
   }
 
   /** The oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it. */

@@ -59,6 +59,9 @@ export class Connection {
   readonly ended: Promise<Ending>;
   welcomed = false;
   timedOut = false;
+  /** With TLS, it advances to 1 with its TCP connection, and to 2 with the end of its handshake. */
+  stage = 0;
+  onAdvance: (() => void) | undefined;
   readonly #socket: net.Socket;
   readonly #reader = new wire.FrameReader();
   readonly #early: Buffer[] = [];
@@ -82,6 +85,13 @@ export class Connection {
     };
     if (to instanceof net.Socket) greet();
     else socket.once(to.scheme === "tls" ? "secureConnect" : "connect", greet);
+
+    const advance = (): void => {
+      this.stage++;
+      this.onAdvance?.();
+    };
+    if (!(to instanceof net.Socket) && to.scheme === "tls") socket.once("connect", advance).once("secureConnect", advance);
+
     const onData = (chunk: Buffer): void => this.#receive(chunk);
     const onClose = (): void => this.#end(this.#why ?? { code: ErrorCode.Network, text: "the broker has closed the connection" });
     const onError = (error: NodeJS.ErrnoException & { reason?: string }): void => {

@@ -71,8 +71,8 @@ class Session {
   #number = 0;
   #store: bigint | undefined;
   #renewal: Renewal | undefined;
-  /** The last WELCOME said that the broker recognizes late attempts. */
-  #knowsSeries = false;
+  /** The last WELCOME came from a cluster that recognizes late attempts. */
+  #mayOverlap = false;
   #refusals = 0;
   /** The broker has ended the last session because of its credentials. */
   #evicted = false;
@@ -120,7 +120,7 @@ class Session {
       trial: Boolean(attempt.trial),
       kept: Boolean(kept),
       single,
-      alone: single && !this.#knowsSeries, // a broker before 0.7.0 would take each attempt for a login of its own
+      alone: single && !this.#mayOverlap,
       fallback: this.#nodes.isBehindBalancer(attempt.url),
     });
     const ending = await connection.ended;
@@ -219,7 +219,7 @@ class Session {
 
     if (welcome.store !== this.#store) this.#held.refs.clear();
     this.#store = welcome.store;
-    this.#knowsSeries = (welcome.features & SERIES) !== 0n;
+    this.#mayOverlap = (welcome.features & SERIES) !== 0n;
     this.#refusals = 0;
     if (this.#held.refs.size > 0) {
       // Without credit, so that no task arrives before the main thread has sent a SERVE of its own.

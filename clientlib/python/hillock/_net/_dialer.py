@@ -23,6 +23,7 @@ STAGGER_S, STAGGER_MAX_S = 1, 5  # a wait lasts between half of this and all of 
 ALONE_S = 60  # longer than any attempt lasts
 TRIAL_S = 0.25  # for a leader whose follower could relay instead
 KEPT_S = 2  # for which a follower holds the HELLO on a connection that it has kept
+HOLD_FACTOR, HOLD_MAX_S = 3, 3
 PAUSE_MIN_S, SHORT_PAUSE_S, PAUSE_MAX_S = 0.05, 1, 5
 
 
@@ -54,14 +55,17 @@ class Dialer:
         """This also holds while a link that is closing waits for the broker to read its GOODBYE."""
         return any(connection.is_welcomed for connection in self.open)
 
+    def next_start(self) -> float:
+        return max([self.due, *(connection.holds_until for connection in self.open)])
+
     async def turn(self) -> None:
         link, timeout = self.link, None
         if not self.has_session():
-            if self.loop.time() >= max(self.due, self.not_before):
+            if self.loop.time() >= max(self.next_start(), self.not_before):
                 self.start()
 
             is_held = self.loop.time() < self.not_before
-            timeout = (self.not_before if is_held else self.due) - self.loop.time()
+            timeout = (self.not_before if is_held else self.next_start()) - self.loop.time()
             link.pause = None if is_held or self.newest else self.loop.create_future()
 
         self.changed = self.loop.create_future()
@@ -104,12 +108,16 @@ class Dialer:
         first, second, third, *_ = self.open
         return second if self.is_fallback(first.url) == self.is_fallback(second.url) else third
 
+    def is_single(self) -> bool:
+        return len({*self.link.given, *self.link.learned}) == 1
+
     def stagger(self, url: str) -> float:
         """The seconds from an attempt at this URL to the next one."""
-        link = self.link
-        is_single = len({*link.given, *link.learned}) == 1
-        if is_single and not link.welcome.get("features", 0) & FEATURE_SERIES:
-            return ALONE_S  # a broker before 0.7.0 would take each attempt for a login of its own
+        is_single = self.is_single()
+
+        # A standalone broker has no other node to reach, and one before 0.7.0 would take each attempt for a login of its own.
+        if is_single and not self.link.welcome.get("features", 0) & FEATURE_SERIES:
+            return ALONE_S
         if self.silent and self.is_fallback(url):
             return 0  # this address may be unreachable, so it costs the balancer no turn
 
@@ -129,6 +137,22 @@ class Dialer:
         for connection in list(self.open):
             if connection is not but:
                 self.close(connection)
+
+    def advanced(self, connection: Connection) -> None:
+        """An attempt with TLS has its TCP connection, or has finished its handshake.
+
+        Its address answers, so the link may only be slow. Further handshakes would slow it down for all clients that share it."""
+        now = self.loop.time()
+        connection.stage += 1
+        connection.holds_until = now + min(HOLD_FACTOR * (now - connection.begun), HOLD_MAX_S)
+        if not self.is_single() or connection not in self.open:
+            return
+
+        attempts = list(self.open)
+        for later in attempts[attempts.index(connection) + 1:]:
+            if later.stage < connection.stage:
+                self.close(later)
+        self.newest = self.newest and list(self.open)[-1]
 
     def welcomed(self, connection: Connection) -> None:
         self.close_all(but=connection)

@@ -120,6 +120,9 @@ class Connection(asyncio.BufferedProtocol):
         self.redirect = ""  # its own: "optional" from a node that relays, "required" from another
         self.tokens = ("", "")  # the given and the current token at its HELLO
         self.shown = link.refused.shown
+        self.begun: float = link.loop.time()  # these three are for `Dialer.advanced`
+        self.holds_until: float = self.begun
+        self.stage: int = 0
         self.is_made = False
         self.is_welcomed: bool = False
         self.is_kept = False  # by a follower, through a change of leader
@@ -422,7 +425,13 @@ class Link:
             name = finder.verify if finder else os.environ.get("HILLOCK_TLS_SERVER_NAME") or host
             tls = self.tls or _tls.FromEnvironment()
             context = tls.context() if isinstance(tls, _tls.FromEnvironment) else tls
-            await self.loop.create_connection(lambda: connection, host, port, ssl=context, server_hostname=name)
+
+            def protocol() -> Connection:
+                """asyncio asks for it once it has the TCP connection."""
+                self.dialer.advanced(connection)
+                return connection
+            await self.loop.create_connection(protocol, host, port, ssl=context, server_hostname=name)
+            self.dialer.advanced(connection)
         else:
             self.refuse_clear_token(connection.url)  # the token or the URL may be newer than the client
             self.warn_of_unused_tls(connection.url)
