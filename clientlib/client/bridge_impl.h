@@ -11,7 +11,7 @@
 #include "wire/base/pattern.h"
 #include "client.h"
 
-#define PARAM_VIA "bridge.via"
+#define PARAM_VIA PARAMS_BRIDGE_VIA
 
 enum {
 	BRIDGE_WATCHES = 32,              /* services; patterns of events */

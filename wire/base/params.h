@@ -30,6 +30,8 @@ enum err params_parse(struct span source, struct buf *out, char text[128]) MUST_
 #define PARAMS_BROKER "hillock."
 /* The identity of the session, where it has one: what a task or call for that very worker requires. */
 #define PARAMS_IDENTITY PARAMS_BROKER "identity"
+/* A bridge adds it to each registration that it copies from another broker. */
+#define PARAMS_BRIDGE_VIA "bridge.via"
 bool params_are_brokers(struct span packed); /* one of the names begins so */
 /* Adds a string to the packed parameters that begin at `begin` of `out` and go to its end; there must be none of that name. */
 void params_insert(struct buf *out, size_t begin, struct span name, struct span string);

@@ -5,6 +5,7 @@
 #include "broker/tasks/lease/offer.h"
 #include "broker/work/claim.h"
 #include "broker/work/restricted.h"
+#include "wire/base/params.h"
 
 /* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
 enum { CANDIDATES_MAX = 256 };
@@ -52,6 +53,13 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 	return NULL;
 }
 
+/* A bridge that has no task may still have no free worker behind it. */
+static bool is_bridged(const struct entry_kind *g)
+{
+	struct param_value via;
+	return params_find(g->params, span_str(PARAMS_BRIDGE_VIA), &via);
+}
+
 /* Among the registrations to which an ordinary delivery could give the task. */
 static struct consumer *find_idle(struct shard *s, const struct outlet *o, const struct offered *offered, uint64_t task)
 {
@@ -66,7 +74,7 @@ static struct consumer *find_idle(struct shard *s, const struct outlet *o, const
 			continue;
 
 		search.looks_left--;
-		const bool may_take = !restricted_applies(s, o) || restricted_takes(s, o, g, task);
+		const bool may_take = !is_bridged(g) && (!restricted_applies(s, o) || restricted_takes(s, o, g, task));
 		struct consumer *x = may_take ? idle_of_group(s, g, &search) : NULL;
 		if (x)
 			return x;

@@ -5,6 +5,7 @@
 
 enum {
 	OFFER_AFTER_MS = 100,
+	SLOW_LINK_BYTES_PER_MS = 50,
 	PAUSE_MIN_MS = 5,   /* after a move, because the worker that has got the task may soon be idle again */
 	PAUSE_MAX_MS = 500, /* well below the second for which the broker trusts the PONG of an idle worker */
 };
@@ -72,6 +73,25 @@ static void ask(struct hlk_task *task)
 		task->question = send_alone(task, OFFER_QUESTION);
 }
 
+static uint64_t payload_bytes(const struct hlk_task *task)
+{
+	struct blob_ref blob;
+	if (task->info.kind != HLK_BLOB || task->info.size != sizeof blob)
+		return task->info.size;
+
+	memcpy(&blob, task->info.payload, sizeof blob);
+	return blob.size;
+}
+
+/* A move sends the payload again, over a link of unknown speed. So the task first waits for as long as a slow link would take. */
+static bool is_worth_moving(struct hlk_task *task)
+{
+	const int64_t now_ms = task->client->now_ms;
+	if (task->waits_since_ms == 0)
+		task->waits_since_ms = now_ms - OFFER_AFTER_MS;
+	return (uint64_t)(now_ms - task->waits_since_ms) >= payload_bytes(task) / SLOW_LINK_BYTES_PER_MS;
+}
+
 int64_t offers_due_ms(const struct hlk *c)
 {
 	int64_t due_ms = INT64_MAX;
@@ -96,7 +116,7 @@ void offers_run(struct hlk *c)
 
 		e->offer_due_ms = c->now_ms + PAUSE_MAX_MS;
 		struct hlk_task *task = oldest_waiting(&c->worker, e);
-		if (task)
+		if (task && is_worth_moving(task))
 			ask(task);
 	}
 }

@@ -1,7 +1,8 @@
 /* clientlib/client/worker/offers.h: tasks that wait while the worker's thread is busy with something else. Private; see ADR 120.
  *
  * 1. A registration whose handler has had no turn for OFFER_AFTER_MS asks whether a worker is idle for its oldest waiting task. The
- *    question gives nothing up, and is repeated. Only after a yes is the task offered. The broker moves it, or declines.
+ *    question gives nothing up, and is repeated. Only after a yes is the task offered. The broker moves it, or declines. A task with a
+ *    large payload waits longer.
  * 2. While its offer is open, another worker may have the task with the same token. So it does not start, and its reports are deferred
  *    until the offer is declined. If the connection ends first, the task is dropped with them.
  * 3. A task that waits behind its own handler is a prefetch that the program has chosen. It stays, like those of pools and batches. */

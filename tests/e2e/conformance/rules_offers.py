@@ -69,6 +69,20 @@ def an_offered_task_moves_with_its_token_its_rate_token_and_its_turn(w: World, c
 
 
 @rule("7.17")
+def a_bridge_gets_no_offered_task(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+
+    bridge = w.client().work(params='bridge.via=["0123456789abcdef"]')
+    for _ in range(3):  # a question makes the broker ask whether the bridge is awake
+        same(awake(bridge) and is_wanted(busy, ref), False)
+
+    move(busy, ref, w.client().work())
+    bridge.no_task()
+
+
+@rule("7.17")
 def an_offer_is_declined_unless_another_worker_can_start_the_task_now(w: World, c: Client) -> None:
     c.put(requirements="gpu == true")
     busy = w.client(features=OFFERS).work(credit=2, params="gpu=true")

@@ -193,9 +193,9 @@ static void stop(void)
 	LISTEN_UNTIL(mail_is_resting());
 }
 
-static void fail_download(void)
+static void deliver_blob(uint64_t size)
 {
-	const struct blob_ref ref = { .size = 7, .digest = { 1 } };
+	const struct blob_ref ref = { .size = size, .digest = { 1 } };
 	const struct span payload = span_of(&ref, sizeof ref);
 	const struct deliver_item item = { MAIL_TASK, 1, sizeof ref };
 	struct buf head = { 0 }, out = { 0 };
@@ -205,7 +205,11 @@ static void fail_download(void)
 	send_bytes(s.b, buf_span(&out));
 	buf_free(&head);
 	buf_free(&out);
+}
 
+static void fail_download(void)
+{
+	deliver_blob(7);
 	listen_for(FRAME_BLOB_GET);
 	const struct msg damaged = { .kind = FRAME_BLOB_DATA, .blob_data = { .read = s.b->msg.blob_get.read, .code = ERR_DAMAGED } };
 	let_it_offer();
@@ -300,6 +304,28 @@ static void a_lone_worker_lists_its_task_after_a_silent_outage(void **state)
 	finish("", 1);
 }
 
+/* 50,000 bytes stand for a second. A busy machine only lengthens the wait. */
+static void a_large_task_waits_as_long_as_a_slow_link_would_need_for_it(void **state)
+{
+	static char text[50001];
+	(void)state;
+	memset(text, 'x', sizeof text - 1);
+
+	for (int is_blob = 0; is_blob <= 1; is_blob++) {
+		begin(&plain, false);
+		const int64_t begun_ms = now_ms();
+		if (is_blob)
+			deliver_blob(sizeof text - 1);
+		else
+			deliver(s.b, MAIL, MAIL_TASK, text);
+
+		let_it_offer();
+		assert_true(now_ms() - begun_ms >= 900);
+		reported(s.b, MAIL_TASK, REPORT_RELEASE, ERR_OK);
+		finish("", 0);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -309,6 +335,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_task_of_a_batch_is_not_offered_to_end_a_wait),
 		cmocka_unit_test(a_lone_worker_runs_its_task_during_a_silent_outage),
 		cmocka_unit_test(a_lone_worker_lists_its_task_after_a_silent_outage),
+		cmocka_unit_test(a_large_task_waits_as_long_as_a_slow_link_would_need_for_it),
 	};
 	if (argc > 1)
 		cmocka_set_test_filter(argv[1]); /* a test that fails leaves its worker running */
