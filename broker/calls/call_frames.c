@@ -26,6 +26,8 @@ static enum err on_unbind(const struct request *r)
 static enum err on_call(const struct request *r)
 {
 	const char *text;
+	r->c->session->has_called = true;
+
 	enum err e = r->c->traffic->items_done ? ERR_OK : memory_gate(r->c, &text);
 	if (e != ERR_OK)
 		return e == ERR_AGAIN ? e : request_refuse_at(r, e, REFUSED_memory_cap, text);

@@ -152,6 +152,12 @@ static bool waits_for_links(struct shard *s)
 	return s->config.cluster->links_are_full(s);
 }
 
+/* What a client sends behind a waiting frame waits too. That could cost a worker its leases, and a caller its deadlines. */
+static bool is_urgent(const struct conn *c)
+{
+	return conn_may_renew_leases(c) || (c->session && c->session->has_called);
+}
+
 bool hold_admits(struct conn *c, const struct frame *frame)
 {
 	struct large_submits *large = &c->s->large;
@@ -159,7 +165,7 @@ bool hold_admits(struct conn *c, const struct frame *frame)
 		return true;
 
 	const bool fits_batch = large->bytes == 0 || large->bytes + frame->payload.len <= LIMIT_PAYLOAD_BYTES;
-	const bool fits = fits_batch && (conn_may_renew_leases(c) || !waits_for_links(c->s));
+	const bool fits = fits_batch && (is_urgent(c) || !waits_for_links(c->s));
 	const bool would_overtake = large->waiting && c->traffic->retries == 0;
 	large->waiting = !fits || would_overtake;
 	if (!fits)

@@ -300,6 +300,7 @@ struct session {
 	bool warm : 1;     /* it has completed all its tasks quickly, and has had none since */
 	bool enrolling : 1, in_review : 1; /* it is in those lists of work/claim.c */
 	bool goodbye : 1;  /* it ends because its client said so */
+	bool has_called : 1; /* it has made a call */
 	bool enrolled : 1; /* it is on the roster of workers, or that is proposed */
 	uint32_t calls_in_work; /* the sum of its entries' in_flight */
 	uint32_t series;   /* of its last HELLO, until the client uses that connection; then 0. See door/series.h */

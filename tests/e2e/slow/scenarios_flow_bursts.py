@@ -111,6 +111,23 @@ def between_sites_a_small_task_waits_for_one_large_one(scratch):
     assert statistics.median(ahead) <= 1, f"large tasks ahead of each small one: {ahead}"
 
 
+def between_sites_a_call_does_not_wait_for_the_large_tasks_of_its_client(scratch):
+    cluster = Sites(scratch, cluster_election="1s", segment_size="16MiB").start()
+    client = Connection(int(cluster.url(cluster.whole()).rsplit(":", 1)[1]), host=HOST)
+    client.call(1, service="nobody")
+    client.answers()
+
+    def is_answered_first(number):
+        """A large task takes half a second to commit, which a busy machine can also need to read the next one."""
+        client.socket.sendall(large_frame(number, 1) + large_frame(number, 2))
+        client.call(number, service="nobody")
+        client.answers()
+        is_first = all(message.kind != "CONFIRMS" for message in client.waiting)
+        assert_confirmed(client, 2)
+        return is_first
+    equal(any(is_answered_first(number) for number in range(2, 7)), True, "an answer arrives before the confirms")
+
+
 if __name__ == "__main__":
     main([a_burst_closes_no_connection_and_gets_no_small_task_refused, neither_does_a_burst_through_a_follower,
-          between_sites_a_small_task_waits_for_one_large_one])
+          between_sites_a_small_task_waits_for_one_large_one, between_sites_a_call_does_not_wait_for_the_large_tasks_of_its_client])
