@@ -59,7 +59,7 @@ class BatchFunction(Function[..., Any, Any]):
             raise TypeError(f"{service}: a batch handler needs a parameter that takes a list")
         super().__init__(shared, service, function, codec, options)
 
-    def _expects_steps(self, has_hook: bool) -> bool:
+    def _expects_steps(self) -> bool:
         return False
 
     def _run(self, batch: Context, rows: dict[Context, Arguments]) -> Any:

@@ -18,6 +18,7 @@ from ._job import Context, Handler, job_of, running_context
 from ._loop import Loop, block
 from ._net._link import log
 from ._policy import RetryPolicy
+from ._tracking import start_tracking
 from ._worker._retry import is_final
 from .errors import Retry, TimeLimitExceeded
 
@@ -85,7 +86,13 @@ class Hooks:
             hooks[:] = [one for one in hooks if (getattr(one, "__module__", None), getattr(one, "__qualname__", "")) != name]
         hooks.append(hook)
         self.per_task = bool(self.before or self.after or self.on_failure)
+        self._prepare_for_steps()
         return hook
+
+    def _prepare_for_steps(self) -> None:
+        """A `before_task` hook can pass its Context on to any function. A process that runs no tasks never starts its hooks."""
+        if self.before and self.loop:
+            start_tracking()
 
     # ---- the worker
 
@@ -112,6 +119,7 @@ class Hooks:
         for hook in self.on_start:
             await self._call(hook)
         self.loop = asyncio.get_running_loop()
+        self._prepare_for_steps()
 
     async def stop(self) -> None:
         started = self.loop

@@ -257,8 +257,7 @@ class App:
         if function._provision:
             function._provision.start(loop)
         how = {**how, "params": _descriptions.with_details(how["params"], function._details())}
-        entry = await _declared.serve(client, function, self._handler(function), self._entries, has_hook=bool(self._hooks.before),
-                                      loop=loop, timeout=timeout, **how)
+        entry = await _declared.serve(client, function, self._handler(function), self._entries, loop=loop, timeout=timeout, **how)
         if function._provision:
             client._live.follow_reservations(entry.declared["id"], function._provision.reserve)
 

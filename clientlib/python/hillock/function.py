@@ -90,9 +90,9 @@ class Function(Remote[P, R], Generic[P, R, F]):
         self._provision = self._provision or Provision(self.service)
         return self._provision
 
-    def _expects_steps(self, has_hook: bool) -> bool:
-        """A `before_task` hook can pass its Context on. Any other function can still get one from a module that is imported later."""
-        return has_hook or self._takes_context() or may_call_current_task(getattr(self._function, "__module__", ""))
+    def _expects_steps(self) -> bool:
+        """Any other function can still get a Context from a hook, or from a module that is imported later."""
+        return self._takes_context() or may_call_current_task(getattr(self._function, "__module__", ""))
 
     def _arguments_of(self, job: Context) -> Arguments:
         if job.headers and _inputs.takes_inputs(job):

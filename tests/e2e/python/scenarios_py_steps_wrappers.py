@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import os
 import pathlib
+import py_compile
 import signal
 import subprocess
 import sys
@@ -39,6 +40,14 @@ def only_a_program_that_can_get_a_context_has_asyncio_wrapped(_):
 
 
 @pooled.with_broker()
+def a_hook_that_is_added_after_the_start_has_asyncio_wrapped(_):
+    for in_processes in (False, True):
+        with worker(in_processes):
+            remote.adds_a_hook.submit().result(WAIT_S)
+            equal(remote.is_wrapped.submit().result(WAIT_S), True, f"in processes: {in_processes}")
+
+
+@pooled.with_broker()
 def each_way_to_name_current_task_has_asyncio_wrapped(_):
     program = """
         import asyncio
@@ -53,8 +62,15 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
         app.run()"""
     cases = [("", "asyncio.current_task()", False), ("import hillock", "hillock.current_task()", True),
              ("from hillock import current_task as running", "running()", True), ("", "from hillock import current_task", True),
-             ("import helper", "helper.context()", True)]
-    pathlib.Path("helper.py").write_text("def context():\n    import hillock\n    return hillock.current_task()\n")
+             ("import helper", "helper.context()", True), ("import compiled", "compiled.context()", True),
+             ("import by_alias", "by_alias.context()", True), ("import by_star", "by_star.context()", True)]
+    helper = "def context():\n    import hillock\n    return hillock.current_task()\n"
+    modules = {"helper": helper, "queues": "import hillock as hl\nfrom hillock import *\n",
+               "by_alias": "from queues import hl\ndef context():\n    return hl.current_task()\n",
+               "by_star": "from queues import current_task\ndef context():\n    return current_task()\n"}
+    for name, source in modules.items():
+        pathlib.Path(f"{name}.py").write_text(source)
+    py_compile.compile("helper.py", "compiled.pyc")
 
     def is_wrapped(*arguments):
         process = Process([sys.executable, *arguments])
@@ -142,4 +158,5 @@ main([only_a_program_that_can_get_a_context_has_asyncio_wrapped, a_task_that_is_
       a_sequential_task_that_is_older_than_the_wrappers_is_cancelled_without_a_wait,
       a_child_that_is_replaced_after_each_task_needs_no_replay, a_worker_that_runs_one_task_wraps_asyncio_for_a_replay,
       asyncio_ps_shows_the_coroutines_of_a_worker_without_steps, each_way_to_name_current_task_has_asyncio_wrapped,
-      the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait])
+      the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait,
+      a_hook_that_is_added_after_the_start_has_asyncio_wrapped])

@@ -128,6 +128,11 @@ def with_context(ctx: hillock.Context):
     pass
 
 
+@app.register
+def adds_a_hook():
+    app.before_task(with_context)
+
+
 async def serve_raw():
     client = await hillock.Client().__aenter__()
     await client.serve("raw", lambda ctx: b"")

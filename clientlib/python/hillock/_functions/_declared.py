@@ -67,7 +67,7 @@ class Limits:
 
 
 async def serve(client: Client, function: Function[..., Any, Any], handler: Handler, entries: list[tuple[Client, Entry]],
-                has_hook: bool, **how: Any) -> Entry:
+                **how: Any) -> Entry:
     """Serves a function with its limits, and its `queue` if it names one. Adds each entry to `entries`, and returns the function's."""
     options = function._options
     await _warn_of_unreached(client, function.service, options, how["timeout"])
@@ -77,7 +77,7 @@ async def serve(client: Client, function: Function[..., Any, Any], handler: Hand
         client._worker.intakes[function.service, False] = Limits(client._worker, execution_ms, guards_once)
     if how["batch"]:
         setattr(handler, "takes_batch", True)
-    if hasattr(handler, "runner") or not function._expects_steps(has_hook):  # with a runner, child processes run the function
+    if hasattr(handler, "runner") or not function._expects_steps():  # with a runner, child processes run the function
         setattr(handler, "needs_no_tracking", True)
 
     entries.append((client, entry := await client.serve(function.service, handler, **how)))

@@ -405,8 +405,7 @@ class Executor:
             block(self.loop, app._hooks.start())
         self.handlers = {service: traced(handler) for service, handler in self.handlers.items()}  # a start hook may set up tracing
         track_threads()
-        expects_steps = (function._expects_steps(bool(app._hooks.before)) for app in apps for function, _ in app._functions.values())
-        if is_short_lived or any(expects_steps):
+        if is_short_lived or any(function._expects_steps() for app in apps for function, _ in app._functions.values()):
             start_tracking()
         spawn(self.listen, "hillock control")
 

@@ -5,41 +5,54 @@ The answer only decides when asyncio is wrapped. A needless yes costs CPU time. 
 from __future__ import annotations
 
 import functools
-import os
 import re
 import sys
 import types
+from typing import Any
 
-_PACKAGE = os.path.join(os.path.dirname(os.path.dirname(__file__)), "")
-_MENTION = re.compile(rb"current_task(?<!asyncio\.current_task)\b")
+from . import is_tracking
 
-
-def _file_of(module_name: str) -> str:
-    module = sys.modules.get(module_name)
-    if type(module) is not types.ModuleType:  # noqa: E721 (`isinstance` would accept a lazy module, and `vars` would load it)
-        return ""
-
-    path = vars(module).get("__file__")
-    return path if isinstance(path, str) else ""
+_PACKAGE_NAME = __name__.rsplit(".", 2)[0]
+_MENTION = re.compile(rb"current_task(?<!asyncio\.current_task)")
 
 
-def _may_mention_it(path: str) -> bool:
-    if path.startswith(_PACKAGE) or not path.endswith((".py", ".pyc")):
-        return False
+def _globals_of(module: object) -> dict[str, Any]:
+    is_plain = type(module) is types.ModuleType  # noqa: E721 (`isinstance` would accept a lazy module, and `vars` would load it)
+    return vars(module).copy() if is_plain else {}
 
+
+def _python_file(names: dict[str, Any]) -> str:
+    path = names.get("__file__")
+    return path if isinstance(path, str) and path.endswith((".py", ".pyc")) else ""
+
+
+@functools.lru_cache(None)  # each function of an app asks
+def _mentions(path: str) -> tuple[bool, bool]:
+    """Whether the file may mention `current_task`, and whether it may mention this package."""
     try:
         with open(path, "rb") as file:
             text = file.read()
     except (OSError, ValueError):  # such as a module in an archive
-        return True
-    return b"hillock" in text and bool(_MENTION.search(text))
+        return True, True
+    return bool(_MENTION.search(text)), b"hillock" in text
 
 
-@functools.lru_cache(1)  # each function of an app asks
-def _any_may_mention_it(module_names: tuple[str, ...]) -> bool:
-    return any(_may_mention_it(_file_of(name)) for name in module_names)
+def _may_call_it(names: dict[str, Any]) -> bool:
+    """Other packages have a `current_task` too. So the module must also name this one, or have got it from another module."""
+    path = _python_file(names)
+    names_function, names_package = _mentions(path) if path else (True, False)
+    if not names_function:
+        return False
+
+    package = sys.modules[_PACKAGE_NAME]
+    function = package.current_task
+    return names_package or any(value is package or value is function for value in names.values())
 
 
 def may_call_current_task(module_name: str) -> bool:
     """`module_name` is the module of a function. If that has no Python file, as in a notebook, nothing is known of its code."""
-    return not _file_of(module_name).endswith((".py", ".pyc")) or _any_may_mention_it(tuple(sys.modules.copy()))
+    if is_tracking() or not _python_file(_globals_of(sys.modules.get(module_name))):
+        return True
+
+    others = (module for name, module in sys.modules.copy().items() if not f"{name}.".startswith(f"{_PACKAGE_NAME}."))
+    return any(_may_call_it(_globals_of(module)) for module in others)
