@@ -8,6 +8,7 @@
 #include "broker/state/vnet.h"
 #include "broker/tasks/lease/detached.h"
 #include "broker/typeindex/type_index.h"
+#include "broker/work/block.h"
 #include "broker/work/type_set.h"
 #include "broker/work/work.h"
 #include "wire/msg/detached.h"
@@ -411,19 +412,12 @@ uint32_t http_worker_tasks(struct shard *s, const struct http_worker *w, struct 
 	return count;
 }
 
-static bool is_blocked(const struct shard *s, const struct http_worker *w)
-{
-	const struct block_client who = http_worker_client(w);
-	struct block_info block;
-	return blocks_find(s->state.blocks, &who, s->clock.wall_ms, &block);
-}
-
 static bool may_poll(const struct shard *s, const struct http_worker *w)
 {
 	const struct access *access = s->state.access;
 	if (w->is_restored || !access_valid(access, &w->who, s->clock.wall_ms))
 		return false;
-	return access_has_vnet(access, &w->who, span_str(w->vnet)) && !is_blocked(s, w);
+	return access_has_vnet(access, &w->who, span_str(w->vnet)) && !block_fits_http(s, w);
 }
 
 static bool is_present(struct shard *s, const struct http_poller *p)
