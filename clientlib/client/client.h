@@ -325,7 +325,7 @@ struct hlk_task {
 	void *object;                    /* what its shape made of the payload */
 	struct hlk_task_info info;
 	struct deferred_report *deferred; /* owned: what is reported if its offer is declined, or NULL */
-	int64_t waits_since_ms;          /* see offers.c; 0: it has not looked at this task */
+	int64_t arrived_ms;              /* see offers.c */
 	uint32_t question;               /* the correlation of the open question that precedes an offer, or 0 */
 };
 

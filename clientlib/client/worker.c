@@ -256,7 +256,8 @@ static struct hlk_task *task_new(struct hlk *c, struct entry *e, struct delivery
 	task->signals = 0;
 	task->progress = 0;
 	task->fetch = NULL;
-	task->forgotten_ms = task->waits_since_ms = 0;
+	task->forgotten_ms = 0;
+	task->arrived_ms = c->now_ms;
 	task->object = NULL;
 	e->credit->coming++;
 	entry_hold(c, e, 1);

@@ -32,7 +32,24 @@ static bool has_waiting_tasks(const struct entry *e)
 	return e->credit->coming > 0 && takes_turns(e);
 }
 
-/* NULL if the registration has none, or if its own handler is what keeps the thread busy. */
+static uint64_t payload_bytes(const struct hlk_task *task)
+{
+	struct blob_ref blob;
+	if (task->info.kind != HLK_BLOB || task->info.size != sizeof blob)
+		return task->info.size;
+
+	memcpy(&blob, task->info.payload, sizeof blob);
+	return blob.size;
+}
+
+/* A move sends the payload again, over a link of unknown speed. So the task first waits for as long as a slow link would take. */
+static bool is_worth_moving(const struct hlk_task *task)
+{
+	const int64_t waited_ms = task->client->now_ms - task->arrived_ms;
+	return waited_ms >= (int64_t)(payload_bytes(task) / SLOW_LINK_BYTES_PER_MS);
+}
+
+/* NULL if the registration has none that is worth moving, or if its own handler is what keeps the thread busy. */
 static struct hlk_task *oldest_waiting(const struct worker *w, const struct entry *e)
 {
 	struct hlk_task *oldest = NULL;
@@ -41,7 +58,7 @@ static struct hlk_task *oldest_waiting(const struct worker *w, const struct entr
 			continue;
 		if (task->users > 0)
 			return NULL;
-		if (!task->known)
+		if (!task->known && is_worth_moving(task))
 			oldest = task;
 	}
 	return oldest;
@@ -73,25 +90,6 @@ static void ask(struct hlk_task *task)
 		task->question = send_alone(task, OFFER_QUESTION);
 }
 
-static uint64_t payload_bytes(const struct hlk_task *task)
-{
-	struct blob_ref blob;
-	if (task->info.kind != HLK_BLOB || task->info.size != sizeof blob)
-		return task->info.size;
-
-	memcpy(&blob, task->info.payload, sizeof blob);
-	return blob.size;
-}
-
-/* A move sends the payload again, over a link of unknown speed. So the task first waits for as long as a slow link would take. */
-static bool is_worth_moving(struct hlk_task *task)
-{
-	const int64_t now_ms = task->client->now_ms;
-	if (task->waits_since_ms == 0)
-		task->waits_since_ms = now_ms - OFFER_AFTER_MS;
-	return (uint64_t)(now_ms - task->waits_since_ms) >= payload_bytes(task) / SLOW_LINK_BYTES_PER_MS;
-}
-
 int64_t offers_due_ms(const struct hlk *c)
 {
 	int64_t due_ms = INT64_MAX;
@@ -116,7 +114,7 @@ void offers_run(struct hlk *c)
 
 		e->offer_due_ms = c->now_ms + PAUSE_MAX_MS;
 		struct hlk_task *task = oldest_waiting(&c->worker, e);
-		if (task && is_worth_moving(task))
+		if (task)
 			ask(task);
 	}
 }

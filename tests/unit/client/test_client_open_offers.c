@@ -193,11 +193,11 @@ static void stop(void)
 	LISTEN_UNTIL(mail_is_resting());
 }
 
-static void deliver_blob(uint64_t size)
+static void deliver_blob(uint64_t task, uint64_t size)
 {
 	const struct blob_ref ref = { .size = size, .digest = { 1 } };
 	const struct span payload = span_of(&ref, sizeof ref);
-	const struct deliver_item item = { MAIL_TASK, 1, sizeof ref };
+	const struct deliver_item item = { task, 1, sizeof ref };
 	struct buf head = { 0 }, out = { 0 };
 	task_head_encode(&head, &(struct task_head){ .type = span_str("mail"), .priority = 4, .payload = PAYLOAD_BLOB });
 	msg_encode(&out, &(struct msg){ .kind = FRAME_DELIVER, .deliver = { .entry = MAIL, .epoch = 1, .lease_ms = 1000,
@@ -209,7 +209,7 @@ static void deliver_blob(uint64_t size)
 
 static void fail_download(void)
 {
-	deliver_blob(7);
+	deliver_blob(MAIL_TASK, 7);
 	listen_for(FRAME_BLOB_GET);
 	const struct msg damaged = { .kind = FRAME_BLOB_DATA, .blob_data = { .read = s.b->msg.blob_get.read, .code = ERR_DAMAGED } };
 	let_it_offer();
@@ -315,7 +315,7 @@ static void a_large_task_waits_as_long_as_a_slow_link_would_need_for_it(void **s
 		begin(&plain, false);
 		const int64_t begun_ms = now_ms();
 		if (is_blob)
-			deliver_blob(sizeof text - 1);
+			deliver_blob(MAIL_TASK, sizeof text - 1);
 		else
 			deliver(s.b, MAIL, MAIL_TASK, text);
 
@@ -324,6 +324,18 @@ static void a_large_task_waits_as_long_as_a_slow_link_would_need_for_it(void **s
 		reported(s.b, MAIL_TASK, REPORT_RELEASE, ERR_OK);
 		finish("", 0);
 	}
+}
+
+static void a_large_task_does_not_keep_a_small_one_from_moving(void **state)
+{
+	(void)state;
+	begin(&(struct hlk_serve_options){ .type = "mail", .task = mail, .credit = 2 }, false);
+	deliver_blob(MAIL_TASK + 1, 50000000);
+	deliver(s.b, MAIL, MAIL_TASK, "x");
+
+	let_it_offer();
+	reported(s.b, MAIL_TASK, REPORT_RELEASE, ERR_OK);
+	finish("", 0);
 }
 
 int main(int argc, char **argv)
@@ -336,6 +348,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_lone_worker_runs_its_task_during_a_silent_outage),
 		cmocka_unit_test(a_lone_worker_lists_its_task_after_a_silent_outage),
 		cmocka_unit_test(a_large_task_waits_as_long_as_a_slow_link_would_need_for_it),
+		cmocka_unit_test(a_large_task_does_not_keep_a_small_one_from_moving),
 	};
 	if (argc > 1)
 		cmocka_set_test_filter(argv[1]); /* a test that fails leaves its worker running */
