@@ -152,10 +152,11 @@ static bool waits_for_links(struct shard *s)
 	return s->config.cluster->links_are_full(s);
 }
 
-/* What a client sends behind a waiting frame waits too. That could cost a worker its leases, and a caller its deadlines. */
+/* What a client sends behind a waiting frame waits too. That could cost a worker its leases, and a call its deadline. */
 static bool is_urgent(const struct conn *c)
 {
-	return conn_may_renew_leases(c) || (c->session && c->session->has_called);
+	const struct session *session = c->session;
+	return conn_may_renew_leases(c) || (session && (session->has_called || session->calls_in_work > 0));
 }
 
 bool hold_admits(struct conn *c, const struct frame *frame)
