@@ -16,7 +16,8 @@ _PACKAGE_NAME = __name__.rsplit(".", 2)[0]
 _MENTION = re.compile(rb"current_task(?<!asyncio\.current_task)")
 
 
-def _globals_of(module: object) -> dict[str, Any]:
+def _globals_of(module_name: str) -> dict[str, Any]:
+    module = sys.modules.get(module_name)
     is_plain = type(module) is types.ModuleType  # noqa: E721 (`isinstance` would accept a lazy module, and `vars` would load it)
     return vars(module).copy() if is_plain else {}
 
@@ -26,7 +27,7 @@ def _python_file(names: dict[str, Any]) -> str:
     return path if isinstance(path, str) and path.endswith((".py", ".pyc")) else ""
 
 
-@functools.lru_cache(None)  # each function of an app asks
+@functools.lru_cache(None)
 def _mentions(path: str) -> tuple[bool, bool]:
     """Whether the file may mention `current_task`, and whether it may mention this package."""
     try:
@@ -49,10 +50,12 @@ def _may_call_it(names: dict[str, Any]) -> bool:
     return names_package or any(value is package or value is function for value in names.values())
 
 
+@functools.lru_cache(1)  # each function of an app asks
+def _any_may_call_it(module_names: tuple[str, ...]) -> bool:
+    others = (name for name in module_names if not f"{name}.".startswith(f"{_PACKAGE_NAME}."))
+    return any(_may_call_it(_globals_of(name)) for name in others)
+
+
 def may_call_current_task(module_name: str) -> bool:
     """`module_name` is the module of a function. If that has no Python file, as in a notebook, nothing is known of its code."""
-    if is_tracking() or not _python_file(_globals_of(sys.modules.get(module_name))):
-        return True
-
-    others = (module for name, module in sys.modules.copy().items() if not f"{name}.".startswith(f"{_PACKAGE_NAME}."))
-    return any(_may_call_it(_globals_of(module)) for module in others)
+    return is_tracking() or not _python_file(_globals_of(module_name)) or _any_may_call_it(tuple(sys.modules.copy()))
