@@ -196,23 +196,45 @@ void dial_stagger(struct hlk *c)
 	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
 }
 
-/* The address answers, so its link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
-void dial_advanced(struct hlk *c)
+/* The next attempt takes the place of the first of them in the round, so that each address still has its turn. */
+static void close_those_behind(struct hlk *c)
 {
 	struct dial *d = &c->dial;
-	struct link *l = &c->link;
-	l->hold_ms = c->now_ms + MIN_OF(HOLD_FACTOR * (c->now_ms - l->begun_ms), (int64_t)HOLD_MAX_MS);
-
-	for (int i = 0; d->others && c->node_count == 1 && i < DIAL_OTHERS; i++) {
+	const struct link *l = &c->link;
+	uint32_t first = UINT32_MAX, node = 0;
+	for (int i = 0; d->others && i < DIAL_OTHERS; i++) {
 		struct link *other = &d->others[i];
 		const bool is_behind = other->state != LINK_WAITING && other->state <= l->state && other->number > l->number;
-		if (!is_behind)
+		if (!is_behind || other->trial)
 			continue;
 
-		if (other->number == d->newest) /* the next attempt takes its place in the round, so each address of the host has its turn */
-			d->newest = 0;
+		if (other->number < first) {
+			first = other->number;
+			node = other->node;
+		}
 		close_other(c, other);
 	}
+
+	if (first == UINT32_MAX)
+		return;
+	if (node == d->node) /* its host may have several addresses */
+		d->newest = 0;
+	else
+		dial_go_to(c, node, 0);
+}
+
+/* A node answers, so the link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
+void dial_advanced(struct hlk *c)
+{
+	const struct dial *d = &c->dial;
+	struct link *l = &c->link;
+	if (l->state == LINK_TLS) /* a TCP connection shows less, because a frozen node accepts that too */
+		l->hold_ms = c->now_ms + MIN_OF(HOLD_FACTOR * (c->now_ms - l->begun_ms), (int64_t)HOLD_MAX_MS);
+
+	/* During the look-up of a host, no further attempt is planned yet. */
+	const bool next_is_planned = d->due_ms != INT64_MAX, follows_redirect = d->sent_by != 0;
+	if (next_is_planned && !follows_redirect)
+		close_those_behind(c);
 }
 
 int64_t dial_due_ms(const struct hlk *c)

@@ -41,7 +41,7 @@ void dial_go_to(struct hlk *c, uint32_t node, uint32_t sent_by); /* the next att
 void dial_begin(struct hlk *c);               /* c->link becomes a free place for the next attempt, with its node */
 void dial_stagger(struct hlk *c);             /* the newest attempt has its socket */
 void dial_advanced(struct hlk *c);            /* c->link uses TLS, and is about to leave LINK_CONNECTING or LINK_TLS */
-int64_t dial_due_ms(const struct hlk *c);     /* due_ms, or later while an attempt that has advanced holds back the next */
+int64_t dial_due_ms(const struct hlk *c);     /* due_ms, or later while a finished TLS handshake holds back the next */
 void dial_again(struct hlk *c);               /* c->link is a kept connection that gets a new HELLO */
 void dial_failed(struct hlk *c);              /* the attempt in c->link has just been closed */
 void dial_lost(struct hlk *c);                /* the same for a connection that had a session */

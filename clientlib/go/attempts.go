@@ -24,8 +24,9 @@ const (
 	keptStagger  = 2 * time.Second        // for which a follower holds the HELLO on a connection that it has kept
 	aloneStagger = time.Minute            // longer than any attempt lasts
 
-	holdFactor = 3
-	holdMax    = 3 * time.Second
+	holdFactor   = 3
+	holdMax      = 3 * time.Second
+	securedStage = 2 // of an attempt that has finished its TLS handshake
 
 	connectTimeout = 5 * time.Second // for TCP and TLS
 	answerTimeout  = 8 * time.Second
@@ -36,14 +37,14 @@ const (
 type attempt struct {
 	to          endpoint
 	trial       bool // it follows a redirect that the client could do without
-	pace        pace
+	fallback    bool // as in pace
 	tokens      tokens
 	certificate string
 	tls         *tls.Config
 	hello       []byte
 	cancel      context.CancelFunc
 
-	// See attempts.advance.
+	// See advance.
 	begun, holdsUntil time.Time
 	stage             int
 
@@ -72,7 +73,7 @@ type attempts struct {
 	answers  chan *attempt
 }
 
-// untilNext returns the time until the next attempt, which one that has advanced can hold back.
+// untilNext returns the time until the next attempt, which a finished TLS handshake can hold back.
 func (s *attempts) untilNext() time.Duration {
 	wait := time.Until(s.due)
 	for _, at := range s.open {
@@ -83,7 +84,7 @@ func (s *attempts) untilNext() time.Duration {
 
 // leastNeeded finds the oldest attempt that is not the oldest of its kind. A slow link needs that one, at the balancer and behind it.
 func (s *attempts) leastNeeded() int {
-	if s.open[0].pace.fallback == s.open[1].pace.fallback {
+	if s.open[0].fallback == s.open[1].fallback {
 		return 1
 	}
 	return 2
@@ -96,7 +97,7 @@ func (s *attempts) start(c *Client, at *attempt, how pace) {
 	if len(s.open) == openAttemptsMax {
 		s.closeAt(s.leastNeeded())
 	}
-	at.pace, at.begun = how, time.Now()
+	at.fallback, at.begun = how.fallback, time.Now()
 	s.open, s.newest = append(s.open, at), at
 
 	wait := stagger
@@ -134,24 +135,31 @@ func (s *attempts) start(c *Client, at *attempt, how pace) {
 	})
 }
 
-// advance takes an attempt with TLS that has its TCP connection, or has finished its handshake. Its address answers, so the link may only
-// be slow. Further handshakes would slow it down for all clients that share it.
-func (s *attempts) advance(at *attempt) {
-	at.stage++
-	at.holdsUntil = time.Now().Add(min(holdFactor*time.Since(at.begun), holdMax))
+// advance notes that an attempt with TLS has its TCP connection, or has finished its handshake.
+func (at *attempt) advance() {
+	if at.stage++; at.stage == securedStage { // a TCP connection shows less, because a frozen node accepts that too
+		at.holdsUntil = time.Now().Add(min(holdFactor*time.Since(at.begun), holdMax))
+	}
+}
+
+// closeBehind closes the later attempts with TLS that have not got as far as this one, and returns their endpoints, the newest first.
+// A node answers, so the link may only be slow. Further handshakes would slow it down for all clients that share it.
+func (s *attempts) closeBehind(at *attempt) (closed []endpoint) {
 	place := slices.Index(s.open, at)
-	if !at.pace.single || place < 0 {
-		return
+	if place < 0 {
+		return nil
 	}
 
 	for i := len(s.open) - 1; i > place; i-- {
-		if s.open[i].stage < at.stage {
+		if later := s.open[i]; later.tls != nil && !later.trial && later.stage < at.stage {
+			closed = append(closed, later.to)
 			s.closeAt(i)
 		}
 	}
 	if s.newest != nil {
 		s.newest = s.open[len(s.open)-1]
 	}
+	return closed
 }
 
 func (s *attempts) closeAt(i int) {

@@ -106,7 +106,7 @@ func (d *dialer) run() {
 		case <-d.c.closing.Done():
 		case <-timer.C:
 		case at := <-d.attempts.advances:
-			d.attempts.advance(at)
+			d.advanced(at)
 		case at := <-d.attempts.answers:
 			if !d.answered(at) {
 				return
@@ -143,6 +143,17 @@ func (d *dialer) start(at *attempt) {
 		alone:    isSingle && !d.mayOverlap,
 		fallback: d.indirect() && !slices.Contains(d.given, at.to),
 	})
+}
+
+func (d *dialer) advanced(at *attempt) {
+	at.advance()
+	if d.trial {
+		return
+	}
+
+	for _, to := range d.attempts.closeBehind(at) { // each address still has its turn
+		d.todo = append([]endpoint{to}, slices.DeleteFunc(d.todo, func(e endpoint) bool { return e == to })...)
+	}
 }
 
 // answered uses the connection of an attempt to its end, and plans the next attempt. It returns false if the client must stay down.

@@ -99,7 +99,13 @@ class TlsNode(Node):
         self.context.set_alpn_protocols(["hillock/1"])
 
     def connection(self) -> socket.socket:
-        return self.listener.accept()[0]
+        """Returns the next one that sends a ClientHello. A busy machine has more, which their client has closed already."""
+        while True:
+            accepted = self.listener.accept()[0]
+            select.select([accepted], [], [], WAIT_S)
+            if is_open(accepted):
+                return accepted
+            accepted.close()
 
     def secure(self, connection: socket.socket) -> Attempt:
         connection.settimeout(WAIT_S)
@@ -149,22 +155,30 @@ def a_finished_handshake_closes_the_later_ones(start: Start, _: pathlib.Path) ->
     first = node.secure(slow)
     equal((first.is_open(), is_open(later)), (True, False), "whether the first attempt and the later one are open")
 
-    # A balancer can finish the handshake for a frozen node, so the attempts go on. A busy machine has more that were closed.
-    while not is_open(third := node.connection()):
-        third.close()
-    node.secure(third).welcome()
+    # A balancer can finish the handshake for a frozen node, so the attempts go on.
+    node.secure(node.connection()).welcome()
+
+
+def a_node_whose_attempt_was_closed_is_tried_again(start: Start, _: pathlib.Path) -> None:
+    """A finished handshake also closes the attempts at other nodes, but its own node may be unable to serve."""
+    slow, other = TlsNode(), TlsNode()
+    start(f"{slow.url},{other.url}")
+    first, later = slow.connection(), other.connection()
+    refusing = slow.secure(first)
+    equal(is_open(later), False, "whether the attempt at the other node is open")
+
+    refusing.send("ERROR", code=CODES["UNAVAILABLE"], fatal=True)
+    other.secure(other.connection()).welcome()
 
 
 def a_slow_handshake_holds_back_the_next_attempt(start: Start, _: pathlib.Path) -> None:
-    """It has taken a second, so it holds for three. Otherwise the next attempt would follow within one."""
+    """It has taken over a second, so it holds for three. Otherwise the next attempt would follow within one."""
     node = lose_a_tls_session(start)
     slow, later = node.connection(), node.connection()
-    time.sleep(0.5)
+    time.sleep(1)
     finished = time.monotonic()
 
-    with later, node.secure(slow):
-        while not is_open(next_one := node.connection()):
-            next_one.close()
+    with later, node.secure(slow), node.connection():
         equal(time.monotonic() - finished > 2, True, "the next attempt has waited")
 
 
@@ -354,7 +368,8 @@ if __name__ == "__main__":
         main([in_each_library(test, built) for test in (
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
             a_finished_handshake_closes_the_later_ones, a_finished_handshake_spares_the_earlier_ones,
-            a_slow_handshake_holds_back_the_next_attempt, attempts_at_a_standalone_broker_do_not_overlap,
+            a_node_whose_attempt_was_closed_is_tried_again, a_slow_handshake_holds_back_the_next_attempt,
+            attempts_at_a_standalone_broker_do_not_overlap,
             a_list_is_tried_without_closing_its_silent_nodes, a_redirect_to_a_frozen_leader_leads_back_to_the_follower,
             a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
             attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,

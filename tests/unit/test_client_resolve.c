@@ -4,6 +4,7 @@
 #include <semaphore.h>
 
 #include "client_world.h"
+#include "wire/tls/tls.h"
 
 #define SLOW_NAME "slow.test"
 static sem_t entered, released, left;
@@ -97,11 +98,44 @@ static void test_a_name_that_is_unknown_is_named_and_the_next_node_is_tried(void
 	broker_free(b);
 }
 
+/* The listener's queue is full at first, so the first attempt gets its TCP connection while the second looks up its host. */
+static void test_attempts_go_on_after_an_earlier_one_has_connected_during_a_look_up(void **state)
+{
+	(void)state;
+	if (!tls_built())
+		skip();
+
+	struct broker *b = broker_tcp();
+	struct sockaddr_storage address;
+	socklen_t size = sizeof address;
+	const int filler = socket(AF_INET, SOCK_STREAM, 0);
+	assert_int_equal(listen(b->listener, 0) | getsockname(b->listener, (struct sockaddr *)&address, &size), 0);
+	assert_int_equal(connect(filler, (struct sockaddr *)&address, size), 0);
+
+	char urls[300];
+	(void)snprintf(urls, sizeof urls, "tls://127.0.0.1%s,tls://" SLOW_NAME "%s", strrchr(b->url, ':'), strrchr(b->url, ':'));
+	struct hlk *c = open_client(urls);
+	UNTIL(c, sem_trywait(&entered) == 0);
+
+	for (int accepted = 0; accepted < 3; accepted++) { /* the filler, the first attempt and a later one */
+		UNTIL(c, (b->conn = accept_open(b->listener)) >= 0);
+		assert_int_equal(hlk_run(c, 5), HLK_OK);
+		broker_cut(b);
+	}
+
+	hlk_close(c, 0);
+	(void)sem_post(&released);
+	assert_true(sem_in_time(&left));
+	(void)close(filler);
+	broker_free(b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup(test_a_client_goes_on_while_the_resolver_does_not_answer, set_up),
 		cmocka_unit_test_setup(test_a_client_can_be_closed_while_the_resolver_does_not_answer, set_up),
+		cmocka_unit_test_setup(test_attempts_go_on_after_an_earlier_one_has_connected_during_a_look_up, set_up),
 		cmocka_unit_test_setup(test_a_name_that_is_unknown_is_named_and_the_next_node_is_tried, set_up),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

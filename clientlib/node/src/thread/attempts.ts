@@ -2,7 +2,7 @@
 
 import { randomInt } from "node:crypto";
 import { ErrorCode } from "../wire/index.js";
-import type { Connection } from "./connection.js";
+import { SECURED, type Connection } from "./connection.js";
 
 const OPEN_MAX = 5;
 /** The attempts that a single node may leave unanswered before the waits grow. */
@@ -34,8 +34,9 @@ export class Attempts {
   /** Oldest first. */
   #open: Connection[] = [];
   #fallbacks = new WeakSet<Connection>();
-  /** Until when an attempt that has advanced holds back the next. */
+  /** Until when a finished TLS handshake holds back the next attempt. */
   #holds = new WeakMap<Connection, number>();
+  #putBack = new WeakMap<Connection, () => void>();
   /** Undefined once it has failed. */
   #newest: Connection | undefined;
   /** Attempts in a row that had no answer when the next one began. */
@@ -56,13 +57,16 @@ export class Attempts {
     return this.#series;
   }
 
-  add(connection: Connection, how: Pace): void {
+  /** `putBack` gives its address another turn, if an earlier attempt advances and closes it. */
+  add(connection: Connection, how: Pace, putBack: () => void): void {
     if (this.#newest) this.#silent++;
     if (this.#open.length === OPEN_MAX) this.#close(this.#leastNeeded());
     if (how.fallback) this.#fallbacks.add(connection);
     this.#open.push((this.#newest = connection));
+
     const begun = performance.now();
-    connection.onAdvance = () => this.#advanced(connection, performance.now() - begun, how.single);
+    connection.onAdvance = () => this.#advanced(connection, performance.now() - begun);
+    if (!how.trial) this.#putBack.set(connection, putBack);
 
     if (how.alone) return this.#cancelNext();
     if (how.fallback && this.#silent > 0) return this.startIn(1);
@@ -109,12 +113,18 @@ export class Attempts {
     this.#isHeld = false;
   }
 
-  /** Its address answers, so the link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
-  #advanced(connection: Connection, ageMs: number, isSingle: boolean): void {
-    this.#holds.set(connection, performance.now() + Math.min(HOLD_FACTOR * ageMs, HOLD_MAX_MS));
-    if (!isSingle || !this.has(connection)) return;
+  /** A node answers, so the link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
+  #advanced(connection: Connection, ageMs: number): void {
+    // A TCP connection shows less, because a frozen node accepts that too.
+    if (connection.stage === SECURED) this.#holds.set(connection, performance.now() + Math.min(HOLD_FACTOR * ageMs, HOLD_MAX_MS));
+    if (!this.has(connection)) return;
 
-    for (const later of this.#open.slice(this.#open.indexOf(connection) + 1)) if (later.stage < connection.stage) this.#close(later);
+    for (const later of this.#open.slice(this.#open.indexOf(connection) + 1).reverse()) {
+      const putBack = this.#putBack.get(later);
+      if (!putBack || later.stage >= connection.stage) continue;
+      this.#close(later);
+      putBack();
+    }
     this.#newest &&= this.#open.at(-1);
   }
 

@@ -14,6 +14,8 @@ const TICKS = 6;
 /** The time for connecting and for the broker's first answer. */
 const HELLO_TICK_MS = 500;
 const HELLO_TICKS = 24;
+/** The stage of a connection that has no TLS handshake ahead of it. */
+export const SECURED = 2;
 const HANDSHAKE_BYTES_MAX = 1 << 20;
 /** Frequent frames that mean nothing to this thread. The main thread verifies them. */
 const PASSED_ON = [FrameKind.Confirms, FrameKind.Results];
@@ -59,8 +61,8 @@ export class Connection {
   readonly ended: Promise<Ending>;
   welcomed = false;
   timedOut = false;
-  /** With TLS, it advances to 1 with its TCP connection, and to 2 with the end of its handshake. */
-  stage = 0;
+  /** With TLS it starts at 0, and advances with its TCP connection and with the end of its handshake. */
+  stage = SECURED;
   onAdvance: (() => void) | undefined;
   readonly #socket: net.Socket;
   readonly #reader = new wire.FrameReader();
@@ -90,7 +92,10 @@ export class Connection {
       this.stage++;
       this.onAdvance?.();
     };
-    if (!(to instanceof net.Socket) && to.scheme === "tls") socket.once("connect", advance).once("secureConnect", advance);
+    if (!(to instanceof net.Socket) && to.scheme === "tls") {
+      this.stage = 0;
+      socket.once("connect", advance).once("secureConnect", advance);
+    }
 
     const onData = (chunk: Buffer): void => this.#receive(chunk);
     const onClose = (): void => this.#end(this.#why ?? { code: ErrorCode.Network, text: "the broker has closed the connection" });

@@ -116,13 +116,14 @@ class Session {
     }
 
     const single = this.#nodes.isSingle;
-    this.#attempts.add(connection, {
+    const pace = {
       trial: Boolean(attempt.trial),
       kept: Boolean(kept),
       single,
       alone: single && !this.#mayOverlap,
       fallback: this.#nodes.isBehindBalancer(attempt.url),
-    });
+    };
+    this.#attempts.add(connection, pace, () => this.#nodes.putBack(attempt));
     const ending = await connection.ended;
     if (!this.#attempts.has(connection)) return;
 

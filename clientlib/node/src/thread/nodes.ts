@@ -38,6 +38,11 @@ export class Nodes {
     return attempt;
   }
 
+  /** Makes it the next attempt again. */
+  putBack(attempt: Attempt): void {
+    this.#round = [attempt, ...this.#round.filter(({ url }) => url !== attempt.url)];
+  }
+
   get isRoundOver(): boolean {
     return this.#round.length === 0;
   }

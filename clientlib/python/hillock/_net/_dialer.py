@@ -24,6 +24,7 @@ ALONE_S = 60  # longer than any attempt lasts
 TRIAL_S = 0.25  # for a leader whose follower could relay instead
 KEPT_S = 2  # for which a follower holds the HELLO on a connection that it has kept
 HOLD_FACTOR, HOLD_MAX_S = 3, 3
+SECURED = 2  # the stage of an attempt that has finished its TLS handshake
 PAUSE_MIN_S, SHORT_PAUSE_S, PAUSE_MAX_S = 0.05, 1, 5
 
 
@@ -108,15 +109,13 @@ class Dialer:
         first, second, third, *_ = self.open
         return second if self.is_fallback(first.url) == self.is_fallback(second.url) else third
 
-    def is_single(self) -> bool:
-        return len({*self.link.given, *self.link.learned}) == 1
-
     def stagger(self, url: str) -> float:
         """The seconds from an attempt at this URL to the next one."""
-        is_single = self.is_single()
+        link = self.link
+        is_single = len({*link.given, *link.learned}) == 1
 
         # A standalone broker has no other node to reach, and one before 0.7.0 would take each attempt for a login of its own.
-        if is_single and not self.link.welcome.get("features", 0) & FEATURE_SERIES:
+        if is_single and not link.welcome.get("features", 0) & FEATURE_SERIES:
             return ALONE_S
         if self.silent and self.is_fallback(url):
             return 0  # this address may be unreachable, so it costs the balancer no turn
@@ -141,18 +140,23 @@ class Dialer:
     def advanced(self, connection: Connection) -> None:
         """An attempt with TLS has its TCP connection, or has finished its handshake.
 
-        Its address answers, so the link may only be slow. Further handshakes would slow it down for all clients that share it."""
+        A node answers, so the link may only be slow. Further handshakes would slow it down for all clients that share it."""
         now = self.loop.time()
         connection.stage += 1
-        connection.holds_until = now + min(HOLD_FACTOR * (now - connection.begun), HOLD_MAX_S)
-        if not self.is_single() or connection not in self.open:
+        if connection.stage == SECURED:  # a TCP connection shows less, because a frozen node accepts that too
+            connection.holds_until = now + min(HOLD_FACTOR * (now - connection.begun), HOLD_MAX_S)
+        if self.trial or connection not in self.open:
             return
 
         attempts = list(self.open)
-        for later in attempts[attempts.index(connection) + 1:]:
-            if later.stage < connection.stage:
-                self.close(later)
-        self.newest = self.newest and list(self.open)[-1]
+        later = attempts[attempts.index(connection) + 1:]
+        behind = [one for one in later if one.stage < connection.stage and not (one.is_made or one.trial)]
+        for one in behind:
+            self.close(one)
+
+        if behind:
+            self.left = list(dict.fromkeys([one.url for one in behind] + self.left))  # each address still has its turn
+            self.newest = self.newest and list(self.open)[-1]
 
     def welcomed(self, connection: Connection) -> None:
         self.close_all(but=connection)

@@ -123,7 +123,7 @@ class Connection(asyncio.BufferedProtocol):
         self.begun: float = link.loop.time()  # these three are for `Dialer.advanced`
         self.holds_until: float = self.begun
         self.stage: int = 0
-        self.is_made = False
+        self.is_made: bool = False
         self.is_welcomed: bool = False
         self.is_kept = False  # by a follower, through a change of leader
         self.timed_out: bool = False
