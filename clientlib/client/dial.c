@@ -196,7 +196,7 @@ void dial_stagger(struct hlk *c)
 	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
 }
 
-/* The next attempt takes the place of the first of them in the round, so that each address still has its turn. */
+/* The round goes on at the first other node among them, so that each node still has its turn. */
 static void close_those_behind(struct hlk *c)
 {
 	struct dial *d = &c->dial;
@@ -208,18 +208,16 @@ static void close_those_behind(struct hlk *c)
 		if (!is_behind || other->trial)
 			continue;
 
-		if (other->number < first) {
+		if (other->node != l->node && other->number < first) {
 			first = other->number;
 			node = other->node;
 		}
+		if (other->number == d->newest) /* the next attempt takes its place, also among the addresses of a host */
+			d->newest = 0;
 		close_other(c, other);
 	}
 
-	if (first == UINT32_MAX)
-		return;
-	if (node == d->node) /* its host may have several addresses */
-		d->newest = 0;
-	else
+	if (first != UINT32_MAX)
 		dial_go_to(c, node, 0);
 }
 
@@ -228,8 +226,12 @@ void dial_advanced(struct hlk *c)
 {
 	const struct dial *d = &c->dial;
 	struct link *l = &c->link;
-	if (l->state == LINK_TLS) /* a TCP connection shows less, because a frozen node accepts that too */
+
+	/* A TCP connection shows less, because a frozen node accepts that too. Behind a balancer, it must not cost that a turn. */
+	if (l->state == LINK_TLS)
 		l->hold_ms = c->now_ms + MIN_OF(HOLD_FACTOR * (c->now_ms - l->begun_ms), (int64_t)HOLD_MAX_MS);
+	else if (is_fallback(c, l->node))
+		return;
 
 	/* During the look-up of a host, no further attempt is planned yet. */
 	const bool next_is_planned = d->due_ms != INT64_MAX, follows_redirect = d->sent_by != 0;

@@ -147,12 +147,15 @@ func (d *dialer) start(at *attempt) {
 
 func (d *dialer) advanced(at *attempt) {
 	at.advance()
-	if d.trial {
+	mayBeFrozenFallback := at.fallback && at.stage < securedStage // which must not cost the balancer a turn
+	if d.trial || mayBeFrozenFallback {
 		return
 	}
 
-	for _, to := range d.attempts.closeBehind(at) { // each address still has its turn
-		d.todo = append([]endpoint{to}, slices.DeleteFunc(d.todo, func(e endpoint) bool { return e == to })...)
+	for _, to := range d.attempts.closeBehind(at) {
+		if to != at.to { // the other addresses still have their turn
+			d.todo = append([]endpoint{to}, slices.DeleteFunc(d.todo, func(e endpoint) bool { return e == to })...)
+		}
 	}
 }
 

@@ -171,6 +171,16 @@ def a_node_whose_attempt_was_closed_is_tried_again(start: Start, _: pathlib.Path
     other.secure(other.connection()).welcome()
 
 
+def a_refusal_after_a_slow_handshake_keeps_its_wait(start: Start, _: pathlib.Path) -> None:
+    node = lose_a_tls_session(start)
+    slow, later = node.connection(), node.connection()
+    with later, node.secure(slow) as refusing:
+        refused = time.monotonic()
+        refusing.send("ERROR", code=CODES["UNAVAILABLE"], fatal=True, retry_after_ms=2000)
+        with node.connection():
+            equal(time.monotonic() - refused > 1.9, True, "the next attempt has waited")
+
+
 def a_slow_handshake_holds_back_the_next_attempt(start: Start, _: pathlib.Path) -> None:
     """It has taken over a second, so it holds for three. Otherwise the next attempt would follow within one."""
     node = lose_a_tls_session(start)
@@ -369,7 +379,7 @@ if __name__ == "__main__":
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
             a_finished_handshake_closes_the_later_ones, a_finished_handshake_spares_the_earlier_ones,
             a_node_whose_attempt_was_closed_is_tried_again, a_slow_handshake_holds_back_the_next_attempt,
-            attempts_at_a_standalone_broker_do_not_overlap,
+            a_refusal_after_a_slow_handshake_keeps_its_wait, attempts_at_a_standalone_broker_do_not_overlap,
             a_list_is_tried_without_closing_its_silent_nodes, a_redirect_to_a_frozen_leader_leads_back_to_the_follower,
             a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
             attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,

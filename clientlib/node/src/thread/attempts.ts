@@ -3,6 +3,7 @@
 import { randomInt } from "node:crypto";
 import { ErrorCode } from "../wire/index.js";
 import { SECURED, type Connection } from "./connection.js";
+import type { Attempt } from "./nodes.js";
 
 const OPEN_MAX = 5;
 /** The attempts that a single node may leave unanswered before the waits grow. */
@@ -36,7 +37,8 @@ export class Attempts {
   #fallbacks = new WeakSet<Connection>();
   /** Until when a finished TLS handshake holds back the next attempt. */
   #holds = new WeakMap<Connection, number>();
-  #putBack = new WeakMap<Connection, () => void>();
+  /** The attempts that an earlier one may close. */
+  #closable = new WeakMap<Connection, Attempt>();
   /** Undefined once it has failed. */
   #newest: Connection | undefined;
   /** Attempts in a row that had no answer when the next one began. */
@@ -45,7 +47,8 @@ export class Attempts {
   /** The next attempt is due, and waits only for a hold to end. */
   #isHeld = false;
 
-  constructor(private readonly startNext: () => void) {}
+  /** `putBack` gives an attempt another turn, after an earlier one at another address has closed it. */
+  constructor(private readonly startNext: () => void, private readonly putBack: (attempt: Attempt) => void) {}
 
   get anyOpen(): boolean {
     return this.#open.length > 0;
@@ -57,16 +60,15 @@ export class Attempts {
     return this.#series;
   }
 
-  /** `putBack` gives its address another turn, if an earlier attempt advances and closes it. */
-  add(connection: Connection, how: Pace, putBack: () => void): void {
+  add(connection: Connection, attempt: Attempt, how: Pace): void {
     if (this.#newest) this.#silent++;
     if (this.#open.length === OPEN_MAX) this.#close(this.#leastNeeded());
     if (how.fallback) this.#fallbacks.add(connection);
     this.#open.push((this.#newest = connection));
 
     const begun = performance.now();
-    connection.onAdvance = () => this.#advanced(connection, performance.now() - begun);
-    if (!how.trial) this.#putBack.set(connection, putBack);
+    connection.onAdvance = () => this.#advanced(connection, attempt.url, performance.now() - begun);
+    if (!how.trial) this.#closable.set(connection, attempt);
 
     if (how.alone) return this.#cancelNext();
     if (how.fallback && this.#silent > 0) return this.startIn(1);
@@ -114,16 +116,17 @@ export class Attempts {
   }
 
   /** A node answers, so the link may only be slow. Further TLS handshakes would slow it down for all clients that share it. */
-  #advanced(connection: Connection, ageMs: number): void {
-    // A TCP connection shows less, because a frozen node accepts that too.
+  #advanced(connection: Connection, url: string, ageMs: number): void {
+    // A TCP connection shows less, because a frozen node accepts that too. Behind a balancer, it must not cost that a turn.
     if (connection.stage === SECURED) this.#holds.set(connection, performance.now() + Math.min(HOLD_FACTOR * ageMs, HOLD_MAX_MS));
+    else if (this.#fallbacks.has(connection)) return;
     if (!this.has(connection)) return;
 
     for (const later of this.#open.slice(this.#open.indexOf(connection) + 1).reverse()) {
-      const putBack = this.#putBack.get(later);
-      if (!putBack || later.stage >= connection.stage) continue;
+      const attempt = this.#closable.get(later);
+      if (!attempt || later.stage >= connection.stage) continue;
       this.#close(later);
-      putBack();
+      if (attempt.url !== url) this.putBack(attempt);
     }
     this.#newest &&= this.#open.at(-1);
   }

@@ -50,7 +50,7 @@ function warn(text: string): void {
 
 class Session {
   readonly #nodes: Nodes;
-  readonly #attempts = new Attempts(() => this.connect());
+  readonly #attempts = new Attempts(() => this.connect(), (attempt) => this.#nodes.putBack(attempt));
   readonly #credentials: Credentials;
   readonly #claims: Claims;
   readonly #held: HeldLeases;
@@ -116,14 +116,13 @@ class Session {
     }
 
     const single = this.#nodes.isSingle;
-    const pace = {
+    this.#attempts.add(connection, attempt, {
       trial: Boolean(attempt.trial),
       kept: Boolean(kept),
       single,
       alone: single && !this.#mayOverlap,
       fallback: this.#nodes.isBehindBalancer(attempt.url),
-    };
-    this.#attempts.add(connection, pace, () => this.#nodes.putBack(attempt));
+    });
     const ending = await connection.ended;
     if (!this.#attempts.has(connection)) return;
 

@@ -143,8 +143,13 @@ class Dialer:
         A node answers, so the link may only be slow. Further handshakes would slow it down for all clients that share it."""
         now = self.loop.time()
         connection.stage += 1
-        if connection.stage == SECURED:  # a TCP connection shows less, because a frozen node accepts that too
+
+        # A TCP connection shows less, because a frozen node accepts that too. Behind a balancer, it must not cost that a turn.
+        if connection.stage == SECURED:
             connection.holds_until = now + min(HOLD_FACTOR * (now - connection.begun), HOLD_MAX_S)
+        elif self.is_fallback(connection.url):
+            return
+
         if self.trial or connection not in self.open:
             return
 
@@ -155,7 +160,8 @@ class Dialer:
             self.close(one)
 
         if behind:
-            self.left = list(dict.fromkeys([one.url for one in behind] + self.left))  # each address still has its turn
+            others = [one.url for one in behind if one.url != connection.url]  # they still have their turn
+            self.left = list(dict.fromkeys(others + self.left))
             self.newest = self.newest and list(self.open)[-1]
 
     def welcomed(self, connection: Connection) -> None:
