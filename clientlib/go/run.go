@@ -245,6 +245,11 @@ func (h *handler) begin(job *Job) {
 				c.leases.giveBack(task)
 			}
 		})
+
+		// The wait may have given back a part of a stopped batch. The rest must not follow in a later report, which would put it ahead.
+		if job.from.members != nil && job.stopped.Load() != nil {
+			job.each(c.leases.giveBack)
+		}
 	case !h.lateStart:
 		h.lateStart = true
 		c.after(lateStartAfter, func() {

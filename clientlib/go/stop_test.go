@@ -135,6 +135,54 @@ func TestTasksInTransitAtADrainKeepTheirOrder(t *testing.T) {
 	same(t, released, []uint64{5, 4, 3, 2})
 }
 
+func TestABatchThatIsStoppedWhileItAwaitsItsStartKeepsItsOrder(t *testing.T) {
+	for round := 0; round < 50; round++ { // parts that go back separately can still meet in one write
+		same(t, stopHalfAnsweredBatch(t), []uint64{3, 2, 1})
+	}
+}
+
+// stopHalfAnsweredBatch stops a batch whose first task has no answer to its Start yet, and returns the tasks in the order of their release.
+func stopHalfAnsweredBatch(t *testing.T) (released []uint64) {
+	url, accepted := peer(t)
+	c, _ := peerClient(t, url)
+	p, w := welcome(t, accepted, 1), NewWorker(c, WorkerOptions{})
+	defer p.Close()
+	Define[Raw, Raw]("a").HandleBatch(w, func(context.Context, []BatchItem[Raw, Raw]) error { return nil }, BatchOptions{Size: 3})
+	succeeds(t, w.start(testContext(t)))
+
+	deliver := wire.Deliver{Entry: nextOfKind[*wire.Serve](t, p).Entries[0].ID, Head: wire.Marshal(&wire.TaskHead{Type: "a"})}
+	deliver.Items = []wire.DeliverItem{{Task: 1, Attempt: 1}, {Task: 2, Attempt: 1}, {Task: 3, Attempt: 1}}
+	deliver.StartFirst, deliver.AwaitStart = true, true
+	got(p.Write(frame(wire.FrameKindDeliver, &deliver)))(t)
+
+	var answers wire.Reported
+	for _, start := range nextOfKind[*wire.Report](t, p).Items[1:] {
+		answers.Items = append(answers.Items, wire.ReportedItem{Ref: start.Ref, Verb: start.Verb})
+	}
+	got(p.Write(frame(wire.FrameKindReported, &answers)))(t)
+
+	// The drain comes first, because no task goes back until the broker has withdrawn the credit.
+	got(p.Write(frame(wire.FrameKindSignals, &wire.Signals{Items: []wire.SignalItem{{Signal: wire.SignalDrain}}})))(t)
+	serve := got(p.frames.Next())(t)
+	same(t, serve.Kind, wire.FrameKindServe)
+	got(p.Write(wire.AppendFrame(nil, wire.FrameKindReply, serve.Correlation, &wire.Reply{})))(t)
+	eventually(t, "the credit is withdrawn", locked(c, func() bool { return w.withdrawn }))
+
+	stopped := make(chan error, 1)
+	go func() { stopped <- w.Stop(ended()) }()
+
+	var acknowledged wire.Reported
+	for len(released) < 3 {
+		for _, item := range nextOfKind[*wire.Report](t, p).Items {
+			released = append(released, item.Ref.Task)
+			acknowledged.Items = append(acknowledged.Items, wire.ReportedItem{Ref: item.Ref, Verb: item.Verb})
+		}
+	}
+	got(p.Write(frame(wire.FrameKindReported, &acknowledged)))(t)
+	succeeds(t, receive(t, stopped))
+	return released
+}
+
 // A program usually exits as soon as Run has returned an error, without a Close that would send the last reports.
 func TestAnAbandonedTaskIsBackBeforeStopReturns(t *testing.T) {
 	ctx, _, c := withBroker(t)
