@@ -33,7 +33,7 @@ DEFAULTS = {
     "CCACHE_BASEDIR": str(ROOT), "CCACHE_NOHASHDIR": "1",  # a clone in another folder finds the same objects
     "CCACHE_DEPEND": "1",  # without this, ccache preprocesses each new file once more, which adds a fifth to a cold build
 }
-FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error|DATA RACE|^panic:|^FAIL")
+FAILURE_LINE = re.compile(r"FAILED|[eE]rror:|ERROR|runtime error|DATA RACE|^panic:|^FAIL|--- FAIL")
 
 
 def share_this_python() -> None:
