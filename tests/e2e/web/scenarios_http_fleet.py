@@ -422,6 +422,19 @@ def a_gateway_that_stops_calls_no_poll_without_a_wait_empty(scratch: pathlib.Pat
     site.other.stop()
 
 
+def a_gateway_that_stops_lets_the_broker_answer_a_poll_without_a_wait(scratch: pathlib.Path) -> None:
+    """A loop of such polls is nearly always inside one, so an error there would come with each deploy."""
+    site = TwoGateways(scratch)
+    site.nothing()
+    poll = site.gateway.begin("POST", "/v1/take?type=echo&wait=0")
+    site.gateway.ask("GET", "/healthz")  # so it has read the poll
+
+    site.gateway.process.send_signal(signal.SIGTERM)
+    equal(poll.getresponse().status, 204, "the answer")
+    equal(site.gateway.end(), 0, "the gateway's exit status")
+    site.other.stop()
+
+
 def a_poll_without_a_wait_asks_again_if_its_task_is_cancelled(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch)
     far = Gateway(Proxy(site.broker.port, delay=0.5).url, "--timeout", "1m")
@@ -474,4 +487,4 @@ main([a_worker_is_one_row_with_its_tasks_and_needs_no_gateway, the_list_has_page
       a_gateway_that_stops_calls_no_poll_without_a_wait_empty, a_poll_without_a_wait_asks_again_if_its_task_is_cancelled,
       workers_without_a_name_are_told_apart_by_their_queries, a_blocked_worker_is_listed_only_while_it_has_a_task,
       workers_without_a_name_are_told_apart_by_their_gateways, a_drain_waits_for_a_worker_without_a_name_or_a_session,
-      a_loop_of_empty_polls_does_not_spin])
+      a_loop_of_empty_polls_does_not_spin, a_gateway_that_stops_lets_the_broker_answer_a_poll_without_a_wait])

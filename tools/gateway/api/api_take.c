@@ -25,6 +25,7 @@ enum {
 	LOOK_MS = 100,          /* at a poll whose wait is over. A broker of version 0.6.0 cannot be asked, and gets so long to deliver */
 	WAIT_MIN_MS = 100,      /* keeps a loop of empty polls from spinning, and outlasts the short pauses of a rate limit */
 	REPLY_MS = 5000,        /* after its wait, a poll gives the broker at least so long to reply */
+	LAST_REPLY_MS = 1000,   /* a stopping gateway keeps a poll without a wait for at most so long */
 	LINGER_MS = HTTP_WORKER_LINGER_MS, /* a taker stays for so long after its last poll */
 	DRAINED_MS = 3600000,   /* and for so long if it is drained, because only its next poll can tell it */
 	CREDIT_MAX = 1024,
@@ -58,6 +59,7 @@ struct poll {
 	struct chain_node node, due;
 	struct timer timer;
 	int64_t due_ms;           /* when its wait was over */
+	int64_t stop_ms;          /* when a stopping gateway gives it up; 0: the gateway is not stopping */
 	struct question question; /* invariant 5 */
 	uint32_t asked_in;        /* the taker's connection that has the question, as in client.sessions; 0: none */
 	uint32_t asked_after;     /* the taker's task_count at that time */
@@ -539,11 +541,13 @@ static void on_over(struct request *r, bool sent)
 	free(p);
 }
 
+/* A poll without a wait is about to get the broker's reply, which spares its caller an error. */
 static void on_hurry(struct request *r)
 {
 	struct poll *p = r->ctx;
-	if (p->taker)
-		answer_unknown(p, "the gateway is stopping");
+	p->stop_ms = r->g->now_ms + LAST_REPLY_MS;
+	if (p->taker && p->has_wait)
+		answer_nothing(p);
 }
 
 /* The usual refusal follows. It is not in doubt, because the poll's task is released. */
@@ -565,6 +569,11 @@ static void on_run_out(struct gateway *g, struct timer *timer)
 {
 	struct poll *p = CONTAINER_OF(timer, struct poll, timer);
 	struct taker *t = p->taker;
+	if (p->stop_ms != 0 && g->now_ms >= p->stop_ms) {
+		answer_unknown(p, "the gateway is stopping");
+		return;
+	}
+
 	const bool has_timed_out = g->now_ms - (int64_t)(p->r->begun_ns / 1000000) >= g->cli->timeout_ms;
 	const char *obstacle = obstacle_of(p);
 	if (obstacle && (p->has_wait || has_timed_out)) {
