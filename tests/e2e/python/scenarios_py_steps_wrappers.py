@@ -86,9 +86,11 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
 
 @pooled.with_broker()
 def the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait(_):
-    for in_processes in (False, True):
-        with worker(in_processes, "import", patience=DAY), raises("CANCELLED"):
-            remote.copies.submit().result(WAIT_S)
+    """Without the early import, the task begins before the wrappers, and needs a replay for them."""
+    for in_processes, (extra, deliveries) in itertools.product((False, True), (("import", 1), ("", 2))):
+        with worker(in_processes, extra, patience=DAY), raises("CANCELLED"):
+            (task := remote.copies.submit()).result(WAIT_S)
+        equal(task.show().deliveries, deliveries, f"the deliveries with {extra!r}")
         os.remove("undone")
 
 
