@@ -63,10 +63,12 @@ static enum err on_pong(const struct request *r)
 {
 	const struct shard *s = r->c->s;
 	uint64_t sent_ms = r->msg->ping.echo;
-	if (sent_ms == RECEIPT_ECHO)
+	if (sent_ms == RECEIPT_ECHO) {
+		errands_of(r->c->session)->slow_download_ms = s->clock.now_ms;
 		FEATURES_CALL(s, moved, r->c->session, LINK_DOWN);
-	else if (sent_ms > r->c->session->errands->link.echo_ms && r->c->session->errands->link.marker_ms != 0)
+	} else if (sent_ms > r->c->session->errands->link.echo_ms && r->c->session->errands->link.marker_ms != 0) {
 		errands_of(r->c->session)->link.echo_ms = sent_ms;
+	}
 
 	if (r->c->session->holder && sent_ms <= s->clock.now_ms)
 		tasks_holder_answered(r->c->session->holder, s->clock.wall_ms - (s->clock.now_ms - sent_ms));

@@ -252,6 +252,7 @@ struct errands {
 		uint64_t chunk_ms;     /* when a chunk of a blob has last arrived */
 		uint64_t marker_ms, echo_ms; /* the last marker, and the latest PING that it has answered since the first one */
 	} link;
+	uint64_t slow_download_ms; /* for work/offers: when its client has last reported one; 0: never */
 	struct session_move {      /* broker/cluster/move.c */
 		uint64_t told_ms, until_ms, echoed_ns;
 		uint64_t call_last;    /* its calls up to this number are waited for */

@@ -10,8 +10,9 @@
 /* Bounds the work for one offer. A bucket begins with the registration that has waited longest, which is the likeliest to be idle. */
 enum { CANDIDATES_MAX = 256 };
 enum {
-	AWAKE_MS = 1000, /* for which an answered PING shows that a worker is not frozen */
-	PINGS_MAX = 4,   /* of one search */
+	AWAKE_MS = 1000,        /* for which an answered PING shows that a worker is not frozen */
+	PINGS_MAX = 4,          /* of one search */
+	SLOW_LINK_MS = 3600000, /* for which a slow download counts against a worker */
 };
 
 struct search { uint32_t looks_left, pings_left; uint64_t features; /* that the session must have */ };
@@ -33,6 +34,13 @@ static bool is_awake(struct session *session, struct search *search)
 	return false;
 }
 
+/* A task could take longer to get there than it has still to wait where it is. */
+static bool has_slow_link(const struct session *session)
+{
+	const uint64_t reported_ms = session->errands->slow_download_ms;
+	return reported_ms != 0 && session->shard->clock.now_ms < reported_ms + SLOW_LINK_MS;
+}
+
 static bool can_start_now(const struct consumer *x)
 {
 	const struct session *session = x->session;
@@ -46,7 +54,7 @@ static struct consumer *idle_of_group(struct shard *s, const struct entry_kind *
 		for (struct consumer *x = g->buckets[bucket]; x && search->looks_left > 0; x = x->next, search->looks_left--) {
 			shard_looks(s, 1);
 			const bool has_features = (x->session->features & search->features) == search->features;
-			if (has_features && can_start_now(x) && is_awake(x->session, search))
+			if (has_features && can_start_now(x) && !has_slow_link(x->session) && is_awake(x->session, search))
 				return x;
 		}
 	}

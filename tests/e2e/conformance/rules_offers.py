@@ -11,6 +11,7 @@ from rules_admin import Realm
 from wire import SCHEMA
 
 OFFERS = 15 | 1 << 28
+RECEIPT_ECHO = (1 << 64) - 1
 
 
 def offer(worker: Client, ref: Table) -> str:
@@ -80,6 +81,21 @@ def a_bridge_gets_no_offered_task(w: World, c: Client) -> None:
 
     move(busy, ref, w.client().work())
     bridge.no_task()
+
+
+@rule("7.17")
+def a_worker_that_has_reported_a_slow_download_gets_no_offered_task(w: World, c: Client) -> None:
+    c.put()
+    busy = w.client(features=OFFERS).work(credit=1)
+    ref = busy.ref()
+
+    slow = w.client().work()
+    slow.send("PONG", echo=RECEIPT_ECHO)
+    for _ in range(3):
+        same(awake(slow) and is_wanted(busy, ref), False)
+
+    move(busy, ref, w.client().work())
+    slow.no_task()
 
 
 @rule("7.17")
